@@ -75,6 +75,7 @@ static bool done(const dw_engine *e) {
 enum {
   UPGRADE_NONE,
   UPGRADE_ASKED,  /* for a moment */
+  UPGRADE_EARLY,  /* answered before its asker is back, who alone ends his turn */
   UPGRADE_QUEUED, /* whoever queues a write now is behind it */
   UPGRADE_WAITED  /* a thread waits for what is in doubt, and then for the step */
 };
@@ -117,7 +118,9 @@ struct asked {
 static void answered(void *arg, int rc, dw_lsn lsn) {
   const struct asked a = *(struct asked *)arg;
   free(arg);
-  atomic_store(&a.e->upgrading, UPGRADE_NONE);
+  int asked = UPGRADE_ASKED;
+  if (!atomic_compare_exchange_strong(&a.e->upgrading, &asked, UPGRADE_EARLY))
+    atomic_store(&a.e->upgrading, UPGRADE_NONE);
   if (a.fn) a.fn(a.arg, rc, lsn);
 }
 
@@ -140,7 +143,8 @@ int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) 
   if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "log and store are of format 2 already");
   if (rc == DW_OK) rc = ask_all(e, finish);
   if (rc == DW_OK) rc = queue_step(e, &(struct asked){e, fn, arg});
-  atomic_compare_exchange_strong(&e->upgrading, &asked, rc ? UPGRADE_NONE : UPGRADE_QUEUED); /* unless it is answered */
+  if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
+    atomic_store(&e->upgrading, UPGRADE_NONE);
   return rc;
 }
 
@@ -148,7 +152,7 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
   while (!done(e)) {
     const int state = atomic_load(&e->upgrading);
     if (state == UPGRADE_QUEUED) return DW_OK;
-    if (state == UPGRADE_ASKED) {
+    if (state == UPGRADE_ASKED || state == UPGRADE_EARLY) {
       sched_yield();
       continue;
     }
