@@ -68,6 +68,11 @@ while read -r name; do
   grep -qE "^\"${name//./\\.}\\b" fuzz/dict/commands.dict || complain "command $name is not in fuzz/dict/commands.dict"
 done < <(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/*.c replication/server/resp/commands/*.c)
 
+# A mutant that has lost its place shows here in a second, not after all others have run.
+while read -r mutant; do
+  patch --dry-run -s -f -p1 -F1 <"$mutant" >/dev/null || complain "$mutant does not apply any more"
+done < <(find tests -name '*.patch')
+
 # One format, by .clang-format.
 if command -v clang-format >/dev/null && [ -e .git ] && ! out=$(./dw fmt --check 2>&1); then
   complain "not formatted (./dw fmt):"$'\n'"$(grep -m5 'error:' <<<"$out")"

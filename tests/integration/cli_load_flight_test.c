@@ -54,11 +54,11 @@ static int start(pid_t *pid) {
   return client;
 }
 
-/* Until nothing comes any more; 0: nothing ever will. */
-static size_t take(int fd) {
+/* What is owed, however long it takes, and then until nothing comes any more. */
+static size_t take(int fd, size_t owed) {
   static char bytes[1 << 20];
   size_t all = 0;
-  while (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, QUIET_MS) > 0) {
+  while (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, all < owed ? -1 : QUIET_MS) > 0) {
     const ssize_t n = recv(fd, bytes, sizeof bytes, 0);
     if (n <= 0) break;
     all += (size_t)n;
@@ -73,7 +73,7 @@ START_TEST(of_large_records_few_are_in_flight) {
   const int fd = start(&pid);
   size_t answered = 0, came = 0;
   while (answered < RECORDS) {
-    came += take(fd);
+    came += take(fd, (answered + 1) * RECORD_BYTES - came);
     ck_assert_uint_le(came, answered * (RECORD_BYTES + 100) + IN_FLIGHT);
     const size_t whole = came / RECORD_BYTES; /* a command is a little larger than its value */
     ck_assert_uint_gt(whole, answered);

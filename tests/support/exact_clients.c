@@ -112,8 +112,9 @@ static bool add(struct exact_client *c) {
   int64_t number = 0;
   uint64_t lsn = 0;
   struct wire_reply r;
-  if (c->doubt && register_draw(&c->rnd, 3) == 0) {
+  if (c->asking || (c->doubt && register_draw(&c->rnd, 3) == 0)) {
     enum said was = outcome(c, &lsn);
+    c->asking = was == AGAIN;
     if (was == AGAIN) return false;
     if (was == REFUSED && c->noted) wrong(c, "it was done, and its outcome is that it never was");
     c->hopeless |= was == REFUSED;

@@ -36,6 +36,7 @@ struct exact_client {
   uint64_t hold_ms, wait_ns; /* of a reservation: for how long; until when it does nothing */
   bool noted;                /* it is done, and asks once more */
   bool doubt;                /* it was sent, and perhaps done */
+  bool asking; /* for its outcome, without an answer: the question alone may have given the token up */
   bool hopeless;             /* it must be refused from now on */
 };
 
