@@ -15,6 +15,7 @@
 #include "engine/apply_newer.h"
 #include "engine/batch.h"
 #include "engine/internal.h"
+#include "engine/sweep.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -281,6 +282,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
     out->rc = batch_write(e->store->store, &out->batch);
     disk_end(e, DISK_APPLY);
     out->again = out->rc != DW_OK;
+    if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
   }
   if (out->rc == DW_OK) return;
   if (out->rc == DW_NO_MEMORY) out->again = true;

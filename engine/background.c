@@ -5,8 +5,9 @@
  *           that gives way to others while a backlog is applied (far_behind.h)
  *   tick    time-outs of asynchronous requests, semi-sync deadlines, samples for lag
  *   maint   background sync of OS-durable writes, next segments, room on the disk (room.c), the store's health,
- * reservations whose time is over (reservations_due.c) scrub   checks old segments, repairs damaged ones (scrub_run.c);
- * counts keys (key_count.c)
+ *           reservations whose time is over (reservations_due.c)
+ *   scrub   checks old segments, repairs damaged ones (scrub_run.c); counts keys (key_count.c)
+ *   sweep   deletes what has expired, or has no room (sweep.h)
  *
  * The first two stay for a moment where they have found work, for more of it. The others look and go, and say when they
  * have to come again: soon while something happens, else much later, or not before somebody stirs the engine.
@@ -22,6 +23,7 @@
 #include "engine/applied_note.h"
 #include "engine/internal.h"
 #include "engine/reservations.h"
+#include "engine/sweep.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -392,6 +394,7 @@ static void maint_run(void *arg) {
   pthread_mutex_unlock(&e->mu);
   crew_call_at(&e->background.scrub, e->env, count);
   crew_call_at(&e->background.maint, e->env, next);
+  sweep_call(e);
 }
 
 /* ---- all of them -------------------------------------------------------------------------------- */
@@ -405,6 +408,7 @@ int background_start(dw_engine *e) {
   b->tick = (struct crew_job){.run = tick_run, .arg = e};
   b->maint = (struct crew_job){.run = maint_run, .arg = e};
   b->scrub = (struct crew_job){.run = scrub_run, .arg = e};
+  b->sweep = (struct crew_job){.run = sweep_run, .arg = e};
   pthread_mutex_lock(&e->mu);
   b->manned = true;
   background_log(e);
@@ -425,7 +429,7 @@ void background_stop(dw_engine *e) {
   pthread_cond_broadcast(&b->apply.cond);
   pthread_mutex_unlock(&e->mu);
   if (!manned) return;
-  struct crew_job *jobs[] = {&b->log.job, &b->apply.job, &b->tick, &b->maint, &b->scrub};
+  struct crew_job *jobs[] = {&b->log.job, &b->apply.job, &b->tick, &b->maint, &b->scrub, &b->sweep};
   for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) crew_dismiss(jobs[i]);
   crew_leave();
 }
@@ -456,6 +460,7 @@ bool engine_step(dw_engine *e) {
     pthread_mutex_unlock(&e->mu);
     background_maintain(e, e->wal != NULL);
     token_table_step(e);
+    sweep_run(e);
     scrub_step(e);
     pthread_mutex_lock(&e->mu);
     did = pipeline_can_log(e) || pipeline_can_apply(e);

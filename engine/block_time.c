@@ -7,16 +7,83 @@
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
+#define MS 1000000u
+
+/* For readers, until its millisecond is over. The lock held. */
+static void show(struct block_time *t, uint64_t time, uint64_t mono) {
+  if (time / MS == atomic_load_explicit(&t->now_ms, memory_order_relaxed) &&
+      mono < atomic_load_explicit(&t->now_until_ns, memory_order_relaxed))
+    return;
+  atomic_store_explicit(&t->now_ms, time / MS, memory_order_relaxed);
+  atomic_store_explicit(&t->now_until_ns, mono + MS - time % MS, memory_order_release);
+}
+
+static void show_heard(dw_engine *e, uint64_t mono) {
+  if (!is_primary(e)) show(&e->time, primary_clock_now(&e->time.primary, mono), mono);
+}
+
 void block_time_begin(dw_engine *e) {
   const bool others = e->opt.peers || known_followers(e);
   pthread_mutex_lock(&e->time.mu);
-  block_clock_begin(&e->time.clock, engine_now_ns(e), others);
+  const uint64_t mono = engine_now_ns(e);
+  if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
+    block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
+  block_clock_begin(&e->time.clock, mono, others);
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+/* The last block's time is between the two. */
+static void seen(dw_engine *e, uint64_t least, uint64_t most) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t mono = engine_now_ns(e);
+  block_clock_seen(&e->time.clock, most, mono);
+  primary_clock_block(&e->time.primary, least, mono);
+  show_heard(e, mono);
   pthread_mutex_unlock(&e->time.mu);
 }
 
 void block_time_seen(dw_engine *e, uint64_t wall_ns) {
+  seen(e, wall_ns, wall_ns);
+}
+
+void block_time_noted(dw_engine *e, uint64_t upto) {
+  seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0, upto);
+}
+
+/* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
+uint64_t block_time_now_ms(dw_engine *e) {
+  const uint64_t mono = engine_now_ns(e);
+  if (!e->read_only && mono >= atomic_load_explicit(&e->time.now_until_ns, memory_order_acquire)) {
+    if (is_primary(e)) return block_time_stamp(e, mono) / MS;
+    pthread_mutex_lock(&e->time.mu);
+    show_heard(e, engine_now_ns(e));
+    pthread_mutex_unlock(&e->time.mu);
+  }
+  return atomic_load_explicit(&e->time.now_ms, memory_order_relaxed);
+}
+
+uint64_t block_time_judge(dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_now_ms(e) : 0;
+}
+
+uint64_t dw_now_ms(dw_engine *e) {
+  VISIT;
+  if (!e || engine_ours(e)) return 0;
+  const unsigned call = engine_call_begin(e);
+  const uint64_t now_ms = block_time_now_ms(e);
+  engine_call_end(e, call);
+  return now_ms;
+}
+
+uint64_t engine_log_time(dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_stamp(e, engine_now_ns(e)) : 0;
+}
+
+void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_ns) {
   pthread_mutex_lock(&e->time.mu);
-  block_clock_seen(&e->time.clock, wall_ns, engine_now_ns(e));
+  const uint64_t mono = engine_now_ns(e);
+  primary_clock_told(&e->time.primary, time_ns, round_trip_ns, mono);
+  show_heard(e, mono);
   pthread_mutex_unlock(&e->time.mu);
 }
 
@@ -101,7 +168,11 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
 uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
   struct block_clock_news news;
   pthread_mutex_lock(&e->time.mu);
+  /* Another thread was quicker: the time between the two must not pass twice. */
+  if (mono < e->time.clock.highest_mono) mono = e->time.clock.highest_mono;
   const uint64_t time = block_clock_stamp(&e->time.clock, e->env->ops->wall_ns(e->env), mono, &news);
+  e->time.primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
+  show(&e->time, time, mono);
   pthread_mutex_unlock(&e->time.mu);
   if (news.any) {
     char line[300];

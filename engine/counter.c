@@ -33,12 +33,10 @@ bool counter_parse(const char *text, size_t n, int64_t *value) {
 struct standing {
   int64_t value;
   struct value_head head;
-  uint64_t now_ms;
 };
 
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
   struct standing *s = arg;
-  if (head->deadline_ms && head->deadline_ms <= s->now_ms) return DW_NOT_FOUND;
   if (head->type != VALUE_BYTES || !counter_parse(val, n, &s->value))
     return dw_fail(DW_INVALID, "nothing was done: the key's value is no 64-bit number");
   s->head = *head;
@@ -60,7 +58,7 @@ void counter_noted(struct counter_notes *notes, uint32_t op, int64_t delta) {
 
 int counter_add(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
                 const dw_bounds *bounds, int64_t *value, struct counter_notes *notes) {
-  struct standing s = {.now_ms = exact_now_ms(v)};
+  struct standing s = {0};
   char text[COUNTER_TEXT_BYTES];
   int64_t sum;
   if (notes->n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a write adds to at most %u counters", DW_MAX_ADDS);
@@ -133,25 +131,6 @@ static const uint8_t *take(const uint8_t *p, struct add *a) {
   return a->key + a->klen;
 }
 
-/* The batch's own operations, which go into `out` piece by piece. */
-struct own {
-  const uint8_t *body;
-  size_t n, at;
-  uint32_t ops;
-};
-
-static int copy_until(struct own *own, uint32_t ops, dw_batch *out) {
-  const size_t from = own->at;
-  struct wal_op op;
-  uint32_t n = 0;
-  while (own->ops + n < ops && body_next_op(own->body, own->n, &own->at, &op) == DW_OK) n++;
-  int rc = own->at > from ? buf_append(&out->body, own->body + from, own->at - from) : DW_OK;
-  if (rc) return rc;
-  own->ops += n;
-  out->ops += n;
-  return DW_OK;
-}
-
 static void show(struct plan_result *r, uint32_t i, int64_t value) {
   if (i >= DW_MAX_ADDED) return;
   r->added[i] = value;
@@ -160,22 +139,22 @@ static void show(struct plan_result *r, uint32_t i, int64_t value) {
 
 int adds_apply(const struct plan *p, struct exact_view *v, dw_batch *out, struct plan_result *result) {
   struct counter_notes notes = {.n = 0};
-  struct own own = {0};
+  struct plan_own own = {.plan = p, .view = v};
   const uint8_t *at = p->adds.data;
-  if (!p->adds_n) return DW_OK;
+  if (!p->adds_n && !p->ends.len) return DW_OK;
   int rc = exact_own(v, &own.body, &own.n);
   if (own.n) exact_drop(v);
   for (uint32_t i = 0; rc == DW_OK && i < p->adds_n; i++) {
     struct add a;
     int64_t value = 0;
     at = take(at, &a);
-    rc = copy_until(&own, a.after, out);
+    rc = plan_copy_own(&own, a.after, out);
     if (rc) break;
     rc = counter_add(v, out, NS_USER, a.key, a.klen, a.delta, &a.bounds, &value, &notes);
     if (rc == DW_OK || rc == DW_CONFLICT) show(result, i, value);
     if (rc == DW_CONFLICT || rc == DW_INVALID) dw_fail_prefix(rc, "add %u", i);
   }
-  if (rc == DW_OK) rc = copy_until(&own, UINT32_MAX, out);
+  if (rc == DW_OK) rc = plan_copy_own(&own, UINT32_MAX, out);
   return rc ? rc : counter_note(v, out, &notes);
 }
 

@@ -176,6 +176,9 @@ void engine_known_nodes(dw_engine *, struct known_nodes *out);              /* a
  * with each message that brings it: this node's own clock, and so the time that its blocks carry, is judged by it. Any thread,
  * also with engine locks held; cheap. Kept when the role changes. */
 void engine_clock_heard(dw_engine *, uint64_t node_id, uint64_t wall_ns, uint64_t round_trip_ns);
+/* The time that deadlines are judged by, for a primary to tell its followers; 0: there can be none yet. And what they do with it. */
+uint64_t engine_log_time(dw_engine *);
+void engine_log_time_heard(dw_engine *, uint64_t time_ns, uint64_t round_trip_ns);
 
 /* ---- primary ------------------------------------------------------------------------------- */
 
@@ -305,7 +308,11 @@ void engine_await_calls(dw_engine *);
 /* As dw_get, without a copy: `see` gets the value where it stands, and what it returns is returned. The bytes are valid until then;
  * it must not come back to the engine, and not take long, for it holds up who would reuse their memory. */
 typedef int (*engine_see_fn)(void *arg, const char *val, size_t n);
-int engine_look(dw_engine *, const dw_read_options *, const void *key, size_t klen, engine_see_fn see, void *arg);
+int engine_look(dw_engine *, const dw_read_options *, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg);
+/* As dw_iter_create_range, of any namespace. stored: it shows what is past its deadline and not deleted yet, too. Who serves others
+ * passes those himself (deadline_passed): one step may else have to pass a million. */
+int engine_iter(dw_engine *, const dw_read_options *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
+int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool stored, dw_iter **); /* likewise dw_snapshot_iter */
 
 /* These keys are about to be looked up, one after the other: what is in memory of them is fetched into the processor's cache, for
  * up to LOOK_AHEAD of them at once. Nothing else comes of it, whatever happens to the keys meanwhile. */
@@ -314,11 +321,11 @@ struct engine_key {
   const void *data;
   size_t n;
 };
-void engine_look_ahead(dw_engine *, const struct engine_key *, size_t n);
+void engine_look_ahead(dw_engine *, uint8_t ns, const struct engine_key *, size_t n);
 
 /* About how large the key's value is, if it is so large that whoever serves others should not read it himself: that may take a tenth
  * of a second. 0: it is small, as far as is known. Looks into no file. */
-size_t engine_large_value(dw_engine *, const void *key, size_t klen);
+size_t engine_large_value(dw_engine *, uint8_t ns, const void *key, size_t klen);
 bool engine_any_large_value(dw_engine *); /* is there one, or has there been? */
 
 /* Before a read on which an exact write is to rest (exact.h): it will see all up to there, and may see more. */
@@ -331,7 +338,9 @@ dw_point engine_read_point(dw_engine *);
 struct engine_point;
 int engine_at_point(dw_engine *, const dw_read_options *, size_t keys, int (*reads)(struct engine_point *, void *arg),
                     void *arg);
-int engine_point_look(struct engine_point *, const void *key, size_t klen, engine_see_fn see, void *arg); /* as engine_look */
+int engine_point_look(struct engine_point *, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg); /* as engine_look */
+uint64_t engine_point_deadline(const struct engine_point *); /* of the value that `see` has, or had last; 0: none */
+uint64_t engine_point_now_ms(struct engine_point *);         /* the one time by which all its looks are judged */
 
 /* A primary confirms nothing (STRONG and BOUNDED reads, probes) from until_ns (monotonic) on, and from writes_until_ns
  * on takes no writes (DW_FENCED) but those that wait for at least `acks` followers to have them on disk, if that is not 0.

@@ -8,6 +8,7 @@
 #include "engine/changes.h"
 #include "engine/exact_turn.h"
 #include "engine/internal.h"
+#include "engine/sweep.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -79,6 +80,7 @@ static int know_the_log(dw_engine *e, const struct exact_turn *turn) {
   if (rc) return dw_fail_prefix(rc, "can't read what is logged and not applied yet");
   x->on = true;
   x->end = turn->written;
+  memset(x->hinted, 0, sizeof x->hinted);
   x->epoch = turn->epoch;
   return DW_OK;
 }
@@ -114,7 +116,7 @@ static int not_yet(struct exact_view *v, dw_lsn lsn) {
 }
 
 struct seeing {
-  uint64_t tag;
+  uint64_t tag, now_ms;
   exact_see_fn see;
   void *arg;
 };
@@ -123,6 +125,7 @@ static int see_stored(void *arg, const char *val, size_t n) {
   const struct seeing *s = arg;
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
+  if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
   return s->see(s->arg, &head, val + skip, n - skip);
 }
 
@@ -166,20 +169,30 @@ static int look(struct exact_view *v, const uint8_t *key, size_t klen, struct se
   return rc;
 }
 
-/* A user's key with its namespace before it. */
-static int with_space(struct read_key *k, uint8_t ns, const void *key, size_t klen) {
-  int rc = read_key(k, key, klen);
-  if (rc == DW_OK) k->internal[0] = ns;
+int exact_look(struct exact_view *v, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg) {
+  struct read_key k;
+  struct seeing s = {exact_tag(v), exact_now_ms(v), see, arg};
+  int rc = read_key(&k, ns, key, klen);
+  if (rc) return rc;
+  rc = look(v, k.internal, klen + 1, &s);
+  if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
+  read_key_free(&k);
   return rc;
 }
 
-int exact_look(struct exact_view *v, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg) {
-  struct read_key k;
-  struct seeing s = {exact_tag(v), see, arg};
-  int rc = with_space(&k, ns, key, klen);
-  if (rc) return rc;
-  rc = look(v, k.internal, klen + 1, &s);
-  read_key_free(&k);
+static int see_nothing(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)arg, (void)head, (void)val, (void)n;
+  return DW_OK;
+}
+
+/* Hints are never deleted, so one that is logged is remembered; not one that this write may yet take back. */
+int exact_hinted(struct exact_view *v, const uint8_t hint[2]) {
+  const uint8_t key[] = {NS_DEADLINES, hint[0], hint[1]};
+  const uint32_t bit = 1u << hint[0] % 32;
+  uint32_t *known = &v->e->exact.hinted[hint[1]];
+  if (*known & bit) return DW_OK;
+  const int rc = look(v, key, sizeof key, &(struct seeing){.see = see_nothing});
+  if (rc == DW_OK && !(v->said && changes_find(v->said, key, sizeof key))) *known |= bit;
   return rc;
 }
 
@@ -219,7 +232,7 @@ static int reaches_back(struct exact_view *v, const dw_point *p) {
 
 int exact_unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p) {
   struct read_key k;
-  int rc = with_space(&k, ns, key, klen);
+  int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   const struct change *c = changes_find(v->e->exact.logged, k.internal, klen + 1);
   const dw_lsn lsn = c ? c->lsn : 0;
@@ -278,11 +291,12 @@ const dw_options *exact_options(const struct exact_view *v) {
   return &v->e->opt;
 }
 
-/* What only format 2 has is to be written: the step may stand in the log, and show as soon as it is applied. */
-static int await_format(struct exact_view *v) {
+/* The step may stand in the log, and show as soon as it is applied. */
+int exact_await_format(struct exact_view *v) {
   static const uint8_t key[] = {NS_CLUSTER, 'f', 'o', 'r', 'm', 'a', 't'};
   const struct change *c = changes_find(v->e->exact.logged, key, sizeof key);
   if (c) return not_yet(v, c->lsn);
+  if (exact_tag(v)) return not_yet(v, v->turn->written); /* it has shown just now */
   return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
 }
 
@@ -364,7 +378,7 @@ static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, b
     return DW_OK;
   }
   if (!x->out.ops && !x->out.ext_bytes && !v->drop) return DW_OK; /* as it is */
-  if (x->out.kind != BATCH_PLAIN && exact_format(v) < BATCH_NEWER_BLOCK) return await_format(v);
+  if (x->out.kind != BATCH_PLAIN && exact_format(v) < BATCH_NEWER_BLOCK) return exact_await_format(v);
   return make_body(e, v, r);
 }
 

@@ -30,9 +30,11 @@ typedef int (*exact_decide_fn)(void *arg, struct exact_view *, dw_batch *out);
 /* ---- for such functions ---------------------------------------------------------------------------- */
 
 /* A value where it stands, until `see` returns; head: of the stored value, all 0 if it has none. What it returns is returned, else
- * DW_NOT_FOUND, or an error. Sees what `out` has for this key, too. */
+ * DW_NOT_FOUND, or an error. Sees what `out` has for this key, too. What is past its deadline is not there. */
 typedef int (*exact_see_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
 int exact_look(struct exact_view *, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg);
+/* As exact_look of one of deadline.h's hints, but mostly without a search. */
+int exact_hinted(struct exact_view *, const uint8_t hint[2]);
 /* DW_OK: the key has not changed since then. DW_CONFLICT: it has, or nobody can tell any more. */
 int exact_unchanged(struct exact_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
 /* For who has read much: how many operations were logged since then? DW_CONFLICT: nobody can tell any more. */
@@ -55,6 +57,8 @@ int exact_own(struct exact_view *, const uint8_t **body, size_t *n);
 /* 1: what `out` may have is users' puts and deletes. Else their value tag. */
 unsigned exact_format(const struct exact_view *);
 uint64_t exact_tag(const struct exact_view *);
+/* What only format 2 has is to be written, and `out` has no tag: the error to hand on. */
+int exact_await_format(struct exact_view *);
 /* Commit time, in ms since the Unix epoch, as the blocks have it. */
 uint64_t exact_now_ms(const struct exact_view *);
 const dw_options *exact_options(const struct exact_view *); /* the engine's */

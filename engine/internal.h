@@ -27,7 +27,8 @@
  *   known.c      whom this node has met
  *   token.c      writes with a name; token_table.c: not too many of those
  *   upgrade.c    begins what older releases can't read
- *   block_time.c what time it is, for the log
+ *   block_time.c what time it is, for the log and for deadlines
+ *   deadline.c   values that end; sweep.c deletes them, and what has no room
  *
  * A role (log leader, apply leader) is a flag under `mu`. Whoever waits and finds a role free takes it: a lone writer
  * runs the whole path in its own thread, without a wake-up; under contention one leader serves a group while the
@@ -52,6 +53,7 @@
 #include "engine/held.h"
 #include "engine/identity.h"
 #include "engine/log_queue.h"
+#include "engine/primary_clock.h"
 #include "engine/store/readers.h"
 #include "engine/repair.h"
 #include "engine/request.h"
@@ -147,6 +149,8 @@ struct known {
 struct block_time {
   pthread_mutex_t mu;
   struct block_clock clock;
+  struct primary_clock primary;
+  atomic_uint_fast64_t now_ms, now_until_ns; /* what readers go by, without the lock, until that monotonic time */
   uint64_t stored; /* the apply role's: no block that the store has is later */
 };
 
@@ -172,7 +176,7 @@ struct background {
     pthread_cond_t cond;
     bool there; /* mu; a thread looks for work, or is about to */
   } log, apply;
-  struct crew_job tick, maint, scrub;
+  struct crew_job tick, maint, scrub, sweep;
   atomic_uint rests; /* BACKGROUND_*: which of them look again only when they are called, or much later */
   dw_lsn quiet_lsn;  /* the maint job's: the log's end when it last looked */
 };
@@ -210,6 +214,7 @@ struct exact {
   uint64_t used_ns;       /* when they were */
   dw_batch out;           /* what is being decided */
   struct buf bodies, scratch;
+  uint32_t hinted[256]; /* by a key's first byte: the namespaces, as bits, for which the log has a hint (deadline.h) */
 };
 
 /* reservations_due.c's; times are the log's blocks'. */
@@ -330,6 +335,7 @@ struct dw_engine {
   struct parting parting;
   struct exact exact;
   struct reservations reservations;
+  struct sweep *sweep; /* sweep.h */
   struct background background;
   struct known known;
   struct block_time time;
@@ -465,29 +471,36 @@ static inline bool read_holds(dw_engine *e, const dw_read_options *ro) {
 /* Likewise; with DW_OK the current store stays until store_leave. */
 int read_enter(dw_engine *, const dw_read_options *, struct store **, unsigned *ticket);
 void read_give(dw_value *, const struct store_copy *); /* the copy becomes the caller's */
-/* Every look at a user's value goes through it: a store_see_fn that hands on what is behind the header, if there is one. */
+/* Every look at a user's value goes through it: a store_see_fn that hands on what is behind the header, if there is one, and
+ * answers DW_NOT_FOUND past its deadline. */
 struct read_plain {
   const struct store *store; /* where it stands */
   engine_see_fn see;
   void *arg;
+  dw_engine *asks; /* for now_ms, at the first deadline; NULL: that is known */
+  uint64_t now_ms;
+  uint64_t deadline_ms; /* of the value, if it has a header */
 };
 int read_see_plain(void *plain, const char *val, size_t n);
 /* A user's key as the store has it: with the namespace before it. */
 struct read_key {
   uint8_t *internal, small[512];
 };
-int read_key(struct read_key *, const void *key, size_t klen); /* DW_INVALID, DW_NO_MEMORY: nothing to free */
+int read_key(struct read_key *, uint8_t ns, const void *key, size_t klen); /* DW_INVALID, DW_NO_MEMORY: nothing to free */
 void read_key_free(struct read_key *);
 
 /* iterate.c */
 int range_check(const dw_range *, dw_range *out); /* DW_INVALID; NULL is all, and no end before its beginning */
-int iter_adopt(struct held_list *, struct store_ref *, struct store_iter *, const dw_point *, dw_iter **); /* takes both, also on an error */
+int iter_adopt(struct held_list *, struct store_ref *, struct store_iter *, const dw_point *, uint64_t now_ms,
+               dw_iter **); /* takes both, also on an error */
 
 /* snapshot.c: one point of the store. */
 struct snap_point {
   struct store_ref *ref; /* NULL: not taken */
   struct store_snap *snap;
   dw_point point;
+  uint64_t now_ms;
+  dw_engine *e;
 };
 int snap_point_take(dw_engine *, const dw_read_options *, struct snap_point *); /* waits for the consistency */
 void snap_point_drop(struct snap_point *);                                      /* where it was taken */
@@ -572,6 +585,9 @@ void known_judge(dw_engine *, bool finish, struct upgrade_verdict *); /* of the 
 /* block_time.c; any thread */
 void block_time_begin(dw_engine *); /* an opening as primary, or a promotion: the next block is its first one */
 void block_time_seen(dw_engine *, uint64_t wall_ns); /* a block with this time stands in the log */
+void block_time_noted(dw_engine *, uint64_t upto);   /* no block of the store is later, see below */
+uint64_t block_time_now_ms(dw_engine *);             /* dw_now_ms */
+uint64_t block_time_judge(dw_engine *);              /* the same, or 0 where there can be no deadlines */
 uint64_t block_time_last(dw_engine *);               /* of the last block; 0: there is none */
 uint64_t block_time_about(dw_engine *);              /* what the next one will hardly be ahead of; changes nothing */
 uint64_t block_time_stamp(dw_engine *, uint64_t mono_ns); /* of a block that is written now */

@@ -16,6 +16,7 @@ struct dw_iter {
   struct store_ref *ref;
   struct store_iter *it;
   dw_point point;
+  uint64_t now_ms, deadline_ms; /* when it was made; of the value */
   bool valid;
   int wrong; /* the last seek's argument */
   const char *key, *val;
@@ -46,7 +47,7 @@ static void give_back(struct held *held) {
 }
 
 int iter_adopt(struct held_list *in, struct store_ref *ref, struct store_iter *it, const dw_point *point,
-               dw_iter **out) {
+               uint64_t now_ms, dw_iter **out) {
   dw_iter *i = calloc(1, sizeof *i);
   if (!i) {
     it->ops->iter_destroy(it);
@@ -56,31 +57,39 @@ int iter_adopt(struct held_list *in, struct store_ref *ref, struct store_iter *i
   i->ref = ref;
   i->it = it;
   i->point = *point;
+  i->now_ms = now_ms;
   held_begin(&i->held, in, give_back);
   *out = i;
   return DW_OK;
 }
 
-static int create(dw_engine *e, const dw_read_options *ro, const dw_range *range, dw_iter **out) {
+static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
+                  dw_iter **out) {
   struct store_iter *it;
   int rc = read_consistent(e, ro);
   if (rc) return rc;
   const dw_point point = applied_point(e);
+  const uint64_t now_ms = stored ? 0 : block_time_judge(e);
   struct store_ref *ref = store_ref_get(e);
-  rc = ref->store->ops->iter_range(ref->store, NS_USER, range, &it);
-  if (rc == DW_OK) return iter_adopt(e->holders, ref, it, &point, out);
+  rc = ref->store->ops->iter_range(ref->store, ns, range, &it);
+  if (rc == DW_OK) return iter_adopt(e->holders, ref, it, &point, now_ms, out);
   store_ref_put(ref);
   return rc;
 }
 
 int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range *range, dw_iter **out) {
   VISIT;
+  return engine_iter(e, ro, NS_USER, range, false, out);
+}
+
+int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
+                dw_iter **out) {
   dw_range r;
   if (!e || !out) return dw_fail(DW_INVALID, "dw_iter_create: no engine, or nowhere to put the iterator");
   int rc = range_check(range, &r);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  rc = create(e, ro, &r, out);
+  rc = create(e, ro, ns, &r, stored, out);
   engine_call_end(e, call);
   return rc;
 }
@@ -90,22 +99,16 @@ int dw_iter_create(dw_engine *e, const dw_read_options *ro, dw_iter **out) {
   return dw_iter_create_range(e, ro, NULL, out);
 }
 
-/* The keys end before the first one that is greater and no longer: the prefix without the 0xff at its end, and one
- * more. */
 int dw_iter_create_prefix(dw_engine *e, const dw_read_options *ro, const void *prefix, size_t len, dw_iter **out) {
   VISIT;
   if (len && !prefix) return dw_fail(DW_INVALID, "the prefix has a length, but is NULL");
   if (len > DW_MAX_KEY_BYTES)
     return dw_fail(DW_INVALID, "a prefix of %zu bytes: keys are 1 to %u bytes", len, DW_MAX_KEY_BYTES);
-  const uint8_t *bytes = prefix;
-  size_t n = len;
-  while (n && bytes[n - 1] == UINT8_MAX) n--;
-  if (!n) return dw_iter_create_range(e, ro, &(dw_range){.from = prefix, .from_len = len}, out);
-  uint8_t *end = malloc(n);
-  if (!end) return dw_fail_nomem(n);
-  memcpy(end, prefix, n);
-  end[n - 1]++;
-  int rc = dw_iter_create_range(e, ro, &(dw_range){prefix, len, end, n}, out);
+  if (!len) return dw_iter_create_range(e, ro, NULL, out);
+  uint8_t *end = malloc(len);
+  if (!end) return dw_fail_nomem(len);
+  const size_t n = prefix_end(memcpy(end, prefix, len), len);
+  int rc = dw_iter_create_range(e, ro, &(dw_range){prefix, len, n ? end : NULL, n}, out);
   free(end);
   return rc;
 }
@@ -123,16 +126,27 @@ static bool begin(dw_iter *i) {
   return i && held_use(&i->held);
 }
 
-static void end(dw_iter *i) {
-  const struct store_iter *it = i->it;
-  i->valid = it->ops->iter_valid(it);
-  if (i->valid) {
-    i->key = it->ops->iter_key(it, &i->klen);
-    i->val = it->ops->iter_value(it, &i->vlen);
-    const size_t head = value_head_bytes(store_value_tag(i->ref->store), i->val, i->vlen);
-    i->val += head;
-    i->vlen -= head;
-  }
+/* False: it is past its deadline. */
+static bool take_record(dw_iter *i) {
+  const uint64_t tag = store_value_tag(i->ref->store);
+  struct value_head head;
+  i->key = i->it->ops->iter_key(i->it, &i->klen);
+  i->val = i->it->ops->iter_value(i->it, &i->vlen);
+  i->deadline_ms = 0;
+  if (!value_tagged(tag, i->val, i->vlen)) return true;
+  const size_t skip = value_head_get(tag, i->val, i->vlen, &head);
+  i->val += skip;
+  i->vlen -= skip;
+  i->deadline_ms = head.deadline_ms;
+  return !deadline_passed(head.deadline_ms, i->now_ms);
+}
+
+enum way { FORWARDS, BACKWARDS };
+
+static void end(dw_iter *i, enum way way) {
+  struct store_iter *it = i->it;
+  while ((i->valid = it->ops->iter_valid(it)) && !take_record(i))
+    (way == FORWARDS ? it->ops->iter_next : it->ops->iter_prev)(it);
   held_rest_alone(&i->held);
 }
 
@@ -141,33 +155,33 @@ void dw_iter_seek(dw_iter *i, const void *key, size_t klen) {
   if (!begin(i)) return;
   i->wrong = !key && klen;
   if (!i->wrong) i->it->ops->iter_seek(i->it, key, klen);
-  end(i);
+  end(i, FORWARDS);
 }
 void dw_iter_seek_first(dw_iter *i) {
   VISIT;
   if (!begin(i)) return;
   i->wrong = 0;
   i->it->ops->iter_first(i->it);
-  end(i);
+  end(i, FORWARDS);
 }
 void dw_iter_seek_last(dw_iter *i) {
   VISIT;
   if (!begin(i)) return;
   i->wrong = 0;
   i->it->ops->iter_last(i->it);
-  end(i);
+  end(i, BACKWARDS);
 }
 void dw_iter_next(dw_iter *i) {
   VISIT;
   if (!dw_iter_valid(i) || !begin(i)) return;
   i->it->ops->iter_next(i->it);
-  end(i);
+  end(i, FORWARDS);
 }
 void dw_iter_prev(dw_iter *i) {
   VISIT;
   if (!dw_iter_valid(i) || !begin(i)) return;
   i->it->ops->iter_prev(i->it);
-  end(i);
+  end(i, BACKWARDS);
 }
 
 dw_point dw_iter_point(const dw_iter *i) {
@@ -191,6 +205,10 @@ const char *dw_iter_key(const dw_iter *i, size_t *n) {
 }
 const char *dw_iter_value(const dw_iter *i, size_t *n) {
   return part(i, i ? i->val : NULL, i ? i->vlen : 0, n);
+}
+
+uint64_t dw_iter_deadline(const dw_iter *i) {
+  return dw_iter_valid(i) ? i->deadline_ms : 0;
 }
 
 int dw_iter_status(const dw_iter *i) {

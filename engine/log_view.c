@@ -238,6 +238,7 @@ static int next_block(struct reading *r, const char *path, const struct wal_bloc
   const struct wal_pos end = {block_last_lsn(h), h->epoch, h->chain};
   const bool follows = h->first_lsn == r->at.lsn + 1 && block_chain_ok(b->bytes, &r->at.chain);
   struct epoch_record epoch;
+  if (h->wall_ns > r->v->time) r->v->time = h->wall_ns;
   if (!r->reached && !follows) { /* what the store has already */
     r->reached = same_place(&end, &r->at);
     return h->first_lsn > r->at.lsn + 1 ? does_not_follow(r, path, h->first_lsn) : DW_OK;

@@ -23,6 +23,7 @@ struct log_view {
   /* What log_view_read finds. */
   struct wal_pos end; /* last boundary that is committed */
   struct wal_pos log_end;
+  uint64_t time; /* the highest of its blocks, ns */
   char newer[300]; /* what comes behind `end` only a newer release reads: its message; "": nothing does */
   bool undecided; /* between the two there are commits nobody says whether they have what they wait for */
   unsigned count;

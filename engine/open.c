@@ -20,6 +20,7 @@
 #include "engine/format_key.h"
 #include "engine/internal.h"
 #include "engine/store/large_values.h"
+#include "engine/sweep.h"
 #include "wal/base/forked.h"
 #include "wal/base/status.h"
 
@@ -230,7 +231,8 @@ int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
   const bool none = !rec->blocks || rec->which == WAL_REC_STORE_AHEAD; /* that the store has last */
-  block_time_seen(e, none && e->time.stored > rec->max_wall_ns ? e->time.stored : rec->max_wall_ns);
+  block_time_seen(e, rec->max_wall_ns);
+  if (none) block_time_noted(e, e->time.stored);
   dw_lsn commit = rec->max_commit_lsn > e->applied.lsn ? rec->max_commit_lsn : e->applied.lsn;
   if (commit > rec->end.lsn) commit = rec->end.lsn;
   gate_init(&e->gate, commit, e->opt.ack_timeout_ms * 500000ull);
@@ -413,6 +415,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   scrub_init(e);
   rc = e->name ? log_open(e) : dw_fail_nomem(strlen(dir));
   if (rc == DW_OK && !(e->holders = held_list_create())) rc = DW_NO_MEMORY;
+  if (rc == DW_OK) rc = sweep_open(e);
   if (rc == DW_OK && config && config->read_only)
     rc = open_to_read(e);
   else if (rc == DW_OK)
@@ -500,6 +503,7 @@ int engine_close(dw_engine *e) {
   if (e->lock) e->env->ops->unlock(e->lock);
   gate_free(&e->gate);
   exact_forget(e);
+  sweep_close(e);
   free(e->epochs.records);
   let_go_directory(e);
   log_close(e);

@@ -87,6 +87,8 @@ static int options_check(const dw_options *o) {
       {"scrub_interval_ms", o->scrub_interval_ms, 1, 3650ull * 24 * 3600 * 1000},
       {"token_ms", o->token_ms, 60000, 3650ull * 24 * 3600 * 1000},
       {"token_bytes", o->token_bytes, 0, 1ull << 50},
+      {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED},
+      {"max_bytes", o->max_bytes, 0, 1ull << 50},
       {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
   };
   for (size_t i = 0; i < sizeof ranges / sizeof *ranges; i++) {
@@ -99,6 +101,8 @@ static int options_check(const dw_options *o) {
     return dw_fail(DW_INVALID, "option region is longer than %d bytes", DW_REGION_BYTES - 1);
   if (o->client_address && strlen(o->client_address) >= DW_ADDRESS_BYTES)
     return dw_fail(DW_INVALID, "option client_address is longer than %d bytes", DW_ADDRESS_BYTES - 1);
+  if (o->max_bytes_prefix && strlen(o->max_bytes_prefix) > DW_MAX_PREFIX_BYTES)
+    return dw_fail(DW_INVALID, "option max_bytes_prefix is longer than %u bytes", DW_MAX_PREFIX_BYTES);
   if (o->primary && o->role == DW_PRIMARY)
     return dw_fail(DW_INVALID, "option primary is set ('%s'), but role is DW_PRIMARY", o->primary);
   return DW_OK;
@@ -122,7 +126,8 @@ int options_copy(dw_options *dst, const dw_options *src) {
   if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
   int rc = options_check(&o);
   if (rc) return rc;
-  const char **strings[] = {&o.region, &o.listen, &o.primary, &o.repair_from, &o.peers, &o.client_address};
+  const char **strings[] = {&o.region, &o.listen,         &o.primary,         &o.repair_from,
+                            &o.peers,  &o.client_address, &o.max_bytes_prefix};
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
     rc = copy_string(strings[i]);
     if (rc) {
@@ -141,4 +146,5 @@ void options_free(dw_options *o) {
   free((char *)(uintptr_t)o->repair_from);
   free((char *)(uintptr_t)o->peers);
   free((char *)(uintptr_t)o->client_address);
+  free((char *)(uintptr_t)o->max_bytes_prefix);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/batch.h"
+#include "engine/deadline.h"
 #include "engine/tokens.h"
 #include "engine/txn_reads.h"
 #include "wal/base/status.h"
@@ -13,14 +14,16 @@ static void plan_clear(struct plan *p) {
   reads_unref(p->reads);
   buf_free(&p->conditions);
   buf_free(&p->adds);
+  buf_free(&p->ends);
 }
 
 static int plan_copy(struct plan *to, const struct plan *from) {
   *to = *from;
-  to->conditions = to->adds = (struct buf){0};
+  to->conditions = to->adds = to->ends = (struct buf){0};
   if (from->reads) to->reads = reads_ref(from->reads);
   int rc = from->conditions_n ? buf_append(&to->conditions, from->conditions.data, from->conditions.len) : DW_OK;
   if (rc == DW_OK && from->adds_n) rc = buf_append(&to->adds, from->adds.data, from->adds.len);
+  if (rc == DW_OK && from->ends.len) rc = buf_append(&to->ends, from->ends.data, from->ends.len);
   return rc;
 }
 
@@ -34,6 +37,43 @@ struct plan *plan_of(dw_batch *b) {
   if (!b->plan) b->plan = calloc(1, sizeof *b->plan);
   if (!b->plan) dw_fail_nomem(sizeof *b->plan);
   return b->plan;
+}
+
+/* ---- its own operations ------------------------------------------------------------------------------ */
+
+static int copy_until(struct plan_own *own, uint32_t ops, dw_batch *out) {
+  const size_t from = own->at;
+  struct wal_op op;
+  uint32_t n = 0;
+  while (own->ops + n < ops && body_next_op(own->body, own->n, &own->at, &op) == DW_OK) n++;
+  int rc = own->at > from ? buf_append(&out->body, own->body + from, own->at - from) : DW_OK;
+  if (rc) return rc;
+  own->ops += n;
+  out->ops += n;
+  return DW_OK;
+}
+
+static int copy_ending(struct plan_own *own, const struct plan_end *end, dw_batch *out) {
+  struct wal_op op;
+  const int rc = body_next_op(own->body, own->n, &own->at, &op);
+  if (rc) return rc;
+  own->ops++;
+  const uint64_t ms = end->ms + (end->relative ? exact_now_ms(own->view) : 0);
+  const size_t head = value_head_bytes(out->tag, op.val, op.vlen);
+  return deadline_put(own->view, out, op.key[0], op.key + 1, op.klen - 1, op.val + head, op.vlen - head,
+                      ms < DW_MAX_DEADLINE_MS ? ms : DW_MAX_DEADLINE_MS);
+}
+
+int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
+  struct plan_end end;
+  for (; own->ends_at < own->plan->ends.len; own->ends_at += sizeof end) {
+    memcpy(&end, own->plan->ends.data + own->ends_at, sizeof end);
+    if (end.op >= ops) break;
+    int rc = copy_until(own, end.op, out);
+    if (rc == DW_OK) rc = copy_ending(own, &end, out);
+    if (rc) return rc;
+  }
+  return copy_until(own, ops, out);
 }
 
 /* ---- what came of the last write --------------------------------------------------------------------- */
@@ -79,11 +119,15 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
   return rc || !p->named ? rc : token_note(v, &p->token, &r->result, out);
 }
 
+static bool needs_format_2(const struct plan *p) {
+  return p->named || p->ends.len;
+}
+
 int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
   struct run r = {b->plan, {.failed = UINT32_MAX}};
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
-  int rc = b->plan->named ? engine_format_ahead(e, true) : DW_OK;
+  int rc = needs_format_2(b->plan) ? engine_format_ahead(e, true) : DW_OK;
   if (rc == DW_OK) rc = exact_write(e, wo, b, &(struct exact_write){decide, &r}, &at);
   engine_call_end(e, call);
   plan_result_answer(&r.result, rc, at);
@@ -109,7 +153,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, bool tries, dw_commit_fn fn,
                      void *arg) {
   if (!fn) return dw_fail(DW_INVALID, "a write without a callback: its answer would be lost");
-  int rc = b->plan->named ? engine_format_ahead(e, false) : DW_OK;
+  int rc = needs_format_2(b->plan) ? engine_format_ahead(e, false) : DW_OK;
   if (rc) return rc;
   struct async_run *a = calloc(1, sizeof *a);
   if (!a) return dw_fail_nomem(sizeof *a);

@@ -1,4 +1,4 @@
-/* What a batch asks for beside its operations: conditions, adds to counters, a name. Made when the first one is asked for; evaluated in the log's order by
+/* What a batch asks for beside its operations: conditions, adds to counters, deadlines, a name. Made when the first one is asked for; evaluated in the log's order by
  * plan_decide (exact.h), and what comes of it is for the thread that is answered, as its error message is. */
 #ifndef DW_PLAN_H
 #define DW_PLAN_H
@@ -14,6 +14,7 @@ struct plan {
   uint32_t conditions_n;
   struct buf adds; /* counter.c's */
   uint32_t adds_n;
+  struct buf ends; /* deadline.h: struct plan_end, in order */
   bool named;
   dw_token token; /* token.c's */
 };
@@ -32,6 +33,16 @@ void plan_result_answer(struct plan_result *, int rc, dw_lsn);
 /* A batch with a plan, as dw_write and the asynchronous calls. */
 int plan_write(dw_engine *, const dw_write_options *, const dw_batch *, dw_lsn *);
 int plan_write_async(dw_engine *, const dw_write_options *, const dw_batch *, bool tries, dw_commit_fn fn, void *arg);
+
+/* The batch's own operations (exact_own), which go into `out` piece by piece, and get their deadlines on the way. */
+struct plan_own {
+  const struct plan *plan;
+  struct exact_view *view;
+  const uint8_t *body;
+  size_t n, at, ends_at;
+  uint32_t ops;
+};
+int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* until so many are there */
 
 /* condition.c */
 int conditions_hold(const struct plan *, struct exact_view *, uint32_t *failed); /* DW_OK, DW_CONFLICT, an error */

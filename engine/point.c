@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "engine/internal.h"
+#include "engine/sweep.h"
 #include "wal/base/status.h"
 
 #define POINT_TRIES 3
@@ -22,6 +23,7 @@ struct engine_point {
   struct store_point at;
   struct store_ref *ref; /* these two: of a snapshot */
   struct store_snap *snap;
+  struct read_plain plain; /* of the last look; its time stays */
 };
 
 static int begin(struct engine_point *p) {
@@ -60,7 +62,7 @@ int engine_at_point(dw_engine *e, const dw_read_options *ro, size_t keys,
                     int (*reads)(struct engine_point *, void *arg), void *arg) {
   const unsigned call = engine_call_begin(e);
   for (int left = keys <= POINT_LOOKS ? POINT_TRIES : 0;; left--) {
-    struct engine_point p = {.e = e, .ro = ro, .by_snapshot = left == 0};
+    struct engine_point p = {.e = e, .ro = ro, .by_snapshot = left == 0, .plain.asks = e};
     int rc = reads(&p, arg);
     if (!end(&p)) continue;
     engine_call_end(e, call);
@@ -68,17 +70,27 @@ int engine_at_point(dw_engine *e, const dw_read_options *ro, size_t keys,
   }
 }
 
-int engine_point_look(struct engine_point *p, const void *key, size_t klen, engine_see_fn see, void *arg) {
+int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg) {
   struct read_key k;
-  int rc = read_key(&k, key, klen);
+  int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   if (!p->store) rc = begin(p);
-  struct read_plain plain = {p->store, see, arg};
+  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, 0};
   if (rc == DW_OK)
-    rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &plain)
-                        : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &plain);
+    rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
+                        : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &p->plain);
+  if (rc == DW_OK) sweep_read(p->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
+}
+
+uint64_t engine_point_deadline(const struct engine_point *p) {
+  return p->plain.deadline_ms;
+}
+
+uint64_t engine_point_now_ms(struct engine_point *p) {
+  if (p->plain.asks) p->plain.now_ms = block_time_now_ms(p->e), p->plain.asks = NULL;
+  return p->plain.now_ms;
 }
 
 /* ---- dw_get_many --------------------------------------------------------------------------- */
@@ -99,7 +111,7 @@ static void look_ahead(const struct many *m, dw_engine *e) {
   struct engine_key next[LOOK_AHEAD];
   size_t n = 0;
   for (size_t i = m->done; i < m->n && n < LOOK_AHEAD; i++) next[n++] = (struct engine_key){m->keys[i], m->klens[i]};
-  engine_look_ahead(e, next, n);
+  engine_look_ahead(e, NS_USER, next, n);
 }
 
 static int get_each(struct engine_point *p, void *arg) {
@@ -110,7 +122,7 @@ static int get_each(struct engine_point *p, void *arg) {
     if (i % LOOK_AHEAD == 0) look_ahead(m, p->e);
     struct store_copy copy = {0};
     m->values[i] = (dw_value){0};
-    m->rcs[i] = engine_point_look(p, m->keys[i], m->klens[i], store_copy_value, &copy);
+    m->rcs[i] = engine_point_look(p, NS_USER, m->keys[i], m->klens[i], store_copy_value, &copy);
     if (m->rcs[i] == DW_OK)
       read_give(&m->values[i], &copy);
     else if (m->rcs[i] != DW_NOT_FOUND)

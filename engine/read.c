@@ -5,6 +5,7 @@
 #include "engine/batch.h"
 #include "engine/internal.h"
 #include "engine/store/large_values.h"
+#include "engine/sweep.h"
 #include "engine/value.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -26,12 +27,12 @@ int read_enter(dw_engine *e, const dw_read_options *ro, struct store **store, un
   return DW_OK;
 }
 
-int read_key(struct read_key *k, const void *key, size_t klen) {
+int read_key(struct read_key *k, uint8_t ns, const void *key, size_t klen) {
   int rc = batch_check_key(key, klen);
   if (rc) return rc;
   k->internal = klen + 1 > sizeof k->small ? malloc(klen + 1) : k->small;
   if (!k->internal) return dw_fail_nomem(klen + 1);
-  k->internal[0] = NS_USER;
+  k->internal[0] = ns;
   memcpy(k->internal + 1, key, klen);
   return DW_OK;
 }
@@ -40,34 +41,44 @@ void read_key_free(struct read_key *k) {
   if (k->internal != k->small) free(k->internal);
 }
 
-/* The tag is looked up only now: a store knows it before it has a value that begins with it. */
-int read_see_plain(void *arg, const char *val, size_t n) {
-  const struct read_plain *p = arg;
-  const size_t head = value_head_bytes(store_value_tag(p->store), val, n);
-  return p->see(p->arg, val + head, n - head);
+__attribute__((noinline)) static int see_headed(struct read_plain *p, const char *val, size_t n) {
+  struct value_head head;
+  const size_t skip = value_head_get(store_value_tag(p->store), val, n, &head);
+  if (head.deadline_ms && p->asks) p->now_ms = block_time_now_ms(p->asks), p->asks = NULL;
+  if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
+  p->deadline_ms = head.deadline_ms;
+  return p->see(p->arg, val + skip, n - skip);
 }
 
-int engine_look(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, engine_see_fn see, void *arg) {
+/* The tag is looked up only now: a store knows it before it has a value that begins with it. */
+int read_see_plain(void *arg, const char *val, size_t n) {
+  struct read_plain *p = arg;
+  return value_tagged(store_value_tag(p->store), val, n) ? see_headed(p, val, n) : p->see(p->arg, val, n);
+}
+
+int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void *key, size_t klen, engine_see_fn see,
+                void *arg) {
   struct read_key k;
   struct store *store;
   unsigned ticket;
-  int rc = read_key(&k, key, klen);
+  int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   rc = read_enter(e, ro, &store, &ticket);
   if (rc == DW_OK) {
-    struct read_plain plain = {store, see, arg};
+    struct read_plain plain = {.store = store, .see = see, .arg = arg, .asks = e};
     rc = store->ops->look(store, k.internal, klen + 1, read_see_plain, &plain);
+    if (rc == DW_OK) sweep_read(e, k.internal, klen + 1);
     store_leave(e, ticket);
   }
   read_key_free(&k);
   return rc;
 }
 
-void engine_look_ahead(dw_engine *e, const struct engine_key *keys, size_t n) {
+void engine_look_ahead(dw_engine *e, uint8_t ns, const struct engine_key *keys, size_t n) {
   uint64_t hashes[LOOK_AHEAD];
   size_t count = 0;
   unsigned ticket;
-  uint8_t internal[256] = {NS_USER}; /* longer ones come when they come */
+  uint8_t internal[256] = {ns}; /* longer ones come when they come */
   if (n < 2 || engine_ours(e)) return;
   for (size_t i = 0; i < n && i < LOOK_AHEAD; i++) {
     if (!keys[i].data || keys[i].n >= sizeof internal) continue;
@@ -83,11 +94,11 @@ bool engine_any_large_value(dw_engine *e) {
   return large_values_any(e->large);
 }
 
-size_t engine_large_value(dw_engine *e, const void *key, size_t klen) {
+size_t engine_large_value(dw_engine *e, uint8_t ns, const void *key, size_t klen) {
   uint8_t small[512], *internal = small;
   if (!large_values_any(e->large) || klen > DW_MAX_KEY_BYTES) return 0;
   if (klen + 1 > sizeof small && !(internal = malloc(klen + 1))) return 0;
-  internal[0] = NS_USER;
+  internal[0] = ns;
   if (klen) memcpy(internal + 1, key, klen);
   size_t size = large_values_size(e->large, hash64(internal, klen + 1));
   if (internal != small) free(internal);
@@ -104,7 +115,7 @@ int dw_get(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen
   VISIT;
   struct store_copy copy = {0};
   if (!e || !out) return dw_fail(DW_INVALID, "dw_get: no engine, or nowhere to put the value");
-  int rc = engine_look(e, ro, key, klen, store_copy_value, &copy);
+  int rc = engine_look(e, ro, NS_USER, key, klen, store_copy_value, &copy);
   if (rc == DW_OK) read_give(out, &copy);
   return rc;
 }
@@ -145,7 +156,7 @@ int dw_get_into(dw_engine *e, const dw_read_options *ro, const void *key, size_t
   struct into into = {buf, cap, 0};
   if (!e || !vlen || (cap && !buf))
     return dw_fail(DW_INVALID, "dw_get_into: no engine, or nowhere to put the value or its length");
-  int rc = engine_look(e, ro, key, klen, see_into, &into);
+  int rc = engine_look(e, ro, NS_USER, key, klen, see_into, &into);
   if (rc == DW_OK) *vlen = into.n;
   return rc;
 }

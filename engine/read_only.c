@@ -75,6 +75,8 @@ static int show(dw_engine *e, const struct log_view *log) {
   }
   e->store = ref;
   format_shown(e);
+  block_time_noted(e, e->time.stored);
+  block_time_seen(e, log->time);
   e->applied = log->end;
   e->upkeep.persisted_lsn = log->from.lsn;
   e->tenure.epoch = log->log_end.epoch;
@@ -100,6 +102,7 @@ static int look(dw_engine *e, bool patient) {
   rc = format_key_find(files);
   if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
   if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
+  if (rc == DW_OK) rc = block_time_load(e, files, &e->time.stored);
   store_marker_at_genesis(&log.from, &e->node.cluster_id);
   log.node_id = e->node.node_id;
   log.follows = e->node.follows;

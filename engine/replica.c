@@ -395,7 +395,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->node = in->node;
   e->applied = *pos;
   e->time.stored = in->time;
-  block_time_seen(e, in->time);
+  block_time_noted(e, in->time);
   applied_show(e);
   e->upkeep.persisted_lsn = e->known_commit = pos->lsn;
   e->trouble.errors_outlived = e->trouble.reopen.number = 0; /* of the old store */

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "engine/internal.h"
+#include "engine/sweep.h"
 #include "wal/base/status.h"
 
 struct dw_snapshot {
@@ -25,7 +26,7 @@ static int take(struct snap_point *p) {
 int snap_point_take(dw_engine *e, const dw_read_options *ro, struct snap_point *out) {
   int rc = read_consistent(e, ro);
   if (rc) return rc;
-  struct snap_point p = {.ref = store_ref_get(e)};
+  struct snap_point p = {.ref = store_ref_get(e), .now_ms = block_time_judge(e), .e = e};
   if ((rc = take(&p)))
     store_ref_put(p.ref);
   else
@@ -41,13 +42,14 @@ void snap_point_drop(struct snap_point *p) {
 }
 
 int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
-  struct read_plain plain = {p->ref->store, store_copy_value, copy};
+  struct read_plain plain = {.store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms};
+  sweep_read(p->e, k->internal, klen + 1);
   return p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, &plain);
 }
 
 int snap_point_adopt(const struct snap_point *p, struct held_list *in, struct store_iter *it, dw_iter **out) {
   atomic_fetch_add_explicit(&p->ref->refs, 1, memory_order_relaxed);
-  return iter_adopt(in, p->ref, it, &p->point, out);
+  return iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
 }
 
 /* ---- life ---------------------------------------------------------------------------------- */
@@ -104,7 +106,7 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
   struct read_key k;
   struct store_copy copy = {0};
   if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_get: no snapshot, or nowhere to put the value");
-  int rc = read_key(&k, key, klen);
+  int rc = read_key(&k, NS_USER, key, klen);
   if (rc) return rc;
   rc = held_use(&s->held) ? DW_OK : over();
   if (rc == DW_OK) {
@@ -118,14 +120,20 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
 
 int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
   VISIT;
+  return engine_snapshot_iter(s, NS_USER, range, false, out);
+}
+
+int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
   struct store_iter *it;
   dw_range r;
   if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_iter: no snapshot, or nowhere to put the iterator");
   int rc = range_check(range, &r);
   if (rc) return rc;
   if (!held_use(&s->held)) return over();
-  rc = s->at.snap->ops->snap_iter(s->at.snap, NS_USER, &r, &it);
-  if (rc == DW_OK) rc = snap_point_adopt(&s->at, s->held.in, it, out);
+  struct snap_point at = s->at;
+  if (stored) at.now_ms = 0;
+  rc = at.snap->ops->snap_iter(at.snap, ns, &r, &it);
+  if (rc == DW_OK) rc = snap_point_adopt(&at, s->held.in, it, out);
   held_rest(&s->held);
   return rc;
 }

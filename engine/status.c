@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/internal.h"
+#include "engine/sweep.h"
 #include "wal/base/status.h"
 
 void engine_identity(dw_engine *e, struct engine_identity *out) {
@@ -253,6 +254,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
     s->format_reads = engine_reads(e);
   }
   if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
+  if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
   engine_call_end(e, call);
   return DW_OK;
 }

@@ -107,7 +107,7 @@ int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
   struct read_key k;
   struct store_copy copy = {0};
   if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_get: no transaction, or nowhere to put the value");
-  int rc = read_key(&k, key, klen);
+  int rc = read_key(&k, NS_USER, key, klen);
   if (rc) return rc;
   if ((rc = use(t)) == DW_OK) {
     rc = get(t, &k, klen, &copy);

@@ -23,6 +23,11 @@ struct value_head {
   uint64_t deadline_ms;
 };
 
+/* A value lives through the millisecond of its deadline, so it has all the time that it was given. */
+static inline bool deadline_passed(uint64_t deadline_ms, uint64_t now_ms) {
+  return deadline_ms && now_ms > deadline_ms;
+}
+
 /* Does it begin with the tag? tag 0: the cluster has none yet. */
 static inline bool value_tagged(uint64_t tag, const void *val, size_t n) {
   return tag && n >= sizeof tag && memcmp(val, &tag, sizeof tag) == 0;

@@ -280,7 +280,7 @@ static void drive(struct talk *t) {
     case SHIP_FENCE_HEARD: CHECK(a.heard.epoch > t->log.end.epoch && a.heard.node_id); break;
     case SHIP_PROBE:
       t->asked[t->asked_count++ % 128] = a.probe;
-      shipper_probe_answer(t->ship, &a.probe, t->commit, &(struct msg_clock){1, t->now}, t->now);
+      shipper_probe_answer(t->ship, &a.probe, t->commit, &(struct msg_clock){1, t->now, t->now}, t->now);
       break;
     case SHIP_FORMATS: CHECK(shipper_hello(t->ship)->formats.reads); break;
     case SHIP_MARKS: marks(t, &a.marks); break;

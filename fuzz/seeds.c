@@ -371,7 +371,7 @@ static void longer_messages(void) {
   add_u8(&b, 0);
   CHECK(msg_put_heartbeat(&b, &s, &(struct msg_heartbeat){.formats = formats}) == DW_OK);
   CHECK(msg_put_probe(&b, &s, &(struct msg_probe){.id = 1, .mono_ns = 2, .wall_ns = 3}) == DW_OK);
-  CHECK(msg_put_probe_answer(&b, &s, &(struct msg_probe_answer){.id = 1, .mono_ns = 2, .clock = {7, 3}}) == DW_OK);
+  CHECK(msg_put_probe_answer(&b, &s, &(struct msg_probe_answer){.id = 1, .mono_ns = 2, .clock = {7, 3, 4}}) == DW_OK);
   CHECK(msg_put_members(&b, &s, &all) == DW_OK);
   CHECK(msg_put(&b, &s, MSG_ACK, "0123456789abcdef0123456789abcdef, and more", 42) == DW_OK);
   seed("message", "version-3", &b);

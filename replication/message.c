@@ -24,7 +24,7 @@ static const struct {
     [MSG_COMMIT] = {"COMMIT", 8, 8, .all = false},
     [MSG_ACK] = {"ACK", 32, 32, .all = false},
     [MSG_PROBE] = {"PROBE", 24, 32, .all = false},
-    [MSG_PROBE_ANSWER] = {"PROBE_ANSWER", 24, 40, .all = false},
+    [MSG_PROBE_ANSWER] = {"PROBE_ANSWER", 24, 48, .all = false},
     [MSG_HEARTBEAT] = {"HEARTBEAT", 16, 20, .all = false},
     [MSG_CKPT_MANIFEST] = {"CKPT_MANIFEST", 64, MSG_MANIFEST_BYTES, .all = true},
     [MSG_CKPT_WANT] = {"CKPT_WANT", 24, 24 + 8 * 65536, .all = false},

@@ -142,6 +142,7 @@ static inline uint8_t msg_reads(const struct msg_formats *f) {
 /* A wall clock: whose, and what it said. 0: not told. */
 struct msg_clock {
   uint64_t node_id, wall_ns;
+  uint64_t log_ns; /* appended later: the time that a block would have had then */
 };
 
 /* What a node says of itself. Addresses are "host:port" of plain characters, or "": they go into replies to clients. A host

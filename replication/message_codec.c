@@ -325,18 +325,24 @@ int msg_get_probe(const struct frame *f, struct msg_probe *m) {
 }
 
 int msg_put_probe_answer(struct buf *b, const struct msg_sender *s, const struct msg_probe_answer *m) {
-  uint8_t p[40];
+  uint8_t p[48];
   put_u64(p, m->id);
   put_u64(p + 8, m->mono_ns);
   put_u64(p + 16, m->commit_lsn);
   put_u64(p + 24, m->clock.node_id);
   put_u64(p + 32, m->clock.wall_ns);
-  return msg_put(b, s, MSG_PROBE_ANSWER, p, may_grow(s) && m->clock.wall_ns ? sizeof p : 24);
+  put_u64(p + 40, m->clock.log_ns);
+  return msg_put(b, s, MSG_PROBE_ANSWER, p,
+                 !may_grow(s)       ? 24
+                 : m->clock.log_ns  ? sizeof p
+                 : m->clock.wall_ns ? 40
+                                    : 24);
 }
 int msg_get_probe_answer(const struct frame *f, struct msg_probe_answer *m) {
   const uint8_t *p = f->body;
   *m = (struct msg_probe_answer){.id = get_u64(p), .mono_ns = get_u64(p + 8), .commit_lsn = get_u64(p + 16)};
-  if (f->h.body_len >= 40) m->clock = (struct msg_clock){get_u64(p + 24), get_u64(p + 32)};
+  if (f->h.body_len >= 40) m->clock = (struct msg_clock){get_u64(p + 24), get_u64(p + 32), 0};
+  if (f->h.body_len >= 48) m->clock.log_ns = get_u64(p + 40);
   return DW_OK;
 }
 

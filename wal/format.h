@@ -183,7 +183,7 @@ enum {
   NS_USERS = 4,
   NS_MEMBERS = 5,
   NS_CLUSTER = 6,     /* settings; CLUSTER_FORMAT_KEY */
-  NS_DEADLINES = 7,   /* keys by the time at which they end */
+  NS_DEADLINES = 7,   /* where keys with deadlines stand: engine/deadline.h */
   NS_AUDIT = 8,       /* hashes of it */
   NS_MERGE_RULES = 9,
   NS_MERGE_STATE = 10,
@@ -192,6 +192,9 @@ enum {
   NS_PREPARED = 13,   /* writes of several clusters, until all have them */
   NS_DATABASE_1 = 17  /* to 31: databases 1 to 15; database 0 is NS_USER */
 };
+#define DATABASES 16u
+static inline uint8_t database_ns(unsigned db) { return (uint8_t)(db ? NS_DATABASE_1 + db - 1 : NS_USER); }
+static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= NS_DATABASE_1 && ns <= database_ns(DATABASES - 1)); }
 
 /* NS_CLUSTER: u32 format (2), u32 zero, the 8 bytes that stored values with a header begin with (engine/value.h). The first
  * commit of version 2 in a cluster's log writes it. */
@@ -222,7 +225,8 @@ enum {
   EXT_USER = 3,   /* who wrote */
   EXT_ORIGIN = 4, /* another cluster's id, and the time of the write there */
   EXT_ADDED = 5,  /* puts that are sums: struct wal_added, one after the other */
-  EXT_LAST = EXT_ADDED
+  EXT_SWEPT = 6,  /* empty: no client asked for these deletes, the keys had expired or were evicted */
+  EXT_LAST = EXT_SWEPT
 };
 struct wal_ext {
   uint8_t type; /* without EXT_MUST */

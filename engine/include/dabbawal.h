@@ -171,6 +171,13 @@ typedef struct {
   size_t to_len;
 } dw_range;
 
+/* What goes first where there is more than dw_options.max_bytes. */
+typedef enum {
+  DW_EVICT_DEADLINE, /* the nearest deadline; when none is left that has one, the longest unused */
+  DW_EVICT_UNUSED    /* what was neither read nor written at the primary for longest, roughly */
+} dw_evict;
+#define DW_MAX_PREFIX_BYTES 255u
+
 typedef enum { DW_LOG_DEBUG, DW_LOG_INFO, DW_LOG_WARN, DW_LOG_ERROR } dw_log_level;
 
 /* Receives one line without a newline. Lines come one at a time and in order, from a thread that does nothing else and holds
@@ -224,6 +231,11 @@ typedef struct {
   uint64_t record_cache_bytes; /* of block_cache_bytes, for single records that were read lately; 0: half of them; 1: none */
   uint64_t token_ms;    /* default 24 h, at least a minute: so long a write's token is remembered (dw_batch_token), ... */
   uint64_t token_bytes; /* default 64 MiB: ... unless all of them take more than that: then the oldest are forgotten, but none of the last minute */
+  /* For caches: a primary DELETES keys where they and their values take more than max_bytes, down to nine tenths of it, a moment after the
+   * writes: none is refused. 0, the default: never. Give all nodes the same. docs/expiry.md */
+  dw_evict evict;
+  uint64_t max_bytes;
+  const char *max_bytes_prefix; /* only keys that begin with it count and go; up to DW_MAX_PREFIX_BYTES; NULL: all */
 } dw_options;
 
 #define DW_REGION_BYTES 32
@@ -322,6 +334,8 @@ typedef struct {
   uint32_t format_reads; /* the newest that this node reads */
   uint64_t tokens;         /* of writes that are remembered, counted some seconds ago; of more than 20,000 an estimate */
   uint64_t token_reach_ms; /* so old a token may be */
+  uint64_t expired_keys, evicted_keys; /* deleted by this node as primary, since open */
+  uint64_t measured_bytes;             /* of what counts for max_bytes, when this node last looked as primary */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
@@ -544,6 +558,25 @@ DW_API int dw_iter_valid(const dw_iter *);
 DW_API const char *dw_iter_key(const dw_iter *, size_t *klen);
 DW_API const char *dw_iter_value(const dw_iter *, size_t *vlen);
 DW_API int dw_iter_status(const dw_iter *); /* DW_OK, or why the iteration stopped */
+
+/* ---- deadlines ------------------------------------------------------------------------------ */
+
+/* Once the millisecond of its deadline is over a key is not there, for reads at any node, conditions and counters; the primary deletes
+ * it later. A plain put takes the deadline away, an add keeps it. Snapshots and iterators judge when they are made, transactions at their
+ * first read. Times are ms since the Unix epoch by the primary's clock, as commits have it: docs/semantics.md. */
+#define DW_MAX_DEADLINE_MS 9223372036854775807u
+DW_API uint64_t dw_now_ms(dw_engine *); /* as this node knows it; 0: it has never heard of a commit. Never blocks */
+
+/* dw_batch_put of a value that ends at deadline_ms, or life_ms after its commit is logged: 1 to DW_MAX_DEADLINE_MS, else DW_INVALID. To
+ * write it takes the cluster to format 2, with the errors that dw_batch_token names. */
+DW_API int dw_batch_put_until(dw_batch *, const void *key, size_t klen, const void *val, size_t vlen, uint64_t deadline_ms);
+DW_API int dw_batch_put_for(dw_batch *, const void *key, size_t klen, const void *val, size_t vlen, uint64_t life_ms);
+/* One such put alone; lsn and other errors as dw_put's. */
+DW_API int dw_put_for(dw_engine *, const dw_write_options *, const void *key, size_t klen, const void *val, size_t vlen,
+                      uint64_t life_ms, dw_lsn *lsn);
+/* dw_get, and the value's deadline, 0: it has none. The dw_value may be NULL. */
+DW_API int dw_get_deadline(dw_engine *, const dw_read_options *, const void *key, size_t klen, dw_value *, uint64_t *deadline_ms);
+DW_API uint64_t dw_iter_deadline(const dw_iter *); /* likewise; 0 also while it is not valid, and of a transaction's own writes */
 
 /* ---- exact writes (primary) ----------------------------------------------------------------- */
 

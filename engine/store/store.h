@@ -193,6 +193,12 @@ static inline int key_cmp(const void *a, size_t an, const void *b, size_t bn) {
   int c = n ? memcmp(a, b, n) : 0;
   return c ? c : (an > bn) - (an < bn);
 }
+/* Makes of a prefix the first key behind all that begin with it, and returns its length; 0: there is none. */
+static inline size_t prefix_end(uint8_t *prefix, size_t n) {
+  while (n && prefix[n - 1] == UINT8_MAX) n--;
+  if (n) prefix[n - 1]++;
+  return n;
+}
 static inline int op_key_cmp(const struct wal_op *a, const struct wal_op *b) {
   return key_cmp(a->key, a->klen, b->key, b->klen);
 }

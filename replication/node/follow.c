@@ -518,6 +518,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
   case RECV_PROBE_DONE:
     if (a->probe.clock.wall_ns)
       engine_clock_heard(n->e, a->probe.clock.node_id, a->probe.clock.wall_ns, a->probe.round_trip_ns);
+    if (a->probe.clock.log_ns) engine_log_time_heard(n->e, a->probe.clock.log_ns, a->probe.round_trip_ns);
     strong_answered(n, a->probe.id, a->probe.commit_lsn);
     relays_answer(n, a->probe.id, a->probe.commit_lsn, &a->probe.clock);
     break;

@@ -408,7 +408,7 @@ static void on_probe(struct peer *p, const struct msg_probe *probe) {
     engine_positions(n->e, &pos);
     /* It confirms nothing; nor does one that was demoted just now, of which the loop has not heard yet. */
     if (pos.fenced || pos.role != DW_PRIMARY) return;
-    const struct msg_clock clock = {n->members.self.node_id, n->env->ops->wall_ns(n->env)};
+    const struct msg_clock clock = {n->members.self.node_id, n->env->ops->wall_ns(n->env), engine_log_time(n->e)};
     shipper_probe_answer(p->ship, probe, pos.strong_lsn, &clock, node_now(n));
     shipper_commit(p->ship, pos.commit_lsn, node_now(n)); /* who asked waits for it; else it is told when convenient */
   } /* a follower without a primary knows nobody's commit_lsn: unanswered, staleness grows */

@@ -184,7 +184,7 @@ static void probe(struct sim_link *l, const struct msg_probe *p) {
   l->f->probe_wall_ns = p->wall_ns;
   l->f->probe_mono_ns = p->mono_ns;
   if (s->role == DW_PRIMARY) {
-    const struct msg_clock clock = {s->id, SIM_WALL_NS + s->sim->now};
+    const struct msg_clock clock = {s->id, SIM_WALL_NS + s->sim->now, 0};
     shipper_probe_answer(l->ship, p, s->commit, &clock, s->sim->now);
     return;
   }

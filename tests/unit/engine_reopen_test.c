@@ -168,7 +168,7 @@ static int look_long(void *arg, const char *val, size_t n) {
 
 static void *read_long(void *arg) {
   (void)arg;
-  return engine_look(e, NULL, "a", 1, look_long, NULL) == DW_OK ? &looking : NULL;
+  return engine_look(e, NULL, NS_USER, "a", 1, look_long, NULL) == DW_OK ? &looking : NULL;
 }
 
 START_TEST(a_read_that_a_failing_disk_holds_up_holds_up_nobody_else) {

@@ -215,7 +215,7 @@ static void encode_version_3(struct buf *b) {
   struct wal_pos pos = {.lsn = 77, .epoch = 5, .chain = {{1, 2, 3}}};
   must(msg_put_probe(b, &me, &(struct msg_probe){.id = 1, .mono_ns = 2, .hops = 1, .wall_ns = WALL}));
   must(msg_put_probe_answer(
-      b, &me, &(struct msg_probe_answer){.id = 1, .mono_ns = 2, .commit_lsn = 77, .clock = {NODE_ID, WALL + 1}}));
+      b, &me, &(struct msg_probe_answer){.id = 1, .mono_ns = 2, .commit_lsn = 77, .clock = {NODE_ID, WALL + 1, 0}}));
   must(msg_put_heartbeat(b, &me, &(struct msg_heartbeat){.formats = stated_formats}));
   must(msg_put_fence(b, &me,
                      &(struct msg_fence){.version_min = 1,

@@ -73,7 +73,7 @@ static void first_messages(struct buf *b) {
   struct msg_probe_answer answer = {.id = 11, .mono_ns = 12, .commit_lsn = 13};
   struct msg_heartbeat beat = {.commit_lsn = 14, .tail_lsn = 15};
   memset(data, 'x', sizeof data);
-  if (newest) probe.wall_ns = 1700, answer.clock = (struct msg_clock){5, 1800}, beat.formats = formats_;
+  if (newest) probe.wall_ns = 1700, answer.clock = (struct msg_clock){5, 1800, 1900}, beat.formats = formats_;
   ck_assert_int_eq(msg_put_hello(b, &me, &h), DW_OK);
   ck_assert_int_eq(msg_put_welcome(b, &me, &w), DW_OK);
   ck_assert_int_eq(msg_put_refuse(b, &me, &(struct msg_refuse){.code = DW_DIVERGED, .lsn = 5, .text = "no"}), DW_OK);
@@ -658,6 +658,7 @@ START_TEST(what_nodes_read_and_their_clocks_survive) {
     case MSG_PROBE_ANSWER:
       ck_assert(msg_get_probe_answer(&f, &m.answer) == DW_OK && m.answer.clock.node_id == 5);
       ck_assert_uint_eq(m.answer.clock.wall_ns, 1800);
+      ck_assert_uint_eq(m.answer.clock.log_ns, 1900);
       continue;
     default: continue;
     }

@@ -19,7 +19,7 @@ static struct msg_ack marks;
 static unsigned probes_taken, truncates_left, reads;
 static size_t max_read = 64;
 static bool answer_probes, bootstrap;
-static const struct msg_clock clock_ = {1, SIM_WALL_NS};
+static const struct msg_clock clock_ = {1, SIM_WALL_NS, 0};
 static uint64_t heard_epoch, heard_node;
 static uint64_t chunks;
 

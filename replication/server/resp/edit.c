@@ -50,7 +50,7 @@ int edit_look(struct edit *e, const uint8_t *key, size_t klen, const uint8_t **v
     return own->deleted ? DW_NOT_FOUND : DW_OK;
   }
   int rc = e->log ? exact_look(e->log, NS_USER, key, klen, keep_logged, &e->value) : note(e, key, klen);
-  if (!e->log && rc == DW_OK) rc = engine_point_look(e->point, key, klen, keep, &e->value);
+  if (!e->log && rc == DW_OK) rc = engine_point_look(e->point, NS_USER, key, klen, keep, &e->value);
   *val = e->value.data;
   *vlen = rc == DW_OK ? e->value.len : 0;
   return rc;
@@ -61,7 +61,7 @@ int edit_there(struct edit *e, const uint8_t *key, size_t klen) {
   if (own) return own->deleted ? DW_NOT_FOUND : DW_OK;
   if (e->log) return exact_look(e->log, NS_USER, key, klen, see_logged, NULL);
   int rc = note(e, key, klen);
-  return rc ? rc : engine_point_look(e->point, key, klen, see, NULL);
+  return rc ? rc : engine_point_look(e->point, NS_USER, key, klen, see, NULL);
 }
 
 int edit_put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {

@@ -29,7 +29,7 @@ struct elsewhere {
 
 bool any_large(const struct conn *c, const struct cmd *cmd, size_t count) {
   for (size_t i = 1; i <= count; i++)
-    if (engine_large_value(c->s->e, cmd->argv[i], cmd->argl[i])) return true;
+    if (engine_large_value(c->s->e, NS_USER, cmd->argv[i], cmd->argl[i])) return true;
   return false;
 }
 
@@ -101,7 +101,8 @@ static enum handled begin(struct conn *c, const struct reading *r, size_t room) 
 static size_t expected(const struct conn *c, const struct reading *r) {
   size_t room = 4096 + 64 * r->cmd->argc;
   if (!answers_values(r->name)) return room;
-  for (size_t i = 1; i < r->cmd->argc; i++) room += engine_large_value(c->s->e, r->cmd->argv[i], r->cmd->argl[i]);
+  for (size_t i = 1; i < r->cmd->argc; i++)
+    room += engine_large_value(c->s->e, NS_USER, r->cmd->argv[i], r->cmd->argl[i]);
   return room;
 }
 

@@ -160,7 +160,7 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
     if (answered && !answers(&cmd, spec->name)) continue;
     const size_t last = spec->last_key < 0 ? cmd.argc - 1 : (size_t)spec->last_key;
     for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step)
-      bytes += engine_large_value(c->s->e, cmd.argv[i], cmd.argl[i]);
+      bytes += engine_large_value(c->s->e, NS_USER, cmd.argv[i], cmd.argl[i]);
   }
   return bytes;
 }

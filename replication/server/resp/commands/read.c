@@ -69,7 +69,7 @@ unsigned gets_ahead(const struct conn *c, struct get_ahead gets[LOOK_AHEAD]) {
     n = see_get(c->in.data + at, c->in.len - at, &keys[count]);
     if (n) gets[count] = (struct get_ahead){keys[count].data, keys[count].n, n}, count++;
   }
-  engine_look_ahead(c->s->e, keys, count);
+  engine_look_ahead(c->s->e, NS_USER, keys, count);
   return count;
 }
 
@@ -105,7 +105,7 @@ static void look_ahead(const struct reading *r, size_t first) {
   size_t n = 0;
   for (size_t i = first; i < r->cmd->argc && n < LOOK_AHEAD; i++)
     keys[n++] = (struct engine_key){r->cmd->argv[i], r->cmd->argl[i]};
-  engine_look_ahead(r->e, keys, n);
+  engine_look_ahead(r->e, NS_USER, keys, n);
 }
 
 /* p: NULL for the only key. */
@@ -119,8 +119,8 @@ static int read_keys(struct engine_point *p, void *arg) {
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     if (p && i % LOOK_AHEAD == 1) look_ahead(r, i);
     r->klen = cmd->argl[i];
-    rc = p ? engine_point_look(p, cmd->argv[i], cmd->argl[i], see_value, r)
-           : engine_look(r->e, &r->ro, cmd->argv[i], cmd->argl[i], see_value, r);
+    rc = p ? engine_point_look(p, NS_USER, cmd->argv[i], cmd->argl[i], see_value, r)
+           : engine_look(r->e, &r->ro, NS_USER, cmd->argv[i], cmd->argl[i], see_value, r);
     r->hits += rc == DW_OK;
     if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r->out, r->proto, r->name, 0, DW_NOT_FOUND, NULL, 0);
   }
