@@ -205,6 +205,12 @@ static void small(struct seen *x) {
   case MSG_CKPT_INSTALLED:
     if (!msg_get_id(f, &id)) rc = msg_put_ckpt_installed(&x->again, &x->s, &id);
     break;
+  case MSG_NEWS: {
+    struct msg_news m;
+    if (!msg_get_news(f, &m)) rc = msg_put_news(&x->again, &x->s, &m);
+    break;
+  }
+  case MSG_NEWS_TAKEN: rc = msg_put_news_taken(&x->again, &x->s, msg_get_news_taken(f)); break;
   default: CHECK(false); /* of unknown type: the reader must not have let it through */
   }
   if (rc == DW_OK) same(x);

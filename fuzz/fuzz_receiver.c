@@ -69,6 +69,7 @@ static void said(struct talk *t, const struct frame *f) {
     CHECK(msg_get_probe(f, &probe) == DW_OK);
     t->probes[t->probe_count++ % 64] = probe.id;
     break;
+  case MSG_NEWS_TAKEN: CHECK(msg_get_news_taken(f) > 0); break;
   case MSG_HEARTBEAT: CHECK(msg_get_heartbeat(f, &beat) == DW_OK); break;
   case MSG_REFUSE: CHECK(msg_get_refuse(f, &refuse) == DW_OK); break;
   case MSG_CKPT_WANT: CHECK(msg_get_ckpt_want(f, &want) == DW_OK && want.count == t->incoming.count); break;
@@ -266,6 +267,7 @@ static void drive(struct talk *t) {
       break;
     }
     case RECV_MEMBERS: CHECK(a.members->count && a.members->count <= MSG_MEMBERS_MAX); break;
+    case RECV_NEWS: CHECK(a.news.len >= NEWS_HEAD_BYTES); break;
     case RECV_LOG: CHECK(a.log.text); break;
     case RECV_CLOSE:
       CHECK(t->connected || a.close.code);

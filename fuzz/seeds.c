@@ -321,6 +321,8 @@ static void one_message(unsigned type, struct buf *b, const struct msg_sender *s
     rc = msg_put_members(b, s, &all);
     break;
   }
+  case MSG_NEWS: rc = msg_put_news(b, s, &(struct msg_news){id.b, sizeof id.b}); break;
+  case MSG_NEWS_TAKEN: rc = msg_put_news_taken(b, s, 16); break;
   case MSG_PACKED: message_packed(b, s); break;
   case MSG_CKPT_FILE_END: rc = msg_put_ckpt_file_end(b, s, &(struct msg_ckpt_file_end){1, id}); break;
   case MSG_CKPT_DONE: rc = msg_put_ckpt_done(b, s, &id); break;
@@ -375,6 +377,15 @@ static void longer_messages(void) {
   CHECK(msg_put_members(&b, &s, &all) == DW_OK);
   CHECK(msg_put(&b, &s, MSG_ACK, "0123456789abcdef0123456789abcdef, and more", 42) == DW_OK);
   seed("message", "version-3", &b);
+  buf_free(&b);
+}
+
+static void news(void) {
+  struct buf b = {0};
+  add(&b, "\7\0", 2);
+  for (uint8_t i = 0; i < 5; i++)
+    CHECK(news_put(&b, &(struct news){i, i, (const uint8_t *)"jobs", (const uint8_t *)"ready", i, i}) == DW_OK);
+  seed("news", "items", &b);
   buf_free(&b);
 }
 
@@ -537,6 +548,7 @@ int main(int argc, char **argv) {
   diverged();
   manifests();
   messages();
+  news();
   packs();
   text();
   http();

@@ -23,6 +23,7 @@
 
 #include "dabbawal.h"
 #include "engine/node_settings.h"
+#include "replication/news.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 #include "wal/format.h"
@@ -78,7 +79,9 @@ enum msg_type {
   MSG_FENCE = 20,          /* candidate -> any node, instead of HELLO: what do you have, promise me an epoch, it has begun */
   MSG_FENCED = 21,         /* back */
   MSG_MEMBERS = 22,        /* p->f: who is in the cluster, and where clients find whom */
-  MSG_TYPES = 23
+  MSG_NEWS = 23,           /* p->f, if HELLO asks for it: a piece of what clients publish, news.h */
+  MSG_NEWS_TAKEN = 24,     /* f->p: bytes of that taken, opens the window */
+  MSG_TYPES = 25
 };
 #define MSG_BIT(type) (1u << (type))
 const char *msg_name(unsigned type); /* "HELLO"; "type 99" is the caller's to print: NULL */
@@ -189,6 +192,7 @@ struct msg_hello {
   struct msg_member member;      /* of the sender */
   bool rejoin; /* what it has applied beyond our history may be replaced: BOOTSTRAP instead of a refusal */
   bool hashes; /* it has files of its own to compare: hash those of a checkpoint for the manifest */
+  bool news;   /* it takes NEWS */
   uint32_t epoch_count; /* appended later; 0: an older follower, or it knows none */
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first */
   struct msg_formats formats;                /* appended later */
@@ -317,6 +321,11 @@ struct msg_heartbeat {
   struct msg_formats formats; /* appended later: a follower's, when they have changed since it said HELLO */
 };
 
+struct msg_news {
+  const uint8_t *piece;
+  size_t bytes; /* 1 to NEWS_PIECE */
+};
+
 struct msg_ckpt_want {
   struct hash128 id;
   uint32_t count;
@@ -374,6 +383,8 @@ int msg_put_ckpt_ack(struct buf *, const struct msg_sender *, const struct msg_c
 int msg_put_ckpt_installed(struct buf *, const struct msg_sender *, const struct hash128 *id);
 int msg_put_fetch(struct buf *, const struct msg_sender *, const struct msg_fetch *);
 int msg_put_members(struct buf *, const struct msg_sender *, const struct msg_members *);
+int msg_put_news(struct buf *, const struct msg_sender *, const struct msg_news *);
+int msg_put_news_taken(struct buf *, const struct msg_sender *, uint64_t bytes);
 int msg_put_fence(struct buf *, const struct msg_sender *, const struct msg_fence *);
 int msg_put_fenced(struct buf *, const struct msg_sender *, const struct msg_fenced *); /* text cut to MSG_TEXT_BYTES */
 /* A frame with the given body; for the manifest and for tests. */
@@ -397,6 +408,8 @@ int msg_get_packed(const struct frame *, struct msg_packed *);
 int msg_get_fetch(const struct frame *, struct msg_fetch *);
 int msg_get_fetched(const struct frame *, struct msg_fetched *);
 int msg_get_members(const struct frame *, struct msg_members *);
+int msg_get_news(const struct frame *, struct msg_news *);
+uint64_t msg_get_news_taken(const struct frame *); /* any number decodes */
 int msg_get_fence(const struct frame *, struct msg_fence *);
 int msg_get_fenced(const struct frame *, struct msg_fenced *);
 int msg_get_commit(const struct frame *, dw_lsn *commit_lsn);

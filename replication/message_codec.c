@@ -58,6 +58,7 @@ static void printable(char *text) {
 #define HELLO_EPOCH_BYTES 24u
 #define HELLO_REJOIN 1u
 #define HELLO_HASHES 2u
+#define HELLO_NEWS 4u
 
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
   if (m->formats.reads) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES;
@@ -67,7 +68,7 @@ static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
 
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
   uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES] = {0};
-  uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0);
+  uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   p[4] = m->role;
@@ -139,6 +140,7 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   if (f->h.body_len >= HELLO_LONG_BYTES) { /* flags that we do not know are a later version's */
     m->rejoin = get_u32(p + HELLO_FLAGS_AT) & HELLO_REJOIN;
     m->hashes = get_u32(p + HELLO_FLAGS_AT) & HELLO_HASHES;
+    m->news = get_u32(p + HELLO_FLAGS_AT) & HELLO_NEWS;
   }
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
   if (!all_zero(p + 5, 3) || !all_zero(p + 164, 4)) return bad(f, "reserved bytes are not zero");

@@ -46,6 +46,7 @@ void receiver_destroy(struct receiver *r) {
   free(r->appending.blocks);
   ckpt_receiver_free(&r->ckpt);
   wal_unpacker_free(r->unpacker);
+  news_in_free(&r->published);
   free(r->chunk_data);
   free(r);
 }
@@ -137,6 +138,7 @@ void receiver_connected(struct receiver *r, const struct receiver_position *pos,
   frame_reader_init(&r->in, 0);
   outq_free(&r->out);
   ckpt_receiver_free(&r->ckpt);
+  news_in_free(&r->published); /* its LSNs may be of another history than what is applied from here on */
   r->me = (struct msg_sender){.node_id = r->cfg.node_id, .epoch = pos->tail.epoch};
   r->pos = *pos;
   r->at = pos->tail;
@@ -170,6 +172,7 @@ void recv_hello(struct receiver *r) {
                         .resume = r->pos.resume,
                         .rejoin = recv_may_rejoin(r),
                         .hashes = r->pos.applied.lsn > 0,
+                        .news = true,
                         .formats = r->cfg.formats};
   r->told_formats = r->cfg.formats;
   if (r->pos.has_cluster) h.cluster_id = r->pos.cluster_id;
@@ -267,6 +270,12 @@ static void tell_formats(struct receiver *r) {
   recv_push(r, msg_put_heartbeat(&b, &r->me, &(struct msg_heartbeat){.formats = r->cfg.formats}), &b);
 }
 
+static void confirm_news(struct receiver *r) {
+  if (r->phase != RP_STREAMING || r->out.bytes >= RECV_ACK_ROOM || !news_in_confirm(&r->published)) return;
+  struct buf b = {0};
+  recv_push(r, msg_put_news_taken(&b, &r->me, r->published.taken), &b);
+}
+
 static void beat(struct receiver *r) {
   if (!recv_talking(r) || r->now_ns - r->beat_ns < ms(r->cfg.heartbeat_ms)) return;
   r->beat_ns = r->now_ns;
@@ -285,6 +294,7 @@ void recv_advance(struct receiver *r) {
   beat(r);
   tell_formats(r);
   recv_move_log(r);
+  confirm_news(r);
 }
 
 static uint64_t sooner(uint64_t a, uint64_t b) {
@@ -445,8 +455,17 @@ static bool next_storage(struct receiver *r, struct recv_action *a) {
   return true;
 }
 
+/* Behind all that the log needs. */
+static bool next_published(struct receiver *r, struct recv_action *a) {
+  struct buf items;
+  if (!news_in_due(&r->published, r->applied, &items)) return false;
+  *a = (struct recv_action){.type = RECV_NEWS, .news = items};
+  confirm_news(r);
+  return true;
+}
+
 bool receiver_next(struct receiver *r, struct recv_action *a) {
-  if (next_news(r, a) || next_storage(r, a) || next_commit(r, a)) return true;
+  if (next_news(r, a) || next_storage(r, a) || next_commit(r, a) || next_published(r, a)) return true;
   if (r->connect_wanted) {
     r->connect_wanted = false;
     *a = (struct recv_action){.type = RECV_CONNECT};

@@ -100,6 +100,7 @@ enum recv_action_type {
   RECV_PROBE_DONE,    /* probe.id was answered: the primary's commit_lsn */
   RECV_PROBES_LOST,   /* all probes under way are void (link lost): strong reads and relayed probes fail or ask again */
   RECV_MEMBERS,       /* the primary says who is in the cluster */
+  RECV_NEWS,          /* clients have published this there; what was written before it is applied here */
   RECV_LOG,           /* a line for the log */
   RECV_CLOSE          /* close the socket; RECV_CONNECT follows when it is time */
 };
@@ -143,6 +144,7 @@ struct recv_action {
     } install;
     dw_lsn commit_lsn;
     const struct msg_members *members;
+    struct buf news; /* items (news.h), borrowed */
     struct {
       uint64_t id;
       dw_lsn commit_lsn;

@@ -13,7 +13,8 @@ static uint32_t accepted(const struct receiver *r) {
   case RP_HANDSHAKE: return always | MSG_BIT(MSG_WELCOME);
   case RP_STREAMING:
     if (r->me.version >= MSG_VERSION_PACKED) always |= MSG_BIT(MSG_PACKED);
-    return always | MSG_BIT(MSG_BLOCKS) | MSG_BIT(MSG_COMMIT) | MSG_BIT(MSG_PROBE_ANSWER) | MSG_BIT(MSG_MEMBERS);
+    return always | MSG_BIT(MSG_BLOCKS) | MSG_BIT(MSG_COMMIT) | MSG_BIT(MSG_PROBE_ANSWER) | MSG_BIT(MSG_MEMBERS) |
+           MSG_BIT(MSG_NEWS);
   case RP_BOOTSTRAPPING:
     return always | MSG_BIT(MSG_CKPT_MANIFEST) | MSG_BIT(MSG_CKPT_CHUNK) | MSG_BIT(MSG_CKPT_FILE_END) |
            MSG_BIT(MSG_CKPT_DONE) | MSG_BIT(MSG_MEMBERS);
@@ -80,6 +81,15 @@ static int on_members(struct receiver *r, const struct frame *f) {
   return DW_OK;
 }
 
+static int on_news(struct receiver *r, const struct frame *f) {
+  struct msg_news m;
+  int rc = msg_get_news(f, &m);
+  if (rc == DW_OK) rc = news_in_piece(&r->published, m.piece, m.bytes);
+  if (rc != DW_NO_MEMORY) return rc;
+  recv_log(r, DW_LOG_ERROR, "no memory for what is published there: no more of it is heard on this connection");
+  return DW_OK;
+}
+
 static int dispatch(struct receiver *r, const struct frame *f) {
   dw_lsn lsn;
   switch (f->h.type) {
@@ -93,6 +103,7 @@ static int dispatch(struct receiver *r, const struct frame *f) {
   case MSG_CKPT_FILE_END: return recv_on_file_end(r, f);
   case MSG_CKPT_DONE: return recv_on_done(r, f);
   case MSG_MEMBERS: return on_members(r, f);
+  case MSG_NEWS: return on_news(r, f);
   case MSG_COMMIT:
     msg_get_commit(f, &lsn);
     recv_commit(r, lsn);

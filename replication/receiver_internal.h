@@ -114,6 +114,7 @@ struct receiver {
   bool fresh_changed, probes_lost, members_changed;
   struct msg_members members;
   uint64_t members_epoch; /* of the log of who sent them */
+  struct news_in published;
   struct {
     uint64_t id;
     dw_lsn commit_lsn;

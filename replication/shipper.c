@@ -70,7 +70,8 @@ void ship_accept(struct shipper *s) {
       [SHIP_HANDSHAKE] =
           MSG_BIT(MSG_HELLO) | MSG_BIT(MSG_FETCH) | MSG_BIT(MSG_FENCE) | MSG_BIT(MSG_HEARTBEAT) | MSG_BIT(MSG_REFUSE),
       [SHIP_LOCATING] = MSG_BIT(MSG_HEARTBEAT) | MSG_BIT(MSG_REFUSE),
-      [SHIP_STREAMING] = MSG_BIT(MSG_ACK) | MSG_BIT(MSG_PROBE) | MSG_BIT(MSG_HEARTBEAT) | MSG_BIT(MSG_REFUSE),
+      [SHIP_STREAMING] = MSG_BIT(MSG_ACK) | MSG_BIT(MSG_PROBE) | MSG_BIT(MSG_NEWS_TAKEN) | MSG_BIT(MSG_HEARTBEAT) |
+                         MSG_BIT(MSG_REFUSE),
       [SHIP_BOOTSTRAPPING] = MSG_BIT(MSG_CKPT_WANT) | MSG_BIT(MSG_CKPT_ACK) | MSG_BIT(MSG_CKPT_INSTALLED) |
                              MSG_BIT(MSG_HEARTBEAT) | MSG_BIT(MSG_REFUSE),
       [SHIP_FETCHING] = MSG_BIT(MSG_FETCH) | MSG_BIT(MSG_HEARTBEAT) | MSG_BIT(MSG_REFUSE),
@@ -107,6 +108,7 @@ void shipper_destroy(struct shipper *s) {
   frame_reader_free(&s->in);
   outq_free(&s->out);
   ckpt_sender_free(&s->ckpt);
+  news_out_free(&s->news);
   wal_packer_free(s->packer);
   free(s);
 }
@@ -166,6 +168,7 @@ static void advance(struct shipper *s) {
   ship_tell_commit(s);
   ship_refuse_unread(s);
   ship_tell_members(s);
+  ship_tell_news(s);
   ship_move_checkpoint(s);
 }
 

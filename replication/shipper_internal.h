@@ -65,6 +65,9 @@ struct shipper {
   const struct msg_members *members; /* the driver's */
   bool members_due;
 
+  struct news_out news;
+  bool news_went; /* a piece of it, since the log was last read */
+
   enum ship_ask locate, read, make, chunk, fetch, fence;
   struct msg_fetch fetch_msg;
   bool have_fetch;
@@ -124,6 +127,7 @@ static inline bool ship_wants_log(const struct shipper *s) { return s->want_log 
 void ship_refuse_unread(struct shipper *);
 void ship_tell_commit(struct shipper *);
 void ship_tell_members(struct shipper *);
+void ship_tell_news(struct shipper *);
 void ship_move_checkpoint(struct shipper *); /* FILE_END, DONE and the next chunk, as far as the output allows */
 
 #endif

@@ -110,6 +110,7 @@ void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t
                     const char *text, uint64_t now_ns) {
   ship_clock(s, now_ns);
   s->read = ASK_NO;
+  s->news_went = false;
   if (s->phase == SHIP_STREAMING) {
     if (rc) {
       ship_end(s, DW_CLOSED, 0, true, "can't read the log after LSN %llu: %s", (ull)s->sent.lsn,
@@ -150,6 +151,26 @@ void ship_tell_members(struct shipper *s) {
     ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
   else
     ship_push(s, &b);
+}
+
+/* ---- news ---------------------------------------------------------------------------------- */
+
+bool shipper_news(struct shipper *s, const struct news *m) {
+  return s->phase != SHIP_STREAMING || !s->hello.news || news_out_offer(&s->news, m);
+}
+
+/* One piece for each read of the log, so that neither starves the other; more only while nothing else is to be sent.
+ * Without memory it waits. */
+void ship_tell_news(struct shipper *s) {
+  const bool idle = !s->out.bytes && !ship_wants_log(s) && s->read == ASK_NO;
+  if (s->phase != SHIP_STREAMING || (s->news_went && !idle) || s->out.heap_bytes >= s->cfg.max_output_bytes) return;
+  struct msg_news m = {0};
+  struct buf b = {0};
+  m.bytes = news_out_piece(&s->news, &m.piece);
+  if (!m.bytes || outq_reserve(&s->out, 1) || msg_put_news(&b, &s->me, &m)) return;
+  ship_push(s, &b);
+  news_out_sent(&s->news, m.bytes);
+  s->news_went = true;
 }
 
 /* ---- checkpoint ---------------------------------------------------------------------------- */

@@ -527,6 +527,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
     relays_lost(n);
     break;
   case RECV_MEMBERS: members_heard(n, a->members, a->epoch); break;
+  case RECV_NEWS: herald_heard(n, &a->news); break;
   case RECV_LOG: engine_log(n->e, a->log.level, "%s", a->log.text); break;
   case RECV_CLOSE: on_close(n, a->close.code, a->close.text, a->close.retry_ns); break;
   }

@@ -134,6 +134,7 @@ static void node_pump(void *ctx) {
     if ((wake & WAKE_STRONG) || tick) strong_pump(n);
     next = follow_pump(n, wake, tick, now);
   }
+  if (wake & WAKE_NEWS) herald_pump(n);
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
   next = sooner(next, promote_pump(n, now));
@@ -168,6 +169,9 @@ static void node_free(struct node *n) {
   pthread_mutex_destroy(&n->strong_mu);
   pthread_mutex_destroy(&n->report_mu);
   pthread_mutex_destroy(&n->role_mu);
+  pthread_mutex_destroy(&n->herald.mu);
+  buf_free(&n->herald.told);
+  buf_free(&n->herald.heard);
   free(n);
 }
 
@@ -186,6 +190,7 @@ static int node_build(dw_engine *e, struct node **out) {
   pthread_mutex_init(&n->strong_mu, NULL);
   pthread_mutex_init(&n->report_mu, NULL);
   pthread_mutex_init(&n->role_mu, NULL);
+  pthread_mutex_init(&n->herald.mu, NULL);
   quorum_init(&n->quorum);
   struct transport_events events = {
       .ctx = n, .accepted = serve_accepted, .accept_failed = serve_accept_failed, .pump = node_pump, .rest = node_rest};

@@ -8,6 +8,7 @@
  *     fence         answers to candidates                              fence.c
  *     role          becoming primary, or following somebody else       change_role.c, promote.c
  *     members       who is in the cluster, told and shown              members.c
+ *     herald        what clients publish, to followers and from the primary   herald.c
  *     formats       what this node and those behind it read            formats.c
  *     ring          whom it must not follow                            ring.c
  *     look          who is the primary, if this node has lost it       look.c
@@ -21,7 +22,7 @@
  * checkpoints, checking and installing received ones), which touch nothing of the node but what their struct holds.
  *
  * The state machines decide; this layer only carries out. It keeps to the engine's locking rule by never holding a lock
- * of its own while it calls the engine: report_mu and strong_mu are leaves.
+ * of its own while it calls the engine: report_mu, strong_mu and herald.mu are leaves.
  */
 #ifndef DW_REPLICATION_NODE_H
 #define DW_REPLICATION_NODE_H
@@ -52,7 +53,7 @@
 #define EXPECTED_MAX 64u          /* shown; of more the rest is not */
 #define NODE_STEPS 64             /* actions of one machine before the others get their turn */
 
-enum { WAKE_GREW = 1, WAKE_COMMIT = 2, WAKE_APPLIED = 4, WAKE_STRONG = 8, WAKE_STOP = 16, WAKE_NOW = 32, WAKE_ROLE = 64 };
+enum { WAKE_GREW = 1, WAKE_COMMIT = 2, WAKE_APPLIED = 4, WAKE_STRONG = 8, WAKE_STOP = 16, WAKE_NOW = 32, WAKE_ROLE = 64, WAKE_NEWS = 128 };
 
 struct node;
 struct follow;
@@ -269,6 +270,14 @@ struct node {
   struct strong_wait *strong; /* strong_mu */
   bool strong_stopped;        /* strong_mu; nobody waits any more */
 
+  struct {
+    atomic_uint_fast64_t dropped;
+    pthread_mutex_t mu;     /* guards those below */
+    struct buf told, heard; /* items */
+    void (*wake)(void *arg);
+    void *arg;
+  } herald;
+
   pthread_mutex_t role_mu;
   struct role_request *asked; /* role_mu; not taken yet or under way */
 
@@ -398,6 +407,10 @@ void members_heard(struct node *, const struct msg_members *, uint64_t epoch); /
 void members_careful(struct node *, struct node_settings *); /* ours, and those that peers had: what a promotion counts with */
 void members_pump(struct node *, bool tick);                              /* renews the list and tells it, if it has changed */
 void members_status(const struct members *, dw_status *);
+
+/* herald.c: loop thread. The front end's side: herald.h */
+void herald_pump(struct node *);
+void herald_heard(struct node *, const struct buf *items);
 
 /* formats.c: loop thread */
 void formats_pump(struct node *); /* at ticks: tells what has changed. Ours stand in members.self */

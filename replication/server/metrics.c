@@ -290,6 +290,12 @@ static void front_end_metrics(struct exposition *x) {
     counter(x, "resp_writes_total", r->writes_total, "Commits of Redis clients.");
     counter(x, "resp_stale_reads_total", r->stale_total, "Reads refused because the data was too old.");
     counter(x, "resp_indoubt_writes_total", r->indoubt_total, "Writes whose answer was that they are in doubt.");
+    gauge(x, "resp_channels", r->channels, "Channels that have subscribers.");
+    gauge(x, "resp_patterns", r->patterns, "Patterns that have subscribers.");
+    counter(x, "resp_slow_subscribers_total", r->slow_subscribers_total,
+            "Subscribers disconnected: too much was unread.");
+    counter(x, "resp_messages_dropped_total", r->messages_dropped_total,
+            "Published messages dropped between nodes: too many waited.");
     command_metrics(x);
   }
   counter(x, "log_lines_lost_total", x->v->epochs.log_lines_lost, "Lines that the daemon's log did not take.");

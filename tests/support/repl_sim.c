@@ -98,6 +98,7 @@ void sim_free(struct sim *sim) {
     memlog_free(&n->log);
     ckpt_manifest_free(&n->incoming);
     for (int f = 0; f < SIM_FILES; f++) buf_free(&n->files[f]);
+    buf_free(&n->news);
     free(n);
   }
   sim->count = 0;
@@ -450,6 +451,7 @@ static bool drive_receiver(struct sim_node *n) {
   case RECV_PROBE_DONE: probe_done(n, a.probe.id, a.probe.commit_lsn, &a.probe.clock); break;
   case RECV_PROBES_LOST: n->probes_lost++; break;
   case RECV_MEMBERS: n->members = *a.members; break;
+  case RECV_NEWS: buf_append(&n->news, a.news.data, a.news.len); break;
   case RECV_LOG: break;
   case RECV_CLOSE:
     n->closes++;

@@ -52,6 +52,7 @@ struct sim_node {
 
   /* as a follower */
   struct receiver *recv;
+  struct buf news; /* all items that it has heard */
   struct sim_node *upstream;
   struct sim_link link;
   bool upstream_down; /* connecting fails */

@@ -498,6 +498,19 @@ START_TEST(the_golden_hellos_decode_to_the_stated_values) {
 }
 END_TEST
 
+START_TEST(news_has_the_golden_bytes) {
+  const struct msg_sender s = {.version = 3, .epoch = 2, .node_id = 7};
+  const struct news m = {77, 1, (const uint8_t *)"jobs", (const uint8_t *)"ready", 4, 5};
+  struct buf item = {0}, frames = {0};
+  ck_assert_int_eq(news_put(&item, &m), DW_OK);
+  ck_assert_int_eq(msg_put_news(&frames, &s, &(struct msg_news){item.data, item.len}), DW_OK);
+  ck_assert_int_eq(msg_put_news_taken(&frames, &s, item.len), DW_OK);
+  same("news", &frames);
+  buf_free(&item);
+  buf_free(&frames);
+}
+END_TEST
+
 START_TEST(the_golden_messages_of_version_3_decode_to_the_stated_values) {
   struct buf b = load("version-3");
   struct frame f;
@@ -627,6 +640,7 @@ int main(int argc, char **argv) {
   tcase_add_test(t, the_golden_node_file_marker_and_state_decode_to_the_stated_values);
   tcase_add_test(t, the_golden_hellos_decode_to_the_stated_values);
   tcase_add_test(t, the_golden_messages_of_version_3_decode_to_the_stated_values);
+  tcase_add_test(t, news_has_the_golden_bytes);
   tcase_add_test(t, a_node_file_is_of_version_2_only_while_something_is_lacking);
   tcase_add_test(t, golden_files_of_a_newer_version_are_unsupported_not_corrupt);
   suite_add_tcase(s, t);

@@ -161,6 +161,8 @@ static void later_messages(struct buf *b) {
   ck_assert_int_eq(msg_put_fence(b, &me, &ask), DW_OK);
   ck_assert_int_eq(msg_put_fenced(b, &me, &told), DW_OK);
   ck_assert_int_eq(msg_put_members(b, &me, &all), DW_OK);
+  ck_assert_int_eq(msg_put_news(b, &me, &(struct msg_news){(const uint8_t *)"piece", 5}), DW_OK);
+  ck_assert_int_eq(msg_put_news_taken(b, &me, 5), DW_OK);
 }
 
 /* Numbers that no message has are left out. */
@@ -292,6 +294,8 @@ static int decode(const struct frame *f) {
   case MSG_FENCE: return msg_get_fence(f, &m.fence);
   case MSG_FENCED: return msg_get_fenced(f, &m.fenced);
   case MSG_MEMBERS: return msg_get_members(f, &m.members);
+  case MSG_NEWS: return msg_get_news(f, &(struct msg_news){0});
+  case MSG_NEWS_TAKEN: return DW_OK;
   case MSG_PACKED: return decode_packed(f);
   default: return msg_get_id(f, &m.id);
   }
@@ -459,7 +463,7 @@ START_TEST(a_header_that_lies_is_refused_before_its_body_comes) {
   }
   h = (struct frame_header){.version = 1, .type = MSG_TYPES, .body_len = 8};
   ck_assert_int_eq(next_after(ALL, 1, &h, text, sizeof text), DW_UNSUPPORTED);
-  ck_assert_ptr_nonnull(strstr(text, "unknown message type 23"));
+  ck_assert_ptr_nonnull(strstr(text, "unknown message type 25"));
 }
 END_TEST
 

@@ -414,29 +414,24 @@ START_TEST(a_subscribed_connection_is_for_listening) {
   talk(fd, "MULTI\r\nSUBSCRIBE a\r\nEXEC\r\n",
        "+OK\r\n-ERR Command not allowed inside a transaction\r\n-EXECABORT Transaction discarded because of previous "
        "errors.\r\n");
-  char name[200];
+  char name[1025];
   memset(name, 'x', sizeof name);
   talk_send(fd, "SUBSCRIBE ");
-  talk_send_n(fd, name, 129);
-  talk(fd, "\r\n", "-ERR at most 32 subscriptions of 128 bytes\r\n");
-  for (int i = 0; i < 33; i++) {
-    char say[40], hear[80];
-    snprintf(say, sizeof say, "SUBSCRIBE c%02d\r\n", i);
-    snprintf(hear, sizeof hear, "*3\r\n$9\r\nsubscribe\r\n$3\r\nc%02d\r\n:%d\r\n", i, i + 1);
-    talk(fd, say, i < 32 ? hear : "-ERR at most 32 subscriptions of 128 bytes\r\n");
-  }
+  talk_send_n(fd, name, sizeof name);
+  talk(fd, "\r\nGET a\r\n", "-ERR a channel or a pattern has 1024 bytes at most\r\n$-1\r\n");
 }
 END_TEST
 
-/* Each change of the primary is some kilobytes to this one, who reads none of it. */
+/* Each change of the primary is some hundred kilobytes to this one, who reads none of it. */
 START_TEST(a_subscriber_that_does_not_read_is_disconnected) {
-  char address[32], say[80];
+  char address[32], say[1100], stars[1000];
   int slow, small = 4096;
+  memset(stars, '*', sizeof stars);
   snprintf(address, sizeof address, "127.0.0.1:%u", resp_server_port(server));
   ck_assert_int_eq(net_connect(address, 5000, &slow), DW_OK);
   setsockopt(slow, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
-  for (int i = 0; i < 32; i++) {
-    int n = snprintf(say, sizeof say, "PSUBSCRIBE *%.*s\r\n", i, "********************************");
+  for (int i = 0; i < 1000; i++) {
+    int n = snprintf(say, sizeof say, "PSUBSCRIBE *%.*s\r\n", i, stars);
     ck_assert_int_eq(send(slow, say, (size_t)n, MSG_NOSIGNAL), n);
   }
   talk(fd, "SUBSCRIBE +switch-master\r\n", "*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n");

@@ -73,7 +73,7 @@ void conn_drop(struct conn *c) {
   room_forget(c);
   clients_remove(c);
   if (c->work) atomic_store(&c->work->cancel, true);
-  pubsub_leave(c);
+  post_leave(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
 }
 

@@ -221,7 +221,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
                ends ? "EXECABORT Transaction discarded because of:" : "ERR", spec->name);
   } else if (c->multi && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
-  } else if (c->sub_count && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
+  } else if (c->subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
     conn_error(
         c,
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
@@ -247,6 +247,8 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   bool rejected = false;
   enum handled h;
+  if (c->subscriber && !post_collect(c))
+    return HANDLED; /* what was published before a command comes before its reply */
   c->spec = spec;
   c->answers_later = false;
   if (!c->inflight) {

@@ -170,6 +170,7 @@ void job_free(struct job *j) {
   }
   buf_free(&j->bytes);
   buf_free(&j->watched);
+  buf_free(&j->news);
   free(j);
 }
 
@@ -190,6 +191,8 @@ int job_run(struct job *j, struct edit *e) {
   struct counter_notes sums = {.n = 0};
   e->reply->len = 0;
   e->takes = 0;
+  e->job = j;
+  j->news.len = 0;
   e->sums = e->log ? &sums : NULL;
   int rc = e->log ? job_watched(j, e->log) : DW_OK;
   if (rc == DW_OK && j->array) rc = resp_array(e->reply, j->count);

@@ -14,6 +14,7 @@
 #include "replication/server/resp/overlay.h"
 
 struct edit {
+  struct job *job; /* that it is a part of; job_run sets it */
   enum resp_proto proto;
   struct buf *reply;
   dw_batch *out;              /* NULL: nothing may be written */
@@ -51,6 +52,8 @@ struct job {
   struct buf bytes;      /* what argv points into, if it is the job's own */
   struct buf watched;    /* keys that must not have changed: epoch:u64 lsn:u64 klen:u32 key */
   bool lost;             /* one has: nothing was done */
+  struct channels *channels; /* the server's */
+  struct buf news;           /* what its last run has published: for post_publish_all, once that is committed */
 };
 struct cmd job_command(const struct job *, uint32_t k);
 edit_fn edit_of(const struct cmd *); /* NULL: it is not about keys */

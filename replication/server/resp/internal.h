@@ -11,6 +11,7 @@
  *   make.c      batches of large values      prepare.c  commands that look at such before they write
  *   large.c     reads of large values        work.c     threads for what may block
  *   role.c      who may write, and who instead
+ *   post.c      published messages           channels.c who listens to what
  *   stats.c     calls, times and errors by command; SLOWLOG, LATENCY
  *   commands/   the commands themselves, each file with its own table (command.h)
  *
@@ -39,6 +40,7 @@
 #include "replication/server/resp/codec.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/cursors.h"
+#include "replication/server/resp/post.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/resp/skip.h"
 #include "replication/node/listener.h"
@@ -157,9 +159,8 @@ struct conn {
   dw_write_options write;
   dw_lsn last_lsn;
 
-  struct subscription *subs; /* commands/pubsub.c */
-  size_t sub_count;
-  size_t news_bytes; /* said since it last had nothing to read */
+  struct subscriber *subscriber; /* post.c; NULL: it has no subscriptions */
+  uint64_t behind_since_ns;      /* much has been unread since; 0: little is */
 
   struct prepared *prepared; /* prepare.c: the command at hand as another thread has carried it out; NULL: it has not */
   bool multi, multi_bad;
@@ -180,6 +181,7 @@ struct pending_write {
   dw_lsn lsn;
   char *error;         /* with rc; NULL: no memory for it */
   struct buf reply;    /* sent on DW_OK; empty: +OK */
+  bool publishes;      /* `reply` is a message (news.h), which is published in its turn */
   size_t counted;      /* of it, in the connection's queue_bytes */
   struct job *job;     /* what makes the reply; NULL: it is there */
   enum resp_proto proto;
@@ -250,6 +252,7 @@ struct work_list {
 
 struct resp_loop {
   struct resp_server *s;
+  unsigned index; /* among its loops */
   uv_loop_t uv;
   uv_async_t wake;
   uv_timer_t timer; /* runs only while somebody is in `polling` */
@@ -317,6 +320,13 @@ struct resp_server {
   struct listener listener;
   uint64_t accepts_failed;
 
+  struct {
+    struct channels *channels;
+    struct node *node; /* herald.h */
+    atomic_bool heard; /* it has something for the first loop */
+    atomic_uint_fast64_t let_go;
+  } post;
+
   struct budget memory;
   struct room room;
   struct clients clients;
@@ -351,7 +361,6 @@ void spoil_multi(struct conn *); /* the transaction will not run: EXEC says so, 
 
 /* ---- commands/role.c ------------------------------------------------------------------------------- */
 
-struct subscription;
 dw_role server_role(const struct resp_server *);
 /* The node's status, a little old unless `fresh`; valid until the loop's next call. */
 const dw_status *loop_view(struct resp_loop *, bool fresh);
@@ -361,11 +370,6 @@ void conn_reach(struct conn *, const char *address, char out[DW_ADDRESS_BYTES]);
 bool address_split(const char *address, char host[DW_ADDRESS_BYTES], int *port); /* false: no address */
 int reply_read_only(struct conn *, struct buf *out);
 int reply_fenced(struct conn *, struct buf *out, dw_lsn lsn);
-
-/* ---- commands/pubsub.c ----------------------------------------------------------------------------- */
-
-void pubsub_leave(struct conn *); /* RESET, or the connection is gone */
-size_t pubsub_patterns(const struct conn *); /* its subscriptions to patterns */
 
 /* ---- commands/session.c ---------------------------------------------------------------------------- */
 
@@ -503,6 +507,7 @@ dw_batch *batch_take(struct resp_loop *);
 void batch_done(struct resp_loop *);
 /* A reply that waits for its turn behind the queue; taken over. */
 void queue_reply(struct conn *, struct buf *reply);
+int queue_message(struct conn *, const struct news *); /* likewise a PUBLISH; copied. DW_NO_MEMORY */
 void writes_completed(struct resp_loop *); /* after a wake-up */
 
 /* ---- work.c ------------------------------------------------------------------------------- */

@@ -183,6 +183,7 @@ static void on_wake(uv_async_t *a) {
   writes_completed(l);
   work_completed(l);
   room_answer(l);
+  post_deliver(l);
   clients_close_killed(l);
   if (atomic_load(&l->s->finish)) begin_finish(l);
   if (atomic_load(&l->s->stop)) begin_stop(l);
@@ -216,6 +217,7 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   struct resp_loop *l = calloc(1, sizeof *l);
   if (!l) return dw_fail_nomem(sizeof *l);
   l->s = s;
+  l->index = s->loop_count;
   l->done_work.tail = &l->done_work.head;
   l->view = malloc(sizeof *l->view);
   int err = l->view ? uv_loop_init(&l->uv) : UV_ENOMEM;

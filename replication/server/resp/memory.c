@@ -26,7 +26,8 @@ static size_t more(size_t a, size_t b) {
 /* All that it holds but `without`. */
 static size_t size_of(const struct conn *c, const struct buf *without) {
   return (without == &c->in ? 0 : more(c->in.cap, c->in_room)) + (without == &c->out ? 0 : c->out.cap) +
-         c->out_sending + c->queue_bytes + c->room_elsewhere + (without == &c->multi_bytes ? 0 : c->multi_bytes.cap);
+         c->out_sending + c->queue_bytes + c->room_elsewhere + (without == &c->multi_bytes ? 0 : c->multi_bytes.cap) +
+         (c->subscriber ? subscriber_bytes(c->subscriber) : 0);
 }
 
 void memory_settle(struct conn *c) {

@@ -121,6 +121,8 @@ void prepare_forget(struct conn *c) {
 }
 
 static void after(struct work *w) {
+  const struct prepared *k = (struct prepared *)w;
+  if (k->rc == DW_OK && k->takes <= k->room) post_publish_all(w->c->s, &k->job->news);
   w->c->in_pinned = false;
   w->c->prepared = (struct prepared *)w; /* of one that is closing, too: freed with it */
   w->c->room_elsewhere = w->c->prepared->reply.cap + w->c->prepared->bytes;
@@ -219,6 +221,7 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
     conn_error(c, "OOM no memory for the command");
     return HANDLED;
   }
+  j->channels = c->s->post.channels;
   *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                          .job = j,
                          .writes = writes,

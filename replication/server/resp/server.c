@@ -109,11 +109,13 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 
 /* Whatever of it there is. Loops are told first, all of them: one may wait for what another one has. */
 static void server_end(struct resp_server *s) {
+  post_stop(s);
   atomic_store(&s->stop, true);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
+  channels_free(s->post.channels);
   cursors_free(&s->cursors);
   stats_free(&s->stats);
   pthread_mutex_destroy(&s->clients.mu);
@@ -130,6 +132,7 @@ static int start_all(struct resp_server *s) {
     rc = loop_create(s, &s->loops[s->loop_count]);
     if (rc == DW_OK) s->loop_count++;
   }
+  if (rc == DW_OK) rc = post_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */
   return rc;
@@ -198,6 +201,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
     m->thread_connections[i] = atomic_load(&s->loops[i]->load);
     add_counts(m, s->loops[i]);
   }
+  post_metrics(s, m);
   stats_totals(s, all);
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct command_total *k = &all[i];

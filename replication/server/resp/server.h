@@ -35,6 +35,9 @@ struct resp_metrics {
   uint64_t memory, memory_limit; /* bytes: budget.h */
   uint64_t commands_total, errors_total;
   uint64_t reads_total, hits_total, writes_total, stale_total, indoubt_total;
+  uint64_t channels, patterns;     /* that have subscribers */
+  uint64_t slow_subscribers_total; /* disconnected */
+  uint64_t messages_dropped_total; /* between nodes */
   struct {
     const char *name; /* static, lower case */
     uint64_t calls, ns, rejected, failed; /* ns: until the answer was ready, a write's commit included */

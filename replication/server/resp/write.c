@@ -47,6 +47,27 @@ void queue_reply(struct conn *c, struct buf *reply) {
   enqueue(c, p);
 }
 
+int queue_message(struct conn *c, const struct news *m) {
+  struct pending_write *p = malloc(sizeof *p);
+  if (!p) return dw_fail_nomem(sizeof *p);
+  *p = (struct pending_write){.c = c, .done = true, .publishes = true};
+  int rc = news_put(&p->reply, m);
+  if (rc)
+    free(p);
+  else
+    enqueue(c, p);
+  return rc;
+}
+
+/* Also for a client that is gone: its writes were done, too. */
+static void publish(struct conn *c, struct pending_write *p) {
+  if (p->job && p->rc == DW_OK) post_publish_all(c->s, &p->job->news);
+  if (!p->publishes) return;
+  const size_t reached = post_publish_all(c->s, &p->reply);
+  p->reply.len = 0;
+  if (!c->closing) resp_int(&p->reply, (long long)reached);
+}
+
 static void say(struct conn *c, struct pending_write *p) {
   if (p->job && p->job->lost) { /* WATCH */
     resp_nil_array(&c->out, c->proto);
@@ -76,6 +97,7 @@ static void drain(struct conn *c) {
     if (!p->next) c->queue_tail = &c->queue_head;
     c->inflight--;
     c->queue_bytes -= p->counted;
+    publish(c, p);
     if (!c->closing) say(c, p);
     pending_free(p);
     conn_unref(c);
@@ -232,6 +254,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
+  j->channels = c->s->post.channels;
   write_start(c, p, NULL, SEND_JOB);
 }
 

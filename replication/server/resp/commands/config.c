@@ -178,31 +178,6 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* ---- PUBLISH, PUBSUB: clients have nothing to say to each other here --------------------------------- */
-
-static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  resp_int(&c->out, 0);
-  return HANDLED;
-}
-
-static enum handled pubsub_numsub(struct conn *c, const struct cmd *cmd) {
-  if (!may_repeat(c, cmd, 2)) return HANDLED;
-  resp_array(&c->out, 2 * (cmd->argc - 2));
-  for (size_t i = 2; i < cmd->argc; i++) {
-    resp_bulk(&c->out, cmd->argv[i], cmd->argl[i]);
-    resp_int(&c->out, 0);
-  }
-  return HANDLED;
-}
-
-static const struct subcommand pubsub_subs[] = {
-    {"channels", -2, none, "[<pattern>]", "Nothing: clients can't publish.", 0},
-    {"numsub", -2, pubsub_numsub, "[<channel> ...]", "0 for each.", 0},
-    {"numpat", 2, cmd_publish, "", "0.", 0},
-};
-static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
-
 /* clang-format off */
 static struct cmd_spec specs[] = {
     CONTAINER("config", 0, NULL, "server", "Settings that tools ask for.", "SET takes slowlog-log-slower-than and slowlog-max-len; all else is a flag of the daemon.", &config_subcommands),
@@ -211,8 +186,6 @@ static struct cmd_spec specs[] = {
     COMMAND("cluster", -2, 0, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
     COMMAND("readonly", 1, 0, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),
     COMMAND("readwrite", 1, 0, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", SAME),
-    COMMAND("publish", 3, CMD_SENTINEL, cmd_publish, NULL, NO_KEY, "pubsub", "channel message", "Answers 0: nobody receives it.", "Clients can't publish."),
-    CONTAINER("pubsub", 0, NULL, "pubsub", "Always empty.", "Only `+switch-master` has news.", &pubsub_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(config_commands, specs);

@@ -190,6 +190,10 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
   add(b, "total_error_replies:%llu\r\ndw_commits:%llu\r\ndw_syncs:%llu\r\ndw_log_bytes:%llu\r\n",
       (unsigned long long)m.errors_total, (unsigned long long)st->commits, (unsigned long long)st->syncs,
       (unsigned long long)st->log_bytes);
+  add(b, "pubsub_channels:%llu\r\npubsub_patterns:%llu\r\n", (unsigned long long)m.channels,
+      (unsigned long long)m.patterns);
+  add(b, "client_output_buffer_limit_disconnections:%llu\r\ndw_messages_dropped:%llu\r\n",
+      (unsigned long long)m.slow_subscribers_total, (unsigned long long)m.messages_dropped_total);
 }
 
 static double seconds(const struct timeval *t) {

@@ -1,198 +1,239 @@
-/* SUBSCRIBE and PSUBSCRIBE, as far as clients of Redis' Sentinel need them: one channel has news, +switch-master, when
- * this node has learned of another primary. Clients can't publish.
+/* SUBSCRIBE, PUBLISH and their kin. How messages travel: post.h.
  *
- *   each loop's timer, while somebody there listens --> who is primary now? --changed--> one message to each that
- * listens to it
- *
- * In RESP2 a connection with subscriptions can do little else; in RESP3 all that is said here is a push, which clients
- * tell from the answers to their commands.
- *
- * Bounds: SUBS_MAX subscriptions of a connection, SUB_BYTES_MAX each; who does not read and lets OUT_NEWS_MAX of news
- * pile up is disconnected, and will ask anew.
- */
+ * In RESP2 a connection with subscriptions can do little else; in RESP3 all that is said to it here is a push, which
+ * clients tell from the answers to their commands. */
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
+#include "replication/server/resp/edit.h"
 #include "replication/server/resp/glob.h"
 #include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
 
-#define SUBS_MAX 32u
-#define SUB_BYTES_MAX 128u
-#define OUT_NEWS_MAX 65536u
+#define SUBSCRIPTIONS_MAX 262144u /* of a connection */
 
-static const char channel[] = "+switch-master";
-
-struct subscription {
-  bool pattern;
-  size_t n;
-  uint8_t name[SUB_BYTES_MAX];
-};
-
-/* ---- news ------------------------------------------------------------------------------------------ */
-
-static void send_news(struct conn *c, const struct subscription *sub, const char *text) {
-  size_t unread = c->out.len + c->out_sending;
-  if (!unread) c->news_bytes = 0;
-  resp_push(&c->out, c->proto, sub->pattern ? 4 : 3);
-  resp_bulk_str(&c->out, sub->pattern ? "pmessage" : "message");
-  if (sub->pattern) resp_bulk(&c->out, sub->name, sub->n);
-  resp_bulk_str(&c->out, channel);
-  resp_bulk_str(&c->out, text);
-  conn_said(c);
-  c->news_bytes += c->out.len + c->out_sending - unread;
-  if (c->news_bytes > OUT_NEWS_MAX) conn_drop(c);
-  conn_dirty(c);
+static struct topic_name name_at(const struct cmd *cmd, size_t i, enum topic_kind kind) {
+  return (struct topic_name){kind, cmd->argv[i], cmd->argl[i]};
 }
 
-static bool listens(const struct subscription *sub) {
-  size_t n = sizeof channel - 1;
-  return sub->pattern ? resp_glob(sub->name, sub->n, channel, n) : sub->n == n && memcmp(sub->name, channel, n) == 0;
-}
-
-/* "<name> <old ip> <old port> <new ip> <new port>" */
-static void tell(struct conn *c, const char *before, const char *now) {
-  char old_at[DW_ADDRESS_BYTES], new_at[DW_ADDRESS_BYTES], old_host[DW_ADDRESS_BYTES], new_host[DW_ADDRESS_BYTES];
-  char text[2 * DW_ADDRESS_BYTES + CLUSTER_NAME_BYTES + 32];
-  int old_port, new_port;
-  conn_reach(c, before, old_at);
-  conn_reach(c, now, new_at);
-  if (!address_split(old_at, old_host, &old_port) || !address_split(new_at, new_host, &new_port)) return;
-  snprintf(text, sizeof text, "%s %s %d %s %d", c->s->cluster_name, old_host, old_port, new_host, new_port);
-  for (size_t i = 0; i < c->sub_count && !c->closing; i++)
-    if (listens(&c->subs[i])) send_news(c, &c->subs[i], text);
-}
-
-static void watch(struct resp_loop *l) {
-  const dw_status *v = loop_view(l, true);
-  if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
-  char before[DW_ADDRESS_BYTES];
-  memcpy(before, l->watched, sizeof before);
-  memcpy(l->watched, v->primary_client, sizeof l->watched);
-  if (!before[0]) return;
-  for (struct conn *c = l->conns; c; c = c->next)
-    if (c->sub_count && !c->closing) tell(c, before, l->watched);
-}
-
-static void on_watch(uv_timer_t *t) {
-  struct resp_loop *l = t->data;
-  watch(l);
-  if (!l->subscribers) uv_timer_stop(t);
-}
-
-static void listeners_changed(struct conn *c, size_t before) {
-  struct resp_loop *l = c->l;
-  if (before && !c->sub_count) l->subscribers--;
-  if (before || !c->sub_count) return;
-  if (l->subscribers++) return;
-  memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
-  uv_timer_start(&l->watch, on_watch, c->s->opt.watch_ms, c->s->opt.watch_ms);
+static int check_name(const struct topic_name *name) {
+  if (name->n <= NEWS_CHANNEL_MAX) return DW_OK;
+  return dw_fail(DW_INVALID, "a channel or a pattern has %u bytes at most", NEWS_CHANNEL_MAX);
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------------- */
 
-static struct subscription *find(const struct conn *c, bool pattern, const uint8_t *name, size_t n) {
-  for (size_t i = 0; i < c->sub_count; i++) {
-    struct subscription *sub = &c->subs[i];
-    if (sub->pattern == pattern && sub->n == n && memcmp(sub->name, name, n) == 0) return sub;
-  }
-  return NULL;
+static size_t subscriptions(const struct conn *c) {
+  return c->subscriber ? subscriber_count(c->subscriber, TOPIC_CHANNEL) + subscriber_count(c->subscriber, TOPIC_PATTERN)
+                       : 0;
 }
 
-static void confirm(struct conn *c, const char *what, bool pattern, const uint8_t *name, size_t n) {
+/* name->bytes: NULL if it is about none. */
+static void confirm(struct conn *c, const char *what, const struct topic_name *name) {
   char word[16];
-  snprintf(word, sizeof word, "%s%s", pattern ? "p" : "", what);
+  snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : "", what);
   resp_push(&c->out, c->proto, 3);
   resp_bulk_str(&c->out, word);
-  if (name)
-    resp_bulk(&c->out, name, n);
+  if (name->bytes)
+    resp_bulk(&c->out, name->bytes, name->n);
   else
     resp_nil(&c->out, c->proto);
-  resp_int(&c->out, (long long)c->sub_count);
+  resp_int(&c->out, (long long)subscriptions(c));
 }
 
-static bool add(struct conn *c, bool pattern, const uint8_t *name, size_t n) {
-  if (find(c, pattern, name, n)) return true;
-  if (n > SUB_BYTES_MAX || c->sub_count == SUBS_MAX) {
-    conn_error(c, "ERR at most %u subscriptions of %u bytes", SUBS_MAX, SUB_BYTES_MAX);
-    return false;
-  }
-  if (!c->subs) c->subs = calloc(SUBS_MAX, sizeof *c->subs);
-  if (!c->subs) {
-    conn_error(c, "OOM no memory for the subscription");
-    return false;
-  }
-  struct subscription *sub = &c->subs[c->sub_count++];
-  *sub = (struct subscription){.pattern = pattern, .n = n};
-  memcpy(sub->name, name, n);
-  return true;
+static int add(struct conn *c, const struct topic_name *name) {
+  struct buf none = {0};
+  int rc = check_name(name);
+  if (rc == DW_OK) rc = post_join(c);
+  if (rc || subscriber_has(c->subscriber, name)) return rc;
+  if (subscriptions(c) == SUBSCRIPTIONS_MAX)
+    return dw_fail(DW_INVALID, "a connection has %u subscriptions at most", SUBSCRIPTIONS_MAX);
+  rc = memory_room(c, &none, name->n + 1); /* with those that it has */
+  return rc ? rc : subscriber_add(c->subscriber, name);
 }
 
-static enum handled subscribe(struct conn *c, const struct cmd *cmd, bool pattern) {
-  size_t before = c->sub_count;
-  for (size_t i = 1; i < cmd->argc && !c->closing; i++)
-    if (add(c, pattern, cmd->argv[i], cmd->argl[i])) confirm(c, "subscribe", pattern, cmd->argv[i], cmd->argl[i]);
-  listeners_changed(c, before);
-  return HANDLED;
-}
-
-static void drop(struct conn *c, struct subscription *sub) {
-  *sub = c->subs[--c->sub_count];
-}
-
-static enum handled unsubscribe(struct conn *c, const struct cmd *cmd, bool pattern) {
-  size_t before = c->sub_count, dropped = 0;
+static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
   if (!may_repeat(c, cmd, 1)) return HANDLED;
-  for (size_t i = 1; i < cmd->argc; i++) {
-    struct subscription *sub = find(c, pattern, cmd->argv[i], cmd->argl[i]);
-    if (sub) drop(c, sub);
-    confirm(c, "unsubscribe", pattern, cmd->argv[i], cmd->argl[i]);
+  for (size_t i = 1; i < cmd->argc && !c->closing; i++) {
+    const struct topic_name name = name_at(cmd, i, kind);
+    int rc = add(c, &name);
+    if (rc)
+      reply_rc(c, &c->out, rc, 0, dw_last_error());
+    else
+      confirm(c, "subscribe", &name);
+    conn_said(c);
   }
-  for (size_t i = c->sub_count; cmd->argc == 1 && i-- > 0;) {
-    struct subscription sub = c->subs[i];
-    if (sub.pattern != pattern) continue;
-    drop(c, &c->subs[i]);
-    confirm(c, "unsubscribe", pattern, sub.name, sub.n);
-    dropped++;
-  }
-  if (cmd->argc == 1 && !dropped) confirm(c, "unsubscribe", pattern, NULL, 0);
-  listeners_changed(c, before);
+  if (!subscriptions(c)) post_leave(c);
   return HANDLED;
 }
 
-size_t pubsub_patterns(const struct conn *c) {
-  size_t n = 0;
-  for (size_t i = 0; i < c->sub_count; i++) n += c->subs[i].pattern;
-  return n;
+/* What was published for it until then comes before the confirmation, and nothing behind that. */
+static void drop(struct conn *c, const struct topic_name *name) {
+  if (c->subscriber) subscriber_remove(c->subscriber, name);
+  if (post_collect(c)) confirm(c, "unsubscribe", name);
 }
 
-void pubsub_leave(struct conn *c) {
-  size_t before = c->sub_count;
-  c->sub_count = 0;
-  listeners_changed(c, before);
-  free(c->subs);
-  c->subs = NULL;
+static void drop_all(struct conn *c, enum topic_kind kind) {
+  uint8_t copy[NEWS_CHANNEL_MAX];
+  if (!c->subscriber || !subscriber_count(c->subscriber, kind))
+    confirm(c, "unsubscribe", &(struct topic_name){.kind = kind});
+  while (c->subscriber && subscriber_count(c->subscriber, kind)) {
+    const struct topic_name *name = subscriber_next(c->subscriber, kind, NULL);
+    memcpy(copy, name->bytes, name->n);
+    drop(c, &(struct topic_name){kind, copy, name->n});
+  }
+}
+
+static enum handled unsubscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
+  if (!may_repeat(c, cmd, 1)) return HANDLED;
+  if (cmd->argc == 1) drop_all(c, kind);
+  for (size_t i = 1; i < cmd->argc; i++) {
+    const struct topic_name name = name_at(cmd, i, kind);
+    drop(c, &name);
+  }
+  if (!subscriptions(c)) post_leave(c);
+  return HANDLED;
 }
 
 static enum handled cmd_subscribe(struct conn *c, const struct cmd *cmd) {
-  return subscribe(c, cmd, false);
+  return subscribe(c, cmd, TOPIC_CHANNEL);
 }
 static enum handled cmd_psubscribe(struct conn *c, const struct cmd *cmd) {
-  return subscribe(c, cmd, true);
+  return subscribe(c, cmd, TOPIC_PATTERN);
 }
 static enum handled cmd_unsubscribe(struct conn *c, const struct cmd *cmd) {
-  return unsubscribe(c, cmd, false);
+  return unsubscribe(c, cmd, TOPIC_CHANNEL);
 }
 static enum handled cmd_punsubscribe(struct conn *c, const struct cmd *cmd) {
-  return unsubscribe(c, cmd, true);
+  return unsubscribe(c, cmd, TOPIC_PATTERN);
 }
+
+/* ---- PUBLISH --------------------------------------------------------------------------------------- */
+
+/* Clients believe what they hear there about the primary. Other names with a sign in front are free: telephone numbers,
+ * ids below zero. */
+static bool is_sentinels(const struct news *m) {
+  static const char *const events[] = {"switch-master",
+                                       "sdown",
+                                       "odown",
+                                       "slave",
+                                       "slave-*",
+                                       "sentinel",
+                                       "sentinel-*",
+                                       "dup-sentinel",
+                                       "failover-*",
+                                       "try-failover",
+                                       "elected-leader",
+                                       "vote-for-leader",
+                                       "new-epoch",
+                                       "selected-slave",
+                                       "promoted-slave",
+                                       "convert-to-slave",
+                                       "fix-slave-config",
+                                       "config-update-from",
+                                       "redirect-to-master",
+                                       "reset-master",
+                                       "role-change",
+                                       "reboot",
+                                       "monitor",
+                                       "set",
+                                       "tilt",
+                                       "script-*",
+                                       "cmd-link*",
+                                       "pubsub-link*"};
+  static const char hello[] = "__sentinel__:hello";
+  if (m->channel_n == sizeof hello - 1 && memcmp(m->channel, hello, m->channel_n) == 0) return true;
+  if (!m->channel_n || (m->channel[0] != '+' && m->channel[0] != '-')) return false;
+  for (size_t i = 0; i < sizeof events / sizeof *events; i++)
+    if (resp_glob(events[i], strlen(events[i]), m->channel + 1, m->channel_n - 1)) return true;
+  return false;
+}
+
+static int message_of(const struct cmd *cmd, struct news *m) {
+  *m = (struct news){.channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
+  int rc = news_check(m);
+  if (rc || !is_sentinels(m)) return rc;
+  return dw_fail(DW_INVALID, "this is a channel of Sentinel: only the node itself publishes there");
+}
+
+static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
+  struct news m;
+  int rc = message_of(cmd, &m);
+  if (rc == DW_OK && c->inflight)
+    rc = queue_message(c, &m);
+  else if (rc == DW_OK)
+    resp_int(&c->out, (long long)post_publish(c->s, &m));
+  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  /* Who only publishes hears no READONLY, and would stay at a former primary, from which nothing reaches the others. */
+  if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
+  return HANDLED;
+}
+
+/* In a transaction or a script: the message stays with the job until that is committed. */
+static int edit_publish(struct edit *e, const struct cmd *cmd) {
+  struct news m;
+  if (message_of(cmd, &m)) return resp_error(e->reply, "ERR %s", dw_last_error());
+  if (e->job->news.len >= NEWS_WAITING_MAX)
+    return dw_fail(DW_INVALID, "a transaction or a script publishes %u bytes at most", NEWS_WAITING_MAX);
+  int rc = news_put(&e->job->news, &m);
+  return rc ? rc : resp_int(e->reply, (long long)channels_audience(e->job->channels, &m));
+}
+
+/* ---- PUBSUB ---------------------------------------------------------------------------------------- */
+
+static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
+  if (cmd->argc > 3) {
+    conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.", (int)cmd->argl[1],
+               (const char *)cmd->argv[1]);
+    return HANDLED;
+  }
+  const struct topic_name pattern = name_at(cmd, cmd->argc - 1, TOPIC_PATTERN);
+  struct buf names = {0};
+  int rc = check_name(&pattern);
+  const size_t n = rc ? 0 : channels_list(c->s->post.channels, cmd->argc == 3 ? &pattern : NULL, &names);
+  if (rc == DW_OK) rc = memory_room(c, &c->out, names.len);
+  if (rc)
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+  else if (resp_array(&c->out, n) == DW_OK && names.len)
+    resp_raw(&c->out, names.data, names.len);
+  buf_free(&names);
+  return HANDLED;
+}
+
+static enum handled pubsub_numsub(struct conn *c, const struct cmd *cmd) {
+  if (!may_repeat(c, cmd, 2)) return HANDLED;
+  resp_array(&c->out, 2 * (cmd->argc - 2));
+  for (size_t i = 2; i < cmd->argc; i++) {
+    const struct topic_name name = name_at(cmd, i, TOPIC_CHANNEL);
+    resp_bulk(&c->out, name.bytes, name.n);
+    resp_int(&c->out, (long long)channels_subscribers(c->s->post.channels, &name));
+  }
+  return HANDLED;
+}
+
+static enum handled pubsub_numpat(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  resp_int(&c->out, (long long)channels_topics(c->s->post.channels, TOPIC_PATTERN));
+  return HANDLED;
+}
+
+static const struct subcommand pubsub_subs[] = {
+    {"channels", -2, pubsub_channels, "[<pattern>]", "The channels that have subscribers.", 0},
+    {"numsub", -2, pubsub_numsub, "[<channel> ...]", "How many subscribers each has, without those of patterns.", 0},
+    {"numpat", 2, pubsub_numpat, "", "How many different patterns have subscribers.", 0},
+};
+static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
+
+#define LISTENS (CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL)
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("subscribe", -2, CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Only `+switch-master` has news: another primary."),
-    COMMAND("psubscribe", -2, CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
-    COMMAND("unsubscribe", -1, CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
-    COMMAND("punsubscribe", -1, CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
+    COMMAND("subscribe", -2, LISTENS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
+    COMMAND("psubscribe", -2, LISTENS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
+    COMMAND("unsubscribe", -1, LISTENS, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
+    COMMAND("punsubscribe", -1, LISTENS, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
+    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
+            "Sends a message to this node's subscribers; from a primary, to its followers' too.", "16 MiB at most. Sentinel's channels are refused."),
+    CONTAINER("pubsub", 0, NULL, "pubsub", "Who listens to what at this node.", "No shard channels.", &pubsub_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(pubsub_commands, specs);

@@ -10,7 +10,7 @@ static enum handled cmd_echo(struct conn *c, const struct cmd *cmd);
 static enum handled cmd_ping(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc > 2)
     conn_error(c, "ERR wrong number of arguments for 'ping' command");
-  else if (c->sub_count && c->proto == RESP2) { /* as Redis answers those who listen */
+  else if (c->subscriber && c->proto == RESP2) { /* as Redis answers those who listen */
     resp_array(&c->out, 2);
     resp_bulk_str(&c->out, "pong");
     resp_bulk(&c->out, cmd->argc == 2 ? cmd->argv[1] : (const uint8_t *)"", cmd->argc == 2 ? cmd->argl[1] : 0);
@@ -56,7 +56,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   txn_leave(c);
   c->named = false;
-  pubsub_leave(c);
+  post_leave(c);
   c->write = (dw_write_options){0};
   c->read = conn_default_read(c->s);
   c->proto = RESP2;

@@ -103,6 +103,7 @@ static struct job *unpack(const struct conn *c, struct found *f) {
   struct job *j = calloc(1, sizeof *j);
   if (!j) return NULL;
   j->array = true;
+  j->channels = c->s->post.channels;
   j->argv = calloc(cap, sizeof *j->argv);
   j->argl = calloc(cap, sizeof *j->argl);
   j->begin = malloc((c->multi_count + 1) * sizeof *j->begin);
@@ -172,6 +173,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   const dw_read_options ro = read_now(c);
   int rc = engine_at_point(c->s->e, &ro, keys, read_at_point, &r);
   const bool later = read_later(c, rc);
+  if (rc == DW_OK) post_publish_all(c->s, &j->news);
   if (rc && !later) reply_rc(c, &c->out, rc, 0, dw_last_error());
   if (rc == DW_OK && c->out.len) {
     resp_raw(&c->out, r.reply.data, r.reply.len);

@@ -1,0 +1,33 @@
+/* The stream of news as a follower gets it: a piece's size, what is applied, then the stream. What is handed out is
+ * valid items whose turn has come, and written again they are the stream's beginning. */
+#include "fuzz/fuzz.h"
+#include "replication/news.h"
+
+static void write_again(const struct buf *items, dw_lsn applied, struct buf *again) {
+  struct news m;
+  for (size_t at = 0; at < items->len;) {
+    CHECK(news_next(items, &at, &m) == DW_OK && news_check(&m) == DW_OK && m.lsn <= applied);
+    CHECK(news_put(again, &m) == DW_OK);
+  }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  struct feed f = {data, size};
+  struct news_in in = {0};
+  struct buf again = {0}, items;
+  const size_t most = 1u + feed_u8(&f);
+  dw_lsn applied = feed_u8(&f);
+  const uint8_t *stream = f.p;
+  for (int rc = DW_OK; rc == DW_OK && feed_left(&f); applied++) {
+    size_t n;
+    const uint8_t *piece = feed_bytes(&f, most, &n);
+    rc = news_in_piece(&in, piece, n);
+    CHECK(rc == DW_OK || rc == DW_CORRUPT);
+    if (news_in_confirm(&in)) CHECK(in.taken == (size_t)(f.p - stream));
+    if (news_in_due(&in, applied, &items)) write_again(&items, applied, &again);
+  }
+  CHECK(!again.len || memcmp(again.data, stream, again.len) == 0);
+  buf_free(&again);
+  news_in_free(&in);
+  return 0;
+}

@@ -1,0 +1,35 @@
+/* The way of published messages through a server (docs/pubsub.md).
+ *
+ *   PUBLISH, in its turn among the connection's replies --\                 /--> channels.h --> each subscriber's loop --> c->out
+ *   a job's news (EXEC, scripts), once it is committed ----+-- post_publish
+ *                                                                           \--> herald.h --> followers, their first loop, channels.h
+ *
+ * One channel has the node's own news: +switch-master. Each loop looks for another primary by its timer, while anybody there listens.
+ *
+ * A subscriber hears all or is disconnected: when more than UNREAD_MAX wait for it, a quarter of that for a minute, or more than
+ * --client-memory has room for. */
+#ifndef DW_RESP_POST_H
+#define DW_RESP_POST_H
+
+#include "replication/server/resp/channels.h"
+
+struct conn;
+struct resp_loop;
+struct resp_metrics;
+struct resp_server;
+
+int post_start(struct resp_server *); /* its loops are there. DW_NO_MEMORY */
+void post_stop(struct resp_server *); /* before they end */
+void post_metrics(struct resp_server *, struct resp_metrics *);
+
+/* Any thread. One message, or items of news.h. Return for how many subscriptions of this node they are. */
+size_t post_publish(struct resp_server *, const struct news *);
+size_t post_publish_all(struct resp_server *, const struct buf *items);
+
+/* The connection's loop. */
+int post_join(struct conn *);     /* it has a subscriber from here on. DW_NO_MEMORY */
+void post_leave(struct conn *);   /* and none from here on: its last UNSUBSCRIBE, RESET, or it is gone */
+bool post_collect(struct conn *); /* its inbox goes into c->out. False: it is disconnected */
+void post_deliver(struct resp_loop *); /* after a wake-up */
+
+#endif
