@@ -26,8 +26,8 @@ check_includes replication/server "replication/cli|tests"
 check_includes replication/server/resp "replication/cli|tests"
 check_includes replication/server/resp/commands "replication/cli|tests"
 check_includes replication/cli "tests"
-hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -vE '^engine/store/(rocksdb.c|(bulk|process).[ch])$')
-[ -z "$hits" ] || complain "rocksdb/c.h belongs to rocksdb.c, bulk.c and process.c of engine/store alone: $hits"
+hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -vE '^engine/store/(rocksdb(_[a-z]+)?.[ch]|(bulk|process).[ch])$')
+[ -z "$hits" ] || complain "rocksdb/c.h belongs to rocksdb*.c, bulk.c and process.c of engine/store alone: $hits"
 
 # The result codes stand twice, so that wal/ needs no header of engine/.
 codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]+'; }

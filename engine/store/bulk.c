@@ -39,7 +39,7 @@
 #include "engine/store/seats.h"
 #include "wal/base/status.h"
 
-#define LEVEL0_FILES 32 /* rocksdb.c says from how many on RocksDB slows writers down */
+#define LEVEL0_FILES 32 /* rocksdb_options.c says from how many on RocksDB slows writers down */
 #define FILES 2         /* that are made side by side */
 #define AHEAD 8         /* see add_items */
 #define FETCH_BYTES (128 << 10)

@@ -1,5 +1,5 @@
 /* The store: an ordered map that applies batches of the log atomically together with a marker that says
- * which boundary of the log it has applied. Two implementations: RocksDB (rocksdb.c, bulk.c and
+ * which boundary of the log it has applied. Two implementations: RocksDB (rocksdb*.c, bulk.c and
  * process.c, the only files that include rocksdb/c.h) and memory (memory.c, for simulation and tests; forgets on close what was not
  * flushed). tests/contract holds both to the same behaviour, and a third: RocksDB with recent writes in memory in front
  * of it (front.c), which is what an engine with threads uses.

@@ -1,0 +1,70 @@
+/* The inside of the store on RocksDB, for its files:
+ *
+ *   rocksdb.c          open and close, writes, single reads
+ *   rocksdb_options.c  how RocksDB is set up
+ *   rocksdb_iter.c     iterators and snapshots
+ *
+ * They share one table of operations: an iterator is reached through its store's as well as through its own. */
+#ifndef DW_STORE_ROCKSDB_INSIDE_H
+#define DW_STORE_ROCKSDB_INSIDE_H
+
+#include <limits.h>
+#include <pthread.h>
+#include <rocksdb/c.h>
+
+#include "engine/store/store.h"
+#include "wal/base/bytes.h"
+
+struct rocks {
+  struct store base;
+  rocksdb_t *db;
+  rocksdb_readoptions_t *read, *read_persisted;
+  rocksdb_writeoptions_t *write;
+  rocksdb_cache_t *cache; /* of blocks; NULL: none */
+  uint64_t cache_bytes;
+  struct buf batch, sort; /* writer's; kept between writes */
+  struct bulk *bulk;
+  size_t file_bytes;
+  bool read_only, loading, slow_batches;
+  pthread_mutex_t seen_mu; /* guards the next two */
+  uint64_t seen_version;   /* of RocksDB's files; 0: none seen yet */
+  struct wal_pos seen;     /* the marker that they have */
+  char dir[PATH_MAX];
+};
+
+static inline struct rocks *rocks_of(struct store *s) {
+  return (struct rocks *)s;
+}
+
+/* rocksdb.c */
+int rocks_fail(const char *dir, char *err); /* takes RocksDB's error text (and frees it); NULL is success */
+int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
+int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);
+
+/* rocksdb_options.c: the caller's to destroy */
+rocksdb_cache_t *rocks_cache(uint64_t bytes);
+rocksdb_options_t *rocks_options(const struct store_options *, rocksdb_cache_t *);
+rocksdb_options_t *rocks_bulk_options(void); /* of files that are made for level 0 */
+
+/* rocksdb_iter.c: store_ops */
+int rocks_iter_create(struct store *, uint8_t ns, struct store_iter **out);
+int rocks_iter_range(struct store *, uint8_t ns, const dw_range *range, struct store_iter **out);
+void rocks_iter_destroy(struct store_iter *);
+void rocks_iter_seek(struct store_iter *, const void *key, size_t klen);
+void rocks_iter_first(struct store_iter *);
+void rocks_iter_last(struct store_iter *);
+bool rocks_iter_valid(const struct store_iter *);
+void rocks_iter_next(struct store_iter *);
+void rocks_iter_prev(struct store_iter *);
+const char *rocks_iter_key(const struct store_iter *, size_t *n);
+const char *rocks_iter_value(const struct store_iter *, size_t *n);
+int rocks_iter_status(const struct store_iter *);
+struct store_iter *rocks_iter_settled(struct store_iter *it, int64_t *added);
+uint64_t rocks_iter_space(const struct store_iter *, const void *from, size_t from_n, const void *to, size_t to_n);
+int rocks_snap_create(struct store *, struct store_snap **out);
+void rocks_snap_destroy(struct store_snap *);
+int rocks_snap_marker(struct store_snap *, struct wal_pos *pos);
+int rocks_snap_look(struct store_snap *, const void *key, size_t klen, store_see_fn see, void *arg);
+int rocks_snap_iter(struct store_snap *, uint8_t ns, const dw_range *range, struct store_iter **out);
+
+#endif
