@@ -199,7 +199,9 @@ static int write_ranged(struct store *store, const struct apply_batch *b, const 
   struct newer_keys keys = {.store = store};
   struct newer_bodies made;
   int rc = newer_resolve(&keys, b->bodies, b->bodies_n, b->newer.ranged, &made);
-  if (rc == DW_OK) rc = store->ops->write(store, made.bodies, made.n, system->ops, system->n, &b->end);
+  if (rc == DW_OK)
+    rc = (made.empties ? store->ops->write_emptying : store->ops->write)(store, made.bodies, made.n, system->ops,
+                                                                         system->n, &b->end);
   newer_bodies_free(&made);
   newer_keys_free(&keys);
   return rc;
@@ -304,6 +306,7 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
   for (size_t i = 0; i < b->epochs_n; i++) epochs_add(&e->epochs, &b->epochs[i]);
   if (b->upto) e->time.stored = b->upto;
   if (b->newer.tag) format_shown(e);
+  if (b->newer.flushes) e->upkeep.key_count.next_ns = 0;
 }
 
 void format_shown(dw_engine *e) {

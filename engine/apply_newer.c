@@ -13,12 +13,21 @@
 #include "engine/store/treap.h"
 #include "wal/base/status.h"
 
+/* A database that has so much is not deleted key by key. */
+#define MUCH_KEYS 10000u
+#define MUCH_BYTES (1u << 20)
+
+static bool is_flush(const struct wal_op *op) {
+  return op->type == OP_DELETE_RANGE && ns_is_database(op->key[0]) && op->klen == 2 && !op->key[1] && op->vlen == 1;
+}
+
 int newer_look(struct newer *w, const struct store_body *bodies, size_t first, size_t n) {
   for (size_t i = first; i < n; i++) {
     size_t off = 0;
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
       if (op.type == OP_DELETE_RANGE) w->ranged = i + 1;
+      w->flushes |= is_flush(&op);
       int rc = format_key_is(&op) ? format_key_read(op.val, op.vlen, &w->tag) : DW_OK;
       if (rc) return rc;
     }
@@ -144,6 +153,44 @@ static int resolve_range(struct resolving *r, const struct wal_op *op) {
   return rc ? rc : add_body(r->out, NULL, r->out->deletes.len - at, ops);
 }
 
+/* ---- all of a database --------------------------------------------------------------------- */
+
+/* What was deleted or overwritten counts, too, as long as files have it: its space is to come back as well. */
+static int holds_much(struct store *store, uint8_t ns, bool *much) {
+  static const uint8_t end[] = {0xff, 0xff, 0xff, 0xff};
+  struct store_iter *it;
+  int64_t added;
+  size_t keys = 0, bytes = 0, klen, vlen;
+  int rc = store->ops->iter_create(store, ns, &it);
+  if (rc) return rc;
+  const struct store_iter *files = it->ops->iter_settled(it, &added);
+  *much = files->ops->iter_space(files, "", 0, end, sizeof end) >= MUCH_BYTES;
+  if (!*much) it->ops->iter_first(it);
+  for (; !*much && it->ops->iter_valid(it); it->ops->iter_next(it)) {
+    it->ops->iter_key(it, &klen);
+    it->ops->iter_value(it, &vlen);
+    bytes += klen + vlen;
+    *much = ++keys >= MUCH_KEYS || bytes >= MUCH_BYTES;
+  }
+  rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+/* Leaves the store's keys to the store, if that is cheaper: `record` is the operation as it stands in its body. */
+static int pass_flush(struct resolving *r, const struct wal_op *op, const uint8_t *record, size_t n) {
+  const struct key from = {op->key, op->klen}, to = {op->val, op->vlen};
+  const struct treap_node *gone = treap_find(r->keys->gone, from.p, from.n);
+  struct store *store = r->keys->store;
+  bool much = false;
+  if (!store || !store->ops->write_emptying || (gone && cmp(end_of(gone), to) >= 0)) return DW_OK;
+  int rc = holds_much(store, from.p[0], &much);
+  if (rc || !much) return rc;
+  r->out->empties = true;
+  rc = add_body(r->out, record, n, 1);
+  return rc ? rc : note_gone(r, from, to);
+}
+
 /* ---- a batch ------------------------------------------------------------------------------- */
 
 static int resolve_body(struct resolving *r, const struct store_body *b) {
@@ -158,6 +205,7 @@ static int resolve_body(struct resolving *r, const struct store_body *b) {
       continue;
     }
     rc = add_body(r->out, b->data + from, at - from, ops);
+    if (rc == DW_OK && is_flush(&op)) rc = pass_flush(r, &op, b->data + at, off - at);
     if (rc == DW_OK) rc = resolve_range(r, &op);
     from = off;
     ops = 0;

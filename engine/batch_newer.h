@@ -14,7 +14,7 @@
 int batch_put_in(dw_batch *, uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen);
 int batch_delete_in(dw_batch *, uint8_t ns, const void *key, size_t klen);
 /* What is there in the namespace when it is applied, and what the batch itself has put before; NULL is all of it. For many keys
- * use several: each is applied in one piece, as a delete for every key. */
+ * use several: each is applied in one piece, as a delete for every key, unless it is all of a database (apply_newer.h). */
 int batch_delete_range(dw_batch *, uint8_t ns, const dw_range *);
 /* tag: the cluster's, not 0. From now on the batch can be written there only. */
 int batch_put_head(dw_batch *, uint64_t tag, uint8_t ns, const void *key, size_t klen, const struct value_head *,

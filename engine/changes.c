@@ -10,6 +10,7 @@
 #define FIRST_CHANGES 256u
 #define FIRST_BYTES 16384u
 #define NONE UINT64_MAX
+#define RANGES_COMPARED 64u
 
 struct changes {
   size_t max_bytes;
@@ -98,9 +99,24 @@ static bool fits(const struct changes *t, uint32_t n) {
   return t->cap && t->end - t->first < t->cap && n <= t->room && place_for(t, n) + n - t->tail <= t->room;
 }
 
+/* Each search passes all ranges. So one that is deleted again and again, as by FLUSHDB, is linked once. */
+static void unlink_same_range(struct changes *t, const struct change *c) {
+  uint64_t *link = &t->ranges;
+  for (unsigned i = 0; i < RANGES_COMPARED && *link != NONE && *link >= t->first; i++) {
+    struct change *old = change_at(t, *link);
+    if (old->klen == c->klen && old->vlen == c->vlen &&
+        memcmp(bytes_at(t, old->at), bytes_at(t, c->at), bytes_of(c)) == 0) {
+      *link = old->older;
+      return;
+    }
+    link = &old->older;
+  }
+}
+
 static void link_in(struct changes *t, uint64_t number) {
   struct change *c = change_at(t, number);
   uint64_t *from = c->type == OP_DELETE_RANGE ? &t->ranges : &t->buckets[c->hash % t->cap];
+  if (c->type == OP_DELETE_RANGE) unlink_same_range(t, c);
   c->older = *from;
   *from = number;
 }

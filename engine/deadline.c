@@ -12,6 +12,20 @@ int deadline_announce(struct exact_view *v, dw_batch *out, uint8_t ns, const voi
   return rc == DW_NOT_FOUND ? batch_put_in(out, NS_DEADLINES, hint, sizeof hint, NULL, 0) : rc;
 }
 
+static int see_hint(void *arg, const char *val, size_t n) {
+  (void)arg, (void)val, (void)n;
+  return DW_OK;
+}
+
+bool deadline_announced(dw_engine *e, uint8_t ns, const void *key) {
+  const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
+  return deadline_tag(e) && engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK;
+}
+
+uint64_t deadline_tag(const dw_engine *e) {
+  return atomic_load_explicit(&e->value_tag, memory_order_acquire);
+}
+
 int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,
                  size_t vlen, uint64_t deadline_ms) {
   const struct value_head head = {.deadline_ms = deadline_ms};

@@ -52,6 +52,7 @@
 #include "engine/group_hold.h"
 #include "engine/held.h"
 #include "engine/identity.h"
+#include "engine/key_count.h"
 #include "engine/log_queue.h"
 #include "engine/primary_clock.h"
 #include "engine/store/readers.h"
@@ -107,7 +108,8 @@ struct reopen {
 /* key_count.c's; mu. */
 struct key_count {
   bool known;
-  uint64_t keys;
+  uint64_t keys; /* of all databases */
+  struct database_count databases[DATABASES];
   dw_lsn applied;  /* as it was when they were counted... */
   const void *of;  /* ... in this store; only compared */
   uint64_t next_ns;

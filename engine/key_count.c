@@ -21,6 +21,7 @@
 #include <time.h>
 
 #include "engine/internal.h"
+#include "engine/value.h"
 #include "wal/base/status.h"
 
 #define SPANS 64u
@@ -50,6 +51,10 @@ struct survey {
   struct edge edge[SPANS + 1]; /* span i: from edge i to edge i + 1, the last one to the end */
   uint64_t space[SPANS];
   uint32_t spans;
+  uint64_t tag;
+  struct sample {
+    double keys, ending, deadlines_ms; /* walked through; those with a deadline, and the sum of these */
+  } seen;
 };
 
 static uint64_t space_between(const struct survey *s, const struct edge *a, const struct edge *b) {
@@ -119,7 +124,12 @@ static bool walk(struct survey *s, const struct edge *to, uint64_t max_keys, siz
     const char *key = ops->iter_key(s->it, &klen);
     if (to && key_cmp(key, klen, to->key, to->n) >= 0) return true;
     if (*keys == max_keys || bytes >= max_bytes || atomic_load(s->stop)) return false;
-    ops->iter_value(s->it, &vlen);
+    const char *val = ops->iter_value(s->it, &vlen);
+    struct value_head head = {0};
+    if (value_tagged(s->tag, val, vlen)) value_head_get(s->tag, val, vlen, &head);
+    s->seen.keys++;
+    s->seen.ending += head.deadline_ms != 0;
+    s->seen.deadlines_ms += (double)(head.deadline_ms & INT64_MAX);
     bytes += klen + vlen;
     s->read += klen + vlen;
     ++*keys;
@@ -168,6 +178,7 @@ static double estimate(struct survey *s) {
   s->spans = 1;
   s->space[0] = space_between(s, &s->edge[0], &s->edge[1]);
   if (s->space[0]) {
+    s->seen = (struct sample){0}; /* the first keys do not speak for all */
     divide(s);
     return count_spans(s);
   }
@@ -187,7 +198,7 @@ static uint64_t count(struct survey *s) {
   return all > (double)keys ? (uint64_t)all : keys;
 }
 
-int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
+static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
   struct survey *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->stop = stop;
@@ -195,7 +206,12 @@ int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t
   int rc = store->ops->iter_create(store, ns, &it);
   if (rc == DW_OK) {
     s->it = it;
-    *keys = count(s);
+    s->tag = store_value_tag(store);
+    *out = (struct database_count){.keys = count(s)};
+    if (s->seen.ending > 0) {
+      out->ending = (uint64_t)((double)out->keys * s->seen.ending / s->seen.keys);
+      out->mean_deadline_ms = (uint64_t)(s->seen.deadlines_ms / s->seen.ending);
+    }
     rc = it->ops->iter_status(it);
     it->ops->iter_destroy(it);
   }
@@ -203,7 +219,29 @@ int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t
   return rc == DW_OK && atomic_load(stop) ? dw_fail(DW_CLOSED, "the count was given up") : rc;
 }
 
+int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
+  struct database_count found = {0};
+  int rc = survey(store, ns, stop, &found);
+  if (rc == DW_OK) *keys = found.keys;
+  return rc;
+}
+
 /* ---- the engine's ---------------------------------------------------------------------------- */
+
+int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
+  struct store_ref *ref = store_ref_get(e);
+  int rc = key_count(ref->store, ns, stop, keys);
+  store_ref_put(ref);
+  return rc;
+}
+
+bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
+  pthread_mutex_lock(&e->mu);
+  const bool known = e->upkeep.key_count.known;
+  memcpy(out, e->upkeep.key_count.databases, sizeof e->upkeep.key_count.databases);
+  pthread_mutex_unlock(&e->mu);
+  return known;
+}
 
 /* Of this thread: on a busy machine a moment's work takes long. */
 static uint64_t cpu_ns(void) {
@@ -231,12 +269,19 @@ void key_count_step(dw_engine *e) {
   uint64_t keys = 0;
   if (due) {
     const uint64_t cpu = cpu_ns();
-    int rc = key_count(ref->store, NS_USER, &e->stop_asking, &keys);
+    const unsigned databases = store_value_tag(ref->store) ? DATABASES : 1; /* format 1 has no others */
+    struct database_count found[DATABASES] = {0};
+    int rc = DW_OK;
+    for (unsigned db = 0; rc == DW_OK && db < databases; db++) {
+      rc = survey(ref->store, database_ns(db), &e->stop_asking, &found[db]);
+      keys += found[db].keys;
+    }
     const uint64_t now = engine_now_ns(e);
     pthread_mutex_lock(&e->mu);
     k->next_ns = now + (rc ? RETRY_NS : rest_ns(cpu_ns() - cpu, now - start));
     if (rc == DW_OK) {
       k->keys = keys;
+      memcpy(k->databases, found, sizeof found);
       k->applied = applied;
       k->of = ref->store;
       k->known = true;

@@ -18,9 +18,9 @@
  * it is emptied, they get them, and the part new ones.
  *
  * Checkpoints and flushes have everything put into the store first. Many operations that are larger than a part
- * (catching up, replay) and system operations go straight through, behind what is in front. One large commit does not:
- * its file takes tenths of a second, in which all others would wait. An empty part gets room for it, until it is
- * emptied.
+ * (catching up, replay), system operations and what empties a namespace go straight through, behind what is in front.
+ * One large commit does not: its file takes tenths of a second, in which all others would wait. An empty part gets room
+ * for it, until it is emptied.
  *
  * After a crash nothing is different: what no file holds yet, memtable or not, is replayed from the log, from the
  * marker on that the files have.
@@ -260,22 +260,38 @@ static int settle(struct front *f) {
 
 /* ---- store_ops ----------------------------------------------------------------------------- */
 
-/* The file, if there is one, else the rest. mu held; dropped and retaken. */
-static int write_through(struct front *f, struct store_file *file, const struct store_body *bodies, size_t n,
-                         const struct wal_op *system, size_t n_system, const struct wal_pos *marker) {
+/* What goes straight through: the file, if there is one, else the rest. */
+struct through {
+  const struct store_body *bodies;
+  size_t n;
+  const struct wal_op *system;
+  size_t n_system;
+  bool empties;
+  struct store_file *file;
+};
+
+static int send_through(struct front *f, const struct through *t, const struct wal_pos *marker) {
+  if (t->file) return f->under->ops->take(f->under, t->file, marker);
+  if (t->empties)
+    return f->under->ops->write_emptying(under_with_tag(f), t->bodies, t->n, t->system, t->n_system, marker);
+  return write_under(f, t->bodies, t->n, t->system, t->n_system, marker);
+}
+
+/* mu held; dropped and retaken. */
+static int write_through(struct front *f, const struct through *t, const struct wal_pos *marker) {
   int rc = settle(f);
   if (rc) {
-    if (file) f->under->ops->drop(file);
+    if (t->file) f->under->ops->drop(t->file);
     return rc;
   }
   while (f->busy) pthread_cond_wait(&f->moved, &f->mu); /* the part is being emptied; we write, so no other fills */
   f->busy = true;
   atomic_fetch_add(&f->sent, 1);
   pthread_mutex_unlock(&f->mu);
-  const bool stale = f->cache && (file || n); /* nothing hides what is cached: it has to go first */
-  if (stale) store_cache_close(f->cache, file ? NULL : bodies, n);
+  const bool stale = f->cache && (t->file || t->n); /* nothing hides what is cached: it has to go first */
+  if (stale) store_cache_close(f->cache, t->file || t->empties ? NULL : t->bodies, t->n);
   if (f->scans) scans_close(f->scans);
-  rc = file ? f->under->ops->take(f->under, file, marker) : write_under(f, bodies, n, system, n_system, marker);
+  rc = send_through(f, t, marker);
   if (stale) store_cache_open(f->cache);
   if (f->scans) scans_open(f->scans);
   pthread_mutex_lock(&f->mu);
@@ -317,7 +333,7 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
   int rc = DW_OK;
   if (!small || f->rc) {
     note_bodies(f, bodies, n);
-    rc = write_through(f, NULL, bodies, n, system, n_system, marker);
+    rc = write_through(f, &(struct through){bodies, n, system, n_system, .empties = false}, marker);
   } else {
     struct part *p = f->active;
     const bool sorted = p->count >= f->sort_from; /* or about to be */
@@ -326,6 +342,16 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
     f->end = *marker;
     f->written++;
   }
+  pthread_mutex_unlock(&f->mu);
+  return rc;
+}
+
+static int front_write_emptying(struct store *s, const struct store_body *bodies, size_t n, const struct wal_op *system,
+                                size_t n_system, const struct wal_pos *marker) {
+  struct front *f = front_of(s);
+  note_bodies(f, bodies, n);
+  pthread_mutex_lock(&f->mu);
+  int rc = write_through(f, &(struct through){bodies, n, system, n_system, .empties = true}, marker);
   pthread_mutex_unlock(&f->mu);
   return rc;
 }
@@ -348,7 +374,7 @@ static struct store_file *front_make(struct store *s, const struct store_body *b
 static int front_take(struct store *s, struct store_file *file, const struct wal_pos *marker) {
   struct front *f = front_of(s);
   pthread_mutex_lock(&f->mu);
-  int rc = write_through(f, file, NULL, 0, NULL, 0, marker);
+  int rc = write_through(f, &(struct through){.file = file}, marker);
   pthread_mutex_unlock(&f->mu);
   return rc;
 }
@@ -471,7 +497,7 @@ static void front_close(struct store *s) {
     crew_leave();
     pthread_mutex_lock(&f->mu);
     if (settle(f) == DW_OK && large_values_changes(f->large) != f->large_saved)
-      (void)write_through(f, NULL, NULL, 0, NULL, 0, &f->end);
+      (void)write_through(f, &(struct through){0}, &f->end);
     pthread_mutex_unlock(&f->mu);
   }
   front_free(f);
@@ -527,6 +553,7 @@ static const struct store_ops front_ops = {
     .open = front_open,
     .close = front_close,
     .write = front_write,
+    .write_emptying = front_write_emptying,
     .takes_now = front_takes_now,
     .make = front_make,
     .take = front_take,

@@ -8,9 +8,10 @@
 /* Neither found nor deleted here: the files have to say. */
 #define ASK_FILES (-1)
 
-/* What the engine keeps there for itself it reads once. */
+/* What the engine keeps there for itself it reads once, but for the hints of deadline.h. */
 static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
-  return f->cache && klen && *(const uint8_t *)key == NS_USER;
+  const uint8_t *ns = key;
+  return f->cache && klen && (ns_is_database(*ns) || *ns == NS_DEADLINES);
 }
 
 /* In what is in front, then in the cache: DW_NOT_FOUND (deleted), what `see` returns, or ASK_FILES. In this order: a

@@ -158,6 +158,8 @@ static int fast_batch(struct rocks *r, const struct store_body *bodies, size_t n
 static void batch_op(rocksdb_writebatch_t *wb, const struct wal_op *op) {
   if (op->type == OP_PUT) {
     rocksdb_writebatch_put(wb, (const char *)op->key, op->klen, (const char *)op->val, op->vlen);
+  } else if (op->type == OP_DELETE_RANGE) { /* all of a namespace; why in one byte: HINT_INSERTS */
+    rocksdb_writebatch_delete_range(wb, (const char *)op->key, 1, (const char *)op->val, 1);
   } else {
     rocksdb_writebatch_delete(wb, (const char *)op->key, op->klen);
   }
@@ -284,6 +286,39 @@ static int rocks_write(struct store *s, const struct store_body *bodies, size_t 
   return rc;
 }
 
+/* A bit for each namespace. */
+static uint32_t emptied_by(const struct store_body *bodies, size_t n) {
+  uint32_t spaces = 0;
+  for (size_t i = 0; i < n; i++) {
+    size_t off = 0;
+    struct wal_op op;
+    while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK)
+      if (op.type == OP_DELETE_RANGE) spaces |= 1u << op.key[0] % 32;
+  }
+  return spaces;
+}
+
+/* Record by record: their order counts, and the bytes of a range are not RocksDB's. */
+static int rocks_write_emptying(struct store *s, const struct store_body *bodies, size_t n, const struct wal_op *system,
+                                size_t n_system, const struct wal_pos *pos) {
+  struct rocks *r = rocks_of(s);
+  rocksdb_writebatch_t *wb = NULL;
+  uint8_t marker[STORE_MARKER_BYTES];
+  char *err = NULL;
+  if (r->read_only) return fail_read_only(r, "write");
+  if (!process_enter()) return DW_CLOSED;
+  store_marker_make(s, pos, marker);
+  int rc = store_check_system_ops(system, n_system);
+  if (rc == DW_OK) rc = room_for(2 * bytes_of(bodies, n));
+  if (rc == DW_OK) rc = slow_batch(bodies, n, system, n_system, marker, &wb);
+  if (rc == DW_OK) {
+    reclaim_write(r, wb, emptied_by(bodies, n), &err);
+    rocksdb_writebatch_destroy(wb);
+  }
+  process_leave();
+  return rc ? rc : rocks_fail(r->dir, err);
+}
+
 /* ---- open and close ------------------------------------------------------------------------ */
 
 static void rocks_free(struct rocks *r) {
@@ -357,6 +392,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     rocks_free(r);
     return rc;
   }
+  reclaim_open(r);
   *out = &r->base;
   return DW_OK;
 }
@@ -396,6 +432,7 @@ static int rocks_flush(struct store *s, bool wait) {
 static void rocks_close(struct store *s) {
   if (!s) return;
   struct rocks *r = rocks_of(s);
+  reclaim_close(r);
   if (!r->read_only) (void)rocks_flush(s, true);
   process_close(r->db);
   rocks_free(r);
@@ -500,6 +537,7 @@ static const struct store_ops rocks_ops = {
     .open = rocks_open,
     .close = rocks_close,
     .write = rocks_write,
+    .write_emptying = rocks_write_emptying,
     .make = rocks_make,
     .take = rocks_take,
     .drop = bulk_drop,

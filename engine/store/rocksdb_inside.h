@@ -3,6 +3,7 @@
  *   rocksdb.c          open and close, writes, single reads
  *   rocksdb_options.c  how RocksDB is set up
  *   rocksdb_iter.c     iterators and snapshots
+ *   rocksdb_reclaim.c  the space of namespaces that were emptied
  *
  * They share one table of operations: an iterator is reached through its store's as well as through its own. */
 #ifndef DW_STORE_ROCKSDB_INSIDE_H
@@ -12,8 +13,19 @@
 #include <pthread.h>
 #include <rocksdb/c.h>
 
+#include "engine/crew.h"
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
+
+/* rocksdb_reclaim.c's. */
+struct reclaim {
+  pthread_mutex_t mu; /* guards the next three, and what the store notes of them */
+  uint32_t spaces;    /* a bit for each namespace that is to be merged */
+  uint64_t sequence;  /* RocksDB's, when the last one was emptied */
+  bool joined;        /* the crew */
+  atomic_bool stop;
+  struct crew_job job;
+};
 
 struct rocks {
   struct store base;
@@ -24,6 +36,7 @@ struct rocks {
   uint64_t cache_bytes;
   struct buf batch, sort; /* writer's; kept between writes */
   struct bulk *bulk;
+  struct reclaim reclaim;
   size_t file_bytes;
   bool read_only, loading, slow_batches;
   pthread_mutex_t seen_mu; /* guards the next two */
@@ -45,6 +58,12 @@ int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_
 rocksdb_cache_t *rocks_cache(uint64_t bytes);
 rocksdb_options_t *rocks_options(const struct store_options *, rocksdb_cache_t *);
 rocksdb_options_t *rocks_bulk_options(void); /* of files that are made for level 0 */
+
+/* rocksdb_reclaim.c */
+void reclaim_open(struct rocks *); /* goes on with what was left undone */
+void reclaim_close(struct rocks *);
+/* rocksdb_write, of a batch that empties these namespaces, a bit for each. */
+void reclaim_write(struct rocks *, rocksdb_writebatch_t *, uint32_t spaces, char **err);
 
 /* rocksdb_iter.c: store_ops */
 int rocks_iter_create(struct store *, uint8_t ns, struct store_iter **out);

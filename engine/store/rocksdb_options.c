@@ -41,8 +41,11 @@ static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
 /* A memtable is a skip list. An insertion goes by where the last one went only with this option: then a key near
  * the last one, as in a sorted batch, needs two or three comparisons in place of twenty, and the marker, which is
  * written with each batch, always lands beside its predecessor. One hint for each prefix, and the prefix is the
- * namespace. */
-#define HINT_INSERTS "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.1"
+ * namespace and one byte more.
+ *
+ * Ranges have a skip list of their own, but RocksDB 7.8 uses the same hints for both, and loses records by that. So a
+ * range begins with the namespace alone, which is too short to get a hint. */
+#define HINT_INSERTS "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2"
 /* rocks_close flushes; where the process exits nobody waits for that. */
 #define FLUSH_NOT_AT_END "avoid_flush_during_shutdown=true"
 

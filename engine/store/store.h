@@ -41,8 +41,8 @@ struct store_options {
   bool force_slow_batches;    /* for tests: RocksDB batches are built record by record, see rocksdb.c */
 };
 
-/* Piece of a batch: the body of one commit, or a part of it, already validated (payload_validate). No store knows ranges:
- * apply_newer.h makes deletes of them. */
+/* Piece of a batch: the body of one commit, or a part of it, already validated (payload_validate). Ranges are for `write_emptying`
+ * alone: apply_newer.h makes deletes of all others. */
 struct store_body {
   const uint8_t *data;
   size_t n;
@@ -83,6 +83,11 @@ struct store_ops {
    * that is not valid and goes on; RocksDB takes no more writes then. */
   int (*write)(struct store *, const struct store_body *, size_t n, const struct wal_op *system, size_t n_system,
                const struct wal_pos *marker);
+  /* As `write`, of bodies that also have ranges, each all of a namespace below 32. It costs the same however many keys they have, but
+   * more than a few thousand deletes; their space comes back by itself, once no iterator or snapshot has them. NULL: there is no
+   * such way. */
+  int (*write_emptying)(struct store *, const struct store_body *, size_t n, const struct wal_op *system, size_t n_system,
+                        const struct wal_pos *marker);
   /* Would a write of so many bytes be in memory at once? Else it waits until earlier ones are in files. Never blocks.
    * NULL: always. */
   bool (*takes_now)(struct store *, size_t bytes);
