@@ -116,23 +116,18 @@ int cli_status(int argc, char **argv) {
 /* In use or not. */
 static int checksum_dir(const char *dir) {
   dw_engine *e = NULL;
-  dw_iter *it = NULL;
-  dw_status *s = malloc(sizeof *s);
+  dw_lsn lsn;
   struct hash128 hash;
   uint64_t records;
   char hex[33];
-  int rc = s ? dw_open_read_only(dir, NULL, &e) : dw_fail_nomem(sizeof *s);
-  if (rc == DW_OK) rc = dw_iter_create(e, NULL, &it);
-  if (rc == DW_OK) rc = records_hash(it, NULL, &records, &hash);
+  int rc = dw_open_read_only(dir, NULL, &e);
+  if (rc == DW_OK) rc = records_hash(e, NULL, NULL, &records, &lsn, &hash);
   if (rc == DW_OK) {
-    (void)dw_status_get(e, s);
     hash128_hex(&hash, hex);
-    printf("%llu %llu %s\n", (unsigned long long)records, (unsigned long long)s->applied_lsn, hex);
+    printf("%llu %llu %s\n", (unsigned long long)records, (unsigned long long)lsn, hex);
   }
   const int code = rc ? cli_fail("checksum", daemon_exit_code(rc), "%s", dw_last_error()) : EXIT_OK;
-  dw_iter_destroy(it);
   (void)dw_close(e);
-  free(s);
   return code;
 }
 

@@ -1,28 +1,53 @@
 /* See records_hash.h. */
 #include "replication/server/records_hash.h"
 
+#include "engine/engine.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
-/* Each record counts as: key length and value length (u64, little endian), key, value. */
-static void hash_record(struct hash_stream *h, const dw_iter *it) {
+/* Each record counts as, little endian:
+ *
+ *   klen:u32 database:u32 vlen:u32 ends:u32 [deadline:u64, if ends is 1] key value
+ *
+ * In database 0 and without a deadline that is what releases that know neither hash. */
+static void hash_record(struct hash_stream *h, unsigned db, const dw_iter *it) {
   size_t kn, vn;
   const char *key = dw_iter_key(it, &kn), *val = dw_iter_value(it, &vn);
-  uint8_t lens[16];
-  put_u64(lens, kn);
-  put_u64(lens + 8, vn);
-  hash_stream_update(h, lens, sizeof lens);
+  const uint64_t deadline_ms = dw_iter_deadline(it);
+  uint8_t head[24];
+  put_u32(head, (uint32_t)kn);
+  put_u32(head + 4, db);
+  put_u32(head + 8, (uint32_t)vn);
+  put_u32(head + 12, deadline_ms != 0);
+  put_u64(head + 16, deadline_ms);
+  hash_stream_update(h, head, deadline_ms ? 24 : 16);
   hash_stream_update(h, key, kn);
   hash_stream_update(h, val, vn);
 }
 
-int records_hash(dw_iter *it, const atomic_bool *cancel, uint64_t *records, struct hash128 *out) {
+static int hash_database(struct hash_stream *h, dw_snapshot *at, unsigned db, const atomic_bool *cancel,
+                         uint64_t *records) {
+  dw_iter *it;
+  int rc = engine_snapshot_iter(at, database_ns(db), NULL, true, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); dw_iter_valid(it) && !(cancel && atomic_load(cancel)); dw_iter_next(it), ++*records)
+    hash_record(h, db, it);
+  rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc;
+}
+
+int records_hash(dw_engine *e, const dw_read_options *ro, const atomic_bool *cancel, uint64_t *records, dw_lsn *lsn,
+                 struct hash128 *out) {
+  dw_snapshot *at = NULL;
   struct hash_stream *h = hash_stream_create();
   if (!h) return dw_fail_nomem(0);
+  int rc = dw_snapshot_create(e, ro, &at);
   *records = 0;
-  for (dw_iter_seek_first(it); dw_iter_valid(it) && !(cancel && atomic_load(cancel)); dw_iter_next(it), ++*records)
-    hash_record(h, it);
+  *lsn = dw_snapshot_lsn(at);
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = hash_database(h, at, db, cancel, records);
   *out = hash_stream_digest(h);
   hash_stream_destroy(h);
-  return dw_iter_status(it);
+  dw_snapshot_destroy(at);
+  return rc;
 }

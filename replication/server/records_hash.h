@@ -7,8 +7,8 @@
 #include "dabbawal.h"
 #include "wal/base/hash.h"
 
-/* Of all that the iterator sees, and how many there are. Ends early, with a hash of less, once *cancel is set (may
- * be NULL). DW_NO_MEMORY, or dw_iter_status's. */
-int records_hash(dw_iter *, const atomic_bool *cancel, uint64_t *records, struct hash128 *);
+/* Of all that the databases store at one point, also what has expired and is not deleted yet: no clock has a say. And how many
+ * records that is, and the point's LSN. Ends early, with a hash of less, once *cancel is set (may be NULL). A read's errors. */
+int records_hash(dw_engine *, const dw_read_options *, const atomic_bool *cancel, uint64_t *records, dw_lsn *, struct hash128 *);
 
 #endif

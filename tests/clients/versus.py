@@ -1,14 +1,18 @@
-"""The same random commands to Redis and to a node: every reply is the same, byte for byte.
+"""The same random commands to Redis and to a node: every reply is the same, byte for byte, but for times.
 
 Each seed is a sequence of its own: string, key and transaction commands of two connections over a few keys, in RESP2 or RESP3, one by one or
-pipelined, with wrong arguments among them. What docs/commands.md says to differ is left out: expiry, other databases, keys without a byte,
-values beyond 64 MiB.
+pipelined, with wrong arguments among them. Half of them have deadlines and several databases. What docs/commands.md says to differ is left out:
+WATCH together with a flush, keys without a byte, values beyond 64 MiB.
+
+Two servers are never asked at the same moment. So deadlines are long past or far away, those from now are whole STEPs, of which no two are equal,
+and only a time in a reply may differ, by less than half a STEP. Keys that do run out are given a millisecond, and both servers are waited for.
 usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES]
 """
 
 import argparse
 import os
 import random
+import re
 import shutil
 import socket
 import sys
@@ -31,12 +35,20 @@ BINARY = [b"hello", b"\0", b"\r\n", b"$5\r\nhello\r\n", bytes(range(256)), b"z" 
 LARGE = [b"L" * 100_000, bytes(range(256)) * 400, b"5" * 20_000]
 PLACES = [b"0", b"1", b"2", b"-1", b"-2", b"5", b"-5", b"44", b"300", b"-300", b"99999", b"100000", *WHOLE[5:]]
 TOO_FAR = [b"536870912", b"9223372036854775807", b"9223372036854775800"]
+STEP_S = 10_000
+NO_TIME = [b"0", b"-1", b"x", b"", b"1.5", b"-9223372036854775808"]
+DATABASES = [b"0", b"1", b"15"]
+PATTERNS = [b"*", b"a", b"a*", b"?", b"[a-c]", b"[^a]*", b"k*k", b"\\a", b"\0\r*", b"\xff*", b"\0\r\n\xff*", b""]
+TIMES = {b"TTL": 1, b"EXPIRETIME": 1, b"PTTL": 1000, b"PEXPIRETIME": 1000}  # units in a second
 
 
 class Generator:
     def __init__(self, seed):
         self.r = random.Random(seed)
         self.large = self.r.random() < 0.2  # in some sequences, since they take most of the time
+        self.timed = self.r.random() < 0.5
+        self.watches = not self.timed or self.r.random() < 0.5  # else it flushes, and writes what has ended already
+        self.lives = self.r.sample(range(1, 1000), 999)
 
     def any_of(self, *lists):
         return self.r.choice(self.r.choice(lists))
@@ -71,9 +83,42 @@ class Generator:
     def pairs(self):
         return [word for key in self.keys() for word in (key, self.value())]
 
+    def time(self, unit):
+        scale = 1000 if unit.upper().startswith(b"P") else 1
+        if self.r.random() < 0.15:
+            return self.r.choice(NO_TIME + ([b"9223372036854775807"] if scale == 1 else []))
+        if not unit.endswith(b"AT"):
+            return b"%d" % (self.lives.pop() * STEP_S * scale)
+        return b"%d" % (self.r.choice([5_000_000_000, 6_000_000_000, 7_000_000_000 if self.watches else 1]) * scale)
+
+    def time_options(self):
+        units = self.r.choices([b"EX", b"px", b"EXAT", b"PXAT"], k=self.r.choice([1, 1, 1, 1, 1, 2]))
+        return [word for unit in units for word in (unit, self.time(unit))]
+
+    def database(self):
+        return self.r.choice(DATABASES if self.r.random() < 0.9 else [b"16", b"-1", b"x", b"01", b"99999999999"])
+
+    def timed_command(self):
+        k, v, r = self.key, self.value, self.r
+        expire, setex = r.choice([b"EXPIRE", b"PEXPIRE", b"EXPIREAT", b"PEXPIREAT"]), r.choice([b"SETEX", b"PSETEX"])
+        conditions = r.choices([b"NX", b"XX", b"GT", b"lt", b"nosuch"], [4, 4, 4, 4, 1], k=r.choice([0, 1, 1, 2]))
+        return r.choice([
+            *3 * [lambda: [b"SET", k(), v(), *self.time_options(), *self.set_options()], lambda: [r.choice(list(TIMES)), k()],
+                  lambda: [expire, k(), self.time(expire), *conditions]],
+            lambda: [setex, k(), self.time(setex), self.whole()], lambda: [b"PERSIST", k()], lambda: [b"GETEX", k(), *self.time_options()],
+            lambda: [b"GETEX", k(), *r.choice([[], [b"PERSIST"], [b"KEEPTTL"], [b"PERSIST", b"EX", b"5"]])],
+            lambda: [b"SELECT", self.database()], lambda: [b"MOVE", k(), self.database()],
+            lambda: [b"COPY", k(), k(), b"DB", self.database(), *self.copy_options()],
+        ])()
+
+    def watch_or_flush(self):
+        if self.watches:
+            return [b"WATCH", *self.keys()]
+        return [self.r.choice([b"FLUSHDB", b"FLUSHDB", b"FLUSHALL"]), *self.r.choice([[], [], [b"ASYNC"], [b"sync"], [b"nosuch"]])]
+
     def command(self):
         k, v, keys, w = self.key, self.value, self.keys, self.whole
-        name, *args = self.r.choice([
+        name, *args = self.timed_command() if self.timed and self.r.random() < 0.5 else self.r.choice([
             lambda: [b"GET", k()], lambda: [b"GET", k()], lambda: [b"SET", k(), v(), *self.set_options()],
             lambda: [b"SET", k(), v(), *self.set_options()], lambda: [b"SET", k(), w()], lambda: [b"SETNX", k(), v()],
             lambda: [b"GETSET", k(), v()], lambda: [b"GETDEL", k()], lambda: [b"MGET", *keys()], lambda: [b"MSET", *self.pairs()],
@@ -84,17 +129,24 @@ class Generator:
             lambda: [b"UNLINK", *keys()], lambda: [b"EXISTS", *keys()], lambda: [b"TOUCH", *keys()], lambda: [b"TYPE", k()],
             lambda: [b"RENAME", k(), k()], lambda: [b"RENAMENX", k(), k()], lambda: [b"COPY", k(), k(), *self.copy_options()],
             lambda: [b"MULTI"], lambda: [b"MULTI"], lambda: [b"EXEC"], lambda: [b"EXEC"], lambda: [b"EXEC"], lambda: [b"DISCARD"],
-            lambda: [b"WATCH", *keys()], lambda: [b"WATCH", *keys()], lambda: [b"UNWATCH"],
+            self.watch_or_flush, self.watch_or_flush, lambda: [b"UNWATCH"],
         ])()
         if self.r.random() < 0.03:  # a word too many or too few
             args = args[:-1] if self.r.random() < 0.5 else [*args, self.r.choice([b"a", b"0"])]
         return [name.lower() if self.r.random() < 0.1 else name, *args]
 
     def steps(self):
-        """Connection and commands that are sent at once."""
+        """Connection and commands that are sent at once. Of None: a key that runs out in database 0."""
         if self.r.random() < 0.5:
-            return [(self.r.randrange(2), [self.command()]) for _ in range(60)]
-        return [(self.r.randrange(2), [self.command() for _ in range(self.r.randrange(1, 25))]) for _ in range(8)]
+            steps = [(self.r.randrange(2), [self.command()]) for _ in range(60)]
+        else:
+            steps = [(self.r.randrange(2), [self.command() for _ in range(self.r.randrange(1, 25))]) for _ in range(8)]
+        if not self.watches:
+            steps.insert(self.r.randrange(len(steps)), (None, self.key()))
+        for database in DATABASES if self.timed else DATABASES[:1]:
+            steps.append((0, [[b"EXEC"], [b"SELECT", database], [b"MGET", *KEYS], [b"KEYS", self.r.choice(PATTERNS)], [b"DBSIZE"],
+                              *([b"PEXPIRETIME", key] for key in KEYS[:3])]))
+        return steps
 
 
 class Connection:
@@ -134,18 +186,48 @@ def short(data):
     return repr(data) if len(data) < 400 else f"{data[:40]!r}... ({len(data)} bytes, hash {hash(data) & 0xffff:x})"
 
 
+def alike(names, redis, ours):
+    """The replies to one command, or to the EXEC of several."""
+    if names == [b"KEYS"]:  # in any order
+        return sorted(redis.split(b"$")) == sorted(ours.split(b"$"))
+    slack = max((TIMES.get(name, 0) for name in names), default=0) * STEP_S // 2
+    if redis == ours or not slack:
+        return redis == ours
+    a, b = (re.split(rb"(?m)^:(\d{4,13})\r$", reply) for reply in (redis, ours))
+    return a[::2] == b[::2] and all(abs(int(x) - int(y)) < slack for x, y in zip(a[1::2], b[1::2], strict=True))
+
+
+def run_out(port, key):
+    connection = Connection(port, 2)
+    connection.send([[b"PEXPIRE", key, b"1"]])
+    connection.reply()
+    await_("the end of a key", lambda: connection.send([[b"EXISTS", key]]) or connection.reply() == b":0\r\n")
+    connection.close()
+
+
 def run(seed, ports):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
     generator = Generator(seed)
     protocol, sent = generator.r.choice([2, 3]), []
     both = [[Connection(port, protocol) for _ in range(2)] for port in ports]
-    for who, commands in [(0, [[b"DEL", *KEYS]]), *generator.steps(), (0, [[b"EXEC"], [b"MGET", *KEYS]])]:
+    queued = [[], []]
+    for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
+        if who is None:
+            sent.append(f"\t{short(commands)[1:]} runs out")
+            for port in ports:
+                run_out(port, commands)
+            continue
         for server in both:
             server[who].send(commands)
         for command in commands:
             sent.append(f"{'AB'[who]}{'' if command is commands[0] else '+'}\t{' '.join(short(word)[1:] for word in command)}")
             redis, ours = (server[who].reply() for server in both)
-            if redis != ours and len(sent) > 1:
+            names = [command[0].upper()]
+            if redis == b"+QUEUED\r\n":
+                queued[who] += names
+            elif names == [b"EXEC"]:
+                names, queued[who] = queued[who], []
+            if not alike(names, redis, ours):
                 print(*sent, sep="\n")
                 sys.exit(f"seed {seed}, RESP{protocol}: to the last of these commands of connections A and B (+: sent with the one before)\n"
                          f"Redis says    {short(redis)}\ndabbawal says {short(ours)}")
@@ -167,7 +249,6 @@ with Processes("versus") as processes:
     # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
     program = shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup")
     link = f"{processes.dir}/redis-server"
-    import os
     os.symlink(program, link)
     processes.run("redis", link, "--port", redis_port, "--bind", HOST, "--save", "", "--appendonly", "no", "--dir", processes.dir)
     processes.run("node", f"{options.build}/dabbawal-primary", f"--data={processes.dir}/data", f"--listen={HOST}:{listen_port}", f"--resp={HOST}:{our_port}",

@@ -198,8 +198,7 @@ static const struct {
     {"FOO\r\nfoo bar \"x y\" z\r\n",
      "-ERR unknown command 'FOO', with args beginning with: \r\n-ERR unknown command 'foo', "
      "with args beginning with: 'bar' 'x y' 'z' \r\n"},
-    /* ours: no expiry, no empty keys, no settings by CONFIG */
-    {"SET a 1 EX 10\r\nGET a\r\n", "-ERR expiry is not supported\r\n$-1\r\n"},
+    /* ours: no empty keys, no settings by CONFIG */
     {"SET \"\" x\r\nGET \"\"\r\n",
      "-ERR empty key: keys are 1 to 65536 bytes\r\n-ERR empty key: keys are 1 to 65536 bytes\r\n"},
     {"CONFIG SET save x\r\n", "-ERR CONFIG SET is not supported: use the daemon's flags or its config file\r\n"},

@@ -65,7 +65,7 @@ static const struct {
      ":-1\r\n+OK\r\n+OK\r\n$100\r\n" X100 "\r\n+OK\r\n$-1\r\n"},
     {"CLIENT TRACKING ON\r\n", "-ERR CLIENT TRACKING is not supported: switch client-side caching off\r\n"},
     {"SELECT 0\r\nSELECT 99\r\nCONFIG GET databases\r\n",
-     "+OK\r\n-ERR DB index is out of range\r\n*2\r\n$9\r\ndatabases\r\n$1\r\n1\r\n"},
+     "+OK\r\n-ERR DB index is out of range\r\n*2\r\n$9\r\ndatabases\r\n$2\r\n16\r\n"},
     {"CONFIG SET slowlog-max-len 5 slowlog-log-slower-than -1\r\nCONFIG GET slowlog-*\r\n",
      "+OK\r\n*4\r\n$23\r\nslowlog-log-slower-than\r\n$2\r\n-1\r\n$15\r\nslowlog-max-len\r\n$1\r\n5\r\n"},
     {"COMMAND GETKEYS GET a\r\nCOMMAND GETKEYS OBJECT ENCODING a\r\nCOMMAND GETKEYS ECHO a\r\nCOMMAND GETKEYS GET a "
@@ -98,7 +98,7 @@ START_TEST(test_replies_are_these_bytes) {
   if (!rows[_i].hear) { /* types of their own in RESP3 */
     ask(rows[_i].say);
     talk(fd, "OBJECT ENCODING no\r\nLATENCY HISTOGRAM\r\nCOMMAND DOCS nosuch\r\nCONFIG GET databases\r\n",
-         "_\r\n%0\r\n%0\r\n%1\r\n$9\r\ndatabases\r\n$1\r\n1\r\n");
+         "_\r\n%0\r\n%0\r\n%1\r\n$9\r\ndatabases\r\n$2\r\n16\r\n");
     return;
   }
   talk(fd, rows[_i].say, rows[_i].hear);

@@ -67,6 +67,7 @@ void clients_show(struct conn *c) {
   atomic_store_explicit(&c->shown.multi_bytes, c->multi_bytes.len, memory_order_relaxed);
   atomic_store_explicit(&c->shown.multi, c->multi ? (int)c->multi_count : -1, memory_order_relaxed);
   atomic_store_explicit(&c->shown.proto, c->proto, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.db, (int)c->db, memory_order_relaxed);
   const size_t patterns = c->subscriber ? subscriber_count(c->subscriber, TOPIC_PATTERN) : 0;
   const size_t channels = c->subscriber ? subscriber_count(c->subscriber, TOPIC_CHANNEL) : 0;
   atomic_store_explicit(&c->shown.patterns, (int)patterns, memory_order_relaxed);

@@ -32,6 +32,9 @@ static inline size_t cmd_bytes(const struct cmd *c) {
 /* As Redis takes numbers: all of the text, no blanks, no plus, no leading zeros. */
 bool whole_number(const uint8_t *text, size_t n, long long *v);
 bool cmd_int(const struct cmd *, size_t i, long long *v); /* an argument that is one */
+#define NOT_AN_INTEGER "ERR value is not an integer or out of range"
+/* An argument that names a database. Returns the error to answer, or NULL. */
+const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
 
 /* What a handler did. */
 enum handled {
@@ -53,7 +56,8 @@ enum cmd_flags {
   CMD_PUBSUB = 32,   /* allowed to a connection with subscriptions that speaks RESP2; in RESP3 all are */
   CMD_SENTINEL = 64, /* Redis' Sentinels have it, too */
   CMD_SECRET = 128,  /* SLOWLOG does not tell its arguments */
-  CMD_WALKS = 256    /* may take long: a transaction answers it with an error */
+  CMD_WALKS = 256,   /* may take long: a transaction answers it with an error */
+  CMD_NEWER = 512    /* what it writes needs format 2, whatever its arguments are (newer.c) */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 

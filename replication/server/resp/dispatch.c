@@ -6,22 +6,29 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/counter.h"
 #include "engine/engine.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 bool whole_number(const uint8_t *text, size_t n, long long *v) {
-  char copy[24], again[24];
-  if (!n || n >= sizeof copy) return false;
-  memcpy(copy, text, n);
-  copy[n] = 0;
-  errno = 0;
-  *v = strtoll(copy, NULL, 10);
-  return !errno && (size_t)snprintf(again, sizeof again, "%lld", *v) == n && memcmp(copy, again, n) == 0;
+  int64_t value = 0;
+  const bool is = counter_parse((const char *)text, n, &value);
+  *v = value;
+  return is;
 }
 
 bool cmd_int(const struct cmd *c, size_t i, long long *v) {
   return whole_number(c->argv[i], c->argl[i], v);
+}
+
+const char *cmd_database(const struct cmd *c, size_t i, unsigned *db) {
+  long long n;
+  if (!cmd_int(c, i, &n)) return NOT_AN_INTEGER;
+  if (n < INT32_MIN || n > INT32_MAX) return "ERR value is out of range, value must between -2147483648 and 2147483647";
+  if (n < 0 || n >= DATABASES) return "ERR DB index is out of range";
+  *db = (unsigned)n;
+  return NULL;
 }
 
 void conn_error(struct conn *c, const char *fmt, ...) {

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/batch_newer.h"
 #include "engine/counter.h"
+#include "engine/deadline.h"
 #include "replication/server/resp/internal.h"
 #include "replication/server/resp/point.h"
 #include "wal/base/pages.h"
@@ -12,61 +14,85 @@
 
 /* ---- looking and writing --------------------------------------------------------------------------- */
 
-static int keep(void *arg, const char *val, size_t n) {
-  struct buf *value = arg;
-  value->len = 0;
-  int rc = buf_reserve(value, n + 1);
-  return rc || !n ? rc : buf_append(value, val, n);
-}
-
-static int keep_logged(void *arg, const struct value_head *head, const char *val, size_t n) {
-  (void)head;
-  return keep(arg, val, n);
-}
+struct looking {
+  struct edit *e;
+  bool keeps; /* the value */
+};
 
 static int see(void *arg, const char *val, size_t n) {
-  (void)arg, (void)val, (void)n;
-  return DW_OK;
+  const struct looking *l = arg;
+  if (!l->keeps) return DW_OK;
+  l->e->value.len = 0;
+  int rc = buf_reserve(&l->e->value, n + 1);
+  return rc || !n ? rc : buf_append(&l->e->value, val, n);
 }
 
 static int see_logged(void *arg, const struct value_head *head, const char *val, size_t n) {
-  (void)arg, (void)head, (void)val, (void)n;
-  return DW_OK;
+  ((struct looking *)arg)->e->deadline_ms = head->deadline_ms;
+  return see(arg, val, n);
 }
 
 static int note(struct edit *e, const uint8_t *key, size_t klen) {
-  uint8_t n[4];
+  uint8_t head[5];
   if (!e->seen) return DW_OK;
-  put_u32(n, (uint32_t)klen);
-  int rc = buf_append(e->seen, n, 4);
+  put_u32(head, (uint32_t)klen);
+  head[4] = database_ns(e->db);
+  int rc = buf_append(e->seen, head, sizeof head);
   return rc ? rc : buf_append(e->seen, key, klen);
 }
 
-int edit_look(struct edit *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
-  const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, key, klen);
+static int look_at_point(struct edit *e, const uint8_t *key, size_t klen, struct looking *l) {
+  int rc = note(e, key, klen);
+  if (rc == DW_OK) rc = engine_point_look(e->point, database_ns(e->db), key, klen, see, l);
+  if (rc == DW_OK) e->deadline_ms = engine_point_deadline(e->point);
+  e->holds_ms = nearer_deadline(e->holds_ms, e->deadline_ms);
+  return rc;
+}
+
+static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, const uint8_t **val, size_t *vlen) {
+  const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, e->db, key, klen);
+  struct looking l = {e, keeps};
+  e->deadline_ms = own ? own->deadline_ms : 0;
   if (own) {
     *val = own->val;
     *vlen = own->vlen;
-    return own->deleted ? DW_NOT_FOUND : DW_OK;
+    return own->val ? DW_OK : DW_NOT_FOUND;
   }
-  int rc = e->log ? exact_look(e->log, NS_USER, key, klen, keep_logged, &e->value) : note(e, key, klen);
-  if (!e->log && rc == DW_OK) rc = engine_point_look(e->point, NS_USER, key, klen, keep, &e->value);
+  int rc = e->log ? exact_look(e->log, database_ns(e->db), key, klen, see_logged, &l) : look_at_point(e, key, klen, &l);
   *val = e->value.data;
   *vlen = rc == DW_OK ? e->value.len : 0;
   return rc;
 }
 
+int edit_look(struct edit *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
+  return look(e, key, klen, true, val, vlen);
+}
+
 int edit_there(struct edit *e, const uint8_t *key, size_t klen) {
-  const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, key, klen);
-  if (own) return own->deleted ? DW_NOT_FOUND : DW_OK;
-  if (e->log) return exact_look(e->log, NS_USER, key, klen, see_logged, NULL);
-  int rc = note(e, key, klen);
-  return rc ? rc : engine_point_look(e->point, NS_USER, key, klen, see, NULL);
+  const uint8_t *val;
+  size_t vlen;
+  return look(e, key, klen, false, &val, &vlen);
+}
+
+uint64_t edit_now_ms(const struct edit *e) {
+  return e->log ? exact_now_ms(e->log) : engine_point_now_ms(e->point);
+}
+
+int edit_put_until(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                   uint64_t deadline_ms) {
+  const uint8_t ns = database_ns(e->db);
+  if (deadline_ms && deadline_passed(deadline_ms, edit_now_ms(e))) return edit_delete(e, key, klen);
+  if (deadline_ms && e->log) return deadline_put(e->log, e->out, ns, key, klen, val, vlen, deadline_ms);
+  const struct value_head head = {.deadline_ms = deadline_ms};
+  int rc = deadline_ms ? batch_put_head(e->out, e->out->tag, ns, key, klen, &head, val, vlen)
+                       : batch_put_in(e->out, ns, key, klen, val, vlen);
+  if (rc || e->log) return rc;
+  if (!val) val = (const uint8_t *)"";
+  return overlay_set(&e->over, &(struct overlay_entry){key, val, klen, vlen, deadline_ms, .db = e->db});
 }
 
 int edit_put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
-  int rc = dw_batch_put(e->out, key, klen, val, vlen);
-  return rc || e->log ? rc : overlay_set(&e->over, key, klen, val ? val : (const uint8_t *)"", vlen);
+  return edit_put_until(e, key, klen, val, vlen, 0);
 }
 
 struct made {
@@ -74,14 +100,15 @@ struct made {
   uint8_t bytes[];
 };
 
-int edit_put_made(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
-  if (e->log) return edit_put(e, key, klen, val, vlen);
+int edit_put_made(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                  uint64_t deadline_ms) {
+  if (e->log) return edit_put_until(e, key, klen, val, vlen, deadline_ms);
   struct made *m = malloc(sizeof *m + vlen);
   if (!m) return dw_fail_nomem(vlen);
   m->next = e->made;
   e->made = m;
   if (vlen) memcpy(m->bytes, val, vlen);
-  return edit_put(e, key, klen, m->bytes, vlen);
+  return edit_put_until(e, key, klen, m->bytes, vlen, deadline_ms);
 }
 
 void edit_added(struct edit *e, int64_t by) {
@@ -89,8 +116,13 @@ void edit_added(struct edit *e, int64_t by) {
 }
 
 int edit_delete(struct edit *e, const uint8_t *key, size_t klen) {
-  int rc = dw_batch_delete(e->out, key, klen);
-  return rc || e->log ? rc : overlay_set(&e->over, key, klen, NULL, 0);
+  int rc = batch_delete_in(e->out, database_ns(e->db), key, klen);
+  return rc || e->log ? rc : overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db});
+}
+
+int edit_flush(struct edit *e, unsigned db) {
+  if (!e->log) overlay_flush(&e->over, db);
+  return batch_delete_range(e->out, database_ns(db), NULL);
 }
 
 int edit_reply_room(struct edit *e, size_t n, bool *fits) {
@@ -177,11 +209,13 @@ void job_free(struct job *j) {
 int job_watched(struct job *j, struct exact_view *v) {
   const uint8_t *at = j->watched.data, *end = at + j->watched.len;
   int rc = DW_OK;
+  if (deadline_passed(j->watched_ms, exact_now_ms(v)))
+    rc = dw_fail(DW_CONFLICT, "nothing was done: a watched key has expired");
   while (rc == DW_OK && at < end) {
     const dw_point point = {get_u64(at), get_u64(at + 8)};
     const uint32_t klen = get_u32(at + 16);
-    rc = exact_unchanged(v, NS_USER, at + 20, klen, &point);
-    at += 20 + klen;
+    rc = exact_unchanged(v, at[20], at + WATCH_HEAD_BYTES, klen, &point);
+    at += WATCH_HEAD_BYTES + klen;
   }
   j->lost = rc == DW_CONFLICT;
   return rc;
@@ -193,6 +227,7 @@ int job_run(struct job *j, struct edit *e) {
   e->takes = 0;
   e->job = j;
   j->news.len = 0;
+  e->db = j->db;
   e->sums = e->log ? &sums : NULL;
   int rc = e->log ? job_watched(j, e->log) : DW_OK;
   if (rc == DW_OK && j->array) rc = resp_array(e->reply, j->count);

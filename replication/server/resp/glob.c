@@ -60,3 +60,13 @@ bool resp_glob(const void *pattern, size_t pn, const void *text, size_t tn) {
   while (p < pe && *p == '*') p++;
   return p == pe;
 }
+
+size_t resp_glob_prefix(const void *pattern, size_t pn, unsigned char *out, size_t cap) {
+  const uint8_t *p = pattern;
+  size_t n = 0;
+  for (size_t i = 0; i < pn && n < cap && p[i] != '*' && p[i] != '?' && p[i] != '['; i++) {
+    if (p[i] == '\\' && i + 1 < pn) i++;
+    out[n++] = p[i];
+  }
+  return n;
+}

@@ -12,6 +12,7 @@
  *   large.c     reads of large values        work.c     threads for what may block
  *   role.c      who may write, and who instead
  *   post.c      published messages           channels.c who listens to what
+ *   newer.c     the first write that needs format 2
  *   stats.c     calls, times and errors by command; SLOWLOG, LATENCY
  *   commands/   the commands themselves, each file with its own table (command.h)
  *
@@ -65,7 +66,7 @@ enum block {
   BLOCK_ROOM,   /* fewer writes in flight */
   BLOCK_WORK,   /* a work item */
   BLOCK_WAIT,   /* WAIT: followers */
-  BLOCK_READ,   /* the consistency that DW.READ ... WAIT asked for */
+  BLOCK_READ,   /* the consistency that DW.READ ... WAIT asked for, or whatever else is tried again by the clock */
   BLOCK_MEMORY, /* room for the rest of it, or for its reply */
   BLOCK_END     /* there is none: all is said, and the peer is to hang up */
 };
@@ -87,6 +88,7 @@ struct conn {
   bool leave;      /* closed when all that has come is answered: the client is to look for the primary anew */
   char peer[DW_ADDRESS_BYTES];
   enum resp_proto proto; /* of its replies; its own loop's */
+  unsigned db;           /* SELECT */
 
   /* as others see it: clients.c */
   struct conn *all_prev, *all_next; /* clients.mu */
@@ -95,7 +97,7 @@ struct conn {
   struct {
     atomic_size_t input, output, multi_bytes;
     atomic_int multi; /* commands queued, -1: no MULTI */
-    atomic_int proto;
+    atomic_int proto, db;
     atomic_int channels, patterns; /* subscribed to */
     atomic_int command;            /* the last one, as in resp_commands; -1: none */
     atomic_bool blocked;
@@ -136,6 +138,7 @@ struct conn {
   struct pending_write *queue_head, **queue_tail;
   unsigned inflight; /* entries */
   size_t queue_bytes; /* of replies in it */
+  unsigned announced; /* namespace and first byte of a key for which deadline_announced holds; 0 once the queue is empty */
 
   enum block block;
 
@@ -168,7 +171,8 @@ struct conn {
   uint32_t multi_count;
   dw_token token; /* DW.TOKEN: of the next write, if `named` */
   bool named;
-  struct buf watched; /* epoch:u64 lsn:u64 klen:u32 key, each */
+  struct buf watched; /* both as a job has them: edit.h */
+  uint64_t watched_ms;
 };
 
 /* One entry of a connection's queue: a write in flight, or a reply that must not overtake those before it. */
@@ -483,6 +487,13 @@ bool any_large(const struct conn *, const struct cmd *, size_t count);
 enum handled read_elsewhere(struct conn *, const struct reading *);
 void elsewhere_forget(struct conn *); /* nobody asks for it any more */
 
+/* ---- newer.c --------------------------------------------------------------------------------------- */
+
+/* Does a write need format 2 for this command, its only one or one of its transaction, and the cluster has not got it yet? */
+bool newer_lacks(const struct conn *, const struct cmd *);
+/* Then the handler returns this: it runs again when the cluster has, or has been refused. */
+enum handled newer_await(struct conn *);
+
 /* ---- room.c ---------------------------------------------------------------------------------------- */
 
 bool room_there(const struct resp_server *);
@@ -499,6 +510,8 @@ void room_answer(struct resp_loop *);   /* after a wake-up: those in its line go
 struct job;
 /* The handler of a command that writes `pairs` keys and values, from its first argument on, whatever is there. */
 enum handled write_pairs(struct conn *, const struct cmd *, size_t pairs);
+/* ... of one that writes argument `val` with this deadline, whatever is there; its edit does the same. */
+enum handled write_until(struct conn *, const struct cmd *, size_t val, uint64_t deadline_ms);
 enum handled write_edit(struct conn *, const struct cmd *); /* ... of one that is an edit */
 /* Behind room_take: carries it out in the log's order; the job is taken over. */
 void write_job(struct conn *, struct job *, const struct cmd *, size_t bytes);

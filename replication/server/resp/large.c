@@ -29,7 +29,7 @@ struct elsewhere {
 
 bool any_large(const struct conn *c, const struct cmd *cmd, size_t count) {
   for (size_t i = 1; i <= count; i++)
-    if (engine_large_value(c->s->e, NS_USER, cmd->argv[i], cmd->argl[i])) return true;
+    if (engine_large_value(c->s->e, database_ns(c->db), cmd->argv[i], cmd->argl[i])) return true;
   return false;
 }
 
@@ -76,6 +76,7 @@ static struct elsewhere *elsewhere_create(const struct reading *r) {
   k->cmd = job_command(k->job, 0);
   k->r = *r;
   k->r.c = NULL;
+  k->r.cancel = &k->w.cancel;
   k->r.cmd = &k->cmd;
   k->r.out = &k->out;
   k->w.run = run;
@@ -100,9 +101,10 @@ static enum handled begin(struct conn *c, const struct reading *r, size_t room) 
 /* A reply's room: values that are not known to be large may need more, then `takes` will say so. */
 static size_t expected(const struct conn *c, const struct reading *r) {
   size_t room = 4096 + 64 * r->cmd->argc;
+  if (r->walks) return soft_limit(c, OUT_SOFT);
   if (!answers_values(r->name)) return room;
   for (size_t i = 1; i < r->cmd->argc; i++)
-    room += engine_large_value(c->s->e, NS_USER, r->cmd->argv[i], r->cmd->argl[i]);
+    room += engine_large_value(c->s->e, database_ns(c->db), r->cmd->argv[i], r->cmd->argl[i]);
   return room;
 }
 

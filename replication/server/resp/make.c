@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/batch_newer.h"
 #include "engine/engine.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
@@ -19,13 +20,14 @@ struct making {
   char error[200];
   struct cmd cmd; /* the arguments' places, behind this struct */
   size_t pairs;
+  unsigned db;
   size_t room; /* what the command takes more than before, by having a batch */
 };
 
-static int put_all(dw_batch *b, const struct cmd *cmd, size_t pairs) {
+static int put_all(dw_batch *b, unsigned db, const struct cmd *cmd, size_t pairs) {
   int rc = b ? DW_OK : dw_fail_nomem(0);
   for (size_t i = 1; rc == DW_OK && i < 1 + 2 * pairs; i += 2)
-    rc = dw_batch_put(b, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
+    rc = batch_put_in(b, database_ns(db), cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
   return rc;
 }
 
@@ -44,7 +46,7 @@ void make_forget(struct conn *c) {
 static bool run(struct work *w) {
   struct making *m = (struct making *)w;
   m->batch = dw_batch_create();
-  m->rc = put_all(m->batch, &m->cmd, m->pairs);
+  m->rc = put_all(m->batch, m->db, &m->cmd, m->pairs);
   if (m->rc) snprintf(m->error, sizeof m->error, "%s", dw_last_error());
   if (m->rc == DW_OK) engine_write_ahead(w->e, m->batch);
   /* Nobody needs the values again, and to let go of their memory takes long, too. */
@@ -84,6 +86,7 @@ bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   memcpy(m->cmd.argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
   memcpy(m->cmd.argl, cmd->argl, cmd->argc * sizeof *cmd->argl);
   m->pairs = pairs;
+  m->db = c->db;
   m->begun_ns = c->l->now_ns;
   m->w.run = run;
   m->w.after = after;
@@ -97,7 +100,7 @@ dw_batch *make_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *r
   struct making *m = c->making;
   if (!m) {
     dw_batch *b = batch_take(c->l);
-    *rc = put_all(b, cmd, pairs);
+    *rc = put_all(b, c->db, cmd, pairs);
     return *rc ? NULL : b;
   }
   c->l->now_ns = m->begun_ns; /* it has taken since then */

@@ -7,23 +7,30 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "wal/format.h"
+
 struct overlay_entry {
-  const uint8_t *key, *val; /* borrowed; key NULL: an empty place */
+  const uint8_t *key, *val; /* borrowed; key NULL: an empty place; val NULL: deleted */
   size_t klen, vlen;
+  uint64_t deadline_ms;
+  unsigned db;
+  /* overlay.c's */
+  uint32_t flushes; /* of its database, before it */
   uint64_t hash;
-  bool deleted;
 };
 
 /* Zero-initialise. An open hash table, never more than half full. */
 struct overlay {
   struct overlay_entry *entries;
   size_t count, cap;
+  uint32_t flushes[DATABASES];
 };
 
 /* NULL: not written. Valid until the next overlay_set. */
-const struct overlay_entry *overlay_find(const struct overlay *, const uint8_t *key, size_t klen);
-/* val NULL: deleted. DW_OK or DW_NO_MEMORY. Key and value are borrowed until overlay_free. */
-int overlay_set(struct overlay *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
+const struct overlay_entry *overlay_find(const struct overlay *, unsigned db, const uint8_t *key, size_t klen);
+/* DW_OK or DW_NO_MEMORY. Key and value are borrowed until overlay_free. */
+int overlay_set(struct overlay *, const struct overlay_entry *);
+void overlay_flush(struct overlay *, unsigned db); /* all of its keys are deleted */
 void overlay_free(struct overlay *);
 
 #endif

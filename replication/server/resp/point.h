@@ -22,6 +22,10 @@ struct reading {
   dw_engine *e;
   dw_read_options ro;
   enum resp_proto proto;
+  unsigned db;
+  int (*run)(struct reading *); /* it reads and answers in its own way; NULL: with value_reply */
+  bool walks;                   /* through keys, which its arguments are not: always in another thread */
+  const atomic_bool *cancel;    /* there: nobody wants the reply any more */
   const char *name; /* of the command, lower case */
   bool array;       /* it answers for each key... */
   bool counts;      /* ... or how many there are */
@@ -42,6 +46,7 @@ void reading_part(const struct reading *, const char **val, size_t *n); /* makes
 int reading_run(struct reading *);
 /* Carries out a command whose arguments are all keys, here or, if a value is large, in another thread. */
 enum handled read_command(struct conn *, const struct cmd *, const char *name, bool array, bool counts);
+enum handled read_as(struct conn *, struct reading *); /* likewise; what the connection knows is filled in */
 /* What is left to do in the loop, with its result; `why` goes with an error. */
 enum handled reading_ends(struct conn *, const struct reading *, int rc, const char *why);
 

@@ -12,6 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/batch.h"
+#include "engine/deadline.h"
+#include "replication/server/resp/commands/expire.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
@@ -28,7 +31,8 @@ struct prepared {
   enum resp_proto proto;
   uint64_t begun_ns;
 
-  dw_point at; /* what it saw has all up to here */
+  dw_point at;       /* what it saw has all up to here */
+  uint64_t holds_ms; /* and some of it ends then; 0: nothing does */
   struct buf seen, reply;
   dw_batch *batch;
   size_t room, takes;
@@ -44,6 +48,7 @@ static int at_point(struct engine_point *point, void *arg) {
   struct prepared *k = arg;
   k->seen.len = 0;
   dw_batch_clear(k->batch);
+  k->batch->tag = deadline_tag(k->w.e);
   struct edit e = {.proto = k->proto,
                    .reply = &k->reply,
                    .out = k->batch,
@@ -52,20 +57,32 @@ static int at_point(struct engine_point *point, void *arg) {
                    .seen = k->writes ? &k->seen : NULL};
   int rc = job_run(k->job, &e);
   k->takes = e.takes;
+  k->holds_ms = e.holds_ms;
   edit_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
 }
 
+static int announce_deadlines(const dw_batch *b, struct exact_view *v, dw_batch *out) {
+  struct wal_op op;
+  size_t at = b->ext_bytes;
+  int rc = DW_OK;
+  while (rc == DW_OK && b->tag && body_next_op(b->body.data, b->body.len, &at, &op) == DW_OK)
+    if (op.type == OP_PUT && value_tagged(b->tag, op.val, op.vlen))
+      rc = deadline_announce(v, out, op.key[0], op.key + 1);
+  return rc;
+}
+
 static int verify(void *arg, struct exact_view *v, dw_batch *out) {
   struct prepared *k = arg;
-  (void)out;
   int rc = job_watched(k->job, v);
+  if (rc == DW_OK && deadline_passed(k->holds_ms, exact_now_ms(v)))
+    rc = dw_fail(DW_CONFLICT, "nothing was done: it has expired since it was read");
   for (size_t at = 0; rc == DW_OK && at < k->seen.len;) {
     const uint32_t n = get_u32(k->seen.data + at);
-    rc = exact_unchanged(v, NS_USER, k->seen.data + at + 4, n, &k->at);
-    at += 4 + n;
+    rc = exact_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);
+    at += 5 + n;
   }
-  return rc;
+  return rc ? rc : announce_deadlines(k->batch, v, out);
 }
 
 static int in_order(void *arg, struct exact_view *v, dw_batch *out) {
@@ -150,19 +167,22 @@ static enum handled begin(struct conn *c, struct prepared *k, size_t room) {
 
 /* Does it answer what it finds? */
 static bool answers(const struct cmd *cmd, const char *name) {
-  return strncmp(name, "get", 3) == 0 || strcmp(name, "mget") == 0 || (strcmp(name, "set") == 0 && cmd->argc > 3);
+  return strncmp(name, "get", 3) == 0 || strcmp(name, "mget") == 0 ||
+         (strcmp(name, "set") == 0 && value_options(cmd, true).get);
 }
 
 /* Of keys that are known to have some: how many bytes their values have; or only of those that are answered. */
 static size_t large_values(const struct conn *c, const struct job *j, bool answered) {
   size_t bytes = 0;
+  unsigned db = c->db;
   for (uint32_t k = 0; k < j->count && engine_any_large_value(c->s->e); k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
+    if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db);
     if (answered && !answers(&cmd, spec->name)) continue;
     const size_t last = spec->last_key < 0 ? cmd.argc - 1 : (size_t)spec->last_key;
     for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step)
-      bytes += engine_large_value(c->s->e, NS_USER, cmd.argv[i], cmd.argl[i]);
+      bytes += engine_large_value(c->s->e, database_ns(db), cmd.argv[i], cmd.argl[i]);
   }
   return bytes;
 }
@@ -200,6 +220,7 @@ static enum handled ends(struct conn *c) {
     if (k->lsn) count_up(&c->l->counts.indoubt);
     reply_rc(c, &c->out, k->rc, k->lsn, k->error);
   } else {
+    if (k->job->selects) c->db = k->job->selected;
     buf_free(&c->out);
     c->out = k->reply;
     k->reply = (struct buf){0};
@@ -221,6 +242,7 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
     conn_error(c, "OOM no memory for the command");
     return HANDLED;
   }
+  j->db = c->db;
   j->channels = c->s->post.channels;
   *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                          .job = j,

@@ -1,15 +1,18 @@
 /* Writes in flight: a connection's queue of answers, and the way of a commit to the engine and back.
  *
- *   write_pairs  keys and values as they are     \
- *   write_edit   what looks before it writes      > engine -> (its thread) on_commit -> stack of completions ->
- * uv_async write_job    a transaction                   /                                               ->
- * writes_completed
+ *   write_pairs  keys and values as they are
+ *   write_until  one, with a deadline
+ *   write_edit   what looks before it writes
+ *   write_job    a transaction
+ *     -> engine -> (its thread) on_commit -> stack of completions -> uv_async -> writes_completed
  *
  * A completion marks its queue entry as done, and the connection says what its queue's head has to say, as far as it is
  * done. What an edit answers is made by the log leader, when it is decided.
  */
 #include <stdlib.h>
 
+#include "engine/batch_newer.h"
+#include "engine/deadline.h"
 #include "engine/tokens.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
@@ -81,6 +84,7 @@ static void say(struct conn *c, struct pending_write *p) {
     return;
   }
   if (p->lsn) c->last_lsn = p->lsn;
+  if (p->job && p->job->selects) c->db = p->job->selected;
   if (p->reply.len) {
     if (p->reply.data[0] == '-') count_up(&c->l->counts.errors), stats_error(c->l, p->reply.data + 1, p->reply.len - 1);
     resp_raw(&c->out, p->reply.data, p->reply.len);
@@ -102,6 +106,7 @@ static void drain(struct conn *c) {
     pending_free(p);
     conn_unref(c);
   }
+  if (!c->inflight) c->announced = 0; /* by its next write this node may have another history */
   conn_dirty(c);
   if (!c->closing && c->block == BLOCK_WRITES && !c->inflight) conn_resume(c);
   conn_unref(c);
@@ -204,6 +209,7 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   enqueue(c, p);
   c->l->inflight++;
   room_begins(c->s, p);
+  if (p->job && p->job->selects) set_block(c, BLOCK_WRITES); /* whether it runs decides where the next command does */
 }
 
 /* What one needs to know of the write; NULL: no memory, which is said. */
@@ -225,6 +231,7 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
 
 enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   if (c->named) return write_edit(c, cmd);
+  if (c->db && newer_lacks(c, cmd)) return newer_await(c);
   if (make_later(c, cmd, pairs) || !room_take(c)) return HANDLE_LATER;
   const size_t bytes = cmd_bytes(cmd);
   int rc;
@@ -236,7 +243,29 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   return HANDLED;
 }
 
+/* Only the first key of its kind needs a turn in the log's order (engine/deadline.h); all others cost what a SET does.
+ */
+enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint64_t deadline_ms) {
+  const size_t bytes = cmd->argl[1] + cmd->argl[val];
+  const uint8_t ns = database_ns(c->db);
+  if (c->named || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1]) return write_edit(c, cmd);
+  const unsigned kind = (unsigned)ns << 8 | cmd->argv[1][0];
+  if (c->announced != kind && !deadline_announced(c->s->e, ns, cmd->argv[1])) return write_edit(c, cmd);
+  if (!room_take(c)) return HANDLE_LATER;
+  const struct value_head head = {.deadline_ms = deadline_ms};
+  dw_batch *b = batch_take(c->l);
+  if (b) b->tag = deadline_tag(c->s->e);
+  int rc = b ? batch_put_head(b, b->tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val])
+             : dw_fail_nomem(0);
+  struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
+  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (p) write_start(c, p, b, SEND_COPY);
+  if (c->inflight) c->announced = kind;
+  return HANDLED;
+}
+
 enum handled write_edit(struct conn *c, const struct cmd *cmd) {
+  if (newer_lacks(c, cmd)) return newer_await(c);
   if (prepares_edit(c, cmd)) return prepare_edit(c, cmd);
   if (!room_take(c)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
@@ -255,6 +284,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
   }
   p->job = j;
   j->channels = c->s->post.channels;
+  j->db = c->db;
   write_start(c, p, NULL, SEND_JOB);
 }
 

@@ -44,12 +44,12 @@ static void client_line(const struct conn *c, struct buf *out) {
   if (c->name) resp_raw(out, c->name, strlen(c->name));
   /* Libraries miss each field that Redis has: those that nothing here stands for are 0. */
   n = snprintf(line, sizeof line,
-               " age=%llu idle=%llu flags=%s db=0 sub=%d psub=%d ssub=0 multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
+               " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=0 multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
                "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=default redir=-1 "
                "resp=%d\n",
                (unsigned long long)((now - c->since_ns) / 1000000000u),
                (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
-               load(&c->shown.channels), load(&c->shown.patterns), multi, input, queued, sent, sent,
+               load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), multi, input, queued, sent, sent,
                input + queued + sent, command, load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
 }

@@ -16,7 +16,7 @@ static const char *const settings[][2] = {
     {"maxmemory", "0"},
     {"maxmemory-policy", "noeviction"},
     {"maxclients", NULL},
-    {"databases", "1"},
+    {"databases", "16"},
     {"timeout", "0"},
     {"tcp-keepalive", "300"},
     {"port", NULL},

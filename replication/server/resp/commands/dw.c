@@ -147,28 +147,9 @@ struct checksum_work {
   char error[200];
 };
 
-/* An iterator, and the LSN it stands at: exact if nothing was applied while it was made, else too low by as much as
- * was. So nodes are to be compared at rest. */
-static int iter_at(dw_engine *e, const dw_read_options *ro, dw_iter **it, dw_lsn *lsn) {
-  dw_status *s = malloc(sizeof *s);
-  int rc = s ? DW_OK : dw_fail_nomem(sizeof *s);
-  for (int i = 0; rc == DW_OK && i < 10; i++) {
-    rc = dw_status_get(e, s);
-    *lsn = s->applied_lsn;
-    if (rc == DW_OK) rc = dw_iter_create(e, ro, it);
-    if (rc || dw_status_get(e, s) || s->applied_lsn == *lsn || i == 9) break;
-    dw_iter_destroy(*it);
-  }
-  free(s);
-  return rc;
-}
-
 static bool checksum_run(struct work *w) {
   struct checksum_work *k = (struct checksum_work *)w;
-  dw_iter *it = NULL;
-  k->rc = iter_at(w->e, &k->ro, &it, &k->lsn);
-  if (k->rc == DW_OK) k->rc = records_hash(it, &w->cancel, &k->records, &k->hash);
-  dw_iter_destroy(it);
+  k->rc = records_hash(w->e, &k->ro, &w->cancel, &k->records, &k->lsn, &k->hash);
   if (k->rc) dw_error_copy(k->error, sizeof k->error);
   return false;
 }
@@ -348,7 +329,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.read", -2, CMD_BAD_MULTI, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "How fresh this connection's reads must be: EVENTUAL, BOUNDED ms, SESSION lsn, STRONG, SETTLED or DEFAULT.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),
-    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records, and the LSN that it is of.", "Not in Redis."),
+    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records that are stored, in all databases and with their deadlines, and the LSN that it is of.", "Not in Redis."),
     COMMAND("dw.booked", 2, CMD_READ, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token", "What this node has of a write with this token, 16 bytes: its LSN, nil, or why it can't be written.", "Not in Redis."),
     COMMAND("dw.wait", -2, CMD_BAD_MULTI, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until a write that is in doubt is committed.", "Not in Redis."),
 };

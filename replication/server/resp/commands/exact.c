@@ -140,7 +140,9 @@ static enum handled cmd_dw_outcome(struct conn *c, const struct cmd *cmd) {
   return ask(c, cmd, OUTCOME);
 }
 static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
-  return ask(c, cmd, RESERVE);
+  if (!c->db) return ask(c, cmd, RESERVE);
+  conn_error(c, "ERR DW.RESERVE works in database 0 only");
+  return HANDLED;
 }
 static enum handled cmd_dw_confirm(struct conn *c, const struct cmd *cmd) {
   return ask(c, cmd, CONFIRM);
@@ -158,7 +160,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.outcome", 2, WAITS, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
             "What became of the write with this token: its LSN, or nil, and then it can't happen any more.", OURS),
     COMMAND("dw.reserve", 5, WAITS, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
-            "Takes so much of a number for a time; answers what is left. What is not confirmed goes back.", OURS),
+            "Takes so much of a number for a time; answers what is left. What is not confirmed goes back. In database 0 only.", OURS),
     COMMAND("dw.confirm", 2, WAITS, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Keeps what was reserved.", OURS),
     COMMAND("dw.cancel", 2, WAITS, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Gives it back.", OURS),
 };

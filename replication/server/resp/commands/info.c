@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "engine/engine.h"
+#include "engine/key_count.h"
 #include "replication/server/resp/internal.h"
 #include "replication/text.h"
 
@@ -225,8 +226,17 @@ static void info_cluster(struct conn *c, struct buf *b, const dw_status *s) {
 }
 
 static void info_keyspace(struct conn *c, struct buf *b, const dw_status *s) {
-  (void)c;
-  add(b, "# Keyspace\r\ndb0:keys=%llu,expires=0,avg_ttl=0\r\n", (unsigned long long)s->approximate_keys);
+  struct database_count all[DATABASES];
+  const uint64_t now_ms = dw_now_ms(c->s->e);
+  if (!key_count_databases(c->s->e, all)) all[0].keys = s->approximate_keys;
+  add(b, "# Keyspace\r\n");
+  for (unsigned db = 0; db < DATABASES; db++) {
+    const struct database_count *n = &all[db];
+    if (db && !n->keys) continue;
+    add(b, "db%u:keys=%llu,expires=%llu,avg_ttl=%llu\r\n", db, (unsigned long long)n->keys,
+        (unsigned long long)n->ending,
+        (unsigned long long)(n->mean_deadline_ms > now_ms ? n->mean_deadline_ms - now_ms : 0));
+  }
 }
 
 static const struct section {

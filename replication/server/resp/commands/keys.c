@@ -1,4 +1,4 @@
-/* Commands about keys, whatever their values are: DEL EXISTS TOUCH TYPE TTL RENAME COPY. */
+/* Commands about keys, whatever their values are: DEL EXISTS TOUCH TYPE RENAME COPY MOVE. */
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "replication/server/resp/point.h"
@@ -32,17 +32,30 @@ static int type(struct edit *e, const struct cmd *cmd) {
   return rc && rc != DW_NOT_FOUND ? rc : resp_simple(e->reply, rc ? "none" : "string");
 }
 
-static int ttl(struct edit *e, const struct cmd *cmd) {
-  int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
-  return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc ? -2 : -1);
+/* Where a value is to go. */
+struct place {
+  unsigned db;
+  size_t key; /* that argument */
+};
+
+static int there_at(struct edit *e, const struct cmd *cmd, struct place at) {
+  const unsigned own = e->db;
+  e->db = at.db;
+  int rc = edit_there(e, cmd->argv[at.key], cmd->argl[at.key]);
+  e->db = own;
+  return rc;
 }
 
-/* The value, whatever it is, under another key. move: and no more under this one. DW_NOT_FOUND: there is none. */
-static int carry(struct edit *e, const struct cmd *cmd, bool move) {
+/* The value, whatever it is, and its deadline to another place. move: and no more at this one. DW_NOT_FOUND: there is
+ * none. */
+static int carry(struct edit *e, const struct cmd *cmd, struct place to, bool move) {
+  const unsigned own = e->db;
   const uint8_t *val;
   size_t n;
   int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  if (rc == DW_OK) rc = edit_put_made(e, cmd->argv[2], cmd->argl[2], val, n);
+  e->db = to.db;
+  if (rc == DW_OK) rc = edit_put_made(e, cmd->argv[to.key], cmd->argl[to.key], val, n, e->deadline_ms);
+  e->db = own;
   return rc || !move ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
@@ -51,7 +64,7 @@ static bool same_key(const struct cmd *cmd) {
 }
 
 static int rename_key(struct edit *e, const struct cmd *cmd) {
-  int rc = same_key(cmd) ? edit_there(e, cmd->argv[1], cmd->argl[1]) : carry(e, cmd, true);
+  int rc = same_key(cmd) ? edit_there(e, cmd->argv[1], cmd->argl[1]) : carry(e, cmd, (struct place){e->db, 2}, true);
   if (rc == DW_NOT_FOUND) return resp_error(e->reply, "ERR no such key");
   return rc ? rc : resp_simple(e->reply, "OK");
 }
@@ -61,27 +74,38 @@ static int renamenx(struct edit *e, const struct cmd *cmd) {
   if (rc == DW_NOT_FOUND) return resp_error(e->reply, "ERR no such key");
   if (rc == DW_OK) rc = edit_there(e, cmd->argv[2], cmd->argl[2]);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = carry(e, cmd, true);
+  rc = carry(e, cmd, (struct place){e->db, 2}, true);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
+#define SAME_PLACE "ERR source and destination objects are the same"
+
 static int copy(struct edit *e, const struct cmd *cmd) {
+  struct place to = {e->db, 2};
+  const char *error = NULL;
   bool replace = false;
-  long long db;
-  for (size_t i = 3; i < cmd->argc; i++) {
+  for (size_t i = 3; i < cmd->argc && !error; i++) {
     if (cmd_is(cmd, i, "REPLACE"))
       replace = true;
-    else if (!cmd_is(cmd, i, "DB") || i + 1 == cmd->argc)
-      return resp_error(e->reply, "ERR syntax error");
-    else if (!cmd_int(cmd, ++i, &db))
-      return resp_error(e->reply, "ERR value is not an integer or out of range");
-    else if (db)
-      return resp_error(e->reply, "ERR DB index is out of range");
+    else if (cmd_is(cmd, i, "DB") && i + 1 < cmd->argc)
+      error = cmd_database(cmd, ++i, &to.db);
+    else
+      error = "ERR syntax error";
   }
-  if (same_key(cmd)) return resp_error(e->reply, "ERR source and destination objects are the same");
-  int rc = replace ? DW_NOT_FOUND : edit_there(e, cmd->argv[2], cmd->argl[2]);
+  if (error || (to.db == e->db && same_key(cmd))) return resp_error(e->reply, "%s", error ? error : SAME_PLACE);
+  int rc = replace ? DW_NOT_FOUND : there_at(e, cmd, to);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = carry(e, cmd, false);
+  rc = carry(e, cmd, to, false);
+  return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc == DW_OK);
+}
+
+static int move_key(struct edit *e, const struct cmd *cmd) {
+  struct place to = {.key = 1};
+  const char *error = cmd_database(cmd, 2, &to.db);
+  if (error || to.db == e->db) return resp_error(e->reply, "%s", error ? error : SAME_PLACE);
+  int rc = there_at(e, cmd, to);
+  if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
+  rc = carry(e, cmd, to, true);
   return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc == DW_OK);
 }
 
@@ -91,9 +115,6 @@ static enum handled cmd_exists(struct conn *c, const struct cmd *cmd) {
 static enum handled cmd_type(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "type", false, false);
 }
-static enum handled cmd_ttl(struct conn *c, const struct cmd *cmd) {
-  return read_command(c, cmd, "ttl", false, false);
-}
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
@@ -102,12 +123,11 @@ static struct cmd_spec specs[] = {
     COMMAND("exists", -2, CMD_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "How many of the keys are there.", SAME),
     COMMAND("touch", -2, CMD_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "The same as EXISTS.", SAME),
     COMMAND("type", 2, CMD_READ, cmd_type, type, ONE_KEY, "generic", "key", "string, or none.", SAME),
-    COMMAND("ttl", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "-1: the key is there, -2: it is not.", "No expiry."),
-    COMMAND("pttl", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "The same as TTL.", "No expiry."),
     COMMAND("rename", 3, CMD_WRITES, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
     COMMAND("renamenx", 3, CMD_WRITES, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
     COMMAND("copy", -3, CMD_WRITES, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
-            "Gives another key the same value, if it is not there yet or with REPLACE.", "There is only database 0."),
+            "Gives another key the same value, if it is not there yet or with REPLACE.", SAME),
+    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, write_edit, move_key, ONE_KEY, "generic", "key db", "Takes a key to another database, if it is not there yet.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(key_commands, specs);

@@ -17,9 +17,8 @@ int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t
   bool found = rc == DW_OK;
   if (rc && rc != DW_NOT_FOUND) return rc;
   switch (name[0]) {
-  case 's': return resp_int(out, found ? (long long)vlen : 0); /* strlen */
-  case 't': return name[1] == 'y' ? resp_simple(out, found ? "string" : "none") : resp_int(out, found ? -1 : -2);
-  case 'p': return resp_int(out, found ? -1 : -2);                                                  /* pttl */
+  case 's': return resp_int(out, found ? (long long)vlen : 0);                                      /* strlen */
+  case 't': return resp_simple(out, found ? "string" : "none");                                     /* type */
   case 'e': return found ? value_encoding(out, val, vlen) : resp_nil(out, proto);                   /* encoding */
   case 'i': return found ? resp_int(out, 0) : resp_nil(out, proto);                                 /* idletime */
   case 'r': return found ? resp_int(out, 1) : resp_nil(out, proto);                                 /* refcount */
@@ -69,7 +68,7 @@ unsigned gets_ahead(const struct conn *c, struct get_ahead gets[LOOK_AHEAD]) {
     n = see_get(c->in.data + at, c->in.len - at, &keys[count]);
     if (n) gets[count] = (struct get_ahead){keys[count].data, keys[count].n, n}, count++;
   }
-  engine_look_ahead(c->s->e, NS_USER, keys, count);
+  engine_look_ahead(c->s->e, database_ns(c->db), keys, count);
   return count;
 }
 
@@ -105,7 +104,7 @@ static void look_ahead(const struct reading *r, size_t first) {
   size_t n = 0;
   for (size_t i = first; i < r->cmd->argc && n < LOOK_AHEAD; i++)
     keys[n++] = (struct engine_key){r->cmd->argv[i], r->cmd->argl[i]};
-  engine_look_ahead(r->e, NS_USER, keys, n);
+  engine_look_ahead(r->e, database_ns(r->db), keys, n);
 }
 
 /* p: NULL for the only key. */
@@ -119,8 +118,8 @@ static int read_keys(struct engine_point *p, void *arg) {
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     if (p && i % LOOK_AHEAD == 1) look_ahead(r, i);
     r->klen = cmd->argl[i];
-    rc = p ? engine_point_look(p, NS_USER, cmd->argv[i], cmd->argl[i], see_value, r)
-           : engine_look(r->e, &r->ro, NS_USER, cmd->argv[i], cmd->argl[i], see_value, r);
+    rc = p ? engine_point_look(p, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r)
+           : engine_look(r->e, &r->ro, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r);
     r->hits += rc == DW_OK;
     if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r->out, r->proto, r->name, 0, DW_NOT_FOUND, NULL, 0);
   }
@@ -129,7 +128,9 @@ static int read_keys(struct engine_point *p, void *arg) {
 
 int reading_run(struct reading *r) {
   r->begun = r->out->len;
-  int rc = r->cmd->argc == 2 ? read_keys(NULL, r) : engine_at_point(r->e, &r->ro, r->cmd->argc - 1, read_keys, r);
+  int rc = r->run              ? r->run(r)
+           : r->cmd->argc == 2 ? read_keys(NULL, r)
+                               : engine_at_point(r->e, &r->ro, r->cmd->argc - 1, read_keys, r);
   if (rc) r->out->len = r->begun;
   return rc;
 }
@@ -140,25 +141,26 @@ enum handled reading_ends(struct conn *c, const struct reading *r, int rc, const
     reply_rc(c, &c->out, rc, 0, why);
   else
     count_more(&c->l->counts.hits, r->hits);
-  count_more(&c->l->counts.reads, r->cmd->argc - 1);
+  if (!r->walks) count_more(&c->l->counts.reads, r->cmd->argc - 1);
   return HANDLED;
 }
 
-static enum handled read_as(struct conn *c, struct reading r) {
-  const struct cmd *cmd = r.cmd;
-  r.e = c->s->e;
-  r.ro = read_now(c);
-  r.proto = c->proto;
-  r.out = &c->out;
-  r.c = c;
+enum handled read_as(struct conn *c, struct reading *r) {
+  const struct cmd *cmd = r->cmd;
+  r->e = c->s->e;
+  r->ro = read_now(c);
+  r->proto = c->proto;
+  r->db = c->db;
+  r->out = &c->out;
+  r->c = c;
   int rc = memory_refuses(c);
-  if (rc == DW_OK && (c->elsewhere || any_large(c, cmd, cmd->argc - 1))) return read_elsewhere(c, &r);
-  if (rc == DW_OK) rc = reading_run(&r);
-  return reading_ends(c, &r, rc, rc ? dw_last_error() : "");
+  if (rc == DW_OK && (c->elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1))) return read_elsewhere(c, r);
+  if (rc == DW_OK) rc = reading_run(r);
+  return reading_ends(c, r, rc, rc ? dw_last_error() : "");
 }
 
 enum handled read_command(struct conn *c, const struct cmd *cmd, const char *name, bool array, bool counts) {
-  return read_as(c, (struct reading){.cmd = cmd, .name = name, .array = array, .counts = counts});
+  return read_as(c, &(struct reading){.cmd = cmd, .name = name, .array = array, .counts = counts});
 }
 
 static enum handled cmd_get(struct conn *c, const struct cmd *cmd) {
@@ -187,8 +189,8 @@ void reading_part(const struct reading *r, const char **val, size_t *n) {
 static enum handled cmd_getrange(struct conn *c, const struct cmd *cmd) {
   const struct cmd key = {2, cmd->argv, cmd->argl};
   struct reading r = {.cmd = &key, .name = "getrange", .part = true};
-  if (cmd_int(cmd, 2, &r.from) && cmd_int(cmd, 3, &r.to)) return read_as(c, r);
-  conn_error(c, "ERR value is not an integer or out of range");
+  if (cmd_int(cmd, 2, &r.from) && cmd_int(cmd, 3, &r.to)) return read_as(c, &r);
+  conn_error(c, NOT_AN_INTEGER);
   return HANDLED;
 }
 
@@ -223,8 +225,7 @@ static int getrange(struct edit *e, const struct cmd *cmd) {
   struct reading r = {.part = true};
   const uint8_t *val;
   size_t n;
-  if (!cmd_int(cmd, 2, &r.from) || !cmd_int(cmd, 3, &r.to))
-    return resp_error(e->reply, "ERR value is not an integer or out of range");
+  if (!cmd_int(cmd, 2, &r.from) || !cmd_int(cmd, 3, &r.to)) return resp_error(e->reply, NOT_AN_INTEGER);
   int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   const char *part = (const char *)val;

@@ -1,9 +1,10 @@
-/* SCAN and DBSIZE.
+/* Walks through a database: SCAN KEYS RANDOMKEY DBSIZE.
  *
  * Keys are ordered, so a scan is a walk and a cursor stands for the key to go on at (resp/cursors.h): every key that is
  * there throughout a scan is returned exactly once, whatever is written meanwhile, which is more than Redis promises. A
  * cursor that is not known (any more) is an error rather than a scan with holes. A call looks at COUNT keys at most,
- * matching or not, and ends before its reply grows too large.
+ * matching or not, and ends before its reply grows too large. Keys that do not begin as the pattern does are not walked
+ * through.
  */
 #include <ctype.h>
 #include <errno.h>
@@ -12,11 +13,33 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "engine/key_count.h"
+#include "engine/store/store.h"
+#include "engine/value.h"
 #include "replication/server/resp/glob.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/point.h"
+#include "wal/base/env.h"
 #include "wal/base/status.h"
 
 #define SCAN_COUNT_MAX 10000 /* fewer than COUNT is allowed, and the loop has others to serve */
+
+#define PREFIX_BYTES 1024u
+
+/* The keys that a pattern may match. */
+struct bounds {
+  dw_range range;
+  uint8_t from[PREFIX_BYTES], to[PREFIX_BYTES];
+};
+
+static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struct bounds *b) {
+  const size_t n = resp_glob_prefix(pattern, pattern_n, b->from, sizeof b->from);
+  const size_t end = prefix_end(memcpy(b->to, b->from, n), n);
+  b->range = (dw_range){n ? b->from : NULL, n, end ? b->to : NULL, end};
+  return &b->range;
+}
+
+/* ---- SCAN ------------------------------------------------------------------------------------------ */
 
 struct scan_options {
   uint64_t cursor;
@@ -63,13 +86,16 @@ static struct scan_options parse_scan(const struct cmd *cmd) {
   return o;
 }
 
-/* The keys of one call, up to about `most` bytes of them; the iterator is left where to go on. */
-static int collect(dw_iter *it, const struct scan_options *o, size_t most, struct buf *keys, size_t *found) {
+/* The keys of one call, up to about `most` bytes of them; the iterator is left where to go on. It shows expired keys,
+ * too, so that they count as looked at: a million of them must not hold up the loop. */
+static int collect(dw_iter *it, uint64_t now_ms, const struct scan_options *o, size_t most, struct buf *keys,
+                   size_t *found) {
   int rc = DW_OK;
   for (long long looked = 0; rc == DW_OK && looked < o->count && keys->len < most && dw_iter_valid(it);
        looked++, dw_iter_next(it)) {
     size_t n;
     const char *key = dw_iter_key(it, &n);
+    if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
     if (!o->strings || (o->match && !resp_glob(o->match, o->match_n, key, n))) continue;
     rc = resp_bulk(keys, key, n);
     ++*found;
@@ -82,6 +108,7 @@ struct scan_call {
   struct work w;
   struct scan_options o;
   dw_read_options ro;
+  uint8_t ns;
   uint8_t *from; /* the key to begin at; n 0: the first */
   size_t n;
   size_t most;
@@ -94,13 +121,15 @@ struct scan_call {
 
 static int scan_some(dw_engine *e, struct scan_call *k) {
   dw_iter *it;
-  int rc = dw_iter_create(e, &k->ro, &it);
+  struct bounds b;
+  const uint64_t now_ms = dw_now_ms(e);
+  int rc = engine_iter(e, &k->ro, k->ns, bounds_of(k->o.match, k->o.match_n, &b), true, &it);
   if (rc) return rc;
   if (k->n)
     dw_iter_seek(it, k->from, k->n);
   else
     dw_iter_seek_first(it);
-  rc = collect(it, &k->o, k->most, &k->keys, &k->found);
+  rc = collect(it, now_ms, &k->o, k->most, &k->keys, &k->found);
   size_t n = 0;
   const char *next = rc == DW_OK && dw_iter_valid(it) ? dw_iter_key(it, &n) : NULL;
   if (next) rc = buf_append(&k->next, next, n);
@@ -167,7 +196,8 @@ static enum handled scan_elsewhere(struct conn *c, struct scan_call *by) {
 }
 
 static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
-  struct scan_call k = {.o = parse_scan(cmd), .ro = read_now(c), .most = soft_limit(c, OUT_SOFT)};
+  struct scan_call k = {
+      .o = parse_scan(cmd), .ro = read_now(c), .ns = database_ns(c->db), .most = soft_limit(c, OUT_SOFT)};
   if (k.o.error) {
     conn_error(c, "%s", k.o.error);
     return HANDLED;
@@ -182,6 +212,97 @@ static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+/* ---- KEYS ------------------------------------------------------------------------------------------ */
+
+#define BESIDE_KEY 10u /* in a reply */
+
+/* Puts the number in front of the replies that are there. */
+static int make_array(struct buf *out, size_t count) {
+  char head[32];
+  const size_t n = (size_t)snprintf(head, sizeof head, "*%zu\r\n", count);
+  int rc = buf_reserve(out, n);
+  if (rc) return rc;
+  memmove(out->data + n, out->data, out->len);
+  memcpy(out->data, head, n);
+  out->len += n;
+  return DW_OK;
+}
+
+/* Beyond its room it only measures, and runs again with more (large.c). */
+static int read_matching(struct reading *r) {
+  const uint8_t *pattern = r->cmd->argv[1];
+  struct bounds b;
+  size_t found = 0, n;
+  dw_iter *it;
+  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), bounds_of(pattern, r->cmd->argl[1], &b), false, &it);
+  if (rc) return rc;
+  r->takes = BESIDE_VALUE;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    const char *key = dw_iter_key(it, &n);
+    if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "the client is gone");
+    if (rc || !resp_glob(pattern, r->cmd->argl[1], key, n)) continue;
+    found++;
+    r->takes += BESIDE_KEY + n;
+    if (r->takes > OUT_HARD) rc = dw_fail(DW_INVALID, "the reply would exceed %u bytes: use SCAN", OUT_HARD);
+    if (rc == DW_OK && r->takes <= r->room) rc = resp_bulk(r->out, key, n);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  if (r->takes > r->room) r->takes += r->takes / 4; /* for the keys that come meanwhile */
+  return rc ? rc : make_array(r->out, found);
+}
+
+static enum handled cmd_keys(struct conn *c, const struct cmd *cmd) {
+  return read_as(c, &(struct reading){.cmd = cmd, .name = "keys", .run = read_matching, .walks = true});
+}
+
+/* ---- RANDOMKEY ------------------------------------------------------------------------------------- */
+
+#define HALVINGS 64u
+
+static int key_here(const dw_iter *it, struct buf *out) {
+  size_t n;
+  const char *key = dw_iter_key(it, &n);
+  out->len = 0;
+  return key ? buf_append(out, key, n) : dw_iter_status(it);
+}
+
+/* Divides the keys from `first` to `last` where these two differ, and keeps one side; neither is empty. */
+static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
+  size_t i = 0;
+  while (i < first->len && i < last->len && first->data[i] == last->data[i]) i++;
+  if (i == last->len) return DW_OK; /* one is left, or none was there */
+  const uint8_t high = last->data[i];
+  last->data[i] = (uint8_t)(((i < first->len ? first->data[i] + 1 : 0) + high) / 2);
+  dw_iter_seek(it, last->data, i + 1);
+  last->data[i] = high;
+  if (!upper) dw_iter_prev(it);
+  return key_here(it, upper ? first : last);
+}
+
+static int read_any(struct reading *r) {
+  struct buf first = {0}, last = {0};
+  uint64_t coins;
+  dw_iter *it;
+  int rc = env_posix()->ops->random(env_posix(), &coins, sizeof coins);
+  if (rc == DW_OK) rc = engine_iter(r->e, &r->ro, database_ns(r->db), NULL, false, &it);
+  if (rc) return rc;
+  dw_iter_seek_first(it);
+  rc = key_here(it, &first);
+  dw_iter_seek_last(it);
+  if (rc == DW_OK) rc = key_here(it, &last);
+  for (unsigned i = 0; rc == DW_OK && i < HALVINGS; i++) rc = halve(it, &first, &last, coins >> i & 1);
+  if (rc == DW_OK) rc = first.len ? resp_bulk(r->out, first.data, first.len) : resp_nil(r->out, r->proto);
+  dw_iter_destroy(it);
+  buf_free(&first);
+  buf_free(&last);
+  return rc;
+}
+
+static enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
+  return read_as(c, &(struct reading){.cmd = cmd, .name = "randomkey", .run = read_any, .walks = true});
+}
+
 /* ---- DBSIZE: counted up to a limit, the store's estimate beyond ------------------------------------- */
 
 #define DBSIZE_EXACT 100000
@@ -189,6 +310,7 @@ static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
 struct count_work {
   struct work w;
   dw_read_options ro;
+  uint8_t ns;
   long long count;
   int rc;
   char error[200];
@@ -197,16 +319,15 @@ struct count_work {
 static bool count_run(struct work *w) {
   struct count_work *k = (struct count_work *)w;
   dw_iter *it;
-  k->rc = dw_iter_create(w->e, &k->ro, &it);
+  k->rc = engine_iter(w->e, &k->ro, k->ns, NULL, false, &it);
   if (k->rc == DW_OK) {
     for (dw_iter_seek_first(it); dw_iter_valid(it) && k->count <= DBSIZE_EXACT; dw_iter_next(it)) k->count++;
     k->rc = dw_iter_status(it);
     dw_iter_destroy(it);
   }
-  dw_status *s = k->rc == DW_OK && k->count > DBSIZE_EXACT ? malloc(sizeof *s) : NULL;
-  if (s && dw_status_get(w->e, s) == DW_OK && (long long)s->approximate_keys > k->count)
-    k->count = (long long)s->approximate_keys;
-  free(s);
+  uint64_t about = 0;
+  if (k->rc == DW_OK && k->count > DBSIZE_EXACT) k->rc = key_count_now(w->e, k->ns, &w->cancel, &about);
+  if ((long long)about > k->count) k->count = (long long)about;
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
   return false;
 }
@@ -232,6 +353,7 @@ static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   k->w.run = count_run;
   k->w.after = count_after;
   k->ro = read_now(c);
+  k->ns = database_ns(c->db);
   work_start(c, &k->w);
   return HANDLED;
 }
@@ -239,6 +361,8 @@ static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("scan", -2, CMD_READ | CMD_WALKS, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys, in order.", "Every key that is there throughout is returned exactly once. One that is forgotten, behind 8,000 other scans, is refused."),
+    COMMAND("keys", 2, CMD_READ | CMD_WALKS, cmd_keys, NULL, NO_KEY, "generic", "pattern", "All keys that match, in order, at one point.", "Other clients go on meanwhile. Not in a transaction or a script."),
+    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, cmd_randomkey, NULL, NO_KEY, "generic", "", "Some key.", "Keys with a rare beginning come more often than others. Not in a transaction or a script."),
     COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, cmd_dbsize, NULL, NO_KEY, "server", "", "The number of keys.", "Counted up to 100,000, beyond that an estimate, mostly within a few percent. `db0:keys=` of INFO: counted some seconds ago, " "up to 20,000, beyond that an estimate."),
 };
 /* clang-format on */

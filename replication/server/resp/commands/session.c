@@ -1,4 +1,4 @@
-/* A client's dealings with the connection itself: PING ECHO SELECT QUIT RESET HELLO AUTH TIME, in Redis' own shapes
+/* A client's dealings with the connection itself: PING ECHO QUIT RESET HELLO AUTH TIME, in Redis' own shapes
  * and words. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,17 +34,6 @@ static enum handled cmd_echo(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static enum handled cmd_select(struct conn *c, const struct cmd *cmd) {
-  long long db;
-  if (!cmd_int(cmd, 1, &db))
-    conn_error(c, "ERR value is not an integer or out of range");
-  else if (db != 0)
-    conn_error(c, "ERR DB index is out of range");
-  else
-    resp_simple(&c->out, "OK");
-  return HANDLED;
-}
-
 static enum handled cmd_quit(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   resp_simple(&c->out, "OK");
@@ -60,6 +49,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->write = (dw_write_options){0};
   c->read = conn_default_read(c->s);
   c->proto = RESP2;
+  c->db = 0;
   (void)clients_name(c, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
   resp_simple(&c->out, "RESET");
@@ -163,7 +153,6 @@ static enum handled cmd_time(struct conn *c, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("ping", -1, CMD_PUBSUB | CMD_SENTINEL, cmd_ping, NULL, NO_KEY, "connection", "[message]", "Answers PONG, or the message.", SAME),
     COMMAND("echo", 2, 0, cmd_echo, NULL, NO_KEY, "connection", "message", "Answers the message.", SAME),
-    COMMAND("select", 2, 0, cmd_select, NULL, NO_KEY, "connection", "index", "Chooses a database.", "There is only 0."),
     COMMAND("quit", -1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_quit, NULL, NO_KEY, "connection", "", "Closes the connection.", SAME),
     COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, cmd_reset, NULL, NO_KEY, "connection", "", "Makes the connection what it was at the beginning.", SAME),
     COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses RESP2 or RESP3; says who this is.", SAME),

@@ -1,56 +1,51 @@
 /* Commands that write values: SET and its kin, MSET, APPEND, SETRANGE, counters. One command is one commit.
  *
- * What needs no look at what is there (SET without options, MSET) goes to the engine as it is; all else is an edit. */
+ * What needs no look at what is there (SET with no option but a time, MSET) goes to the engine as it is; all else is an
+ * edit. */
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/commands/expire.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
-#define NOT_AN_INTEGER "ERR value is not an integer or out of range"
 #define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 
 /* ---- SET ------------------------------------------------------------------------------------------- */
 
-struct set_options {
-  bool nx, xx, get;
-  const char *error;
-};
+static const struct when setex_when = {.at = 2, .seconds = true, .from_now = true},
+                         psetex_when = {.at = 2, .from_now = true};
 
-static struct set_options set_parse(const struct cmd *cmd) {
-  struct set_options o = {0};
-  for (size_t i = 3; i < cmd->argc && !o.error; i++) {
-    if (cmd_is(cmd, i, "NX"))
-      o.nx = true;
-    else if (cmd_is(cmd, i, "XX"))
-      o.xx = true;
-    else if (cmd_is(cmd, i, "GET"))
-      o.get = true;
-    else if (cmd_is(cmd, i, "EX") || cmd_is(cmd, i, "PX") || cmd_is(cmd, i, "EXAT") || cmd_is(cmd, i, "PXAT"))
-      o.error = "ERR expiry is not supported";
-    else if (!cmd_is(cmd, i, "KEEPTTL"))
-      o.error = "ERR syntax error";
-  }
-  if (o.nx && o.xx) o.error = "ERR syntax error";
-  return o;
+/* The value is argument `val`. */
+static int set_as(struct edit *e, const struct cmd *cmd, size_t val, const struct value_options *o) {
+  const uint8_t *old = NULL;
+  size_t old_n = 0;
+  const uint64_t deadline_ms = o->when.at ? when_deadline(cmd, o->when, edit_now_ms(e)) : 0;
+  if (o->when.at && !deadline_ms) return when_refuse(e->reply, cmd, o->when);
+  int rc = o->get                          ? edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
+           : o->nx || o->xx || o->keep_ttl ? edit_there(e, cmd->argv[1], cmd->argl[1])
+                                           : DW_NOT_FOUND;
+  const bool found = rc == DW_OK, skip = (o->nx && found) || (o->xx && !found);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  rc = o->get ? edit_reply_value(e, rc, old, old_n) : skip ? resp_nil(e->reply, e->proto) : resp_simple(e->reply, "OK");
+  if (rc || skip) return rc;
+  return edit_put_until(e, cmd->argv[1], cmd->argl[1], cmd->argv[val], cmd->argl[val],
+                        o->keep_ttl ? e->deadline_ms : deadline_ms);
 }
 
 static int set(struct edit *e, const struct cmd *cmd) {
-  const struct set_options o = set_parse(cmd);
-  const uint8_t *old = NULL;
-  size_t old_n = 0;
-  if (o.error) return resp_error(e->reply, "%s", o.error);
-  int rc = o.get          ? edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
-           : o.nx || o.xx ? edit_there(e, cmd->argv[1], cmd->argl[1])
-                          : DW_NOT_FOUND;
-  const bool found = rc == DW_OK, skip = (o.nx && found) || (o.xx && !found);
-  if (rc && rc != DW_NOT_FOUND) return rc;
-  rc = o.get ? edit_reply_value(e, rc, old, old_n) : skip ? resp_nil(e->reply, e->proto) : resp_simple(e->reply, "OK");
-  return rc || skip ? rc : edit_put(e, cmd->argv[1], cmd->argl[1], cmd->argv[2], cmd->argl[2]);
+  const struct value_options o = value_options(cmd, true);
+  return o.wrong ? resp_error(e->reply, "ERR syntax error") : set_as(e, cmd, 2, &o);
+}
+static int setex(struct edit *e, const struct cmd *cmd) {
+  return set_as(e, cmd, 3, &(struct value_options){.when = setex_when});
+}
+static int psetex(struct edit *e, const struct cmd *cmd) {
+  return set_as(e, cmd, 3, &(struct value_options){.when = psetex_when});
 }
 
 static int setnx(struct edit *e, const struct cmd *cmd) {
@@ -78,10 +73,24 @@ static int getdel(struct edit *e, const struct cmd *cmd) {
   return rc || !found ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
+/* A time that is wrong, or past, is for the edit. */
+static enum handled set_until(struct conn *c, const struct cmd *cmd, size_t val, struct when w) {
+  const uint64_t now_ms = dw_now_ms(c->s->e), deadline_ms = when_deadline(cmd, w, now_ms);
+  return deadline_ms > now_ms ? write_until(c, cmd, val, deadline_ms) : write_edit(c, cmd);
+}
+
+static enum handled cmd_setex(struct conn *c, const struct cmd *cmd) {
+  return set_until(c, cmd, 3, setex_when);
+}
+static enum handled cmd_psetex(struct conn *c, const struct cmd *cmd) {
+  return set_until(c, cmd, 3, psetex_when);
+}
+
 static enum handled cmd_set(struct conn *c, const struct cmd *cmd) {
-  const struct set_options o = set_parse(cmd);
-  if (!o.error) return o.nx || o.xx || o.get ? write_edit(c, cmd) : write_pairs(c, cmd, 1);
-  conn_error(c, "%s", o.error);
+  if (cmd->argc == 3) return write_pairs(c, cmd, 1);
+  const struct value_options o = value_options(cmd, true);
+  if (!o.wrong) return o.nx || o.xx || o.get || o.keep_ttl ? write_edit(c, cmd) : set_until(c, cmd, 2, o.when);
+  conn_error(c, "ERR syntax error");
   return HANDLED;
 }
 
@@ -126,7 +135,7 @@ static int write_part(struct edit *e, const struct cmd *cmd, const uint8_t *old,
   if (old_n) memcpy(made, old, old_n);
   if (from > old_n) memset(made + old_n, 0, from - old_n);
   if (n) memcpy(made + from, bytes, n);
-  int rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], made, len);
+  int rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], made, len, e->deadline_ms);
   free(made);
   return rc ? rc : resp_int(e->reply, (long long)len);
 }
@@ -165,7 +174,7 @@ static int step(struct edit *e, const struct cmd *cmd, long long by) {
   if (rc == DW_OK && !whole_number(old, old_n, &now)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, "ERR increment or decrement would overflow");
   const int n = snprintf(text, sizeof text, "%lld", now);
-  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n);
+  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
   if (rc == DW_OK) edit_added(e, by);
   return rc ? rc : resp_int(e->reply, now);
 }
@@ -217,14 +226,17 @@ static int incrbyfloat(struct edit *e, const struct cmd *cmd) {
   now += by;
   if (isnan(now) || isinf(now)) return resp_error(e->reply, "ERR increment would produce NaN or Infinity");
   const int n = real_text(now, text, sizeof text);
-  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n);
+  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
   return rc ? rc : resp_bulk(e->reply, text, (size_t)n);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("set", -3, CMD_WRITES, cmd_set, set, ONE_KEY, "string", "key value [NX | XX] [GET] [KEEPTTL]",
-            "Gives a key a value, if it is (XX) or is not (NX) there yet; GET: answers the old one.", "No expiry."),
+    COMMAND("set", -3, CMD_WRITES, cmd_set, set, ONE_KEY, "string",
+            "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+            "Gives a key a value, if it is (XX) or is not (NX) there yet; GET: answers the old one. With a new deadline, the old one, or none.", SAME),
+    COMMAND("setex", 4, CMD_WRITES | CMD_NEWER, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "The same as SET with EX.", SAME),
+    COMMAND("psetex", 4, CMD_WRITES | CMD_NEWER, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "The same as SET with PX.", SAME),
     COMMAND("setnx", 3, CMD_WRITES, write_edit, setnx, ONE_KEY, "string", "key value", "Gives a key that is not there a value.", SAME),
     COMMAND("getset", 3, CMD_WRITES, write_edit, getset, ONE_KEY, "string", "key value", "Gives a key a value, and answers the old one.", SAME),
     COMMAND("getdel", 2, CMD_WRITES, write_edit, getdel, ONE_KEY, "string", "key", "Deletes a key, and answers its value.", SAME),

@@ -4,7 +4,8 @@
  * its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where values
  * are large a worker does either (prepare.c).
  *
- * A watched key is remembered with the point at which it was: whatever was logged since counts, whoever wrote it. */
+ * A watched key is remembered with the point at which it was: whatever was logged since counts, whoever wrote it. So
+ * does its deadline once that has passed, before anybody has logged the delete. */
 #include <stdlib.h>
 
 #include "replication/server/resp/edit.h"
@@ -15,6 +16,7 @@
 
 static void unwatch(struct conn *c) {
   buf_free(&c->watched);
+  c->watched_ms = 0;
 }
 
 void txn_leave(struct conn *c) {
@@ -50,14 +52,69 @@ static enum handled cmd_discard(struct conn *c, const struct cmd *cmd) {
 /* ---- WATCH ----------------------------------------------------------------------------------------- */
 
 static int watch_key(struct conn *c, const dw_point *at, const uint8_t *key, size_t klen) {
-  uint8_t head[20];
+  uint8_t head[WATCH_HEAD_BYTES];
   if (c->watched.len + sizeof head + klen > WATCHED_MAX)
     return dw_fail(DW_INVALID, "a connection can watch %u bytes of keys", WATCHED_MAX);
   put_u64(head, at->epoch);
   put_u64(head + 8, at->lsn);
   put_u32(head + 16, (uint32_t)klen);
+  head[20] = database_ns(c->db);
   int rc = buf_append(&c->watched, head, sizeof head);
   return rc ? rc : buf_append(&c->watched, key, klen);
+}
+
+/* The look for the nearest deadline of a WATCH's keys. */
+struct watching {
+  struct work w;
+  struct job *job;
+  uint64_t holds_ms;
+};
+
+static int nearest_at_point(struct engine_point *point, void *arg) {
+  struct watching *k = arg;
+  const struct cmd cmd = job_command(k->job, 0);
+  struct edit e = {.db = k->job->db, .point = point};
+  int rc = DW_OK;
+  for (size_t i = 1; rc == DW_OK && i < cmd.argc; i++) {
+    rc = edit_there(&e, cmd.argv[i], cmd.argl[i]);
+    if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC says what is wrong with a key */
+  }
+  k->holds_ms = e.holds_ms;
+  edit_end(&e);
+  return rc;
+}
+
+static bool watching_run(struct work *w) {
+  struct watching *k = (struct watching *)w;
+  if (engine_at_point(w->e, NULL, k->job->begin[1], nearest_at_point, k))
+    k->holds_ms = 1; /* what can't be read counts as changed */
+  return false;
+}
+
+static void watching_after(struct work *w) {
+  struct watching *k = (struct watching *)w;
+  w->c->watched_ms = nearer_deadline(w->c->watched_ms, k->holds_ms);
+  resp_simple(&w->c->out, "OK");
+  job_free(k->job);
+  free(k);
+}
+
+/* Answers the command, unless it fails. */
+static int watch_deadlines(struct conn *c, const struct cmd *cmd) {
+  struct watching *k = calloc(1, sizeof *k);
+  if (!k || !(k->job = job_copy(cmd))) {
+    free(k);
+    return dw_fail_nomem(cmd_bytes(cmd));
+  }
+  k->job->db = c->db;
+  k->w = (struct work){.c = c, .e = c->s->e, .run = watching_run, .after = watching_after, .reads = true};
+  if (any_large(c, cmd, cmd->argc - 1)) {
+    work_start(c, &k->w);
+  } else {
+    watching_run(&k->w);
+    watching_after(&k->w);
+  }
+  return DW_OK;
 }
 
 static enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
@@ -73,11 +130,11 @@ static enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
   const size_t before = c->watched.len;
   int rc = DW_OK;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) rc = watch_key(c, &at, cmd->argv[i], cmd->argl[i]);
+  if (rc == DW_OK && engine_format(c->s->e) < 2) return reply_ok(c, cmd); /* there are no deadlines */
+  if (rc == DW_OK) rc = watch_deadlines(c, cmd);
   if (rc) {
     c->watched.len = before;
     reply_rc(c, &c->out, rc, 0, dw_last_error());
-  } else {
-    resp_simple(&c->out, "OK");
   }
   return HANDLED;
 }
@@ -93,6 +150,7 @@ static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
 
 struct found {
   bool writes, others; /* one of its commands may write; has no keys */
+  bool newer;          /* newer_lacks */
   size_t keys;
 };
 
@@ -104,6 +162,8 @@ static struct job *unpack(const struct conn *c, struct found *f) {
   if (!j) return NULL;
   j->array = true;
   j->channels = c->s->post.channels;
+  j->db = c->db;
+  j->watched_ms = c->watched_ms;
   j->argv = calloc(cap, sizeof *j->argv);
   j->argl = calloc(cap, sizeof *j->argl);
   j->begin = malloc((c->multi_count + 1) * sizeof *j->begin);
@@ -123,6 +183,8 @@ static struct job *unpack(const struct conn *c, struct found *f) {
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
     f->writes |= resp_find(cmd.argv[0], cmd.argl[0])->flags & CMD_WRITE;
     f->others |= !edit_of(&cmd);
+    f->newer |= newer_lacks(c, &cmd);
+    j->selects |= cmd_is(&cmd, 0, "select") && !cmd_database(&cmd, 1, &j->selected);
     f->keys += edit_of(&cmd) ? argc : 0;
   }
   j->begin[j->count] = args;
@@ -175,6 +237,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   const bool later = read_later(c, rc);
   if (rc == DW_OK) post_publish_all(c->s, &j->news);
   if (rc && !later) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc == DW_OK && j->selects) c->db = j->selected;
   if (rc == DW_OK && c->out.len) {
     resp_raw(&c->out, r.reply.data, r.reply.len);
   } else if (rc == DW_OK) {
@@ -200,6 +263,10 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
+  }
+  if (f.writes && f.newer) {
+    job_free(j);
+    return newer_await(c);
   }
   if (decides && !room_take(c)) {
     job_free(j);
@@ -240,7 +307,7 @@ static struct cmd_spec specs[] = {
             "Runs the transaction: one point in time, one commit.", SAME),
     COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
     COMMAND("watch", -2, CMD_NO_MULTI, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
-            "The next transaction runs only if nobody changes these keys before it.", "At the primary only."),
+            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only."),
     COMMAND("unwatch", 1, 0, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
 };
 /* clang-format on */

@@ -1,0 +1,199 @@
+/* Commands about deadlines: the EXPIRE and TTL families, PERSIST, GETEX.
+ *
+ * A deadline stands with its value (engine/value.h), so to change it is to write the value again. "Now" is the engine's
+ * time where the key is looked at, never this machine's clock. */
+#include "replication/server/resp/commands/expire.h"
+
+#include "replication/server/resp/edit.h"
+#include "replication/server/resp/point.h"
+
+/* ---- arguments ------------------------------------------------------------------------------------- */
+
+/* Makes it milliseconds since 1970. False: they don't fit. */
+static bool to_deadline(struct when w, uint64_t now_ms, long long *n) {
+  return !__builtin_mul_overflow(*n, w.seconds ? 1000 : 1, n) &&
+         !__builtin_add_overflow(*n, w.from_now ? (long long)now_ms : 0, n);
+}
+
+uint64_t when_deadline(const struct cmd *cmd, struct when w, uint64_t now_ms) {
+  long long n;
+  return cmd_int(cmd, w.at, &n) && n > 0 && to_deadline(w, now_ms, &n) ? (uint64_t)n : 0;
+}
+
+int when_refuse(struct buf *reply, const struct cmd *cmd, struct when w) {
+  long long n;
+  if (!cmd_int(cmd, w.at, &n)) return resp_error(reply, NOT_AN_INTEGER);
+  return resp_error(reply, "ERR invalid expire time in '%s' command", resp_find(cmd->argv[0], cmd->argl[0])->name);
+}
+
+/* EX, PX, EXAT or PXAT with a number behind it. As in Redis one may be repeated, and the last counts. */
+static bool take_time(const struct cmd *cmd, size_t i, struct when *w) {
+  const struct when given = {i + 1, cmd_is(cmd, i, "EX") || cmd_is(cmd, i, "EXAT"), cmd->argl[i] == 2};
+  if (given.at == cmd->argc || !(given.seconds || cmd_is(cmd, i, "PX") || cmd_is(cmd, i, "PXAT"))) return false;
+  if (w->at && (w->seconds != given.seconds || w->from_now != given.from_now)) return false;
+  *w = given;
+  return true;
+}
+
+struct value_options value_options(const struct cmd *cmd, bool of_set) {
+  struct value_options o = {0};
+  for (size_t i = of_set ? 3 : 2; i < cmd->argc && !o.wrong; i++) {
+    if (take_time(cmd, i, &o.when))
+      i++;
+    else if (of_set && cmd_is(cmd, i, "NX"))
+      o.nx = true;
+    else if (of_set && cmd_is(cmd, i, "XX"))
+      o.xx = true;
+    else if (of_set && cmd_is(cmd, i, "GET"))
+      o.get = true;
+    else if (of_set && cmd_is(cmd, i, "KEEPTTL"))
+      o.keep_ttl = true;
+    else if (!of_set && cmd_is(cmd, i, "PERSIST"))
+      o.persist = true;
+    else
+      o.wrong = true;
+  }
+  o.wrong |= (o.nx && o.xx) || (o.when.at && (o.keep_ttl || o.persist));
+  return o;
+}
+
+/* ---- changing a deadline --------------------------------------------------------------------------- */
+
+/* Of the command's key, which has this value. */
+static int end_at(struct edit *e, const struct cmd *cmd, const uint8_t *val, size_t n, long long deadline_ms) {
+  if (deadline_ms <= (long long)edit_now_ms(e)) return edit_delete(e, cmd->argv[1], cmd->argl[1]);
+  return edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, (uint64_t)deadline_ms);
+}
+
+enum { NX = 1, XX = 2, GT = 4, LT = 8 };
+
+static unsigned condition_at(const struct cmd *cmd, size_t i) {
+  static const char *const words[] = {"NX", "XX", "GT", "LT"};
+  for (unsigned k = 0; k < 4; k++)
+    if (cmd_is(cmd, i, words[k])) return 1u << k;
+  return 0;
+}
+
+/* No deadline is later than any. */
+static bool conditions_hold(unsigned all, long long old_ms, long long new_ms) {
+  if (!old_ms) return !(all & (XX | GT));
+  return !(all & NX) && !(all & GT && new_ms <= old_ms) && !(all & LT && new_ms >= old_ms);
+}
+
+static int expire_as(struct edit *e, const struct cmd *cmd, struct when w) {
+  unsigned all = 0;
+  long long deadline_ms;
+  const uint8_t *val;
+  size_t n;
+  for (size_t i = 3; i < cmd->argc; i++) {
+    const unsigned one = condition_at(cmd, i);
+    if (!one)
+      return resp_error(e->reply, "ERR Unsupported option %.*s", (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128),
+                        (const char *)cmd->argv[i]);
+    all |= one;
+  }
+  if (all & NX && all != NX)
+    return resp_error(e->reply, "ERR NX and XX, GT or LT options at the same time are not compatible");
+  if (all & GT && all & LT) return resp_error(e->reply, "ERR GT and LT options at the same time are not compatible");
+  if (!cmd_int(cmd, w.at, &deadline_ms) || !to_deadline(w, edit_now_ms(e), &deadline_ms))
+    return when_refuse(e->reply, cmd, w);
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (rc || !conditions_hold(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
+  rc = end_at(e, cmd, val, n, deadline_ms);
+  return rc ? rc : resp_int(e->reply, 1);
+}
+
+static int expire(struct edit *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct when){.at = 2, .seconds = true, .from_now = true});
+}
+static int pexpire(struct edit *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct when){.at = 2, .from_now = true});
+}
+static int expireat(struct edit *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct when){.at = 2, .seconds = true});
+}
+static int pexpireat(struct edit *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct when){.at = 2});
+}
+
+static int persist(struct edit *e, const struct cmd *cmd) {
+  const uint8_t *val;
+  size_t n;
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (!e->deadline_ms) return resp_int(e->reply, 0);
+  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, 0);
+  return rc ? rc : resp_int(e->reply, 1);
+}
+
+static int getex(struct edit *e, const struct cmd *cmd) {
+  const struct value_options o = value_options(cmd, false);
+  const uint8_t *val;
+  size_t n;
+  if (o.wrong) return resp_error(e->reply, "ERR syntax error");
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc) return edit_reply_value(e, rc, val, n);
+  const uint64_t deadline_ms = o.when.at ? when_deadline(cmd, o.when, edit_now_ms(e)) : 0;
+  if (o.when.at && !deadline_ms) return when_refuse(e->reply, cmd, o.when);
+  rc = edit_reply_value(e, rc, val, n);
+  if (rc == DW_OK && deadline_ms) return end_at(e, cmd, val, n, (long long)deadline_ms);
+  return rc == DW_OK && o.persist && e->deadline_ms ? edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, 0) : rc;
+}
+
+/* ---- asking for it --------------------------------------------------------------------------------- */
+
+/* rc: of edit_there. */
+static int reply_time(struct edit *e, const struct cmd *cmd, int rc) {
+  if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, -2) : rc;
+  if (!e->deadline_ms) return resp_int(e->reply, -1);
+  const bool seconds = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "expiretime");
+  const uint64_t from = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "pttl") ? edit_now_ms(e) : 0;
+  const uint64_t until = e->deadline_ms < INT64_MAX ? e->deadline_ms : INT64_MAX, ms = until > from ? until - from : 0;
+  return resp_int(e->reply, (long long)(seconds ? (ms + 500) / 1000 : ms));
+}
+
+static int ttl(struct edit *e, const struct cmd *cmd) {
+  return reply_time(e, cmd, edit_there(e, cmd->argv[1], cmd->argl[1]));
+}
+
+static int ttl_at_point(struct engine_point *point, void *arg) {
+  struct reading *r = arg;
+  struct edit e = {.db = r->db, .reply = r->out, .point = point};
+  r->out->len = r->begun;
+  int rc = edit_there(&e, r->cmd->argv[1], r->cmd->argl[1]);
+  r->hits = rc == DW_OK;
+  rc = reply_time(&e, r->cmd, rc);
+  edit_end(&e);
+  return rc;
+}
+
+static int read_ttl(struct reading *r) {
+  return engine_at_point(r->e, &r->ro, 1, ttl_at_point, r);
+}
+
+static enum handled cmd_ttl(struct conn *c, const struct cmd *cmd) {
+  return read_as(c, &(struct reading){.cmd = cmd, .name = "ttl", .run = read_ttl});
+}
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("expire", -3, CMD_WRITES | CMD_NEWER, write_edit, expire, ONE_KEY, "generic", "key seconds [NX | XX | GT | LT]",
+            "Has a key end in so many seconds: if it has no deadline (NX), has one (XX), or the new one is later (GT) or earlier (LT).", "The deadline stands with the value, which is logged once more."),
+    COMMAND("pexpire", -3, CMD_WRITES | CMD_NEWER, write_edit, pexpire, ONE_KEY, "generic", "key milliseconds [NX | XX | GT | LT]",
+            "The same, in milliseconds.", SAME),
+    COMMAND("expireat", -3, CMD_WRITES | CMD_NEWER, write_edit, expireat, ONE_KEY, "generic", "key unix-time-seconds [NX | XX | GT | LT]",
+            "The same, at a time in seconds since 1970.", SAME),
+    COMMAND("pexpireat", -3, CMD_WRITES | CMD_NEWER, write_edit, pexpireat, ONE_KEY, "generic", "key unix-time-milliseconds [NX | XX | GT | LT]",
+            "The same, in milliseconds since 1970.", SAME),
+    COMMAND("ttl", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "Seconds until a key ends; -1: it has no deadline, -2: it is not there.", SAME),
+    COMMAND("pttl", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
+    COMMAND("expiretime", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "When a key ends, in seconds since 1970; -1 and -2 as for TTL.", SAME),
+    COMMAND("pexpiretime", 2, CMD_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
+    COMMAND("persist", 2, CMD_WRITES, write_edit, persist, ONE_KEY, "generic", "key", "Takes a key's deadline away.", SAME),
+    COMMAND("getex", -2, CMD_WRITES, write_edit, getex, ONE_KEY, "string",
+            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
+            "The value of a key, which gets another deadline, or none.", SAME),
+};
+/* clang-format on */
+COMMAND_LIST(expire_commands, specs);
