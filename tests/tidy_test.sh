@@ -35,7 +35,7 @@ codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]
 [ "$(codes engine/include/dabbawal.h | wc -l)" -ge 15 ] || complain "the result codes were not found"
 
 # Pure files read no clock, start no thread, touch no file or socket.
-pure=(engine/{acks_lately,block_clock,commit_gate,far_behind,group_hold,retention,scrub,upgrade_judge}.c
+pure=(engine/{acks_lately,block_clock,commit_gate,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
   replication/*.c replication/failover/machine*.c replication/failover/{keys,etcd_json}.c wal/{format,format_payload,pack}.c
   replication/server/resp/{budget,codec,glob,skip}.c)
 hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" | grep -vE '^\S+:[0-9]+: *(/?\*|//)')

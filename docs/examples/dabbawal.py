@@ -95,6 +95,9 @@ class Options(Structure):
         ("record_cache_bytes", c_uint64),
         ("token_ms", c_uint64),
         ("token_bytes", c_uint64),
+        ("evict", c_int),
+        ("max_bytes", c_uint64),
+        ("max_bytes_prefix", c_char_p),
     ]
 
 
@@ -139,6 +142,8 @@ def _load():
         "open_sized": (c_int, c_char_p, POINTER(Options), c_size_t, POINTER(c_void_p)),
         "close": (c_int, c_void_p),
         "put": (c_int, c_void_p, write, *text, *text, POINTER(c_uint64)),
+        "put_for": (c_int, c_void_p, write, *text, *text, c_uint64, POINTER(c_uint64)),
+        "get_deadline": (c_int, c_void_p, read, *text, POINTER(Value), POINTER(c_uint64)),
         "delete": (c_int, c_void_p, write, *text, POINTER(c_uint64)),
         "batch_create": (c_void_p,),
         "batch_destroy": (None, c_void_p),
@@ -329,6 +334,19 @@ class Engine:
         how = _fill(WriteOptions(), how)
         _check(_lib.dw_put(self._handle, how, key, len(key), value, len(value), lsn), lsn)
         return lsn.value
+
+    def put_for(self, key, value, life_ms, **how):
+        """As put, of a value that ends after so many milliseconds."""
+        key, value, lsn = _bytes(key), _bytes(value), c_uint64()
+        how = _fill(WriteOptions(), how)
+        _check(_lib.dw_put_for(self._handle, how, key, len(key), value, len(value), life_ms, lsn), lsn)
+        return lsn.value
+
+    def deadline(self, key, **how):
+        """In ms since 1970, or None. Raises NotFound."""
+        key, ms = _bytes(key), c_uint64()
+        _check(_lib.dw_get_deadline(self._handle, _fill(ReadOptions(), how), key, len(key), None, ms))
+        return ms.value or None
 
     def delete(self, key, **how):
         """Returns the LSN. A key that is not there is no error."""

@@ -188,6 +188,15 @@ public:
     if (!failed_) keep(dw_batch_put(raw_.get(), key.data(), key.size(), value.data(), value.size()));
     return *this;
   }
+  /* Values that end: after so long, or then. */
+  batch &put_for(std::string_view key, std::string_view value, std::uint64_t life_ms) {
+    if (!failed_) keep(dw_batch_put_for(raw_.get(), key.data(), key.size(), value.data(), value.size(), life_ms));
+    return *this;
+  }
+  batch &put_until(std::string_view key, std::string_view value, std::uint64_t deadline_ms) {
+    if (!failed_) keep(dw_batch_put_until(raw_.get(), key.data(), key.size(), value.data(), value.size(), deadline_ms));
+    return *this;
+  }
   batch &erase(std::string_view key) {
     if (!failed_) keep(dw_batch_delete(raw_.get(), key.data(), key.size()));
     return *this;
@@ -328,6 +337,7 @@ public:
 
   /* Reading: one key, several at one moment, a range. */
   std::optional<value> get(std::string_view key, const read_options &how = {}) const { return detail::or_none(try_get(key, how)); }
+  std::uint64_t deadline(std::string_view key, const read_options &how = {}) const { return try_deadline(key, how).value(); }
   std::vector<std::optional<value>> get_many(const std::vector<std::string_view> &keys, const read_options &how = {}) const {
     return try_get_many(keys, how).value();
   }
@@ -353,6 +363,12 @@ public:
   result<dw_lsn> try_put(std::string_view key, std::string_view value, const write_options &how = {}) {
     dw_lsn lsn = 0;
     return written(dw_put(handle(), detail::in_c(how), key.data(), key.size(), value.data(), value.size(), &lsn), lsn);
+  }
+  result<std::uint64_t> try_deadline(std::string_view key, const read_options &how = {}) const { /* 0: it has none */
+    std::uint64_t ms = 0;
+    int rc = dw_get_deadline(handle(), detail::in_c(how), key.data(), key.size(), nullptr, &ms);
+    if (rc != DW_OK) return error(rc, 0);
+    return ms;
   }
   result<dw_lsn> try_erase(std::string_view key, const write_options &how = {}) {
     dw_lsn lsn = 0;

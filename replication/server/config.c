@@ -533,6 +533,7 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   c->engine.peers = c->peers;
   c->engine.auto_rejoin = c->auto_rejoin;
   c->engine.region = c->region;
+  c->engine.max_bytes_prefix = c->max_bytes_prefix;
   c->engine.client_address = c->client_address;
   if (l.no_memory) return dw_fail_nomem(0);
   return l.failed ? dw_fail(DW_INVALID, "wrong options") : DW_OK;

@@ -34,7 +34,7 @@ struct config {
   dw_options engine;
   char *data, *listen, *primary, *repair_from, *peers, *region, *resp, *http, *client_address, *cluster_name, *file, *log_file,
       *pid_file;
-  char *preferred_region;
+  char *preferred_region, *max_bytes_prefix;
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
   struct config_failover failover;
   uint64_t max_staleness_ms; /* 0: no bound */

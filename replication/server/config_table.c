@@ -19,6 +19,8 @@ static const struct option_word level_words[] = {
     {"debug", DW_LOG_DEBUG}, {"info", DW_LOG_INFO}, {"warn", DW_LOG_WARN}, {"error", DW_LOG_ERROR}, {NULL, 0}};
 
 static const struct option_word yes_words[] = {{"yes", 1}, {"no", 0}, {NULL, 0}};
+static const struct option_word evict_words[] = {
+    {"deadline", DW_EVICT_DEADLINE}, {"unused", DW_EVICT_UNUSED}, {NULL, 0}};
 static const struct option_word loss_words[] = {{"stop", 0}, {"keep", 1}, {NULL, 0}};
 
 /* clang-format off */
@@ -58,6 +60,10 @@ const struct option option_table[] = {
   {"token-retain", NULL, OPTION_TIME, BOTH, 0, "TIME", "how long writes are remembered by their tokens, so that they happen once", NULL, FIELD(engine.token_ms), 60000, 3650 * DAY_MS, NULL},
   {"token-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "what all tokens may take; then the oldest are forgotten, but none of the last minute", NULL, FIELD(engine.token_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"zstd-level", NULL, OPTION_NUMBER, BOTH, 0, "N", "compression of the log, -5 to 19; 0: none", NULL, FIELD(engine.zstd_level), -5, 19, NULL},
+
+  {"max-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "the primary DELETES keys where they and their values take more; 0: never", "Caches", FIELD(engine.max_bytes), 0, SIZE_MAX_BYTES, NULL},
+  {"max-bytes-prefix", NULL, OPTION_TEXT, BOTH, 0, "PREFIX", "only keys that begin with it count and go; all if not given", NULL, FIELD(max_bytes_prefix), 0, DW_MAX_PREFIX_BYTES, NULL},
+  {"evict", NULL, OPTION_WORD, BOTH, 0, "WHAT", "what goes first: the nearest deadline and then the longest unused, or only the latter", NULL, FIELD(engine.evict), 0, 0, evict_words},
 
   {"heartbeat", NULL, OPTION_TIME, BOTH, 0, "MS", "heartbeats and staleness probes between nodes", "Links between nodes", FIELD(engine.heartbeat_ms), 10, 60000, NULL},
   {"peer-timeout", NULL, OPTION_TIME, BOTH, 0, "MS", "a silent peer is disconnected", NULL, FIELD(engine.peer_timeout_ms), 20, 3600000, NULL},

@@ -157,6 +157,9 @@ static void storage_metrics(struct exposition *x) {
   counter(x, "record_cache_hits_total", s->record_cache_hits, "Reads that the cache of records answered.");
   counter(x, "record_cache_misses_total", s->record_cache_misses, "Reads that went to the store's files.");
   gauge(x, "record_cache_bytes", s->record_cache_bytes, "Memory that the cache of records takes.");
+  counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
+  counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
+  gauge(x, "measured_bytes", s->measured_bytes, "Keys and values that count for --max-bytes, when last measured.");
   char reach[32];
   gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
   family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");

@@ -221,9 +221,10 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
               add_u64(o, "log_bytes", s->log_bytes) && add_u64(o, "record_cache_hits", s->record_cache_hits) &&
               add_u64(o, "record_cache_misses", s->record_cache_misses) &&
               add_u64(o, "record_cache_bytes", s->record_cache_bytes) && add_u64(o, "tokens", s->tokens) &&
-              add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "approximate_keys", s->approximate_keys) &&
-              add_bool(o, "write_stalled", s->write_stalled) && add_bool(o, "failed", s->failed) &&
-              add_problems(o, s, h) && add_u64(o, "listen_port", s->listen_port) &&
+              add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
+              add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
+              add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
+              add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_u64(o, "listen_port", s->listen_port) &&
               add_u64(o, "bootstraps", s->bootstraps) && add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
               add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
               add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&

@@ -71,6 +71,14 @@ START_TEST(what_was_put_is_there_until_it_is_erased) {
 }
 END_TEST
 
+START_TEST(a_value_may_have_a_deadline) {
+  engine db(root / "db");
+  db.write(batch().put_for("hour", "1", 3600000).put_for("day", "2", 86400000).put_until("past", "3", 5));
+  ck_assert_uint_eq(db.deadline("day") - db.deadline("hour"), 82800000);
+  ck_assert(*db.get("hour") == "1" && !db.get("past"));
+}
+END_TEST
+
 START_TEST(counters_are_added_to_and_reserved) {
   engine db(root / "db");
   ck_assert_int_eq(db.add("stock", 5), 5);
@@ -356,6 +364,7 @@ int main() {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, what_was_put_is_there_until_it_is_erased);
   tcase_add_test(t, counters_are_added_to_and_reserved);
+  tcase_add_test(t, a_value_may_have_a_deadline);
   tcase_add_test(t, keys_and_values_are_any_bytes);
   tcase_add_test(t, a_value_outlives_its_engine_and_moves);
   tcase_add_test(t, a_batch_is_written_whole_or_not_at_all);

@@ -72,6 +72,14 @@ class Bindings(unittest.TestCase):
             neither[""] = "no key"
         self.assertNotIn("c", db)
 
+    def test_a_value_may_have_a_deadline(self):
+        db = self.open()
+        db.put_for("hour", "1", 3600000)
+        db.put_for("day", "2", 86400000)
+        db["lasting"] = "3"
+        self.assertEqual((db["hour"], db.deadline("lasting")), (b"1", None))
+        self.assertEqual((db.deadline("day") - db.deadline("hour")) // 3600000, 23)
+
     def test_counters_are_added_to_and_reserved(self):
         db = self.open()
         self.assertEqual((db.add("stock", 5), db.add("stock", -2, least=0)), (5, 3))

@@ -17,6 +17,7 @@
  *   sim_exact.c      writes that are decided in the log's order
  *   sim_token.c      writes that are sent again under the same name
  *   sim_count.c      counters with bounds
+ *   sim_expiry.c     values that end, and the time by which they do
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -34,6 +35,8 @@
 #define SIM_KEYS 48u     /* users' */
 #define SIM_ALL_KEYS 56u /* the others are of another namespace, and only where newer things are written */
 #define SIM_COUNTERS 2u
+#define SIM_ENDING 6u
+#define SIM_NEVER_MS (1ull << 60) /* the deadlines of other keys are behind it */
 #define SIM_DIR "/d"
 
 #define MS 1000000ull
@@ -74,6 +77,7 @@ struct plan {
   bool exact;           /* sim_exact.c */
   bool tokens;          /* sim_token.c */
   bool counters;        /* sim_count.c */
+  bool expiry;          /* sim_expiry.c */
   bool hangs;           /* disks that do not answer */
   bool rejoins;         /* sim_rejoin.c */
   uint32_t auto_rejoin; /* nodes whose settings say so; bit: node */
@@ -111,6 +115,7 @@ struct rec {
   uint32_t held;         /* stamp of the last look at a log that found it */
   bool committed;
   uint32_t state[SIM_ALL_KEYS]; /* value ids after it; 0: no such key */
+  uint64_t ends[SIM_ENDING]; /* deadlines; 0: no such key */
   int64_t count[SIM_COUNTERS];
   uint8_t counted; /* bit: counter that is there */
 };
@@ -140,6 +145,8 @@ struct wreq {
   uint64_t sent;           /* number, in the order in which they were queued */
   struct sim_exact *exact; /* NULL: it asks for nothing */
   struct sim_adds *adds;   /* NULL: none */
+  uint32_t life_ms;        /* of what it puts besides, sim_expiry.c; 0: for ever */
+  bool locks;              /* only if that is not there */
   bool named;
   dw_token token; /* its name */
   bool asks;      /* what became of that name, and brings nothing itself */
@@ -230,6 +237,13 @@ struct sim_node {
   int32_t rate_ppm; /* of the monotonic clock */
   uint64_t boot_ns, mono_base;
   int64_t wall_off_ns;
+  struct sim_time { /* that deadlines go by, as last seen in this life */
+    uint32_t life;
+    uint64_t followed_ms;
+    struct {
+      uint64_t at, ms;
+    } said[2]; /* as primary */
+  } time;
 
   /* ground truth, from the disk */
   struct rec *tail, *durable;
@@ -294,7 +308,7 @@ struct sim_stats {
   uint64_t promotions_asked, promotions, handovers_asked, handovers, begun, fencings, demotions, forced, freezes,
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
-      conflicts, named, repeats, never, added,
+      conflicts, named, repeats, never, added, ending, swept,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -312,7 +326,7 @@ struct sim_lease;
 struct world {
   uint64_t seed, now, step;
   struct plan plan;
-  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count;
+  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry;
   struct event *heap;
   size_t heap_n, heap_cap;
   uint64_t seq;
@@ -325,6 +339,7 @@ struct world {
   bool hanging;                        /* somebody's disk does not answer */
   bool rot_reported;                   /* a node that is up has said that it met damage */
   uint64_t heal_ns;
+  uint64_t time_ahead; /* sim_expiry.c */
   unsigned pause_depth;
   uint32_t stamp; /* sim_rejoin.c */
 
@@ -430,6 +445,16 @@ void count_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, c
 void count_acked(struct world *, struct sim_node *, const struct wreq *);
 bool count_refused(struct world *, struct sim_node *, const struct wreq *); /* as token_refused */
 bool count_shown(struct world *, struct sim_node *, const struct rec *at, const char *key, size_t klen, const char *val, size_t vlen);
+
+/* sim_expiry.c */
+void expiry_plan(struct world *);
+void expiry_start(struct world *);
+bool expiry_is(const struct wal_op *); /* nobody knows its bytes before */
+struct wreq *expiry_swept(struct world *, const struct wal_commit *); /* one for the primary's own deletes; NULL: it is none */
+void expiry_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
+void expiry_time_said(struct world *, uint64_t time, uint64_t true_ns); /* by a primary */
+void expiry_look(struct world *, struct sim_node *);                    /* after anything it did */
+bool expiry_converged(struct world *);
 
 /* sim_transport.c */
 void net_init(struct world *);

@@ -187,6 +187,7 @@ void check_node(struct world *w, struct sim_node *n) {
   if (!node_up(n)) return;
   bool was_fenced = n->fenced; /* what it committed in the same event may have come before the fence */
   roles_look(w, n);
+  expiry_look(w, n);
   engine_positions(n->e, &p);
   if (hash128_zero(&p.tail.chain)) return; /* a follower that has met nobody yet */
   struct rec *tail = need_rec(w, n, &p.tail, "log's end");
@@ -342,7 +343,7 @@ void check_answer(struct world *w, struct wreq *q, int rc, dw_lsn lsn) {
     break;
   case DW_CONFLICT:
     q->state = WRITE_NOT_DONE;
-    if (!token_refused(w, n, q) && !count_refused(w, n, q)) exactly_refused(w, n, q, lsn);
+    if (!q->locks && !token_refused(w, n, q) && !count_refused(w, n, q)) exactly_refused(w, n, q, lsn);
     break;
   default: world_violation(w, n, "answers", "write %u is answered %s", q->id, dw_rc_name(rc));
   }
@@ -381,6 +382,7 @@ void check_iterator(struct world *w, struct sim_node *n, dw_iter *it, const stru
   for (dw_iter_seek_first(it); dw_iter_valid(it); dw_iter_next(it)) {
     size_t klen, vlen;
     const char *key = dw_iter_key(it, &klen), *val = dw_iter_value(it, &vlen);
+    if (*key == 'e') continue; /* sim_expiry.c has iterators of its own */
     if (count_shown(w, n, at, key, klen, val, vlen)) {
       seen++;
       continue;
@@ -424,7 +426,7 @@ bool check_converged(struct world *w) {
     if (mine.applied.lsn != pos.tail.lsn || s.primary_state != DW_PEER_STREAMING) return false;
     if (!hash128_eq(&mine.tail.chain, &pos.tail.chain)) return false;
   }
-  return releases_converged(w) && lease_converged(w) && newer_converged(w);
+  return releases_converged(w) && lease_converged(w) && newer_converged(w) && expiry_converged(w);
 }
 
 struct file_check {

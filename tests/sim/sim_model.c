@@ -91,6 +91,7 @@ static struct rec *add(struct world *w, const struct hash128 *chain, struct rec 
     memcpy(r->state, parent->state, sizeof r->state);
     r->tag = parent->tag;
     memcpy(r->count, parent->count, sizeof r->count);
+    memcpy(r->ends, parent->ends, sizeof r->ends);
     r->counted = parent->counted;
   }
   return r;
@@ -148,7 +149,10 @@ void model_value_bytes(const struct world *w, uint32_t value, uint8_t *out) {
   for (uint32_t i = 0; i < v->bytes; i += 8) {
     uint8_t word[8];
     put_u64(word, i % 16 ? x : mix64(x + i));
-    memcpy(out + i, word, v->bytes - i < 8 ? v->bytes - i : 8);
+    if (v->bytes - i >= 8)
+      memcpy(out + i, word, 8);
+    else
+      memcpy(out + i, word, v->bytes - i);
   }
   if (v->tag && v->bytes >= sizeof v->tag) memcpy(out, &v->tag, sizeof v->tag);
 }
@@ -163,7 +167,7 @@ static size_t header(const struct world *w, const struct wreq *q, const struct s
   const struct sim_value *v = &w->values[op->value];
   const bool looks_so = v->tag && v->tag == q->tag && v->bytes >= sizeof v->tag;
   if (!op->value || (!op->headed && !looks_so)) return 0;
-  return value_head_put(q->tag, &(struct value_head){.deadline_ms = op->headed ? v->salt : 0}, out);
+  return value_head_put(q->tag, &(struct value_head){.deadline_ms = op->headed ? SIM_NEVER_MS + v->salt : 0}, out);
 }
 
 static void hash_bytes(uint64_t *h, const void *p, size_t n) {
@@ -222,12 +226,13 @@ static struct wreq *who_wrote(const struct world *w, const struct wal_commit *c)
   size_t off = 0, ext = 0;
   struct wal_op op;
   struct wal_ext x;
-  while (body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK) h -= token_is(&op) || count_is(&op);
+  while (body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK)
+    h -= token_is(&op) || count_is(&op) || expiry_is(&op);
   if (!h && token_is(&op)) hash_op(&h, OP_DELETE, op.key + 1, op.klen - 1, NULL, 0);
   while (c->ext && commit_next_ext(c, &ext, &x) == DW_OK)
     if (x.type != EXT_ADDED) hash_op(&h, x.type, "", 0, x.val, x.n);
   for (off = 0; body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK;)
-    if (!token_is(&op) && !count_is(&op)) hash_op(&h, op.type, op.key, op.klen, op.val, op.vlen);
+    if (!token_is(&op) && !count_is(&op) && !expiry_is(&op)) hash_op(&h, op.type, op.key, op.klen, op.val, op.vlen);
   for (struct wreq *q = w->req_hash[h % HASH_SIZE]; q; q = q->hash_next)
     if (q->body_hash == h) return q;
   return NULL;
@@ -261,6 +266,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
     if (payload_next_commit(raw, bytes, &off, &c))
       world_violation(w, n, "block", "it holds fewer commits than it says");
     struct wreq *q = step(n, r, &c);
+    if (!q) q = expiry_swept(w, &c);
     if (!q) q = who_wrote(w, &c);
     if (!q)
       world_violation(w, n, "atomicity", "the commit of LSN %llu is nothing that a writer asked for",
@@ -274,6 +280,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
     exactly_commit(w, n, r, i);
     token_commit(w, n, r, i);
     count_commit(w, n, r, i, &c);
+    expiry_commit(w, n, r, i, &c);
     for (unsigned k = 0; k < q->ops; k++)
       for (unsigned key = q->op[k].key, to = q->op[k].to; key < (to ? to : q->op[k].key + 1u); key++)
         r->state[key] = q->op[k].value;
@@ -314,6 +321,7 @@ static struct rec *meet(struct sim_node *n, const uint8_t *bytes, size_t room, s
   r->last_lsn = block_last_lsn(&h);
   r->epoch = h.epoch;
   r->wall_ns = h.wall_ns;
+  expiry_time_said(w, h.wall_ns, w->now);
   if (h.wall_ns < parent->wall_ns)
     world_violation(w, n, "time never falls", "block of LSN %llu is of %llu ms, the one before it of %llu ms",
                     (unsigned long long)h.first_lsn, (unsigned long long)h.wall_ns / MS,

@@ -109,7 +109,7 @@ static int add_op(const struct world *w, const struct wreq *q, const struct sim_
   }
   if (!op->value) return batch_delete_in(b, ns, key + 1, klen);
   const struct sim_value *v = &w->values[op->value];
-  const struct value_head head = {.deadline_ms = v->salt};
+  const struct value_head head = {.deadline_ms = SIM_NEVER_MS + v->salt};
   uint8_t *val = malloc(v->bytes + 1);
   model_value_bytes(w, op->value, val);
   int rc = op->headed      ? batch_put_head(b, q->tag, ns, key + 1, klen, &head, val, v->bytes)

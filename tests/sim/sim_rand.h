@@ -21,6 +21,9 @@ static inline struct rng rng_make(uint64_t seed, uint64_t stream) {
 static inline uint64_t rng_next(struct rng *r) {
   return mix64(r->s += 0x9e3779b97f4a7c15ull);
 }
+static inline void rng_skip(struct rng *r, uint64_t draws) {
+  r->s += draws * 0x9e3779b97f4a7c15ull;
+}
 static inline uint64_t rng_below(struct rng *r, uint64_t n) { /* n > 0 */
   return rng_next(r) % n;
 }

@@ -396,6 +396,7 @@ static void world_make(struct world *w, uint64_t seed, bool trace) {
   w->r_exact = rng_make(seed, 24);
   w->r_token = rng_make(seed, 25);
   w->r_count = rng_make(seed, 26);
+  w->r_expiry = rng_make(seed, 27);
   w->now = 1000 * SEC;
   plan_draw(w);
   model_init(w);
@@ -467,6 +468,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   exactly_start(w);
   token_start(w);
   count_start(w);
+  expiry_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 

@@ -11,47 +11,11 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/engine_fixture.h"
+#include "tests/support/own_time.h"
 #include "wal/base/status.h"
 
 #define SEC 1000u
 #define DAY (86400u * SEC)
-#define BEGIN_MS 1790000000000ull
-
-static struct env_ops ops;
-static struct env env = {&ops};
-static atomic_uint_fast64_t passed_ms;
-
-static uint64_t mono(struct env *of) {
-  (void)of;
-  return (1000 + atomic_load(&passed_ms)) * 1000000u;
-}
-static uint64_t wall(struct env *of) {
-  (void)of;
-  return (BEGIN_MS + atomic_load(&passed_ms)) * 1000000u;
-}
-
-/* Without threads: what the engine does by itself it does in step(). */
-static void setup(void) {
-  engine_fixture_start();
-  ops = *env_posix()->ops;
-  ops.mono_ns = mono;
-  ops.wall_ns = wall;
-  atomic_store(&passed_ms, 0);
-  config.env = &env;
-  config.threads = false;
-  config.store = store_mem();
-}
-
-static void step(void) {
-  for (int i = 0; i < 3; i++)
-    while (engine_step(e)) {
-    }
-}
-
-static void pass(uint64_t ms) {
-  atomic_fetch_add(&passed_ms, ms);
-  step();
-}
 
 static dw_token id(unsigned n) {
   dw_token t = {{0}};
@@ -312,9 +276,8 @@ static bool all_back(void) {
 }
 
 START_TEST(the_stock_is_exact_after_thousands_of_reservations_by_several_threads) {
-  ops.mono_ns = env_posix()->ops->mono_ns; /* the crew sleeps by it */
-  ops.wall_ns = env_posix()->ops->wall_ns;
-  atomic_store(&passed_ms, ops.wall_ns(&env) / 1000000u - BEGIN_MS);
+  config.env = NULL; /* the crew sleeps by the real clock */
+  atomic_store(&passed_ms, env_posix()->ops->wall_ns(env_posix()) / 1000000u - BEGIN_MS);
   config.threads = true;
   options.durability = DW_DURABILITY_OS;
   open_engine();
@@ -331,7 +294,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("engine_reservations");
   TCase *t = tcase_create("reservations");
-  tcase_add_checked_fixture(t, setup, engine_fixture_end);
+  tcase_add_checked_fixture(t, own_time_start, engine_fixture_end);
   tcase_add_test(t, what_is_reserved_is_gone_and_what_is_cancelled_comes_back);
   tcase_add_test(t, each_call_can_be_repeated_and_answers_as_the_first_time);
   tcase_add_test(t, wrong_wishes_are_refused);

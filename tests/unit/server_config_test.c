@@ -163,14 +163,14 @@ START_TEST(options_that_exclude_each_other_are_refused) {
 END_TEST
 
 START_TEST(values_arrive_with_their_units) {
-  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp=:0", "--http", "*:9", "--mode", "semi-sync", "--acks=2", "--ack",
-                        "applied", "--ack-timeout", "3s", "--durability", "os", "--sync-interval", "250",
-                        "--segment-bytes", "8MiB", "--retain-bytes", "2G", "--retain-ms", "5m", "--block-cache", "0",
-                        "--memtable", "512k", "--zstd-level", "-3", "--heartbeat", "100ms", "--peer-timeout=1s",
-                        "--node-id", "7", "--region", "mumbai", "--log-level", "debug", "--repair-from",
-                        "db2:7400,7401", "--scrub-rate", "2M", "--scrub-interval", "7d", "--token-retain", "2h",
-                        "--token-bytes", "1M"),
-                   DW_OK);
+  ck_assert_int_eq(
+      LOAD(PRIMARY_BASE, "--resp=:0", "--http", "*:9", "--mode", "semi-sync", "--acks=2", "--ack", "applied",
+           "--ack-timeout", "3s", "--durability", "os", "--sync-interval", "250", "--segment-bytes", "8MiB",
+           "--retain-bytes", "2G", "--retain-ms", "5m", "--block-cache", "0", "--memtable", "512k", "--zstd-level",
+           "-3", "--heartbeat", "100ms", "--peer-timeout=1s", "--node-id", "7", "--region", "mumbai", "--log-level",
+           "debug", "--repair-from", "db2:7400,7401", "--scrub-rate", "2M", "--scrub-interval", "7d", "--token-retain",
+           "2h", "--token-bytes", "1M", "--max-bytes", "2M", "--max-bytes-prefix", "cache:", "--evict", "unused"),
+      DW_OK);
   const dw_options *o = &config.engine;
   ck_assert_str_eq(config.data, "d");
   ck_assert_str_eq(o->listen, "127.0.0.1:7400"); /* a bare port is on loopback */
@@ -195,6 +195,8 @@ START_TEST(values_arrive_with_their_units) {
   ck_assert_uint_eq(o->scrub_interval_ms, 7ull * 86400000);
   ck_assert_uint_eq(o->token_ms, 7200000);
   ck_assert_uint_eq(o->token_bytes, 1u << 20);
+  ck_assert(o->max_bytes == 2u << 20 && o->evict == DW_EVICT_UNUSED);
+  ck_assert_str_eq(o->max_bytes_prefix, "cache:");
   ck_assert_uint_eq(o->peer_timeout_ms, 1000);
   ck_assert_uint_eq(o->node_id, 7);
   ck_assert_str_eq(o->region, "mumbai");

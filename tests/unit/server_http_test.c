@@ -72,6 +72,8 @@ static void fill_view(void) {
   s->format_reads = 2;
   s->tokens = 12;
   s->token_reach_ms = 90500;
+  s->expired_keys = 41;
+  s->evicted_keys = 42;
   view.epochs.upgrade = (struct upgrade_verdict){.holders = 1, .count = 2};
   view.epochs.upgrade.node[0] = (struct upgrade_node){.node_id = 12, .address = "db2:7400\x1b", .holds = true};
   view.epochs.upgrade.node[1] = (struct upgrade_node){.node_id = 13, .reads = 2};
@@ -129,6 +131,7 @@ START_TEST(status_as_json_can_be_read_back) {
   ck_assert(cJSON_IsNull(cJSON_GetObjectItemCaseSensitive(g, "format_reads"))); /* not said */
   ck_assert_double_eq(number(o, "tokens"), 12);
   ck_assert_double_eq(number(o, "token_reach_ms"), 90500);
+  ck_assert(number(o, "expired_keys") == 41 && number(o, "evicted_keys") == 42);
   ck_assert_double_eq(number(o, "format"), 1);
   ck_assert_double_eq(number(o, "format_reads"), 2);
   ck_assert(cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(o, "upgrade_done")));

@@ -575,4 +575,7 @@ enum handled prepare_job(struct conn *, struct job *, size_t keys, bool writes);
 void prepare_forget(struct conn *);
 
 
+/* commands/config.c: Redis' nearest word for it. Queues ask, to warn that their keys may go. */
+const char *eviction_policy(const struct resp_server *);
+
 #endif

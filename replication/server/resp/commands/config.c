@@ -14,7 +14,7 @@ static const char *const settings[][2] = {
     {"appendonly", "yes"},
     {"appendfsync", "always"},
     {"maxmemory", "0"},
-    {"maxmemory-policy", "noeviction"},
+    {"maxmemory-policy", NULL},
     {"maxclients", NULL},
     {"databases", "16"},
     {"timeout", "0"},
@@ -32,8 +32,13 @@ static const char *const settings[][2] = {
     {"slowlog-max-len", NULL},
 };
 
+const char *eviction_policy(const struct resp_server *s) {
+  return engine_options(s->e)->max_bytes ? "allkeys-lru" : "noeviction";
+}
+
 static const char *current(const struct resp_server *s, const char *name, char text[24]) {
   long long v = 0;
+  if (strcmp(name, "maxmemory-policy") == 0) return eviction_policy(s);
   if (strcmp(name, "maxclients") == 0) v = s->opt.max_clients;
   if (strcmp(name, "port") == 0) v = s->port;
   if (strcmp(name, "slowlog-log-slower-than") == 0) v = atomic_load(&s->stats.slower_than_us);

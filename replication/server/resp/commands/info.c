@@ -164,7 +164,7 @@ static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
   add_bytes(b, "used_memory_peak", memory_peak());
   add_bytes(b, "total_system_memory", (long long)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
   add_bytes(b, "maxmemory", 0);
-  add(b, "maxmemory_policy:noeviction\r\nmem_fragmentation_ratio:1.00\r\n");
+  add(b, "maxmemory_policy:%s\r\nmem_fragmentation_ratio:1.00\r\n", eviction_policy(c->s));
   add(b, "mem_clients_normal:%zu\r\nmaxmemory_clients:%zu\r\n", atomic_load(&c->s->memory.used), c->s->memory.limit);
 }
 
@@ -184,8 +184,9 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
   stats_metrics(c->s, &m, &rate);
   add(b, "# Stats\r\ntotal_connections_received:%llu\r\ntotal_commands_processed:%llu\r\n",
       (unsigned long long)m.connections_total, (unsigned long long)m.commands_total);
-  add(b, "instantaneous_ops_per_sec:%llu\r\nrejected_connections:%llu\r\nexpired_keys:0\r\nevicted_keys:0\r\n",
-      (unsigned long long)rate, (unsigned long long)m.rejected_total);
+  add(b, "instantaneous_ops_per_sec:%llu\r\nrejected_connections:%llu\r\nexpired_keys:%llu\r\nevicted_keys:%llu\r\n",
+      (unsigned long long)rate, (unsigned long long)m.rejected_total, (unsigned long long)st->expired_keys,
+      (unsigned long long)st->evicted_keys);
   add(b, "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\n", (unsigned long long)m.hits_total,
       (unsigned long long)(m.reads_total > m.hits_total ? m.reads_total - m.hits_total : 0));
   add(b, "total_error_replies:%llu\r\ndw_commits:%llu\r\ndw_syncs:%llu\r\ndw_log_bytes:%llu\r\n",
