@@ -4,6 +4,7 @@
 #   redis     redis-benchmark, 50 connections with 1, 16 or 100 commands in flight each. AOF always and one replica, against
 #             dabbawal-primary with --durability disk and one asynchronous follower. SET at the primary; GET at either node,
 #             the other one idle beside it, of keys that are there and have been read before. The same client, flags and commands on both sides.
+#             Then a rate limiter's script on both, and on fresh nodes of ours SET with EX against SET without.
 #   postgres  one synchronous standby, synchronous_commit = on; pgbench with prepared upserts, against sync mode with one
 #             follower. Theirs goes through a socket and SQL, ours is embedded: read it as what a program gets.
 #
@@ -101,6 +102,9 @@ lines=(
   "replica 100 2.0 GET 600000"
   "replica 1 1.0 GET 30000"
 )
+limiter="local used = redis.call('incrby', KEYS[1], ARGV[1]) local left = redis.call('pttl', KEYS[1]) \
+if left < 0 then redis.call('expire', KEYS[1], ARGV[2]) left = 1000 * ARGV[2] end return {used, left}"
+commands() { awk -v s="$seconds" -v r="$1" 'BEGIN { print int(r * (s < 0.2 ? 0.2 : s)) }'; } # at this rate
 case_of() {
   if [ "$3" = SET ]; then printf 'SET, -c 50 -P %s, synced, one replica' "$2"; else printf 'GET at the %s, -c 50 -P %s' "$1" "$2"; fi
 }
@@ -127,7 +131,7 @@ measure() {
   local i node pipeline reach command rate count port all=0
   for i in "${!lines[@]}"; do
     read -r node pipeline reach command rate <<<"${lines[i]}"
-    count=$(awk -v s="$seconds" -v r="$rate" 'BEGIN { print int(r * (s < 0.2 ? 0.2 : s)) }')
+    count=$(commands "$rate")
     port=$([ "$node" = primary ] && echo "$2" || echo "$3")
     if [ "$command" = SET ]; then
       benchmark "$port" "$pipeline" "$count" SET key:__rand_int__ "$value" >>"$dir/$1-$i.jsonl"
@@ -141,7 +145,13 @@ measure() {
     fi
     benchmark "$port" "$pipeline" "$count" GET key:__rand_int__ >>"$dir/$1-$i.jsonl"
   done
+  for pipeline in 1 16; do
+    benchmark "$2" $pipeline "$(commands $((pipeline == 1 ? 20000 : 80000)))" EVAL "$limiter" 1 limit:__rand_int__ 1 60 >>"$dir/$1-eval$pipeline.jsonl"
+  done
 }
+
+# measure_set WHO PRIMARY_PORT REPLICA_PORT [OPTION...]
+measure_set() { benchmark "$2" 16 "$(commands 300000)" SET key:__rand_int__ "$value" "${@:4}" >>"$dir/$1-set${4:-}.jsonl"; }
 
 redis_round() {
   local p=$1 r=$2
@@ -158,6 +168,7 @@ redis_round() {
   rm -rf "$dir"/redis1 "$dir"/redis2
 }
 
+# dabbawal_round PRIMARY_PORT REPLICA_PORT [MEASURE [OPTION...]]
 dabbawal_round() {
   local p=$1 r=$2 listen
   listen=$(free_port)
@@ -166,7 +177,7 @@ dabbawal_round() {
   "$bin/dabbawal-follower" --data "$dir/dw2" --primary "127.0.0.1:$listen" --resp "127.0.0.1:$r" 2>"$dir/dw2.log" & pid[dw2]=$!
   await 20 "dabbawal-primary" redis_ok "$p"
   await 20 "dabbawal-follower" redis_synced "$r"
-  measure dabbawal "$p" "$r"
+  "${3:-measure}" dabbawal "$p" "$r" "${@:4}"
   end dw2
   end dw1
   rm -rf "$dir"/dw1 "$dir"/dw2
@@ -186,12 +197,19 @@ compare_redis() {
       dabbawal_round "$(free_port)" "$(free_port)"
       redis_round "$(free_port)" "$(free_port)"
     fi
+    ((i % 2)) || dabbawal_round "$(free_port)" "$(free_port)" measure_set
+    dabbawal_round "$(free_port)" "$(free_port)" measure_set EX 600
+    ((i % 2 == 0)) || dabbawal_round "$(free_port)" "$(free_port)" measure_set
   done
   local node pipeline reach command rate
   for i in "${!lines[@]}"; do
     read -r node pipeline reach command rate <<<"${lines[i]}"
     result redis l "$(case_of "$node" "$pipeline" "$command")" "commands/s" "dabbawal, $node" "redis-server, $node" "$reach" \
       "$dir/dabbawal-$i.jsonl" "$dir/redis-$i.jsonl"
+  done
+  result redis v "SET EX, -c 50 -P 16, synced, one replica" "commands/s" "with EX" "without" 0.9 "$dir"/dabbawal-set{EX,}.jsonl
+  for pipeline in 1 16; do
+    result redis w "EVAL of a limiter, -c 50 -P $pipeline" "commands/s" dabbawal redis-server 0.5 "$dir"/{dabbawal,redis}-eval$pipeline.jsonl
   done
 }
 

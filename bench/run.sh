@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/.."
 
 # The order is that of the table of goals.
-names=(commit replicate lag catchup read get scan recover open wire memory engines fanout values exact)
+names=(commit replicate lag catchup read get scan recover open wire memory engines fanout values exact expiry)
 
 usage() {
   cat <<TEXT
