@@ -14,7 +14,8 @@
 
 #define LOGGED_BYTES ((size_t)32 << 20) /* of memory at most, for the keys that were logged lately */
 #define KEPT_VALUE_BYTES 4096u          /* for a larger one a write waits until the store has it */
-#define USED_NS 600000000000ull         /* nobody asks for so long: forgotten */
+#define SLOW_GROUP_NS 20000000u
+#define USED_NS 600000000000ull /* nobody asks for so long: forgotten */
 
 struct exact_view {
   dw_engine *e;
@@ -26,6 +27,7 @@ struct exact_view {
   size_t said_bytes;               /* of its operations */
   bool unsettled;                  /* it has seen what is logged and not applied yet */
   bool drop;
+  bool ends_group;
   dw_lsn repeats;
   dw_lsn waits_for; /* not 0: it can't be decided before this is applied */
   bool next_group;  /* or it goes into the next one */
@@ -271,6 +273,10 @@ void exact_repeats(struct exact_view *v, dw_lsn lsn) {
   v->unsettled = false; /* its answer stands on that write alone */
 }
 
+void exact_may_be_slow(struct exact_view *v) {
+  v->ends_group = engine_now_ns(v->e) - v->turn->now_ns > SLOW_GROUP_NS;
+}
+
 void exact_drop(struct exact_view *v) {
   v->drop = true;
 }
@@ -437,6 +443,7 @@ void exact_decide(dw_engine *e, struct exact_turn *t) {
       if (x->on) record(e, r, lsn);
       request_list_push(&kept, r);
     }
+    if (v.ends_group) request_list_join(&t->later, t->group);
   }
   if (x->on) x->end = lsn;
   for (r = kept.head; r; r = r->next)

@@ -50,6 +50,8 @@ int exact_none_behind(struct exact_view *, const dw_point *, bool (*concerns)(vo
 dw_lsn exact_lsn(const struct exact_view *);
 /* Nothing is logged, and this is the LSN that the answer gives: of the write that it repeats. */
 void exact_repeats(struct exact_view *, dw_lsn);
+/* At the end of what is not always quick: if the group has taken long by now, those behind this write go into the next one. */
+void exact_may_be_slow(struct exact_view *);
 /* The operations that the write brought itself are not written. */
 void exact_drop(struct exact_view *);
 /* Those operations (wal/format.h), until `decide` returns: to be put between others, or to be looked at. exact_look does not see them. */

@@ -39,7 +39,7 @@ static void stop(void) {
 static void start(void) {
   files = mem_env_create();
   struct engine_config config = {.env = mem_env_env(files), .store = store_mem(), .threads = true};
-  struct resp_options resp = {.listen = "127.0.0.1:0"};
+  struct resp_options resp = {.listen = "127.0.0.1:0", .script_timeout_ms = 20, .script_memory = 4u << 20};
   dw_options o;
   dw_options_init(&o);
   o.segment_bytes = 1u << 20;

@@ -67,6 +67,11 @@ cmake --build "$dir/sub/b" >"$dir/log" || { grep -A9 'error:' "$dir/log"; exit 1
 run sub
 "$dir/sub/b/dabbawal/dabbawal-primary" --help >/dev/null
 
+# The same without Lua.
+cmake -DDW_LUA=OFF "$dir/sub/b" >/dev/null
+cmake --build "$dir/sub/b" --target dabbawal-primary >"$dir/log" || { cat "$dir/log"; exit 1; }
+python3 "$source/tests/clients/without_lua.py" "$source" "$dir/sub/b/dabbawal"
+
 project fetch "include(FetchContent)
 FetchContent_Declare(dabbawal GIT_REPOSITORY \"file://$source\" GIT_TAG HEAD)
 FetchContent_MakeAvailable(dabbawal)"

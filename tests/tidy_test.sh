@@ -25,6 +25,7 @@ check_includes replication/failover "replication/(server|cli)|tests"
 check_includes replication/server "replication/cli|tests"
 check_includes replication/server/resp "replication/cli|tests"
 check_includes replication/server/resp/commands "replication/cli|tests"
+check_includes replication/server/resp/lua "engine|replication/cli|replication/server/resp/(internal|edit)|tests"
 check_includes replication/cli "tests"
 hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -vE '^engine/store/(rocksdb(_[a-z]+)?.[ch]|(bulk|process).[ch])$')
 [ -z "$hits" ] || complain "rocksdb/c.h belongs to rocksdb*.c, bulk.c and process.c of engine/store alone: $hits"

@@ -22,6 +22,7 @@
 #include "replication/server/input.h"
 #include "replication/server/lines.h"
 #include "replication/text.h"
+#include "replication/server/resp/server.h"
 #include "wal/base/status.h"
 
 #define OPTIONS_MAX 72
@@ -498,7 +499,10 @@ static void failover_checks(struct loading *l) {
 }
 
 void config_init(struct config *c, enum daemon_kind kind) {
-  *c = (struct config){.log_level = DW_LOG_INFO, .max_clients = 10000};
+  *c = (struct config){.log_level = DW_LOG_INFO,
+                       .max_clients = 10000,
+                       .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
+                       .script_memory = RESP_SCRIPT_MEMORY};
   c->failover = (struct config_failover){.lease_ttl_ms = 5000,
                                          .renew_ms = 500,
                                          .poll_ms = 250,

@@ -39,6 +39,8 @@ struct config {
   struct config_failover failover;
   uint64_t max_staleness_ms; /* 0: no bound */
   uint32_t max_clients, resp_threads;
+  uint32_t script_timeout_ms;
+  uint64_t script_memory;
   uint64_t client_memory; /* 0: a quarter of the process' */
   uint32_t log_level; /* dw_log_level */
   bool help, version, auto_rejoin;

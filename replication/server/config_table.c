@@ -39,6 +39,8 @@ const struct option option_table[] = {
   {"max-staleness", NULL, OPTION_TIME, BOTH, 0, "MS", "default bound of reads here, and of /readyz; 0: none", NULL, FIELD(max_staleness_ms), 0, 365 * DAY_MS, NULL},
   {"max-clients", NULL, OPTION_NUMBER, BOTH, 0, "N", "Redis clients at once", NULL, FIELD(max_clients), 1, 1000000, NULL},
   {"client-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "what commands and replies of all Redis clients may hold together; 0: a quarter of the memory that the process may use, at least 192MiB", NULL, FIELD(client_memory), 0, SIZE_MAX_BYTES, NULL},
+  {"script-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "a Lua script is stopped after this; all writers wait while one runs", NULL, FIELD(script_timeout_ms), 10, 60000, NULL},
+  {"script-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "a Lua script that needs more is stopped", NULL, FIELD(script_memory), 1u << 20, 256u << 20, NULL},
   {"resp-threads", NULL, OPTION_NUMBER, BOTH, 0, "N", "threads that serve Redis clients, 1 to 64; 0: one for each processor, but at most 2", NULL, FIELD(resp_threads), 0, 64, NULL},
 
   {"mode", NULL, OPTION_WORD, BOTH, 0, "MODE", "whom a write waits for", "Commits", FIELD(engine.mode), 0, 0, mode_words},

@@ -328,6 +328,8 @@ static int open_front_ends(struct daemon *d) {
                               .max_staleness_ms = d->c.max_staleness_ms,
                               .max_clients = d->c.max_clients,
                               .client_memory = d->c.client_memory,
+                              .script_timeout_ms = d->c.script_timeout_ms,
+                              .script_memory = d->c.script_memory,
                               .threads = d->c.resp_threads,
                               .log = logger_engine,
                               .log_arg = d->log,

@@ -57,9 +57,12 @@ enum cmd_flags {
   CMD_SENTINEL = 64, /* Redis' Sentinels have it, too */
   CMD_SECRET = 128,  /* SLOWLOG does not tell its arguments */
   CMD_WALKS = 256,   /* may take long: a transaction answers it with an error */
-  CMD_NEWER = 512    /* what it writes needs format 2, whatever its arguments are (newer.c) */
+  CMD_NEWER = 512,   /* what it writes needs format 2, whatever its arguments are (newer.c) */
+  CMD_SCRIPT = 1024  /* runs one: what it touches is not known ahead, and its second argument counts the keys that it names */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
+
+static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
 
 struct subcommand {
   const char *name;

@@ -221,7 +221,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
   int rc;
   if (!spec) {
     unknown_command(c, cmd);
-  } else if (spec->arity >= 0 ? cmd->argc != (size_t)spec->arity : cmd->argc < (size_t)-spec->arity) {
+  } else if (!arity_fits(spec->arity, cmd->argc)) {
     const bool ends = strcmp(spec->name, "exec") == 0; /* a transaction, whatever is wrong with it */
     if (ends) txn_leave(c);
     conn_error(c, "%s wrong number of arguments for '%s' command",

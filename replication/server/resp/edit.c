@@ -9,6 +9,7 @@
 #include "engine/deadline.h"
 #include "replication/server/resp/internal.h"
 #include "replication/server/resp/point.h"
+#include "replication/server/resp/scripts.h"
 #include "wal/base/pages.h"
 #include "wal/base/status.h"
 
@@ -193,6 +194,7 @@ struct job *job_borrow(const struct cmd *cmd) {
 
 void job_free(struct job *j) {
   if (!j) return;
+  if (j->scripts_held) scripts_hold(j->scripts, &j->scripts_held, 0);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
   if (j->argv != (const uint8_t **)(j + 1)) {
@@ -225,6 +227,7 @@ int job_run(struct job *j, struct edit *e) {
   struct counter_notes sums = {.n = 0};
   e->reply->len = 0;
   e->takes = 0;
+  j->scripts_began_ns = 0;
   e->job = j;
   j->news.len = 0;
   e->db = j->db;

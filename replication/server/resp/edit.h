@@ -63,6 +63,9 @@ struct job {
   struct buf watched;    /* keys that must not have changed: epoch:u64 lsn:u64 klen:u32 ns:u8 key */
   uint64_t watched_ms;   /* one of them ends then, which is a change; 0: none does */
   bool lost;             /* one has: nothing was done */
+  struct scripts *scripts;   /* the server's */
+  uint64_t scripts_began_ns; /* of this run: its scripts share one time limit */
+  size_t scripts_held;       /* scripts_hold */
   struct channels *channels; /* the server's */
   struct buf news;           /* what its last run has published: for post_publish_all, once that is committed */
 };

@@ -13,6 +13,7 @@
  *   role.c      who may write, and who instead
  *   post.c      published messages           channels.c who listens to what
  *   newer.c     the first write that needs format 2
+ *   scripts.c   scripts known and running    lua/       their interpreter
  *   stats.c     calls, times and errors by command; SLOWLOG, LATENCY
  *   commands/   the commands themselves, each file with its own table (command.h)
  *
@@ -337,6 +338,7 @@ struct resp_server {
   struct statistics stats;
   struct cursors cursors;
   struct work_pool *pool;
+  struct scripts *scripts;
 };
 
 /* A counter of the loop's own. */
@@ -567,7 +569,7 @@ void txn_leave(struct conn *); /* MULTI is over */
 
 /* ---- prepare.c ------------------------------------------------------------------------------------- */
 
-/* Is the command for another thread, because of large values, or has it been there? Then the handler returns prepare_*. */
+/* Is the command for another thread, because of large values or a script that only reads, or has it been there? Then the handler returns prepare_*. */
 bool prepares_edit(const struct conn *, const struct cmd *);
 bool prepares_job(const struct conn *, const struct job *, size_t bytes);
 enum handled prepare_edit(struct conn *, const struct cmd *);

@@ -14,9 +14,16 @@ static bool names_other_database(const struct cmd *cmd, size_t from) {
   return db != 0;
 }
 
+/* rc: of engine_format_ahead. */
+static bool may_come(const struct conn *c, int rc) {
+  return rc == DW_OK || rc == DW_WOULD_BLOCK || (rc == DW_UNSUPPORTED && server_now_ns() - c->s->started_ns < PEERS_NS);
+}
+
 bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
   if (engine_format(c->s->e) >= 2) return false;
   if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_NEWER) return true;
+  /* Nobody knows what a script will need. Where the step can't be had it runs without. */
+  if (cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha")) return may_come(c, engine_format_ahead(c->s->e, false));
   if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).when.at != 0;
   if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).when.at != 0;
   if (cmd_is(cmd, 0, "copy")) return names_other_database(cmd, 3);
@@ -30,7 +37,7 @@ enum handled newer_await(struct conn *c) {
   int rc = engine_format_ahead(c->s->e, false);
   const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
   if (!c->deadline_ns) c->deadline_ns = now + ms * 1000000u;
-  if (now < c->deadline_ns && (comes || (rc == DW_UNSUPPORTED && now - c->s->started_ns < PEERS_NS))) {
+  if (now < c->deadline_ns && may_come(c, rc)) {
     poll_begin(c, BLOCK_READ);
     return HANDLE_LATER;
   }

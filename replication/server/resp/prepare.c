@@ -7,7 +7,7 @@
  *
  *   prepare_edit -> room for the reply -> worker: run, write -> the command runs again -> the reply
  *
- * Meanwhile the connection waits, so its replies keep their order. */
+ * Scripts that only read run here, too. Meanwhile the connection waits, so its replies keep their order. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -187,7 +187,17 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
   return bytes;
 }
 
+/* Of all its commands together. */
+static unsigned flags_of(const struct job *j) {
+  unsigned flags = 0;
+  for (uint32_t k = 0; k < j->count; k++) flags |= resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->flags;
+  return flags;
+}
+
 bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
+  const unsigned flags = flags_of(j);
+  /* No loop runs a script; and what a script writes does not outlive its call, as it would have to at a point. */
+  if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
   if (c->prepared || c->named) return c->prepared != NULL; /* a token is looked for in the log's order */
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }
@@ -243,11 +253,12 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
     return HANDLED;
   }
   j->db = c->db;
+  j->scripts = c->s->scripts;
   j->channels = c->s->post.channels;
   *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                          .job = j,
                          .writes = writes,
-                         .keys = keys,
+                         .keys = flags_of(j) & CMD_SCRIPT ? SIZE_MAX : keys,
                          .wo = c->write,
                          .ro = read_now(c),
                          .proto = c->proto,
@@ -264,5 +275,5 @@ enum handled prepare_edit(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "OOM no memory for the command");
     return HANDLED;
   }
-  return prepare_job(c, j, cmd->argc, true);
+  return prepare_job(c, j, cmd->argc, c->spec->flags & CMD_WRITE);
 }

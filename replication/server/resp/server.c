@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "replication/server/resp/scripts.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -94,6 +95,8 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   if (!s->opt.max_clients) s->opt.max_clients = 10000;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;
+  if (!s->opt.script_timeout_ms) s->opt.script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS;
+  if (!s->opt.script_memory) s->opt.script_memory = RESP_SCRIPT_MEMORY;
   s->memory.limit = s->opt.client_memory ? s->opt.client_memory : budget_default(memory_limit());
   if (!s->opt.threads) s->opt.threads = default_threads();
   if (s->opt.threads > RESP_MAX_THREADS) s->opt.threads = RESP_MAX_THREADS;
@@ -111,11 +114,13 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 static void server_end(struct resp_server *s) {
   post_stop(s);
   atomic_store(&s->stop, true);
+  if (s->scripts) scripts_kill(s->scripts);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
   channels_free(s->post.channels);
+  scripts_free(s->scripts);
   cursors_free(&s->cursors);
   stats_free(&s->stats);
   pthread_mutex_destroy(&s->clients.mu);
@@ -128,6 +133,7 @@ static void server_end(struct resp_server *s) {
 static int start_all(struct resp_server *s) {
   int rc = init_identity(s);
   if (rc == DW_OK) rc = work_pool_start(s);
+  if (rc == DW_OK) rc = scripts_create(s, &s->scripts);
   while (rc == DW_OK && s->loop_count < s->opt.threads) {
     rc = loop_create(s, &s->loops[s->loop_count]);
     if (rc == DW_OK) s->loop_count++;

@@ -7,6 +7,9 @@
 #include "dabbawal.h"
 #include "replication/failover/machine.h"
 
+#define RESP_SCRIPT_TIMEOUT_MS 500u
+#define RESP_SCRIPT_MEMORY (64u << 20)
+
 struct resp_options {
   const char *listen;        /* "host:port", port 0: any */
   int bound;                 /* a socket bound to it already (listener_bind), the server's from here on; 0: none */
@@ -17,6 +20,8 @@ struct resp_options {
   uint32_t threads;          /* that serve connections; 0: one for each processor, but at most 2 */
   uint32_t memory_wait_ms;   /* how long a client waits for room in it before it is refused; 0: 5000 */
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
+  uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
+  uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */
   dw_log_fn log;             /* may be NULL */
   void *log_arg;
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */

@@ -140,15 +140,16 @@ enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
 
 static void keep_reply(const struct buf *reply, struct plan_result *r) {
   const size_t words = (reply->len + 7) / 8;
+  const bool ok = reply->len == 5 && memcmp(reply->data, "+OK", 3) == 0;
   *r = (struct plan_result){.failed = UINT32_MAX};
   if (reply->data[0] == ':') {
     r->added[r->added_n++] = strtoll((const char *)reply->data + 1, NULL, 10); /* ends with \r\n */
-  } else if (reply->data[0] != '+' && words + 2 <= DW_MAX_ADDED) {
+  } else if (!ok && words + 2 <= DW_MAX_ADDED) {
     r->added[0] = AS_TEXT;
     r->added[1] = (int64_t)reply->len;
     memcpy(&r->added[2], reply->data, reply->len);
     r->added_n = 2 + (uint32_t)words;
-  } else if (reply->data[0] != '+') {
+  } else if (!ok) {
     r->added[0] = AS_TEXT;
     r->added_n = 2;
   }
@@ -283,6 +284,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
+  j->scripts = c->s->scripts;
   j->channels = c->s->post.channels;
   j->db = c->db;
   write_start(c, p, NULL, SEND_JOB);

@@ -12,10 +12,6 @@ enum handled reply_ok(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static bool arity_fits(int arity, size_t argc) {
-  return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity;
-}
-
 /* ---- subcommands ----------------------------------------------------------------------------------- */
 
 static void upper(char *out, size_t cap, const char *word) {
@@ -233,6 +229,11 @@ static bool find_keys(const struct cmd_spec *s, const struct cmd *cmd, size_t ar
   *step = (size_t)s->key_step;
   for (size_t i = 0; s->subs && argc > 2 && i < s->subs->count; i++)
     if (cmd_is(cmd, 3, s->subs->at[i].name)) *first = *last = (size_t)s->subs->at[i].key, *step = 1;
+  if (s->flags & CMD_SCRIPT) {
+    long long n;
+    *first = 3, *step = 1;
+    *last = cmd_int(cmd, 4, &n) && n > 0 && (size_t)n <= argc - 3 ? 2 + (size_t)n : 2;
+  }
   return *first != 0;
 }
 
@@ -246,7 +247,7 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
   } else if (!find_keys(s, cmd, argc, &first, &last, &step)) {
     conn_error(c, "ERR The command has no key arguments");
   } else if (may_repeat(c, cmd, 2)) {
-    resp_array(&c->out, (last - first) / step + 1);
+    resp_array(&c->out, (last + step - first) / step);
     for (size_t i = first; i <= last; i += step) {
       if (flags) resp_array(&c->out, 2);
       resp_bulk(&c->out, cmd->argv[2 + i], cmd->argl[2 + i]);

@@ -1,0 +1,177 @@
+/* EVAL, EVALSHA, their _RO forms, and SCRIPT (docs/scripts.md).
+ *
+ * A script is an edit that calls other commands' edits. One that may write runs in the log's order, and all it writes
+ * is one commit; the _RO forms run in a worker, on a snapshot. An error that a command answers is the script's to
+ * catch. An error that an edit returns is the whole job's: the engine's "not yet" is one, after which the script runs
+ * again from its beginning. */
+#include <stdio.h>
+
+#include "engine/batch.h"
+#include "replication/server/resp/edit.h"
+#include "replication/server/resp/internal.h"
+#include "replication/server/resp/scripts.h"
+#include "wal/base/status.h"
+
+/* ---- what scripts call ----------------------------------------------------------------------------- */
+
+/* The clock that deadlines go by, which does not step back with a failover. */
+static int time_now(struct edit *e, const struct cmd *cmd) {
+  const unsigned long long ms = edit_now_ms(e), parts[] = {ms / 1000, ms % 1000 * 1000};
+  char text[24];
+  (void)cmd;
+  int rc = resp_array(e->reply, 2);
+  for (size_t i = 0; rc == DW_OK && i < 2; i++)
+    rc = resp_bulk(e->reply, text, (size_t)snprintf(text, sizeof text, "%llu", parts[i]));
+  return rc;
+}
+
+static int echo(struct edit *e, const struct cmd *cmd) {
+  if (cmd->argc > 2) return resp_error(e->reply, "ERR wrong number of arguments for 'ping' command");
+  return cmd->argc == 1 ? resp_simple(e->reply, "PONG") : edit_reply_value(e, DW_OK, cmd->argv[1], cmd->argl[1]);
+}
+
+static edit_fn edit_for_script(const struct cmd *cmd) {
+  if (cmd_is(cmd, 0, "time")) return time_now;
+  return cmd_is(cmd, 0, "ping") || cmd_is(cmd, 0, "echo") ? echo : edit_of(cmd);
+}
+
+static int run_command(struct edit *e, const struct cmd *cmd, bool read_only) {
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  if (!spec) return resp_error(e->reply, "ERR Unknown Redis command called from script");
+  if (!arity_fits(spec->arity, cmd->argc))
+    return resp_error(e->reply, "ERR Wrong number of args calling Redis command from script");
+  const edit_fn edit = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
+  if (!edit) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
+  if (read_only && (spec->flags & CMD_WRITE || cmd_is(cmd, 0, "publish")))
+    return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
+  return edit(e, cmd);
+}
+
+static size_t written(const struct edit *e) {
+  return (e->out ? e->out->body.len : 0) + e->job->news.len;
+}
+
+static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto, size_t room, struct buf *reply) {
+  const struct script_run *r = (struct script_run *)t;
+  struct edit *e = r->edit;
+  const size_t before = written(e);
+  e->proto = proto;
+  e->reply = reply;
+  e->room = 0;
+  e->takes = room < OUT_HARD ? OUT_HARD - room : 0; /* so edit_reply_room refuses what is more than `room` */
+  const int rc = run_command(e, cmd, r->read_only);
+  t->outside += e->takes > OUT_HARD ? room + 1 : written(e) - before;
+  return rc;
+}
+
+/* ---- EVAL ------------------------------------------------------------------------------------------ */
+
+static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool read_only) {
+  struct job *j = e->job;
+  long long count;
+  if (!cmd_int(cmd, 2, &count)) return resp_error(e->reply, NOT_AN_INTEGER);
+  if (count < 0) return resp_error(e->reply, "ERR Number of keys can't be negative");
+  const size_t keys = (size_t)count, room = e->room, takes = e->takes;
+  if (keys > cmd->argc - 3) return resp_error(e->reply, "ERR Number of keys can't be greater than number of args");
+  const unsigned db = e->db;
+  struct script_run r = {.task = {.keys = {keys, cmd->argv + 3, cmd->argl + 3},
+                                  .args = {cmd->argc - 3 - keys, cmd->argv + 3 + keys, cmd->argl + 3 + keys},
+                                  .proto = e->proto,
+                                  .reply = e->reply,
+                                  .began_ns = &j->scripts_began_ns,
+                                  .call = call},
+                         .text = cmd->argv[1],
+                         .n = cmd->argl[1],
+                         .by_sha = by_sha,
+                         .read_only = read_only,
+                         .edit = e};
+  int rc = scripts_run(j->scripts, &r);
+  e->proto = r.task.proto;
+  e->reply = r.task.reply;
+  e->room = room;
+  e->takes = takes;
+  e->db = db; /* a script's SELECT ends with it */
+  if (e->log) exact_may_be_slow(e->log);
+  if (rc == DW_OK) rc = scripts_hold(j->scripts, &j->scripts_held, e->reply->len + j->news.len);
+  if (rc) { /* it may wait long for its turn to say so, and these are not counted */
+    buf_free(e->reply);
+    buf_free(&j->news);
+  }
+  return rc;
+}
+
+static int eval(struct edit *e, const struct cmd *cmd) {
+  return evaluate(e, cmd, false, false);
+}
+static int evalsha(struct edit *e, const struct cmd *cmd) {
+  return evaluate(e, cmd, true, false);
+}
+static int eval_ro(struct edit *e, const struct cmd *cmd) {
+  return evaluate(e, cmd, false, true);
+}
+static int evalsha_ro(struct edit *e, const struct cmd *cmd) {
+  return evaluate(e, cmd, true, true);
+}
+
+/* ---- SCRIPT ---------------------------------------------------------------------------------------- */
+
+static enum handled script_load(struct conn *c, const struct cmd *cmd) {
+  struct buf refusal = {0};
+  uint64_t began_ns = 0;
+  struct script_run r = {.task = {.compiles_only = true, .reply = &refusal, .began_ns = &began_ns},
+                         .text = cmd->argv[2],
+                         .n = cmd->argl[2]};
+  const int rc = scripts_run(c->s->scripts, &r);
+  if (rc)
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+  else if (r.task.compiled)
+    resp_bulk_str(&c->out, r.task.sha);
+  else if (refusal.len > 3) /* else it is lost for want of memory, which ends the connection */
+    conn_error(c, "%.*s", (int)refusal.len - 3, (const char *)refusal.data + 1);
+  buf_free(&refusal);
+  return HANDLED;
+}
+
+static enum handled script_exists(struct conn *c, const struct cmd *cmd) {
+  resp_array(&c->out, cmd->argc - 2);
+  for (size_t i = 2; i < cmd->argc; i++) resp_int(&c->out, scripts_know(c->s->scripts, cmd->argv[i], cmd->argl[i]));
+  return HANDLED;
+}
+
+static enum handled script_flush(struct conn *c, const struct cmd *cmd) {
+  if (cmd->argc > 3 || (cmd->argc == 3 && !cmd_is(cmd, 2, "SYNC") && !cmd_is(cmd, 2, "ASYNC"))) {
+    conn_error(c, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+    return HANDLED;
+  }
+  scripts_forget(c->s->scripts);
+  return reply_ok(c, cmd);
+}
+
+static enum handled script_kill(struct conn *c, const struct cmd *cmd) {
+  if (scripts_kill(c->s->scripts)) return reply_ok(c, cmd);
+  conn_error(c, "NOTBUSY No scripts in execution right now.");
+  return HANDLED;
+}
+
+static const struct subcommand script_subs[] = {
+    {"load", 3, script_load, "<script>", "Makes a script known, and answers its SHA-1.", 0},
+    {"exists", -3, script_exists, "<sha1> [<sha1> ...]", "Which of these are known.", 0},
+    {"flush", -2, script_flush, "[ASYNC | SYNC]", "Forgets all scripts.", 0},
+    {"kill", 2, script_kill, "", "Stops the scripts that run now; nothing of them is written.", 0},
+};
+static const struct subcommands script_subcommands = {script_subs, sizeof script_subs / sizeof *script_subs};
+
+#define WORDS " numkeys [key [key ...]] [arg [arg ...]]"
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
+            "Runs a Lua script: one point in time, one commit.", "At the primary only. Time and memory are limited: [scripts.md](scripts.md)."),
+    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "The same, of a script that is known.", "As EVAL."),
+    COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
+            "Runs a script that only reads, at any node.", "The limits of EVAL."),
+    COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, prepare_edit, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
+            "The same, of a script that is known.", "The limits of EVAL."),
+    CONTAINER("script", 0, NULL, "scripting", "The scripts that this node knows.", "It keeps 10,000. KILL stops those that have written, too. No DEBUG.", &script_subcommands),
+};
+/* clang-format on */
+COMMAND_LIST(script_commands, specs);

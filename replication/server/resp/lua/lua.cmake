@@ -1,0 +1,39 @@
+# Scripts for dw_programs: the system's Lua 5.1, cjson and bit, or none.c where they are missing or unwanted.
+if(DW_LUA)
+  find_path(LUA_INCLUDE lua-cjson.h PATH_SUFFIXES lua5.1)
+  find_library(LUA_ARCHIVE liblua5.1.a)
+  find_library(LUA_CJSON_ARCHIVE liblua5.1-cjson.a)
+  find_library(LUA_BIT_ARCHIVE liblua5.1-bitop.a)
+  pkg_check_modules(MD IMPORTED_TARGET libmd)
+  if(NOT (LUA_INCLUDE AND LUA_ARCHIVE AND LUA_CJSON_ARCHIVE AND LUA_BIT_ARCHIVE AND MD_FOUND))
+    message(WARNING "The daemons are built without scripts: these need liblua5.1-0-dev, lua-cjson-dev, lua-bitop-dev and libmd-dev")
+    set(DW_LUA OFF)
+  endif()
+endif()
+if(NOT DW_LUA)
+  target_sources(dw_programs PRIVATE ${CMAKE_CURRENT_LIST_DIR}/none.c)
+  return()
+endif()
+
+# The archives become one object, in which the calls of these functions lead to bounded_NAME: bounds.c says why.
+set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring)
+list(TRANSFORM lua_bounded PREPEND "-Wl,--wrap=" OUTPUT_VARIABLE lua_wraps)
+list(TRANSFORM lua_bounded REPLACE ".+" "--redefine-sym=__wrap_\\0=bounded_\\0" OUTPUT_VARIABLE lua_names) # tests have __wrap_malloc
+if(DW_SANITIZE STREQUAL "thread") # which follows only this one
+  list(APPEND lua_names --redefine-sym=__longjmp_chk=_longjmp)
+endif()
+set(lua_parts base table string math cjson bit) # so io, os, package and debug are not even linked
+list(TRANSFORM lua_parts PREPEND "-Wl,--undefined=luaopen_")
+set(lua_archives ${LUA_CJSON_ARCHIVE} ${LUA_BIT_ARCHIVE} ${LUA_ARCHIVE})
+set(lua_object ${CMAKE_CURRENT_BINARY_DIR}/bounded_lua.o)
+add_custom_command(OUTPUT ${lua_object}
+  COMMAND ${CMAKE_C_COMPILER} -r -nostdlib -o ${lua_object} ${lua_parts} ${lua_wraps} ${lua_archives}
+  COMMAND ${CMAKE_OBJCOPY} ${lua_names} ${lua_object}
+  DEPENDS ${lua_archives} VERBATIM)
+set_source_files_properties(${lua_object} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)
+
+file(GLOB lua_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c)
+list(FILTER lua_sources EXCLUDE REGEX "/none\\.c$")
+set_source_files_properties(${lua_sources} PROPERTIES COMPILE_OPTIONS "-isystem;${LUA_INCLUDE}")
+target_sources(dw_programs PRIVATE ${lua_sources} ${lua_object})
+target_link_libraries(dw_programs PUBLIC PkgConfig::MD)

@@ -1,0 +1,108 @@
+/* See vm.h. */
+#include <sha1.h>
+#include <stdlib.h>
+
+#include "replication/server/resp/lua/inside.h"
+#include "wal/base/env.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+/* An interpreter that holds more after a run, be it garbage or compiled scripts, makes way for a new one. */
+#define KEPT_BYTES ((size_t)8 << 20)
+
+void vm_sha(const void *text, size_t n, char sha[SHA_DIGITS + 1]) {
+  SHA1Data(text, n, sha);
+}
+
+/* Turns what a script has raised into Redis' text, while the stack still tells where that was. */
+static int describe_error(lua_State *L) {
+  lua_Debug at;
+  if (lua_istable(L, 1)) {
+    if (!convert_field(L, "err", LUA_TSTRING)) lua_pushliteral(L, "ERR unknown error");
+  } else if (lua_isboolean(L, 1)) {
+    lua_pushstring(L, lua_toboolean(L, 1) ? "ERR true" : "ERR false");
+  } else {
+    lua_pushfstring(L, "ERR %s", lua_isstring(L, 1) ? lua_tostring(L, 1) : luaL_typename(L, 1));
+  }
+  bool known = lua_getstack(L, 1, &at) && lua_getinfo(L, "Sl", &at);
+  if (known && *at.what == 'C') known = lua_getstack(L, 2, &at) && lua_getinfo(L, "Sl", &at);
+  if (known)
+    lua_pushfstring(L, "%s script: %s, on %s:%d.", lua_tostring(L, -1), vm_running()->task->sha, at.source,
+                    at.currentline);
+  return 1;
+}
+
+static void open_state(struct vm *vm) {
+  int rc = env_posix()->ops->random(env_posix(), &vm->seed, sizeof vm->seed);
+  if (rc) bounds_stop(rc);
+  vm->L = bounds_new_state(vm);
+  sandbox_open(vm->L);
+  lua_newtable(vm->L);
+  lua_pushcfunction(vm->L, describe_error);
+}
+
+/* False: it is no Lua, and the reply says so. */
+static bool push_script(lua_State *L, const struct vm_task *t) {
+  lua_getfield(L, AT_COMPILED, t->sha);
+  if (!lua_isnil(L, -1)) return true;
+  if (sandbox_load(L, (const char *)t->body, t->body_n, "@user_script") != 0) {
+    convert_line('-', lua_pushfstring(L, "ERR Error compiling script (new function): %s", lua_tostring(L, -1)));
+    return false;
+  }
+  lua_pushvalue(L, -1);
+  lua_setfield(L, AT_COMPILED, t->sha);
+  return true;
+}
+
+static void set_list(lua_State *L, const char *name, const struct cmd *words) {
+  lua_createtable(L, (int)words->argc, 0);
+  for (size_t i = 0; i < words->argc; i++) {
+    lua_pushlstring(L, (const char *)words->argv[i], words->argl[i]);
+    lua_rawseti(L, -2, (int)i + 1);
+  }
+  lua_setfield(L, AT_GLOBALS, name);
+}
+
+static void call_script(struct vm *vm) {
+  lua_State *L = vm->L;
+  vm->seed = hash64(&vm->seed, sizeof vm->seed);
+  memcpy(vm->random, &vm->seed, sizeof vm->random);
+  vm->sees = RESP2;
+  vm->logged = 0;
+  set_list(L, "KEYS", &vm->task->keys);
+  set_list(L, "ARGV", &vm->task->args);
+  const int status = lua_pcall(L, 0, 1, AT_HANDLER);
+  if (status == 0)
+    convert_to_reply(L);
+  else if (status == LUA_ERRRUN)
+    convert_line('-', lua_tostring(L, -1));
+  else
+    convert_line('-', lua_pushfstring(L, "ERR Error running script %s, %s", vm->task->sha, lua_tostring(L, -1)));
+}
+
+static int run(struct vm *vm) {
+  if (_setjmp(vm->stop)) return vm->rc;
+  bounds_begin(vm);
+  if (!vm->L) open_state(vm);
+  vm->task->compiled = push_script(vm->L, vm->task);
+  if (vm->task->compiled && !vm->task->compiles_only) call_script(vm);
+  lua_settop(vm->L, AT_HANDLER);
+  return DW_OK;
+}
+
+int vm_run(struct vm **kept, struct vm_task *task) {
+  struct vm *vm = *kept ? *kept : calloc(1, sizeof *vm);
+  if (!vm) return dw_fail_nomem(sizeof *vm);
+  vm->task = task;
+  const int rc = run(vm);
+  *kept = rc || vm->spoiled || vm->used + vm->answer.cap > KEPT_BYTES ? NULL : vm;
+  if (!*kept) vm_free(vm);
+  return rc;
+}
+
+void vm_free(struct vm *vm) {
+  if (!vm) return;
+  bounds_free_all(vm);
+  buf_free(&vm->answer);
+  free(vm);
+}
