@@ -26,6 +26,7 @@ COMMANDS = [
     ["MULTI"], ["SET", "n", 7], ["EVALSHA", SHA, 1, "n"], ["EVAL", "error('x')", 0], ["EVALSHA", "0" * 40, 0],
     ["EVAL", "redis.call('select', 3)", 0], ["EVAL_RO", "return redis.call('get', 'n')", 0], ["GET", "n"], ["EXEC"],
     ["MULTI"], ["EVAL_RO", "return redis.call('get', 'n')", 0], ["GET", "n"], ["EXEC"],
+    ["SCRIPT", "FLUSH"], ["MULTI"], ["SCRIPT", "LOAD", COUNT], ["SCRIPT", "LOAD", "+"], ["EVALSHA", SHA, 1, "n"], ["EXEC"],
     ["SELECT", 2], ["EVALSHA", SHA, 1, "n"], ["EVAL_RO", "return redis.call('get', 'n')", 0], ["SELECT", 0],
     ["EVAL", "redis.call('set', 'big', ARGV[1] .. 'y') return redis.call('strlen', 'big')", 0, "x" * 300_000],
     ["EVAL_RO", "return redis.call('get', 'big') .. #ARGV[1]", 0, "x" * 300_000],

@@ -10,11 +10,8 @@ usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES]
 """
 
 import argparse
-import os
 import random
 import re
-import shutil
-import socket
 import sys
 
 parser = argparse.ArgumentParser()
@@ -24,7 +21,8 @@ parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--count", type=int, default=100)
 options = parser.parse_args()
 sys.path.insert(0, f"{options.source}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from beside_redis import Connection, start_both  # noqa: E402
+from processes import Processes, await_  # noqa: E402
 
 KEYS = [b"a", b"b", b"c", b"d", b"\0\r\n\xff", b"k" * 300]
 WHOLE = [b"0", b"1", b"-1", b"7", b"-30", b"9223372036854775807", b"-9223372036854775808", b"9223372036854775806", b"-9223372036854775807"]
@@ -149,39 +147,6 @@ class Generator:
         return steps
 
 
-class Connection:
-    def __init__(self, port, protocol):
-        self.socket = socket.create_connection((HOST, port), PATIENCE_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.file = self.socket.makefile("rb")
-        if protocol == 3:
-            self.send([[b"HELLO", b"3"]])
-            self.reply()  # names the server
-
-    def send(self, commands):
-        words = []
-        for command in commands:
-            words.append(b"*%d\r\n" % len(command))
-            words += [b"$%d\r\n%s\r\n" % (len(word), word) for word in command]
-        self.socket.sendall(b"".join(words))
-
-    def reply(self):
-        """One, as it came."""
-        line = self.file.readline()
-        if not line.endswith(b"\r\n"):
-            return line + b"(closed)"
-        if line[:1] in b"$=" and line[1:2] != b"-":
-            return line + self.file.read(int(line[1:]) + 2)
-        if line[:1] in b"*~>%" and line[1:2] != b"-":
-            count = int(line[1:]) * (2 if line[:1] == b"%" else 1)
-            return line + b"".join(self.reply() for _ in range(count))
-        return line
-
-    def close(self):
-        self.file.close()
-        self.socket.close()
-
-
 def short(data):
     return repr(data) if len(data) < 400 else f"{data[:40]!r}... ({len(data)} bytes, hash {hash(data) & 0xffff:x})"
 
@@ -236,24 +201,7 @@ def run(seed, ports):
     return len(sent)
 
 
-def answers(port):
-    try:
-        Connection(port, 3).close()
-    except OSError:
-        return False
-    return True
-
-
 with Processes("versus") as processes:
-    redis_port, our_port, listen_port = free_ports(3)
-    # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
-    program = shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup")
-    link = f"{processes.dir}/redis-server"
-    os.symlink(program, link)
-    processes.run("redis", link, "--port", redis_port, "--bind", HOST, "--save", "", "--appendonly", "no", "--dir", processes.dir)
-    processes.run("node", f"{options.build}/dabbawal-primary", f"--data={processes.dir}/data", f"--listen={HOST}:{listen_port}", f"--resp={HOST}:{our_port}",
-                  "--durability=os")
-    for port in (redis_port, our_port):
-        await_("a server", lambda port=port: answers(port))
-    total = sum(run(seed, (redis_port, our_port)) for seed in range(options.seed, options.seed + options.count))
+    ports = start_both(processes, options.build)
+    total = sum(run(seed, ports) for seed in range(options.seed, options.seed + options.count))
     print(f"{total} commands in {options.count} sequences: the same replies")

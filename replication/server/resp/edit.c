@@ -59,7 +59,9 @@ static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, con
     *vlen = own->vlen;
     return own->val ? DW_OK : DW_NOT_FOUND;
   }
-  int rc = e->log ? exact_look(e->log, database_ns(e->db), key, klen, see_logged, &l) : look_at_point(e, key, klen, &l);
+  int rc = e->script ? vm_may_go_on(e->script) : DW_OK;
+  if (rc == DW_OK)
+    rc = e->log ? exact_look(e->log, database_ns(e->db), key, klen, see_logged, &l) : look_at_point(e, key, klen, &l);
   *val = e->value.data;
   *vlen = rc == DW_OK ? e->value.len : 0;
   return rc;

@@ -5,6 +5,7 @@
  * catch. An error that an edit returns is the whole job's: the engine's "not yet" is one, after which the script runs
  * again from its beginning. */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "engine/batch.h"
 #include "replication/server/resp/edit.h"
@@ -59,7 +60,9 @@ static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto,
   e->reply = reply;
   e->room = 0;
   e->takes = room < OUT_HARD ? OUT_HARD - room : 0; /* so edit_reply_room refuses what is more than `room` */
+  e->script = t;
   const int rc = run_command(e, cmd, r->read_only);
+  e->script = NULL;
   t->outside += e->takes > OUT_HARD ? room + 1 : written(e) - before;
   return rc;
 }
@@ -115,20 +118,57 @@ static int evalsha_ro(struct edit *e, const struct cmd *cmd) {
 
 /* ---- SCRIPT ---------------------------------------------------------------------------------------- */
 
+/* A worker compiles, since that may take as long as a script may. */
+struct loading {
+  struct work w;
+  struct scripts *scripts;
+  struct script_run run;
+  uint64_t began_ns;
+  struct buf refusal;
+  int rc;
+  char error[200];
+  uint8_t text[];
+};
+
+static bool loading_run(struct work *w) {
+  struct loading *k = (struct loading *)w;
+  k->rc = scripts_run(k->scripts, &k->run);
+  if (resp_lost() && k->rc == DW_OK) k->rc = dw_fail_nomem(k->refusal.len);
+  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  return false;
+}
+
+static void loading_after(struct work *w) {
+  struct loading *k = (struct loading *)w;
+  if (k->rc)
+    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+  else if (k->run.task.compiled)
+    resp_bulk_str(&w->c->out, k->run.task.sha);
+  else
+    conn_error(w->c, "%.*s", (int)k->refusal.len - 3, (const char *)k->refusal.data + 1);
+  buf_free(&k->refusal);
+  free(k);
+}
+
 static enum handled script_load(struct conn *c, const struct cmd *cmd) {
-  struct buf refusal = {0};
-  uint64_t began_ns = 0;
-  struct script_run r = {.task = {.compiles_only = true, .reply = &refusal, .began_ns = &began_ns},
-                         .text = cmd->argv[2],
-                         .n = cmd->argl[2]};
-  const int rc = scripts_run(c->s->scripts, &r);
-  if (rc)
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-  else if (r.task.compiled)
-    resp_bulk_str(&c->out, r.task.sha);
-  else if (refusal.len > 3) /* else it is lost for want of memory, which ends the connection */
-    conn_error(c, "%.*s", (int)refusal.len - 3, (const char *)refusal.data + 1);
-  buf_free(&refusal);
+  const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2]; /* enough to be refused */
+  struct loading *k = calloc(1, sizeof *k + n);
+  if (!k) {
+    conn_error(c, "OOM no memory for the script");
+    return HANDLED;
+  }
+  memcpy(k->text, cmd->argv[2], n);
+  k->w = (struct work){.c = c, .run = loading_run, .after = loading_after, .reads = true};
+  k->scripts = c->s->scripts;
+  k->run = (struct script_run){
+      .task = {.compiles_only = true, .reply = &k->refusal, .began_ns = &k->began_ns}, .text = k->text, .n = n};
+  if (c->multi) { /* EXEC needs the answer now */
+    conn_said(c); /* before resp_lost is asked about this one */
+    loading_run(&k->w);
+    loading_after(&k->w);
+  } else {
+    work_start(c, &k->w);
+  }
   return HANDLED;
 }
 

@@ -62,18 +62,21 @@ void bounds_begin(struct vm *vm) {
   struct vm_task *t = vm->task;
   running = vm;
   if (!*t->began_ns) *t->began_ns = coarse_ns();
-  vm->until_ns = *t->began_ns + t->timeout_ms * 1000000ull;
   vm->most = vm->used + t->memory;
   vm->stack_floor = stack_floor();
 }
 
+int vm_may_go_on(const struct vm_task *t) {
+  if (atomic_load_explicit(&t->killed, memory_order_relaxed))
+    return dw_fail(DW_INVALID, "Script killed by user with SCRIPT KILL... nothing was done");
+  if (coarse_ns() <= *t->began_ns + t->timeout_ms * 1000000ull) return DW_OK;
+  return dw_fail(DW_INVALID, "nothing was done: the script ran for more than %u ms (--script-timeout)", t->timeout_ms);
+}
+
 void bounds_check(void) {
   const struct vm *vm = running;
-  if (atomic_load_explicit(&vm->task->killed, memory_order_relaxed))
-    bounds_stop(dw_fail(DW_INVALID, "Script killed by user with SCRIPT KILL... nothing was done"));
-  if (coarse_ns() > vm->until_ns)
-    bounds_stop(dw_fail(DW_INVALID, "nothing was done: the script ran for more than %u ms (--script-timeout)",
-                        vm->task->timeout_ms));
+  const int rc = vm_may_go_on(vm->task);
+  if (rc) bounds_stop(rc);
   if ((uintptr_t)__builtin_frame_address(0) < vm->stack_floor)
     bounds_stop(dw_fail(DW_INVALID, "nothing was done: the script nests too deeply for a thread's stack (ulimit -s)"));
 }

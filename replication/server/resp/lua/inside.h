@@ -25,7 +25,6 @@ struct vm {
   jmp_buf stop;
   int rc; /* why it was stopped */
   size_t most; /* of `used` */
-  uint64_t until_ns;
   uintptr_t stack_floor;
   unsigned short random[3];
   enum resp_proto sees; /* redis.setresp */

@@ -11,6 +11,11 @@ int vm_run(struct vm **vm, struct vm_task *task) {
   return resp_error(task->reply, "ERR this server was built without Lua: it runs no scripts");
 }
 
+int vm_may_go_on(const struct vm_task *task) {
+  (void)task;
+  return DW_OK;
+}
+
 void vm_free(struct vm *vm) {
   (void)vm;
 }

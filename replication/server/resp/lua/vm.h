@@ -47,6 +47,7 @@ void vm_sha(const void *, size_t n, char sha[SHA_DIGITS + 1]);
  * and what it has done is to be dropped: DW_INVALID (a limit, or killed), DW_NO_MEMORY, or what `call` has returned.
  * *vm is made if it is NULL, and is NULL afterwards if it can't serve again. */
 int vm_run(struct vm **, struct vm_task *);
+int vm_may_go_on(const struct vm_task *); /* for a `call` that takes long: DW_OK, or what it is to return */
 void vm_free(struct vm *); /* NULL is fine */
 
 #endif
