@@ -3,6 +3,7 @@
  * Input: 1 byte: format (modulo 4; 3: the first line tells), the rest the size of pieces; the text. */
 #include "dabbawal.h"
 #include "fuzz/fuzz.h"
+#include "replication/cli/load_aof.h"
 #include "replication/cli/load_parse.h"
 
 struct heard {
@@ -50,8 +51,19 @@ static void on_odd(void *arg, uint64_t line, const char *what) {
   note(&((struct heard *)arg)->all, '?', line, what, strlen(what));
 }
 
+static void on_unsupported(void *arg, const char *kind, const char *what) {
+  CHECK(strstr(what, kind));
+  on_odd(arg, 0, what);
+}
+
+static void as_manifest(const uint8_t *text, size_t n) {
+  struct aof_entry e;
+  for (size_t at = 0; at < n && aof_manifest_line(text, n, &at, &e) == DW_OK;)
+    CHECK(!e.type || (e.seq && e.name[0] && !strchr(e.name, '/')));
+}
+
 static int parse(enum load_format format, const uint8_t *p, size_t n, size_t piece, struct heard *h) {
-  struct load_sink sink = {on_record, on_command, on_malformed, on_odd, h};
+  struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, h};
   struct load_parser lp;
   int rc = DW_OK;
   load_parser_init(&lp, format, &sink);
@@ -78,11 +90,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   uint8_t *text = exact_copy(data + 1, --size);
   struct heard whole = {0}, pieces = {0}, again = {0};
   int rc = parse(format, text, size, size ? size : 1, &whole);
-  CHECK(rc == DW_OK || (rc == DW_CORRUPT && (format == LOAD_RESP || format == LOAD_ANY)));
+  CHECK(rc == DW_OK || ((rc == DW_CORRUPT || rc == DW_UNSUPPORTED) && (format == LOAD_RESP || format == LOAD_ANY)));
   CHECK(parse(format, text, size, piece + size / 64, &pieces) == rc);
   CHECK(same(&whole.all, &pieces.all));
   CHECK(parse(LOAD_TSV, whole.tsv.data, whole.tsv.len, 1 + whole.tsv.len, &again) == DW_OK);
   CHECK(same(&whole.tsv, &again.tsv));
+  as_manifest(text, size);
   heard_free(&whole);
   heard_free(&pieces);
   heard_free(&again);

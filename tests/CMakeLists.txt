@@ -216,6 +216,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endif()
 endif()
 
+# What a real Redis has stored, moved over: docs/from-redis.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
+  add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
 # What relied on the first release: docs/upgrading.md.
 if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part names data program nodes)

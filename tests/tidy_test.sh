@@ -38,7 +38,7 @@ codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]
 # Pure files read no clock, start no thread, touch no file or socket.
 pure=(engine/{acks_lately,block_clock,commit_gate,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
   replication/*.c replication/failover/machine*.c replication/failover/{keys,etcd_json}.c wal/{format,format_payload,pack}.c
-  replication/server/resp/{budget,codec,glob,skip}.c)
+  replication/server/resp/{budget,channels,codec,glob,skip}.c replication/cli/load_{rdb,resp}.c)
 hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" | grep -vE '^\S+:[0-9]+: *(/?\*|//)')
 [ -z "$hits" ] || complain "pure files do I/O:"$'\n'"$hits"
 

@@ -1,4 +1,4 @@
-/* Chunks to lines (lines.h) or commands; the formats of lines are in load_deb822.c and load_tsv.c. */
+/* Chunks to lines (lines.h) or commands (load_resp.c); the formats of lines are in load_deb822.c and load_tsv.c. */
 #include "replication/cli/load_parse.h"
 
 #include <string.h>
@@ -29,6 +29,7 @@ void load_parser_free(struct load_parser *p) {
   buf_free(&p->value);
   buf_free(&p->pending);
   resp_parser_free(&p->resp);
+  rdb_free(&p->rdb);
 }
 
 static int line(void *arg, const uint8_t *s, size_t n) {
@@ -43,27 +44,8 @@ static int line(void *arg, const uint8_t *s, size_t n) {
   return p->format == LOAD_DEB822 ? load_deb822_line(p, s, n) : load_tsv_line(p, s, n);
 }
 
-static int feed_commands(struct load_parser *p, const uint8_t *data, size_t n) {
-  int rc = buf_append(&p->pending, data, n);
-  size_t at = 0;
-  while (rc == DW_OK && at < p->pending.len) {
-    size_t used = 0;
-    const char *why = NULL;
-    enum resp_result r = resp_parse(&p->resp, p->pending.data + at, p->pending.len - at, &used, &why);
-    if (r == RESP_MORE) break;
-    if (r == RESP_ERROR)
-      return dw_fail(DW_CORRUPT, "command %llu, byte %llu: %s%s", (unsigned long long)p->commands + 1,
-                     (unsigned long long)(p->offset + at), p->resp.skippable ? "" : "not RESP: ", why);
-    if (p->resp.argc) rc = p->sink.command(p->sink.arg, ++p->commands, p->pending.data + at, used);
-    at += used;
-  }
-  buf_consume(&p->pending, at);
-  p->offset += at;
-  return rc;
-}
-
 static int feed(struct load_parser *p, const uint8_t *data, size_t n) {
-  return p->format == LOAD_RESP ? feed_commands(p, data, n) : lines_feed(&p->lines, data, n, line, p);
+  return p->format == LOAD_RESP ? load_resp_feed(p, data, n) : lines_feed(&p->lines, data, n, line, p);
 }
 
 /* What came before the format was known. */
@@ -87,12 +69,7 @@ int load_parser_feed(struct load_parser *p, const uint8_t *data, size_t n) {
 int load_parser_finish(struct load_parser *p) {
   int rc = p->format == LOAD_ANY ? feed_first(p, true) : DW_OK;
   if (rc) return rc;
-  if (p->format == LOAD_RESP) {
-    if (p->pending.len)
-      rc = dw_fail(DW_CORRUPT, "command %llu, byte %llu: the input ends in the middle of it",
-                   (unsigned long long)p->commands + 1, (unsigned long long)p->offset);
-    return rc;
-  }
+  if (p->format == LOAD_RESP) return load_resp_end(p, true);
   rc = lines_finish(&p->lines, line, p);
   if (rc == DW_OK && p->format == LOAD_DEB822) rc = load_deb822_end(p);
   return rc;

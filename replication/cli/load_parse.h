@@ -1,11 +1,12 @@
 /* The formats of `dabbawal load`, parsed as a stream in bounded memory. No files, no sockets.
  *
- * LOAD_ANY becomes the format that the first line has: a tab between key and value, or a command's "*3"; else deb822. */
+ * LOAD_ANY becomes the format that the first line has: a tab between key and value, a command's "*3" or a dump's "REDIS"; else deb822. */
 #ifndef DW_LOAD_PARSE_H
 #define DW_LOAD_PARSE_H
 
 #include <stdbool.h>
 
+#include "replication/cli/load_rdb.h"
 #include "replication/server/lines.h"
 #include "replication/server/resp/codec.h"
 #include "wal/base/bytes.h"
@@ -16,12 +17,14 @@ enum load_format { LOAD_DEB822, LOAD_TSV, LOAD_RESP, LOAD_ANY };
 struct load_sink {
   /* deb822 and tsv: a record that begins in this line. */
   int (*record)(void *arg, uint64_t line, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
-  /* resp: one whole command, as it stands in the input; `line` counts commands. */
+  /* resp: one whole command; `line` counts commands. */
   int (*command)(void *arg, uint64_t line, const uint8_t *bytes, size_t n);
   /* A malformed record: skipped. (In a resp stream nothing can follow: load_parser_feed fails.) */
   int (*malformed)(void *arg, uint64_t line, const char *why);
   /* Something about a record that is taken all the same, once in an input. */
   void (*odd)(void *arg, uint64_t line, const char *what);
+  /* resp: something in a dump that is no string, and is passed over. kind: "hash". */
+  void (*unsupported)(void *arg, const char *kind, const char *what);
   void *arg;
 };
 
@@ -41,11 +44,16 @@ struct load_parser {
   struct buf pending; /* resp; any: what has come so far */
   struct resp_parser resp;
   uint64_t offset, commands;
+  uint64_t multi;    /* the command that began the open transaction; 0: none */
+  unsigned database; /* as of the command at hand */
+  bool aof;          /* it is Redis's append-only file: seen by its beginning, or set by the caller */
+  bool postponed;    /* a deadline was: load_deadlines.h */
+  struct rdb rdb;
 };
 
 void load_parser_init(struct load_parser *, enum load_format, const struct load_sink *);
 void load_parser_free(struct load_parser *);
-/* DW_OK, DW_CORRUPT (a resp stream that can't go on: the message names the byte), DW_NO_MEMORY, or the sink's. */
+/* DW_OK, DW_CORRUPT, DW_UNSUPPORTED (a resp stream that can't go on: the message names the byte), DW_NO_MEMORY, or the sink's. */
 int load_parser_feed(struct load_parser *, const uint8_t *, size_t);
 int load_parser_finish(struct load_parser *); /* the input has ended */
 
@@ -53,6 +61,9 @@ int load_parser_finish(struct load_parser *); /* the input has ended */
 int load_deb822_line(struct load_parser *, const uint8_t *, size_t);
 int load_deb822_end(struct load_parser *);
 int load_tsv_line(struct load_parser *, const uint8_t *, size_t);
+/* load_resp.c. A file has ended; unless it is the last one nothing may be cut off. */
+int load_resp_end(struct load_parser *, bool last);
+int load_resp_feed(struct load_parser *, const uint8_t *, size_t);
 /* load_guess.c: what the first line shows. LOAD_ANY: more is needed. */
 enum load_format load_guess(const uint8_t *, size_t, bool end);
 

@@ -7,6 +7,9 @@
  * of the server by FLIGHT_BYTES of unanswered ones: whatever would exceed them first waits for replies. Nothing is sent
  * twice: a failed record is reported and counted. Nothing is held back: before it waits for more input it sends what it
  * has. Ctrl-C ends the reading; what is in flight gets STOP_MS.
+ *
+ * Redis's append-only directory comes through load_aof.h instead. Once --follow has caught up, Ctrl-C is the regular
+ * end: all that Redis has written by then is still loaded.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -23,6 +26,8 @@
 #include "replication/server/config.h"
 #include "replication/server/input.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/load_aof.h"
+#include "replication/cli/load_deadlines.h"
 #include "replication/cli/load_parse.h"
 #include "replication/cli/load_progress.h"
 #include "replication/server/resp/call.h"
@@ -34,6 +39,8 @@
 #define FLIGHT_BYTES (8u << 20) /* or one record */
 #define FLUSH_BYTES 65536u
 #define SHOWN_MAX 10 /* messages of one kind; the rest is counted */
+#define KINDS_MAX 64u
+#define FOLLOW_MS 20
 #define STOP_MS 5000u
 #define TIMEOUT_MS 60000u
 #define STOPPED (-1) /* by Ctrl-C; no error code */
@@ -44,8 +51,11 @@ struct load {
   bool guessed; /* the format, from the first line */
   uint64_t window, timeout_ms;
   const char *mode;
-  int stop; /* can be read once Ctrl-C was pressed */
-  struct input *input;
+  int stop;            /* can be read once Ctrl-C was pressed */
+  struct input *input; /* one of these two */
+  struct aof_dir *aof;
+  bool follow, caught_up;
+  bool has_databases;   /* the server has taken a SELECT of another one than 0 */
   uint64_t input_bytes; /* size of the file, 0: unknown */
   bool whole;           /* all of it was read */
   struct resp_client *client;
@@ -58,11 +68,32 @@ struct load {
   size_t flight_bytes;
   uint64_t sent, answered, last_line;      /* last_line: where the last record that was answered began */
   uint64_t loaded, refused, in_doubt, bad; /* answers by kind; malformed records */
+  struct kind {
+    char name[32];
+    uint64_t count;
+  } kinds[KINDS_MAX]; /* data types and commands that there are not here */
   struct load_progress progress;
 };
 
 static const char *unit(const struct load *l) {
   return l->parser.format == LOAD_RESP ? "command" : "line";
+}
+
+static uint64_t read_bytes(const struct load *l) {
+  return l->aof ? aof_dir_read_bytes(l->aof) : input_read_bytes(l->input);
+}
+
+static bool broken_off(const struct load *l) {
+  return interrupt_signal() && !l->caught_up;
+}
+
+/* How many of it there were by now; 0: there are too many kinds. */
+static uint64_t count_kind(struct load *l, const char *name) {
+  for (struct kind *k = l->kinds; k < l->kinds + KINDS_MAX; k++) {
+    if (!k->count) snprintf(k->name, sizeof k->name, "%s", name);
+    if (strcasecmp(k->name, name) == 0) return ++k->count;
+  }
+  return 0;
 }
 
 static void complain(struct load *l, uint64_t count, uint64_t line, const char *what) {
@@ -85,11 +116,11 @@ static int on_reply(void *arg, const struct resp_reader *r) {
   const uint64_t line = sent->line;
   l->flight_bytes -= sent->bytes;
   if (line) l->last_line = line;
-  if (r->kind != '-') {
+  if (!r->has_error) {
     l->loaded++;
     return DW_OK;
   }
-  char text[300];
+  char text[300], name[sizeof l->kinds->name];
   snprintf(text, sizeof text, "%.*s", (int)(r->text.len < 299 ? r->text.len : 299), (const char *)r->text.data);
   if (strncmp(text, "READONLY", 8) == 0) {
     l->refused++;
@@ -99,6 +130,7 @@ static int on_reply(void *arg, const struct resp_reader *r) {
     l->refused++;
     return dw_fail(DW_INVALID, "--mode '%s' is refused: %s", l->mode, text);
   }
+  if (sscanf(text, "ERR unknown command '%31[^']", name) == 1) count_kind(l, name);
   if (strstr(text, "INDOUBT lsn=")) /* also of a primary that was fenced */
     complain(l, ++l->in_doubt, line, text);
   else
@@ -111,9 +143,9 @@ static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t que
   int rc = DW_OK;
   while (rc == DW_OK &&
          (l->sent - l->answered > records || l->flight_bytes > bytes || resp_client_queued(l->client) > queued)) {
-    if (interrupt_signal() && l->timeout_ms > STOP_MS) resp_client_patience(l->client, STOP_MS);
+    if (broken_off(l) && l->timeout_ms > STOP_MS) resp_client_patience(l->client, STOP_MS);
     rc = resp_client_pump(l->client);
-    load_progress_show(&l->progress, l->answered, input_read_bytes(l->input), l->input_bytes, false);
+    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
   }
   return rc;
 }
@@ -121,8 +153,7 @@ static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t que
 /* ---- records ----------------------------------------------------------------------------------- */
 
 static int send_command(struct load *l, uint64_t line, const void *bytes, size_t n) {
-  int rc =
-      interrupt_signal() ? STOPPED : wait_until(l, l->window - 1, n < FLIGHT_BYTES ? FLIGHT_BYTES - n : 0, QUEUE_BYTES);
+  int rc = broken_off(l) ? STOPPED : wait_until(l, l->window - 1, n < FLIGHT_BYTES ? FLIGHT_BYTES - n : 0, QUEUE_BYTES);
   if (rc) return rc;
   l->ring[l->sent++ % l->window] = (struct sent){line, n};
   l->flight_bytes += n;
@@ -138,8 +169,28 @@ static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, 
   return rc ? rc : send_command(l, line, l->command.data, l->command.len);
 }
 
+/* A node of an older release has one database, and would take into that what is meant for the others. */
+static int send_first_select(struct load *l, uint64_t line, const uint8_t *bytes, size_t n) {
+  int rc = wait_until(l, 0, 0, 0);
+  const uint64_t refused = l->refused;
+  if (rc == DW_OK) rc = send_command(l, line, bytes, n);
+  if (rc == DW_OK) rc = wait_until(l, 0, 0, 0);
+  l->has_databases = l->refused == refused;
+  return rc || l->has_databases ? rc : dw_fail(DW_UNSUPPORTED, "the server has no database %u", l->parser.database);
+}
+
 static int on_command(void *arg, uint64_t line, const uint8_t *bytes, size_t n) {
-  return send_command(arg, line, bytes, n);
+  struct load *l = arg;
+  return l->parser.database && !l->has_databases ? send_first_select(l, line, bytes, n)
+                                                 : send_command(l, line, bytes, n);
+}
+
+static void on_unsupported(void *arg, const char *kind, const char *what) {
+  struct load *l = arg;
+  l->refused++;
+  if (count_kind(l, kind) > SHOWN_MAX) return;
+  load_progress_clear(&l->progress);
+  cli_fail("load", 0, "%s: %s: not loaded", l->name, what);
 }
 
 static int on_malformed(void *arg, uint64_t line, const char *why) {
@@ -151,7 +202,7 @@ static int on_malformed(void *arg, uint64_t line, const char *why) {
 static void on_odd(void *arg, uint64_t line, const char *what) {
   struct load *l = arg;
   load_progress_clear(&l->progress);
-  cli_fail("load", 0, "%s: line %llu %s", l->name, (unsigned long long)line, what);
+  cli_fail("load", 0, "%s: %s %llu %s", l->name, unit(l), (unsigned long long)line, what);
 }
 
 /* ---- the run ----------------------------------------------------------------------------------- */
@@ -192,11 +243,55 @@ static int read_all(struct load *l) {
     rc = await_input(l);
     if (rc == DW_OK) rc = input_next(l->input, &bytes, &n, &end);
     if (rc == DW_OK && n) rc = load_parser_feed(&l->parser, bytes, n);
-    load_progress_show(&l->progress, l->answered, input_read_bytes(l->input), l->input_bytes, false);
+    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
   }
   if (rc == DW_OK) rc = load_parser_finish(&l->parser);
   l->whole = rc == DW_OK;
   return rc;
+}
+
+static int await_redis(struct load *l) {
+  int rc = wait_until(l, 0, 0, 0);
+  if (rc) return rc;
+  if (!l->caught_up) {
+    load_progress_clear(&l->progress);
+    cli_fail("load", 0, "%s: caught up; Ctrl-C loads what Redis has written by then, and ends", l->name);
+  }
+  l->caught_up = true;
+  (void)poll(&(struct pollfd){.fd = l->stop, .events = POLLIN}, 1, FOLLOW_MS);
+  return DW_OK;
+}
+
+static int read_directory(struct load *l) {
+  int rc = DW_OK;
+  l->parser.aof = true;
+  while (rc == DW_OK) {
+    const bool ends = !l->follow || interrupt_signal(); /* before the read */
+    const uint8_t *bytes;
+    size_t n;
+    enum aof_read what;
+    rc = aof_dir_next(l->aof, &bytes, &n, &what);
+    if (rc || (what == AOF_END && ends)) break;
+    switch (what) {
+    case AOF_BYTES: rc = load_parser_feed(&l->parser, bytes, n); break;
+    case AOF_FILE_END: rc = load_resp_end(&l->parser, false); break;
+    case AOF_END: rc = await_redis(l); break;
+    }
+  }
+  if (rc == DW_OK) rc = load_parser_finish(&l->parser);
+  l->whole = rc == DW_OK;
+  return rc;
+}
+
+/* Also after a failure: what was loaded is not to live for ever. */
+static bool restore_deadlines(const struct load *l, const char *address) {
+  uint64_t count;
+  if (load_restore_deadlines(address, (unsigned)l->timeout_ms, &count))
+    return cli_wrong(
+        "load", "deadlines could not be set, so keys that were loaded do not expire; empty the node and load anew: %s",
+        dw_last_error());
+  printf("set the deadlines of %llu keys\n", (unsigned long long)count);
+  return true;
 }
 
 static int run(struct load *l, const char *address) {
@@ -206,7 +301,7 @@ static int run(struct load *l, const char *address) {
   l->connected = rc == DW_OK;
   if (rc == DW_OK && l->mode) rc = send_mode(l);
   l->progress.started_ns = load_progress_now();
-  if (rc == DW_OK) rc = read_all(l);
+  if (rc == DW_OK) rc = l->aof ? read_directory(l) : read_all(l);
   /* What was sent before the input went wrong, or ended, is still answered and counted. */
   if (l->client && (rc == DW_OK || rc == STOPPED || rc == DW_CORRUPT || rc == DW_UNSUPPORTED)) {
     char why[400];
@@ -224,7 +319,7 @@ static void summary(struct load *l) {
   double s = (double)(load_progress_now() - l->progress.started_ns) / 1e9;
   char bytes[32], rate[32];
   if (s < 1e-6) s = 1e-6;
-  const double read = (double)input_read_bytes(l->input);
+  const double read = (double)read_bytes(l);
   text_bytes(bytes, sizeof bytes, read);
   text_bytes(rate, sizeof rate, read / s);
   printf("loaded %llu %s, %s in %.2f s: %.0f records/s, %s/s", (unsigned long long)l->loaded,
@@ -236,6 +331,8 @@ static void summary(struct load *l) {
   if (lost) printf("; %llu unanswered", (unsigned long long)lost);
   if (!l->whole && l->last_line) printf("; the last one is that of %s %llu", unit(l), (unsigned long long)l->last_line);
   printf("\n");
+  for (const struct kind *k = l->kinds; k < l->kinds + KINDS_MAX && k->count; k++)
+    cli_fail("load", 0, "not supported: %s (%llu)", k->name, (unsigned long long)k->count);
 }
 
 /* By --format, else by the name, else by the first line. */
@@ -268,33 +365,43 @@ static bool pick_format(const char *name, const char *format, enum load_format *
 
 static int open_input(struct load *l) {
   struct stat st;
+  int rc = strcmp(l->name, "-") == 0 ? DW_NOT_FOUND : aof_dir_open(l->name, &l->aof);
+  if (rc != DW_NOT_FOUND) return rc ? cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+  if (l->follow) return cli_fail("load", EXIT_CONFIG, "--follow: %s is not Redis's appendonlydir", l->name);
   int fd = strcmp(l->name, "-") == 0 ? dup(STDIN_FILENO) : open(l->name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return cli_fail("load", EXIT_RUNTIME, "can't open %s: %s", l->name, strerror(errno));
   if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
     close(fd);
-    return cli_fail("load", EXIT_RUNTIME, "%s is a directory", l->name);
+    return cli_fail("load", EXIT_RUNTIME, "%s is a directory, and not Redis's appendonlydir: it has no manifest",
+                    l->name);
   }
   l->input_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
   return input_open(fd, l->name, &l->input) ? cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
 static int load(struct load *l, const char *address, enum load_format format) {
-  const struct load_sink sink = {
-      .record = on_record, .command = on_command, .malformed = on_malformed, .odd = on_odd, .arg = l};
+  const struct load_sink sink = {.record = on_record,
+                                 .command = on_command,
+                                 .malformed = on_malformed,
+                                 .odd = on_odd,
+                                 .unsupported = on_unsupported,
+                                 .arg = l};
   int code = open_input(l);
   if (code) return code;
   l->guessed = format == LOAD_ANY;
   l->stop = interrupt_take();
-  load_parser_init(&l->parser, format, &sink);
+  load_parser_init(&l->parser, l->aof ? LOAD_RESP : format, &sink);
   load_progress_init(&l->progress);
   int rc = run(l, address);
-  load_progress_show(&l->progress, l->answered, input_read_bytes(l->input), l->input_bytes, true);
+  load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, true);
   if (rc > 0) code = cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error());
   if (l->connected) summary(l);
   if (l->refused || l->in_doubt || l->bad) code = EXIT_RUNTIME;
-  if (interrupt_signal()) code = 128 + interrupt_signal(); /* as shells say it */
+  if (l->parser.postponed && rc != DW_READ_ONLY && !restore_deadlines(l, address)) code = EXIT_RUNTIME;
+  if (broken_off(l)) code = 128 + interrupt_signal(); /* as shells say it */
   load_parser_free(&l->parser);
   input_close(l->input);
+  aof_dir_close(l->aof);
   return code;
 }
 
@@ -305,9 +412,10 @@ int cli_load(int argc, char **argv) {
   const struct cli_option options[] = {{"--format", &format, NULL},
                                        {"--pipeline", &pipeline, NULL},
                                        {"--mode", &l.mode, NULL},
-                                       {"--timeout", &timeout, NULL}};
+                                       {"--timeout", &timeout, NULL},
+                                       {"--follow", NULL, &l.follow}};
   size_t n;
-  bool good = cli_arguments("load", argc, argv, options, 4, rest, 2, 2, &n);
+  bool good = cli_arguments("load", argc, argv, options, 5, rest, 2, 2, &n);
   l.name = n == 2 ? rest[1] : "";
   good &= pick_format(l.name, format, &as);
   if (pipeline && !parse_number(pipeline, 1, 65536, &l.window))

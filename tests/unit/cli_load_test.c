@@ -53,7 +53,11 @@ static void on_odd(void *arg, uint64_t line, const char *what) {
   say(what, strcspn(what, ",:;"));
   say(";", 1);
 }
-static const struct load_sink sink = {on_record, on_command, on_malformed, on_odd, NULL};
+static void on_unsupported(void *arg, const char *kind, const char *what) {
+  (void)kind;
+  on_odd(arg, 0, what);
+}
+static const struct load_sink sink = {on_record, on_command, on_malformed, on_odd, on_unsupported, NULL};
 
 static int parse(enum load_format format, const char *text, size_t n, size_t chunk) {
   struct load_parser p;
@@ -293,6 +297,29 @@ START_TEST(what_is_not_resp_is_refused_at_once) {
 }
 END_TEST
 
+/* What today's Redis writes is tried with it: tests/clients/from_redis.py. */
+START_TEST(a_dump_of_an_old_redis_is_read_and_none_that_is_cut) {
+  static const char dump[] = "REDIS0004\xfe\2"
+                             "\3\1z\2\1x\0031.5\1y\xfe"  /* a sorted set with scores as text */
+                             "\7\1m\1\2\7\5\1x\0"        /* a module's number and string */
+                             "\xfd\2\0\0\0\0\1k\xc0\xff" /* a deadline in seconds, an integer */
+                             "\xff";
+  expect_n(
+      LOAD_ANY, dump, sizeof dump - 1,
+      "1:=*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n;0?'z' of database 2 is a sorted set;0?'m' of database 2 is a module value;"
+      "2:=*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n-1\r\n$4\r\nPXAT\r\n$4\r\n2000\r\n;");
+  for (size_t n = 1; n < sizeof dump - 1; n++) ck_assert_int_eq(parse(LOAD_RESP, dump, n, 3), DW_CORRUPT);
+}
+END_TEST
+
+START_TEST(what_can_not_be_passed_over_ends_the_load) {
+  static const char *const texts[] = {"REDIS0099\xff", "REDIS0010\xfe\20", "REDIS0010\xfe\1\144",
+                                      "SELECT 16\r\nSET a b\r\n"};
+  for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
+    ck_assert_int_eq(parse(LOAD_RESP, texts[i], strlen(texts[i]), 1), DW_UNSUPPORTED);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("load");
   TCase *t = tcase_create("load");
@@ -313,6 +340,8 @@ int main(void) {
   tcase_add_test(t, replies_are_told_apart_in_every_fragmentation);
   tcase_add_test(t, a_long_reply_is_counted_but_not_kept);
   tcase_add_test(t, what_is_not_resp_is_refused_at_once);
+  tcase_add_test(t, a_dump_of_an_old_redis_is_read_and_none_that_is_cut);
+  tcase_add_test(t, what_can_not_be_passed_over_ends_the_load);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -15,6 +15,17 @@
 void resp_reader_free(struct resp_reader *r) {
   buf_free(&r->text);
   buf_free(&r->line);
+  buf_free(&r->ends);
+}
+
+size_t resp_reader_elements(const struct resp_reader *r) {
+  return r->ends.len / sizeof(size_t);
+}
+
+const uint8_t *resp_reader_element(const struct resp_reader *r, size_t i, size_t *n) {
+  const size_t *ends = (const void *)r->ends.data, from = i ? ends[i - 1] : 0;
+  *n = ends[i] - 1 - from;
+  return r->text.data + from;
 }
 
 static int keep(struct resp_reader *r, const uint8_t *p, size_t n) {
@@ -46,7 +57,9 @@ static bool length(const uint8_t *p, size_t n, int64_t *v) {
 /* An element has ended. */
 static int element_done(struct resp_reader *r) {
   r->pending--;
-  return r->kind == '*' && r->inside ? keep(r, (const uint8_t *)"\n", 1) : DW_OK;
+  if (r->kind != '*' || !r->inside) return DW_OK;
+  int rc = keep(r, (const uint8_t *)"\n", 1);
+  return rc || r->text_cut ? rc : buf_append(&r->ends, &r->text.len, sizeof r->text.len);
 }
 
 /* One header line without its CRLF. */
@@ -58,9 +71,10 @@ static int header(struct resp_reader *r, const uint8_t *p, size_t n) {
     r->inside = true;
     r->pending = 1;
     r->kind = kind;
-    r->text.len = 0;
-    r->text_cut = false;
+    r->text.len = r->ends.len = 0;
+    r->text_cut = r->has_error = false;
   }
+  r->has_error |= kind == '-';
   if (kind != '$' && kind != '*') {
     int rc = keep(r, p + 1, n - 1);
     return rc ? rc : element_done(r);
