@@ -17,7 +17,7 @@
 #define MUCH_KEYS 10000u
 #define MUCH_BYTES (1u << 20)
 
-static bool is_flush(const struct wal_op *op) {
+bool newer_is_flush(const struct wal_op *op) {
   return op->type == OP_DELETE_RANGE && ns_is_database(op->key[0]) && op->klen == 2 && !op->key[1] && op->vlen == 1;
 }
 
@@ -27,7 +27,7 @@ int newer_look(struct newer *w, const struct store_body *bodies, size_t first, s
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
       if (op.type == OP_DELETE_RANGE) w->ranged = i + 1;
-      w->flushes |= is_flush(&op);
+      w->flushes |= newer_is_flush(&op);
       int rc = format_key_is(&op) ? format_key_read(op.val, op.vlen, &w->tag) : DW_OK;
       if (rc) return rc;
     }
@@ -205,7 +205,7 @@ static int resolve_body(struct resolving *r, const struct store_body *b) {
       continue;
     }
     rc = add_body(r->out, b->data + from, at - from, ops);
-    if (rc == DW_OK && is_flush(&op)) rc = pass_flush(r, &op, b->data + at, off - at);
+    if (rc == DW_OK && newer_is_flush(&op)) rc = pass_flush(r, &op, b->data + at, off - at);
     if (rc == DW_OK) rc = resolve_range(r, &op);
     from = off;
     ops = 0;

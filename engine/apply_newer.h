@@ -12,6 +12,9 @@
 #include "wal/base/bytes.h"
 
 struct treap_node;
+struct wal_op;
+
+bool newer_is_flush(const struct wal_op *); /* a range that is all of a database */
 
 struct newer {
   size_t ranged; /* bodies of the batch, up to the last one that deletes a range; 0: none does */

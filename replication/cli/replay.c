@@ -10,6 +10,10 @@
  * all that was added is added again, with INCRBY. Of reservations those count that were confirmed: the others have gone
  * back, or will.
  *
+ * Values keep their databases and deadlines. Nothing that only time has done is done again, since the key may have a
+ * newer value there: neither the old primary's deletes for expiry and eviction, nor a put whose deadline has passed by
+ * the new primary's clock.
+ *
  * Between the GET and the write somebody else may write the key: these are ordinary writes of an ordinary client, later
  * than all that is there. Whoever wants to be sure looks with --dry-run, and keeps other writers away.
  */
@@ -46,7 +50,7 @@ struct sum {
 };
 
 /* sum: NULL: it is a value by itself. */
-typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const struct sum *);
+typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const struct sum *, uint64_t deadline_ms);
 
 /* Writes with a name, in the file's order. */
 struct named {
@@ -108,7 +112,7 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   if (rc == DW_OK) rc = buf_append(&key, r.key.data, r.key.len);
   const struct wal_op put = {.type = OP_PUT, .key = key.data, .klen = (uint32_t)key.len};
   const struct sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
-  if (rc == DW_OK) rc = w->fn(w->arg, w->ordinal++, &put, &sum);
+  if (rc == DW_OK) rc = w->fn(w->arg, w->ordinal++, &put, &sum, 0);
   buf_free(&r.key);
   buf_free(&key);
   return rc;
@@ -121,11 +125,13 @@ static int walk_body(struct walk *w, const struct store_body *b) {
   while (rc == DW_OK && (rc = body_next_op(b->data, b->n, &at, &op)) == DW_OK) {
     if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &w->tag);
     const struct sum *sum = sum_of(w, &op);
-    if (op.key[0] != NS_USER && op.key[0] != NS_RESERVATIONS) continue;
-    const size_t head = op.type == OP_PUT ? value_head_bytes(w->tag, op.val, op.vlen) : 0;
+    if (!ns_is_database(op.key[0]) && op.key[0] != NS_RESERVATIONS) continue;
+    struct value_head stored = {0};
+    const size_t head = op.type == OP_PUT ? value_head_get(w->tag, op.val, op.vlen, &stored) : 0;
     op.val += head;
     op.vlen -= (uint32_t)head;
-    rc = op.key[0] == NS_USER ? w->fn(w->arg, w->ordinal++, &op, sum) : reservation_counts(w, &op);
+    rc = ns_is_database(op.key[0]) ? w->fn(w->arg, w->ordinal++, &op, sum, stored.deadline_ms)
+                                   : reservation_counts(w, &op);
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -163,6 +169,17 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
   return DW_OK;
 }
 
+static void say_ranges(dw_lsn lsn, const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
+    printf("LSN %llu: ", (ull)lsn);
+    cli_print_database(op.key[0]);
+    printf("%s deleted; that is done again only to keys that this file has put\n",
+           newer_is_flush(&op) ? "all keys were" : "a range was");
+  }
+}
+
 static int walk_block(struct walk *w, const struct wal_block *b) {
   dw_lsn lsn = b->h.first_lsn;
   bool walked;
@@ -172,7 +189,8 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
-    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked) continue;
+    if (!w->names->whole) say_ranges(lsn, &c);
+    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct newer_bodies made;
     rc = find_sums(w, &c);
@@ -225,9 +243,10 @@ struct index {
   struct entry *entry;
   size_t n, cap;
   struct outcome *outcome; /* per ordinal */
+  uint64_t now_ms;         /* the new primary's */
 };
 
-static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum) {
+static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum, uint64_t deadline_ms) {
   struct index *x = arg;
   if (x->n == x->cap) {
     size_t cap = x->cap ? 2 * x->cap : 1024;
@@ -236,7 +255,8 @@ static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const stru
     x->entry = grown;
     x->cap = cap;
   }
-  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, !sum || sum->key, sum ? sum->delta : 0};
+  const bool counts = sum && !deadline_passed(deadline_ms, x->now_ms); /* else it has ended with its counter */
+  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, !sum || sum->key, counts ? sum->delta : 0};
   return buf_append(&x->keys, op->key, op->klen);
 }
 
@@ -280,25 +300,40 @@ static int find_last(struct index *x) {
 /* ---- pass 2 ------------------------------------------------------------------------------------ */
 
 struct group_op {
-  uint8_t type;
+  uint8_t type, ns;
+  uint64_t deadline_ms, deadline_there_ms;
   bool adds;       /* the value is how much */
   size_t key, val; /* in bytes */
   uint32_t klen, vlen;
-  bool write; /* decided by what is there */
+  bool there, write; /* the key; decided by what is there */
+};
+
+/* What a reply is to. */
+struct question {
+  enum asked { ASKED_NAME, ASKED_TIME, ASKED_DEADLINE, ASKED_VALUE, ASKED_WRITE, ASKED_ELSE } what;
+  struct group_op *op;
 };
 
 struct replay {
   const struct index *index;
   struct resp_client *client;
   struct names *names;
-  bool dry_run, only_missing, naming,
-      writing; /* naming: replies are to DW.BOOKED; writing: to SET and DEL; else to GET */
+  bool dry_run, only_missing;
+  uint8_t ns;      /* of the connection's database */
+  uint64_t now_ms; /* there */
+  struct question questions[3 * GROUP_OPS + 1];
   struct buf bytes;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
   uint64_t written, same, left;
   size_t named; /* so many have been asked for */
 };
+
+static void print_key(const struct replay *r, const struct group_op *op) {
+  cli_print_database(op->ns);
+  cli_print_bytes(r->bytes.data + op->key, op->klen, false);
+  cli_print_deadline(op->deadline_ms);
+}
 
 /* To what is no number, or has no room for it, nothing is added. */
 static void say_sum(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
@@ -312,7 +347,7 @@ static void say_sum(struct replay *r, struct group_op *op, bool there, const str
   r->left += delta && !op->write;
   r->written += op->write && r->dry_run;
   printf("add %" PRId64 " to ", delta);
-  cli_print_bytes(r->bytes.data + op->key, op->klen, false);
+  print_key(r, op);
   if (!fits)
     printf(": %s is there, left\n", number ? "too large a number" : "no number");
   else if (op->write && r->dry_run)
@@ -331,22 +366,30 @@ static void say_name(struct named *one, const struct resp_reader *reply) {
 }
 
 static void say(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+  op->there = there;
+  if (deadline_passed(op->deadline_ms, r->now_ms)) {
+    r->left++;
+    printf("put ");
+    print_key(r, op);
+    printf(": it has expired, left\n");
+    return;
+  }
   if (op->adds) {
     say_sum(r, op, there, reply);
     return;
   }
   bool put = op->type == OP_PUT;
   const uint8_t *val = r->bytes.data + op->val;
-  bool same =
-      put ? there && reply->text.len == op->vlen && !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
-          : !there;
+  bool same = put ? there && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
+                        !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
+                  : !there;
   bool leave = !same && r->only_missing && (there || !put);
   op->write = !same && !leave;
   r->same += same;
   r->left += leave;
   r->written += op->write && r->dry_run; /* else once it is */
   printf("%s ", put ? "put" : "delete");
-  cli_print_bytes(r->bytes.data + op->key, op->klen, false);
+  print_key(r, op);
   if (put) printf(" %u bytes", op->vlen);
   if (same)
     printf(": %s\n", put ? "the same is there" : "not there");
@@ -359,29 +402,82 @@ static void say(struct replay *r, struct group_op *op, bool there, const struct 
                  : "deleted");
 }
 
-static int on_reply(void *arg, const struct resp_reader *reply) {
-  struct replay *r = arg;
-  if (reply->kind == '-')
-    return dw_fail(DW_INVALID, "the answer is: %.*s", (int)reply->text.len, (const char *)reply->text.data);
-  if (r->naming)
-    say_name(&r->names->list[r->named++], reply);
-  else if (r->writing)
-    r->written++;
-  else
-    say(r, &r->op[r->answered], reply->kind == '$', reply);
-  r->answered++;
+/* 0: none, or below that. */
+static uint64_t positive(const uint8_t *text, size_t n) {
+  int64_t v;
+  return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
+}
+
+static int take_time(struct replay *r, const struct resp_reader *reply) {
+  size_t s_n, us_n;
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "no reply of TIME");
+  const uint8_t *s = resp_reader_element(reply, 0, &s_n), *us = resp_reader_element(reply, 1, &us_n);
+  r->now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
   return DW_OK;
 }
 
-static int queue(struct replay *r, const char *name, const struct group_op *op, bool value) {
+static int on_reply(void *arg, const struct resp_reader *reply) {
+  struct replay *r = arg;
+  if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
+  const struct question *q = &r->questions[r->answered++];
+  if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
+    return DW_OK; /* a release without deadlines */
+  if (reply->kind == '-')
+    return dw_fail(DW_INVALID, "the answer is: %.*s", (int)reply->text.len, (const char *)reply->text.data);
+  switch (q->what) {
+  case ASKED_NAME: say_name(&r->names->list[r->named++], reply); break;
+  case ASKED_TIME: return take_time(r, reply);
+  case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
+  case ASKED_VALUE: say(r, q->op, reply->kind == '$', reply); break;
+  case ASKED_WRITE: r->written++; break;
+  case ASKED_ELSE: break;
+  }
+  return DW_OK;
+}
+
+static int ask(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
   struct buf command = {0};
-  const void *argv[] = {name, r->bytes.data + op->key, r->bytes.data + op->val};
-  const size_t argl[] = {strlen(name), op->klen, op->vlen};
-  int rc = resp_command_append(&command, value ? 3 : 2, argv, argl);
+  int rc = resp_command_append(&command, argc, argv, argl);
   if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
   buf_free(&command);
-  r->expected++;
+  r->questions[r->expected++] = q;
   return rc;
+}
+
+static int ask_time(struct replay *r) {
+  return ask(r, (struct question){.what = ASKED_TIME}, 1, (const void *[]){"TIME"}, (size_t[]){4});
+}
+
+static int select_database(struct replay *r, uint8_t ns) {
+  char db[8];
+  if (ns == r->ns) return DW_OK;
+  r->ns = ns;
+  snprintf(db, sizeof db, "%d", ns == NS_USER ? 0 : ns - NS_DATABASE_1 + 1);
+  return ask(r, (struct question){.what = ASKED_ELSE}, 2, (const void *[]){"SELECT", db}, (size_t[]){6, strlen(db)});
+}
+
+static int look(struct replay *r, struct group_op *op) {
+  const void *key = r->bytes.data + op->key;
+  int rc = select_database(r, op->ns);
+  if (rc == DW_OK)
+    rc = ask(r, (struct question){ASKED_DEADLINE, op}, 2, (const void *[]){"PEXPIRETIME", key},
+             (size_t[]){11, op->klen});
+  return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
+}
+
+/* A counter that is there keeps its own deadline. */
+static int write_again(struct replay *r, struct group_op *op) {
+  char until[24];
+  snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
+  const char *name = op->adds ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
+  const void *argv[] = {name, r->bytes.data + op->key, r->bytes.data + op->val, "PXAT", until};
+  const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
+  const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
+  int rc = select_database(r, op->ns);
+  if (rc == DW_OK) rc = ask(r, (struct question){ASKED_WRITE, op}, argc, argv, argl);
+  if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
+  return ask(r, (struct question){ASKED_ELSE, op}, 3, (const void *[]){"PEXPIREAT", argv[1], until},
+             (size_t[]){9, argl[1], argl[4]});
 }
 
 static int await(struct replay *r) {
@@ -392,18 +488,11 @@ static int await(struct replay *r) {
 }
 
 static int flush(struct replay *r) {
-  int rc = DW_OK;
-  r->writing = false;
-  for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = queue(r, "GET", &r->op[i], false);
+  int rc = ask_time(r);
+  for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
-  r->writing = true;
   for (size_t i = 0; rc == DW_OK && i < r->n; i++)
-    if (r->op[i].write && !r->dry_run)
-      rc = queue(r,
-                 r->op[i].adds             ? "INCRBY"
-                 : r->op[i].type == OP_PUT ? "SET"
-                                           : "DEL",
-                 &r->op[i], r->op[i].type == OP_PUT);
+    if (r->op[i].write && !r->dry_run) rc = write_again(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
   r->n = 0;
   r->bytes.len = 0;
@@ -412,22 +501,17 @@ static int flush(struct replay *r) {
 
 static int ask_names(struct replay *r) {
   int rc = DW_OK;
-  r->naming = true;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    struct buf command = {0};
     const void *argv[] = {"DW.BOOKED", r->names->list[i].token};
-    rc = resp_command_append(&command, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
-    if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
-    buf_free(&command);
-    r->expected++;
+    rc = ask(r, (struct question){.what = ASKED_NAME}, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
     if (rc == DW_OK && (r->expected == GROUP_OPS || i + 1 == r->names->n)) rc = await(r);
   }
-  r->naming = false;
   r->names->whole = true;
   return rc;
 }
 
-static int replay_op(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum) {
+static int replay_op(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum,
+                     uint64_t deadline_ms) {
   struct replay *r = arg;
   const struct outcome *o = &r->index->outcome[ordinal];
   char text[COUNTER_TEXT_BYTES];
@@ -436,6 +520,8 @@ static int replay_op(void *arg, uint64_t ordinal, const struct wal_op *op, const
   if (o->what == NOTHING) return DW_OK;
   struct group_op *g = &r->op[r->n];
   *g = (struct group_op){.type = op->type,
+                         .ns = op->key[0],
+                         .deadline_ms = deadline_ms,
                          .adds = o->what == ADDED,
                          .key = r->bytes.len,
                          .klen = op->klen - 1,
@@ -458,9 +544,12 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
   char *address = parse_address(to);
   int rc = !address ? DW_INVALID : r ? walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK) {
-    *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing};
+    *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
     rc = resp_client_open(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
+    if (rc == DW_OK) rc = ask_time(r);
+    if (rc == DW_OK) rc = await(r);
+    x.now_ms = r->now_ms;
     if (rc == DW_OK) rc = walk(file, &names, note, &x);
     if (rc == DW_OK) rc = find_last(&x);
     if (rc == DW_OK) rc = walk(file, &names, replay_op, r);

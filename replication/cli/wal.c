@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "engine/apply_newer.h"
 #include "engine/format_key.h"
 #include "engine/identity.h"
 #include "engine/value.h"
@@ -91,19 +92,51 @@ void cli_print_bytes(const uint8_t *p, size_t n, bool whole) {
   if (shown < n) printf("... (%zu bytes)", n);
 }
 
-/* added: how much was, to come to this value; NULL: it was put as it is. */
-static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t tag, const int64_t *added) {
+void cli_print_database(uint8_t ns) {
+  if (ns != NS_USER) printf("(db %d) ", ns - NS_DATABASE_1 + 1);
+}
+
+static void print_time(uint64_t ms) {
+  const time_t s = (time_t)(ms / 1000);
+  struct tm tm = {0};
+  char when[40];
+  gmtime_r(&s, &tm);
+  strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%S", &tm);
+  printf(" %s.%03uZ", when, (unsigned)(ms % 1000));
+}
+
+void cli_print_deadline(uint64_t ms) {
+  if (!ms) return;
+  fputs(" until", stdout);
+  print_time(ms);
+}
+
+bool cli_swept(const struct wal_commit *c) {
+  struct wal_ext ext;
+  for (size_t at = 0; commit_next_ext(c, &at, &ext) == DW_OK;)
+    if (ext.type == EXT_SWEPT) return true;
+  return false;
+}
+
+/* Without the line's end. */
+static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t tag) {
   static const char *const names[] = {[OP_DELETE] = "delete", [OP_PUT] = "put", [OP_DELETE_RANGE] = "delete-range"};
-  const bool user = op->key[0] == NS_USER, ends = op->type == OP_DELETE_RANGE && user && op->vlen > 1;
-  const size_t head = op->type == OP_PUT && user ? value_head_bytes(tag, op->val, op->vlen) : ends;
-  printf("  %llu %s %s", (unsigned long long)lsn, names[op->type], user ? "" : "(system) ");
+  const bool user = ns_is_database(op->key[0]), range = op->type == OP_DELETE_RANGE,
+             ends = range && user && op->vlen > 1;
+  struct value_head stored = {0};
+  const size_t head = op->type == OP_PUT && user ? value_head_get(tag, op->val, op->vlen, &stored) : ends;
+  printf("  %llu %s ", (unsigned long long)lsn, names[op->type]);
+  if (user)
+    cli_print_database(op->key[0]);
+  else
+    fputs("(system) ", stdout);
   cli_print_bytes(op->key + user, op->klen - user, whole);
-  if (op->type == OP_PUT || ends || (op->type == OP_DELETE_RANGE && !user)) {
+  if (op->type == OP_PUT || ends || (range && !user)) {
     putchar(' ');
     cli_print_bytes(op->val + head, op->vlen - head, whole);
   }
-  if (added) printf(" (%+lld)", (long long)*added);
-  putchar('\n');
+  cli_print_deadline(stored.deadline_ms);
+  if (newer_is_flush(op)) fputs(" (all keys)", stdout);
 }
 
 static int print_commits(dw_lsn from, bool whole, uint64_t *tag, const struct block_header *h, const uint8_t *raw,
@@ -118,9 +151,12 @@ static int print_commits(dw_lsn from, bool whole, uint64_t *tag, const struct bl
     int64_t added;
     if (lsn < from) continue;
     added_walk_begin(&sums, &c);
+    const bool swept = cli_swept(&c);
     for (uint32_t i = 0; (rc = body_next_op(c.body, c.body_bytes, &at, &op)) == DW_OK; i++) {
       if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, tag);
-      print_op(whole, lsn, &op, *tag, added_walk_has(&sums, i, &added) ? &added : NULL);
+      print_op(whole, lsn, &op, *tag);
+      if (added_walk_has(&sums, i, &added)) printf(" (%+lld)", (long long)added);
+      puts(swept && ns_is_database(op.key[0]) ? " (expired or evicted)" : "");
     }
     if (rc != DW_NOT_FOUND) return rc;
   }
@@ -129,15 +165,11 @@ static int print_commits(dw_lsn from, bool whole, uint64_t *tag, const struct bl
 
 static void print_block(const char *path, uint64_t off, const struct wal_block *b) {
   const struct block_header *h = &b->h;
-  char when[40], chain[33];
+  char chain[33];
   struct epoch_record began; /* by the clock of who began it; its block has the time of the one before */
   const bool epoch = h->kind == BLOCK_EPOCH &&
                      epoch_record_decode(b->bytes + WAL_BLOCK_HEADER_BYTES, h->stored_bytes, &began) == DW_OK;
   const uint64_t wall_ns = epoch ? began.wall_ns : h->wall_ns;
-  time_t s = (time_t)(wall_ns / 1000000000u);
-  struct tm tm = {0};
-  gmtime_r(&s, &tm);
-  strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%S", &tm);
   hash128_hex(&h->chain, chain);
   const char *name = path ? strrchr(path, '/') : NULL;
   if (path) printf("%s:%llu ", name ? name + 1 : path, (unsigned long long)off);
@@ -146,9 +178,9 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
   else
     printf("block LSN %llu..%llu epoch %llu commit_lsn %llu", (unsigned long long)h->first_lsn,
            (unsigned long long)block_last_lsn(h), (unsigned long long)h->epoch, (unsigned long long)h->commit_lsn);
-  printf(" %s.%03uZ origin %llu %s %u/%u bytes chain %s\n", when, (unsigned)(wall_ns / 1000000u % 1000u),
-         (unsigned long long)h->origin_id, h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes,
-         chain);
+  print_time(wall_ns / 1000000u);
+  printf(" origin %llu %s %u/%u bytes chain %s\n", (unsigned long long)h->origin_id,
+         h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
 }
 
 int cli_dump_block(const char *path, uint64_t off, const struct wal_block *b, dw_lsn from, bool values,

@@ -15,9 +15,12 @@
 #include "engine/identity.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
+#include "replication/server/resp/server.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/daemons.h"
 #include "tests/support/ports.h"
+#include "tests/support/resp_talk.h"
 #include "wal/base/env.h"
 
 static char dir[256], out[1 << 16];
@@ -288,6 +291,59 @@ static void save_node(dw_engine *e, const char *data, char file[600]) {
   snprintf(file, 600, "%s/diverged/%s", dir, saved.name);
 }
 
+#define IN_2100 "4102444800000"
+
+static void write_with_deadlines(dw_engine *e) {
+  struct resp_server *s;
+  ck_assert_int_eq(resp_server_start(e, &(struct resp_options){.listen = "127.0.0.1:0"}, &s), DW_OK);
+  const int fd = talk_connect(resp_server_port(s));
+  talk(fd, "SET renewed v PXAT " IN_2100 "\r\nSET over old PX 1\r\n", "+OK\r\n+OK\r\n");
+  talk(fd, "SELECT 15\r\nSET early x\r\nFLUSHDB\r\nSET renewed 15\r\n", "+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+  close(fd);
+  resp_server_stop(s);
+}
+
+static bool has_swept(dw_engine *e) {
+  dw_status s;
+  dw_status_get(e, &s);
+  return s.expired_keys > 0;
+}
+
+START_TEST(deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer) {
+  char file[600], data[300];
+  dw_engine *e;
+  snprintf(data, sizeof data, "%s/old", dir);
+  ck_assert_int_eq(dw_open(data, NULL, &e), DW_OK);
+  ck_assert_int_eq(dw_upgrade_finish(e, NULL), DW_OK);
+  write_with_deadlines(e);
+  AWAIT("the sweep", has_swept(e));
+  save_node(e, data, file);
+  ck_assert_int_eq(dw_close(e), DW_OK);
+  for (int i = 0; i < 2; i++) {
+    done(i ? tool(cli_wal, fmt("wal dump %s", data)) : tool(cli_diverged, fmt("diverged show %s", file)));
+    has("put \"renewed\" \"v\" until 2100-01-01T00:00:00.000Z\n");
+    has("put (db 15) \"renewed\" \"15\"\n");
+    has("delete-range (db 15) \"\\000\" (all keys)\n");
+    has("delete \"over\" (expired or evicted)\n");
+  }
+
+  a.exe = "dabbawal-primary";
+  snprintf(a.data, sizeof a.data, "%s/a", dir);
+  daemon_start(&a);
+  const int fd = talk_connect((uint16_t)a.resp_port);
+  talk(fd, "MSET renewed v over newer\r\nSELECT 15\r\nSET stays 1\r\n", "+OK\r\n+OK\r\n+OK\r\n");
+  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  has("(db 15) all keys were deleted");
+  has("it has expired, left");
+  has("2 keys written, 1 the same already, 1 left");
+  talk(fd, "MGET early stays renewed\r\n", "*3\r\n$-1\r\n$1\r\n1\r\n$2\r\n15\r\n");
+  close(fd);
+  is(&a, "over", "newer");
+  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  has("until 2100-01-01T00:00:00.000Z 1 bytes: the same is there");
+}
+END_TEST
+
 START_TEST(counters_get_what_was_added_and_reservations_count_if_they_were_confirmed) {
   char file[600], data[300];
   dw_engine *e;
@@ -357,6 +413,7 @@ int main(void) {
   tcase_add_test(t, what_only_the_old_primary_had_is_listed_shown_and_written_again);
   tcase_add_test(t, what_format_2_has_is_written_again_as_users_know_it);
   tcase_add_test(t, writes_whose_tokens_the_new_history_has_are_left_out);
+  tcase_add_test(t, deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer);
   tcase_add_test(t, counters_get_what_was_added_and_reservations_count_if_they_were_confirmed);
   tcase_add_test(t, wrong_uses_say_what_is_wrong);
   suite_add_tcase(s, t);
