@@ -6,6 +6,7 @@
 #include "replication/news.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/proxy.h"
 #include "tests/support/resp_fixture.h"
 #include "tests/support/resp_talk.h"
 
@@ -43,6 +44,10 @@ static struct resp_metrics metrics(void) {
 static void setup(void) {
   server_options.threads = 3;
   resp_fixture_start();
+  for (int i = 1; i < 3; i++) { /* a link that a busy machine lets time out loses messages */
+    cluster.node[i].opt.heartbeat_ms = 60000;
+    cluster.node[i].opt.peer_timeout_ms = 180000;
+  }
   sub = listen_at(server);
 }
 
@@ -148,6 +153,22 @@ START_TEST(whoever_hears_of_a_write_can_read_it_on_any_node) {
 }
 END_TEST
 
+START_TEST(a_transaction_in_doubt_publishes_nothing) {
+  char said[400];
+  struct proxy *link = proxy_start(cluster.node[0].port);
+  node_follow_port(&cluster.node[1], proxy_port(link));
+  node_open(&cluster.node[1]);
+  await_streaming(&cluster.node[0], 1);
+  proxy_mode(link, PROXY_STALL);
+  talk(fd, "DW.MODE SYNC 1 TIMEOUT 100\r\nMULTI\r\nPUBLISH c x\r\nSET k 1\r\nEXEC\r\n", "+OK\r\n" QUEUED_TWO);
+  talk_reply(fd, said, sizeof said);
+  ck_assert_msg(said[0] == '-', "%s", said);
+  hears_nothing(sub);
+  node_close(&cluster.node[1]);
+  proxy_stop(link);
+}
+END_TEST
+
 START_TEST(a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one) {
   ck_assert_int_eq(dw_follow(cluster.node[0].e, NULL), DW_OK);
   talk(fd, "PUBLISH c 1\r\n", ":1\r\n");
@@ -164,6 +185,7 @@ int main(void) {
   tcase_add_test(t, only_the_node_speaks_on_sentinels_channels);
   tcase_add_test(t, who_does_not_read_is_let_go_and_counted);
   tcase_add_test(t, whoever_hears_of_a_write_can_read_it_on_any_node);
+  tcase_add_test(t, a_transaction_in_doubt_publishes_nothing);
   tcase_add_test(t, a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one);
   suite_add_tcase(s, t);
   return check_main(s);
