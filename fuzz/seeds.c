@@ -427,6 +427,10 @@ static const char *const resp_rows[][2] = {
 static const char *const commands_rows[][2] = {
     {"strings", "SET a 1\r\nGET a\r\nSET a 2 NX GET\r\nSETNX b 3\r\nMSET c 4 d 5\r\nMGET a b c d\r\nSTRLEN a\r\n"
                 "EXISTS a b\r\nTYPE a\r\nTTL a\r\nPTTL a\r\nDEL a b\r\nUNLINK c\r\nDBSIZE\r\n"},
+    {"deadlines", "SET a 1 EX 100\r\nPSETEX a 9000 2\r\nEXPIRE a 50 XX GT\r\nGETEX a PXAT 5000000000000\r\nEXPIRETIME "
+                  "a\r\nWATCH a\r\nPERSIST a\r\n"},
+    {"databases", "SET a 1\r\nMOVE a 1\r\nSELECT 1\r\nCOPY a b DB 2\r\nKEYS a*\r\nRANDOMKEY\r\nMULTI\r\nSELECT "
+                  "2\r\nFLUSHDB\r\nEXEC\r\nFLUSHALL ASYNC\r\n"},
     {"scan", "MSET k1 1 k2 2 k3 3\r\nSCAN 0 COUNT 1\r\nSCAN 1\r\nSCAN 0 MATCH k[1-2]* TYPE string\r\n"},
     {"multi",
      "MULTI\r\nSET a 1\r\nGET a\r\nDEL a\r\nSETNX a 2\r\nEXEC\r\nMULTI\r\nFOO\r\nEXEC\r\nMULTI\r\nDISCARD\r\n"},
