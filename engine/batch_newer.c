@@ -37,6 +37,7 @@ int batch_put_in(dw_batch *b, uint8_t ns, const void *key, size_t klen, const vo
 int batch_put_head(dw_batch *b, uint64_t tag, uint8_t ns, const void *key, size_t klen, const struct value_head *head,
                    const void *val, size_t vlen) {
   if (!tag) return dw_fail(DW_INVALID, "a value with a header: this cluster has none yet");
+  if (b->tag == tag) return put(b, ns, key, klen, head, val, vlen);
   int rc = check(ns, key, klen, val, vlen);
   if (rc == DW_OK) rc = batch_fit_own(b, tag);
   return rc ? rc : put(b, ns, key, klen, head, val, vlen);

@@ -69,12 +69,17 @@ size_t changes_bytes(const struct changes *t) {
   return memory_of(t->cap, t->room);
 }
 
+/* n % size, without a division: both sizes are powers of two. */
+static uint64_t wrap(uint64_t n, uint64_t size) {
+  return n & (size - 1);
+}
+
 static struct change *change_at(const struct changes *t, uint64_t number) {
-  return &t->list[number % t->cap];
+  return &t->list[wrap(number, t->cap)];
 }
 
 static const uint8_t *bytes_at(const struct changes *t, uint64_t place) {
-  return t->bytes + place % t->room;
+  return t->bytes + wrap(place, t->room);
 }
 
 static uint32_t bytes_of(const struct change *c) {
@@ -91,7 +96,7 @@ static void drop_oldest(struct changes *t) {
 
 /* Where n bytes can stand in one piece; a piece never goes round the ring's end. */
 static uint64_t place_for(const struct changes *t, uint64_t n) {
-  const uint64_t left = t->room - t->head % t->room;
+  const uint64_t left = t->room - wrap(t->head, t->room);
   return n <= left ? t->head : t->head + left;
 }
 
@@ -115,7 +120,7 @@ static void unlink_same_range(struct changes *t, const struct change *c) {
 
 static void link_in(struct changes *t, uint64_t number) {
   struct change *c = change_at(t, number);
-  uint64_t *from = c->type == OP_DELETE_RANGE ? &t->ranges : &t->buckets[c->hash % t->cap];
+  uint64_t *from = c->type == OP_DELETE_RANGE ? &t->ranges : &t->buckets[wrap(c->hash, t->cap)];
   if (c->type == OP_DELETE_RANGE) unlink_same_range(t, c);
   c->older = *from;
   *from = number;
@@ -170,8 +175,8 @@ void changes_add(struct changes *t, dw_lsn lsn, const struct wal_op *op) {
     return;
   }
   c.at = place_for(t, bytes_of(&c));
-  memcpy(t->bytes + c.at % t->room, op->key, op->klen);
-  if (c.kept && op->vlen) memcpy(t->bytes + c.at % t->room + op->klen, op->val, op->vlen);
+  memcpy(t->bytes + wrap(c.at, t->room), op->key, op->klen);
+  if (c.kept && op->vlen) memcpy(t->bytes + wrap(c.at, t->room) + op->klen, op->val, op->vlen);
   if (t->first == t->end) t->tail = c.at;
   t->head = c.at + bytes_of(&c);
   *change_at(t, t->end) = c;
@@ -190,7 +195,7 @@ static bool range_has(const struct changes *t, const struct change *c, const voi
 const struct change *changes_find(const struct changes *t, const void *key, size_t klen) {
   if (t->first == t->end) return NULL;
   const uint64_t hash = hash64(key, klen);
-  uint64_t i = t->buckets[hash % t->cap], r = t->ranges;
+  uint64_t i = t->buckets[wrap(hash, t->cap)], r = t->ranges;
   while (i != NONE && i >= t->first) {
     const struct change *c = change_at(t, i);
     if (c->hash == hash && c->klen == klen && memcmp(bytes_at(t, c->at), key, klen) == 0) break;

@@ -17,13 +17,14 @@ static int see_hint(void *arg, const char *val, size_t n) {
   return DW_OK;
 }
 
-bool deadline_announced(dw_engine *e, uint8_t ns, const void *key) {
+int deadline_announce_ahead(dw_engine *e, dw_batch *b, uint8_t ns, const void *key) {
   const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
-  return deadline_tag(e) && engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK;
+  if (engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK) return DW_OK;
+  return batch_put_in(b, NS_DEADLINES, hint, sizeof hint, NULL, 0);
 }
 
 uint64_t deadline_tag(const dw_engine *e) {
-  return atomic_load_explicit(&e->value_tag, memory_order_acquire);
+  return engine_format(e) < BATCH_NEWER_BLOCK ? 0 : atomic_load_explicit(&e->value_tag, memory_order_relaxed);
 }
 
 int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,

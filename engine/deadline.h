@@ -17,8 +17,8 @@ int deadline_put(struct exact_view *, dw_batch *out, uint8_t ns, const void *key
                  size_t vlen, uint64_t deadline_ms);
 /* What deadline_put adds besides, for a put with a deadline that was made before its turn (batch_put_head). */
 int deadline_announce(struct exact_view *, dw_batch *out, uint8_t ns, const void *key);
-/* Any thread. True: there is nothing to add, and such a put may be written as any other. */
-bool deadline_announced(dw_engine *, uint8_t ns, const void *key);
+/* Likewise by any thread, in format 2, for a batch that takes no turn: it adds nothing once the store has it. */
+int deadline_announce_ahead(dw_engine *, dw_batch *, uint8_t ns, const void *key);
 uint64_t deadline_tag(const dw_engine *); /* for batch_put_head; 0: the cluster has format 1 */
 
 /* Of a batch's plan: its operation number `op` is a put that ends. */

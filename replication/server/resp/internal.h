@@ -139,7 +139,7 @@ struct conn {
   struct pending_write *queue_head, **queue_tail;
   unsigned inflight; /* entries */
   size_t queue_bytes; /* of replies in it */
-  unsigned announced; /* namespace and first byte of a key for which deadline_announced holds; 0 once the queue is empty */
+  unsigned announced; /* namespace and first byte of a key whose hint is stored (engine/deadline.h); 0 once the queue is empty */
 
   enum block block;
 

@@ -27,7 +27,8 @@ struct making {
 static int put_all(dw_batch *b, unsigned db, const struct cmd *cmd, size_t pairs) {
   int rc = b ? DW_OK : dw_fail_nomem(0);
   for (size_t i = 1; rc == DW_OK && i < 1 + 2 * pairs; i += 2)
-    rc = batch_put_in(b, database_ns(db), cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
+    rc = db ? batch_put_in(b, database_ns(db), cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1])
+            : dw_batch_put(b, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
   return rc;
 }
 

@@ -244,24 +244,25 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   return HANDLED;
 }
 
-/* Only the first key of its kind needs a turn in the log's order (engine/deadline.h); all others cost what a SET does.
- */
+/* As a plain SET, without a turn in the log's order: one such turn has the engine note all writes for minutes. */
 enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint64_t deadline_ms) {
   const size_t bytes = cmd->argl[1] + cmd->argl[val];
+  const uint64_t tag = deadline_tag(c->s->e);
   const uint8_t ns = database_ns(c->db);
-  if (c->named || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1]) return write_edit(c, cmd);
-  const unsigned kind = (unsigned)ns << 8 | cmd->argv[1][0];
-  if (c->announced != kind && !deadline_announced(c->s->e, ns, cmd->argv[1])) return write_edit(c, cmd);
+  if (!tag || c->named || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1]) return write_edit(c, cmd);
   if (!room_take(c)) return HANDLE_LATER;
+  const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
   const struct value_head head = {.deadline_ms = deadline_ms};
   dw_batch *b = batch_take(c->l);
-  if (b) b->tag = deadline_tag(c->s->e);
-  int rc = b ? batch_put_head(b, b->tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val])
-             : dw_fail_nomem(0);
+  if (!b) return write_edit(c, cmd);
+  b->tag = tag;
+  int rc = c->announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
+  const bool stored = rc == DW_OK && !b->ops;
+  if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
   if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, SEND_COPY);
-  if (c->inflight) c->announced = kind;
+  if (stored && c->inflight) c->announced = hint;
   return HANDLED;
 }
 
