@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "engine/engine.h"
+#include "engine/upgrade_judge.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/resp_fixture.h"
@@ -24,10 +25,17 @@ static const char *ask(int to, const char *command) {
   return reply;
 }
 
+static bool knows_that_all_read_format_2(struct cluster_node *n) {
+  struct upgrade_verdict v;
+  engine_upgrade_look(n->e, &v);
+  return v.may;
+}
+
 static void open_follower(void) {
   node_follow(follower, primary);
   node_open(follower);
   await_streaming(primary, 1);
+  AWAIT("what it reads", follower->reads == 1 || knows_that_all_read_format_2(primary));
 }
 
 /* ---- formats --------------------------------------------------------------------------------------- */
@@ -69,6 +77,7 @@ START_TEST(the_first_deadline_may_come_right_after_a_failover) {
   cluster_open_three(&three);
   node_put(&three.node[0], "a", "1");
   for (int i = 1; i < 3; i++) await_same(&three.node[0], &three.node[i]);
+  AWAIT("that the nodes have met", knows_that_all_read_format_2(&three.node[1]));
   node_close(&three.node[0]);
   AWAIT("the promotion", dw_promote(three.node[1].e, NULL) == DW_OK);
   await_streaming(&three.node[1], 1);

@@ -400,7 +400,7 @@ START_TEST(test_a_scan_call_looks_at_count_keys_even_if_none_matches) {
   unsigned long long cursor = 0;
   int calls = 0;
   do {
-    cursor = scan_once(cursor, "MATCH nothing* COUNT 10", seen, &keys);
+    cursor = scan_once(cursor, "MATCH *nothing COUNT 10", seen, &keys);
     calls++;
   } while (cursor);
   ck_assert_int_eq(calls, 5);
