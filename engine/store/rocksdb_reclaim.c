@@ -12,8 +12,8 @@
 #define LAST_LEVEL_TOO 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized; the C API has no name for it */
 
 static bool snapshot_before(struct rocks *r, uint64_t sequence) {
-  const uint64_t oldest = rocks_property(r->db, "rocksdb.oldest-snapshot-sequence");
-  return oldest && oldest < sequence;
+  return rocks_property(r->db, "rocksdb.num-snapshots") &&
+         rocks_property(r->db, "rocksdb.oldest-snapshot-sequence") < sequence;
 }
 
 /* RocksDB does not say whether it has: false where it may not have. Then it is left for the next open. */

@@ -119,6 +119,7 @@ END_TEST
 START_TEST(space_that_a_snapshot_has_kept_until_the_end_comes_back_after_the_next_start) {
   dw_snapshot *snapshot;
   fill(MUCH);
+  restart();
   ck_assert_int_eq(dw_snapshot_create(primary->e, NULL, &snapshot), DW_OK);
   talk(fd, "FLUSHALL\r\n", OK);
   restart();

@@ -66,17 +66,16 @@ static struct scan_options parse_scan(const struct cmd *cmd) {
   struct scan_options o = {.count = 10, .strings = true};
   if (!parse_cursor(cmd, &o.cursor)) o.error = "ERR invalid cursor";
   for (size_t i = 2; i < cmd->argc && !o.error; i += 2) {
-    if (i + 1 == cmd->argc) {
-      o.error = "ERR syntax error";
-    } else if (cmd_is(cmd, i, "MATCH")) {
+    const bool pair = i + 1 < cmd->argc;
+    if (pair && cmd_is(cmd, i, "MATCH")) {
       o.match = cmd->argv[i + 1];
       o.match_n = cmd->argl[i + 1];
-    } else if (cmd_is(cmd, i, "COUNT")) {
+    } else if (pair && cmd_is(cmd, i, "COUNT")) {
       if (!cmd_int(cmd, i + 1, &o.count))
         o.error = "ERR value is not an integer or out of range";
       else if (o.count < 1)
         o.error = "ERR syntax error";
-    } else if (cmd_is(cmd, i, "TYPE")) {
+    } else if (pair && cmd_is(cmd, i, "TYPE")) {
       o.strings = cmd_is(cmd, i + 1, "string");
     } else {
       o.error = "ERR syntax error";
