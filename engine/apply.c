@@ -299,13 +299,13 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
 
 /* Takes the result over into the engine's state. mu held. */
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
+  if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
   e->applied = b->end;
   applied_show(e);
   wal_applied(e->wal, b->end.lsn);
   e->unapplied_bytes -= b->stored_bytes < e->unapplied_bytes ? b->stored_bytes : e->unapplied_bytes;
   for (size_t i = 0; i < b->epochs_n; i++) epochs_add(&e->epochs, &b->epochs[i]);
   if (b->upto) e->time.stored = b->upto;
-  if (b->newer.tag) format_shown(e);
   if (b->newer.flushes) e->upkeep.key_count.next_ns = 0;
 }
 

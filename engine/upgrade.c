@@ -94,6 +94,7 @@ int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   pthread_mutex_lock(&e->upgrade_mu);
+  while (atomic_load(&e->upgrading) == UPGRADE_ASKED) sched_yield();
   rc = enter(e, UPGRADE_WAITED);
   const bool entered = rc == DW_OK;
   if (rc == DW_OK) rc = settle(e);
@@ -136,16 +137,20 @@ static int queue_step(dw_engine *e, const struct asked *a) {
   return rc;
 }
 
-int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
-  int rc = enter(e, UPGRADE_ASKED), asked = UPGRADE_ASKED;
-  if (rc) return rc;
-  rc = engine_settled(e, NULL);
+/* It has entered as UPGRADE_ASKED. */
+static int ask(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
+  int rc = engine_settled(e, NULL), asked = UPGRADE_ASKED;
   if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "log and store are of format 2 already");
   if (rc == DW_OK) rc = ask_all(e, finish);
   if (rc == DW_OK) rc = queue_step(e, &(struct asked){e, fn, arg});
   if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
     atomic_store(&e->upgrading, UPGRADE_NONE);
   return rc;
+}
+
+int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
+  const int rc = enter(e, UPGRADE_ASKED);
+  return rc ? rc : ask(e, finish, fn, arg);
 }
 
 int engine_format_ahead(dw_engine *e, bool may_wait) {
@@ -156,14 +161,16 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
       sched_yield();
       continue;
     }
-    int rc = state == UPGRADE_NONE ? engine_upgrade_async(e, false, NULL, NULL) : DW_STALE;
+    if (state == UPGRADE_NONE && enter(e, UPGRADE_ASKED)) continue; /* somebody else was faster */
+    int rc = state == UPGRADE_NONE ? ask(e, false, NULL, NULL) : DW_STALE;
     if (rc == DW_OK) return DW_OK;
     if (rc == DW_INVALID && done(e)) return DW_OK;
-    if (rc == DW_STALE && atomic_load(&e->upgrading) != state) continue; /* somebody else was faster */
+    if (state == UPGRADE_WAITED && atomic_load(&e->upgrading) != state) continue;
     if (rc != DW_STALE && rc != DW_WOULD_BLOCK) return rc;
     if (!may_wait)
       return dw_fail(DW_WOULD_BLOCK, "nothing was done: format 2 can't begin while earlier writes are in doubt");
     rc = engine_upgrade(e, false, NULL);
+    if (rc == DW_STALE && (done(e) || atomic_load(&e->upgrading) == UPGRADE_QUEUED)) return DW_OK;
     return rc == DW_STALE ? dw_fail_prefix(DW_TIMEOUT, "nothing was done") : rc;
   }
   return DW_OK;
