@@ -28,26 +28,25 @@ void block_time_begin(dw_engine *e) {
   const uint64_t mono = engine_now_ns(e);
   if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
     block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
+  if (e->time.noted > e->time.clock.highest) block_clock_seen(&e->time.clock, e->time.noted, mono);
   block_clock_begin(&e->time.clock, mono, others);
   pthread_mutex_unlock(&e->time.mu);
 }
 
-/* The last block's time is between the two. */
-static void seen(dw_engine *e, uint64_t least, uint64_t most) {
+void block_time_seen(dw_engine *e, uint64_t wall_ns) {
   pthread_mutex_lock(&e->time.mu);
   const uint64_t mono = engine_now_ns(e);
-  block_clock_seen(&e->time.clock, most, mono);
-  primary_clock_block(&e->time.primary, least, mono);
+  block_clock_seen(&e->time.clock, wall_ns, mono);
+  primary_clock_block(&e->time.primary, wall_ns, mono);
   show_heard(e, mono);
   pthread_mutex_unlock(&e->time.mu);
 }
 
-void block_time_seen(dw_engine *e, uint64_t wall_ns) {
-  seen(e, wall_ns, wall_ns);
-}
-
 void block_time_noted(dw_engine *e, uint64_t upto) {
-  seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0, upto);
+  block_time_seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0);
+  pthread_mutex_lock(&e->time.mu);
+  e->time.noted = upto;
+  pthread_mutex_unlock(&e->time.mu);
 }
 
 /* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
@@ -82,6 +81,7 @@ uint64_t engine_log_time(dw_engine *e) {
 void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_ns) {
   pthread_mutex_lock(&e->time.mu);
   const uint64_t mono = engine_now_ns(e);
+  if (time_ns < e->time.noted) e->time.noted = time_ns;
   primary_clock_told(&e->time.primary, time_ns, round_trip_ns, mono);
   show_heard(e, mono);
   pthread_mutex_unlock(&e->time.mu);

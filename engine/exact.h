@@ -76,5 +76,7 @@ struct exact_write {
 int exact_write(dw_engine *, const dw_write_options *, const dw_batch *, const struct exact_write *, dw_lsn *);
 /* tries: as dw_write_try. */
 int exact_write_async(dw_engine *, const dw_write_options *, const dw_batch *, const struct exact_write *, bool tries, dw_commit_fn fn, void *arg);
+/* Likewise, in front of the queue, however full that is: for the engine's own, one at a time. */
+int exact_write_first(dw_engine *, const struct exact_write *, dw_commit_fn fn, void *arg);
 
 #endif

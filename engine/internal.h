@@ -152,6 +152,7 @@ struct block_time {
   pthread_mutex_t mu;
   struct block_clock clock;
   struct primary_clock primary;
+  uint64_t noted; /* blocks that were not seen, of a checkpoint, are no later */
   atomic_uint_fast64_t now_ms, now_until_ns; /* what readers go by, without the lock, until that monotonic time */
   uint64_t stored; /* the apply role's: no block that the store has is later */
 };
@@ -198,6 +199,7 @@ struct writers {
   uint64_t accepted, unanswered; /* writes */
   bool log_busy, apply_busy;
   bool log_wanted;               /* for something else than a group: no writer takes the role next */
+  bool held_back;                /* nobody does: writes come faster than the sweep evicts */
   struct group_hold hold;        /* the log role rests until the queue is fuller */
   const struct write_request *hold_timer; /* the writer who sees to it that the hold ends in time; only compared */
   struct gathering gathering;    /* of synchronous writers that wait for no disk */

@@ -22,8 +22,19 @@ uint64_t lid_next(const struct lid *l, uint64_t put) {
   return put - l->put > l->max_bytes / HURRY_PART ? 0 : l->again_ns;
 }
 
+/* What is put may replace what was there, so it counts only where too much was found. A lid that was lowered is no
+ * writer's doing. */
+bool lid_behind(const struct lid *l, uint64_t put) {
+  return l->over && put > l->max_bytes / 2 && l->bytes + (put - l->put) > l->max_bytes + l->max_bytes / 4;
+}
+
+static uint64_t low_mark(const struct lid *l) {
+  return l->max_bytes - l->max_bytes / 10;
+}
+
 void lid_begin(struct lid *l, uint64_t put, uint64_t now_ns) {
   l->phase = LID_MEASURES;
+  l->bytes += put - l->put;
   l->put = put;
   l->began_ns = now_ns;
   l->seen = l->n = 0;
@@ -34,6 +45,7 @@ void lid_begin(struct lid *l, uint64_t put, uint64_t now_ns) {
  * in step with keys that take turns. */
 static void sample(struct lid *l, uint64_t rank, uint64_t bytes) {
   l->seen += bytes;
+  l->over |= l->seen > l->max_bytes;
   while (l->n * l->stride < l->seen) {
     l->samples[l->n++] = rank;
     if (l->n < LID_SAMPLES) continue;
@@ -44,6 +56,7 @@ static void sample(struct lid *l, uint64_t rank, uint64_t bytes) {
 }
 
 bool lid_see(struct lid *l, uint64_t rank, uint64_t bytes) {
+  if (bytes > low_mark(l)) rank = 0; /* else all others would go, and then it too */
   if (l->phase == LID_MEASURES) sample(l, rank, bytes);
   if (l->phase != LID_EVICTS || !l->excess || rank > l->rank) return false;
   l->excess -= bytes < l->excess ? bytes : l->excess;
@@ -66,9 +79,10 @@ void lid_passed(struct lid *l, uint64_t now_ns) {
   if (!measured) return;
   l->known = true;
   l->bytes = l->seen;
-  if (l->bytes <= l->max_bytes) return;
+  l->over = l->bytes > l->max_bytes;
+  if (!l->over) return;
   l->phase = LID_EVICTS;
-  l->excess = l->bytes - (l->max_bytes - l->max_bytes / 10);
+  l->excess = l->bytes - low_mark(l);
   qsort(l->samples, l->n, sizeof *l->samples, ascending);
   l->rank = l->samples[(l->excess - 1) / l->stride];
 }

@@ -17,8 +17,8 @@
 struct lid {
   uint64_t max_bytes;
   enum { LID_RESTS, LID_MEASURES, LID_EVICTS } phase;
-  bool known;
-  uint64_t bytes;    /* as measured, less what was evicted since */
+  bool known, over;  /* over: the last pass that could tell has found too much */
+  uint64_t bytes;    /* as measured, less what was evicted since; while it measures: at most, when that began */
   uint64_t put;      /* bytes ever put, when the last measuring began */
   uint64_t began_ns; /* likewise */
   uint64_t again_ns; /* for a few puts it does not look sooner */
@@ -34,6 +34,7 @@ struct lid {
 uint64_t lid_rank(dw_evict, uint64_t deadline_ms, uint64_t now_ms, uint32_t used, uint64_t hash);
 /* When there is something to do; UINT64_MAX: not before more is put. put: bytes ever put. */
 uint64_t lid_next(const struct lid *, uint64_t put);
+bool lid_behind(const struct lid *, uint64_t put); /* writes come faster than it evicts: they have to wait for it */
 void lid_begin(struct lid *, uint64_t put, uint64_t now_ns);
 bool lid_see(struct lid *, uint64_t rank, uint64_t bytes); /* the pass's next record. True: it has to go */
 void lid_evicted(struct lid *, uint64_t bytes);            /* some of those have gone */

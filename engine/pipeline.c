@@ -143,6 +143,7 @@ bool pipeline_can_log(const dw_engine *e) {
   if (e->writers.log_busy || e->writers.log_wanted || !e->writers.queue.head || e->trouble.failed_rc ||
       e->tenure.paused_until_ns)
     return false;
+  if (e->writers.held_back) return false;
   if (!hold_closed(&e->writers.hold, e->writers.queue.count)) return false;
   if (e->writers.waiting == e->writers.queue.head && e->applied.lsn < e->writers.waits_for &&
       e->applied.lsn < e->gate.written)

@@ -14,6 +14,13 @@ void request_list_push(struct request_list *l, struct write_request *r) {
   l->deciding += r->decide != NULL;
 }
 
+void request_list_push_first(struct request_list *l, struct write_request *r) {
+  struct request_list rest;
+  request_list_take(&rest, l);
+  request_list_push(l, r);
+  request_list_join(l, &rest);
+}
+
 void request_list_insert(struct request_list *l, struct write_request *r) {
   struct write_request **p = &l->head;
   while (*p && (*p)->after <= r->after) p = &(*p)->next;

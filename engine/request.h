@@ -62,6 +62,7 @@ struct request_list {
 void request_list_take(struct request_list *into, struct request_list *from); /* in place of what it had; `from` is empty then */
 void request_list_init(struct request_list *);
 void request_list_push(struct request_list *, struct write_request *);
+void request_list_push_first(struct request_list *, struct write_request *);
 void request_list_insert(struct request_list *, struct write_request *); /* before those that are answered after more is applied */
 struct write_request *request_list_pop(struct request_list *);
 bool request_list_remove(struct request_list *, struct write_request *);

@@ -73,13 +73,26 @@ static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct r
   return rc;
 }
 
+/* What comes back after the counter's deadline would be added to the next one under its key. */
+static int see_lasting(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)val, (void)n;
+  *(bool *)arg = !head->deadline_ms;
+  return DW_OK;
+}
+
+/* A counter that was deleted, or has expired, does not come back for it. */
+static int give_back(struct exact_view *v, dw_batch *out, const struct reservation *r, struct counter_notes *notes) {
+  int64_t left;
+  bool lasting;
+  const int rc = exact_look(v, NS_USER, r->key.data, r->key.len, see_lasting, &lasting);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
+}
+
 int reservation_end(dw_engine *e, struct exact_view *v, dw_batch *out, struct reservation *r,
                     enum reservation_state state, struct counter_notes *notes) {
   uint8_t key[RESERVATION_DUE_BYTES];
-  int64_t left;
-  int rc = state == RESERVATION_CONFIRMED
-               ? DW_OK
-               : counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
+  int rc = state == RESERVATION_CONFIRMED ? DW_OK : give_back(v, out, r, notes);
   /* Somebody has made the counter something else: it gets nothing back, and the others do not wait for it. */
   if (state == RESERVATION_EXPIRED && (rc == DW_INVALID || rc == DW_CONFLICT)) rc = DW_OK;
   if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
@@ -141,8 +154,11 @@ static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct 
   static const dw_bounds stock = {0, INT64_MAX};
   struct counter_notes notes = {.n = 0};
   const uint64_t now = exact_now_ms(v);
+  bool lasting = true;
   int rc = can_be_new(v, a->id);
-  if (rc) return rc;
+  if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_lasting, &lasting);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (!lasting) return dw_fail(DW_INVALID, "nothing was done: a counter with a deadline can't be reserved of");
   rc = counter_add(v, out, NS_USER, a->key, a->klen, -a->amount, &stock, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);

@@ -8,6 +8,8 @@
 #include "wal/base/status.h"
 
 #define AGAIN_NS 1000000000ull /* after an error */
+#define NONE_WENT_NS 100000000u
+#define BEHIND_STEPS 8u /* at once, for each group or two that writers get */
 
 int sweep_open(dw_engine *e) {
   if (!(e->sweep = calloc(1, sizeof *e->sweep))) return dw_fail_nomem(sizeof *e->sweep);
@@ -103,7 +105,7 @@ int sweep_walk(struct sweep *s, struct store *store, struct sweep_walk *w, dw_ra
     struct sweep_record r = {.ns = w->ns};
     size_t n;
     r.key = it->ops->iter_key(it, &r.klen);
-    if (s->work >= SWEEP_STEP_WORK) {
+    if (s->work >= s->budget) {
       rc = buf_append(&w->from, r.key, r.klen);
       break;
     }
@@ -151,8 +153,8 @@ static void settle(dw_engine *e, int rc) {
   pthread_mutex_unlock(&s->mu);
   atomic_fetch_add(&s->expired, expired);
   atomic_fetch_add(&s->evicted, evicted);
-  if (s->lid) atomic_store(&s->lid_bytes, s->lid->bytes);
-  if (rc) s->again_ns = engine_now_ns(e) + AGAIN_NS;
+  if (s->lid && s->lid->phase != LID_MEASURES) atomic_store(&s->lid_bytes, s->lid->bytes);
+  if (rc || (s->doomed.len && !expired && !evicted)) s->again_ns = engine_now_ns(e) + (rc ? AGAIN_NS : NONE_WENT_NS);
   buf_free(&s->doomed);
 }
 
@@ -191,17 +193,26 @@ static bool ours(dw_engine *e) {
   return true;
 }
 
-static void step(dw_engine *e) {
+static void hold_back(dw_engine *e, bool held) {
+  pthread_mutex_lock(&e->mu);
+  e->writers.held_back = held;
+  pipeline_kick(e);
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* behind: its write is sent even if it is empty, for with it comes the writers' turn. */
+static void step(dw_engine *e, bool behind) {
   struct sweep *s = e->sweep;
+  s->budget = behind ? BEHIND_STEPS * SWEEP_STEP_WORK : SWEEP_STEP_WORK;
   s->work = s->useful = 0;
   s->now_ms = block_time_judge(e);
   s->point = engine_read_point(e);
   struct store_ref *ref = store_ref_get(e);
   int rc = s->lids_turn ? sweep_lid_step(e, ref->store) : sweep_due_step(e, ref->store);
   store_ref_put(ref);
-  if (rc == DW_OK && s->doomed.len) {
+  if (rc == DW_OK && (s->doomed.len || behind)) {
     atomic_store(&s->writing, true);
-    rc = exact_write_async(e, NULL, NULL, &(struct exact_write){decide, s}, true, answered, e);
+    rc = exact_write_first(e, &(struct exact_write){decide, s}, answered, e);
     if (rc == DW_OK) return;
     atomic_store(&s->writing, false);
   }
@@ -222,7 +233,10 @@ void sweep_run(void *arg) {
     return;
   }
   s->lids_turn = lid <= now && (due > now || !s->lids_turn);
-  step(e);
+  const bool behind = s->lids_turn && s->lid && lid_behind(s->lid, atomic_load(&s->put_bytes));
+  if (behind) hold_back(e, true);
+  step(e, behind);
+  if (behind) hold_back(e, false);
 }
 
 void sweep_call(dw_engine *e) {

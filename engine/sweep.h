@@ -4,6 +4,7 @@
  *           \-bytes-> lid.h ------sweep_lid.c---+--> keys --> one exact write: each goes unless it has changed since it was seen
  *
  * One write of a few thousand keys is on its way at a time, and the log leader reads nothing for it, so writers hardly notice.
+ * Only where they outrun the lid do they wait: then the log and longer steps take turns.
  * Nothing of this is stored: whoever opens or is promoted looks wherever deadlines have been (deadline.h), and measures.
  */
 #ifndef DW_SWEEP_H
@@ -55,7 +56,7 @@ struct sweep {
 
   atomic_bool writing; /* the rest is the write's then, else the job's */
   uint64_t epoch, again_ns;
-  uint64_t now_ms, work, useful; /* of the step */
+  uint64_t now_ms, budget, work, useful; /* of the step */
   dw_point point;                /* it has seen all up to there */
   struct buf doomed;             /* sweep.c's */
   bool lids_turn;

@@ -336,6 +336,7 @@ enum body_kind {
   BODY_COPIED,   /* it goes behind the request, */
   BODY_PREPARED, /* likewise, and a large one is made ready in this thread, */
   BODY_TRIED,    /* likewise, and rather than wait for room it gives up, */
+  BODY_FIRST,    /* likewise, and it goes in front of all that wait, */
   BODY_TAKEN     /* or is the request's from now on */
 };
 
@@ -379,7 +380,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .plan = x ? x->arg : NULL};
   if (behind) memcpy(r + 1, b->body.data, behind);
   /* A callback never waits here: it runs in the thread that makes room, and each answer leaves room for one. */
-  const bool may_wait = e->threads && !tries && !pipeline_in_callback();
+  const bool may_wait = e->threads && !tries && kind != BODY_FIRST && !pipeline_in_callback();
   if (kind == BODY_PREPARED && behind >= WRITE_AHEAD_BYTES && may_wait && (rc = prepare_large(e, r))) {
     free(r);
     return rc;
@@ -392,7 +393,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   if (rc == DW_OK) {
     drain_accepted(e, r);
     r->deadline_ns = request_deadline(r, engine_now_ns(e));
-    request_list_push(&e->writers.queue, r);
+    (kind == BODY_FIRST ? request_list_push_first : request_list_push)(&e->writers.queue, r);
     stir(e);
     bool held = e->writers.hold.target != 0;
     hold_cancel(&e->writers.hold);
@@ -447,6 +448,11 @@ int exact_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *
   int rc = write_async(e, wo, b ? b : &nothing, tries ? BODY_TRIED : BODY_PREPARED, x, fn, arg);
   engine_call_end(e, call);
   return rc;
+}
+
+int exact_write_first(dw_engine *e, const struct exact_write *x, dw_commit_fn fn, void *arg) {
+  static const dw_batch nothing;
+  return queue_async(e, NULL, &nothing, BODY_FIRST, x, fn, arg);
 }
 
 int engine_write_taking(dw_engine *e, const dw_write_options *wo, dw_batch *b, dw_commit_fn fn, void *arg) {

@@ -232,7 +232,7 @@ typedef struct {
   uint64_t token_ms;    /* default 24 h, at least a minute: so long a write's token is remembered (dw_batch_token), ... */
   uint64_t token_bytes; /* default 64 MiB: ... unless all of them take more than that: then the oldest are forgotten, but none of the last minute */
   /* For caches: a primary DELETES keys where they and their values take more than max_bytes, down to nine tenths of it, a moment after the
-   * writes: none is refused. 0, the default: never. Give all nodes the same. docs/expiry.md */
+   * writes: none is refused, those that outrun it are slowed. 0, the default: never. Give all nodes the same. docs/expiry.md */
   dw_evict evict;
   uint64_t max_bytes;
   const char *max_bytes_prefix; /* only keys that begin with it count and go; up to DW_MAX_PREFIX_BYTES; NULL: all */
@@ -563,7 +563,7 @@ DW_API int dw_iter_status(const dw_iter *); /* DW_OK, or why the iteration stopp
 
 /* Once the millisecond of its deadline is over a key is not there, for reads at any node, conditions and counters; the primary deletes
  * it later. A plain put takes the deadline away, an add keeps it. Snapshots and iterators judge when they are made, transactions at their
- * first read. Times are ms since the Unix epoch by the primary's clock, as commits have it: docs/semantics.md. */
+ * first read; to end is no write, so ask _if_present beside _if_unchanged. Times are ms since the Unix epoch by the primary's clock, as commits have it: docs/semantics.md. */
 #define DW_MAX_DEADLINE_MS 9223372036854775807u
 DW_API uint64_t dw_now_ms(dw_engine *); /* as this node knows it; 0: it has never heard of a commit. Never blocks */
 
@@ -644,7 +644,7 @@ DW_API int dw_outcome(dw_engine *, const dw_write_options *, const dw_token *, d
  * itself, about a tenth of a second after its time, at this primary or the next. Never more is given out than there is.
  * `id` names the reservation, a new one for each. It also makes all three calls safe to repeat, also after a time-out, a crash or a
  * failover: what was done once is answered as then, with its LSN, and not done again.
- * _reserve: DW_CONFLICT: there is not so much; dw_added says what there is, with DW_OK what is left. DW_INVALID also: the counter is no number;
+ * _reserve: DW_CONFLICT: there is not so much; dw_added says what there is, with DW_OK what is left. DW_INVALID also: the counter is no number, or has a deadline;
  *   the id is no UUID of version 7, or has reserved something else. DW_STALE: the id's time is more than a day ago, so it may have been used
  *   and forgotten, or more than an hour ahead. DW_UNSUPPORTED: needs format 2 of all nodes (dw_upgrade_finish), to which it takes the cluster.
  * _confirm: DW_CONFLICT: it was cancelled, or its time is over, whether the amount has gone back yet or not.

@@ -77,8 +77,13 @@ START_TEST(reads_go_by_the_earliest_that_it_can_be_and_a_promotion_by_the_latest
   ck_assert_uint_eq(primary_clock_latest(&c, 2150 * MS), 92000 * MS);
   primary_clock_told(&c, 50000 * MS, MS, 2200 * MS); /* another primary */
   ck_assert_uint_eq(primary_clock_now(&c, 2200 * MS), 50000 * MS);
-  primary_clock_told(&c, UINT64_MAX, UINT64_MAX, 2300 * MS);
-  ck_assert_uint_eq(primary_clock_latest(&c, 2400 * MS), UINT64_MAX);
+  primary_clock_told(&c, 53000 * MS, 3000 * MS, 5200 * MS); /* the question was slow */
+  ck_assert_uint_eq(primary_clock_latest(&c, 5200 * MS), 53004 * MS);
+  primary_clock_told(&c, 53000 * MS, 3000 * MS, 8200 * MS); /* the answer was */
+  primary_clock_block(&c, 56000 * MS, 8200 * MS);
+  ck_assert_uint_eq(primary_clock_latest(&c, 8200 * MS), 56000 * MS);
+  primary_clock_told(&c, UINT64_MAX, UINT64_MAX, 9000 * MS);
+  ck_assert_uint_eq(primary_clock_latest(&c, 9100 * MS), UINT64_MAX);
 }
 END_TEST
 

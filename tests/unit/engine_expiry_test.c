@@ -168,6 +168,20 @@ START_TEST(opened_for_reading_it_stands_at_the_time_of_its_log) {
 }
 END_TEST
 
+START_TEST(a_reservation_brings_no_counter_back) {
+  dw_token id;
+  open_engine();
+  ck_assert_int_eq(dw_token_make(&id), DW_OK);
+  put_for("stock", "10", 10 * MINUTE);
+  ck_assert_int_eq(dw_reserve(e, NULL, &id, "stock", 5, 3, 10 * MINUTE, NULL), DW_INVALID);
+  put("stock", "10");
+  ck_assert_int_eq(dw_reserve(e, NULL, &id, "stock", 5, 3, 10 * MINUTE, NULL), DW_OK);
+  ck_assert_int_eq(dw_delete(e, NULL, "stock", 5, NULL), DW_OK);
+  ck_assert_int_eq(dw_cancel(e, NULL, &id, NULL), DW_OK);
+  expect("stock", NULL);
+}
+END_TEST
+
 /* ---- deleting ----------------------------------------------------------------------------------------- */
 
 START_TEST(what_has_ended_is_deleted_also_by_the_next_opening) {
@@ -203,6 +217,7 @@ START_TEST(a_session_that_is_renewed_while_it_is_swept_stays) {
   put_for("left", "old", 10);
   passed_ms += 11;
   ck_assert_int_eq(put_async(NULL, "renewed", must_be_ok, NULL), DW_OK);
+  ck_assert(engine_step(e)); /* logged, and not applied */
   sweep_run(e);
   ck_assert(e->sweep->writing);
   sweep_a_while();
@@ -262,6 +277,32 @@ START_TEST(what_is_overwritten_does_not_count_and_a_lower_lid_does_at_once) {
 }
 END_TEST
 
+START_TEST(a_value_that_has_no_room_by_itself_goes_alone) {
+  static const char large[95000];
+  options.max_bytes = 100000;
+  open_engine();
+  fill("k", 0, 500, 0);
+  ck_assert_int_eq(dw_put(e, NULL, "large", 5, large, sizeof large, NULL), DW_OK);
+  sweep_a_while();
+  ck_assert(stored("k") == 500 && stored("large") == 0);
+}
+END_TEST
+
+START_TEST(writers_wait_only_where_they_outrun_the_lid) {
+  static struct lid l = {.max_bytes = 1000};
+  lid_begin(&l, 5000, 0);
+  lid_see(&l, 1, 800);
+  lid_passed(&l, 0);
+  ck_assert(!lid_behind(&l, 9000)); /* they may overwrite */
+  lid_begin(&l, 9000, 0);
+  for (unsigned i = 0; i < 11; i++) lid_see(&l, i, 100);
+  lid_passed(&l, 0);
+  ck_assert(!lid_behind(&l, 9100) && lid_behind(&l, 9200));
+  lid_evicted(&l, 200);
+  ck_assert(!lid_behind(&l, 9200));
+}
+END_TEST
+
 /* ---- with threads, and the machine's time ------------------------------------------------------------- */
 
 START_TEST(an_engine_that_nobody_calls_sweeps_by_itself) {
@@ -291,8 +332,11 @@ int main(void) {
   tcase_add_test(t, under_a_lid_what_is_read_stays_and_other_keys_are_left_alone);
   tcase_add_loop_test(t, the_nearest_deadline_goes_first_or_the_longest_unused, 0, 2);
   tcase_add_test(t, what_is_overwritten_does_not_count_and_a_lower_lid_does_at_once);
+  tcase_add_test(t, a_value_that_has_no_room_by_itself_goes_alone);
+  tcase_add_test(t, writers_wait_only_where_they_outrun_the_lid);
   tcase_add_checked_fixture(real, engine_fixture_start, engine_fixture_end);
   tcase_add_test(real, an_engine_that_nobody_calls_sweeps_by_itself);
+  tcase_add_test(real, a_reservation_brings_no_counter_back);
   suite_add_tcase(s, t);
   suite_add_tcase(s, real);
   return check_main(s);
