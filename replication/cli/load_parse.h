@@ -46,6 +46,7 @@ struct load_parser {
   uint64_t offset, commands;
   uint64_t multi;    /* the command that began the open transaction; 0: none */
   unsigned database; /* as of the command at hand */
+  unsigned before;   /* and as of the last MULTI */
   bool aof;          /* it is Redis's append-only file: seen by its beginning, or set by the caller */
   bool postponed;    /* a deadline was: load_deadlines.h */
   struct rdb rdb;

@@ -96,6 +96,16 @@ static size_t deadline_at(const struct cmd *cmd) {
   return 0;
 }
 
+/* A transaction that is refused takes its SELECT along, and what follows would go into the database before. */
+static int end_transaction(struct load_parser *p, bool done, const uint8_t *bytes, size_t n) {
+  if (!done) p->database = p->before;
+  p->multi = 0;
+  int rc = p->sink.command(p->sink.arg, ++p->commands, bytes, n);
+  if (rc || p->database == p->before) return rc;
+  p->commands--; /* the input's commands keep their numbers */
+  return on_database(p, p->database);
+}
+
 static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   const uint8_t *argv[WORDS] = {0};
   size_t argl[WORDS] = {0};
@@ -109,8 +119,10 @@ static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   int rc =
       selects ? select_database(p, cmd.argc == 2 && cmd_int(&cmd, 1, &number) ? (uint64_t)number : DATABASES) : DW_OK;
   if (rc) return rc;
-  if (cmd_is(&cmd, 0, "MULTI")) p->multi = p->commands + 1;
-  if (cmd_is(&cmd, 0, "EXEC") || cmd_is(&cmd, 0, "DISCARD") || cmd_is(&cmd, 0, "RESET")) p->multi = 0;
+  if (cmd_is(&cmd, 0, "MULTI")) p->multi = p->commands + 1, p->before = p->database;
+  if (cmd_is(&cmd, 0, "RESET")) p->multi = p->database = 0;
+  if (p->multi && (cmd_is(&cmd, 0, "EXEC") || cmd_is(&cmd, 0, "DISCARD")))
+    return end_transaction(p, cmd_is(&cmd, 0, "EXEC"), bytes, n);
   const size_t at = p->aof ? deadline_at(&cmd) : 0;
   if (at && cmd_int(&cmd, at, &number) && number > 0) return hand_on(p, &cmd, at, postpone(p, (uint64_t)number));
   return p->sink.command(p->sink.arg, ++p->commands, bytes, n);

@@ -156,6 +156,8 @@ def other_types_are_named():
     assert "not supported: HSET (2)" in load(DIR / "appendonlydir", code=1)
     assert_equal()
     assert "not an integer" in load("-", stdin=encode("MULTI", "SET a x", "INCR a", "EXEC"), code=1)
+    load("-", stdin=encode("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "HSET h f v", "EXEC", "SET a 2"), code=1)
+    assert strings(NODE) == {(0, b"a"): (b"0", b"-1"), (2, b"a"): (b"2", b"-1")}, "the SELECT of a refused transaction counts"
 
 
 with Processes("from-redis") as processes:
