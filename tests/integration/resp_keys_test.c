@@ -59,13 +59,24 @@ START_TEST(the_first_write_that_needs_format_2_is_done_in_its_turn_though_the_cl
 }
 END_TEST
 
+/* A server waits for its peers in its first two seconds (newer.c). On a busy machine they may take longer. */
+static void set_first_deadline(int to, double started_s) {
+  static const char command[] = "SETEX a 9000 2\r\n";
+  if (strcmp(ask(to, command), OK) != 0) {
+    ck_assert_msg(mono_s() - started_s > 1.9, "refused too soon: %.200s", reply);
+    AWAIT("the peers", strcmp(ask(to, command), OK) == 0);
+  }
+  talk(to, "PERSIST a\r\n", ":1\r\n");
+}
+
 START_TEST(the_first_deadline_may_come_right_after_a_restart) {
   open_follower();
   talk(fd, "SET a 1\r\n", OK);
   stop_server();
   node_reopen(primary);
+  const double started_s = mono_s();
   start_server();
-  talk(fd, "SETEX a 9000 2\r\nPERSIST a\r\n", OK ":1\r\n");
+  set_first_deadline(fd, started_s);
 }
 END_TEST
 
@@ -81,9 +92,10 @@ START_TEST(the_first_deadline_may_come_right_after_a_failover) {
   node_close(&three.node[0]);
   AWAIT("the promotion", dw_promote(three.node[1].e, NULL) == DW_OK);
   await_streaming(&three.node[1], 1);
+  const double started_s = mono_s();
   ck_assert_int_eq(resp_server_start(three.node[1].e, &(struct resp_options){.listen = "127.0.0.1:0"}, &s), DW_OK);
   const int to = talk_connect(resp_server_port(s));
-  ck_assert_str_eq(ask(to, "SET a 2 EX 9000\r\n"), OK);
+  set_first_deadline(to, started_s);
   close(to);
   resp_server_stop(s);
   cluster_free(&three);
