@@ -171,7 +171,10 @@ END_TEST
 
 START_TEST(a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one) {
   ck_assert_int_eq(dw_follow(cluster.node[0].e, NULL), DW_OK);
-  talk(fd, "PUBLISH c 1\r\n", ":1\r\n");
+  if (_i) talk(fd, "MULTI\r\n", "+OK\r\n");
+  send_large("PUBLISH", "c", _i == 2 ? 300000 : 1);
+  if (_i) talk(fd, "EXEC\r\n", "+QUEUED\r\n*1\r\n");
+  talk_expect(fd, ":1\r\n");
   talk_expect_end(fd);
 }
 END_TEST
@@ -186,7 +189,7 @@ int main(void) {
   tcase_add_test(t, who_does_not_read_is_let_go_and_counted);
   tcase_add_test(t, whoever_hears_of_a_write_can_read_it_on_any_node);
   tcase_add_test(t, a_transaction_in_doubt_publishes_nothing);
-  tcase_add_test(t, a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one);
+  tcase_add_loop_test(t, a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one, 0, 3);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -84,6 +84,24 @@ START_TEST(test_time_is_bounded_wherever_it_is_spent) {
 }
 END_TEST
 
+/* They are compiled in a loop's thread, where other clients wait. */
+START_TEST(test_scripts_that_one_transaction_loads_share_their_time) {
+  static char slow[300000];
+  for (size_t i = 0; i < sizeof slow; i++) slow[i] = " or a"[i % 5];
+  server_options.script_timeout_ms = 30;
+  restart();
+  talk_send(fd, "MULTI\r\n*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$300008\r\nreturn a");
+  talk_send_n(fd, slow, sizeof slow);
+  talk(fd, "\r\nSCRIPT LOAD return\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n");
+  expect_part(fd, "the slow one", "--script-timeout");
+  expect_part(fd, "the next", "--script-timeout");
+  do { /* a busy machine may stop any script */
+    talk(fd, "MULTI\r\nSCRIPT LOAD return\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n*1\r\n");
+    talk_reply(fd, reply, sizeof reply);
+  } while (reply[0] != '$');
+}
+END_TEST
+
 START_TEST(test_memory_is_bounded_whoever_takes_it) {
   static const char *const greedy[] = {
       "local t = {} while true do t = {t} end",
@@ -291,6 +309,8 @@ START_TEST(test_a_follower_runs_scripts_that_only_read) {
   await_streaming(&cluster.node[0], 1);
   answers("return redis.call('incrby', 'n', 7)", ":7");
   is_stopped("redis.call('expire', 'n', 9999)", "format 1");
+  is_stopped("redis.call('select', 1) redis.call('set', 'n', 1)", "format");
+  is_stopped("redis.call('flushdb')", "format");
   await_same(&cluster.node[0], follower);
   ck_assert_int_eq(resp_server_start(follower->e, &server_options, &there), DW_OK);
   const int reader = talk_connect(resp_server_port(there));
@@ -309,6 +329,7 @@ int main(void) {
   tcase_add_test(alone, test_a_full_cache_keeps_what_is_loaded_or_used);
   tcase_add_checked_fixture(t, setup, resp_fixture_end);
   tcase_add_test(t, test_time_is_bounded_wherever_it_is_spent);
+  tcase_add_test(t, test_scripts_that_one_transaction_loads_share_their_time);
   tcase_add_test(t, test_memory_is_bounded_whoever_takes_it);
   tcase_add_test(t, test_answers_count_as_clients_memory);
   tcase_add_test(t, test_depth_and_odd_numbers_are_errors);

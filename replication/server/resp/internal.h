@@ -170,6 +170,7 @@ struct conn {
   bool multi, multi_bad;
   struct buf multi_bytes; /* queued commands: argc:u32 (n:u32 bytes)* */
   uint32_t multi_count;
+  uint64_t loads_began_ns; /* the SCRIPT LOADs of one EXEC share their time */
   dw_token token; /* DW.TOKEN: of the next write, if `named` */
   bool named;
   struct buf watched; /* both as a job has them: edit.h */

@@ -56,6 +56,11 @@ size_t post_publish_all(struct resp_server *s, const struct buf *items) {
   return reached;
 }
 
+/* Who only publishes hears no READONLY, and would stay at a former primary, from which nothing reaches the others. */
+void post_published(struct conn *c) {
+  if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
+}
+
 /* ---- to a connection ------------------------------------------------------------------------------- */
 
 static bool keeps_up(struct conn *c, size_t more) {

@@ -30,6 +30,7 @@ size_t post_publish_all(struct resp_server *, const struct buf *items);
 int post_join(struct conn *);     /* it has a subscriber from here on. DW_NO_MEMORY */
 void post_leave(struct conn *);   /* and none from here on: its last UNSUBSCRIBE, RESET, or it is gone */
 bool post_collect(struct conn *); /* its inbox goes into c->out. False: it is disconnected */
+void post_published(struct conn *);    /* at a former primary it is closed after its replies */
 void post_deliver(struct resp_loop *); /* after a wake-up */
 
 #endif

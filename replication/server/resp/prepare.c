@@ -231,6 +231,7 @@ static enum handled ends(struct conn *c) {
     reply_rc(c, &c->out, k->rc, k->lsn, k->error);
   } else {
     if (k->job->selects) c->db = k->job->selected;
+    if (k->job->news.len) post_published(c);
     buf_free(&c->out);
     c->out = k->reply;
     k->reply = (struct buf){0};

@@ -163,8 +163,7 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
   else if (rc == DW_OK)
     resp_int(&c->out, (long long)post_publish(c->s, &m));
   if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
-  /* Who only publishes hears no READONLY, and would stay at a former primary, from which nothing reaches the others. */
-  if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
+  post_published(c);
   return HANDLED;
 }
 

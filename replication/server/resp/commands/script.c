@@ -164,6 +164,7 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
       .task = {.compiles_only = true, .reply = &k->refusal, .began_ns = &k->began_ns}, .text = k->text, .n = n};
   if (c->multi) { /* EXEC needs the answer now */
     conn_said(c); /* before resp_lost is asked about this one */
+    k->run.task.began_ns = &c->loads_began_ns;
     loading_run(&k->w);
     loading_after(&k->w);
   } else {

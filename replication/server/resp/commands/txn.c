@@ -196,6 +196,7 @@ static struct job *unpack(const struct conn *c, struct found *f) {
 static int run_others(struct conn *c, struct job *j) {
   if (!(j->said = calloc(j->count, sizeof *j->said))) return dw_fail_nomem(j->count * sizeof *j->said);
   size_t bytes = 0;
+  c->loads_began_ns = 0;
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
@@ -236,6 +237,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   int rc = engine_at_point(c->s->e, &ro, keys, read_at_point, &r);
   const bool later = read_later(c, rc);
   if (rc == DW_OK) post_publish_all(c->s, &j->news);
+  if (rc == DW_OK && j->news.len) post_published(c);
   if (rc && !later) reply_rc(c, &c->out, rc, 0, dw_last_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;
   if (rc == DW_OK && c->out.len) {
