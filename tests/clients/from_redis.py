@@ -123,6 +123,7 @@ def one_file_with_a_cut_tail():
 
 def following_through_a_rewrite():
     say(NODE, "FLUSHALL")
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job ignores it, and so would the loader
     follower = processes.run("follow", *LOAD, DIR / "appendonlydir", "--follow")
     await_("it to catch up", lambda: "caught up" in (DIR / "follow.log").read_text())
     write("meanwhile")
