@@ -211,15 +211,15 @@ void job_free(struct job *j) {
 }
 
 int job_watched(struct job *j, struct exact_view *v) {
-  const uint8_t *at = j->watched.data, *end = at + j->watched.len;
   int rc = DW_OK;
   if (deadline_passed(j->watched_ms, exact_now_ms(v)))
     rc = dw_fail(DW_CONFLICT, "nothing was done: a watched key has expired");
-  while (rc == DW_OK && at < end) {
+  for (size_t done = 0; rc == DW_OK && done < j->watched.len;) {
+    const uint8_t *at = j->watched.data + done;
     const dw_point point = {get_u64(at), get_u64(at + 8)};
     const uint32_t klen = get_u32(at + 16);
     rc = exact_unchanged(v, at[20], at + WATCH_HEAD_BYTES, klen, &point);
-    at += WATCH_HEAD_BYTES + klen;
+    done += WATCH_HEAD_BYTES + klen;
   }
   j->lost = rc == DW_CONFLICT;
   return rc;
