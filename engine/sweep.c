@@ -206,7 +206,7 @@ static void step(dw_engine *e, bool behind) {
   s->budget = behind ? BEHIND_STEPS * SWEEP_STEP_WORK : SWEEP_STEP_WORK;
   s->work = s->useful = 0;
   s->now_ms = block_time_judge(e);
-  s->point = engine_read_point(e);
+  s->point = applied_point(e); /* changes are noted from its first write on, which may be in vain for that */
   struct store_ref *ref = store_ref_get(e);
   int rc = s->lids_turn ? sweep_lid_step(e, ref->store) : sweep_due_step(e, ref->store);
   store_ref_put(ref);
