@@ -7,7 +7,7 @@
 #include "engine/identity.h"
 #include "engine/store/store.h"
 
-#define NOTE_AT 64u /* lease.c writes a byte at the beginning */
+#define NOTE_AT 64u /* lease_end.c writes a byte at the beginning */
 
 int applied_note_write(struct env *env, struct env_file *lock, const struct wal_pos *pos) {
   uint8_t bytes[STORE_MARKER_BYTES];

@@ -239,7 +239,7 @@ struct tenure {
   bool ceased;                          /* ... or it was told to stop, whether it could note why or not */
   char fence_address[DW_ADDRESS_BYTES]; /* of the node that was promised it, "" if unknown */
   uint64_t paused_until_ns;             /* primary: nothing is logged before; 0: not paused */
-  atomic_uint_fast64_t lease_until_ns;  /* lease.c; UINT64_MAX: for ever. Read without mu */
+  atomic_uint_fast64_t lease_until_ns;  /* lease_end.c; UINT64_MAX: for ever. Read without mu */
   uint64_t writes_until_ns;             /* likewise. From then on only with so many acks, if not 0: */
   uint32_t writes_acks;
   uint32_t restrict_acks;               /* engine_restrict */
@@ -265,7 +265,7 @@ struct trouble {
 /* The maint job's own, but what says mu. */
 struct upkeep {
   uint64_t last_sync_ns, last_poll_ns;
-  uint64_t touched_ns; /* as the two below: lease.c */
+  uint64_t touched_ns; /* as the two below: lease_end.c */
   dw_lsn touched_lsn;
   bool touch_failed;
   struct wal_pos noted;                           /* applied_note.h */
@@ -518,7 +518,7 @@ void drain_accepted(dw_engine *, struct write_request *);
 void drain_answered(dw_engine *, uint64_t number, size_t n);
 void settle_synced(dw_engine *, int rc, struct request_list *done); /* the log was, or could not be: rc of wal_sync */
 
-/* lease.c: the time has come from which writes need followers, or are refused. mu held. */
+/* lease_end.c: the time has come from which writes need followers, or are refused. mu held. */
 bool lease_writes_over(dw_engine *);
 void lease_touch_disk(dw_engine *); /* maint job, without mu: does the disk answer, though nobody writes? */
 uint64_t lease_next_touch(const dw_engine *); /* likewise, mu held: when it is to be asked; UINT64_MAX: never */

@@ -20,7 +20,7 @@
 #include "replication/follower_reasons.h"
 #include "replication/message.h"
 #include "replication/peer_ids.h"
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 
 #define QUORUM_MAX 256u
 #define QUORUM_ABSENT 64u

@@ -1,8 +1,8 @@
-/* The decision of position.h, case by case, in its order. */
+/* The decision of position_on_reconnect.h, case by case, in its order. */
 #include <stdio.h>
 
 #include "engine/engine.h"
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 
 typedef unsigned long long ull;
 

@@ -42,7 +42,7 @@
 #include "replication/checkpoint_manifest.h"
 #include "replication/message.h"
 #include "replication/outq.h"
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 
 struct shipper;
 

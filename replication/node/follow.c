@@ -15,7 +15,7 @@
 
 #include "replication/node/checkpoint_reuse.h"
 #include "replication/node/node.h"
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 #include "wal/base/status.h"
 
 #define RELAYS_MAX 4096u

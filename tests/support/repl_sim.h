@@ -6,7 +6,7 @@
 #define DW_TEST_REPL_SIM_H
 
 #include "replication/ack_quorum.h"
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 #include "replication/receiver.h"
 #include "replication/shipper.h"
 #include "tests/support/memlog.h"

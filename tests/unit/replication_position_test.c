@@ -1,4 +1,4 @@
-/* Where a follower continues: every case of replication/position.h. */
+/* Where a follower continues: every case of replication/position_on_reconnect.h. */
 #include <check.h>
 #include <stdlib.h>
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/position.h"
+#include "replication/position_on_reconnect.h"
 #include "tests/support/repl_sim.h"
 #include "wal/wal.h"
 
