@@ -33,6 +33,7 @@
 #define EDGE_BYTES 1024u        /* of a key; those that are equal so far can't be divided */
 #define UNDIVIDED_KEYS 1000000u
 #define STRIDE 29u /* odd: so all spans have their turn, scattered */
+#define SURVEYS 4u /* at most, while files change */
 #define REST_CPU 200u
 #define REST_WALL 10u
 #define RETRY_NS 1000000000u
@@ -198,7 +199,7 @@ static uint64_t count(struct survey *s) {
   return all > (double)keys ? (uint64_t)all : keys;
 }
 
-static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+static int survey_once(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
   struct survey *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->stop = stop;
@@ -217,6 +218,22 @@ static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, stru
   }
   free(s);
   return rc == DW_OK && atomic_load(stop) ? dw_fail(DW_CLOSED, "the count was given up") : rc;
+}
+
+static uint64_t file_bytes(struct store *store) {
+  struct store_health health = {0};
+  store->ops->health(store, &health);
+  return health.sst_bytes;
+}
+
+/* An iterator keeps its files, but space is measured in those of the moment: where these differ an estimate may be
+ * twice too high. */
+static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+  for (unsigned i = 1;; i++) {
+    const uint64_t before = file_bytes(store);
+    const int rc = survey_once(store, ns, stop, out);
+    if (rc || !out->keys || i == SURVEYS || file_bytes(store) == before) return rc;
+  }
 }
 
 int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {

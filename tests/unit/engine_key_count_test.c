@@ -93,7 +93,10 @@ START_TEST(keys_with_large_values_beside_ones_with_small_values_are_seen) {
     if (b.body.len > 100000) must_write(&f, &b, ++lsn);
   }
   must_write(&f, &b, ++lsn);
-  assert_near(30500, counted());
+  /* Until files are merged, and compressed, a few large values may count as the many small ones beside them. */
+  uint64_t keys;
+  AWAIT("merged files", (keys = counted()) < 36000);
+  assert_near(30500, keys);
 }
 END_TEST
 
