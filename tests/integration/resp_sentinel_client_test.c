@@ -76,8 +76,8 @@ static void begin_script(void) {
     dup2(out[1], 1);
     close(in[1]);
     close(out[0]);
-    execl("/usr/bin/python3", "python3", DW_GOLDEN_DIR "/../integration/sentinel_client.py", text[0], text[1], text[2],
-          NULL);
+    execl("/usr/bin/python3", "/usr/bin/python3", DW_GOLDEN_DIR "/../integration/sentinel_client.py", text[0], text[1],
+          text[2], NULL);
     _exit(127);
   }
   close(in[0]);
