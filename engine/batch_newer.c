@@ -105,6 +105,7 @@ static size_t length_at(const uint8_t **p) {
 
 /* Every commit is looked at, so this takes for granted what body_next_op checks: the bytes are this process's own. */
 static bool fits(const dw_batch *b, uint64_t tag) {
+  if (!b->body.len) return true; /* its data may be NULL */
   const uint8_t *p = b->body.data + b->ext_bytes, *end = b->body.data + b->body.len;
   while (p < end) {
     const uint8_t type = *p++;
