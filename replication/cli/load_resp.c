@@ -161,9 +161,7 @@ int load_resp_end(struct load_parser *p, bool last) {
   if (!last || (p->pending.len && !p->aof))
     return dw_fail(DW_CORRUPT, "command %llu, byte %llu: the input ends in the middle of it", (ull)p->commands + 1,
                    (ull)p->offset);
-  if (p->multi)
-    p->sink.odd(p->sink.arg, p->multi, "begins a transaction that has no EXEC: it is left out, as by Redis");
-  else
-    p->sink.odd(p->sink.arg, p->commands + 1, "is cut off by the end of the file: it is left out, as by Redis");
-  return DW_OK;
+  /* Redis passes over it, but a copy that broke off looks the same. */
+  if (p->multi) return p->sink.malformed(p->sink.arg, p->multi, "its transaction has no EXEC, and is left out");
+  return p->sink.malformed(p->sink.arg, p->commands + 1, "it is cut off by the end of the file, and left out");
 }

@@ -117,7 +117,7 @@ def one_file_with_a_cut_tail():
     await_("a timestamp", lambda: say(REDIS, "INCR n") and b"#TS:" in joined())
     whole = joined()
     for tail, warning in ((encode("SET cut off")[:-4], "is cut off"), (encode("MULTI", "SET cut off"), "has no EXEC")):
-        assert warning in load("-", stdin=whole + tail)
+        assert warning in load("-", stdin=whole + tail, code=1)
         assert_equal()
 
 
