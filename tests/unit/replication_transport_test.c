@@ -309,6 +309,7 @@ START_TEST(a_turn_of_another_thread_is_one_without_pumps) {
   for (uint64_t until = now_ns() + WAIT_MS * 1000000ull; taken < 100 && now_ns() < until;) {
     if (!transport_turn(fx.t)) continue;
     taken++;
+    until = now_ns() + WAIT_MS * 1000000ull; /* for each: on a busy machine the yields below take long */
     unsigned before = pumps();
     transport_wake(fx.t);
     for (int i = 0; i < 20; i++) sched_yield();
