@@ -92,7 +92,7 @@ if(DW_SANITIZE STREQUAL "thread")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/wal_(clock|format|pack|repair|repair_failure|shorten|space)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
     "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|news|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|receiver|shipper|takeover)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_block_clock|engine_due|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_block_clock|engine_due|engine_store_admit|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table)_test")
 endif()
 if(NOT DW_LUA)

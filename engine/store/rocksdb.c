@@ -23,6 +23,7 @@
  *
  * Threads: one writer at a time owns `batch`; the option objects are read-only after open; RocksDB does the
  * rest. */
+#include "engine/store/admit.h"
 #include "engine/store/bulk.h"
 #include "engine/store/process.h"
 #include "engine/store/rocksdb_inside.h"
@@ -323,6 +324,7 @@ static int rocks_write_emptying(struct store *s, const struct store_body *bodies
 
 static void rocks_free(struct rocks *r) {
   if (r->read) rocksdb_readoptions_destroy(r->read);
+  if (r->read_passing) rocksdb_readoptions_destroy(r->read_passing);
   if (r->read_persisted) rocksdb_readoptions_destroy(r->read_persisted);
   if (r->write) rocksdb_writeoptions_destroy(r->write);
   if (r->cache) rocksdb_cache_destroy(r->cache);
@@ -353,6 +355,8 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   pthread_mutex_init(&r->seen_mu, NULL);
   r->slow_batches = opt->force_slow_batches || !same;
   r->read = rocksdb_readoptions_create();
+  r->read_passing = rocksdb_readoptions_create();
+  rocksdb_readoptions_set_fill_cache(r->read_passing, 0);
   r->read_persisted = rocksdb_readoptions_create();
   rocksdb_readoptions_set_read_tier(r->read_persisted, PERSISTED_TIER);
   r->write = rocksdb_writeoptions_create();
@@ -458,8 +462,18 @@ int rocks_look_with(struct rocks *r, const rocksdb_readoptions_t *o, const void 
   return err ? rocks_fail(r->dir, err) : rc;
 }
 
+#define LOOKS_A_GLANCE 256u /* at how full the cache is, which takes its locks */
+
 static int rocks_look(struct store *s, const void *key, size_t klen, store_see_fn see, void *arg) {
-  return rocks_look_with(rocks_of(s), rocks_of(s)->read, key, klen, see, arg);
+  static _Thread_local struct admit mine;
+  static _Thread_local unsigned looks;
+  struct rocks *r = rocks_of(s);
+  if (++looks % LOOKS_A_GLANCE == 0 && r->cache)
+    atomic_store_explicit(&r->cache_full,
+                          rocksdb_cache_get_usage(r->cache) > rocksdb_cache_get_capacity(r->cache) / 16 * 15,
+                          memory_order_relaxed);
+  const bool stays = !atomic_load_explicit(&r->cache_full, memory_order_relaxed) || admit(&mine, key, klen);
+  return rocks_look_with(r, stays ? r->read : r->read_passing, key, klen, see, arg);
 }
 
 static int see_marker(void *pos, const char *val, size_t n) {

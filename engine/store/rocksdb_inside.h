@@ -31,6 +31,8 @@ struct rocks {
   struct store base;
   rocksdb_t *db;
   rocksdb_readoptions_t *read, *read_persisted;
+  rocksdb_readoptions_t *read_passing; /* leaves nothing in the cache: admit.h */
+  atomic_bool cache_full;
   rocksdb_writeoptions_t *write;
   rocksdb_cache_t *cache; /* of blocks; NULL: none */
   uint64_t cache_bytes;
