@@ -18,6 +18,7 @@
  *   sim_token.c      writes that are sent again under the same name
  *   sim_count.c      counters with bounds
  *   sim_expiry.c     values that end, and the time by which they do
+ *   sim_news.c       messages that are published
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -78,6 +79,7 @@ struct plan {
   bool tokens;          /* sim_token.c */
   bool counters;        /* sim_count.c */
   bool expiry;          /* sim_expiry.c */
+  bool news;            /* sim_news.c */
   bool hangs;           /* disks that do not answer */
   bool rejoins;         /* sim_rejoin.c */
   uint32_t auto_rejoin; /* nodes whose settings say so; bit: node */
@@ -288,6 +290,7 @@ struct sim_node {
   struct rec *backup_tail;
   bool relived; /* its disk was put back with its random numbers: it draws epochs again that it had begun */
 
+  uint64_t heard_ns[SIM_NODES]; /* when the last message of each was published */
   struct sim_iter *iters;
   struct sim_strong *strongs;
 };
@@ -308,7 +311,7 @@ struct sim_stats {
   uint64_t promotions_asked, promotions, handovers_asked, handovers, begun, fencings, demotions, forced, freezes,
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
-      conflicts, named, repeats, never, added, ending, swept,
+      conflicts, named, repeats, never, added, ending, swept, heard,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -326,7 +329,7 @@ struct sim_lease;
 struct world {
   uint64_t seed, now, step;
   struct plan plan;
-  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry;
+  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news;
   struct event *heap;
   size_t heap_n, heap_cap;
   uint64_t seq;
@@ -455,6 +458,12 @@ void expiry_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, 
 void expiry_time_said(struct world *, uint64_t time, uint64_t true_ns); /* by a primary */
 void expiry_look(struct world *, struct sim_node *);                    /* after anything it did */
 bool expiry_converged(struct world *);
+
+/* sim_news.c */
+void heard_plan(struct world *);
+void heard_start(struct world *);
+void heard_opened(struct sim_node *);
+void heard_look(struct world *, struct sim_node *); /* after anything it did */
 
 /* sim_transport.c */
 void net_init(struct world *);

@@ -188,6 +188,7 @@ void check_node(struct world *w, struct sim_node *n) {
   bool was_fenced = n->fenced; /* what it committed in the same event may have come before the fence */
   roles_look(w, n);
   expiry_look(w, n);
+  heard_look(w, n);
   engine_positions(n->e, &p);
   if (hash128_zero(&p.tail.chain)) return; /* a follower that has met nobody yet */
   struct rec *tail = need_rec(w, n, &p.tail, "log's end");

@@ -108,7 +108,8 @@ static void report(const struct sim_stats *s, double took) {
       "exact writes: steps on a value %llu, conflicts %llu; adds %llu; with a token %llu, repeats %llu, told that they "
       "never happened %llu\n",
       (ull)s->stepped, (ull)s->conflicts, (ull)s->added, (ull)s->named, (ull)s->repeats, (ull)s->never);
-  printf("deadlines: %llu values given one or none, %llu swept\n", (ull)s->ending, (ull)s->swept);
+  printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
+         (ull)s->heard);
   printf("writes %llu: OK %llu, in doubt %llu, not done %llu; blocks %llu; reads %llu (stale %llu), iterators %llu\n",
          (ull)s->writes, (ull)s->acked, (ull)s->doubt, (ull)s->not_done, (ull)s->blocks, (ull)s->reads, (ull)s->stale,
          (ull)s->iterators);

@@ -128,6 +128,7 @@ void plan_draw(struct world *w) {
   token_plan(w);
   count_plan(w);
   expiry_plan(w);
+  heard_plan(w);
   p->lost_clocks = rng_percent(&w->r_clock, 20);
   p->hangs = p->fault_gap_ns && rng_percent(&w->r_hang, w->lease ? 40 : 10);
 }
@@ -170,6 +171,7 @@ void plan_print(const struct world *w) {
   if (p->tokens) printf("  plan: writes with tokens\n");
   if (p->counters) printf("  plan: counters\n");
   if (p->expiry) printf("  plan: deadlines%s\n", o->max_bytes ? ", and a lid" : "");
+  if (p->news) printf("  plan: messages\n");
   if (p->disk_bytes) printf("  plan: disks of %llu B\n", (unsigned long long)p->disk_bytes);
   lease_print(w);
 }

@@ -298,6 +298,7 @@ void node_start(struct world *w, struct sim_node *n) {
     return;
   }
   token_opened(n);
+  heard_opened(n);
   n->state = NODE_UP;
   if (!disk_alive(n->disk)) return; /* reaped soon */
   n->open_failures = 0;
@@ -397,6 +398,7 @@ static void world_make(struct world *w, uint64_t seed, bool trace) {
   w->r_token = rng_make(seed, 25);
   w->r_count = rng_make(seed, 26);
   w->r_expiry = rng_make(seed, 27);
+  w->r_news = rng_make(seed, 28);
   w->now = 1000 * SEC;
   plan_draw(w);
   model_init(w);
@@ -469,6 +471,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   token_start(w);
   count_start(w);
   expiry_start(w);
+  heard_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 
