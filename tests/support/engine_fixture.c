@@ -34,6 +34,7 @@ void engine_fixture_start(void) {
 }
 
 void engine_fixture_end(void) {
+  fault_env_hold(faults, NULL); /* a test that has failed may have left somebody waiting */
   if (e) engine_close(e);
   env_remove_tree(env_posix(), root);
   fault_env_destroy(faults);

@@ -256,9 +256,10 @@ START_TEST(a_disk_that_hangs_is_seen_and_holds_up_nobody_who_only_waits_for_an_a
   put_to(e, &async, "a");
   fault_env_hold(faults, "wal");
   struct writer first, second;
-  begin_write(&first, &async, "b"); /* it logs itself, and hangs with the disk */
-  while (!fault_env_held(faults)) usleep(1000);
-  begin_write(&second, &async, "c");
+  static const dw_write_options patient = {.mode = DW_ASYNC, .timeout_ms = 600000}; /* the clock is put forward */
+  begin_write(&first, &patient, "b"); /* it logs itself, and hangs with the disk */
+  while (!fault_env_held(faults) || !atomic_load(&e->disk.since_ns[DISK_APPEND])) usleep(1000);
+  begin_write(&second, &patient, "c");
   ck_assert(!status().failed);
   fault_env_advance(faults, DISK_HANG_NS);
   dw_status s = status();
