@@ -49,6 +49,19 @@ START_TEST(test_a_little_costs_nothing_and_is_never_refused) {
 }
 END_TEST
 
+START_TEST(test_of_two_that_give_up_the_second_gets_what_the_first_has_yielded) {
+  struct budget b = {.limit = 25 * MB};
+  size_t one = 0, two = 0;
+  ck_assert(budget_ask(&b, &one, 11 * MB) && budget_ask(&b, &two, 10 * MB));
+  ck_assert(!budget_ask_or_yield(&b, &one, 21 * MB, MB)); /* and has not come round to freeing anything yet */
+  ck_assert_uint_eq(one, MB);
+  ck_assert(budget_ask_or_yield(&b, &two, 20 * MB, 0));
+  ck_assert_uint_eq(b.used, 21 * MB);
+  ck_assert(!budget_ask_or_yield(&b, &one, 21 * MB, 2 * MB)); /* a no never brings more */
+  ck_assert_uint_eq(b.used, 21 * MB);
+}
+END_TEST
+
 static void *take_and_give(void *arg) {
   struct budget *b = arg;
   size_t held = 0, refused = 0;
@@ -192,6 +205,7 @@ int main(void) {
   TCase *t = tcase_create("budget");
   tcase_add_test(t, test_a_connection_gets_what_is_left_and_no_more);
   tcase_add_test(t, test_a_little_costs_nothing_and_is_never_refused);
+  tcase_add_test(t, test_of_two_that_give_up_the_second_gets_what_the_first_has_yielded);
   tcase_add_test(t, test_threads_that_ask_at_once_stay_within_the_limit);
   tcase_add_test(t, test_the_default_is_a_quarter_and_takes_the_largest_command);
   tcase_add_test(t, test_the_least_limit_of_a_control_group_and_those_above_it_holds);

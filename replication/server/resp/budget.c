@@ -15,6 +15,17 @@ bool budget_ask(struct budget *b, size_t *held, size_t wanted) {
   return true;
 }
 
+bool budget_ask_or_yield(struct budget *b, size_t *held, size_t wanted, size_t keeps) {
+  const size_t more = counted(wanted), less = counted(keeps) < *held ? counted(keeps) : *held;
+  size_t used = atomic_load_explicit(&b->used, memory_order_relaxed), to;
+  if (more <= *held) return true;
+  do to = used <= b->limit && more - *held <= b->limit - used ? more : less;
+  while (!atomic_compare_exchange_weak_explicit(&b->used, &used, used - *held + to, memory_order_relaxed,
+                                                memory_order_relaxed));
+  *held = to;
+  return to == more;
+}
+
 void budget_settle(struct budget *b, size_t *held, size_t really) {
   size_t to = counted(really);
   if (to == *held) return;

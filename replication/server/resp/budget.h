@@ -25,6 +25,9 @@ struct budget {
 /* *held is what the budget counts for the connection: its owner keeps it, beginning with 0. True: *held is at least `wanted` now.
  * False: nothing has changed. */
 bool budget_ask(struct budget *, size_t *held, size_t wanted);
+/* For who will not ask again. False: *held is no more than `keeps` now, and the rest is to be freed at once. Both are one step, so that of
+ * two that stand in each other's way and give up at the same moment the second gets what the first has yielded. */
+bool budget_ask_or_yield(struct budget *, size_t *held, size_t wanted, size_t keeps);
 void budget_settle(struct budget *, size_t *held, size_t really);        /* may go beyond the limit */
 bool budget_is_used_up(const struct budget *);
 

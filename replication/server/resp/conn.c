@@ -375,7 +375,8 @@ static bool next_command(struct conn *c) {
   if (r == RESP_MORE && c->eof) {
     c->quit = true;
   } else if (r == RESP_MORE) {
-    if (memory_for_input(c) && !memory_later(c, DW_NO_MEMORY)) refuse_command(c, "OOM", dw_last_error());
+    if (memory_for_input(c) && !memory_later(c, DW_NO_MEMORY) && !memory_for_input_or_yield(c))
+      refuse_command(c, "OOM", dw_last_error());
   } else if (r == RESP_ERROR && c->parser.skippable) {
     refuse_command(c, "ERR", c->parse_error);
   } else if (r == RESP_ERROR && c->inflight) {

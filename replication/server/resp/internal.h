@@ -454,6 +454,8 @@ int memory_room_elsewhere(struct conn *, size_t n);
 int memory_refuses(struct conn *);                 /* DW_NO_MEMORY: this command has waited for long enough */
 /* Before more of a command is read: as memory_room, for the argument that is on its way. */
 int memory_for_input(struct conn *);
+/* That has refused, and there is no more waiting. False: the room of what has come is the others' now, and the command is to be refused. */
+bool memory_for_input_or_yield(struct conn *);
 int input_grow(struct conn *); /* makes room to read into. DW_NO_MEMORY: malloc has none */
 /* The inside of a large block that malloc gave, whose bytes nobody needs any more: its pages go now, not all at once when it is freed,
  * which would take milliseconds. Returns how much that is. */

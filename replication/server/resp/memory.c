@@ -143,6 +143,11 @@ int memory_for_input(struct conn *c) {
   return rc;
 }
 
+bool memory_for_input_or_yield(struct conn *c) {
+  return c->asks && budget_ask_or_yield(&c->s->memory, &c->held, c->asks, size_of(c, &c->in)) &&
+         memory_for_input(c) == DW_OK;
+}
+
 int input_grow(struct conn *c) {
   size_t size = next_size(c);
   if (size == c->in.cap) return DW_OK;
