@@ -1,0 +1,20 @@
+/* A time as a user writes it. What is taken is, written as we write it, the same instant; a refusal is one line. */
+#include "dabbawal.h"
+#include "fuzz/fuzz.h"
+#include "replication/text.h"
+#include "wal/base/moment.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  char *text = strndup((const char *)data, size);
+  uint64_t ns, again;
+  CHECK(text);
+  const int rc = moment_parse(text, &ns);
+  if (rc == DW_OK) {
+    const struct moment m = moment_text(ns);
+    CHECK(moment_parse(m.text, &again) == DW_OK && again == ns);
+  } else {
+    CHECK(rc == DW_INVALID && text_is_utf8(dw_last_error(), strlen(dw_last_error())));
+  }
+  free(text);
+  return 0;
+}
