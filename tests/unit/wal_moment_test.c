@@ -9,18 +9,17 @@
 
 #define THEN_NS 1797669300000000000ull /* 2026-12-19T08:35:00Z */
 
-const char *dw_last_error(void);
-
 static uint64_t parsed(const char *text) {
   uint64_t ns = 1;
-  ck_assert_msg(moment_parse(text, &ns) == DW_OK, "%s: %s", text, dw_last_error());
+  ck_assert_msg(moment_parse(text, &ns) == DW_OK, "'%s' was refused", text);
   return ns;
 }
 
 static void refused(const char *text, const char *with) {
   uint64_t ns;
   ck_assert_msg(moment_parse(text, &ns) == DW_INVALID, "'%s' was taken", text);
-  ck_assert_msg(strstr(dw_last_error(), with), "'%s': %s", text, dw_last_error());
+  const struct dw_message why = dw_error_keep();
+  ck_assert_msg(strstr(why.text, with), "'%s': %s", text, why.text);
 }
 
 START_TEST(one_instant_has_many_spellings) {
