@@ -237,7 +237,7 @@ static int promote(struct fsim *s, int me, char *why, size_t cap) {
       s->n[i].promised = epoch;
       if (i != me) fence(&s->n[i]);
       if (i != me && !s->n[i].fenced) /* whoever is promoted tells them */
-        snprintf(s->n[i].following, sizeof s->n[i].following, "%s", n->address);
+        memmove(s->n[i].following, n->address, sizeof n->address);
     }
   if (n->lsn < s->acked_lsn && n->cluster == s->n[0].cluster) violated(s, "an acknowledged write was lost", me, me);
   n->epoch = epoch;
