@@ -20,6 +20,7 @@ START_TEST(test_every_command_says_what_it_is) {
     ck_assert_uint_eq(strlen(s->name), s->name_n);
     ck_assert_int_ne(s->arity, 0);
     ck_assert_ptr_nonnull(s->fn);
+    ck_assert_msg(s->rights, "%s does not say who may", s->name);
     ck_assert_msg(s->group && *s->group && s->args && s->differs, "%s", s->name);
     check_text(s->name, "summary", s->summary);
     if (*s->differs) check_text(s->name, "difference", s->differs);
@@ -30,6 +31,7 @@ START_TEST(test_every_command_says_what_it_is) {
       const struct subcommand *sub = &s->subs->at[k];
       check_text(sub->name, "summary", sub->summary);
       ck_assert_ptr_nonnull(sub->fn);
+      ck_assert_msg(sub->rights, "%s %s does not say who may", s->name, sub->name);
       ck_assert_msg(sub->arity == 2  ? !*sub->args
                     : sub->arity < 0 ? *sub->args
                                      : sub->arity > 2 && *sub->args,

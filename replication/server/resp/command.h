@@ -11,6 +11,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "replication/server/users/rights.h"
+
 struct conn;
 struct edit;
 
@@ -62,11 +64,21 @@ enum cmd_flags {
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 
+/* Who may: all of the RIGHT_* that are named, on each of the command's keys; or one of these. 0 is refused to everybody. */
+enum cmd_rights {
+  ANYBODY = 1 << 8,       /* also before a log-in */
+  ANY_USER = 1 << 9,      /* whoever has logged in. Of a command with subcommands these say more */
+  READ_OR_WRITE = 1 << 10,
+  EVERY_KEY = 1 << 11     /* beside RIGHT_READ or RIGHT_WRITE: on the pattern `*` */
+};
+#define READ_AND_WRITE (RIGHT_READ | RIGHT_WRITE)
+
 static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
 
 struct subcommand {
   const char *name;
   int arity; /* both words included; negative: at least */
+  unsigned rights;
   cmd_fn fn;
   const char *args, *summary; /* for HELP and COMMAND DOCS */
   int key;                    /* the argument that is a key; 0: none */
@@ -80,6 +92,7 @@ struct cmd_spec {
   const char *name;
   int arity; /* as Redis: negative means at least */
   unsigned flags;
+  unsigned rights;
   cmd_fn fn;
   edit_fn edit;                      /* NULL: it is not about keys */
   int first_key, last_key, key_step; /* for COMMAND, EXEC */
@@ -103,10 +116,10 @@ struct command_list { /* of one file */
 #define ALL_KEYS 1, -1, 1
 #define SECOND_KEY 2, 2, 1
 #define KEYS_AND_VALUES 1, -1, 2
-#define COMMAND(name, arity, flags, fn, edit, keys, group, args, summary, differs)                                     \
-  { name, arity, flags, fn, edit, keys, group, args, summary, differs, NULL, 0, 0 }
+#define COMMAND(name, arity, flags, rights, fn, edit, keys, group, args, summary, differs)                             \
+  { name, arity, flags, rights, fn, edit, keys, group, args, summary, differs, NULL, 0, 0 }
 #define CONTAINER(name, flags, edit, group, summary, differs, subs)                                                    \
-  { name, -2, flags, cmd_container, edit, NO_KEY, group, "subcommand [argument ...]", summary, differs, subs, 0, 0 }
+  { name, -2, flags, ANY_USER, cmd_container, edit, NO_KEY, group, "subcommand [argument ...]", summary, differs, subs, 0, 0 }
 #define COMMAND_LIST(variable, specs)                                                                                  \
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}

@@ -364,9 +364,9 @@ static enum handled slowlog_reset(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand slowlog_subs[] = {
-    {"get", -2, slowlog_get, "[<count>]", "The last <count> slow commands (default: 10, -1: all).", 0},
-    {"len", 2, slowlog_len, "", "How many slow commands are kept.", 0},
-    {"reset", 2, slowlog_reset, "", "Forgets them.", 0},
+    {"get", -2, RIGHT_MONITOR, slowlog_get, "[<count>]", "The last <count> slow commands (default: 10, -1: all).", 0},
+    {"len", 2, RIGHT_MONITOR, slowlog_len, "", "How many slow commands are kept.", 0},
+    {"reset", 2, RIGHT_ADMIN, slowlog_reset, "", "Forgets them.", 0},
 };
 static const struct subcommands slowlog_subcommands = {slowlog_subs, sizeof slowlog_subs / sizeof *slowlog_subs};
 
@@ -406,12 +406,12 @@ static enum handled latency_doctor(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand latency_subs[] = {
-    {"doctor", 2, latency_doctor, "", "Says where to look instead.", 0},
-    {"graph", 3, latency_graph, "<event>", "Nothing: there are no samples.", 0},
-    {"histogram", -2, latency_histogram, "[<command> ...]", "Nothing: there are no samples.", 0},
-    {"history", 3, latency_none, "<event>", "Nothing: there are no samples.", 0},
-    {"latest", 2, latency_none, "", "Nothing: there are no samples.", 0},
-    {"reset", -2, latency_reset, "[<event> ...]", "Nothing: there are no samples.", 0},
+    {"doctor", 2, RIGHT_MONITOR, latency_doctor, "", "Says where to look instead.", 0},
+    {"graph", 3, RIGHT_MONITOR, latency_graph, "<event>", "Nothing: there are no samples.", 0},
+    {"histogram", -2, RIGHT_MONITOR, latency_histogram, "[<command> ...]", "Nothing: there are no samples.", 0},
+    {"history", 3, RIGHT_MONITOR, latency_none, "<event>", "Nothing: there are no samples.", 0},
+    {"latest", 2, RIGHT_MONITOR, latency_none, "", "Nothing: there are no samples.", 0},
+    {"reset", -2, RIGHT_ADMIN, latency_reset, "[<event> ...]", "Nothing: there are no samples.", 0},
 };
 static const struct subcommands latency_subcommands = {latency_subs, sizeof latency_subs / sizeof *latency_subs};
 

@@ -295,21 +295,21 @@ static enum handled client_tracking(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand client_subs[] = {
-    {"getname", 2, client_getname, "", "The name of this connection.", 0},
-    {"getredir", 2, client_getredir, "", "-1: nothing is redirected.", 0},
-    {"id", 2, client_id, "", "The id of this connection.", 0},
-    {"info", 2, client_info, "", "This connection, as LIST tells it.", 0},
-    {"kill", -3, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
+    {"getname", 2, ANY_USER, client_getname, "", "The name of this connection.", 0},
+    {"getredir", 2, ANY_USER, client_getredir, "", "-1: nothing is redirected.", 0},
+    {"id", 2, ANY_USER, client_id, "", "The id of this connection.", 0},
+    {"info", 2, ANY_USER, client_info, "", "This connection, as LIST tells it.", 0},
+    {"kill", -3, RIGHT_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
      "Closes connections. Options: ADDR, LADDR, ID, TYPE, USER, MAXAGE <seconds>, SKIPME (YES|NO) (default: yes).", 0},
-    {"list", -2, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]", "All connections, or those that match.",
-     0},
-    {"no-evict", 3, client_on_off, "(ON|OFF)", "Nothing: no connection is closed for want of memory.", 0},
-    {"no-touch", 3, client_on_off, "(ON|OFF)", "Nothing: reads leave no trace.", 0},
-    {"reply", 3, client_reply, "ON", "Nothing: OFF and SKIP are refused.", 0},
-    {"setinfo", 4, client_setinfo, "(LIB-NAME|LIB-VER) <value>", "Nothing: it is not kept.", 0},
-    {"setname", 3, client_setname, "<name>", "Gives this connection a name.", 0},
-    {"tracking", -3, client_tracking, "OFF", "Nothing: ON is refused.", 0},
-    {"trackinginfo", 2, client_trackinginfo, "", "That tracking is off.", 0},
+    {"list", -2, RIGHT_MONITOR, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]",
+     "All connections, or those that match.", 0},
+    {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: no connection is closed for want of memory.", 0},
+    {"no-touch", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: reads leave no trace.", 0},
+    {"reply", 3, ANY_USER, client_reply, "ON", "Nothing: OFF and SKIP are refused.", 0},
+    {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>", "Nothing: it is not kept.", 0},
+    {"setname", 3, ANY_USER, client_setname, "<name>", "Gives this connection a name.", 0},
+    {"tracking", -3, ANY_USER, client_tracking, "OFF", "Nothing: ON is refused.", 0},
+    {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "That tracking is off.", 0},
 };
 static const struct subcommands client_subcommands = {client_subs, sizeof client_subs / sizeof *client_subs};
 

@@ -103,11 +103,12 @@ static enum handled config_rewrite(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand config_subs[] = {
-    {"get", -3, config_get, "<pattern> [<pattern> ...]", "Settings whose names match, and their values.", 0},
-    {"set", -4, config_set, "<directive> <value> [<directive> <value> ...]",
+    {"get", -3, RIGHT_MONITOR, config_get, "<pattern> [<pattern> ...]", "Settings whose names match, and their values.",
+     0},
+    {"set", -4, RIGHT_ADMIN, config_set, "<directive> <value> [<directive> <value> ...]",
      "Changes slowlog-log-slower-than (microseconds) or slowlog-max-len until the restart.", 0},
-    {"resetstat", 2, config_resetstat, "", "INFO counts from zero again; /metrics does not.", 0},
-    {"rewrite", 2, config_rewrite, "", "Refused.", 0},
+    {"resetstat", 2, RIGHT_ADMIN, config_resetstat, "", "INFO counts from zero again; /metrics does not.", 0},
+    {"rewrite", 2, RIGHT_ADMIN, config_rewrite, "", "Refused.", 0},
 };
 static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
 
@@ -166,15 +167,15 @@ static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand acl_subs[] = {
-    {"whoami", 2, acl_whoami, "", "The name of this connection's user.", 0},
-    {"users", 2, acl_users, "", "The names of all users.", 0},
-    {"list", 2, acl_list, "", "All users and their rights.", 0},
-    {"getuser", 3, acl_getuser, "<username>", "A user's rights.", 0},
-    {"log", -2, acl_log, "[<count> | RESET]", "Nothing: nobody is refused.", 0},
+    {"whoami", 2, ANY_USER, acl_whoami, "", "The name of this connection's user.", 0},
+    {"users", 2, RIGHT_ADMIN, acl_users, "", "The names of all users.", 0},
+    {"list", 2, RIGHT_ADMIN, acl_list, "", "All users and their rights.", 0},
+    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "A user's rights.", 0},
+    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: nobody is refused.", 0},
 };
 static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
 
-static const struct subcommand module_subs[] = {{"list", 2, none, "", "Nothing: there are no modules.", 0}};
+static const struct subcommand module_subs[] = {{"list", 2, ANY_USER, none, "", "Nothing: there are no modules.", 0}};
 static const struct subcommands module_subcommands = {module_subs, 1};
 
 static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
@@ -188,9 +189,9 @@ static struct cmd_spec specs[] = {
     CONTAINER("config", 0, NULL, "server", "Settings that tools ask for.", "SET takes slowlog-log-slower-than and slowlog-max-len; all else is a flag of the daemon.", &config_subcommands),
     CONTAINER("acl", CMD_SENTINEL, NULL, "server", "The one user, default, who may do everything.", "Users can't be made.", &acl_subcommands),
     CONTAINER("module", 0, NULL, "server", "There are no modules.", "None can be loaded.", &module_subcommands),
-    COMMAND("cluster", -2, 0, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
-    COMMAND("readonly", 1, 0, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),
-    COMMAND("readwrite", 1, 0, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", SAME),
+    COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
+    COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),
+    COMMAND("readwrite", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(config_commands, specs);

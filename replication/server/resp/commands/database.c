@@ -32,10 +32,10 @@ static int flushall(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("select", 2, CMD_PIPELINE, cmd_select, select_database, NO_KEY, "connection", "index", "Chooses a database, 0 to 15.", SAME),
-    COMMAND("flushdb", -1, CMD_WRITES | CMD_NEWER, write_edit, flushdb, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of the database, in one commit.",
+    COMMAND("select", 2, CMD_PIPELINE, ANY_USER, cmd_select, select_database, NO_KEY, "connection", "index", "Chooses a database, 0 to 15.", SAME),
+    COMMAND("flushdb", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushdb, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of the database, in one commit.",
             "To WATCH it changes every key, also one that was not there. Disk space comes back in the background, with SYNC too."),
-    COMMAND("flushall", -1, CMD_WRITES | CMD_NEWER, write_edit, flushall, NO_KEY, "server", "[ASYNC | SYNC]", "The same for all databases. Tokens and reservations stay.", "As for FLUSHDB."),
+    COMMAND("flushall", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushall, NO_KEY, "server", "[ASYNC | SYNC]", "The same for all databases. Tokens and reservations stay.", "As for FLUSHDB."),
 };
 /* clang-format on */
 COMMAND_LIST(database_commands, specs);

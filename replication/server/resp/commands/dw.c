@@ -324,14 +324,14 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("wait", 3, CMD_BAD_MULTI, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until so many followers have this connection's writes.", SAME),
-    COMMAND("dw.lsn", 1, 0, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "The LSN of this connection's last write.", "Not in Redis."),
-    COMMAND("dw.read", -2, CMD_BAD_MULTI, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "How fresh this connection's reads must be: EVENTUAL, BOUNDED ms, SESSION lsn, STRONG, SETTLED or DEFAULT.", "Not in Redis."),
-    COMMAND("dw.mode", -2, CMD_BAD_MULTI, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
-    COMMAND("dw.status", 1, 0, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),
-    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records that are stored, in all databases and with their deadlines, and the LSN that it is of.", "Not in Redis."),
-    COMMAND("dw.booked", 2, CMD_READ, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token", "What this node has of a write with this token, 16 bytes: its LSN, nil, or why it can't be written.", "Not in Redis."),
-    COMMAND("dw.wait", -2, CMD_BAD_MULTI, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until a write that is in doubt is committed.", "Not in Redis."),
+    COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until so many followers have this connection's writes.", SAME),
+    COMMAND("dw.lsn", 1, 0, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "The LSN of this connection's last write.", "Not in Redis."),
+    COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "How fresh this connection's reads must be: EVENTUAL, BOUNDED ms, SESSION lsn, STRONG, SETTLED or DEFAULT.", "Not in Redis."),
+    COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
+    COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),
+    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, RIGHT_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records that are stored, in all databases and with their deadlines, and the LSN that it is of.", "Not in Redis."),
+    COMMAND("dw.booked", 2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token", "What this node has of a write with this token, 16 bytes: its LSN, nil, or why it can't be written.", "Not in Redis."),
+    COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until a write that is in doubt is committed.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(dw_commands, specs);

@@ -155,14 +155,14 @@ static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
 #define WAITS (CMD_WRITE | CMD_BAD_MULTI)
 #define OURS "Not in Redis."
 static struct cmd_spec specs[] = {
-    COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
+    COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
             "Names this connection's next write, or transaction, so that it happens once however often it is sent. Without a token: makes one.", OURS),
-    COMMAND("dw.outcome", 2, WAITS, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
+    COMMAND("dw.outcome", 2, WAITS, RIGHT_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
             "What became of the write with this token: its LSN, or nil, and then it can't happen any more.", OURS),
-    COMMAND("dw.reserve", 5, WAITS, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
+    COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Takes so much of a number for a time; answers what is left. What is not confirmed goes back. In database 0 only.", OURS),
-    COMMAND("dw.confirm", 2, WAITS, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Keeps what was reserved.", OURS),
-    COMMAND("dw.cancel", 2, WAITS, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Gives it back.", OURS),
+    COMMAND("dw.confirm", 2, WAITS, RIGHT_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Keeps what was reserved.", OURS),
+    COMMAND("dw.cancel", 2, WAITS, RIGHT_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Gives it back.", OURS),
 };
 /* clang-format on */
 COMMAND_LIST(exact_commands, specs);

@@ -267,12 +267,14 @@ static enum handled command_getkeysandflags(struct conn *c, const struct cmd *cm
 }
 
 static const struct subcommand command_subs[] = {
-    {"count", 2, command_count, "", "How many commands there are.", 0},
-    {"list", -2, command_list, "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]", "Their names.", 0},
-    {"info", -2, command_info, "[<command-name> ...]", "Arity, flags and keys of commands.", 0},
-    {"docs", -2, command_docs, "[<command-name> ...]", "What commands do, and their arguments.", 0},
-    {"getkeys", -4, command_getkeys, "<full-command>", "The keys in a command.", 0},
-    {"getkeysandflags", -4, command_getkeysandflags, "<full-command>", "The same, and whether they are written.", 0},
+    {"count", 2, ANY_USER, command_count, "", "How many commands there are.", 0},
+    {"list", -2, ANY_USER, command_list, "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]", "Their names.",
+     0},
+    {"info", -2, ANY_USER, command_info, "[<command-name> ...]", "Arity, flags and keys of commands.", 0},
+    {"docs", -2, ANY_USER, command_docs, "[<command-name> ...]", "What commands do, and their arguments.", 0},
+    {"getkeys", -4, ANY_USER, command_getkeys, "<full-command>", "The keys in a command.", 0},
+    {"getkeysandflags", -4, ANY_USER, command_getkeysandflags, "<full-command>",
+     "The same, and whether they are written.", 0},
 };
 static const struct subcommands command_subcommands = {command_subs, sizeof command_subs / sizeof *command_subs};
 
@@ -282,7 +284,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", SAME, &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", SAME, &command_subcommands, 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

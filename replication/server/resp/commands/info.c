@@ -333,8 +333,8 @@ static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("info", -1, CMD_SENTINEL, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "What monitoring asks for.", "Fields that Redis does not have begin with `dw_`. `redis_mode` is sentinel for who uses SENTINEL and nothing that a Sentinel " "does not have. `usec` of commandstats and SLOWLOG ends when the answer is ready: a write's commit is in it."),
-    COMMAND("role", 1, CMD_SENTINEL, cmd_role, NULL, NO_KEY, "server", "", "master or slave, and who else.", "Offsets are LSNs."),
+    COMMAND("info", -1, CMD_SENTINEL, ANY_USER, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "What monitoring asks for.", "Fields that Redis does not have begin with `dw_`. `redis_mode` is sentinel for who uses SENTINEL and nothing that a Sentinel " "does not have. `usec` of commandstats and SLOWLOG ends when the answer is ready: a write's commit is in it."),
+    COMMAND("role", 1, CMD_SENTINEL, ANY_USER, cmd_role, NULL, NO_KEY, "server", "", "master or slave, and who else.", "Offsets are LSNs."),
 };
 /* clang-format on */
 COMMAND_LIST(info_and_role_commands, specs);

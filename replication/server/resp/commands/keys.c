@@ -118,16 +118,16 @@ static enum handled cmd_type(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("del", -2, CMD_WRITES, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes keys, in one commit; answers how many there were.", SAME),
-    COMMAND("unlink", -2, CMD_WRITES, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "The same as DEL.", SAME),
-    COMMAND("exists", -2, CMD_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "How many of the keys are there.", SAME),
-    COMMAND("touch", -2, CMD_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "The same as EXISTS.", SAME),
-    COMMAND("type", 2, CMD_READ, cmd_type, type, ONE_KEY, "generic", "key", "string, or none.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
-    COMMAND("renamenx", 3, CMD_WRITES, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
-    COMMAND("copy", -3, CMD_WRITES, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
+    COMMAND("del", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes keys, in one commit; answers how many there were.", SAME),
+    COMMAND("unlink", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "The same as DEL.", SAME),
+    COMMAND("exists", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "How many of the keys are there.", SAME),
+    COMMAND("touch", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "The same as EXISTS.", SAME),
+    COMMAND("type", 2, CMD_READ, RIGHT_READ, cmd_type, type, ONE_KEY, "generic", "key", "string, or none.", SAME),
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
+    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
+    COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
             "Gives another key the same value, if it is not there yet or with REPLACE.", SAME),
-    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, write_edit, move_key, ONE_KEY, "generic", "key db", "Takes a key to another database, if it is not there yet.", SAME),
+    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, READ_AND_WRITE, write_edit, move_key, ONE_KEY, "generic", "key db", "Takes a key to another database, if it is not there yet.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(key_commands, specs);

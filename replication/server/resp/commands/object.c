@@ -34,10 +34,10 @@ static enum handled object_about(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand object_subs[] = {
-    {"encoding", 3, object_about, "<key>", "How Redis would store the value: int, embstr or raw.", 2},
-    {"freq", 3, object_about, "<key>", "Refused: reads are not counted.", 2},
-    {"idletime", 3, object_about, "<key>", "0: it is not known when a key was read.", 2},
-    {"refcount", 3, object_about, "<key>", "1.", 2},
+    {"encoding", 3, RIGHT_READ, object_about, "<key>", "How Redis would store the value: int, embstr or raw.", 2},
+    {"freq", 3, RIGHT_READ, object_about, "<key>", "Refused: reads are not counted.", 2},
+    {"idletime", 3, RIGHT_READ, object_about, "<key>", "0: it is not known when a key was read.", 2},
+    {"refcount", 3, RIGHT_READ, object_about, "<key>", "1.", 2},
 };
 static const struct subcommands object_subcommands = {object_subs, sizeof object_subs / sizeof *object_subs};
 
@@ -104,11 +104,11 @@ static enum handled memory_stats(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand memory_subs[] = {
-    {"doctor", 2, memory_doctor, "", "Says where to look.", 0},
-    {"malloc-stats", 2, memory_malloc_stats, "", "Nothing.", 0},
-    {"purge", 2, memory_purge, "", "Gives unused memory back to the system.", 0},
-    {"stats", 2, memory_stats, "", "The memory of the process.", 0},
-    {"usage", -3, memory_usage, "<key> [SAMPLES <count>]", "The bytes of a key and its value.", 2},
+    {"doctor", 2, RIGHT_MONITOR, memory_doctor, "", "Says where to look.", 0},
+    {"malloc-stats", 2, RIGHT_MONITOR, memory_malloc_stats, "", "Nothing.", 0},
+    {"purge", 2, RIGHT_ADMIN, memory_purge, "", "Gives unused memory back to the system.", 0},
+    {"stats", 2, RIGHT_MONITOR, memory_stats, "", "The memory of the process.", 0},
+    {"usage", -3, RIGHT_READ, memory_usage, "<key> [SAMPLES <count>]", "The bytes of a key and its value.", 2},
 };
 static const struct subcommands memory_subcommands = {memory_subs, sizeof memory_subs / sizeof *memory_subs};
 

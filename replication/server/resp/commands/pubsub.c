@@ -216,9 +216,10 @@ static enum handled pubsub_numpat(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand pubsub_subs[] = {
-    {"channels", -2, pubsub_channels, "[<pattern>]", "The channels that have subscribers.", 0},
-    {"numsub", -2, pubsub_numsub, "[<channel> ...]", "How many subscribers each has, without those of patterns.", 0},
-    {"numpat", 2, pubsub_numpat, "", "How many different patterns have subscribers.", 0},
+    {"channels", -2, RIGHT_MONITOR, pubsub_channels, "[<pattern>]", "The channels that have subscribers.", 0},
+    {"numsub", -2, RIGHT_MONITOR, pubsub_numsub, "[<channel> ...]",
+     "How many subscribers each has, without those of patterns.", 0},
+    {"numpat", 2, RIGHT_MONITOR, pubsub_numpat, "", "How many different patterns have subscribers.", 0},
 };
 static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
 
@@ -226,11 +227,11 @@ static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("subscribe", -2, LISTENS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
-    COMMAND("psubscribe", -2, LISTENS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
-    COMMAND("unsubscribe", -1, LISTENS, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
-    COMMAND("punsubscribe", -1, LISTENS, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
-    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
+    COMMAND("subscribe", -2, LISTENS, RIGHT_READ, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
+    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
+    COMMAND("unsubscribe", -1, LISTENS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
+    COMMAND("punsubscribe", -1, LISTENS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
+    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, RIGHT_WRITE, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
             "Sends a message to this node's subscribers; from a primary, to its followers' too.", "16 MiB at most. Sentinel's channels are refused."),
     CONTAINER("pubsub", 0, NULL, "pubsub", "Who listens to what at this node.", "No shard channels.", &pubsub_subcommands),
 };

@@ -359,10 +359,10 @@ static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("scan", -2, CMD_READ | CMD_WALKS, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys, in order.", "Every key that is there throughout is returned exactly once. One that is forgotten, behind 8,000 other scans, is refused."),
-    COMMAND("keys", 2, CMD_READ | CMD_WALKS, cmd_keys, NULL, NO_KEY, "generic", "pattern", "All keys that match, in order, at one point.", "Other clients go on meanwhile. Not in a transaction or a script."),
-    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, cmd_randomkey, NULL, NO_KEY, "generic", "", "Some key.", "Keys with a rare beginning come more often than others. Not in a transaction or a script."),
-    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, cmd_dbsize, NULL, NO_KEY, "server", "", "The number of keys.", "Counted up to 100,000, beyond that an estimate, mostly within a few percent. `db0:keys=` of INFO: counted some seconds ago, " "up to 20,000, beyond that an estimate."),
+    COMMAND("scan", -2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys, in order.", "Every key that is there throughout is returned exactly once. One that is forgotten, behind 8,000 other scans, is refused."),
+    COMMAND("keys", 2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "All keys that match, in order, at one point.", "Other clients go on meanwhile. Not in a transaction or a script."),
+    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Some key.", "Keys with a rare beginning come more often than others. Not in a transaction or a script."),
+    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, RIGHT_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "The number of keys.", "Counted up to 100,000, beyond that an estimate, mostly within a few percent. `db0:keys=` of INFO: counted some seconds ago, " "up to 20,000, beyond that an estimate."),
 };
 /* clang-format on */
 COMMAND_LIST(scan_commands, specs);

@@ -195,22 +195,22 @@ static enum handled script_kill(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand script_subs[] = {
-    {"load", 3, script_load, "<script>", "Makes a script known, and answers its SHA-1.", 0},
-    {"exists", -3, script_exists, "<sha1> [<sha1> ...]", "Which of these are known.", 0},
-    {"flush", -2, script_flush, "[ASYNC | SYNC]", "Forgets all scripts.", 0},
-    {"kill", 2, script_kill, "", "Stops the scripts that run now; nothing of them is written.", 0},
+    {"load", 3, READ_OR_WRITE, script_load, "<script>", "Makes a script known, and answers its SHA-1.", 0},
+    {"exists", -3, READ_OR_WRITE, script_exists, "<sha1> [<sha1> ...]", "Which of these are known.", 0},
+    {"flush", -2, RIGHT_ADMIN, script_flush, "[ASYNC | SYNC]", "Forgets all scripts.", 0},
+    {"kill", 2, RIGHT_ADMIN, script_kill, "", "Stops the scripts that run now; nothing of them is written.", 0},
 };
 static const struct subcommands script_subcommands = {script_subs, sizeof script_subs / sizeof *script_subs};
 
 #define WORDS " numkeys [key [key ...]] [arg [arg ...]]"
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
+    COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
             "Runs a Lua script: one point in time, one commit.", "At the primary only. Time and memory are limited: [scripts.md](scripts.md)."),
-    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "The same, of a script that is known.", "As EVAL."),
-    COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
+    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "The same, of a script that is known.", "As EVAL."),
+    COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
             "Runs a script that only reads, at any node.", "The limits of EVAL."),
-    COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, prepare_edit, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
+    COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
             "The same, of a script that is known.", "The limits of EVAL."),
     CONTAINER("script", 0, NULL, "scripting", "The scripts that this node knows.", "It keeps 10,000. KILL stops those that have written, too. No DEBUG.", &script_subcommands),
 };

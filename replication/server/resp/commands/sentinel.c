@@ -221,14 +221,14 @@ static enum handled my_id(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand subs[] = {
-    {"get-master-addr-by-name", 3, get_master_addr, "<master-name>", "Host and port of the primary.", 0},
-    {"masters", 2, masters, "", "The one cluster that is known here.", 0},
-    {"master", 3, one_master, "<master-name>", "The primary.", 0},
-    {"replicas", 3, replicas, "<master-name>", "The followers.", 0},
-    {"slaves", 3, replicas, "<master-name>", "The same.", 0},
-    {"sentinels", 3, sentinels, "<master-name>", "The other nodes.", 0},
-    {"ckquorum", 3, ckquorum, "<master-name>", "Whether this node is in touch with the primary.", 0},
-    {"myid", 2, my_id, "", "The id of this node.", 0},
+    {"get-master-addr-by-name", 3, ANY_USER, get_master_addr, "<master-name>", "Host and port of the primary.", 0},
+    {"masters", 2, ANY_USER, masters, "", "The one cluster that is known here.", 0},
+    {"master", 3, ANY_USER, one_master, "<master-name>", "The primary.", 0},
+    {"replicas", 3, ANY_USER, replicas, "<master-name>", "The followers.", 0},
+    {"slaves", 3, ANY_USER, replicas, "<master-name>", "The same.", 0},
+    {"sentinels", 3, ANY_USER, sentinels, "<master-name>", "The other nodes.", 0},
+    {"ckquorum", 3, ANY_USER, ckquorum, "<master-name>", "Whether this node is in touch with the primary.", 0},
+    {"myid", 2, ANY_USER, my_id, "", "The id of this node.", 0},
 };
 static const struct subcommands sentinel_subcommands = {subs, sizeof subs / sizeof *subs};
 

@@ -304,13 +304,13 @@ static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, cmd_multi, NULL, NO_KEY, "transactions", "", "Begins a transaction.", SAME),
-    COMMAND("exec", 1, CMD_NO_MULTI | CMD_PIPELINE | CMD_READ, cmd_exec, NULL, NO_KEY, "transactions", "",
+    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_multi, NULL, NO_KEY, "transactions", "", "Begins a transaction.", SAME),
+    COMMAND("exec", 1, CMD_NO_MULTI | CMD_PIPELINE | CMD_READ, ANY_USER, cmd_exec, NULL, NO_KEY, "transactions", "",
             "Runs the transaction: one point in time, one commit.", SAME),
-    COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
-    COMMAND("watch", -2, CMD_NO_MULTI, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
+    COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
+    COMMAND("watch", -2, CMD_NO_MULTI, RIGHT_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
             "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only."),
-    COMMAND("unwatch", 1, 0, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
+    COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(txn_commands, specs);
