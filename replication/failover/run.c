@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "engine/engine.h"
-#include "replication/failover/audit_queue.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/health.h"
 #include "replication/failover/keys.h"
@@ -45,7 +44,6 @@ struct failover_run {
   struct failover_health health;
   bool said_not_demoted;
   struct failover_opening opening;
-  struct audit_queue *audit;
 
   pthread_mutex_t mu;
   pthread_cond_t wake;    /* the thread's */
@@ -418,7 +416,7 @@ static void carry_out(struct failover_run *r, const struct failover_action *a) {
   case FO_RESTRICT: restrict_writes(r, a->on); break;
   case FO_AUDIT:
     say(r, DW_LOG_WARN, "failover: %s: %s", a->audit.event, a->audit.why);
-    audit_queue_put(r->audit, &a->audit, wall_ms());
+    audit_record(r->opt.audit, &(struct audit_event){.decision = &a->audit});
     break;
   default: ask(r, a); break;
   }
@@ -507,7 +505,6 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   pthread_cond_init(&r->followed, NULL);
   int rc = failover_prefix(o->cluster, r->prefix);
   if (rc == DW_OK) rc = coordinator_open(o->url, &r->coordinator);
-  if (rc == DW_OK) rc = audit_queue_start(o->log, o->log_arg, &r->audit);
   r->names = names_create(NAMES_AGAIN_MS);
   r->machine = failover_create(&r->opt.machine);
   r->engine_status = malloc(sizeof *r->engine_status);
@@ -541,11 +538,6 @@ static int still_last(const struct failover_run *r, dw_engine *e) {
 }
 
 void failover_run_attach(struct failover_run *r, dw_engine *e, int rc, const char *why) {
-  /* The directory is there now, and can hold the audit log. */
-  struct audit *audit = NULL;
-  if (rc == DW_OK && audit_open(r->opt.audit_path, r->opt.machine.node_id, &audit) != DW_OK)
-    say(r, DW_LOG_ERROR, "failover decisions go to the log alone: %s", dw_last_error());
-  if (rc == DW_OK) audit_queue_open(r->audit, audit);
   pthread_mutex_lock(&r->mu);
   if (rc == DW_OK) {
     engine_lease(e, 0, r->writes_until_ns, r->writes_acks); /* until the machine says more */
@@ -593,15 +585,12 @@ void failover_run_stop(struct failover_run *r) {
   pthread_mutex_lock(&r->mu);
   while (r->following) pthread_cond_wait(&r->followed, &r->mu); /* it needs the engine; the lease is given back */
   pthread_mutex_unlock(&r->mu);
-  audit_queue_end(r->audit); /* while the directory is ours: the next process goes on from the last line */
-  r->audit = NULL;
 }
 
 void failover_run_free(struct failover_run *r) {
   if (!r) return;
   failover_destroy(r->machine);
   if (r->coordinator) r->coordinator->ops->destroy(r->coordinator);
-  audit_queue_end(r->audit);
   names_destroy(r->names);
   free(r->engine_status);
   pthread_cond_destroy(&r->wake);

@@ -2,7 +2,7 @@
  *
  *   daemon.c --start--> thread: machine (failover.h) <-> coordinator (etcd.c)
  *        <--open as--     |                          <-> engine: dw_promote, dw_follow, dw_status_get
- *        --attach-------->|                          --> audit_queue.h --> DATA/audit.log
+ *        --attach-------->|                          --> replication/audit.h
  *
  * The engine is not open yet when the thread starts: whether a node opens as primary is the lease's question. Promotions run in
  * a thread of their own, so that the lease is renewed meanwhile. Times are CLOCK_BOOTTIME, which goes on while the machine
@@ -12,11 +12,12 @@
 #define DW_CMD_FAILOVER_RUN_H
 
 #include "dabbawal.h"
+#include "replication/audit.h"
 #include "replication/failover/machine.h"
 
 struct failover_run_options {
   const char *url, *cluster; /* borrowed for the start only */
-  const char *audit_path;
+  struct audit *audit;       /* borrowed until failover_run_stop; may be NULL */
   struct failover_options machine; /* its strings are borrowed for the run's life */
   bool has_data;                   /* the data directory is not new */
   uint64_t own_epoch;              /* the last one that it has begun; 0: none */

@@ -6,7 +6,7 @@
 
 #include "dabbawal.h"
 #include "engine/identity.h"
-#include "replication/failover/audit.h"
+#include "replication/server/audit_read.h"
 #include "tests/failover/failover.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
@@ -24,11 +24,11 @@ static bool same_data(void) {
 static bool audits_are_sound(void) {
   bool good = true;
   for (int i = 0; i < NODES; i++) {
-    struct audit_summary s;
+    struct audit_chain s;
     char path[600];
     snprintf(path, sizeof path, "%s/audit.log", node[i].data);
     if (audit_verify(path, &s) == 0) {
-      printf("node %d's audit log: %llu lines, sound\n", i + 1, (ull)s.lines);
+      printf("node %d's audit log: %llu lines, sound\n", i + 1, (ull)s.seq);
     } else {
       fprintf(stderr, "failover: %s\n", dw_last_error());
       good = false;

@@ -1,11 +1,10 @@
-/* Bytes that come from a coordinator, and lines of the audit log: read, refused, chained. */
+/* Bytes that come from a coordinator: read, or refused. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "dabbawal.h"
-#include "replication/failover/audit_queue.h"
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/health.h"
 #include "replication/failover/keys.h"
@@ -411,163 +410,6 @@ START_TEST(the_status_gets_one_more_object) {
 }
 END_TEST
 
-/* ---- the audit log --------------------------------------------------------------------------------------- */
-
-static char dir[256], path[300];
-
-static void make_dir(void) {
-  snprintf(dir, sizeof dir, "%s/dw-audit-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
-  ck_assert_ptr_nonnull(mkdtemp(dir));
-  snprintf(path, sizeof path, "%s/audit.log", dir);
-}
-static void remove_dir(void) {
-  env_remove_tree(env_posix(), dir);
-}
-
-static void write_lines(int n) {
-  struct audit *a = NULL;
-  struct failover_audit line = {
-      .event = "promoted", .from_node = 1, .to_node = UINT64_MAX, .to_lsn = 77, .duration_ns = 5000000};
-  ck_assert_int_eq(audit_open(path, 3, &a), DW_OK);
-  for (int i = 0; i < n; i++) {
-    snprintf(line.why, sizeof line.why, "because %d, \"hash\":\"x\"", i);
-    ck_assert_int_eq(audit_write(a, &line, 1766000000123), DW_OK);
-  }
-  audit_close(a);
-}
-
-static char text[60000];
-static size_t text_n;
-static void load(void) {
-  FILE *f = fopen(path, "r");
-  text_n = fread(text, 1, sizeof text - 1, f);
-  text[text_n] = 0;
-  fclose(f);
-}
-static void save(void) {
-  FILE *f = fopen(path, "w");
-  fwrite(text, 1, text_n, f);
-  fclose(f);
-}
-
-START_TEST(lines_are_chained_over_restarts) {
-  struct audit_summary s;
-  ck_assert_int_eq(audit_verify(path, &s), DW_NOT_FOUND);
-  write_lines(3);
-  write_lines(2);
-  ck_assert_int_eq(audit_verify(path, &s), DW_OK);
-  ck_assert_uint_eq(s.lines, 5);
-  ck_assert_uint_eq(s.torn, 0);
-  load();
-  ck_assert(strncmp(text, "{\"seq\":1,\"time\":\"2025-12-17T19:33:20.123Z\"", 42) == 0);
-  ck_assert(strstr(text, "\"node\":\"3\",\"event\":\"promoted\"") != NULL);
-  ck_assert(strstr(text, "\"from\":\"1\",\"to\":\"18446744073709551615\"") != NULL);
-  ck_assert(strstr(text, "\"to_lsn\":77,\"duration_ms\":5,") != NULL);
-}
-END_TEST
-
-/* A node decides before it has a directory, and does not wait for its disk. */
-START_TEST(lines_wait_for_their_log_and_none_is_lost_at_the_end) {
-  struct audit_queue *q;
-  struct audit *a;
-  struct audit_summary s;
-  ck_assert_int_eq(audit_queue_start(NULL, NULL, &q), DW_OK);
-  for (int i = 0; i < 100; i++) {
-    struct failover_audit line = {.event = "promoted", .from_node = (uint64_t)i + 1};
-    if (i == 50) ck_assert_int_eq(audit_open(path, 3, &a), DW_OK);
-    if (i == 50) audit_queue_open(q, a);
-    audit_queue_put(q, &line, 1766000000000 + (uint64_t)i);
-  }
-  audit_queue_end(q);
-  ck_assert_int_eq(audit_verify(path, &s), DW_OK);
-  ck_assert_uint_eq(s.lines, 100);
-  load();
-  const char *at = text;
-  for (int i = 1; i <= 100; i++) {
-    char from[40];
-    snprintf(from, sizeof from, "\"from\":\"%d\"", i);
-    ck_assert_ptr_nonnull(at = strstr(at, from));
-  }
-}
-END_TEST
-
-START_TEST(every_changed_byte_shows) {
-  struct audit_summary s;
-  write_lines(3);
-  load();
-  size_t all = text_n;
-  for (size_t i = 0; i < all; i++) {
-    text[i] ^= 1;
-    save();
-    int rc = audit_verify(path, &s);
-    /* A last line without its end is what a crash leaves. */
-    ck_assert_msg(i == all - 1 ? rc == DW_OK && s.torn == 1 && s.lines == 2 : rc == DW_CORRUPT, "byte %zu", i);
-    text[i] ^= 1;
-  }
-}
-END_TEST
-
-START_TEST(a_line_that_was_taken_out_or_put_in_shows) {
-  struct audit_summary s;
-  write_lines(3);
-  load();
-  char *second = strchr(text, '\n') + 1, *third = strchr(second, '\n') + 1;
-  size_t gone = (size_t)(third - second);
-  char copy[2000];
-  memcpy(copy, second, gone);
-  memmove(second, third, text_n - (size_t)(third - text));
-  text_n -= gone;
-  save();
-  ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
-  ck_assert(strstr(dw_last_error(), "line 2") != NULL);
-  memmove(second + 2 * gone, second, text_n - (size_t)(second - text));
-  memcpy(second, copy, gone);
-  memcpy(second + gone, copy, gone);
-  text_n += 2 * gone;
-  save();
-  ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
-  ck_assert(strstr(dw_last_error(), "line 3") != NULL);
-  struct audit *a = NULL;
-  ck_assert_int_eq(audit_open(path, 3, &a), DW_CORRUPT); /* nothing is added to what can't be trusted */
-}
-END_TEST
-
-START_TEST(a_piece_left_by_a_crash_is_torn_not_damage) {
-  struct audit_summary s;
-  write_lines(2);
-  load();
-  size_t whole = text_n;
-  for (size_t cut = 1; cut < 60; cut += 7) {
-    text_n = whole - cut;
-    save();
-    if (cut == 1) { /* only the line feed is missing: the line is whole */
-      ck_assert_int_eq(audit_verify(path, &s), DW_OK);
-      ck_assert_uint_eq(s.lines, 2);
-      continue;
-    }
-    ck_assert_int_eq(audit_verify(path, &s), DW_OK);
-    ck_assert_uint_eq(s.lines, 1);
-    ck_assert_uint_eq(s.torn, 1);
-    write_lines(2);
-    ck_assert_int_eq(audit_verify(path, &s), DW_OK);
-    ck_assert_uint_eq(s.lines, 3);
-    ck_assert_uint_eq(s.torn, 1);
-  }
-}
-END_TEST
-
-START_TEST(a_line_of_any_length_is_no_trace_of_a_crash_and_is_not_read_into_memory) {
-  struct audit_summary s;
-  write_lines(2);
-  load();
-  memset(text + text_n, 'x', 5000);
-  text_n += 5000;
-  save();
-  ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "line 3 is longer") != NULL, "%s", dw_last_error());
-}
-END_TEST
-
 int main(void) {
   Suite *s = suite_create("coordinator");
   TCase *t = tcase_create("bytes");
@@ -583,15 +425,6 @@ int main(void) {
   tcase_add_test(t, a_leader_or_record_that_can_not_be_read_stops_decisions_a_member_is_left_out);
   tcase_add_test(t, what_comes_twice_counts_once_or_stops_decisions);
   tcase_add_test(t, the_status_gets_one_more_object);
-  suite_add_tcase(s, t);
-  t = tcase_create("audit");
-  tcase_add_checked_fixture(t, make_dir, remove_dir);
-  tcase_add_test(t, lines_are_chained_over_restarts);
-  tcase_add_test(t, lines_wait_for_their_log_and_none_is_lost_at_the_end);
-  tcase_add_test(t, every_changed_byte_shows);
-  tcase_add_test(t, a_line_that_was_taken_out_or_put_in_shows);
-  tcase_add_test(t, a_piece_left_by_a_crash_is_torn_not_damage);
-  tcase_add_test(t, a_line_of_any_length_is_no_trace_of_a_crash_and_is_not_read_into_memory);
   suite_add_tcase(s, t);
   return check_main(s);
 }
