@@ -78,7 +78,8 @@ endif()
 file(GLOB WAL_SOURCES CONFIGURE_DEPENDS wal/*.c wal/base/*.c)
 file(GLOB ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/store/*.c engine/store/*.cc)
 # Of failover/ the decision alone, which the simulator drives, too; what talks to a coordinator is the programs'.
-file(GLOB REPLICATION_SOURCES CONFIGURE_DEPENDS replication/*.c replication/node/*.c replication/failover/machine*.c)
+file(GLOB REPLICATION_SOURCES CONFIGURE_DEPENDS replication/*.c replication/archive/*.c replication/node/*.c
+  replication/failover/machine*.c)
 file(GLOB PROGRAM_SOURCES CONFIGURE_DEPENDS replication/failover/*.c replication/server/*.c replication/server/resp/*.c
   replication/server/resp/commands/*.c replication/cli/*.c)
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "/(failover/machine|server/main_|cli/main\\.)[^/]*$")

@@ -9,7 +9,7 @@ complain() {
   bad=1
 }
 
-# Includes: folder -> what it may not use. The arrows: cli -> server -> failover -> node -> replication -> engine -> engine/store -> wal.
+# Includes: folder -> what it may not use. The arrows: cli -> server -> failover -> node, archive -> replication -> engine -> engine/store -> wal.
 check_includes() {
   local folder=$1 forbidden=$2 hits
   hits=$(grep -nE "^#include \"($forbidden)" "$folder"/*.[ch] 2>/dev/null)
@@ -19,7 +19,8 @@ check_includes wal/base "dabbawal|engine|replication|tests|wal/[a-z_]*\.h"
 check_includes wal "dabbawal|engine|replication|tests"
 check_includes engine/store "engine/([abd-z]|c[a-qs-z])[a-z_]*\.h|replication|tests" # the crew is everybody's
 check_includes engine "replication|tests"
-check_includes replication "replication/(node|failover|server|cli)|tests"
+check_includes replication "replication/(archive|node|failover|server|cli)|tests"
+check_includes replication/archive "replication/(failover|server|cli)|tests"
 check_includes replication/node "replication/(failover|server|cli)|tests"
 check_includes replication/failover "replication/(server|cli)|tests"
 check_includes replication/server "replication/cli|tests"
