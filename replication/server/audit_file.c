@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "dabbawal.h"
 #include "engine/identity.h"
 #include "replication/server/audit_read.h"
 #include "wal/base/bytes.h"
