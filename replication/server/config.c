@@ -502,6 +502,7 @@ void config_init(struct config *c, enum daemon_kind kind) {
   *c = (struct config){.log_level = DW_LOG_INFO,
                        .max_clients = 10000,
                        .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
+                       .audit_keep_bytes = 1u << 30,
                        .script_memory = RESP_SCRIPT_MEMORY};
   c->failover = (struct config_failover){.lease_ttl_ms = 5000,
                                          .renew_ms = 500,

@@ -42,6 +42,7 @@ struct config {
   uint32_t script_timeout_ms;
   uint64_t script_memory;
   uint64_t client_memory; /* 0: a quarter of the process' */
+  uint64_t audit_keep_bytes;
   uint32_t log_level; /* dw_log_level */
   bool help, version, auto_rejoin;
   struct buf warnings; /* lines of text, as errors below: what is taken, but perhaps not meant */

@@ -89,6 +89,7 @@ const struct option option_table[] = {
   {"config", NULL, OPTION_PATH, BOTH, 0, "FILE", "lines of `name = value`, names as here; flags win", "Process", FIELD(file), 0, 0, NULL},
   {"log-level", NULL, OPTION_WORD, BOTH, 0, "LEVEL", "the least that is logged", NULL, FIELD(log_level), 0, 0, level_words},
   {"log-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "instead of stderr; SIGHUP reopens it", NULL, FIELD(log_file), 0, 0, NULL},
+  {"audit-keep", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "of DIR/audit.log and the files before it; the oldest are removed. 0: all", NULL, FIELD(audit_keep_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"pid-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "written when ready, removed at the end", NULL, FIELD(pid_file), 0, 0, NULL},
   {"help", "h", OPTION_FLAG, BOTH, 0, NULL, "lists the options", NULL, FIELD(help), 0, 0, NULL},
   {"version", NULL, OPTION_FLAG, BOTH, 0, NULL, "says which version this is", NULL, FIELD(version), 0, 0, NULL},

@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "engine/identity.h"
+#include "replication/server/audit_writer.h"
 #include "replication/server/data_dir.h"
 #include "replication/failover/run.h"
 #include "replication/server/handover.h"
@@ -48,7 +49,8 @@ struct daemon {
   struct resp_server *resp;
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
-  char *audit_path, follow[FAILOVER_TEXT];
+  struct audit *audit;
+  char follow[FAILOVER_TEXT];
   int resp_bound; /* a socket that has --resp's port already; 0: none */
   char client_address[DW_ADDRESS_BYTES + 8];
   double started_s;
@@ -228,23 +230,15 @@ static uint32_t count_addresses(const char *list) {
   return n;
 }
 
-static char *in_data(const struct daemon *d, const char *name) {
-  size_t n = strlen(d->c.data) + strlen(name) + 2;
-  char *path = malloc(n);
-  if (path) snprintf(path, n, "%s/%s", d->c.data, name);
-  return path;
-}
-
 static int start_failover(struct daemon *d) {
   const struct config *c = &d->c;
   const struct config_failover *f = &c->failover;
   struct node_file node = {0};
   int found = node_file_load_beside(env_posix(), c->data, d->own.list,
                                     &node); /* what is wrong with it, opening the engine will say */
-  d->audit_path = in_data(d, "audit.log");
   struct failover_run_options o = {.url = c->coordinator,
                                    .cluster = c->cluster_name,
-                                   .audit_path = d->audit_path,
+                                   .audit = d->audit,
                                    .has_data = found != DW_NOT_FOUND,
                                    .own_epoch = node.own_epoch,
                                    .own_cluster = node.cluster_id,
@@ -269,8 +263,7 @@ static int start_failover(struct daemon *d) {
                                         .cooldown_ns = f->cooldown_ms * 1000000,
                                         .missed_renewals = f->missed_renewals,
                                         .max_per_hour = f->max_per_hour};
-  int rc = d->audit_path ? failover_run_start(&o, &d->failover) : dw_fail_nomem(0);
-  return rc;
+  return failover_run_start(&o, &d->failover);
 }
 
 /* Whether this node is primary is the lease's question, so the engine waits for an answer. */
@@ -301,6 +294,14 @@ static int open_engine(struct daemon *d) {
   say_failure(d, "%s: %s", dw_rc_name(rc), dw_last_error());
   if (rc == DW_IO && data_dir_is_wrong(d->c.data)) return EXIT_CONFIG;
   return rc == DW_IO && cannot_bind(d->c.listen) ? EXIT_BIND : daemon_exit_code(rc);
+}
+
+static int open_audit(struct daemon *d) {
+  struct engine_identity id;
+  engine_identity(d->engine, &id);
+  if (audit_writer_open(d->audit, d->c.data, id.node_id, d->c.audit_keep_bytes) == DW_OK) return EXIT_OK;
+  say_failure(d, "the audit log: %s", dw_last_error());
+  return EXIT_RUNTIME;
 }
 
 static int collect(void *arg, struct node_view *v) {
@@ -334,6 +335,7 @@ static int open_front_ends(struct daemon *d) {
                               .log = logger_engine,
                               .log_arg = d->log,
                               .failover = d->failover ? report_failover : NULL,
+                              .audit = d->audit,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -394,7 +396,7 @@ static int close_all(struct daemon *d, int code) {
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
   failover_run_free(d->failover);
-  free(d->audit_path);
+  audit_writer_end(d->audit);
   if (d->pid_written) unlink(d->c.pid_file);
   return code;
 }
@@ -411,8 +413,13 @@ static void finish_writes(struct daemon *d) {
 }
 
 static int run(struct daemon *d) {
+  if (audit_writer_start(logger_engine, d->log, &d->audit) != DW_OK) {
+    say_failure(d, "the audit log: %s", dw_last_error());
+    return EXIT_RUNTIME;
+  }
   int code = find_client_address(d);
   if (code == EXIT_OK) code = open_engine(d);
+  if (code == EXIT_OK) code = open_audit(d);
   if (code == EXIT_OK) code = open_front_ends(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);

@@ -27,6 +27,7 @@ struct resp_options {
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */
   void (*failover)(void *arg, struct failover_report *);
   void *failover_arg;
+  struct audit *audit; /* replication/audit.h; may be NULL */
 };
 
 #define RESP_METRICS_COMMANDS 192
