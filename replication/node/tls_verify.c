@@ -1,0 +1,213 @@
+/* Whether a certificate will do, and the sentence if not. OpenSSL follows the chain; who the holder is, and whether
+ * that is whom we want, is decided here. The rules stand in tls.h and replication/cert_name.h. */
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+
+#include "replication/node/tls_internal.h"
+#include "replication/text.h"
+#include "wal/base/status.h"
+
+/* ---- what a certificate says ---------------------------------------------------------------- */
+
+/* "" unless there is exactly one, and it is text that fits. */
+static void common_name(const X509_NAME *of, char name[CERT_NAME_BYTES]) {
+  unsigned char *text = NULL;
+  name[0] = 0;
+  const int at = openssl.X509_NAME_get_index_by_NID(of, NID_commonName, -1);
+  if (at < 0 || openssl.X509_NAME_get_index_by_NID(of, NID_commonName, at) >= 0) return;
+  const int n =
+      openssl.ASN1_STRING_to_UTF8(&text, openssl.X509_NAME_ENTRY_get_data(openssl.X509_NAME_get_entry(of, at)));
+  if (n > 0 && n < CERT_NAME_BYTES && text_is_utf8((char *)text, (size_t)n))
+    snprintf(name, CERT_NAME_BYTES, "%.*s", n, (char *)text);
+  openssl.CRYPTO_free(text, __FILE__, __LINE__);
+}
+
+/* False: it has a mark that is not valid, or two. */
+static bool read_mark(X509 *cert, struct cert_name *who) {
+  GENERAL_NAMES *names = openssl.X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+  const size_t scheme = strlen(CERT_MARK_SCHEME);
+  bool valid = true;
+  for (int i = 0; valid && i < openssl.OPENSSL_sk_num((OPENSSL_STACK *)names); i++) {
+    const GENERAL_NAME *name = openssl.OPENSSL_sk_value((OPENSSL_STACK *)names, i);
+    if (name->type != GEN_URI) continue;
+    const char *uri = (const char *)openssl.ASN1_STRING_get0_data(name->d.uniformResourceIdentifier);
+    const size_t n = (size_t)openssl.ASN1_STRING_length(name->d.uniformResourceIdentifier);
+    if (n >= scheme && strncasecmp(uri, CERT_MARK_SCHEME, scheme) == 0)
+      valid = who->kind == CERT_NONE && cert_mark_parse(uri, n, who);
+  }
+  openssl.GENERAL_NAMES_free(names);
+  return valid;
+}
+
+static bool good_for_both_ends(X509 *cert) {
+  return openssl.X509_check_purpose(cert, X509_PURPOSE_SSL_SERVER, 0) == 1 &&
+         openssl.X509_check_purpose(cert, X509_PURPOSE_SSL_CLIENT, 0) == 1;
+}
+
+static bool read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
+  *peer = (struct tls_peer){0};
+  const ASN1_INTEGER *serial = openssl.X509_get0_serialNumber(cert);
+  const unsigned char *digits = openssl.ASN1_STRING_get0_data(serial);
+  for (size_t i = 0; i < (size_t)openssl.ASN1_STRING_length(serial) && 2 * i + 2 < sizeof peer->serial; i++)
+    snprintf(peer->serial + 2 * i, 3, "%02X", digits[i]);
+  if (!read_mark(cert, &peer->who)) return false;
+  if (peer->who.kind != CERT_NONE) return true;
+  common_name(openssl.X509_get_subject_name(cert), peer->who.name);
+  peer->who.kind = cert_name_listed(nodes, peer->who.name) && good_for_both_ends(cert) ? CERT_NODE : CERT_CLIENT;
+  return true;
+}
+
+static int64_t seconds_of(const ASN1_TIME *t) {
+  struct tm tm;
+  return openssl.ASN1_TIME_to_tm(t, &tm) ? timegm(&tm) : 0;
+}
+
+static const char *date_of(const ASN1_TIME *t, char text[32]) {
+  struct tm tm;
+  return openssl.ASN1_TIME_to_tm(t, &tm) && strftime(text, 32, "%Y-%m-%d %H:%M UTC", &tm) ? text : "an unknown day";
+}
+
+/* ---- the chain ------------------------------------------------------------------------------ */
+
+/* An authority need not have a revocation list, and one that is out of date still counts: else a forgotten list would
+ * stop a cluster. */
+static int forgive_lists(int ok, X509_STORE_CTX *chain) {
+  const int error = openssl.X509_STORE_CTX_get_error(chain);
+  if (ok || (error != X509_V_ERR_UNABLE_TO_GET_CRL && error != X509_V_ERR_CRL_HAS_EXPIRED &&
+             error != X509_V_ERR_CRL_NOT_YET_VALID))
+    return ok;
+  openssl.X509_STORE_CTX_set_error(chain, X509_V_OK);
+  return 1;
+}
+
+static int say_why_not(X509_STORE_CTX *chain, const char *peer) {
+  const int error = openssl.X509_STORE_CTX_get_error(chain);
+  X509 *leaf = openssl.X509_STORE_CTX_get0_cert(chain), *at = openssl.X509_STORE_CTX_get_current_cert(chain);
+  const char *whose =
+      openssl.X509_STORE_CTX_get_error_depth(chain) ? "the authority behind the certificate" : "the certificate";
+  char text[CERT_NAME_BYTES];
+  if (!at) at = leaf;
+  switch (error) {
+  case X509_V_ERR_CERT_HAS_EXPIRED:
+    return dw_fail(DW_INVALID, "%s of %s expired on %s", whose, peer, date_of(openssl.X509_get0_notAfter(at), text));
+  case X509_V_ERR_CERT_NOT_YET_VALID:
+    return dw_fail(DW_INVALID, "%s of %s is not valid before %s: is a clock wrong?", whose, peer,
+                   date_of(openssl.X509_get0_notBefore(at), text));
+  case X509_V_ERR_CERT_REVOKED: return dw_fail(DW_INVALID, "%s of %s is revoked", whose, peer);
+  case X509_V_ERR_INVALID_PURPOSE:
+    return dw_fail(DW_INVALID, "%s of %s is not made for this end of a connection: see its key usage", whose, peer);
+  case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
+  case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+  case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+  case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+  case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
+  case X509_V_ERR_CERT_SIGNATURE_FAILURE:
+    common_name(openssl.X509_get_issuer_name(leaf), text);
+    return dw_fail(DW_INVALID, "the certificate of %s is signed by an authority that is not trusted here (\"%s\")",
+                   peer, text);
+  default:
+    return dw_fail(DW_INVALID, "%s of %s is refused: %s", whose, peer, openssl.X509_verify_cert_error_string(error));
+  }
+}
+
+static int follow_chain(X509_STORE_CTX *chain, unsigned long flags, const char *peer) {
+  /* A partial chain: who trusts one department's authority need not trust the company's. */
+  openssl.X509_STORE_CTX_set_flags(chain, flags | X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL |
+                                              X509_V_FLAG_PARTIAL_CHAIN);
+  openssl.X509_STORE_CTX_set_verify_cb(chain, forgive_lists);
+  return openssl.X509_verify_cert(chain) == 1 ? DW_OK : say_why_not(chain, peer);
+}
+
+/* ---- whom we want --------------------------------------------------------------------------- */
+
+static bool between_nodes(const struct tls_question *q) {
+  return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE;
+}
+
+static int check_cluster(const struct tls_question *q, const struct cert_name *who) {
+  if (!who->cluster[0] || strcmp(who->cluster, q->cluster) == 0) return DW_OK;
+  if (q->cluster[0])
+    return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, not for %s", q->peer, who->cluster,
+                   q->cluster);
+  if (q->role == TLS_TO_SERVER || (who->kind == CERT_NODE && cert_name_listed(q->nodes, who->name))) return DW_OK;
+  return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, and ours names none", q->peer, who->cluster);
+}
+
+static int check_node(const struct tls_question *q, const struct cert_name *who) {
+  const bool listed = cert_name_listed(q->nodes, who->name);
+  if (who->kind == CERT_NODE && (listed || !q->nodes)) return DW_OK;
+  if (who->kind == CERT_CLIENT && who->cluster[0])
+    return dw_fail(DW_INVALID, "the certificate of %s is that of the client \"%s\", not of a node", q->peer, who->name);
+  if (listed)
+    return dw_fail(DW_INVALID, "the certificate of %s is not a node's: that has to be good for servers and for clients",
+                   q->peer);
+  return dw_fail(DW_INVALID, "the certificate of %s is for \"%s\", which is not among the nodes (--tls-nodes)", q->peer,
+                 who->name);
+}
+
+static int check_host(const struct tls_question *q, X509 *cert, const struct cert_name *who) {
+  const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
+  int found = openssl.X509_check_ip_asc(cert, q->host, 0);
+  /* -2: it is no address. To OpenSSL a name that begins with a dot stands for all below it. */
+  if (found == -2 && q->host[0] != '.') found = openssl.X509_check_host(cert, q->host, 0, flags, NULL);
+  if (found == 1) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "the certificate of %s is for another name: it is that of \"%s\", and %s is not among its hosts",
+                 q->peer, who->name, q->host);
+}
+
+int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_peer *peer) {
+  X509 *cert = openssl.X509_STORE_CTX_get0_cert(chain);
+  const struct cert_name *who = &peer->who;
+  const bool readable = read_holder(cert, q->nodes, peer);
+  int rc = follow_chain(chain, 0, q->peer);
+  if (rc) { /* another cluster has another authority as a rule, and its name says more */
+    const struct dw_message why = dw_error_keep();
+    if (!readable || !q->cluster[0] || check_cluster(q, who) == DW_OK) return dw_fail_again(rc, &why);
+    return dw_fail(rc, "%s; it is for cluster %s, not for %s", why.text, who->cluster, q->cluster);
+  }
+  if (!readable)
+    rc = dw_fail(DW_INVALID, "the certificate of %s has a \"dabbawal:\" name that is not valid, or two", q->peer);
+  if (!rc) rc = check_cluster(q, who);
+  if (!rc && between_nodes(q)) rc = check_node(q, who);
+  if (!rc && q->host) rc = check_host(q, cert, who);
+  if (rc) openssl.X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED);
+  return rc;
+}
+
+/* Dates aside. *ends_s may be NULL. */
+static int verify_alone(SSL_CTX *ssl, X509 *cert, STACK_OF(X509) * others, const char *peer, int64_t *ends_s) {
+  X509_STORE_CTX *chain = openssl.X509_STORE_CTX_new();
+  int rc = chain && openssl.X509_STORE_CTX_init(chain, openssl.SSL_CTX_get_cert_store(ssl), cert, others)
+               ? follow_chain(chain, X509_V_FLAG_NO_CHECK_TIME, peer)
+               : dw_fail(DW_NO_MEMORY, "no memory to check the certificate of %s", peer);
+  const OPENSSL_STACK *found = rc || !ends_s ? NULL : (OPENSSL_STACK *)openssl.X509_STORE_CTX_get0_chain(chain);
+  for (int i = 0; found && i < openssl.OPENSSL_sk_num(found); i++) {
+    const int64_t ends = seconds_of(openssl.X509_get0_notAfter(openssl.OPENSSL_sk_value(found, i)));
+    if (ends < *ends_s) *ends_s = ends;
+  }
+  openssl.X509_STORE_CTX_free(chain);
+  openssl.ERR_clear_error();
+  return rc;
+}
+
+int tls_verify_again(SSL_CTX *now, SSL *ssl, const char *peer) {
+  X509 *cert = openssl.SSL_get0_peer_certificate(ssl);
+  return cert ? verify_alone(now, cert, openssl.SSL_get0_verified_chain(ssl), peer, NULL) : DW_OK;
+}
+
+int tls_verify_own(SSL_CTX *ssl, const char *nodes, struct cert_name *who, int64_t *ends_s) {
+  X509 *cert = openssl.SSL_CTX_get0_certificate(ssl);
+  STACK_OF(X509) *others = NULL;
+  struct tls_peer self;
+  *ends_s = INT64_MAX;
+  if (!cert) return DW_OK;
+  *ends_s = seconds_of(openssl.X509_get0_notAfter(cert));
+  if (!read_holder(cert, nodes, &self))
+    return dw_fail(DW_INVALID, "the certificate of this node has a \"dabbawal:\" name that is not valid, or two");
+  *who = self.who;
+  openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_GET_CHAIN_CERTS, 0, (void *)&others);
+  return verify_alone(ssl, cert, others, "this node", ends_s);
+}
