@@ -88,6 +88,7 @@ static int options_check(const dw_options *o) {
       {"token_ms", o->token_ms, 60000, 3650ull * 24 * 3600 * 1000},
       {"token_bytes", o->token_bytes, 0, 1ull << 50},
       {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED},
+      {"tls", (uint64_t)o->tls, DW_TLS_DEFAULT, DW_TLS_REQUIRED},
       {"max_bytes", o->max_bytes, 0, 1ull << 50},
       {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
   };
@@ -126,8 +127,9 @@ int options_copy(dw_options *dst, const dw_options *src) {
   if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
   int rc = options_check(&o);
   if (rc) return rc;
-  const char **strings[] = {&o.region, &o.listen,         &o.primary,         &o.repair_from,
-                            &o.peers,  &o.client_address, &o.max_bytes_prefix};
+  const char **strings[] = {&o.region,         &o.listen,           &o.primary,  &o.repair_from, &o.peers,
+                            &o.client_address, &o.max_bytes_prefix, &o.tls_dir,  &o.tls_cert,    &o.tls_key,
+                            &o.tls_ca,         &o.tls_crl,          &o.tls_nodes};
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
     rc = copy_string(strings[i]);
     if (rc) {
@@ -147,4 +149,6 @@ void options_free(dw_options *o) {
   free((char *)(uintptr_t)o->peers);
   free((char *)(uintptr_t)o->client_address);
   free((char *)(uintptr_t)o->max_bytes_prefix);
+  const char *const of_tls[] = {o->tls_dir, o->tls_cert, o->tls_key, o->tls_ca, o->tls_crl, o->tls_nodes};
+  for (size_t i = 0; i < sizeof of_tls / sizeof *of_tls; i++) free((char *)(uintptr_t)of_tls[i]);
 }

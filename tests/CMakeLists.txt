@@ -5,7 +5,7 @@ pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 file(GLOB SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
-  target_link_libraries(dw_test_support PRIVATE dw_flags)
+  target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
   set_source_files_properties(support/doc.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
 

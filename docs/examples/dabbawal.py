@@ -98,6 +98,15 @@ class Options(Structure):
         ("evict", c_int),
         ("max_bytes", c_uint64),
         ("max_bytes_prefix", c_char_p),
+        ("tls", c_int),
+        ("tls_dir", c_char_p),
+        ("tls_cert", c_char_p),
+        ("tls_key", c_char_p),
+        ("tls_ca", c_char_p),
+        ("tls_crl", c_char_p),
+        ("tls_nodes", c_char_p),
+        ("may_follow", c_void_p),
+        ("may_follow_arg", c_void_p),
     ]
 
 

@@ -178,6 +178,18 @@ typedef enum {
 } dw_evict;
 #define DW_MAX_PREFIX_BYTES 255u
 
+/* Whether links between nodes must have TLS. docs/tls.md */
+typedef enum {
+  DW_TLS_DEFAULT,  /* DW_TLS_REQUIRED if any file of TLS is named, else none. In a status: none */
+  DW_TLS_OPTIONAL, /* TLS with nodes that speak it, plain with anybody else: for changing over, it protects nothing */
+  DW_TLS_REQUIRED
+} dw_tls;
+
+/* May the holder of a client's certificate follow this node? Not 0: yes. Such a follower gets all data, and has no say: its
+ * acknowledgements count for no write, and it can't fence or be promised anything. Asked when it connects, and again each second while
+ * it stays. From the network thread: it must not wait, nor call the engine. */
+typedef int (*dw_may_follow_fn)(void *arg, const char *user);
+
 typedef enum { DW_LOG_DEBUG, DW_LOG_INFO, DW_LOG_WARN, DW_LOG_ERROR } dw_log_level;
 
 /* Receives one line without a newline. Lines come one at a time and in order, from a thread that does nothing else and holds
@@ -236,6 +248,14 @@ typedef struct {
   dw_evict evict;
   uint64_t max_bytes;
   const char *max_bytes_prefix; /* only keys that begin with it count and go; up to DW_MAX_PREFIX_BYTES; NULL: all */
+  /* TLS between nodes: both ends show certificates. Files are PEM, and are read again within a second when they change. Needs
+   * libssl.so.3, which is loaded only then (DW_UNSUPPORTED without it). docs/tls.md */
+  dw_tls tls;
+  const char *tls_dir;   /* has ca.crt, tls.crt, tls.key and perhaps ca.crl, as `dabbawal certs node` makes it; or name them: */
+  const char *tls_cert, *tls_key, *tls_ca, *tls_crl;
+  const char *tls_nodes; /* "NAME[,NAME...]": only certificates of these names are nodes; NULL: all that are made for nodes of this cluster */
+  dw_may_follow_fn may_follow; /* NULL: none but nodes */
+  void *may_follow_arg;
 } dw_options;
 
 #define DW_REGION_BYTES 32
@@ -336,6 +356,12 @@ typedef struct {
   uint64_t token_reach_ms; /* so old a token may be */
   uint64_t expired_keys, evicted_keys; /* deleted by this node as primary, since open */
   uint64_t measured_bytes;             /* of what counts for max_bytes, when this node last looked as primary */
+  dw_tls tls;               /* DW_TLS_DEFAULT: this node has no TLS, and the rest is 0 */
+  uint32_t tls_plain_links; /* links with other nodes that stand without it */
+  int64_t tls_days_left;    /* whole days until its certificate ends, or an authority behind it; negative: it has */
+  uint64_t tls_refused;     /* connections to `listen` that were turned away or ended, since open */
+  char tls_name[72];        /* in its certificate */
+  char tls_problem[256];    /* files that can't be taken, or why others will refuse its certificate; "" if none */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */

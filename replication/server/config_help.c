@@ -37,7 +37,7 @@ static void show_default(FILE *f, const struct config *c, const struct option *o
   } else {
     option_show(o, v, text, sizeof text);
   }
-  if (strcmp(o->name, "node-id") != 0 && strcmp(o->name, "max-staleness") != 0) fprintf(f, " [%s]", text);
+  if (text[0] && strcmp(o->name, "node-id") != 0 && strcmp(o->name, "max-staleness") != 0) fprintf(f, " [%s]", text);
 }
 
 void config_help(FILE *f, enum daemon_kind kind) {

@@ -21,6 +21,7 @@ static const struct option_word level_words[] = {
 static const struct option_word yes_words[] = {{"yes", 1}, {"no", 0}, {NULL, 0}};
 static const struct option_word evict_words[] = {
     {"deadline", DW_EVICT_DEADLINE}, {"unused", DW_EVICT_UNUSED}, {NULL, 0}};
+static const struct option_word tls_words[] = {{"optional", DW_TLS_OPTIONAL}, {"required", DW_TLS_REQUIRED}, {NULL, 0}};
 static const struct option_word loss_words[] = {{"stop", 0}, {"keep", 1}, {NULL, 0}};
 
 /* clang-format off */
@@ -69,6 +70,14 @@ const struct option option_table[] = {
 
   {"heartbeat", NULL, OPTION_TIME, BOTH, 0, "MS", "heartbeats and staleness probes between nodes", "Links between nodes", FIELD(engine.heartbeat_ms), 10, 60000, NULL},
   {"peer-timeout", NULL, OPTION_TIME, BOTH, 0, "MS", "a silent peer is disconnected", NULL, FIELD(engine.peer_timeout_ms), 20, 3600000, NULL},
+
+  {"tls-dir", NULL, OPTION_PATH, BOTH, 0, "DIR", "has ca.crt, tls.crt, tls.key and perhaps ca.crl, as `dabbawal certs node` makes it; read again when they change", "TLS", FIELD(engine.tls_dir), 0, 0, NULL},
+  {"tls", NULL, OPTION_WORD, BOTH, 0, "WHEN", "optional takes plain connections too, for changing over; required if not given and there are certificates", NULL, FIELD(engine.tls), 0, 0, tls_words},
+  {"tls-cert", NULL, OPTION_PATH, BOTH, 0, "FILE", "this node's certificate and those that lead to an authority, in place of tls.crt", NULL, FIELD(engine.tls_cert), 0, 0, NULL},
+  {"tls-key", NULL, OPTION_PATH, BOTH, 0, "FILE", "its key, in place of tls.key", NULL, FIELD(engine.tls_key), 0, 0, NULL},
+  {"tls-ca", NULL, OPTION_PATH, BOTH, 0, "FILE", "the authorities that are trusted, in place of ca.crt", NULL, FIELD(engine.tls_ca), 0, 0, NULL},
+  {"tls-crl", NULL, OPTION_PATH, BOTH, 0, "FILE", "their revocation lists, in place of ca.crl", NULL, FIELD(engine.tls_crl), 0, 0, NULL},
+  {"tls-nodes", NULL, OPTION_TEXT, BOTH, 0, "NAME,...", "only certificates of these names are nodes; needed where they do not say so themselves, as an existing authority's", NULL, FIELD(engine.tls_nodes), 0, 4200, NULL},
 
   {"peers", NULL, OPTION_ADDRESSES, BOTH, 0, "HOST:PORT,...", "all other nodes of the cluster, by their --listen: who is asked at a promotion. This one may be among them", "Failover", FIELD(peers), 0, 0, NULL},
   {"advertise", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "where other nodes reach --listen; --listen itself if not given", NULL, FIELD(advertise), 1, 0, NULL},
