@@ -237,6 +237,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# Certificates, what is closed, who did what: docs/security.md, docs/audit.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  foreach(part certs)
+    add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(security.${part} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # Scripts. An install needs every target built; sanitized libraries can't be linked by a plain cc.
 if(TARGET dabbawal_shared AND NOT DW_SANITIZE)
   add_test(NAME integration.install COMMAND ${PROJECT_SOURCE_DIR}/tests/install_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
