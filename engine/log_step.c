@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/writer.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 #include "wal/pack.h"
@@ -25,7 +26,7 @@ static bool same_need(const struct block_need *a, const struct block_need *b) {
 
 /* What older releases can't read is in the log only behind the step that all nodes agreed to. */
 static int refuse_newer(const dw_engine *e, const struct write_request *r) {
-  if (r->kind == BATCH_STEP || (r->kind == BATCH_PLAIN && !r->need.regions) || engine_format(e) >= BATCH_NEWER_BLOCK)
+  if (r->kind == BATCH_STEP || (r->kind == BATCH_PLAIN && !r->need.regions && !r->user) || engine_format(e) >= BATCH_NEWER_BLOCK)
     return DW_OK;
   return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
 }
@@ -73,8 +74,10 @@ int log_block(dw_engine *e, uint8_t *memory, size_t n, uint32_t commits, struct 
 
 static uint8_t *put_commit(uint8_t *p, const struct write_request *r) {
   const uint32_t body_bytes = r->body_bytes - r->ext_bytes;
-  *p++ = r->ext_bytes ? COMMIT_EXTENDED : 0;
-  if (r->ext_bytes) {
+  *p++ = r->ext_bytes || r->user ? COMMIT_EXTENDED : 0;
+  if (r->user) {
+    p = writer_put_extension(p, r->body, r->ext_bytes, r->user);
+  } else if (r->ext_bytes) {
     p += varint32_put(p, r->ext_bytes);
     memcpy(p, r->body, r->ext_bytes);
     p += r->ext_bytes;
@@ -88,7 +91,8 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   uint8_t small[1024], *memory = NULL, *payload = small;
   size_t bytes = 0, n = 0;
   const struct write_request *r = first;
-  for (uint32_t i = 0; i < commits; i++, r = r->next) bytes += r->body_bytes + COMMIT_HEAD_BYTES;
+  for (uint32_t i = 0; i < commits; i++, r = r->next) 
+    bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITER_ITEM_BYTES : 0);
   if (bytes > sizeof small) {
     if (!(memory = malloc(WAL_TAKE_BYTES(bytes)))) return dw_fail_nomem(bytes);
     large_pages(memory, bytes);
@@ -97,7 +101,7 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   r = first;
   bool newer = false;
   for (uint32_t i = 0; i < commits; i++, r = r->next) {
-    newer |= r->kind != BATCH_PLAIN;
+    newer |= r->kind != BATCH_PLAIN || r->user;
     n = (size_t)(put_commit(payload + n, r) - payload);
   }
   const struct block_header like = {.kind = BLOCK_COMMITS, .commit_count = commits};

@@ -20,6 +20,7 @@ struct write_request {
   uint32_t body_bytes, ops;
   uint32_t ext_bytes;   /* so many of the body's are before the operations */
   enum batch_kind kind;
+  uint32_t user;        /* writer.h; 0: nobody */
   struct wal_block *built; /* large: its block, until the log leader takes that over; or NULL */
   struct block_need need;
   uint64_t timeout_ns, deadline_ns;

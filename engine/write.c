@@ -13,6 +13,7 @@
 #include "engine/batch_newer.h"
 #include "engine/internal.h"
 #include "engine/plan.h"
+#include "engine/writer.h"
 #include "wal/base/status.h"
 
 /* Resolves defaults. */
@@ -220,6 +221,10 @@ static void serve(dw_engine *e, struct write_request *r) {
   }
 }
 
+uint32_t write_user(dw_engine *e) {
+  return writer_of_thread && engine_format(e) >= BATCH_NEWER_BLOCK ? writer_of_thread : 0;
+}
+
 /* A large one, before it is queued; not for nothing, if it would be refused. */
 static int prepare_large(dw_engine *e, struct write_request *r) {
   pthread_mutex_lock(&e->mu);
@@ -240,6 +245,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .ops = b->ops,
                             .ext_bytes = b->ext_bytes,
                             .kind = b->kind,
+                            .user = write_user(e),
                             .decide = x ? x->decide : NULL,
                             .plan = x ? x->arg : NULL};
   rc = need_from_options(e, wo, &r.need, &r.timeout_ns);
@@ -262,7 +268,9 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   stir(e);
   if (r.need.durability != DW_DURABILITY_DISK) hold_cancel(&e->writers.hold);
   if (answered_soon(&r)) gather(e, &r);
+  const uint32_t user = writer_act_for(0); /* what it starts while it serves others is not his */
   serve(e, &r);
+  writer_act_for(user);
   if (r.built) wal_block_unref(r.built);
   rc = r.rc;
   if (rc && r.error[0]) dw_fail(rc, "%s", r.error);
@@ -371,6 +379,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .ops = b->ops,
                               .ext_bytes = b->ext_bytes,
                               .kind = b->kind,
+                              .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,
                               .timeout_ns = timeout_ns,

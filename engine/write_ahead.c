@@ -48,7 +48,8 @@ static void build_newer(dw_engine *e, dw_batch *b) {
                                   .body_bytes = (uint32_t)b->body.len,
                                   .ops = b->ops,
                                   .ext_bytes = b->ext_bytes,
-                                  .kind = b->kind};
+                                  .kind = b->kind,
+ .user = write_user(e)};
   if (log_build(e, &r, 1, &b->built)) return;
   free(b->body.data);
   b->body.data = NULL;
@@ -61,7 +62,7 @@ void engine_write_ahead(dw_engine *e, dw_batch *b) {
   uint8_t head[COMMIT_HEAD_BYTES];
   if (b->body.len < WRITE_AHEAD_BYTES || b->built) return;
   if (batch_fit_own(b, atomic_load(&e->value_tag))) return; /* whoever writes it says why */
-  if (b->kind != BATCH_PLAIN) {
+  if (b->kind != BATCH_PLAIN || write_user(e)) {
     build_newer(e, b);
     return;
   }

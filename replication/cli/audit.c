@@ -1,23 +1,190 @@
-/* `dabbawal audit verify`. */
+/* `dabbawal audit verify`: one file by itself, or a data directory's files against the anchors that the nodes have. */
+#include <cjson/cJSON.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <time.h>
 
-#include "replication/cli/cli.h"
+#include "engine/identity.h"
+#include "replication/cli/access.h"
+#include "replication/server/audit_anchors.h"
+#include "replication/server/audit_check.h"
 #include "replication/server/audit_read.h"
 #include "replication/server/config.h"
+#include "replication/server/resp/call.h"
+#include "replication/text.h"
+#include "wal/base/status.h"
 
-int cli_audit(int argc, char **argv) {
-  const char *rest[2];
-  size_t n;
+#define TIMEOUT_MS 10000u
+#define MOST_PAGES 2000u /* of one node: two centuries of hours */
+
+typedef unsigned long long ull;
+
+struct gathered {
+  struct node_file node;
+  struct buf anchors; /* struct anchor */
+  uint64_t foreign;   /* of another directory that had this node's id */
+  unsigned answered, silent; /* other nodes */
+  size_t from_others;        /* anchors */
+};
+
+/* ---- anchors -------------------------------------------------------------------------------------------- */
+
+static int take_row(struct gathered *g, const uint8_t row[ANCHOR_ROW_BYTES]) {
+  struct anchor a;
+  uint32_t hour;
+  if (!anchor_row_decode(row, &a, &hour) || a.node_id != g->node.node_id)
+    return dw_fail(DW_UNSUPPORTED, "an anchor can't be read: a newer release has written it");
+  if (a.directory == get_u64(g->node.incarnation.b)) return buf_append(&g->anchors, &a, sizeof a);
+  g->foreign++;
+  return DW_OK;
+}
+
+static int ask_own_store(struct gathered *g, const char *dir) {
+  uint8_t cursor[ANCHOR_CURSOR_BYTES] = {0};
+  struct buf rows = {0};
+  dw_engine *e = NULL;
+  int rc = dw_open_read_only(dir, NULL, &e);
+  for (bool more = true; rc == DW_OK && more;) rc = anchor_rows(e, g->node.node_id, cursor, &rows, &more);
+  for (size_t at = 0; rc == DW_OK && at < rows.len; at += ANCHOR_ROW_BYTES) rc = take_row(g, rows.data + at);
+  const struct dw_message why = dw_error_keep();
+  if (e) (void)dw_close(e);
+  buf_free(&rows);
+  return dw_fail_again(rc, &why);
+}
+
+/* `cursor` gets the first line. */
+static int take_page(struct gathered *g, const struct buf *text, char cursor[2 * ANCHOR_CURSOR_BYTES + 1]) {
+  uint8_t row[ANCHOR_ROW_BYTES];
+  const char *at = (const char *)text->data, *feed = text->len ? memchr(at, '\n', text->len) : NULL;
+  bool good = feed && (feed == at || audit_unhex(at, (size_t)(feed - at), row, ANCHOR_CURSOR_BYTES));
+  int rc = DW_OK;
+  if (good) snprintf(cursor, 2 * ANCHOR_CURSOR_BYTES + 1, "%.*s", (int)(feed - at), at);
+  for (size_t i = good ? (size_t)(feed - at) + 1 : 0; good && rc == DW_OK && i < text->len; i += 2 * sizeof row + 1) {
+    good = text->len - i > 2 * sizeof row && audit_unhex(at + i, 2 * sizeof row, row, sizeof row);
+    if (good) rc = take_row(g, row);
+  }
+  return good ? rc : dw_fail(DW_CORRUPT, "its answer is none to DW.ANCHORS");
+}
+
+static void ask_node(struct gathered *g, const char *address) {
+  char cursor[2 * ANCHOR_CURSOR_BYTES + 1] = "", words[80], kind;
+  const size_t before = g->anchors.len;
+  unsigned pages = 0;
+  int rc;
+  do {
+    struct buf text = {0};
+    snprintf(words, sizeof words, "DW.ANCHORS %llu%s%s", (ull)g->node.node_id, cursor[0] ? " " : "", cursor);
+    rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
+    if (rc == DW_OK) rc = take_page(g, &text, cursor);
+    if (rc == DW_OK && ++pages > MOST_PAGES) rc = dw_fail(DW_CORRUPT, "its anchors have no end");
+    buf_free(&text);
+  } while (rc == DW_OK && cursor[0]);
+  if (rc) cli_wrong("audit", "not checked against %s: %s", address, dw_last_error());
+  ++*(rc ? &g->silent : &g->answered);
+  g->from_others += (g->anchors.len - before) / sizeof(struct anchor);
+}
+
+static bool ask_named(struct gathered *g, const char *list) {
+  for (size_t n; *list; list += n + (list[n] == ',')) {
+    char *text = strndup(list, n = strcspn(list, ",")), *address = text ? cli_node(text) : NULL;
+    if (address) ask_node(g, address);
+    free(text);
+    free(address);
+    if (!address) return cli_wrong("audit", "--with: %s", dw_last_error());
+  }
+  return true;
+}
+
+static const char *text_of(const cJSON *o, const char *name) {
+  const char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
+  return s ? s : "";
+}
+
+/* Those that the directory's daemon knows, if it runs. */
+static void ask_members(struct gathered *g, const char *dir) {
+  struct buf json = {0};
+  char kind, *local = cli_node(dir);
+  const cJSON *one;
+  if (local && resp_call(local, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK) json.len = 0;
+  cJSON *status = json.len ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
+  cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(status, "members")) {
+    const char *at = text_of(one, "client_address");
+    if (*at && strcmp(text_of(one, "node_id"), text_of(status, "node_id")) != 0) ask_node(g, at);
+  }
+  cJSON_Delete(status);
+  buf_free(&json);
+  free(local);
+}
+
+/* ---- verifying ------------------------------------------------------------------------------------------ */
+
+static void say_finding(void *arg, const char *sentence) {
+  cli_wrong("audit", "%s: %s", (const char *)arg, sentence);
+}
+
+static void say_sound(const struct audit_check *c, const struct gathered *g) {
+  char sha[AUDIT_SHA_HEX];
+  audit_hex(c->sha, sizeof c->sha, sha);
+  printf("sound: %llu lines in %llu files, %llu torn by crashes, last sha256 %s\n", (ull)c->lines, (ull)c->files,
+         (ull)c->torn, sha);
+  if (c->first_file > 1)
+    printf("it begins with file %llu; %llu anchors are of files before that, and were not checked\n",
+           (ull)c->first_file, (ull)c->too_old);
+  if (g->foreign) printf("the cluster also has anchors of another directory that had this node's id\n");
+  if (!c->agreed)
+    printf("NOT ANCHORED: a tail that was cut would not show. Only a cluster that has users has anchors\n");
+  else
+    printf("%llu anchors agree, from its own store and %u other nodes; the last %llu lines have none yet\n",
+           (ull)c->agreed, g->from_others ? g->answered : 0, (ull)c->unanchored);
+  if (c->agreed && !g->answered && !g->silent) printf("no other node was asked: --with names them\n");
+}
+
+static int verify_dir(const char *dir, const char *with, uint64_t from) {
+  struct gathered g = {0};
+  if (node_file_load(env_posix(), dir, &g.node) != DW_OK)
+    return cli_fail("audit", EXIT_CONFIG, "%s is no data directory: %s", dir, dw_last_error());
+  if (with && !ask_named(&g, with)) return buf_free(&g.anchors), EXIT_CONFIG;
+  if (!with) ask_members(&g, dir);
+  if (ask_own_store(&g, dir) != DW_OK) {
+    cli_wrong("audit", "not checked against its own store: %s", dw_last_error());
+    g.silent += !g.answered;
+  }
+  struct audit_check c = {.anchors = (struct anchor *)g.anchors.data,
+                          .anchor_count = g.anchors.len / sizeof(struct anchor),
+                          .from = from,
+                          .found = say_finding,
+                          .arg = (void *)dir};
+  const int rc = audit_check_dir(dir, &c);
+  if (rc == DW_OK && !c.findings) say_sound(&c, &g);
+  buf_free(&g.anchors);
+  if (rc) return cli_fail("audit", EXIT_RUNTIME, "%s", dw_last_error());
+  return c.findings ? EXIT_BAD_DATA : g.silent ? EXIT_RUNTIME : EXIT_OK;
+}
+
+static int verify_file(const char *path) {
   struct audit_chain s;
   char hex[33];
-  if (!cli_arguments("audit", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
-  if (strcmp(rest[0], "verify") != 0)
-    return cli_fail("audit", EXIT_CONFIG, "unknown command '%.100s': verify", rest[0]);
-  int rc = audit_verify(rest[1], &s);
+  const int rc = audit_verify(path, &s);
   if (rc) return cli_fail("audit", rc == DW_CORRUPT ? EXIT_BAD_DATA : EXIT_RUNTIME, "%s", dw_last_error());
   hash128_hex(&s.hash, hex);
-  printf("sound: %llu lines, %llu torn by crashes, last hash %s\n", (unsigned long long)s.seq,
-         (unsigned long long)s.torn, hex);
+  printf("sound: %llu lines, %llu torn by crashes, last hash %s\n", (ull)s.seq, (ull)s.torn, hex);
   return EXIT_OK;
+}
+
+int cli_audit(int argc, char **argv) {
+  const char *rest[2], *with = NULL, *from = NULL;
+  const struct cli_option options[] = {{"--with", &with, NULL}, {"--from", &from, NULL}};
+  size_t n;
+  uint64_t file = 1;
+  struct stat st;
+  if (!cli_arguments("audit", argc, argv, options, 2, rest, 2, 2, &n)) return EXIT_CONFIG;
+  if (strcmp(rest[0], "verify") != 0)
+    return cli_fail("audit", EXIT_CONFIG, "unknown command '%.100s': verify", rest[0]);
+  if (from && !parse_number(from, 1, UINT32_MAX, &file))
+    return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not the number of a file", from);
+  if (stat(rest[1], &st) == 0 && S_ISDIR(st.st_mode)) return verify_dir(rest[1], with, file);
+  if (with || from) return cli_fail("audit", EXIT_CONFIG, "--with and --from take a data directory, not a file");
+  return verify_file(rest[1]);
 }

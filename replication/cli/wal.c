@@ -12,10 +12,12 @@
 #include "engine/format_key.h"
 #include "engine/identity.h"
 #include "engine/value.h"
+#include "engine/writer.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
 #include "replication/server/daemon.h"
+#include "replication/server/users/users.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
 
@@ -63,7 +65,15 @@ static int find_log(const char *dir, char **out) {
 
 /* ---- dump -------------------------------------------------------------------------------------- */
 
+/* For --who. */
+struct writers {
+  dw_engine *e; /* NULL: there are ids alone */
+  uint32_t id;  /* the last one that was looked up */
+  char name[USER_NAME_BYTES];
+};
+
 struct dump {
+  struct writers *who; /* NULL: not asked for */
   bool values; /* keys and values whole */
   dw_lsn from;
   uint64_t tag; /* what values with a header begin with */
@@ -139,8 +149,17 @@ static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t t
   if (newer_is_flush(op)) fputs(" (all keys)", stdout);
 }
 
-static int print_commits(dw_lsn from, bool whole, uint64_t *tag, const struct block_header *h, const uint8_t *raw,
-                         size_t n) {
+static void print_writer(struct writers *w, uint32_t id) {
+  if (id && id != w->id && (!w->e || users_name_of(w->e, id, w->name) != DW_OK)) w->name[0] = 0;
+  if (id) w->id = id;
+  if (!id)
+    fputs(" by nobody", stdout);
+  else
+    printf(" by user %u%s", id, w->name[0] ? " " : "");
+  if (id && w->name[0]) cli_print_bytes((const uint8_t *)w->name, strlen(w->name), true);
+}
+
+static int print_commits(struct dump *d, const struct block_header *h, const uint8_t *raw, size_t n) {
   size_t off = 0;
   struct wal_commit c;
   int rc;
@@ -149,13 +168,14 @@ static int print_commits(dw_lsn from, bool whole, uint64_t *tag, const struct bl
     struct wal_op op;
     struct added_walk sums;
     int64_t added;
-    if (lsn < from) continue;
+    if (lsn < d->from) continue;
     added_walk_begin(&sums, &c);
     const bool swept = cli_swept(&c);
     for (uint32_t i = 0; (rc = body_next_op(c.body, c.body_bytes, &at, &op)) == DW_OK; i++) {
-      if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, tag);
-      print_op(whole, lsn, &op, *tag);
+      if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &d->tag);
+      print_op(d->values, lsn, &op, d->tag);
       if (added_walk_has(&sums, i, &added)) printf(" (%+lld)", (long long)added);
+      if (d->who) print_writer(d->who, writer_of_commit(&c));
       puts(swept && ns_is_database(op.key[0]) ? " (expired or evicted)" : "");
     }
     if (rc != DW_NOT_FOUND) return rc;
@@ -183,53 +203,65 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
          h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
 }
 
-int cli_dump_block(const char *path, uint64_t off, const struct wal_block *b, dw_lsn from, bool values,
-                   struct buf *scratch, uint64_t *tag) {
+static int dump_block(struct dump *d, const char *path, uint64_t off, const struct wal_block *b, struct buf *scratch) {
   const uint8_t *raw;
   size_t n;
   print_block(path, off, b);
   if (b->h.kind != BLOCK_COMMITS) return DW_OK;
   int rc = wal_block_raw(b, scratch, &raw, &n);
-  return rc ? rc : print_commits(from, values, tag, &b->h, raw, n);
+  return rc ? rc : print_commits(d, &b->h, raw, n);
+}
+
+int cli_dump_block(const char *path, uint64_t off, const struct wal_block *b, dw_lsn from, bool values,
+                   struct buf *scratch, uint64_t *tag) {
+  struct dump d = {.values = values, .from = from, .tag = *tag};
+  const int rc = dump_block(&d, path, off, b, scratch);
+  *tag = d.tag;
+  return rc;
 }
 
 static int on_block(void *arg, const char *path, uint64_t off, const struct wal_block *b) {
   struct dump *d = arg;
-  d->rc = cli_dump_block(path, off, b, d->from, d->values, &d->scratch, &d->tag);
+  d->rc = dump_block(d, path, off, b, &d->scratch);
   return d->rc || ferror(stdout); /* a closed pipe ends the walk */
 }
 
 /* ---- commands ---------------------------------------------------------------------------------- */
 
-static int dump(const char *dir, const char *log, dw_lsn from, bool values) {
-  struct dump d = {.values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
+static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool who) {
+  struct writers writers = {0};
+  if (who && dw_open_read_only(dir, NULL, &writers.e) != DW_OK)
+    cli_wrong("wal dump", "writers are shown without their names, which are in the store: %s", dw_last_error());
+  struct dump d = {.who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
   struct wal_inspect how = {.on_block = on_block, .arg = &d, .from = from};
   struct wal_inspect_report r = {0};
   int rc = wal_inspect(env_posix(), log, &how, &r);
+  const struct dw_message why = dw_error_keep();
   buf_free(&d.scratch);
-  return d.rc ? d.rc : rc;
+  if (writers.e) (void)dw_close(writers.e);
+  return dw_fail_again(d.rc ? d.rc : rc, &why);
 }
 
 int cli_wal(int argc, char **argv) {
   static const char *const commands[] = {"verify", "dump", "repair"};
   const char *rest[2], *from = NULL, *ask = NULL;
-  bool values = false;
+  bool values = false, who = false;
   const struct cli_option options[] = {
-      {"--from", &from, NULL}, {"--values", NULL, &values}, {"--repair-from", &ask, NULL}};
+      {"--from", &from, NULL}, {"--values", NULL, &values}, {"--who", NULL, &who}, {"--repair-from", &ask, NULL}};
   size_t n, which = 0;
   uint64_t lsn = 0;
-  if (!cli_arguments("wal", argc, argv, options, 3, rest, 2, 2, &n)) return EXIT_CONFIG;
+  if (!cli_arguments("wal", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
   while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
   bool is_verify = which == 0, is_dump = which == 1, is_repair = which == 2;
   if (which == 3) return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': verify, dump or repair", rest[0]);
-  if ((values && !is_dump) || (from && is_verify) || (ask && !is_verify))
+  if (((values || who) && !is_dump) || (from && is_verify) || (ask && !is_verify))
     return cli_fail("wal", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal --help", rest[0]);
   if (is_dump && from && !parse_number(from, 1, UINT64_MAX, &lsn))
     return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
   if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");
   char *log = NULL;
   int rc = find_log(rest[1], &log);
-  if (rc == DW_OK && is_dump) rc = dump(rest[1], log, lsn, values);
+  if (rc == DW_OK && is_dump) rc = dump(rest[1], log, lsn, values, who);
   if (rc == DW_OK && is_verify) rc = cli_wal_verify(log, ask);
   if (rc == DW_OK && is_repair) rc = cli_wal_repair(rest[1], log, from);
   free(log);

@@ -16,8 +16,9 @@ typedef unsigned long long ull;
 #define SHA_TAIL (sizeof SHA_KEY - 1 + 64 + 1)   /* ...hex" */
 #define HASH_TAIL (sizeof HASH_KEY - 1 + 32 + 2) /* ...hex"} */
 
-void audit_sha_hex(const uint8_t sha[AUDIT_SHA_BYTES], char out[AUDIT_SHA_HEX]) {
-  for (size_t i = 0; i < AUDIT_SHA_BYTES; i++) snprintf(out + 2 * i, 3, "%02x", sha[i]);
+void audit_hex(const uint8_t *bytes, size_t n, char *out) {
+  for (size_t i = 0; i < 2 * n; i++) out[i] = "0123456789abcdef"[i % 2 ? bytes[i / 2] & 15 : bytes[i / 2] >> 4];
+  out[2 * n] = 0;
 }
 
 bool audit_unhex(const char *text, size_t have, uint8_t *out, size_t n) {
@@ -34,7 +35,7 @@ bool audit_unhex(const char *text, size_t have, uint8_t *out, size_t n) {
 /* Over the digits of the one before and the line's text, so that sha256sum can do the same. */
 static int next_sha(const uint8_t before[AUDIT_SHA_BYTES], const char *body, size_t n, uint8_t out[AUDIT_SHA_BYTES]) {
   char both[AUDIT_SHA_HEX + AUDIT_LINE_BYTES];
-  audit_sha_hex(before, both);
+  audit_hex(before, AUDIT_SHA_BYTES, both);
   memcpy(both + AUDIT_SHA_HEX - 1, body, n);
   if (EVP_Digest(both, AUDIT_SHA_HEX - 1 + n, out, NULL, EVP_sha256(), NULL)) return DW_OK;
   return dw_fail(DW_NO_MEMORY, "OpenSSL does not compute SHA-256");
@@ -111,7 +112,7 @@ static bool add_who(cJSON *o, const struct audit_entry *e) {
 
 static bool add_head(cJSON *o, const struct audit_head *h) {
   char after[AUDIT_SHA_HEX];
-  audit_sha_hex(h->after, after);
+  audit_hex(h->after, AUDIT_SHA_BYTES, after);
   return add_u64(o, "file", h->file) && add_u64(o, "kept_from", h->kept_from) && add_text(o, "after", after);
 }
 
@@ -131,7 +132,7 @@ int audit_line_make(struct audit_chain *c, uint64_t node_id, const struct audit_
   size_t n = strlen(line) - 1; /* without the brace that closes it */
   const int rc = next_sha(c->sha, line, n, sha);
   if (rc) return rc;
-  audit_sha_hex(sha, hex);
+  audit_hex(sha, AUDIT_SHA_BYTES, hex);
   n += (size_t)snprintf(line + n, AUDIT_LINE_BYTES - n, SHA_KEY "%s\"", hex);
   c->hash = hash128(line, n);
   hash128_hex(&c->hash, hex);

@@ -56,7 +56,7 @@ int audit_line_take(struct audit_chain *, const char *line, size_t n);
 /* May the file end here? DW_CORRUPT. */
 int audit_chain_ends(const struct audit_chain *);
 
-void audit_sha_hex(const uint8_t sha[AUDIT_SHA_BYTES], char out[AUDIT_SHA_HEX]);
+void audit_hex(const uint8_t *, size_t n, char *out); /* 2n digits and a terminator */
 /* Exactly 2n digits in lower case, of which `text` has `have` bytes. */
 bool audit_unhex(const char *text, size_t have, uint8_t *out, size_t n);
 

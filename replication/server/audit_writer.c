@@ -12,8 +12,9 @@
 #include "wal/base/thread.h"
 
 #define KINDS (AUDIT_REFUSAL + 1)
-#define GROUP 128u             /* lines for one sync */
+#define GROUP 1024u             /* lines for one sync */
 #define AGAIN_NS 1000000000ull /* after the disk has refused */
+#define REST_NS 200000000ull /* between two syncs */
 #define END_NS 5000000000ull
 
 struct waiting {
@@ -31,7 +32,9 @@ struct writer {
   void *log_arg;
   struct audit_file *file; /* set once; then the thread's */
   bool over, done;
-  uint64_t again_ns; /* not 0: the last write failed */
+  uint64_t again_ns; /* nothing is written before that */
+  char problem[300];
+  struct anchor reached;
   struct waiting *first, **end;
   struct {
     struct audit_tally tally;
@@ -67,10 +70,10 @@ static void enqueue(void *arg, const struct audit_entry *e) {
     return;
   }
   *item = (struct waiting){.entry = *e};
+  if (!w->first) pthread_cond_signal(&w->wake);
   *w->end = item;
   w->end = &item->next;
   w->of[e->kind].waiting++;
-  pthread_cond_signal(&w->wake);
 }
 
 static void record(struct audit *audit, const struct audit_event *event) {
@@ -122,9 +125,15 @@ static bool write_group(struct writer *w) {
   const char *trouble = audit_file_trouble(w->file);
   pthread_mutex_lock(&w->mu);
   if (trouble) say(w, DW_LOG_ERROR, "the audit log goes on in a new file: %s", trouble);
-  if (rc && !w->again_ns) say(w, DW_LOG_ERROR, "lines of the audit log wait in memory: %s", dw_last_error());
-  if (!rc && w->again_ns) say(w, DW_LOG_INFO, "the audit log is written again");
-  w->again_ns = rc ? now_ns() + AGAIN_NS : 0;
+  if (rc && !w->problem[0]) say(w, DW_LOG_ERROR, "lines of the audit log wait in memory: %s", dw_last_error());
+  if (!rc && w->problem[0]) say(w, DW_LOG_INFO, "the audit log is written again");
+  snprintf(w->problem, sizeof w->problem, "%.290s", rc ? dw_last_error() : "");
+  w->again_ns = rc ? now_ns() + AGAIN_NS : n < GROUP ? now_ns() + REST_NS : 0;
+  if (rc == DW_OK) {
+    const struct audit_chain *c = audit_file_chain(w->file);
+    w->reached = (struct anchor){.file = (uint32_t)c->head.file, .line = (uint32_t)c->seq};
+    memcpy(w->reached.sha, c->sha, sizeof c->sha);
+  }
   while (rc == DW_OK && n--) drop_first(w);
   return rc == DW_OK;
 }
@@ -187,6 +196,22 @@ int audit_writer_open(struct audit *audit, const char *dir, uint64_t node_id, ui
   pthread_cond_signal(&w->wake);
   pthread_mutex_unlock(&w->mu);
   return DW_OK;
+}
+
+bool audit_writer_reached(struct audit *audit, struct anchor *a) {
+  struct writer *w = (struct writer *)audit;
+  pthread_mutex_lock(&w->mu);
+  a->file = w->reached.file, a->line = w->reached.line;
+  memcpy(a->sha, w->reached.sha, sizeof a->sha);
+  pthread_mutex_unlock(&w->mu);
+  return a->line != 0;
+}
+
+void audit_writer_problem(struct audit *audit, char *out, size_t cap) {
+  struct writer *w = (struct writer *)audit;
+  pthread_mutex_lock(&w->mu);
+  snprintf(out, cap, "%s", w->problem);
+  pthread_mutex_unlock(&w->mu);
 }
 
 void audit_writer_end(struct audit *audit) {
