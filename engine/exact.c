@@ -201,7 +201,7 @@ int exact_hinted(struct exact_view *v, const uint8_t hint[2]) {
 /* Is this point one of our history? Where an epoch ends the next one's record says. */
 static bool in_history(struct exact_view *v, const dw_point *p) {
   dw_engine *e = v->e;
-  if (p->epoch == v->turn->epoch) return true;
+  if (p->epoch == v->turn->epoch) return p->lsn < v->lsn;
   pthread_mutex_lock(&e->mu);
   bool known = p->lsn == 0, ends = false;
   dw_lsn end = e->tenure.recovered_lsn;

@@ -99,6 +99,12 @@ START_TEST(a_point_of_another_history_is_taken_for_changed) {
   b = batch_of("k", "x");
   ck_assert_int_eq(dw_batch_if_unchanged(b, "k", 1, &at), DW_OK);
   ck_assert_int_eq(end(b), DW_CONFLICT);
+  ck_assert_int_eq(dw_get_at(e, NULL, "k", 1, &v, &at), DW_OK);
+  dw_value_release(&v);
+  at.lsn++; /* of the present epoch, and beyond its end */
+  b = batch_of("k", "x");
+  ck_assert_int_eq(dw_batch_if_unchanged(b, "k", 1, &at), DW_OK);
+  ck_assert_int_eq(end(b), DW_CONFLICT);
   at = (dw_point){at.epoch + 77, 1};
   b = batch_of("k", "x");
   ck_assert_int_eq(dw_batch_if_unchanged(b, "k", 1, &at), DW_OK);
