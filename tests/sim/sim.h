@@ -143,7 +143,7 @@ struct wreq {
   bool step, finish;  /* it is the step to format 2; without asking whether all can read it */
   bool has_put;
   bool lost; /* acknowledged, then lost by a primary that had not promised more and went on */
-  bool relied; /* it is committed, and somebody was refused because of it */
+  uint64_t relied; /* not 0: it is committed, and a primary of this epoch was the first to answer somebody by it */
   uint64_t sent;           /* number, in the order in which they were queued */
   struct sim_exact *exact; /* NULL: it asks for nothing */
   struct sim_adds *adds;   /* NULL: none */
@@ -199,6 +199,8 @@ struct begun {
 void epochs_begun(struct world *, struct sim_node *, struct rec *, uint32_t reason);
 const struct begun *epochs_find(const struct world *, uint64_t epoch);
 void epochs_acked(struct world *, struct sim_node *, struct wreq *); /* answered OK just now */
+void epochs_relied(struct world *, struct sim_node *, struct wreq *); /* an answer to somebody else stands on it */
+bool epochs_twice(const struct world *, uint64_t epoch);             /* two histories have an epoch of this number */
 /* This node's log gives up what is not before `to`. */
 void epochs_dropped(struct world *, struct sim_node *, struct rec *tail, const struct rec *to);
 void epochs_reopened(struct world *, struct sim_node *); /* a primary that goes on with what its disk has */

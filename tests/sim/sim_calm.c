@@ -45,7 +45,7 @@ static void lose_event(struct world *w, struct sim_node *none, void *arg) {
   bool stops = rng_percent(&w->r_hang, 50);
   bool quick = !l->put_ns && !l->answer_ns && w->plan.job_ns_max <= 20 * MS && w->plan.delay_ns_max <= 20 * MS;
   bool held = stops ? !quick : l->opt.max_per_hour && last->count >= l->opt.max_per_hour;
-  for (unsigned i = 0; i < w->plan.nodes; i++) held |= w->node[i].freeze_ns > w->now;
+  for (unsigned i = 0; i < w->plan.nodes; i++) held |= w->node[i].freeze_ns > w->now || w->node[i].damaged;
   (void)none, (void)arg;
   w->calm.waits = !held && lease_converged(w);
   if (!w->calm.waits) return;

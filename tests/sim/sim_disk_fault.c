@@ -284,17 +284,26 @@ bool disk_rot(struct sim_disk *d, char *what, size_t cap) {
   return true;
 }
 
+static bool undo(const struct damage *g, struct inode *i) {
+  const uint64_t at = g->sector * SECTOR, rest = i->old_size > at ? i->old_size - at : 0;
+  const size_t n = rest < SECTOR ? rest : SECTOR;
+  if (!n || i->flags[g->sector] || memcmp(i->now + at, g->is, n) != 0) return false;
+  memcpy(i->now + at, g->was, n);
+  memcpy(i->old + at, g->was, n);
+  return true;
+}
+
+/* A store that is opened anew is made of copies, with what had rotted. */
+static bool may_be_copy(const struct inode *i, const struct inode *of) {
+  return !i->is_dir && !i->is_log && !of->is_log && i->old_size == of->old_size;
+}
+
 bool disk_repair(struct sim_disk *d) {
   bool undone = false;
   for (size_t k = d->damage_n; k-- > 0;) {
-    struct damage *g = &d->damage[k];
-    struct inode *i = g->inode;
-    uint8_t *now = i->now + g->sector * SECTOR;
-    if (!i->flags[g->sector] && memcmp(now, g->is, SECTOR) == 0) {
-      memcpy(now, g->was, SECTOR);
-      memcpy(i->old + g->sector * SECTOR, g->was, SECTOR);
-      undone = true;
-    }
+    const struct damage *g = &d->damage[k];
+    for (struct inode *i = d->inodes; i; i = i->next)
+      if (i == g->inode || may_be_copy(i, g->inode)) undone |= undo(g, i);
   }
   drop_damage(d);
   return undone;

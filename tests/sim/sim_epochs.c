@@ -42,7 +42,7 @@ static bool guarded(const struct world *w, const struct wreq *q, uint32_t acks) 
   unsigned by = q->rec->kept | q->rec->away;
   for (unsigned i = 0; i < w->plan.nodes; i++) /* who has forgotten a promise lets in what it must not */
     if (w->node[i].forgot > q->rec->epoch) by &= ~(1u << i);
-  const bool all_there = !(q->rec->written & named & ~by);
+  const bool all_there = q->rec->need.acks >= acks && !(q->rec->written & named & ~by);
   unsigned have = 0;
   for (unsigned i = 0; i < w->plan.nodes; i++) have += (by & (all_there ? ~0u : named) & (1u << i)) != 0;
   return have >= acks + 1;
@@ -57,6 +57,7 @@ static bool handed_over(const struct world *w, const struct wreq *q, const struc
 
 static void must_have(struct world *w, struct sim_node *n, struct wreq *q, const struct begun *b) {
   if (q->rec && q->rec->epoch >= b->epoch) return;
+  if (q->state != WRITE_OK && q->relied > b->epoch) return; /* in doubt until a later epoch had committed it */
   bool promoted = b->reason == EPOCH_PROMOTED, sync = promoted && guarded(w, q, b->acks);
   q->lost |= promoted && !sync && guarded(w, q, w->plan.opt.acks) && !model_before(w, q->rec, b->rec);
   if (!sync && !handed_over(w, q, b)) return;
@@ -107,6 +108,18 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
 
 void epochs_acked(struct world *w, struct sim_node *n, struct wreq *q) {
   for (size_t i = 0; i < w->begun_n; i++) must_have(w, n, q, &w->begun[i]);
+}
+
+void epochs_relied(struct world *w, struct sim_node *n, struct wreq *q) {
+  if (q->relied) return;
+  q->relied = n->commit && n->commit->epoch ? n->commit->epoch : 1;
+  epochs_acked(w, n, q);
+}
+
+bool epochs_twice(const struct world *w, uint64_t epoch) {
+  unsigned times = 0;
+  for (size_t i = 0; i < w->begun_n; i++) times += w->begun[i].epoch == epoch;
+  return times > 1;
 }
 
 /* It joins somebody who has r, too, and from a checkpoint that ends before a hole in its own log: what the log has

@@ -118,7 +118,10 @@ void exactly_commit(struct world *w, struct sim_node *n, const struct rec *r, ui
                         q->id, lsn, k, c->key);
       continue;
     }
-    if (c->at && !model_before(w, c->at, r->parent))
+    const bool foreign = c->at && !model_before(w, c->at, r->parent);
+    /* A point is an epoch and an LSN: where a machine's snapshot has begun an epoch again, it names two places. */
+    if (foreign && c->point.lsn < lsn && epochs_twice(w, c->point.epoch)) continue;
+    if (foreign)
       world_violation(w, n, "conditions hold", "write %u has LSN %llu, k%02u was read at LSN %llu of another history",
                       q->id, lsn, c->key, (ull)c->at->last_lsn);
     const struct wreq *other = disturber(r, i, c);
@@ -139,9 +142,7 @@ void exactly_commit(struct world *w, struct sim_node *n, const struct rec *r, ui
 /* ---- answers ------------------------------------------------------------------------------------- */
 
 static void relies_on(struct world *w, struct sim_node *n, struct wreq *q) {
-  if (!q || q->relied) return;
-  q->relied = true;
-  epochs_acked(w, n, q);
+  if (q) epochs_relied(w, n, q);
 }
 
 /* Somewhere between the log's end when it was asked for and what is committed the condition has to be false. */

@@ -41,9 +41,7 @@ void token_commit(struct world *w, struct sim_node *n, const struct rec *r, uint
 }
 
 static void relies_on(struct world *w, struct sim_node *n, struct wreq *first, const struct rec *r) {
-  if (first->relied || first->rec != r) return; /* questions look all the same */
-  first->relied = true;
-  epochs_acked(w, n, first);
+  if (first->rec == r) epochs_relied(w, n, first); /* questions look all the same */
 }
 
 /* What stands under this LSN has the same name, and is what became of it. */
