@@ -9,6 +9,7 @@
 #include "wal/base/status.h"
 
 #define FILE_SCHEME "file://"
+#define S3_SCHEME "s3://"
 
 static bool begins(const char *text, const char *start) {
   return strncmp(text, start, strlen(start)) == 0;
@@ -30,7 +31,9 @@ int bucket_check_url(const char *url) {
   size_t n = strlen(url);
   if (n > BUCKET_URL_MAX) return dw_fail(DW_INVALID, "the URL of an archive has at most %d bytes", BUCKET_URL_MAX);
   if (!text_is_utf8(url, n)) return dw_fail(DW_INVALID, "the URL of an archive is UTF-8 without control characters");
-  if (!begins(url, FILE_SCHEME)) return dw_fail(DW_INVALID, "the URL of an archive is file:///DIR");
+  if (begins(url, S3_SCHEME)) return bucket_s3_check(url + strlen(S3_SCHEME));
+  if (!begins(url, FILE_SCHEME))
+    return dw_fail(DW_INVALID, "the URL of an archive is file:///DIR or s3://BUCKET/PREFIX");
   const char *path = url + strlen(FILE_SCHEME);
   if (path[0] != '/' || !path[strspn(path, "/")])
     return dw_fail(DW_INVALID, "file:// is followed by the absolute path of a folder, as in file:///mnt/archive");
@@ -43,7 +46,8 @@ int bucket_open(struct env *env, const char *url, struct bucket **out) {
   if (rc) return rc;
   size_t n = (size_t)snprintf(plain, sizeof plain, "%s", url);
   while (plain[n - 1] == '/') plain[--n] = 0;
-  rc = bucket_file_open(env, plain + strlen(FILE_SCHEME), out);
+  const char *place = strchr(plain, '/') + 2;
+  rc = begins(url, S3_SCHEME) ? bucket_s3_open(env, place, out) : bucket_file_open(env, place, out);
   if (rc == DW_OK) memcpy((*out)->url, plain, n + 1);
   return rc;
 }

@@ -51,7 +51,7 @@ typedef int bucket_visitor(void *arg, const struct bucket_entry *);
 struct bucket_ops {
   int (*begin)(struct bucket *); /* NULL: there is nothing to prepare */
   int (*put)(struct bucket *, const char *name, const void *data, size_t n);
-  /* Appends to `out` what the object has of [offset, offset + n); n > 0. */
+  /* Puts into `out`, which is empty, what the object has of [offset, offset + n); n > 0. */
   int (*get)(struct bucket *, const char *name, uint64_t offset, size_t n, struct buf *out);
   /* Returns the first result of `visit` that is not DW_OK, BUCKET_STOP included. */
   int (*list)(struct bucket *, const char *prefix, const char *after, bool folders, bucket_visitor *visit, void *arg);

@@ -8,5 +8,8 @@
 
 /* `place` is what follows the scheme, checked, without a slash at its end. They fill in `ops`, and zero the rest. */
 int bucket_file_open(struct env *, const char *place, struct bucket **out);
+int bucket_s3_open(struct env *, const char *place, struct bucket **out);
+
+int bucket_s3_check(const char *place); /* DW_INVALID */
 
 #endif

@@ -1,0 +1,44 @@
+/* What an S3 store answers, and AWS's files of settings. A page that is taken is in order and within its bounds; an
+ * error is printable; nothing in settings can end a header or lead a URL elsewhere. Nothing is dialled. */
+#include "fuzz/fuzz.h"
+#include "replication/archive/s3_reply.h"
+#include "replication/archive/s3_settings.h"
+#include "replication/text.h"
+#include "tests/support/mem_env.h"
+
+static char *variable(const char *name) {
+  return strcmp(name, "HOME") == 0 ? "home" : NULL;
+}
+
+static bool printable(const char *text) {
+  return text_is_utf8(text, strlen(text));
+}
+
+static void as_settings(const uint8_t *data, size_t size) {
+  static struct s3_settings s;
+  struct mem_env *files = mem_env_create();
+  mem_env_put(files, "home/.aws/config", data, size);
+  if (s3_settings_read(mem_env_env(files), variable, &s) == DW_OK) {
+    const struct s3_address a = s3_address(&s, s.region, "pay");
+    CHECK(s.keys.id[0] && s.keys.secret[0] && printable(s.keys.id) && printable(s.keys.token) && s.attempts >= 1);
+    CHECK(printable(a.host) && !strpbrk(a.host, " /@?#") && printable(a.path) && !strpbrk(a.path, " ?#"));
+  }
+  mem_env_destroy(files);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  struct s3_error error;
+  struct s3_page page;
+  const bool is_error = s3_error_read(data, size, &error);
+  CHECK(printable(error.code) && printable(error.message) && printable(error.region));
+  if (s3_page_read(data, size, &page) == DW_OK) {
+    CHECK(!is_error && (!page.next || page.next[0]));
+    for (size_t i = 0; i < page.count; i++) {
+      CHECK(page.entries[i].name[0] && strlen(page.entries[i].name) <= S3_KEY_MAX);
+      CHECK(i == 0 || strcmp(page.entries[i - 1].name, page.entries[i].name) <= 0);
+    }
+    s3_page_free(&page);
+  }
+  as_settings(data, size);
+  return 0;
+}

@@ -1,0 +1,262 @@
+/* s3:// against OpenStack Swift, and against a server that answers as stores do on bad days. */
+#include "replication/archive/bucket.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+#include "tests/support/s3_servers.h"
+#include "wal/base/status.h"
+
+#define ERROR(code) "\n\n<Error><Code>" code "</Code></Error>"
+#define STORED "200\nETag: \"e\"\n\n"
+#define KEY(name) "<Contents><Key>p/" name "</Key><Size>1</Size></Contents>"
+#define PAGE(keys, next)                                                                                               \
+  "200\n\n<ListBucketResult>" keys "<IsTruncated>true</IsTruncated><NextContinuationToken>" next                       \
+  "</NextContinuationToken></ListBucketResult>"
+#define LAST_PAGE(keys) "200\n\n<ListBucketResult>" keys "<IsTruncated>false</IsTruncated></ListBucketResult>"
+
+#define GIVES(call, code) ck_assert_msg((call) == (code), "%s", dw_error_keep().text)
+#define SAYS(words) ck_assert_msg(strstr(dw_error_keep().text, words) != NULL, "%s", dw_error_keep().text)
+
+static char home[64], listed[1024];
+static struct bucket *bucket;
+static struct buf got;
+static struct swift swift;
+static struct s3_mock mock;
+
+static void make_home(void) {
+  snprintf(home, sizeof home, "/tmp/dw-s3-XXXXXX");
+  ck_assert_ptr_nonnull(mkdtemp(home));
+}
+static void remove_home(void) {
+  (void)env_remove_tree(env_posix(), home);
+}
+
+static void close_bucket(void) {
+  bucket_close(bucket);
+  bucket = NULL;
+  buf_free(&got);
+}
+
+static int note(void *arg, const struct bucket_entry *e) {
+  size_t n = strlen(listed);
+  (void)arg;
+  snprintf(listed + n, sizeof listed - n, e->folder ? "%s " : "%s:%d ", e->name, (int)e->bytes);
+  return DW_OK;
+}
+
+static int list(const char *prefix, const char *after) {
+  listed[0] = 0;
+  return bucket_list(bucket, prefix, after, note, NULL);
+}
+
+static bool got_is(const char *text) {
+  return got.len == strlen(text) && (!got.len || memcmp(got.data, text, got.len) == 0);
+}
+
+/* ---- Swift ---- */
+
+static void start_swift(void) {
+  make_home();
+  swift_start(&swift, home);
+}
+
+static void stop_swift(void) {
+  swift_stop(&swift);
+  remove_home();
+}
+
+static void open_in_swift(struct env *env, const char *url) {
+  close_bucket();
+  s3_use_only(home, swift.port);
+  GIVES(bucket_open(env, url, &bucket), DW_OK);
+}
+
+START_TEST(objects_come_back_whole_and_in_parts_under_a_prefix_that_needs_encoding) {
+  static uint8_t large[3 << 20];
+  for (size_t i = 0; i < sizeof large; i++) large[i] = (uint8_t)(i * 7 / 5);
+  open_in_swift(env_posix(), "s3://archive/मुंबई a+b&c=100%/");
+  GIVES(bucket_begin(bucket), DW_OK);
+  GIVES(bucket_put(bucket, "c/large", large, sizeof large), DW_OK);
+  GIVES(bucket_put(bucket, "c/x=1", "0123456789", 10), DW_OK);
+  GIVES(bucket_put(bucket, "c/empty", NULL, 0), DW_OK);
+  GIVES(bucket_get(bucket, "c/large", BUCKET_OBJECT_MAX, &got), DW_OK);
+  ck_assert(got.len == sizeof large && memcmp(got.data, large, sizeof large) == 0);
+  GIVES(bucket_get(bucket, "c/x=1", 9, &got), DW_CORRUPT);
+  ck_assert(bucket_get_range(bucket, "c/x=1", 2, 3, &got) == DW_OK && got_is("234"));
+  ck_assert(bucket_get_range(bucket, "c/x=1", 7, 99, &got) == DW_OK && got_is("789"));
+  ck_assert(bucket_get_range(bucket, "c/x=1", 10, 1, &got) == DW_OK && got_is(""));
+  ck_assert(bucket_get(bucket, "c/empty", 10, &got) == DW_OK && got_is(""));
+  GIVES(bucket_delete(bucket, "c/large"), DW_OK);
+  GIVES(bucket_delete(bucket, "c/large"), DW_OK);
+  GIVES(bucket_get(bucket, "c/large", 10, &got), DW_NOT_FOUND);
+  GIVES(list("", NULL), DW_OK);
+  ck_assert_str_eq(listed, "c/empty:0 c/x=1:10 ");
+}
+
+START_TEST(listings_go_over_pages) {
+  static const char *const names[] = {"a/x", "a-b", "a0", "a/y/z", "b/c", "b/d", "c"};
+  open_in_swift(env_posix(), "s3://archive/list");
+  for (size_t i = 0; i < sizeof names / sizeof *names; i++) GIVES(bucket_put(bucket, names[i], "1234567", i), DW_OK);
+  GIVES(list("", NULL), DW_OK);
+  ck_assert_str_eq(listed, "a-b:1 a/x:0 a/y/z:3 a0:2 b/c:4 b/d:5 c:6 ");
+  GIVES(list("", "a/x"), DW_OK);
+  ck_assert_str_eq(listed, "a/y/z:3 a0:2 b/c:4 b/d:5 c:6 ");
+  GIVES(list("none/", NULL), DW_OK);
+  GIVES(bucket_list_folders(bucket, "", note, NULL), DW_OK);
+  ck_assert_str_eq(listed, "a-b:1 a/ a0:2 b/ c:6 ");
+}
+
+START_TEST(a_wrong_secret_and_a_missing_bucket_are_no_missing_object) {
+  open_in_swift(env_posix(), "s3://no-such-bucket");
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_IO);
+  SAYS("NoSuchBucket");
+  open_in_swift(env_posix(), "s3://archive");
+  setenv("AWS_SECRET_ACCESS_KEY", "another", 1);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_IO);
+  SAYS("SignatureDoesNotMatch");
+}
+
+static uint64_t an_hour_behind(struct env *env) {
+  (void)env;
+  return env_posix()->ops->wall_ns(env_posix()) - 3600000000000u;
+}
+
+START_TEST(a_wrong_clock_and_a_wrong_region_are_corrected) {
+  struct env_ops ops = *env_posix()->ops;
+  ops.wall_ns = an_hour_behind;
+  struct env late = {&ops};
+  open_in_swift(&late, "s3://archive/late");
+  setenv("AWS_REGION", "eu-west-1", 1);
+  setenv("AWS_MAX_ATTEMPTS", "1", 1);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+}
+
+/* ---- bad days ---- */
+
+static void stop_mock(void) {
+  if (!bucket) return;
+  close_bucket();
+  s3_mock_stop(&mock);
+}
+
+static void answers(const char *attempts, const char *const *replies) {
+  stop_mock();
+  s3_mock_start(&mock, replies);
+  s3_use_only(home, mock.port);
+  setenv("AWS_MAX_ATTEMPTS", attempts, 1);
+  GIVES(bucket_open(env_posix(), "s3://pay/p", &bucket), DW_OK);
+}
+#define ANSWERS(attempts, ...)                                                                                         \
+  do {                                                                                                                 \
+    static const char *const replies[] = {__VA_ARGS__, NULL};                                                          \
+    answers(#attempts, replies);                                                                                       \
+  } while (0)
+
+START_TEST(what_passes_is_tried_again) {
+  static const char *const passing[] = {"",
+                                        "503" ERROR("SlowDown"),
+                                        "500\n\n",
+                                        "429\n\n",
+                                        "400" ERROR("RequestTimeout"),
+                                        "200\nETag: \"e\"" ERROR("InternalError"),
+                                        "200\n\n<html>Welcome</html>",
+                                        "200\nETag: \"e\"\nContent-Length: 9\n\n<Err"};
+  static const char *replies[3] = {NULL, STORED};
+  replies[0] = passing[_i];
+  answers("2", replies);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  ck_assert_int_eq(mock.asked, 2);
+}
+
+START_TEST(attempts_end_and_refusals_are_final) {
+  ANSWERS(3, "503\n\n", "503\n\n", "503" ERROR("SlowDown"));
+  GIVES(bucket_delete(bucket, "a"), DW_IO);
+  SAYS("DELETE s3://pay/p/a: tried 3 times: 127.0.0.1:");
+  SAYS("answers 503 SlowDown");
+  ANSWERS(3, ("403" ERROR("AccessDenied")), "507\n\n", "404\n\n<html>Not here</html>", "302\nLocation: /elsewhere\n\n");
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_IO);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_NO_SPACE);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_IO);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_IO);
+  ck_assert_int_eq(mock.asked, 4);
+}
+
+START_TEST(only_the_part_that_was_asked_for_is_taken) {
+  ANSWERS(1, "206\nContent-Range: bytes 2-4/10\nContent-Length: 3\n\n2", "206\nContent-Range: bytes 0-2/10\n\n012",
+          "206\nContent-Range: bytes 2-3/10\n\n23", "200" ERROR("InternalError"), STORED "0123456789",
+          STORED "<Error></Error>");
+  for (int i = 0; i < 4; i++) GIVES(bucket_get_range(bucket, "a", 2, 3, &got), DW_IO);
+  ck_assert(bucket_get_range(bucket, "a", 2, 3, &got) == DW_OK && got_is("234"));
+  ck_assert(bucket_get(bucket, "a", 99, &got) == DW_OK && got_is("<Error></Error>"));
+}
+
+START_TEST(empty_and_broken_pages_do_not_end_a_listing) {
+  ANSWERS(2, PAGE("", "t+1="), "200\n\n", PAGE(KEY("") KEY("a"), "t2"), "200\n\n<ListBucketResult>" KEY("b"),
+          PAGE("", "t3"), LAST_PAGE(KEY("b") KEY("c/")));
+  GIVES(list("", NULL), DW_OK);
+  ck_assert_str_eq(listed, "a:1 b:1 ");
+  stop_mock();
+  ck_assert_ptr_nonnull(strstr(mock.heads[2], "GET /pay?continuation-token=t%2B1%3D&list-type=2&prefix=p%2F "));
+  ANSWERS(1, PAGE(KEY("a"), "t"), PAGE("", "t"), PAGE(KEY("b"), "t"), LAST_PAGE(KEY("a")));
+  GIVES(list("", NULL), DW_IO);
+  SAYS("do not come to an end");
+  GIVES(list("", NULL), DW_IO);
+  SAYS("out of order");
+}
+
+START_TEST(a_region_is_kept_once_it_is_told_and_the_endpoint_stays) {
+  ANSWERS(1, "301\nx-amz-bucket-region: eu-north-1" ERROR("PermanentRedirect"), STORED, STORED);
+  for (int i = 0; i < 2; i++) GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  stop_mock();
+  ck_assert(strstr(mock.heads[0], "/ap-south-1/s3/") && strstr(mock.heads[2], "/eu-north-1/s3/"));
+}
+
+START_TEST(new_keys_are_used_at_once_and_no_message_has_them) {
+  ANSWERS(1, "400\n\n<Error><Code>ExpiredToken</Code><Message>old-token is over</Message></Error>", STORED);
+  setenv("AWS_SESSION_TOKEN", "old-token", 1);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_IO);
+  SAYS("ExpiredToken");
+  ck_assert_ptr_null(strstr(dw_error_keep().text, "old-token"));
+  setenv("AWS_SESSION_TOKEN", "new-token", 1);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  stop_mock();
+  ck_assert(strstr(mock.heads[1], "x-amz-security-token: new-token\r") &&
+            strstr(mock.heads[1], ";x-amz-security-token,"));
+  ck_assert(strstr(mock.heads[1], "content-md5: xMpCOKC5I4INzFCab3WEmw==\r") && !strstr(mock.heads[1], "testing"));
+}
+
+static void *cancel_when_asked(void *arg) {
+  while (!mock.asked) poll(NULL, 0, 1);
+  bucket_cancel(arg);
+  return NULL;
+}
+
+START_TEST(another_thread_ends_a_request_that_hangs) {
+  pthread_t other;
+  ANSWERS(100, S3_MOCK_SILENT);
+  ck_assert_int_eq(pthread_create(&other, NULL, cancel_when_asked, bucket), 0);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_CLOSED);
+  pthread_join(other, NULL);
+}
+
+int main(void) {
+  Suite *s = suite_create("s3");
+  TCase *real = tcase_create("swift"), *bad = tcase_create("bad days");
+  tcase_add_unchecked_fixture(real, start_swift, stop_swift);
+  tcase_add_checked_fixture(real, NULL, close_bucket);
+  tcase_add_test(real, objects_come_back_whole_and_in_parts_under_a_prefix_that_needs_encoding);
+  tcase_add_test(real, listings_go_over_pages);
+  tcase_add_test(real, a_wrong_secret_and_a_missing_bucket_are_no_missing_object);
+  tcase_add_test(real, a_wrong_clock_and_a_wrong_region_are_corrected);
+  if (BULKY_TESTS) suite_add_tcase(s, real); /* one thread */
+  tcase_add_unchecked_fixture(bad, make_home, remove_home);
+  tcase_add_checked_fixture(bad, NULL, stop_mock);
+  tcase_add_loop_test(bad, what_passes_is_tried_again, 0, 8);
+  tcase_add_test(bad, attempts_end_and_refusals_are_final);
+  tcase_add_test(bad, only_the_part_that_was_asked_for_is_taken);
+  tcase_add_test(bad, empty_and_broken_pages_do_not_end_a_listing);
+  tcase_add_test(bad, a_region_is_kept_once_it_is_told_and_the_endpoint_stays);
+  tcase_add_test(bad, new_keys_are_used_at_once_and_no_message_has_them);
+  tcase_add_test(bad, another_thread_ends_a_request_that_hangs);
+  suite_add_tcase(s, bad);
+  return check_main(s);
+}

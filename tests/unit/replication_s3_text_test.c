@@ -1,0 +1,163 @@
+/* The parts of the S3 client that talk to nobody: signatures, settings, replies. */
+#include <stdio.h>
+
+#include "replication/archive/s3_reply.h"
+#include "replication/archive/s3_sign.h"
+#include "tests/support/check_main.h"
+#include "tests/support/mem_env.h"
+#include "wal/base/status.h"
+
+/* The four examples of "Signature Calculations for the Authorization Header" in Amazon S3's API reference. */
+START_TEST(signatures_are_those_of_the_documentation) {
+  static const struct s3_keys keys = {"AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", ""};
+  static const struct {
+    const char *method, *path, *body, *target, *signature;
+    struct s3_pair query[3], headers[3];
+  } examples[] = {
+      {"GET", "/test.txt", "", "/test.txt", "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
+       .headers = {{"range", "bytes=0-9"}}},
+      {"PUT", "/test$file.text", "Welcome to Amazon S3.", "/test%24file.text",
+       "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd",
+       .headers = {{"x-amz-storage-class", "REDUCED_REDUNDANCY"}, {"date", "Fri, 24 May 2013 00:00:00 GMT"}}},
+      {"GET", "/", "", "/?lifecycle=", "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543",
+       .query = {{"lifecycle", ""}}},
+      {"GET", "/", "", "/?max-keys=2&prefix=J", "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7",
+       .query = {{"prefix", "J"}, {"max-keys", "2"}}}};
+  struct s3_digests digests;
+  struct buf target = {0}, headers = {0};
+  ck_assert_int_eq(s3_digests(examples[_i].body, strlen(examples[_i].body), &digests), DW_OK);
+  const struct s3_unsigned request = {examples[_i].method,
+                                      "examplebucket.s3.amazonaws.com",
+                                      examples[_i].path,
+                                      examples[_i].query,
+                                      examples[_i].headers,
+                                      digests.sha256,
+                                      "us-east-1",
+                                      &keys,
+                                      1369353600};
+  ck_assert_int_eq(s3_sign(&request, &target, &headers), DW_OK);
+  ck_assert_str_eq((char *)target.data, examples[_i].target);
+  ck_assert_str_eq((char *)headers.data + headers.len - 65, examples[_i].signature);
+  buf_free(&target);
+  buf_free(&headers);
+}
+
+/* ---- settings ---- */
+
+static const char *const *variables;
+static struct s3_settings settings;
+
+static char *variable(const char *name) {
+  for (const char *const *v = variables; *v; v++)
+    if (strncmp(*v, name, strlen(name)) == 0 && (*v)[strlen(name)] == '=') return (char *)*v + strlen(name) + 1;
+  return NULL;
+}
+
+static int read_settings(const char *const *given) {
+  static const char credentials[] =
+      "[default]\r\naws_access_key_id = FILE\r\naws_secret_access_key=file-secret\r\n"
+      "aws_session_token = file-token==\n# [bank]\n[ bank ]\naws_access_key_id=BANK\naws_secret_access_key=b";
+  static const char config[] =
+      "[default]\nregion = eu-west-1\n[bank]\nregion = no-profile\n"
+      "[profile bank]\ns3 =\n  addressing_style = virtual\n  region = of-the-block\nservices = own\nmax_attempts = 2\n"
+      "[services own]\nsqs =\n  endpoint_url = http://queue.test\ns3 =\n\tendpoint_url = https://store.test:443/base/\n"
+      "[profile role]\nrole_arn = arn:aws:iam::1:role/r\n[profile "
+      "here]\naws_access_key_id=HERE\naws_secret_access_key=h\n";
+  struct mem_env *files = mem_env_create();
+  mem_env_put(files, "home/.aws/credentials", credentials, sizeof credentials - 1);
+  mem_env_put(files, "home/.aws/config", config, sizeof config - 1);
+  variables = given;
+  int rc = s3_settings_read(mem_env_env(files), variable, &settings);
+  mem_env_destroy(files);
+  return rc;
+}
+#define SETTINGS(...) read_settings((const char *const[]){__VA_ARGS__, NULL})
+
+static const char *address(const char *bucket) {
+  static char text[1300];
+  const struct s3_address a = s3_address(&settings, settings.region, bucket);
+  snprintf(text, sizeof text, "%s %s", a.host, a.path);
+  return text;
+}
+
+START_TEST(settings_come_from_variables_then_from_files) {
+  ck_assert_int_eq(SETTINGS("HOME=home"), DW_OK);
+  ck_assert(!strcmp(settings.keys.id, "FILE") && !strcmp(settings.keys.secret, "file-secret") &&
+            !strcmp(settings.keys.token, "file-token=="));
+  ck_assert_str_eq(address("pay"), "pay.s3.eu-west-1.amazonaws.com ");
+  ck_assert_str_eq(address("pay.bank"), "s3.eu-west-1.amazonaws.com /pay.bank");
+
+  ck_assert_int_eq(SETTINGS("HOME=home", "AWS_ACCESS_KEY_ID=VAR", "AWS_SECRET_ACCESS_KEY=v", "AWS_DEFAULT_REGION=auto",
+                            "AWS_ENDPOINT_URL=https://other.test", "AWS_ENDPOINT_URL_S3=http://[::1]:9000/"),
+                   DW_OK);
+  ck_assert(!strcmp(settings.keys.id, "VAR") && !settings.keys.token[0] && !strcmp(settings.region, "auto") &&
+            settings.plain);
+  ck_assert_str_eq(address("pay"), "[::1]:9000 /pay");
+
+  ck_assert_int_eq(SETTINGS("HOME=home", "AWS_PROFILE=bank"), DW_OK);
+  ck_assert(!strcmp(settings.keys.id, "BANK") && !strcmp(settings.region, "us-east-1") && settings.attempts == 2 &&
+            !settings.plain);
+  ck_assert_str_eq(address("pay"), "pay.store.test /base");
+
+  ck_assert_int_eq(SETTINGS("AWS_CONFIG_FILE=home/.aws/config", "AWS_PROFILE=here"), DW_OK);
+  ck_assert_str_eq(settings.keys.id, "HERE");
+}
+
+START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
+  static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no key"},
+                                         {"AWS_PROFILE=role", "role"},
+                                         {"AWS_SECRET_ACCESS_KEY=hush", "no whole key"},
+                                         {"AWS_ENDPOINT_URL=https://me:hush@store.test", "endpoint_url"},
+                                         {"AWS_ENDPOINT_URL=file:///hush", "endpoint_url"},
+                                         {"AWS_REGION=hush.test/", "region"},
+                                         {"AWS_MAX_ATTEMPTS=0", "max_attempts"}};
+  for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+    ck_assert_int_eq(SETTINGS("HOME=home", wrong[i][0]), DW_INVALID);
+    const struct dw_message why = dw_error_keep();
+    ck_assert_msg(strstr(why.text, wrong[i][1]) && !strstr(why.text, "hush"), "%s", why.text);
+  }
+  ck_assert_int_eq(SETTINGS("AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", "AWS_SESSION_TOKEN=c\r\nHeader: d"),
+                   DW_INVALID);
+  static const char *const urls[] = {"s3://",         "s3://a",        "s3://id:hush@pay/x",
+                                     "s3://pay/../x", "s3://pay/a//b", "s3://pay/x?key=hush"};
+  for (size_t i = 0; i < sizeof urls / sizeof *urls; i++) {
+    ck_assert_int_eq(bucket_check_url(urls[i]), DW_INVALID);
+    ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
+  }
+}
+
+/* ---- replies ---- */
+
+START_TEST(a_page_is_taken_whole_or_not_at_all) {
+  static const char xml[] =
+      "<?xml version=\"1.0\"?><!-- a > b --><s3:ListBucketResult xmlns:s3='x>'><Prefix>p/</Prefix><Name/>"
+      "<Contents><Size>12</Size><Owner><Key>no</Key></Owner><Key>p/z &amp;&#x939;&#60;</Key></Contents>"
+      "<CommonPrefixes><Prefix><![CDATA[p/<a>/]]></Prefix></CommonPrefixes>"
+      "<IsTruncated>true</IsTruncated><NextContinuationToken>t+/=</NextContinuationToken></s3:ListBucketResult>";
+  struct s3_page page;
+  for (size_t n = 0; n < strlen(xml); n++) ck_assert_int_eq(s3_page_read(xml, n, &page), DW_CORRUPT);
+  ck_assert_int_eq(s3_page_read(xml, strlen(xml), &page), DW_OK);
+  ck_assert(page.count == 2 && page.entries[0].folder && !page.entries[1].folder && page.entries[1].bytes == 12);
+  ck_assert_str_eq(page.entries[0].name, "p/<a>/");
+  ck_assert_str_eq(page.entries[1].name, "p/z &\xe0\xa4\xb9<");
+  ck_assert_str_eq(page.next, "t+/=");
+  s3_page_free(&page);
+
+  static const char *const wrong[] = {
+      "<html></html>", "<ListBucketResult/>", "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>",
+      "<!DOCTYPE x><ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>",
+      "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a</Key></Contents></ListBucketResult>"};
+  for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+    ck_assert_int_eq(s3_page_read(wrong[i], strlen(wrong[i]), &page), DW_CORRUPT);
+}
+
+int main(void) {
+  Suite *s = suite_create("s3 text");
+  TCase *c = tcase_create("all");
+  tcase_add_loop_test(c, signatures_are_those_of_the_documentation, 0, 4);
+  tcase_add_test(c, settings_come_from_variables_then_from_files);
+  tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
+  tcase_add_test(c, a_page_is_taken_whole_or_not_at_all);
+  suite_add_tcase(s, c);
+  return check_main(s);
+}
