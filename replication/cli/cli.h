@@ -43,5 +43,6 @@ int cli_pause(int argc, char **argv);
 int cli_resume(int argc, char **argv);
 int cli_release(int argc, char **argv);
 int cli_audit(int argc, char **argv);
+int cli_certs(int argc, char **argv);
 
 #endif

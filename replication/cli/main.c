@@ -94,6 +94,17 @@ static const char help[] =
     "  release --coordinator etcd://HOST:PORT,... --cluster-name NAME\n"
     "      Lets another cluster have the name, once the nodes that had it are stopped or have another one.\n"
     "\n"
+    "  certs init [--cluster-name NAME]\n"
+    "  certs node NAME HOST...\n"
+    "  certs client USER\n"
+    "      An authority of the cluster's own in ./certs, or --dir DIR, and what it signs: certs/node-NAME and\n"
+    "      certs/client-USER, each a --tls-dir. HOST: the names and addresses by which others reach the node.\n"
+    "      --days N: how long it holds [730; the authority 3650]. --renew: in place of the one that is there.\n"
+    "  certs revoke node NAME|client USER|SERIAL\n"
+    "  certs list\n"
+    "  certs show FILE|DIR\n"
+    "      Adds to certs/ca.crl, which the nodes need then; shows all that was signed; or one. docs/security.md.\n"
+    "\n"
     "  audit verify FILE\n"
     "      Checks the chain of hashes of DATA/audit.log and shows its last one.\n"
     "\n"
@@ -124,7 +135,8 @@ int main(int argc, char **argv) {
                   {"forget", cli_forget, true},      {"new-identity", cli_new_identity, true},
                   {"diverged", cli_diverged, false}, {"pause", cli_pause, true},
                   {"resume", cli_resume, true},      {"audit", cli_audit, false},
-                  {"release", cli_release, true},    {"upgrade", cli_upgrade, false}};
+                  {"certs", cli_certs, false},       {"release", cli_release, true},
+                  {"upgrade", cli_upgrade, false}};
   standard_fds_take(); /* for good */
   if (argc < 2) {
     fputs(help, stderr);
