@@ -6,7 +6,7 @@ file(GLOB SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
-  set_source_files_properties(support/doc.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+  set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
 
 # What tests/faults/ can make fail: support/fault_calls.c has a wrapper for each (the linker complains if not).
