@@ -1,0 +1,26 @@
+/* See host.h. */
+#include "engine/host.h"
+
+#include "engine/internal.h"
+
+#define DRAWN_BYTES 10u
+
+void cluster_id_close(struct hash128 *id) {
+  const struct hash128 sign = hash128(id->b, DRAWN_BYTES);
+  memcpy(id->b + DRAWN_BYTES, sign.b, sizeof id->b - DRAWN_BYTES);
+}
+
+bool cluster_id_closed(const struct hash128 *id) {
+  struct hash128 closed = *id;
+  cluster_id_close(&closed);
+  return hash128_eq(&closed, id);
+}
+
+int host_may_join(dw_engine *e, const struct hash128 *cluster_id) {
+  return e->host ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
+}
+
+void host_warnings_get(dw_engine *e, struct host_warnings *w) {
+  w->security[0] = w->audit[0] = 0;
+  if (e->host) e->host->warnings(e->host->arg, w);
+}
