@@ -4,13 +4,16 @@
 #include <time.h>
 
 #include "engine/internal.h"
+#include "engine/standing.h"
 #include "wal/base/bytes.h"
+#include "wal/base/moment.h"
 #include "wal/base/status.h"
 
 #define MS 1000000u
 
 /* For readers, until its millisecond is over. The lock held. */
 static void show(struct block_time *t, uint64_t time, uint64_t mono) {
+  if (t->stands) time = t->stands;
   if (time / MS == atomic_load_explicit(&t->now_ms, memory_order_relaxed) &&
       mono < atomic_load_explicit(&t->now_until_ns, memory_order_relaxed))
     return;
@@ -26,16 +29,32 @@ void block_time_begin(dw_engine *e) {
   const bool others = e->opt.peers || known_followers(e);
   pthread_mutex_lock(&e->time.mu);
   const uint64_t mono = engine_now_ns(e);
-  if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
+  if (e->time.stands)
+    block_clock_seen(&e->time.clock, e->time.stands, mono);
+  else if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
     block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
   if (e->time.noted > e->time.clock.highest) block_clock_seen(&e->time.clock, e->time.noted, mono);
   block_clock_begin(&e->time.clock, mono, others);
   pthread_mutex_unlock(&e->time.mu);
 }
 
+uint64_t block_time_go_on(dw_engine *e) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t stood = e->time.stands, mono = engine_now_ns(e);
+  if (stood) {
+    e->time.stands = 0;
+    block_clock_seen(&e->time.clock, stood + 1, mono); /* the next block is later, whatever the clocks say */
+    block_clock_begin(&e->time.clock, mono, e->time.clock.others_exist);
+    atomic_store_explicit(&e->time.now_until_ns, 0, memory_order_release);
+  }
+  pthread_mutex_unlock(&e->time.mu);
+  return stood;
+}
+
 void block_time_seen(dw_engine *e, uint64_t wall_ns) {
   pthread_mutex_lock(&e->time.mu);
   const uint64_t mono = engine_now_ns(e);
+  if (wall_ns > e->time.stands) e->time.stands = 0;
   block_clock_seen(&e->time.clock, wall_ns, mono);
   primary_clock_block(&e->time.primary, wall_ns, mono);
   show_heard(e, mono);
@@ -99,8 +118,9 @@ uint64_t block_time_about(dw_engine *e) {
   pthread_mutex_lock(&e->time.mu);
   const struct block_clock *c = &e->time.clock;
   const uint64_t on = c->highest && mono > c->highest_mono ? c->highest + (mono - c->highest_mono) : c->highest;
+  const uint64_t stands = e->time.stands;
   pthread_mutex_unlock(&e->time.mu);
-  return wall > on ? wall : on;
+  return stands ? stands : wall > on ? wall : on;
 }
 
 void engine_clock_heard(dw_engine *e, uint64_t node_id, uint64_t wall_ns, uint64_t round_trip_ns) {
@@ -116,15 +136,15 @@ void block_time_system_op(uint64_t upto, uint8_t val[8], struct wal_op *op) {
   *op = (struct wal_op){OP_PUT, (const uint8_t *)TIME_KEY, sizeof TIME_KEY - 1, val, 8};
 }
 
-static int see_time(void *arg, const char *val, size_t n) {
-  if (n == 8) *(uint64_t *)arg = get_u64((const uint8_t *)val);
-  return DW_OK;
-}
-
 int block_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
-  *upto = 0;
-  const int rc = store->ops->look(store, TIME_KEY, sizeof TIME_KEY - 1, see_time, upto);
-  return rc && rc != DW_NOT_FOUND ? dw_fail_prefix(rc, "%s: the time of its last block", e->dir) : DW_OK;
+  uint64_t stands = 0;
+  int rc = standing_store_time(store, upto);
+  if (rc == DW_OK) rc = standing_load(store, &stands);
+  if (rc) return dw_fail_prefix(rc, "%s: the time of its last block", e->dir);
+  pthread_mutex_lock(&e->time.mu);
+  e->time.stands = e->time.clock.highest > stands ? 0 : stands;
+  pthread_mutex_unlock(&e->time.mu);
+  return DW_OK;
 }
 
 /* "2026-12-20 12:00:00" */
@@ -166,11 +186,12 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
 }
 
 uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
-  struct block_clock_news news;
+  struct block_clock_news news = {0};
   pthread_mutex_lock(&e->time.mu);
   /* Another thread was quicker: the time between the two must not pass twice. */
   if (mono < e->time.clock.highest_mono) mono = e->time.clock.highest_mono;
-  const uint64_t time = block_clock_stamp(&e->time.clock, e->env->ops->wall_ns(e->env), mono, &news);
+  const uint64_t time =
+      e->time.stands ? e->time.stands : block_clock_stamp(&e->time.clock, e->env->ops->wall_ns(e->env), mono, &news);
   e->time.primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
   show(&e->time, time, mono);
   pthread_mutex_unlock(&e->time.mu);
@@ -186,8 +207,13 @@ void block_time_trouble(dw_engine *e, char *why, size_t cap) {
   struct block_clock_news now;
   pthread_mutex_lock(&e->time.mu);
   block_clock_look(&e->time.clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
+  const uint64_t stands = e->time.stands;
   pthread_mutex_unlock(&e->time.mu);
-  if (now.any)
+  if (stands)
+    snprintf(why, cap,
+             "time stands at %s, to which this cluster was restored: no deadline comes until `dabbawal go-on`",
+             moment_text(stands).text);
+  else if (now.any)
     say(&now, why, cap);
   else
     why[0] = '\0';

@@ -109,6 +109,9 @@ int ckpt_out_make(dw_engine *e, bool hashes, const atomic_bool *stop, struct ckp
 struct hash128 ckpt_out_id(const struct ckpt_out *c) {
   return c->id;
 }
+const char *ckpt_out_path(const struct ckpt_out *c) {
+  return c->made.path;
+}
 struct wal_pos ckpt_out_pos(const struct ckpt_out *c) {
   return c->made.pos;
 }

@@ -17,6 +17,7 @@ struct ckpt_out;
  * Errors leave nothing behind. */
 int ckpt_out_make(dw_engine *, bool hashes, const atomic_bool *stop, struct ckpt_out **);
 struct hash128 ckpt_out_id(const struct ckpt_out *);
+const char *ckpt_out_path(const struct ckpt_out *); /* of its folder */
 struct wal_pos ckpt_out_pos(const struct ckpt_out *); /* the log is needed from here on */
 /* The manifest, the same every time: the caller's to free. DW_NO_MEMORY. */
 int ckpt_out_manifest(const struct ckpt_out *, struct ckpt_manifest *);

@@ -2,27 +2,13 @@
 #include "replication/server/records_hash.h"
 
 #include "engine/engine.h"
-#include "wal/base/bytes.h"
+#include "engine/store_sum.h"
 #include "wal/base/status.h"
 
-/* Each record counts as, little endian:
- *
- *   klen:u32 database:u32 vlen:u32 ends:u32 [deadline:u64, if ends is 1] key value
- *
- * In database 0 and without a deadline that is what releases that know neither hash. */
 static void hash_record(struct hash_stream *h, unsigned db, const dw_iter *it) {
   size_t kn, vn;
   const char *key = dw_iter_key(it, &kn), *val = dw_iter_value(it, &vn);
-  const uint64_t deadline_ms = dw_iter_deadline(it);
-  uint8_t head[24];
-  put_u32(head, (uint32_t)kn);
-  put_u32(head + 4, db);
-  put_u32(head + 8, (uint32_t)vn);
-  put_u32(head + 12, deadline_ms != 0);
-  put_u64(head + 16, deadline_ms);
-  hash_stream_update(h, head, deadline_ms ? 24 : 16);
-  hash_stream_update(h, key, kn);
-  hash_stream_update(h, val, vn);
+  store_sum_add(h, db, key, kn, val, vn, dw_iter_deadline(it));
 }
 
 static int hash_database(struct hash_stream *h, dw_snapshot *at, unsigned db, const atomic_bool *cancel,

@@ -1,0 +1,45 @@
+/* Making a data directory of a checkpoint's files and the log behind it.
+ *
+ *   rebuild_begin -> the caller fills rebuild_store() -> rebuild_start -> rebuild_append ... -> rebuild_finish
+ *
+ * All work is done in DIR/restore-unfinished, and DIR gets its NODE file last. Until then every release refuses to open
+ * it, as a directory that is not ours, and rebuild_begin starts it over. Blocks are replayed as at the opening of a node,
+ * in rounds, so that beside the store the disk holds one round of log.
+ *
+ * One thread at a time. After an error only rebuild_close is of use.
+ */
+#ifndef DW_REBUILD_H
+#define DW_REBUILD_H
+
+#include "wal/wal.h"
+
+#define REBUILD_FOLDER "restore-unfinished"
+#define REBUILD_ROUND_BYTES (512u << 20)
+
+struct rebuild;
+
+/* Is `dir` missing, empty, or what an unfinished one has left? DW_INVALID says what is there. Changes nothing. */
+int rebuild_check(struct env *, const char *dir);
+/* Errors: rebuild_check's, DW_LOCKED, the disk's. */
+int rebuild_begin(struct env *, const char *dir, uint64_t round_bytes, struct rebuild **);
+void rebuild_close(struct rebuild *); /* NULL is fine. What was not finished goes, but for the folder that says so */
+
+const char *rebuild_store(const struct rebuild *); /* an empty folder */
+/* The files are there, and synced; none at the cluster's genesis. DW_CORRUPT: the store does not stand at `pos`. */
+int rebuild_start(struct rebuild *, const struct hash128 *cluster, const struct wal_pos *pos);
+/* The next block, which is committed; it is borrowed. DW_DIVERGED, here or later: it does not follow the one before. */
+int rebuild_append(struct rebuild *, struct wal_block *);
+/* The first `commits` of the next block, as a block that no other history has. Nothing may follow it. */
+int rebuild_append_part(struct rebuild *, const struct wal_block *, uint32_t commits);
+
+struct rebuild_end {
+  uint64_t time_ns; /* in: the moment that it is of; no commit in it is later */
+  bool rejoin;      /* in: a follower of the old cluster; else the primary of a new one */
+  bool stands;      /* in: its time may stand (standing.h); out: it does */
+  struct hash128 cluster; /* out, as the next two */
+  uint64_t node_id;
+  struct wal_pos pos; /* behind the last commit */
+};
+int rebuild_finish(struct rebuild *, struct rebuild_end *);
+
+#endif

@@ -1,0 +1,39 @@
+/* The bases that an archive holds of a cluster. Calls block, and have the bucket's errors. */
+#ifndef DW_ARCHIVE_BASES_H
+#define DW_ARCHIVE_BASES_H
+
+#include "replication/archive/base.h"
+#include "replication/archive/bucket.h"
+
+#define BASES_MAX 100000u
+
+/* What is kept of a manifest. */
+struct base_info {
+  struct base_name name;
+  struct wal_pos pos;
+  struct base_set set;
+  uint64_t time_ns, bytes, records;
+};
+
+struct bases {
+  struct base_info *all; /* owned; by LSN */
+  size_t count;
+  size_t unread; /* objects beside them that are damaged, foreign, or of a newer release */
+  dw_lsn unread_lsn; /* the highest that the name of one of these says */
+};
+
+/* Is told each of these, in a sentence that names it. Names in it are printable. */
+typedef void bases_say_fn(void *arg, const char *sentence);
+
+/* Reads every manifest. `say` may be NULL. The list is the caller's with DW_OK. */
+int bases_list(struct bucket *, const struct hash128 *cluster, bases_say_fn *say, void *arg, struct bases *);
+void bases_free(struct bases *);
+/* One manifest, the caller's with DW_OK. DW_CORRUPT also if it is not the one that the name stands for. */
+int bases_read(struct bucket *, const char *name, struct base *);
+
+/* Sets has[i] for each piece that a listing shows with its size; *missing: how many it does not. */
+int bases_look_for_pieces(struct bucket *, const struct base *, bool *has, uint32_t *missing);
+/* Likewise of all. DW_CORRUPT names the first that is not there; DW_NOT_FOUND: the base has been removed. */
+int bases_check(struct bucket *, const struct base_info *);
+
+#endif

@@ -1,0 +1,137 @@
+/* See keep_run.h. */
+#include "replication/archive/keep_run.h"
+
+#include "replication/archive/removal.h"
+
+struct run {
+  struct bucket *bucket;
+  const struct hash128 *cluster;
+  bool dry_run;
+  struct keep_report *report;
+  size_t prefix;               /* of the names that are being listed */
+  struct buf sets, unfinished; /* base_sets: that have pieces; that have a note */
+  struct bases bases;
+  struct catalogue catalogue;
+  struct keep_plan plan;
+};
+
+static size_t count_of(const struct buf *sets) {
+  return sets->len / sizeof(struct base_set);
+}
+
+static const struct base_set *set_of(const struct buf *sets, size_t i) {
+  return (const struct base_set *)(const void *)sets->data + i;
+}
+
+static int take_set(void *arg, const struct bucket_entry *entry) {
+  struct run *r = arg;
+  struct base_set set;
+  const char *rest = base_set_parse(entry->name + r->prefix, &set);
+  return rest && strcmp(rest, "/") == 0 ? buf_append(&r->sets, &set, sizeof set) : DW_OK;
+}
+
+static int take_unfinished(void *arg, const struct bucket_entry *entry) {
+  struct run *r = arg;
+  struct base_set set;
+  const char *rest = base_set_parse(entry->name + r->prefix, &set);
+  return rest && !*rest ? buf_append(&r->unfinished, &set, sizeof set) : DW_OK;
+}
+
+static int look(struct run *r, bases_say_fn *say, void *arg) {
+  const struct base_name pieces = base_folder(r->cluster, "pieces"), unfinished = base_folder(r->cluster, "unfinished");
+  r->prefix = strlen(pieces.text);
+  int rc = bucket_list_folders(r->bucket, pieces.text, take_set, r);
+  r->prefix = strlen(unfinished.text);
+  if (rc == DW_OK) rc = bucket_list(r->bucket, unfinished.text, NULL, take_unfinished, r);
+  if (rc == DW_OK) rc = bases_list(r->bucket, r->cluster, say, arg, &r->bases);
+  if (rc == DW_OK && r->bases.unread)
+    rc = dw_fail(DW_CORRUPT,
+                 "nothing is removed while nobody can tell what %zu manifests need: put them right, or delete them",
+                 r->bases.unread);
+  return rc ? rc : catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
+}
+
+static int remove_piece(void *arg, const struct bucket_entry *entry) {
+  struct run *r = arg;
+  struct hash128 hash;
+  const char *rest = base_hash_parse(entry->name + r->prefix, &hash);
+  if (!rest || *rest) return DW_OK; /* somebody else's */
+  r->report->base_bytes += entry->bytes;
+  return r->dry_run ? DW_OK : bucket_delete(r->bucket, entry->name);
+}
+
+static bool dead(const struct base_set *set, uint64_t now_ns) {
+  return now_ns > set->begun_ns && now_ns - set->begun_ns > KEEP_UNFINISHED_NS;
+}
+
+static bool set_stays(const struct run *r, const struct base_set *set, uint64_t now_ns) {
+  for (size_t i = 0; i < r->bases.count; i++)
+    if (r->plan.bases[i] && base_set_eq(&r->bases.all[i].set, set)) return true;
+  for (size_t i = 0; i < count_of(&r->unfinished); i++)
+    if (base_set_eq(set_of(&r->unfinished, i), set)) return !dead(set, now_ns);
+  return false;
+}
+
+static int remove_bases(struct run *r, uint64_t now_ns) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->bases.count; i++) {
+    r->report->bases += !r->plan.bases[i];
+    if (!r->plan.bases[i] && !r->dry_run) rc = bucket_delete(r->bucket, r->bases.all[i].name.text);
+  }
+  for (size_t i = 0; rc == DW_OK && !r->dry_run && i < count_of(&r->unfinished); i++)
+    if (dead(set_of(&r->unfinished, i), now_ns))
+      rc = bucket_delete(r->bucket, base_unfinished_name(r->cluster, set_of(&r->unfinished, i)).text);
+  for (size_t i = 0; rc == DW_OK && i < count_of(&r->sets); i++) {
+    const struct base_name prefix = base_piece_name(r->cluster, set_of(&r->sets, i), NULL);
+    r->prefix = strlen(prefix.text);
+    if (!set_stays(r, set_of(&r->sets, i), now_ns)) rc = bucket_list(r->bucket, prefix.text, NULL, remove_piece, r);
+  }
+  return rc;
+}
+
+/* The object with the newest commit stays. */
+static uint64_t count_log(const struct catalogue *c, const struct catalogue_range *range, uint64_t *bytes) {
+  uint64_t objects = 0;
+  for (size_t i = 0; i < c->object_count; i++) {
+    const struct object_header *h = &c->objects[i].h;
+    if (h->from.lsn + 1 < range->first || h->to.lsn > range->last || h->to.lsn >= c->runs[c->run_count - 1].to.lsn)
+      continue;
+    objects++;
+    *bytes += h->bytes;
+  }
+  return objects;
+}
+
+static int remove_log(struct run *r) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count; i++) {
+    const struct catalogue_range *range = &r->plan.drop[i];
+    uint64_t bytes = 0;
+    const uint64_t objects = count_log(&r->catalogue, range, &bytes);
+    if (r->dry_run) {
+      r->report->log_objects += objects;
+      r->report->log_bytes += bytes;
+    } else if (objects || (i == 0 && r->catalogue.removed_count)) { /* each call finishes what an earlier one began */
+      rc = archive_remove_log(&r->catalogue, range->first, range->last, &r->report->log_objects, &r->report->log_bytes);
+    }
+  }
+  return rc;
+}
+
+int keep_run(struct bucket *bucket, const struct hash128 *cluster, const struct keep_rule *rule, uint64_t now_ns,
+             bool dry_run, bases_say_fn *say, void *arg, struct keep_report *report) {
+  struct run r = {.bucket = bucket, .cluster = cluster, .dry_run = dry_run, .report = report};
+  *report = (struct keep_report){0};
+  int rc = look(&r, say, arg);
+  if (rc == DW_OK) rc = keep_plan_make(rule, now_ns, &r.catalogue, &r.bases, &r.plan);
+  for (size_t i = 0; rc == DW_OK && i < r.bases.count; i++)
+    if (r.plan.bases[i] && (rc = bases_check(bucket, &r.bases.all[i]))) dw_fail_prefix(rc, "nothing is removed");
+  if (rc == DW_OK) rc = remove_bases(&r, now_ns);
+  if (rc == DW_OK) rc = remove_log(&r);
+  keep_plan_free(&r.plan);
+  catalogue_free(&r.catalogue);
+  bases_free(&r.bases);
+  buf_free(&r.sets);
+  buf_free(&r.unfinished);
+  return rc;
+}

@@ -1,0 +1,121 @@
+/* DW.BACKUP and DW.GOON.
+ *
+ * `dabbawal backup` fetches a checkpoint through the port and puts it into the archive itself: no client names a path
+ * or a URL to the node, and the node needs no right to the archive. A connection holds one checkpoint, until it ends.
+ */
+#include <stdlib.h>
+
+#include "replication/archive/base_copy.h"
+#include "replication/server/resp/internal.h"
+
+enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };
+
+struct backup_work {
+  struct work w;
+  enum step step;
+  struct base_copy *copy; /* the connection's, while this runs */
+  uint32_t piece;
+  struct buf bytes;
+  dw_lsn lsn;
+  int rc;
+  char error[400];
+};
+
+void backup_forget(struct conn *c) {
+  base_copy_drop(c->backup);
+  c->backup = NULL;
+}
+
+static int still_wanted(void *arg) {
+  struct work *w = arg;
+  return atomic_load(&w->cancel) ? dw_fail(DW_CLOSED, "nobody waits for the checkpoint any more") : DW_OK;
+}
+
+static bool backup_run(struct work *w) {
+  struct backup_work *k = (struct backup_work *)w;
+  if (k->step == STEP_BEGIN || k->step == STEP_END) {
+    base_copy_drop(k->copy);
+    k->copy = NULL;
+  }
+  if (k->step == STEP_BEGIN) k->rc = base_copy_make(w->e, still_wanted, w, &k->copy);
+  if (k->step == STEP_READ) k->rc = base_copy_read(k->copy, k->piece, &k->bytes);
+  if (k->step == STEP_GO_ON) k->rc = dw_go_on(w->e, &k->lsn);
+  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  return false;
+}
+
+static void backup_after(struct work *w) {
+  struct backup_work *k = (struct backup_work *)w;
+  struct conn *c = w->c;
+  c->backup = k->copy;
+  if (k->rc)
+    reply_rc(c, &c->out, k->rc, k->lsn, k->error);
+  else if (k->step == STEP_BEGIN)
+    resp_bulk(&c->out, base_copy_manifest(k->copy)->data, base_copy_manifest(k->copy)->len);
+  else if (k->step == STEP_READ)
+    resp_bulk(&c->out, k->bytes.data, k->bytes.len);
+  else
+    resp_simple(&c->out, "OK");
+  buf_free(&k->bytes);
+  free(k);
+}
+
+static enum handled start(struct conn *c, enum step step, uint32_t piece) {
+  struct backup_work *k = calloc(1, sizeof *k);
+  if (!k) {
+    conn_error(c, "OOM no memory");
+    return HANDLED;
+  }
+  k->w.run = backup_run;
+  k->w.after = backup_after;
+  k->w.waits = step == STEP_BEGIN;
+  k->w.operators = step == STEP_GO_ON;
+  k->step = step;
+  k->piece = piece;
+  k->copy = c->backup;
+  c->backup = NULL;
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
+static void reply_where(struct conn *c) {
+  uint8_t bytes[sizeof(struct hash128) + WAL_POS_BYTES];
+  struct hash128 cluster;
+  struct wal_pos pos;
+  if (base_copy_where(c->s->e, &cluster, &pos)) {
+    conn_error(c, "ERR %s", dw_last_error());
+    return;
+  }
+  memcpy(bytes, cluster.b, sizeof cluster.b);
+  wal_pos_put(bytes + sizeof cluster.b, &pos);
+  resp_bulk(&c->out, bytes, sizeof bytes);
+}
+
+static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
+  long long piece;
+  if (cmd->argc == 2 && cmd_is(cmd, 1, "BEGIN")) return start(c, STEP_BEGIN, 0);
+  if (cmd->argc == 2 && cmd_is(cmd, 1, "END")) return start(c, STEP_END, 0);
+  if (cmd->argc == 2 && cmd_is(cmd, 1, "WHERE"))
+    reply_where(c);
+  else if (cmd->argc != 3 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
+           piece >= BASE_MAX_PIECES)
+    conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ piece|END>; `dabbawal backup` makes a backup");
+  else if (!c->backup)
+    conn_error(c, "ERR this connection holds no checkpoint: DW.BACKUP BEGIN makes one");
+  else
+    return start(c, STEP_READ, (uint32_t)piece);
+  return HANDLED;
+}
+
+static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  return start(c, STEP_GO_ON, 0);
+}
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("dw.backup", -2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ piece | END", "Hands out a checkpoint of all data, for `dabbawal backup`.", "Not in Redis."),
+    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Lets the time of a restored cluster go on from now: deadlines come again.", "Not in Redis."),
+};
+/* clang-format on */
+COMMAND_LIST(backup_commands, specs);
