@@ -29,9 +29,8 @@ void block_time_begin(dw_engine *e) {
   const bool others = e->opt.peers || known_followers(e);
   pthread_mutex_lock(&e->time.mu);
   const uint64_t mono = engine_now_ns(e);
-  if (e->time.stands)
-    block_clock_seen(&e->time.clock, e->time.stands, mono);
-  else if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
+  if (e->time.stands) e->time.primary = (struct primary_clock){.time = e->time.stands, .mono = mono};
+  if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
     block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
   if (e->time.noted > e->time.clock.highest) block_clock_seen(&e->time.clock, e->time.noted, mono);
   block_clock_begin(&e->time.clock, mono, others);
