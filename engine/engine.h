@@ -302,6 +302,8 @@ int engine_write_taking(dw_engine *, const dw_write_options *, dw_batch *, dw_co
  * need not wait are counted by themselves. */
 unsigned engine_call_begin(dw_engine *);
 void engine_call_end(dw_engine *, unsigned);
+/* For a call that takes long: DW_CLOSED once dw_stop or dw_close wants it to end, else DW_OK. */
+int engine_goes_on(dw_engine *);
 /* Ends the waiting of calls that run, if there are any, as dw_stop, and returns once there are none. */
 void engine_await_calls(dw_engine *);
 

@@ -152,6 +152,7 @@ struct block_time {
   pthread_mutex_t mu;
   struct block_clock clock;
   struct primary_clock primary;
+  uint64_t stands; /* the time at which a restored cluster stands (standing.h); 0: it goes on */
   uint64_t noted; /* blocks that were not seen, of a checkpoint, are no later */
   atomic_uint_fast64_t now_ms, now_until_ns; /* what readers go by, without the lock, until that monotonic time */
   uint64_t stored; /* the apply role's: no block that the store has is later */
@@ -588,6 +589,7 @@ void known_judge(dw_engine *, bool finish, struct upgrade_verdict *); /* of the 
 
 /* block_time.c; any thread */
 void block_time_begin(dw_engine *); /* an opening as primary, or a promotion: the next block is its first one */
+uint64_t block_time_go_on(dw_engine *); /* a primary's time stands no more. Returns where it stood; 0: it did not */
 void block_time_seen(dw_engine *, uint64_t wall_ns); /* a block with this time stands in the log */
 void block_time_noted(dw_engine *, uint64_t upto);   /* no block of the store is later, see below */
 uint64_t block_time_now_ms(dw_engine *);             /* dw_now_ms */

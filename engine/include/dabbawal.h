@@ -721,6 +721,36 @@ DW_API void dw_txn_destroy(dw_txn *); /* may come after dw_close */
 typedef int (*dw_txn_fn)(void *arg, dw_txn *);
 DW_API int dw_transact(dw_engine *, const dw_write_options *, dw_txn_fn fn, void *arg, dw_lsn *lsn);
 
+/* ---- backups: docs/backups.md -------------------------------------------------------------- */
+
+typedef struct {
+  uint64_t bytes_per_s;   /* at most so much goes to the archive, on average; 0: no limit */
+  uint64_t max_replay_ms; /* no base is made while the archive restores this node's data with less replay; 0: always */
+  /* Called by the calling thread, a few times a second. total_bytes is 0 while the checkpoint is being made and read; left_ms is
+   * UINT64_MAX while nobody can tell. A result other than 0 ends the backup with DW_CLOSED. May be NULL. */
+  int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
+  void *progress_arg;
+} dw_backup_options;
+
+typedef struct {
+  int made;            /* 1: there is a new base; 0: none was needed */
+  dw_lsn lsn;          /* of the new base, or of the one that will do */
+  uint64_t bytes;      /* of that base */
+  uint64_t sent_bytes; /* of these, by this call: less than all if it went on with one that had not ended */
+  uint64_t replay_ms;  /* about how long the archived log behind that base takes to replay */
+} dw_backup_result;
+
+/* Puts a consistent checkpoint of this node, primary or follower, into the archive at `url` (file:///DIR or s3://BUCKET/PREFIX), while
+ * reads and writes go on. Blocks until it is there; after any error the archive restores what it did before, and the next call goes on
+ * with what has arrived. result may be NULL. DW_INVALID (the URL; a follower that has no data yet), DW_READ_ONLY (opened for reading
+ * only), DW_CLOSED, and DW_IO, DW_TIMEOUT, DW_NO_SPACE of the archive or of this node's disk. */
+DW_API int dw_backup(dw_engine *, const char *url, const dw_backup_options *, dw_backup_result *result);
+
+/* The time of a restored cluster that has deadlines or reservations stands at the restored moment: nothing ends. This lets it go on from
+ * now, on all nodes and for good; where it does not stand it does no harm. It is a write at the primary, so lsn (may be NULL) and the
+ * errors are those of dw_write: after one, ask again. */
+DW_API int dw_go_on(dw_engine *, dw_lsn *lsn);
+
 /* ---- asking -------------------------------------------------------------------------------- */
 
 /* A snapshot of the node's state; never blocks on disk or network. DW_OK, but for DW_INVALID where something is NULL, or in a child. */

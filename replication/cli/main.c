@@ -77,6 +77,20 @@ static const char help[] =
     "      over to it now, without asking; nodes that do not read it stop until they are upgraded. There is no way "
     "back.\n"
     "\n"
+    "  backup URL [--from HOST:PORT] [--rate SIZE] [--max-replay TIME] [--keep 7d,4w,12m,7y]\n"
+    "      Puts a checkpoint of a running node (its --resp port [6400]) into file:///DIR or s3://BUCKET/PREFIX,\n"
+    "      unless the archive restores that node with less replay than --max-replay [10m; 0: in any case].\n"
+    "      --rate: bytes a second. Run again, it goes on where it was ended. docs/backups.md.\n"
+    "  backups URL [--cluster ID] [--keep 7d,4w,12m,7y [--dry-run]]\n"
+    "      The bases, the times that each allows, and those that can't be had. --keep removes all but what is\n"
+    "      needed for each moment of 7 days, and for the beginnings of 4 weeks, 12 months and 7 years.\n"
+    "  restore URL DIR [--to-time 2026-12-19T14:05:00+05:30 | --to-lsn N] [--dry-run] [--rejoin] [--go-on]\n"
+    "                  [--epoch N] [--cluster ID]\n"
+    "      Makes DIR the primary of a new cluster with the data of that moment [the newest]; --rejoin: a follower\n"
+    "      of the old one. --epoch: the history to take where it asks. Its keys do not expire before --go-on, or\n"
+    "  go-on HOST:PORT\n"
+    "      Lets the time of a restored cluster go on from now.\n"
+    "\n"
     "  new-identity DIR\n"
     "      Makes a copied data directory that is not in use a node of its own: another node id, the same data.\n"
     "\n"
@@ -136,7 +150,9 @@ int main(int argc, char **argv) {
                   {"diverged", cli_diverged, false}, {"pause", cli_pause, true},
                   {"resume", cli_resume, true},      {"audit", cli_audit, false},
                   {"certs", cli_certs, false},       {"release", cli_release, true},
-                  {"upgrade", cli_upgrade, false}};
+                  {"upgrade", cli_upgrade, false},   {"backup", cli_backup, true},
+                  {"backups", cli_backups, false},   {"restore", cli_restore, true},
+                  {"go-on", cli_go_on, true}};
   standard_fds_take(); /* for good */
   if (argc < 2) {
     fputs(help, stderr);
