@@ -69,6 +69,7 @@ static void try_base64(const uint8_t *p, size_t n) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   uint64_t lease = 0, ttl_ms = 0;
   struct coord_survey survey;
+  char token[ETCD_TOKEN_BYTES];
   bool done;
   if (size == 0) return 0;
   const uint8_t *p = data + 1;
@@ -83,7 +84,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (etcd_get_keepalive(p, n, &ttl_ms) == DW_OK) CHECK(ttl_ms && ttl_ms <= 86400000);
     break;
   case 4: etcd_get_txn(p, n, &done); break;
-  case 5: CHECK(etcd_get_error(p, n, 500) != DW_OK); break;
+  case 5:
+    CHECK(etcd_get_error(p, n, 500) != DW_OK);
+    etcd_get_login(p, n);
+    if (etcd_get_token(p, n, token) == DW_OK) CHECK(token[0] && !strpbrk(token, " \t\r\n"));
+    break;
   case 6:
     if (etcd_get_age(p, n, &ttl_ms) == DW_OK) CHECK(ttl_ms < 86400000);
     break;

@@ -18,13 +18,19 @@ struct named {
 /* The cluster that the arguments name. EXIT_OK, or it was said why not. */
 static int find_cluster(const char *command, int argc, char **argv, struct named *n) {
   const char *url = NULL, *rest[1];
+  const char *ca = NULL, *cert = NULL, *key = NULL, *user = NULL, *password_file = NULL;
   const struct cli_option options[] = {
-      {"--coordinator", &url, NULL}, {"--cluster-name", &n->cluster, NULL}, {"--cluster", &n->cluster, NULL}};
+      {"--coordinator", &url, NULL},       {"--cluster-name", &n->cluster, NULL},
+      {"--cluster", &n->cluster, NULL},    {"--coordinator-ca", &ca, NULL},
+      {"--coordinator-cert", &cert, NULL}, {"--coordinator-key", &key, NULL},
+      {"--coordinator-user", &user, NULL}, {"--coordinator-password-file", &password_file, NULL}};
   size_t count;
-  if (!cli_arguments(command, argc, argv, options, 3, rest, 0, 0, &count)) return EXIT_CONFIG;
+  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, rest, 0, 0, &count))
+    return EXIT_CONFIG;
   if (!url || !n->cluster) return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are needed");
   int rc = failover_prefix(n->cluster, n->prefix);
-  if (rc == DW_OK) rc = coordinator_open(url, &n->c);
+  const struct coord_access access = {ca, cert, key, user, password_file};
+  if (rc == DW_OK) rc = coordinator_open_with(url, &access, &n->c);
   return rc ? cli_fail(command, EXIT_CONFIG, "%s", dw_last_error()) : EXIT_OK;
 }
 

@@ -68,7 +68,18 @@ struct coordinator {
 
 void coord_entries_free(struct coord_entries *);
 
-/* "etcd://host:port[,host:port...]". DW_INVALID with a message that quotes the text, DW_NO_MEMORY. */
+#define COORD_PASSWORD_VARIABLE "DABBAWAL_COORDINATOR_PASSWORD"
+
+/* How it is trusted, and trusts us; NULL: not given. Files are read anew for each connection and each log-in. */
+struct coord_access {
+  const char *ca;         /* PEM, who vouches for it; NULL: the system's authorities */
+  const char *cert, *key; /* PEM, ours */
+  const char *user, *password_file; /* without a file the password is COORD_PASSWORD_VARIABLE's */
+};
+
+/* "etcd://host:port[,host:port...]", or etcds:// for TLS. `access` is copied, and may be NULL. DW_INVALID with a message that quotes
+ * the text or says what of `access` does not fit or can't be read, DW_NO_MEMORY. */
+int coordinator_open_with(const char *url, const struct coord_access *access, struct coordinator **);
 int coordinator_open(const char *url, struct coordinator **);
 int coordinator_check(const char *url);
 

@@ -7,7 +7,11 @@
  *
  * libcurl looks up no names: on a name server that hangs it would wait for each connection anew, though the address has
  * been the same for months. names.h keeps the last good ones, and hands them to it under the name that stands in the
- * URL.
+ * URL, which is also the name that a certificate must have.
+ *
+ * With a user, the password buys a token, which goes with each request. etcd forgets tokens (after minutes, at a
+ * restart, when users change): a request that is refused for that has done nothing, and is made again with a new one.
+ * To check a password takes etcd a tenth of a second, so one that was refused is not sent again for LOGIN_PAUSE_MS.
  */
 #include <arpa/inet.h>
 #include <curl/curl.h>
@@ -18,15 +22,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "replication/address.h"
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/names.h"
+#include "replication/failover/secret.h"
 #include "wal/base/status.h"
 
 #define ENDPOINTS_MAX 16u
 #define ANSWER_MAX (4u << 20)
 #define SCHEME "etcd://"
+#define SCHEME_TLS "etcds://"
+#define LOGIN_PAUSE_MS 1000u
 
 struct etcd {
   struct coordinator base;
@@ -36,6 +44,11 @@ struct etcd {
   struct curl_slist *headers, *addresses; /* addresses: of the current endpoint, if it has a name */
   struct names *names;
   struct buf ask, answer;
+  bool tls;
+  char *user, *password_file; /* NULL: none */
+  bool logged_in;             /* `headers` have a token, or etcd wants none */
+  uint64_t refused_until_ms;
+  struct dw_message refusal;
 };
 
 void coord_entries_free(struct coord_entries *l) {
@@ -47,7 +60,7 @@ void coord_entries_free(struct coord_entries *l) {
   *l = (struct coord_entries){0};
 }
 
-/* ---- one call ------------------------------------------------------------------------------------------- */
+/* ---- one request ---------------------------------------------------------------------------------------- */
 
 static size_t on_bytes(char *p, size_t size, size_t n, void *arg) {
   struct buf *b = arg;
@@ -80,27 +93,120 @@ static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
   return DW_OK;
 }
 
-static int call_endpoint(struct etcd *c, const char *path, unsigned timeout_ms, long *status) {
+/* What libcurl's words for it leave open. */
+static const char *advice(const struct etcd *c, CURLcode rc) {
+  if (rc == CURLE_PEER_FAILED_VERIFICATION) return " (its certificate must be of --coordinator-ca, and for that host)";
+  if (c->tls && rc == CURLE_SSL_CONNECT_ERROR) return " (if it speaks no TLS, write " SCHEME ")";
+  if (!c->tls && (rc == CURLE_GOT_NOTHING || rc == CURLE_UNSUPPORTED_PROTOCOL || rc == CURLE_RECV_ERROR))
+    return " (if it speaks TLS, write " SCHEME_TLS ")";
+  return "";
+}
+
+static int post(struct etcd *c, const char *path, const struct buf *body, unsigned timeout_ms, long *status) {
   char url[400], why[CURL_ERROR_SIZE] = "";
   uint64_t began = now_ms();
   int named = name_endpoint(c, timeout_ms);
   if (named) return named;
   uint64_t waited = now_ms() - began;
   timeout_ms = waited < timeout_ms ? timeout_ms - (unsigned)waited : 1;
-  snprintf(url, sizeof url, "http://%s%s", c->endpoint[c->current], path);
+  snprintf(url, sizeof url, "%s://%s%s", c->tls ? "https" : "http", c->endpoint[c->current], path);
   c->answer.len = 0;
   curl_easy_setopt(c->curl, CURLOPT_URL, url);
   curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, why);
   curl_easy_setopt(c->curl, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
   curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT_MS, (long)timeout_ms);
-  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDS, (const char *)c->ask.data);
-  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDSIZE, (long)c->ask.len);
+  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDS, (const char *)body->data);
+  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDSIZE, (long)body->len);
   CURLcode rc = curl_easy_perform(c->curl);
   curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, NULL);
   curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, status);
   if (rc == CURLE_OK) return DW_OK;
-  return dw_fail(rc == CURLE_OPERATION_TIMEDOUT ? DW_TIMEOUT : DW_IO, "etcd at %s: %s", c->endpoint[c->current],
-                 why[0] ? why : curl_easy_strerror(rc));
+  return dw_fail(rc == CURLE_OPERATION_TIMEDOUT ? DW_TIMEOUT : DW_IO, "etcd at %s: %s%s", c->endpoint[c->current],
+                 why[0] ? why : curl_easy_strerror(rc), advice(c, rc));
+}
+
+/* ---- logging in ----------------------------------------------------------------------------------------- */
+
+/* token NULL: none. */
+static int set_headers(struct etcd *c, const char *token) {
+  char line[ETCD_TOKEN_BYTES + 16];
+  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
+  snprintf(line, sizeof line, "Authorization: %s", token ? token : "");
+  if (!headers || (token && !curl_slist_append(headers, line))) {
+    curl_slist_free_all(headers);
+    return dw_fail_nomem(sizeof line);
+  }
+  curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, headers);
+  curl_slist_free_all(c->headers);
+  c->headers = headers;
+  return DW_OK;
+}
+
+static int read_password(const struct etcd *c, struct secret *password) {
+  if (c->password_file) return secret_from_file(c->password_file, password);
+  int rc = secret_from_environment(COORD_PASSWORD_VARIABLE, password);
+  if (rc != DW_NOT_FOUND) return rc;
+  return dw_fail(DW_INVALID,
+                 "--coordinator-user needs a password: --coordinator-password-file, or " COORD_PASSWORD_VARIABLE);
+}
+
+static int send_password(struct etcd *c, unsigned timeout_ms, long *status) {
+  struct secret password;
+  struct buf body = {0};
+  int rc = read_password(c, &password) ? DW_IO : etcd_put_login(&body, c->user, password.text);
+  secret_wipe(&password);
+  if (rc == DW_OK) rc = set_headers(c, NULL); /* with a token that it has forgotten, etcd refuses even this */
+  if (rc == DW_OK) rc = post(c, "/v3/auth/authenticate", &body, timeout_ms, status);
+  if (body.data) explicit_bzero(body.data, body.len);
+  buf_free(&body);
+  return rc;
+}
+
+static int log_in(struct etcd *c, unsigned timeout_ms) {
+  char token[ETCD_TOKEN_BYTES];
+  long status = 0;
+  if (now_ms() < c->refused_until_ms) return dw_fail_again(DW_IO, &c->refusal);
+  int rc = send_password(c, timeout_ms, &status);
+  if (rc) return rc;
+  if (status == 200) {
+    rc = etcd_get_token(c->answer.data, c->answer.len, token);
+    if (rc == DW_OK) rc = set_headers(c, token);
+  } else if (etcd_get_login(c->answer.data, c->answer.len) != ETCD_LOGIN_OFF) {
+    etcd_get_error(c->answer.data, c->answer.len, status);
+    rc = DW_IO;
+  }
+  c->logged_in = rc == DW_OK;
+  if (rc == DW_OK) return rc;
+  dw_fail_prefix(rc, "etcd at %s does not let user %.100s in", c->endpoint[c->current], c->user);
+  c->refusal = dw_error_keep();
+  if (status == 400) c->refused_until_ms = now_ms() + LOGIN_PAUSE_MS; /* else another endpoint may do better */
+  return rc;
+}
+
+static unsigned left_ms(uint64_t end_ms) {
+  const uint64_t now = now_ms();
+  return now < end_ms ? (unsigned)(end_ms - now) : 1;
+}
+
+/* A stream, as a renewal is, has its errors behind status 200. */
+static bool wants_login(const struct etcd *c, long status) {
+  return c->answer.len && (status != 200 || memmem(c->answer.data, c->answer.len, "\"error\"", 7)) &&
+         etcd_get_login(c->answer.data, c->answer.len) == ETCD_LOGIN_NEEDED;
+}
+
+/* ---- one call, at any endpoint -------------------------------------------------------------------------- */
+
+static int call_endpoint(struct etcd *c, const char *path, unsigned timeout_ms, long *status) {
+  const uint64_t end_ms = now_ms() + timeout_ms;
+  for (bool again = false;; again = true) {
+    int rc = c->user && !c->logged_in ? log_in(c, left_ms(end_ms)) : DW_OK;
+    if (rc == DW_OK) rc = post(c, path, &c->ask, left_ms(end_ms), status);
+    if (rc || !wants_login(c, *status)) return rc;
+    if (!c->user)
+      return dw_fail(DW_IO, "etcd at %s wants a user and a password: --coordinator-user", c->endpoint[c->current]);
+    c->logged_in = false;
+    if (again) return rc;
+  }
 }
 
 /* c->ask holds the body. An endpoint that gives no answer, or can't reach the others of its cluster, is left for the
@@ -169,7 +275,9 @@ static int etcd_survey(struct coordinator *base, unsigned timeout_ms, struct coo
   rc = etcd_put_first(&c->ask);
   if (rc == DW_OK) rc = call(c, "/v3/kv/range", timeout_ms / 2);
   out->never_compacted = rc == DW_OK;
-  return rc == DW_STALE ? DW_OK : rc;
+  const bool denied =
+      rc == DW_IO && strstr(dw_last_error(), "permission denied"); /* to a user who has our keys alone */
+  return rc == DW_STALE || denied ? DW_OK : rc;
 }
 
 static int etcd_revoke(struct coordinator *base, uint64_t lease, unsigned timeout_ms) {
@@ -204,6 +312,8 @@ static void etcd_destroy(struct coordinator *base) {
   names_destroy(c->names);
   buf_free(&c->ask);
   buf_free(&c->answer);
+  free(c->user);
+  free(c->password_file);
   free(c);
 }
 
@@ -229,9 +339,10 @@ static int take_endpoint(struct etcd *c, const char *name) {
 }
 
 static int take_url(struct etcd *c, const char *url) {
-  if (strncmp(url, SCHEME, strlen(SCHEME)) != 0)
+  c->tls = strncmp(url, SCHEME_TLS, strlen(SCHEME_TLS)) == 0;
+  if (!c->tls && strncmp(url, SCHEME, strlen(SCHEME)) != 0)
     return dw_fail(DW_INVALID, "'%.200s' is not etcd://HOST:PORT[,HOST:PORT...]", url);
-  const char *at = url + strlen(SCHEME);
+  const char *at = url + strlen(c->tls ? SCHEME_TLS : SCHEME);
   char one[ADDRESS_BYTES];
   int rc = address_check_list(at);
   while (rc == DW_OK && address_next(&at, one)) rc = take_endpoint(c, one);
@@ -246,25 +357,61 @@ static void curl_start(void) {
 static int start_curl(struct etcd *c) {
   pthread_once(&curl_once, curl_start);
   c->curl = curl_easy_init();
-  c->headers = curl_slist_append(NULL, "Content-Type: application/json");
   c->names = names_create(NAMES_AGAIN_MS);
-  if (!c->curl || !c->headers || !c->names) return dw_fail_nomem(0);
+  if (!c->curl || !c->names) return dw_fail_nomem(0);
   curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
-  curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, c->headers);
   curl_easy_setopt(c->curl, CURLOPT_POST, 1L);
   curl_easy_setopt(c->curl, CURLOPT_PROXY, "");
-  curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, "http");
+  curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, c->tls ? "https" : "http");
+  curl_easy_setopt(c->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
   curl_easy_setopt(c->curl, CURLOPT_WRITEFUNCTION, on_bytes);
   curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, &c->answer);
-  return DW_OK;
+  return set_headers(c, NULL);
+}
+
+static int take_file(struct etcd *c, CURLoption as, const char *option, const char *path) {
+  if (!path) return DW_OK;
+  if (!c->tls) return dw_fail(DW_INVALID, "%s is for TLS: write " SCHEME_TLS " in --coordinator", option);
+  if (access(path, R_OK)) return dw_fail(DW_INVALID, "%s: can't read %s: %s", option, path, strerror(errno));
+  return curl_easy_setopt(c->curl, as, path) == CURLE_OK ? DW_OK : dw_fail_nomem(strlen(path));
+}
+
+static int take_certificates(struct etcd *c, const struct coord_access *a) {
+  if (!a->cert != !a->key) return dw_fail(DW_INVALID, "--coordinator-cert and --coordinator-key go together");
+  curl_easy_setopt(c->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+  if (a->ca) { /* that one alone, and as the file is when a connection is made */
+    curl_easy_setopt(c->curl, CURLOPT_CAPATH, NULL);
+    curl_easy_setopt(c->curl, CURLOPT_CA_CACHE_TIMEOUT, 0L);
+  }
+  int rc = take_file(c, CURLOPT_CAINFO, "--coordinator-ca", a->ca);
+  if (rc == DW_OK) rc = take_file(c, CURLOPT_SSLCERT, "--coordinator-cert", a->cert);
+  return rc ? rc : take_file(c, CURLOPT_SSLKEY, "--coordinator-key", a->key);
+}
+
+static int take_user(struct etcd *c, const struct coord_access *a) {
+  struct secret password;
+  if (!a->user)
+    return a->password_file ? dw_fail(DW_INVALID, "--coordinator-password-file needs --coordinator-user") : DW_OK;
+  if (!(c->user = strdup(a->user)) || (a->password_file && !(c->password_file = strdup(a->password_file))))
+    return dw_fail_nomem(0);
+  int rc = read_password(c, &password);
+  secret_wipe(&password);
+  return rc ? DW_INVALID : DW_OK;
 }
 
 int coordinator_open(const char *url, struct coordinator **out) {
+  return coordinator_open_with(url, NULL, out);
+}
+
+int coordinator_open_with(const char *url, const struct coord_access *access, struct coordinator **out) {
+  static const struct coord_access none;
   struct etcd *c = calloc(1, sizeof *c);
   if (!c) return dw_fail_nomem(sizeof *c);
   c->base.ops = &etcd_ops;
   int rc = take_url(c, url);
   if (rc == DW_OK) rc = start_curl(c);
+  if (rc == DW_OK) rc = take_certificates(c, access ? access : &none);
+  if (rc == DW_OK) rc = take_user(c, access ? access : &none);
   if (rc)
     etcd_destroy(&c->base);
   else

@@ -97,6 +97,12 @@ int etcd_put_first(struct buf *out) {
   return print(out, o, o && add_bytes(o, "key", "/") && add_number(o, "revision", 1) && add_number(o, "limit", 1));
 }
 
+int etcd_put_login(struct buf *out, const char *user, const char *password) {
+  cJSON *o = cJSON_CreateObject();
+  return print(out, o,
+               o && cJSON_AddStringToObject(o, "name", user) && cJSON_AddStringToObject(o, "password", password));
+}
+
 static bool add_compare(cJSON *list, const struct coord_compare *c) {
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
@@ -285,7 +291,24 @@ int etcd_get_txn(const uint8_t *p, size_t n, bool *done) {
 }
 
 /* The text is in "error" up to etcd 3.5, in "message" from 3.6 on; a stream's answer has an object around both. */
-int etcd_get_error(const uint8_t *p, size_t n, long status) {
+int etcd_get_token(const uint8_t *p, size_t n, char token[ETCD_TOKEN_BYTES]) {
+  cJSON *o;
+  int rc = parse(p, n, &o);
+  const char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "token"));
+  size_t len = 0;
+  while (text && text[len] > ' ' && text[len] <= '~') len++;
+  if (len && !text[len] && len < ETCD_TOKEN_BYTES)
+    memcpy(token, text, len + 1);
+  else if (rc == DW_OK)
+    rc = no_answer();
+  cJSON_Delete(o);
+  return rc;
+}
+
+#define REASON_BYTES 200u
+
+/* Returns gRPC's code. What turns a request away before etcd has it says so in plain text. */
+static int error_of(const uint8_t *p, size_t n, char reason[REASON_BYTES]) {
   cJSON *o = cJSON_ParseWithLength((const char *)p, n);
   const cJSON *at = o, *inner = cJSON_GetObjectItemCaseSensitive(o, "error");
   if (cJSON_IsObject(inner)) at = inner;
@@ -293,12 +316,32 @@ int etcd_get_error(const uint8_t *p, size_t n, long status) {
               *code = cJSON_GetObjectItemCaseSensitive(at, "code");
   if (!cJSON_IsString(text)) text = inner;
   if (!code) code = cJSON_GetObjectItemCaseSensitive(at, "grpc_code");
-  char clean[200] = "no reason given";
-  if (cJSON_IsString(text)) text_clean(clean, sizeof clean, text->valuestring);
-  int grpc = cJSON_IsNumber(code) ? code->valueint : 0, rc = DW_IO;
-  if (grpc == 5) rc = DW_NOT_FOUND;                                   /* of all we ask for only leases */
-  if (grpc == 8 && strstr(clean, "space exceeded")) rc = DW_NO_SPACE; /* else: too many requests */
-  if (grpc == 11) rc = DW_STALE;
+  snprintf(reason, REASON_BYTES, "no reason given");
+  if (cJSON_IsString(text)) text_clean(reason, REASON_BYTES, text->valuestring);
+  if (!o && n && memmem(p, n, "CommonName", 10))
+    snprintf(reason, REASON_BYTES,
+             "with users, etcd's gateway takes no client certificate that has a common name (CN)");
+  const int grpc = cJSON_IsNumber(code) ? code->valueint : 0;
   cJSON_Delete(o);
-  return dw_fail(rc, "HTTP status %ld: %s", status, clean);
+  return grpc;
+}
+
+/* By its words: the codes differ between releases. */
+enum etcd_login etcd_get_login(const uint8_t *p, size_t n) {
+  char reason[REASON_BYTES];
+  error_of(p, n, reason);
+  if (strstr(reason, "authentication is not enabled")) return ETCD_LOGIN_OFF;
+  return strstr(reason, "invalid auth token") || strstr(reason, "user name is empty") ||
+                 strstr(reason, "revision of auth store is old") || strstr(reason, "revision in header is old")
+             ? ETCD_LOGIN_NEEDED
+             : ETCD_LOGIN_FINE;
+}
+
+int etcd_get_error(const uint8_t *p, size_t n, long status) {
+  char reason[REASON_BYTES];
+  int grpc = error_of(p, n, reason), rc = DW_IO;
+  if (grpc == 5) rc = DW_NOT_FOUND;                                    /* of all we ask for only leases */
+  if (grpc == 8 && strstr(reason, "space exceeded")) rc = DW_NO_SPACE; /* else: too many requests */
+  if (grpc == 11) rc = DW_STALE;
+  return dw_fail(rc, "HTTP status %ld: %s", status, reason);
 }
