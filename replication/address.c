@@ -100,6 +100,10 @@ int address_lookup_failed(int gai_error, const char *doing, const char *what) {
 
 void address_format(const struct sockaddr *sa, char *out, size_t cap) {
   char host[INET6_ADDRSTRLEN] = "?";
+  if (sa->sa_family == AF_UNIX) {
+    snprintf(out, cap, "localhost:0");
+    return;
+  }
   bool v6 = sa->sa_family == AF_INET6;
   const void *addr = v6 ? (const void *)&((const struct sockaddr_in6 *)(const void *)sa)->sin6_addr
                         : (const void *)&((const struct sockaddr_in *)(const void *)sa)->sin_addr;

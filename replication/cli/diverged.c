@@ -7,7 +7,7 @@
 #include <time.h>
 
 #include "engine/diverged.h"
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
 #include "replication/cli/diverged.h"
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
@@ -40,7 +40,7 @@ static int list_one(void *arg, const char *name, int rc, const struct diverged_h
 }
 
 static int list_node(const char *text) {
-  char *address = parse_address(text), kind = 0;
+  char *address = cli_node(text), kind = 0;
   struct buf lines = {0};
   if (!address) return DW_INVALID;
   int rc = resp_call(address, ANSWER_MS, "DW.DIVERGED", &kind, &lines);
@@ -154,7 +154,7 @@ int cli_rejoin(int argc, char **argv) {
   if (timeout && !parse_duration_ms(timeout, &ms))
     return cli_fail("rejoin", EXIT_CONFIG, "--timeout: '%.100s' is not a time", timeout);
   cli_doubt("rejoin", "--timeout", timeout, REJOIN_MS);
-  char *address = parse_address(rest[0]), *primary = to ? parse_address(to) : NULL;
+  char *address = cli_node(rest[0]), *primary = to ? parse_address(to) : NULL;
   int code = EXIT_OK;
   if (!address || (to && !primary))
     code = cli_fail("rejoin", EXIT_CONFIG, "%s", dw_last_error());

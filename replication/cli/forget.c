@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
 #include "replication/server/config.h"
 #include "replication/server/resp/call.h"
 #include "wal/base/status.h"
@@ -62,7 +62,7 @@ int cli_forget(int argc, char **argv) {
     cli_wrong("forget", "'%.50s' is not a node id: see dabbawal status", rest[1]);
     return EXIT_CONFIG;
   }
-  char *address = parse_address(rest[0]);
+  char *address = cli_node(rest[0]);
   if (!address) return cli_fail("forget", EXIT_CONFIG, "%s", dw_last_error());
   int code = forget(address, rest[1]);
   free(address);

@@ -22,7 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
 #include "replication/server/config.h"
 #include "replication/server/input.h"
 #include "replication/cli/interrupt.h"
@@ -423,7 +423,7 @@ int cli_load(int argc, char **argv) {
   if (timeout && (!parse_duration_ms(timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
     good = cli_wrong("load", "--timeout: '%.100s' is not a time from 1ms to 24h", timeout);
   if (good) cli_doubt("load", "--timeout", timeout, 10 * TIMEOUT_MS);
-  char *address = n ? parse_address(rest[0]) : NULL;
+  char *address = n ? cli_node(rest[0]) : NULL;
   if (n && !address) good = cli_wrong("load", "%s", dw_last_error());
   int code = good ? load(&l, address, as) : EXIT_CONFIG;
   free(address);

@@ -29,6 +29,7 @@
 #include "engine/reservations.h"
 #include "engine/tokens.h"
 #include "engine/value.h"
+#include "replication/cli/access.h"
 #include "replication/cli/diverged.h"
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
@@ -541,7 +542,7 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
   struct index x = {0};
   struct names names = {0};
   struct replay *r = calloc(1, sizeof *r);
-  char *address = parse_address(to);
+  char *address = cli_node(to);
   int rc = !address ? DW_INVALID : r ? walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
     *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};

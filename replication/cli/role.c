@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
 #include "replication/server/config.h"
 #include "replication/server/resp/call.h"
 #include "wal/base/env.h"
@@ -135,7 +135,7 @@ int cli_promote(int argc, char **argv) {
   if (!take_ms("promote", "--max-lag", lag, &lag_ms) || !take_ms("promote", "--timeout", timeout, &timeout_ms))
     return EXIT_CONFIG;
   if (lag_ms) snprintf(words + strlen(words), sizeof words - strlen(words), " MAXLAG %u", lag_ms);
-  char *address = parse_address(rest[0]);
+  char *address = cli_node(rest[0]);
   if (!address) return cli_fail("promote", EXIT_CONFIG, "%s", dw_last_error());
   int code = call("promote", address, words, timeout_ms);
   free(address);
@@ -148,7 +148,7 @@ int cli_follow(int argc, char **argv) {
   size_t n;
   if (!cli_arguments("follow", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
   bool nobody = strcmp(rest[1], "nobody") == 0;
-  char *address = parse_address(rest[0]), *primary = nobody ? NULL : parse_address(rest[1]);
+  char *address = cli_node(rest[0]), *primary = nobody ? NULL : parse_address(rest[1]);
   int code = EXIT_CONFIG;
   if (!address || (!nobody && !primary)) {
     cli_fail("follow", EXIT_CONFIG, "%s", dw_last_error());
@@ -219,7 +219,7 @@ int cli_switchover(int argc, char **argv) {
   size_t n;
   if (!cli_arguments("switchover", argc, argv, options, 1, rest, 2, 2, &n)) return EXIT_CONFIG;
   if (!take_ms("switchover", "--timeout", timeout, &timeout_ms)) return EXIT_CONFIG;
-  char *from = parse_address(rest[0]), *to = parse_address(rest[1]);
+  char *from = cli_node(rest[0]), *to = cli_node(rest[1]);
   int code = from && to ? hand_over(from, to, timeout_ms) : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
   free(from);
   free(to);

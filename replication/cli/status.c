@@ -1,22 +1,21 @@
 /* `dabbawal status HOST:PORT`: asks a node's RESP or HTTP port (whichever it is) for its status and shows a table. */
 #include <cjson/cJSON.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
+#include "replication/failover/etcd_json.h"
+#include "replication/failover/secret.h"
 #include "replication/server/config.h"
 #include "replication/server/daemon.h"
-#include "replication/node/net.h"
 #include "replication/server/records_hash.h"
 #include "replication/server/resp/call.h"
 #include "replication/cli/status_table.h"
 #include "replication/text.h"
-#include "wal/base/env.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
@@ -24,31 +23,50 @@
 
 /* ---- asking ------------------------------------------------------------------------------------ */
 
-/* The body of GET /status; HTTP/1.0, so that it simply ends with the connection. */
-static int ask_http(const char *address, struct buf *body) {
-  static const char request[] = "GET /status HTTP/1.0\r\nAccept: application/json\r\n\r\n";
-  int fd = -1, rc = net_connect(address, TIMEOUT_MS, &fd);
-  if (rc) return rc;
-  if (send(fd, request, sizeof request - 1, MSG_NOSIGNAL) != (ssize_t)sizeof request - 1)
-    rc = dw_fail_errno(errno, "send to %s", address);
-  body->len = 0;
-  while (rc == DW_OK) {
-    uint8_t chunk[16384];
-    ssize_t n = recv(fd, chunk, sizeof chunk, 0);
-    if (n < 0) rc = dw_fail_errno(errno, "receive from %s", address);
-    if (n <= 0) break;
-    rc = body->len > ANSWER_MAX ? dw_fail(DW_CORRUPT, "%s: the answer does not end", address)
-                                : buf_append(body, chunk, (size_t)n);
+/* HTTP/1.0, so that the answer simply ends with the connection. */
+static int make_request(const struct dial_access *a, struct buf *out) {
+  static const char head[] = "GET /status HTTP/1.0\r\nAccept: application/json\r\n", basic[] = "Authorization: Basic ";
+  char pair[2 * SECRET_BYTES];
+  int rc = buf_append(out, head, sizeof head - 1);
+  if (rc == DW_OK && a->password) {
+    snprintf(pair, sizeof pair, "%.1024s:%s", a->user ? a->user : "default", a->password);
+    rc = buf_append(out, basic, sizeof basic - 1);
+    if (rc == DW_OK) rc = base64_encode(out, pair, strlen(pair));
+    if (rc == DW_OK) rc = buf_append(out, "\r\n", 2);
   }
-  close(fd);
-  if (rc) return rc;
-  if (body->len < 12 || memcmp(body->data, "HTTP/1.", 7) != 0)
-    return dw_fail(DW_CORRUPT, "%s speaks neither RESP nor HTTP: is it the --resp or --http port?", address);
-  const uint8_t *split = memmem(body->data, body->len, "\r\n\r\n", 4);
-  if (memcmp(body->data + 8, " 200", 4) != 0 || !split)
-    return dw_fail(DW_CORRUPT, "%s: GET /status is answered with '%.*s'", address, 12, (const char *)body->data);
-  buf_consume(body, (size_t)(split + 4 - body->data));
-  return DW_OK;
+  return rc ? rc : buf_append(out, "\r\n", 2);
+}
+
+/* Leaves the body of the answer. */
+static int take_answer(const struct dial *d, struct buf *answer) {
+  char said[300];
+  if (answer->len < 12 || memcmp(answer->data, "HTTP/1.", 7) != 0)
+    return dw_fail(DW_CORRUPT, "%s speaks neither RESP nor HTTP: is it the --resp or --http port?", d->address);
+  const char *text = (const char *)answer->data, *split = memmem(text, answer->len, "\r\n\r\n", 4);
+  const size_t head = split ? (size_t)(split + 4 - text) : answer->len;
+  if (split && memcmp(text + 8, " 200", 4) == 0) {
+    buf_consume(answer, head);
+    return DW_OK;
+  }
+  snprintf(said, sizeof said, "%.3s %.*s", text + 9, (int)(answer->len - head), text + head);
+  said[strcspn(said, "\r\n")] = 0;
+  return dw_fail(DW_CORRUPT, "%s: GET /status is answered with '%.9s%s'%s", d->address, text, said,
+                 dial_advice(d, said));
+}
+
+static int ask_http(const char *address, struct buf *body) {
+  struct dial d;
+  struct buf request = {0};
+  int rc = dial_open(&d, address, NULL, TIMEOUT_MS);
+  if (rc == DW_OK) rc = make_request(&d.access, &request);
+  body->len = 0;
+  for (size_t n = request.len; rc == DW_OK; n = 0)
+    rc = body->len > ANSWER_MAX ? dw_fail(DW_CORRUPT, "%s: the answer does not end", address)
+                                : dial_exchange(&d, request.data, n, body, TIMEOUT_MS);
+  if (rc == DW_CLOSED) rc = take_answer(&d, body);
+  dial_close(&d);
+  buf_free(&request);
+  return rc;
 }
 
 /* RESP first; what does not understand it, or closes on it, is asked by HTTP. */
@@ -102,7 +120,7 @@ int cli_status(int argc, char **argv) {
   const struct cli_option options[] = {{"--watch", NULL, &again}, {"--json", NULL, &raw}};
   size_t n;
   if (!cli_arguments("status", argc, argv, options, 2, rest, 1, 1, &n)) return EXIT_CONFIG;
-  char *address = parse_address(rest[0]);
+  char *address = cli_node(rest[0]);
   if (!address) return cli_fail("status", EXIT_CONFIG, "%s", dw_last_error());
   int code = EXIT_OK;
   if (again)
@@ -134,10 +152,10 @@ static int checksum_dir(const char *dir) {
 int cli_checksum(int argc, char **argv) {
   const char *rest[1];
   size_t n;
-  bool there = false;
+  struct stat st;
   if (!cli_arguments("checksum", argc, argv, NULL, 0, rest, 1, 1, &n)) return EXIT_CONFIG;
-  if (env_posix()->ops->exists(env_posix(), rest[0], &there) == DW_OK && there) return checksum_dir(rest[0]);
-  char *address = parse_address(rest[0]), kind = 0;
+  if (stat(rest[0], &st) == 0 && !S_ISSOCK(st.st_mode)) return checksum_dir(rest[0]);
+  char *address = cli_node(rest[0]), kind = 0;
   struct buf text = {0};
   if (!address) return cli_fail("checksum", EXIT_CONFIG, "%s", dw_last_error());
   int code = EXIT_OK;

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/access.h"
 #include "replication/server/config.h"
 #include "replication/server/resp/call.h"
 #include "replication/text.h"
@@ -89,7 +89,7 @@ int cli_upgrade(int argc, char **argv) {
     cli_wrong("upgrade", "unknown command '%.50s': finish HOST:PORT, or HOST:PORT alone", rest[0]);
     return EXIT_CONFIG;
   }
-  char *address = parse_address(rest[n - 1]);
+  char *address = cli_node(rest[n - 1]);
   if (!address) return cli_fail("upgrade", EXIT_CONFIG, "%s", dw_last_error());
   int code = n == 2 ? finish(address) : show(address);
   free(address);

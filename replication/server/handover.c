@@ -17,6 +17,7 @@
 
 struct handover {
   dw_engine *e;
+  const struct dial_access *access;
   dw_log_fn log;
   void *log_arg;
   uint64_t until_ms;
@@ -66,19 +67,21 @@ static int ask(const struct handover *h, const char *address) {
   struct buf text = {0};
   char kind, words[80];
   unsigned left = left_ms(h);
-  int rc = resp_call(address, left < PING_MS ? left : PING_MS, "PING", &kind, &text);
+  int rc = resp_call_as(address, h->access, left < PING_MS ? left : PING_MS, "PING", &kind, &text);
   left = left_ms(h);
   snprintf(words, sizeof words, "DW.PROMOTE HANDOVER TIMEOUT %u", left / 2 + 1); /* it may take twice that */
-  if (rc == DW_OK) rc = resp_call(address, left, words, &kind, &text);
+  if (rc == DW_OK) rc = resp_call_as(address, h->access, left, words, &kind, &text);
   buf_free(&text);
   return rc;
 }
 
-void handover_before_stop(dw_engine *e, struct failover_run *run, dw_log_fn log, void *log_arg) {
+void handover_before_stop(dw_engine *e, struct failover_run *run, const struct dial_access *access, dw_log_fn log,
+                          void *log_arg) {
   struct handover *h = calloc(1, sizeof *h);
   uint64_t ids[FAILOVER_MEMBERS], start = now_ms();
   if (!h) return;
   h->e = e;
+  h->access = access;
   h->log = log;
   h->log_arg = log_arg;
   h->until_ms = start + ALL_MS;

@@ -1,8 +1,10 @@
 /* A small RESP client for the command line: one connection, pipelining, both directions moved at once, so that neither
- * side can wait for the other for ever. Not thread-safe. */
+ * side can wait for the other for ever. Not thread-safe. Connections are made by dial.h, and log in if its access has a
+ * password. */
 #ifndef DW_RESP_CLIENT_H
 #define DW_RESP_CLIENT_H
 
+#include "replication/server/resp/dial.h"
 #include "replication/server/resp/reply.h"
 
 struct resp_client;
@@ -32,5 +34,9 @@ int resp_command_append(struct buf *, size_t argc, const void *const *argv, cons
  * the whole answer from the call on. What was sent may be carried out all the same after DW_TIMEOUT. The reply's kind and
  * text; text is the caller's to free. An error reply is DW_INVALID with its text as the message. */
 int resp_call(const char *address, unsigned timeout_ms, const char *words, char *kind, struct buf *text);
+/* Likewise with an access of its own; with arguments of any bytes. */
+int resp_call_as(const char *address, const struct dial_access *, unsigned timeout_ms, const char *words, char *kind, struct buf *text);
+int resp_call_argv(const char *address, unsigned timeout_ms, size_t argc, const void *const *argv, const size_t *argl, char *kind,
+                   struct buf *text);
 
 #endif
