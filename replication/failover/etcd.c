@@ -24,6 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "dabbawal.h"
 #include "replication/address.h"
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/names.h"
