@@ -216,6 +216,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endif()
 endif()
 
+# TLS and log-ins, with real clients and a real etcd: docs/connecting.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.etcd_secure PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # What a real Redis has stored, moved over: docs/from-redis.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/cli/access.h"
 #include "replication/server/config.h"
 #include "replication/text.h"
 
@@ -44,6 +45,11 @@ static const struct cli_option *find(const struct cli_option *o, size_t n, const
 static bool take_option(const char *command, int argc, char **argv, int *i, const struct cli_option *o, size_t n) {
   char *arg = argv[*i], *eq = strchr(arg, '=');
   const struct cli_option *f = find(o, n, arg, eq ? (size_t)(eq - arg) : strlen(arg));
+  if (!f) f = find(cli_access_options, cli_access_option_count, arg, eq ? (size_t)(eq - arg) : strlen(arg));
+  if (!f && strncmp(arg, "--password", 10) == 0)
+    return cli_wrong(
+        command,
+        "a password is no argument, which others can see: --password-file, --ask-password or DABBAWAL_PASSWORD");
   if (!f) return cli_wrong(command, "unknown option %.200s", arg);
   if (f->given) *f->given = true;
   if (!f->value) return eq ? cli_wrong(command, "%.200s: takes no value", f->name) : true;

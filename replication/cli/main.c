@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/cli/access.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
 #include "wal/base/standard_fds.h"
@@ -122,6 +123,14 @@ static const char help[] =
     "  audit verify FILE\n"
     "      Checks the chain of hashes of DATA/audit.log and shows its last one.\n"
     "\n"
+    "To get into a node, for all commands; each also as a variable: DABBAWAL_TLS_DIR, DABBAWAL_USER...\n"
+    "  --tls-dir DIR         speak TLS, with ca.crt, and with tls.crt, tls.key and ca.crl if they are there\n"
+    "  --tls-ca FILE, --tls-cert FILE, --tls-key FILE, --tls-crl FILE    the same, one by one\n"
+    "  --user NAME           log in; the password is asked for, unless it is in DABBAWAL_PASSWORD or in\n"
+    "  --password-file FILE  that file. --ask-password: in any case\n"
+    "  A data directory in place of HOST:PORT is its node's local socket: its owner needs none of these.\n"
+    "  pause, resume and release take --coordinator-ca, -cert, -key, -user and -password-file as the daemons do.\n"
+    "\n"
     "Exit codes\n"
     "  0  done (wal verify: the log is sound)\n"
     "  1  something failed, or some records were not loaded\n"
@@ -154,6 +163,7 @@ int main(int argc, char **argv) {
                   {"backups", cli_backups, false},   {"restore", cli_restore, true},
                   {"go-on", cli_go_on, true}};
   standard_fds_take(); /* for good */
+  cli_access_install();
   if (argc < 2) {
     fputs(help, stderr);
     return EXIT_CONFIG;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "dabbawal.h"
+#include "replication/failover/coordinator.h"
 #include "replication/values.h"
 #include "wal/base/bytes.h"
 
@@ -36,6 +37,7 @@ struct config {
       *pid_file;
   char *preferred_region, *max_bytes_prefix;
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
+  struct coord_access coordinator_access;
   struct config_failover failover;
   uint64_t max_staleness_ms; /* 0: no bound */
   uint32_t max_clients, resp_threads;

@@ -81,7 +81,12 @@ const struct option option_table[] = {
 
   {"peers", NULL, OPTION_ADDRESSES, BOTH, 0, "HOST:PORT,...", "all other nodes of the cluster, by their --listen: who is asked at a promotion. This one may be among them", "Failover", FIELD(peers), 0, 0, NULL},
   {"advertise", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "where other nodes reach --listen; --listen itself if not given", NULL, FIELD(advertise), 1, 0, NULL},
-  {"coordinator", NULL, OPTION_COORDINATOR, BOTH, 0, "etcd://HOST:PORT,...", "who holds the lease there is primary", NULL, FIELD(coordinator), 0, 0, NULL},
+  {"coordinator", NULL, OPTION_COORDINATOR, BOTH, 0, "etcd://HOST:PORT,...", "who holds the lease there is primary; etcds://: over TLS", NULL, FIELD(coordinator), 0, 0, NULL},
+  {"coordinator-ca", NULL, OPTION_PATH, BOTH, 0, "FILE", "the authority of etcd's certificates; the system's if not given", NULL, FIELD(coordinator_access.ca), 0, 0, NULL},
+  {"coordinator-cert", NULL, OPTION_PATH, BOTH, 0, "FILE", "the certificate that is shown to etcd", NULL, FIELD(coordinator_access.cert), 0, 0, NULL},
+  {"coordinator-key", NULL, OPTION_PATH, BOTH, 0, "FILE", "its key", NULL, FIELD(coordinator_access.key), 0, 0, NULL},
+  {"coordinator-user", NULL, OPTION_TEXT, BOTH, 0, "NAME", "a user of etcd's", NULL, FIELD(coordinator_access.user), 0, 255, NULL},
+  {"coordinator-password-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "has that user's password; DABBAWAL_COORDINATOR_PASSWORD if not given", NULL, FIELD(coordinator_access.password_file), 0, 0, NULL},
   {"lease-ttl", "lease-ttl-ms", OPTION_TIME, BOTH, 0, "TIME", "of the lease; a primary stops a fifth earlier", NULL, FIELD(failover.lease_ttl_ms), 2000, 600000, NULL},
   {"renew-interval", NULL, OPTION_TIME, BOTH, 0, "TIME", "between two renewals, of the lease and of what the node says of itself", NULL, FIELD(failover.renew_ms), 50, 60000, NULL},
   {"poll-interval", NULL, OPTION_TIME, BOTH, 0, "TIME", "between two looks at the coordinator; a fifth of it while there is no primary", NULL, FIELD(failover.poll_ms), 20, 60000, NULL},
