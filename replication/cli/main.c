@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/cli/access.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
 #include "wal/base/standard_fds.h"
@@ -77,6 +78,20 @@ static const char help[] =
     "      over to it now, without asking; nodes that do not read it stop until they are upgraded. There is no way "
     "back.\n"
     "\n"
+    "  backup URL [--from HOST:PORT] [--rate SIZE] [--max-replay TIME] [--keep 7d,4w,12m,7y]\n"
+    "      Puts a checkpoint of a running node (its --resp port [6400]) into file:///DIR or s3://BUCKET/PREFIX,\n"
+    "      unless the archive restores that node with less replay than --max-replay [10m; 0: in any case].\n"
+    "      --rate: bytes a second. Run again, it goes on where it was ended. docs/backups.md.\n"
+    "  backups URL [--cluster ID] [--keep 7d,4w,12m,7y [--dry-run]]\n"
+    "      The bases, the times that each allows, and those that can't be had. --keep removes all but what is\n"
+    "      needed for each moment of 7 days, and for the beginnings of 4 weeks, 12 months and 7 years.\n"
+    "  restore URL DIR [--to-time 2026-12-19T14:05:00+05:30 | --to-lsn N] [--dry-run] [--rejoin] [--go-on]\n"
+    "                  [--epoch N] [--cluster ID]\n"
+    "      Makes DIR the primary of a new cluster with the data of that moment [the newest]; --rejoin: a follower\n"
+    "      of the old one. --epoch: the history to take where it asks. Its keys do not expire before --go-on, or\n"
+    "  go-on HOST:PORT\n"
+    "      Lets the time of a restored cluster go on from now.\n"
+    "\n"
     "  new-identity DIR\n"
     "      Makes a copied data directory that is not in use a node of its own: another node id, the same data.\n"
     "\n"
@@ -108,6 +123,14 @@ static const char help[] =
     "  audit verify FILE\n"
     "      Checks the chain of hashes of DATA/audit.log and shows its last one.\n"
     "\n"
+    "To get into a node, for all commands; each also as a variable: DABBAWAL_TLS_DIR, DABBAWAL_USER...\n"
+    "  --tls-dir DIR         speak TLS, with ca.crt, and with tls.crt, tls.key and ca.crl if they are there\n"
+    "  --tls-ca FILE, --tls-cert FILE, --tls-key FILE, --tls-crl FILE    the same, one by one\n"
+    "  --user NAME           log in; the password is asked for, unless it is in DABBAWAL_PASSWORD or in\n"
+    "  --password-file FILE  that file. --ask-password: in any case\n"
+    "  A data directory in place of HOST:PORT is its node's local socket: its owner needs none of these.\n"
+    "  pause, resume and release take --coordinator-ca, -cert, -key, -user and -password-file as the daemons do.\n"
+    "\n"
     "Exit codes\n"
     "  0  done (wal verify: the log is sound)\n"
     "  1  something failed, or some records were not loaded\n"
@@ -136,8 +159,11 @@ int main(int argc, char **argv) {
                   {"diverged", cli_diverged, false}, {"pause", cli_pause, true},
                   {"resume", cli_resume, true},      {"audit", cli_audit, false},
                   {"certs", cli_certs, false},       {"release", cli_release, true},
-                  {"upgrade", cli_upgrade, false}};
+                  {"upgrade", cli_upgrade, false},   {"backup", cli_backup, true},
+                  {"backups", cli_backups, false},   {"restore", cli_restore, true},
+                  {"go-on", cli_go_on, true}};
   standard_fds_take(); /* for good */
+  cli_access_install();
   if (argc < 2) {
     fputs(help, stderr);
     return EXIT_CONFIG;

@@ -13,10 +13,12 @@
 
 #include "dabbawal.h"
 #include "replication/audit.h"
+#include "replication/failover/coordinator.h"
 #include "replication/failover/machine.h"
 
 struct failover_run_options {
   const char *url, *cluster; /* borrowed for the start only */
+  struct coord_access access; /* likewise */
   struct audit *audit;       /* borrowed until failover_run_stop; may be NULL */
   struct failover_options machine; /* its strings are borrowed for the run's life */
   bool has_data;                   /* the data directory is not new */

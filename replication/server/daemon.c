@@ -28,6 +28,7 @@
 #include "replication/server/http.h"
 #include "replication/server/log.h"
 #include "replication/server/memory_wait.h"
+#include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status_json.h"
 #include "replication/text.h"
@@ -50,6 +51,7 @@ struct daemon {
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
+  struct tls_context *tls; /* of the front ends; NULL: none */
   char follow[FAILOVER_TEXT];
   int resp_bound; /* a socket that has --resp's port already; 0: none */
   char client_address[DW_ADDRESS_BYTES + 8];
@@ -237,6 +239,7 @@ static int start_failover(struct daemon *d) {
   int found = node_file_load_beside(env_posix(), c->data, d->own.list,
                                     &node); /* what is wrong with it, opening the engine will say */
   struct failover_run_options o = {.url = c->coordinator,
+                                   .access = c->coordinator_access,
                                    .cluster = c->cluster_name,
                                    .audit = d->audit,
                                    .has_data = found != DW_NOT_FOUND,
@@ -321,8 +324,8 @@ static void report_failover(void *arg, struct failover_report *r) {
 }
 
 static int open_front_ends(struct daemon *d) {
-  int rc = DW_OK;
-  if (d->c.resp) {
+  int rc = tls_context_of(&d->c.engine, NULL, NULL, &d->tls);
+  if (rc == DW_OK && d->c.resp) {
     struct resp_options ro = {.listen = d->c.resp,
                               .bound = d->resp_bound,
                               .cluster_name = d->c.cluster_name,
@@ -390,6 +393,7 @@ static int close_all(struct daemon *d, int code) {
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
   if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
   if (d->resp) resp_server_stop(d->resp);
+  tls_context_close(d->tls);
   int rc = d->engine ? dw_close(d->engine) : DW_OK;
   if (rc) {
     say_failure(d, "while closing: %s: %s", dw_rc_name(rc), dw_last_error());
@@ -426,7 +430,8 @@ static int run(struct daemon *d) {
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
-    if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, logger_engine, d->log);
+    const struct dial_access as_node = {.tls = d->tls, .tls_optional = d->c.engine.tls == DW_TLS_OPTIONAL};
+    if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, &as_node, logger_engine, d->log);
     if (code == EXIT_OK) finish_writes(d); /* before the lease is given back */
     code = EXIT_OK;
   }

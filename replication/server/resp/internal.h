@@ -90,6 +90,7 @@ struct conn {
   char peer[DW_ADDRESS_BYTES];
   enum resp_proto proto; /* of its replies; its own loop's */
   unsigned db;           /* SELECT */
+  struct base_copy *backup; /* the checkpoint that DW.BACKUP hands out; NULL: none */
 
   /* as others see it: clients.c */
   struct conn *all_prev, *all_next; /* clients.mu */
@@ -569,6 +570,7 @@ void server_log(const struct resp_server *, dw_log_level, const char *fmt, ...) 
 /* WAIT: answers if it can; true if answered. */
 bool wait_check(struct conn *, const dw_status *, uint64_t now_ns);
 void txn_leave(struct conn *); /* MULTI is over */
+void backup_forget(struct conn *); /* it is freed: its checkpoint goes */
 
 /* ---- prepare.c ------------------------------------------------------------------------------------- */
 
