@@ -52,7 +52,7 @@ struct failover_run {
   /* all below: mu */
   dw_engine *engine;
   bool stop, restricted;
-  bool open_as_known;
+  bool open_as_known, found_none;
   dw_role open_as;
   char open_follow[FAILOVER_TEXT];
   clockid_t opener; /* the processor time of who opens the engine, once open_as_known */
@@ -138,8 +138,11 @@ static void promotion_ended(struct failover_run *r, int rc, const char *why) { /
 }
 
 static void open_as(struct failover_run *r, dw_role role, const char *primary) {
+  struct failover_report seen;
+  failover_report(r->machine, now_ns(), &seen);
   pthread_mutex_lock(&r->mu);
   if (!r->open_as_known) {
+    r->found_none = seen.reachable && !seen.term && !seen.has_leader;
     r->open_as_known = true;
     r->open_as = role;
     snprintf(r->open_follow, sizeof r->open_follow, "%s", primary);
@@ -529,6 +532,13 @@ bool failover_run_role(struct failover_run *r, bool (*stop)(void *), void *arg, 
   memcpy(primary, r->open_follow, FAILOVER_TEXT);
   pthread_mutex_unlock(&r->mu);
   return known;
+}
+
+bool failover_run_finds_none(struct failover_run *r) {
+  pthread_mutex_lock(&r->mu);
+  const bool none = r->found_none;
+  pthread_mutex_unlock(&r->mu);
+  return none;
 }
 
 static int still_last(const struct failover_run *r, dw_engine *e) {

@@ -35,6 +35,8 @@ int failover_run_start(const struct failover_run_options *, struct failover_run 
 
 /* Waits until it is known as what to open the engine, and whom to follow ("": nobody). False: `stop` said so (asked now and then). */
 bool failover_run_role(struct failover_run *, bool (*stop)(void *), void *arg, dw_role *, char primary[FAILOVER_TEXT]);
+/* After that: did the coordinator say that there has never been a primary under the name? */
+bool failover_run_finds_none(struct failover_run *);
 /* The engine is open (rc DW_OK), or could not be opened. */
 void failover_run_attach(struct failover_run *, dw_engine *, int rc, const char *why);
 

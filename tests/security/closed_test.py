@@ -1,0 +1,119 @@
+"""Closed by default, with real daemons; and the commands of docs/security.md."""
+
+import os
+import pathlib
+import re
+import shlex
+
+from cluster import HOST, SOURCE, Node, await_, free_ports, run, run_tests
+
+ALL = ("listen", "resp", "http")
+
+
+def refused(node, *flags, beyond=ALL):
+    said = run(*node.command(*flags, beyond=beyond), code=2)
+    assert "would let other machines in" in said and "--insecure" in said, said
+    return said
+
+
+def a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new(processes):
+    node = Node(processes, "n")
+    for option in ALL:
+        assert f"--{option} 0.0.0.0:" in (said := refused(node, beyond=[option]))
+    for address in f"*:{node.listen}", f"[::]:{node.listen}":
+        run("dabbawal-primary", "--data=n", f"--listen={address}", code=2)
+    assert not os.path.exists("n")
+    refused(node, "--log-file=n/log")
+    refused(node, "--log-file=n/log")
+    os.remove("n/log")
+    run("sh", "-ec", re.search("dabbawal certs init.*", said)[0])
+    node.start(*shlex.split(re.search("--tls-dir .*", said)[0]), beyond=ALL)
+    assert node.status()["security_warning"] == ""
+
+
+def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
+    primary = Node(processes, "p").start()
+    assert primary.redis("SET", "k", "v") == "OK" and primary.status()["security_warning"] == ""
+    follower = Node(processes, "f", primary)
+    for _ in range(2):
+        assert "that it is to join" in refused(follower, beyond=["resp"])
+    assert not list(pathlib.Path("f").glob("wal-*/*"))
+    follower.start()
+    await_("the key", lambda: follower.redis("GET", "k") == "v")
+    for node in follower, primary:
+        node.stop()
+        for option in ALL:
+            refused(node, beyond=[option])
+    primary.start("--insecure", beyond=ALL)
+    assert primary.redis("GET", "k") == "v" and "anybody" in primary.status()["security_warning"]
+    primary.stop()
+    refused(primary)
+
+
+def users_open_the_ports_of_clients_but_not_that_of_nodes(processes):
+    node = Node(processes, "n").start()
+    run("dabbawal", "user", "add", "./n", "root", "all", env={"DABBAWAL_NEW_PASSWORD": "a long password"})
+    node.stop()
+    refused(node, beyond=["listen"])
+    node.start(beyond=["resp"])
+    assert "NOAUTH" in node.redis("GET", "k") and "in the clear" in node.status()["security_warning"]
+
+
+def starts_with_a_warning(node):
+    node.start(beyond=ALL)
+    assert "WARN  anybody who reaches" in node.log()
+    assert "INSECURE anybody who reaches" in run("dabbawal", "status", node.resp)
+    assert "\ndabbawal_security_warning 1" in run("curl", "-s", f"http://{HOST}:{node.http}/metrics")
+    return node
+
+
+def a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning(processes):
+    primary = Node(processes, "p")
+    run("tar", "xf", f"{SOURCE}/tests/compat/54d37e1/primary.tar.xz")
+    os.rename("primary", "p")
+    follower = starts_with_a_warning(Node(processes, "f", primary))  # before there is anybody to ask
+    starts_with_a_warning(primary)
+    assert primary.redis("SET", "k", "v") == "OK"
+    await_("the key", lambda: follower.redis("GET", "k") == "v")
+    follower.stop()
+    run("dabbawal", "certs", "init")
+    run("dabbawal", "certs", "node", "f", HOST)
+    follower.start("--tls-dir=certs/node-f", beyond=ALL)  # certificates lock none of its clients out
+    assert follower.redis("--tls", "--cacert", "certs/ca.crt", "GET", "k") == "v"
+    assert "no log-in" in follower.status()["security_warning"]
+
+
+def the_coordinator_says_whether_an_empty_primary_begins_or_joins(processes):
+    etcd = processes.start_etcd()
+    a, b = Node(processes, "a"), Node(processes, "b")
+    flags = [f"--coordinator=etcd://{HOST}:{etcd}", "--cluster-name=c", f"--peers={a.listen},{b.listen}"]
+    refused(a, "--node-id=1", *flags, beyond=["resp"])
+    assert not os.path.exists("a")
+    a.start("--node-id=1", "--insecure", *flags, beyond=["resp"])
+    await_("a write", lambda: a.redis("SET", "k", "v") == "OK")
+    b.start("--node-id=2", *flags, beyond=["resp"])
+    await_("the key", lambda: b.redis("GET", "k") == "v")
+
+
+def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
+    text = pathlib.Path(f"{SOURCE}/docs/security.md").read_text()
+    listen, resp = free_ports(2)
+    for theirs, ours in ("db1.example.com", HOST), ("7400", str(listen)), ("6400", str(resp)):
+        text = text.replace(theirs, ours)
+    start, use = ([line for line in block.splitlines()] for block in re.findall("```sh\n(.*?)```", text, re.S)[:2])
+    assert len(start) == 3
+    run("sh", "-ec", "\n".join(start[:2]))
+    daemon = processes.run("n", "sh", "-c", f"exec {start[2]}")
+    await_("the node", lambda: f" pid={daemon.pid} " in pathlib.Path("n.log").read_text())
+    client = ["redis-cli", "-h", HOST, "-p", resp]
+    assert "NOAUTH" in run(*client, "--tls", "--cacert", "certs/ca.crt", "SET", "k", "v", code=None)
+    assert "OK" not in run(*client, "SET", "k", "v", code=None)
+    assert run("sh", "-ec", "\n".join(use)).endswith("OK\n")
+
+
+run_tests(a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new,
+          one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it,
+          users_open_the_ports_of_clients_but_not_that_of_nodes,
+          a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning,
+          the_coordinator_says_whether_an_empty_primary_begins_or_joins,
+          the_commands_of_the_manual_let_in_who_may_and_nobody_else)
