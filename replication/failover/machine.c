@@ -113,7 +113,9 @@ static void lease_gone(struct failover *f) {
   f->lease = 0;
   f->valid_until_ns = 0;
   f->grant_at = f->now;
-  if (f->state == FO_LEADING) lose_lease(f, "the coordinator says that the lease has expired or was revoked");
+  const char *why = "the coordinator says that the lease has expired or was revoked";
+  if (f->state == FO_LEADING) lose_lease(f, why);
+  if (f->state == FO_PROMOTING) step_down(f, false, why); /* the key is gone with it, whatever lease comes next */
 }
 
 static const char *trouble(const struct failover *f) {

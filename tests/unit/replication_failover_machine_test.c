@@ -273,6 +273,21 @@ START_TEST(a_promotion_that_hangs_gives_the_lease_back_and_takes_no_writes_later
 }
 END_TEST
 
+START_TEST(a_promotion_that_outlasts_its_lease_does_not_lead_by_the_next_one) {
+  uint32_t acks;
+  ck_assert(until(FO_PROMOTE));
+  ck_assert(until(FO_RENEW));
+  failover_answer(alone, now, &(struct failover_answer){.rc = DW_NOT_FOUND, .why = ""});
+  ck_assert(until(FO_GRANT)); /* the leader key went with the old one */
+  failover_answer(alone, now, &(struct failover_answer){.lease = 8, .ttl_ns = 5000 * FSIM_MS, .why = ""});
+  ck_assert_uint_eq(failover_writes_until(alone, &acks), 0);
+  st.primary = true;
+  failover_promoted(alone, now, DW_OK, "");
+  ck_assert(!failover_may_acknowledge(alone, now));
+  ck_assert(until(FO_DEMOTE));
+}
+END_TEST
+
 START_TEST(who_opens_with_the_lease_gives_it_to_one_that_was_promoted_meanwhile) {
   st = (struct failover_status){.healthy = true, .has_data = true, .epoch = 5};
   view.has_record = true;
@@ -610,6 +625,7 @@ int main(void) {
   tcase_add_test(t, a_primary_that_hands_over_is_left_alone_until_it_is_told_whom_to_follow);
   tcase_add_test(t, a_demotion_that_fails_is_asked_for_until_it_is_done);
   tcase_add_test(t, a_lease_is_taken_with_once_for_its_requests_may_still_be_under_way);
+  tcase_add_test(t, a_promotion_that_outlasts_its_lease_does_not_lead_by_the_next_one);
   tcase_add_test(t, a_promotion_that_hangs_gives_the_lease_back_and_takes_no_writes_later);
   tcase_add_test(t, who_opens_with_the_lease_gives_it_to_one_that_was_promoted_meanwhile);
   tcase_add_test(t, opening_hangs_only_if_it_stands_still);
