@@ -8,6 +8,7 @@
 
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
+#include "wal/wal.h"
 
 static const char node_magic[8] = {'D', 'W', 'N', 'O', 'D', 'E', '\r', '\n'};
 
@@ -138,6 +139,14 @@ out:
   free(bytes);
   free(path);
   return rc;
+}
+
+uint64_t node_epoch_begun(struct env *env, const char *dir, const struct node_file *node) {
+  bool logged = true;
+  char *path = node->own_epoch && node->generation == 1 ? path_generation(dir, "wal", 1) : NULL;
+  if (path && wal_exists(env, path, &logged) != DW_OK) logged = true; /* the opening will say what is wrong */
+  free(path);
+  return logged ? node->own_epoch : 0;
 }
 
 int node_file_save(struct env *env, const char *dir, const struct node_file *node) {

@@ -46,6 +46,8 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *);
 int node_file_load(struct env *, const char *dir, struct node_file *);
 /* Likewise, beside files that the program keeps there itself: their names, ended by NULL; or NULL. */
 int node_file_load_beside(struct env *, const char *dir, const char *const *own, struct node_file *);
+/* own_epoch; but 0 where the very first opening has died before there was a log: such a node has still to begin its cluster. */
+uint64_t node_epoch_begun(struct env *, const char *dir, const struct node_file *);
 int node_file_save(struct env *, const char *dir, const struct node_file *);
 
 /* Removes folders of other generations, stores that were not complete, and outgoing checkpoints. */

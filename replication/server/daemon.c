@@ -246,7 +246,7 @@ static int start_failover(struct daemon *d) {
                                    .cluster = c->cluster_name,
                                    .audit_path = d->audit_path,
                                    .has_data = found != DW_NOT_FOUND,
-                                   .own_epoch = node.own_epoch,
+                                   .own_epoch = node_epoch_begun(env_posix(), c->data, &node),
                                    .own_cluster = node.cluster_id,
                                    .max_lag_ms = f->max_lag_ms,
                                    .log = logger_engine,

@@ -44,8 +44,9 @@ static struct lease_run *run_of(const struct world *w, const struct sim_node *n)
 static void process_starts(struct world *w, struct sim_node *n) {
   struct lease_run *r = run_of(w, n);
   struct node_file node = {0};
-  r->has_data = node_file_load(disk_boot(n->disk), SIM_DIR, &node) != DW_NOT_FOUND;
-  r->own_epoch = node.own_epoch;
+  struct env *env = disk_boot(n->disk);
+  r->has_data = node_file_load(env, SIM_DIR, &node) != DW_NOT_FOUND;
+  r->own_epoch = node_epoch_begun(env, SIM_DIR, &node);
   disk_release(n->disk);
   r->f = failover_create(&r->opt);
   r->life++;
