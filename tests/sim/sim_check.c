@@ -332,6 +332,10 @@ void check_answer(struct world *w, struct wreq *q, int rc, dw_lsn lsn) {
   case DW_NO_SPACE:
   case DW_NOT_ENOUGH_FOLLOWERS:
   case DW_NO_MEMORY: q->state = WRITE_NOT_DONE; break;
+  case DW_CORRUPT: /* to be decided it had to read the log, and met rot */
+    if (!n->rotted || lsn) world_violation(w, n, "no false alarm", "write %u is answered DW_CORRUPT", q->id);
+    q->state = WRITE_NOT_DONE;
+    break;
   case DW_UNSUPPORTED:
     if (!q->newer || q->tag)
       world_violation(w, n, "releases", "write %u is refused, %s: %s", q->id,

@@ -115,7 +115,8 @@ void judge_take(struct world *w, const struct lease_request *q, const struct fai
 void judge_heard(struct world *w, const struct lease_request *q) {
   struct lease_run *r = &w->lease->run[q->node];
   const struct begun *b = epochs_find(w, r->epoch);
-  if (q->action.kind == FO_TAKE && q->answer.rc == DW_OK && q->answer.done && b && q->sent_ns >= b->at)
+  if (q->action.kind == FO_TAKE && q->answer.rc == DW_OK && q->answer.done && b && q->sent_ns >= b->at &&
+      r->n->role == DW_PRIMARY)
     r->by_hand = false;
 }
 

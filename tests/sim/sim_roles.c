@@ -365,11 +365,13 @@ void roles_start(struct world *w) {
 
 /* ---- the operator ------------------------------------------------------------------------------ */
 
-/* Who serves? The newest that says so, never an older one than he has seen. */
+/* Who serves? The newest that says so, never an older one than he has seen, unless that epoch is gone with its only
+ * disk. */
 static void learn(struct world *w) {
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     struct sim_node *n = &w->node[i];
-    if (!node_up(n) || n->role != DW_PRIMARY || n->fenced || !n->tail || n->tail->epoch < w->primary_epoch) continue;
+    if (!node_up(n) || n->role != DW_PRIMARY || n->fenced || !n->tail) continue;
+    if (n->tail->epoch < w->primary_epoch && !(w->healing && w->lease && roles_newest(w, n))) continue;
     if (w->primary != (int)i) world_trace(w, n, "is known as the primary");
     w->primary = (int)i;
     w->primary_epoch = n->tail->epoch;
