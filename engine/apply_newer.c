@@ -28,6 +28,7 @@ int newer_look(struct newer *w, const struct store_body *bodies, size_t first, s
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
       if (op.type == OP_DELETE_RANGE) w->ranged = i + 1;
       w->flushes |= newer_is_flush(&op);
+      w->users |= op.key[0] == NS_USERS;
       int rc = format_key_is(&op) ? format_key_read(op.val, op.vlen, &w->tag) : DW_OK;
       if (rc) return rc;
     }

@@ -19,6 +19,7 @@ bool newer_is_flush(const struct wal_op *); /* a range that is all of a database
 struct newer {
   size_t ranged; /* bodies of the batch, up to the last one that deletes a range; 0: none does */
   bool flushes;  /* one of these is all of a database */
+  bool users;    /* a key of NS_USERS changes */
   uint64_t tag;  /* the cluster goes over to format 2 with this value tag; 0: not in this batch */
 };
 /* Looks at the bodies of one block, those from `first` on of the batch's n. DW_UNSUPPORTED. */

@@ -33,7 +33,23 @@ void store_leave(dw_engine *e, unsigned ticket) {
 }
 
 struct store_ref *store_replace(dw_engine *e, struct store_ref *by) {
-  return atomic_exchange(&e->store, by);
+  struct store_ref *replaced = atomic_exchange(&e->store, by);
+  atomic_fetch_add(&e->users_changes, 1);
+  return replaced;
+}
+
+const atomic_uint_fast64_t *engine_users_changes(dw_engine *e) {
+  return &e->users_changes;
+}
+
+static int see_nothing(void *arg, const char *val, size_t n) {
+  (void)arg, (void)val, (void)n;
+  return DW_OK;
+}
+
+bool engine_has_users(dw_engine *e) {
+  static const char key = USERS_STAMP_KEY;
+  return engine_format(e) >= 2 && engine_look(e, NULL, NS_USERS, &key, 1, see_nothing, NULL) == DW_OK;
 }
 
 void store_retire(dw_engine *e, struct store_ref *replaced) {

@@ -34,6 +34,8 @@ static inline size_t cmd_bytes(const struct cmd *c) {
 /* As Redis takes numbers: all of the text, no blanks, no plus, no leading zeros. */
 bool whole_number(const uint8_t *text, size_t n, long long *v);
 bool cmd_int(const struct cmd *, size_t i, long long *v); /* an argument that is one */
+#define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
+#define EXEC_ABORTED "EXECABORT Transaction discarded because of:"
 #define NOT_AN_INTEGER "ERR value is not an integer or out of range"
 /* An argument that names a database. Returns the error to answer, or NULL. */
 const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
@@ -66,12 +68,20 @@ enum cmd_flags {
 
 /* Who may: all of the RIGHT_* that are named, on each of the command's keys; or one of these. 0 is refused to everybody. */
 enum cmd_rights {
-  ANYBODY = 1 << 8,       /* also before a log-in */
-  ANY_USER = 1 << 9,      /* whoever has logged in. Of a command with subcommands these say more */
+  ANYBODY = 1 << 8,  /* also before a log-in */
+  ANY_USER = 1 << 9, /* whoever has logged in. Of a command with subcommands these say more */
   READ_OR_WRITE = 1 << 10,
-  EVERY_KEY = 1 << 11     /* beside RIGHT_READ or RIGHT_WRITE: on the pattern `*` */
+  /* Beside RIGHT_*: */
+  EVERY_KEY = 1 << 11,       /* on the pattern `*` */
+  SOURCE_READ = 1 << 12,     /* its first key is only read */
+  TARGET_WRITTEN = 1 << 13,  /* its second key is only written */
+  GET_READS = 1 << 14,       /* with the option GET its key is read, too */
+  ON_CHANNEL = 1 << 15,      /* its first argument is one */
+  ON_CHANNELS = 1 << 16,     /* it listens to all of its arguments... */
+  ON_PATTERNS = 1 << 17,     /* ... which are patterns */
+  NODES_HAND_OVER = 1 << 18, /* a node's certificate will do for HANDOVER */
+  RECORDS_ITSELF = 1 << 19   /* its handler puts it on record; all others that ask for RIGHT_ADMIN access_ran does */
 };
-#define READ_AND_WRITE (RIGHT_READ | RIGHT_WRITE)
 
 static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
 

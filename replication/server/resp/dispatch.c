@@ -1,4 +1,4 @@
-/* What holds for every command: arity, read-only followers, MULTI, its turn behind writes in
+/* What holds for every command: arity, rights, read-only followers, MULTI, its turn behind writes in
  * flight, and the consistency that reads must meet. */
 #include <errno.h>
 #include <stdarg.h>
@@ -212,7 +212,11 @@ static enum handled run_handler(struct conn *c, const struct cmd *cmd, const str
     if (h == HANDLED && c->multi) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
   }
-  return spec->fn(c, cmd);
+  if (!spec->subs && !(spec->rights & RIGHT_ADMIN)) return spec->fn(c, cmd);
+  const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
+  h = spec->fn(c, cmd);
+  if (h == HANDLED) access_ran(c, cmd, spec, errors);
+  return h;
 }
 
 /* *rejected: it got no further than here. */
@@ -224,8 +228,9 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
   } else if (!arity_fits(spec->arity, cmd->argc)) {
     const bool ends = strcmp(spec->name, "exec") == 0; /* a transaction, whatever is wrong with it */
     if (ends) txn_leave(c);
-    conn_error(c, "%s wrong number of arguments for '%s' command",
-               ends ? "EXECABORT Transaction discarded because of:" : "ERR", spec->name);
+    conn_error(c, "%s wrong number of arguments for '%s' command", ends ? EXEC_ABORTED : "ERR", spec->name);
+  } else if (!access_is_free(&c->access) && !access_permits(c, cmd, spec)) {
+    /* it has been answered */
   } else if (c->multi && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
   } else if (c->subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {

@@ -207,6 +207,7 @@ void job_free(struct job *j) {
   buf_free(&j->bytes);
   buf_free(&j->watched);
   buf_free(&j->news);
+  user_release(j->user);
   free(j);
 }
 

@@ -68,6 +68,8 @@ struct job {
   uint64_t scripts_began_ns; /* of this run: its scripts share one time limit */
   size_t scripts_held;       /* scripts_hold */
   struct channels *channels; /* the server's */
+  struct user *user;         /* held: whose rights its scripts have; NULL: all. access_give */
+  const struct conn *asker;  /* for the record of what they are refused */
   struct buf news;           /* what its last run has published: for post_publish_all, once that is committed */
 };
 #define WATCH_HEAD_BYTES 21u

@@ -25,6 +25,7 @@ struct reading {
   unsigned db;
   int (*run)(struct reading *); /* it reads and answers in its own way; NULL: with value_reply */
   bool walks;                   /* through keys, which its arguments are not: always in another thread */
+  const struct user_record *user; /* of a walk: access_lend */
   const atomic_bool *cancel;    /* there: nobody wants the reply any more */
   const char *name; /* of the command, lower case */
   bool array;       /* it answers for each key... */

@@ -98,7 +98,17 @@ static void let_go(struct conn *c) {
   conn_drop(c);
 }
 
+static void check_rights(struct conn *c) {
+  if (!c->subscriber || access_listens(c)) return;
+  access_record(c, (struct audit_event){.kind = AUDIT_REFUSAL,
+                                        .event = "refused",
+                                        .what = "subscribe",
+                                        .why = "he may not listen any more: closed"});
+  conn_drop(c);
+}
+
 bool post_collect(struct conn *c) {
+  check_rights(c);
   if (c->subscriber && !subscriber_collect(c->subscriber, hear)) let_go(c);
   return !c->closing;
 }
@@ -146,6 +156,9 @@ static bool tell_switch(struct conn *c, const char *before, const char *now) {
 
 static void on_watch(uv_timer_t *t) {
   struct resp_loop *l = t->data;
+  const uint64_t users = l->s->opt.users ? atomic_load(users_version(l->s->opt.users)) : 0;
+  for (struct conn *c = l->conns; users != l->users_watched && c; c = c->next) check_rights(c);
+  l->users_watched = users;
   const dw_status *v = loop_view(l, true);
   if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
   char before[DW_ADDRESS_BYTES];

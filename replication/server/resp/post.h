@@ -7,7 +7,7 @@
  * One channel has the node's own news: +switch-master. Each loop looks for another primary by its timer, while anybody there listens.
  *
  * A subscriber hears all or is disconnected: when more than UNREAD_MAX wait for it, a quarter of that for a minute, or more than
- * --client-memory has room for. */
+ * --client-memory has room for. So is one who may not hear all of it any more. */
 #ifndef DW_RESP_POST_H
 #define DW_RESP_POST_H
 
@@ -21,6 +21,8 @@ struct resp_server;
 int post_start(struct resp_server *); /* its loops are there. DW_NO_MEMORY */
 void post_stop(struct resp_server *); /* before they end */
 void post_metrics(struct resp_server *, struct resp_metrics *);
+
+bool post_is_sentinels(const uint8_t *channel, size_t n); /* only the node itself publishes there */
 
 /* Any thread. One message, or items of news.h. Return for how many subscriptions of this node they are. */
 size_t post_publish(struct resp_server *, const struct news *);

@@ -255,6 +255,7 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
   }
   j->db = c->db;
   j->scripts = c->s->scripts;
+  access_give(c, j);
   j->channels = c->s->post.channels;
   *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                          .job = j,

@@ -154,7 +154,7 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   if (c->answers_later) {
     if (!c->work) return;
     c->begun_ns = begun;
-    note_command(&c->noted, cmd);
+    note_command(&c->noted, may_tell(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
     return;
   }
   count_answer(l, spec, now - begun, atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors);
@@ -190,7 +190,7 @@ void stats_work_ends(struct conn *c, uint64_t errors) {
   if (!c->noted.len) return; /* it was to make a read fresh enough; the command itself is yet to come */
   const uint64_t ns = server_now_ns() - c->begun_ns;
   count_answer(c->l, c->spec, ns, atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors);
-  if (is_slow(c->s, ns)) remember(c, &c->noted, ns);
+  if (is_slow(c->s, ns) && may_tell(c->spec)) remember(c, &c->noted, ns);
   buf_free(&c->noted);
 }
 
@@ -313,6 +313,18 @@ void stats_info_errors(struct resp_server *s, struct buf *b) {
 
 /* ---- SLOWLOG --------------------------------------------------------------------------------------- */
 
+/* Arguments are keys, values and tokens: who may not read all of these gets the command's name alone. */
+static void say_arguments(struct conn *c, const struct slow_command *k) {
+  if (access_has(c, RIGHT_READ | EVERY_KEY)) {
+    resp_raw(&c->out, k->args, k->n);
+    return;
+  }
+  const uint8_t *end = k->args + k->n, *from = memchr(k->args, '$', k->n), *to = from;
+  for (int line = 0; line < 2; line++) to = (const uint8_t *)memchr(to, '\n', (size_t)(end - to)) + 1;
+  resp_array(&c->out, 1);
+  resp_raw(&c->out, from, (size_t)(to - from));
+}
+
 static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   struct statistics *s = &c->s->stats;
   long long most = 10;
@@ -340,7 +352,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
     resp_int(&c->out, (long long)k->id);
     resp_int(&c->out, (long long)k->wall_s);
     resp_int(&c->out, (long long)k->us);
-    resp_raw(&c->out, k->args, k->n);
+    say_arguments(c, k);
     resp_bulk_str(&c->out, k->peer);
     resp_bulk_str(&c->out, k->name);
   }

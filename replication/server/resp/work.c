@@ -131,23 +131,32 @@ static bool give(struct crew *k, struct work *w) {
   return given;
 }
 
-void work_start(struct conn *c, struct work *w) {
-  struct work_pool *p = c->s->pool;
+void work_await(struct conn *c, struct work *w) {
   w->c = c;
-  w->l = c->l;
   w->e = c->s->e;
-  if (w->waits && c->eof) atomic_store(&w->cancel, true);
   c->refs++;
   c->answers_later = true;
   c->work = w;
   set_block(c, BLOCK_WORK);
   c->l->work_under_way++;
+}
+
+void work_is_done(struct work *w) {
+  struct resp_loop *l = w->l;
+  pthread_mutex_lock(&l->s->pool->mu);
+  push(&l->done_work, w);
+  uv_async_send(&l->wake);
+  pthread_mutex_unlock(&l->s->pool->mu);
+}
+
+void work_start(struct conn *c, struct work *w) {
+  struct work_pool *p = c->s->pool;
+  w->l = c->l;
+  if (w->waits && c->eof) atomic_store(&w->cancel, true);
+  work_await(c, w);
   if (give(w->operators ? &p->operators : w->reads ? &p->readers : &p->clients, w)) return;
   while (w->run(w)) continue; /* no threads at all: here, then */
-  pthread_mutex_lock(&p->mu);
-  push(&c->l->done_work, w);
-  pthread_mutex_unlock(&p->mu);
-  uv_async_send(&c->l->wake);
+  work_is_done(w);
 }
 
 void work_completed(struct resp_loop *l) {

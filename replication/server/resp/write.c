@@ -286,6 +286,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
   }
   p->job = j;
   j->scripts = c->s->scripts;
+  access_give(c, j);
   j->channels = c->s->post.channels;
   j->db = c->db;
   write_start(c, p, NULL, SEND_JOB);

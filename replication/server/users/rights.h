@@ -2,7 +2,7 @@
 #ifndef DW_USERS_RIGHTS_H
 #define DW_USERS_RIGHTS_H
 
-/* None includes another. */
+/* An administrator may monitor, too; no other includes another. */
 enum right {
   RIGHT_READ = 1,      /* keys that match the user's patterns; listening to channels that do */
   RIGHT_WRITE = 2,     /* likewise changing keys, and publishing */
@@ -11,5 +11,6 @@ enum right {
   RIGHT_REPLICATE = 16 /* following with a client's certificate: the whole log, whatever the patterns say */
 };
 #define RIGHTS_ALL 31u
+#define READ_AND_WRITE (RIGHT_READ | RIGHT_WRITE)
 
 #endif

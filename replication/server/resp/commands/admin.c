@@ -256,7 +256,7 @@ static enum handled cmd_dw_diverged(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.promote", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Makes this node the primary.", "Not in Redis."),
+    COMMAND("dw.promote", -1, CMD_BAD_MULTI, RIGHT_ADMIN | NODES_HAND_OVER, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Makes this node the primary.", "Not in Redis."),
     COMMAND("dw.follow", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_follow, NULL, NO_KEY, "dabbawal", "address | NOBODY", "Makes this node follow another one.", "Not in Redis."),
     COMMAND("dw.forget", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_forget, NULL, NO_KEY, "dabbawal", "node", "Expects a follower no more that is gone for good.", "Not in Redis."),
     COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "The format held, and the newest that this node reads. STEP: goes over to that if all nodes read it; FINISH: whoever is missing. There is no way back.", "Not in Redis."),

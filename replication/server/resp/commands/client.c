@@ -28,9 +28,21 @@ static bool listens(const struct conn *c) {
   return load(&c->shown.channels) + load(&c->shown.patterns) > 0;
 }
 
+/* Held; NULL: there are none, or they can't be read. */
+static struct user_table *users_now(const struct conn *c) {
+  return c->s->opt.users ? users_table(c->s->opt.users) : NULL;
+}
+
+/* As with Redis, who has not logged in counts as `default`. */
+static const char *user_of(const struct conn *c, const struct user_table *users) {
+  const uint32_t id = atomic_load_explicit(&c->access.shown, memory_order_relaxed);
+  const char *name = id == USER_ID_NOBODY ? USER_DEFAULT : table_name_of(users, id);
+  return name ? name : "(deleted)";
+}
+
 /* clients.mu held. */
-static void client_line(const struct conn *c, struct buf *out) {
-  char line[600], local[DW_ADDRESS_BYTES], flags[4] = "", command[32] = "NULL";
+static void client_line(const struct conn *c, const struct user_table *users, struct buf *out) {
+  char line[700], local[DW_ADDRESS_BYTES], flags[4] = "", command[32] = "NULL";
   const uint64_t now = server_now_ns(), active = atomic_load_explicit(&c->shown.active_ns, memory_order_relaxed);
   const int multi = load(&c->shown.multi), last = load(&c->shown.command);
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
@@ -45,12 +57,12 @@ static void client_line(const struct conn *c, struct buf *out) {
   /* Libraries miss each field that Redis has: those that nothing here stands for are 0. */
   n = snprintf(line, sizeof line,
                " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=0 multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
-               "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=default redir=-1 "
+               "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=-1 "
                "resp=%d\n",
                (unsigned long long)((now - c->since_ns) / 1000000000u),
                (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
                load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), multi, input, queued, sent, sent,
-               input + queued + sent, command, load(&c->shown.proto));
+               input + queued + sent, command, user_of(c, users), load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
 }
 
@@ -60,8 +72,9 @@ struct filter {
   const struct cmd *cmd;
   long long id, *ids; /* one of these; 0, NULL: any. In order, since there may be as many of them as of connections */
   size_t id_count;
-  size_t addr, laddr, type; /* arguments; 0: any */
-  long long max_age;        /* seconds; only older ones. 0: any */
+  struct user_table *users;       /* users_now */
+  size_t addr, laddr, type, user; /* arguments; 0: any */
+  long long max_age;              /* seconds; only older ones. 0: any */
   const struct conn *except;
 };
 
@@ -81,6 +94,7 @@ static bool matches(const struct filter *f, const struct conn *c) {
   if ((f->id && f->id != id) || c == f->except) return false;
   if (f->ids && !bsearch(&id, f->ids, f->id_count, sizeof id, by_number)) return false;
   if (f->addr && !is_text(f->cmd, f->addr, c->peer)) return false;
+  if (f->user && !is_text(f->cmd, f->user, user_of(c, f->users))) return false;
   if (f->type && !(cmd_is(f->cmd, f->type, "normal") ? !listens(c) : cmd_is(f->cmd, f->type, "pubsub") && listens(c)))
     return false;
   if (f->max_age && server_now_ns() - c->since_ns < (uint64_t)f->max_age * 1000000000u) return false;
@@ -104,7 +118,9 @@ static enum handled client_info(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   struct buf line = {0};
   clients_show(c);
-  client_line(c, &line);
+  struct user_table *users = users_now(c);
+  client_line(c, users, &line);
+  table_release(users);
   resp_text(&c->out, c->proto, line.data, line.len);
   buf_free(&line);
   return HANDLED;
@@ -142,10 +158,12 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   clients_show(c);
+  f.users = users_now(c);
   pthread_mutex_lock(&c->s->clients.mu);
   for (const struct conn *o = c->s->clients.head; o; o = o->all_next)
-    if (matches(&f, o)) client_line(o, &all);
+    if (matches(&f, o)) client_line(o, f.users, &all);
   pthread_mutex_unlock(&c->s->clients.mu);
+  table_release(f.users);
   free(f.ids);
   const int rc = memory_room(c, &c->out, all.len);
   if (rc)
@@ -177,7 +195,8 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
       if (!check_type(c, cmd, v)) return false;
       f->type = v;
     } else if (cmd_is(cmd, i, "USER")) {
-      if (!is_text(cmd, v, "default")) {
+      f->user = v;
+      if (!is_text(cmd, v, USER_DEFAULT) && !(f->users && table_find(f->users, cmd->argv[v], cmd->argl[v]))) {
         conn_error(c, "ERR No such user '%.*s'", (int)(cmd->argl[v] < 128 ? cmd->argl[v] : 128),
                    (const char *)cmd->argv[v]);
         return false;
@@ -195,12 +214,13 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
 
 /* Its own connection goes when it has been answered, others when their loops have heard of it. */
 static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
-  struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c};
+  struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = users_now(c)};
   long long killed = 0;
-  if (cmd->argc == 3)
-    f.addr = 2;
-  else if (!kill_filter(c, cmd, &f))
+  if (cmd->argc == 3) f.addr = 2;
+  if (cmd->argc > 3 && !kill_filter(c, cmd, &f)) {
+    table_release(f.users);
     return HANDLED;
+  }
   pthread_mutex_lock(&c->s->clients.mu);
   for (struct conn *o = c->s->clients.head; o; o = o->all_next) {
     if (!matches(&f, o) || atomic_load(&o->killed)) continue;
@@ -214,6 +234,7 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
     uv_async_send(&o->l->wake);
   }
   pthread_mutex_unlock(&c->s->clients.mu);
+  table_release(f.users);
   if (cmd->argc > 3)
     resp_int(&c->out, killed);
   else if (killed)

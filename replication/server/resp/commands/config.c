@@ -1,5 +1,5 @@
-/* CONFIG: settings that tools ask for before they begin, and the few that can be set while the server runs. ACL and
- * MODULE, which have as little to tell. */
+/* CONFIG: settings that tools ask for before they begin, and the few that can be set while the server runs.
+ * MODULE, which has as little to tell. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -112,68 +112,13 @@ static const struct subcommand config_subs[] = {
 };
 static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
 
-/* ---- ACL: one user, without a password, who may do everything ----------------------------------------- */
-
-static const char all_rights[] = "user default on nopass ~* &* +@all";
-
-static enum handled acl_whoami(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  resp_bulk_str(&c->out, "default");
-  return HANDLED;
-}
-
-static enum handled acl_users(struct conn *c, const struct cmd *cmd) {
-  resp_array(&c->out, 1);
-  return acl_whoami(c, cmd);
-}
-
-static enum handled acl_list(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  resp_array(&c->out, 1);
-  resp_bulk_str(&c->out, all_rights);
-  return HANDLED;
-}
-
-static enum handled acl_getuser(struct conn *c, const struct cmd *cmd) {
-  static const char *const flags[] = {"on", "nopass"};
-  static const char *const rest[][2] = {{"commands", "+@all"}, {"keys", "~*"}, {"channels", "&*"}};
-  if (cmd->argl[2] != 7 || memcmp(cmd->argv[2], "default", 7) != 0) {
-    resp_nil(&c->out, c->proto);
-    return HANDLED;
-  }
-  resp_map(&c->out, c->proto, 6);
-  resp_bulk_str(&c->out, "flags");
-  resp_set(&c->out, c->proto, 2);
-  for (int i = 0; i < 2; i++) resp_bulk_str(&c->out, flags[i]);
-  resp_bulk_str(&c->out, "passwords");
-  resp_array(&c->out, 0);
-  for (int i = 0; i < 3; i++) {
-    resp_bulk_str(&c->out, rest[i][0]);
-    resp_bulk_str(&c->out, rest[i][1]);
-  }
-  resp_bulk_str(&c->out, "selectors");
-  resp_array(&c->out, 0);
-  return HANDLED;
-}
+/* ---- modules and clusters: there are none ------------------------------------------------------------ */
 
 static enum handled none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   resp_array(&c->out, 0);
   return HANDLED;
 }
-
-static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
-  return cmd->argc == 3 && cmd_is(cmd, 2, "RESET") ? reply_ok(c, cmd) : none(c, cmd);
-}
-
-static const struct subcommand acl_subs[] = {
-    {"whoami", 2, ANY_USER, acl_whoami, "", "The name of this connection's user.", 0},
-    {"users", 2, RIGHT_ADMIN, acl_users, "", "The names of all users.", 0},
-    {"list", 2, RIGHT_ADMIN, acl_list, "", "All users and their rights.", 0},
-    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "A user's rights.", 0},
-    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: nobody is refused.", 0},
-};
-static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
 
 static const struct subcommand module_subs[] = {{"list", 2, ANY_USER, none, "", "Nothing: there are no modules.", 0}};
 static const struct subcommands module_subcommands = {module_subs, 1};
@@ -187,7 +132,6 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     CONTAINER("config", 0, NULL, "server", "Settings that tools ask for.", "SET takes slowlog-log-slower-than and slowlog-max-len; all else is a flag of the daemon.", &config_subcommands),
-    CONTAINER("acl", CMD_SENTINEL, NULL, "server", "The one user, default, who may do everything.", "Users can't be made.", &acl_subcommands),
     CONTAINER("module", 0, NULL, "server", "There are no modules.", "None can be loaded.", &module_subcommands),
     COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
     COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),

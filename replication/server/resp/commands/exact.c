@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/reservations.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
@@ -69,6 +70,8 @@ struct asking {
   struct work w;
   enum ask ask;
   dw_token id;
+  const struct user_record *user; /* CONFIRM, CANCEL: access_lend */
+  bool forbidden;
   dw_write_options wo;
   long long amount, hold_ms;
   int64_t left;
@@ -79,7 +82,19 @@ struct asking {
   uint8_t key[];
 };
 
-static bool run(struct work *w) {
+/* The command does not name the counter that it changes. In the log's order: the reservation may be in doubt. */
+static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
+  struct asking *k = arg;
+  struct reservation r = {.state = 0};
+  (void)out;
+  const int rc = reservation_look(v, k->id.bytes, &r);
+  k->forbidden = rc == DW_OK && !user_may_key(k->user, RIGHT_WRITE, r.key.data, r.key.len);
+  buf_free(&r.key);
+  if (rc != DW_NOT_FOUND) return rc;
+  return dw_fail(rc, "nothing was done: there is no such reservation, or it has ended more than a day ago");
+}
+
+static void carry_out(struct work *w) {
   struct asking *k = (struct asking *)w;
   switch (k->ask) {
   case OUTCOME: k->rc = dw_outcome(w->e, &k->wo, &k->id, &k->lsn); break;
@@ -90,6 +105,12 @@ static bool run(struct work *w) {
   case CONFIRM: k->rc = dw_confirm(w->e, &k->wo, &k->id, &k->lsn); break;
   case CANCEL: k->rc = dw_cancel(w->e, &k->wo, &k->id, &k->lsn); break;
   }
+}
+
+static bool run(struct work *w) {
+  struct asking *k = (struct asking *)w;
+  if (k->user) k->rc = exact_write(w->e, &k->wo, NULL, &(struct exact_write){check_counter, k}, &k->lsn);
+  if (k->rc == DW_OK && !k->forbidden) carry_out(w);
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
   return false;
 }
@@ -98,7 +119,9 @@ static void after(struct work *w) {
   struct asking *k = (struct asking *)w;
   struct buf *out = &w->c->out;
   if (k->lsn) w->c->last_lsn = k->lsn;
-  if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)
+  if (k->forbidden)
+    access_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
+  else if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)
     resp_nil(out, w->c->proto);
   else if (k->rc)
     reply_rc(w->c, out, k->rc, k->lsn, k->error);
@@ -121,6 +144,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   k->w = (struct work){.run = run, .after = after, .writes = true};
   k->ask = what;
   k->wo = c->write;
+  if (what == CONFIRM || what == CANCEL) k->user = access_lend(c, RIGHT_WRITE);
   if (!known ||
       (what == RESERVE && (!cmd_int(cmd, 3, &k->amount) || !cmd_int(cmd, 4, &k->hold_ms) || k->hold_ms < 0))) {
     free(k);

@@ -242,15 +242,21 @@ static void info_keyspace(struct conn *c, struct buf *b, const dw_status *s) {
 
 static const struct section {
   const char *name;
-  bool more; /* said only to who asks for it, or for all */
+  bool more;       /* said only to who asks for it, or for all */
+  unsigned rights; /* who lacks them does not get it. None: client libraries need it to connect */
   void (*fn)(struct conn *, struct buf *, const dw_status *);
 } sections[] = {
-    {"server", false, info_server},     {"clients", false, info_clients},
-    {"memory", false, info_memory},     {"persistence", false, info_persistence},
-    {"stats", false, info_stats},       {"replication", false, info_replication},
-    {"cpu", false, info_cpu},           {"commandstats", true, info_commands},
-    {"errorstats", false, info_errors}, {"cluster", false, info_cluster},
-    {"keyspace", false, info_keyspace},
+    {"server", false, 0, info_server},
+    {"clients", false, RIGHT_MONITOR, info_clients},
+    {"memory", false, RIGHT_MONITOR, info_memory},
+    {"persistence", false, 0, info_persistence},
+    {"stats", false, RIGHT_MONITOR, info_stats},
+    {"replication", false, 0, info_replication},
+    {"cpu", false, RIGHT_MONITOR, info_cpu},
+    {"commandstats", true, RIGHT_MONITOR, info_commands},
+    {"errorstats", false, RIGHT_MONITOR, info_errors},
+    {"cluster", false, 0, info_cluster},
+    {"keyspace", false, RIGHT_MONITOR, info_keyspace},
 };
 
 static bool wants(const struct cmd *cmd, const struct section *section) {
@@ -271,7 +277,7 @@ static enum handled cmd_info(struct conn *c, const struct cmd *cmd) {
   }
   struct buf b = {0};
   for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
-    if (!wants(cmd, &sections[i])) continue;
+    if (!wants(cmd, &sections[i]) || !access_has(c, sections[i].rights)) continue;
     if (b.len) add(&b, "\r\n");
     sections[i].fn(c, &b, s);
   }

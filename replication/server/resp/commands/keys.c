@@ -123,9 +123,9 @@ static struct cmd_spec specs[] = {
     COMMAND("exists", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "How many of the keys are there.", SAME),
     COMMAND("touch", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "The same as EXISTS.", SAME),
     COMMAND("type", 2, CMD_READ, RIGHT_READ, cmd_type, type, ONE_KEY, "generic", "key", "string, or none.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
-    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
-    COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
+    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
+    COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
             "Gives another key the same value, if it is not there yet or with REPLACE.", SAME),
     COMMAND("move", 3, CMD_WRITES | CMD_NEWER, READ_AND_WRITE, write_edit, move_key, ONE_KEY, "generic", "key db", "Takes a key to another database, if it is not there yet.", SAME),
 };

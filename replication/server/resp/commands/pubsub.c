@@ -111,7 +111,7 @@ static enum handled cmd_punsubscribe(struct conn *c, const struct cmd *cmd) {
 
 /* Clients believe what they hear there about the primary. Other names with a sign in front are free: telephone numbers,
  * ids below zero. */
-static bool is_sentinels(const struct news *m) {
+bool post_is_sentinels(const uint8_t *channel, size_t n) {
   static const char *const events[] = {"switch-master",
                                        "sdown",
                                        "odown",
@@ -141,17 +141,17 @@ static bool is_sentinels(const struct news *m) {
                                        "cmd-link*",
                                        "pubsub-link*"};
   static const char hello[] = "__sentinel__:hello";
-  if (m->channel_n == sizeof hello - 1 && memcmp(m->channel, hello, m->channel_n) == 0) return true;
-  if (!m->channel_n || (m->channel[0] != '+' && m->channel[0] != '-')) return false;
+  if (n == sizeof hello - 1 && memcmp(channel, hello, n) == 0) return true;
+  if (!n || (channel[0] != '+' && channel[0] != '-')) return false;
   for (size_t i = 0; i < sizeof events / sizeof *events; i++)
-    if (resp_glob(events[i], strlen(events[i]), m->channel + 1, m->channel_n - 1)) return true;
+    if (resp_glob(events[i], strlen(events[i]), channel + 1, n - 1)) return true;
   return false;
 }
 
 static int message_of(const struct cmd *cmd, struct news *m) {
   *m = (struct news){.channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
   int rc = news_check(m);
-  if (rc || !is_sentinels(m)) return rc;
+  if (rc || !post_is_sentinels(m->channel, m->channel_n)) return rc;
   return dw_fail(DW_INVALID, "this is a channel of Sentinel: only the node itself publishes there");
 }
 
@@ -227,11 +227,11 @@ static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("subscribe", -2, LISTENS, RIGHT_READ, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
-    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
+    COMMAND("subscribe", -2, LISTENS, RIGHT_READ | ON_CHANNELS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
+    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ | ON_PATTERNS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
     COMMAND("unsubscribe", -1, LISTENS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
     COMMAND("punsubscribe", -1, LISTENS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
-    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, RIGHT_WRITE, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
+    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, RIGHT_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
             "Sends a message to this node's subscribers; from a primary, to its followers' too.", "16 MiB at most. Sentinel's channels are refused."),
     CONTAINER("pubsub", 0, NULL, "pubsub", "Who listens to what at this node.", "No shard channels.", &pubsub_subcommands),
 };

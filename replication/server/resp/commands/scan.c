@@ -5,6 +5,9 @@
  * cursor that is not known (any more) is an error rather than a scan with holes. A call looks at COUNT keys at most,
  * matching or not, and ends before its reply grows too large. Keys that do not begin as the pattern does are not walked
  * through.
+ *
+ * Keys that the user may not read are passed over as if they were not there: they do not count, and no cursor stands at
+ * one, which would tell that it is there. That may take long, so another thread does such walks.
  */
 #include <ctype.h>
 #include <errno.h>
@@ -37,6 +40,24 @@ static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struc
   const size_t end = prefix_end(memcpy(b->to, b->from, n), n);
   b->range = (dw_range){n ? b->from : NULL, n, end ? b->to : NULL, end};
   return &b->range;
+}
+
+/* Goes on to the first key from here on that he may read; user: NULL if he may all. False: there is none, or nobody
+ * wants it. */
+static bool at_readable(dw_iter *it, const struct user_record *user, const atomic_bool *cancel) {
+  uint8_t next[PATTERN_MAX];
+  size_t n;
+  while (user && dw_iter_valid(it)) {
+    const char *key = dw_iter_key(it, &n);
+    if (user_may_key(user, RIGHT_READ, key, n)) break;
+    const int skip = user_skip_keys(user, key, n, next);
+    if (skip < 0 || atomic_load(cancel)) return false;
+    if (skip)
+      dw_iter_seek(it, next, (size_t)skip);
+    else
+      dw_iter_next(it);
+  }
+  return dw_iter_valid(it);
 }
 
 /* ---- SCAN ------------------------------------------------------------------------------------------ */
@@ -85,28 +106,12 @@ static struct scan_options parse_scan(const struct cmd *cmd) {
   return o;
 }
 
-/* The keys of one call, up to about `most` bytes of them; the iterator is left where to go on. It shows expired keys,
- * too, so that they count as looked at: a million of them must not hold up the loop. */
-static int collect(dw_iter *it, uint64_t now_ms, const struct scan_options *o, size_t most, struct buf *keys,
-                   size_t *found) {
-  int rc = DW_OK;
-  for (long long looked = 0; rc == DW_OK && looked < o->count && keys->len < most && dw_iter_valid(it);
-       looked++, dw_iter_next(it)) {
-    size_t n;
-    const char *key = dw_iter_key(it, &n);
-    if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
-    if (!o->strings || (o->match && !resp_glob(o->match, o->match_n, key, n))) continue;
-    rc = resp_bulk(keys, key, n);
-    ++*found;
-  }
-  return rc ? rc : dw_iter_status(it);
-}
-
 /* One call: what it asks for, and what it has found. */
 struct scan_call {
   struct work w;
   struct scan_options o;
   dw_read_options ro;
+  const struct user_record *user; /* access_lend */
   uint8_t ns;
   uint8_t *from; /* the key to begin at; n 0: the first */
   size_t n;
@@ -118,6 +123,23 @@ struct scan_call {
   uint8_t match[]; /* where another thread does it: the connection's may move */
 };
 
+/* The keys of one call, up to about `most` bytes of them, and the one to go on at. The iterator shows expired keys,
+ * too, so that they count as looked at: a million of them must not hold up the loop. */
+static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
+  const struct scan_options *o = &k->o;
+  int rc = DW_OK;
+  for (long long looked = 0; rc == DW_OK && at_readable(it, k->user, &k->w.cancel); looked++, dw_iter_next(it)) {
+    size_t n;
+    const char *key = dw_iter_key(it, &n);
+    if (looked == o->count || k->keys.len >= k->most) return buf_append(&k->next, key, n);
+    if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
+    if (!o->strings || (o->match && !resp_glob(o->match, o->match_n, key, n))) continue;
+    rc = resp_bulk(&k->keys, key, n);
+    k->found++;
+  }
+  return rc ? rc : dw_iter_status(it);
+}
+
 static int scan_some(dw_engine *e, struct scan_call *k) {
   dw_iter *it;
   struct bounds b;
@@ -128,10 +150,7 @@ static int scan_some(dw_engine *e, struct scan_call *k) {
     dw_iter_seek(it, k->from, k->n);
   else
     dw_iter_seek_first(it);
-  rc = collect(it, now_ms, &k->o, k->most, &k->keys, &k->found);
-  size_t n = 0;
-  const char *next = rc == DW_OK && dw_iter_valid(it) ? dw_iter_key(it, &n) : NULL;
-  if (next) rc = buf_append(&k->next, next, n);
+  rc = collect(it, now_ms, k);
   dw_iter_destroy(it);
   return rc;
 }
@@ -195,14 +214,17 @@ static enum handled scan_elsewhere(struct conn *c, struct scan_call *by) {
 }
 
 static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
-  struct scan_call k = {
-      .o = parse_scan(cmd), .ro = read_now(c), .ns = database_ns(c->db), .most = soft_limit(c, OUT_SOFT)};
+  struct scan_call k = {.o = parse_scan(cmd),
+                        .ro = read_now(c),
+                        .user = access_lend(c, RIGHT_READ),
+                        .ns = database_ns(c->db),
+                        .most = soft_limit(c, OUT_SOFT)};
   if (k.o.error) {
     conn_error(c, "%s", k.o.error);
     return HANDLED;
   }
   int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
-  if (rc == DW_OK && engine_any_large_value(c->s->e)) return scan_elsewhere(c, &k);
+  if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_elsewhere(c, &k);
   if (rc == DW_OK) rc = scan_some(c->s->e, &k);
   if (rc == DW_OK) rc = scan_reply(c, &k);
   scan_free(&k);
@@ -236,7 +258,7 @@ static int read_matching(struct reading *r) {
   int rc = engine_iter(r->e, &r->ro, database_ns(r->db), bounds_of(pattern, r->cmd->argl[1], &b), false, &it);
   if (rc) return rc;
   r->takes = BESIDE_VALUE;
-  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+  for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r->user, r->cancel); dw_iter_next(it)) {
     const char *key = dw_iter_key(it, &n);
     if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "the client is gone");
     if (rc || !resp_glob(pattern, r->cmd->argl[1], key, n)) continue;
@@ -252,7 +274,9 @@ static int read_matching(struct reading *r) {
 }
 
 static enum handled cmd_keys(struct conn *c, const struct cmd *cmd) {
-  return read_as(c, &(struct reading){.cmd = cmd, .name = "keys", .run = read_matching, .walks = true});
+  return read_as(
+      c, &(struct reading){
+             .cmd = cmd, .name = "keys", .run = read_matching, .walks = true, .user = access_lend(c, RIGHT_READ)});
 }
 
 /* ---- RANDOMKEY ------------------------------------------------------------------------------------- */
@@ -279,27 +303,60 @@ static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
   return key_here(it, upper ? first : last);
 }
 
-static int read_any(struct reading *r) {
-  struct buf first = {0}, last = {0};
-  uint64_t coins;
+/* Some key of the range; `key` stays empty if there is none. */
+static int draw_key(const struct reading *r, const dw_range *range, uint64_t coins, struct buf *key) {
+  struct buf last = {0};
   dw_iter *it;
-  int rc = env_posix()->ops->random(env_posix(), &coins, sizeof coins);
-  if (rc == DW_OK) rc = engine_iter(r->e, &r->ro, database_ns(r->db), NULL, false, &it);
+  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), range, false, &it);
   if (rc) return rc;
   dw_iter_seek_first(it);
-  rc = key_here(it, &first);
+  rc = key_here(it, key);
   dw_iter_seek_last(it);
   if (rc == DW_OK) rc = key_here(it, &last);
-  for (unsigned i = 0; rc == DW_OK && i < HALVINGS; i++) rc = halve(it, &first, &last, coins >> i & 1);
-  if (rc == DW_OK) rc = first.len ? resp_bulk(r->out, first.data, first.len) : resp_nil(r->out, r->proto);
+  for (unsigned i = 0; rc == DW_OK && i < HALVINGS; i++) rc = halve(it, key, &last, coins >> i & 1);
   dw_iter_destroy(it);
-  buf_free(&first);
   buf_free(&last);
   return rc;
 }
 
+/* Of one of his patterns. */
+static const dw_range *draw_range(const struct user_record *user, uint64_t coins, struct bounds *b) {
+  const dw_range *range = NULL;
+  struct pattern p;
+  for (size_t at = 0, seen = 0; pattern_next(user, &at, &p);)
+    if (p.kind & RIGHT_READ && coins % ++seen == 0) range = bounds_of(p.text, p.n, b);
+  return range;
+}
+
+/* Makes it the first key from there on, round the end, that he may read. */
+static int next_readable(const struct reading *r, struct buf *key) {
+  dw_iter *it;
+  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), NULL, false, &it);
+  if (rc) return rc;
+  if (key->len) dw_iter_seek(it, key->data, key->len);
+  if (!key->len || !at_readable(it, r->user, r->cancel)) dw_iter_seek_first(it);
+  key->len = 0;
+  rc = at_readable(it, r->user, r->cancel) ? key_here(it, key) : dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc;
+}
+
+static int read_any(struct reading *r) {
+  struct buf key = {0};
+  struct bounds b;
+  uint64_t coins[2];
+  int rc = env_posix()->ops->random(env_posix(), coins, sizeof coins);
+  if (rc == DW_OK) rc = draw_key(r, r->user ? draw_range(r->user, coins[0], &b) : NULL, coins[1], &key);
+  if (rc == DW_OK && r->user) rc = next_readable(r, &key);
+  if (rc == DW_OK) rc = key.len ? resp_bulk(r->out, key.data, key.len) : resp_nil(r->out, r->proto);
+  buf_free(&key);
+  return rc;
+}
+
 static enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
-  return read_as(c, &(struct reading){.cmd = cmd, .name = "randomkey", .run = read_any, .walks = true});
+  return read_as(
+      c, &(struct reading){
+             .cmd = cmd, .name = "randomkey", .run = read_any, .walks = true, .user = access_lend(c, RIGHT_READ)});
 }
 
 /* ---- DBSIZE: counted up to a limit, the store's estimate beyond ------------------------------------- */

@@ -10,6 +10,7 @@
 #include "engine/batch.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/permit.h"
 #include "replication/server/resp/scripts.h"
 #include "wal/base/status.h"
 
@@ -36,6 +37,26 @@ static edit_fn edit_for_script(const struct cmd *cmd) {
   return cmd_is(cmd, 0, "ping") || cmd_is(cmd, 0, "echo") ? echo : edit_of(cmd);
 }
 
+static int refuse(struct edit *e, const struct cmd *cmd, const struct cmd_spec *spec, enum lack lack) {
+  char name[COMMAND_NAME_BYTES];
+  command_name(cmd, spec, name);
+  access_record(e->job->asker, (struct audit_event){.kind = AUDIT_REFUSAL,
+                                                    .event = "refused",
+                                                    .user = user_is(e->job->user)->name,
+                                                    .what = name,
+                                                    .why = lack_text(lack)});
+  return resp_error(e->reply, "ERR The user executing the script can't %s",
+                    lack == LACKS_KEY       ? "access at least one of the keys mentioned in the command arguments"
+                    : lack == LACKS_CHANNEL ? "publish to the channel mentioned in the command"
+                                            : "run this command or subcommand");
+}
+
+static bool permits(struct vm_task *t, const struct cmd *cmd) {
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  const struct user_record *u = user_is(((struct script_run *)t)->edit->job->user);
+  return spec && arity_fits(spec->arity, cmd->argc) && permit_command(u, cmd, spec) == LACKS_NOTHING;
+}
+
 static int run_command(struct edit *e, const struct cmd *cmd, bool read_only) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   if (!spec) return resp_error(e->reply, "ERR Unknown Redis command called from script");
@@ -43,6 +64,8 @@ static int run_command(struct edit *e, const struct cmd *cmd, bool read_only) {
     return resp_error(e->reply, "ERR Wrong number of args calling Redis command from script");
   const edit_fn edit = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
   if (!edit) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
+  const enum lack lack = e->job->user ? permit_command(user_is(e->job->user), cmd, spec) : LACKS_NOTHING;
+  if (lack) return refuse(e, cmd, spec, lack);
   if (read_only && (spec->flags & CMD_WRITE || cmd_is(cmd, 0, "publish")))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
   return edit(e, cmd);
@@ -82,7 +105,8 @@ static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool rea
                                   .proto = e->proto,
                                   .reply = e->reply,
                                   .began_ns = &j->scripts_began_ns,
-                                  .call = call},
+                                  .call = call,
+                                  .permits = j->user ? permits : NULL},
                          .text = cmd->argv[1],
                          .n = cmd->argl[1],
                          .by_sha = by_sha,

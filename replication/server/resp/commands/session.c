@@ -52,6 +52,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->db = 0;
   (void)clients_name(c, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
+  access_reset(c);
   resp_simple(&c->out, "RESET");
   return HANDLED;
 }
@@ -72,39 +73,49 @@ bool set_client_name(struct conn *c, const uint8_t *name, size_t n) {
   return false;
 }
 
-/* As a Redis without passwords: its one user, default, has none and takes any. */
-static bool auth(struct conn *c, const struct cmd *cmd, size_t user) {
-  if (cmd->argl[user] == 7 && memcmp(cmd->argv[user], "default", 7) == 0) return true;
-  conn_error(c, "WRONGPASS invalid username-password pair or user is disabled.");
+/* name: 0 for `default`. False: the handler returns *h. */
+static bool auth(struct conn *c, const struct cmd *cmd, size_t name, size_t password, enum handled *h) {
+  if (c->access.proved || access_has_users(c)) return access_log_in(c, cmd, name, password, h);
+  /* As a Redis without passwords: its one user, default, has none and takes any. */
+  *h = HANDLED;
+  if (name && cmd->argl[name] == 7 && memcmp(cmd->argv[name], USER_DEFAULT, 7) == 0) return true;
+  conn_error(
+      c, name ? WRONGPASS
+              : "ERR AUTH <password> called without any password configured for the default user. Are you sure your "
+                "configuration is correct?");
   return false;
 }
 
 static enum handled cmd_auth(struct conn *c, const struct cmd *cmd) {
+  enum handled h = HANDLED;
   if (cmd->argc > 3)
     conn_error(c, "ERR syntax error");
-  else if (cmd->argc == 2)
-    conn_error(c, "ERR AUTH <password> called without any password configured for the default user. Are you sure your "
-                  "configuration is correct?");
-  else if (auth(c, cmd, 1))
+  else if (auth(c, cmd, cmd->argc - 2, cmd->argc - 1, &h))
     resp_simple(&c->out, "OK");
-  return HANDLED;
+  return h;
 }
 
-static bool hello_options(struct conn *c, const struct cmd *cmd) {
+/* The log-in comes first, wherever it stands; of several the last counts. False: the handler returns *h. */
+static bool hello_options(struct conn *c, const struct cmd *cmd, enum handled *h) {
+  size_t user = 0, name = 0;
   for (size_t i = 2; i < cmd->argc; i++) {
     if (cmd_is(cmd, i, "AUTH") && i + 2 < cmd->argc) {
-      if (!auth(c, cmd, i + 1)) return false;
+      user = i + 1;
       i += 2;
     } else if (cmd_is(cmd, i, "SETNAME") && i + 1 < cmd->argc) {
-      if (!set_client_name(c, cmd->argv[i + 1], cmd->argl[i + 1])) return false;
-      i++;
+      name = ++i;
     } else {
       conn_error(c, "ERR Syntax error in HELLO option '%.*s'", (int)(cmd->argl[i] < 64 ? cmd->argl[i] : 64),
                  (const char *)cmd->argv[i]);
       return false;
     }
   }
-  return true;
+  if (user && !auth(c, cmd, user, user + 1, h)) return false;
+  if (access_granted(c)) return !name || set_client_name(c, cmd->argv[name], cmd->argl[name]);
+  access_refuse_stranger(
+      c, "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "
+         "option can be used to authenticate the client and select the RESP protocol version at the same time");
+  return false;
 }
 
 static enum handled cmd_hello(struct conn *c, const struct cmd *cmd) {
@@ -117,7 +128,8 @@ static enum handled cmd_hello(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "NOPROTO unsupported protocol version");
     return HANDLED;
   }
-  if (!hello_options(c, cmd)) return HANDLED;
+  enum handled h = HANDLED;
+  if (!hello_options(c, cmd, &h)) return h;
   c->proto = (enum resp_proto)version;
   resp_map(&c->out, c->proto, 7);
   resp_bulk_str(&c->out, "server");
@@ -156,7 +168,7 @@ static struct cmd_spec specs[] = {
     COMMAND("quit", -1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_quit, NULL, NO_KEY, "connection", "", "Closes the connection.", SAME),
     COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Makes the connection what it was at the beginning.", SAME),
     COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses RESP2 or RESP3; says who this is.", SAME),
-    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "The user `default` may enter with any password.", "There are no passwords."),
+    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in. Where there are no users, `default` may with any password.", "Failures slow down the next attempts: [users.md](users.md)."),
     COMMAND("time", 1, 0, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "The time of day here.", SAME),
 };
 /* clang-format on */

@@ -232,7 +232,7 @@ static int incrbyfloat(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("set", -3, CMD_WRITES, RIGHT_WRITE, cmd_set, set, ONE_KEY, "string",
+    COMMAND("set", -3, CMD_WRITES, RIGHT_WRITE | GET_READS, cmd_set, set, ONE_KEY, "string",
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
             "Gives a key a value, if it is (XX) or is not (NX) there yet; GET: answers the old one. With a new deadline, the old one, or none.", SAME),
     COMMAND("setex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "The same as SET with EX.", SAME),

@@ -203,10 +203,12 @@ static int run_others(struct conn *c, struct job *j) {
     if (edit_of(&cmd)) continue;
     struct buf kept = c->out;
     c->out = (struct buf){0};
+    const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
     if (spec->flags & CMD_WALKS)
       resp_error(&c->out, "ERR '%s' is not supported inside MULTI", spec->name);
     else
       (void)spec->fn(c, &cmd);
+    access_ran(c, &cmd, spec, errors);
     j->said[k] = c->out;
     c->out = kept;
     bytes += j->said[k].len;
@@ -252,12 +254,25 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   return later ? HANDLE_LATER : HANDLED;
 }
 
+/* Rights may have been taken away since its commands were queued. False: it was answered. */
+static bool permitted(struct conn *c, const struct job *j) {
+  for (uint32_t k = 0; c->access.login.user && k < j->count; k++) {
+    const struct cmd cmd = job_command(j, k);
+    if (!access_permits_still(c, &cmd)) return false;
+  }
+  return true;
+}
+
 static enum handled exec(struct conn *c, const struct cmd *cmd) {
   struct found f = {0};
   if (c->prepared) return prepare_job(c, NULL, 0, false);
   struct job *j = unpack(c, &f);
   if (!j) {
     conn_error(c, "OOM no memory for the transaction");
+    return HANDLED;
+  }
+  if (!permitted(c, j)) {
+    job_free(j);
     return HANDLED;
   }
   const bool decides = f.writes || c->watched.len;

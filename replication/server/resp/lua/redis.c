@@ -33,23 +33,30 @@ static void number_to_word(lua_State *L, int at) {
   lua_replace(L, at);
 }
 
+/* The arguments as a command, which has room for FEW_WORDS. False: they are none, and an error is pushed. */
+static bool take_words(lua_State *L, struct cmd *cmd) {
+  cmd->argc = (size_t)lua_gettop(L);
+  if (!cmd->argc) return !push_error(L, "Please specify at least one argument for this redis lib call");
+  if (cmd->argc > FEW_WORDS) {
+    cmd->argv = lua_newuserdata(L, cmd->argc * sizeof *cmd->argv);
+    cmd->argl = lua_newuserdata(L, cmd->argc * sizeof *cmd->argl);
+  }
+  for (size_t i = 0; i < cmd->argc; i++) {
+    const int at = (int)i + 1;
+    if (lua_type(L, at) == LUA_TNUMBER) number_to_word(L, at);
+    cmd->argv[i] = (const uint8_t *)lua_tolstring(L, at, &cmd->argl[i]);
+    if (!cmd->argv[i]) return !push_error(L, "Lua redis lib command arguments must be strings or integers");
+  }
+  return true;
+}
+
 /* Pushes the reply. False: it is an error. */
 static bool command(lua_State *L) {
   struct vm *vm = vm_running();
   const uint8_t *argv[FEW_WORDS];
   size_t argl[FEW_WORDS];
-  struct cmd cmd = {(size_t)lua_gettop(L), argv, argl};
-  if (!cmd.argc) return !push_error(L, "Please specify at least one argument for this redis lib call");
-  if (cmd.argc > FEW_WORDS) {
-    cmd.argv = lua_newuserdata(L, cmd.argc * sizeof *argv);
-    cmd.argl = lua_newuserdata(L, cmd.argc * sizeof *argl);
-  }
-  for (size_t i = 0; i < cmd.argc; i++) {
-    const int at = (int)i + 1;
-    if (lua_type(L, at) == LUA_TNUMBER) number_to_word(L, at);
-    cmd.argv[i] = (const uint8_t *)lua_tolstring(L, at, &cmd.argl[i]);
-    if (!cmd.argv[i]) return !push_error(L, "Lua redis lib command arguments must be strings or integers");
-  }
+  struct cmd cmd = {0, argv, argl};
+  if (!take_words(L, &cmd)) return false;
   vm->answer.len = 0;
   const int rc = vm->task->call(vm->task, &cmd, vm->sees, bounds_room(cmd_bytes(&cmd)), &vm->answer);
   bounds_room(0);
@@ -64,6 +71,16 @@ static int call(lua_State *L) {
 
 static int protected_call(lua_State *L) {
   command(L);
+  return 1;
+}
+
+static int acl_check_cmd(lua_State *L) {
+  struct vm_task *task = vm_running()->task;
+  const uint8_t *argv[FEW_WORDS];
+  size_t argl[FEW_WORDS];
+  struct cmd cmd = {0, argv, argl};
+  if (task->permits && !take_words(L, &cmd)) return lua_error(L);
+  lua_pushboolean(L, !task->permits || task->permits(task, &cmd));
   return 1;
 }
 
@@ -152,7 +169,7 @@ void redis_open(lua_State *L) {
                                        {"log", log_line},
                                        {"set_repl", set_repl},
                                        {"replicate_commands", yes},
-                                       {"acl_check_cmd", yes},
+                                       {"acl_check_cmd", acl_check_cmd},
                                        {"breakpoint", nothing},
                                        {"debug", nothing},
                                        {NULL, NULL}};

@@ -36,6 +36,7 @@ struct vm_task {
 
   /* Appends one reply of about `room` bytes at most. Whatever it returns but DW_OK ends the script, and no pcall sees it. */
   int (*call)(struct vm_task *, const struct cmd *, enum resp_proto, size_t room, struct buf *reply);
+  bool (*permits)(struct vm_task *, const struct cmd *); /* would its user be allowed to? NULL: he may do everything */
   void (*log)(struct vm_task *, dw_log_level, const char *line);
 
   bool compiled; /* afterwards: it is a valid script */

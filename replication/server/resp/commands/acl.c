@@ -1,0 +1,271 @@
+/* ACL: users, in the shapes of Redis 7.0 (docs/users.md). Where there are none it tells of one, `default`, who may do
+ * everything. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/server/resp/edit.h"
+#include "replication/server/resp/internal.h"
+#include "replication/server/users/change.h"
+#include "replication/server/users/rules.h"
+#include "wal/base/status.h"
+
+/* ---- telling ----------------------------------------------------------------------------------------- */
+
+static const struct user_record everybody = {.name = USER_DEFAULT,
+                                             .flags = USER_ON | USER_NOPASS,
+                                             .rights = RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE,
+                                             .patterns_n = 6,
+                                             .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}};
+
+struct listed {
+  struct user_table *table; /* held; NULL: there is `everybody` alone */
+  size_t count;
+};
+
+/* False: it was answered. */
+static bool list_users(struct conn *c, struct listed *all) {
+  *all = (struct listed){.count = 1};
+  if (!access_has_users(c)) return true;
+  all->table = users_table(c->s->opt.users);
+  if (all->table) all->count = all->table->count;
+  if (!all->table) conn_error(c, "LOADING users can't be read: %s", dw_last_error());
+  return all->table != NULL;
+}
+
+static const struct user_record *listed_at(const struct listed *all, size_t i) {
+  return all->table ? user_is(all->table->at[i]) : &everybody;
+}
+
+static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t i) {
+  return cmd->argl[i] == strlen(u->name) && memcmp(cmd->argv[i], u->name, cmd->argl[i]) == 0;
+}
+
+/* Takes over a reply that was made by itself. */
+static enum handled answer(struct conn *c, struct listed *all, struct buf *reply, int rc) {
+  if (rc == DW_OK) rc = memory_room(c, &c->out, reply->len);
+  if (rc)
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+  else
+    resp_raw(&c->out, reply->data, reply->len);
+  buf_free(reply);
+  table_release(all->table);
+  return HANDLED;
+}
+
+static enum handled acl_whoami(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  resp_bulk_str(&c->out, c->access.login.user ? login_name(&c->access.login) : USER_DEFAULT);
+  return HANDLED;
+}
+
+static enum handled acl_list(struct conn *c, const struct cmd *cmd) {
+  struct buf reply = {0}, line = {0};
+  struct listed all;
+  if (!list_users(c, &all)) return HANDLED;
+  int rc = resp_array(&reply, all.count);
+  for (size_t i = 0; rc == DW_OK && i < all.count; i++) {
+    const struct user_record *u = listed_at(&all, i);
+    line.len = 0;
+    rc = cmd_is(cmd, 1, "users") ? buf_append(&line, u->name, strlen(u->name)) : tell_user(u, true, &line);
+    if (rc == DW_OK) rc = resp_bulk(&reply, line.data, line.len);
+  }
+  buf_free(&line);
+  return answer(c, &all, &reply, rc);
+}
+
+static int describe(const struct user_record *u, enum resp_proto proto, struct buf *out) {
+  static const struct {
+    const char *name;
+    int (*tell)(const struct user_record *, struct buf *);
+  } parts[] = {{"commands", tell_rights}, {"keys", tell_keys}, {"channels", tell_channels}};
+  struct buf text = {0};
+  int rc = DW_OK;
+  resp_map(out, proto, 6);
+  resp_bulk_str(out, "flags");
+  resp_set(out, proto, u->flags & USER_NOPASS ? 2 : 1);
+  resp_bulk_str(out, u->flags & USER_ON ? "on" : "off");
+  if (u->flags & USER_NOPASS) resp_bulk_str(out, "nopass");
+  resp_bulk_str(out, "passwords");
+  resp_array(out, u->passwords);
+  for (unsigned i = 0; rc == DW_OK && i < u->passwords; i++, text.len = 0)
+    if ((rc = tell_password(u, i, &text)) == DW_OK) resp_bulk(out, text.data, text.len);
+  for (size_t i = 0; rc == DW_OK && i < sizeof parts / sizeof *parts; i++, text.len = 0) {
+    resp_bulk_str(out, parts[i].name);
+    if ((rc = parts[i].tell(u, &text)) == DW_OK) resp_bulk(out, text.len ? text.data : (const uint8_t *)"", text.len);
+  }
+  resp_bulk_str(out, "selectors");
+  resp_array(out, 0);
+  buf_free(&text);
+  return rc;
+}
+
+static enum handled acl_getuser(struct conn *c, const struct cmd *cmd) {
+  struct buf reply = {0};
+  struct listed all;
+  size_t i = 0;
+  if (!list_users(c, &all)) return HANDLED;
+  while (i < all.count && !is_named(listed_at(&all, i), cmd, 2)) i++;
+  return answer(c, &all, &reply,
+                i < all.count ? describe(listed_at(&all, i), c->proto, &reply) : resp_nil(&reply, c->proto));
+}
+
+static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
+  if (access_has_users(c))
+    conn_error(c, "ERR refusals are not kept here, but in audit.log of the data directory");
+  else if (cmd->argc == 3 && cmd_is(cmd, 2, "RESET"))
+    resp_simple(&c->out, "OK");
+  else
+    resp_array(&c->out, 0);
+  return HANDLED;
+}
+
+/* ---- categories -------------------------------------------------------------------------------------- */
+
+static bool asks_for(unsigned asks, unsigned right) {
+  return asks & right || (asks & READ_OR_WRITE && right & READ_AND_WRITE);
+}
+
+static size_t commands_of(unsigned right, struct buf *out) {
+  char name[64];
+  size_t count = 0;
+  for (size_t i = 0; i < resp_command_count(); i++) {
+    const struct cmd_spec *s = resp_command(i);
+    if (asks_for(s->rights, right)) count++, resp_bulk_str(out, s->name);
+    for (size_t k = 0; s->subs && k < s->subs->count; k++) {
+      snprintf(name, sizeof name, "%s|%s", s->name, s->subs->at[k].name);
+      if (asks_for(s->subs->at[k].rights, right)) count++, resp_bulk_str(out, name);
+    }
+  }
+  return count;
+}
+
+static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
+  struct buf names = {0};
+  size_t count = 0;
+  unsigned right;
+  bool known = cmd->argc == 2;
+  for (size_t i = 0; cmd->argc <= 3 && category_at(i, &right); i++) {
+    if (cmd->argc == 2) count++, resp_bulk_str(&names, category_at(i, NULL));
+    if (cmd->argc == 3 && cmd_is(cmd, 2, category_at(i, NULL))) known = true, count = commands_of(right, &names);
+  }
+  if (cmd->argc > 3)
+    conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.3s'. Try ACL HELP.",
+               (const char *)cmd->argv[1]);
+  else if (!known)
+    conn_error(c, "ERR Unknown category '%.*s'", (int)(cmd->argl[2] < 128 ? cmd->argl[2] : 128),
+               (const char *)cmd->argv[2]);
+  else if (resp_array(&c->out, count) == DW_OK && names.len)
+    resp_raw(&c->out, names.data, names.len);
+  buf_free(&names);
+  return HANDLED;
+}
+
+/* ---- changing, in a worker --------------------------------------------------------------------------- */
+
+#define CHANGE_BYTES_MAX 65536u
+
+struct changing {
+  struct work w;
+  struct users *users;
+  struct job *job; /* the command's own copy */
+  bool deletes;
+  struct user_change change;
+  char by[USER_NAME_BYTES]; /* he may be gone afterwards */
+  int rc;
+  char error[400];
+};
+
+static bool changing_run(struct work *w) {
+  struct changing *k = (struct changing *)w;
+  k->rc = k->deletes ? users_delete(k->users, &k->change) : users_set(k->users, &k->change);
+  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  return false;
+}
+
+/* What has come of the rules, never the rules: a password may stand where one was meant. */
+static void record_change(const struct changing *k) {
+  char what[PATTERNS_BYTES];
+  const struct buf *told = &k->change.told;
+  const bool may_hold = told->len && (k->rc == DW_OK || k->change.lsn);
+  snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_hold ? " " : "",
+           may_hold ? (int)told->len : 0, may_hold ? (const char *)told->data : "");
+  access_record(k->w.c, (struct audit_event){.event = may_hold ? "user" : "command",
+                                             .user = *k->by ? k->by : NULL,
+                                             .what = what,
+                                             .why = !k->rc     ? NULL
+                                                    : may_hold ? "it is in doubt"
+                                                               : "it has failed"});
+}
+
+static void changing_after(struct work *w) {
+  struct changing *k = (struct changing *)w;
+  record_change(k);
+  if (k->change.lsn) w->c->last_lsn = k->change.lsn;
+  if (k->rc)
+    reply_rc(w->c, &w->c->out, k->rc, k->change.lsn, k->error);
+  else if (k->deletes)
+    resp_int(&w->c->out, (long long)k->change.deleted);
+  else
+    resp_simple(&w->c->out, "OK");
+  for (size_t i = 0; i < k->change.count; i++) explicit_bzero((void *)(uintptr_t)k->change.word[i], k->change.bytes[i]);
+  buf_free(&k->change.told);
+  job_free(k->job);
+  free(k);
+}
+
+/* False: it was answered. */
+static bool may_change(struct conn *c, const struct cmd *cmd) {
+  if (c->multi)
+    conn_error(c, "ERR users can't be changed inside MULTI");
+  else if (!c->s->opt.users)
+    conn_error(c, "ERR this server keeps no users");
+  else if (server_role(c->s) == DW_FOLLOWER)
+    reply_rc(c, &c->out, DW_READ_ONLY, 0, "");
+  else if (cmd_bytes(cmd) > CHANGE_BYTES_MAX || cmd->argc - 2 > CHANGE_WORDS_MAX)
+    conn_error(c, "ERR a change of users has %u words and %u bytes at most", CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);
+  else
+    return true;
+  return false;
+}
+
+static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
+  if (!may_change(c, cmd)) return HANDLED;
+  struct changing *k = calloc(1, sizeof *k);
+  if (!k || !(k->job = job_copy(cmd))) {
+    free(k);
+    conn_error(c, "OOM no memory");
+    return HANDLED;
+  }
+  k->w = (struct work){.run = changing_run, .after = changing_after, .writes = true};
+  k->users = c->s->opt.users;
+  k->deletes = cmd_is(cmd, 1, "deluser");
+  k->change = (struct user_change){.count = cmd->argc - 2,
+                                   .word = k->job->argv + 2,
+                                   .bytes = k->job->argl + 2,
+                                   .by = c->access.login.by,
+                                   .by_id = c->access.login.id};
+  snprintf(k->by, sizeof k->by, "%s", login_name(&c->access.login));
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
+static const struct subcommand acl_subs[] = {
+    {"whoami", 2, ANY_USER, acl_whoami, "", "The name of this connection's user.", 0},
+    {"users", 2, RIGHT_ADMIN, acl_list, "", "The names of all users.", 0},
+    {"list", 2, RIGHT_ADMIN, acl_list, "", "All users and their rights.", 0},
+    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "A user's rights.", 0},
+    {"setuser", -3, RIGHT_ADMIN | RECORDS_ITSELF, acl_change, "<username> [<rule> ...]",
+     "Makes or changes a user, in the whole cluster.", 0},
+    {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF, acl_change, "<username> [<username> ...]", "Deletes users, likewise.",
+     0},
+    {"cat", -2, ANY_USER, acl_cat, "[<category>]", "The rights that there are, or the commands that ask for one.", 0},
+    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: refusals are in audit.log.", 0},
+};
+static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Five categories; no rules about single commands, no selectors: [users.md](users.md).", &acl_subcommands),
+};
+/* clang-format on */
+COMMAND_LIST(acl_commands, specs);

@@ -1,0 +1,80 @@
+/* A user as he is stored, and what his patterns allow. Pure.
+ *
+ *   NS_USERS  "s"                    -> version:u8 next_id:u32 changes:u64       there from the first user on, for ever
+ *             "n" id:u32 (big end first) -> name                                 likewise
+ *             "u" name               -> version:u8 id:u32 flags:u8 rights:u8 cost:u8 salt:16 count:u8 count * hash:32 pattern*
+ *             pattern := kind:u8 n:u8 n bytes
+ *
+ * A user's record is valid if and only if: version is 1; the name is one (user_name_valid); id >= USER_ID_FIRST; flags and rights
+ * have no unknown bit; cost is SCRYPT_COST to SCRYPT_COST_MAX; count <= PASSWORDS_MAX, and 0 with USER_NOPASS; the patterns fill the
+ * rest exactly, in PATTERNS_BYTES at most; each has a kind of 1 to 4 and a text that is one (pattern_valid).
+ *
+ * A hash is scrypt(password, salt, N = 2^cost, r = 8, p = 1). A user's passwords share the salt, so a proof costs the same however many he has.
+ */
+#ifndef DW_USERS_RECORD_H
+#define DW_USERS_RECORD_H
+
+#include "replication/server/users/users.h"
+#include "wal/base/bytes.h"
+#include "wal/format.h"
+
+#define SCRYPT_COST 14u
+#define SCRYPT_COST_MAX 16u
+#define SALT_BYTES 16u
+#define PASSWORDS_MAX 4u
+#define PATTERN_MAX 255u
+#define PATTERNS_BYTES 4096u
+
+enum user_flags { USER_ON = 1, USER_NOPASS = 2 };
+#define PATTERN_CHANNEL 4u /* a kind; those of keys are RIGHT_READ, RIGHT_WRITE or both */
+
+struct user_record {
+  char name[USER_NAME_BYTES];
+  uint32_t id;
+  uint8_t flags, rights, cost, passwords;
+  uint8_t salt[SALT_BYTES], hash[PASSWORDS_MAX][PASSWORD_HASH_BYTES];
+  size_t patterns_n;
+  uint8_t patterns[PATTERNS_BYTES]; /* as they are stored */
+};
+
+struct pattern {
+  unsigned kind;
+  const uint8_t *text;
+  size_t n;
+};
+/* The one at *at, from 0 on, which is moved behind it. False: there are no more. */
+bool pattern_next(const struct user_record *, size_t *at, struct pattern *);
+bool pattern_valid(const void *, size_t n);   /* 1 to PATTERN_MAX bytes, without white space and zeros */
+bool user_name_valid(const void *, size_t n); /* 1 to 64 of ASCII's visible characters, not "(" first */
+
+/* Has he all of these rights, and those that are about keys on this one? */
+bool user_may_key(const struct user_record *, unsigned rights, const void *key, size_t n);
+bool user_may_every_key(const struct user_record *, unsigned rights);
+bool user_has(const struct user_record *, unsigned rights); /* whatever the patterns are */
+/* By his patterns alone. literally: it is a pattern itself, and has to be one of his, unless he has all channels. */
+bool user_may_channel(const struct user_record *, const void *channel, size_t n, bool literally);
+/* For walks, at a key that he may not read. 0: the next key may be his. -1: no later one is. Else none is before `out`, which has so
+ * many bytes. */
+int user_skip_keys(const struct user_record *, const void *key, size_t n, uint8_t out[PATTERN_MAX]);
+int user_password_place(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* -1: it is none of his */
+
+/* ---- as stored --------------------------------------------------------------------------------------- */
+
+enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u' }; /* first bytes */
+#define NAME_KEY_BYTES 5u
+void name_key(uint32_t id, uint8_t key[NAME_KEY_BYTES]);
+
+int user_encode(const struct user_record *, struct buf *out); /* appends. DW_NO_MEMORY */
+/* DW_UNSUPPORTED: it is not valid. Bytes of *out that mean nothing are 0. */
+int user_decode(const void *name, size_t name_n, const void *val, size_t n, struct user_record *out);
+
+/* Valid if and only if it has its 13 bytes, version is 1 and next_id >= USER_ID_FIRST. */
+struct users_stamp {
+  uint32_t next_id;
+  uint64_t changes; /* commits that have changed users */
+};
+#define STAMP_BYTES 13u
+void stamp_encode(const struct users_stamp *, uint8_t out[STAMP_BYTES]);
+int stamp_decode(const void *val, size_t n, struct users_stamp *); /* DW_UNSUPPORTED */
+
+#endif
