@@ -459,6 +459,13 @@ void engine_call_end(dw_engine *e, unsigned call) {
   readers_leave(&e->calls, call);
 }
 
+int engine_goes_on(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const bool stopping = e->stopping;
+  pthread_mutex_unlock(&e->mu);
+  return stopping ? dw_fail(DW_CLOSED, "the engine is closing") : DW_OK;
+}
+
 static void await_readers(dw_engine *e) {
   pthread_mutex_lock(&e->retire_mu);
   readers_await(&e->readers);

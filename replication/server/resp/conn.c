@@ -34,6 +34,7 @@ void conn_unref(struct conn *c) {
   elsewhere_forget(c);
   make_forget(c);
   prepare_forget(c);
+  backup_forget(c);
   free(c->name);
   buf_free(&c->noted);
   buf_free(&c->in);
