@@ -82,7 +82,7 @@ file(GLOB ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/store/*.c engine/st
 file(GLOB REPLICATION_SOURCES CONFIGURE_DEPENDS replication/*.c replication/archive/*.c replication/node/*.c
   replication/failover/machine*.c)
 file(GLOB PROGRAM_SOURCES CONFIGURE_DEPENDS replication/failover/*.c replication/server/*.c replication/server/resp/*.c
-  replication/server/resp/commands/*.c replication/cli/*.c)
+  replication/server/resp/commands/*.c replication/server/users/*.c replication/cli/*.c)
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "/(failover/machine|server/main_|cli/main\\.)[^/]*$")
 
 function(dw_layer name)

@@ -317,6 +317,7 @@ struct dw_engine {
   bool log_named;        /* at open: durable are the names in the log's folder, or that of the folder, if it is new */
 
   struct store_ref *_Atomic store; /* after open, store_replace alone changes it; see store_ref.c */
+  atomic_uint_fast64_t users_changes; /* engine_users_changes */
   struct readers readers;          /* of it */
   struct held_list *holders;       /* of it, by iterators and snapshots */
   struct readers calls;            /* see engine_call_begin */
