@@ -316,6 +316,10 @@ int engine_look(dw_engine *, const dw_read_options *, uint8_t ns, const void *ke
 int engine_iter(dw_engine *, const dw_read_options *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
 int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool stored, dw_iter **); /* likewise dw_snapshot_iter */
 
+/* Rises whenever what the store has in NS_USERS may have changed, before that counts as applied. Valid until the engine is closed. */
+const atomic_uint_fast64_t *engine_users_changes(dw_engine *);
+bool engine_has_users(dw_engine *); /* looks into the store */
+
 /* These keys are about to be looked up, one after the other: what is in memory of them is fetched into the processor's cache, for
  * up to LOOK_AHEAD of them at once. Nothing else comes of it, whatever happens to the keys meanwhile. */
 #define LOOK_AHEAD 32u

@@ -233,6 +233,14 @@ static void go_around_damage(struct locate_job *j) {
            (unsigned long long)j->lost + 1, d->which);
 }
 
+/* From the log a new follower would live through the times before there were users, and serve everybody meanwhile. */
+static void begin_with_users(struct locate_job *j) {
+  struct position_decision *d = &j->decision;
+  if (d->kind != POSITION_STREAM || d->pos.lsn || !engine_has_users(j->peer->n->e)) return;
+  *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
+  snprintf(d->text, sizeof d->text, "a new follower gets users and data in one piece (case %c)", d->which);
+}
+
 /* The follower comes again in a moment, and finds an epoch above its own. Where that can't begin (here the term is used
  * up, or this node is fenced by now) it is as with any old primary. */
 static void begin_above(struct locate_job *j) {
@@ -251,6 +259,7 @@ static void locate_run(void *arg) {
     j->rc = position_decide_wal(j->wal, &j->pos.oldest, &j->pos.tail, j->epochs, j->epoch_count, &j->cluster_id,
                                 j->relay, j->lost, &j->hello, &j->decision);
     if (j->rc == DW_OK) go_around_damage(j);
+    if (j->rc == DW_OK) begin_with_users(j);
     if (j->rc == DW_OK && j->decision.kind == POSITION_STREAM)
       j->rc = wal_cursor_open(j->wal, &j->decision.pos, &j->cursor);
     if (j->rc != DW_NOT_FOUND) break;

@@ -35,6 +35,7 @@ void conn_unref(struct conn *c) {
   make_forget(c);
   prepare_forget(c);
   backup_forget(c);
+  access_forget(c);
   free(c->name);
   buf_free(&c->noted);
   buf_free(&c->in);
@@ -74,6 +75,7 @@ void conn_drop(struct conn *c) {
   room_forget(c);
   clients_remove(c);
   if (c->work) atomic_store(&c->work->cancel, true);
+  access_closes(c);
   post_leave(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
 }

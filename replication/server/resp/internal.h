@@ -6,6 +6,7 @@
  *   conn.c      connections: input, commands in turn, output
  *   memory.c    what connections may hold together (budget.h), and who waits for room
  *   dispatch.c  checks that all commands share
+ *   access.c    who a connection is          permit.c   what a command asks of him
  *   edit.c      commands that read or change keys, wherever that is looked at
  *   write.c     writes in flight             room.c     how many there may be
  *   make.c      batches of large values      prepare.c  commands that look at such before they write
@@ -38,6 +39,7 @@
 #include <uv.h>
 
 #include "engine/engine.h"
+#include "replication/server/resp/access.h"
 #include "replication/server/resp/budget.h"
 #include "replication/server/resp/codec.h"
 #include "replication/server/resp/command.h"
@@ -91,6 +93,7 @@ struct conn {
   enum resp_proto proto; /* of its replies; its own loop's */
   unsigned db;           /* SELECT */
   struct base_copy *backup; /* the checkpoint that DW.BACKUP hands out; NULL: none */
+  struct access access;
 
   /* as others see it: clients.c */
   struct conn *all_prev, *all_next; /* clients.mu */
@@ -293,6 +296,7 @@ struct resp_loop {
   uint64_t view_ns;
   unsigned subscribers;           /* connections with subscriptions */
   unsigned turned_away;           /* connections in BLOCK_END that were never let in */
+  uint64_t users_watched;         /* the users' version that their rights were checked at */
   char watched[DW_ADDRESS_BYTES]; /* the primary that they know of; "": none yet */
 
   atomic_uint load; /* connections that it has or is to get */
@@ -549,6 +553,9 @@ struct work {
 int work_pool_start(struct resp_server *);
 void work_pool_stop(struct resp_server *); /* nothing may be under way */
 void work_start(struct conn *, struct work *);
+/* Work without `run`, whose `l` is set: somebody else calls work_is_done, once, from any thread, perhaps even before. */
+void work_await(struct conn *, struct work *);
+void work_is_done(struct work *);
 void work_completed(struct resp_loop *); /* after a wake-up */
 
 /* ---- loop.c ------------------------------------------------------------------------------- */

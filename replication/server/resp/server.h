@@ -27,6 +27,7 @@ struct resp_options {
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */
   void (*failover)(void *arg, struct failover_report *);
   void *failover_arg;
+  struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
   struct audit *audit; /* replication/audit.h; may be NULL */
 };
 
