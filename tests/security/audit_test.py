@@ -6,20 +6,7 @@ import os
 import pathlib
 import re
 
-from cluster import Node, await_, run, run_tests
-
-PASSWORD = "open sesame, please"
-ROOT = {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": PASSWORD}
-
-
-def add_user(node, name):
-    run("dabbawal", "user", "add", f"./{node.name}", name, "all", env={"DABBAWAL_NEW_PASSWORD": PASSWORD})
-
-
-def first_user_is_taken(node):
-    """Not before the primary knows that all followers read format 2."""
-    run("dabbawal", "user", "add", f"./{node.name}", "root", "all", env={"DABBAWAL_NEW_PASSWORD": PASSWORD}, code=None)
-    return "NOAUTH" in node.redis("GET", "k")
+from cluster import PASSWORD, ROOT, Node, await_, run, run_tests
 
 
 def as_user(node, name, *words, stdin=None):
@@ -34,11 +21,11 @@ def log_of(node):
     return pathlib.Path(f"{node.name}/audit.log")
 
 
-def anchored(node, witness, event):
+def anchored(node, witness, event, times=1):
     """Once its log has this event, and the witness the hash of its last line."""
     def there():
         text = log_of(node).read_text()
-        if event not in text or not text.endswith("\n"):
+        if text.lower().count(event) < times or not text.endswith("\n"):
             return False
         sha = json.loads(text.splitlines()[-1])["sha256"]
         return sha in as_user(witness, "root", "DW.ANCHORS", node_id)
@@ -51,26 +38,26 @@ def a_tail_that_was_cut_shows_also_after_the_node_has_gone_on(processes):
     relay = Node(processes, "r", primary).start()
     last = Node(processes, "f", relay).start()
     await_("both followers", lambda: last.status()["primary_state"] == "streaming")
-    await_("the step", lambda: first_user_is_taken(primary))
-    await_("the user", lambda: as_user(last, "root", "PING") == "PONG")
-    assert "WRONGPASS" in last.redis("AUTH", "mallory", "guess")
-    anchored(last, primary, "mallory")
+    await_("the step", lambda: primary.add_user("root"))
+    await_("the user", lambda: "NOAUTH" in last.redis("PING"))
+    assert "WRONGPASS" in last.redis("AUTH", "root", "guess")
+    anchored(last, primary, "log-in-refused")
     assert "from its own store and 1 other nodes" in verify(last, f"--with={primary.resp}")
     last.stop()
     lines = log_of(last).read_text().splitlines(keepends=True)
-    log_of(last).write_text("".join(lines[:next(i for i, line in enumerate(lines) if "mallory" in line)]))
+    log_of(last).write_text("".join(lines[:max(i for i, line in enumerate(lines) if "log-in-refused" in line)]))
     run("dabbawal", "audit", "verify", log_of(last))  # the chain alone is sound
     assert "it was cut short" in verify(last, f"--with={primary.resp}", code=4)
     last.start()
-    last.redis(stdin="".join(f"GET k{i}\nAUTH filler{i} guess\n" for i in range(2)))
-    anchored(last, primary, "filler1")
-    assert re.search("was replaced|was cut short", verify(last, code=4))
+    as_user(last, "root", stdin="CONFIG RESETSTAT\n" * len(lines))
+    anchored(last, primary, "resetstat", len(lines))
+    assert "was replaced" in verify(last, f"--with={primary.resp}", code=4)
     assert "sound" in verify(relay) and "not checked against" in verify(relay, "--with=127.0.0.1:1", code=1)
 
 
 def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
     node = Node(processes, "n").start("--audit-keep=16000")
-    add_user(node, "root")
+    assert node.add_user("root")
     for i in range(8):
         as_user(node, "root", stdin="CONFIG RESETSTAT\n" * 7 + f"ACL SETUSER u{i}\n")
         await_("the lines", lambda i=i: f"u{i}" in log_of(node).read_text() if log_of(node).exists() else False)
@@ -91,8 +78,8 @@ def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
 def each_way_of_writing_names_its_writer_and_no_value_is_on_record(processes):
     node = Node(processes, "n").start()
     assert node.redis("SET", "before", "v") == "OK"
-    add_user(node, "root")
-    add_user(node, "alice")
+    assert node.add_user("root")
+    assert node.add_user("alice")
     token = as_user(node, "alice", "DW.TOKEN")
     ways = ["SET w:plain s3cret", "SET w:until s3cret EX 1000", "INCRBY w:sum 9", "MULTI", "SET w:multi s3cret", "EXEC",
             f"DW.TOKEN {token}", "INCR w:token", f"DW.RESERVE {as_user(node, 'alice', 'DW.TOKEN')} w:sum 1 1000000",
@@ -106,7 +93,7 @@ def each_way_of_writing_names_its_writer_and_no_value_is_on_record(processes):
     dump = run("dabbawal", "wal", "dump", "n", "--who")
     hers = re.findall(r'^  \d+ \w+ (?:\(db 3\) )?"w:.*', dump, re.M)
     assert len(hers) == 10 and all(line.endswith('"alice"') for line in hers), hers
-    assert '"before" "v" by nobody' in dump and '"(local socket)"' in dump
+    assert '"before" "v" by nobody' in dump
     assert " by " not in run("dabbawal", "wal", "dump", "n")
     record = log_of(node).read_text()
     assert "s3cret" not in record and PASSWORD not in record
@@ -119,13 +106,12 @@ def an_anchor_is_written_once_and_only_where_there_are_users(processes):
     plain, node = Node(processes, "plain").start(), Node(processes, "n").start()
     assert plain.redis("SET", "k", "v", "EX", "1000") == "OK"
     lsn = plain.status()["written_lsn"]
-    add_user(node, "root")
+    assert node.add_user("root")
     follower = Node(processes, "f", node).start()
-    for i in range(3):  # rounds in which the primary hears its own anchor again
-        await_("the user", lambda: "NOAUTH" in follower.redis("PING"))
-        follower.redis("AUTH", f"stranger{i}", "guess")
-        await_("the anchor", lambda i=i: f"stranger{i}" in log_of(follower).read_text() and
-               "the last 0 lines" in verify(follower, "--with=./n"))
+    await_("the user", lambda: "NOAUTH" in follower.redis("PING"))
+    for times in 1, 2, 3:  # rounds in which the primary hears its own anchor again
+        as_user(follower, "root", "CONFIG", "RESETSTAT")
+        anchored(follower, follower, "resetstat", times)
     values = re.findall(r'put \(system\) "\\010.*\\000\\000\\000\\000" (".*)', run("dabbawal", "wal", "dump", "n", "--values"))
     assert len(values) == len(set(values)) >= 4
     assert plain.status()["written_lsn"] == lsn and "NOT ANCHORED" in verify(plain)

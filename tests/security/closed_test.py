@@ -52,7 +52,7 @@ def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
 
 def users_open_the_ports_of_clients_but_not_that_of_nodes(processes):
     node = Node(processes, "n").start()
-    run("dabbawal", "user", "add", "./n", "root", "all", env={"DABBAWAL_NEW_PASSWORD": "a long password"})
+    assert node.add_user("root")
     node.stop()
     refused(node, beyond=["listen"])
     node.start(beyond=["resp"])
@@ -63,13 +63,13 @@ def starts_with_a_warning(node):
     node.start(beyond=ALL)
     assert "WARN  anybody who reaches" in node.log()
     assert "INSECURE anybody who reaches" in run("dabbawal", "status", node.resp)
-    assert "\ndabbawal_security_warning 1" in run("curl", "-s", f"http://{HOST}:{node.http}/metrics")
+    assert re.search("(?m)^dabbawal_security_warning.* 1$", run("curl", "-s", f"http://{HOST}:{node.http}/metrics"))
     return node
 
 
 def a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning(processes):
     primary = Node(processes, "p")
-    run("tar", "xf", f"{SOURCE}/tests/compat/54d37e1/primary.tar.xz")
+    run("tar", "xf", f"{SOURCE}/tests/compat/54d37e1/data.tar.xz")
     os.rename("primary", "p")
     follower = starts_with_a_warning(Node(processes, "f", primary))  # before there is anybody to ask
     starts_with_a_warning(primary)

@@ -10,6 +10,8 @@ SOURCE, BUILD = (os.path.abspath(p) for p in sys.argv[1:3])
 sys.path.insert(0, f"{SOURCE}/tests/support")
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402, F401
 
+PASSWORD = "open sesame, please"
+ROOT = {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": PASSWORD}
 os.environ["PATH"] = f"{BUILD}:{os.environ['PATH']}"
 
 
@@ -48,8 +50,15 @@ class Node:
         assert self.process.wait(PATIENCE_S) == 0
 
     def status(self):
-        """By the local socket."""
-        return json.loads(run("dabbawal", "status", f"./{self.name}", "--json"))
+        if os.path.exists(f"{self.name}/admin.sock"):
+            return json.loads(run("dabbawal", "status", f"./{self.name}", "--json"))
+        login = ["--user", "root", "--pass", PASSWORD] if "NOAUTH" in self.redis("PING") else []
+        return json.loads(self.redis(*login, "DW.STATUS"))
+
+    def add_user(self, name):
+        """Whether he was taken. The first one is root."""
+        login = [] if name == "root" else ["--user", "root", "--pass", PASSWORD]
+        return self.redis(*login, "ACL", "SETUSER", name, "on", f">{PASSWORD}", "+@all", "~*") == "OK"
 
     def redis(self, *words, stdin=None):
         return run("redis-cli", "--no-auth-warning", "-h", HOST, "-p", self.resp, *words, code=None, stdin=stdin).strip()
