@@ -3,7 +3,7 @@
  * A segment may go when RocksDB has persisted all of it (it is not needed for replay), no connected follower and
  * no running bootstrap still reads it (pinned), and it is not kept for followers that are away: for those
  * the newest retain_bytes of log that are younger than retain_ns stay, and not more, so that a follower that never
- * comes back can't fill the disk.
+ * comes back can't fill the disk. Likewise what is not archived yet stays, however old, up to archive_bytes.
  *
  *   oldest                                                   newest
  *   | s1 | s2 | s3 | s4 | s5 | s6 | s7 (being written) |
@@ -11,7 +11,8 @@
  *
  * As the disk gets full, who needs it least gives way first (trim.c carries it out):
  *
- *   1. what is kept for absent followers, oldest first, as far as room is lacking: before any write is refused
+ *   1. what is kept for absent followers or the archive, oldest first, as far as room is lacking: before any write is
+ *      refused
  *   2. files that are ready for the next segments
  *   3. what a connected follower still reads. One that reads more slowly than the primary writes holds more and more.
  * It may, as long as there is room: to start over from a checkpoint costs it more
@@ -48,16 +49,22 @@ static size_t not_needed(const struct retention_in *in, dw_lsn needed) {
   return n;
 }
 
+static bool unarchived(const struct retention_in *in, const struct wal_segment_info *s) {
+  return in->archive_bytes && s->last_lsn >= in->archived; /* equal: as above */
+}
+
 dw_lsn retention_trim_lsn(const struct retention_in *in) {
   const size_t may = not_needed(in, needed_from(in));
   size_t goes = may;
-  if (in->keep_for_absent) {
+  if (in->keep_for_absent || in->archive_bytes) {
     uint64_t kept = 0, freed = 0;
     for (size_t i = may; i < in->n; i++) kept += in->segments[i].bytes;
     for (; goes > 0; goes--) {
       const struct wal_segment_info *s = &in->segments[goes - 1];
       bool young = in->now_ns - s->last_append_mono_ns < in->retain_ns || s->last_append_mono_ns > in->now_ns;
-      if (!young || kept + s->bytes > in->retain_bytes) break; /* it and everything older */
+      const bool for_absent = in->keep_for_absent && young && kept + s->bytes <= in->retain_bytes;
+      const bool for_archive = unarchived(in, s) && kept + s->bytes <= in->archive_bytes;
+      if (!for_absent && !for_archive) break; /* it and everything older */
       kept += s->bytes;
     }
     for (size_t i = 0; i < goes; i++) freed += in->segments[i].bytes;
@@ -71,6 +78,13 @@ void retention_share(const struct retention_in *in, struct retention_share *out)
   *out = (struct retention_share){0};
   for (size_t i = 0; i < in->n; i++)
     *(i < may ? &out->absent : i < persisted ? &out->connected : &out->log) += in->segments[i].bytes;
+}
+
+uint64_t retention_headroom(const struct retention_in *in, const struct room *room) {
+  uint64_t waiting = 0, yields = 0;
+  for (size_t i = 0; i < in->n; i++) *(unarchived(in, &in->segments[i]) ? &waiting : &yields) += in->segments[i].bytes;
+  const uint64_t by_bound = in->archive_bytes - least(waiting, in->archive_bytes);
+  return least(by_bound, least(room->spare, by_bound) + yields - least(room->lacking, yields));
 }
 
 /* The store flushes by itself when enough has come, and each flush by request makes more files to merge. But where
@@ -107,7 +121,7 @@ static uint64_t store_needs(const struct room_in *in) {
 
 void room_judge(const struct room_in *in, struct room *out) {
   const bool refused = in->log_refused || in->store_refused;
-  *out = (struct room){.for_log = UINT64_MAX, .lacking = refused}; /* at least one segment goes */
+  *out = (struct room){.for_log = UINT64_MAX, .lacking = refused, .spare = UINT64_MAX}; /* at least one segment goes */
   if (in->free == UINT64_MAX) return;
   /* A small disk is not kept empty for the store's sake. */
   const uint64_t floor = in->store_refused ? store_needs(in) : least(in->memtable_bytes, in->total / 16);
@@ -115,6 +129,7 @@ void room_judge(const struct room_in *in, struct room *out) {
   const uint64_t want = in->store_refused && floor > comfort ? floor : comfort;
   out->for_log = in->free > floor ? in->free - floor : 0;
   if (in->free < want) out->lacking = want - in->free;
+  out->spare = in->free - least(want, in->free);
   const uint64_t enough = floor + (in->log_refused ? in->segment_bytes : 0);
   if (refused && in->free < enough) out->needed = enough - in->free;
 }

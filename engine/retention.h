@@ -10,7 +10,9 @@ struct retention_in {
   dw_lsn persisted, pinned; /* boundaries; pinned UINT64_MAX: nobody */
   bool keep_for_absent;     /* followers may come back: retain_* apply */
   uint64_t retain_bytes, retain_ns, now_ns;
-  uint64_t lacking; /* so much room is wanted back of what is kept for absent ones */
+  uint64_t lacking; /* so much room is wanted back of what is kept for absent ones and the archive */
+  dw_lsn archived;  /* boundary */
+  uint64_t archive_bytes; /* what lies behind it is kept while the log is not larger; 0: there is no archive */
 };
 dw_lsn retention_trim_lsn(const struct retention_in *); /* segments that end at or below it may go */
 
@@ -48,9 +50,13 @@ struct room_in {
 struct room {
   uint64_t for_log; /* so much may new files of the log take: the rest is the store's, without which no log can go */
   uint64_t lacking; /* so much should be free besides, and what nobody needs now has to make it */
+  uint64_t spare;   /* so much may be taken before there is any lack */
   uint64_t needed;  /* refused: so much more has to be free before writes are taken again; 0: they are about to be */
 };
 void room_judge(const struct room_in *, struct room *);
+
+/* So many more bytes of log can come before any goes that is not archived. */
+uint64_t retention_headroom(const struct retention_in *, const struct room *);
 
 /* "No space left for DIR: 41 MB more have to be free; log 176 MB (...), ...". why: the system's words, which have to do
  * where the disk seems to have room. 255 characters are enough. */

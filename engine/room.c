@@ -224,6 +224,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
                             .retain_bytes = retain_bytes(e),
                             .retain_ns = e->opt.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
+  archiving_keep(e, &in);
   struct room_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};
   struct room room;
   struct wal_stat log;
@@ -256,6 +257,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   e->upkeep.crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
   e->upkeep.room.in = disk;
   retention_share(&in, &e->upkeep.room.share);
+  archiving_note_room(e, &in, &room);
   if (disk.log_refused || disk.store_refused) {
     char text[256];
     describe(e, &disk, text, sizeof text);

@@ -71,7 +71,7 @@ size_t catalogue_find(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) {
   }
   for (size_t i = low; i-- > c->runs[of].first && c->objects[i].reach >= lsn;) {
     const struct catalogue_object *o = &c->objects[i];
-    if (o->usable && o->h.to.lsn >= lsn && (best == CATALOGUE_NONE || o->h.to.lsn > c->objects[best].h.to.lsn))
+    if (o->usable && o->h.to.lsn >= lsn && (best == CATALOGUE_NONE || o->h.to.lsn >= c->objects[best].h.to.lsn))
       best = i;
   }
   return best;

@@ -90,7 +90,7 @@ int catalogue_clusters(struct bucket *, struct hash128 *out, size_t cap, size_t 
 int catalogue_load(struct catalogue *, struct bucket *, const struct hash128 *cluster, dw_lsn from_lsn);
 void catalogue_free(struct catalogue *); /* leaves it zeroed */
 
-/* The usable object that holds this commit and reaches farthest; CATALOGUE_NONE. */
+/* The usable object that holds this commit and reaches farthest, of several the largest; CATALOGUE_NONE. */
 size_t catalogue_find(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
 /* The run that holds it; CATALOGUE_NONE. */
 size_t catalogue_run_of(const struct catalogue *, uint64_t epoch, dw_lsn lsn);

@@ -1,0 +1,147 @@
+/* The archive's threads in a node. */
+#include "replication/archive/service.h"
+
+#include <stdlib.h>
+
+#include "engine/engine.h"
+#include "replication/archive/archiver_drive.h"
+#include "replication/archive/keeper.h"
+#include "wal/base/thread.h"
+
+#define LAST_PUT_NS 2000000000ull
+#define ROUND_INTERVALS 6u
+#define ROUND_MOST_NS 30000000000ull
+
+struct service {
+  struct env *env;
+  struct archiver_drive drive; /* the archiver thread's */
+  struct keeper keeper;        /* the keeper thread's */
+  pthread_t archiver_thread, keeper_thread;
+  uint64_t round_ns;
+
+  pthread_mutex_t mu;
+  pthread_cond_t changed;
+  bool stopping, archiver_ended; /* mu */
+  /* mu; what the keeper has to know of the archiver. */
+  struct keeper_turn turn;
+  bool met, round_wanted;
+};
+
+static uint64_t now_ns(const struct service *s) {
+  return s->env->ops->mono_ns(s->env);
+}
+
+/* mu held. */
+static void tell_keeper(struct service *s, uint64_t *beginnings) {
+  const struct archiver_drive *d = &s->drive;
+  s->turn =
+      (struct keeper_turn){d->log.cluster, d->machine.archived.epoch, archiver_tends(&d->machine, &d->log, now_ns(s))};
+  if (*beginnings == d->beginnings && (s->met || !d->machine.archived.known)) return;
+  *beginnings = d->beginnings;
+  s->met = s->round_wanted = true;
+  pthread_cond_broadcast(&s->changed);
+}
+
+static void *run_archiver(void *arg) {
+  struct service *s = arg;
+  uint64_t beginnings = 0;
+  for (bool stopping = false; !stopping;) {
+    const uint64_t next_ns = archiver_drive_step(&s->drive);
+    pthread_mutex_lock(&s->mu);
+    tell_keeper(s, &beginnings);
+    while (!s->stopping && next_ns && env_cond_wait(s->env, &s->changed, &s->mu, next_ns)) continue;
+    stopping = s->stopping;
+    pthread_mutex_unlock(&s->mu);
+  }
+  archiver_hurry(&s->drive.machine);
+  while (archiver_drive_step(&s->drive) == 0) continue;
+  pthread_mutex_lock(&s->mu);
+  s->archiver_ended = true;
+  pthread_cond_broadcast(&s->changed);
+  pthread_mutex_unlock(&s->mu);
+  return NULL;
+}
+
+static void *run_keeper(void *arg) {
+  struct service *s = arg;
+  pthread_mutex_lock(&s->mu);
+  for (uint64_t next_ns = UINT64_MAX;;) {
+    while (!s->stopping && !s->round_wanted && env_cond_wait(s->env, &s->changed, &s->mu, next_ns)) continue;
+    if (s->stopping) break;
+    const struct keeper_turn turn = s->turn;
+    s->round_wanted = false;
+    pthread_mutex_unlock(&s->mu);
+    keeper_round(&s->keeper, &turn);
+    next_ns = now_ns(s) + s->round_ns;
+    pthread_mutex_lock(&s->mu);
+  }
+  pthread_mutex_unlock(&s->mu);
+  return NULL;
+}
+
+static void service_free(struct service *s) {
+  archiver_drive_free(&s->drive);
+  keeper_free(&s->keeper);
+  bucket_close(s->drive.bucket);
+  bucket_close(s->keeper.bucket);
+  pthread_cond_destroy(&s->changed);
+  pthread_mutex_destroy(&s->mu);
+  free(s);
+}
+
+static void stop_keeper(struct service *s) {
+  bucket_cancel(s->keeper.bucket);
+  pthread_mutex_lock(&s->mu);
+  s->stopping = true;
+  pthread_cond_broadcast(&s->changed);
+  pthread_mutex_unlock(&s->mu);
+}
+
+static int start_threads(struct service *s) {
+  int rc = thread_start(&s->keeper_thread, run_keeper, s, "dw-keeper");
+  if (rc || (rc = thread_start(&s->archiver_thread, run_archiver, s, "dw-archiver")) == DW_OK) return rc;
+  stop_keeper(s);
+  pthread_join(s->keeper_thread, NULL);
+  return rc;
+}
+
+int archive_service_start(dw_engine *e) {
+  const dw_options *opt = engine_options(e);
+  if (!opt->archive) return DW_OK;
+  struct service *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  struct archiver_config config = {.interval_ns = opt->archive_ms * 1000000, .object_bytes = OBJECT_CLOSE_BYTES};
+  struct bucket *bucket = NULL;
+  s->env = engine_env(e);
+  s->round_ns =
+      ROUND_INTERVALS * config.interval_ns < ROUND_MOST_NS ? ROUND_INTERVALS * config.interval_ns : ROUND_MOST_NS;
+  s->keeper.engine = e;
+  pthread_mutex_init(&s->mu, NULL);
+  pthread_cond_init(&s->changed, NULL);
+  int rc = s->env->ops->random(s->env, &config.draw, sizeof config.draw);
+  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &bucket);
+  archiver_drive_init(&s->drive, e, bucket, &config);
+  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &s->keeper.bucket);
+  if (rc == DW_OK) rc = start_threads(s);
+  if (rc) {
+    service_free(s);
+    return dw_fail_prefix(rc, "option archive");
+  }
+  engine_set_archiver(e, s);
+  return DW_OK;
+}
+
+void archive_service_stop(dw_engine *e) {
+  struct service *s = engine_archiver(e);
+  if (!s) return;
+  stop_keeper(s);
+  const uint64_t until_ns = now_ns(s) + LAST_PUT_NS;
+  pthread_mutex_lock(&s->mu);
+  while (!s->archiver_ended && env_cond_wait(s->env, &s->changed, &s->mu, until_ns)) continue;
+  pthread_mutex_unlock(&s->mu);
+  bucket_cancel(s->drive.bucket);
+  pthread_join(s->archiver_thread, NULL);
+  pthread_join(s->keeper_thread, NULL);
+  service_free(s);
+  engine_set_archiver(e, NULL);
+}
