@@ -39,6 +39,7 @@ int cli_backup(int argc, char **argv);
 int cli_backups(int argc, char **argv);
 int cli_restore(int argc, char **argv);
 int cli_go_on(int argc, char **argv);
+int cli_archive(int argc, char **argv);
 int cli_archive_drill(int argc, char **argv);
 int cli_new_identity(int argc, char **argv);
 int cli_promote(int argc, char **argv);
