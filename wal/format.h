@@ -200,6 +200,7 @@ static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= N
  * commit of version 2 in a cluster's log writes it. */
 #define CLUSTER_FORMAT_KEY "format"
 #define CLUSTER_FORMAT_BYTES 16u
+#define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/record.h */
 #define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/tokens.h */
 
 struct wal_op {

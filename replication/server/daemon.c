@@ -31,6 +31,7 @@
 #include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status_json.h"
+#include "replication/server/users/users.h"
 #include "replication/text.h"
 #include "replication/node/listener.h"
 #include "replication/node/node.h"
@@ -52,6 +53,7 @@ struct daemon {
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
   struct tls_context *tls; /* of the front ends; NULL: none */
+  struct users *_Atomic users; /* NULL until the engine is open */
   char follow[FAILOVER_TEXT];
   int resp_bound; /* a socket that has --resp's port already; 0: none */
   char client_address[DW_ADDRESS_BYTES + 8];
@@ -243,7 +245,7 @@ static int start_failover(struct daemon *d) {
                                    .cluster = c->cluster_name,
                                    .audit = d->audit,
                                    .has_data = found != DW_NOT_FOUND,
-                                   .own_epoch = node.own_epoch,
+                                   .own_epoch = node_epoch_begun(env_posix(), c->data, &node),
                                    .own_cluster = node.cluster_id,
                                    .max_lag_ms = f->max_lag_ms,
                                    .log = logger_engine,
@@ -284,7 +286,24 @@ static int await_role(struct daemon *d) {
   return EXIT_OK;
 }
 
+static int may_follow(void *arg, const char *user) {
+  return users_may_replicate(((struct daemon *)arg)->users, user);
+}
+
+static int open_users(struct daemon *d) {
+  const struct users_options o = {.guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
+  struct users *users;
+  if (users_open(d->engine, &o, &users) != DW_OK) {
+    say_failure(d, "users: %s", dw_last_error());
+    return EXIT_RUNTIME;
+  }
+  d->users = users;
+  return EXIT_OK;
+}
+
 static int open_engine(struct daemon *d) {
+  d->c.engine.may_follow = may_follow;
+  d->c.engine.may_follow_arg = d;
   logger_options(d->log, &d->c.engine);
   data_dir_own(d->c.data, (const char *const[]){d->c.log_file, d->c.pid_file}, &d->own);
   if (d->c.coordinator) {
@@ -339,6 +358,7 @@ static int open_front_ends(struct daemon *d) {
                               .log_arg = d->log,
                               .failover = d->failover ? report_failover : NULL,
                               .audit = d->audit,
+                              .users = d->users,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -400,6 +420,7 @@ static int close_all(struct daemon *d, int code) {
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
   failover_run_free(d->failover);
+  users_close(d->users);
   audit_writer_end(d->audit);
   if (d->pid_written) unlink(d->c.pid_file);
   return code;
@@ -424,6 +445,7 @@ static int run(struct daemon *d) {
   int code = find_client_address(d);
   if (code == EXIT_OK) code = open_engine(d);
   if (code == EXIT_OK) code = open_audit(d);
+  if (code == EXIT_OK) code = open_users(d);
   if (code == EXIT_OK) code = open_front_ends(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
