@@ -163,12 +163,20 @@ void quorum_gone(struct ack_quorum *q, void *conn, uint64_t now_ns) {
 
 /* ---- whose word counts ----------------------------------------------------------------------- */
 
+void quorum_guest(struct ack_quorum *q, const void *conn, bool guest) {
+  struct quorum_follower *f = by_conn(q, conn);
+  if (!f || f->guest == guest) return;
+  f->guest = guest;
+  f->word = guest ? WORD_NAUGHT : WORD_COUNTS; /* as one that is new, until it is judged */
+  f->received = f->durable = f->applied = 0;
+}
+
 bool quorum_judge(struct ack_quorum *q, const struct peer_ids *ids, uint64_t now_ns) {
   bool changed = false;
   q->peers = ids->named ? ids->count : 0;
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
-    enum peer_word word = peer_ids_word(ids, f->node_id, &f->incarnation, f->came_ns, now_ns);
+    enum peer_word word = f->guest ? WORD_NAUGHT : peer_ids_word(ids, f->node_id, &f->incarnation, f->came_ns, now_ns);
     changed |= word != f->word;
     f->word = word;
     if (word == WORD_COUNTS) f->told = false;
@@ -185,7 +193,7 @@ bool quorum_open(const struct ack_quorum *q, const void *conn) {
 const struct quorum_follower *quorum_untold(struct ack_quorum *q) {
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
-    if (f->word != WORD_NAUGHT || f->told || !f->conn) continue;
+    if (f->word != WORD_NAUGHT || f->guest || f->told || !f->conn) continue;
     f->told = true;
     return f;
   }
@@ -209,6 +217,7 @@ void quorum_boil(const struct ack_quorum *q, struct ack_marks *out) {
   *out = (struct ack_marks){0};
   for (size_t i = 0; i < q->count; i++) {
     const struct quorum_follower *f = &q->followers[i];
+    if (f->guest) continue;
     bool there = f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
     if (there && f->word == WORD_NAUGHT) {
       out->unnamed++;

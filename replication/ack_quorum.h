@@ -39,6 +39,7 @@ struct quorum_follower {
   uint64_t came_ns;    /* when it last said HELLO */
   unsigned rivals;     /* how often another connection took over from one that was alive, ... */
   uint64_t rival_ns;   /* ... the last time here */
+  bool guest;          /* it has a client's certificate: its word never counts */
   bool told;           /* somebody was told that its word does not count */
   char why[FOLLOWER_WHY_BYTES]; /* its last connection ended, "" once it is at the live tail again */
 };
@@ -58,6 +59,8 @@ void quorum_free(struct ack_quorum *);
  * and alive, or the same one is, and they have taken turns: then one's data directory is a copy of the other's. DW_NO_SPACE: QUORUM_MAX are connected. DW_NO_MEMORY. */
 int quorum_admit(struct ack_quorum *, void *conn, const struct msg_hello *, const char *address, uint64_t now_ns,
                  void **superseded);
+/* After quorum_admit: is it a guest? Marks do not pass from a guest to a node of the same id. */
+void quorum_guest(struct ack_quorum *, const void *conn, bool guest);
 /* The position was decided: marks are cut to what the follower will hold. REFUSE DW_DIVERGED: what it holds is not ours,
  * its entry goes. */
 void quorum_located(struct ack_quorum *, void *conn, const struct position_decision *);

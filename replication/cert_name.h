@@ -21,6 +21,7 @@
 #define CERT_CLUSTER_BYTES 64 /* all three with the terminator */
 #define CERT_NAME_BYTES 65
 #define CERT_MARK_BYTES 400
+#define CERT_WARN_DAYS 30 /* from so few days left on people are warned */
 #define CERT_MARK_SCHEME "dabbawal:"
 
 enum cert_kind { CERT_NONE, CERT_CLIENT, CERT_NODE };

@@ -13,7 +13,7 @@ static void on_connected(void *owner, const char *why) {
   if (why)
     fencer_eof(&a->f, why);
   else
-    conn_read(a->conn, true);
+    link_read(a->conn, true);
   transport_pump_again(a->n->t);
 }
 
@@ -66,15 +66,15 @@ void asker_dial(struct asker *a) {
   engine_positions(n->e, &pos);
   fencer_init(&a->f, &(struct msg_sender){.epoch = pos.tail.epoch, .node_id = id.node_id}, &id.cluster_id);
   a->dialled = true;
-  a->conn = transport_connect(n->t, a->address, &asker_events, a);
+  a->conn = link_connect(n, a->address, &asker_events, a);
   if (!a->conn) fencer_eof(&a->f, "no memory for a connection");
 }
 
 static void flush(struct asker *a) {
   struct iovec iov[OUT_IOVECS];
-  while (a->connected && a->f.q.out.bytes && !conn_writing(a->conn)) {
+  while (a->connected && a->f.q.out.bytes && !link_writing(a->conn)) {
     const char *why = NULL;
-    ssize_t sent = conn_send(a->conn, iov, outq_iov(&a->f.q.out, iov, OUT_IOVECS), &why);
+    ssize_t sent = link_send(a->conn, iov, outq_iov(&a->f.q.out, iov, OUT_IOVECS), &why);
     if (sent < 0) fencer_eof(&a->f, why);
     if (sent <= 0) return;
     outq_drained(&a->f.q.out, (size_t)sent);
@@ -113,7 +113,7 @@ uint64_t asker_refuser(const struct asker *a) {
 
 void asker_drop(struct asker *a) {
   if (!a->dialled) return;
-  conn_close(a->conn);
+  link_close(a->conn);
   a->conn = NULL;
   a->dialled = a->connected = false;
   fencer_free(&a->f);

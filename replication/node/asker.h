@@ -12,7 +12,7 @@
 
 #include "replication/address.h"
 #include "replication/fencer.h"
-#include "replication/node/transport.h"
+#include "replication/node/link.h"
 
 struct node;
 
@@ -21,7 +21,7 @@ enum asker_state { ASKER_NONE, ASKER_BUSY, ASKER_IDLE, ASKER_ANSWERED, ASKER_FAI
 struct asker {
   struct node *n;
   char address[ADDRESS_BYTES];
-  struct tp_conn *conn; /* NULL: none */
+  struct node_link *conn; /* NULL: none */
   bool dialled, connected;
   struct fencer f;
 };

@@ -13,6 +13,7 @@
 
 #include "replication/address.h"
 #include "replication/fetcher.h"
+#include "replication/node/tls.h"
 #include "wal/base/status.h"
 
 #define SLICE_MS 50
@@ -22,11 +23,16 @@ struct repair_source {
   uint32_t timeout_ms;
   size_t count;
   char peer[PEERS_MAX][ADDRESS_BYTES];
+  struct tls_context *context; /* NULL: no TLS */
+  bool tls_optional;
   /* the connection under way */
   int fd; /* -1: none */
   size_t at;
   struct fetcher *f;
   uint64_t heard_ns; /* a byte went or came */
+  bool answered;     /* one has come */
+  struct tls *tls;   /* NULL: it is plain */
+  struct buf wire, plain;
 };
 
 /* ---- peers ---------------------------------------------------------------------------------------- */
@@ -55,6 +61,10 @@ static void hang_up(void *ctx) {
   s->fd = -1;
   fetcher_destroy(s->f);
   s->f = NULL;
+  tls_free(s->tls);
+  s->tls = NULL;
+  s->answered = false;
+  buf_free(&s->wire), buf_free(&s->plain);
 }
 
 static uint64_t now_ns(const struct repair_source *s) {
@@ -104,39 +114,74 @@ static int dial(struct repair_source *s, size_t peer, const struct block_ask *as
   return rc ? rc : fetcher_create(&cfg, &s->f);
 }
 
-/* Writes what there is to write, reads what has come. */
-static int talk(struct repair_source *s) {
-  struct iovec iov[8];
-  uint8_t in[65536];
-  int n;
-  while ((n = fetcher_output(s->f, iov, 8)) > 0) {
-    struct msghdr m = {.msg_iov = iov, .msg_iovlen = (size_t)n};
-    ssize_t sent = sendmsg(s->fd, &m, MSG_NOSIGNAL);
-    if (sent < 0 && (errno == EAGAIN || errno == EINTR)) break;
-    if (sent < 0) return dw_fail_errno(errno, "the connection broke");
-    fetcher_drained(s->f, (size_t)sent);
+static int begin_tls(struct repair_source *s) {
+  struct address a;
+  (void)tls_context_refresh(
+      s->context); /* where that fails the files of before hold, and the node's own context says so */
+  int rc = address_parse(s->peer[s->at], &a);
+  if (!rc) rc = tls_new(s->context, TLS_TO_NODE, a.host, a.host, &s->tls);
+  return rc ? rc : tls_input(s->tls, NULL, 0, &s->plain, &s->wire);
+}
+
+/* Moves the question to `wire`, once the other end may have it. */
+static int take_output(struct repair_source *s) {
+  struct iovec iov;
+  int rc = DW_OK;
+  while (!rc && (!s->tls || tls_ready(s->tls)) && fetcher_output(s->f, &iov, 1) > 0) {
+    size_t taken = iov.iov_len;
+    rc = s->tls ? tls_seal(s->tls, &iov, 1, taken, &s->wire, &taken) : buf_append(&s->wire, iov.iov_base, taken);
+    if (!rc) fetcher_drained(s->f, taken);
+  }
+  return rc;
+}
+
+static int write_some(struct repair_source *s) {
+  while (s->wire.len) {
+    ssize_t sent = send(s->fd, s->wire.data, s->wire.len, MSG_NOSIGNAL);
+    if (sent < 0) return errno == EAGAIN || errno == EINTR ? 0 : errno;
+    buf_consume(&s->wire, (size_t)sent);
     s->heard_ns = now_ns(s);
   }
+  return 0;
+}
+
+static int take_input(struct repair_source *s, const uint8_t *in, size_t n) {
+  s->answered = true;
+  if (!s->tls) {
+    fetcher_input(s->f, in, n);
+    return DW_OK;
+  }
+  s->plain.len = 0;
+  const int rc = tls_input(s->tls, in, n, &s->plain, &s->wire);
+  if (rc) (void)write_some(s); /* the alert */
+  if (!rc) fetcher_input(s->f, s->plain.data, s->plain.len);
+  return rc == DW_CLOSED ? DW_IO : rc; /* which would mean that we were told to stop */
+}
+
+/* Writes what there is to write, reads what has come. Who has hung up may have said why. */
+static int talk(struct repair_source *s) {
+  uint8_t in[65536];
+  int rc = take_output(s);
+  if (rc) return rc;
+  const int unwritten = write_some(s);
   ssize_t got = recv(s->fd, in, sizeof in, 0);
+  if (got <= 0 && unwritten) return dw_fail_errno(unwritten, "the connection broke");
   if (got < 0 && (errno == EAGAIN || errno == EINTR)) return DW_OK;
   if (got < 0) return dw_fail_errno(errno, "the connection broke");
   s->heard_ns = now_ns(s);
-  if (got == 0)
-    fetcher_eof(s->f, NULL);
-  else
-    fetcher_input(s->f, in, (size_t)got);
+  if (got > 0) return take_input(s, in, (size_t)got);
+  fetcher_eof(s->f, s->tls && !s->answered ? "it does not speak TLS on this port, or is stopping" : NULL);
   return DW_OK;
 }
 
 static int converse(struct repair_source *s, const atomic_bool *stop) {
-  struct iovec iov;
   s->heard_ns = now_ns(s);
   while (fetcher_state(s->f) == INQUIRY_ASKED) {
     int rc = talk(s);
     if (rc) return rc;
     if (fetcher_state(s->f) != INQUIRY_ASKED) break;
-    short events = fetcher_output(s->f, &iov, 1) > 0 ? POLLIN | POLLOUT : POLLIN;
-    rc = wait_for(s, events, stop, "no answer");
+    rc = take_output(s); /* the handshake may be over by now */
+    if (!rc) rc = wait_for(s, s->wire.len ? POLLIN | POLLOUT : POLLIN, stop, "no answer");
     if (rc) return rc;
   }
   const char *text;
@@ -144,15 +189,28 @@ static int converse(struct repair_source *s, const atomic_bool *stop) {
   return rc ? dw_fail(rc, "%s", text) : DW_OK;
 }
 
+static int ask_peer(struct repair_source *s, size_t peer, const struct block_ask *ask, const atomic_bool *stop,
+                    bool with_tls) {
+  int rc = DW_OK;
+  if (s->fd < 0 && (rc = dial(s, peer, ask, stop)) == DW_OK && with_tls) rc = begin_tls(s);
+  if (rc) return rc;
+  fetcher_ask(s->f, &ask->from, ask->upto);
+  return converse(s, stop);
+}
+
+/* As on the node's links: only where it has not begun with TLS at all. */
+static bool plain_will_do(const struct repair_source *s, int rc) {
+  return s->tls && s->tls_optional && ((rc == DW_IO && !s->answered) || tls_failure(s->tls) == TLS_PEER_IS_PLAIN);
+}
+
 static int fetch(void *ctx, size_t peer, const struct block_ask *ask, const atomic_bool *stop,
                  struct wal_block ***blocks, size_t *n) {
   struct repair_source *s = ctx;
-  int rc = DW_OK;
-  if (s->fd >= 0 && s->at != peer) hang_up(s);
-  if (s->fd < 0) rc = dial(s, peer, ask, stop);
-  if (rc == DW_OK) {
-    fetcher_ask(s->f, &ask->from, ask->upto);
-    rc = converse(s, stop);
+  if (s->fd >= 0 && (s->at != peer || (s->tls && tls_recheck(s->tls)))) hang_up(s);
+  int rc = ask_peer(s, peer, ask, stop, s->context != NULL);
+  if (rc && plain_will_do(s, rc)) {
+    hang_up(s);
+    rc = ask_peer(s, peer, ask, stop, false);
   }
   if (rc == DW_OK) {
     fetcher_take(s->f, blocks, n);
@@ -166,8 +224,10 @@ static int fetch(void *ctx, size_t peer, const struct block_ask *ask, const atom
 /* ---- life ------------------------------------------------------------------------------------------- */
 
 static void destroy(void *ctx) {
-  hang_up(ctx);
-  free(ctx);
+  struct repair_source *s = ctx;
+  hang_up(s);
+  tls_context_close(s->context);
+  free(s);
 }
 
 int repair_source_create(struct env *env, const char *const *lists, size_t n, uint32_t timeout_ms,
@@ -186,6 +246,13 @@ int repair_source_create(struct env *env, const char *const *lists, size_t n, ui
   *out = (struct block_source){
       .ctx = s, .count = s->count, .name = peer_name, .fetch = fetch, .rest = hang_up, .destroy = destroy};
   return DW_OK;
+}
+
+int repair_source_secure(struct block_source *source, const dw_options *opt) {
+  struct repair_source *s = source->ctx;
+  const struct tls_settings settings = tls_settings_of(opt);
+  s->tls_optional = opt->tls == DW_TLS_OPTIONAL;
+  return tls_is_asked_for(opt) ? tls_context_open(&settings, &s->context) : DW_OK;
 }
 
 void repair_source_free(struct block_source *s) {

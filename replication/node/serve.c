@@ -27,7 +27,7 @@
 static void on_input(void *owner, const void *bytes, size_t count) {
   struct peer *p = owner;
   shipper_input(p->ship, bytes, count, node_now(p->n));
-  conn_read(p->conn, shipper_wants_input(p->ship));
+  link_read(p->conn, shipper_wants_input(p->ship));
   p->dirty = true;
 }
 
@@ -92,24 +92,24 @@ static bool make_room(struct node *n) {
   return silent != NULL;
 }
 
-void serve_accepted(void *ctx, struct tp_conn *conn, const char *name) {
-  struct node *n = ctx;
+void serve_accepted(struct node *n, struct node_link *conn, const char *name) {
   struct peer *p = NULL;
   if (n->stopping || (n->peer_count >= NODE_MAX_CONNECTIONS && !make_room(n))) {
     if (!n->stopping && may_log_stranger(n))
       engine_log(n->e, DW_LOG_WARN, "%s: refused, %u connections are open", name, n->peer_count);
-    conn_close(conn);
+    link_close(conn);
     return;
   }
   atomic_store(&n->serving, true); /* before the positions are read: what moves later is told */
   if (peer_create(n, name, &p)) {
     engine_log(n->e, DW_LOG_WARN, "%s: refused, no memory", name);
-    conn_close(conn);
+    link_close(conn);
     return;
   }
   p->conn = conn;
+  p->guest = link_is_guest(conn);
   shipper_members(p->ship, &n->members.list, node_now(n));
-  conn_attach(conn, &peer_events, p);
+  link_attach(conn, &peer_events, p);
   p->dirty = true;
   p->next = n->peers;
   n->peers = p;
@@ -151,7 +151,7 @@ static void peer_close(struct peer *p, int code, const char *why) {
   if (!p->conn) return;
   atomic_store(&p->gone, true); /* before it is said: who reads of it may count on its worker's end */
   log_end(p, code, why);
-  conn_close(p->conn);
+  link_close(p->conn);
   p->conn = NULL;
   close_cursor(p);
   p->pin = UINT64_MAX;
@@ -237,7 +237,9 @@ static void go_around_damage(struct locate_job *j) {
  * up, or this node is fenced by now) it is as with any old primary. */
 static void begin_above(struct locate_job *j) {
   struct position_decision *d = &j->decision;
-  if (engine_begin_above(j->peer->n->e, d->above) != DW_INVALID) return;
+  const int rc = j->peer->guest ? dw_fail(DW_INVALID, "it has a client's certificate, and is not believed")
+                                : engine_begin_above(j->peer->n->e, d->above);
+  if (rc != DW_INVALID) return;
   dw_error_copy(j->why, sizeof j->why);
   d->code = DW_DIVERGED;
   snprintf(d->text, sizeof d->text, "node %llu has followed epoch %llu, of which this primary knows nothing: %.300s",
@@ -356,6 +358,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
                  (unsigned long long)hello->at.lsn);
   if (rc == DW_OK) rc = quorum_admit(&n->quorum, p, hello, p->address, node_now(n), &old);
   if (rc == DW_OK) {
+    quorum_guest(&n->quorum, p, p->guest);
     if (old) peer_close(old, DW_OK, "a newer connection of this node took its place");
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
     formats_heard(n, hello->node_id, &hello->formats);
@@ -399,7 +402,7 @@ static void on_formats(struct peer *p) {
 
 static void on_probe(struct peer *p, const struct msg_probe *probe) {
   struct node *n = p->n;
-  if (probe->wall_ns) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
+  if (probe->wall_ns && !p->guest) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
   if (n->follow) {
     follow_relay(n, p, probe);
   } else if (n->role == DW_PRIMARY) {
@@ -438,9 +441,9 @@ static void on_state(struct peer *p) {
 
 static void peer_flush(struct peer *p) {
   struct iovec iov[OUT_IOVECS];
-  while (p->conn && shipper_output_bytes(p->ship) && !conn_writing(p->conn)) {
+  while (p->conn && shipper_output_bytes(p->ship) && !link_writing(p->conn)) {
     const char *why = NULL;
-    ssize_t sent = conn_send(p->conn, iov, shipper_output(p->ship, iov, OUT_IOVECS), &why);
+    ssize_t sent = link_send(p->conn, iov, shipper_output(p->ship, iov, OUT_IOVECS), &why);
     if (sent < 0) shipper_eof(p->ship, why, node_now(p->n));
     if (sent <= 0) return;
     shipper_drained(p->ship, (size_t)sent, node_now(p->n));
@@ -453,7 +456,9 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
   case SHIP_LOCATE: on_locate(p, a->hello); break;
   case SHIP_FETCH: fetch_start(p, a->fetch); break;
   case SHIP_FENCE: fence_answer(p, a->fence); break;
-  case SHIP_FENCE_HEARD: fence_heard(n, a->heard.epoch, a->heard.node_id); break;
+  case SHIP_FENCE_HEARD:
+    if (!p->guest) fence_heard(n, a->heard.epoch, a->heard.node_id);
+    break;
   case SHIP_READ_LOG: (void)on_read_log(p, a->read.max_bytes); break;
   case SHIP_MAKE_CHECKPOINT: bootstrap_make(p, &a->make.resume, a->make.hashes); break;
   case SHIP_READ_CHUNK: bootstrap_read(p, a); break;
@@ -489,7 +494,7 @@ static void peer_pump(struct peer *p) {
     peer_do(p, &a);
     if (a.type == SHIP_READ_LOG && p->conn && shipper_packing(p->ship)) step += PACK_STEPS;
   }
-  if (p->conn) conn_read(p->conn, shipper_wants_input(p->ship));
+  if (p->conn) link_read(p->conn, shipper_wants_input(p->ship));
 }
 
 uint64_t serve_pump(struct node *n, unsigned wake, uint64_t now_ns) {
@@ -523,7 +528,7 @@ uint64_t serve_pump(struct node *n, unsigned wake, uint64_t now_ns) {
 
 /* Live, and with nothing else to do. */
 static bool ships_at_once(const struct peer *p) {
-  return p->conn && !p->dirty && p->cursor && !p->jobs && !conn_writing(p->conn) && !shipper_output_bytes(p->ship) &&
+  return p->conn && !p->dirty && p->cursor && !p->jobs && !link_writing(p->conn) && !shipper_output_bytes(p->ship) &&
          shipper_state(p->ship) == DW_PEER_STREAMING;
 }
 
@@ -535,7 +540,7 @@ static bool ship_one(struct peer *p, const struct engine_positions *pos, uint64_
   shipper_commit(p->ship, pos->commit_lsn, now_ns);
   const bool all = !shipper_next_read(p->ship, &a) || on_read_log(p, a.read.max_bytes);
   p->dirty = true; /* whatever else this has led to waits for the loop's next turn */
-  size_t sent = conn_send_now(p->conn, iov, shipper_output(p->ship, iov, OUT_IOVECS));
+  size_t sent = link_send_now(p->conn, iov, shipper_output(p->ship, iov, OUT_IOVECS));
   if (sent) shipper_drained(p->ship, sent, now_ns);
   return all && shipper_output_bytes(p->ship) == 0;
 }

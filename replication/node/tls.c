@@ -189,10 +189,9 @@ static int make_ssl(struct tls *t) {
   openssl.BIO_set_data(bio, t);
   openssl.BIO_set_init(bio, 1);
   openssl.SSL_set_bio(t->ssl, bio, bio);
-  openssl.SSL_set_verify(t->ssl, SSL_VERIFY_PEER | (t->role == TLS_FROM_NODE ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0),
-                         NULL);
-  if (t->role == TLS_FROM_NODE || t->role == TLS_TO_NODE)
-    openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_3_VERSION, NULL);
+  const bool node_port = t->role != TLS_FROM_CLIENT && t->role != TLS_TO_SERVER;
+  openssl.SSL_set_verify(t->ssl, SSL_VERIFY_PEER | (node_port ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0), NULL);
+  if (node_port) openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_3_VERSION, NULL);
   if (dials(t) && t->host[0] && !is_address(t->host))
     openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, t->host);
   (dials(t) ? openssl.SSL_set_connect_state : openssl.SSL_set_accept_state)(t->ssl);
@@ -236,7 +235,8 @@ static int shake_hands(struct tls *t) {
 
 /* OpenSSL takes an error that somebody else has left in this thread for its own. */
 static int begin_call(struct tls *t, const void *in, size_t n, struct buf *wire) {
-  if (t->failure != TLS_FINE) return dw_fail(DW_INVALID, "TLS with %s has ended", t->name);
+  if (t->failure != TLS_FINE && (t->failure != TLS_GOODBYE || n))
+    return dw_fail(DW_INVALID, "TLS with %s has ended", t->name);
   if (openssl.ERR_peek_error()) openssl.ERR_clear_error();
   t->in = in, t->in_left = n, t->wire = wire;
   return DW_OK;

@@ -27,6 +27,7 @@
  *
  * Errors of a connection are DW_INVALID with a sentence that names the peer, DW_CLOSED if the peer has said goodbye, or DW_NO_MEMORY.
  * After one the connection is good for tls_peer, tls_failure and tls_free alone; `wire` may have got an alert that tells the peer why.
+ * After a goodbye it can still seal: the peer may wait for answers.
  */
 #ifndef DW_REPLICATION_NODE_TLS_H
 #define DW_REPLICATION_NODE_TLS_H
@@ -47,7 +48,6 @@
 
 #define TLS_RECORD_BYTES 16384u    /* of plain bytes in one record; also the most that a first message may have */
 #define TLS_HANDSHAKE_BYTES 65536u /* that a peer may send before it is known; its certificates: half of that */
-#define TLS_WARN_DAYS 30           /* from so few days left on people are warned */
 
 /* ---- what all connections share. Any thread. ------------------------------------------------ */
 
@@ -76,6 +76,7 @@ int tls_context_open(const struct tls_settings *, struct tls_context **);
  * DW_TLS_OPTIONAL. `told` as above. */
 int tls_context_of(const dw_options *, void (*told)(void *arg, bool trouble, const char *line), void *arg, struct tls_context **);
 bool tls_is_asked_for(const dw_options *);
+struct tls_settings tls_settings_of(const dw_options *); /* borrows its strings */
 void tls_context_close(struct tls_context *); /* after its last connection; NULL is fine */
 /* Reads the files again if one has changed. Connections that stand go on; new ones get what is new. An error: the old ones stay
  * in use, all four. Reads files: not for event loops. */
@@ -100,6 +101,7 @@ struct tls;
 enum tls_role {
   TLS_FROM_NODE,   /* accepted; TLS 1.3; the peer must be a node of our cluster */
   TLS_TO_NODE,     /* dialled; likewise */
+  TLS_FROM_FOLLOWER, /* as TLS_FROM_NODE, but a client's certificate passes as that: the caller looks at the kind */
   TLS_FROM_CLIENT, /* accepted; TLS 1.2 or 1.3; no certificate, or one that is not marked for another cluster */
   TLS_TO_SERVER    /* dialled; likewise; clusters are compared if both certificates are marked */
 };

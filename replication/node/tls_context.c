@@ -298,16 +298,18 @@ bool tls_is_asked_for(const dw_options *o) {
   return o->tls != DW_TLS_DEFAULT || o->tls_dir || o->tls_cert || o->tls_key || o->tls_ca || o->tls_crl || o->tls_nodes;
 }
 
+struct tls_settings tls_settings_of(const dw_options *o) {
+  return (struct tls_settings){.dir = o->tls_dir,
+                               .cert = o->tls_cert,
+                               .key = o->tls_key,
+                               .ca = o->tls_ca,
+                               .crl = o->tls_crl,
+                               .nodes = o->tls_nodes};
+}
+
 int tls_context_of(const dw_options *o, void (*told)(void *, bool, const char *), void *arg, struct tls_context **out) {
-  const struct tls_settings settings = {.dir = o->tls_dir,
-                                        .cert = o->tls_cert,
-                                        .key = o->tls_key,
-                                        .ca = o->tls_ca,
-                                        .crl = o->tls_crl,
-                                        .nodes = o->tls_nodes,
-                                        .watch = true,
-                                        .told = told,
-                                        .arg = arg};
+  struct tls_settings settings = tls_settings_of(o);
+  settings.watch = true, settings.told = told, settings.arg = arg;
   *out = NULL;
   return tls_is_asked_for(o) ? tls_context_open(&settings, out) : DW_OK;
 }

@@ -122,8 +122,8 @@ static int follow_chain(X509_STORE_CTX *chain, unsigned long flags, const char *
 
 /* ---- whom we want --------------------------------------------------------------------------- */
 
-static bool between_nodes(const struct tls_question *q) {
-  return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE;
+static bool has_to_be_a_node(const struct tls_question *q, const struct cert_name *who) {
+  return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE || (q->role == TLS_FROM_FOLLOWER && who->kind == CERT_NODE);
 }
 
 static int check_cluster(const struct tls_question *q, const struct cert_name *who) {
@@ -171,7 +171,7 @@ int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_p
   if (!readable)
     rc = dw_fail(DW_INVALID, "the certificate of %s has a \"dabbawal:\" name that is not valid, or two", q->peer);
   if (!rc) rc = check_cluster(q, who);
-  if (!rc && between_nodes(q)) rc = check_node(q, who);
+  if (!rc && has_to_be_a_node(q, who)) rc = check_node(q, who);
   if (!rc && q->host) rc = check_host(q, cert, who);
   if (rc) openssl.X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED);
   return rc;

@@ -116,6 +116,7 @@ START_TEST(bytes_arrive_whole_however_they_are_cut) {
   tls_goodbye(dialler.tls, &dialler.wire);
   carry(&dialler, &server, steps[_i]);
   ck_assert_int_eq(tls_failure(server.tls), TLS_GOODBYE);
+  say(&server, &dialler, "its last answer");
 }
 END_TEST
 
