@@ -300,6 +300,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
 /* Takes the result over into the engine's state. mu held. */
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
   if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
+  if (b->newer.users) atomic_fetch_add(&e->users_changes, 1);
   e->applied = b->end;
   applied_show(e);
   wal_applied(e->wal, b->end.lsn);

@@ -302,6 +302,8 @@ int engine_write_taking(dw_engine *, const dw_write_options *, dw_batch *, dw_co
  * need not wait are counted by themselves. */
 unsigned engine_call_begin(dw_engine *);
 void engine_call_end(dw_engine *, unsigned);
+/* For a call that takes long: DW_CLOSED once dw_stop or dw_close wants it to end, else DW_OK. */
+int engine_goes_on(dw_engine *);
 /* Ends the waiting of calls that run, if there are any, as dw_stop, and returns once there are none. */
 void engine_await_calls(dw_engine *);
 
@@ -313,6 +315,10 @@ int engine_look(dw_engine *, const dw_read_options *, uint8_t ns, const void *ke
  * passes those himself (deadline_passed): one step may else have to pass a million. */
 int engine_iter(dw_engine *, const dw_read_options *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
 int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool stored, dw_iter **); /* likewise dw_snapshot_iter */
+
+/* Rises whenever what the store has in NS_USERS may have changed, before that counts as applied. Valid until the engine is closed. */
+const atomic_uint_fast64_t *engine_users_changes(dw_engine *);
+bool engine_has_users(dw_engine *); /* looks into the store */
 
 /* These keys are about to be looked up, one after the other: what is in memory of them is fetched into the processor's cache, for
  * up to LOOK_AHEAD of them at once. Nothing else comes of it, whatever happens to the keys meanwhile. */

@@ -6,7 +6,7 @@ file(GLOB SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
-  set_source_files_properties(support/doc.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+  set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
 
 # What tests/faults/ can make fail: support/fault_calls.c has a wrapper for each (the linker complains if not).
@@ -214,6 +214,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
     set_tests_properties(integration.clients PROPERTIES FIXTURES_SETUP npm) # it installs the packages
     set_tests_properties(integration.everyday PROPERTIES FIXTURES_REQUIRED npm)
   endif()
+endif()
+
+# TLS and log-ins, with real clients and a real etcd: docs/connecting.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.etcd_secure PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # What a real Redis has stored, moved over: docs/from-redis.md.

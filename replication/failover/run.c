@@ -504,7 +504,7 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   pthread_cond_init(&r->decided, NULL);
   pthread_cond_init(&r->followed, NULL);
   int rc = failover_prefix(o->cluster, r->prefix);
-  if (rc == DW_OK) rc = coordinator_open(o->url, &r->coordinator);
+  if (rc == DW_OK) rc = coordinator_open_with(o->url, &o->access, &r->coordinator);
   r->names = names_create(NAMES_AGAIN_MS);
   r->machine = failover_create(&r->opt.machine);
   r->engine_status = malloc(sizeof *r->engine_status);

@@ -28,8 +28,10 @@
 #include "replication/server/http.h"
 #include "replication/server/log.h"
 #include "replication/server/memory_wait.h"
+#include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status_json.h"
+#include "replication/server/users/users.h"
 #include "replication/text.h"
 #include "replication/node/listener.h"
 #include "replication/node/node.h"
@@ -50,6 +52,8 @@ struct daemon {
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
+  struct tls_context *tls; /* of the front ends; NULL: none */
+  struct users *_Atomic users; /* NULL until the engine is open */
   char follow[FAILOVER_TEXT];
   int resp_bound; /* a socket that has --resp's port already; 0: none */
   char client_address[DW_ADDRESS_BYTES + 8];
@@ -237,10 +241,11 @@ static int start_failover(struct daemon *d) {
   int found = node_file_load_beside(env_posix(), c->data, d->own.list,
                                     &node); /* what is wrong with it, opening the engine will say */
   struct failover_run_options o = {.url = c->coordinator,
+                                   .access = c->coordinator_access,
                                    .cluster = c->cluster_name,
                                    .audit = d->audit,
                                    .has_data = found != DW_NOT_FOUND,
-                                   .own_epoch = node.own_epoch,
+                                   .own_epoch = node_epoch_begun(env_posix(), c->data, &node),
                                    .own_cluster = node.cluster_id,
                                    .max_lag_ms = f->max_lag_ms,
                                    .log = logger_engine,
@@ -281,7 +286,24 @@ static int await_role(struct daemon *d) {
   return EXIT_OK;
 }
 
+static int may_follow(void *arg, const char *user) {
+  return users_may_replicate(((struct daemon *)arg)->users, user);
+}
+
+static int open_users(struct daemon *d) {
+  const struct users_options o = {.guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
+  struct users *users;
+  if (users_open(d->engine, &o, &users) != DW_OK) {
+    say_failure(d, "users: %s", dw_last_error());
+    return EXIT_RUNTIME;
+  }
+  d->users = users;
+  return EXIT_OK;
+}
+
 static int open_engine(struct daemon *d) {
+  d->c.engine.may_follow = may_follow;
+  d->c.engine.may_follow_arg = d;
   logger_options(d->log, &d->c.engine);
   data_dir_own(d->c.data, (const char *const[]){d->c.log_file, d->c.pid_file}, &d->own);
   if (d->c.coordinator) {
@@ -321,8 +343,8 @@ static void report_failover(void *arg, struct failover_report *r) {
 }
 
 static int open_front_ends(struct daemon *d) {
-  int rc = DW_OK;
-  if (d->c.resp) {
+  int rc = tls_context_of(&d->c.engine, NULL, NULL, &d->tls);
+  if (rc == DW_OK && d->c.resp) {
     struct resp_options ro = {.listen = d->c.resp,
                               .bound = d->resp_bound,
                               .cluster_name = d->c.cluster_name,
@@ -336,6 +358,7 @@ static int open_front_ends(struct daemon *d) {
                               .log_arg = d->log,
                               .failover = d->failover ? report_failover : NULL,
                               .audit = d->audit,
+                              .users = d->users,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -390,12 +413,14 @@ static int close_all(struct daemon *d, int code) {
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
   if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
   if (d->resp) resp_server_stop(d->resp);
+  tls_context_close(d->tls);
   int rc = d->engine ? dw_close(d->engine) : DW_OK;
   if (rc) {
     say_failure(d, "while closing: %s: %s", dw_rc_name(rc), dw_last_error());
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
   failover_run_free(d->failover);
+  users_close(d->users);
   audit_writer_end(d->audit);
   if (d->pid_written) unlink(d->c.pid_file);
   return code;
@@ -420,13 +445,15 @@ static int run(struct daemon *d) {
   int code = find_client_address(d);
   if (code == EXIT_OK) code = open_engine(d);
   if (code == EXIT_OK) code = open_audit(d);
+  if (code == EXIT_OK) code = open_users(d);
   if (code == EXIT_OK) code = open_front_ends(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
-    if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, logger_engine, d->log);
+    const struct dial_access as_node = {.tls = d->tls, .tls_optional = d->c.engine.tls == DW_TLS_OPTIONAL};
+    if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, &as_node, logger_engine, d->log);
     if (code == EXIT_OK) finish_writes(d); /* before the lease is given back */
     code = EXIT_OK;
   }
