@@ -112,6 +112,15 @@ static void format_line(FILE *f, const cJSON *o) {
   fputc('\n', f);
 }
 
+static void tls_line(FILE *f, const cJSON *o) {
+  const cJSON *tls = cJSON_GetObjectItemCaseSensitive(o, "tls");
+  char a[32], b[32], c[32];
+  if (!cJSON_IsObject(tls)) return;
+  fprintf(f, "  TLS      %s, as %s; %s days left; %s links without it, %s refused\n", text_of(tls, "mode"),
+          text_of(tls, "name"), number_of(tls, "days_left", a), number_of(tls, "plain_links", b),
+          number_of(tls, "refused", c));
+}
+
 static void node_lines(FILE *f, const cJSON *o) {
   char a[32], b[32], c[32], d[32];
   bool follower = strcmp(text_of(o, "role"), "follower") == 0;
@@ -137,6 +146,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   fprintf(f, "  commit %s  applied %s", number_of(o, "commit_lsn", a), number_of(o, "applied_lsn", b));
   fprintf(f, "  persisted %s  oldest in log %s\n", number_of(o, "persisted_lsn", a), number_of(o, "oldest_lsn", b));
   format_line(f, o);
+  tls_line(f, o);
   double raw = double_of(o, "raw_bytes");
   fprintf(f, "  commits  %s, %s in %s of log (%.0f%%), %s syncs; about %s keys, log of %s\n",
           number_of(o, "commits", a), bytes_of(o, "raw_bytes", b), bytes_of(o, "stored_bytes", c),

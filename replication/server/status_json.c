@@ -189,6 +189,15 @@ static bool add_identity(cJSON *o, const dw_status *s) {
          add_text(o, "version", dw_version());
 }
 
+/* Only of a node that has it. */
+static bool add_tls(cJSON *o, const dw_status *s) {
+  if (s->tls == DW_TLS_DEFAULT) return true;
+  cJSON *tls = cJSON_AddObjectToObject(o, "tls");
+  return tls && add_text(tls, "mode", s->tls == DW_TLS_REQUIRED ? "required" : "optional") &&
+         add_text(tls, "name", s->tls_name) && cJSON_AddNumberToObject(tls, "days_left", (double)s->tls_days_left) &&
+         add_u64(tls, "plain_links", s->tls_plain_links) && add_u64(tls, "refused", s->tls_refused);
+}
+
 /* What is wrong, most serious first; `error` is the first one's reason, where the engine has none of its own. */
 static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
   cJSON *list = cJSON_AddArrayToObject(o, "problems");
@@ -224,8 +233,9 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
               add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
               add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
               add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
-              add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_u64(o, "listen_port", s->listen_port) &&
-              add_u64(o, "bootstraps", s->bootstraps) && add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
+              add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
+              add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
+              add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
               add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
               add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
               add_u64(o, "damage_repaired", s->damage_repaired) && add_u64(o, "damage_now", s->damage_now) &&
