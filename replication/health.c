@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "replication/cert_name.h"
+
 typedef unsigned long long ull;
 
 enum {
@@ -66,9 +68,19 @@ static void judge_follower(const dw_status *s, const struct health_facts *f, str
     add(h, DW_PROBLEM_NOT_FOLLOWING, "it can't follow %s: %s", s->primary, f->link);
 }
 
+static void judge_certificate(const dw_status *s, struct health *h) {
+  if (s->tls_days_left < 0)
+    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has expired: no new connection accepts it");
+  else if (s->tls_problem[0])
+    add(h, DW_PROBLEM_CERTIFICATE, "%s", s->tls_problem);
+  else if (s->tls_days_left <= CERT_WARN_DAYS)
+    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has %lld days left: renew it", (long long)s->tls_days_left);
+}
+
 void health_judge(const dw_status *s, const struct health_facts *f, struct health *h) {
   *h = (struct health){0};
   judge_disk(s, &f->engine, h);
+  if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
   if (s->role == DW_PRIMARY)
     judge_primary(s, &f->engine, h);
   else if (!f->engine.read_only)
@@ -76,9 +88,10 @@ void health_judge(const dw_status *s, const struct health_facts *f, struct healt
 }
 
 const char *health_name(unsigned bit) {
-  static const char *const names[HEALTH_PROBLEMS] = {
-      "log-stopped",   "disk-hangs",      "store-refuses", "log-damaged", "disk-full",     "fenced",      "lease-over",
-      "few-followers", "writes-in-doubt", "degraded",      "refused",     "not-following", "clock-wrong", "log-newer"};
+  static const char *const names[HEALTH_PROBLEMS] = {"log-stopped",     "disk-hangs", "store-refuses", "log-damaged",
+                                                     "disk-full",       "fenced",     "lease-over",    "few-followers",
+                                                     "writes-in-doubt", "degraded",   "refused",       "not-following",
+                                                     "clock-wrong",     "log-newer",  "certificate"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

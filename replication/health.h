@@ -11,6 +11,7 @@
  *   in doubt             no                no              yes               yes
  *   degraded             no                yes             yes               yes
  *   log is newer: it gets old, too, until this program is upgraded
+ *   certificate          no                yes             yes               yes
  *   clock wrong          no                yes             yes               yes
  *   follower gets nothing: its data gets old, and how old it may be decides about reads
  *
@@ -23,9 +24,9 @@
 
 #include "engine/engine.h"
 
-#define HEALTH_PROBLEMS 14u /* bits of dw_problems */
+#define HEALTH_PROBLEMS 15u /* bits of dw_problems */
 #define HEALTH_WHY_BYTES 320u
-#define HEALTH_SERIOUS (~(uint32_t)DW_PROBLEM_DEGRADED) /* semi-sync does what it was asked for, and has its own fields */
+#define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE)) /* warnings, which have their own fields */
 
 /* What dw_status has no room for. All zero: nothing is known besides. */
 struct health_facts {

@@ -64,6 +64,16 @@ static void seconds(char *dst, size_t cap, uint64_t ms) {
     snprintf(dst, cap, "%llu.%03u", (unsigned long long)(ms / 1000), (unsigned)(ms % 1000));
 }
 
+static void tls_metrics(struct exposition *x, const dw_status *s) {
+  gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
+  if (s->tls == DW_TLS_DEFAULT) return;
+  family(x, "tls_certificate_left_seconds", "gauge",
+         "Until this node's certificate ends, in whole days; negative: it has.");
+  print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
+  gauge(x, "tls_plain_links", s->tls_plain_links, "Links with other nodes that stand without TLS.");
+  counter(x, "tls_refused_total", s->tls_refused, "Connections to the port for nodes that were turned away.");
+}
+
 /* One sample for each, so that an alert ends when the problem does. */
 static void problem_metrics(struct exposition *x) {
   struct health h;
@@ -160,6 +170,7 @@ static void storage_metrics(struct exposition *x) {
   counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
   counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
   gauge(x, "measured_bytes", s->measured_bytes, "Keys and values that count for --max-bytes, when last measured.");
+  tls_metrics(x, s);
   char reach[32];
   gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
   family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");
