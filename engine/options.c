@@ -30,6 +30,7 @@ static void defaults(dw_options *o) {
       .priority = 100,
       .token_ms = 24u * 3600u * 1000u,
       .token_bytes = 64u << 20,
+      .archive_ms = 5000,
   };
 }
 
@@ -90,6 +91,7 @@ static int options_check(const dw_options *o) {
       {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED},
       {"tls", (uint64_t)o->tls, DW_TLS_DEFAULT, DW_TLS_REQUIRED},
       {"max_bytes", o->max_bytes, 0, 1ull << 50},
+      {"archive_ms", o->archive_ms, 20, 60000},
       {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
   };
   for (size_t i = 0; i < sizeof ranges / sizeof *ranges; i++) {
@@ -127,9 +129,9 @@ int options_copy(dw_options *dst, const dw_options *src) {
   if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
   int rc = options_check(&o);
   if (rc) return rc;
-  const char **strings[] = {&o.region,         &o.listen,           &o.primary,  &o.repair_from, &o.peers,
-                            &o.client_address, &o.max_bytes_prefix, &o.tls_dir,  &o.tls_cert,    &o.tls_key,
-                            &o.tls_ca,         &o.tls_crl,          &o.tls_nodes};
+  const char **strings[] = {&o.region,         &o.listen,           &o.primary,   &o.repair_from, &o.peers,
+                            &o.client_address, &o.max_bytes_prefix, &o.tls_dir,   &o.tls_cert,    &o.tls_key,
+                            &o.tls_ca,         &o.tls_crl,          &o.tls_nodes, &o.archive};
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
     rc = copy_string(strings[i]);
     if (rc) {
@@ -149,6 +151,7 @@ void options_free(dw_options *o) {
   free((char *)(uintptr_t)o->peers);
   free((char *)(uintptr_t)o->client_address);
   free((char *)(uintptr_t)o->max_bytes_prefix);
+  free((char *)(uintptr_t)o->archive);
   const char *const of_tls[] = {o->tls_dir, o->tls_cert, o->tls_key, o->tls_ca, o->tls_crl, o->tls_nodes};
   for (size_t i = 0; i < sizeof of_tls / sizeof *of_tls; i++) free((char *)(uintptr_t)of_tls[i]);
 }

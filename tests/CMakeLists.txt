@@ -238,6 +238,12 @@ if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COV
   set_tests_properties(compat.nodes PROPERTIES COST 60)
 endif()
 
+# Daemons that archive, and are killed: docs/archive.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.archive PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -52,8 +52,8 @@ const struct option option_table[] = {
 
   {"sync-interval", NULL, OPTION_TIME, BOTH, 0, "MS", "background sync of --durability os", "Log and store", FIELD(engine.sync_interval_ms), 1, 3600000, NULL},
   {"segment-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "one file of the log, at most", NULL, FIELD(engine.segment_bytes), 65536, 4ull << 30, NULL},
-  {"retain-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "log kept for followers that are away", NULL, FIELD(engine.retain_bytes), 0, SIZE_MAX_BYTES, NULL},
-  {"retain", "retain-ms", OPTION_TIME, BOTH, 0, "TIME", "likewise; whichever is reached first", NULL, FIELD(engine.retain_ms), 0, 3650 * DAY_MS, NULL},
+  {"retain-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "log kept for followers that are away, and for the archive", NULL, FIELD(engine.retain_bytes), 0, SIZE_MAX_BYTES, NULL},
+  {"retain", "retain-ms", OPTION_TIME, BOTH, 0, "TIME", "for how long it is kept for followers; whichever is reached first", NULL, FIELD(engine.retain_ms), 0, 3650 * DAY_MS, NULL},
   {"block-cache", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "the store's cache for reads", NULL, FIELD(engine.block_cache_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"record-cache", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "of --block-cache, for single records that were read lately; 0: half of it; 1: none", NULL, FIELD(engine.record_cache_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"memtable", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "the store's buffer for writes", NULL, FIELD(engine.memtable_bytes), 65536, 16ull << 30, NULL},
@@ -63,6 +63,9 @@ const struct option option_table[] = {
   {"token-retain", NULL, OPTION_TIME, BOTH, 0, "TIME", "how long writes are remembered by their tokens, so that they happen once", NULL, FIELD(engine.token_ms), 60000, 3650 * DAY_MS, NULL},
   {"token-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "what all tokens may take; then the oldest are forgotten, but none of the last minute", NULL, FIELD(engine.token_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"zstd-level", NULL, OPTION_NUMBER, BOTH, 0, "N", "compression of the log, -5 to 19; 0: none", NULL, FIELD(engine.zstd_level), -5, 19, NULL},
+
+  {"archive", NULL, OPTION_TEXT, BOTH, 0, "URL", "file:///DIR or s3://BUCKET/PREFIX: one of the nodes that name it copies the log there", "Archive", FIELD(engine.archive), 0, 512, NULL},
+  {"archive-interval", NULL, OPTION_TIME, BOTH, 0, "TIME", "so long a commit waits at most before it is sent there", NULL, FIELD(engine.archive_ms), 20, 60000, NULL},
 
   {"max-bytes", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "the primary DELETES keys where they and their values take more; 0: never", "Caches", FIELD(engine.max_bytes), 0, SIZE_MAX_BYTES, NULL},
   {"max-bytes-prefix", NULL, OPTION_TEXT, BOTH, 0, "PREFIX", "only keys that begin with it count and go; all if not given", NULL, FIELD(max_bytes_prefix), 0, DW_MAX_PREFIX_BYTES, NULL},

@@ -253,12 +253,22 @@ void status_health(const dw_status *s, const struct status_epochs *e, struct hea
   health_judge(s, e ? &e->facts : &none, out);
 }
 
+static bool add_archive(cJSON *status, const dw_status *s) {
+  if (s->archive_state == DW_ARCHIVE_NONE) return true;
+  cJSON *o = cJSON_AddObjectToObject(status, "archive");
+  return o && add_text(o, "state", s->archive_state == DW_ARCHIVE_ACTIVE ? "active" : "standby") &&
+         add_u64(o, "archived_lsn", s->archived_lsn) && add_known(o, "age_ms", s->archive_age_ms) &&
+         add_u64(o, "waiting_ms", s->archive_lag_ms) && add_u64(o, "headroom_bytes", s->archive_headroom_bytes) &&
+         add_known(o, "headroom_ms", s->archive_headroom_ms) && add_u64(o, "gaps", s->archive_gaps) &&
+         add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error);
+}
+
 char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {
   cJSON *o = cJSON_CreateObject();
   struct health health;
   status_health(s, e, &health);
   char *text = o && add_identity(o, s) && add_followers(o, s, u, e) && add_members(o, s) && add_upgrade(o, s, e) &&
-                       add_epochs(o, e) && add_state(o, s, &health)
+                       add_epochs(o, e) && add_archive(o, s) && add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);
