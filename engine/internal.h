@@ -41,6 +41,7 @@
 #include <stdatomic.h>
 
 #include "engine/acks_lately.h"
+#include "engine/archiving.h"
 #include "engine/batch.h"
 #include "engine/block_clock.h"
 #include "engine/commit_gate.h"
@@ -275,7 +276,7 @@ struct upkeep {
   bool disk_full;                                 /* no room for the next segment */
   bool maint_busy, scrub_busy;                    /* mu; these jobs run */
   unsigned installing; /* mu; so many keep maint away from the log or the store that they replace */
-  unsigned syncers;    /* mu; so many threads of the program sync the log: it is not replaced */
+  unsigned syncers;    /* mu; so many threads sync the log for the program, or read it for the archive: it is not replaced */
   dw_lsn persisted_lsn;        /* mu */
   dw_lsn pin_lsn, crowded_lsn; /* mu; see engine_pin_log */
   struct disk_room room;
@@ -338,6 +339,7 @@ struct dw_engine {
   struct tenure tenure;
   struct trouble trouble;
   struct upkeep upkeep;
+  struct archiving archiving;
   struct parting parting;
   struct exact exact;
   struct reservations reservations;

@@ -47,7 +47,7 @@ function(dw_test source)
   if(group STREQUAL "faults")
     target_link_options(${name} PRIVATE ${FAULT_CALLS})
   endif()
-  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name MATCHES "^engine_(store_cache|store_scan|newer|upgrade|block_clock|token|counter|reservations)_test$") # unit.mutants has those
+  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name MATCHES "^engine_(store_cache|store_scan|newer|upgrade|block_clock|token|counter|reservations)_test$" AND NOT name STREQUAL "replication_bound_ids_test") # unit.mutants has those
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL TRUE)
     return()
   endif()
@@ -116,7 +116,7 @@ function(dw_unit_mutants name program patches)
 FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O1 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
 SOURCE='${PROJECT_SOURCE_DIR}'
 PATCHES='${CMAKE_CURRENT_SOURCE_DIR}/unit/${patches}'
-OBJECTS='$<JOIN:$<TARGET_OBJECTS:${program}>;$<TARGET_OBJECTS:dw_wal>;$<TARGET_OBJECTS:dw_engine>, >'
+OBJECTS='$<JOIN:$<TARGET_OBJECTS:${program}>;$<TARGET_OBJECTS:dw_wal>;$<TARGET_OBJECTS:dw_engine>;${ARGN}, >'
 LIBS='$<TARGET_FILE:dw_test_support> ${ROCKSDB_LIB} $<JOIN:${CHECK_LINK_LIBRARIES};${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
   add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/sim/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
@@ -131,6 +131,7 @@ if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(mutants_token engine_token_test mutants/token)
   dw_unit_mutants(mutants_counter engine_counter_test mutants/counter)
   dw_unit_mutants(mutants_reservations engine_reservations_test mutants/reservations)
+  dw_unit_mutants(mutants_bound replication_bound_ids_test mutants/bound "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
 endif()
 
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
@@ -235,6 +236,12 @@ if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COV
     set_tests_properties(compat.${part} PROPERTIES TIMEOUT 600 LABELS compat)
   endforeach()
   set_tests_properties(compat.nodes PROPERTIES COST 60)
+endif()
+
+# Daemons that archive, and are killed: docs/archive.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.archive PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.

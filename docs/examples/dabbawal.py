@@ -107,6 +107,8 @@ class Options(Structure):
         ("tls_nodes", c_char_p),
         ("may_follow", c_void_p),
         ("may_follow_arg", c_void_p),
+        ("archive", c_char_p),
+        ("archive_ms", c_uint64),
     ]
 
 

@@ -64,6 +64,16 @@ static void seconds(char *dst, size_t cap, uint64_t ms) {
     snprintf(dst, cap, "%llu.%03u", (unsigned long long)(ms / 1000), (unsigned)(ms % 1000));
 }
 
+static void tls_metrics(struct exposition *x, const dw_status *s) {
+  gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
+  if (s->tls == DW_TLS_DEFAULT) return;
+  family(x, "tls_certificate_left_seconds", "gauge",
+         "Until this node's certificate ends, in whole days; negative: it has.");
+  print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
+  gauge(x, "tls_plain_links", s->tls_plain_links, "Links with other nodes that stand without TLS.");
+  counter(x, "tls_refused_total", s->tls_refused, "Connections to the port for nodes that were turned away.");
+}
+
 /* One sample for each, so that an alert ends when the problem does. */
 static void problem_metrics(struct exposition *x) {
   struct health h;
@@ -160,12 +170,32 @@ static void storage_metrics(struct exposition *x) {
   counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
   counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
   gauge(x, "measured_bytes", s->measured_bytes, "Keys and values that count for --max-bytes, when last measured.");
+  tls_metrics(x, s);
   char reach[32];
   gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
   family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");
   seconds(reach, sizeof reach, s->token_reach_ms);
   print(x, "dabbawal_token_reach_seconds{%s} %s\n", x->base, reach);
   gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
+}
+
+static void time_gauge(struct exposition *x, const char *name, uint64_t ms, const char *help) {
+  char text[32];
+  family(x, name, "gauge", help);
+  seconds(text, sizeof text, ms);
+  print(x, "dabbawal_%s{%s} %s\n", name, x->base, text);
+}
+
+static void archive_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  if (s->archive_state == DW_ARCHIVE_NONE) return;
+  gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE, "1 on the node that archives.");
+  gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
+  time_gauge(x, "archive_age_seconds", s->archive_age_ms, "Age of the newest archived commit; +Inf if there is none.");
+  time_gauge(x, "archive_waiting_seconds", s->archive_lag_ms, "How long the oldest unarchived commit has waited.");
+  gauge(x, "archive_headroom_bytes", s->archive_headroom_bytes, "Log that can still wait before a gap arises.");
+  time_gauge(x, "archive_headroom_seconds", s->archive_headroom_ms, "How long that takes at the pace of late.");
+  gauge(x, "archive_gaps", s->archive_gaps, "Gaps in the last two days of the archive.");
 }
 
 typedef uint64_t (*follower_fn)(const dw_follower_status *);
@@ -316,6 +346,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id, region);
   node_metrics(&x);
   storage_metrics(&x);
+  archive_metrics(&x);
   follower_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);
