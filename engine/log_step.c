@@ -26,7 +26,8 @@ static bool same_need(const struct block_need *a, const struct block_need *b) {
 
 /* What older releases can't read is in the log only behind the step that all nodes agreed to. */
 static int refuse_newer(const dw_engine *e, const struct write_request *r) {
-  if (r->kind == BATCH_STEP || (r->kind == BATCH_PLAIN && !r->need.regions && !r->user) || engine_format(e) >= BATCH_NEWER_BLOCK)
+  if (r->kind == BATCH_STEP || (r->kind == BATCH_PLAIN && !r->need.regions && !r->user) ||
+      engine_format(e) >= BATCH_NEWER_BLOCK)
     return DW_OK;
   return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
 }
@@ -91,7 +92,7 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   uint8_t small[1024], *memory = NULL, *payload = small;
   size_t bytes = 0, n = 0;
   const struct write_request *r = first;
-  for (uint32_t i = 0; i < commits; i++, r = r->next) 
+  for (uint32_t i = 0; i < commits; i++, r = r->next)
     bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITER_ITEM_BYTES : 0);
   if (bytes > sizeof small) {
     if (!(memory = malloc(WAL_TAKE_BYTES(bytes)))) return dw_fail_nomem(bytes);

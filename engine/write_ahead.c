@@ -49,7 +49,7 @@ static void build_newer(dw_engine *e, dw_batch *b) {
                                   .ops = b->ops,
                                   .ext_bytes = b->ext_bytes,
                                   .kind = b->kind,
- .user = write_user(e)};
+                                  .user = write_user(e)};
   if (log_build(e, &r, 1, &b->built)) return;
   free(b->body.data);
   b->body.data = NULL;

@@ -23,8 +23,8 @@ typedef unsigned long long ull;
 
 struct gathered {
   struct node_file node;
-  struct buf anchors; /* struct anchor */
-  uint64_t foreign;   /* of another directory that had this node's id */
+  struct buf anchors;        /* struct anchor */
+  uint64_t foreign;          /* of another directory that had this node's id */
   unsigned answered, silent; /* other nodes */
   size_t from_others;        /* anchors */
 };

@@ -74,7 +74,7 @@ struct writers {
 
 struct dump {
   struct writers *who; /* NULL: not asked for */
-  bool values; /* keys and values whole */
+  bool values;         /* keys and values whole */
   dw_lsn from;
   uint64_t tag; /* what values with a header begin with */
   struct buf scratch;
@@ -232,7 +232,8 @@ static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool
   struct writers writers = {0};
   if (who && dw_open_read_only(dir, NULL, &writers.e) != DW_OK)
     cli_wrong("wal dump", "writers are shown without their names, which are in the store: %s", dw_last_error());
-  struct dump d = {.who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
+  struct dump d = {
+      .who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
   struct wal_inspect how = {.on_block = on_block, .arg = &d, .from = from};
   struct wal_inspect_report r = {0};
   int rc = wal_inspect(env_posix(), log, &how, &r);

@@ -58,7 +58,8 @@ int anchor_rows(dw_engine *e, uint64_t node_id, uint8_t cursor[ANCHOR_CURSOR_BYT
 static int see_place(void *place, const char *row, size_t n) {
   struct anchor a;
   uint32_t hour;
-  if (n >= ANCHOR_ROW_BYTES && anchor_row_decode((const uint8_t *)row, &a, &hour)) *(uint64_t *)place = anchor_place(&a);
+  if (n >= ANCHOR_ROW_BYTES && anchor_row_decode((const uint8_t *)row, &a, &hour))
+    *(uint64_t *)place = anchor_place(&a);
   return DW_OK;
 }
 
@@ -90,8 +91,8 @@ struct anchorer {
   bool over; /* mu */
 };
 
-/* A primary that none of its followers is with may have been replaced: what it wrote now would part their histories, and
- * anchor nothing. */
+/* A primary that none of its followers is with may have been replaced: what it wrote now would part their histories,
+ * and anchor nothing. */
 static bool may_write(struct anchorer *k) {
   uint32_t followers, peers;
   if (engine_settled(k->e, NULL) != DW_OK || dw_status_get(k->e, &k->status) != DW_OK) return false;

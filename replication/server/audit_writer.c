@@ -12,9 +12,9 @@
 #include "wal/base/thread.h"
 
 #define KINDS (AUDIT_REFUSAL + 1)
-#define GROUP 1024u             /* lines for one sync */
+#define GROUP 1024u            /* lines for one sync */
 #define AGAIN_NS 1000000000ull /* after the disk has refused */
-#define REST_NS 200000000ull /* between two syncs */
+#define REST_NS 200000000ull   /* between two syncs */
 #define END_NS 5000000000ull
 
 struct waiting {
