@@ -1,6 +1,6 @@
 """A real S3 server on loopback: OpenStack Swift (Debian's python3-swift) with its S3 layer, all in this process.
 
-usage: /usr/bin/python3 swift_s3.py DIR
+usage: /usr/bin/python3 swift_s3.py DIR [TLS_DIR]
 
 Prints its port when the bucket "archive" is there, and ends with its standard input. It checks signatures, digests and
 clocks. Its key is test:tester with the secret testing, its region ap-south-1; a page of a listing has at most 3 entries.
@@ -44,18 +44,20 @@ def configure(folder):
             "node_timeout": "60", "conn_timeout": "60", "container_update_timeout": "60", "fallocate_reserve": "0"}
 
 
-def serve(app):
+def serve(app, tls_dir=None):
     import eventlet.wsgi
     from swift.common.utils import NullLogger
     from swift.common.wsgi import SwiftHttpProtocol
 
     listener = eventlet.listen(("127.0.0.1", 0))
+    if tls_dir:
+        listener = eventlet.wrap_ssl(listener, certfile=f"{tls_dir}/tls.crt", keyfile=f"{tls_dir}/tls.key", server_side=True)
     eventlet.spawn(eventlet.wsgi.server, listener, app, NullLogger(), protocol=SwiftHttpProtocol,
                    capitalize_response_headers=False)
     return listener.getsockname()[1]
 
 
-def start(conf):
+def start(conf, tls_dir=None):
     from swift.account.server import AccountController
     from swift.common.middleware import listing_formats, tempauth
     from swift.common.middleware.s3api import s3api
@@ -74,11 +76,11 @@ def start(conf):
     app = tempauth.filter_factory({"user_test_tester": "testing .admin"})(proxy)
     app = s3api.filter_factory({"location": "ap-south-1", "max_bucket_listing": "3"})(app)
     app = listing_formats.filter_factory({})(app)
-    return serve(lambda request, respond: app({**request, "swift.cache": NoCache()}, respond))
+    return serve(lambda request, respond: app({**request, "swift.cache": NoCache()}, respond), tls_dir)
 
 
 if __name__ == "__main__":
-    print(start(configure(sys.argv[1])), flush=True)
+    print(start(configure(sys.argv[1]), *sys.argv[2:]), flush=True)
     from eventlet.hubs import trampoline
 
     trampoline(0, read=True)
