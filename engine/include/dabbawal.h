@@ -256,7 +256,17 @@ typedef struct {
   const char *tls_nodes; /* "NAME[,NAME...]": only certificates of these names are nodes; NULL: all that are made for nodes of this cluster */
   dw_may_follow_fn may_follow; /* NULL: none but nodes */
   void *may_follow_arg;
+  /* "file:///DIR" or "s3://BUCKET/PREFIX": the committed log is copied there, by one of the nodes that name it; NULL: nowhere. Log that is
+   * not there yet is kept, up to retain_bytes; no write ever waits for it. docs/archive.md */
+  const char *archive;
+  uint64_t archive_ms; /* default 5000, 20 to 60000: so long a commit waits at most before it is sent there */
 } dw_options;
+
+typedef enum {
+  DW_ARCHIVE_NONE,
+  DW_ARCHIVE_STANDBY, /* this node takes over when nobody else archives */
+  DW_ARCHIVE_ACTIVE   /* it wrote the last object */
+} dw_archive_state;
 
 #define DW_REGION_BYTES 32
 #define DW_ADDRESS_BYTES 64
@@ -362,6 +372,17 @@ typedef struct {
   uint64_t tls_refused;     /* connections to `listen` that were turned away or ended, since open */
   char tls_name[72];        /* in its certificate */
   char tls_problem[256];    /* files that can't be taken, or why others will refuse its certificate; "" if none */
+  /* With dw_options.archive; else all 0. A node that stands by learns what is archived some seconds later. */
+  dw_archive_state archive_state;
+  int archive_behind;      /* archive_lag_ms is six times archive_ms, or more */
+  dw_lsn archived_lsn;
+  uint64_t archive_age_ms; /* of the newest archived commit; UINT64_MAX: there is none */
+  uint64_t archive_lag_ms; /* so long the oldest commit that is not archived has been waiting; 0: none does */
+  /* So much more log can wait before a gap arises, and how long that takes at the pace of late; UINT64_MAX: nothing was written. */
+  uint64_t archive_headroom_bytes, archive_headroom_ms;
+  uint64_t archive_gaps;   /* in the archive's last two days */
+  char archive_gap[256];   /* why the newest commits could not be restored; "": they could */
+  char archive_error[256]; /* of the last attempt to archive; "" if none */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
@@ -764,7 +785,7 @@ DW_API uint32_t dw_uncounted_followers(dw_engine *, uint64_t *node_ids, uint32_t
 /* dw_status.followers has whoever is to follow this primary, connected or not: nodes that `peers` names, and any other that has
  * followed it (or the primary before it) within retain_ms. This takes one off at once that will not come again; no log is kept
  * for it any more. Ask all nodes that may be promoted. DW_NOT_FOUND (unknown here), DW_INVALID (it is connected, or stands in
- * `peers`). */
+ * `peers`). With TLS it also frees the id for a certificate of another name; then it is DW_OK for one that stands in `peers`, too. */
 DW_API int dw_forget(dw_engine *, uint64_t node_id);
 
 /* What older releases can't read is written only once all nodes have said that they read it: the followers that are expected,
@@ -796,7 +817,10 @@ enum {
   DW_PROBLEM_REFUSED = 1 << 10,      /* a follower whose primary refuses it */
   DW_PROBLEM_NOT_FOLLOWING = 1 << 11, /* a follower that gets nothing: its own disk, the network, or nobody to follow */
   DW_PROBLEM_CLOCK = 1 << 12,        /* a primary whose wall clock is wrong: commits go by other clocks */
-  DW_PROBLEM_LOG_NEWER = 1 << 13      /* a follower's log goes on with what only a newer release reads: upgrade this program */
+  DW_PROBLEM_LOG_NEWER = 1 << 13,     /* a follower's log goes on with what only a newer release reads: upgrade this program */
+  DW_PROBLEM_CERTIFICATE = 1 << 14,   /* a warning: its certificate ends within 30 days or has, is revoked, or new files can't be taken */
+  DW_PROBLEM_ARCHIVE_GAP = 1 << 15,   /* the archive could not restore the newest commits, until a base has been made */
+  DW_PROBLEM_ARCHIVE_BEHIND = 1 << 16 /* commits have been waiting to be archived for too long */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

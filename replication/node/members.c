@@ -96,7 +96,7 @@ uint32_t dw_settings_differ(dw_engine *e, char *text, uint32_t cap) {
 /* ---- the list ----------------------------------------------------------------------------------- */
 
 static bool connected(const struct peer *p) {
-  return p->conn && p->admitted && shipper_hello(p->ship) && shipper_hello(p->ship)->has_member;
+  return p->conn && p->admitted && !p->guest && shipper_hello(p->ship) && shipper_hello(p->ship)->has_member;
 }
 
 void members_pump(struct node *n, bool tick) {

@@ -10,6 +10,8 @@
 #include <string.h>
 
 #include "replication/address.h"
+#include "replication/archive/bucket.h"
+#include "replication/archive/service.h"
 #include "replication/node/node.h"
 #include "replication/node/repair_source.h"
 #include "wal/base/status.h"
@@ -125,14 +127,15 @@ static uint64_t tick_ns(const struct node *n) {
 
 static void node_pump(void *ctx) {
   struct node *n = ctx;
-  uint64_t now = node_now(n), next = UINT64_MAX;
+  uint64_t now = node_now(n);
   unsigned wake = collect(n, atomic_exchange(&n->wake, 0), now);
   bool tick = now >= n->next_tick_ns;
   if (wake & WAKE_STOP) begin_stop(n);
   if (tick || n->next_tick_ns > now + tick_ns(n)) n->next_tick_ns = now + tick_ns(n);
+  uint64_t next = trust_pump(n, now, tick);
   if (n->follow) {
     if ((wake & WAKE_STRONG) || tick) strong_pump(n);
-    next = follow_pump(n, wake, tick, now);
+    next = sooner(next, follow_pump(n, wake, tick, now));
   }
   if (wake & WAKE_NEWS) herald_pump(n);
   next = sooner(next, serve_pump(n, wake, now));
@@ -161,6 +164,7 @@ static void node_pump(void *ctx) {
 
 static void node_free(struct node *n) {
   transport_destroy(n->t); /* joins the thread */
+  trust_destroy(n);
   bootstrap_expire(n, UINT64_MAX);
   follow_destroy(n);
   look_destroy(n);
@@ -193,8 +197,9 @@ static int node_build(dw_engine *e, struct node **out) {
   pthread_mutex_init(&n->herald.mu, NULL);
   quorum_init(&n->quorum);
   struct transport_events events = {
-      .ctx = n, .accepted = serve_accepted, .accept_failed = serve_accept_failed, .pump = node_pump, .rest = node_rest};
+      .ctx = n, .accepted = link_accepted, .accept_failed = serve_accept_failed, .pump = node_pump, .rest = node_rest};
   int rc = transport_create(&events, &n->t);
+  if (rc == DW_OK) rc = trust_create(n);
   if (rc == DW_OK && n->opt->listen) rc = transport_listen(n->t, n->opt->listen, &n->listen_port);
   if (rc == DW_OK) members_setup(n);
   if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER) rc = follow_create(n);
@@ -281,7 +286,8 @@ static int check_address(const char *option, const char *text) {
  * same ones when the node's role has changed. */
 static int make_source(const dw_options *opt, struct block_source *out) {
   const char *lists[] = {opt ? opt->primary : NULL, opt ? opt->repair_from : NULL, opt ? opt->peers : NULL};
-  return repair_source_create(env_posix(), lists, 3, opt ? opt->peer_timeout_ms : 0, out);
+  const int rc = repair_source_create(env_posix(), lists, 3, opt ? opt->peer_timeout_ms : 0, out);
+  return rc || !opt ? rc : repair_source_secure(out, opt);
 }
 
 /* They are followed, too. */
@@ -300,6 +306,7 @@ static int check_addresses(const dw_options *opt) {
   if (rc == DW_OK) rc = check_address("primary", opt->primary);
   if (rc == DW_OK && (rc = address_check_peers(opt->repair_from))) dw_fail_prefix(rc, "option repair_from");
   if (rc == DW_OK) rc = check_peers(opt->peers);
+  if (rc == DW_OK && opt->archive && (rc = bucket_check_url(opt->archive))) dw_fail_prefix(rc, "option archive");
   return rc;
 }
 
@@ -334,6 +341,17 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
   return dw_open_sized(dir, opt, options_first_bytes(), out);
 }
 
+/* Closes the engine if that fails. */
+static int start_archiving(dw_engine *e, dw_engine **out) {
+  const int rc = archive_service_start(e);
+  const struct dw_message why = dw_error_keep();
+  if (rc)
+    (void)dw_close(e);
+  else
+    *out = e;
+  return dw_fail_again(rc, &why);
+}
+
 int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: nowhere to put the engine");
   dw_engine *e = NULL;
@@ -349,7 +367,8 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
     repair_source_free(&source);
     return dw_fail_again(rc, &why);
   }
-  return finish_open(e, opt, &told, out);
+  rc = finish_open(e, opt, &told, &e);
+  return rc ? rc : start_archiving(e, out);
 }
 
 int dw_close(dw_engine *e) {
@@ -357,6 +376,7 @@ int dw_close(dw_engine *e) {
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
   engine_await_calls(e);
+  archive_service_stop(e);
   struct node *n = engine_replication(e);
   if (n) {
     engine_attach(e, NULL, NULL);

@@ -2,6 +2,7 @@
  *
  *   struct node
  *     transport     loop thread, sockets, timer, jobs                   transport.c
+ *     links         its connections, with TLS or without; whom they believe   link.c, link_meet.c, trust.c
  *     serve         connections of followers, one shipper each          serve.c, bootstrap.c
  *                   blocks for somebody who repairs his log             fetch.c
  *     follow        the connection to the primary, one receiver         follow.c
@@ -40,7 +41,8 @@
 #include "replication/repeats.h"
 #include "replication/shipper.h"
 #include "replication/takeover.h"
-#include "replication/node/transport.h"
+#include "replication/node/link.h"
+#include "replication/node/trust.h"
 #include "replication/settings.h"
 #include "replication/node/told.h"
 #include "replication/uncounted.h"
@@ -124,12 +126,13 @@ struct ckpt_job {
 struct peer {
   struct peer *next;
   struct node *n;
-  struct tp_conn *conn; /* NULL: closed, waits for its jobs */
+  struct node_link *conn; /* NULL: closed, waits for its jobs */
   struct shipper *ship;
   struct wal_cursor *cursor;
   struct node_ckpt *ckpt;
   dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
+  bool guest;             /* link_is_guest */
   bool spoke;             /* it has acknowledged something since its last HELLO */
   atomic_bool gone;       /* what a worker still does for it is of no use */
   bool fence_waits;       /* a candidate's question, until the log was cut */
@@ -205,6 +208,7 @@ struct node {
   const dw_options *opt;
   atomic_int role; /* dw_role; changes in the loop thread */
   struct transport *t;
+  struct trust *trust; /* trust.c's; NULL: no TLS */
   uint16_t listen_port;
 
   atomic_uint wake;       /* WAKE_* */
@@ -295,7 +299,7 @@ static inline uint64_t node_now(const struct node *n) {
 void node_wake(struct node *, unsigned bits); /* node.c; any thread */
 
 /* serve.c */
-void serve_accepted(void *node, struct tp_conn *, const char *peer);
+void serve_accepted(struct node *, struct node_link *, const char *peer);
 void serve_accept_failed(void *node, const char *why);
 /* Tells shippers what moved, carries out what they want. Returns when the next one wants a tick. */
 uint64_t serve_pump(struct node *, unsigned wake, uint64_t now_ns);

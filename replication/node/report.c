@@ -159,6 +159,7 @@ void report_status(void *ctx, dw_status *s) {
   if (!s->error[0]) memcpy(s->error, n->report.error, sizeof s->error);
   pthread_mutex_unlock(&n->report_mu);
   s->listen_port = n->listen_port;
+  trust_status(n, s);
 }
 
 uint32_t dw_uncounted_followers(dw_engine *e, uint64_t *node_ids, uint32_t cap) {
@@ -238,8 +239,9 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
   pthread_mutex_unlock(&n->report_mu);
   if (address[0])
     return dw_fail(DW_INVALID, "node %llu is connected from %s: stop it first", (unsigned long long)node_id, address);
+  const bool was_bound = trust_forget(n, node_id); /* also of one that stands in `peers`: it is being replaced */
   rc = engine_known_forget(e, node_id);
-  if (rc) return rc;
+  if (rc) return was_bound ? DW_OK : rc;
   pthread_mutex_lock(&n->report_mu); /* now, not only with the next snapshot */
   uint32_t i = 0;
   while (i < r->follower_count && r->followers[i].node_id != node_id) i++;
