@@ -244,7 +244,7 @@ static uint64_t timeout_ns(const struct receiver *r) {
 
 static void check_time(struct receiver *r) {
   uint64_t limit = timeout_ns(r);
-  if (r->phase == RP_WAITING && !r->store_open && r->now_ns >= r->retry_ns) {
+  if (r->phase == RP_WAITING && !r->store_open && !r->at_archive && r->now_ns >= r->retry_ns) {
     r->phase = RP_DIALLING;
     r->connect_wanted = true;
     r->in_ns = r->now_ns;
@@ -317,7 +317,7 @@ static uint64_t commit_due_ns(const struct receiver *r) {
 
 uint64_t receiver_next_tick(const struct receiver *r) {
   uint64_t limit = timeout_ns(r);
-  if (r->phase == RP_WAITING) return r->store_open ? UINT64_MAX : r->retry_ns;
+  if (r->phase == RP_WAITING) return r->store_open || r->at_archive ? UINT64_MAX : r->retry_ns;
   if (r->phase == RP_CLOSING) return r->linger_ns;
   uint64_t at = r->in_ns + limit;
   if (r->phase == RP_DIALLING) return at;
@@ -359,6 +359,7 @@ void receiver_fence(struct receiver *r, uint64_t epoch, uint64_t node_id, uint64
   r->cfg.min_epoch = epoch;
   r->cfg.min_node = node_id;
   uint64_t theirs = r->peer_epoch > r->welcome.epoch ? r->peer_epoch : r->welcome.epoch;
+  if (r->phase == RP_CLOSING && theirs < epoch) r->at_archive = false; /* it would be on the word of an older primary */
   if (recv_talking(r) && r->welcome.node_id && theirs < epoch)
     recv_end(r, DW_FENCED, true, "epoch %llu was promised to node %llu, this stream is of epoch %llu",
              (unsigned long long)epoch, (unsigned long long)node_id, (unsigned long long)theirs);
@@ -474,7 +475,7 @@ bool receiver_next(struct receiver *r, struct recv_action *a) {
   if (r->phase == RP_CLOSING && (r->out.bytes == 0 || r->now_ns >= r->linger_ns)) {
     r->phase = RP_WAITING;
     uint64_t wait = r->retry_ns > r->now_ns ? r->retry_ns - r->now_ns : 0;
-    *a = (struct recv_action){.type = RECV_CLOSE, .close = {r->end_code, r->end_text, wait}};
+    *a = (struct recv_action){.type = RECV_CLOSE, .close = {r->end_code, r->end_text, wait, r->at_archive}};
     return true;
   }
   return false;
@@ -501,7 +502,7 @@ dw_peer_state receiver_state(const struct receiver *r) {
   case RP_HANDSHAKE: return r->refused ? DW_PEER_REFUSED : DW_PEER_CONNECTING;
   case RP_BOOTSTRAPPING: return DW_PEER_BOOTSTRAPPING;
   case RP_STREAMING: return r->received < r->upstream_tail ? DW_PEER_CATCHING_UP : DW_PEER_STREAMING;
-  default: return r->refused ? DW_PEER_REFUSED : DW_PEER_DISCONNECTED;
+  default: return r->at_archive ? DW_PEER_BOOTSTRAPPING : r->refused ? DW_PEER_REFUSED : DW_PEER_DISCONNECTED;
   }
 }
 

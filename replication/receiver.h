@@ -8,6 +8,9 @@
  *     +--- any error ------ BOOTSTRAPPING
  *     +--- REFUSE (diverged, foreign, unsupported, locked): as WAITING, but slowly, and shown as refused
  *
+ * Who has an archive and is offered a checkpoint only because its place is trimmed hangs up, lets the driver read the archive
+ * (RECV_CLOSE with `to_archive`), and dials again when that is over. After RECV_ARCHIVE_TURNS of that without a stream it takes the checkpoint.
+ *
  * HOW TO DRIVE IT (as shipper.h)
  *
  *   1. Events, with the present monotonic time:
@@ -54,6 +57,7 @@
 #define RECV_BACKOFF_MAX_NS 2000000000ull   /* ... up to this; half of it is jitter */
 #define RECV_REFUSED_NS 10000000000ull      /* between attempts after a refusal */
 #define RECV_TRUNCATE_ROUNDS 16             /* HELLOs without progress on one connection */
+#define RECV_ARCHIVE_TURNS 6
 
 struct receiver;
 
@@ -69,6 +73,7 @@ struct receiver_config {
   uint64_t min_epoch, min_node; /* what this node has promised, and to whom: no stream below it. 0: nothing */
   bool rejoin;                  /* what is applied here beyond the primary's history gives way, once it is kept */
   bool rejoin_once; /* likewise, until it has come to a stream; and what the log has lost already can't be kept */
+  uint64_t archive_ns; /* the driver can read an archive, which may be so far behind the log; 0: there is none */
   struct msg_formats formats; /* what is newer than .reads never reaches the log or the store */
 };
 
@@ -159,6 +164,7 @@ struct recv_action {
       int code; /* DW_*: why; DW_DIVERGED, DW_UNSUPPORTED, DW_LOCKED: refused */
       const char *text;
       uint64_t retry_ns; /* from now until the next RECV_CONNECT */
+      bool to_archive;   /* instead: the driver may append to the log until it says receiver_archive_read */
     } close;
   };
 };
@@ -200,6 +206,13 @@ void receiver_ckpt_begun(struct receiver *, int rc, const uint64_t *offsets, con
 void receiver_ckpt_written(struct receiver *, int rc, const char *text, uint64_t now_ns);
 void receiver_ckpt_file_done(struct receiver *, int rc, const char *text, uint64_t now_ns);
 void receiver_installed(struct receiver *, int rc, const struct receiver_position *, const char *text, uint64_t now_ns);
+
+enum recv_archive {
+  RECV_ARCHIVE_READ,  /* to its end */
+  RECV_ARCHIVE_LATER, /* it may serve in a moment */
+  RECV_ARCHIVE_CANNOT
+};
+void receiver_archive_read(struct receiver *, enum recv_archive, uint64_t now_ns);
 
 /* ---- what to do ---------------------------------------------------------------------------- */
 bool receiver_next(struct receiver *, struct recv_action *);

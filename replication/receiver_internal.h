@@ -65,6 +65,8 @@ struct receiver {
   int end_code;
   char end_text[MSG_TEXT_BYTES + 1];
   uint64_t linger_ns;
+  bool at_archive;        /* the driver reads it, or is about to: nothing is dialled */
+  unsigned archive_turns; /* since the last stream */
 
   /* the connection */
   struct frame_reader in;

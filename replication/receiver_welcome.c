@@ -64,10 +64,29 @@ static int on_truncate(struct receiver *r, const struct msg_welcome *w) {
   return DW_OK;
 }
 
+/* Who has nothing yet, or half a checkpoint, is quicker with the checkpoint. */
+static bool leaves_for_archive(struct receiver *r) {
+  if (!r->cfg.archive_ns || r->pos.tail.lsn == 0 || !hash128_zero(&r->pos.resume) ||
+      r->archive_turns >= RECV_ARCHIVE_TURNS)
+    return false;
+  r->archive_turns++;
+  recv_end(r, DW_STALE, true, "looks for the log behind LSN %llu in the archive before it takes a checkpoint",
+           (ull)r->pos.tail.lsn);
+  return r->at_archive = true;
+}
+
+void receiver_archive_read(struct receiver *r, enum recv_archive outcome, uint64_t now_ns) {
+  recv_clock(r, now_ns);
+  r->at_archive = false;
+  r->failures = 0;
+  r->retry_ns = r->now_ns + (outcome == RECV_ARCHIVE_LATER ? r->cfg.archive_ns / 2 : 0);
+  if (outcome == RECV_ARCHIVE_CANNOT) r->archive_turns = RECV_ARCHIVE_TURNS;
+}
+
 /* pos: where our history leaves its own, if it does. What lies beyond is kept before the checkpoint may come. */
 static int on_bootstrap(struct receiver *r, const struct msg_welcome *w) {
   if (hash128_zero(&w->pos.chain)) {
-    r->phase = RP_BOOTSTRAPPING;
+    if (!leaves_for_archive(r)) r->phase = RP_BOOTSTRAPPING;
     return DW_OK;
   }
   if (!r->pos.has_cluster) return dw_fail(DW_CORRUPT, "told where histories part, but there is no log here");

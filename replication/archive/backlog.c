@@ -36,7 +36,7 @@ int backlog_open(struct backlog *b, struct bucket *bucket, const struct hash128 
   if (rc == DW_OK) rc = archive_reader_open(c, &b->history, from, &b->reader);
   for (size_t i = 0; rc == DW_OK && i < b->history.span_count; i++) rc = prove_span(b, &b->history.spans[i], &scratch);
   buf_free(&scratch);
-  return rc;
+  return rc == DW_NOT_FOUND ? DW_STALE : rc;
 }
 
 static void drop_blocks(struct backlog *b) {

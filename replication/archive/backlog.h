@@ -28,7 +28,7 @@ struct backlog {
 };
 
 /* Along the history of the highest epoch up to `epoch`. Close it whatever is returned.
- * DW_NOT_FOUND: the archive has nothing behind `from` yet, or is being merged: it may serve in a moment. DW_DIVERGED,
+ * DW_NOT_FOUND: the archive has nothing behind `from` yet. DW_STALE: objects have just been merged; try again. DW_DIVERGED,
  * DW_CORRUPT: it has a gap there, another history, or a damaged object. Errors of the bucket. */
 int backlog_open(struct backlog *, struct bucket *, const struct hash128 *cluster, const struct wal_pos *from, uint64_t epoch);
 /* The next blocks, about an object's worth. None: `end` has been reached. After an error there are none, and none follow. */

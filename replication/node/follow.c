@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/node/catch_up.h"
 #include "replication/node/checkpoint_reuse.h"
 #include "replication/node/node.h"
 #include "replication/position_on_reconnect.h"
@@ -52,6 +53,7 @@ struct follow {
   bool connected, dirty;
   atomic_bool stopped; /* workers look at it */
   struct ckpt_in *in;
+  struct catch_up *catch_up; /* NULL: the archive is not being read */
   struct follow_job job;
   unsigned jobs;
   bool job_waits;                     /* for cursors to be closed */
@@ -84,6 +86,7 @@ int follow_create(struct node *n) {
   cfg.min_node = promise.node_id;
   cfg.rejoin = n->opt->auto_rejoin;
   cfg.rejoin_once = n->rejoin;
+  cfg.archive_ns = n->opt->archive ? n->opt->archive_ms * 1000000ull : 0;
   memcpy(cfg.region, id.region, sizeof cfg.region);
   cfg.self = n->members.self;
   cfg.formats = n->members.self.formats;
@@ -103,6 +106,7 @@ void follow_destroy(struct node *n) {
   if (!f) return;
   atomic_store(&n->following, false);
   receiver_destroy(f->r);
+  catch_up_destroy(f->catch_up);
   ckpt_in_close(f->in);
   free(f->job.offsets);
   free(f->relays);
@@ -113,6 +117,7 @@ void follow_destroy(struct node *n) {
 void follow_stop(struct node *n) {
   struct follow *f = n->follow;
   f->stopped = true;
+  if (f->catch_up) catch_up_stop(f->catch_up);
   engine_replica_commit(n->e, 0); /* what was to wake the applier later */
   link_close(f->conn);
   f->conn = NULL;
@@ -131,10 +136,15 @@ bool follow_stopped(const struct node *n) {
 }
 
 bool follow_idle(const struct node *n) {
-  return !n->follow->conn && !n->follow->jobs;
+  const struct follow *f = n->follow;
+  return !f->conn && !f->jobs && !(f->catch_up && catch_up_busy(f->catch_up));
 }
 
 void follow_fence(struct node *n, uint64_t epoch, uint64_t node_id) {
+  struct receiver_upstream upstream;
+  receiver_upstream(n->follow->r, &upstream);
+  if (n->follow->catch_up && upstream.epoch < epoch)
+    catch_up_stop(n->follow->catch_up); /* the log stays as it is promised */
   receiver_fence(n->follow->r, epoch, node_id, node_now(n));
   n->follow->dirty = true;
 }
@@ -217,6 +227,26 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
                        : DW_LOG_WARN,
              "primary %s: disconnected (%s): %s; next attempt in %llu ms", n->primary, dw_rc_name(code), why,
              (unsigned long long)(retry_ns / 1000000));
+}
+
+static void on_close_for_archive(struct node *n) {
+  struct follow *f = n->follow;
+  struct receiver_upstream upstream;
+  link_close(f->conn);
+  f->conn = NULL;
+  f->connected = false;
+  receiver_upstream(f->r, &upstream);
+  f->catch_up = catch_up_start(n, upstream.epoch);
+  if (!f->catch_up) receiver_archive_read(f->r, RECV_ARCHIVE_LATER, node_now(n));
+}
+
+static void pump_catch_up(struct follow *f, uint64_t now_ns) {
+  enum recv_archive outcome;
+  if (!catch_up_pump(f->catch_up, now_ns, &outcome)) return;
+  catch_up_destroy(f->catch_up);
+  f->catch_up = NULL;
+  receiver_archive_read(f->r, outcome, now_ns);
+  f->dirty = true;
 }
 
 static void flush(struct node *n) {
@@ -529,7 +559,12 @@ static void follow_do(struct node *n, const struct recv_action *a) {
   case RECV_MEMBERS: members_heard(n, a->members, a->epoch); break;
   case RECV_NEWS: herald_heard(n, &a->news); break;
   case RECV_LOG: engine_log(n->e, a->log.level, "%s", a->log.text); break;
-  case RECV_CLOSE: on_close(n, a->close.code, a->close.text, a->close.retry_ns); break;
+  case RECV_CLOSE:
+    if (a->close.to_archive)
+      on_close_for_archive(n);
+    else
+      on_close(n, a->close.code, a->close.text, a->close.retry_ns);
+    break;
   }
 }
 
@@ -557,6 +592,7 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
     receiver_applied(f->r, pos.applied.lsn, now_ns);
     f->dirty = true;
   }
+  if (f->catch_up) pump_catch_up(f, now_ns);
   if (f->job_waits && n->locates == 0) {
     f->job_waits = false;
     job_start(n);
@@ -599,4 +635,5 @@ void follow_report(struct node *n, struct node_report *r) {
   r->primary_state = receiver_state(n->follow->r);
   const char *why = r->primary_state == DW_PEER_REFUSED ? receiver_refusal(n->follow->r) : n->follow->last_end;
   snprintf(r->error, sizeof r->error, "%.255s", why);
+  if (n->follow->catch_up) catch_up_describe(n->follow->catch_up, r->error, sizeof r->error);
 }
