@@ -276,8 +276,8 @@ int rebuild_append_part(struct rebuild *r, const struct wal_block *whole, uint32
   struct wal_block *part = NULL;
   struct block_header like = whole->h;
   struct wal_commit commit;
-  const uint8_t *raw;
-  size_t n, end = 0;
+  const uint8_t *raw = NULL;
+  size_t n = 0, end = 0;
   like.commit_count = commits;
   int rc = write_group(r);
   if (rc == DW_OK && !r->wal) rc = open_log(r, WAL_MIN_SEGMENT_BYTES);

@@ -116,7 +116,8 @@ static int put_pieces(struct run *r) {
   struct buf bytes = {0};
   uint32_t missing = 0;
   bool *has = calloc((size_t)r->base.pieces + 1, sizeof *has);
-  int rc = has ? DW_OK : dw_fail_nomem(r->base.pieces);
+  if (!has) return dw_fail_nomem(r->base.pieces);
+  int rc = DW_OK;
   for (int round = 0; rc == DW_OK; round++) {
     rc = bases_look_for_pieces(r->bucket, &r->base, has, &missing);
     if (rc || !missing) break;
@@ -201,17 +202,43 @@ int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_option
   return dw_fail_again(rc, &why);
 }
 
-int dw_backup(dw_engine *e, const char *url, const dw_backup_options *opt, dw_backup_result *out) {
+#define FIRST_OPTIONS_BYTES (offsetof(dw_backup_options, progress_arg) + sizeof(void *))
+#define FIRST_RESULT_BYTES (offsetof(dw_backup_result, replay_ms) + sizeof(uint64_t))
+
+static int take_options(dw_backup_options *whole, const dw_backup_options *given, size_t size) {
+  if (size < FIRST_OPTIONS_BYTES)
+    return dw_fail(DW_INVALID, "dw_backup_options have at least %zu bytes", FIRST_OPTIONS_BYTES);
+  for (size_t i = sizeof *whole; i < size; i++)
+    if (((const char *)given)[i])
+      return dw_fail(DW_UNSUPPORTED, "dw_backup: an option is set that this library (%s) does not have", dw_version());
+  memcpy(whole, given, size < sizeof *whole ? size : sizeof *whole);
+  return DW_OK;
+}
+
+int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *given, size_t options_size,
+                    dw_backup_result *out, size_t result_size) {
   VISIT;
   struct bucket *bucket = NULL;
+  dw_backup_options opt = {0};
+  dw_backup_result result;
   int rc = e && url ? engine_ours(e) : dw_fail_null("dw_backup", e ? "the URL" : "the engine");
+  if (rc == DW_OK && given) rc = take_options(&opt, given, options_size);
+  if (rc == DW_OK && out && result_size < FIRST_RESULT_BYTES)
+    rc = dw_fail(DW_INVALID, "a dw_backup_result has at least %zu bytes", FIRST_RESULT_BYTES);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   rc = engine_refuse_read_only(e);
   if (rc == DW_OK) rc = bucket_open(engine_env(e), url, &bucket);
   if (rc == DW_OK) rc = bucket_begin(bucket);
-  if (rc == DW_OK) rc = backup_of_engine(e, bucket, opt, out);
+  if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);
   bucket_close(bucket);
   engine_call_end(e, call);
-  return rc;
+  if (rc || !out) return rc;
+  memset(out, 0, result_size);
+  memcpy(out, &result, result_size < sizeof result ? result_size : sizeof result);
+  return DW_OK;
+}
+
+int(dw_backup)(dw_engine *e, const char *url, const dw_backup_options *opt, dw_backup_result *out) {
+  return dw_backup_sized(e, url, opt, FIRST_OPTIONS_BYTES, out, FIRST_RESULT_BYTES);
 }

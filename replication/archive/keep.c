@@ -120,9 +120,9 @@ static int drop_the_rest(struct keeping *k) {
   struct catalogue_range *needed = (struct catalogue_range *)(void *)k->needed.data;
   const size_t n = k->needed.len / sizeof *needed;
   if (!(k->plan->drop = calloc(n + 1, sizeof *needed))) return dw_fail_nomem(k->needed.len);
-  qsort(needed, n, sizeof *needed, by_first);
+  if (needed) qsort(needed, n, sizeof *needed, by_first);
   dw_lsn kept = 0;
-  for (size_t i = 0; i < n; i++) {
+  for (size_t i = 0; needed && i < n; i++) {
     if (needed[i].first - 1 > kept)
       k->plan->drop[k->plan->drop_count++] = (struct catalogue_range){kept + 1, needed[i].first - 1};
     if (needed[i].last > kept) kept = needed[i].last;

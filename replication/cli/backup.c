@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup.h"
+#include "replication/cli/access.h"
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
@@ -54,6 +55,7 @@ static int ask(struct remote *r, const char *step, const char *argument, uint64_
                ? go_on(arg)
                : dw_fail(DW_TIMEOUT, "%s has not answered for %s", r->address, use_duration(silent_ms).text);
   }
+  r->answer = NULL;
   return rc;
 }
 
@@ -136,7 +138,7 @@ int cli_backup(int argc, char **argv) {
     return cli_fail("backup", EXIT_CONFIG,
                     "--max-replay '%.60s': it takes a time, as in 10m; 0 makes a base in any case", max_replay);
   if (use_keep_rule("backup", keep, &rule)) return EXIT_CONFIG;
-  char *address = parse_address(from);
+  char *address = cli_node(from);
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
   (void)interrupt_take();
   int code = use_open(&u, "backup", url);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/cli/access.h"
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
@@ -95,7 +96,7 @@ int cli_go_on(int argc, char **argv) {
   size_t n;
   char kind;
   if (!cli_arguments("go-on", argc, argv, NULL, 0, &node, 1, 1, &n)) return EXIT_CONFIG;
-  char *address = parse_address(node);
+  char *address = cli_node(node);
   if (!address) return cli_fail("go-on", EXIT_CONFIG, "%s", dw_last_error());
   const int rc = resp_call(address, GO_ON_MS, "DW.GOON", &kind, &text);
   free(address);

@@ -264,6 +264,25 @@ START_TEST(a_slow_rate_holds_the_first_piece_back_and_shows_in_the_time_left) {
 }
 END_TEST
 
+START_TEST(a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown) {
+  struct {
+    dw_backup_options known;
+    uint64_t newer;
+  } opt = {.newer = 1};
+  struct {
+    dw_backup_result known;
+    uint64_t newer;
+  } result = {.newer = 1};
+  ck_assert_int_eq(dw_backup_sized(e, archive_url, &opt.known, sizeof opt, NULL, 0), DW_UNSUPPORTED);
+  ck_assert_int_eq(dw_backup_sized(e, archive_url, &opt.known, 8, NULL, 0), DW_INVALID);
+  ck_assert_int_eq(dw_backup(NULL, archive_url, NULL, NULL), DW_INVALID);
+  ck_assert_int_eq((dw_backup)(e, "ftp://there", NULL, NULL), DW_INVALID);
+  opt.newer = 0;
+  OK(dw_backup_sized(e, archive_url, &opt.known, sizeof opt, &result.known, sizeof result));
+  ck_assert(result.known.made && !result.newer);
+}
+END_TEST
+
 static int where(void *ctx, struct hash128 *of, struct wal_pos *pos) {
   (void)ctx;
   return base_copy_where(e, of, pos);
@@ -349,6 +368,7 @@ int main(void) {
   tcase_add_test(t, a_proof_finds_a_base_whose_records_are_not_those_that_were_noted);
   tcase_add_test(t, a_base_is_due_unless_the_archive_leads_to_the_node_quickly_enough);
   tcase_add_test(t, a_slow_rate_holds_the_first_piece_back_and_shows_in_the_time_left);
+  tcase_add_test(t, a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown);
   tcase_add_test(t, a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_pieces);
   tcase_add_test(t, time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_is_told_to_go_on);
   suite_add_tcase(s, t);
