@@ -1,0 +1,234 @@
+/* dabbawal user: the rules of ACL SETUSER for people who do not want to learn them, and passwords that `ps` does not
+ * show. docs/users.md. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/access.h"
+#include "replication/failover/secret.h"
+#include "replication/server/config.h"
+#include "replication/server/resp/call.h"
+#include "replication/server/users/rules.h"
+#include "replication/text.h"
+#include "wal/base/status.h"
+
+#define TIMEOUT_MS 30000u
+#define WORDS_MAX 20u
+
+struct asked {
+  char *node;
+  const char *name, *keys, *channels, *password_file;
+  unsigned rights;
+  bool no_password, keep;
+};
+
+/* A command in the making. */
+struct words {
+  size_t count;
+  char at[WORDS_MAX][SECRET_BYTES + 8];
+};
+
+static void add(struct words *w, const char *sign, const char *text) {
+  snprintf(w->at[w->count++], sizeof w->at[0], "%s%s", sign, text);
+}
+
+static void begin(struct words *w, const char *subcommand, const char *name) {
+  w->count = 0;
+  add(w, "", "ACL");
+  add(w, "", subcommand);
+  if (name) add(w, "", name);
+}
+
+/* text may be NULL. */
+static int send_words(const struct asked *a, struct words *w, char *kind, struct buf *text) {
+  const void *argv[WORDS_MAX];
+  size_t argl[WORDS_MAX];
+  struct buf ignored = {0};
+  for (size_t i = 0; i < w->count; i++) argv[i] = w->at[i], argl[i] = strlen(w->at[i]);
+  const int rc = resp_call_argv(a->node, TIMEOUT_MS, w->count, argv, argl, kind, text ? text : &ignored);
+  explicit_bzero(w, sizeof *w);
+  buf_free(&ignored);
+  return rc ? cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+static int change(const struct asked *a, struct words *w) {
+  char kind;
+  const int code = send_words(a, w, &kind, NULL);
+  if (code == EXIT_OK) printf("OK\n");
+  return code;
+}
+
+/* ACL SETUSER makes whom it does not find: a slip of the finger would be a new user, or would change an old one. */
+static int expect(const struct asked *a, bool there) {
+  struct words w;
+  char kind = 0;
+  begin(&w, "GETUSER", a->name);
+  const int code = send_words(a, &w, &kind, NULL);
+  if (code || (kind != '_') == there) return code;
+  return cli_fail("user", EXIT_RUNTIME, "there is %s user %s%s; nothing was done", there ? "no" : "a", a->name,
+                  there ? "" : " already");
+}
+
+static int add_password(const struct asked *a, struct words *w) {
+  struct secret password, again;
+  int rc = a->password_file ? secret_from_file(a->password_file, &password)
+                            : secret_from_environment("DABBAWAL_NEW_PASSWORD", &password);
+  if (rc == DW_NOT_FOUND && !a->password_file) {
+    rc = secret_from_terminal("New password: ", &password);
+    if (rc == DW_OK) rc = secret_from_terminal("Once more: ", &again);
+    if (rc == DW_OK && strcmp(password.text, again.text) != 0) rc = dw_fail(DW_INVALID, "the two differ");
+  }
+  if (rc == DW_OK) add(w, ">", password.text);
+  secret_wipe(&password);
+  secret_wipe(&again);
+  if (rc == DW_OK) return EXIT_OK;
+  return cli_fail("user", EXIT_CONFIG,
+                  "no new password (--new-password-file, DABBAWAL_NEW_PASSWORD or the terminal): %s", dw_last_error());
+}
+
+static void add_rights(struct words *w, const char *sign, unsigned rights) {
+  unsigned right;
+  for (size_t i = 0; category_at(i, &right); i++)
+    if (rights & right) add(w, sign, category_at(i, NULL));
+}
+
+static void add_grant(const struct asked *a, struct words *w) {
+  static const char *const signs[] = {"", "%R~", "%W~", "~"};
+  const bool all = a->rights & READ_AND_WRITE && !a->keys && !a->channels;
+  add_rights(w, "+@", a->rights);
+  if (all || a->keys) add(w, signs[a->rights & READ_AND_WRITE], all ? "*" : a->keys);
+  if (all || a->channels) add(w, "&", all ? "*" : a->channels);
+}
+
+/* ---- the commands ------------------------------------------------------------------------------------ */
+
+static int user_add(const struct asked *a) {
+  struct words w;
+  int code = expect(a, false);
+  begin(&w, "SETUSER", a->name);
+  add(&w, "", "on");
+  add_grant(a, &w);
+  if (code == EXIT_OK && !a->no_password) code = add_password(a, &w);
+  return code ? code : change(a, &w);
+}
+
+static int user_grant(const struct asked *a) {
+  struct words w;
+  const int code = expect(a, true);
+  begin(&w, "SETUSER", a->name);
+  add_grant(a, &w);
+  return code ? code : change(a, &w);
+}
+
+/* A right goes with its patterns: else they would come back with it. */
+static int user_revoke(const struct asked *a) {
+  static const char *const signs[] = {"", "-%R~", "-%W~", "-~"};
+  const bool whole = !a->keys && !a->channels;
+  struct words w;
+  const int code = expect(a, true);
+  begin(&w, "SETUSER", a->name);
+  add_rights(&w, "-@", whole ? a->rights : a->rights & ~(unsigned)READ_AND_WRITE);
+  if (whole && a->rights & RIGHT_READ) add(&w, "", "resetreadkeys");
+  if (whole && a->rights & RIGHT_WRITE) add(&w, "", "resetwritekeys");
+  if (whole && (a->rights & READ_AND_WRITE) == READ_AND_WRITE) add(&w, "", "resetchannels");
+  if (a->keys) add(&w, signs[a->rights & READ_AND_WRITE], a->keys);
+  if (a->channels) add(&w, "-&", a->channels);
+  return code ? code : change(a, &w);
+}
+
+static int user_password(const struct asked *a) {
+  struct words w;
+  int code = expect(a, true);
+  begin(&w, "SETUSER", a->name);
+  if (!a->keep) add(&w, "", "resetpass");
+  if (code == EXIT_OK) code = add_password(a, &w);
+  return code ? code : change(a, &w);
+}
+
+static int user_delete(const struct asked *a) {
+  struct words w;
+  const int code = expect(a, true);
+  begin(&w, "DELUSER", a->name);
+  return code ? code : change(a, &w);
+}
+
+static int user_list(const struct asked *a) {
+  struct buf text = {0};
+  struct words w;
+  char kind;
+  begin(&w, "LIST", NULL);
+  int code = send_words(a, &w, &kind, &text);
+  if (code == EXIT_OK && buf_append(&text, "", 1) != DW_OK)
+    code = cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error());
+  for (char *rest = code ? NULL : (char *)text.data, *line; (line = strsep(&rest, "\n")) && *line;) {
+    text_printable(line);
+    puts(line);
+  }
+  buf_free(&text);
+  if (code == EXIT_OK && fflush(stdout) != 0) code = cli_fail("user", EXIT_RUNTIME, "the list could not be written");
+  return code;
+}
+
+/* ---- arguments --------------------------------------------------------------------------------------- */
+
+/* all: what that word stands for. */
+static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
+  for (const char *at = text;; at++) {
+    const size_t n = strcspn(at, ",");
+    unsigned found = n == 3 && strncmp(at, "all", n) == 0 ? all : 0, right;
+    for (size_t i = 0; category_at(i, &right); i++)
+      if (strlen(category_at(i, NULL)) == n && strncmp(at, category_at(i, NULL), n) == 0) found = right;
+    if (!found)
+      return cli_wrong("user", "'%.*s' is no right: there are read, write, admin, monitor, replicate and all",
+                       (int)(n < 50 ? n : 50), at);
+    *rights |= found;
+    if (!*(at += n)) return true;
+  }
+}
+
+static bool check_words(const struct asked *a) {
+  const char *const patterns[] = {a->keys, a->channels};
+  if (a->name && !user_name_valid(a->name, strlen(a->name)))
+    return cli_wrong("user", "a name has 1 to %u visible characters of ASCII, and does not begin with '('",
+                     USER_NAME_BYTES - 1);
+  for (size_t i = 0; i < 2; i++) {
+    if (patterns[i] && !pattern_valid(patterns[i], strlen(patterns[i])))
+      return cli_wrong("user", "a pattern has 1 to %u bytes, and no white space", PATTERN_MAX);
+    if (patterns[i] && !(a->rights & READ_AND_WRITE))
+      return cli_wrong("user", "--keys and --channels go with the rights read and write");
+  }
+  return !(a->no_password && a->password_file) || cli_wrong("user", "either --no-password or --new-password-file");
+}
+
+int cli_user(int argc, char **argv) {
+  struct asked a = {0};
+  const struct cli_option options[] = {{"--keys", &a.keys, NULL},
+                                       {"--channels", &a.channels, NULL},
+                                       {"--no-password", NULL, &a.no_password},
+                                       {"--new-password-file", &a.password_file, NULL},
+                                       {"--keep", NULL, &a.keep}};
+  static const struct {
+    const char *name;
+    int (*run)(const struct asked *);
+    size_t least, most, first_option, options;
+  } verbs[] = {{"add", user_add, 2, 3, 0, 4},       {"grant", user_grant, 3, 3, 0, 2},
+               {"revoke", user_revoke, 3, 3, 0, 2}, {"password", user_password, 2, 2, 3, 2},
+               {"delete", user_delete, 2, 2, 0, 0}, {"list", user_list, 1, 1, 0, 0}};
+  const char *rest[3] = {NULL};
+  size_t v = 0, n;
+  while (v < sizeof verbs / sizeof *verbs && (argc < 2 || strcmp(argv[1], verbs[v].name) != 0)) v++;
+  if (v == sizeof verbs / sizeof *verbs)
+    return cli_fail("user", EXIT_CONFIG, "add, grant, revoke, password, delete or list: see dabbawal --help");
+  if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
+                     verbs[v].least, verbs[v].most, &n))
+    return EXIT_CONFIG;
+  const unsigned all = verbs[v].run != user_revoke ? RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE
+                       : a.keys || a.channels      ? READ_AND_WRITE
+                                                   : RIGHTS_ALL;
+  a.name = rest[1];
+  if ((rest[2] && !parse_rights(rest[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
+  if (!(a.node = cli_node(rest[0]))) return cli_fail("user", EXIT_CONFIG, "%s", dw_last_error());
+  const int code = verbs[v].run(&a);
+  free(a.node);
+  return code;
+}

@@ -1,0 +1,241 @@
+"""Users at real daemons: ACL's answers beside a real Redis's; the command line; kill -9, a failover, and the crowd that comes back.
+
+usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N]
+It prints how long the crowd took, at a node that has proven no password yet: --connections 10000 --users 10.
+"""
+
+import argparse
+import os
+import resource
+import selectors
+import socket
+import subprocess
+import sys
+import time
+
+parser = argparse.ArgumentParser()
+parser.add_argument("source")
+parser.add_argument("bin")
+parser.add_argument("--connections", type=int, default=300)
+parser.add_argument("--users", type=int, default=3)
+args = parser.parse_args()
+sys.path.insert(0, f"{args.source}/tests/support")
+
+from beside_redis import Connection, answers, start_both  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+OK = b"+OK\r\n"
+
+# One command in each line, with _ for a blank within a word; the first word says on which connection.
+SAME_AS_REDIS = """
+root ACL LIST
+root ACL GETUSER default
+root AUTH x
+root AUTH nobody x
+root ACL DELUSER default
+root ACL SETUSER default >pw
+root AUTH pw
+root ACL SETUSER b
+root ACL GETUSER b
+root ACL SETUSER b foo
+root ACL SETUSER b +@nope
+root ACL SETUSER b ~* ~x
+root ACL SETUSER b &* &x
+root ACL SETUSER b %X~a
+root ACL SETUSER b ~a_b
+root ACL SETUSER b_c
+root ACL SETUSER b on nopass %R~x %W~x %rw~y %R~* &c &d +@read
+root ACL GETUSER b
+root ACL SETUSER b allkeys allchannels allcommands off
+root ACL GETUSER b
+root ACL SETUSER b resetkeys resetchannels nocommands resetpass +@admin
+root ACL GETUSER b
+root ACL USERS
+root ACL GETUSER nobody
+root ACL DELUSER b nobody
+root ACL CAT nope
+root ACL CAT a b
+root ACL SETUSER a on >one ~a:* %R~r:* %W~w:* &c:* +@all
+root ACL SETUSER reader on nopass ~* +@read
+root MSET a:1 1 r:1 2 w:1 3
+app PING
+app GET
+app nope
+app HELLO 3
+app EXEC
+app AUTH a two
+app AUTH wrong
+app AUTH a one
+app ACL WHOAMI
+app GET b
+app GET w:1
+app SET r:1 x
+app SET w:1 4 GET
+app SETNX w:1 1
+app APPEND w:1 1
+app INCR w:1
+app INCR a:1
+app MGET a:1 r:1
+app MSET a:2 1 r:2 1
+app COPY r:1 w:2
+app COPY w:1 a:3
+app RENAME a:1 w:3
+app RENAME r:1 a:3
+app MOVE w:1 1
+app TTL w:1
+app PUBLISH x y
+app PUBLISH c:1 y
+app SUBSCRIBE x
+app PSUBSCRIBE c:1*
+app MULTI
+app GET b
+app EXEC
+app AUTH reader x
+app SET a 1
+app CONFIG SET a b
+app FLUSHALL
+app RESET
+app GET a:1
+"""
+
+
+def ask(connection, *words):
+    connection.send([[str(word).encode() for word in words]])
+    return connection.reply()
+
+
+def expect(what, got, wanted):
+    if got != wanted:
+        sys.exit(f"{what}: {got!r}, not {wanted!r}")
+
+
+def beside_redis(processes):
+    sides = [{"port": port} for port in start_both(processes, args.bin)]
+    for line in SAME_AS_REDIS.strip().splitlines():
+        who, *words = line.split()
+        for side in sides:
+            side[who] = side.get(who) or Connection(side["port"], 2)
+        theirs, ours = (ask(side[who], *(word.replace("_", " ") for word in words)) for side in sides)
+        expect(line, ours, theirs)
+
+
+class Node:
+    def __init__(self, processes, name, follows=None):
+        self.processes, self.name = processes, name
+        self.listen, self.port = free_ports(2)
+        self.address = f"{HOST}:{self.port}"
+        self.start(follows)
+
+    def start(self, follows=None):
+        role = [f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{follows.listen}"] if follows else [f"{args.bin}/dabbawal-primary"]
+        self.process = self.processes.run(self.name, *role, f"--data={self.processes.dir}/{self.name}", f"--resp={self.address}",
+                                          f"--listen={HOST}:{self.listen}", f"--max-clients={args.connections + 100}")
+        await_(self.name, lambda: answers(self.port))
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def ask(self, user, password, *words):
+        c = Connection(self.port, 2)
+        reply = ask(c, "AUTH", user, password) if user else OK
+        if reply == OK:
+            reply = ask(c, *words)
+        c.close()
+        return reply
+
+
+def tool(*words, code=0, says="", **variables):
+    env = {name: value for name, value in os.environ.items() if not name.startswith("DABBAWAL_")}
+    env |= {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": "root's password"} | {f"DABBAWAL_{k}": v for k, v in variables.items()}
+    done = subprocess.run([f"{args.bin}/dabbawal", *words], env=env, capture_output=True, text=True, check=False,
+                          stdin=subprocess.DEVNULL, start_new_session=True)
+    expect(f"{words}: {done.stderr}", (done.returncode, says in done.stdout + done.stderr), (code, True))
+    return done.stdout
+
+
+def by_the_command_line(processes, node):
+    at = node.address
+    tool("user", "add", at, "shop", "read", code=1, says="has to be an administrator", USER="", PASSWORD="", NEW_PASSWORD="x")
+    tool("user", "add", at, "root", "all", USER="", PASSWORD="", NEW_PASSWORD="root's password")
+    tool("user", "list", at, code=1, says="NOAUTH", USER="", PASSWORD="")
+    with open(f"{processes.dir}/password", "w") as f:
+        f.write("first\n")
+    tool("user", "add", at, "shop", "read,write", "--keys", "shop:*", "--new-password-file", f.name)
+    tool("user", "add", at, "shop", "--no-password", code=1, says="already")
+    tool("user", "add", at, "other", code=2, says="no new password")
+    tool("user", "grant", at, "shpo", "read", code=1, says="there is no user shpo")
+    tool("user", "grant", at, "shop", "reed", code=2, says="is no right")
+    tool("user", "grant", at, "shop", "monitor", "--keys", "a", code=2, says="go with")
+    tool("user", "grant", at, "shop", "read,monitor", "--keys", "price:*", "--channels", "news")
+    tool("user", "revoke", at, "shop", "read", "--keys", "shop:1", code=1, says="no such pattern")
+    tool("user", "revoke", at, "shop", "write", "--keys", "shop:*")
+    tool("user", "list", at, says=" %R~shop:* %R~price:* resetchannels &news -@all +@read +@write +@monitor\n")
+    tool("user", "revoke", at, "shop", "all")
+    tool("user", "grant", at, "shop", "read")
+    tool("user", "list", at, says=" %R~* &* -@all +@read\n")
+    tool("user", "password", at, "shop", "--keep", NEW_PASSWORD="second")
+    expect("the password that is kept", node.ask("shop", "first", "GET", "early"), b"$1\r\n1\r\n")
+    tool("user", "password", at, "shop", NEW_PASSWORD="third")
+    expect("the old password", node.ask("shop", "first", "PING")[:10], b"-WRONGPASS")
+    tool("user", "add", at, "gone", "--no-password")
+    tool("user", "delete", at, "gone")
+    tool("user", "delete", at, "root", code=1, says="no administrator")
+
+
+def crowd(port):
+    """All connect at once, and each logs in and reads a key."""
+    waiting, began = selectors.DefaultSelector(), time.monotonic()
+    sockets = []
+    for i in range(args.connections):
+        sockets.append(s := socket.create_connection((HOST, port), PATIENCE_S))
+        s.sendall(b"AUTH app%d password%d\r\nGET early\r\n" % (i % args.users, i % args.users))
+        waiting.register(s, selectors.EVENT_READ, bytearray())
+    wanted = OK + b"$1\r\n1\r\n"
+    while waiting.get_map():
+        for key, _ in waiting.select(PATIENCE_S) or sys.exit("the crowd waits in vain"):
+            more = key.fileobj.recv(200)
+            key.data.extend(more or b"(closed)")
+            expect("one of the crowd", bytes(key.data), wanted[:len(key.data)])
+            if key.data == wanted:
+                waiting.unregister(key.fileobj)
+    print(f"{args.connections} connections of {args.users} users were back after {time.monotonic() - began:.2f} s")
+    for s in sockets:
+        s.close()
+
+
+def over_a_failover(processes):
+    first = Node(processes, "first")
+    expect("before there are users", first.ask("default", "any", "SET", "early", 1), OK)
+    second = Node(processes, "second", first)
+    await_("the follower", lambda: second.ask(None, None, "GET", "early") == b"$1\r\n1\r\n")
+    by_the_command_line(processes, first)
+    for i in range(args.users):
+        tool("user", "add", first.address, f"app{i}", "read", NEW_PASSWORD=f"password{i}")
+    users = tool("user", "list", first.address)
+
+    first.kill()
+    first.start()
+    expect("after kill -9", tool("user", "list", first.address), users)
+    await_("users at the follower", lambda: b"app%d" % (args.users - 1) in second.ask("root", "root's password", "ACL", "USERS"))
+    first.kill()
+    expect("a stranger at the follower", second.ask(None, None, "DW.PROMOTE", "FORCE")[:7], b"-NOAUTH")
+    tool("promote", second.address, "--force")
+    crowd(second.port)
+    expect("after the failover", tool("user", "list", second.address), users)
+
+    third = Node(processes, "third", second)
+    seen = await_("data at the new follower", lambda: (reply := third.ask(None, None, "GET", "early")) != b"$-1\r\n" and reply)
+    expect("a stranger at the new follower", seen[:7], b"-NOAUTH")
+    expect("after a bootstrap", tool("user", "list", third.address), users)
+    expect("a user there", third.ask("shop", "third", "GET", "early"), b"$1\r\n1\r\n")
+    for name in ("first", "second"):
+        for file in (f"{name}/audit.log", f"{name}.log"):
+            with open(f"{processes.dir}/{file}") as f:
+                expect(f"passwords in {file}", "password0" in (text := f.read()) or "root's" in text, False)
+
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+for part in (beside_redis, over_a_failover):
+    with Processes("users") as running:
+        part(running)
