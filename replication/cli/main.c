@@ -91,6 +91,11 @@ static const char help[] =
     "      of the old one. --epoch: the history to take where it asks. Its keys do not expire before --go-on, or\n"
     "  go-on HOST:PORT\n"
     "      Lets the time of a restored cluster go on from now.\n"
+    "  archive verify URL [--all-bytes] [--from-lsn N] [--cluster ID]\n"
+    "      Proves by the chain that the log has no hole; names what is damaged, missing or foreign. --all-bytes:\n"
+    "      reads every object, too. docs/archive-verify.md.\n"
+    "  archive drill URL [--data DIR] [--temp DIR] [--cluster ID]\n"
+    "      Restores into a temporary directory, compares checksums, and says how long it took.\n"
     "\n"
     "  new-identity DIR\n"
     "      Makes a copied data directory that is not in use a node of its own: another node id, the same data.\n"
@@ -136,7 +141,7 @@ static const char help[] =
     "  1  something failed, or some records were not loaded\n"
     "  2  wrong usage\n"
     "  3  another process has the data directory open (wal repair)\n"
-    "  4  the log (or audit log) is corrupt, or of a newer format\n"
+    "  4  the log (or audit log, or archive) is corrupt, or of a newer format\n"
     "  130  load was ended by Ctrl-C\n";
 
 /* What was asked for and could not be printed was not done: somebody may delete what he thinks he has a copy of. */
@@ -161,7 +166,7 @@ int main(int argc, char **argv) {
                   {"certs", cli_certs, false},       {"release", cli_release, true},
                   {"upgrade", cli_upgrade, false},   {"backup", cli_backup, true},
                   {"backups", cli_backups, false},   {"restore", cli_restore, true},
-                  {"go-on", cli_go_on, true}};
+                  {"go-on", cli_go_on, true},        {"archive", cli_archive, false}};
   standard_fds_take(); /* for good */
   cli_access_install();
   if (argc < 2) {
