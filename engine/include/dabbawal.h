@@ -764,7 +764,7 @@ DW_API uint32_t dw_uncounted_followers(dw_engine *, uint64_t *node_ids, uint32_t
 /* dw_status.followers has whoever is to follow this primary, connected or not: nodes that `peers` names, and any other that has
  * followed it (or the primary before it) within retain_ms. This takes one off at once that will not come again; no log is kept
  * for it any more. Ask all nodes that may be promoted. DW_NOT_FOUND (unknown here), DW_INVALID (it is connected, or stands in
- * `peers`). */
+ * `peers`). With TLS it also frees the id for a certificate of another name; then it is DW_OK for one that stands in `peers`, too. */
 DW_API int dw_forget(dw_engine *, uint64_t node_id);
 
 /* What older releases can't read is written only once all nodes have said that they read it: the followers that are expected,
@@ -796,7 +796,8 @@ enum {
   DW_PROBLEM_REFUSED = 1 << 10,      /* a follower whose primary refuses it */
   DW_PROBLEM_NOT_FOLLOWING = 1 << 11, /* a follower that gets nothing: its own disk, the network, or nobody to follow */
   DW_PROBLEM_CLOCK = 1 << 12,        /* a primary whose wall clock is wrong: commits go by other clocks */
-  DW_PROBLEM_LOG_NEWER = 1 << 13      /* a follower's log goes on with what only a newer release reads: upgrade this program */
+  DW_PROBLEM_LOG_NEWER = 1 << 13,     /* a follower's log goes on with what only a newer release reads: upgrade this program */
+  DW_PROBLEM_CERTIFICATE = 1 << 14    /* a warning: its certificate ends within 30 days or has, is revoked, or new files can't be taken */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

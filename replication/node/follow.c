@@ -48,7 +48,7 @@ struct follow_job {
 
 struct follow {
   struct receiver *r;
-  struct tp_conn *conn; /* NULL: none */
+  struct node_link *conn; /* NULL: none */
   bool connected, dirty;
   atomic_bool stopped; /* workers look at it */
   struct ckpt_in *in;
@@ -114,7 +114,7 @@ void follow_stop(struct node *n) {
   struct follow *f = n->follow;
   f->stopped = true;
   engine_replica_commit(n->e, 0); /* what was to wake the applier later */
-  conn_close(f->conn);
+  link_close(f->conn);
   f->conn = NULL;
   f->connected = false;
   strong_lost(n);
@@ -164,7 +164,7 @@ static void on_connected(void *owner, const char *why) {
   struct follow *f = n->follow;
   f->dirty = true;
   if (why) {
-    conn_close(f->conn);
+    link_close(f->conn);
     f->conn = NULL;
     receiver_connect_failed(f->r, why, node_now(n));
     return;
@@ -179,7 +179,7 @@ static void on_input(void *owner, const void *bytes, size_t count) {
   struct node *n = owner;
   struct follow *f = n->follow;
   receiver_input(f->r, bytes, count, node_now(n));
-  conn_read(f->conn, receiver_wants_input(f->r));
+  link_read(f->conn, receiver_wants_input(f->r));
   f->dirty = true;
 }
 
@@ -200,13 +200,13 @@ static const struct conn_events follow_events = {
 
 static void on_connect(struct node *n) {
   struct follow *f = n->follow;
-  f->conn = transport_connect(n->t, n->primary, &follow_events, n);
+  f->conn = link_connect(n, n->primary, &follow_events, n);
   if (!f->conn) receiver_connect_failed(f->r, "no memory", node_now(n));
 }
 
 static void on_close(struct node *n, int code, const char *why, uint64_t retry_ns) {
   struct follow *f = n->follow;
-  conn_close(f->conn);
+  link_close(f->conn);
   f->conn = NULL;
   f->connected = false;
   bool refused = receiver_state(f->r) == DW_PEER_REFUSED, again = strcmp(f->last_end, why) == 0;
@@ -222,9 +222,9 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
 static void flush(struct node *n) {
   struct follow *f = n->follow;
   struct iovec iov[OUT_IOVECS];
-  while (f->connected && receiver_output_bytes(f->r) && !conn_writing(f->conn)) {
+  while (f->connected && receiver_output_bytes(f->r) && !link_writing(f->conn)) {
     const char *why = NULL;
-    ssize_t sent = conn_send(f->conn, iov, receiver_output(f->r, iov, OUT_IOVECS), &why);
+    ssize_t sent = link_send(f->conn, iov, receiver_output(f->r, iov, OUT_IOVECS), &why);
     if (sent < 0) receiver_eof(f->r, why, node_now(n));
     if (sent <= 0) return;
     receiver_drained(f->r, (size_t)sent, node_now(n));
@@ -576,7 +576,7 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
       if (!receiver_next(f->r, &a)) break;
       follow_do(n, &a);
     }
-    if (f->connected) conn_read(f->conn, receiver_wants_input(f->r));
+    if (f->connected) link_read(f->conn, receiver_wants_input(f->r));
     note_state(n);
   }
   return receiver_next_tick(f->r);
