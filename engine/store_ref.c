@@ -33,6 +33,7 @@ void store_leave(dw_engine *e, unsigned ticket) {
 }
 
 struct store_ref *store_replace(dw_engine *e, struct store_ref *by) {
+  atomic_fetch_add(&e->users_changes, 1);
   struct store_ref *replaced = atomic_exchange(&e->store, by);
   atomic_fetch_add(&e->users_changes, 1);
   return replaced;

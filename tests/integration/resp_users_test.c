@@ -544,6 +544,45 @@ START_TEST(test_a_new_follower_is_never_open_and_changes_reach_its_connections) 
 }
 END_TEST
 
+#define GETS 200
+
+/* Returns whether all were answered nil; any other answer but a refusal fails the test. */
+static bool finds_nothing(int to) {
+  static const char get[] = "GET a:1\r\n", nil[] = "$-1\r\n";
+  char gets[GETS * (sizeof get - 1)];
+  size_t n = 0;
+  for (size_t i = 0; i < GETS; i++) memcpy(gets + i * (sizeof get - 1), get, sizeof get - 1);
+  if (send(to, gets, sizeof gets, MSG_NOSIGNAL) != sizeof gets) return false;
+  for (ssize_t more = 1; more > 0 && n<GETS *(sizeof nil - 1); n += more> 0 ? (size_t)more : 0)
+    more = recv(to, reply + n, sizeof reply - 1 - n, 0);
+  reply[n] = 0;
+  ck_assert_ptr_null(strstr(reply, "$1"));
+  return n == GETS * (sizeof nil - 1) && !strstr(reply, "NOAUTH");
+}
+
+START_TEST(test_who_reads_at_an_empty_follower_gets_nothing_of_what_comes_with_the_users) {
+  struct cluster_node *follower = &cluster.node[1];
+  struct resp_options o = {.listen = "127.0.0.1:0"};
+  struct resp_server *its;
+  char address[40];
+  ANSWERS(fd, OK, "SET a:1 1");
+  follower->opt.primary = NULL;
+  follower->opt.stay_follower = 1;
+  node_open(follower);
+  ck_assert_int_eq(users_open(follower->e, &(struct users_options){0}, &o.users), DW_OK);
+  ck_assert_int_eq(resp_server_start(follower->e, &o, &its), DW_OK);
+  const int eager = talk_connect(resp_server_port(its));
+  ck_assert(finds_nothing(eager));
+  snprintf(address, sizeof address, "127.0.0.1:%u", cluster.node[0].port);
+  ck_assert_int_eq(dw_follow(follower->e, address), DW_OK);
+  while (finds_nothing(eager)) continue;
+  await_bootstraps(follower, 1);
+  close(eager);
+  resp_server_stop(its);
+  users_close(o.users);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("resp_users");
   TCase *none = tcase_create("none"), *some = tcase_create("some");
@@ -569,6 +608,7 @@ int main(void) {
   tcase_add_test(some, test_many_who_come_at_once_share_a_proof_and_later_ones_need_none);
   tcase_add_test(some, test_who_hangs_up_during_his_proof_leaves_nothing_behind);
   tcase_add_test(some, test_a_new_follower_is_never_open_and_changes_reach_its_connections);
+  tcase_add_test(some, test_who_reads_at_an_empty_follower_gets_nothing_of_what_comes_with_the_users);
   suite_add_tcase(s, none);
   suite_add_tcase(s, some);
   return check_main(s);

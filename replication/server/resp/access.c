@@ -35,7 +35,7 @@ static void record_refusal(const struct conn *c, const char *name, const char *w
 void access_ran(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, uint64_t errors) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   if (!c->s->opt.audit || !((sub ? sub->rights : spec->rights) & RIGHT_ADMIN)) return;
-  if (sub && sub->rights & RECORDS_ITSELF) return;
+  if (sub ? sub->rights & RECORDS_ITSELF : spec->rights & RECORDS_BEGIN && !cmd_is(cmd, 1, "BEGIN")) return;
   const bool failed = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors;
   char what[400];
   command_name(cmd, spec, what);
@@ -168,6 +168,10 @@ bool access_permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec
   record_refusal(c, spec->name, s == STANDS_UNKNOWN ? "this node can't read its users" : "nobody has logged in");
   conn_error(c, "%s%s", ends ? EXEC_ABORTED " " : "", stranger_text(c, s, NOAUTH));
   return false;
+}
+
+void access_has_read(struct conn *c) {
+  if (!c->access.login.user && look(c) != STANDS_IN && server_role(c->s) == DW_FOLLOWER) conn_drop(c);
 }
 
 bool access_permits_still(struct conn *c, const struct cmd *cmd) {

@@ -44,7 +44,10 @@ static inline bool access_is_free(const struct access *a) {
 }
 /* May he run it? Its arity fits. False: it was answered. */
 bool access_permits(struct conn *, const struct cmd *, const struct cmd_spec *);
-/* EXEC: likewise, of a command that was queued. */
+/* Behind a command that has read. A follower may have applied the first users, and what was written behind them, since it was let
+ * through without a log-in: then the connection is closed, with its reply unsent. */
+void access_has_read(struct conn *);
+/* EXEC: as access_permits, of a command that was queued. */
 bool access_permits_still(struct conn *, const struct cmd *);
 void access_refuse_key(struct conn *, const char *command); /* for a handler that has found a key that is not his */
 /* Has he these rights (enum right, EVERY_KEY), as of the command at hand? */

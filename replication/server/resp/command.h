@@ -80,7 +80,9 @@ enum cmd_rights {
   ON_CHANNELS = 1 << 16,     /* it listens to all of its arguments... */
   ON_PATTERNS = 1 << 17,     /* ... which are patterns */
   NODES_HAND_OVER = 1 << 18, /* a node's certificate will do for HANDOVER */
-  RECORDS_ITSELF = 1 << 19   /* its handler puts it on record; all others that ask for RIGHT_ADMIN access_ran does */
+  /* What asks for RIGHT_ADMIN goes on record (access_ran), but: */
+  RECORDS_ITSELF = 1 << 19, /* a subcommand whose handler does that */
+  RECORDS_BEGIN = 1 << 20   /* a command of many steps, of which BEGIN says all */
 };
 
 static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }

@@ -212,10 +212,10 @@ static enum handled run_handler(struct conn *c, const struct cmd *cmd, const str
     if (h == HANDLED && c->multi) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
   }
-  if (!spec->subs && !(spec->rights & RIGHT_ADMIN)) return spec->fn(c, cmd);
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   h = spec->fn(c, cmd);
-  if (h == HANDLED) access_ran(c, cmd, spec, errors);
+  if (h == HANDLED && (spec->subs || spec->rights & RIGHT_ADMIN)) access_ran(c, cmd, spec, errors);
+  if (spec->flags & CMD_READ && !access_is_free(&c->access)) access_has_read(c);
   return h;
 }
 

@@ -172,6 +172,7 @@ void work_completed(struct resp_loop *l) {
     c->work = NULL;
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
     w->after(w);
+    if (c->spec->flags & CMD_READ) access_has_read(c);
     stats_work_ends(c, errors);
     conn_said(c);
     conn_dirty(c);

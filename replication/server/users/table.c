@@ -107,7 +107,7 @@ static int check_knows(struct users *u) {
 
 struct user_table *table_now(struct users *u) {
   const uint64_t version = atomic_load_explicit(u->changes, memory_order_acquire);
-  if (u->table && u->table->version == version) return u->table;
+  if (u->table && u->table->version == version && version % 2 == 0) return u->table;
   if (check_knows(u)) return NULL;
   struct user_table *t = calloc(1, sizeof *t);
   if (!t) {

@@ -136,7 +136,7 @@ enum standing users_look(struct users *u, struct login *l) {
   if (l->by != LOGIN_LOCAL && l->by != LOGIN_NODE) {
     struct user_table *t = users_table(u);
     s = stands(t, l);
-    lasts = t != NULL;
+    lasts = t && version % 2 == 0;
     table_release(t);
   }
   l->served = s == STANDS_IN && lasts;
