@@ -281,7 +281,9 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
   if (out->rc == DW_OK && out->batch.n) {
     batch_time(&out->batch, e->time.stored);
     if (is_primary(e)) disk_begin(e, DISK_APPLY); /* a follower's batches may be large, and nobody waits for them */
+    if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
     out->rc = batch_write(e->store->store, &out->batch);
+    if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
     disk_end(e, DISK_APPLY);
     out->again = out->rc != DW_OK;
     if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
@@ -300,7 +302,6 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
 /* Takes the result over into the engine's state. mu held. */
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
   if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
-  if (b->newer.users) atomic_fetch_add(&e->users_changes, 1);
   e->applied = b->end;
   applied_show(e);
   wal_applied(e->wal, b->end.lsn);

@@ -77,10 +77,19 @@ static void judge_certificate(const dw_status *s, struct health *h) {
     add(h, DW_PROBLEM_CERTIFICATE, "its certificate has %lld days left: renew it", (long long)s->tls_days_left);
 }
 
+static void judge_archive(const dw_status *s, struct health *h) {
+  if (s->archive_gap[0]) add(h, DW_PROBLEM_ARCHIVE_GAP, "%s", s->archive_gap);
+  if (s->archive_behind)
+    add(h, DW_PROBLEM_ARCHIVE_BEHIND, "LSN %llu has been waiting to be archived for %llu s, %llu MB more can wait%s%s",
+        (ull)s->archived_lsn + 1, (ull)s->archive_lag_ms / 1000, (ull)s->archive_headroom_bytes / 1000000,
+        s->archive_error[0] ? ": " : "", s->archive_error);
+}
+
 void health_judge(const dw_status *s, const struct health_facts *f, struct health *h) {
   *h = (struct health){0};
   judge_disk(s, &f->engine, h);
   if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
+  judge_archive(s, h);
   if (s->role == DW_PRIMARY)
     judge_primary(s, &f->engine, h);
   else if (!f->engine.read_only)
@@ -88,10 +97,10 @@ void health_judge(const dw_status *s, const struct health_facts *f, struct healt
 }
 
 const char *health_name(unsigned bit) {
-  static const char *const names[HEALTH_PROBLEMS] = {"log-stopped",     "disk-hangs", "store-refuses", "log-damaged",
-                                                     "disk-full",       "fenced",     "lease-over",    "few-followers",
-                                                     "writes-in-doubt", "degraded",   "refused",       "not-following",
-                                                     "clock-wrong",     "log-newer",  "certificate"};
+  static const char *const names[HEALTH_PROBLEMS] = {
+      "log-stopped", "disk-hangs",    "store-refuses",   "log-damaged", "disk-full",     "fenced",
+      "lease-over",  "few-followers", "writes-in-doubt", "degraded",    "refused",       "not-following",
+      "clock-wrong", "log-newer",     "certificate",     "archive-gap", "archive-behind"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

@@ -10,6 +10,8 @@
 #include <string.h>
 
 #include "replication/address.h"
+#include "replication/archive/bucket.h"
+#include "replication/archive/service.h"
 #include "replication/node/node.h"
 #include "replication/node/repair_source.h"
 #include "wal/base/status.h"
@@ -304,6 +306,7 @@ static int check_addresses(const dw_options *opt) {
   if (rc == DW_OK) rc = check_address("primary", opt->primary);
   if (rc == DW_OK && (rc = address_check_peers(opt->repair_from))) dw_fail_prefix(rc, "option repair_from");
   if (rc == DW_OK) rc = check_peers(opt->peers);
+  if (rc == DW_OK && opt->archive && (rc = bucket_check_url(opt->archive))) dw_fail_prefix(rc, "option archive");
   return rc;
 }
 
@@ -338,6 +341,17 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
   return dw_open_sized(dir, opt, options_first_bytes(), out);
 }
 
+/* Closes the engine if that fails. */
+static int start_archiving(dw_engine *e, dw_engine **out) {
+  const int rc = archive_service_start(e);
+  const struct dw_message why = dw_error_keep();
+  if (rc)
+    (void)dw_close(e);
+  else
+    *out = e;
+  return dw_fail_again(rc, &why);
+}
+
 int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: nowhere to put the engine");
   dw_engine *e = NULL;
@@ -353,7 +367,8 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
     repair_source_free(&source);
     return dw_fail_again(rc, &why);
   }
-  return finish_open(e, opt, &told, out);
+  rc = finish_open(e, opt, &told, &e);
+  return rc ? rc : start_archiving(e, out);
 }
 
 int dw_close(dw_engine *e) {
@@ -361,6 +376,7 @@ int dw_close(dw_engine *e) {
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
   engine_await_calls(e);
+  archive_service_stop(e);
   struct node *n = engine_replication(e);
   if (n) {
     engine_attach(e, NULL, NULL);
