@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/.."
 
 # The order is that of the table of goals.
-names=(commit replicate lag catchup read get scan recover open wire memory engines fanout values exact expiry)
+names=(commit replicate lag catchup read get scan recover restore open wire memory engines fanout values exact expiry)
 
 usage() {
   cat <<TEXT
@@ -66,7 +66,7 @@ long_flags() {
   [ $long = 1 ] || return 0
   case $1 in
   catchup) echo --records 5000000 ;;
-  recover) echo --records 14000000 ;;
+  recover | restore) echo --records 14000000 ;;
   read) echo --records 2000000 ;;
   memory) echo --records 5000000 ;;
   esac

@@ -132,6 +132,7 @@ if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(mutants_counter engine_counter_test mutants/counter)
   dw_unit_mutants(mutants_reservations engine_reservations_test mutants/reservations)
   dw_unit_mutants(mutants_bound replication_bound_ids_test mutants/bound "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(mutants_keep replication_keep_test mutants/keep "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
 endif()
 
 if(TARGET users_turns_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
