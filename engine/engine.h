@@ -316,7 +316,8 @@ int engine_look(dw_engine *, const dw_read_options *, uint8_t ns, const void *ke
 int engine_iter(dw_engine *, const dw_read_options *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
 int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool stored, dw_iter **); /* likewise dw_snapshot_iter */
 
-/* Rises whenever what the store has in NS_USERS may have changed, before that counts as applied. Valid until the engine is closed. */
+/* Rises before and behind whatever may change what the store of the open engine has in NS_USERS: it is odd in between. So who has read
+ * anything that came with such a change, or later, finds that it has risen. Valid until the engine is closed. */
 const atomic_uint_fast64_t *engine_users_changes(dw_engine *);
 bool engine_has_users(dw_engine *); /* looks into the store */
 
