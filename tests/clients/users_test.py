@@ -1,4 +1,5 @@
-"""Users at real daemons: ACL's answers beside a real Redis's; the command line; kill -9, a failover, and the crowd that comes back.
+"""Users at real daemons: ACL's answers beside a real Redis's; the command line; kill -9, a failover, and the crowd that comes back;
+a follower with a client's certificate.
 
 usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N]
 It prints how long the crowd took, at a node that has proven no password yet: --connections 10000 --users 10.
@@ -120,16 +121,16 @@ def beside_redis(processes):
 
 
 class Node:
-    def __init__(self, processes, name, follows=None):
+    def __init__(self, processes, name, follows=None, *options):
         self.processes, self.name = processes, name
         self.listen, self.port = free_ports(2)
         self.address = f"{HOST}:{self.port}"
-        self.start(follows)
+        self.start(follows, *options)
 
-    def start(self, follows=None):
+    def start(self, follows=None, *options):
         role = [f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{follows.listen}"] if follows else [f"{args.bin}/dabbawal-primary"]
         self.process = self.processes.run(self.name, *role, f"--data={self.processes.dir}/{self.name}", f"--resp={self.address}",
-                                          f"--listen={HOST}:{self.listen}", f"--max-clients={args.connections + 100}")
+                                          f"--listen={HOST}:{self.listen}", f"--max-clients={args.connections + 100}", *options)
         await_(self.name, lambda: answers(self.port))
 
     def kill(self):
@@ -235,7 +236,31 @@ def over_a_failover(processes):
                 expect(f"passwords in {file}", "password0" in (text := f.read()) or "root's" in text, False)
 
 
+def log_has(node, text):
+    with open(f"{node.processes.dir}/{node.name}.log") as f:
+        return text in f.read()
+
+
+def with_a_clients_certificate(processes):
+    certs = f"{processes.dir}/certs"
+    for words in (["init"], ["node", "one", HOST], ["client", "copy"]):
+        tool("certs", *words, "--dir", certs)
+    primary = Node(processes, "primary")
+    expect("the first user", primary.ask(None, None, "ACL", "SETUSER", "root", "on", "nopass", "~*", "+@all"), OK)
+    tool("user", "add", primary.address, "copy", "all", "--no-password")
+    primary.kill()
+    primary.start(None, f"--tls-dir={certs}/node-one", "--tls=optional")
+    copy = processes.run("copy", f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{primary.listen}", f"--data={processes.dir}/copy",
+                         f"--tls-dir={certs}/client-copy")
+    await_("the refusal", lambda: log_has(primary, "lacks the right to follow"))
+    tool("user", "grant", primary.address, "copy", "replicate")
+    await_("the follower", lambda: b"connected_slaves:1" in primary.ask("root", "any", "INFO"))
+    tool("user", "revoke", primary.address, "copy", "replicate")
+    await_("the end of its link", lambda: b"connected_slaves:0" in primary.ask("root", "any", "INFO"))
+    expect("the follower's exit code", copy.poll(), None)
+
+
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-for part in (beside_redis, over_a_failover):
+for part in (beside_redis, over_a_failover, with_a_clients_certificate):
     with Processes("users") as running:
         part(running)

@@ -18,8 +18,7 @@ struct user_change {
   size_t count;
   const uint8_t **word; /* users_set: the name, then rules (rules.h). users_delete: names */
   size_t *bytes;
-  enum login_by by; /* who makes it */
-  uint32_t by_id;
+  enum login_by by; /* of who makes it */
 
   dw_lsn lsn;
   size_t deleted;

@@ -239,11 +239,8 @@ static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
   k->w = (struct work){.run = changing_run, .after = changing_after, .writes = true};
   k->users = c->s->opt.users;
   k->deletes = cmd_is(cmd, 1, "deluser");
-  k->change = (struct user_change){.count = cmd->argc - 2,
-                                   .word = k->job->argv + 2,
-                                   .bytes = k->job->argl + 2,
-                                   .by = c->access.login.by,
-                                   .by_id = c->access.login.id};
+  k->change = (struct user_change){
+      .count = cmd->argc - 2, .word = k->job->argv + 2, .bytes = k->job->argl + 2, .by = c->access.login.by};
   snprintf(k->by, sizeof k->by, "%s", login_name(&c->access.login));
   work_start(c, &k->w);
   return HANDLED;
