@@ -220,10 +220,9 @@ static int add_size(void *arg, const char *name, bool is_dir) {
   return 0;
 }
 
-/* A checkpoint would take its delay from a delayed follower. */
 static int check_worth(struct catch_up *c) {
   struct sizing store = {.env = c->n->env};
-  if (c->backlog.bytes <= WORTH_BYTES /*DELAY*/) return DW_OK;
+  if (c->backlog.bytes <= WORTH_BYTES) return DW_OK;
   if (engine_store_dir(c->n->e, store.dir, sizeof store.dir) == DW_OK)
     (void)store.env->ops->list(store.env, store.dir, add_size, &store);
   if (c->backlog.bytes / WORTH_STORES <= store.bytes) return DW_OK;
