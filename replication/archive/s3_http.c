@@ -22,13 +22,13 @@
 #define STALL_BYTES 1024L
 #define LOOK_MS 50
 
-#define CURL_FUNCTIONS(F)                                                                                              \
-  F(curl_global_init)                                                                                                  \
-  F(curl_easy_init)                                                                                                    \
-  F(curl_easy_reset) F(curl_easy_cleanup) F(curl_easy_setopt) F(curl_easy_getinfo) F(curl_easy_strerror)               \
-      F(curl_multi_init) F(curl_multi_cleanup) F(curl_multi_add_handle) F(curl_multi_remove_handle)                    \
-          F(curl_multi_perform) F(curl_multi_poll) F(curl_multi_info_read) F(curl_slist_append) F(curl_slist_free_all) \
-              F(curl_getdate)
+// clang-format off
+#define CURL_FUNCTIONS(F) \
+  F(curl_global_init) F(curl_easy_init) F(curl_easy_reset) F(curl_easy_cleanup) F(curl_easy_setopt) \
+  F(curl_easy_getinfo) F(curl_easy_strerror) F(curl_multi_init) F(curl_multi_cleanup) F(curl_multi_add_handle) \
+  F(curl_multi_remove_handle) F(curl_multi_perform) F(curl_multi_poll) F(curl_multi_info_read) \
+  F(curl_slist_append) F(curl_slist_free_all) F(curl_getdate)
+// clang-format on
 static struct { CURL_FUNCTIONS(LATE_POINTER) } curl;
 
 static int begin(void) {

@@ -56,7 +56,9 @@ static void end(struct catch_up *c, enum recv_archive outcome) {
 static void give_up(struct catch_up *c, enum recv_archive outcome, const char *why) {
   engine_log(c->n->e, outcome == RECV_ARCHIVE_CANNOT ? DW_LOG_WARN : DW_LOG_INFO,
              "the archive does not serve behind LSN %" PRIu64 ", so %s: %s", c->reached,
-             outcome == RECV_ARCHIVE_CANNOT ? "this node takes a checkpoint" : "the primary is asked again", why);
+             outcome == RECV_ARCHIVE_CANNOT ? "this node takes a checkpoint, unless the primary has the rest"
+                                            : "the primary is asked again",
+             why);
   end(c, outcome);
 }
 

@@ -100,8 +100,8 @@ START_TEST(a_history_that_the_primary_does_not_continue_is_not_taken) {
   await_log(away, "does not say that its log goes on from there");
 }
 
-/* The objects with the newest commit. */
-static void damage_the_end(void) {
+/* The objects with the first commit that `away` lacks. */
+static void damage_what_it_needs(void) {
   struct bucket *bucket;
   struct catalogue all = {0};
   struct hash128 cluster;
@@ -111,7 +111,7 @@ static void damage_the_end(void) {
   OK(catalogue_clusters(bucket, &cluster, 1, &clusters));
   OK(catalogue_load(&all, bucket, &cluster, 0));
   for (size_t i = 0; i < all.object_count; i++) {
-    if (!all.objects[i].usable || all.objects[i].h.to.lsn != all.runs[all.run_count - 1].to.lsn) continue;
+    if (!all.objects[i].usable || all.objects[i].h.from.lsn > left_at || all.objects[i].h.to.lsn <= left_at) continue;
     OK(catalogue_get(&all, i, &bytes));
     bytes.data[OBJECT_HEADER_BYTES + 20] ^= 1;
     OK(bucket_put(bucket, object_name(&all.objects[i].h).text, bytes.data, bytes.len));
@@ -124,7 +124,7 @@ static void damage_the_end(void) {
 START_TEST(a_damaged_object_is_named_and_a_checkpoint_taken) {
   write_until_trimmed(p, 0);
   node_close(p);
-  damage_the_end();
+  damage_what_it_needs();
   p->opt.archive = NULL;
   node_open(p);
   come_back(p, 1);

@@ -64,7 +64,7 @@ def start(conf, tls_dir=None):
     from swift.common.ring import RingData
     from swift.common.swob import Request
     from swift.container.server import ContainerController
-    from swift.obj.server import ObjectController
+    from swift.obj.mem_server import ObjectController  # the other one needs extended attributes
     from swift.proxy.server import Application
 
     for kind, server in ("account", AccountController), ("container", ContainerController), ("object", ObjectController):
