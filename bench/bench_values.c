@@ -5,15 +5,12 @@
  * until the server rests: work that is put off is work. The other side is redis-server with AOF always, if there is
  * one.
  */
-#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <netinet/tcp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -21,13 +18,13 @@
 
 #include "bench/support/bench.h"
 #include "bench/support/child.h"
+#include "bench/support/program.h"
 #include "bench/support/records.h"
 
 #define KEYS 3
 #define MB ((size_t)1 << 20)
 #define REST_S 0.5
 #define RESTS_MAX 40
-#define START_S 30.0
 
 static const char *redis = "redis-server";
 
@@ -44,70 +41,24 @@ struct server {
 
 /* ---- the server --------------------------------------------------------------------------------- */
 
-static struct sockaddr_in loopback(uint16_t port) {
-  return (struct sockaddr_in){
-      .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-}
-
-/* Below those that the kernel gives to clients. */
-static uint16_t free_port(void) {
-  static uint64_t state;
-  if (!state) state = bench_ns();
-  for (;;) {
-    const uint16_t port = (uint16_t)(12000 + rnd_next(&state) % 20000);
-    const struct sockaddr_in at = loopback(port);
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    const bool is_free = fd >= 0 && bind(fd, (const struct sockaddr *)&at, sizeof at) == 0;
-    if (fd >= 0) close(fd);
-    if (is_free) return port;
-  }
-}
-
-static pid_t start(const char *const *argv, const char *log) {
-  const pid_t parent = getpid(), pid = fork();
-  if (pid < 0) bench_die("fork: %s", strerror(errno));
-  if (pid) return pid;
-  prctl(PR_SET_PDEATHSIG, SIGKILL);
-  const int fd = open(log, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
-  if (getppid() != parent || fd < 0 || dup2(fd, STDOUT_FILENO) < 0 || dup2(fd, STDERR_FILENO) < 0) _exit(1);
-  execvp(argv[0], (char *const *)(uintptr_t)argv);
-  _exit(127);
-}
-
-static void await_port(struct server *s, uint16_t port) {
-  const struct sockaddr_in at = loopback(port);
-  const int on = 1;
-  for (const double until = bench_s() + START_S;;) {
-    s->fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (connect(s->fd, (const struct sockaddr *)&at, sizeof at) == 0) break;
-    close(s->fd);
-    if (bench_s() > until || waitpid(s->pid, NULL, WNOHANG)) bench_die("the server did not start: see %s", s->dir);
-    bench_sleep(0.02);
-  }
-  (void)setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-}
-
 static void begin(struct server *s, bool ours) {
   char log[BENCH_PATH_BYTES + 8], data[BENCH_PATH_BYTES + 8], self[BENCH_PATH_BYTES], port[8], resp[32], listen[32];
-  const uint16_t p = free_port();
+  const uint16_t p = program_port();
   bench_fresh(s->dir, ours ? "dabbawal" : "redis");
   if (mkdir(s->dir, 0700)) bench_die("%s: %s", s->dir, strerror(errno));
   snprintf(log, sizeof log, "%s/log", s->dir);
   snprintf(data, sizeof data, "%s/data", s->dir);
   snprintf(port, sizeof port, "%u", p);
   snprintf(resp, sizeof resp, "127.0.0.1:%u", p);
-  snprintf(listen, sizeof listen, "127.0.0.1:%u", free_port());
-  const ssize_t n = readlink("/proc/self/exe", self, sizeof self - 1);
-  if (n <= 0) bench_die("/proc/self/exe: %s", strerror(errno));
-  self[n] = 0;
-  char *name = strrchr(self, '/') + 1; /* it stands beside this program */
-  snprintf(name, sizeof self - (size_t)(name - self), "dabbawal-primary");
-  s->pid = start(ours ? (const char *const[]){self, "--data", data, "--resp", resp, "--listen", listen, "--mode",
-                                              "async", "--durability", "disk", NULL}
-                      : (const char *const[]){redis, "--port", port, "--bind", "127.0.0.1", "--dir", s->dir,
-                                              "--appendonly", "yes", "--appendfsync", "always", "--save", "", NULL},
-                 log);
-  await_port(s, p);
+  snprintf(listen, sizeof listen, "127.0.0.1:%u", program_port());
+  program_beside(self, "dabbawal-primary");
+  s->pid =
+      program_start(ours ? (const char *const[]){self, "--data", data, "--resp", resp, "--listen", listen, "--mode",
+                                                 "async", "--durability", "disk", NULL}
+                         : (const char *const[]){redis, "--port", port, "--bind", "127.0.0.1", "--dir", s->dir,
+                                                 "--appendonly", "yes", "--appendfsync", "always", "--save", "", NULL},
+                    log);
+  s->fd = program_connect(s->pid, p, log);
 }
 
 static void end(struct server *s) {
@@ -210,7 +161,7 @@ static void measure_redis(const void *what, struct measured *m) {
 static bool there_is(const char *program) {
   const char *const argv[] = {program, "--version", NULL};
   int status = 0;
-  const pid_t pid = start(argv, "/dev/null");
+  const pid_t pid = program_start(argv, "/dev/null");
   return waitpid(pid, &status, 0) == pid && status == 0;
 }
 

@@ -1,0 +1,65 @@
+/* See program.h. */
+#include "bench/support/program.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "bench/support/records.h"
+#include "bench/support/tcp.h"
+
+#define START_S 30.0
+
+static struct sockaddr_in loopback(uint16_t port) {
+  return (struct sockaddr_in){
+      .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+}
+
+/* Below those that the kernel gives to clients. */
+uint16_t program_port(void) {
+  static uint64_t state;
+  if (!state) state = bench_ns();
+  for (;;) {
+    const uint16_t port = (uint16_t)(12000 + rnd_next(&state) % 20000);
+    const struct sockaddr_in at = loopback(port);
+    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const bool is_free = fd >= 0 && bind(fd, (const struct sockaddr *)&at, sizeof at) == 0;
+    if (fd >= 0) close(fd);
+    if (is_free) return port;
+  }
+}
+
+pid_t program_start(const char *const *argv, const char *log) {
+  const pid_t parent = getpid(), pid = fork();
+  if (pid < 0) bench_die("fork: %s", strerror(errno));
+  if (pid) return pid;
+  prctl(PR_SET_PDEATHSIG, SIGKILL);
+  const int fd = open(log, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+  if (getppid() != parent || fd < 0 || dup2(fd, STDOUT_FILENO) < 0 || dup2(fd, STDERR_FILENO) < 0) _exit(1);
+  execvp(argv[0], (char *const *)(uintptr_t)argv);
+  _exit(127);
+}
+
+int program_connect(pid_t pid, uint16_t port, const char *log) {
+  const struct sockaddr_in at = loopback(port);
+  for (const double until = bench_s() + START_S;; bench_sleep(0.02)) {
+    const int fd = tcp_socket();
+    if (connect(fd, (const struct sockaddr *)&at, sizeof at) == 0) return fd;
+    close(fd);
+    if (bench_s() > until || waitpid(pid, NULL, WNOHANG)) bench_die("the server did not start: see %s", log);
+  }
+}
+
+void program_beside(char path[BENCH_PATH_BYTES], const char *name) {
+  const ssize_t n = readlink("/proc/self/exe", path, BENCH_PATH_BYTES - 1);
+  if (n <= 0) bench_die("/proc/self/exe: %s", strerror(errno));
+  path[n] = 0;
+  char *own = strrchr(path, '/') + 1;
+  snprintf(own, BENCH_PATH_BYTES - (size_t)(own - path), "%s", name);
+}
