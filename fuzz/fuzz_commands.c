@@ -15,6 +15,7 @@
 
 #include "engine/engine.h"
 #include "fuzz/fuzz.h"
+#include "replication/node/tls.h"
 #include "replication/server/resp/codec.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/mem_env.h"
@@ -98,7 +99,7 @@ static bool expect(const uint8_t *data, size_t size, struct expected *e) {
   size_t from = 0, used = 0;
   const char *error;
   enum resp_result r = RESP_COMMAND;
-  bool over = false, fine = true;
+  bool over = false, fine = tls_sniff(data, size) != TLS_IS_TLS; /* that is fuzz_door's */
   resp_parser_init(&p);
   while (fine && !over && (r = resp_parse(&p, data + from, size - from, &used, &error)) == RESP_COMMAND) {
     const uint8_t *at = data + from;

@@ -3,28 +3,21 @@
  * by itself. */
 #include "replication/server/http.h"
 
-#include <errno.h>
-#include <microhttpd.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "replication/server/client_status.h"
 #include "replication/failover/status.h"
+#include "replication/server/http_door.h"
 #include "replication/server/status_json.h"
 #include "replication/text.h"
-#include "replication/node/listener.h"
 #include "wal/base/status.h"
-
-#define CONNECTIONS_MAX 256u
-#define REQUEST_BYTES_MAX 16384u
-#define IDLE_SECONDS 15u
 
 struct http_server {
   struct http_options opt;
-  struct MHD_Daemon *daemon;
+  struct http_door *door;
   uint16_t port;
   atomic_uint_fast64_t requests;
 };
@@ -137,9 +130,14 @@ static const struct {
   const char *path;
   int (*make)(const struct http_server *, struct node_view *, struct page *);
   bool options; /* answers OPTIONS as GET: what HAProxy's httpchk sends unless told otherwise */
-} pages[] = {{"/metrics", page_metrics, false}, {"/healthz", page_health, false}, {"/readyz", page_ready, false},
-             {"/status", page_status, false},   {"/primary", page_primary, true}, {"/replica", page_replica, true},
-             {"/", page_index, false}};
+  enum { FOR_USERS, FOR_USERS_UNLESS_OPEN, FOR_ALL } audience;
+} pages[] = {{"/metrics", page_metrics, false, FOR_USERS_UNLESS_OPEN},
+             {"/healthz", page_health, false, FOR_ALL},
+             {"/readyz", page_ready, false, FOR_ALL},
+             {"/status", page_status, false, FOR_USERS},
+             {"/primary", page_primary, true, FOR_ALL},
+             {"/replica", page_replica, true, FOR_ALL},
+             {"/", page_index, false, FOR_USERS}};
 
 static size_t find_page(const char *url) {
   size_t i = 0;
@@ -151,6 +149,16 @@ static bool allowed(const char *method, const char *url) {
   if (strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0) return true;
   size_t i = find_page(url);
   return strcmp(method, MHD_HTTP_METHOD_OPTIONS) == 0 && i < sizeof pages / sizeof *pages && pages[i].options;
+}
+
+static bool needs_login(const struct http_server *h, const char *url) {
+  const size_t i = find_page(url);
+  if (i == sizeof pages / sizeof *pages || pages[i].audience == FOR_ALL) return false;
+  if (pages[i].audience == FOR_USERS_UNLESS_OPEN && h->opt.open_metrics) return false;
+  struct login nobody = {0}; /* he may be `default` */
+  const bool free_for_all = users_allow(h->opt.users, &nobody, RIGHT_MONITOR);
+  login_end(&nobody);
+  return !free_for_all;
 }
 
 static void make_page(struct http_server *h, const char *url, struct page *p) {
@@ -185,6 +193,8 @@ static enum MHD_Result answer(struct MHD_Connection *c, struct page *p, const ch
   MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, p->type);
   MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
   if (allow) MHD_add_response_header(r, MHD_HTTP_HEADER_ALLOW, allow);
+  if (p->status == MHD_HTTP_UNAUTHORIZED)
+    MHD_add_response_header(r, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Basic realm=\"dabbawal\", charset=\"UTF-8\"");
   enum MHD_Result rc = MHD_queue_response(c, p->status, r);
   MHD_destroy_response(r);
   return rc;
@@ -210,35 +220,31 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
     *upload_size = 0;
     return MHD_YES;
   }
+  const char *why = "";
+  const enum http_verdict verdict = needs_login(h, url) ? http_door_login(c, url, &why) : HTTP_ALLOWED;
+  if (verdict == HTTP_PENDING) return MHD_YES;
   atomic_fetch_add(&h->requests, 1);
-  make_page(h, url, &p);
+  if (verdict == HTTP_ALLOWED)
+    make_page(h, url, &p);
+  else
+    page_text(&p,
+              verdict == HTTP_UNKNOWN     ? MHD_HTTP_UNAUTHORIZED
+              : verdict == HTTP_FORBIDDEN ? MHD_HTTP_FORBIDDEN
+                                          : MHD_HTTP_SERVICE_UNAVAILABLE,
+              why);
   return answer(c, &p, NULL);
 }
 
 int http_server_start(const struct http_options *opt, struct http_server **out) {
   struct http_server *h = calloc(1, sizeof *h);
-  int fd = -1;
-  int rc = h ? listener_bind(opt->listen, &fd, &h->port) : dw_fail_nomem(sizeof *h);
-  if (rc == DW_OK && listen(fd, 128)) rc = dw_fail_errno(errno, "can't listen on %s", opt->listen);
-  if (rc) {
-    rc = dw_fail_prefix(rc, "HTTP");
-    goto fail;
-  }
+  if (!h) return dw_fail_nomem(sizeof *h);
   h->opt = *opt;
   h->opt.listen = NULL; /* borrowed */
-  h->daemon = MHD_start_daemon(MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL, 0, NULL, NULL, on_request, h,
-                               MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
-                               MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)REQUEST_BYTES_MAX,
-                               MHD_OPTION_CONNECTION_TIMEOUT, IDLE_SECONDS, MHD_OPTION_END);
-  if (!h->daemon) {
-    rc = dw_fail(DW_IO, "the HTTP server on %s didn't start", opt->listen);
-    goto fail;
-  }
-  *out = h;
-  return DW_OK;
-fail:
-  if (fd >= 0) close(fd);
-  free(h);
+  int rc = http_door_open(opt, on_request, h, &h->door, &h->port);
+  if (rc)
+    free(h);
+  else
+    *out = h;
   return rc;
 }
 
@@ -248,6 +254,6 @@ uint16_t http_server_port(const struct http_server *h) {
 
 void http_server_stop(struct http_server *h) {
   if (!h) return;
-  MHD_stop_daemon(h->daemon); /* closes the socket too */
+  http_door_close(h->door);
   free(h);
 }

@@ -1,8 +1,11 @@
-/* HTTP for operators: /metrics /healthz /readyz /status /primary /replica, and / with a list of them. One libmicrohttpd thread. */
+/* HTTP for operators: /metrics /healthz /readyz /status /primary /replica, and / with a list of them. One thread (http_door.h).
+ * Where the node asks for a log-in, the four that load balancers need are free; the others are for users (http_login.h). */
 #ifndef DW_HTTP_SERVER_H
 #define DW_HTTP_SERVER_H
 
 #include "replication/server/metrics.h"
+
+#define HTTP_PATIENCE_MS 15000u
 
 struct http_options {
   const char *listen; /* "host:port", port 0: any */
@@ -10,6 +13,14 @@ struct http_options {
   int (*collect)(void *arg, struct node_view *);
   void *arg;
   uint64_t max_staleness_ms; /* for /readyz, see node_ready */
+  struct tls_context *tls;   /* these three outlive the server. NULL: no TLS */
+  struct users *users;       /* NULL: everybody is served */
+  struct audit *audit;       /* may be NULL */
+  bool tls_required;
+  bool open_metrics;    /* /metrics needs no log-in */
+  uint32_t patience_ms; /* for a request and its answer, the handshake included; 0: HTTP_PATIENCE_MS */
+  dw_log_fn log;        /* may be NULL */
+  void *log_arg;
 };
 
 struct http_server;

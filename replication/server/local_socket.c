@@ -56,9 +56,8 @@ int local_socket_connect(const char *path, int *out) {
   if (fd >= 0 && name_of(held, path, below, &at) && connect(fd, (struct sockaddr *)&at, sizeof at) == 0)
     *out = fd;
   else if (held >= 0 && (errno == ENOENT || errno == ECONNREFUSED))
-    rc = dw_fail(DW_IO,
-                 "nobody listens at %s%s: a node does while it runs with --resp, and has TLS or asks for a log-in",
-                 path, below);
+    rc = dw_fail(DW_IO, "nobody listens at %s%s: a node does while it runs with --resp, and has TLS or users", path,
+                 below);
   else
     rc = dw_fail_errno(errno, "connect to %s%s", path, below);
   if (rc && fd >= 0) close(fd);

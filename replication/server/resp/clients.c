@@ -7,11 +7,16 @@
 
 #include "replication/server/resp/internal.h"
 
+#define LOCAL_MORE 16u /* a node that is full still takes its administrators */
+
+uint64_t clients_next_id(struct resp_server *s) {
+  return atomic_fetch_add(&s->clients.last_id, 1) + 1;
+}
+
 bool clients_add(struct conn *c) {
   struct clients *all = &c->s->clients;
   pthread_mutex_lock(&all->mu);
-  c->id = ++all->next_id;
-  bool welcome = all->count < c->s->opt.max_clients;
+  bool welcome = all->count < c->s->opt.max_clients + (c->local ? LOCAL_MORE : 0);
   if (welcome) {
     all->total++;
     all->count++;

@@ -13,12 +13,13 @@
  *
  * A peer that has closed its side still gets its answers. It may be gone for good, which can't be told from that: so
  * nothing is waited for on its behalf any more (WAIT, DW.WAIT, a DW.READ that may wait), it hears how things stand.
+ *
+ * How a connection comes about, and what holds until it has logged in: door.c. What TLS adds: sealed.c.
  */
 #include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/address.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
@@ -40,6 +41,8 @@ void conn_unref(struct conn *c) {
   buf_free(&c->noted);
   buf_free(&c->in);
   buf_free(&c->out);
+  buf_free(&c->wire);
+  tls_free(c->tls);
   buf_free(&c->multi_bytes);
   buf_free(&c->watched);
   resp_parser_free(&c->parser);
@@ -70,6 +73,8 @@ void set_block(struct conn *c, enum block b) {
 void conn_drop(struct conn *c) {
   if (c->closing) return;
   c->closing = true;
+  if (c->tls) sealed_goodbye(c);
+  lobby_forget(&c->l->lobby, &c->stranger);
   if (c->block == BLOCK_END && !c->listed) c->l->turned_away--;
   set_block(c, BLOCK_NONE);
   room_forget(c);
@@ -96,7 +101,8 @@ struct out_write {
   uv_write_t req;
   struct conn *c;
   struct buf bytes;
-  size_t given; /* of them */
+  size_t given;    /* of them */
+  struct buf wire; /* TLS: the last of those, sealed */
 };
 
 void conn_dirty(struct conn *c) {
@@ -120,9 +126,27 @@ static uv_buf_t chunk(const struct buf *b, size_t from) {
 static void on_written(uv_write_t *req, int status);
 
 static bool send_more(struct out_write *w) {
-  const uv_buf_t b = chunk(&w->bytes, w->given);
-  w->given += b.len;
-  return uv_write(&w->req, (uv_stream_t *)&w->c->tcp, &b, 1, on_written) == 0;
+  struct conn *c = w->c;
+  uv_buf_t b;
+  if (c->tls) {
+    sealed_done(c->l, &w->wire);
+    if (!sealed_make(c, &w->bytes, &w->given)) return false;
+    w->wire = c->wire;
+    c->wire = (struct buf){0};
+    c->out_sending = w->bytes.len + w->wire.len;
+    b = chunk(&w->wire, 0);
+  } else {
+    b = chunk(&w->bytes, w->given);
+    w->given += b.len;
+  }
+  return uv_write(&w->req, (uv_stream_t *)&c->tcp, &b, 1, on_written) == 0;
+}
+
+static void write_free(struct out_write *w) {
+  w->c->out_sending = 0;
+  buf_free(&w->bytes);
+  sealed_done(w->c->l, &w->wire);
+  free(w);
 }
 
 static void on_written(uv_write_t *req, int status) {
@@ -133,10 +157,8 @@ static void on_written(uv_write_t *req, int status) {
     if (send_more(w)) return;
     status = UV_ENOMEM;
   }
-  c->out_sending -= w->bytes.len;
-  buf_free(&w->bytes);
-  free(w);
   if (status < 0) conn_drop(c);
+  write_free(w);
   conn_dirty(c); /* more to send, a command that waited for this, or the end */
   conn_unref(c);
 }
@@ -152,9 +174,8 @@ static bool send_later(struct conn *c, size_t sent) {
   c->refs++;
   w->given = sent;
   if (send_more(w)) return true;
-  c->out_sending = 0;
-  buf_free(&w->bytes);
-  free(w);
+  conn_drop(c);
+  write_free(w);
   c->refs--;
   return false;
 }
@@ -165,6 +186,7 @@ static void set_reading(struct conn *c, bool on);
 static void conn_end(struct conn *c) {
   uv_os_fd_t fd;
   if (c->block == BLOCK_END) return;
+  if (c->tls) sealed_goodbye(c);
   if (c->eof || !c->quit || (!c->listed && c->l->turned_away == TURNED_AWAY) ||
       uv_fileno((const uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
     conn_drop(c);
@@ -179,18 +201,25 @@ static void conn_end(struct conn *c) {
   set_reading(c, true);
 }
 
+/* What the socket takes at once. *done: so much of `out` is gone, or sealed. */
+static bool send_now(struct conn *c, size_t *done) {
+  if (c->tls) return sealed_make(c, &c->out, done) && sealed_try(c);
+  const uv_buf_t b = chunk(&c->out, 0);
+  const int sent = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
+  *done = sent > 0 ? (size_t)sent : 0;
+  return sent >= 0 || sent == UV_EAGAIN;
+}
+
 /* One write per burst. */
 void flush_out(struct conn *c) {
   if (c->closing || c->out_sending) return;
-  if (c->out.len) {
-    uv_buf_t b = chunk(&c->out, 0);
-    int sent = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
-    if (sent < 0 && sent != UV_EAGAIN) {
+  if (c->out.len || (c->wire.len && c->block != BLOCK_END)) {
+    size_t done = 0;
+    if (!send_now(c, &done)) {
       conn_drop(c);
       return;
     }
-    size_t done = sent > 0 ? (size_t)sent : 0;
-    if (done == c->out.len) {
+    if (done == c->out.len && !c->wire.len) {
       c->out.len = 0;
     } else if (!send_later(c, done)) {
       conn_drop(c);
@@ -225,7 +254,7 @@ void flush_dirty(struct resp_loop *l) {
 static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
   struct conn *c = h->data;
   (void)suggested;
-  if (!c->in.data) {
+  if (!c->in.data && !c->unknown) {
     c->in = c->l->spare_in;
     c->l->spare_in = (struct buf){0};
   }
@@ -235,7 +264,8 @@ static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
   }
   /* libuv reads on as long as it is given all it asked for, up to 32 times: of a large value not so much at once. */
   const size_t room = c->in.cap - c->in.len, most = c->in_room ? IN_CHUNK / 2 : 1u << 20;
-  *b = uv_buf_init((char *)c->in.data + c->in.len, (unsigned)(room < most ? room : most));
+  const size_t n = c->unknown ? UNKNOWN_BYTES - c->in.len : room < most ? room : most;
+  *b = c->tls ? sealed_room(c, n) : uv_buf_init((char *)c->in.data + c->in.len, (unsigned)n);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b);
@@ -299,13 +329,14 @@ static bool skip_rest(struct conn *c) {
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
   struct conn *c = stream->data;
-  (void)b;
   if (c->block == BLOCK_END) {
     if (n > 0) c->dropped += (size_t)n;
     if (n < 0 || c->dropped > END_BYTES) conn_drop(c);
     return;
   }
+  if (n > 0 && c->tls) n = sealed_open(c, b->base, (size_t)n);
   if (n > 0) c->in.len += (size_t)n;
+  if (!c->heard && n > 0 && door_hears_tls(c)) c->in_used = c->in.len;
   if (n == UV_ENOBUFS && c->block == BLOCK_NONE && !c->parsed && c->parser.expect > 0) {
     refuse_command(c, "OOM", "no memory for the command"); /* what there is of it will do for others */
     n = 0;
@@ -370,6 +401,7 @@ static bool next_command(struct conn *c) {
   enum resp_result r = c->parse_error ? RESP_ERROR : RESP_MORE;
   if (r == RESP_MORE && c->in.len > c->in_used) /* an idle connection has no buffer to point into */
     r = resp_parse(&c->parser, c->in.data + c->in_used, c->in.len - c->in_used, &c->parsed_bytes, &c->parse_error);
+  if (c->unknown && door_refuses(c, r)) return false;
   if (r == RESP_COMMAND) {
     c->parsed = true;
     begin_command(c);
@@ -398,7 +430,7 @@ static void tidy_input(struct conn *c) {
   if (c->in_used == c->in.len) {
     c->in_used = c->in.len = 0;
     if (c->parser.cap > 4096) resp_parser_free(&c->parser); /* once there was a command of many arguments */
-    if (!c->l->spare_in.data && c->in.cap <= (1u << 20)) {
+    if (!c->l->spare_in.data && c->in.cap <= (1u << 20) && !c->unknown) {
       c->l->spare_in = c->in;
       c->in = (struct buf){0};
     } else {
@@ -436,9 +468,10 @@ static void run_commands(struct conn *c) {
   c->l->now_ns = server_now_ns();
   atomic_store_explicit(&c->shown.active_ns, c->l->now_ns, memory_order_relaxed);
   while (!c->closing && !c->quit && c->block == BLOCK_NONE) {
+    if (c->unknown && !door_passes(c)) break;
     c->stalled = c->out.len + c->out_sending + c->queue_bytes > soft_limit(c, OUT_SOFT); /* the peer must read first */
     if (c->stalled) break;
-    if (at == ahead && !c->parsed && !c->skip.args && c->parser.expect < 0 && c->in.len > c->in_used) {
+    if (at == ahead && !c->parsed && !c->skip.args && c->parser.expect < 0 && c->in.len > c->in_used && !c->unknown) {
       ahead = gets_ahead(c, gets);
       at = 0;
     }
@@ -455,6 +488,10 @@ static void run_commands(struct conn *c) {
     c->parsed = false;
   }
   if (c->closing) return;
+  if (c->unknown)
+    door_watch(c);
+  else
+    c->l->lobby.served = true;
   if (c->block != BLOCK_ROOM) c->has_turn = false;
   tidy_input(c);
   bool stuck = c->block != BLOCK_NONE || c->stalled;
@@ -469,58 +506,4 @@ void conn_resume(struct conn *c) {
   if (c->closing) return;
   set_block(c, BLOCK_NONE);
   run_commands(c);
-}
-
-/* ---- arrival ------------------------------------------------------------------------------------- */
-
-static struct conn *conn_create(struct resp_loop *l) {
-  struct conn *c = calloc(1, sizeof *c);
-  if (!c || uv_tcp_init(&l->uv, &c->tcp)) {
-    free(c);
-    return NULL;
-  }
-  c->s = l->s;
-  c->l = l;
-  c->refs = 1;
-  c->proto = RESP2;
-  c->since_ns = server_now_ns();
-  c->queue_tail = &c->queue_head;
-  resp_parser_init(&c->parser);
-  c->tcp.data = c;
-  c->next = l->conns;
-  if (c->next) c->next->prev = c;
-  l->conns = c;
-  return c;
-}
-
-static void welcome(struct conn *c) {
-  uv_tcp_nodelay(&c->tcp, 1);
-  uv_tcp_keepalive(&c->tcp, 1, 300);
-  struct sockaddr_storage peer;
-  int len = sizeof peer;
-  if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&peer, &len) == 0)
-    address_format((struct sockaddr *)&peer, c->peer, sizeof c->peer);
-  c->read = conn_default_read(c->s);
-  c->was_master = server_role(c->s) == DW_PRIMARY;
-  clients_show(c);
-  if (clients_add(c)) {
-    set_reading(c, true);
-  } else {
-    conn_error(c, "ERR max number of clients reached");
-    c->quit = true;
-    flush_out(c);
-  }
-}
-
-void conn_adopt(struct resp_loop *l, int fd) {
-  struct conn *c = conn_create(l);
-  if (!c) {
-    close(fd);
-    atomic_fetch_sub(&l->load, 1);
-  } else if (uv_tcp_open(&c->tcp, fd)) {
-    close(fd);
-    conn_drop(c);
-  } else {
-    welcome(c);
-  }
 }

@@ -162,6 +162,7 @@ static void begin_stop(struct resp_loop *l) {
   l->stopping = true;
   if (l == l->s->loops[0]) listener_close(&l->s->listener);
   shut_the_door(l);
+  door_close(l);
   flush_dirty(l);
   for (struct conn *c = l->conns, *next; c; c = next) {
     next = c->next;
@@ -240,6 +241,7 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   uv_prepare_start(&l->prepare, on_prepare);
   uv_check_start(&l->check, on_check);
   pthread_mutex_init(&l->arrivals.mu, NULL);
+  door_open(l);
   *out = l;
   return DW_OK;
 }
@@ -263,6 +265,8 @@ void loop_free(struct resp_loop *l) {
   free(l->arrivals.fds);
   dw_batch_destroy(l->batch);
   buf_free(&l->spare_in);
+  buf_free(&l->spare_wire);
+  free(l->sealed_in);
   free(l->view);
   free(l);
 }

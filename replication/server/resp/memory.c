@@ -26,8 +26,8 @@ static size_t more(size_t a, size_t b) {
 /* All that it holds but `without`. */
 static size_t size_of(const struct conn *c, const struct buf *without) {
   return (without == &c->in ? 0 : more(c->in.cap, c->in_room)) + (without == &c->out ? 0 : c->out.cap) +
-         c->out_sending + c->queue_bytes + c->room_elsewhere + (without == &c->multi_bytes ? 0 : c->multi_bytes.cap) +
-         (c->subscriber ? subscriber_bytes(c->subscriber) : 0);
+         c->out_sending + c->wire.cap + c->queue_bytes + c->room_elsewhere +
+         (without == &c->multi_bytes ? 0 : c->multi_bytes.cap) + (c->subscriber ? subscriber_bytes(c->subscriber) : 0);
 }
 
 void memory_settle(struct conn *c) {
@@ -35,6 +35,7 @@ void memory_settle(struct conn *c) {
 }
 
 size_t soft_limit(const struct conn *c, size_t usual) {
+  if (c->unknown) return UNKNOWN_BYTES / 4;
   return budget_is_used_up(&c->s->memory) ? BUDGET_FREE / 2 : usual;
 }
 
@@ -149,7 +150,11 @@ bool memory_for_input_or_yield(struct conn *c) {
 }
 
 int input_grow(struct conn *c) {
-  size_t size = next_size(c);
+  if (c->unknown && c->in_used) {
+    buf_consume(&c->in, c->in_used);
+    c->in_used = 0;
+  }
+  size_t size = c->unknown ? more(c->in.cap, UNKNOWN_BYTES) : next_size(c);
   if (size == c->in.cap) return DW_OK;
   uint8_t *grown = realloc(c->in.data, size);
   if (!grown) return dw_fail_nomem(size);

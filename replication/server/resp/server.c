@@ -93,6 +93,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   s->e = e;
   s->opt = *opt;
   if (!s->opt.max_clients) s->opt.max_clients = 10000;
+  if (!s->opt.login_ms) s->opt.login_ms = RESP_LOGIN_MS;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;
   if (!s->opt.script_timeout_ms) s->opt.script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS;
@@ -119,6 +120,7 @@ static void server_end(struct resp_server *s) {
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
+  free(s->local);
   channels_free(s->post.channels);
   scripts_free(s->scripts);
   cursors_free(&s->cursors);
@@ -140,6 +142,7 @@ static int start_all(struct resp_server *s) {
   }
   if (rc == DW_OK) rc = post_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
+  if (rc == DW_OK) rc = door_local_start(s);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */
   return rc;
 }

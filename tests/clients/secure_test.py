@@ -1,0 +1,257 @@
+"""Clients as people have them, against two nodes with TLS and users: redis-cli, curl, node-redis, ioredis with Sentinel (secure.js), and
+the command line. Whoever is refused is told, the node's log has a sentence, and nothing is served.
+
+usage: secure_test.py SOURCE_DIR BUILD_DIR
+"""
+
+import os
+import pty
+import select
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+
+SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])
+sys.path.insert(0, f"{SOURCE}/tests/support")
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+TOOL = f"{BUILD}/dabbawal"
+LONG = "a-directory-with-a-name-that-is-longer-than-the-address-of-a-socket-" * 2
+
+
+def run(*command, env=None, stdin=""):
+    """What it has printed. It has no terminal."""
+    done = subprocess.run([str(c) for c in command], input=stdin, capture_output=True, text=True, errors="replace", check=False,
+                          timeout=PATIENCE_S, env={**os.environ, **(env or {})}, start_new_session=True)
+    return f"{done.stdout}{done.stderr}exit {done.returncode}"
+
+
+def says(said, *expected):
+    assert all(e in said for e in expected), (expected, said)
+
+
+def read(path):
+    with open(path, errors="replace") as f:
+        return f.read()
+
+
+def certs(*words, of="certs"):
+    says(run(TOOL, "certs", *words, "--dir", of), "exit 0")
+
+
+def make_certificates():
+    certs("init", "--cluster-name", "c")
+    for node in "n1", "n2":
+        certs("node", node, HOST)
+    for user in "admin", "app", "watch", "revoked", "later":
+        certs("client", user)
+    certs("client", "expired", "--days", "-1")
+    certs("revoke", "client", "revoked")
+    for other in "stranger", "neighbour":  # the nodes trust the second one's authority, but it is another cluster's
+        certs("init", "--cluster-name", "c" if other == "stranger" else "d", of=other)
+        certs("client", "admin", of=other)
+    for node in "n1", "n2":
+        with open(f"certs/node-{node}/ca.crt", "a") as f:
+            f.write(read("neighbour/ca.crt"))
+
+
+class Node:
+    def __init__(self, p, name, data, *options, program="primary"):
+        self.name, self.data = name, data
+        self.resp, self.http = free_ports(2)
+        self.process = p.run(name, f"{BUILD}/dabbawal-{program}", "--data", data, "--resp", self.resp, "--http", self.http, *options)
+
+    def logs(self, words):
+        await_(f"{self.name} to log '{words}'", lambda: words in read(f"{self.name}.log"))
+
+    def cli(self, *words, holder=None, ca="certs/ca.crt"):
+        own = ("--cert", f"{holder}/tls.crt", "--key", f"{holder}/tls.key") if holder else ()
+        return run("redis-cli", "-h", HOST, "-p", self.resp, *(("--tls", "--cacert", ca) if ca else ()), *own, *words)
+
+    def admin(self, *words):
+        return self.cli(*words, holder="certs/client-admin")
+
+    def curl(self, path, *words, holder=None, scheme="https"):
+        own = ("--cert", f"{holder}/tls.crt", "--key", f"{holder}/tls.key") if holder else ()
+        return run("curl", "-sS", "--noproxy", "*", "-w", " status %{http_code}\n", "--cacert", "certs/ca.crt", *own, *words,
+                   f"{scheme}://{HOST}:{self.http}{path}")
+
+    def connect(self, holder):
+        tls = ssl.create_default_context(cafile="certs/ca.crt")
+        tls.load_cert_chain(f"{holder}/tls.crt", f"{holder}/tls.key")
+        return tls.wrap_socket(socket.create_connection((HOST, self.resp), PATIENCE_S), server_hostname=HOST)
+
+
+def answer(connection, command):
+    try:
+        connection.sendall(command + b"\r\n")
+        return connection.recv(1000)
+    except (ConnectionError, ssl.SSLError):
+        return b""
+
+
+def first_users_come_by_the_local_socket(primary, follower):
+    os.symlink(primary.data, "short")
+    await_("format 2, which users need", lambda: "exit 0" in run(TOOL, "upgrade", "finish", primary.data))
+    for user, *rules in (("admin", "+@all", "~*", "&*"), ("app", ">app secret", "+@read", "+@write", "~*", "&*"),
+                         ("watch", ">watch secret", "+@monitor"), ("later", "+@read", "~*"), ("revoked", "+@all", "~*"),
+                         ("expired", "+@all", "~*")):
+        says(run("redis-cli", "-s", "short/admin.sock", "ACL", "SETUSER", user, "on", *rules), "OK")
+    await_("the users at the follower", lambda: "expired" in follower.admin("ACL", "LIST"))
+    says(run(TOOL, "status", primary.data), "primary", "exit 0")
+    says(run(TOOL, "checksum", f"{primary.data}/admin.sock"), "exit 0")
+    says(run(TOOL, "status", "./certs"), "nobody listens at ./certs/admin.sock", "exit 1")
+
+
+def redis_cli_logs_in(node):
+    says(node.cli("SET", "k", "no"), "NOAUTH")
+    says(node.cli("--user", "app", "--pass", "app secret", "SET", "k", "served"), "OK")
+    says(node.cli("-3", "ACL", "WHOAMI", holder="certs/client-app"), "app\n")
+    says(node.cli("GET", "k", holder="certs/node-n2"), "NO")  # a node is no user
+
+
+def curl_logs_in(node):
+    for free in "/healthz", "/readyz", "/primary":
+        says(node.curl(free), "status 200")
+    for page in "/status", "/metrics", "/":
+        says(node.curl(page, "-i"), "status 401", "WWW-Authenticate: Basic")
+        says(node.curl(page, "-u", "watch:watch secret"), "status 200")
+    says(node.curl("/status", holder="certs/client-watch"), '"role"', "status 200")
+    says(node.curl("/status", "-u", "watch:wrong", holder="certs/client-watch"), "wrong user or password", "status 401")
+    says(node.curl("/status", "-u", "app:app secret"), "lacks the right monitor", "status 403")
+    says(node.curl("/status", holder="certs/node-n2"), "status 401")
+    await_("the refusal on record", lambda: any("http" in line and "log-in-refused" in line and "watch" in line
+                                                for line in read(f"{node.data}/audit.log").splitlines()))
+
+
+def bad_certificates_are_sentences(node):
+    for holder, logged, told in (("stranger/client-admin", "authority", "does not trust the authority"),
+                                 ("neighbour/client-admin", "is for cluster d", "is for cluster c"),
+                                 ("certs/client-expired", "expired", "it has expired"),
+                                 ("certs/client-revoked", "revoked", "it is revoked")):
+        assert "served" not in node.cli("GET", "k", holder=holder), holder
+        says(node.curl("/healthz", holder=holder), "status 000")
+        for port in "RESP", "HTTP":
+            await_(f"{port} to say why: {holder}", lambda: any(f" {port}: " in line and logged in line  # noqa: B023
+                                                               for line in read(f"{node.name}.log").splitlines()))
+        says(run(TOOL, "status", node.resp, "--tls-ca", "certs/ca.crt", "--tls-cert", f"{holder}/tls.crt", "--tls-key",
+                 f"{holder}/tls.key"), told, "exit 1")
+    says(run(TOOL, "status", node.resp, "--tls-ca", "stranger/ca.crt"), "authority", "exit 1")
+    says(run(TOOL, "status", f"localhost:{node.resp}", "--tls-dir", "certs/client-admin"), "certificate", "localhost", "exit 1")
+
+
+def plain_and_tls_do_not_mix(p, node):
+    says(node.cli("GET", "k", ca=None), "ERR this port wants TLS")
+    says(node.curl("/healthz", scheme="http"), "this port wants TLS", "status 400")
+    plain = Node(p, "plain", "plain", "--listen", 0)
+    plain.logs("ready")
+    says(plain.cli("PING"), "handshake failure")
+    says(plain.curl("/healthz"), "handshake failure")
+    assert not os.path.exists("plain/admin.sock")
+    for name, port in ("RESP", "resp"), ("HTTP", "http"):
+        says(run(TOOL, "status", getattr(node, port)), "this port wants TLS", "--tls-ca", "exit 1")
+        says(run(TOOL, "status", getattr(plain, port), "--tls-ca", "certs/ca.crt"), "does not speak TLS", "exit 1")
+        says("".join(line for line in read("plain.log").splitlines() if f" {name}: " in line), "speaks TLS to a port that has none")
+    node.logs("sent plain bytes to a port that wants TLS")
+
+
+def typed(password, *command):
+    """What a terminal shows."""
+    pid, terminal = pty.fork()
+    if not pid:
+        os.execv(command[0], command)
+    shown = b""
+    try:
+        while select.select([terminal], [], [], PATIENCE_S)[0] and (more := os.read(terminal, 4096)):
+            shown += more
+            if shown.endswith(b"Password of watch: "):
+                os.write(terminal, password + b"\n")
+    except OSError:
+        pass  # it has ended
+    os.waitpid(pid, 0)
+    os.close(terminal)
+    return shown.decode()
+
+
+def the_command_line_logs_in(node):
+    ca = ("--tls-ca", "certs/ca.crt")
+    with open("password", "w") as f:
+        f.write("watch secret\n")
+    for port in node.resp, node.http:
+        says(run(TOOL, "status", port, *ca), "log in: --user", "exit 1")
+        says(run(TOOL, "status", port, *ca, "--user", "watch", "--password-file", "password"), "primary", "exit 0")
+        says(run(TOOL, "status", port, env={"DABBAWAL_TLS_DIR": "certs/client-watch"}), "primary", "exit 0")
+    says(run(TOOL, "status", node.resp, *ca, "--user", "app", "--password-file", "password"), "WRONGPASS", "exit 1")
+    says(run(TOOL, "status", node.resp, *ca, "--user", "watch"), "no terminal", "exit 1")
+    says(run(TOOL, "status", node.resp, *ca, "--password=x"), "a password is no argument", "exit 2")
+    shown = typed(b"watch secret", TOOL, "status", str(node.resp), *ca, "--user", "watch")
+    assert "primary" in shown and "secret" not in shown, shown
+    records = "".join(f"load:{i}\t{i:0500}\n" for i in range(5000))
+    says(run(TOOL, "load", node.resp, "-", "--format", "tsv", *ca, stdin=records,
+             env={"DABBAWAL_USER": "app", "DABBAWAL_PASSWORD": "app secret"}), "exit 0")
+    says(node.admin("GET", "load:4999"), "004999\n")
+
+
+def node_clients(primary, follower):
+    if not os.path.exists(f"{BUILD}/clients/installed"):
+        print("NO NPM PACKAGES: node-redis and ioredis were not tried")
+        return
+    shutil.copy(f"{SOURCE}/tests/clients/secure.js", f"{BUILD}/clients")
+    says(run("node", f"{BUILD}/clients/secure.js", primary.resp, follower.resp, "certs"), "exit 0")
+
+
+def certificates_change_under_open_connections(node):
+    def serial():
+        with node.connect("certs/client-app") as c:
+            return c.getpeercert()["serialNumber"]
+
+    with node.connect("certs/client-app") as stays, node.connect("certs/client-later") as goes:
+        before = serial()
+        assert b"served" in answer(stays, b"GET k") and b"served" in answer(goes, b"GET k")
+        certs("node", node.name, HOST, "--renew")
+        await_("the new certificate", lambda: serial() != before)
+        certs("revoke", "client", "later")
+        shutil.copy("certs/ca.crl", f"certs/node-{node.name}/ca.crl")
+        await_("the end of a revoked connection", lambda: answer(goes, b"GET k") == b"")
+        assert b"served" in answer(stays, b"GET k")
+
+
+def a_stopping_primary_hands_over(primary, follower):
+    await_("a follower that may take over", lambda: '"streaming"' in primary.admin("DW.STATUS"))
+    primary.process.terminate()
+    assert primary.process.wait(PATIENCE_S) == 0 and not os.path.exists(f"{primary.data}/admin.sock")
+    log = read(f"{primary.name}.log")  # on a busy machine the time for it may be over, but it must not be turned away
+    assert "NOAUTH" not in log and "NOPERM" not in log and "wants TLS" not in log.split("stopping")[-1], log
+    print("handover:", "has taken over" in log)
+    await_("the next primary", lambda: "status 200" in follower.curl("/primary"))
+
+
+def main():
+    with Processes("secure") as p:
+        os.chdir(p.dir)
+        make_certificates()
+        etcd, listen = p.start_etcd(), free_ports(2)
+        primary, follower = (
+            Node(p, f"n{i + 1}", f"{p.dir}/{LONG}{i}", "--node-id", i + 1, "--listen", listen[i], "--peers", listen[1 - i], "--mode", "sync",
+                 "--cluster-name", "c", "--coordinator", f"etcd://{HOST}:{etcd}", "--lease-ttl", "20s", "--ack-timeout", "60s",
+                 "--tls-dir", f"certs/node-n{i + 1}", *more, program=program)
+            for i, program, more in ((0, "primary", ()), (1, "follower", ("--open-metrics",))))
+        await_("a follower", lambda: '"streaming"' in run(TOOL, "status", "--json", primary.data))
+        follower.logs("ready")
+        first_users_come_by_the_local_socket(primary, follower)
+        redis_cli_logs_in(primary)
+        curl_logs_in(primary)
+        says(follower.curl("/metrics"), "dabbawal_", "status 200")
+        says(follower.curl("/status"), "status 401")
+        bad_certificates_are_sentences(primary)
+        plain_and_tls_do_not_mix(p, primary)
+        the_command_line_logs_in(primary)
+        node_clients(primary, follower)
+        certificates_change_under_open_connections(primary)
+        a_stopping_primary_hands_over(primary, follower)
+    print("ok")
+
+
+main()
