@@ -47,7 +47,7 @@ function(dw_test source)
   if(group STREQUAL "faults")
     target_link_options(${name} PRIVATE ${FAULT_CALLS})
   endif()
-  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name MATCHES "^engine_(store_cache|store_scan|newer|upgrade|block_clock|token|counter|reservations)_test$" AND NOT name STREQUAL "replication_bound_ids_test") # unit.mutants has those
+  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name MATCHES "^engine_(store_cache|store_scan|newer|upgrade|block_clock|token|counter|reservations)_test$" AND NOT name MATCHES "^(replication_bound_ids|users_turns)_test$") # unit.mutants has those
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL TRUE)
     return()
   endif()
@@ -93,7 +93,7 @@ if(DW_SANITIZE STREQUAL "thread")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
     "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|news|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|receiver|shipper|takeover)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_block_clock|engine_due|engine_store_admit|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_turns)_test")
 endif()
 if(NOT DW_LUA)
   list(FILTER TEST_SOURCES EXCLUDE REGEX "resp_script_test")
@@ -132,6 +132,12 @@ if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(mutants_counter engine_counter_test mutants/counter)
   dw_unit_mutants(mutants_reservations engine_reservations_test mutants/reservations)
   dw_unit_mutants(mutants_bound replication_bound_ids_test mutants/bound "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(mutants_keep replication_keep_test mutants/keep "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+endif()
+
+if(TARGET users_turns_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  target_sources(users_turns_test PRIVATE ${PROJECT_SOURCE_DIR}/replication/server/users/turns.c) # an object that a mutant can replace
+  dw_unit_mutants(mutants_turns users_turns_test mutants/turns)
 endif()
 
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
@@ -207,7 +213,8 @@ endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.clients COMMAND ${CMAKE_SOURCE_DIR}/tests/clients/clients_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
   add_test(NAME integration.versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-  set_tests_properties(integration.clients integration.versus PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.users COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/users_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
+  set_tests_properties(integration.clients integration.versus integration.users PROPERTIES TIMEOUT 300 LABELS integration)
   if(DW_LUA)
     add_test(NAME integration.scripts_versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/scripts_versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
     add_test(NAME integration.everyday COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tests/clients/everyday_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
@@ -236,6 +243,12 @@ if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COV
     set_tests_properties(compat.${part} PROPERTIES TIMEOUT 600 LABELS compat)
   endforeach()
   set_tests_properties(compat.nodes PROPERTIES COST 60)
+endif()
+
+# Daemons that archive, and are killed: docs/archive.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.archive PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.

@@ -121,6 +121,18 @@ static void tls_line(FILE *f, const cJSON *o) {
           number_of(tls, "refused", c));
 }
 
+static void archive_line(FILE *f, const cJSON *status) {
+  const cJSON *o = cJSON_GetObjectItemCaseSensitive(status, "archive");
+  char a[32], b[32], c[32];
+  if (!cJSON_IsObject(o)) return;
+  fprintf(f, "  archive  %s; up to LSN %s, age %s; headroom %s", text_of(o, "state"), number_of(o, "archived_lsn", a),
+          time_of(o, "age_ms", b), bytes_of(o, "headroom_bytes", c));
+  if (double_of(o, "headroom_ms") > 0) fprintf(f, " or %.0f min", double_of(o, "headroom_ms") / 60000);
+  if (double_of(o, "gaps") > 0) fprintf(f, "; GAPS %s: see dabbawal backups", number_of(o, "gaps", a));
+  fputc('\n', f);
+  if (*text_of(o, "last_error")) fprintf(f, "           %s\n", text_of(o, "last_error"));
+}
+
 static void node_lines(FILE *f, const cJSON *o) {
   char a[32], b[32], c[32], d[32];
   bool follower = strcmp(text_of(o, "role"), "follower") == 0;
@@ -147,6 +159,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   fprintf(f, "  persisted %s  oldest in log %s\n", number_of(o, "persisted_lsn", a), number_of(o, "oldest_lsn", b));
   format_line(f, o);
   tls_line(f, o);
+  archive_line(f, o);
   double raw = double_of(o, "raw_bytes");
   fprintf(f, "  commits  %s, %s in %s of log (%.0f%%), %s syncs; about %s keys, log of %s\n",
           number_of(o, "commits", a), bytes_of(o, "raw_bytes", b), bytes_of(o, "stored_bytes", c),

@@ -25,7 +25,7 @@
 #include "replication/server/resp/server.h"
 #include "wal/base/status.h"
 
-#define OPTIONS_MAX 72
+#define OPTIONS_MAX 128
 #define FILE_LINE_MAX 4094
 #define FILE_LINES_MAX 10000
 #define ENOUGH (-1)

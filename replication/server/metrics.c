@@ -179,6 +179,25 @@ static void storage_metrics(struct exposition *x) {
   gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
 }
 
+static void time_gauge(struct exposition *x, const char *name, uint64_t ms, const char *help) {
+  char text[32];
+  family(x, name, "gauge", help);
+  seconds(text, sizeof text, ms);
+  print(x, "dabbawal_%s{%s} %s\n", name, x->base, text);
+}
+
+static void archive_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  if (s->archive_state == DW_ARCHIVE_NONE) return;
+  gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE, "1 on the node that archives.");
+  gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
+  time_gauge(x, "archive_age_seconds", s->archive_age_ms, "Age of the newest archived commit; +Inf if there is none.");
+  time_gauge(x, "archive_waiting_seconds", s->archive_lag_ms, "How long the oldest unarchived commit has waited.");
+  gauge(x, "archive_headroom_bytes", s->archive_headroom_bytes, "Log that can still wait before a gap arises.");
+  time_gauge(x, "archive_headroom_seconds", s->archive_headroom_ms, "How long that takes at the pace of late.");
+  gauge(x, "archive_gaps", s->archive_gaps, "Gaps in the last two days of the archive.");
+}
+
 typedef uint64_t (*follower_fn)(const dw_follower_status *);
 static uint64_t f_received(const dw_follower_status *f) {
   return f->received_lsn;
@@ -327,6 +346,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id, region);
   node_metrics(&x);
   storage_metrics(&x);
+  archive_metrics(&x);
   follower_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);

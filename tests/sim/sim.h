@@ -19,6 +19,7 @@
  *   sim_count.c      counters with bounds
  *   sim_expiry.c     values that end, and the time by which they do
  *   sim_news.c       messages that are published
+ *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -80,6 +81,7 @@ struct plan {
   bool counters;        /* sim_count.c */
   bool expiry;          /* sim_expiry.c */
   bool news;            /* sim_news.c */
+  bool archive;         /* sim_archive.c */
   bool hangs;           /* disks that do not answer */
   bool rejoins;         /* sim_rejoin.c */
   uint32_t auto_rejoin; /* nodes whose settings say so; bit: node */
@@ -115,7 +117,7 @@ struct rec {
   uint16_t away;         /* nodes that had it, and let it go by command: they promise nothing before it is there again */
   uint16_t saved, given; /* nodes that have it in a diverged file; that gave it up in their logs */
   uint32_t held;         /* stamp of the last look at a log that found it */
-  bool committed;
+  bool committed, archived;
   uint32_t state[SIM_ALL_KEYS]; /* value ids after it; 0: no such key */
   uint64_t ends[SIM_ENDING]; /* deadlines; 0: no such key */
   int64_t count[SIM_COUNTERS];
@@ -313,7 +315,7 @@ struct sim_stats {
   uint64_t promotions_asked, promotions, handovers_asked, handovers, begun, fencings, demotions, forced, freezes,
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
-      conflicts, named, repeats, never, added, ending, swept, heard,
+      conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -325,6 +327,7 @@ struct committed_at {
 
 struct link;
 struct sim_lease;
+struct sim_archive;
 
 #define SIM_NAMES 6
 
@@ -368,6 +371,7 @@ struct world {
   struct begun *begun;
   size_t begun_n, begun_cap;
 
+  struct sim_archive *archive; /* NULL: there is none */
   struct sim_lease *lease; /* NULL: nodes have no coordinator */
   struct {
     int leader; /* who is lost */
@@ -466,6 +470,12 @@ void heard_plan(struct world *);
 void heard_start(struct world *);
 void heard_opened(struct sim_node *);
 void heard_look(struct world *, struct sim_node *); /* after anything it did */
+
+/* sim_archive.c */
+void archive_plan(struct world *);
+void archive_start(struct world *);
+bool archive_converged(struct world *);
+void archive_end(struct world *); /* reads it to 20 points, and frees it */
 
 /* sim_transport.c */
 void net_init(struct world *);

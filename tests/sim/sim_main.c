@@ -110,6 +110,8 @@ static void report(const struct sim_stats *s, double took) {
       (ull)s->stepped, (ull)s->conflicts, (ull)s->added, (ull)s->named, (ull)s->repeats, (ull)s->never);
   printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
          (ull)s->heard);
+  printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",
+         (ull)s->archived, (ull)s->merged, (ull)s->archive_gaps, (ull)s->restored, (ull)s->two_histories);
   printf("writes %llu: OK %llu, in doubt %llu, not done %llu; blocks %llu; reads %llu (stale %llu), iterators %llu\n",
          (ull)s->writes, (ull)s->acked, (ull)s->doubt, (ull)s->not_done, (ull)s->blocks, (ull)s->reads, (ull)s->stale,
          (ull)s->iterators);

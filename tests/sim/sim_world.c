@@ -447,7 +447,7 @@ static void settle(struct world *w) {
     if (w->now < next_look) continue;
     next_look = w->now + 200 * MS;
     faults_operate(w);
-    if (!w->calm.waits && workload_idle(w) && check_converged(w)) break;
+    if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w)) break;
     if (w->now > patience)
       world_violation(w, NULL, "liveness",
                       "180 s after the last fault not everybody has caught up, or a write is pending");
@@ -472,6 +472,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   count_start(w);
   expiry_start(w);
   heard_start(w);
+  archive_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 
@@ -481,6 +482,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   world_trace(w, NULL, "faults end");
   settle(w);
   if (calm_begin(w)) settle(w);
+  archive_end(w);
   for (unsigned i = 0; i < w->plan.nodes; i++) check_files(w, &w->node[i]);
   lease_end(w);
   for (unsigned i = 0; i < w->plan.nodes; i++) node_stop_cleanly(w, &w->node[i]);
