@@ -3,6 +3,7 @@
  *   server.c    start and stop, listener, who gets a new connection, metrics
  *   loop.c      a loop: its thread, its timers, its end
  *   clients.c   all connections: ids, names, --max-clients
+ *   door.c      from a socket to a client    sealed.c   TLS on a connection
  *   conn.c      connections: input, commands in turn, output
  *   memory.c    what connections may hold together (budget.h), and who waits for room
  *   dispatch.c  checks that all commands share
@@ -39,6 +40,7 @@
 #include <uv.h>
 
 #include "engine/engine.h"
+#include "replication/server/lobby.h"
 #include "replication/server/resp/access.h"
 #include "replication/server/resp/budget.h"
 #include "replication/server/resp/codec.h"
@@ -53,6 +55,7 @@
 #define SERVER_INFLIGHT_MAX 16384u /* writes of all: below the engine's own limit, so that the loop never blocks in it */
 #define SERVER_INFLIGHT_BYTES (32u << 20) /* likewise, and the last one may go beyond it */
 #define IN_CHUNK 65536u
+#define UNKNOWN_BYTES 4096         /* of a command before the log-in */
 #define OUT_SOFT (1u << 20)        /* unsent reply bytes: no more commands are run */
 #define OUT_HARD (256u << 20)      /* a reply that would let more pile up is refused */
 #define CLUSTER_NAME_BYTES 64u
@@ -94,6 +97,14 @@ struct conn {
   unsigned db;           /* SELECT */
   struct base_copy *backup; /* the checkpoint that DW.BACKUP hands out; NULL: none */
   struct access access;
+
+  /* door.c, sealed.c */
+  bool unknown; /* it has yet to log in */
+  bool heard;   /* its first bytes have been looked at */
+  bool local;   /* it came by the local socket */
+  struct stranger stranger;
+  struct tls *tls; /* NULL: plain */
+  struct buf wire; /* sealed, and not yet given to the socket */
 
   /* as others see it: clients.c */
   struct conn *all_prev, *all_next; /* clients.mu */
@@ -217,9 +228,9 @@ struct room {
 };
 
 struct clients {
+  atomic_uint_fast64_t last_id;
   pthread_mutex_t mu; /* guards all below */
   struct conn *head;
-  uint64_t next_id;
   uint32_t count;
   uint64_t total, rejected; /* ever */
 };
@@ -274,6 +285,10 @@ struct resp_loop {
   bool stopping; /* here and below the loop thread's, unless something else is said */
   unsigned last_looks;      /* turns since it was told to finish */
   bool finishing, finished; /* reads no more from its clients; and has no write left that they wait for */
+
+  struct lobby lobby;
+  char *sealed_in;       /* IN_CHUNK bytes that TLS is read into; NULL: not needed yet */
+  struct buf spare_wire; /* goes round, as spare_in does */
 
   struct conn *conns;
   struct conn *dirty;
@@ -330,6 +345,9 @@ struct resp_server {
   /* of the first loop */
   struct listener listener;
   uint64_t accepts_failed;
+  struct local_door *local; /* NULL: none */
+
+  atomic_uint strangers; /* in all lobbies */
 
   struct {
     struct channels *channels;
@@ -421,8 +439,8 @@ void stats_info_errors(struct resp_server *, struct buf *);
 
 /* ---- clients.c ---------------------------------------------------------------------------- */
 
-/* Gives it its id. False: there are too many, it is to be turned away. */
-bool clients_add(struct conn *);
+uint64_t clients_next_id(struct resp_server *);
+bool clients_add(struct conn *); /* false: there are too many, it is to be turned away */
 void clients_remove(struct conn *);
 uint32_t clients_count(struct resp_server *);
 int clients_name(struct conn *, const void *name, size_t n); /* DW_OK, DW_NO_MEMORY */
@@ -430,9 +448,30 @@ void clients_show(struct conn *); /* its own loop: what others see of it is brou
 unsigned clients_blocked(struct resp_server *);
 void clients_close_killed(struct resp_loop *); /* after a wake-up */
 
+/* ---- door.c ------------------------------------------------------------------------------- */
+
+void door_open(struct resp_loop *);
+void door_close(struct resp_loop *);
+int door_local_start(struct resp_server *);  /* before the loops run */
+void conn_adopt(struct resp_loop *, int fd); /* takes the socket over */
+bool door_hears_tls(struct conn *);          /* its first bytes are TLS, which this port has not: it has been told */
+/* While it is `unknown`. */
+bool door_passes(struct conn *);                    /* before each command. False: it has logged in, and is one too many */
+bool door_refuses(struct conn *, enum resp_result); /* what the parser has is too large: it has been told */
+void door_watch(struct conn *);                     /* after its commands have run */
+
+/* ---- sealed.c ----------------------------------------------------------------------------- */
+
+uv_buf_t sealed_room(struct conn *, size_t room);      /* to read into, where `in` has so much room */
+int sealed_open(struct conn *, const char *, size_t n); /* into `in`. 0, UV_EOF, or another error of libuv's */
+/* A piece of `plain` from *at on goes into `wire`, unless much is there. These two: false, and the connection is to be dropped. */
+bool sealed_make(struct conn *, const struct buf *plain, size_t *at);
+bool sealed_try(struct conn *);                      /* what the socket takes of `wire` at once */
+void sealed_done(struct resp_loop *, struct buf *); /* a `wire` is needed no more */
+void sealed_goodbye(struct conn *);
+
 /* ---- conn.c ------------------------------------------------------------------------------- */
 
-void conn_adopt(struct resp_loop *, int fd); /* takes the socket over */
 void conn_drop(struct conn *);
 /* The client says no more, perhaps because it is dead. Also where so much of its input waits that the socket is not read. */
 bool conn_ended(const struct conn *);
