@@ -501,6 +501,7 @@ static void failover_checks(struct loading *l) {
 void config_init(struct config *c, enum daemon_kind kind) {
   *c = (struct config){.log_level = DW_LOG_INFO,
                        .max_clients = 10000,
+                       .login_ms = RESP_LOGIN_MS,
                        .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
                        .audit_keep_bytes = 1u << 30,
                        .script_memory = RESP_SCRIPT_MEMORY};

@@ -7,12 +7,17 @@
 #include "dabbawal.h"
 #include "replication/failover/machine.h"
 
+#define RESP_LOGIN_MS 10000u
 #define RESP_SCRIPT_TIMEOUT_MS 500u
 #define RESP_SCRIPT_MEMORY (64u << 20)
 
 struct resp_options {
   const char *listen;        /* "host:port", port 0: any */
   int bound;                 /* a socket bound to it already (listener_bind), the server's from here on; 0: none */
+  struct tls_context *tls;   /* outlives the server; NULL: no TLS */
+  bool tls_required;
+  uint32_t login_ms;         /* for handshake and log-in; 0: RESP_LOGIN_MS */
+  const char *data;          /* where the local socket is made, borrowed for the server's life; NULL: nowhere */
   const char *cluster_name;  /* what SENTINEL calls this cluster; NULL: "dabbawal" */
   uint64_t max_staleness_ms; /* default bound of reads; 0 or UINT64_MAX: none (EVENTUAL) */
   uint32_t max_clients;      /* 0: 10000 */
