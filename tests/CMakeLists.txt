@@ -238,6 +238,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
+# An archive in a real S3 server: docs/s3.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # What relied on the first release: docs/upgrading.md.
 if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part names data program nodes)
