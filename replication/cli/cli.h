@@ -50,5 +50,6 @@ int cli_resume(int argc, char **argv);
 int cli_release(int argc, char **argv);
 int cli_audit(int argc, char **argv);
 int cli_certs(int argc, char **argv);
+int cli_user(int argc, char **argv);
 
 #endif

@@ -39,6 +39,8 @@ const struct option option_table[] = {
   {"cluster-name", "cluster", OPTION_TEXT, BOTH, 0, "NAME", "of this cluster, at the coordinator and for SENTINEL [dabbawal]", NULL, FIELD(cluster_name), 0, 63, NULL},
   {"max-staleness", NULL, OPTION_TIME, BOTH, 0, "MS", "default bound of reads here, and of /readyz; 0: none", NULL, FIELD(max_staleness_ms), 0, 365 * DAY_MS, NULL},
   {"max-clients", NULL, OPTION_NUMBER, BOTH, 0, "N", "Redis clients at once", NULL, FIELD(max_clients), 1, 1000000, NULL},
+  {"login-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "a Redis client has so long for handshake and log-in", NULL, FIELD(login_ms), 100, 600000, NULL},
+  {"open-metrics", NULL, OPTION_FLAG, BOTH, 0, NULL, "/metrics needs no log-in", NULL, FIELD(open_metrics), 0, 1, NULL},
   {"client-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "what commands and replies of all Redis clients may hold together; 0: a quarter of the memory that the process may use, at least 192MiB", NULL, FIELD(client_memory), 0, SIZE_MAX_BYTES, NULL},
   {"script-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "a Lua script is stopped after this; all writers wait while one runs", NULL, FIELD(script_timeout_ms), 10, 60000, NULL},
   {"script-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "a Lua script that needs more is stopped", NULL, FIELD(script_memory), 1u << 20, 256u << 20, NULL},

@@ -7,7 +7,7 @@
 
 char archive_dir[256], archive_url[300];
 struct bucket *bucket;
-struct hash128 cluster;
+struct hash128 cluster_id;
 static struct wal_pos archived;
 
 void backup_fixture_start(void) {
@@ -18,8 +18,8 @@ void backup_fixture_start(void) {
   config.threads = false;
   open_engine();
   engine_identity(e, &id);
-  cluster = id.cluster_id;
-  archived = wal_genesis(&cluster);
+  cluster_id = id.cluster_id;
+  archived = wal_genesis(&cluster_id);
   snprintf(archive_dir, sizeof archive_dir, "%s/archive", root);
   snprintf(archive_url, sizeof archive_url, "file://%s", archive_dir);
   OK(bucket_open(env_posix(), archive_url, &bucket));
@@ -62,7 +62,7 @@ struct object_header archive_log(bool lose) {
   struct object_builder object = {0};
   struct wal_cursor *cursor;
   struct wal_block *b;
-  OK(object_begin(&object, &cluster, &archived));
+  OK(object_begin(&object, &cluster_id, &archived));
   OK(wal_cursor_open(engine_wal(e), &archived, &cursor));
   while (wal_cursor_next_committed(cursor, at(e).applied.lsn, &b) == DW_OK) {
     OK(object_add(&object, &b->h, b->bytes));
