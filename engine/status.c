@@ -101,8 +101,8 @@ dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
 uint64_t engine_commit_age_ns(dw_engine *e, dw_lsn applied) {
   uint64_t age = 0, now = engine_now_ns(e);
   pthread_mutex_lock(&e->mu);
-  /* The first sample that shows a commit above `applied` is at most one sample period too late. From the newest one back:
-   * those that are higher than what came later are of a history that this node has given up. */
+  /* The first sample that shows a commit above `applied` is at most one sample period too late. From the newest one
+   * back: those that are higher than what came later are of a history that this node has given up. */
   dw_lsn later = e->gate.commit;
   for (unsigned i = LAG_SAMPLES; i-- > 0;) {
     const struct lag_sample *s = &e->lag[(e->next_lag + i) % LAG_SAMPLES];
