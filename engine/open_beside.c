@@ -73,6 +73,9 @@ int open_beside_end(struct open_beside *b, bool there, int rc) {
   e->log_named = b->log_named;
   if (b->node.own_epoch) e->node.own_epoch = b->node.own_epoch; /* perhaps it stands there all the same */
   if (b->noted) e->noted_epoch = b->node.own_epoch;
+  /* A promise that stands in NODE is confirmed to whoever asks again, and the process that wrote it may have died
+   * before its sync. */
+  if (rc == DW_OK && e->node.promised_epoch > e->node.own_epoch) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc || b->has_log || b->named) return rc;
   /* One that somebody else made in a place that we may not open is theirs to sync. */
   rc = env_sync_parent(e->env, e->name);
