@@ -24,6 +24,7 @@ int change_role_begin(struct node *n, struct role_request *r) {
   bool busy = n->asked != NULL;
   if (!busy) {
     r->done = false;
+    r->asked_ns = node_now(n);
     pthread_cond_init(&r->cond, NULL);
     n->asked = r;
   }
@@ -278,7 +279,7 @@ static void take_request(struct node *n, uint64_t now_ns) {
     change_role_answer(n, DW_CLOSED, "the engine is closing");
   } else if (r->promote) {
     c->step = ROLE_PROMOTING;
-    promote_start(n, &r->opt, now_ns);
+    promote_start(n, r, now_ns);
   } else {
     c->rejoin = r->rejoin;
     bool as_before = r->rejoin && !r->primary[0] && n->role == DW_FOLLOWER;

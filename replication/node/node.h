@@ -157,6 +157,7 @@ struct role_request {
   bool rejoin;  /* follow: what is applied gives way */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* follow: "": nobody */
+  uint64_t asked_ns;
   bool done;
   int rc;
   char why[400];
@@ -374,7 +375,7 @@ void change_role_resume(struct node *);                           /* follows n->
 void change_role_answer(struct node *, int rc, const char *why);  /* the request is done */
 
 /* promote.c: loop thread */
-void promote_start(struct node *, const dw_promote_options *, uint64_t now_ns);
+void promote_start(struct node *, const struct role_request *, uint64_t now_ns);
 uint64_t promote_pump(struct node *, uint64_t now_ns);      /* when the next one is due */
 void promote_begun(struct node *, int rc, const char *why); /* the engine's answer */
 /* Another candidate is about to be promised `epoch`: ours gives up. False: it is too late, its epoch is being begun. */

@@ -133,7 +133,8 @@ static void failed(struct node *n, int code, const char *why) {
   finish(n);
 }
 
-void promote_start(struct node *n, const dw_promote_options *opt, uint64_t now_ns) {
+void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns) {
+  const dw_promote_options *opt = &r->opt;
   char why[300];
   struct node_settings all; /* a primary with fewer acks than we ask for may have acknowledged what we lack */
   members_careful(n, &all);
@@ -146,6 +147,9 @@ void promote_start(struct node *n, const dw_promote_options *opt, uint64_t now_n
                                  .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
   struct candidate *c = NULL;
   int rc = check_start(n, opt, cfg.mode);
+  /* The lease that it was asked for under may be another's by now. */
+  if (rc == DW_OK && opt->min_term && now_ns > r->asked_ns + cfg.timeout_ns)
+    rc = dw_fail(DW_TIMEOUT, "its time was over before it could begin: nothing has changed");
   if (rc == DW_OK) rc = n->env->ops->random(n->env, &cfg.draw, sizeof cfg.draw);
   if (rc == DW_OK && !(c = calloc(1, sizeof *c))) rc = dw_fail_nomem(sizeof *c);
   if (rc) {
