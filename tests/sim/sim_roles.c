@@ -204,9 +204,16 @@ void roles_wiped(struct world *w, struct sim_node *n) {
     n->upstream = (n->idx + 1) % (int)w->plan.nodes;
 }
 
+/* Something that no power cut takes. */
+static bool has_synced(const struct sim_node *n) {
+  for (const struct rec *r = n->tail; r && r->epoch; r = r->parent)
+    if (r->durable & (1u << n->idx)) return true;
+  return false;
+}
+
 bool roles_may_wipe(const struct world *w, const struct sim_node *n) {
   for (unsigned i = 0; i < w->plan.named; i++)
-    if (&w->node[i] != n && has_data(&w->node[i])) return true;
+    if (&w->node[i] != n && has_synced(&w->node[i])) return true;
   return false;
 }
 
