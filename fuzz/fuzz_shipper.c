@@ -283,6 +283,7 @@ static void drive(struct talk *t) {
       shipper_probe_answer(t->ship, &a.probe, t->commit, &(struct msg_clock){1, t->now, t->now}, t->now);
       break;
     case SHIP_FORMATS: CHECK(shipper_hello(t->ship)->formats.reads); break;
+    case SHIP_ANCHORS: CHECK(a.anchors.count && a.anchors.count <= ANCHORS_MAX); break;
     case SHIP_MARKS: marks(t, &a.marks); break;
     case SHIP_STATE: quorum_state(&t->quorum, t, shipper_state(t->ship), t->now); break;
     case SHIP_DROP_CHECKPOINT: {

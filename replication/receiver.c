@@ -371,6 +371,14 @@ void receiver_formats(struct receiver *r, const struct msg_formats *formats, uin
   recv_advance(r);
 }
 
+void receiver_anchors(struct receiver *r, const uint8_t *anchors, uint32_t count, uint64_t now_ns) {
+  const struct msg_heartbeat m = {.formats = r->cfg.formats, .anchor_count = count, .anchors = anchors};
+  struct buf b = {0};
+  recv_clock(r, now_ns);
+  if (r->phase == RP_STREAMING && r->me.version >= MSG_VERSION_GROWS && r->out.bytes < RECV_ACK_ROOM)
+    recv_push(r, msg_put_heartbeat(&b, &r->me, &m), &b);
+}
+
 void receiver_wall(struct receiver *r, uint64_t wall_ns, uint64_t now_ns) {
   r->wall_ns = wall_ns;
   r->wall_at_ns = now_ns;

@@ -108,6 +108,7 @@ void shipper_destroy(struct shipper *s) {
   frame_reader_free(&s->in);
   outq_free(&s->out);
   ckpt_sender_free(&s->ckpt);
+  buf_free(&s->anchors);
   news_out_free(&s->news);
   wal_packer_free(s->packer);
   free(s);
@@ -268,6 +269,12 @@ static bool next_news(struct shipper *s, struct ship_action *a) {
   if (s->formats_changed) {
     s->formats_changed = false;
     *a = (struct ship_action){.type = SHIP_FORMATS};
+    return true;
+  }
+  if (s->anchors.len) {
+    *a = (struct ship_action){.type = SHIP_ANCHORS,
+                              .anchors = {s->anchors.data, (uint32_t)s->anchors.len / ANCHOR_BYTES}};
+    s->anchors.len = 0;
     return true;
   }
   if (s->marks_changed) {

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/node/anchors.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
 
@@ -473,6 +474,9 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
   case SHIP_READ_CHUNK: bootstrap_read(p, a); break;
   case SHIP_DROP_CHECKPOINT: bootstrap_installed(p); break;
   case SHIP_PROBE: on_probe(p, &a->probe); break;
+  case SHIP_ANCHORS:
+    if (p->admitted && !p->guest) anchors_heard(p->n, a->anchors.encoded, a->anchors.count);
+    break;
   case SHIP_FORMATS: on_formats(p); break;
   case SHIP_MARKS: on_marks(p, &a->marks); break;
   case SHIP_STATE: on_state(p); break;

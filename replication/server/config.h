@@ -46,7 +46,7 @@ struct config {
   uint64_t client_memory; /* 0: a quarter of the process' */
   uint64_t audit_keep_bytes;
   uint32_t log_level; /* dw_log_level */
-  bool help, version, auto_rejoin, open_metrics;
+  bool help, version, auto_rejoin, open_metrics, insecure;
   struct buf warnings; /* lines of text, as errors below: what is taken, but perhaps not meant */
 };
 
