@@ -161,6 +161,12 @@ static int run_backup(struct run *r, dw_backup_result *out) {
   return rc;
 }
 
+int backup_begin_archive(struct bucket *bucket, const char *nodes_url) {
+  const size_t n = strlen(bucket->url);
+  const bool same = nodes_url && strncmp(nodes_url, bucket->url, n) == 0 && !nodes_url[n + strspn(nodes_url + n, "/")];
+  return same ? DW_OK : bucket_begin(bucket);
+}
+
 int backup_from(struct env *env, struct bucket *bucket, const struct backup_source *source,
                 const dw_backup_options *opt, dw_backup_result *out) {
   struct run r = {.env = env, .bucket = bucket, .source = source};
@@ -229,7 +235,7 @@ int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *give
   const unsigned call = engine_call_begin(e);
   rc = engine_refuse_read_only(e);
   if (rc == DW_OK) rc = bucket_open(engine_env(e), url, &bucket);
-  if (rc == DW_OK) rc = bucket_begin(bucket);
+  if (rc == DW_OK) rc = backup_begin_archive(bucket, engine_options(e)->archive);
   if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);
   bucket_close(bucket);
   engine_call_end(e, call);

@@ -27,6 +27,10 @@ struct backup_source {
   int (*goes_on)(void *ctx); /* DW_CLOSED: the node wants it to end. NULL: it never does */
 };
 
+/* Makes the place an archive, unless the node archives there itself (nodes_url, or NULL): an empty folder there is a disk
+ * that is not mounted. */
+int backup_begin_archive(struct bucket *, const char *nodes_url);
+
 /* Both block until it is done, and end with DW_CLOSED soon after bucket_cancel. Options and result as dw_backup's; NULL:
  * a base in any case, as fast as it goes, and nothing is told. */
 int backup_from(struct env *, struct bucket *, const struct backup_source *, const dw_backup_options *,

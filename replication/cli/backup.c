@@ -22,6 +22,7 @@ struct remote {
   const char *address;
   struct resp_client *client;
   struct hash128 cluster;
+  char url[BUCKET_URL_MAX + 1]; /* where it archives; "": nowhere */
   struct buf *answer;
   bool answered;
 };
@@ -62,13 +63,15 @@ static int ask(struct remote *r, const char *step, const char *argument, uint64_
 static int remote_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos) {
   struct remote *r = ctx;
   struct buf answer = {0};
+  const size_t url_at = sizeof cluster->b + WAL_POS_BYTES;
   int rc = ask(r, "WHERE", NULL, ANSWER_MS, NULL, NULL, &answer);
-  if (rc == DW_OK && answer.len < sizeof cluster->b + WAL_POS_BYTES)
+  if (rc == DW_OK && (answer.len <= url_at || !memchr(answer.data + url_at, 0, answer.len - url_at)))
     rc = dw_fail(DW_IO, "%s does not say where it stands", r->address);
   if (rc == DW_OK) {
     memcpy(cluster->b, answer.data, sizeof cluster->b);
     *pos = wal_pos_get(answer.data + sizeof cluster->b);
     r->cluster = *cluster;
+    snprintf(r->url, sizeof r->url, "%s", (const char *)answer.data + url_at);
   }
   buf_free(&answer);
   return rc;
@@ -112,7 +115,7 @@ static int back_up(struct archive_use *u, const char *address, const dw_backup_o
   dw_backup_result result;
   int rc = resp_client_open(address, ANSWER_MS, BASE_MAX_BYTES, take_answer, &r, &r.client);
   if (rc == DW_OK) rc = remote_where(&r, &r.cluster, &pos); /* before anything is made at the URL */
-  if (rc == DW_OK) rc = bucket_begin(u->bucket);
+  if (rc == DW_OK) rc = backup_begin_archive(u->bucket, r.url);
   if (rc == DW_OK) rc = backup_from(env_posix(), u->bucket, &source, opt, &result);
   if (rc == DW_OK && result.made) (void)ask(&r, "END", NULL, ANSWER_MS, NULL, NULL, &answer); /* or as it closes */
   resp_client_close(r.client);

@@ -133,7 +133,7 @@ START_TEST(a_killed_backup_leaves_no_base_but_a_whole_one_and_can_be_repeated) {
   open_engine(); /* its epoch's record says that they are committed: the victim opens as a follower */
   close_engine();
   for (; killed("backup", dir, steps); steps += STRIDE) {
-    OK(bases_list(bucket, &cluster, NULL, NULL, &bases));
+    OK(bases_list(bucket, &cluster_id, NULL, NULL, &bases));
     ck_assert_uint_eq(bases.unread, 0);
     for (size_t i = 0; i < bases.count; i++) OK(bases_check(bucket, &bases.all[i]));
     bases_free(&bases);

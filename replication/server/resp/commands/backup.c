@@ -3,9 +3,11 @@
  * `dabbawal backup` fetches a checkpoint through the port and puts it into the archive itself: no client names a path
  * or a URL to the node, and the node needs no right to the archive. A connection holds one checkpoint, until it ends.
  */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/archive/base_copy.h"
+#include "replication/archive/bucket.h"
 #include "replication/server/resp/internal.h"
 
 enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };
@@ -79,7 +81,9 @@ static enum handled start(struct conn *c, enum step step, uint32_t piece) {
 }
 
 static void reply_where(struct conn *c) {
-  uint8_t bytes[sizeof(struct hash128) + WAL_POS_BYTES];
+  char bytes[sizeof(struct hash128) + WAL_POS_BYTES + BUCKET_URL_MAX + 1];
+  const size_t url_at = sizeof(struct hash128) + WAL_POS_BYTES;
+  const char *url = engine_options(c->s->e)->archive;
   struct hash128 cluster;
   struct wal_pos pos;
   if (base_copy_where(c->s->e, &cluster, &pos)) {
@@ -87,8 +91,9 @@ static void reply_where(struct conn *c) {
     return;
   }
   memcpy(bytes, cluster.b, sizeof cluster.b);
-  wal_pos_put(bytes + sizeof cluster.b, &pos);
-  resp_bulk(&c->out, bytes, sizeof bytes);
+  wal_pos_put((uint8_t *)bytes + sizeof cluster.b, &pos);
+  snprintf(bytes + url_at, sizeof bytes - url_at, "%s", url ? url : "");
+  resp_bulk(&c->out, bytes, url_at + strlen(bytes + url_at) + 1);
 }
 
 static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {

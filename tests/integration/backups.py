@@ -1,0 +1,288 @@
+"""Three daemons that archive go through a random history of writes, failovers, crashes, outages of the archive and backups.
+Then a restore to each of 20 random points equals the model. Before that, the commands as an operator meets them.
+
+usage: backups.py SOURCE_DIR BUILD_DIR [SEED [EVENTS]]
+"""
+
+import datetime
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+
+SOURCE, BUILD = sys.argv[1:3]
+SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
+EVENTS = int(sys.argv[4]) if len(sys.argv) > 4 else 12
+sys.path.insert(0, f"{SOURCE}/tests/support")
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+
+def reply(stream):
+    line = stream.readline()
+    kind, rest = line[:1], line[1:-2].decode()
+    if kind in (b"", b"-"):
+        raise ConnectionError(rest)
+    if kind == b"*":
+        return [reply(stream) for _ in range(int(rest))]
+    return stream.read(int(rest) + 2)[:-2].decode() if kind == b"$" and rest != "-1" else rest
+
+
+def say(port, *commands):
+    with socket.create_connection((HOST, port), PATIENCE_S) as s, s.makefile("rb") as stream:
+        s.sendall("".join(f"{c}\r\n" for c in commands).encode())
+        return [reply(stream) for _ in commands]
+
+
+def status(port):
+    try:
+        return json.loads(say(port, "DW.STATUS")[0])
+    except OSError:
+        return {}
+
+
+def tool(*arguments, code=0):
+    done = subprocess.run([f"{BUILD}/dabbawal", *map(str, arguments)], capture_output=True, text=True, check=False)
+    assert code is None or done.returncode == code, (SEED, arguments, done.returncode, done.stdout, done.stderr)
+    return done.stdout + done.stderr
+
+
+def moment(ns):
+    """In India, for the zone to count."""
+    zone = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
+    return f"{datetime.datetime.fromtimestamp(ns // 10**9, zone):%Y-%m-%dT%H:%M:%S}.{ns % 10**9:09d}+05:30"
+
+
+def start_alone(p, data):
+    port, listen = free_ports(2)
+    node = p.run("alone", f"{BUILD}/dabbawal-primary", "--data", data, "--resp", port, "--listen", listen)
+    await_("a node by itself", lambda: status(port))
+    return node, port
+
+
+def contents(p, data):
+    node, port = start_alone(p, data)
+    keys = say(port, "KEYS *")[0]
+    found = dict(zip(keys, say(port, *(f"GET {k}" for k in keys))))
+    node.kill()
+    node.wait()
+    shutil.rmtree(data)
+    return found
+
+
+def commands(p):
+    url, data, back = f"file://{p.dir}/bases", f"{p.dir}/alone", f"{p.dir}/back"
+    _, port = start_alone(p, data)
+    say(port, "SET paid 100", "SET session me EX 1000")
+    slow = p.run("backup", f"{BUILD}/dabbawal", "backup", url, "--from", port, "--rate", 1)
+    await_("the backup's note", lambda: list(pathlib.Path(p.dir).glob("bases/*/unfinished/[0-9a-f]*")))
+    slow.kill()
+    await_("the node to drop the checkpoint", lambda: not os.listdir(f"{data}/checkpoints"))
+    assert "no base" in tool("restore", url, back, code=1)
+    assert "base of LSN 3" in tool("backup", url, "--from", port)
+    assert "no new base" in tool("backup", url, "--from", port)
+    assert not list(pathlib.Path(p.dir).glob("bases/*/unfinished/*"))
+    assert "Z for UTC" in tool("restore", url, back, "--to-time", "2026-12-19T14:05:00", code=2)
+    assert "would stop at LSN 3" in tool("restore", url, back, "--dry-run")
+    assert not os.path.exists(back)
+    assert "left as it is" in tool("restore", url, data, code=2)
+    assert tool("checksum", port).split()[2] in tool("archive", "drill", url, "--temp", p.dir, "--data", data)
+    assert not list(pathlib.Path(p.dir).glob("dabbawal-restore-*"))
+
+    assert "time stands" in tool("restore", url, back)
+    _, restored = start_alone(p, back)
+    before = say(restored, "PTTL session")
+    assert tool("checksum", restored) == tool("checksum", port)
+    assert say(restored, "PTTL session") == before
+    tool("go-on", restored)
+    assert int(say(restored, "PTTL session")[0]) < int(before[0])
+
+    say(port, "SET paid 200")
+    tool("backup", url, "--from", port)
+    assert "can't be had: between" in tool("backups", url)
+    assert "would be removed: 1 bases" in tool("backups", url, "--keep", "0d", "--dry-run")
+    assert tool("backups", url, "--keep", "0d").count("base of LSN") == 1
+    piece = max(pathlib.Path(p.dir).glob("bases/*/pieces/*/*"), key=lambda f: f.stat().st_size)
+    piece.write_bytes(b"x" + piece.read_bytes()[1:])
+    assert f"{piece.name} is damaged" in tool("archive", "drill", url, "--temp", p.dir, "--data", data, code=4)
+    drills = [line for line in pathlib.Path(f"{data}/audit.log").read_text().splitlines() if '"drill"' in line]
+    assert len(drills) == 2 and "passed in" in drills[0] and piece.name in drills[1], drills
+    tool("audit", "verify", f"{data}/audit.log")
+    tool("backup", url, "--from", restored)
+    assert tool("restore", url, "--dry-run", code=2).count("--cluster") == 2
+
+
+class Cluster:
+    def __init__(self, p, rng):
+        self.p, self.rng, self.url = p, rng, f"file://{p.dir}/mnt/archive"
+        self.listen, self.resp = (ports := free_ports(6))[:3], ports[3:]
+        self.nodes, self.primary, self.away = [None] * 3, 0, False
+        self.log = [{}]  # the data behind each LSN of the history that counts
+        self.points = []  # (option, value, LSN, epoch, data), of all histories
+        self.left_behind = []
+        os.mkdir(f"{p.dir}/mnt")
+        for i in range(3):
+            self.start(i)
+
+    def start(self, i):
+        role = ["primary"] if i == self.primary else ["follower", "--primary", self.listen[self.primary]]
+        self.nodes[i] = self.p.run(
+            f"n{i}", f"{BUILD}/dabbawal-{role[0]}", *role[1:], "--data", f"{self.p.dir}/n{i}", "--listen", self.listen[i],
+            "--resp", self.resp[i], "--peers", ",".join(map(str, self.listen)), "--auto-rejoin", "--durability", "os",
+            "--archive", self.url, "--archive-interval", "100ms")
+        await_(f"node {i}", lambda: status(self.resp[i]))
+
+    def kill(self, i):
+        self.nodes[i].kill()
+        self.nodes[i].wait()
+
+    def followers(self):
+        return [i for i in range(3) if i != self.primary]
+
+    def now(self):
+        """By the wall clock, unless the log is ahead of it, as after the promotion of a node that has taken a checkpoint."""
+        dump = tool("wal", "dump", f"{self.p.dir}/n{self.primary}", "--from", len(self.log) - 1)
+        shown = re.findall(r"^.* block LSN .* (\S+)Z origin", dump, re.M)[-1]
+        logged_ms = round(datetime.datetime.fromisoformat(shown + "+00:00").timestamp() * 1000)
+        return max(time.time_ns(), (logged_ms + 1) * 10**6)
+
+    def write(self):
+        """Pipelined, so that commits share blocks."""
+        writes, first = [], len(self.log)
+        for _ in range(self.rng.randint(2, 30)):
+            data, key, value = dict(self.log[-1]), f"k{self.rng.randrange(40)}", f"v{self.rng.getrandbits(32)}"
+            if key in data and self.rng.random() < 0.2:
+                writes.append(f"DEL {key}")
+                del data[key]
+            else:
+                writes.append(f"MSET {key} {value} last {value}")
+                data.update({key: value, "last": value})
+            self.log.append(data)
+        port = self.resp[self.primary]
+        time.sleep(0.005)  # into a later millisecond than the last point
+        assert int(say(port, *writes, "DW.LSN")[-1]) == len(self.log) - 1
+        self.epoch, lsn = int(status(port)["epoch"]), self.rng.randrange(first, len(self.log))
+        self.points.append(("--to-time", moment(self.now()), len(self.log) - 1, self.epoch, self.log[-1]))
+        self.points.append(("--to-lsn", lsn, lsn, self.epoch, self.log[lsn]))
+
+    def await_followers(self):
+        def has_all(i):
+            seen = status(self.resp[i])
+            return seen and int(seen["epoch"]) == self.epoch and int(seen["applied_lsn"]) == len(self.log) - 1
+        await_("the followers", lambda: all(has_all(i) for i in self.followers()))
+
+    def plan(self):
+        return tool("restore", self.url, "--dry-run", "--epoch", self.epoch, code=None)
+
+    def await_archive(self):
+        if self.away:
+            self.outage()
+        stop = f"would stop at LSN {len(self.log) - 1} of epoch {self.epoch},"
+        await_("the archive", lambda: time.sleep(0.1) or stop in self.plan())
+
+    def promote(self):
+        old, self.primary = self.primary, self.rng.choice(self.followers())
+        tool("promote", self.resp[self.primary])
+        return old
+
+    # ---- events ----
+
+    def crash(self):
+        i = self.rng.randrange(3)
+        self.kill(i)
+        self.start(i)
+
+    def failover(self):
+        self.await_followers()
+        self.kill(self.primary)
+        self.start(self.promote())
+
+    def fork(self):
+        """The primary archives commits that no follower gets."""
+        self.await_followers()
+        shared = len(self.log)
+        for i in self.followers():
+            self.kill(i)
+        self.write()
+        self.left_behind += self.points[-2:]
+        self.await_archive()
+        self.kill(self.primary)
+        for i in self.followers():
+            self.start(i)
+        old = self.promote()
+        del self.log[shared:]
+        self.write()
+        self.await_archive()
+        assert f"left behind: LSN {shared} to" in self.plan()
+        assert tool("restore", self.url, "--dry-run", "--to-lsn", shared, code=2).count("--epoch") == 3
+        self.start(old)
+
+    def outage(self):
+        os.rename(*(f"{self.p.dir}/{name}" for name in (("away", "mnt") if self.away else ("mnt", "away"))))
+        self.away = not self.away
+
+    def backup(self):
+        self.await_followers()
+        said = tool("backup", self.url, "--from", self.rng.choice(self.resp), "--max-replay", 0, "--keep", "1d",
+                    code=1 if self.away else 0)
+        assert self.away or "removed: 0 bases" in said, said
+
+
+def random_history(p):
+    rng = random.Random(SEED)
+    c = Cluster(p, rng)
+    kinds = [c.crash, c.failover, c.fork, c.outage, c.backup, c.backup]
+    events = [kinds[i % len(kinds)] for i in range(EVENTS)]
+    rng.shuffle(events)
+    c.write()
+    c.await_archive()
+    for event in events:
+        event()
+        c.write()
+    c.await_archive()
+    for i in range(3):
+        c.kill(i)
+
+    asked = 0
+    for option, value, lsn, epoch, data in c.left_behind[:2] + rng.sample(c.points, min(18, len(c.points))):
+        arguments = ["restore", c.url, f"{p.dir}/restored", option, value]
+        said = tool(*arguments, code=None)
+        asked += "histories fit" in said
+        if "histories fit" in said or (option, value, lsn, epoch, data) in c.left_behind:
+            said = tool(*arguments, "--epoch", epoch)
+        assert re.search(f"^stopped at LSN {lsn} of epoch {epoch},", said, re.M), (SEED, arguments, lsn, epoch, said)
+        assert contents(p, f"{p.dir}/restored") == data, (SEED, arguments)
+    print(f"seed {SEED}: {EVENTS} events; each restore equals the model, {asked} asked for the history")
+    assert "can't be had: between" not in tool("backups", c.url)
+
+    c.start(c.primary)
+    os.mkdir(f"{p.dir}/away")
+    os.rename(f"{p.dir}/mnt/archive", f"{p.dir}/away/archive")
+    tool("backup", c.url + "/", "--from", c.resp[c.primary], code=1)
+    assert not os.listdir(f"{p.dir}/mnt"), "a disk that is not mounted was made an archive"
+    c.kill(c.primary)
+    os.rename(f"{p.dir}/away/archive", f"{p.dir}/mnt/archive")
+
+    for base in pathlib.Path(p.dir).glob("mnt/archive/*/base"):
+        shutil.rmtree(base)
+    (log,) = pathlib.Path(p.dir).glob("mnt/archive/*/log")
+    (log / "notes.txt").write_text("somebody else's")
+    assert re.search(r"foreign: \S*notes.txt", c.plan())
+    firsts = list(log.glob(f"*/{1:020d}-*"))
+    for first in firsts:
+        first.write_bytes(first.read_bytes()[:-1] + b"?")
+    said = tool("restore", c.url, f"{p.dir}/restored", "--epoch", c.epoch, code=4)
+    assert firsts and all(first.name in said for first in firsts), said
+    daemon = subprocess.run([f"{BUILD}/dabbawal-primary", "--data", f"{p.dir}/restored", "--listen", str(c.listen[0])],
+                            capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert daemon.returncode and "restore-unfinished" in daemon.stderr, daemon.stderr
+
+
+for part in (commands, random_history):
+    with Processes("backups") as processes:
+        part(processes)
