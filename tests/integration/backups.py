@@ -68,7 +68,7 @@ def start_alone(p, data):
 def contents(p, data):
     node, port = start_alone(p, data)
     keys = say(port, "KEYS *")[0]
-    found = dict(zip(keys, say(port, *(f"GET {k}" for k in keys))))
+    found = dict(zip(keys, say(port, *(f"GET {k}" for k in keys)), strict=True))
     node.kill()
     node.wait()
     shutil.rmtree(data)
