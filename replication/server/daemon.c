@@ -52,7 +52,7 @@ struct daemon {
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
-  struct tls_context *tls; /* of the front ends; NULL: none */
+  struct tls_context *tls;     /* of the front ends; NULL: none */
   struct users *_Atomic users; /* NULL until the engine is open */
   char follow[FAILOVER_TEXT];
   int resp_bound; /* a socket that has --resp's port already; 0: none */
@@ -345,9 +345,14 @@ static void report_failover(void *arg, struct failover_report *r) {
 
 static int open_front_ends(struct daemon *d) {
   int rc = tls_context_of(&d->c.engine, NULL, NULL, &d->tls);
+  const bool tls_required = d->c.engine.tls != DW_TLS_OPTIONAL;
   if (rc == DW_OK && d->c.resp) {
     struct resp_options ro = {.listen = d->c.resp,
                               .bound = d->resp_bound,
+                              .tls = d->tls,
+                              .tls_required = tls_required,
+                              .login_ms = d->c.login_ms,
+                              .data = d->c.data,
                               .cluster_name = d->c.cluster_name,
                               .max_staleness_ms = d->c.max_staleness_ms,
                               .max_clients = d->c.max_clients,
@@ -364,8 +369,17 @@ static int open_front_ends(struct daemon *d) {
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
   if (rc == DW_OK && d->c.http) {
-    struct http_options ho = {
-        .listen = d->c.http, .collect = collect, .arg = d, .max_staleness_ms = d->c.max_staleness_ms};
+    struct http_options ho = {.listen = d->c.http,
+                              .collect = collect,
+                              .arg = d,
+                              .max_staleness_ms = d->c.max_staleness_ms,
+                              .tls = d->tls,
+                              .tls_required = tls_required,
+                              .users = d->users,
+                              .audit = d->audit,
+                              .open_metrics = d->c.open_metrics,
+                              .log = logger_engine,
+                              .log_arg = d->log};
     rc = http_server_start(&ho, &d->http);
   }
   if (rc == DW_OK) return EXIT_OK;
