@@ -232,6 +232,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
 endif()
 
+# Random histories of daemons that archive, restored to random points: docs/backups.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.backups PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
 # What a real Redis has stored, moved over: docs/from-redis.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
