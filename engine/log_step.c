@@ -92,8 +92,11 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   uint8_t small[1024], *memory = NULL, *payload = small;
   size_t bytes = 0, n = 0;
   const struct write_request *r = first;
-  for (uint32_t i = 0; i < commits; i++, r = r->next)
+  for (uint32_t i = 0; i < commits; i++, r = r->next) {
+    if (r->user && r->ext_bytes + WRITER_ITEM_BYTES > WAL_MAX_EXTENSION_BYTES) /* no reader would take the block */
+      return dw_fail(DW_INVALID, "nothing was logged: a commit's extension has no room for who wrote it");
     bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITER_ITEM_BYTES : 0);
+  }
   if (bytes > sizeof small) {
     if (!(memory = malloc(WAL_TAKE_BYTES(bytes)))) return dw_fail_nomem(bytes);
     large_pages(memory, bytes);

@@ -76,7 +76,8 @@ static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_
   struct address a = {0};
   (void)address_parse(c->address, &a);
   if (!a.host[strspn(a.host, "0.:")] && gethostname(a.host, sizeof a.host - 1) != 0) a.host[0] = 0;
-  snprintf(host, ADDRESS_HOST_BYTES, "%s", a.host[0] && !a.host[strspn(a.host, plain)] ? a.host : "HOST");
+  const bool fit = a.host[strspn(a.host, "0123456789")] && !a.host[strspn(a.host, plain)];
+  snprintf(host, ADDRESS_HOST_BYTES, "%s", fit ? a.host : "HOST");
 }
 
 void closed_refusal(const struct closed *c, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]) {

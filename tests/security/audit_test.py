@@ -52,7 +52,10 @@ def a_tail_that_was_cut_shows_also_after_the_node_has_gone_on(processes):
     as_user(last, "root", stdin="CONFIG RESETSTAT\n" * len(lines))
     anchored(last, primary, "resetstat", len(lines))
     assert "was replaced" in verify(last, f"--with={primary.resp}", code=4)
-    assert "sound" in verify(relay) and "not checked against" in verify(relay, "--with=127.0.0.1:1", code=1)
+    anchored(relay, primary, "started")
+    assert "no other node was asked" not in verify(relay)  # those that its daemon knows
+    last.stop()
+    assert "not checked against" in verify(relay, f"--with={last.resp}", code=1)
 
 
 def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
@@ -60,7 +63,7 @@ def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
     assert node.add_user("root")
     for i in range(8):
         as_user(node, "root", stdin="CONFIG RESETSTAT\n" * 7 + f"ACL SETUSER u{i}\n")
-        await_("the lines", lambda i=i: f"u{i}" in log_of(node).read_text() if log_of(node).exists() else False)
+        await_("the lines", lambda i=i: f"u{i}" in run("cat", log_of(node), code=None))
     node.stop()
     older = sorted(pathlib.Path("n").glob("audit.log.0*"))
     assert older[0].name != "audit.log.000001" and "it begins with file" in verify(node)

@@ -31,6 +31,20 @@ def a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new(processes):
     assert node.status()["security_warning"] == ""
 
 
+def certificates_without_users_serve_the_administrator_alone_at_followers_too(processes):
+    for words in "init", f"node p {HOST}", f"node f {HOST}", "client admin", "client bob":
+        run("dabbawal", "certs", *words.split())
+    primary = Node(processes, "p").start("--tls-dir=certs/node-p", beyond=ALL)
+    follower = Node(processes, "f", primary).start("--tls-dir=certs/node-f", beyond=ALL)
+    await_("the follower", lambda: follower.status()["primary_state"] == "streaming")
+    for node in primary, follower:
+        for who, served in (None, False), ("bob", False), ("admin", True):
+            shown = ["--cert", f"certs/client-{who}/tls.crt", "--key", f"certs/client-{who}/tls.key"] if who else []
+            assert ("NOAUTH" not in node.redis("--tls", "--cacert", "certs/ca.crt", *shown, "GET", "k")) == served
+            page = run("curl", "-s", "--cacert", "certs/ca.crt", *shown, f"https://{HOST}:{node.http}/status")
+            assert ("node_id" in page) == served, page
+
+
 def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
     primary = Node(processes, "p").start()
     assert primary.redis("SET", "k", "v") == "OK" and primary.status()["security_warning"] == ""
@@ -98,9 +112,9 @@ def the_coordinator_says_whether_an_empty_primary_begins_or_joins(processes):
 def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
     text = pathlib.Path(f"{SOURCE}/docs/security.md").read_text()
     listen, resp = free_ports(2)
-    for theirs, ours in ("db1.example.com", HOST), ("7400", str(listen)), ("6400", str(resp)):
-        text = text.replace(theirs, ours)
-    start, use = ([line for line in block.splitlines()] for block in re.findall("```sh\n(.*?)```", text, re.S)[:2])
+    ours = {"db1.example.com": HOST, "7400": str(listen), "6400": str(resp)}
+    text = re.sub("|".join(ours), lambda theirs: ours[theirs[0]], text)
+    start, use = (block.splitlines() for block in re.findall("```sh\n(.*?)```", text, re.S)[:2])
     assert len(start) == 3
     run("sh", "-ec", "\n".join(start[:2]))
     daemon = processes.run("n", "sh", "-c", f"exec {start[2]}")
@@ -112,6 +126,7 @@ def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
 
 
 run_tests(a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new,
+          certificates_without_users_serve_the_administrator_alone_at_followers_too,
           one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it,
           users_open_the_ports_of_clients_but_not_that_of_nodes,
           a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning,

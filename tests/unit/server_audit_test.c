@@ -6,6 +6,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "engine/batch_newer.h"
+#include "engine/engine.h"
+#include "replication/server/audit_anchors.h"
 #include "replication/server/audit_file.h"
 #include "replication/server/audit_read.h"
 #include "replication/server/audit_tally.h"
@@ -295,6 +298,58 @@ START_TEST(a_file_that_is_taken_away_or_emptied_is_followed_by_one_that_names_it
 }
 END_TEST
 
+/* As the first release has written it. */
+START_TEST(lines_without_sha256_are_taken_into_its_chain) {
+  struct audit_chain s[2];
+  for (int i = 0; i < 2; i++) {
+    char hex[33];
+    text_n = (size_t)sprintf(text, "{\"seq\":1,\"event\":\"%s\",\"prev\":\"%032d\"", i ? "kept" : "back", 0);
+    const struct hash128 hash = hash128(text, text_n);
+    hash128_hex(&hash, hex);
+    text_n += (size_t)sprintf(text + text_n, ",\"hash\":\"%s\"}\n", hex);
+    save();
+    ck_assert_int_eq(audit_verify(path, &s[i]), DW_OK);
+    write_lines(1);
+    struct audit_chain after;
+    ck_assert_int_eq(audit_verify(path, &after), DW_OK);
+    ck_assert_uint_eq(after.seq, 2);
+  }
+  ck_assert_mem_ne(s[0].sha, s[1].sha, sizeof s[0].sha);
+}
+END_TEST
+
+START_TEST(anchors_come_in_pages_and_of_one_node_alone) {
+  const unsigned each = 2 * ANCHOR_PAGE + 1;
+  uint8_t cursor[ANCHOR_CURSOR_BYTES] = {0};
+  struct buf rows = {0};
+  dw_engine *e;
+  dw_batch *b = dw_batch_create();
+  ck_assert_int_eq(dw_open(dir, NULL, &e), DW_OK);
+  ck_assert_int_eq(engine_upgrade(e, true, NULL), DW_OK);
+  for (unsigned i = 0; i < 3 * each; i++) {
+    uint8_t key[20] = {[7] = (uint8_t)(1 + i % 3), [8] = 0xff, [18] = (uint8_t)(i >> 8), [19] = (uint8_t)i};
+    uint8_t row[ANCHOR_ROW_BYTES] = {1};
+    anchor_encode(&(struct anchor){.node_id = key[7], .file = 1, .line = 1 + i / 3}, row + 8);
+    ck_assert_int_eq(batch_put_in(b, NS_AUDIT, key, sizeof key, row, sizeof row), DW_OK);
+  }
+  ck_assert_int_eq(dw_write(e, NULL, b, NULL), DW_OK);
+  for (int page = 0; page < 3; page++) {
+    bool more;
+    ck_assert_int_eq(anchor_rows(e, 2, cursor, &rows, &more), DW_OK);
+    ck_assert_int_eq(more, page < 2);
+  }
+  ck_assert_uint_eq(rows.len, (size_t)each * ANCHOR_ROW_BYTES);
+  for (size_t i = 0; i < each; i++) {
+    struct anchor a;
+    uint32_t hour;
+    ck_assert(anchor_row_decode(rows.data + i * ANCHOR_ROW_BYTES, &a, &hour) && a.node_id == 2 && a.line == i + 1);
+  }
+  buf_free(&rows);
+  dw_batch_destroy(b);
+  ck_assert_int_eq(dw_close(e), DW_OK);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("audit");
   TCase *t = tcase_create("log");
@@ -310,6 +365,8 @@ int main(void) {
   tcase_add_test(t, hostile_text_stays_text_and_fits_a_line);
   tcase_add_test(t, two_writers_keep_one_chain_from_file_to_file_and_the_oldest_go);
   tcase_add_loop_test(t, a_file_that_is_taken_away_or_emptied_is_followed_by_one_that_names_its_last_hash, 0, 2);
+  tcase_add_test(t, lines_without_sha256_are_taken_into_its_chain);
+  tcase_add_test(t, anchors_come_in_pages_and_of_one_node_alone);
   suite_add_tcase(s, t);
   return check_main(s);
 }
