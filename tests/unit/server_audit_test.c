@@ -65,6 +65,7 @@ static void load(void) {
   fclose(f);
 }
 static void save(void) {
+  unlink(path); /* a file that is truncated and written again is flushed */
   FILE *f = fopen(path, "w");
   fwrite(text, 1, text_n, f);
   fclose(f);
