@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "engine/identity.h"
+#include "replication/cli/access.h"
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
 #include "replication/node/repair_source.h"
@@ -65,6 +66,15 @@ static int open_source(const char *peers, struct block_source *out) {
   if (!list) return DW_INVALID;
   int rc = repair_source_create(env_posix(), (const char *const[]){list}, 1, PEER_TIMEOUT_MS, out);
   free(list);
+  if (rc) return rc;
+  const struct tls_settings tls = cli_access_tls();
+  const dw_options opt = {.tls_dir = tls.dir,
+                          .tls_cert = tls.cert,
+                          .tls_key = tls.key,
+                          .tls_ca = tls.ca,
+                          .tls_crl = tls.crl,
+                          .tls_nodes = tls.nodes};
+  if ((rc = repair_source_secure(out, &opt))) repair_source_free(out);
   return rc;
 }
 

@@ -16,11 +16,12 @@
 
 #define READ_BLOCKS 512u
 #define OUT_IOVECS 256
-#define PACK_FREELY 4u                /* with so many connections each may pack all it sends */
-#define PACK_BYTES_PER_S (128u << 20) /* of blocks, for all connections together, when there are more */
-#define PACK_STEPS 15                 /* what a read with a pack counts for among NODE_STEPS: some 2 ms a turn */
-#define SHIP_PEERS 2u                 /* to more the loop sends while the writer syncs */
-#define STRANGER_LINES 10u            /* a second */
+#define PACK_FREELY 4u                      /* with so many connections each may pack all it sends */
+#define PACK_BYTES_PER_S (128u << 20)       /* of blocks, for all connections together, when there are more */
+#define PACK_STEPS 15                       /* what a read with a pack counts for among NODE_STEPS: some 2 ms a turn */
+#define SHIP_PEERS 2u                       /* to more the loop sends while the writer syncs */
+#define MAX_GUESTS (NODE_MAX_FOLLOWERS / 2) /* they keep no node out */
+#define STRANGER_LINES 10u                  /* a second */
 
 /* ---- connections ----------------------------------------------------------------------------- */
 
@@ -347,9 +348,9 @@ static int locate_start(struct peer *p, const struct msg_hello *hello) {
   return rc;
 }
 
-static unsigned admitted(const struct node *n) {
+static unsigned admitted(const struct node *n, bool guests_only) {
   unsigned count = 0;
-  for (const struct peer *p = n->peers; p; p = p->next) count += p->conn && p->admitted;
+  for (const struct peer *p = n->peers; p; p = p->next) count += p->conn && p->admitted && (p->guest || !guests_only);
   return count;
 }
 
@@ -360,8 +361,10 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
   int rc = DW_OK;
   if (n->serve_blocked)
     rc = dw_fail(DW_STALE, "this node's log is being replaced");
-  else if (!p->admitted && admitted(n) >= NODE_MAX_FOLLOWERS)
+  else if (!p->admitted && admitted(n, false) >= NODE_MAX_FOLLOWERS)
     rc = dw_fail(DW_NO_SPACE, "%u followers are connected already", NODE_MAX_FOLLOWERS);
+  else if (!p->admitted && p->guest && admitted(n, true) >= MAX_GUESTS)
+    rc = dw_fail(DW_NO_SPACE, "%u followers with a client's certificate are connected already", MAX_GUESTS);
   else if (hello->at.lsn < n->crowded)
     rc = dw_fail(DW_NO_SPACE, "the disk is full, and the log behind LSN %llu is about to go: try again in a moment",
                  (unsigned long long)hello->at.lsn);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "tests/failover/failover.h"
+#include "tests/support/certs.h"
 #include "tests/support/etcd_proc.h"
 #include "tests/support/netns.h"
 #include "tests/support/ports.h"
@@ -189,6 +190,30 @@ static void configure(int i) {
   daemon_add_flag(d, "--max-failovers-per-hour=0");
 }
 
+static void certify(void) {
+  struct test_authority *authority = certs_authority("demo", NULL);
+  for (int i = 0; i < NODES; i++) {
+    char name[16], hosts[64], path[600];
+    snprintf(name, sizeof name, "n%d", i + 1);
+    snprintf(hosts, sizeof hosts, "IP:%s", node[i].host ? node[i].host : "127.0.0.1");
+    snprintf(path, sizeof path, "%s/certs%d", dir, i + 1);
+    certs_issue(authority, &(struct test_cert){.name = name, .kind = CERT_NODE, .names = hosts}, path);
+    daemon_add_flag(&node[i], "--tls-dir=%s", path);
+    daemon_add_flag(&node[i], "--tls=optional");
+  }
+  certs_free(authority);
+}
+
+/* An id is bound only on a link with TLS. */
+static bool all_have_bound_ids(void) {
+  char path[600];
+  for (int i = 0; i < NODES; i++) {
+    snprintf(path, sizeof path, "%s/BOUND", node[i].data);
+    if (access(path, F_OK) != 0) return false;
+  }
+  return true;
+}
+
 void cluster_start(void) {
   if (settings.namespaces) {
     etcd.netns = net_add(ETCD_HOST);
@@ -196,12 +221,14 @@ void cluster_start(void) {
   }
   etcd_start(&etcd, dir);
   for (int i = 0; i < NODES; i++) place(i);
+  if (settings.tls) certify();
   for (int i = 0; i < NODES; i++) {
     configure(i);
     daemon_start(&node[i]);
   }
   AWAIT("a first primary", leader() >= 0);
   AWAIT("followers", all_follow(leader()));
+  if (settings.tls) AWAIT("links with TLS", all_have_bound_ids());
 }
 
 int cluster_stop(void) {

@@ -2,7 +2,7 @@
  * clients whose history of reads and writes is judged in the end.
  *
  *   dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits FIRST50,FIRSTMAX,PAUSE99]
- *               [--loopback] [--leave] [--hang libdwhang.so]
+ *               [--loopback] [--leave] [--hang libdwhang.so] [--tls]
  *
  * Most rounds hurt the primary - kill: kill -9; stop: SIGSTOP until somebody else has taken over; hang (with --hang):
  * no sync returns until then; partition.c has a table of who is cut from whom -, wait for the first write that is
@@ -15,7 +15,8 @@
  *
  * --limits: fail if of the kills the median or the longest time to the first write, or of the planned changes the 99th
  * percentile of the pause, is more, in ms, without what the disk made it wait in that round (disk.c). --loopback: no
- * namespaces, though they could be had. --leave: the directory stays also if all is well.
+ * namespaces, though they could be had. --leave: the directory stays also if all is well. --tls: between nodes;
+ * it is optional there, so that the clients are the same in both runs.
  *
  * All in network namespaces of its own (netns.h), in a temporary directory; every process is ended by its id.
  */
@@ -195,6 +196,7 @@ static bool take_options(int argc, char **argv) {
     const char *value = i + 1 < argc ? argv[i + 1] : "";
     bool *flag = strcmp(argv[i], "--keep") == 0       ? &settings.keep
                  : strcmp(argv[i], "--loopback") == 0 ? &loopback
+                 : strcmp(argv[i], "--tls") == 0      ? &settings.tls
                  : strcmp(argv[i], "--leave") == 0    ? &leave
                                                       : NULL;
     if (flag) {
@@ -221,7 +223,7 @@ int main(int argc, char **argv) {
   if (!take_options(argc, argv)) {
     fprintf(stderr,
             "usage: dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits P50,MAX,PAUSE99] "
-            "[--loopback] [--leave] [--hang libdwhang.so]\n"
+            "[--loopback] [--leave] [--hang libdwhang.so] [--tls]\n"
             "KIND: kill, slow (likewise, while etcd is), stop, hang (with --hang), switchover, retire, lose, pause, or "
             "a partition: cut, isolate, unplug, "
             "deaf, mute, nopeers, "

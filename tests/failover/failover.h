@@ -26,6 +26,7 @@
 struct settings {
   int acks;
   bool keep;         /* --on-coordinator-loss=keep */
+  bool tls;          /* between nodes */
   unsigned lease_ms;
   const char *hang;  /* libdwhang.so, for the rounds of that name; NULL: there are none */
   bool namespaces;   /* else all on loopback, etcd behind proxies */

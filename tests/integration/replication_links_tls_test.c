@@ -1,12 +1,15 @@
 /* TLS between real nodes in one process: who is let in, who is not, and that all that nodes do for each other works
  * sealed. */
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "replication/audit.h"
 #include "replication/node/link.h"
+#include "replication/node/listener.h"
+#include "replication/node/repair_source.h"
 #include "replication/node/tls.h"
 #include "replication/node/trust.h"
 #include "tests/support/await.h"
@@ -97,9 +100,45 @@ START_TEST(three_nodes_stream_promise_and_change_their_primary) {
 }
 END_TEST
 
-START_TEST(a_follower_that_reads_nothing_holds_its_backlog_in_the_log) {
+START_TEST(a_new_primary_is_followed_by_the_name_that_its_certificate_has) {
+  cluster_of_three(&c);
+  for (int i = 0; i < 3; i++) {
+    struct cluster_node *n = &c.node[i];
+    const char name[] = {(char)('a' + i), 0};
+    char peers[sizeof n->peers];
+    certify_by(ours, n, (struct test_cert){.name = name, .kind = CERT_NODE, .names = "DNS:localhost"});
+    snprintf(peers, sizeof peers, "localhost%s,localhost%s", strchr(c.node[(i + 1) % 3].listen, ':'),
+             strchr(c.node[(i + 2) % 3].listen, ':'));
+    memcpy(n->peers, peers, sizeof peers);
+    if (i)
+      snprintf(peers, sizeof peers, "localhost%s", strchr(first->listen, ':')),
+          memcpy(n->primary, peers, sizeof n->primary);
+  }
+  cluster_open_three(&c);
+  const dw_lsn lsn = node_put(first, "k", "v");
+  await_applied(second, lsn), await_applied(third, lsn);
+  AWAIT("it knows its peers", dw_failover_ready(third->e, NULL, 0) == 1);
+  node_close(first);
+  ck_assert_msg(dw_promote(second->e, NULL) == DW_OK, "%s", dw_last_error());
+  await_streaming(second, 1);
+  ck_assert(!node_logged(third, "is for another name"));
+}
+END_TEST
+
+/* Writers send for themselves while the loop sleeps, until the socket takes only a part of what one has sealed. */
+static void write_until_the_socket_is_full(void) {
+  static char value[30000];
+  for (uint32_t i = 0; i < 300; i++) {
+    for (size_t k = 0; k < sizeof value; k++) value[k] = (char)(k * i);
+    ck_assert_int_eq(dw_put(first->e, &(dw_write_options){.mode = DW_SYNC, .timeout_ms = 2}, &i, sizeof i, value,
+                            sizeof value, NULL),
+                     DW_TIMEOUT);
+  }
+}
+
+START_TEST(what_a_full_socket_leaves_of_a_piece_follows_later) {
   certify(first), certify(second);
-  first->opt.zstd_level = 0, first->opt.durability = DW_DURABILITY_OS;
+  first->opt.zstd_level = 0, first->opt.ack_timeout_ms = AWAIT_MS;
   first->opt.peer_timeout_ms = second->opt.peer_timeout_ms = AWAIT_MS;
   node_open(first);
   struct proxy *p = proxy_start(first->port);
@@ -107,11 +146,12 @@ START_TEST(a_follower_that_reads_nothing_holds_its_backlog_in_the_log) {
   node_open(second);
   await_streaming(first, 1);
   proxy_mode(p, PROXY_STALL_DOWN);
-  node_fill(first, 0, 1, 24u << 20); /* one frame, and more than sockets hold */
-  node_fill(first, 1, 20, 1000);
-  AWAIT("what the socket has not taken counts as lag", status_of(first)->followers[0].lag_lsns >= 21);
-  ck_assert_uint_lt(status_of(first)->followers[0].sent_bytes, 20u << 20);
+  if (_i)
+    write_until_the_socket_is_full();
+  else
+    node_fill(first, 0, 1, 12u << 20); /* one frame, and more than sockets hold */
   proxy_mode(p, PROXY_PASS);
+  node_put(first, "last", "one");
   await_same(first, second);
   assert_equal_data(first, second);
   ck_assert(!node_logged(second, "disconnected"));
@@ -217,6 +257,50 @@ START_TEST(tls_to_a_plain_port_is_named_at_both_ends) {
   await_log(first, "it speaks TLS, and this node has no certificates");
   await_log(second, "127.0.0.1 does not speak TLS on this port");
   assert_nothing_was_served();
+}
+END_TEST
+
+static void *fetch_once(void *source) {
+  const struct block_source *s = source;
+  struct wal_block **blocks;
+  size_t n;
+  (void)s->fetch(s->ctx, 0, &(struct block_ask){.node_id = 2, .upto = 1}, NULL, &blocks, &n);
+  return NULL;
+}
+
+static uint8_t first_byte_of_the_next(int listener) {
+  uint8_t byte = 0;
+  const int fd = accept(listener, NULL, NULL);
+  ck_assert_int_eq(read(fd, &byte, 1), 1);
+  close(fd);
+  return byte;
+}
+
+/* Releases that know no TLS hang up without a word. */
+START_TEST(only_optional_tls_dials_an_older_release_again_without) {
+  enum { REQUIRED, OPTIONAL, REPAIR };
+  struct block_source source;
+  pthread_t repair;
+  uint16_t port;
+  int listener;
+  ck_assert_int_eq(listener_bind("127.0.0.1:0", &listener, &port), DW_OK);
+  ck_assert(listen(listener, 4) == 0 && fcntl(listener, F_SETFL, 0) == 0);
+  certify(second);
+  second->opt.tls = _i == REQUIRED ? DW_TLS_REQUIRED : DW_TLS_OPTIONAL;
+  second->opt.peer_timeout_ms = AWAIT_MS;
+  node_follow_port(second, port);
+  if (_i == REPAIR) {
+    ck_assert_int_eq(repair_source_create(env_posix(), (const char *const[]){second->primary}, 1, AWAIT_MS, &source),
+                     DW_OK);
+    ck_assert_int_eq(repair_source_secure(&source, &second->opt), DW_OK);
+    ck_assert_int_eq(pthread_create(&repair, NULL, fetch_once, &source), 0);
+  } else {
+    node_open(second);
+  }
+  ck_assert_int_eq(first_byte_of_the_next(listener), 0x16);
+  ck_assert_int_eq(first_byte_of_the_next(listener), _i == REQUIRED ? 0x16 : 'D');
+  if (_i == REPAIR) pthread_join(repair, NULL), repair_source_free(&source);
+  close(listener);
 }
 END_TEST
 
@@ -383,11 +467,13 @@ int main(void) {
   tcase_add_checked_fixture(t, set_up, tear_down);
   tcase_set_timeout(t, 180);
   tcase_add_test(t, three_nodes_stream_promise_and_change_their_primary);
-  tcase_add_test(t, a_follower_that_reads_nothing_holds_its_backlog_in_the_log);
+  tcase_add_test(t, a_new_primary_is_followed_by_the_name_that_its_certificate_has);
+  tcase_add_loop_test(t, what_a_full_socket_leaves_of_a_piece_follows_later, 0, 2);
   tcase_add_test(t, a_checkpoint_travels_sealed);
   tcase_add_loop_test(t, a_wrong_certificate_gets_a_sentence_and_nothing_else, 0, 2 * sizeof refused / sizeof *refused);
   tcase_add_test(t, plain_bytes_to_a_tls_port_fence_nobody);
   tcase_add_test(t, tls_to_a_plain_port_is_named_at_both_ends);
+  tcase_add_loop_test(t, only_optional_tls_dials_an_older_release_again_without, 0, 3);
   tcase_add_test(t, files_that_are_wrong_stop_the_opening);
   tcase_add_test(t, strangers_keep_no_node_out);
   tcase_add_test(t, a_stranger_has_so_much_time_and_no_more);
