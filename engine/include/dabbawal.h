@@ -766,6 +766,10 @@ typedef struct {
  * with what has arrived. result may be NULL. DW_INVALID (the URL; a follower that has no data yet), DW_READ_ONLY (opened for reading
  * only), DW_CLOSED, and DW_IO, DW_TIMEOUT, DW_NO_SPACE of the archive or of this node's disk. */
 DW_API int dw_backup(dw_engine *, const char *url, const dw_backup_options *, dw_backup_result *result);
+/* Both structs grow at their ends, as dw_options and dw_status do; a macro hands over their sizes. The plain name knows the fields up to
+ * `progress_arg` and `replay_ms`. */
+DW_API int dw_backup_sized(dw_engine *, const char *url, const dw_backup_options *, size_t options_size, dw_backup_result *result,
+                           size_t result_size);
 
 /* The time of a restored cluster that has deadlines or reservations stands at the restored moment: nothing ends. This lets it go on from
  * now, on all nodes and for good; where it does not stand it does no harm. It is a write at the primary, so lsn (may be NULL) and the
@@ -847,6 +851,8 @@ DW_API const char *dw_version(void);
 /* See dw_options_init_sized. */
 #define dw_options_init(options) dw_options_init_sized((options), sizeof(dw_options))
 #define dw_open(dir, options, engine) dw_open_sized((dir), (options), sizeof(dw_options), (engine))
+#define dw_backup(engine, url, options, result) \
+  dw_backup_sized((engine), (url), (options), sizeof(dw_backup_options), (result), sizeof(dw_backup_result))
 #define dw_status_get(engine, status) dw_status_get_sized((engine), (status), sizeof(dw_status))
 
 #ifdef __cplusplus

@@ -114,6 +114,15 @@ static const char help[] =
     "  release --coordinator etcd://HOST:PORT,... --cluster-name NAME\n"
     "      Lets another cluster have the name, once the nodes that had it are stopped or have another one.\n"
     "\n"
+    "  user add NODE NAME [RIGHTS] [--keys PATTERN] [--channels PATTERN] [--new-password-file FILE | --no-password]\n"
+    "  user grant|revoke NODE NAME RIGHTS [--keys PATTERN] [--channels PATTERN]\n"
+    "  user password NODE NAME [--keep] [--new-password-file FILE]\n"
+    "  user delete NODE NAME\n"
+    "  user list NODE\n"
+    "      From the first user on, an administrator, everybody has to log in. NODE: the primary's --resp port or data\n"
+    "      directory. RIGHTS: read,write,admin,monitor,replicate or all. A new password comes from the file,\n"
+    "      DABBAWAL_NEW_PASSWORD or the terminal; --keep: the old ones stay good. docs/users.md.\n"
+    "\n"
     "  certs init [--cluster-name NAME]\n"
     "  certs node NAME HOST...\n"
     "  certs client USER\n"
@@ -163,10 +172,11 @@ int main(int argc, char **argv) {
                   {"forget", cli_forget, true},      {"new-identity", cli_new_identity, true},
                   {"diverged", cli_diverged, false}, {"pause", cli_pause, true},
                   {"resume", cli_resume, true},      {"audit", cli_audit, false},
-                  {"certs", cli_certs, false},       {"release", cli_release, true},
-                  {"upgrade", cli_upgrade, false},   {"backup", cli_backup, true},
-                  {"backups", cli_backups, false},   {"restore", cli_restore, true},
-                  {"go-on", cli_go_on, true},        {"archive", cli_archive, false}};
+                  {"certs", cli_certs, false},       {"user", cli_user, true},
+                  {"release", cli_release, true},    {"upgrade", cli_upgrade, false},
+                  {"backup", cli_backup, true},      {"backups", cli_backups, false},
+                  {"restore", cli_restore, true},    {"go-on", cli_go_on, true},
+                  {"archive", cli_archive, false}};
   standard_fds_take(); /* for good */
   cli_access_install();
   if (argc < 2) {

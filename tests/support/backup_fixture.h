@@ -14,7 +14,7 @@
 
 extern char archive_dir[256], archive_url[300];
 extern struct bucket *bucket;
-extern struct hash128 cluster;
+extern struct hash128 cluster_id;
 
 void backup_fixture_start(void); /* opens the engine, without threads */
 void backup_fixture_end(void);

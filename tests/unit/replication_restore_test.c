@@ -20,7 +20,7 @@ static void note(void *arg, const char *sentence) {
 static void setup(void) {
   backup_fixture_start();
   snprintf(target, sizeof target, "%s/restored", root);
-  how = (struct restore_options){.cluster = cluster, .say = note};
+  how = (struct restore_options){.cluster = cluster_id, .say = note};
 }
 
 static int restore(int kind, uint64_t value) {
@@ -41,7 +41,7 @@ static void restores(int kind, uint64_t value, dw_lsn base, dw_lsn lsn) {
 static struct base base_at(dw_lsn lsn) {
   struct bases all;
   struct base b = {0};
-  OK(bases_list(bucket, &cluster, NULL, NULL, &all));
+  OK(bases_list(bucket, &cluster_id, NULL, NULL, &all));
   for (size_t i = 0; i < all.count; i++)
     if (all.all[i].pos.lsn == lsn) OK(bases_read(bucket, all.all[i].name.text, &b));
   bases_free(&all);
@@ -51,7 +51,7 @@ static struct base base_at(dw_lsn lsn) {
 
 static struct base_name first_piece(dw_lsn lsn) {
   struct base b = base_at(lsn);
-  const struct base_name name = base_piece_name(&cluster, &b.set, b.hashes);
+  const struct base_name name = base_piece_name(&cluster_id, &b.set, b.hashes);
   base_free(&b);
   return name;
 }
@@ -138,7 +138,7 @@ START_TEST(the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_o
   restores(HISTORY_TO_LSN, 3, 0, 3);
   dw_engine *restored = open_restored(DW_FOLLOWER, "127.0.0.1:1");
   engine_identity(restored, &id);
-  ck_assert(id.role == DW_PRIMARY && !hash128_eq(&id.cluster_id, &cluster));
+  ck_assert(id.role == DW_PRIMARY && !hash128_eq(&id.cluster_id, &cluster_id));
   OK(engine_close(restored));
   restored = open_restored(DW_PRIMARY, NULL);
   OK(dw_put_for(restored, NULL, "k", 1, "v", 1, 1000, NULL)); /* no unknown follower holds format 2 up */
@@ -151,7 +151,7 @@ START_TEST(the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_o
   restored = open_restored(DW_PRIMARY, "127.0.0.1:1");
   engine_identity(restored, &id);
   const struct wal_pos tail = at(restored).tail;
-  ck_assert(id.role == DW_FOLLOWER && hash128_eq(&id.cluster_id, &cluster) && hash128_eq(&tail.chain, &end.chain));
+  ck_assert(id.role == DW_FOLLOWER && hash128_eq(&id.cluster_id, &cluster_id) && hash128_eq(&tail.chain, &end.chain));
   OK(engine_close(restored));
 }
 END_TEST
@@ -231,7 +231,7 @@ END_TEST
 static bool due(uint64_t max_replay_ms) {
   struct backup_due d;
   const struct wal_pos node = at(e).applied;
-  OK(backup_due(bucket, &cluster, &node, max_replay_ms, &d));
+  OK(backup_due(bucket, &cluster_id, &node, max_replay_ms, &d));
   return d.due;
 }
 
@@ -261,6 +261,25 @@ START_TEST(a_slow_rate_holds_the_first_piece_back_and_shows_in_the_time_left) {
   write_block(1);
   ck_assert_int_eq(dw_backup(e, archive_url, &slow, NULL), DW_CLOSED);
   ck_assert(told);
+}
+END_TEST
+
+START_TEST(a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown) {
+  struct {
+    dw_backup_options known;
+    uint64_t newer;
+  } opt = {.newer = 1};
+  struct {
+    dw_backup_result known;
+    uint64_t newer;
+  } result = {.newer = 1};
+  ck_assert_int_eq(dw_backup_sized(e, archive_url, &opt.known, sizeof opt, NULL, 0), DW_UNSUPPORTED);
+  ck_assert_int_eq(dw_backup_sized(e, archive_url, &opt.known, 8, NULL, 0), DW_INVALID);
+  ck_assert_int_eq(dw_backup(NULL, archive_url, NULL, NULL), DW_INVALID);
+  ck_assert_int_eq((dw_backup)(e, "ftp://there", NULL, NULL), DW_INVALID);
+  opt.newer = 0;
+  OK(dw_backup_sized(e, archive_url, &opt.known, sizeof opt, &result.known, sizeof result));
+  ck_assert(result.known.made && !result.newer);
 }
 END_TEST
 
@@ -349,6 +368,7 @@ int main(void) {
   tcase_add_test(t, a_proof_finds_a_base_whose_records_are_not_those_that_were_noted);
   tcase_add_test(t, a_base_is_due_unless_the_archive_leads_to_the_node_quickly_enough);
   tcase_add_test(t, a_slow_rate_holds_the_first_piece_back_and_shows_in_the_time_left);
+  tcase_add_test(t, a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown);
   tcase_add_test(t, a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_pieces);
   tcase_add_test(t, time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_is_told_to_go_on);
   suite_add_tcase(s, t);
