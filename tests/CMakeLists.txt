@@ -227,7 +227,9 @@ endif()
 # TLS and log-ins, with real clients and a real etcd: docs/connecting.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.etcd_secure PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/secure_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)
+  set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
 endif()
 
 # What a real Redis has stored, moved over: docs/from-redis.md.
