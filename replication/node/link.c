@@ -51,10 +51,14 @@ void link_attach(struct node_link *l, const struct conn_events *ev, void *owner)
   l->owner = owner;
 }
 
-void link_close(struct node_link *l) {
-  if (!l) return;
+static void close_conn(struct node_link *l) {
   conn_close(l->conn);
   l->conn = NULL;
+}
+
+void link_close(struct node_link *l) {
+  if (!l) return;
+  close_conn(l);
   if (!l->n->trust) free(l);
 }
 
@@ -78,7 +82,7 @@ void link_end(struct node_link *l, const char *why) {
   l->ended = true;
   conn_read(l->conn, false);
   if (!l->ev)
-    link_close(l);
+    close_conn(l);
   else if (l->phase == LINK_MEETING)
     l->ev->connected(l->owner, why);
   else

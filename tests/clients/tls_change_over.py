@@ -26,6 +26,7 @@ class Test(Processes):
         ports = iter(free_ports(9))
         for n in self.nodes:
             n["listen"], n["resp"], n["http"] = next(ports), next(ports), next(ports)
+        self.leader = self.nodes[0]
         self.certs, self.acknowledged, self.writing = f"{self.dir}/certs", [], True
 
     def tool(self, *words, ok=True):
@@ -35,11 +36,11 @@ class Test(Processes):
 
     def start(self, n):
         others = [f"{HOST}:{m['listen']}" for m in self.nodes if m is not n]
-        program = ["dabbawal-primary"] if n["id"] == 1 else ["dabbawal-follower", f"--primary={others[0]}"]
+        program = ["dabbawal-primary"] if n["id"] == 1 else ["dabbawal-follower", f"--primary={HOST}:{self.leader['listen']}"]
         tls = [f"--tls={n['tls']}", f"--tls-dir={self.certs}/node-{n['name']}"] if n["tls"] else []
         n["process"] = self.run(f"n{n['id']}", f"{BUILD}/{program[0]}", *program[1:], f"--data={n['data']}", f"--node-id={n['id']}",
                                 f"--listen={HOST}:{n['listen']}", f"--resp={HOST}:{n['resp']}", f"--peers={','.join(others)}",
-                                "--mode=sync", "--acks=1", "--heartbeat=100", "--peer-timeout=1500", "--segment-bytes=64KiB",
+                                "--mode=sync", "--acks=1", "--heartbeat=100", "--segment-bytes=64KiB",
                                 f"--http={HOST}:{n['http']}", *tls)
 
     def stop(self, n):
@@ -87,10 +88,10 @@ class Test(Processes):
         def whole():
             return next((n for n in self.nodes if (s := self.status(n)).get("role") == "primary"
                          and [f["state"] for f in s["followers"] if f.get("counts", True)] == ["streaming"] * 2), None)
-        primary = await_("a primary with two followers", whole)
+        self.leader = await_("a primary with two followers", whole)
         before = len(self.acknowledged)
         await_("writes go on", lambda: not self.writing or len(self.acknowledged) > before + 5)
-        return primary
+        return self.leader
 
     def restart_all(self, tls):
         old = self.settled()
@@ -142,7 +143,6 @@ class Test(Processes):
         self.stop(n)
         shutil.rmtree(n["data"])
         n["name"] = "db4"
-        self.nodes.sort(key=lambda m: m is not primary)  # a new one follows the first
         self.start(n)
         await_("the id is not its own", lambda: self.on_record(primary, f"node id {n['id']} is bound to the certificate of"))
         self.stop(n)
