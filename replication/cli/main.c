@@ -46,6 +46,7 @@ static const char help[] =
     "  wal repair DIR --from HOST:PORT,...\n"
     "      Puts damaged blocks of a data directory that is not in use back from nodes with the same history.\n"
     "      Nodes do this by themselves: a follower from its primary, any node from --repair-from.\n"
+    "      With TLS: --tls-dir of a node, or of a user who may replicate; --tls-nodes as the nodes have it.\n"
     "\n"
     "  promote HOST:PORT [--force] [--max-lag MS] [--timeout MS]\n"
     "      Makes a follower (its --resp port) the primary, once enough nodes have promised to follow no older one, "
