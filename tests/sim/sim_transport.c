@@ -8,6 +8,7 @@
  * later times. A process that dies closes its sockets (the peer reads what was sent, then end or reset); a machine that
  * dies says nothing, and its peer finds out when it sends something to the new one, or by its own time-outs.
  */
+#include "replication/node/link_internal.h"
 #include "tests/sim/sim.h"
 
 #include <stdio.h>
@@ -489,7 +490,8 @@ struct tp_conn *transport_connect(struct transport *t, const char *address, cons
     l->pipe[s].limit = (size_t)rng_skewed(&w->r_net, 4096, 512 << 10);
   }
   struct tp_conn *c = &l->end[0];
-  if (owner == t->owner) rejoin_dialled(t->n, l->node[1]); /* to follow it; others ask and go */
+  const struct node_link *link = owner;
+  if (link->owner == t->owner) rejoin_dialled(t->n, l->node[1]); /* to follow it; others ask and go */
   conn_join(c, t);
   conn_attach(c, ev, owner);
   c->dialler = true;
