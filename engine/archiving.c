@@ -166,7 +166,7 @@ static void say_gap(dw_engine *e, dw_status *s) {
 }
 
 void archiving_status(dw_engine *e, dw_status *s) {
-  if (!e->opt.archive) return;
+  if (!e->opt.archive || e->read_only) return;
   const uint64_t wall_ns = e->env->ops->wall_ns(e->env);
   pthread_mutex_lock(&e->mu);
   const struct archiving *a = &e->archiving;

@@ -148,8 +148,10 @@ struct archiver_action archiver_next(struct archiver *a, const struct committed_
     a->gap_since_ns = 0;
   else if (fresh && !a->gap_since_ns)
     a->gap_since_ns = now_ns;
-  if (now_ns < a->not_before_ns) return wait;
   const bool is_due = due(a, log, now_ns);
+  if (is_due && a->others_busy && !a->hurry) a->not_before_ns = now_ns + a->config.interval_ns;
+  a->others_busy = false;
+  if (now_ns < a->not_before_ns) return wait;
   if (is_due && fresh) {
     if (may_put(a, log, &put, now_ns)) return put;
     a->archived.by_us = false;
@@ -188,7 +190,7 @@ int archiver_found(struct archiver *a, const struct object_header *h, uint64_t n
   a->puts = 0;
   a->others_ns = now_ns;
   a->gap_since_ns = 0;
-  if (h->bytes >= a->config.object_bytes / 2) a->not_before_ns = now_ns + a->config.interval_ns;
+  a->others_busy |= h->bytes >= a->config.object_bytes / 2;
   return DW_OK;
 }
 

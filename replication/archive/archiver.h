@@ -53,6 +53,7 @@ struct archiver {
   size_t waiting_count;
   struct wal_pos skipped; /* nothing before it can be archived from here; zeros: the log's beginning says that */
   struct archived archived;
+  bool others_busy;       /* the last look has found a large object of another node */
   bool hurry;             /* nothing waits for its time any more */
   bool fresh;             /* it has looked, or put, since it was last asked */
   uint64_t puts;          /* in a row */

@@ -113,6 +113,31 @@ START_TEST(an_object_is_closed_early_when_it_is_full_and_nothing_is_asked_at_res
 }
 END_TEST
 
+START_TEST(large_objects_of_an_archiver_that_has_gone_since_hold_nobody_back) {
+  node[2].gone = true;
+  bytes_per_commit = MIB;
+  run(20 + (unsigned)_i);
+  node[1].gone = true;
+  run(30);
+  ck_assert_uint_le(longest_wait, 8 * S);
+}
+END_TEST
+
+START_TEST(nobody_takes_over_from_a_node_that_works_off_a_backlog) {
+  run(1);
+  node[1].gone = node[2].gone = away = true;
+  run(100);
+  away = false;
+  for (int second = 0; second < 50; second++) {
+    newest = (struct object_header){.to = {newest.to.lsn + 6, 1, {{0}}}, .bytes = 16 * MIB};
+    run(1);
+    ck_assert_uint_eq(node[0].puts, 0);
+  }
+  run(11);
+  ck_assert_uint_ge(node[0].puts, 1);
+}
+END_TEST
+
 START_TEST(after_an_outage_a_node_that_has_all_comes_before_one_that_would_leave_a_gap) {
   run(20);
   away = true;
@@ -194,6 +219,8 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, a_follower_archives_and_whoever_goes_no_commit_waits_for_eight_seconds);
   tcase_add_test(t, an_object_is_closed_early_when_it_is_full_and_nothing_is_asked_at_rest);
+  tcase_add_loop_test(t, large_objects_of_an_archiver_that_has_gone_since_hold_nobody_back, 0, 16);
+  tcase_add_test(t, nobody_takes_over_from_a_node_that_works_off_a_backlog);
   tcase_add_test(t, after_an_outage_a_node_that_has_all_comes_before_one_that_would_leave_a_gap);
   tcase_add_test(t, the_log_is_kept_for_the_archive_up_to_its_bound_and_gives_way_to_a_full_disk);
   tcase_add_test(t, a_day_that_is_over_is_two_objects_and_an_index_that_stays);
