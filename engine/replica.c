@@ -236,10 +236,12 @@ int engine_adopt_cluster(dw_engine *e, const struct hash128 *cluster_id) {
     hash128_hex(cluster_id, theirs);
     return dw_fail(DW_DIVERGED, "foreign cluster: %s belongs to cluster %s, the primary to %s", e->dir, ours, theirs);
   }
+  int rc = host_may_join(e, cluster_id);
+  if (rc) return rc;
   pthread_mutex_lock(&e->node_mu);
   struct node_file node = e->node;
   node.cluster_id = *cluster_id;
-  int rc = role_save_node(e, &node);
+  rc = role_save_node(e, &node);
   pthread_mutex_unlock(&e->node_mu);
   if (rc) return rc;
   rc = adopt_log(e);
@@ -415,6 +417,7 @@ int engine_install(dw_engine *e, const struct hash128 *cluster_id, const struct 
   if (is_primary(e)) return dw_fail(DW_INVALID, "a primary does not install checkpoints");
   struct install in = {0};
   int rc = check_running(e);
+  if (rc == DW_OK) rc = host_may_join(e, cluster_id);
   if (rc == DW_OK) rc = parting_check_install(e, pos);
   if (rc == DW_OK) rc = install_names(e, &in, cluster_id);
   if (rc == DW_OK) rc = install_build(e, &in, pos);

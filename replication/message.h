@@ -23,6 +23,7 @@
 
 #include "dabbawal.h"
 #include "engine/node_settings.h"
+#include "replication/anchor.h"
 #include "replication/news.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
@@ -319,6 +320,8 @@ struct msg_probe_answer {
 struct msg_heartbeat {
   dw_lsn commit_lsn, tail_lsn;
   struct msg_formats formats; /* appended later: a follower's, when they have changed since it said HELLO */
+  uint32_t anchor_count;      /* appended later, behind formats: a follower's, and of those who follow it */
+  const uint8_t *anchors;
 };
 
 struct msg_news {

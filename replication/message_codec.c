@@ -349,14 +349,20 @@ int msg_get_probe_answer(const struct frame *f, struct msg_probe_answer *m) {
 }
 
 int msg_put_heartbeat(struct buf *b, const struct msg_sender *s, const struct msg_heartbeat *m) {
-  uint8_t p[16 + MSG_FORMATS_BYTES];
+  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES];
+  const size_t anchors = (size_t)m->anchor_count * ANCHOR_BYTES;
   put_u64(p, m->commit_lsn);
   put_u64(p + 8, m->tail_lsn);
   msg_formats_encode(&m->formats, p + 16);
-  return msg_put(b, s, MSG_HEARTBEAT, p, may_grow(s) && m->formats.reads ? sizeof p : 16);
+  put_u32(p + 20, m->anchor_count);
+  if (anchors) memcpy(p + 24, m->anchors, anchors);
+  return msg_put(b, s, MSG_HEARTBEAT, p, !may_grow(s) || !m->formats.reads ? 16 : anchors ? 24 + anchors : 20);
 }
 int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
   *m = (struct msg_heartbeat){.commit_lsn = get_u64(f->body), .tail_lsn = get_u64(f->body + 8)};
+  const uint32_t count = f->h.body_len < 24 ? 0 : get_u32(f->body + 20);
+  if (count && count <= ANCHORS_MAX && count * ANCHOR_BYTES <= f->h.body_len - 24)
+    m->anchor_count = count, m->anchors = f->body + 24;
   return get_formats(f, 16, &m->formats);
 }
 

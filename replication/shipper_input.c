@@ -168,6 +168,9 @@ static int on_heartbeat(struct shipper *s, const struct frame *f) {
   if (rc || !s->have_hello || !m.formats.reads) return rc;
   s->hello.formats = s->hello.member.formats = m.formats;
   s->formats_changed = true;
+  if (m.anchor_count) s->anchors.len = 0;
+  if (m.anchor_count)
+    (void)buf_append(&s->anchors, m.anchors, (size_t)m.anchor_count * ANCHOR_BYTES); /* they come again */
   return DW_OK;
 }
 

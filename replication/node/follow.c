@@ -126,6 +126,12 @@ void follow_stop(struct node *n) {
   f->relay_count = 0; /* unanswered: the staleness of those below grows, which is true */
 }
 
+void follow_anchors(struct node *n, const uint8_t *encoded, uint32_t count) {
+  receiver_anchors(n->follow->r, encoded, count, node_now(n));
+  n->follow->dirty = true;
+  transport_pump_again(n->t);
+}
+
 void follow_formats(struct node *n) {
   receiver_formats(n->follow->r, &n->members.self.formats, node_now(n));
   n->follow->dirty = true;

@@ -13,6 +13,7 @@
 #include "replication/archive/bucket.h"
 #include "replication/archive/service.h"
 #include "replication/node/node.h"
+#include "replication/node/anchors.h"
 #include "replication/node/repair_source.h"
 #include "wal/base/status.h"
 
@@ -149,6 +150,7 @@ static void node_pump(void *ctx) {
     serve_pin_log(n);
   }
   if (tick) formats_pump(n);
+  if (tick) anchors_pump(n);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
   next = sooner(next, report_pump(n, now, tick));
@@ -334,7 +336,7 @@ int dw_open_sized(const char *dir, const dw_options *opt, size_t size, dw_engine
   VISIT;
   dw_options whole;
   int rc = opt ? options_whole(&whole, opt, size) : DW_OK;
-  return rc ? rc : node_open_beside(dir, opt ? &whole : NULL, NULL, out);
+  return rc ? rc : node_open_beside(dir, opt ? &whole : NULL, NULL, NULL, out);
 }
 
 int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
@@ -352,7 +354,8 @@ static int start_archiving(dw_engine *e, dw_engine **out) {
   return dw_fail_again(rc, &why);
 }
 
-int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files, dw_engine **out) {
+int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
+                     const struct engine_host *host, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: nowhere to put the engine");
   dw_engine *e = NULL;
   struct block_source source = {0};
@@ -360,7 +363,7 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
   int rc = check_addresses(opt);
   const dw_options *as = rc == DW_OK ? as_told(env_posix(), dir, opt, &told) : opt;
   if (rc == DW_OK) rc = make_source(as, &source);
-  const struct engine_config config = {.threads = true, .source = &source, .own_files = own_files};
+  const struct engine_config config = {.threads = true, .source = &source, .own_files = own_files, .host = host};
   if (rc == DW_OK) rc = engine_open(dir, as, &config, &e);
   if (rc) {
     const struct dw_message why = dw_error_keep();

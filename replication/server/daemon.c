@@ -24,6 +24,7 @@
 #include "replication/server/audit_writer.h"
 #include "replication/server/data_dir.h"
 #include "replication/failover/run.h"
+#include "replication/server/guard.h"
 #include "replication/server/handover.h"
 #include "replication/server/http.h"
 #include "replication/server/log.h"
@@ -52,6 +53,7 @@ struct daemon {
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
+  struct guard guard;
   struct tls_context *tls;     /* of the front ends; NULL: none */
   struct users *_Atomic users; /* NULL until the engine is open */
   char follow[FAILOVER_TEXT];
@@ -218,6 +220,31 @@ static int find_client_address(struct daemon *d) {
   return EXIT_OK;
 }
 
+static void stop_refused(void *arg) {
+  struct daemon *d = arg;
+  pthread_mutex_lock(&d->mu);
+  d->signal = SIGTERM;
+  pthread_cond_signal(&d->wake);
+  pthread_mutex_unlock(&d->mu);
+}
+
+/* code: if it was no refusal. */
+static int not_guarded(struct daemon *d, int code) {
+  char lines[CLOSED_LINES][CLOSED_LINE_BYTES];
+  if (!d->guard.refused) return say_failure(d, "%s", dw_last_error()), code;
+  closed_refusal(&d->guard.closed, d->engine && d->guard.empty, lines);
+  for (int i = 0; i < CLOSED_LINES; i++) say_failure(d, "%s", lines[i]);
+  return EXIT_CONFIG;
+}
+
+static int begin_guard(struct daemon *d) {
+  if (audit_writer_start(logger_engine, d->log, &d->audit) != DW_OK) return not_guarded(d, EXIT_RUNTIME);
+  d->guard = (struct guard){.config = &d->c, .log = d->log, .audit = d->audit, .stop = stop_refused, .arg = d};
+  data_dir_own(d->c.data, (const char *const[]){d->c.log_file, d->c.pid_file}, &d->own);
+  const int rc = guard_begin(&d->guard, d->own.list);
+  return rc ? not_guarded(d, rc == DW_IO ? EXIT_BIND : daemon_exit_code(rc)) : EXIT_OK;
+}
+
 /* ---- automatic failover -------------------------------------------------------------------------- */
 
 static bool asked_to_stop(void *arg) {
@@ -258,7 +285,7 @@ static int start_failover(struct daemon *d) {
                                         .priority = c->engine.priority,
                                         .nodes = count_addresses(c->peers) + 1,
                                         .acks = c->engine.acks,
-                                        .first = d->kind == DAEMON_PRIMARY,
+                                        .first = d->kind == DAEMON_PRIMARY && guard_may_begin(&d->guard),
                                         .keep = f->keep != 0,
                                         .early = f->early != 0,
                                         .ttl_ns = f->lease_ttl_ms * 1000000,
@@ -281,6 +308,9 @@ static int await_role(struct daemon *d) {
   logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role in cluster %s", d->c.coordinator,
               d->c.cluster_name);
   if (!failover_run_role(d->failover, asked_to_stop, d, &d->c.engine.role, d->follow)) return ASKED_TO_STOP;
+  if (d->kind == DAEMON_PRIMARY && !guard_may_begin(&d->guard) &&
+      guard_role(&d->guard, failover_run_finds_none(d->failover)))
+    return not_guarded(d, EXIT_CONFIG);
   d->c.engine.stay_follower = 1;
   d->c.engine.primary = d->c.engine.role == DW_FOLLOWER && d->follow[0] ? d->follow : NULL;
   return EXIT_OK;
@@ -291,7 +321,8 @@ static int may_follow(void *arg, const char *user) {
 }
 
 static int open_users(struct daemon *d) {
-  const struct users_options o = {.guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
+  const struct users_options o = {.exposed = closed_needs_log_in(&d->guard.closed),
+                                  .guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
   struct users *users;
   if (users_open(d->engine, &o, &users) != DW_OK) {
     say_failure(d, "users: %s", dw_last_error());
@@ -305,12 +336,11 @@ static int open_engine(struct daemon *d) {
   d->c.engine.may_follow = may_follow;
   d->c.engine.may_follow_arg = d;
   logger_options(d->log, &d->c.engine);
-  data_dir_own(d->c.data, (const char *const[]){d->c.log_file, d->c.pid_file}, &d->own);
   if (d->c.coordinator) {
     int code = await_role(d);
     if (code) return code;
   }
-  int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->engine);
+  int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->guard.host, &d->engine);
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);
   if (rc == DW_OK) return EXIT_OK;
@@ -319,12 +349,8 @@ static int open_engine(struct daemon *d) {
   return rc == DW_IO && cannot_bind(d->c.listen) ? EXIT_BIND : daemon_exit_code(rc);
 }
 
-static int open_audit(struct daemon *d) {
-  struct engine_identity id;
-  engine_identity(d->engine, &id);
-  if (audit_writer_open(d->audit, d->c.data, id.node_id, d->c.audit_keep_bytes) == DW_OK) return EXIT_OK;
-  say_failure(d, "the audit log: %s", dw_last_error());
-  return EXIT_RUNTIME;
+static int open_guard(struct daemon *d) {
+  return guard_open(&d->guard, d->engine, d->users) == DW_OK ? EXIT_OK : not_guarded(d, EXIT_RUNTIME);
 }
 
 static int collect(void *arg, struct node_view *v) {
@@ -429,6 +455,7 @@ static int close_all(struct daemon *d, int code) {
   if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
   if (d->resp) resp_server_stop(d->resp);
   tls_context_close(d->tls);
+  guard_end(&d->guard);
   int rc = d->engine ? dw_close(d->engine) : DW_OK;
   if (rc) {
     say_failure(d, "while closing: %s: %s", dw_rc_name(rc), dw_last_error());
@@ -453,20 +480,19 @@ static void finish_writes(struct daemon *d) {
 }
 
 static int run(struct daemon *d) {
-  if (audit_writer_start(logger_engine, d->log, &d->audit) != DW_OK) {
-    say_failure(d, "the audit log: %s", dw_last_error());
-    return EXIT_RUNTIME;
-  }
-  int code = find_client_address(d);
+  int code = begin_guard(d);
+  if (code == EXIT_OK) code = find_client_address(d);
   if (code == EXIT_OK) code = open_engine(d);
-  if (code == EXIT_OK) code = open_audit(d);
   if (code == EXIT_OK) code = open_users(d);
+  if (code == EXIT_OK) code = open_guard(d);
   if (code == EXIT_OK) code = open_front_ends(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);
+    if (d->guard.refused) return close_all(d, not_guarded(d, EXIT_CONFIG));
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
+    guard_stopping(&d->guard, strsignal(sig));
     const struct dial_access as_node = {.tls = d->tls, .tls_optional = d->c.engine.tls == DW_TLS_OPTIONAL};
     if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, &as_node, logger_engine, d->log);
     if (code == EXIT_OK) finish_writes(d); /* before the lease is given back */

@@ -220,6 +220,7 @@ static bool drive_shipper(struct sim_link *l) {
     boil(s);
     break;
   case SHIP_FORMATS: l->formats_heard++; break;
+  case SHIP_ANCHORS: break;
   case SHIP_FETCH:
   case SHIP_FENCE:
   case SHIP_FENCE_HEARD:

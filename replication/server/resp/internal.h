@@ -580,6 +580,7 @@ struct work {
   struct conn *c;
   struct resp_loop *l;
   dw_engine *e;
+  uint32_t user;      /* whose its writes are: engine/writer.h */
   atomic_bool cancel; /* nobody wants the result: run should end soon */
   bool waits;         /* for what may never come: cancelled, too, when the peer has closed its side */
   bool operators;     /* a matter of the operator's: waits behind no client's */

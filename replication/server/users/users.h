@@ -40,6 +40,7 @@ struct user;
 
 struct users_options {
   bool closed;  /* having no users does not open the node */
+  bool exposed; /* other machines reach it: it is `closed` if its cluster is (engine/host.h) */
   bool guarded; /* it has certificates: as a new follower it does not take its empty store for a cluster without users */
 };
 /* The engine must outlive every call but users_close. DW_OK or DW_NO_MEMORY. */
