@@ -17,11 +17,15 @@ static struct {
   bool ask;
 } given;
 
-const struct cli_option cli_access_options[] = {
-    {"--tls-dir", &given.tls.dir, NULL},   {"--tls-ca", &given.tls.ca, NULL},
-    {"--tls-cert", &given.tls.cert, NULL}, {"--tls-key", &given.tls.key, NULL},
-    {"--tls-crl", &given.tls.crl, NULL},   {"--user", &given.user, NULL},
-    {"--ask-password", NULL, &given.ask},  {"--password-file", &given.password_file, NULL}};
+const struct cli_option cli_access_options[] = {{"--tls-dir", &given.tls.dir, NULL},
+                                                {"--tls-ca", &given.tls.ca, NULL},
+                                                {"--tls-cert", &given.tls.cert, NULL},
+                                                {"--tls-key", &given.tls.key, NULL},
+                                                {"--tls-crl", &given.tls.crl, NULL},
+                                                {"--user", &given.user, NULL},
+                                                {"--tls-nodes", &given.tls.nodes, NULL},
+                                                {"--ask-password", NULL, &given.ask},
+                                                {"--password-file", &given.password_file, NULL}};
 const size_t cli_access_option_count = sizeof cli_access_options / sizeof *cli_access_options;
 
 static bool or_variable(const char **value, const char *variable) {
@@ -30,14 +34,23 @@ static bool or_variable(const char **value, const char *variable) {
   return *value != NULL;
 }
 
-static int find_tls(struct tls_context **out) {
+struct tls_settings cli_access_tls(void) {
   struct tls_settings s = given.tls;
-  const bool dir = or_variable(&s.dir, "DABBAWAL_TLS_DIR"), ca = or_variable(&s.ca, "DABBAWAL_TLS_CA"),
-             cert = or_variable(&s.cert, "DABBAWAL_TLS_CERT"), key = or_variable(&s.key, "DABBAWAL_TLS_KEY"),
-             crl = or_variable(&s.crl, "DABBAWAL_TLS_CRL");
+  or_variable(&s.dir, "DABBAWAL_TLS_DIR");
+  or_variable(&s.ca, "DABBAWAL_TLS_CA");
+  or_variable(&s.cert, "DABBAWAL_TLS_CERT");
+  or_variable(&s.key, "DABBAWAL_TLS_KEY");
+  or_variable(&s.crl, "DABBAWAL_TLS_CRL");
+  or_variable(&s.nodes, "DABBAWAL_TLS_NODES");
+  return s;
+}
+
+static int find_tls(struct tls_context **out) {
+  struct tls_settings s = cli_access_tls();
   s.anonymous = true;
-  if (dir || ca) return tls_context_open(&s, out);
-  return cert || key || crl ? dw_fail(DW_INVALID, "TLS needs the node's authority: --tls-ca or --tls-dir") : DW_OK;
+  if (s.dir || s.ca) return tls_context_open(&s, out);
+  return s.cert || s.key || s.crl ? dw_fail(DW_INVALID, "TLS needs the node's authority: --tls-ca or --tls-dir")
+                                  : DW_OK;
 }
 
 /* DW_NOT_FOUND: there is to be no log-in. */
