@@ -386,8 +386,9 @@ static void check_complete(const char *dir, int node) {
   snprintf(built, sizeof built, "%s/complete-%s", dir, nodes[node].name);
   env_remove_tree(env_posix(), built);
   image_build(nodes[node].recording, &all, built);
-  snprintf(command, sizeof command, "diff -r --exclude=LOG --exclude='LOG.old*' --exclude=node.log %s %s/%s", built,
-           dir, nodes[node].name);
+  snprintf(command, sizeof command,
+           "diff -r --exclude=LOG --exclude='LOG.old*' --exclude=node.log --exclude=audit.log %s %s/%s", built, dir,
+           nodes[node].name);
   ck_assert_msg(system(command) == 0, "the recording of the %s is not complete", nodes[node].name);
   env_remove_tree(env_posix(), built);
 }
