@@ -220,10 +220,15 @@ def certificates_change_under_open_connections(node):
 
 def a_stopping_primary_hands_over(primary, follower):
     await_("a follower that may take over", lambda: '"streaming"' in primary.admin("DW.STATUS"))
+    says(follower.cli("PING", holder="certs/node-n1"), "PONG")
+    says(follower.cli("DW.PROMOTE", "FORCE", holder="certs/node-n1"), "NOPERM")
+    said = primary.cli("DW.PROMOTE", "HANDOVER", "TIMEOUT", 1000, holder="certs/node-n2")  # it is primary already
+    assert "NOAUTH" not in said and "NOPERM" not in said, said
     primary.process.terminate()
     assert primary.process.wait(PATIENCE_S) == 0 and not os.path.exists(f"{primary.data}/admin.sock")
     log = read(f"{primary.name}.log")  # on a busy machine the time for it may be over, but it must not be turned away
-    assert "NOAUTH" not in log and "NOPERM" not in log and "wants TLS" not in log.split("stopping")[-1], log
+    failures = [line for line in log.splitlines() if "has not taken over" in line]
+    assert not any(word in line for line in failures for word in ("NOAUTH", "NOPERM", "wants TLS", "certificate")), failures
     print("handover:", "has taken over" in log)
     await_("the next primary", lambda: "status 200" in follower.curl("/primary"))
 

@@ -173,7 +173,7 @@ START_TEST(large_replies_wait_sealed_in_pieces_for_a_slow_reader_and_count) {
   send_all(&d, "GET k\r\nPING\r\n", 13);
   ck_assert_int_eq(poll(&(struct pollfd){.fd = d.fd, .events = POLLIN}, 1, WAIT_MS), 1);
   AWAIT("the reply and one sealed piece to count",
-        metrics().memory > BYTES + 4096 && metrics().memory < BYTES + (512 << 10));
+        metrics().memory > BYTES + (100 << 10) && metrics().memory < BYTES + (512 << 10));
   once(address, &sealed, "PING\r\n", "+PONG");
   for (got.len = 0; got.len < 11 + BYTES + 9;) ck_assert_int_eq(dial_exchange(&d, "", 0, &got, WAIT_MS), DW_OK);
   ck_assert(memcmp(got.data + 11, value, BYTES) == 0 && memcmp(got.data + 11 + BYTES, "\r\n+PONG\r\n", 9) == 0);
