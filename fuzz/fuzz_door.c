@@ -6,6 +6,7 @@
  * inside TLS; bit 2: no connection, the value of a header. Then what is sent. */
 #include <arpa/inet.h>
 #include <poll.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "engine/engine.h"
@@ -95,11 +96,20 @@ static void try_header(const uint8_t *p, size_t n) {
   free(text);
 }
 
+/* Wrong passwords are answered later and later: who may have sent one hangs up soon, also in the middle of its proof.
+ */
+static bool has_password(const uint8_t *p, size_t n) {
+  for (size_t i = 0; i + 4 <= n; i++)
+    if (strncasecmp((const char *)p + i, "auth", 4) == 0) return true;
+  return false;
+}
+
 static void try_port(uint16_t port, bool sealed, const uint8_t *p, size_t n) {
   char address[32];
   struct buf got = {0};
   struct dial d;
   bool all_said = false;
+  const bool impatient = has_password(p, n);
   snprintf(address, sizeof address, "127.0.0.1:%u", port);
   int rc = dial_open(&d, address, &(struct dial_access){.tls = sealed ? tls : NULL}, PATIENCE_MS);
   CHECK(rc == DW_OK);
@@ -107,7 +117,9 @@ static void try_port(uint16_t port, bool sealed, const uint8_t *p, size_t n) {
   for (size_t at = 0, taken = 0; rc == DW_OK; at += taken) {
     if (!all_said && at == n && !d.wire.len) all_said = true, shutdown(d.fd, SHUT_WR);
     struct pollfd ready = {.fd = d.fd, .events = all_said ? POLLIN : POLLIN | POLLOUT};
-    CHECK(poll(&ready, 1, PATIENCE_MS) == 1);
+    const int found = poll(&ready, 1, impatient ? 5 : PATIENCE_MS);
+    CHECK(found == 1 || impatient);
+    if (found != 1) break;
     taken = 0;
     rc = ready.revents == POLLOUT ? dial_send(&d, p + at, n - at, &taken) : dial_receive(&d, &got);
   }

@@ -3,6 +3,7 @@
 #include "replication/server/http_door.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -23,7 +24,7 @@ struct visitor {
   struct http_caller caller;
   int given;                   /* the socket that libmicrohttpd has, and closes */
   struct MHD_Connection *conn; /* NULL: not yet, or no more */
-  bool suspended;
+  bool suspended, end_shown;
   atomic_bool proved;
   unsigned handles; /* that are not closed; of TLS, as all below */
   struct tls *tls;
@@ -51,11 +52,29 @@ struct http_door {
 
 /* ---- running libmicrohttpd ------------------------------------------------------------------------- */
 
+/* libmicrohttpd waits for edges, and misses an end that came together with the last bytes: it would keep the connection
+ * until its time is over. To shut what is at its end already changes nothing, and is an edge. */
+static void show_ends(struct http_door *d) {
+  struct pollfd fds[CONNECTIONS_MAX];
+  struct visitor *of[CONNECTIONS_MAX];
+  nfds_t n = 0;
+  char byte;
+  for (struct visitor *v = d->visitors; v && n < CONNECTIONS_MAX; v = v->next)
+    if (v->conn && !v->end_shown) of[n] = v, fds[n++] = (struct pollfd){.fd = v->given, .events = POLLRDHUP};
+  if (!n || poll(fds, n, 0) <= 0) return;
+  for (nfds_t i = 0; i < n; i++)
+    if (fds[i].revents && recv(fds[i].fd, &byte, 1, MSG_PEEK) == 0) {
+      of[i]->end_shown = true;
+      shutdown(fds[i].fd, SHUT_RD);
+    }
+}
+
 static void on_soon(uv_idle_t *h) {
   struct http_door *d = h->data;
   MHD_UNSIGNED_LONG_LONG ms;
   uv_idle_stop(h);
   MHD_run(d->daemon);
+  show_ends(d);
   if (MHD_get_timeout(d->daemon, &ms) == MHD_YES && ms == 0) uv_idle_start(h, on_soon);
 }
 

@@ -334,6 +334,18 @@ START_TEST(each_request_of_a_connection_is_judged_by_itself) {
 }
 END_TEST
 
+START_TEST(a_request_that_comes_with_its_end_is_answered_and_closed) {
+  static const char request[] = "GET /healthz HTTP/1.1\r\nHost: n\r\n\r\n";
+  start();
+  struct dial d = dial(http_address, &plain);
+  ck_assert_int_eq(send(d.fd, request, sizeof request - 1, MSG_MORE), sizeof request - 1); /* one packet for both */
+  ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0);
+  talk(&d, "", "\r\n\r\nok\n");
+  talk(&d, "", NULL);
+  dial_close(&d);
+}
+END_TEST
+
 START_TEST(servers_stop_while_passwords_are_being_proved) {
   struct dial d[8];
   start_with_a_user();
@@ -367,6 +379,7 @@ int main(void) {
   tcase_add_loop_test(t, before_the_log_in_commands_are_small_and_behind_it_they_are_not, 0, 2);
   tcase_add_test(t, clients_count_from_their_log_in_and_the_local_socket_is_open_beyond);
   tcase_add_loop_test(t, each_request_of_a_connection_is_judged_by_itself, 0, 2);
+  tcase_add_test(t, a_request_that_comes_with_its_end_is_answered_and_closed);
   tcase_add_test(t, servers_stop_while_passwords_are_being_proved);
   suite_add_tcase(s, t);
   return check_main(s);
