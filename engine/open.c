@@ -165,6 +165,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (is_primary(e) && hash128_zero(&e->node.cluster_id)) {
     save = true;
     rc = e->env->ops->random(e->env, e->node.cluster_id.b, 16);
+    if (e->host && e->host->closes) cluster_id_close(&e->node.cluster_id);
   }
   if (rc == DW_OK) keep_others_out(e, *there, new);
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
@@ -389,6 +390,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   dw_engine *e = calloc(1, sizeof *e);
   if (!e) return dw_fail_nomem(sizeof *e);
   e->env = config && config->env ? config->env : env_posix();
+  e->host = config ? config->host : NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
   e->replay_bytes = config && config->replay_bytes ? config->replay_bytes : REPLAY_MAX_BYTES;

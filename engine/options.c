@@ -111,6 +111,16 @@ static int options_check(const dw_options *o) {
   return DW_OK;
 }
 
+/* What the engine has copies of. */
+#define AT(field) offsetof(dw_options, field)
+static const size_t strings[] = {AT(region),         AT(listen),           AT(primary),   AT(repair_from), AT(peers),
+                                 AT(client_address), AT(max_bytes_prefix), AT(tls_dir),   AT(tls_cert),    AT(tls_key),
+                                 AT(tls_ca),         AT(tls_crl),          AT(tls_nodes), AT(archive)};
+
+static const char **string_of(dw_options *o, size_t i) {
+  return (const char **)(void *)((char *)o + strings[i]);
+}
+
 static int copy_string(const char **s) {
   if (!*s) return DW_OK;
   size_t n = strlen(*s) + 1;
@@ -129,13 +139,10 @@ int options_copy(dw_options *dst, const dw_options *src) {
   if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
   int rc = options_check(&o);
   if (rc) return rc;
-  const char **strings[] = {&o.region,         &o.listen,           &o.primary,   &o.repair_from, &o.peers,
-                            &o.client_address, &o.max_bytes_prefix, &o.tls_dir,   &o.tls_cert,    &o.tls_key,
-                            &o.tls_ca,         &o.tls_crl,          &o.tls_nodes, &o.archive};
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
-    rc = copy_string(strings[i]);
+    rc = copy_string(string_of(&o, i));
     if (rc) {
-      while (i-- > 0) free((char *)(uintptr_t)*strings[i]);
+      while (i-- > 0) free((char *)(uintptr_t)*string_of(&o, i));
       return rc;
     }
   }
@@ -144,14 +151,5 @@ int options_copy(dw_options *dst, const dw_options *src) {
 }
 
 void options_free(dw_options *o) {
-  free((char *)(uintptr_t)o->region);
-  free((char *)(uintptr_t)o->listen);
-  free((char *)(uintptr_t)o->primary);
-  free((char *)(uintptr_t)o->repair_from);
-  free((char *)(uintptr_t)o->peers);
-  free((char *)(uintptr_t)o->client_address);
-  free((char *)(uintptr_t)o->max_bytes_prefix);
-  free((char *)(uintptr_t)o->archive);
-  const char *const of_tls[] = {o->tls_dir, o->tls_cert, o->tls_key, o->tls_ca, o->tls_crl, o->tls_nodes};
-  for (size_t i = 0; i < sizeof of_tls / sizeof *of_tls; i++) free((char *)(uintptr_t)of_tls[i]);
+  for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) free((char *)(uintptr_t)*string_of(o, i));
 }

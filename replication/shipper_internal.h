@@ -75,6 +75,7 @@ struct shipper {
   bool have_fence;
   uint64_t heard_epoch, heard_node; /* a follower has promised this one; 0: none, or told */
   uint64_t fetch_ns; /* the next answer is not due before */
+  struct buf anchors; /* of the last heartbeat that had some, until the driver has them */
   bool drop, state_changed, marks_changed, formats_changed;
   dw_peer_state state;
   struct msg_ack marks; /* as reported: clamped, rising */

@@ -228,14 +228,27 @@ endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME integration.secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/secure_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.tls_change_over COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/tls_change_over.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.tls_change_over integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
+endif()
+
+# Random histories of daemons that archive, restored to random points: docs/backups.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.backups PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # What a real Redis has stored, moved over: docs/from-redis.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
+# An archive in a real S3 server: docs/s3.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # What relied on the first release: docs/upgrading.md.
@@ -261,7 +274,7 @@ endif()
 
 # Certificates, what is closed, who did what: docs/security.md, docs/audit.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(part certs)
+  foreach(part certs closed audit)
     add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(security.${part} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()

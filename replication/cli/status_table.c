@@ -151,6 +151,9 @@ static void node_lines(FILE *f, const cJSON *o) {
   role_line(f, o);
   const char *differ = text_of(o, "settings_differ");
   if (*differ && strcmp(differ, "?") != 0) fprintf(f, "  SETTINGS DIFFER  %s\n", differ);
+  const char *open = text_of(o, "security_warning"), *audit = text_of(o, "audit_problem");
+  if (*open && strcmp(open, "?") != 0) fprintf(f, "  INSECURE %s\n", open);
+  if (*audit && strcmp(audit, "?") != 0) fprintf(f, "  NO AUDIT %s\n", audit);
   const char *takeover = text_of(o, "failover");
   if (*takeover && strcmp(takeover, "?") != 0) fprintf(f, "  failover: %s\n", takeover);
   failover_lines(f, o);

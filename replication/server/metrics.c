@@ -111,6 +111,9 @@ static void node_metrics(struct exposition *x) {
   print(x, "dabbawal_primary_info{%s,primary=\"%llu\",client=\"%s\"} 1\n", x->base, (unsigned long long)s->primary_node,
         client);
   gauge(x, "members", s->member_count, "This node and those it knows to be connected.");
+  gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
+        "1: other machines reach this node without TLS or without a log-in.");
+  gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1: the audit log can't be written.");
   gauge(x, "settings_differ", x->v->epochs.settings_differ[0] != 0,
         "1 while nodes of this cluster have different --mode, --acks or --peers.");
   if (x->v->epochs.failover_ready >= 0)

@@ -109,6 +109,7 @@ void daemon_spawn(struct daemon_proc *d) {
     argv[argc++] = "--listen";
     argv[argc++] = listen;
   }
+  if (d->netns) argv[argc++] = "--insecure"; /* its address is no loopback */
   for (int i = 0; i < d->flag_count; i++) argv[argc++] = d->flags[i];
   char **env = make_environment(d);
   d->pid = fork();

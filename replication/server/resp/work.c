@@ -17,6 +17,7 @@
  */
 #include <stdlib.h>
 
+#include "engine/writer.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -54,6 +55,13 @@ static struct work *pop(struct work_list *l) {
   return w;
 }
 
+static bool run_for_user(struct work *w) {
+  writer_act_for(w->user);
+  const bool again = w->run(w);
+  writer_act_for(0);
+  return again;
+}
+
 static void *worker(void *arg) {
   struct crew *k = arg;
   struct work_pool *p = k->pool;
@@ -67,7 +75,7 @@ static void *worker(void *arg) {
     }
     if (!w) break;
     pthread_mutex_unlock(&p->mu);
-    bool again = w->run(w) && !atomic_load(&w->cancel);
+    bool again = run_for_user(w) && !atomic_load(&w->cancel);
     pthread_mutex_lock(&p->mu);
     push(again ? &k->queue : &w->l->done_work, w);
     if (!again) uv_async_send(&w->l->wake);
@@ -134,6 +142,7 @@ static bool give(struct crew *k, struct work *w) {
 void work_await(struct conn *c, struct work *w) {
   w->c = c;
   w->e = c->s->e;
+  w->user = access_user_id(c);
   c->refs++;
   c->answers_later = true;
   c->work = w;
@@ -155,7 +164,7 @@ void work_start(struct conn *c, struct work *w) {
   if (w->waits && c->eof) atomic_store(&w->cancel, true);
   work_await(c, w);
   if (give(w->operators ? &p->operators : w->reads ? &p->readers : &p->clients, w)) return;
-  while (w->run(w)) continue; /* no threads at all: here, then */
+  while (run_for_user(w)) continue; /* no threads at all: here, then */
   work_is_done(w);
 }
 

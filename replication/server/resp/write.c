@@ -14,6 +14,7 @@
 #include "engine/batch_newer.h"
 #include "engine/deadline.h"
 #include "engine/tokens.h"
+#include "engine/writer.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
@@ -198,7 +199,9 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   int rc = p->named ? engine_format_ahead(c->s->e, false) : DW_OK;
+  writer_act_for(access_user_id(c));
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
+  writer_act_for(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
     reply_rc(c, &c->out, rc, 0, dw_last_error());
     c->answers_later = false;
