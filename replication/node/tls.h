@@ -102,7 +102,7 @@ enum tls_role {
   TLS_FROM_NODE,   /* accepted; TLS 1.3; the peer must be a node of our cluster */
   TLS_TO_NODE,     /* dialled; likewise */
   TLS_FROM_FOLLOWER, /* as TLS_FROM_NODE, but a client's certificate passes as that: the caller looks at the kind */
-  TLS_FROM_CLIENT, /* accepted; TLS 1.2 or 1.3; no certificate, or one that is not marked for another cluster */
+  TLS_FROM_CLIENT, /* accepted; TLS 1.2 or 1.3; no certificate, or one that is not marked for another cluster; a node's as above */
   TLS_TO_SERVER    /* dialled; likewise; clusters are compared if both certificates are marked */
 };
 

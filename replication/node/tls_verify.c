@@ -122,8 +122,9 @@ static int follow_chain(X509_STORE_CTX *chain, unsigned long flags, const char *
 
 /* ---- whom we want --------------------------------------------------------------------------- */
 
+/* Also at the ports of clients: there a node may ask another one to take over. */
 static bool has_to_be_a_node(const struct tls_question *q, const struct cert_name *who) {
-  return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE || (q->role == TLS_FROM_FOLLOWER && who->kind == CERT_NODE);
+  return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE || (q->role != TLS_TO_SERVER && who->kind == CERT_NODE);
 }
 
 static int check_cluster(const struct tls_question *q, const struct cert_name *who) {

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "replication/failover/etcd_json.h"
+#include "replication/server/users/table.h"
 
 bool http_basic_parse(const char *text, uint8_t bytes[HTTP_BASIC_BYTES], struct credentials *c) {
   size_t n;
@@ -24,6 +25,14 @@ void http_login_give_up(struct http_caller *c) {
   c->proof = NULL;
 }
 
+/* A name that is no user's is left out: it may be a password in the wrong place. */
+static void note_claim(struct http_caller *c, const struct credentials *given) {
+  struct user_table *t = c->users ? users_table(c->users) : NULL;
+  const struct user_record *u = user_is(t ? table_find(t, given->name, given->name_n) : NULL);
+  snprintf(c->claimed, sizeof c->claimed, "%s", u ? u->name : "(unknown)");
+  table_release(t);
+}
+
 static enum proof_verdict by_password(struct http_caller *c, const char *authorization, struct login *login) {
   uint8_t bytes[HTTP_BASIC_BYTES];
   struct credentials given = {.peer = c->peer};
@@ -32,7 +41,7 @@ static enum proof_verdict by_password(struct http_caller *c, const char *authori
   c->proof = NULL;
   if (proof) return (v = users_proof_end(c->users, proof, login)) == PROOF_PENDING ? PROOF_BUSY : v;
   if (http_basic_parse(authorization, bytes, &given)) {
-    snprintf(c->claimed, sizeof c->claimed, "%.*s", (int)given.name_n, (const char *)given.name);
+    note_claim(c, &given);
     v = users_prove(c->users, &given, login, c->ready, c->arg, &proof);
   }
   if (v == PROOF_PENDING) c->proof = proof;

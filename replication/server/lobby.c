@@ -56,15 +56,27 @@ static void say(const struct lobby *l, const char *fmt, ...) {
   if (l->opt.log) l->opt.log(l->opt.log_arg, DW_LOG_WARN, line);
 }
 
+/* The port is another one each time. With it no two refusals would be alike (audit_tally.h), and one client that tries
+ * again and again would leave no room on the record for those of others. */
+static void without_port(const char *why, const char *peer, char *out, size_t cap) {
+  const char *at = strstr(why, peer), *port = strrchr(peer, ':');
+  if (at && port)
+    snprintf(out, cap, "%.*s%s", (int)(at - why + (port - peer)), why, at + strlen(peer));
+  else
+    snprintf(out, cap, "%s", why);
+}
+
 void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, const char *why) {
   const uint64_t now = lobby_now_ns();
+  char reason[500];
+  without_port(why, peer, reason, sizeof reason);
   audit_record(l->opt.audit,
                &(struct audit_event){.kind = AUDIT_REFUSAL,
                                      .event = "tls-refused",
                                      .via = l->opt.via,
                                      .address = peer,
                                      .certificate = tls && tls_peer(tls)->who.name[0] ? tls_peer(tls)->who.name : NULL,
-                                     .why = why});
+                                     .why = reason});
   if (now - l->said_since_ns > SAID_NS) l->said_since_ns = now, l->said = 0;
   if (l->said == SAID_MOST) {
     l->unsaid++;

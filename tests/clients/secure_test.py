@@ -4,6 +4,7 @@ the command line. Whoever is refused is told, the node's log has a sentence, and
 usage: secure_test.py SOURCE_DIR BUILD_DIR
 """
 
+import json
 import os
 import pty
 import select
@@ -92,6 +93,11 @@ def answer(connection, command):
         return b""
 
 
+def on_record(node, event, via):
+    whole = (json.loads(line) for line in read(f"{node.data}/audit.log").split("\n")[:-1])
+    return [e for e in whole if e["event"] == event and e.get("via") == via]
+
+
 def first_users_come_by_the_local_socket(primary, follower):
     os.symlink(primary.data, "short")
     await_("format 2, which users need", lambda: "exit 0" in run(TOOL, "upgrade", "finish", primary.data))
@@ -122,8 +128,9 @@ def curl_logs_in(node):
     says(node.curl("/status", "-u", "watch:wrong", holder="certs/client-watch"), "wrong user or password", "status 401")
     says(node.curl("/status", "-u", "app:app secret"), "lacks the right monitor", "status 403")
     says(node.curl("/status", holder="certs/node-n2"), "status 401")
-    await_("the refusal on record", lambda: any("http" in line and "log-in-refused" in line and "watch" in line
-                                                for line in read(f"{node.data}/audit.log").splitlines()))
+    says(node.curl("/status", "-u", "watch secret:watch"), "status 401")  # the wrong way round
+    await_("both refusals on record", lambda: len(on_record(node, "log-in-refused", "http")) == 2)
+    assert [e["user"] for e in on_record(node, "log-in-refused", "http")] == ["watch", "(unknown)"], read(f"{node.data}/audit.log")
 
 
 def bad_certificates_are_sentences(node):
@@ -138,6 +145,9 @@ def bad_certificates_are_sentences(node):
                                                                for line in read(f"{node.name}.log").splitlines()))
         says(run(TOOL, "status", node.resp, "--tls-ca", "certs/ca.crt", "--tls-cert", f"{holder}/tls.crt", "--tls-key",
                  f"{holder}/tls.key"), told, "exit 1")
+    await_("refusals on record", lambda: on_record(node, "tls-refused", "resp"))
+    for e in on_record(node, "tls-refused", "resp"):  # else no two are alike, and one client that tries on leaves room for no other
+        assert HOST in e["why"] and f"{HOST}:" not in e["why"], e
     says(run(TOOL, "status", node.resp, "--tls-ca", "stranger/ca.crt"), "authority", "exit 1")
     says(run(TOOL, "status", f"localhost:{node.resp}", "--tls-dir", "certs/client-admin"), "certificate", "localhost", "exit 1")
 

@@ -212,6 +212,13 @@ START_TEST(a_client_needs_no_certificate_and_a_node_does) {
 }
 END_TEST
 
+/* There it could ask a follower to take over. */
+START_TEST(a_node_that_is_not_listed_is_none_at_the_ports_of_clients) {
+  ck_assert(!meet(false, "a,c", 500));
+  ck_says(server.why, "\"b\", which is not among the nodes");
+}
+END_TEST
+
 START_TEST(an_existing_authority_works_with_a_list_of_nodes) {
   struct test_authority *department = certs_authority("", theirs);
   certs_issue(department, &(struct test_cert){.name = "db1.example.com"}, server.dir);
@@ -319,6 +326,7 @@ int main(void) {
   tcase_add_loop_test(c, a_certificate_that_will_not_do_gets_a_sentence, 0, sizeof refusals / sizeof *refusals);
   tcase_add_loop_test(c, the_host_that_was_dialled_has_to_be_named, 0, 2);
   tcase_add_test(c, a_client_needs_no_certificate_and_a_node_does);
+  tcase_add_test(c, a_node_that_is_not_listed_is_none_at_the_ports_of_clients);
   tcase_add_test(c, an_existing_authority_works_with_a_list_of_nodes);
   tcase_add_loop_test(c, a_revoked_certificate_ends_what_stands_and_begins_nothing, 0, 2);
   tcase_add_test(c, files_are_read_again_and_bad_ones_change_nothing);
