@@ -9,6 +9,9 @@
  * a record that stands alone can be cut like any other unapplied tail, where an applied one would make a node that
  * lacks nothing part with its whole store.
  *
+ * A delayed follower's batch ends before the first block that has to wait (delay.h), or with a part of the block in
+ * which it is held: then the marker stays before that block (delay_note.h).
+ *
  * Replay at open has two threads that do the same: read, decompress and check the next batch, make a file for the store
  * of it, wait until the batch before is in the store, and put this one behind it.
  */
@@ -38,8 +41,12 @@ struct apply_batch {
   struct acks_asked asked;
   struct newer newer;
   struct wal_pos end;
-  uint64_t time; /* the blocks' highest */
-  uint64_t upto; /* the store is to note that no block's is higher; 0: it knows */
+  uint64_t time;        /* the blocks' highest */
+  uint64_t upto;        /* the store is to note that no block's is higher; 0: it knows */
+  uint64_t commit_time; /* the highest of those that have commits */
+  bool stopped;         /* by the delay, at this block: */
+  struct delay_block next;
+  struct delay_part part; /* what it has of that one */
 };
 
 static int grow(void **p, size_t *cap, size_t need, size_t size) {
@@ -69,7 +76,9 @@ static void batch_free(struct apply_batch *b) {
   free(b->epochs);
 }
 
-static int add_commits(struct apply_batch *b, const struct wal_block *block, const uint8_t *raw, size_t n) {
+/* Those up to `last`. */
+static int add_commits(struct apply_batch *b, const struct wal_block *block, const uint8_t *raw, size_t n,
+                       dw_lsn last) {
   uint64_t ops;
   int rc = payload_validate(raw, n, block->h.commit_count, block->h.version, &ops);
   if (rc) return rc;
@@ -78,7 +87,7 @@ static int add_commits(struct apply_batch *b, const struct wal_block *block, con
   size_t off = 0;
   const size_t first = b->bodies_n;
   struct wal_commit c;
-  while (payload_next_commit(raw, n, &off, &c) == DW_OK)
+  for (dw_lsn lsn = block->h.first_lsn; lsn <= last && payload_next_commit(raw, n, &off, &c) == DW_OK; lsn++)
     b->bodies[b->bodies_n++] = (struct store_body){c.body, c.body_bytes, c.op_count};
   if (block->h.version == WAL_BLOCK_PLAIN) return DW_OK;
   struct newer newer = b->newer;
@@ -98,8 +107,8 @@ static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
   return rc;
 }
 
-/* Takes the reference to `block` in any case. */
-static int batch_add(struct apply_batch *b, struct wal_block *block) {
+/* With its commits up to `last`. Takes the reference to `block` in any case. */
+static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last) {
   size_t cap = b->cap;
   int rc = grow((void **)&b->blocks, &cap, b->n + 1, sizeof *b->blocks);
   if (rc == DW_OK) rc = grow((void **)&b->scratch, &b->cap, b->n + 1, sizeof *b->scratch);
@@ -113,15 +122,21 @@ static int batch_add(struct apply_batch *b, struct wal_block *block) {
   const uint8_t *raw;
   size_t n;
   rc = wal_block_raw(block, &b->scratch[b->n - 1], &raw, &n);
-  if (rc == DW_OK) rc = block->h.kind == BLOCK_EPOCH ? add_epoch(b, raw, n) : add_commits(b, block, raw, n);
+  if (rc == DW_OK) rc = block->h.kind == BLOCK_EPOCH ? add_epoch(b, raw, n) : add_commits(b, block, raw, n, last);
   if (rc)
     return dw_fail_prefix(rc, "block of LSN %llu (%u commits)", (unsigned long long)block->h.first_lsn,
                           block->h.commit_count);
   if (block->h.kind == BLOCK_COMMITS) acks_asked_add(&b->asked, &block->h.need);
   b->raw_bytes += n;
-  b->stored_bytes += block_total_bytes(&block->h);
-  b->end = (struct wal_pos){block_last_lsn(&block->h), block->h.epoch, block->h.chain};
   if (block->h.wall_ns > b->time) b->time = block->h.wall_ns;
+  if (block->h.kind == BLOCK_COMMITS && block->h.wall_ns > b->commit_time) b->commit_time = block->h.wall_ns;
+  const struct wal_pos end = {block_last_lsn(&block->h), block->h.epoch, block->h.chain};
+  if (last < end.lsn) {
+    b->part = (struct delay_part){last, block->h.wall_ns, end};
+    return DW_OK;
+  }
+  b->stored_bytes += block_total_bytes(&block->h);
+  b->end = end;
   return DW_OK;
 }
 
@@ -135,12 +150,50 @@ static int batch_end_before(struct wal *w, struct wal_cursor **c, struct apply_b
   return wal_cursor_open(w, &b->end, c);
 }
 
+static bool ends_with_epoch(const struct apply_batch *b) {
+  return b->n && b->blocks[b->n - 1]->h.kind == BLOCK_EPOCH;
+}
+
+/* They wait with the commits behind them. */
+static void batch_drop_epochs(struct apply_batch *b, const struct wal_pos *from) {
+  for (; ends_with_epoch(b); b->epochs_n--) {
+    b->stored_bytes -= block_total_bytes(&b->blocks[--b->n]->h);
+    wal_block_unref(b->blocks[b->n]);
+    buf_free(&b->scratch[b->n]);
+  }
+  const struct block_header *last = b->n ? &b->blocks[b->n - 1]->h : NULL;
+  b->end = last ? (struct wal_pos){block_last_lsn(last), last->epoch, last->chain} : *from;
+}
+
+/* Adds what the delay lets through of a block, whose reference it takes. Where that is not all, the cursor, which
+ * stands behind it, is closed. */
+static int batch_offer(struct wal_cursor **c, struct apply_batch *b, const struct wal_pos *from,
+                       struct wal_block *block, const struct delay *delay) {
+  const struct delay_block head = {block->h.first_lsn, block_last_lsn(&block->h), block->h.wall_ns};
+  const enum delay_verdict verdict =
+      delay_lags(delay) && block->h.kind == BLOCK_COMMITS ? delay_judge(delay, &head) : DELAY_WHOLE;
+  if (verdict == DELAY_WHOLE) return batch_add(b, block, head.last_lsn);
+  if (verdict == DELAY_PART) {
+    const int rc = batch_add(b, block, delay->hold.at);
+    if (rc) return rc;
+  } else {
+    wal_block_unref(block);
+    batch_drop_epochs(b, from);
+  }
+  b->stopped = true;
+  b->next = head;
+  wal_cursor_close(*c);
+  *c = NULL;
+  return DW_OK;
+}
+
 /* Up to about `max` bytes of what follows on `from`, where the cursor stands, in the log; for `to`, which then knows
  * the cluster's value tag: before anything of what comes behind it is written, or made ready. DW_UNSUPPORTED: a newer
  * release has written what comes next. */
 static int batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batch *b, const struct wal_pos *from,
-                         dw_lsn limit, size_t max, struct store *to) {
-  while (b->raw_bytes < max) {
+                         dw_lsn limit, const struct delay *delay, size_t max, struct store *to) {
+  b->end = *from;
+  while ((b->raw_bytes < max || ends_with_epoch(b)) && !b->stopped) {
     struct wal_block *block;
     int rc = wal_cursor_next_committed(*c, limit, &block);
     if (rc == DW_NOT_FOUND || (rc && b->n))
@@ -154,7 +207,7 @@ static int batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batc
       wal_block_unref(block);
       return rc;
     }
-    rc = batch_add(b, block);
+    rc = batch_offer(c, b, from, block, delay);
     if (rc == DW_UNSUPPORTED && b->n > 1) return batch_end_before(w, c, b);
     if (rc) return rc;
     if (b->newer.tag) atomic_store_explicit(&to->value_tag, b->newer.tag, memory_order_relaxed);
@@ -166,7 +219,7 @@ static int batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batc
 struct system_ops {
   struct wal_op *ops;
   size_t n;
-  uint8_t time[8];
+  uint8_t time[8], part[DELAY_PART_BYTES];
   uint8_t (*keys)[32], (*vals)[WAL_EPOCH_RECORD_BYTES];
 };
 
@@ -178,8 +231,8 @@ static void system_ops_free(struct system_ops *s) {
 
 static int system_ops_make(struct system_ops *s, const struct apply_batch *b) {
   *s = (struct system_ops){0};
-  const size_t n = b->epochs_n + 1;
-  if (b->epochs_n == 0 && !b->upto) return DW_OK;
+  const size_t n = b->epochs_n + 2;
+  if (b->epochs_n == 0 && !b->upto && !b->part.lsn) return DW_OK;
   s->ops = calloc(n, sizeof *s->ops);
   s->keys = calloc(n, sizeof *s->keys);
   s->vals = calloc(n, sizeof *s->vals);
@@ -187,6 +240,7 @@ static int system_ops_make(struct system_ops *s, const struct apply_batch *b) {
   for (; rc == DW_OK && s->n < b->epochs_n; s->n++)
     rc = epoch_system_op(&b->epochs[s->n], s->keys[s->n], s->vals[s->n], &s->ops[s->n]);
   if (rc == DW_OK && b->upto) block_time_system_op(b->upto, s->time, &s->ops[s->n++]);
+  if (rc == DW_OK && b->part.lsn) delay_part_op(&b->part, s->part, &s->ops[s->n++]);
   return rc;
 }
 
@@ -226,7 +280,7 @@ static int write_timed(struct store *store, const struct apply_batch *b) {
 
 /* The store stands where the batch begins. */
 static int batch_write(struct store *store, const struct apply_batch *b) {
-  if (b->upto && b->bodies_n && !b->epochs_n && !b->newer.ranged) return write_timed(store, b);
+  if (b->upto && b->bodies_n && !b->epochs_n && !b->newer.ranged && !b->part.lsn) return write_timed(store, b);
   struct system_ops system;
   int rc = system_ops_make(&system, b);
   if (rc == DW_OK)
@@ -272,11 +326,15 @@ static int reserve_epochs(dw_engine *e, const struct apply_batch *b) {
   return rc;
 }
 
-static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct apply_result *out) {
+static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, size_t max_bytes,
+                       struct apply_result *out) {
   *out = (struct apply_result){0};
   if (!e->apply_cursor) out->rc = cursor_reset(e);
   if (out->rc == DW_OK)
-    out->rc = batch_collect(e->wal, &e->apply_cursor, &out->batch, &e->applied, limit, max_bytes, e->store->store);
+    out->rc =
+        batch_collect(e->wal, &e->apply_cursor, &out->batch, &e->applied, limit, delay, max_bytes, e->store->store);
+  /* After a power cut the log has to have the rest of what the store has a part of. */
+  if (out->rc == DW_OK && out->batch.part.lsn) out->rc = wal_sync(e->wal, NULL);
   if (out->rc == DW_OK) out->rc = reserve_epochs(e, &out->batch);
   if (out->rc == DW_OK && out->batch.n) {
     batch_time(&out->batch, e->time.stored);
@@ -303,6 +361,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, size_t max_bytes, struct appl
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
   if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
   e->applied = b->end;
+  delay_took(e, b->commit_time, b->part.lsn ? &b->part : NULL);
   applied_show(e);
   wal_applied(e->wal, b->end.lsn);
   e->unapplied_bytes -= b->stored_bytes < e->unapplied_bytes ? b->stored_bytes : e->unapplied_bytes;
@@ -352,10 +411,11 @@ void apply_step(dw_engine *e, struct request_list *done) {
   /* Far behind nobody waits; and after an error it should not cost so much to try again. */
   bool in_bulk = e->far_behind.behind && !is_primary(e) && !e->trouble.store_error_rc;
   size_t max_bytes = in_bulk ? REPLAY_MAX_BYTES : APPLY_MAX_BYTES;
+  const struct delay delay = e->delay.machine;
   pthread_mutex_unlock(&e->mu);
 
   struct apply_result result;
-  apply_once(e, limit, max_bytes, &result);
+  apply_once(e, limit, &delay, max_bytes, &result);
   if (result.again) (void)room_refused(e, result.rc, false);
   batch_drop_blocks(&result.batch);
 
@@ -385,6 +445,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
   } else if (result.rc) {
     engine_stop(e, result.rc, done);
   }
+  if (result.rc == DW_OK && result.batch.stopped) delay_stopped_at(&e->delay.machine, &result.batch.next);
   pipeline_moved(e); /* readers, and whoever waits for the role */
   free(result.batch.epochs);
 }
@@ -404,9 +465,12 @@ int apply_anew(dw_engine *e, struct store *to, struct wal_pos *at, const struct 
   struct wal_cursor *c;
   int rc = wal_cursor_open(e->wal, at, &c);
   if (rc) return rc;
-  while (rc == DW_OK && at->lsn < end->lsn) {
+  const struct delay_part *part = &e->delay.part; /* of the next block: it is shown, too */
+  const struct delay up_to_part = {.delay_ns = part->lsn != 0, .hold = {DW_HOLD_LSN, true, part->lsn}};
+  const dw_lsn limit = part->lsn ? part->end.lsn : end->lsn;
+  while (rc == DW_OK && c && at->lsn < limit) {
     struct apply_batch b = {0};
-    rc = batch_collect(e->wal, &c, &b, at, end->lsn, REPLAY_MAX_BYTES, to);
+    rc = batch_collect(e->wal, &c, &b, at, limit, &up_to_part, REPLAY_MAX_BYTES, to);
     if (rc == DW_OK && !b.n) break;
     b.upto = e->time.stored; /* of all that is applied */
     if (rc == DW_OK) rc = batch_write(to, &b);
@@ -428,6 +492,7 @@ int apply_anew(dw_engine *e, struct store *to, struct wal_pos *at, const struct 
 struct replay {
   dw_engine *e;
   dw_lsn limit;
+  struct delay delay;
   uint64_t batches; /* to be read at most */
   pthread_mutex_t read_mu;
   struct wal_pos from; /* read_mu; what is read ends here */
@@ -448,7 +513,7 @@ static int replay_read(struct replay *r, struct apply_batch *b, uint64_t *number
   dw_engine *e = r->e;
   int rc = DW_OK;
   if (r->read < r->batches && e->apply_cursor)
-    rc = batch_collect(e->wal, &e->apply_cursor, b, &r->from, r->limit, e->replay_bytes, e->store->store);
+    rc = batch_collect(e->wal, &e->apply_cursor, b, &r->from, r->limit, &r->delay, e->replay_bytes, e->store->store);
   if (b->n) r->from = b->end;
   batch_time(b, r->upto);
   if (b->upto) r->upto = b->upto;
@@ -508,7 +573,12 @@ static void *replay_thread(void *arg) {
 int apply_until(dw_engine *e, dw_lsn limit, uint64_t batches) {
   int rc = e->apply_cursor ? DW_OK : cursor_reset(e);
   if (rc || e->applied.lsn >= limit) return rc;
-  struct replay r = {.e = e, .limit = limit, .batches = batches, .from = e->applied, .upto = e->time.stored};
+  struct replay r = {.e = e,
+                     .limit = limit,
+                     .delay = e->delay.machine,
+                     .batches = batches,
+                     .from = e->applied,
+                     .upto = e->time.stored};
   pthread_mutex_init(&r.read_mu, NULL);
   pthread_mutex_init(&r.mu, NULL);
   pthread_cond_init(&r.moved, NULL);

@@ -5,7 +5,7 @@
  *           that gives way to others while a backlog is applied (far_behind.h)
  *   tick    time-outs of asynchronous requests, semi-sync deadlines, samples for lag
  *   maint   background sync of OS-durable writes, next segments, room on the disk (room.c), the store's health,
- *           reservations whose time is over (reservations_due.c)
+ *           reservations whose time is over (reservations_due.c), commits whose delay is (delay_run.c)
  *   scrub   checks old segments, repairs damaged ones (scrub_run.c); counts keys (key_count.c)
  *   sweep   deletes what has expired, or has no room (sweep.h)
  *
@@ -99,8 +99,10 @@ static void log_run(void *arg) {
   pthread_mutex_unlock(&e->mu);
 }
 
-/* Not where a newer epoch is promised: who is promoted, or follows anew, is waited for. mu held. */
+/* Not where a newer epoch is promised: who is promoted, or follows anew, is waited for. What a delayed follower has not
+ * applied is no backlog. mu held. */
 static bool gives_way(dw_engine *e) {
+  if (e->opt.apply_delay_ms) return false;
   if (is_primary(e) || e->node.promised_epoch > e->tenure.epoch) return false;
   uint64_t distance = e->known_commit > e->applied.lsn ? e->known_commit - e->applied.lsn : 0;
   return far_behind(&e->far_behind, e->unapplied_bytes, distance, engine_now_ns(e));
@@ -265,7 +267,8 @@ static void sync_if_due(dw_engine *e) {
  * itself. mu held; dropped and retaken. */
 static void try_store(dw_engine *e, struct store *store, const struct store_health *health) {
   if (health->background_errors <= e->trouble.errors_outlived || health->write_stopped || !e->wal ||
-      e->writers.apply_busy || e->trouble.failed_rc || e->applied.lsn < e->gate.commit)
+      e->writers.apply_busy || e->trouble.failed_rc ||
+      (e->applied.lsn < e->gate.commit && delay_lets_apply(&e->delay.machine)))
     return;
   e->writers.apply_busy = true;
   pthread_mutex_unlock(&e->mu);
@@ -318,11 +321,11 @@ static void poll_store(dw_engine *e, bool has_log) {
  * stand in the log. */
 static void note_applied(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
-  const struct wal_pos at = e->applied;
+  const struct wal_pos at = {shown_lsn(e), e->applied.epoch, e->applied.chain};
   const bool said =
       is_primary(e) && e->upkeep.noted.lsn >= e->awaited_lsn && e->upkeep.noted.lsn >= e->tenure.recovered_lsn;
   pthread_mutex_unlock(&e->mu);
-  if (said || hash128_eq(&at.chain, &e->upkeep.noted.chain)) return;
+  if (said || (at.lsn == e->upkeep.noted.lsn && hash128_eq(&at.chain, &e->upkeep.noted.chain))) return;
   disk_begin(e, DISK_TOUCH);
   if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->upkeep.noted = at; /* else the next time */
   disk_end(e, DISK_TOUCH);
@@ -333,6 +336,7 @@ void background_maintain(dw_engine *e, bool has_log) {
     sync_if_due(e);
     room_prepare(e);
   }
+  delay_step(e);
   note_applied(e);
   uint64_t now = engine_now_ns(e);
   if (now - e->upkeep.last_poll_ns >= STORE_POLL_NS) {

@@ -51,8 +51,8 @@ static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness)
   if (goal->settled)
     return dw_fail(DW_STALE, "writes up to LSN %llu are in doubt, applied is LSN %llu", (unsigned long long)goal->lsn,
                    (unsigned long long)e->applied.lsn);
-  return dw_fail(DW_STALE, "applied_lsn=%llu wanted_lsn=%llu", (unsigned long long)e->applied.lsn,
-                 (unsigned long long)goal->lsn);
+  return dw_fail(DW_STALE, "applied_lsn=%llu wanted_lsn=%llu%s", (unsigned long long)shown_lsn(e),
+                 (unsigned long long)goal->lsn, delay_lags(&e->delay.machine) ? ": this node lags on purpose" : "");
 }
 
 /* Waits until the goal holds or the deadline has passed. */
@@ -65,7 +65,7 @@ static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
     uint64_t staleness = goal->staleness_ns == UINT64_MAX ? 0 : staleness_now(e, now);
     if (goal->lsn == UINT64_MAX && is_primary(e))
       goal->lsn = primary_goal(e, goal->settled); /* the lease has come meanwhile */
-    if (e->applied.lsn >= goal->lsn && staleness <= goal->staleness_ns) break;
+    if (shown_lsn(e) >= goal->lsn && staleness <= goal->staleness_ns) break;
     if (now >= deadline || e->stopping || e->tenure.fenced ||
         !e->threads) { /* without threads nothing moves while we wait */
       rc = stale(e, goal, staleness);
@@ -110,6 +110,7 @@ bool read_holds_now(dw_engine *e, const dw_read_options *ro) {
   switch (ro->consistency) {
   case DW_SESSION: return applied_reaches(e, ro->min_lsn);
   case DW_BOUNDED:
+    if (e->opt.apply_delay_ms && !is_primary(e)) return false;
     return is_primary(e) ? engine_strong_now(e) : follower_staleness(e, engine_now_ns(e)) <= bound_ns(ro);
   case DW_STRONG:
   case DW_SETTLED: return is_primary(e) && applied_reaches(e, primary_goal(e, ro->consistency == DW_SETTLED));
@@ -120,6 +121,7 @@ bool read_holds_now(dw_engine *e, const dw_read_options *ro) {
 int read_consistent(dw_engine *e, const dw_read_options *ro) {
   if (engine_ours(e)) return DW_INVALID;
   if (read_holds(e, ro)) return DW_OK;
+  if (delay_refuse_read(e, ro->consistency)) return DW_STALE;
   uint64_t start = engine_now_ns(e), wait_ns = (uint64_t)ro->wait_ms * 1000000u;
   struct read_goal goal = {0, UINT64_MAX, false};
   switch (ro->consistency) {

@@ -8,6 +8,8 @@
  * stand by themselves, in order; the first block that waits for followers ends it, whoever has acknowledged it. Once
  * the writer is gone semi-sync ones stand as well, for they may have been answered. On a follower nothing of it counts.
  *
+ * Of a delayed follower it is what that shows, and the rest of its log, which may be large, is not read.
+ *
  * Each block has to follow the one before it by LSN and chain hash, the first one the store's boundary. So what was
  * cut, trimmed or recycled while it was read, and a log of another history, is met as a hole and not taken for data.
  */
@@ -30,6 +32,7 @@ struct reading {
   struct log_view *v;
   struct wal_pos at;       /* behind the last block */
   bool reached;            /* the store's boundary */
+  bool enough;             /* of a delayed follower's log */
   dw_lsn known;            /* committed */
   struct wal_block **held; /* not known to be: a ring would do, but there are few */
   size_t held_count, held_cap;
@@ -100,14 +103,14 @@ static int begin_ranges(struct reading *r) {
 }
 
 /* A block of version 2, or any behind one that deletes a range. */
-static int take_newer(struct reading *r, const struct wal_block *b, const uint8_t *raw, size_t n) {
-  struct store_body *bodies = calloc(b->h.commit_count, sizeof *bodies);
+static int take_newer(struct reading *r, uint32_t commits, const uint8_t *raw, size_t n) {
+  struct store_body *bodies = calloc(commits, sizeof *bodies);
   struct newer_bodies made = {0};
   struct newer newer = {0};
   struct wal_commit c;
   size_t off = 0, count = 0;
-  if (!bodies) return dw_fail_nomem(b->h.commit_count * sizeof *bodies);
-  while (payload_next_commit(raw, n, &off, &c) == DW_OK)
+  if (!bodies) return dw_fail_nomem(commits * sizeof *bodies);
+  while (count < commits && payload_next_commit(raw, n, &off, &c) == DW_OK)
     bodies[count++] = (struct store_body){c.body, c.body_bytes, c.op_count};
   int rc = newer_look(&newer, bodies, 0, count);
   if (rc == DW_OK && newer.tag) atomic_store_explicit(&r->v->store->value_tag, newer.tag, memory_order_relaxed);
@@ -129,13 +132,14 @@ static int end_before_newer(struct reading *r) {
   return DW_OK;
 }
 
-/* A block is committed. */
-static int take(struct reading *r, const struct wal_block *b) {
+/* A block is committed: its commits up to `last` are shown. */
+static int take(struct reading *r, const struct wal_block *b, dw_lsn last) {
   const uint8_t *raw;
   size_t n, off = 0;
   uint64_t ops = 0;
   struct wal_commit c;
-  const struct wal_pos end = {block_last_lsn(&b->h), b->h.epoch, b->h.chain};
+  const struct wal_pos end = {last, b->h.epoch, b->h.chain};
+  uint32_t commits = (uint32_t)(last + 1 - b->h.first_lsn);
   if (r->v->newer[0]) return DW_OK;
   if (b->h.kind == BLOCK_EPOCH) {
     r->v->end = end;
@@ -144,17 +148,17 @@ static int take(struct reading *r, const struct wal_block *b) {
   int rc = wal_block_raw(b, &r->raw, &raw, &n);
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, &ops);
   const bool newer = b->h.version != WAL_BLOCK_PLAIN || r->keys.store;
-  if (rc == DW_OK) rc = newer ? take_newer(r, b, raw, n) : make_room(r, n);
+  if (rc == DW_OK) rc = newer ? take_newer(r, commits, raw, n) : make_room(r, n);
   if (rc) dw_fail_prefix(rc, "block of LSN %llu", (ull)b->h.first_lsn);
   if (rc == DW_UNSUPPORTED) return end_before_newer(r);
   if (rc) return rc;
   r->v->end = end;
   if (newer) return DW_OK;
-  while (payload_next_commit(raw, n, &off, &c) == DW_OK) {
+  while (commits-- && payload_next_commit(raw, n, &off, &c) == DW_OK) {
     memcpy(r->in->data + r->len, c.body, c.body_bytes);
     r->len += c.body_bytes;
+    r->ops += c.op_count;
   }
-  r->ops += ops;
   return DW_OK;
 }
 
@@ -164,7 +168,7 @@ static int take(struct reading *r, const struct wal_block *b) {
 static int take_held(struct reading *r, size_t n) {
   int rc = DW_OK;
   for (size_t i = 0; i < n; i++) {
-    if (rc == DW_OK) rc = take(r, r->held[i]);
+    if (rc == DW_OK) rc = take(r, r->held[i], block_last_lsn(&r->held[i]->h));
     wal_block_unref(r->held[i]);
   }
   if (!n) return DW_OK;
@@ -199,7 +203,7 @@ static bool writer_is_gone(const struct log_view *v) {
 static int take_what_stands_by_itself(struct reading *r) {
   const struct log_view *v = r->v;
   size_t n = 0;
-  if (!r->held_count || v->follows || v->last_owner != v->node_id) return DW_OK;
+  if (!r->held_count || v->follows || v->lags || v->last_owner != v->node_id) return DW_OK;
   const int most = v->promised_epoch <= r->at.epoch && writer_is_gone(v) ? DW_SEMI_SYNC : DW_ASYNC;
   for (size_t i = 0; i < r->held_count; i++) {
     const struct block_header *h = &r->held[i]->h;
@@ -233,12 +237,23 @@ static int does_not_follow(const struct reading *r, const char *path, dw_lsn lsn
                  path, (ull)lsn, (ull)r->at.lsn);
 }
 
+/* The first block that a delayed follower does not show whole. Where it shows a part, its note has the chain before. */
+static int take_part(struct reading *r, const struct wal_block *b) {
+  const struct wal_pos *shown = &r->v->applied;
+  r->enough = true;
+  if (b->h.first_lsn > shown->lsn || !hash128_eq(&r->at.chain, &shown->chain)) return DW_OK;
+  if (b->h.wall_ns > r->v->time) r->v->time = b->h.wall_ns;
+  const int rc = take_held(r, r->held_count);
+  return rc ? rc : take(r, b, shown->lsn);
+}
+
 static int next_block(struct reading *r, const char *path, const struct wal_block *b) {
   const struct block_header *h = &b->h;
   const struct wal_pos end = {block_last_lsn(h), h->epoch, h->chain};
   const bool follows = h->first_lsn == r->at.lsn + 1 && block_chain_ok(b->bytes, &r->at.chain);
   struct epoch_record epoch;
-  if (h->wall_ns > r->v->time) r->v->time = h->wall_ns;
+  if (r->v->lags && follows && end.lsn > r->v->applied.lsn) return take_part(r, b);
+  if (h->wall_ns > r->v->time && (h->commit_count || !r->v->lags)) r->v->time = h->wall_ns;
   if (!r->reached && !follows) { /* what the store has already */
     r->reached = same_place(&end, &r->at);
     return h->first_lsn > r->at.lsn + 1 ? does_not_follow(r, path, h->first_lsn) : DW_OK;
@@ -256,7 +271,7 @@ static int on_block(void *arg, const char *path, uint64_t off, const struct wal_
   struct reading *r = arg;
   (void)off;
   r->rc = next_block(r, path, b);
-  return r->rc != DW_OK;
+  return r->rc != DW_OK || r->enough;
 }
 
 /* ---- the log ---------------------------------------------------------------------------------- */
@@ -275,7 +290,7 @@ static int read_log(struct reading *r, const char *dir) {
   struct wal_inspect how = {.on_block = on_block, .arg = r, .from = r->at.lsn, .skip = true};
   struct wal_inspect_report rep;
   int rc = wal_inspect(r->v->env, dir, &how, &rep);
-  if (r->rc) return r->rc;
+  if (r->rc || r->enough) return r->rc;
   if (rc == DW_CORRUPT && rep.power_cut) rc = DW_OK;
   if (rc == DW_NOT_FOUND && r->at.lsn == 0) return DW_OK; /* it is being made */
   if (rc == DW_UNSUPPORTED) return end_before_newer(r);
@@ -293,7 +308,7 @@ int log_view_read(struct log_view *v, const char *dir) {
   if (rc == DW_OK) rc = take_what_stands_by_itself(&r);
   if (rc == DW_OK) rc = run_end(&r);
   v->log_end = r.at;
-  v->undecided = false;
+  v->undecided = v->lags && !writer_is_gone(v); /* its note may be about to change */
   for (size_t i = 0; i < r.held_count; i++) {
     v->undecided |= r.held[i]->h.kind != BLOCK_EPOCH;
     wal_block_unref(r.held[i]);

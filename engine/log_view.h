@@ -20,10 +20,11 @@ struct log_view {
   uint64_t promised_epoch;
   const char *lock;       /* the writer's, as long as it is there */
   struct wal_pos applied; /* what its writer says that it shows (applied_note.h); zeros: nothing */
+  bool lags;              /* on purpose: what is behind `applied`, which may lie inside a block, is neither shown nor read */
   /* What log_view_read finds. */
   struct wal_pos end; /* last boundary that is committed */
   struct wal_pos log_end;
-  uint64_t time; /* the highest of its blocks, ns */
+  uint64_t time; /* the highest of its blocks, ns; where it lags: of those that are shown */
   char newer[300]; /* what comes behind `end` only a newer release reads: its message; "": nothing does */
   bool undecided; /* between the two there are commits nobody says whether they have what they wait for */
   unsigned count;

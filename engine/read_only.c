@@ -63,6 +63,18 @@ static int read_log(dw_engine *e, struct log_view *log) {
   return rc;
 }
 
+/* Of a delayed follower no more is read than it shows: by its note, or by its store, should that be further. */
+static int find_delay(dw_engine *e, struct log_view *log) {
+  struct delay_note note;
+  struct delay_part part;
+  int rc = delay_note_load(e->env, e->dir, &note);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  log->lags = true;
+  rc = delay_part_load(log->store, log->from.lsn, &part);
+  if (part.lsn > log->applied.lsn) log->applied = (struct wal_pos){part.lsn, log->from.epoch, log->from.chain};
+  return rc;
+}
+
 /* Takes over the store. */
 static int show(dw_engine *e, const struct log_view *log) {
   struct store *view;
@@ -108,6 +120,7 @@ static int look(dw_engine *e, bool patient) {
   log.follows = e->node.follows;
   log.promised_epoch = e->node.promised_epoch;
   if (e->epochs.count) log.last_owner = e->epochs.records[e->epochs.count - 1].node_id;
+  if (rc == DW_OK) rc = find_delay(e, &log);
   if (rc == DW_OK) rc = read_log(e, &log);
   if (rc == DW_OK && patient && log.undecided) {
     log_view_drop(&log);

@@ -129,8 +129,8 @@ void engine_replica_commit(dw_engine *e, dw_lsn commit_lsn) {
 /* Is pos at or behind what is applied? Epoch records share LSNs, so the log has to say; one that is not in it is
  * DW_NOT_FOUND. The apply role held, not mu. */
 static int check_unapplied(dw_engine *e, const struct wal_pos *pos) {
-  if (pos->lsn > e->applied.lsn) return DW_OK;
-  if (pos->lsn == e->applied.lsn) {
+  if (pos->lsn > shown_lsn(e)) return DW_OK;
+  if (pos->lsn == e->applied.lsn && !e->delay.part.lsn) {
     struct wal_cursor *c;
     int rc = wal_cursor_open(e->wal, &e->applied, &c);
     if (rc) return rc;
@@ -150,7 +150,7 @@ static int check_unapplied(dw_engine *e, const struct wal_pos *pos) {
     wal_cursor_close(c);
   }
   return dw_fail(DW_DIVERGED, "asked to drop the log beyond LSN %llu, but LSN %llu is applied already",
-                 (unsigned long long)pos->lsn, (unsigned long long)e->applied.lsn);
+                 (unsigned long long)pos->lsn, (unsigned long long)shown_lsn(e));
 }
 
 /* DW_NOT_FOUND: pos is none of ours, so nothing will be cut, and nothing need be kept. */
@@ -194,6 +194,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
     e->trouble.log_newer = false;       /* or it is met again */
     epochs_cut(&e->epochs, pos->epoch); /* of a former primary: its own, whose record nobody has */
     e->unapplied_bytes = 0;
+    delay_log_cut(&e->delay.machine, pos->lsn);
     if (e->gate.commit == e->applied.lsn) apply_works(e); /* what it refused is gone */
   }
   apply_role_release(e);
@@ -369,6 +370,9 @@ static int install_name(dw_engine *e, struct install *in) {
 static int install_failed(dw_engine *e, struct install *in, int rc, const struct wal_pos *pos) {
   char why[400], *built[] = {in->store_dir, in->wal_dir};
   dw_error_copy(why, sizeof why);
+  pthread_mutex_lock(&e->mu);
+  delay_install_end(e, false);
+  pthread_mutex_unlock(&e->mu);
   in->store_dir = in->wal_dir = NULL;
   install_free(in);
   for (size_t i = 0; i < 2; i++) {
@@ -396,6 +400,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->applied = *pos;
   e->time.stored = in->time;
   block_time_noted(e, in->time);
+  delay_install_end(e, true);
   applied_show(e);
   e->upkeep.persisted_lsn = e->known_commit = pos->lsn;
   e->trouble.errors_outlived = e->trouble.reopen.number = 0; /* of the old store */
@@ -414,7 +419,10 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
 int engine_install(dw_engine *e, const struct hash128 *cluster_id, const struct wal_pos *pos) {
   if (is_primary(e)) return dw_fail(DW_INVALID, "a primary does not install checkpoints");
   struct install in = {0};
-  int rc = check_running(e);
+  pthread_mutex_lock(&e->mu);
+  int rc = delay_install_begin(e);
+  pthread_mutex_unlock(&e->mu);
+  if (rc == DW_OK) rc = check_running(e);
   if (rc == DW_OK) rc = parting_check_install(e, pos);
   if (rc == DW_OK) rc = install_names(e, &in, cluster_id);
   if (rc == DW_OK) rc = install_build(e, &in, pos);

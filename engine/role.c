@@ -414,7 +414,9 @@ static bool await_store(dw_engine *e, uint64_t until_ns) {
 static int catch_up(dw_engine *e, struct request_list *done) {
   uint64_t until_ns = engine_now_ns(e) + STORE_PATIENCE_NS;
   while (e->applied.lsn < e->gate.commit) {
-    if (e->writers.apply_busy) {
+    if (e->delay.wanted) { /* it finds that it is too late, and lets go */
+      pipeline_wait_moved(e, UINT64_MAX);
+    } else if (e->writers.apply_busy) {
       apply_role_take(e);
       apply_role_release(e);
     } else if (pipeline_can_apply(e)) {
@@ -442,7 +444,7 @@ int engine_sound(dw_engine *e) {
            : e->trouble.log_newer
                ? dw_fail(DW_UNSUPPORTED, "this node's release can't apply what is committed: %s", e->trouble.failed)
            : disk_hangs_now(e, hang, sizeof hang) ? dw_fail(DW_IO, "%s", hang)
-                                                  : DW_OK;
+                                                  : delay_refuse_promotion(e);
   pthread_mutex_unlock(&e->mu);
   return rc;
 }
@@ -455,7 +457,7 @@ static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (e->node.promised_epoch != epoch || e->node.promised_node != e->node.node_id || epoch <= e->tenure.epoch)
     return dw_fail(DW_FENCED, "epoch %llu is not this node's to begin: promised is %llu to node %llu", (ull)epoch,
                    (ull)e->node.promised_epoch, (ull)e->node.promised_node);
-  return DW_OK;
+  return delay_refuse_promotion(e);
 }
 
 /* The apply role held, not mu. Nothing of the tail is committed, and nobody hears of it, before the epoch's record is
@@ -466,6 +468,7 @@ static int begin_epoch(dw_engine *e, uint64_t epoch, dw_lsn commit, bool followe
   disk_begin(e, DISK_SYNC);
   int rc = wal_sync(e->wal, NULL);
   disk_end(e, DISK_SYNC);
+  if (rc == DW_OK) rc = delay_before_epoch(e);
   if (rc == DW_OK) rc = tail_read(e, &tail);
   if (rc == DW_OK) rc = role_save(e, epoch, false);
   block_time_begin(e);
@@ -507,6 +510,7 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
   request_list_init(&done);
   pthread_mutex_lock(&e->mu);
   int rc = check_promotion(e, epoch);
+  if (rc == DW_OK) delay_lift(e, true);
   if (rc == DW_OK && (rc = catch_up(e, &done)) == DW_OK) {
     const dw_lsn commit = e->gate.commit;
     const bool followed = e->node.follows;
@@ -519,6 +523,7 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
       role_not_begun(e, rc, &done);
     apply_role_release(e);
   }
+  if (!is_primary(e)) delay_lift(e, false);
   if (rc == DW_OK && e->node.promised_epoch > epoch) { /* somebody was faster while our record was written */
     fence(e, &done);
     rc = role_refuse_fenced(e, "promoted, and fenced at once");
@@ -574,6 +579,7 @@ int engine_demote(dw_engine *e) {
   gate_restart(e);
   atomic_store_explicit(&e->fresh_as_of, UINT64_MAX, memory_order_release);
   atomic_store(&e->role, DW_FOLLOWER);
+  delay_lift(e, false);
   e->tenure.fenced = e->tenure.ceased = false;
   e->tenure.paused_until_ns = 0;
   apply_role_release(e);

@@ -18,8 +18,10 @@ static int take(struct snap_point *p) {
   int rc = store->ops->snap_create(store, &p->snap);
   if (rc) return rc;
   rc = p->snap->ops->snap_marker(p->snap, &pos);
+  struct delay_part part = {0};
+  if (rc == DW_OK && p->e->opt.apply_delay_ms) rc = delay_part_of_snapshot(p->snap, pos.lsn, &part);
   if (rc) p->snap->ops->snap_destroy(p->snap);
-  p->point = (dw_point){pos.epoch, pos.lsn};
+  p->point = (dw_point){pos.epoch, part.lsn ? part.lsn : pos.lsn};
   return rc;
 }
 

@@ -1,0 +1,47 @@
+/* The engine's hold on delay.h: clocks, DIR/DELAY, and what else has to know that this node lags. */
+#ifndef DW_DELAY_RUN_H
+#define DW_DELAY_RUN_H
+
+#include <stdatomic.h>
+
+#include "engine/delay.h"
+#include "engine/delay_note.h"
+
+/* All under mu but what says so. */
+struct delay_run {
+  struct delay machine;
+  struct delay_part part;        /* changed by who has the apply role, too */
+  bool noted, note_failed;       /* the apply role's: DIR/DELAY is there; it could not be changed, and that was said */
+  unsigned wanted;               /* so many wait for the apply role, to change the hold */
+  bool holding, installing;      /* a hold is being changed, a checkpoint installed: not both */
+  bool said_reached;             /* of this hold */
+  uint64_t heard_ns;             /* a primary that was asked then has answered; 0: none has */
+  atomic_uint_fast64_t shown_ms; /* the time that reads go by; without mu */
+};
+
+/* ---- opening: nobody else about ---- */
+/* Before the store is opened. noted: DIR/DELAY is there. DW_INVALID: it is held, and no delay is set. */
+int delay_open(dw_engine *, bool noted);
+/* The role is decided, the store and the log are open. Raises *commit to what has been shown. DW_INVALID: a held primary. */
+int delay_before_replay(dw_engine *, dw_lsn *commit);
+int delay_after_open(dw_engine *); /* DIR/DELAY is as it should be */
+
+/* ---- running ---- */
+void delay_step(dw_engine *); /* the maint job, without mu: time has passed */
+/* A batch is in the store. time: of its latest commit, 0: it has none. part: NULL if it ends with a whole block. mu held. */
+void delay_took(dw_engine *, uint64_t time, const struct delay_part *part);
+int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagging rules that level out; without mu */
+void delay_status(dw_engine *, dw_status *);              /* without mu */
+
+/* ---- what ends it: mu held ---- */
+int delay_refuse_promotion(const dw_engine *); /* DW_INVALID: it is held */
+void delay_lift(dw_engine *, bool lifted);     /* it is to become a primary; or it follows after all, or again */
+int delay_before_epoch(dw_engine *);           /* lifted; the apply role held, NOT mu */
+/* DW_UNSUPPORTED: it is held. Else no hold is taken until delay_install_end. */
+int delay_install_begin(dw_engine *);
+void delay_install_end(dw_engine *, bool installed);
+
+/* DW_STALE: a store that stands at `pos` has a part of the next block, too, and so is no checkpoint. */
+int delay_refuse_checkpoint(struct store *copy, const struct wal_pos *pos);
+
+#endif

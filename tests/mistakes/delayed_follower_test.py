@@ -1,0 +1,180 @@
+"""docs/delayed-follower.md with real daemons and kill -9. Where time must not matter the delay is an hour."""
+
+import datetime
+import os
+import re
+import time
+
+from nodes import HOST, await_, dabbawal, play, refusal, says
+
+HOUR = ("--apply-delay", "1h")
+SMALL_LOG = ("--segment-bytes", "64KiB", "--memtable", "64KiB", "--retain-bytes", "0", "--retain", "1ms")
+
+
+def follow(node, primary, *flags):
+    node.start("--primary", primary.listen, *flags)
+    await_("it streams", lambda: node.status()["primary_state"] == "streaming")
+
+
+def write(primary, pairs):
+    """A commit for each, all at once. Returns the last LSN."""
+    pipe = primary.redis.pipeline(transaction=False)
+    for key, value in pairs:
+        pipe.set(key, value)
+    pipe.execute()
+    return primary.status()["commit_lsn"]
+
+
+def inside_a_block(primary):
+    """An LSN with commits before and behind it in its block; 0: there is none."""
+    blocks = re.findall(r"block LSN (\d+)\.\.(\d+)", dabbawal("wal", "dump", primary.dir))
+    return next((int(first) + 1 for first, last in blocks if int(last) >= int(first) + 2), 0)
+
+
+def commits_come_late_and_never_early_also_after_kill_9(p, f):
+    p.start("--mode", "sync")
+    follow(f, p, "--apply-delay", "1500ms")
+    for kill in False, True:
+        before = time.time()
+        p.redis.set("k", str(kill))
+        if kill:
+            f.end(kill=True)
+            f.start()
+        await_("the value", lambda kill=kill: f.redis.get("k") == str(kill).encode())
+        assert time.time() - before > 1.45
+
+
+def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
+    p.start("--mode", "sync")
+    follow(f, p, *HOUR)
+    lsn = write(p, [("k", "v")])
+    client = p.client()
+    client.execute_command("DW.MODE", "SYNC", 1, "APPLIED", "TIMEOUT", 100)
+    says(refusal(client, "SET", "applied", "v"), "LSN")
+    f.end(kill=True)
+    follow(f, p, *HOUR)
+    f.await_lsn("commit_lsn", lsn)
+    await_("ready", lambda: f.page("/readyz").startswith("200"))
+    status = f.status()
+    assert (status["applied_lsn"], status["problems"], f.redis.get("k")) == (0, [], None), status
+    says(f.page("/replica"), "503", "lags on purpose")
+    assert f.redis.info("replication")["master_last_io_seconds_ago"] >= 0
+    assert f.redis.info("replication")["slave_priority"] == 0
+    assert (f.metric("apply_delay_seconds"), f.metric("hold"), p.metric("follower_delayed")) == ([3600], [0], [1])
+    says(dabbawal("status", f.resp), "lags by 1 h on purpose; shows LSN 0")
+    says(dabbawal("status", p.resp), f"follower {status['node_id']} lags on purpose")
+    for level in ("STRONG",), ("BOUNDED", 86400000):
+        client = f.client()
+        client.execute_command("DW.READ", *level)
+        says(refusal(client, "GET", "k"), "lags on purpose")
+    follow(other, p)
+    for asked in p, other:
+        await_("three members", lambda asked=asked: len(asked.status()["members"]) == 3)
+        replicas = asked.redis.execute_command("SENTINEL", "REPLICAS", "dabbawal")
+        assert [r[r.index(b"port") + 1] for r in replicas] == [str(other.resp).encode()], replicas
+
+
+def it_does_not_go_looking_for_a_primary(p, relay, f):
+    """Who takes itself for lost asks its peers, and leaves its relay for the primary."""
+    quick = ("--heartbeat", "50", "--peer-timeout", "1000ms")
+    p.start(*quick)
+    follow(relay, p, *quick)
+    follow(f, relay, *HOUR, *quick, "--peers", f"{HOST}:{p.listen},{HOST}:{relay.listen}")
+    f.await_lsn("commit_lsn", write(p, [("k", "v")]))
+    await_("its data is older than three time-outs", lambda: (f.status()["staleness_ms"] or 3001) > 3000)
+    if "disconnected" not in f.log() + relay.log():  # else the machine has stood still, and it was lost indeed
+        assert "the primary of epoch" not in f.log()
+
+
+def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
+    p.start()
+    follow(f, p, *HOUR)
+    await_("a block of three commits", lambda: write(p, [(f"k{os.urandom(8).hex()}", "v") for _ in range(50)]) and inside_a_block(p))
+    mistake = inside_a_block(p) + 1
+    end = write(p, [("last", "v")])
+    f.await_lsn("commit_lsn", end)
+    says(dabbawal("hold", f.resp, "--before", mistake), f"on its way to a hold at LSN {mistake - 1}")
+    says(dabbawal("hold", f.resp, "--before", mistake, "--now"), f"HELD at LSN {mistake - 1}")
+    for _ in range(2):
+        assert f.redis.dbsize() == f.status()["applied_lsn"] == mistake - 1
+        assert dabbawal("checksum", f.dir) == dabbawal("checksum", f.resp)
+        assert (f.metric("hold"), f.metric("hold_reached")) == ([1], [1])
+        f.end(kill=True)
+        f.start()
+    says(dabbawal("hold", f.resp, "--at", mistake - 2, code=1), "too late", f"shows LSN {mistake - 1} already")
+    says(dabbawal("promote", f.resp, "--force", code=1), "is held at")
+    says(dabbawal("hold", p.resp, code=1), "only a delayed follower")
+    f.end()
+    says(dabbawal("hold", f.dir, "--at", mistake, "--now"), f"LSN {mistake}")
+    f.start()
+    assert f.redis.dbsize() == mistake
+    dabbawal("hold", f.resp, "--release")
+    assert f.redis.dbsize() == mistake
+    expected = dabbawal("checksum", p.resp)
+    p.end(kill=True)
+    dabbawal("promote", f.resp, "--force")
+    assert dabbawal("checksum", f.resp) == expected
+
+
+def its_deadlines_stand_with_its_log(p, f):
+    p.start()
+    follow(f, p, *HOUR)
+    await_("the step to format 2", lambda: p.redis.set("warm", "v", ex=3600))
+    p.redis.set("session", "v", px=1)
+    set_ms = time.time_ns() // 1000000
+    await_("the primary has deleted it", lambda: p.status()["expired_keys"] == 1)
+    end = p.status()["commit_lsn"]
+    f.await_lsn("commit_lsn", end)
+    says(dabbawal("hold", f.resp, "--at", "2030-01-01T14:05", code=2), "has no zone")
+    dabbawal("hold", f.resp, "--before", end, "--now")
+    for _ in range(2):
+        assert (f.redis.get("session"), f.redis.pttl("session")) == (b"v", 1)
+        f.end(kill=True)
+        f.start()
+    india = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
+    then = datetime.datetime.fromtimestamp(set_ms / 1000, india)
+    says(dabbawal("hold", f.resp, "--at", (then - datetime.timedelta(minutes=1)).isoformat(), code=1), "too late")
+    dabbawal("hold", f.resp, "--at", (then + datetime.timedelta(minutes=10)).isoformat(), "--now")
+    await_("it has ended there, too", lambda: f.redis.get("session") is None)
+
+
+def fill(primary, count):
+    return write(primary, ((f"k{i}", os.urandom(4000)) for i in range(count)))
+
+
+def its_log_keeps_the_delay_and_a_checkpoint_brings_the_present(p, f):
+    p.start(*SMALL_LOG)
+    follow(f, p, *HOUR, *SMALL_LOG)
+    f.await_lsn("commit_lsn", fill(p, 200))
+    await_("the primary has trimmed its log", lambda: fill(p, 10) and p.status()["oldest_lsn"] > 100)
+    assert f.status()["oldest_lsn"] == 1
+    dabbawal("hold", f.resp, "--at", 50, "--now")
+    f.end(kill=True)
+    end = p.status()["commit_lsn"]
+    await_("the primary lacks what it needs", lambda: fill(p, 50) and p.status()["oldest_lsn"] > end + 1)
+    f.start()
+    await_("it refuses the checkpoint", lambda: "is held at LSN 50" in f.status()["error"])
+    assert f.redis.dbsize() == 50
+    f.end()
+    dabbawal("hold", f.dir, "--release")
+    f.start()
+    f.await_lsn("applied_lsn", end + 1)
+    says(dabbawal("status", f.resp), "NOT THAT FAR BEHIND")
+    await_("a line in its log", lambda: "a checkpoint brings the present" in f.log())
+    assert f.metric("apply_delay_short_seconds")[0] > 3000
+
+
+def more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory(p, f):
+    p.start("--mode", "sync", "--ack", "received", "--durability", "os", "--zstd-level", "0", "--ack-timeout", "60s")
+    follow(f, p, *HOUR, "--peer-timeout", "60s")
+    value = os.urandom(1 << 20)
+    for _ in range(300):
+        p.redis.set("k", value)
+    assert f.status()["applied_lsn"] == 0
+    assert f.metric("process_resident_memory_bytes")[0] < 150e6
+
+
+play(commits_come_late_and_never_early_also_after_kill_9, it_acknowledges_is_well_and_gets_no_readers,
+     it_does_not_go_looking_for_a_primary, a_hold_is_exact_inside_a_block_and_outlives_kill_9,
+     its_deadlines_stand_with_its_log, its_log_keeps_the_delay_and_a_checkpoint_brings_the_present,
+     more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory)
