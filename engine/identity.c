@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/delay_note.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
@@ -141,6 +142,13 @@ out:
   return rc;
 }
 
+int node_file_renew(struct env *env, struct node_file *node, uint64_t node_id) {
+  int rc = env->ops->random(env, node->incarnation.b, sizeof node->incarnation.b);
+  for (node->node_id = node_id; rc == DW_OK && node->node_id == 0;)
+    rc = env->ops->random(env, &node->node_id, sizeof node->node_id);
+  return rc;
+}
+
 uint64_t node_epoch_begun(struct env *env, const char *dir, const struct node_file *node) {
   bool logged = true;
   char *path = node->own_epoch && node->generation == 1 ? path_generation(dir, "wal", 1) : NULL;
@@ -157,6 +165,7 @@ int node_file_save(struct env *env, const char *dir, const struct node_file *nod
 
 struct clean_scan {
   uint32_t keep;
+  bool delayed;
   char found[64];
 };
 
@@ -178,6 +187,7 @@ static int find_leftover(void *arg, const char *name, bool is_dir) {
   struct clean_scan *scan = arg;
   uint32_t generation, number;
   char rest;
+  scan->delayed |= strcmp(name, DELAY_NOTE_NAME) == 0;
   if (!is_dir) return 0;
   bool leftover = strcmp(name, "checkpoints") == 0;
   if (store_name_parse(name, &generation, &number))
@@ -189,10 +199,11 @@ static int find_leftover(void *arg, const char *name, bool is_dir) {
   return 1;
 }
 
-int node_dir_clean(struct env *env, const char *dir, uint32_t generation) {
+int node_dir_clean(struct env *env, const char *dir, uint32_t generation, bool *delayed) {
   for (;;) {
     struct clean_scan scan = {.keep = generation};
     int rc = env->ops->list(env, dir, find_leftover, &scan);
+    *delayed = scan.delayed;
     if (!scan.found[0]) return rc;
     char *path = path_join(dir, scan.found);
     if (!path) return DW_NO_MEMORY;

@@ -5,6 +5,8 @@
  *   DIR/store-%06u    the store of generation g
  *   DIR/store-%06u.N  the same, opened anew for the Nth time in a running engine: the highest N holds
  *   DIR/wal-%06u      the log of generation g
+ *   DIR/DELAY         of a follower that lags on purpose: delay_note.h
+ *   DIR/PLACE         where the directory was made, so that a copy knows that it is one: place.h
  *   DIR/incoming/     a bootstrap on its way in (survives restarts, so that it can be resumed)
  *   DIR/checkpoints/  copies on their way out (removed at open)
  *
@@ -46,12 +48,14 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *);
 int node_file_load(struct env *, const char *dir, struct node_file *);
 /* Likewise, beside files that the program keeps there itself: their names, ended by NULL; or NULL. */
 int node_file_load_beside(struct env *, const char *dir, const char *const *own, struct node_file *);
+/* Another incarnation, and this node id or, with 0, a random one. What it has promised, and which epochs it has begun, holds on. */
+int node_file_renew(struct env *, struct node_file *, uint64_t node_id);
 /* own_epoch; but 0 where the very first opening has died before there was a log: such a node has still to begin its cluster. */
 uint64_t node_epoch_begun(struct env *, const char *dir, const struct node_file *);
 int node_file_save(struct env *, const char *dir, const struct node_file *);
 
-/* Removes folders of other generations, stores that were not complete, and outgoing checkpoints. */
-int node_dir_clean(struct env *, const char *dir, uint32_t generation);
+/* Removes folders of other generations, stores that were not complete, and outgoing checkpoints. *delayed: it has met DIR/DELAY. */
+int node_dir_clean(struct env *, const char *dir, uint32_t generation, bool *delayed);
 /* Gives the store that holds the plain name, number 0, and removes the others. None may be open. */
 int store_dirs_settle(struct env *, const char *dir, uint32_t generation);
 /* malloc'd: the store that holds just now, where nothing is to be changed. */

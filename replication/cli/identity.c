@@ -11,13 +11,11 @@
 
 typedef unsigned long long ull;
 
-/* DIR is locked. What it has promised, and which epochs it has begun, holds on. */
+/* DIR is locked. */
 static int renew(struct env *env, const char *dir, struct node_file *node) {
   int rc = node_file_load(env, dir, node);
-  if (rc == DW_OK) rc = env->ops->random(env, node->incarnation.b, sizeof node->incarnation.b);
   const ull old = node->node_id;
-  for (node->node_id = 0; rc == DW_OK && node->node_id == 0;)
-    rc = env->ops->random(env, &node->node_id, sizeof node->node_id);
+  if (rc == DW_OK) rc = node_file_renew(env, node, 0);
   if (rc == DW_OK) rc = node_file_save(env, dir, node);
   if (rc == DW_OK) printf("%s was node %llu, and is node %llu now\n", dir, old, (ull)node->node_id);
   return rc;

@@ -34,6 +34,14 @@ struct env_space {
   bool copies; /* it copies on write: a write to a file needs new space also where that has bytes already */
 };
 
+/* What tells a file from a copy of it. */
+#define ENV_WHERE_BYTES 1024
+struct env_place {
+  uint64_t dir_inode, inode;
+  uint64_t birth_ns;           /* of the file; 0: the file system does not say */
+  char where[ENV_WHERE_BYTES]; /* of its folder: "HOST:/PATH", cut if it is longer */
+};
+
 struct env_ops {
   int (*open)(struct env *, const char *path, enum env_open_mode, struct env_file **);
   void (*close)(struct env_file *);
@@ -77,6 +85,7 @@ struct env_ops {
   bool (*boot_id)(struct env *, uint8_t id[16]);
 
   int (*disk_space)(struct env *, const char *path, struct env_space *); /* where `path` lies. NULL: it can't tell */
+  int (*place)(struct env *, const char *dir, const char *name, struct env_place *); /* NULL: likewise */
 };
 
 struct env {

@@ -342,6 +342,21 @@ static int posix_disk_space(struct env *env, const char *path, struct env_space 
   return DW_OK;
 }
 
+static int posix_place(struct env *env, const char *dir, const char *name, struct env_place *out) {
+  (void)env;
+  char host[HOST_NAME_MAX + 1] = "", real[PATH_MAX], path[PATH_MAX];
+  struct stat folder, file;
+  struct statx born;
+  snprintf(path, sizeof path, "%s/%s", dir, name);
+  if (stat(dir, &folder) || stat(path, &file) || !realpath(dir, real)) return dw_fail_errno(errno, "stat %s", path);
+  *out = (struct env_place){.dir_inode = folder.st_ino, .inode = file.st_ino};
+  if (statx(AT_FDCWD, path, 0, STATX_BTIME, &born) == 0 && born.stx_mask & STATX_BTIME)
+    out->birth_ns = (uint64_t)born.stx_btime.tv_sec * 1000000000u + born.stx_btime.tv_nsec;
+  (void)gethostname(host, sizeof host - 1); /* without a name all machines are taken for this one */
+  snprintf(out->where, sizeof out->where, "%s:%.*s", host, (int)(sizeof out->where - sizeof host - 1), real);
+  return DW_OK;
+}
+
 struct env *env_posix(void) {
   static const struct env_ops ops = {
       .open = posix_open,
@@ -371,6 +386,7 @@ struct env *env_posix(void) {
       .random = posix_random,
       .boot_id = posix_boot_id,
       .disk_space = posix_disk_space,
+      .place = posix_place,
   };
   static struct env env = {&ops};
   return &env;

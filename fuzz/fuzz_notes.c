@@ -1,0 +1,26 @@
+/* The small files beside NODE: DELAY and PLACE, as they are and with their checksums repaired. What is taken is written
+ * again as the same bytes. */
+#include "engine/delay_note.h"
+#include "engine/place.h"
+#include "fuzz/fuzz.h"
+
+static void look(const uint8_t *data, size_t size) {
+  uint8_t again[PLACE_MAX_BYTES];
+  struct delay_note delay;
+  struct place_note place;
+  if (delay_note_decode(data, size, &delay) == DW_OK) {
+    delay_note_encode(&delay, again);
+    CHECK(size == DELAY_NOTE_BYTES && memcmp(again, data, size) == 0);
+  }
+  if (place_decode(data, size, &place)) CHECK(place_encode(&place, again) == size && memcmp(again, data, size) == 0);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  look(data, size);
+  if (size < 8) return 0;
+  uint8_t *repaired = exact_copy(data, size);
+  put_u64(repaired + size - 8, hash64(repaired, size - 8));
+  look(repaired, size);
+  free(repaired);
+  return 0;
+}
