@@ -1,0 +1,73 @@
+"""docs/restoring-keys.md: after a mistake, from a held follower and from an archive, into the running primary."""
+
+import os
+
+from nodes import await_, dabbawal, play, says
+
+PREFIX = "pay[1]:"  # a pattern would take it for "pay1:"
+FAR_MS = 4102444800000
+BINARY = PREFIX.encode() + b"\0\r\n\xff"
+
+
+def write_then_blunder(p):
+    """Returns the last LSN before the mistake."""
+    r = p.redis
+    pipe = r.pipeline(transaction=False)
+    for i in range(600):
+        pipe.set(f"{PREFIX}{i}", i)
+    pipe.set(BINARY, b"\0\r\n" * 100000).set(f"{PREFIX}empty", "").set("pay1:other", "then").execute()
+    r.set(f"{PREFIX}ends", "v", pxat=FAR_MS)
+    p.client(3).set(f"{PREFIX}in-3", "v")
+    pipe = r.pipeline()
+    pipe.set(f"{PREFIX}ended", "then", px=1).execute_command("PING").execute()
+    await_("the primary has deleted it", lambda: p.status()["expired_keys"] == 1)
+    good = p.status()["commit_lsn"] - 1
+    r.delete(*(f"{PREFIX}{i}" for i in range(590)), BINARY, f"{PREFIX}empty")
+    p.client(3).flushdb()
+    r.mset({f"{PREFIX}599": "changed", f"{PREFIX}newer": "v", f"{PREFIX}ended": "again", "pay1:other": "now"})
+    r.persist(f"{PREFIX}ends")
+    return good
+
+
+def put_back(p, *source):
+    r, command = p.redis, ("restore", *source, "--keys", PREFIX, "--into", p.resp)
+    lsn = p.status()["commit_lsn"]
+    says(dabbawal(*command, "--dry-run", "--delete-newer"), f'put back  "{PREFIX}0"', f'put back  (db 3) "{PREFIX}in-3"',
+         f'overwrite "{PREFIX}599"', f'delete    "{PREFIX}newer"', "593 keys are missing", "9 keys are as they were")
+    assert p.status()["commit_lsn"] == lsn
+    says(dabbawal(*command, "--only-missing", "--db", 0), "592 keys were missing", "2 keys have another value")
+    assert (r.get(f"{PREFIX}599"), p.client(3).dbsize()) == (b"changed", 0)
+    says(dabbawal(*command), "1 keys were missing", "2 keys had another value", "1 keys were not there then, and stay",
+         "1 keys have reached their deadline")
+    assert r.mget(f"{PREFIX}{i}" for i in range(600)) == [str(i).encode() for i in range(600)]
+    assert r.mget(BINARY, f"{PREFIX}empty", f"{PREFIX}ended", "pay1:other") == [b"\0\r\n" * 100000, b"", b"again", b"now"]
+    assert (r.execute_command("PEXPIRETIME", f"{PREFIX}ends"), p.client(3).get(f"{PREFIX}in-3")) == (FAR_MS, b"v")
+    lsn = p.status()["commit_lsn"]
+    says(dabbawal(*command, "--delete-newer"), "604 keys are as they were", "1 keys were not there then, and are deleted")
+    assert (p.status()["commit_lsn"], r.exists(f"{PREFIX}newer", "pay1:other")) == (lsn + 1, 1)
+
+
+def from_a_held_follower(p, f):
+    p.start("--mode", "sync")
+    f.start("--primary", p.listen, "--apply-delay", "1h")
+    await_("it streams", lambda: p.status()["takes_writes"])
+    dabbawal("hold", f.resp, "--at", write_then_blunder(p), "--now")
+    put_back(p, f.dir)
+    says(dabbawal("restore", f.dir, "--keys", "pay*", "--into", p.resp, code=1), "not a pattern")
+    says(dabbawal("restore", f.dir, "--keys", "pay", "--into", f.resp, code=1), "is not the primary")
+    says(dabbawal("restore", f.dir, "--keys", "pay", code=2), "--into")
+    says(dabbawal("restore", f.dir, "--keys", "pay", "--into", p.resp, "--to-lsn", 5, code=2), "one point only")
+
+
+def from_an_archive(p):
+    url, temporary = f"file://{p.dir}.archive", f"{p.dir}.temporary"
+    os.mkdir(url[7:])
+    os.mkdir(temporary)
+    p.start("--archive", url, "--archive-interval", "20ms")
+    good = write_then_blunder(p)
+    await_("it is archived", lambda: p.status()["archive"]["archived_lsn"] > good)
+    put_back(p, url, "--to-lsn", good, "--temp", temporary)
+    assert os.listdir(temporary) == []
+
+
+play(from_a_held_follower, from_an_archive)
