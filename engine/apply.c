@@ -344,6 +344,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
     if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
     disk_end(e, DISK_APPLY);
     out->again = out->rc != DW_OK;
+    if (out->rc == DW_OK && delay_lags(delay)) delay_note_shown(e, &out->batch.end, &out->batch.part);
     if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
   }
   if (out->rc == DW_OK) return;

@@ -318,14 +318,14 @@ static void poll_store(dw_engine *e, bool has_log) {
 }
 
 /* For who opens the directory beside us; applied_note.h. A primary's commits that wait for nobody need no note: they
- * stand in the log. */
+ * stand in the log. A delayed follower's applier writes it itself. */
 static void note_applied(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
-  const struct wal_pos at = {shown_lsn(e), e->applied.epoch, e->applied.chain};
-  const bool said =
-      is_primary(e) && e->upkeep.noted.lsn >= e->awaited_lsn && e->upkeep.noted.lsn >= e->tenure.recovered_lsn;
+  const struct wal_pos at = e->applied;
+  const bool said = delay_lags(&e->delay.machine) || (is_primary(e) && e->upkeep.noted.lsn >= e->awaited_lsn &&
+                                                      e->upkeep.noted.lsn >= e->tenure.recovered_lsn);
   pthread_mutex_unlock(&e->mu);
-  if (said || (at.lsn == e->upkeep.noted.lsn && hash128_eq(&at.chain, &e->upkeep.noted.chain))) return;
+  if (said || hash128_eq(&at.chain, &e->upkeep.noted.chain)) return;
   disk_begin(e, DISK_TOUCH);
   if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->upkeep.noted = at; /* else the next time */
   disk_end(e, DISK_TOUCH);

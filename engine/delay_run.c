@@ -43,6 +43,11 @@ static void take_store(dw_engine *e) {
   show_time(e);
 }
 
+void delay_note_shown(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
+  const struct wal_pos at = {part->lsn ? part->lsn : applied->lsn, applied->epoch, applied->chain};
+  (void)applied_note_write(e->env, e->lock, &at); /* else they find an earlier point, which was true as well */
+}
+
 /* The apply role held, not mu. */
 static int save_note(dw_engine *e, bool wanted, const dw_hold *hold) {
   const struct delay_note note = {e->opt.apply_delay_ms, *hold};
@@ -124,6 +129,7 @@ int delay_after_open(dw_engine *e) {
                "lags on purpose: commits are applied %.10g s after their time%s%s; its priority is %u",
                (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
                d->hold.kind ? delay_hold_text(&d->hold).text : "", e->opt.priority);
+  if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_note_shown(e, &e->applied, &e->delay.part);
   return e->delay.noted == delay_lags(d) ? DW_OK : save_note(e, delay_lags(d), &d->hold);
 }
 
@@ -134,6 +140,7 @@ static void note_again(dw_engine *e) {
   const dw_hold hold = e->delay.machine.hold;
   apply_role_take(e);
   pthread_mutex_unlock(&e->mu);
+  delay_note_shown(e, &e->applied, &e->delay.part);
   const int rc = save_note(e, true, &hold);
   if (rc && !e->delay.note_failed)
     engine_log(e, DW_LOG_WARN, "can't note that this node lags, will be tried again: %s", dw_last_error());

@@ -30,6 +30,9 @@ int delay_after_open(dw_engine *); /* DIR/DELAY is as it should be */
 void delay_step(dw_engine *); /* the maint job, without mu: time has passed */
 /* A batch is in the store. time: of its latest commit, 0: it has none. part: NULL if it ends with a whole block. mu held. */
 void delay_took(dw_engine *, uint64_t time, const struct delay_part *part);
+/* For who reads the directory, and for the next opening (applied_note.h): written before a batch shows, so that nobody who has seen a
+ * hold reached finds less there. The apply role held, not mu. */
+void delay_note_shown(dw_engine *, const struct wal_pos *applied, const struct delay_part *);
 int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagging rules that level out; without mu */
 void delay_status(dw_engine *, dw_status *);              /* without mu */
 

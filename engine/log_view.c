@@ -308,7 +308,7 @@ int log_view_read(struct log_view *v, const char *dir) {
   if (rc == DW_OK) rc = take_what_stands_by_itself(&r);
   if (rc == DW_OK) rc = run_end(&r);
   v->log_end = r.at;
-  v->undecided = v->lags && !writer_is_gone(v); /* its note may be about to change */
+  v->undecided = false;
   for (size_t i = 0; i < r.held_count; i++) {
     v->undecided |= r.held[i]->h.kind != BLOCK_EPOCH;
     wal_block_unref(r.held[i]);
