@@ -18,6 +18,7 @@
 #include "engine/commit_gate.h"
 #include "dabbawal.h"
 #include "engine/diverged.h"
+#include "engine/host.h"
 #include "engine/known_nodes.h"
 #include "engine/repair.h"
 #include "engine/store/store.h"
@@ -49,6 +50,7 @@ struct engine_config {
   const struct block_source *source; /* whom a damaged log is repaired from; copied. NULL: nobody. On any error of
                                         engine_open it stays the caller's, else engine_close calls its destroy */
   const char *const *own_files; /* in a new directory: what the program keeps there itself, by name, ended by NULL; or NULL */
+  const struct engine_host *host; /* borrowed until it is closed; or NULL */
   bool threads; /* false: no thread is started; the simulator calls engine_step() and uses dw_write_async */
   bool read_only; /* as dw_open_read_only; without threads. Of `env` it calls nothing that writes */
   uint8_t reads;  /* the newest format that it reads, to play an earlier release in a cluster of several; 0: ENGINE_READS */

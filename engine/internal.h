@@ -308,6 +308,7 @@ struct dw_engine {
   struct env_file *lock;
   struct block_source source_copy;
   const struct block_source *source; /* NULL: nobody to repair from */
+  const struct engine_host *host;    /* NULL: none */
   uint8_t reads;                     /* the newest format */
   size_t replay_bytes;               /* of a batch at open */
 
@@ -543,6 +544,7 @@ int log_build(dw_engine *, const struct write_request *first, uint32_t commits, 
 /* The same of a payload (wal/format.h), for each commit a head and its body, that stands in memory as wal_block_take wants it. */
 int log_block(dw_engine *, uint8_t *memory, size_t n, uint32_t commits, struct wal_block **out);
 #define COMMIT_HEAD_BYTES 14u /* of all that is before the body, but for the extension */
+uint32_t write_user(dw_engine *); /* write.c: whose a write is that this thread asks for now (writer.h) */
 size_t commit_head(uint8_t out[COMMIT_HEAD_BYTES], uint32_t ops, uint32_t body_bytes); /* of a plain one; how many it takes */
 
 /* log_step.c, apply.c: called with mu held and the role free; drop and retake it. */

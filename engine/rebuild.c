@@ -315,7 +315,9 @@ static int know_nobody(struct rebuild *r) {
 
 static int make_node(struct rebuild *r, struct rebuild_end *end) {
   dw_engine *e = NULL;
+  const bool closed = cluster_id_closed(&r->node.cluster_id);
   int rc = end->rejoin ? DW_OK : r->env->ops->random(r->env, r->node.cluster_id.b, sizeof r->node.cluster_id.b);
+  if (closed) cluster_id_close(&r->node.cluster_id);
   if (rc == DW_OK) rc = set_time(r, end);
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
   if (rc == DW_OK) rc = know_nobody(r);

@@ -237,10 +237,12 @@ int engine_adopt_cluster(dw_engine *e, const struct hash128 *cluster_id) {
     hash128_hex(cluster_id, theirs);
     return dw_fail(DW_DIVERGED, "foreign cluster: %s belongs to cluster %s, the primary to %s", e->dir, ours, theirs);
   }
+  int rc = host_may_join(e, cluster_id);
+  if (rc) return rc;
   pthread_mutex_lock(&e->node_mu);
   struct node_file node = e->node;
   node.cluster_id = *cluster_id;
-  int rc = role_save_node(e, &node);
+  rc = role_save_node(e, &node);
   pthread_mutex_unlock(&e->node_mu);
   if (rc) return rc;
   rc = adopt_log(e);
@@ -423,6 +425,7 @@ int engine_install(dw_engine *e, const struct hash128 *cluster_id, const struct 
   int rc = delay_install_begin(e);
   pthread_mutex_unlock(&e->mu);
   if (rc == DW_OK) rc = check_running(e);
+  if (rc == DW_OK) rc = host_may_join(e, cluster_id);
   if (rc == DW_OK) rc = parting_check_install(e, pos);
   if (rc == DW_OK) rc = install_names(e, &in, cluster_id);
   if (rc == DW_OK) rc = install_build(e, &in, pos);

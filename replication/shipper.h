@@ -84,6 +84,7 @@ enum ship_action_type {
   SHIP_FENCE_HEARD,
   /* What it reads, or who follows it, has changed since its HELLO: shipper_hello has it. */
   SHIP_FORMATS,
+  SHIP_ANCHORS, /* of its audit log, and of those who follow it: anchor.h. Valid until the next input */
   SHIP_MARKS, /* quorum_marks, then engine_acks; from a cascaded follower only for status */
   SHIP_STATE, /* shipper_state changed: quorum_state */
   SHIP_LOG,   /* a line for the log */
@@ -99,6 +100,10 @@ struct ship_action {
     struct {
       uint64_t epoch, node_id;
     } heard;
+    struct {
+      const uint8_t *encoded;
+      uint32_t count;
+    } anchors;
     struct {
       size_t max_bytes;
     } read;

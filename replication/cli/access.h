@@ -5,11 +5,13 @@
 #define DW_CLI_ACCESS_H
 
 #include "replication/cli/cli.h"
+#include "replication/node/tls.h"
 
 extern const struct cli_option cli_access_options[];
 extern const size_t cli_access_option_count;
 
 void cli_access_install(void); /* once, in main */
+struct tls_settings cli_access_tls(void); /* for who dials the port for nodes: all NULL, or what is given */
 
 /* A node as somebody has named it: as parse_address, or the path of a data directory or of its local socket. The caller frees it.
  * NULL: dw_last_error() says why. */

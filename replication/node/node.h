@@ -160,6 +160,7 @@ struct role_request {
   bool rejoin;  /* follow: what is applied gives way */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* follow: "": nobody */
+  uint64_t asked_ns;
   bool done;
   int rc;
   char why[400];
@@ -288,6 +289,7 @@ struct node {
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */
   struct members members_report; /* report_mu; a copy of members */
+  struct anchors anchors;        /* report_mu; anchors.h */
   struct takeover takeover;      /* report_mu; could another node take over? */
   char settings_differ[SETTINGS_TEXT_BYTES]; /* report_mu; "": they do not */
 };
@@ -337,6 +339,7 @@ void follow_destroy(struct node *);
 uint64_t follow_pump(struct node *, unsigned wake, bool tick, uint64_t now_ns);
 void follow_stop(struct node *);
 void follow_formats(struct node *); /* members.self.formats have changed */
+void follow_anchors(struct node *, const uint8_t *encoded, uint32_t count);
 bool follow_idle(const struct node *); /* no connection and no job is left */
 bool follow_stopped(const struct node *); /* follow_stop was called: it does nothing any more */
 /* No stream below `epoch` from here on; what it held is in the log when this returns. */
@@ -353,8 +356,8 @@ uint64_t follow_probe(struct node *); /* a fresh probe of our own, 0: not now */
 /* node.c: dw_open with an environment, a store and threads of the caller's choosing. With config.threads = false the
  * engine moves by engine_step; the transport that is linked decides about the rest. dw_close ends it. */
 int node_open_engine(const char *dir, const dw_options *, const struct engine_config *, dw_engine **);
-/* dw_open beside files of the program's own: engine_config.own_files. */
-int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, dw_engine **);
+/* dw_open beside files of the program's own: engine_config.own_files, and .host. */
+int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct engine_host *, dw_engine **);
 
 /* ring.c: loop thread. May this node follow `primary`? While OPEN: ring_pump again. FOUND: it may not, with this thread's
  * message. Then ring_end. */
@@ -378,7 +381,7 @@ void change_role_resume(struct node *);                           /* follows n->
 void change_role_answer(struct node *, int rc, const char *why);  /* the request is done */
 
 /* promote.c: loop thread */
-void promote_start(struct node *, const dw_promote_options *, uint64_t now_ns);
+void promote_start(struct node *, const struct role_request *, uint64_t now_ns);
 uint64_t promote_pump(struct node *, uint64_t now_ns);      /* when the next one is due */
 void promote_begun(struct node *, int rc, const char *why); /* the engine's answer */
 /* Another candidate is about to be promised `epoch`: ours gives up. False: it is too late, its epoch is being begun. */

@@ -78,6 +78,7 @@ const struct option option_table[] = {
 
   {"tls-dir", NULL, OPTION_PATH, BOTH, 0, "DIR", "has ca.crt, tls.crt, tls.key and perhaps ca.crl, as `dabbawal certs node` makes it; read again when they change", "TLS", FIELD(engine.tls_dir), 0, 0, NULL},
   {"tls", NULL, OPTION_WORD, BOTH, 0, "WHEN", "optional takes plain connections too, for changing over; required if not given and there are certificates", NULL, FIELD(engine.tls), 0, 0, tls_words},
+  {"insecure", NULL, OPTION_FLAG, BOTH, 0, NULL, "serve other machines without security settings: anybody who reaches a port reads and writes everything", NULL, FIELD(insecure), 0, 1, NULL},
   {"tls-cert", NULL, OPTION_PATH, BOTH, 0, "FILE", "this node's certificate and those that lead to an authority, in place of tls.crt", NULL, FIELD(engine.tls_cert), 0, 0, NULL},
   {"tls-key", NULL, OPTION_PATH, BOTH, 0, "FILE", "its key, in place of tls.key", NULL, FIELD(engine.tls_key), 0, 0, NULL},
   {"tls-ca", NULL, OPTION_PATH, BOTH, 0, "FILE", "the authorities that are trusted, in place of ca.crt", NULL, FIELD(engine.tls_ca), 0, 0, NULL},

@@ -158,6 +158,7 @@ static bool add_epochs(cJSON *o, const struct status_epochs *e) {
   for (size_t i = 0; list && i < e->count; i++)
     if (!add_epoch(list, &e->last[i])) return false;
   return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
+         add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
          add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover);
 }
 
@@ -168,6 +169,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
   health_facts_get(e, &out->facts);
+  host_warnings_get(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
   engine_upgrade_look(e, &out->upgrade);
   out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);

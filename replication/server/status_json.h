@@ -21,6 +21,7 @@ struct status_epochs {
   int failover_ready;  /* dw_failover_ready */
   char failover[400];  /* "": nobody to tell */
   char settings_differ[400]; /* dw_settings_differ */
+  struct host_warnings warnings;
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };

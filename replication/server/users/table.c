@@ -105,6 +105,12 @@ static int check_knows(struct users *u) {
   return id.has_cluster ? DW_OK : dw_fail(DW_STALE, "this node has not got its cluster's data yet");
 }
 
+static bool is_closed(struct users *u) {
+  struct engine_identity id;
+  engine_identity(u->e, &id);
+  return u->opt.closed || (u->opt.exposed && cluster_id_closed(&id.cluster_id));
+}
+
 struct user_table *table_now(struct users *u) {
   const uint64_t version = atomic_load_explicit(u->changes, memory_order_acquire);
   if (u->table && u->table->version == version && version % 2 == 0) return u->table;
@@ -117,7 +123,7 @@ struct user_table *table_now(struct users *u) {
   atomic_init(&t->refs, 1);
   t->version = version;
   t->stamp.next_id = USER_ID_FIRST;
-  t->open = !u->opt.closed;
+  t->open = !is_closed(u);
   if (read_all(u, t) != DW_OK) {
     if (u->complained != version)
       engine_log(u->e, DW_LOG_ERROR, "users can't be read, so none is served: %s", dw_last_error());
