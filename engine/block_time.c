@@ -69,6 +69,7 @@ void block_time_noted(dw_engine *e, uint64_t upto) {
 
 /* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
 uint64_t block_time_now_ms(dw_engine *e) {
+  if (e->opt.apply_delay_ms && !is_primary(e)) return atomic_load_explicit(&e->delay.shown_ms, memory_order_relaxed);
   const uint64_t mono = engine_now_ns(e);
   if (!e->read_only && mono >= atomic_load_explicit(&e->time.now_until_ns, memory_order_acquire)) {
     if (is_primary(e)) return block_time_stamp(e, mono) / MS;

@@ -40,6 +40,7 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
     rc = e->sops->open(out->path, &so, &copy);
     if (rc == DW_OK) {
       rc = e->sops->marker(copy, true, &out->pos);
+      if (rc == DW_OK) rc = delay_refuse_checkpoint(copy, &out->pos);
       e->sops->close(copy);
     }
   }

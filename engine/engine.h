@@ -42,6 +42,7 @@ struct replication_ops {
   /* Fills followers[], members[] and their counts, primary_node, primary_client, primary_state, primary, listen_port,
    * bootstraps. */
   void (*status)(void *ctx, dw_status *);
+  void (*delayed)(void *ctx, dw_status *); /* fills delayed_nodes[] and their count. May be NULL */
 };
 
 struct engine_config {
@@ -123,6 +124,7 @@ void engine_log_flush(dw_engine *, uint32_t timeout_ms);
 struct engine_positions {
   struct wal_pos tail;    /* end of the log */
   struct wal_pos applied; /* what reads see */
+  struct wal_pos touched; /* the same, or the end of the next block if a hold has let them see a part of it */
   dw_lsn durable_lsn, commit_lsn, persisted_lsn;
   dw_lsn strong_lsn;      /* primary: nothing above it has ever been committed. commit_lsn, but after a restart at least
                              the end of the log that was found: what a strong read must wait for */
@@ -442,6 +444,11 @@ int engine_diverged(dw_engine *, diverged_fn, void *arg);
  * unknown): waiting bounded reads look again. Call it after what makes it true is applied; again when the link changed.
  * Detaching the hooks makes it unknown. */
 void engine_fresh_as_of(dw_engine *, uint64_t mono_ns);
+/* The age of a delayed follower's data says nothing of its link (delay.h). So it is told of each answer to a probe; wall_ns: the
+ * primary's clock if that came without the log's time, else 0. And it says when the last such probe was sent; UINT64_MAX: never. */
+void engine_primary_answered(dw_engine *, uint64_t wall_ns, uint64_t round_trip_ns);
+uint64_t engine_primary_heard(dw_engine *);
+int engine_takes_checkpoint(dw_engine *); /* DW_UNSUPPORTED: it is held, engine_install would refuse */
 
 /* Bootstrap: files are put into DIR/incoming (engine_incoming gives the path; made if missing; survives
  * restarts for resumption), then engine_install checks that the store in DIR/incoming/store opens and that its marker

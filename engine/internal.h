@@ -21,6 +21,7 @@
  *   txn.c        transactions: reads at one point, and writes that rest on them
  *   reopen.c     replaces a store that takes no more writes
  *   replica.c    a follower's log, fed by replication
+ *   delay_run.c  a follower that applies late on purpose, and its hold
  *   role.c       promises, fencing, promotion and demotion in place
  *   succeeded.c  asks peers whether it has changed while this node was away
  *   parting.c    keeps what only this node has, before it is cut or replaced
@@ -46,6 +47,7 @@
 #include "engine/block_clock.h"
 #include "engine/commit_gate.h"
 #include "engine/crew.h"
+#include "engine/delay_run.h"
 #include "engine/disk_calls.h"
 #include "engine/engine.h"
 #include "engine/exact.h"
@@ -303,6 +305,7 @@ struct dw_engine {
   char *name; /* of the directory, as it was given */
   char *dir;  /* the way to it: struct env_ops' hold_dir. Messages show the name in place of it */
   bool held;
+  char copy_of[256]; /* place.h */
   struct log_queue *log; /* NULL, without threads: lines go straight to opt.log */
   dw_options opt; /* strings are ours; opt.role is what it was opened as */
   struct env_file *lock;
@@ -348,6 +351,7 @@ struct dw_engine {
   struct background background;
   struct known known;
   struct block_time time;
+  struct delay_run delay;
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;
@@ -366,7 +370,7 @@ struct dw_engine {
   pthread_cond_t moved_cond;  /* readers and dw_wait: applied, marks or freshness moved */
   unsigned moved_waiters;
   /* What reads without mu go by (read.c), set under mu. */
-  atomic_uint_fast64_t applied_lsn; /* == applied.lsn */
+  atomic_uint_fast64_t applied_lsn; /* == shown_lsn() */
   atomic_uint_fast64_t applied_epoch;
   atomic_uint_fast64_t commit_lsn;  /* primary: == gate.commit; fenced, or no primary: UINT64_MAX */
   atomic_uint_fast64_t fresh_as_of; /* follower: see engine_fresh_as_of */
@@ -425,13 +429,16 @@ static inline dw_lsn ever_committed(const dw_engine *e) {
   return e->gate.commit > e->tenure.recovered_lsn ? e->gate.commit : e->tenure.recovered_lsn;
 }
 
+/* What reads see: a hold may lie inside a block. mu held. */
+static inline dw_lsn shown_lsn(const dw_engine *e) { return e->delay.part.lsn ? e->delay.part.lsn : e->applied.lsn; }
+
 /* `applied` has moved: readers see it. mu held, or nobody else about. */
 static inline void applied_show(dw_engine *e) {
   /* Backwards the LSN goes first: no point may be of the new epoch and an LSN that this has not reached. */
-  if (e->applied.lsn < atomic_load_explicit(&e->applied_lsn, memory_order_relaxed))
-    atomic_store_explicit(&e->applied_lsn, e->applied.lsn, memory_order_release);
+  if (shown_lsn(e) < atomic_load_explicit(&e->applied_lsn, memory_order_relaxed))
+    atomic_store_explicit(&e->applied_lsn, shown_lsn(e), memory_order_release);
   atomic_store_explicit(&e->applied_epoch, e->applied.epoch, memory_order_release);
-  atomic_store_explicit(&e->applied_lsn, e->applied.lsn, memory_order_release);
+  atomic_store_explicit(&e->applied_lsn, shown_lsn(e), memory_order_release);
 }
 /* To be asked before what is read is: it has all up to there, and may have more. */
 static inline dw_point applied_point(const dw_engine *e) {

@@ -19,6 +19,7 @@
 
 #include "engine/format_key.h"
 #include "engine/internal.h"
+#include "engine/place.h"
 #include "engine/store/large_values.h"
 #include "engine/sweep.h"
 #include "wal/base/forked.h"
@@ -100,10 +101,8 @@ int engine_open_wal(dw_engine *e, const struct node_file *of, const struct wal_p
 
 static int new_node(dw_engine *e) {
   struct node_file *n = &e->node;
-  *n = (struct node_file){.node_id = e->opt.node_id, .generation = 1, .created_wall_ns = e->env->ops->wall_ns(e->env)};
-  int rc = e->env->ops->random(e->env, n->incarnation.b, 16);
-  while (rc == DW_OK && n->node_id == 0) rc = e->env->ops->random(e->env, &n->node_id, sizeof n->node_id);
-  return rc;
+  *n = (struct node_file){.generation = 1, .created_wall_ns = e->env->ops->wall_ns(e->env)};
+  return node_file_renew(e->env, n, e->opt.node_id);
 }
 
 int engine_hold_directory(dw_engine *e) {
@@ -158,6 +157,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
      * it. */
     e->node.own_epoch = e->noted_epoch = is_primary(e) && engine_alone(e);
   }
+  if (rc == DW_OK && !new) rc = place_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
     return dw_fail(DW_INVALID, "%s belongs to node id %llu, not %llu", e->dir, (unsigned long long)e->node.node_id,
@@ -170,7 +170,10 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (rc == DW_OK) keep_others_out(e, *there, new);
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc == DW_OK && save) e->known.changed = true; /* nobody is known here: other directories may not say */
-  if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation);
+  if (rc == DW_OK && new) rc = place_open(e);       /* behind NODE, without which nothing may stand there */
+  bool delayed = false;
+  if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
+  if (rc == DW_OK) rc = delay_open(e, delayed);
   if (rc == DW_OK) rc = store_dirs_settle(e->env, e->dir, e->node.generation);
   return rc;
 }
@@ -235,6 +238,7 @@ int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   block_time_seen(e, rec->max_wall_ns);
   if (none) block_time_noted(e, e->time.stored);
   dw_lsn commit = rec->max_commit_lsn > e->applied.lsn ? rec->max_commit_lsn : e->applied.lsn;
+  if ((rc = delay_before_replay(e, &commit))) return rc;
   if (commit > rec->end.lsn) commit = rec->end.lsn;
   gate_init(&e->gate, commit, e->opt.ack_timeout_ms * 500000ull);
   gate_local(&e->gate, rec->end.lsn, rec->end.lsn, engine_now_ns(e));
@@ -378,6 +382,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   if (rc) return rc;
   rc = open_beside_end(&beside, there, open_store(e, false));
   if (rc == DW_OK) rc = open_log(e);
+  if (rc == DW_OK) rc = delay_after_open(e);
   if (rc == DW_OK) e->upkeep.last_sync_ns = engine_now_ns(e);
   if (rc == DW_OK && e->threads) key_count_few(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);

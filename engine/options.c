@@ -27,7 +27,7 @@ static void defaults(dw_options *o) {
       .peer_timeout_ms = 5000,
       .scrub_bytes_per_s = 4u << 20,
       .scrub_interval_ms = 24u * 3600u * 1000u,
-      .priority = 100,
+      .priority = DEFAULT_PRIORITY,
       .token_ms = 24u * 3600u * 1000u,
       .token_bytes = 64u << 20,
       .archive_ms = 5000,
@@ -90,6 +90,7 @@ static int options_check(const dw_options *o) {
       {"token_bytes", o->token_bytes, 0, 1ull << 50},
       {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED},
       {"tls", (uint64_t)o->tls, DW_TLS_DEFAULT, DW_TLS_REQUIRED},
+      {"apply_delay_ms", o->apply_delay_ms, 0, 366ull * 24 * 3600 * 1000},
       {"max_bytes", o->max_bytes, 0, 1ull << 50},
       {"archive_ms", o->archive_ms, 20, 60000},
       {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
@@ -137,6 +138,7 @@ int options_copy(dw_options *dst, const dw_options *src) {
   if (o.durability == DW_DURABILITY_DEFAULT) o.durability = DW_DURABILITY_DISK;
   if (!o.region) o.region = "";
   if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
+  o.priority = delay_priority(&o);
   int rc = options_check(&o);
   if (rc) return rc;
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {

@@ -52,6 +52,7 @@ void engine_positions(dw_engine *e, struct engine_positions *out) {
   memset(out, 0, sizeof *out);
   pthread_mutex_lock(&e->mu);
   out->applied = e->applied;
+  out->touched = e->delay.part.lsn ? e->delay.part.end : e->applied;
   out->commit_lsn = e->gate.commit;
   out->strong_lsn = ever_committed(e);
   out->persisted_lsn = e->upkeep.persisted_lsn;
@@ -219,7 +220,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   s->degraded_commits = e->gate.degraded_commits;
   s->degraded_count = e->gate.degraded_count;
   s->commit_lsn = e->gate.commit;
-  s->applied_lsn = e->applied.lsn;
+  s->applied_lsn = shown_lsn(e);
   s->persisted_lsn = e->upkeep.persisted_lsn;
   if (e->wal) status_log(e, s);
   if (e->read_only) s->written_lsn = e->gate.written;
@@ -255,6 +256,8 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
   if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
   if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s);
+  if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s);
+  if (size >= offsetof(dw_status, copy_of) + sizeof s->copy_of) memcpy(s->copy_of, e->copy_of, sizeof s->copy_of);
   engine_call_end(e, call);
   return DW_OK;
 }

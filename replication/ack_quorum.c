@@ -100,6 +100,7 @@ int quorum_admit(struct ack_quorum *q, void *conn, const struct msg_hello *h, co
   if (!same) *f = (struct quorum_follower){.node_id = h->node_id, .incarnation = h->incarnation};
   if (f->conn && f->conn != conn) *superseded = f->conn;
   f->conn = conn;
+  f->delayed = h->member.delayed;
   f->state = DW_PEER_CONNECTING;
   f->staleness_ms = UINT64_MAX;
   f->last_seen_ns = f->came_ns = now_ns;
@@ -228,7 +229,7 @@ void quorum_boil(const struct ack_quorum *q, struct ack_marks *out) {
     if (f->word != WORD_COUNTS) continue;
     insert(out->mark[LEVEL_RECEIVED], have, f->received);
     insert(out->mark[LEVEL_DURABLE], have, f->durable);
-    insert(out->mark[LEVEL_APPLIED], have, f->applied);
+    insert(out->mark[LEVEL_APPLIED], have, f->delayed ? 0 : f->applied);
     have++;
   }
   if (q->peers && out->connected > q->peers) out->connected = (uint32_t)q->peers;

@@ -33,6 +33,7 @@ struct quorum_follower {
   void *conn;          /* NULL: absent */
   dw_peer_state state; /* DW_PEER_DISCONNECTED when absent */
   dw_lsn received, durable, applied;
+  bool delayed; /* it lags on purpose: no write waits for it to apply */
   uint64_t staleness_ms; /* as last reported; UINT64_MAX: unknown */
   uint64_t last_seen_ns;
   enum peer_word word; /* as last judged */

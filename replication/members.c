@@ -90,6 +90,7 @@ void members_begin(struct members *m, dw_role role, struct msg_members *next) {
     if (next->member[i].node_id == m->self.node_id) {
       next->member[i].settings = m->self.settings;
       next->member[i].formats = m->self.formats;
+      next->member[i].delayed = m->self.delayed;
     }
   push(m, next, &m->self);
 }

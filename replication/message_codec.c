@@ -59,6 +59,7 @@ static void printable(char *text) {
 #define HELLO_REJOIN 1u
 #define HELLO_HASHES 2u
 #define HELLO_NEWS 4u
+#define HELLO_DELAYED 8u
 
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
   if (m->formats.reads) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES;
@@ -69,6 +70,7 @@ static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
   uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES] = {0};
   uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
+  if (m->member.delayed) flags |= HELLO_DELAYED;
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   p[4] = m->role;
@@ -162,6 +164,7 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   rc = msg_member_decode(p + MSG_HELLO_BYTES, &m->member);
   if (rc) return dw_fail_prefix(rc, "HELLO");
   m->member.formats = m->formats;
+  m->member.delayed = f->h.body_len >= HELLO_LONG_BYTES && get_u32(p + HELLO_FLAGS_AT) & HELLO_DELAYED;
   if (m->member.settings.mode) return bad(f, "settings where none belong");
   if (f->h.body_len >= HELLO_LONG_BYTES && !msg_settings_decode(p + HELLO_SETTINGS_AT, &m->member.settings))
     return bad(f, "impossible settings");

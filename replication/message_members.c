@@ -87,15 +87,23 @@ int msg_member_decode(const uint8_t in[MSG_MEMBER_BYTES], struct msg_member *m) 
   return DW_OK;
 }
 
+#define MEMBER_DELAYED 1u /* in a byte behind the formats, which is sent only where somebody needs it */
+
 int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_members *m) {
-  uint8_t p[8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MSG_FORMATS_BYTES)] = {0};
+  uint8_t p[8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MSG_FORMATS_BYTES + 1)] = {0};
   size_t n = 8 + m->count * MSG_MEMBER_BYTES;
   put_u32(p, m->count);
   for (uint32_t i = 0; i < m->count; i++) msg_member_encode(&m->member[i], p + 8 + i * MSG_MEMBER_BYTES);
   if (s->version >= MSG_VERSION_GROWS) {
-    put_u32(p + n, MSG_FORMATS_BYTES);
+    uint32_t each = MSG_FORMATS_BYTES;
+    for (uint32_t i = 0; i < m->count; i++)
+      if (m->member[i].delayed) each = MSG_FORMATS_BYTES + 1;
+    put_u32(p + n, each);
     n += 4;
-    for (uint32_t i = 0; i < m->count; i++, n += MSG_FORMATS_BYTES) msg_formats_encode(&m->member[i].formats, p + n);
+    for (uint32_t i = 0; i < m->count; i++, n += each) {
+      msg_formats_encode(&m->member[i].formats, p + n);
+      if (m->member[i].delayed) p[n + MSG_FORMATS_BYTES] = MEMBER_DELAYED;
+    }
   }
   return msg_put(b, s, MSG_MEMBERS, p, n);
 }
@@ -108,9 +116,11 @@ static int get_more(const struct frame *f, struct msg_members *m) {
   const uint32_t each = get_u32(f->body + at);
   if (each < MSG_FORMATS_BYTES || each > MSG_GROWTH_BYTES || f->h.body_len - at - 4 < (size_t)m->count * each)
     return bad("what the list adds to its entries does not fit their number");
-  for (uint32_t i = 0; i < m->count; i++)
-    if (!msg_formats_decode(f->body + at + 4 + (size_t)i * each, &m->member[i].formats))
-      return bad("impossible formats");
+  for (uint32_t i = 0; i < m->count; i++) {
+    const uint8_t *more = f->body + at + 4 + (size_t)i * each;
+    if (!msg_formats_decode(more, &m->member[i].formats)) return bad("impossible formats");
+    m->member[i].delayed = each > MSG_FORMATS_BYTES && more[MSG_FORMATS_BYTES] & MEMBER_DELAYED;
+  }
   return DW_OK;
 }
 

@@ -83,6 +83,7 @@ struct receiver_position {
   struct hash128 cluster_id; /* if has_cluster */
   struct wal_pos tail, applied;
   dw_lsn durable_lsn, commit_lsn;
+  dw_lsn unshown; /* so many of `applied` are of a block that is applied in part: not to be cut, nor to be acknowledged */
   struct hash128 resume; /* id of the checkpoint in DIR/incoming, zero: none */
   uint32_t epoch_count;
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first; for HELLO */

@@ -41,7 +41,7 @@ void recv_start_stream(struct receiver *r) {
   r->unpacker = NULL;
   r->received = r->pos.tail.lsn;
   r->durable = r->pos.durable_lsn;
-  if (r->applied < r->pos.applied.lsn) r->applied = r->pos.applied.lsn;
+  if (r->applied < r->pos.applied.lsn - r->pos.unshown) r->applied = r->pos.applied.lsn - r->pos.unshown;
   staleness_applied(&r->stale, r->applied);
   r->commit = r->told_commit = r->commit_ns = 0; /* the engine forgot what it knew if it had to cut: tell it again */
   recv_commit(r, r->welcome.commit_lsn);

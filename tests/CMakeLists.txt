@@ -266,6 +266,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.archive PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
+# Real daemons that lag on purpose, keys that are put back, and the commands of docs/copying.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  foreach(name delayed_follower restoring_keys copying)
+    add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/mistakes/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

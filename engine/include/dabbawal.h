@@ -260,6 +260,9 @@ typedef struct {
    * not there yet is kept, up to retain_bytes; no write ever waits for it. docs/archive.md */
   const char *archive;
   uint64_t archive_ms; /* default 5000, 20 to 60000: so long a commit waits at most before it is sent there */
+  /* As a follower this node has the log at once, and applies each commit so long after its time; up to a year. 0, the default: at once.
+   * It refuses DW_BOUNDED and DW_STRONG reads, and a `priority` that is left at 100 counts as 0. docs/delayed-follower.md */
+  uint64_t apply_delay_ms;
 } dw_options;
 
 typedef enum {
@@ -267,6 +270,19 @@ typedef enum {
   DW_ARCHIVE_STANDBY, /* this node takes over when nobody else archives */
   DW_ARCHIVE_ACTIVE   /* it wrote the last object */
 } dw_archive_state;
+
+/* Where a delayed follower stops: dw_hold_at. */
+typedef enum {
+  DW_HOLD_NONE,
+  DW_HOLD_LSN,  /* it shows the commit `at`, and none behind it */
+  DW_HOLD_TIME, /* it shows the commits up to `at`, in ns since 1970, and no later one */
+  DW_HOLD_HERE  /* at the LSN that it shows just now */
+} dw_hold_kind;
+typedef struct {
+  dw_hold_kind kind;
+  int at_once; /* up to there it does not wait for the delay */
+  uint64_t at;
+} dw_hold;
 
 #define DW_REGION_BYTES 32
 #define DW_ADDRESS_BYTES 64
@@ -383,6 +399,16 @@ typedef struct {
   uint64_t archive_gaps;   /* in the archive's last two days */
   char archive_gap[256];   /* why the newest commits could not be restored; "": they could */
   char archive_error[256]; /* of the last attempt to archive; "" if none */
+  /* Of a delayed follower; 0 on other nodes. */
+  uint64_t apply_delay_ms;
+  uint64_t applied_time_ms;  /* of the last commit that it shows, since 1970: its deadlines go by that */
+  uint64_t delay_short_ms;   /* what it shows is so much younger than the delay asks for, as after a checkpoint */
+  uint64_t primary_heard_ms; /* since a primary last answered it; UINT64_MAX: none has */
+  dw_hold hold;
+  int hold_reached;
+  uint32_t delayed_count; /* on any node: those of `members` that are delayed followers */
+  uint64_t delayed_nodes[DW_STATUS_MAX_MEMBERS];
+  char copy_of[256]; /* "HOST:DIR", if this directory is known to be a copy that has kept that one's identity (docs/copying.md); or "" */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
@@ -463,6 +489,13 @@ typedef struct {
  * the message says who and by how much), DW_NOT_ENOUGH_FOLLOWERS (too few promises), DW_FENCED (somebody else was faster),
  * DW_TIMEOUT, DW_LOCKED (another one is under way), DW_IO, DW_CLOSED. After an error the node follows again as before. */
 DW_API int dw_promote(dw_engine *, const dw_promote_options *);
+
+/* Lets a follower with apply_delay_ms stop at a point, in place of the hold that it had; NULL or DW_HOLD_NONE releases it. The hold is on
+ * disk when this returns, and dw_status.hold_reached says when the node has come to it. Its log goes on growing. A held node refuses
+ * promotion and checkpoints. Any thread; waits for the batch that is being applied.
+ * Errors: DW_STALE (too late: the message says what it shows), DW_INVALID (no delayed follower), DW_READ_ONLY, DW_CLOSED; DW_IO and
+ * DW_NO_SPACE: the old hold stands, or, where there was none, the new one, which is noted as soon as the disk takes it. */
+DW_API int dw_hold_at(dw_engine *, const dw_hold *);
 
 /* Follows `primary` ("host:port", copied) from now on; NULL: nobody, acknowledge nothing, serve what is there. A primary becomes a
  * follower: writes that are not answered yet end with DW_FENCED, in doubt if they were logged; asynchronous ones that have

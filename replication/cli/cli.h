@@ -33,6 +33,7 @@ int cli_checksum(int argc, char **argv);
 int cli_wal(int argc, char **argv);
 int cli_diverged(int argc, char **argv);
 int cli_rejoin(int argc, char **argv);
+int cli_hold(int argc, char **argv);
 int cli_forget(int argc, char **argv);
 int cli_upgrade(int argc, char **argv);
 int cli_backup(int argc, char **argv);

@@ -66,6 +66,16 @@ static const char help[] =
     "only\n"
     "      it has is in DIR/diverged. Waits until it follows [10m]. Without --primary: whom it follows already.\n"
     "\n"
+    "  hold HOST:PORT|DIR [--at LSN|TIME | --before LSN|TIME] [--now]\n"
+    "  hold HOST:PORT|DIR --release\n"
+    "      Stops a follower that has --apply-delay, also over restarts: behind that commit or time (--at), just "
+    "before\n"
+    "      it, or where it stands. --now: it goes there at once. TIME has a zone: 2026-12-19T14:05:00+05:30.\n"
+    "\n"
+    "  restore URL|DIR --keys PREFIX --into HOST:PORT [--db N] [--only-missing] [--delete-newer] [--dry-run]\n"
+    "      Puts those keys back into a running primary: as of --to-time or --to-lsn in an archive, which is restored\n"
+    "      below --temp [/var/tmp] for that, or as a data directory has them, such as a held follower's.\n"
+    "\n"
     "  forget HOST:PORT NODE\n"
     "      Takes a follower that is gone for good (its node id) out of status and metrics, at that node and all that "
     "it\n"
@@ -179,7 +189,7 @@ int main(int argc, char **argv) {
                   {"release", cli_release, true},    {"upgrade", cli_upgrade, false},
                   {"backup", cli_backup, true},      {"backups", cli_backups, false},
                   {"restore", cli_restore, true},    {"go-on", cli_go_on, true},
-                  {"archive", cli_archive, false}};
+                  {"archive", cli_archive, false},   {"hold", cli_hold, true}};
   standard_fds_take(); /* for good */
   cli_access_install();
   if (argc < 2) {

@@ -6,6 +6,7 @@
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/restore_keys.h"
 #include "replication/server/config.h"
 #include "replication/server/resp/call.h"
 #include "wal/base/moment.h"
@@ -71,15 +72,28 @@ static int restore(struct archive_use *u, const char *dir, const struct restore_
 int cli_restore(int argc, char **argv) {
   const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *rest[2] = {0};
   struct archive_use u;
+  struct restore_keys keys = {0};
   struct restore_options opt = {.say = use_say, .progress = use_progress, .arg = &u};
-  const struct cli_option options[] = {{"--to-time", &to_time, NULL},    {"--to-lsn", &to_lsn, NULL},
-                                       {"--epoch", &epoch, NULL},        {"--cluster", &cluster, NULL},
-                                       {"--rejoin", NULL, &opt.rejoin},  {"--go-on", NULL, &opt.go_on},
-                                       {"--dry-run", NULL, &opt.dry_run}};
+  const struct cli_option options[] = {{"--to-time", &to_time, NULL},
+                                       {"--to-lsn", &to_lsn, NULL},
+                                       {"--epoch", &epoch, NULL},
+                                       {"--cluster", &cluster, NULL},
+                                       {"--rejoin", NULL, &opt.rejoin},
+                                       {"--go-on", NULL, &opt.go_on},
+                                       {"--dry-run", NULL, &opt.dry_run},
+                                       {"--keys", &keys.prefix, NULL},
+                                       {"--into", &keys.into, NULL},
+                                       {"--db", &keys.database, NULL},
+                                       {"--temp", &keys.temporary, NULL},
+                                       {"--only-missing", NULL, &keys.only_missing},
+                                       {"--delete-newer", NULL, &keys.delete_newer}};
   size_t n;
   if (!cli_arguments("restore", argc, argv, options, sizeof options / sizeof *options, rest, 1, 2, &n) ||
       take_target(to_time, to_lsn, epoch, &opt.target))
     return EXIT_CONFIG;
+  if (restore_keys_asked(&keys))
+    return n == 1 ? restore_keys_run(rest[0], &keys, cluster, &opt, &u)
+                  : cli_fail("restore", EXIT_CONFIG, "it restores into a directory or, with --keys, --into a cluster");
   if (n < 2 && !opt.dry_run)
     return cli_fail("restore", EXIT_CONFIG, "name the directory to restore into, behind the URL");
   (void)interrupt_take();

@@ -98,6 +98,7 @@ static void reason_lines(FILE *f, const cJSON *followers) {
   const cJSON *one;
   cJSON_ArrayForEach(one, followers) {
     const char *why = text_of(one, "error");
+    if (is_true(one, "delayed")) fprintf(f, "  follower %s lags on purpose\n", text_of(one, "node_id"));
     if (*why && strcmp(why, "?") != 0) fprintf(f, "  follower %s: %s\n", text_of(one, "node_id"), why);
   }
 }
@@ -160,6 +161,10 @@ static void node_lines(FILE *f, const cJSON *o) {
   fprintf(f, "  LSN      written %s  durable %s", number_of(o, "written_lsn", a), number_of(o, "durable_lsn", b));
   fprintf(f, "  commit %s  applied %s", number_of(o, "commit_lsn", a), number_of(o, "applied_lsn", b));
   fprintf(f, "  persisted %s  oldest in log %s\n", number_of(o, "persisted_lsn", a), number_of(o, "oldest_lsn", b));
+  const cJSON *delay = cJSON_GetObjectItemCaseSensitive(o, "delay");
+  if (delay) fprintf(f, "  delay    %s\n", text_of(delay, "text"));
+  const char *copy_of = text_of(o, "copy_of");
+  if (*copy_of && strcmp(copy_of, "?") != 0) fprintf(f, "  COPY     of %s, with the same identity\n", copy_of);
   format_line(f, o);
   tls_line(f, o);
   archive_line(f, o);

@@ -22,7 +22,7 @@ void failover_see(const dw_status *s, const struct uncounted *u, struct failover
                                  .all_sync = s->mode == DW_SYNC && s->ack != DW_ACK_RECEIVED,
                                  .epoch = s->epoch,
                                  .durable_lsn = s->durable_lsn,
-                                 .lag_ms = s->staleness_ms};
+                                 .lag_ms = s->apply_delay_ms ? s->primary_heard_ms : s->staleness_ms};
   memcpy(st->cluster.b, s->cluster_id, sizeof st->cluster.b);
   st->link_up =
       s->role == DW_FOLLOWER && s->primary_state >= DW_PEER_BOOTSTRAPPING && s->primary_state <= DW_PEER_STREAMING;

@@ -125,7 +125,8 @@ static void pause_for_the_store(struct catch_up *c, uint64_t now_ns) {
   engine_positions(c->n->e, &pos);
   if (pos.applied.lsn != c->applied) c->until_ns = now_ns + STANDS_NS;
   c->applied = pos.applied.lsn;
-  if (c->applied >= c->awaited || now_ns >= c->until_ns) start_job(c, READING, read_run, read_done);
+  if (c->applied >= c->awaited || c->n->opt->apply_delay_ms || now_ns >= c->until_ns)
+    start_job(c, READING, read_run, read_done);
 }
 
 /* ---- asking the primary ---------------------------------------------------------------------- */
@@ -222,9 +223,10 @@ static int add_size(void *arg, const char *name, bool is_dir) {
   return 0;
 }
 
+/* A checkpoint would take its delay from a delayed follower. */
 static int check_worth(struct catch_up *c) {
   struct sizing store = {.env = c->n->env};
-  if (c->backlog.bytes <= WORTH_BYTES) return DW_OK;
+  if (c->backlog.bytes <= WORTH_BYTES || c->n->opt->apply_delay_ms) return DW_OK;
   if (engine_store_dir(c->n->e, store.dir, sizeof store.dir) == DW_OK)
     (void)store.env->ops->list(store.env, store.dir, add_size, &store);
   if (c->backlog.bytes / WORTH_STORES <= store.bytes) return DW_OK;

@@ -163,7 +163,8 @@ static void fill_position(struct node *n, struct receiver_position *out) {
   *out = (struct receiver_position){.has_cluster = id.has_cluster,
                                     .cluster_id = id.cluster_id,
                                     .tail = pos.tail,
-                                    .applied = pos.applied,
+                                    .applied = pos.touched,
+                                    .unshown = pos.touched.lsn - pos.applied.lsn,
                                     .durable_lsn = pos.durable_lsn,
                                     .commit_lsn = pos.commit_lsn,
                                     .resume = ckpt_in_id(n->follow->in)};
@@ -342,7 +343,8 @@ static int install(struct node *n, const struct follow_job *j) {
 
 static int begin(struct ckpt_in *in, struct follow_job *j) {
   char store[4096];
-  int rc = ckpt_in_begin(in, j->begin, j->offsets);
+  int rc = engine_takes_checkpoint(j->n->e);
+  if (rc == DW_OK) rc = ckpt_in_begin(in, j->begin, j->offsets);
   if (rc == DW_OK) rc = engine_store_dir(j->n->e, store, sizeof store);
   return rc ? rc : ckpt_in_reuse(in, j->begin, store, j->offsets, &j->reused);
 }
@@ -555,6 +557,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
     if (a->probe.clock.wall_ns)
       engine_clock_heard(n->e, a->probe.clock.node_id, a->probe.clock.wall_ns, a->probe.round_trip_ns);
     if (a->probe.clock.log_ns) engine_log_time_heard(n->e, a->probe.clock.log_ns, a->probe.round_trip_ns);
+    engine_primary_answered(n->e, a->probe.clock.log_ns ? 0 : a->probe.clock.wall_ns, a->probe.round_trip_ns);
     strong_answered(n, a->probe.id, a->probe.commit_lsn);
     relays_answer(n, a->probe.id, a->probe.commit_lsn, &a->probe.clock);
     break;
@@ -625,7 +628,7 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
 }
 
 uint64_t follow_fresh_as_of(const struct node *n) {
-  return receiver_fresh_as_of(n->follow->r);
+  return n->opt->apply_delay_ms ? engine_primary_heard(n->e) : receiver_fresh_as_of(n->follow->r);
 }
 
 bool follow_cutting(const struct node *n) {

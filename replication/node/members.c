@@ -20,6 +20,7 @@ void members_setup(struct node *n) {
   self.node_id = id.node_id;
   self.role = (uint8_t)id.role;
   self.priority = n->opt->priority;
+  self.delayed = n->opt->apply_delay_ms != 0;
   snprintf(self.region, sizeof self.region, "%s", id.region);
   if (n->opt->client_address) snprintf(self.client, sizeof self.client, "%s", n->opt->client_address);
   promote_own_address(n, self.listen);
@@ -121,6 +122,16 @@ void members_pump(struct node *n, bool tick) {
     p->dirty = true;
   }
   transport_pump_again(n->t);
+}
+
+void members_delayed(void *node, dw_status *s) {
+  struct node *n = node;
+  const struct msg_members *list = &n->members_report.list;
+  pthread_mutex_lock(&n->report_mu);
+  for (uint32_t i = 0; i < list->count && i < DW_STATUS_MAX_MEMBERS; i++)
+    if (list->member[i].delayed && list->member[i].role == DW_FOLLOWER)
+      s->delayed_nodes[s->delayed_count++] = list->member[i].node_id;
+  pthread_mutex_unlock(&n->report_mu);
 }
 
 /* Any thread, with the report's lock: the status' own part is filled in already. */

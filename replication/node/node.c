@@ -61,6 +61,7 @@ static const struct replication_ops node_hooks = {.log_grew = hook_log_grew,
                                                   .ship = hook_ship,
                                                   .commit_moved = hook_commit_moved,
                                                   .applied_moved = hook_applied_moved,
+                                                  .delayed = members_delayed,
                                                   .strong_point = strong_await,
                                                   .stopping = hook_stopping,
                                                   .status = report_status};

@@ -413,6 +413,7 @@ void members_setup(struct node *);
 void members_heard(struct node *, const struct msg_members *, uint64_t epoch); /* from upstream; epoch: of its log */
 void members_careful(struct node *, struct node_settings *); /* ours, and those that peers had: what a promotion counts with */
 void members_pump(struct node *, bool tick);                              /* renews the list and tells it, if it has changed */
+void members_delayed(void *node, dw_status *); /* replication_ops.delayed */
 void members_status(const struct members *, dw_status *);
 
 /* herald.c: loop thread. The front end's side: herald.h */

@@ -180,6 +180,7 @@ static bool take_amount(struct loading *l, const struct option *o, const struct 
   }
   /* Options in "MS" are short times; in the others ten times the default is nothing unusual. */
   uint64_t most = option_number(&l->usual, o) * (strcmp(o->arg, "MS") == 0 ? 1 : 10);
+  if (strcmp(o->name, "apply-delay") == 0) most = o->max; /* 3600 is meant to be an hour */
   char words[200];
   if (!size && !l->given[o - option_table].in_ms &&
       doubtful_duration(text, most < o->max ? most : o->max, words, sizeof words))

@@ -32,6 +32,7 @@ const struct option option_table[] = {
   {"node-id", NULL, OPTION_NUMBER, BOTH, 0, "N", "unique in the cluster; drawn at random and kept if not given", NULL, FIELD(engine.node_id), 1, UINT64_MAX, NULL},
   {"region", NULL, OPTION_TEXT, BOTH, 0, "NAME", "shown in status and metrics", NULL, FIELD(region), 0, DW_REGION_BYTES - 1, NULL},
   {"priority", NULL, OPTION_NUMBER, BOTH, 0, "N", "among followers with the same log the highest is promoted; 0: never", NULL, FIELD(engine.priority), 0, 1000000, NULL},
+  {"apply-delay", NULL, OPTION_TIME, BOTH, 0, "TIME", "as a follower it has the log at once, and applies it so much later; a --priority of 100 then counts as 0", NULL, FIELD(engine.apply_delay_ms), 0, 366 * DAY_MS, NULL},
 
   {"resp", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "serve Redis clients here", "Front ends", FIELD(resp), 0, 0, NULL},
   {"http", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "serve /metrics /healthz /readyz /status /primary /replica here", NULL, FIELD(http), 0, 0, NULL},

@@ -23,6 +23,7 @@
 #include "engine/identity.h"
 #include "replication/server/audit_writer.h"
 #include "replication/server/data_dir.h"
+#include "engine/delay.h"
 #include "replication/failover/run.h"
 #include "replication/server/guard.h"
 #include "replication/server/handover.h"
@@ -282,7 +283,7 @@ static int start_failover(struct daemon *d) {
                                         .preferred_region = c->preferred_region ? c->preferred_region : "",
                                         .address = c->advertise ? c->advertise : c->listen,
                                         .client_address = c->engine.client_address ? c->engine.client_address : "",
-                                        .priority = c->engine.priority,
+                                        .priority = delay_priority(&c->engine),
                                         .nodes = count_addresses(c->peers) + 1,
                                         .acks = c->engine.acks,
                                         .first = d->kind == DAEMON_PRIMARY && guard_may_begin(&d->guard),

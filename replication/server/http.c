@@ -106,6 +106,7 @@ static int page_replica(const struct http_server *h, struct node_view *v, struct
   char why[512] = "";
   struct health health;
   status_health(&v->status, &v->epochs, &health);
+  if (v->status.apply_delay_ms) return page_role(p, v, false, "it lags on purpose");
   bool good =
       v->status.role == DW_FOLLOWER && node_ready(&v->status, &health, h->opt.max_staleness_ms, why, sizeof why);
   return page_role(p, v, good, good || v->status.role == DW_PRIMARY ? "" : why);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "replication/server/status_json.h"
+#include "replication/delay_status.h"
 #include "replication/text.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -138,6 +139,7 @@ static void node_metrics(struct exposition *x) {
   gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
         "Bytes that came over the network for the last checkpoint installed.");
   gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes, "Bytes of the last checkpoint that were here already.");
+  gauge(x, "directory_is_copy", s->copy_of[0] != 0, "1 if the data directory is a copy with its original's identity.");
   gauge(x, "diverged_files", s->diverged_files, "Files with commits that only this node had when histories parted.");
   gauge(x, "diverged_commits", s->diverged_commits, "Commits in those files.");
   if (s->role == DW_FOLLOWER)
@@ -271,6 +273,29 @@ static void follower_metrics(struct exposition *x) {
   }
 }
 
+static void seconds_gauge(struct exposition *x, const char *name, uint64_t ms, const char *help) {
+  char value[32];
+  seconds(value, sizeof value, ms);
+  family(x, name, "gauge", help);
+  print(x, "dabbawal_%s{%s} %s\n", name, x->base, value);
+}
+
+static void delay_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  if (s->follower_count) family(x, "follower_delayed", "gauge", "1 if the follower lags on purpose.");
+  for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
+    print(x, "dabbawal_follower_delayed{%s,follower=\"%llu\"} %d\n", x->base,
+          (unsigned long long)s->followers[k].node_id, delay_status_has(s, s->followers[k].node_id));
+  seconds_gauge(x, "apply_delay_seconds", s->apply_delay_ms, "By how much this follower lags on purpose.");
+  if (!s->apply_delay_ms) return;
+  seconds_gauge(x, "applied_time_seconds", s->applied_time_ms, "Of the last commit that it shows, Unix time.");
+  seconds_gauge(x, "apply_delay_short_seconds", s->delay_short_ms,
+                "What it shows is so much younger than the delay asks for, as after a checkpoint.");
+  seconds_gauge(x, "primary_heard_seconds", s->primary_heard_ms, "Since a primary last answered; +Inf if none has.");
+  gauge(x, "hold", s->hold.kind != DW_HOLD_NONE, "1 while it has a hold: its log grows until it is released.");
+  gauge(x, "hold_reached", s->hold_reached != 0, "1 once it has come to its hold.");
+}
+
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
   char left[32];
@@ -351,6 +376,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   storage_metrics(&x);
   archive_metrics(&x);
   follower_metrics(&x);
+  delay_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);
   return x.no_memory ? dw_fail_nomem(out->len) : DW_OK;
@@ -391,6 +417,15 @@ bool node_healthy(const struct health *h, char *why, size_t cap) {
 }
 
 static bool follower_ready(const dw_status *s, uint64_t bound, char *why, size_t cap) {
+  if (s->apply_delay_ms) { /* its data is meant to be old, and it serves no read with a bound */
+    const bool ready = !bound && s->primary_heard_ms != UINT64_MAX;
+    snprintf(why, cap, "%s apply_delay_ms=%llu%s",
+             ready ? "ready role=follower" : "not ready:", (unsigned long long)s->apply_delay_ms,
+             ready   ? ""
+             : bound ? ", and --max-staleness is set"
+                     : ", and no primary has answered yet");
+    return ready;
+  }
   if (s->staleness_ms == UINT64_MAX) {
     snprintf(why, cap, "not ready: staleness_ms=unknown primary=%s state=%s", s->primary,
              status_peer_state(s->primary_state));

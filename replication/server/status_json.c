@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/delay.h"
+#include "replication/delay_status.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
 #include "wal/base/hash.h"
@@ -64,7 +66,7 @@ static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_i
   return add_known(o, "format_reads", u && i < u->count && u->node[i].reads ? u->node[i].reads : UINT64_MAX);
 }
 
-static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, const char *why,
+static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed, const char *why,
                          const struct upgrade_verdict *u) {
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
@@ -77,7 +79,8 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          add_u64(o, "lag_lsns", f->lag_lsns) && add_u64(o, "lag_bytes", f->lag_bytes) &&
          add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
          add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
-         add_text(o, "error", why) && (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
+         add_bool(o, "delayed", delayed) && add_text(o, "error", why) &&
+         (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
 }
 
 /* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's. */
@@ -87,7 +90,9 @@ static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *
   for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++) {
     const uint64_t id = s->followers[i].node_id;
     const char *why = e ? follower_reason(&e->reasons, id) : "";
-    if (!add_follower(list, &s->followers[i], !uncounted_has(u, id), why, e ? &e->upgrade : NULL)) return false;
+    if (!add_follower(list, &s->followers[i], !uncounted_has(u, id), delay_status_has(s, id), why,
+                      e ? &e->upgrade : NULL))
+      return false;
   }
   return true;
 }
@@ -250,6 +255,18 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
   return done;
 }
 
+static bool add_delay(cJSON *status, const dw_status *s) {
+  char text[DELAY_STATUS_BYTES];
+  if (!s->apply_delay_ms) return true;
+  delay_status_say(s, text);
+  cJSON *o = cJSON_AddObjectToObject(status, "delay");
+  return o && add_u64(o, "apply_delay_ms", s->apply_delay_ms) && add_u64(o, "applied_time_ms", s->applied_time_ms) &&
+         add_u64(o, "short_ms", s->delay_short_ms) && add_known(o, "primary_heard_ms", s->primary_heard_ms) &&
+         add_text(o, "hold", s->hold.kind ? delay_hold_text(&s->hold).text : "") &&
+         add_bool(o, "hold_at_once", s->hold.at_once) && add_bool(o, "hold_reached", s->hold_reached) &&
+         add_text(o, "text", text);
+}
+
 void status_health(const dw_status *s, const struct status_epochs *e, struct health *out) {
   static const struct health_facts none;
   health_judge(s, e ? &e->facts : &none, out);
@@ -270,7 +287,8 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   struct health health;
   status_health(s, e, &health);
   char *text = o && add_identity(o, s) && add_followers(o, s, u, e) && add_members(o, s) && add_upgrade(o, s, e) &&
-                       add_epochs(o, e) && add_archive(o, s) && add_state(o, s, &health)
+                       add_epochs(o, e) && add_archive(o, s) && add_delay(o, s) && add_text(o, "copy_of", s->copy_of) &&
+                       add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

@@ -94,7 +94,7 @@ START_TEST(whom_a_node_was_told_to_follow_holds_over_restarts_until_the_settings
 END_TEST
 
 START_TEST(a_copied_directory_is_named_as_the_cause_and_does_not_push_the_original_out) {
-  char command[1000];
+  char command[1300]; /* without PLACE it knows no more than a copy on another machine */
   dw_status s;
   node_open(p);
   node_open(f1);
@@ -102,7 +102,7 @@ START_TEST(a_copied_directory_is_named_as_the_cause_and_does_not_push_the_origin
   node_put(p, "a", "1");
   await_same(p, f1);
   node_close(f1);
-  snprintf(command, sizeof command, "cp -r '%s' '%s'", f1->dir, f2->dir);
+  snprintf(command, sizeof command, "cp -r '%s' '%s' && rm '%s/PLACE'", f1->dir, f2->dir, f2->dir);
   ck_assert_int_eq(system(command), 0); /* NOLINT(cert-env33-c) */
   f2->opt.node_id = 0;
   node_open(f1);

@@ -20,6 +20,7 @@
  *   sim_expiry.c     values that end, and the time by which they do
  *   sim_news.c       messages that are published
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
+ *   sim_delay.c      a follower that lags on purpose, and is held
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -82,6 +83,7 @@ struct plan {
   bool expiry;          /* sim_expiry.c */
   bool news;            /* sim_news.c */
   bool archive;         /* sim_archive.c */
+  uint32_t delay_ms;    /* of the last node, sim_delay.c; 0: none */
   bool hangs;           /* disks that do not answer */
   bool rejoins;         /* sim_rejoin.c */
   uint32_t auto_rejoin; /* nodes whose settings say so; bit: node */
@@ -316,6 +318,7 @@ struct sim_stats {
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
       conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
+      delayed, holds, held_inside,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -372,6 +375,15 @@ struct world {
   size_t begun_n, begun_cap;
 
   struct sim_archive *archive; /* NULL: there is none */
+  struct sim_lag {
+    struct rng r;
+    dw_hold hold; /* that it was told, and has noted */
+    bool unsure;  /* whether it has */
+    uint32_t wipes, generation;
+    dw_lsn allowed; /* so much it may show, whatever the time */
+    uint64_t ahead; /* as time_ahead, with the primaries' wall clocks */
+  } lag; /* sim_delay.c */
+
   struct sim_lease *lease; /* NULL: nodes have no coordinator */
   struct {
     int leader; /* who is lost */
@@ -476,6 +488,13 @@ void archive_plan(struct world *);
 void archive_start(struct world *);
 bool archive_converged(struct world *);
 void archive_end(struct world *); /* reads it to 20 points, and frees it */
+
+/* sim_delay.c */
+void lag_plan(struct world *);
+void lag_start(struct world *);
+uint64_t lag_of(const struct sim_node *);           /* its apply_delay_ms */
+void lag_look(struct world *, struct sim_node *);   /* after anything it did */
+bool lag_inside_block(const struct sim_node *);     /* it shows a state that the model has no record of */
 
 /* sim_transport.c */
 void net_init(struct world *);

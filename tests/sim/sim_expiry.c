@@ -115,7 +115,8 @@ void expiry_look(struct world *w, struct sim_node *n) {
   if (n->time.life != n->life || n->role != DW_PRIMARY) n->time = (struct sim_time){.life = n->life};
   if (n->role == DW_PRIMARY) {
     look_at_primary(w, n);
-  } else if (engine_format(n->e) >= 2 && !n->in_sync) { /* else its promotion may have set the time already */
+  } else if (engine_format(n->e) >= 2 && !n->in_sync &&
+             !lag_of(n)) { /* else its promotion may have set the time already */
     n->time.followed_ms = dw_now_ms(n->e);
     check_time(w, n, n->time.followed_ms);
   }

@@ -108,6 +108,8 @@ static void report(const struct sim_stats *s, double took) {
       "exact writes: steps on a value %llu, conflicts %llu; adds %llu; with a token %llu, repeats %llu, told that they "
       "never happened %llu\n",
       (ull)s->stepped, (ull)s->conflicts, (ull)s->added, (ull)s->named, (ull)s->repeats, (ull)s->never);
+  printf("delayed followers %llu: %llu holds, %llu of them reached inside a block\n", (ull)s->delayed, (ull)s->holds,
+         (ull)s->held_inside);
   printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
          (ull)s->heard);
   printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",

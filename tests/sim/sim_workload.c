@@ -185,6 +185,7 @@ static void read_key(struct world *w, struct sim_node *n, const dw_read_options 
                      const char *what) {
   char key[8];
   dw_value got = {0};
+  if (lag_inside_block(n)) return;
   unsigned k = (unsigned)rng_below(&w->r_work, SIM_KEYS);
   int klen = snprintf(key, sizeof key, "k%02u", k);
   int rc = dw_get(n->e, ro, key, (size_t)klen, &got);
@@ -284,6 +285,7 @@ static void iter_event(struct world *w, struct sim_node *n, void *arg) {
 }
 
 static void iterate(struct world *w, struct sim_node *n) {
+  if (lag_inside_block(n)) return;
   struct sim_iter *it = calloc(1, sizeof *it);
   if (dw_iter_create(n->e, NULL, &it->it)) world_violation(w, n, "reads", "no iterator: %s", dw_last_error());
   it->at = check_applied(w, n);

@@ -259,6 +259,7 @@ void node_start(struct world *w, struct sim_node *n) {
   if (!lease_may_open(w, n, &o)) return;
   o.node_id = (uint64_t)n->idx + 1;
   o.acks = plan_acks(w, n->idx);
+  o.apply_delay_ms = lag_of(n);
   o.log = log_line;
   o.log_arg = n;
   snprintf(n->listen, sizeof n->listen, "n%d:7400", n->idx);
@@ -473,6 +474,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   expiry_start(w);
   heard_start(w);
   archive_start(w);
+  lag_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 

@@ -66,11 +66,11 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "# Replication\r\nrole:%s\r\n", view_is_master(s) ? "master" : "slave");
   if (!view_is_master(s)) { /* a fenced primary is read-only, and somebody else's to be */
     bool up = s->primary_state == DW_PEER_STREAMING || s->primary_state == DW_PEER_CATCHING_UP;
+    const uint64_t heard_ms = s->apply_delay_ms ? s->primary_heard_ms : s->staleness_ms;
     primary_at(c, s, host, &port);
     add(b, "master_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\n", host, port, up ? "up" : "down");
     add(b, "master_last_io_seconds_ago:%lld\r\nmaster_sync_in_progress:%d\r\n",
-        s->staleness_ms == UINT64_MAX ? -1ll : (long long)(s->staleness_ms / 1000),
-        s->primary_state == DW_PEER_BOOTSTRAPPING);
+        heard_ms == UINT64_MAX ? -1ll : (long long)(heard_ms / 1000), s->primary_state == DW_PEER_BOOTSTRAPPING);
     add(b, "slave_read_repl_offset:%llu\r\nslave_repl_offset:%llu\r\nslave_priority:%u\r\nslave_read_only:1\r\n",
         (unsigned long long)s->written_lsn, (unsigned long long)s->applied_lsn, priority_of(s));
   }

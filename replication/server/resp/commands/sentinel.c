@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/delay_status.h"
 #include "replication/server/resp/internal.h"
 
 #define RUN_ID_BYTES 41
@@ -79,6 +80,7 @@ static bool counts(struct conn *c, const struct cluster *k, uint32_t i, bool rep
   char at[DW_ADDRESS_BYTES];
   const dw_member *m = &k->v->members[i];
   if (replicas ? m->role == DW_PRIMARY || m->node_id == k->v->primary_node : m->node_id == k->v->node_id) return false;
+  if (replicas && delay_status_has(k->v, m->node_id)) return false; /* clients read from whoever is named */
   conn_reach(c, m->client_address, at);
   return address_split(at, host, port);
 }
