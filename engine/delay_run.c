@@ -272,7 +272,8 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
 
 int dw_hold_at(dw_engine *e, const dw_hold *hold) {
   VISIT;
-  int rc = e ? engine_ours(e) : dw_fail_null("dw_hold_at", "the engine");
+  if (!e) return dw_fail_null("dw_hold_at", "the engine");
+  int rc = engine_ours(e);
   if (rc || (rc = engine_refuse_read_only(e))) return rc;
   const unsigned call = engine_call_begin(e);
   rc = change_hold(e, hold ? hold : &(dw_hold){0});

@@ -45,13 +45,19 @@ def commits_come_late_and_never_early_also_after_kill_9(p, f):
         assert time.time() - before > 1.45
 
 
+def no_write_waits_for_it_to_apply_however_short_the_delay(p, f):
+    p.start("--mode", "sync")
+    follow(f, p, "--apply-delay", "1ms")
+    client = p.client()
+    client.execute_command("DW.MODE", "SYNC", 1, "APPLIED", "TIMEOUT", 1000)
+    refusal(client, "SET", "k", "v")
+    f.await_lsn("applied_lsn", p.set("k", "v"))
+
+
 def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
     p.start("--mode", "sync")
     follow(f, p, *HOUR)
     lsn = write(p, [("k", "v")])
-    client = p.client()
-    client.execute_command("DW.MODE", "SYNC", 1, "APPLIED", "TIMEOUT", 100)
-    says(refusal(client, "SET", "applied", "v"), "LSN")
     f.end(kill=True)
     follow(f, p, *HOUR)
     f.await_lsn("commit_lsn", lsn)
@@ -175,7 +181,8 @@ def more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory(p
     assert f.metric("process_resident_memory_bytes")[0] < 150e6
 
 
-play(commits_come_late_and_never_early_also_after_kill_9, it_acknowledges_is_well_and_gets_no_readers,
+play(commits_come_late_and_never_early_also_after_kill_9, no_write_waits_for_it_to_apply_however_short_the_delay,
+     it_acknowledges_is_well_and_gets_no_readers,
      it_does_not_go_looking_for_a_primary, a_hold_is_exact_inside_a_block_and_outlives_kill_9,
      its_deadlines_stand_with_its_log, its_log_keeps_the_delay_and_a_checkpoint_brings_the_present,
      more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory)
