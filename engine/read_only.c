@@ -87,7 +87,7 @@ static int show(dw_engine *e, const struct log_view *log) {
   }
   e->store = ref;
   format_shown(e);
-  block_time_noted(e, e->time.stored);
+  if (!log->lags || !log->time) block_time_noted(e, e->time.stored); /* else its time is known exactly */
   block_time_seen(e, log->time);
   e->applied = log->end;
   e->upkeep.persisted_lsn = log->from.lsn;

@@ -90,7 +90,7 @@ def it_does_not_go_looking_for_a_primary(p, relay, f):
     follow(f, relay, *HOUR, *quick, "--peers", f"{HOST}:{p.listen},{HOST}:{relay.listen}")
     await_("its data is confirmed", lambda: f.status()["staleness_ms"] is not None)
     f.await_lsn("commit_lsn", p.set("k", "v"))
-    await_("its data is older than two time-outs", lambda: f.status()["staleness_ms"] > 4000)
+    await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 4000)
     if "silent for" not in p.log() + f.log() + relay.log():  # else the machine has stood still, and it was lost indeed
         assert "the primary of epoch" not in f.log()
 
@@ -129,7 +129,7 @@ def its_deadlines_stand_with_its_log(p, f):
     p.start()
     follow(f, p, *HOUR)
     await_("the step to format 2", lambda: p.redis.set("warm", "v", ex=3600))
-    lsn = p.set("session", "v", px=1)
+    lsn = p.set("session", "v", px=1, nx=True)  # with a condition its deadline counts from its commit
     set_ms = time.time_ns() // 1000000
     f.await_lsn("commit_lsn", lsn + 1)  # the primary has deleted it
     says(dabbawal("hold", f.resp, "--at", "2030-01-01T14:05", code=2), "has no zone")

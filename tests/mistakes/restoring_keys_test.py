@@ -18,7 +18,7 @@ def write_then_blunder(p):
     pipe.set(BINARY, b"\0\r\n" * 100000).set(f"{PREFIX}empty", "").set("pay1:other", "then").execute()
     r.set(f"{PREFIX}ends", "v", pxat=FAR_MS)
     p.client(3).set(f"{PREFIX}in-3", "v")
-    good = p.set(f"{PREFIX}ended", "then", px=1)
+    good = p.set(f"{PREFIX}ended", "then", px=1, nx=True)  # with a condition its deadline counts from its commit
     p.await_lsn("applied_lsn", good + 1)  # the primary has deleted it
     r.delete(*(f"{PREFIX}{i}" for i in range(590)), BINARY, f"{PREFIX}empty")
     p.client(3).flushdb()
