@@ -13,7 +13,7 @@ static const struct command_list *const lists[] = {
     &scan_commands,   &object_commands, &txn_commands,      &script_commands, &session_commands,
     &client_commands, &help_commands,   &config_commands,   &acl_commands,    &info_and_role_commands,
     &stats_commands,  &pubsub_commands, &sentinel_commands, &dw_commands,     &exact_commands,
-    &admin_commands,  &audit_commands,  &backup_commands, &hold_commands};
+    &admin_commands,  &audit_commands,  &backup_commands,   &hold_commands};
 
 /* Open addressing, by the first letters. */
 #define PLACES 512u
