@@ -163,6 +163,15 @@ static bool too_stale(struct promotion *p) {
 
 /* ---- a primary that hands over ------------------------------------------------------------------ */
 
+/* Nobody can hand over what a newer primary has written: not an old one that has come back and knows of nothing. */
+static bool outdated(struct promotion *p, size_t primary, uint64_t newest) {
+  const struct msg_fenced *m = &p->peer[primary].last;
+  if (m->durable.epoch >= newest) return false;
+  fail(p, DW_NOT_FOUND, "node %llu is a primary of epoch %llu, but epoch %llu has begun since: it can't hand over",
+       (ull)m->node_id, (ull)m->durable.epoch, (ull)newest);
+  return true;
+}
+
 /* Who that is; false: there is none, and it has failed. */
 static bool find_primary(struct promotion *p) {
   size_t found = p->cfg.peers;
@@ -177,15 +186,10 @@ static bool find_primary(struct promotion *p) {
     fail(p, DW_NOT_FOUND, "no primary answers that could hand over%s", missing);
     return false;
   }
-  /* Nobody can hand over what a newer primary has written: not an old one that has come back and knows of nothing. */
   uint64_t newest = p->self.durable.epoch;
   for (size_t i = 0; i < p->cfg.peers; i++)
     if (p->peer[i].answered && p->peer[i].last.durable.epoch > newest) newest = p->peer[i].last.durable.epoch;
-  if (p->peer[found].last.durable.epoch < newest) {
-    fail(p, DW_NOT_FOUND, "node %llu is a primary of epoch %llu, but epoch %llu has begun since: it can't hand over",
-         (ull)p->peer[found].last.node_id, (ull)p->peer[found].last.durable.epoch, (ull)newest);
-    return false;
-  }
+  if (outdated(p, found, newest)) return false;
   p->primary = found;
   return true;
 }
@@ -198,6 +202,7 @@ static void lost_the_primary(struct promotion *p) {
 static void drained(struct promotion *p) {
   struct promotion_peer *peer = &p->peer[p->primary];
   const struct msg_fenced *m = &peer->last;
+  if (outdated(p, p->primary, p->self.durable.epoch)) return; /* this node still follows, perhaps another one */
   if (peer->unreachable) {
     lost_the_primary(p);
   } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns) {
@@ -276,6 +281,7 @@ static void collected(struct promotion *p) {
   if (p->cfg.handover && !p->cfg.force && fenced && promotion_has_more(&from->last.durable, &p->self.durable) &&
       somebody_has_more(p))
     return;
+  if (p->cfg.handover && !p->cfg.force && outdated(p, p->primary, p->self.durable.epoch)) return;
   if (have >= need && fenced) {
     p->phase = PROMOTING_BEGINNING;
     return;

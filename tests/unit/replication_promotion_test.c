@@ -537,6 +537,13 @@ START_TEST(nobody_hands_over_what_a_newer_primary_has_written) {
   says(0, FENCE_ASK, &old, 1);
   says(1, FENCE_ASK, &fenced, 1);
   failed(DW_NOT_FOUND, "but epoch 6 has begun since");
+  start_handover(5, 100); /* our own stream brings it meanwhile */
+  says(0, FENCE_ASK, &old, 1);
+  told(1, 3, 5, 100);
+  const struct promotion_self self = self_at(7, 400);
+  promotion_self_now(&p, &self);
+  promotion_tick(&p, 2);
+  failed(DW_NOT_FOUND, "but epoch 7 has begun since");
   start_handover(5, 100);
   told(0, 2, 5, 100);
   promotion_unreachable(&p, 1, "gone", 1);
