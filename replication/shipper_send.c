@@ -141,6 +141,7 @@ void ship_tell_commit(struct shipper *s) {
 /* Once for all changes while the output is full. */
 void ship_tell_members(struct shipper *s) {
   if (!s->members_due || (s->phase != SHIP_STREAMING && s->phase != SHIP_BOOTSTRAPPING)) return;
+  if (s->done_sent) return; /* the peer may be in its next handshake when this arrives */
   if (!s->hello.has_member || s->members->count == 0 || s->out.bytes > SHIP_SMALL_BYTES) return;
   struct buf b = {0};
   struct msg_members m = *s->members;

@@ -364,6 +364,26 @@ START_TEST(a_checkpoint_is_not_dropped_for_a_lie) {
 }
 END_TEST
 
+/* It could arrive when the follower has installed the checkpoint and said HELLO again, which takes no MEMBERS. */
+START_TEST(members_are_not_told_behind_the_end_of_a_checkpoint) {
+  static const struct msg_members members = {.count = 1, .member = {{.node_id = 1, .role = DW_PRIMARY}}};
+  struct msg_hello h = good_hello();
+  const struct hash128 id = sim_id(50);
+  checkpoint_bytes = 100;
+  bootstrap = h.has_member = true;
+  h.member = (struct msg_member){.node_id = 2, .role = DW_FOLLOWER};
+  msg_put_hello(&out, &peer, &h);
+  ship_say();
+  shipper_members(ship, &members, now);
+  ck_assert_uint_gt(shipper_output_bytes(ship), 0);
+  msg_put_ckpt_want(&out, &peer, &id, (const uint64_t[]){CKPT_HELD}, 1);
+  ship_say();
+  shipper_members(ship, &members, now);
+  ck_assert_uint_eq(shipper_output_bytes(ship), 0);
+  ck_assert_msg(!did_close, "%s", closed);
+}
+END_TEST
+
 START_TEST(a_silent_follower_is_closed_and_a_beating_one_is_not) {
   say_hello();
   for (int i = 0; i < 60; i++) {
@@ -678,6 +698,7 @@ int main(void) {
   tcase_add_test(t, another_node_can_not_take_over_a_connection);
   tcase_add_loop_test(t, a_bootstrap_that_does_not_move_ends_although_its_peer_lives, 0, 2);
   tcase_add_test(t, a_checkpoint_is_not_dropped_for_a_lie);
+  tcase_add_test(t, members_are_not_told_behind_the_end_of_a_checkpoint);
   tcase_add_test(t, a_silent_follower_is_closed_and_a_beating_one_is_not);
   tcase_add_test(t, a_block_that_takes_long_on_a_slow_link_is_no_silence);
   tcase_add_test(t, blocks_are_batched_into_frames_of_bounded_size_and_carry_commit_lsn);
