@@ -323,7 +323,7 @@ int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool store
 /* Rises before and behind whatever may change what the store of the open engine has in NS_USERS: it is odd in between. So who has read
  * anything that came with such a change, or later, finds that it has risen. Valid until the engine is closed. */
 const atomic_uint_fast64_t *engine_users_changes(dw_engine *);
-bool engine_has_users(dw_engine *); /* looks into the store */
+bool engine_has_users(dw_engine *); /* looks into the store; true if that can't tell */
 
 /* These keys are about to be looked up, one after the other: what is in memory of them is fetched into the processor's cache, for
  * up to LOOK_AHEAD of them at once. Nothing else comes of it, whatever happens to the keys meanwhile. */

@@ -50,7 +50,7 @@ static int see_nothing(void *arg, const char *val, size_t n) {
 
 bool engine_has_users(dw_engine *e) {
   static const char key = USERS_STAMP_KEY;
-  return engine_format(e) >= 2 && engine_look(e, NULL, NS_USERS, &key, 1, see_nothing, NULL) == DW_OK;
+  return engine_format(e) >= 2 && engine_look(e, NULL, NS_USERS, &key, 1, see_nothing, NULL) != DW_NOT_FOUND;
 }
 
 void store_retire(dw_engine *e, struct store_ref *replaced) {
