@@ -110,7 +110,8 @@ int archive_service_start(dw_engine *e) {
   if (!opt->archive) return DW_OK;
   struct service *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
-  struct archiver_config config = {.interval_ns = opt->archive_ms * 1000000, .object_bytes = OBJECT_CLOSE_BYTES};
+  struct archiver_config config = {
+      .interval_ns = opt->archive_ms * 1000000, .object_bytes = OBJECT_CLOSE_BYTES, .delayed = opt->apply_delay_ms > 0};
   struct bucket *bucket = NULL;
   s->env = engine_env(e);
   s->round_ns =
