@@ -46,6 +46,7 @@ static void take_store(dw_engine *e) {
 void delay_note_shown(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
   const struct wal_pos at = {part->lsn ? part->lsn : applied->lsn, applied->epoch, applied->chain};
   (void)applied_note_write(e->env, e->lock, &at); /* else they find an earlier point, which was true as well */
+  e->delay.note_is_old = false;
 }
 
 /* The apply role held, not mu. */
@@ -135,13 +136,13 @@ int delay_after_open(dw_engine *e) {
 
 /* ---- running ---------------------------------------------------------------------------------- */
 
-/* After a demotion, or a promotion that failed. mu held; dropped and retaken. */
+/* After a demotion, a promotion that failed, or a checkpoint. mu held; dropped and retaken. */
 static void note_again(dw_engine *e) {
   const dw_hold hold = e->delay.machine.hold;
   apply_role_take(e);
   pthread_mutex_unlock(&e->mu);
   delay_note_shown(e, &e->applied, &e->delay.part);
-  const int rc = save_note(e, true, &hold);
+  const int rc = e->delay.noted ? DW_OK : save_note(e, true, &hold);
   if (rc && !e->delay.note_failed)
     engine_log(e, DW_LOG_WARN, "can't note that this node lags, will be tried again: %s", dw_last_error());
   e->delay.note_failed = rc != DW_OK;
@@ -153,7 +154,7 @@ void delay_step(dw_engine *e) {
   const struct delay *d = &e->delay.machine;
   if (!lags(e)) return;
   pthread_mutex_lock(&e->mu);
-  if (!e->writers.apply_busy && !e->delay.noted && delay_lags(d)) note_again(e);
+  if (!e->writers.apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) note_again(e);
   look_at_clocks(e);
   if (pipeline_can_apply(e)) background_apply(e);
   if (!e->delay.said_reached && delay_hold_reached(d, e->gate.commit)) {
@@ -227,10 +228,17 @@ static int may_hold(const dw_engine *e) {
   return e->stopping ? dw_fail(DW_CLOSED, "the engine is closing") : DW_OK;
 }
 
-/* Where it can't be noted, a node that was not held is held all the same: the mistake is on its way. mu held. */
+static bool stops_no_later(const struct delay *d, const dw_hold *hold) {
+  if (!hold->kind) return false;
+  if (!d->hold.kind || (hold->kind == DW_HOLD_LSN && hold->at == d->shown_lsn)) return true;
+  return hold->kind == d->hold.kind && hold->at <= d->hold.at;
+}
+
+/* Where it can't be noted, a hold that lets no more through is taken all the same: the mistake is on its way. mu held.
+ */
 static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
   struct delay *d = &e->delay.machine;
-  if (saved && (d->hold.kind || !hold->kind))
+  if (saved && !stops_no_later(d, hold))
     return dw_fail_prefix(saved, "the hold is as it was, though a restart may find the new one");
   if (hold->kind)
     engine_log(e, DW_LOG_WARN, "is to be held at %s%s; it shows LSN %llu", delay_hold_text(hold).text,
@@ -260,6 +268,7 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
   if ((rc = may_hold(e)) == DW_OK && (rc = delay_judge_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
     e->delay.holding = true;
     pthread_mutex_unlock(&e->mu);
+    if (e->delay.note_is_old) delay_note_shown(e, &e->applied, &e->delay.part);
     rc = save_note(e, true, &hold);
     pthread_mutex_lock(&e->mu);
     e->delay.holding = false;
@@ -328,6 +337,7 @@ void delay_install_end(dw_engine *e, bool installed) {
   if (installed) e->delay.part = (struct delay_part){0};
   if (!installed || !e->opt.apply_delay_ms) return;
   take_store(e);
+  e->delay.note_is_old = true; /* it may name a higher LSN, of another history */
   engine_log(e, DW_LOG_WARN,
              "a checkpoint brings the present, whatever the delay: this node shows LSN %llu, and can't be held before "
              "that. It is the whole delay behind again from %s on",

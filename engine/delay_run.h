@@ -12,6 +12,7 @@ struct delay_run {
   struct delay machine;
   struct delay_part part;        /* changed by who has the apply role, too */
   bool noted, note_failed;       /* the apply role's: DIR/DELAY is there; it could not be changed, and that was said */
+  bool note_is_old;              /* the apply role's: delay_note_shown was of a store that a checkpoint has replaced */
   unsigned wanted;               /* so many wait for the apply role, to change the hold */
   bool holding, installing;      /* a hold is being changed, a checkpoint installed: not both */
   bool said_reached;             /* of this hold */

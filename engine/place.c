@@ -152,12 +152,18 @@ static int become_another(dw_engine *e, struct place_verdict *v) {
   return DW_OK;
 }
 
+/* A copy that is only looked at may be put back as the node later. */
+static bool meets_others(const dw_options *o) {
+  return o->primary || o->peers || o->listen;
+}
+
 int place_open(dw_engine *e) {
   struct place_verdict v = {0};
   if (!e->env->ops->place) return DW_OK;
   if (look(e->env, e->dir, &e->node, &v) != DW_OK)
     engine_log(e, DW_LOG_WARN, "a copy of this directory may not know that it is one: %s", dw_last_error());
-  if (v.original_runs && !is_primary(e) && e->opt.node_id != e->node.node_id) return become_another(e, &v);
+  if (v.original_runs && !is_primary(e) && meets_others(&e->opt) && e->opt.node_id != e->node.node_id)
+    return become_another(e, &v);
   snprintf(e->copy_of, sizeof e->copy_of, "%.255s", v.copy_of);
   if (v.beside)
     engine_log(e, DW_LOG_WARN,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "engine/delay.h"
@@ -101,6 +102,19 @@ static void say_errors(void *arg, dw_log_level level, const char *line) {
   if (level == DW_LOG_ERROR) cli_wrong("hold", "%s", line);
 }
 
+/* An opening replaces files, and those of root would keep the node from starting. */
+static int check_user(const char *dir) {
+  struct stat note;
+  char *path = path_join(dir, DELAY_NOTE_NAME);
+  const bool foreign = geteuid() == 0 && path && stat(path, &note) == 0 && note.st_uid != 0;
+  free(path);
+  if (!foreign) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "the node of %s runs as user %u, who could not read what root writes there: run this with "
+                 "sudo -u '#%u'. Nothing was changed",
+                 dir, note.st_uid, note.st_uid);
+}
+
 /* Without threads and without a primary it applies no more than it had shown, or was about to. */
 static int hold_directory(struct env *env, const char *dir, const dw_hold *hold) {
   struct delay_note note;
@@ -108,7 +122,7 @@ static int hold_directory(struct env *env, const char *dir, const dw_hold *hold)
   dw_engine *e;
   int rc = delay_note_load(env, dir, &note);
   if (rc == DW_NOT_FOUND) return dw_fail(DW_INVALID, "%s is not the directory of a follower with --apply-delay", dir);
-  if (rc) return rc;
+  if (rc || (rc = check_user(dir))) return rc;
   dw_options_init(&options);
   options.role = DW_FOLLOWER;
   options.apply_delay_ms = note.delay_ms;

@@ -114,6 +114,10 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
     says(dabbawal("promote", f.resp, "--force", code=1), "is held at")
     says(dabbawal("hold", p.resp, code=1), "only a delayed follower")
     f.end()
+    if os.geteuid() == 0:  # what root would write there the node's user could not read
+        os.chown(f"{f.dir}/DELAY", 4711, -1)
+        says(dabbawal("hold", f.dir, code=1), "sudo -u '#4711'")
+        os.chown(f"{f.dir}/DELAY", 0, -1)
     says(dabbawal("hold", f.dir, "--at", mistake, "--now"), f"LSN {mistake}")
     f.start()
     assert f.redis.dbsize() == mistake

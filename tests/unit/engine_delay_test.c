@@ -317,6 +317,48 @@ START_TEST(a_disk_that_takes_no_note_does_not_let_the_mistake_in) {
 }
 END_TEST
 
+START_TEST(on_a_full_disk_a_hold_can_be_brought_forward_but_not_put_off) {
+  ck_assert_int_eq(hold_at(DW_HOLD_TIME, T0 + HOUR), DW_OK);
+  fault_env_only(faults, DELAY_NOTE_NAME);
+  fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
+  ck_assert_int_eq(hold_at(DW_HOLD_TIME, T0), DW_NO_SPACE);
+  ck_assert_uint_eq(status().hold.at, T0);
+  ck_assert_int_eq(hold_at(DW_HOLD_HERE, 0), DW_NO_SPACE);
+  ck_assert_int_eq(hold_at(DW_HOLD_LSN, 7), DW_NO_SPACE);
+  SAYS("the hold is as it was");
+  pass(2 * HOUR);
+  shows(0, "");
+}
+END_TEST
+
+/* It has shown LSN 7 of a history that ends at 6 for the others, and rejoins by a checkpoint of LSN 2. */
+START_TEST(after_a_checkpoint_that_goes_back_nobody_beside_it_reads_as_far_as_it_once_showed) {
+  struct engine_checkpoint copy;
+  struct engine_identity id;
+  struct engine_parted parted;
+  char incoming[4096], staged[4200];
+  dw_engine *beside;
+  pass(HOUR - 105 * S);
+  ck_assert_int_eq(engine_checkpoint_create(e, "c", &copy), DW_OK);
+  pass(60 * S);
+  end = at(e).applied;
+  pass(60 * S);
+  shows(7, "bcdef");
+  ck_assert_int_eq(engine_part(e, &(struct engine_parting){.at = end}, &parted), DW_OK);
+  ck_assert_int_eq(engine_incoming(e, incoming, sizeof incoming), DW_OK);
+  snprintf(staged, sizeof staged, "%s/store", incoming);
+  ck_assert_int_eq(rename(copy.path, staged), 0);
+  engine_identity(e, &id);
+  ck_assert_int_eq(engine_install(e, &id.cluster_id, &copy.pos), DW_OK);
+  ck_assert_int_eq(hold_at(DW_HOLD_HERE, 0), DW_OK);
+  block(T0 + HOUR, "g");
+  shows(2, "ab");
+  ck_assert_int_eq(dw_open_read_only(dir, &options, &beside), DW_OK);
+  shows_in(beside, 2, "ab");
+  engine_close(beside);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_delay");
   TCase *t = tcase_create("rule");
@@ -337,6 +379,8 @@ int main(void) {
   tcase_add_test(t, nothing_but_a_release_ends_a_hold);
   tcase_add_test(t, a_promotion_applies_all_and_a_demotion_brings_the_delay_back);
   tcase_add_test(t, a_disk_that_takes_no_note_does_not_let_the_mistake_in);
+  tcase_add_test(t, on_a_full_disk_a_hold_can_be_brought_forward_but_not_put_off);
+  tcase_add_test(t, after_a_checkpoint_that_goes_back_nobody_beside_it_reads_as_far_as_it_once_showed);
   suite_add_tcase(s, t);
   return check_main(s);
 }
