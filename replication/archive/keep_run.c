@@ -37,6 +37,16 @@ static int take_unfinished(void *arg, const struct bucket_entry *entry) {
   return rest && !*rest ? buf_append(&r->unfinished, &set, sizeof set) : DW_OK;
 }
 
+/* In the catalogue such an object is a hole, behind which the log seems of no use. */
+static int refuse_foreign_log(const struct catalogue *c) {
+  struct object_header h;
+  for (size_t i = 0; i < c->fault_count; i++)
+    if (c->faults[i].kind == CATALOGUE_FOREIGN && object_name_parse(c->faults[i].name, &h))
+      return dw_fail(DW_UNSUPPORTED, "nothing is removed beside %s/%s: %s", c->bucket->url, c->faults[i].name,
+                     c->faults[i].why);
+  return DW_OK;
+}
+
 static int look(struct run *r, bases_say_fn *say, void *arg) {
   const struct base_name pieces = base_folder(r->cluster, "pieces"), unfinished = base_folder(r->cluster, "unfinished");
   r->prefix = strlen(pieces.text);
@@ -48,7 +58,8 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
     rc = dw_fail(DW_CORRUPT,
                  "nothing is removed while nobody can tell what %zu manifests need: put them right, or delete them",
                  r->bases.unread);
-  return rc ? rc : catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
+  if (rc == DW_OK) rc = catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
+  return rc ? rc : refuse_foreign_log(&r->catalogue);
 }
 
 static int remove_piece(void *arg, const struct bucket_entry *entry) {
@@ -89,23 +100,30 @@ static int remove_bases(struct run *r, uint64_t now_ns) {
   return rc;
 }
 
-/* The object with the newest commit stays. */
 static uint64_t count_log(const struct catalogue *c, const struct catalogue_range *range, uint64_t *bytes) {
   uint64_t objects = 0;
   for (size_t i = 0; i < c->object_count; i++) {
     const struct object_header *h = &c->objects[i].h;
-    if (h->from.lsn + 1 < range->first || h->to.lsn > range->last || h->to.lsn >= c->runs[c->run_count - 1].to.lsn)
-      continue;
+    if (h->from.lsn + 1 < range->first || h->to.lsn > range->last) continue;
     objects++;
     *bytes += h->bytes;
   }
   return objects;
 }
 
+static struct wal_pos newest(const struct catalogue *c) {
+  return c->run_count ? c->runs[c->run_count - 1].to : (struct wal_pos){0};
+}
+
+/* Each removal loads the catalogue anew, and the plan knows nothing of what has arrived since it was made. The object
+ * that had the newest commit then stays, too. */
 static int remove_log(struct run *r) {
+  const struct wal_pos end = newest(&r->catalogue);
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count; i++) {
-    const struct catalogue_range *range = &r->plan.drop[i];
+  for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count && newest(&r->catalogue).epoch == end.epoch; i++) {
+    struct catalogue_range *range = &r->plan.drop[i];
+    if (range->first >= end.lsn) break;
+    if (range->last >= end.lsn) range->last = end.lsn - 1;
     uint64_t bytes = 0;
     const uint64_t objects = count_log(&r->catalogue, range, &bytes);
     if (r->dry_run) {

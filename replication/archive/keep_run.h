@@ -18,8 +18,8 @@ struct keep_report {
   uint64_t log_objects, log_bytes;
 };
 
-/* dry_run: counts, and removes nothing. DW_CORRUPT: a manifest can't be read, or a base that is to stay lacks a piece;
- * nothing is removed then. Errors of the bucket. `say` as bases_list's. */
+/* dry_run: counts, and removes nothing. DW_CORRUPT: a manifest can't be read, or a base that is to stay lacks a piece.
+ * DW_UNSUPPORTED: an object of the log is foreign. Nothing is removed then. Errors of the bucket. `say` as bases_list's. */
 int keep_run(struct bucket *, const struct hash128 *cluster, const struct keep_rule *, uint64_t now_ns, bool dry_run,
              bases_say_fn *say, void *arg, struct keep_report *);
 

@@ -99,6 +99,12 @@ static int base_alone(const struct planning *p, const struct base_info *base) {
 
 /* ---- a base and the log ----------------------------------------------------------------------- */
 
+/* Would the history that is asked for go on to there, behind the plan's stop? */
+static bool behind_stop(const struct planning *p, const struct wal_pos *pos) {
+  return (!p->target->epoch || pos->epoch == p->target->epoch) &&
+         later(pos->epoch, pos->lsn, p->plan->stop_epoch, p->plan->stop_lsn);
+}
+
 static int no_base(const struct planning *p) {
   const struct history *h = &p->plan->history;
   return dw_fail(DW_NOT_FOUND,
@@ -120,7 +126,7 @@ static int base_and_log(const struct planning *p) {
   plan->open_end = h->open_end;
   if (plan->open_end && p->target->kind == HISTORY_TO_TIME && h->stop_ns < p->target->value)
     for (const struct base_info *b = p->bases->all; b && b < p->bases->all + p->bases->count; b++)
-      if (!p->target->epoch && later(b->pos.epoch, b->pos.lsn, h->stop_epoch, h->stop_lsn))
+      if (behind_stop(p, &b->pos))
         return dw_fail(DW_NOT_FOUND,
                        "%s can't be had: no log is archived between LSN %llu of %s and the base of %s (LSN %llu)",
                        moment_text(p->target->value).text, (ull)h->stop_lsn, moment_text(h->stop_ns).text,
@@ -134,11 +140,11 @@ static int check_end(const struct planning *p) {
   struct object_header h;
   for (size_t i = 0; i < p->c->fault_count; i++) {
     const struct catalogue_fault *f = &p->c->faults[i];
-    if (object_name_parse(f->name, &h) && later(h.to.epoch, h.to.lsn, plan->stop_epoch, plan->stop_lsn))
+    if (object_name_parse(f->name, &h) && behind_stop(p, &h.to))
       return dw_fail(DW_CORRUPT, "%s/%s can't be used: %.150s. What comes before it can be had with --to-lsn %llu",
                      p->c->bucket->url, f->name, f->why, (ull)plan->stop_lsn);
   }
-  if (p->bases->unread_lsn > plan->stop_lsn)
+  if (!p->target->epoch && p->bases->unread_lsn > plan->stop_lsn)
     return dw_fail(DW_CORRUPT, "the base of LSN %llu can't be read. What comes before it can be had with --to-lsn %llu",
                    (ull)p->bases->unread_lsn, (ull)plan->stop_lsn);
   return DW_OK;
@@ -170,5 +176,5 @@ int restore_plan_make(struct catalogue *c, const struct bases *bases, const stru
   const struct planning p = {c, bases, target, plan};
   *plan = (struct restore_plan){0};
   const int rc = choose(&p);
-  return rc == DW_OK && plan->open_end && !target->epoch ? check_end(&p) : rc;
+  return rc == DW_OK && plan->open_end ? check_end(&p) : rc;
 }

@@ -15,12 +15,13 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 
 SOURCE, BUILD = sys.argv[1:3]
 SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
 EVENTS = int(sys.argv[4]) if len(sys.argv) > 4 else 12
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
 
 
 def reply(stream):
@@ -109,12 +110,45 @@ def commands(p):
     assert tool("backups", url, "--keep", "0d").count("base of LSN") == 1
     piece = max(pathlib.Path(p.dir).glob("bases/*/pieces/*/*"), key=lambda f: f.stat().st_size)
     piece.write_bytes(b"x" + piece.read_bytes()[1:])
+    assert "\nsound: " in tool("archive", "verify", url)
+    assert re.search(f"^damaged: .*{piece.name}.*^NOT SOUND", tool("archive", "verify", url, "--all-bytes", code=4), re.M | re.S)
     assert f"{piece.name} is damaged" in tool("archive", "drill", url, "--temp", p.dir, "--data", data, code=4)
     drills = [line for line in pathlib.Path(f"{data}/audit.log").read_text().splitlines() if '"drill"' in line]
     assert len(drills) == 2 and "passed in" in drills[0] and piece.name in drills[1], drills
     tool("audit", "verify", f"{data}/audit.log")
     tool("backup", url, "--from", restored)
     assert tool("restore", url, "--dry-run", code=2).count("--cluster") == 2
+
+
+def over_tls(p):
+    url, data, certs = f"file://{p.dir}/bases", f"{p.dir}/closed", f"{p.dir}/certs"
+    port, listen = free_ports(2)
+    for words in (["init"], ["node", "one", HOST], ["client", "keeper"], ["client", "shop"]):
+        tool("certs", *words, "--dir", certs)
+    p.run("closed", f"{BUILD}/dabbawal-primary", "--data", data, "--resp", port, "--listen", listen, "--tls-dir", f"{certs}/node-one")
+    await_("the node", lambda: subprocess.run([f"{BUILD}/dabbawal", "status", data], capture_output=True, check=False).returncode == 0)
+    tool("user", "add", data, "keeper", "admin", "--no-password")
+    tool("user", "add", data, "shop", "read,write", "--no-password")
+    assert "NOPERM" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
+    assert not os.path.exists(f"{p.dir}/bases")
+    assert "base of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
+    assert "as the backup noted" in tool("archive", "drill", url, "--temp", p.dir)
+    assert re.search('"keeper".*backup|backup.*"keeper"', pathlib.Path(f"{data}/audit.log").read_text(), re.I)
+
+
+def alert_rules(p):
+    """Prometheus takes the manual's rules, and a node that archives has their metrics."""
+    (rules,) = re.findall("```yaml\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/archive.md").read_text(), re.S)
+    pathlib.Path(f"{p.dir}/rules.yml").write_text(rules)
+    subprocess.run(["promtool", "check", "rules", f"{p.dir}/rules.yml"], check=True)
+    http, listen = free_ports(2)
+    p.run("archiving", f"{BUILD}/dabbawal-primary", "--data", f"{p.dir}/archiving", "--listen", listen, "--http", http,
+          "--archive", f"file://{p.dir}/archive")
+    await_("the node", lambda: http_ok(http, "/healthz"))
+    with urllib.request.urlopen(f"http://{HOST}:{http}/metrics", timeout=PATIENCE_S) as answer:
+        metrics = answer.read().decode()
+    for name in re.findall(r"dabbawal_\w+", rules):
+        assert f"# TYPE {name} " in metrics, name
 
 
 class Cluster:
@@ -265,7 +299,11 @@ def random_history(p):
     os.rename(f"{p.dir}/mnt/archive", f"{p.dir}/away/archive")
     tool("backup", c.url + "/", "--from", c.resp[c.primary], code=1)
     assert not os.listdir(f"{p.dir}/mnt"), "a disk that is not mounted was made an archive"
+    os.mkdir(f"{p.dir}/mnt/archive")
+    pathlib.Path(f"{p.dir}/mnt/archive/dabbawal-archive").touch()
+    await_("the node to begin anew", lambda: list(pathlib.Path(p.dir).glob("mnt/archive/*/base/*")))
     c.kill(c.primary)
+    shutil.rmtree(f"{p.dir}/mnt/archive")
     os.rename(f"{p.dir}/away/archive", f"{p.dir}/mnt/archive")
 
     for base in pathlib.Path(p.dir).glob("mnt/archive/*/base"):
@@ -283,6 +321,6 @@ def random_history(p):
     assert daemon.returncode and "restore-unfinished" in daemon.stderr, daemon.stderr
 
 
-for part in (commands, random_history):
+for part in (commands, over_tls, alert_rules, random_history):
     with Processes("backups") as processes:
         part(processes)

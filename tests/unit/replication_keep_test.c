@@ -26,9 +26,12 @@ static struct keep_report removed;
 /* The thinned archive, for a removal that is killed after so many changes. */
 static struct bucket mortal;
 static unsigned changes_left;
+static void (*meanwhile)(void); /* happens once, as the removal writes its first mark */
 
 static int mortal_put(struct bucket *b, const char *name, const void *data, size_t n) {
   (void)b;
+  if (meanwhile) meanwhile();
+  meanwhile = NULL;
   return changes_left && changes_left-- ? bucket_put(buckets[THINNED], name, data, n) : DW_CLOSED;
 }
 
@@ -261,6 +264,91 @@ START_TEST(nothing_goes_for_a_base_that_is_not_whole_or_beside_one_that_cannot_b
 }
 END_TEST
 
+START_TEST(nothing_goes_beside_log_that_only_a_newer_release_reads) {
+  struct buf bytes = {0};
+  fifty_days();
+  commit(1, DAY, false);
+  const struct archive_name name = object_name(
+      &(struct object_header){.cluster = history.cluster, .from = archive_log_pos(&history, 50), .to = history.end});
+  archive_put_object(buckets[WHOLE], &history, 51, 51);
+  OK(bucket_get(buckets[WHOLE], name.text, OBJECT_MAX_BYTES, &bytes));
+  put_u32(bytes.data + 8, 2);
+  put_u64(bytes.data + OBJECT_HEADER_BYTES - 8, hash64(bytes.data, OBJECT_HEADER_BYTES - 8));
+  OK(bucket_put(buckets[THINNED], name.text, bytes.data, bytes.len));
+  ck_assert_int_eq(keep_at("0d", now, 0), DW_UNSUPPORTED);
+  buf_free(&bytes);
+}
+END_TEST
+
+START_TEST(a_history_that_goes_on_from_a_removed_commit_is_kept) {
+  fifty_days();
+  keep("0d");
+  struct memlog old = history; /* a node that has been off since LSN 20 is promoted */
+  archive_log_fork(&history, &old, 20);
+  memlog_free(&old);
+  epoch++;
+  commit(1, HOUR, true);
+  back_up(true);
+  for (int i = 0; i < 3; i++) commit(1, HOUR, true);
+  keep("1d");
+  struct view v = look(THINNED);
+  const struct history_choice stop = stop_at(&v, now - HOUR);
+  ck_assert_msg(stop.epoch == 2 && stop.lsn == 23, "LSN %d of epoch %d", (int)stop.lsn, (int)stop.epoch);
+  view_free(&v);
+}
+END_TEST
+
+static void the_backlog_arrives(void) {
+  for (dw_lsn lsn = 21; lsn <= 30; lsn++) archive_put_object(buckets[THINNED], &history, lsn, lsn);
+}
+
+START_TEST(log_that_arrives_during_the_removal_is_not_judged_by_its_plan) {
+  for (int n = 1; n <= 30; n++) {
+    commit(1, DAY, n <= 20);
+    if (n == 5 || n == 30) back_up(true);
+  }
+  meanwhile = the_backlog_arrives;
+  keep("1w"); /* 2026-12-14 is behind LSN 23 */
+  ck_assert(!meanwhile);
+  struct view v = look(THINNED);
+  ck_assert_uint_eq(stop_at(&v, at("2026-12-14T00:00Z")).lsn, 23);
+  view_free(&v);
+}
+END_TEST
+
+START_TEST(an_epoch_that_is_asked_for_does_not_end_before_an_object_that_cannot_be_read) {
+  struct restore_plan plan;
+  commit(2, HOUR, true);
+  commit(2, HOUR, false);
+  const struct object_header last = archive_put_object(buckets[WHOLE], &history, 3, 4);
+  OK(bucket_put(buckets[THINNED], object_name(&last).text, "?", 1));
+  fail_over();
+  commit(2, HOUR, false);
+  const struct object_header other = archive_put_object(buckets[WHOLE], &history, 4, 5);
+  OK(bucket_put(buckets[WHOLE], object_name(&other).text, "?", 1));
+  for (int which = WHOLE; which <= THINNED; which++) {
+    struct view v = look(which);
+    ck_assert_int_eq(restore_plan_make(&v.c, &v.bases, &(struct history_target){.epoch = 1}, &plan),
+                     which == WHOLE ? DW_OK : DW_CORRUPT);
+    restore_plan_free(&plan);
+    view_free(&v);
+  }
+}
+END_TEST
+
+START_TEST(an_epoch_that_is_asked_for_gives_no_time_between_its_log_and_a_later_base) {
+  struct restore_plan plan;
+  commit(2, HOUR, true);
+  commit(2, HOUR, false);
+  back_up(true);
+  struct view v = look(WHOLE);
+  const struct history_target target = {HISTORY_TO_TIME, now - HOUR, 1};
+  ck_assert_int_eq(restore_plan_make(&v.c, &v.bases, &target, &plan), DW_NOT_FOUND);
+  restore_plan_free(&plan);
+  view_free(&v);
+}
+END_TEST
+
 START_TEST(a_rule_has_numbers_with_units_each_once) {
   static const char *const wrong[] = {"",      "7",     "d",   "7d,",     "7d 4w", "7x",
                                       "7d,8d", "1h,1d", "-1d", "100001y", "7dd",   "99999999999999999999d"};
@@ -280,6 +368,11 @@ int main(int argc, char **argv) {
   tcase_add_test(t, a_clock_that_is_years_ahead_makes_nothing_old);
   tcase_add_test(t, a_running_backup_keeps_its_pieces_and_one_that_is_long_dead_does_not);
   tcase_add_test(t, nothing_goes_for_a_base_that_is_not_whole_or_beside_one_that_cannot_be_read);
+  tcase_add_test(t, nothing_goes_beside_log_that_only_a_newer_release_reads);
+  tcase_add_test(t, a_history_that_goes_on_from_a_removed_commit_is_kept);
+  tcase_add_test(t, log_that_arrives_during_the_removal_is_not_judged_by_its_plan);
+  tcase_add_test(t, an_epoch_that_is_asked_for_does_not_end_before_an_object_that_cannot_be_read);
+  tcase_add_test(t, an_epoch_that_is_asked_for_gives_no_time_between_its_log_and_a_later_base);
   tcase_add_test(t, a_rule_has_numbers_with_units_each_once);
   tcase_add_loop_test(t, each_promised_moment_restores_as_if_nothing_had_been_removed, 0,
                       argc > 1 ? (int)strtol(argv[1], NULL, 10) : SEEDS);
