@@ -31,18 +31,24 @@ void catalogue_add_fault(struct catalogue *c, enum catalogue_fault_kind kind, co
     if (*at < ' ' || *at > '~') *at = '?';
 }
 
-struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_range *range) {
-  char rest[64];
-  snprintf(rest, sizeof rest, "removed/%020" PRIu64 "-%020" PRIu64, range->first, range->last);
+struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_mark *mark) {
+  char rest[80];
+  snprintf(rest, sizeof rest, "removed/%020" PRIu64 "-%020" PRIu64 "-%016" PRIx64, mark->first, mark->last,
+           mark->epoch);
   return archive_name(cluster, rest);
 }
 
-bool catalogue_removed(const struct catalogue *c, dw_lsn first, dw_lsn last) {
+bool catalogue_removed_in(const struct catalogue *c, uint64_t epoch, dw_lsn first, dw_lsn last) {
   for (size_t i = 0; i < c->removed_count && c->removed[i].first <= first; i++) {
+    if (c->removed[i].epoch < epoch) continue;
     if (c->removed[i].last >= last) return true;
     if (c->removed[i].last >= first) first = c->removed[i].last + 1;
   }
   return false;
+}
+
+bool catalogue_removed(const struct catalogue *c, dw_lsn first, dw_lsn last) {
+  return catalogue_removed_in(c, 0, first, last);
 }
 
 size_t catalogue_run_of(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) {
@@ -119,7 +125,8 @@ static struct catalogue_gap gap_before(const struct catalogue *c, size_t i) {
                               .last = run->from.lsn,
                               .after_ns = before->last_ns,
                               .before_ns = run->first_ns};
-  gap.removed = catalogue_removed(c, gap.after + 1, gap.last);
+  gap.removed =
+      catalogue_removed(c, gap.after + 1, gap.last) && catalogue_removed_in(c, run->from.epoch, gap.last, gap.last);
   return gap;
 }
 

@@ -2,7 +2,7 @@
  *
  *   CLUSTER/log/...        object.h
  *   CLUSTER/index/...      day_index.h
- *   CLUSTER/removed/FIRST-LAST    empty: the log of these LSNs was given up on purpose (removal.h)
+ *   CLUSTER/removed/FIRST-LAST-EPOCH    empty: the log of these LSNs, up to that epoch, was given up on purpose (removal.h)
  *
  * It costs a listing, a request for each day, and one for each object that no index names yet; no block is read. Objects
  * may overlap, for two nodes may archive at once and merging removes what it has merged only afterwards. Both may go
@@ -59,6 +59,12 @@ struct catalogue_range {
   dw_lsn first, last;
 };
 
+/* A later epoch may have the same LSNs again: a node that was far behind has been promoted. */
+struct catalogue_mark {
+  dw_lsn first, last;
+  uint64_t epoch; /* the highest one that is meant */
+};
+
 struct catalogue {
   struct bucket *bucket; /* borrowed */
   struct hash128 cluster;
@@ -71,7 +77,7 @@ struct catalogue {
   size_t run_count;
   struct catalogue_gap *gaps; /* oldest first. What lies before the first run is none */
   size_t gap_count;
-  struct catalogue_range *removed; /* rising, as their names say */
+  struct catalogue_mark *removed; /* rising, as their names say */
   size_t removed_count;
   uint32_t *days; /* of all indexes there are, rising */
   size_t day_count;
@@ -94,7 +100,8 @@ void catalogue_free(struct catalogue *); /* leaves it zeroed */
 size_t catalogue_find(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
 /* The run that holds it; CATALOGUE_NONE. */
 size_t catalogue_run_of(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
-/* Were all these commits given up on purpose? */
+/* Were all these commits given up on purpose: those of this epoch; those of any? */
+bool catalogue_removed_in(const struct catalogue *, uint64_t epoch, dw_lsn first, dw_lsn last);
 bool catalogue_removed(const struct catalogue *, dw_lsn first, dw_lsn last);
 
 /* Replaces `out` with object i, checked in full. DW_CORRUPT, DW_UNSUPPORTED: the message names it, and it is a fault
@@ -105,6 +112,6 @@ int catalogue_get(struct catalogue *, size_t i, struct buf *out);
 
 void catalogue_add_fault(struct catalogue *, enum catalogue_fault_kind, const char *name, const char *why);
 int catalogue_make_runs(struct catalogue *); /* and gaps, of its objects. DW_NO_MEMORY */
-struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_range *);
+struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_mark *);
 
 #endif

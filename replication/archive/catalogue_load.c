@@ -49,12 +49,12 @@ static int fault_or_error(struct look *l, int rc, const char *name) {
 
 static int see_removed(void *arg, const struct bucket_entry *entry) {
   struct look *l = arg;
-  struct catalogue_range range;
+  struct catalogue_mark mark;
   const char *at = entry->name + strlen(archive_name(&l->c.cluster, "removed/").text);
-  if (!archive_name_number(&at, 20, 10, '-', &range.first) || !archive_name_number(&at, 20, 10, '\0', &range.last) ||
-      range.first > range.last)
+  if (!archive_name_number(&at, 20, 10, '-', &mark.first) || !archive_name_number(&at, 20, 10, '-', &mark.last) ||
+      !archive_name_number(&at, 16, 16, '\0', &mark.epoch) || mark.first > mark.last)
     return foreign_name(l, entry->name);
-  return buf_append(&l->removed, &range, sizeof range);
+  return buf_append(&l->removed, &mark, sizeof mark);
 }
 
 static int see_index(void *arg, const struct bucket_entry *entry) {
@@ -96,7 +96,7 @@ static int read_indexes(struct look *l) {
 }
 
 static int add_object(struct look *l, const struct catalogue_object *o) {
-  if (catalogue_removed(&l->c, o->h.from.lsn + 1, o->h.to.lsn)) return DW_OK;
+  if (catalogue_removed_in(&l->c, o->h.to.epoch, o->h.from.lsn + 1, o->h.to.lsn)) return DW_OK;
   return buf_append(&l->objects, o, sizeof *o);
 }
 
@@ -131,7 +131,7 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
   struct catalogue_object o = {.usable = true};
   if (!object_name_parse(entry->name, &o.h)) return foreign_name(l, entry->name);
   int rc = pass_unlisted(l, &o.h);
-  if (rc || catalogue_removed(&l->c, o.h.from.lsn + 1, o.h.to.lsn)) return rc;
+  if (rc || catalogue_removed_in(&l->c, o.h.to.epoch, o.h.from.lsn + 1, o.h.to.lsn)) return rc;
   for (const struct object_header *h; (h = indexed_next(l)) && by_name(h, &o.h) == 0; l->next_indexed++) {
     o.h = *h;
     o.indexed = true;
@@ -178,7 +178,8 @@ static uint64_t name_missing(struct catalogue *c) {
   }
   for (size_t i = 0; i < c->run_count; i++) {
     const struct catalogue_run *run = &c->runs[i];
-    if (run->parent != CATALOGUE_NONE || run->from.lsn == 0 || catalogue_removed(c, run->from.lsn, run->from.lsn))
+    if (run->parent != CATALOGUE_NONE || run->from.lsn == 0 ||
+        catalogue_removed_in(c, run->from.epoch, run->from.lsn, run->from.lsn))
       continue;
     if (i > 0 || !c->from_day) sum += hash64(&run->from, sizeof run->from);
   }
@@ -188,7 +189,7 @@ static uint64_t name_missing(struct catalogue *c) {
 static int look(struct look *l, uint64_t *amiss) {
   struct catalogue *c = &l->c;
   int rc = bucket_list(c->bucket, archive_name(&c->cluster, "removed/").text, NULL, see_removed, l);
-  c->removed = (struct catalogue_range *)l->removed.data;
+  c->removed = (struct catalogue_mark *)l->removed.data;
   c->removed_count = l->removed.len / sizeof *c->removed;
   if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&c->cluster, "index/").text, NULL, see_index, l);
   c->days = (uint32_t *)l->days.data;

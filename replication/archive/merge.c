@@ -74,20 +74,35 @@ static int write_indexes(struct catalogue *c) {
   return rc;
 }
 
+/* Has a checked object a block that ends there? It may have the LSNs in another history: two copies of a node may share
+ * an epoch. *at: the block that was looked at last; what is asked for rises, as a rule. */
+static bool has_boundary(const struct buf *object, size_t *at, const struct wal_pos *pos) {
+  struct block_header b;
+  if (block_header_decode(object->data + *at, &b) || b.first_lsn > pos->lsn) *at = OBJECT_HEADER_BYTES;
+  for (size_t next = *at; next < object->len; next += block_total_bytes(&b)) {
+    *at = next;
+    if (block_header_decode(object->data + next, &b)) break;
+    if (block_last_lsn(&b) >= pos->lsn) return hash128_eq(&b.chain, &pos->chain);
+  }
+  return false;
+}
+
 /* Nothing goes before the object that replaces it has been read back. */
 static int delete_needless(struct catalogue *c) {
   struct buf object = {0};
-  size_t sound = CATALOGUE_NONE;
+  size_t sound = CATALOGUE_NONE, at = OBJECT_HEADER_BYTES; /* the one in `object` */
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
     const size_t holder = merge_holder(c, i);
     if (holder == CATALOGUE_NONE) continue;
-    if (holder != sound && (rc = catalogue_get(c, holder, &object))) {
+    if (holder != sound) {
+      rc = catalogue_get(c, holder, &object);
+      sound = rc ? CATALOGUE_NONE : holder;
+      at = OBJECT_HEADER_BYTES;
       rc = unless_unreadable(rc);
-      continue;
     }
-    sound = holder;
-    rc = bucket_delete(c->bucket, object_name(&c->objects[i].h).text);
+    if (holder == sound && has_boundary(&object, &at, &c->objects[i].h.to))
+      rc = bucket_delete(c->bucket, object_name(&c->objects[i].h).text);
   }
   buf_free(&object);
   return rc;

@@ -28,7 +28,8 @@ int archive_fail_lacking(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) 
                      fault->why, lsn);
   }
   return dw_fail(DW_CORRUPT, "%s: LSN %" PRIu64 " of epoch %" PRIu64 " %s", c->bucket->url, lsn, epoch,
-                 catalogue_removed(c, lsn, lsn) ? "has been removed meanwhile" : "is in no object that can be read");
+                 catalogue_removed_in(c, epoch, lsn, lsn) ? "has been removed meanwhile"
+                                                          : "is in no object that can be read");
 }
 
 int archive_fetch(struct catalogue *c, uint64_t epoch, dw_lsn lsn, struct buf *out) {
@@ -44,7 +45,7 @@ int archive_fetch(struct catalogue *c, uint64_t epoch, dw_lsn lsn, struct buf *o
     if ((rc = catalogue_load(c, c->bucket, &cluster, c->from_lsn < lsn ? c->from_lsn : lsn - 1))) return rc;
     reloads++;
   }
-  if (gone.text[0] && catalogue_run_of(c, epoch, lsn) == CATALOGUE_NONE && !catalogue_removed(c, lsn, lsn))
+  if (gone.text[0] && catalogue_run_of(c, epoch, lsn) == CATALOGUE_NONE && !catalogue_removed_in(c, epoch, lsn, lsn))
     catalogue_add_fault(c, CATALOGUE_MISSING, gone.text, "it was there a moment ago");
   return archive_fail_lacking(c, epoch, lsn);
 }

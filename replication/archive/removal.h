@@ -4,7 +4,7 @@
 
 #include "replication/archive/catalogue.h"
 
-/* Removes the objects, of whatever epoch, that hold no commit but from `first` to `last`, and the indexes that name
+/* Removes the objects, of all epochs so far, that hold no commit but from `first` to `last`, and the indexes that name
  * nothing else. The object with the newest commit stays in any case: archivers go on from there.
  * A mark is written first, and from then on no catalogue has these objects; so after an error or a crash the same call
  * does the rest. The catalogue has to be whole (from_lsn 0), and is loaded anew. *objects and *bytes (may be NULL) grow

@@ -55,10 +55,8 @@ static void write_until_trimmed(struct cluster_node *primary, unsigned from) {
   } while (s.oldest_lsn <= left_at + 1);
 }
 
-static void come_back(struct cluster_node *primary, unsigned checkpoints) {
+static void await_stream(struct cluster_node *primary, unsigned checkpoints) {
   dw_status s;
-  node_follow(away, primary);
-  node_open(away);
   await_primary_state(away, DW_PEER_STREAMING);
   node_put(primary, "after", "it came back");
   await_same(primary, away);
@@ -66,6 +64,12 @@ static void come_back(struct cluster_node *primary, unsigned checkpoints) {
   await_bootstraps(away, checkpoints);
   node_status(away, &s);
   ck_assert_uint_eq(s.bootstraps, checkpoints);
+}
+
+static void come_back(struct cluster_node *primary, unsigned checkpoints) {
+  node_follow(away, primary);
+  node_open(away);
+  await_stream(primary, checkpoints);
 }
 
 static void promote_other(void) {
@@ -96,8 +100,11 @@ START_TEST(a_history_that_the_primary_does_not_continue_is_not_taken) {
   node_open(other); /* it archives nothing, so what was left behind is the newest there */
   promote_other();
   write_until_trimmed(other, 0);
-  come_back(other, 1);
-  await_log(away, "does not say that its log goes on from there");
+  node_follow(away, other);
+  node_open(away);
+  await_log(away, "log goes on"); /* either answer of the primary */
+  ck_assert(node_logged(away, "does not say that its log goes on from there"));
+  await_stream(other, 1);
 }
 
 /* The objects with the first commit that `away` lacks. */

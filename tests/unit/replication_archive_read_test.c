@@ -1,6 +1,7 @@
 /* Reading an archive: its catalogue, the history that leads to a target, the blocks along it, and removal.
  * Commit n of epoch 1 is of second n, unless a test says otherwise. */
 #include "replication/archive/day_index.h"
+#include "replication/archive/merge.h"
 #include "replication/archive/reader.h"
 #include "replication/archive/removal.h"
 #include "tests/support/archive_fixture.h"
@@ -238,6 +239,25 @@ START_TEST(removed_log_is_no_fault_and_only_recent_days_are_read_on_request) {
 }
 END_TEST
 
+START_TEST(merging_deletes_no_object_of_a_copy_that_took_the_same_epoch) {
+  struct memlog twin;
+  struct buf bytes = {0};
+  archive_log_fork(&twin, &old, 50);
+  archive_log_write(&twin, 1, 60, 51 * S + 1, S);
+  put(&old, 1, 60);
+  put(&old, 61, 110);
+  const struct object_header held[] = {put(&old, 11, 40), put(&old, 12, 20), put(&old, 52, 60)};
+  const struct object_header other = put(&twin, 51, 55);
+  load();
+  OK(merge_round(&catalogue, &(struct merge_limits){OBJECT_CLOSE_BYTES, MERGE_MANY, 0}));
+  for (size_t i = 0; i < 3; i++)
+    ck_assert_int_eq(bucket_get(bucket, object_name(&held[i]).text, OBJECT_MAX_BYTES, &bytes), DW_NOT_FOUND);
+  OK(bucket_get(bucket, object_name(&other).text, OBJECT_MAX_BYTES, &bytes));
+  buf_free(&bytes);
+  memlog_free(&twin);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("archive_read");
   TCase *t = tcase_create("all");
@@ -251,6 +271,7 @@ int main(void) {
   tcase_add_test(t, no_changed_bit_of_an_object_or_an_index_goes_unnoticed);
   tcase_add_test(t, a_reader_finds_what_was_merged_meanwhile_and_another_copy_of_what_is_damaged);
   tcase_add_test(t, removed_log_is_no_fault_and_only_recent_days_are_read_on_request);
+  tcase_add_test(t, merging_deletes_no_object_of_a_copy_that_took_the_same_epoch);
   suite_add_tcase(s, t);
   return check_main(s);
 }
