@@ -121,7 +121,7 @@ static dw_hold draw_hold(struct world *w, const struct sim_node *n, dw_lsn shown
   const int at_once = rng_percent(r, 25);
   if (!block || rng_percent(r, 30)) return (dw_hold){.kind = rng_percent(r, 20) ? DW_HOLD_HERE : DW_HOLD_NONE};
   if (rng_percent(r, 30)) return (dw_hold){DW_HOLD_TIME, at_once, block->wall_ns - rng_below(r, 2)};
-  const bool plain = !w->plan.newer && !w->plan.exact && !w->plan.rejoins;
+  const bool plain = !w->plan.newer && !w->plan.exact && !w->plan.counters && !w->plan.rejoins;
   return (dw_hold){DW_HOLD_LSN, at_once, plain ? lsn : block->last_lsn};
 }
 
