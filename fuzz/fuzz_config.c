@@ -69,6 +69,7 @@ static char *print(const struct config *c, const struct option *o) {
   case OPTION_WORD:
     for (const struct option_word *w = o->words; w->word; w++)
       if (w->value == number(c, o)) snprintf(text, sizeof text, "%s", w->word);
+    if (!*text && strcmp(o->name, "tls") == 0 && number(c, o) == DW_TLS_DEFAULT) return NULL; /* it has no word */
     CHECK(*text);
     break;
   case OPTION_FLAG: return NULL;

@@ -109,6 +109,7 @@ class Options(Structure):
         ("may_follow_arg", c_void_p),
         ("archive", c_char_p),
         ("archive_ms", c_uint64),
+        ("apply_delay_ms", c_uint64),
     ]
 
 
