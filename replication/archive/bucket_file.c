@@ -274,6 +274,14 @@ static int folder_list(struct bucket *b, const char *prefix, const char *after, 
   return rc ? rc : check_mark(w.folder);
 }
 
+/* Others remove folders that are empty, and make them again: one that is there behind a failure may be a new one. */
+static int sync_if_there(const struct folder *f, const char *path, bool *there) {
+  int rc = DW_OK;
+  for (int i = 0; i < PLACING_TRIES && *there; i++)
+    if ((rc = f->env->ops->sync_dir(f->env, path)) == DW_OK || f->env->ops->exists(f->env, path, there)) break;
+  return rc;
+}
+
 static int folder_remove(struct bucket *b, const char *name) {
   struct folder *f = (struct folder *)b;
   struct path p = path_of(f, name);
@@ -284,8 +292,8 @@ static int folder_remove(struct bucket *b, const char *name) {
   for (;;) {
     bool below_root = go_up(f, &p), there = true;
     if (below_root && f->env->ops->rmdir(f->env, p.text) == DW_OK) continue;
-    rc = f->env->ops->sync_dir(f->env, p.text);
-    if (rc == DW_OK || !below_root || f->env->ops->exists(f->env, p.text, &there) || there) return rc;
+    rc = sync_if_there(f, p.text, &there);
+    if (there || !below_root) return rc;
   }
 }
 

@@ -1,6 +1,8 @@
 /* An archive in a real folder. */
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -105,23 +107,26 @@ START_TEST(what_a_crash_has_left_is_not_listed_and_goes_after_a_day) {
   ck_assert(access(in_dir(young), F_OK) == 0 && access(in_dir(".incoming/1000-0"), F_OK) != 0);
 }
 
+/* Returns why it has failed, or NULL. */
 static void *put_and_delete(void *name) {
   struct bucket *own;
-  ck_assert_int_eq(bucket_open(env_posix(), url, &own), DW_OK);
-  for (int i = 0; i < 50; i++) {
-    int rc = bucket_put(own, name, "1", 1);
+  if (bucket_open(env_posix(), url, &own)) return strdup(dw_error_keep().text);
+  int rc = DW_OK;
+  for (int i = 0; i < 50 && rc == DW_OK; i++) {
+    rc = bucket_put(own, name, "1", 1);
     if (rc == DW_OK) rc = bucket_delete(own, name);
-    ck_assert_msg(rc == DW_OK, "%s", dw_error_keep().text);
   }
+  char *why = rc ? strdup(dw_error_keep().text) : NULL;
   bucket_close(own);
-  return NULL;
+  return why;
 }
 
 START_TEST(a_delete_takes_no_folder_from_under_a_put) {
   pthread_t other;
   ck_assert_int_eq(pthread_create(&other, NULL, put_and_delete, "a/b/one"), 0);
-  put_and_delete("a/b/two");
-  pthread_join(other, NULL);
+  void *ours = put_and_delete("a/b/two"), *theirs;
+  pthread_join(other, &theirs);
+  ck_assert_msg(!ours && !theirs, "%s", (char *)(ours ? ours : theirs));
   ck_assert_str_eq(list("", NULL, NULL), "");
 }
 
