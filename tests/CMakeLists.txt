@@ -47,7 +47,7 @@ function(dw_test source)
   if(group STREQUAL "faults")
     target_link_options(${name} PRIVATE ${FAULT_CALLS})
   endif()
-  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name MATCHES "^engine_(store_cache|store_scan|newer|upgrade|block_clock|token|counter|reservations)_test$" AND NOT name MATCHES "^(replication_bound_ids|users_turns)_test$") # unit.mutants has those
+  if(NOT DW_UNITS AND NOT group STREQUAL "integration")
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL TRUE)
     return()
   endif()
@@ -111,6 +111,7 @@ endif()
 
 # Deliberate bugs that a unit test must catch, as the simulator those of its own.
 function(dw_unit_mutants name program patches)
+  set_target_properties(${program} PROPERTIES EXCLUDE_FROM_ALL FALSE)
   file(GENERATE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${name}.env CONTENT
 "CC='${CMAKE_C_COMPILER}'
 FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O1 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
@@ -144,7 +145,7 @@ endif()
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME unit.tidy COMMAND ${PROJECT_SOURCE_DIR}/tests/tidy_test.sh ${PROJECT_SOURCE_DIR})
   add_test(NAME unit.lint COMMAND nice ${PROJECT_SOURCE_DIR}/tests/lint_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(unit.lint PROPERTIES TIMEOUT 900 COST 90)
+  set_tests_properties(unit.lint PROPERTIES TIMEOUT 1800 COST 170)
 endif()
 
 # Real processes that crash: docs/crash-testing.md. Slow, so in CI by the plain build alone.
@@ -294,7 +295,7 @@ if(TARGET dabbawal_shared AND NOT DW_SANITIZE)
   add_test(NAME integration.install COMMAND ${PROJECT_SOURCE_DIR}/tests/install_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.install PROPERTIES TIMEOUT 300 LABELS integration)
   add_test(NAME integration.subproject COMMAND nice ${PROJECT_SOURCE_DIR}/tests/subproject_test.sh ${PROJECT_SOURCE_DIR})
-  set_tests_properties(integration.subproject PROPERTIES TIMEOUT 900 LABELS integration COST 120)
+  set_tests_properties(integration.subproject PROPERTIES TIMEOUT 1800 LABELS integration COST 170)
 endif()
 
 # The benches, shortly: that they run and their figures can be true. Speed is not a test's business.

@@ -370,9 +370,12 @@ START_TEST(a_replay_in_batches_deletes_ranges_in_their_order) {
     random_block();
     seed = round + 1;
   }
-  op_format(2);
-  op_headed("last", "value");
-  for (int batch = 0; batch < 2; batch++) { /* the second, and last, is ready before the first is in the store */
+  /* The last batch has the step itself; or a second thread makes it ready before that with the step is in the store. */
+  for (int batch = 0; batch < 2; batch++) {
+    if (batch == 1 - _i) {
+      op_format(2);
+      op_headed("last", "value");
+    }
     for (int i = 0; i < 8; i++) op_put(NS_DATABASE_1, name(i), value, sizeof value);
     commit();
     ship();
@@ -383,7 +386,7 @@ START_TEST(a_replay_in_batches_deletes_ranges_in_their_order) {
   ship();
   ck_assert_uint_eq(at(e).applied.lsn, 0);
   close_engine();
-  config.threads = true;
+  config.threads = _i;
   open_engine();
   ck_assert_uint_eq(at(e).applied.lsn, last);
   expect("last", "value");
@@ -538,7 +541,7 @@ int main(void) {
   tcase_add_test(t, from_format_2_on_the_store_says_so_to_older_releases);
   tcase_add_test(t, ranges_delete_what_is_there_at_their_place_in_the_log);
   tcase_add_test(t, readers_beside_the_node_see_what_ranges_left);
-  tcase_add_test(t, a_replay_in_batches_deletes_ranges_in_their_order);
+  tcase_add_loop_test(t, a_replay_in_batches_deletes_ranges_in_their_order, 0, 2);
   tcase_add_loop_test(t, a_follower_that_does_not_know_what_comes_next_shows_what_it_has, 0, 3);
   tcase_add_test(t, a_log_that_ends_in_a_newer_block_is_left_as_it_is);
   tcase_add_test(t, extensions_that_are_not_known_are_passed_over);
