@@ -484,7 +484,7 @@ static int find_block(void *arg, const char *path, uint64_t off, const struct wa
 }
 
 START_TEST(a_hole_in_the_log_is_damage_unless_a_power_cut_explains_it) {
-  struct place p = {.lsn = 200};
+  struct place p = {.lsn = 280}; /* in the newest segment, however they grow: the smallest hold 80 */
   struct wal_inspect how = {.on_block = find_block, .arg = &p};
   struct wal_inspect_report rep;
   char wal[300];
@@ -498,12 +498,12 @@ START_TEST(a_hole_in_the_log_is_damage_unless_a_power_cut_explains_it) {
   ck_assert_int_eq(pwrite(fd, "rot", 3, (off_t)p.off + 30), 3);
   close(fd);
   ck_assert_int_eq(look(), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "LSN 200"), "%s", dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "LSN 280"), "%s", dw_last_error());
   config = (struct engine_config){.read_only = true, .env = fault_env_env(faults)};
   fault_env_boot(faults, 2);
   int rc = engine_open(dir, &options, &config, &reader);
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
-  ck_assert_int_eq(judge(), 199);
+  ck_assert_int_eq(judge(), 279);
   close_reader();
 }
 END_TEST
