@@ -300,6 +300,11 @@ static int refuse_while_held(const dw_engine *e, int rc, const char *what) {
                  delay_hold_text(hold).text, what);
 }
 
+bool delay_awaits_checkpoint(const dw_engine *e) {
+  const struct delay *d = &e->delay.machine;
+  return e->parting.parted && e->gate.written == e->parting.parted_end.lsn && delay_lags(d) && !d->hold.kind;
+}
+
 int delay_refuse_promotion(const dw_engine *e) {
   return refuse_while_held(e, DW_INVALID, "a promotion applies all of its log");
 }

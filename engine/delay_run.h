@@ -38,6 +38,8 @@ int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagg
 void delay_status(dw_engine *, dw_status *);              /* without mu */
 
 /* ---- what ends it: mu held ---- */
+/* Its log has parted from the primary's, and a checkpoint is to replace it: what it showed of that log now would be taken back. */
+bool delay_awaits_checkpoint(const dw_engine *);
 int delay_refuse_promotion(const dw_engine *); /* DW_INVALID: it is held */
 void delay_lift(dw_engine *, bool lifted);     /* it is to become a primary; or it follows after all, or again */
 int delay_before_epoch(dw_engine *);           /* lifted; the apply role held, NOT mu */

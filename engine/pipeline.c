@@ -156,7 +156,8 @@ bool pipeline_can_apply(const dw_engine *e) {
   if (e->writers.apply_busy || e->trouble.failed_rc || e->trouble.log_damaged || e->trouble.log_newer || !e->wal ||
       (e->trouble.store_error_rc && !e->trouble.store_retry))
     return false;
-  return e->applied.lsn < e->gate.commit && !e->delay.wanted && delay_lets_apply(&e->delay.machine);
+  return e->applied.lsn < e->gate.commit && !e->delay.wanted && delay_lets_apply(&e->delay.machine) &&
+         !delay_awaits_checkpoint(e);
 }
 
 struct sleeper pipeline_call(dw_engine *e) {

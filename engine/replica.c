@@ -187,6 +187,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
     else
       engine_log(e, DW_LOG_INFO, "dropped an epoch that it had begun itself behind LSN %llu: no commits are in it",
                  (unsigned long long)from);
+    e->parting.parted = false;
     e->gate.written = e->gate.durable = pos->lsn;
     if (e->gate.commit > pos->lsn) e->gate.commit = pos->lsn;
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
