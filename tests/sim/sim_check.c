@@ -267,6 +267,12 @@ void check_opened(struct world *w, struct sim_node *n) {
         world_violation(w, n, "certainly not done", "write %u was answered so, and LSN %llu holds it after a restart",
                         r->who[i]->id, (ull)r->first_lsn + i);
   if (n->role == DW_PRIMARY && !p.fenced) epochs_reopened(w, n);
+  const struct begun *last = epochs_find(w, tail->epoch);
+  if (n->role != DW_PRIMARY && last && last->rec == tail && last->node == n->idx && last->reason == EPOCH_OPENED) {
+    /* An opening as primary has died behind its epoch's record, before anybody saw what it had committed. */
+    struct rec *shown = need_rec(w, n, &p.applied, "applied position");
+    if (shown->commits && !shown->committed) commit_moved(w, n, shown);
+  }
   world_trace(w, n, "up: log to LSN %llu epoch %llu, commit %llu, applied %llu", (ull)p.tail.lsn, (ull)p.epoch,
               (ull)p.commit_lsn, (ull)p.applied.lsn);
   check_node(w, n);
