@@ -292,6 +292,8 @@ bool archive_converged(struct world *w) {
   const struct rec *last = w->archive ? w->node[w->primary].commit : NULL;
   while (last && !last->commits) last = last->parent;
   if (!last || last->archived) return true;
+  for (size_t i = 0; i < w->archive->rec_count; i++) /* it lies in a gap, and gaps are not filled */
+    if (model_before(w, last, w->archive->recs[i])) return true;
   const struct rec *before = last->parent;
   while (before->parent && !before->commits) before = before->parent;
   for (unsigned i = 0; i < w->plan.nodes; i++) {
