@@ -157,6 +157,8 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
      * it. */
     e->node.own_epoch = e->noted_epoch = is_primary(e) && engine_alone(e);
   }
+  /* Who made NODE may have died before its name was synced, and until there is a cluster nothing else syncs it. */
+  if (rc == DW_OK && !new &&hash128_zero(&e->node.cluster_id)) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc == DW_OK && !new) rc = place_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
