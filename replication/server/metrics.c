@@ -1,90 +1,37 @@
-/* Prometheus' text format. Base units (seconds, bytes), counters end in _total, every sample carries node and region;
- * samples about a follower carry `follower` and `follower_region` besides. `promtool check metrics` must stay silent.
- */
+/* What /metrics has, and what probes answer. */
 #include "replication/server/metrics.h"
 
 #include <dirent.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "replication/server/exposition.h"
 #include "replication/server/status_json.h"
 #include "replication/delay_status.h"
-#include "replication/text.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-struct exposition {
-  struct buf *out;
-  const struct node_view *v;
-  char base[256]; /* labels of every sample: node="..",region=".." */
-  bool no_memory;
-};
-
-static void print(struct exposition *x, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-static void print(struct exposition *x, const char *fmt, ...) {
-  char text[1024];
-  va_list ap;
-  va_start(ap, fmt);
-  int n = vsnprintf(text, sizeof text, fmt, ap);
-  va_end(ap);
-  if (n < 0 || (size_t)n >= sizeof text || buf_append(x->out, text, (size_t)n)) x->no_memory = true;
-}
-
-/* A label's value: text, with \ and " escaped. */
-static void label(char *dst, size_t cap, const char *src) {
-  char clean[128];
-  size_t n = 0;
-  text_clean(clean, sizeof clean, src);
-  for (const char *p = clean; *p && n + 3 < cap; p++) {
-    if (*p == '\\' || *p == '"') dst[n++] = '\\';
-    dst[n++] = *p;
-  }
-  dst[n] = 0;
-}
-
-static void family(struct exposition *x, const char *name, const char *type, const char *help) {
-  print(x, "# HELP dabbawal_%s %s\n# TYPE dabbawal_%s %s\n", name, help, name, type);
-}
-
-static void gauge(struct exposition *x, const char *name, uint64_t value, const char *help) {
-  family(x, name, "gauge", help);
-  print(x, "dabbawal_%s{%s} %llu\n", name, x->base, (unsigned long long)value);
-}
-
-static void counter(struct exposition *x, const char *name, uint64_t value, const char *help) {
-  family(x, name, "counter", help);
-  print(x, "dabbawal_%s{%s} %llu\n", name, x->base, (unsigned long long)value);
-}
-
-static void seconds(char *dst, size_t cap, uint64_t ms) {
-  if (ms == UINT64_MAX)
-    snprintf(dst, cap, "+Inf");
-  else
-    snprintf(dst, cap, "%llu.%03u", (unsigned long long)(ms / 1000), (unsigned)(ms % 1000));
-}
-
 static void tls_metrics(struct exposition *x, const dw_status *s) {
-  gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
+  expose_gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
   if (s->tls == DW_TLS_DEFAULT) return;
-  family(x, "tls_certificate_left_seconds", "gauge",
-         "Until this node's certificate ends, in whole days; negative: it has.");
-  print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
-  gauge(x, "tls_plain_links", s->tls_plain_links, "Links with other nodes that stand without TLS.");
-  counter(x, "tls_refused_total", s->tls_refused, "Connections to the port for nodes that were turned away.");
+  expose_family(x, "tls_certificate_left_seconds", "gauge",
+                "Until this node's certificate ends, in whole days; negative: it has.");
+  expose_print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
+  expose_gauge(x, "tls_plain_links", s->tls_plain_links, "Links with other nodes that stand without TLS.");
+  expose_counter(x, "tls_refused_total", s->tls_refused, "Connections to the port for nodes that were turned away.");
 }
 
 /* One sample for each, so that an alert ends when the problem does. */
 static void problem_metrics(struct exposition *x) {
   struct health h;
   status_health(&x->v->status, &x->v->epochs, &h);
-  gauge(x, "writable", health_leads(&x->v->status, &h), "1 while this node is the one to write to.");
-  gauge(x, "takes_writes", health_takes_writes(&x->v->status, &h),
-        "1 while it takes and acknowledges writes by its own settings.");
-  family(x, "problem", "gauge", "1 while this is wrong with the node; its status says why.");
+  expose_gauge(x, "writable", health_leads(&x->v->status, &h), "1 while this node is the one to write to.");
+  expose_gauge(x, "takes_writes", health_takes_writes(&x->v->status, &h),
+               "1 while it takes and acknowledges writes by its own settings.");
+  expose_family(x, "problem", "gauge", "1 while this is wrong with the node; its status says why.");
   for (unsigned i = 0; i < HEALTH_PROBLEMS; i++)
-    print(x, "dabbawal_problem{%s,problem=\"%s\"} %u\n", x->base, health_name(i), h.problems >> i & 1);
+    expose_print(x, "dabbawal_problem{%s,problem=\"%s\"} %u\n", x->base, health_name(i), h.problems >> i & 1);
 }
 
 static void node_metrics(struct exposition *x) {
@@ -93,114 +40,117 @@ static void node_metrics(struct exposition *x) {
   struct hash128 cluster;
   memcpy(cluster.b, s->cluster_id, 16);
   hash128_hex(&cluster, hex);
-  family(x, "build_info", "gauge", "Always 1; the version is in the label.");
-  print(x, "dabbawal_build_info{%s,version=\"%s\"} 1\n", x->base, dw_version());
-  family(x, "node_info", "gauge", "Always 1; role and cluster are in the labels.");
-  print(x, "dabbawal_node_info{%s,role=\"%s\",cluster=\"%s\"} 1\n", x->base, status_role(s->role), hex);
-  family(x, "commit_mode_info", "gauge", "Always 1; the node's default commit mode and ack level are in the labels.");
-  print(x, "dabbawal_commit_mode_info{%s,mode=\"%s\",ack=\"%s\"} 1\n", x->base, status_mode(s->mode),
-        status_ack(s->ack));
-  gauge(x, "required_acks", s->mode == DW_ASYNC ? 0 : s->acks, "Followers that a commit waits for by default.");
-  gauge(x, "epoch", s->epoch, "Epoch of the log: one more with each opening of a primary.");
-  gauge(x, "term", epoch_term(s->epoch), "Promotions so far: the epoch's high half.");
-  gauge(x, "promised_epoch", s->promised_epoch, "No epoch below it is followed or acknowledged here; 0: no promise.");
-  gauge(x, "fenced", s->fenced != 0, "1 on a primary that has met a newer epoch and acknowledges nothing.");
+  expose_family(x, "build_info", "gauge", "Always 1; the version is in the label.");
+  expose_print(x, "dabbawal_build_info{%s,version=\"%s\"} 1\n", x->base, dw_version());
+  expose_family(x, "node_info", "gauge", "Always 1; role and cluster are in the labels.");
+  expose_print(x, "dabbawal_node_info{%s,role=\"%s\",cluster=\"%s\"} 1\n", x->base, status_role(s->role), hex);
+  expose_family(x, "commit_mode_info", "gauge",
+                "Always 1; the node's default commit mode and ack level are in the labels.");
+  expose_print(x, "dabbawal_commit_mode_info{%s,mode=\"%s\",ack=\"%s\"} 1\n", x->base, status_mode(s->mode),
+               status_ack(s->ack));
+  expose_gauge(x, "required_acks", s->mode == DW_ASYNC ? 0 : s->acks, "Followers that a commit waits for by default.");
+  expose_gauge(x, "epoch", s->epoch, "Epoch of the log: one more with each opening of a primary.");
+  expose_gauge(x, "term", epoch_term(s->epoch), "Promotions so far: the epoch's high half.");
+  expose_gauge(x, "promised_epoch", s->promised_epoch,
+               "No epoch below it is followed or acknowledged here; 0: no promise.");
+  expose_gauge(x, "fenced", s->fenced != 0, "1 on a primary that has met a newer epoch and acknowledges nothing.");
   problem_metrics(x);
   char client[2 * DW_ADDRESS_BYTES + 4];
-  label(client, sizeof client, s->primary_client);
-  family(x, "primary_info", "gauge", "Always 1; the primary as this node knows it is in the labels.");
-  print(x, "dabbawal_primary_info{%s,primary=\"%llu\",client=\"%s\"} 1\n", x->base, (unsigned long long)s->primary_node,
-        client);
-  gauge(x, "members", s->member_count, "This node and those it knows to be connected.");
-  gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
-        "1: other machines reach this node without TLS or without a log-in.");
-  gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1: the audit log can't be written.");
-  gauge(x, "settings_differ", x->v->epochs.settings_differ[0] != 0,
-        "1 while nodes of this cluster have different --mode, --acks or --peers.");
+  expose_label(client, sizeof client, s->primary_client);
+  expose_family(x, "primary_info", "gauge", "Always 1; the primary as this node knows it is in the labels.");
+  expose_print(x, "dabbawal_primary_info{%s,primary=\"%llu\",client=\"%s\"} 1\n", x->base,
+               (unsigned long long)s->primary_node, client);
+  expose_gauge(x, "members", s->member_count, "This node and those it knows to be connected.");
+  expose_gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
+               "1: other machines reach this node without TLS or without a log-in.");
+  expose_gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1: the audit log can't be written.");
+  expose_gauge(x, "settings_differ", x->v->epochs.settings_differ[0] != 0,
+               "1 while nodes of this cluster have different --mode, --acks or --peers.");
   if (x->v->epochs.failover_ready >= 0)
-    gauge(x, "failover_ready", x->v->epochs.failover_ready != 0,
-          "1 if another node could be promoted, were the primary lost now; the status says what stands in the way.");
-  gauge(x, "written_lsn", s->written_lsn, "Last LSN in this node's log.");
-  gauge(x, "durable_lsn", s->durable_lsn, "Last LSN synced in this node's log.");
-  gauge(x, "commit_lsn", s->commit_lsn, "Last committed LSN that this node knows of.");
-  gauge(x, "applied_lsn", s->applied_lsn, "Last LSN that reads on this node see.");
-  gauge(x, "persisted_lsn", s->persisted_lsn, "Last LSN in the store's files; replay after a crash starts here.");
-  gauge(x, "oldest_lsn", s->oldest_lsn, "First LSN that the log still holds; 0 if it is empty.");
-  family(x, "staleness_seconds", "gauge", "Upper bound of the age of the data read here; +Inf if unknown.");
-  seconds(age, sizeof age, s->staleness_ms);
-  print(x, "dabbawal_staleness_seconds{%s} %s\n", x->base, age);
-  gauge(x, "format", s->format, "Format of this node's log and store.");
-  gauge(x, "format_reads", s->format_reads, "Newest format that this node reads.");
-  gauge(x, "degraded", s->degraded != 0, "1 while semi-sync acts as async.");
-  counter(x, "degraded_commits_total", s->degraded_commits, "Commits without the acks that semi-sync asks for.");
-  counter(x, "degradations_total", s->degraded_count, "How often semi-sync fell back to async.");
-  gauge(x, "failed", s->failed != 0, "1 if the log or the store stopped after an error.");
-  counter(x, "bootstraps_total", s->bootstraps, "Checkpoints sent (primary) or installed (follower).");
-  gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
-        "Bytes that came over the network for the last checkpoint installed.");
-  gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes, "Bytes of the last checkpoint that were here already.");
-  gauge(x, "directory_is_copy", s->copy_of[0] != 0, "1 if the data directory is a copy with its original's identity.");
-  gauge(x, "diverged_files", s->diverged_files, "Files with commits that only this node had when histories parted.");
-  gauge(x, "diverged_commits", s->diverged_commits, "Commits in those files.");
+    expose_gauge(
+        x, "failover_ready", x->v->epochs.failover_ready != 0,
+        "1 if another node could be promoted, were the primary lost now; the status says what stands in the way.");
+  expose_gauge(x, "written_lsn", s->written_lsn, "Last LSN in this node's log.");
+  expose_gauge(x, "durable_lsn", s->durable_lsn, "Last LSN synced in this node's log.");
+  expose_gauge(x, "commit_lsn", s->commit_lsn, "Last committed LSN that this node knows of.");
+  expose_gauge(x, "applied_lsn", s->applied_lsn, "Last LSN that reads on this node see.");
+  expose_gauge(x, "persisted_lsn", s->persisted_lsn,
+               "Last LSN in the store's files; replay after a crash starts here.");
+  expose_gauge(x, "oldest_lsn", s->oldest_lsn, "First LSN that the log still holds; 0 if it is empty.");
+  expose_family(x, "staleness_seconds", "gauge", "Upper bound of the age of the data read here; +Inf if unknown.");
+  expose_ms(age, sizeof age, s->staleness_ms);
+  expose_print(x, "dabbawal_staleness_seconds{%s} %s\n", x->base, age);
+  expose_gauge(x, "format", s->format, "Format of this node's log and store.");
+  expose_gauge(x, "format_reads", s->format_reads, "Newest format that this node reads.");
+  expose_gauge(x, "degraded", s->degraded != 0, "1 while semi-sync acts as async.");
+  expose_counter(x, "degraded_commits_total", s->degraded_commits, "Commits without the acks that semi-sync asks for.");
+  expose_counter(x, "degradations_total", s->degraded_count, "How often semi-sync fell back to async.");
+  expose_gauge(x, "failed", s->failed != 0, "1 if the log or the store stopped after an error.");
+  expose_counter(x, "bootstraps_total", s->bootstraps, "Checkpoints sent (primary) or installed (follower).");
+  expose_gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
+               "Bytes that came over the network for the last checkpoint installed.");
+  expose_gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes,
+               "Bytes of the last checkpoint that were here already.");
+  expose_gauge(x, "directory_is_copy", s->copy_of[0] != 0,
+               "1 if the data directory is a copy with its original's identity.");
+  expose_gauge(x, "diverged_files", s->diverged_files,
+               "Files with commits that only this node had when histories parted.");
+  expose_gauge(x, "diverged_commits", s->diverged_commits, "Commits in those files.");
   if (s->role == DW_FOLLOWER)
-    gauge(x, "primary_connected",
-          s->primary_state == DW_PEER_BOOTSTRAPPING || s->primary_state == DW_PEER_CATCHING_UP ||
-              s->primary_state == DW_PEER_STREAMING,
-          "1 while the link to the primary is up.");
+    expose_gauge(x, "primary_connected",
+                 s->primary_state == DW_PEER_BOOTSTRAPPING || s->primary_state == DW_PEER_CATCHING_UP ||
+                     s->primary_state == DW_PEER_STREAMING,
+                 "1 while the link to the primary is up.");
 }
 
 static void storage_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  counter(x, "commits_total", s->commits, "Commits since the start.");
-  counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");
-  counter(x, "log_stored_bytes_total", s->stored_bytes, "Bytes of commits appended to the log, as stored and shipped.");
-  counter(x, "log_syncs_total", s->syncs, "Syncs of the log to disk.");
-  gauge(x, "log_size_bytes", s->log_bytes, "Size of the log's files in use.");
-  gauge(x, "scrub_pass_bytes", s->scrub_total_bytes,
-        "Bytes of old log segments in the scrub's pass under way or last.");
-  gauge(x, "scrub_pass_read_bytes", s->scrub_done_bytes, "Bytes that this pass has read.");
-  counter(x, "scrub_passes_total", s->scrub_passes, "Passes that the scrub has finished.");
+  expose_counter(x, "commits_total", s->commits, "Commits since the start.");
+  expose_counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");
+  expose_counter(x, "log_stored_bytes_total", s->stored_bytes,
+                 "Bytes of commits appended to the log, as stored and shipped.");
+  expose_counter(x, "log_syncs_total", s->syncs, "Syncs of the log to disk.");
+  expose_gauge(x, "log_size_bytes", s->log_bytes, "Size of the log's files in use.");
+  expose_gauge(x, "scrub_pass_bytes", s->scrub_total_bytes,
+               "Bytes of old log segments in the scrub's pass under way or last.");
+  expose_gauge(x, "scrub_pass_read_bytes", s->scrub_done_bytes, "Bytes that this pass has read.");
+  expose_counter(x, "scrub_passes_total", s->scrub_passes, "Passes that the scrub has finished.");
   char result[2 * sizeof s->scrub_result];
-  label(result, sizeof result, s->scrub_result);
-  family(x, "scrub_result_info", "gauge", "Always 1; what came of the last pass or repair is in the label.");
-  print(x, "dabbawal_scrub_result_info{%s,result=\"%s\"} 1\n", x->base, result);
-  counter(x, "log_damage_found_total", s->damage_found, "Damaged log segments found.");
-  counter(x, "log_damage_repaired_total", s->damage_repaired, "Damaged log segments repaired from peers.");
-  gauge(x, "log_damaged_segments", s->damage_now, "Log segments known to be damaged and not repaired.");
-  counter(x, "log_repaired_blocks_total", s->repaired_blocks, "Log blocks put back from peers.");
-  gauge(x, "store_keys", s->approximate_keys, "Estimated number of keys.");
-  counter(x, "record_cache_hits_total", s->record_cache_hits, "Reads that the cache of records answered.");
-  counter(x, "record_cache_misses_total", s->record_cache_misses, "Reads that went to the store's files.");
-  gauge(x, "record_cache_bytes", s->record_cache_bytes, "Memory that the cache of records takes.");
-  counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
-  counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
-  gauge(x, "measured_bytes", s->measured_bytes, "Keys and values that count for --max-bytes, when last measured.");
+  expose_label(result, sizeof result, s->scrub_result);
+  expose_family(x, "scrub_result_info", "gauge", "Always 1; what came of the last pass or repair is in the label.");
+  expose_print(x, "dabbawal_scrub_result_info{%s,result=\"%s\"} 1\n", x->base, result);
+  expose_counter(x, "log_damage_found_total", s->damage_found, "Damaged log segments found.");
+  expose_counter(x, "log_damage_repaired_total", s->damage_repaired, "Damaged log segments repaired from peers.");
+  expose_gauge(x, "log_damaged_segments", s->damage_now, "Log segments known to be damaged and not repaired.");
+  expose_counter(x, "log_repaired_blocks_total", s->repaired_blocks, "Log blocks put back from peers.");
+  expose_gauge(x, "store_keys", s->approximate_keys, "Estimated number of keys.");
+  expose_counter(x, "record_cache_hits_total", s->record_cache_hits, "Reads that the cache of records answered.");
+  expose_counter(x, "record_cache_misses_total", s->record_cache_misses, "Reads that went to the store's files.");
+  expose_gauge(x, "record_cache_bytes", s->record_cache_bytes, "Memory that the cache of records takes.");
+  expose_counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
+  expose_counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
+  expose_gauge(x, "measured_bytes", s->measured_bytes,
+               "Keys and values that count for --max-bytes, when last measured.");
   tls_metrics(x, s);
   char reach[32];
-  gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
-  family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");
-  seconds(reach, sizeof reach, s->token_reach_ms);
-  print(x, "dabbawal_token_reach_seconds{%s} %s\n", x->base, reach);
-  gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
-}
-
-static void time_gauge(struct exposition *x, const char *name, uint64_t ms, const char *help) {
-  char text[32];
-  family(x, name, "gauge", help);
-  seconds(text, sizeof text, ms);
-  print(x, "dabbawal_%s{%s} %s\n", name, x->base, text);
+  expose_gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
+  expose_family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");
+  expose_ms(reach, sizeof reach, s->token_reach_ms);
+  expose_print(x, "dabbawal_token_reach_seconds{%s} %s\n", x->base, reach);
+  expose_gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
 }
 
 static void archive_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
   if (s->archive_state == DW_ARCHIVE_NONE) return;
-  gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE, "1 on the node that archives.");
-  gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
-  time_gauge(x, "archive_age_seconds", s->archive_age_ms, "Age of the newest archived commit; +Inf if there is none.");
-  time_gauge(x, "archive_waiting_seconds", s->archive_lag_ms, "How long the oldest unarchived commit has waited.");
-  gauge(x, "archive_headroom_bytes", s->archive_headroom_bytes, "Log that can still wait before a gap arises.");
-  time_gauge(x, "archive_headroom_seconds", s->archive_headroom_ms, "How long that takes at the pace of late.");
-  gauge(x, "archive_gaps", s->archive_gaps, "Gaps in the last two days of the archive.");
+  expose_gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE, "1 on the node that archives.");
+  expose_gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
+  expose_seconds(x, "archive_age_seconds", s->archive_age_ms,
+                 "Age of the newest archived commit; +Inf if there is none.");
+  expose_seconds(x, "archive_waiting_seconds", s->archive_lag_ms, "How long the oldest unarchived commit has waited.");
+  expose_gauge(x, "archive_headroom_bytes", s->archive_headroom_bytes, "Log that can still wait before a gap arises.");
+  expose_seconds(x, "archive_headroom_seconds", s->archive_headroom_ms, "How long that takes at the pace of late.");
+  expose_gauge(x, "archive_gaps", s->archive_gaps, "Gaps in the last two days of the archive.");
 }
 
 typedef uint64_t (*follower_fn)(const dw_follower_status *);
@@ -251,126 +201,122 @@ static void follower_metrics(struct exposition *x) {
   };
   const dw_status *s = &x->v->status;
   if (s->follower_count) {
-    family(x, "follower_counts", "gauge", "1 if its acknowledgements count; 0: it is not found behind --peers.");
+    expose_family(x, "follower_counts", "gauge", "1 if its acknowledgements count; 0: it is not found behind --peers.");
     for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
-      print(x, "dabbawal_follower_counts{%s,follower=\"%llu\"} %d\n", x->base,
-            (unsigned long long)s->followers[k].node_id, !uncounted_has(&x->v->uncounted, s->followers[k].node_id));
+      expose_print(x, "dabbawal_follower_counts{%s,follower=\"%llu\"} %d\n", x->base,
+                   (unsigned long long)s->followers[k].node_id,
+                   !uncounted_has(&x->v->uncounted, s->followers[k].node_id));
   }
   for (size_t i = 0; s->follower_count && i < sizeof families / sizeof *families; i++) {
-    family(x, families[i].name, families[i].type, families[i].help);
+    expose_family(x, families[i].name, families[i].type, families[i].help);
     for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++) {
       const dw_follower_status *f = &s->followers[k];
       char region[2 * DW_REGION_BYTES + 4], value[32];
-      label(region, sizeof region, f->region);
+      expose_label(region, sizeof region, f->region);
       uint64_t v = families[i].value(f);
       if (families[i].ms)
-        seconds(value, sizeof value, v);
+        expose_ms(value, sizeof value, v);
       else
         snprintf(value, sizeof value, "%llu", (unsigned long long)v);
-      print(x, "dabbawal_%s{%s,follower=\"%llu\",follower_region=\"%s\"} %s\n", families[i].name, x->base,
-            (unsigned long long)f->node_id, region, value);
+      expose_print(x, "dabbawal_%s{%s,follower=\"%llu\",follower_region=\"%s\"} %s\n", families[i].name, x->base,
+                   (unsigned long long)f->node_id, region, value);
     }
   }
 }
 
-static void seconds_gauge(struct exposition *x, const char *name, uint64_t ms, const char *help) {
-  char value[32];
-  seconds(value, sizeof value, ms);
-  family(x, name, "gauge", help);
-  print(x, "dabbawal_%s{%s} %s\n", name, x->base, value);
-}
-
 static void delay_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  if (s->follower_count) family(x, "follower_delayed", "gauge", "1 if the follower lags on purpose.");
+  if (s->follower_count) expose_family(x, "follower_delayed", "gauge", "1 if the follower lags on purpose.");
   for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
-    print(x, "dabbawal_follower_delayed{%s,follower=\"%llu\"} %d\n", x->base,
-          (unsigned long long)s->followers[k].node_id, delay_status_has(s, s->followers[k].node_id));
-  seconds_gauge(x, "apply_delay_seconds", s->apply_delay_ms, "By how much this follower lags on purpose.");
+    expose_print(x, "dabbawal_follower_delayed{%s,follower=\"%llu\"} %d\n", x->base,
+                 (unsigned long long)s->followers[k].node_id, delay_status_has(s, s->followers[k].node_id));
+  expose_seconds(x, "apply_delay_seconds", s->apply_delay_ms, "By how much this follower lags on purpose.");
   if (!s->apply_delay_ms) return;
-  seconds_gauge(x, "applied_time_seconds", s->applied_time_ms, "Of the last commit that it shows, Unix time.");
-  seconds_gauge(x, "apply_delay_short_seconds", s->delay_short_ms,
-                "What it shows is so much younger than the delay asks for, as after a checkpoint.");
-  seconds_gauge(x, "primary_heard_seconds", s->primary_heard_ms, "Since a primary last answered; +Inf if none has.");
-  gauge(x, "hold", s->hold.kind != DW_HOLD_NONE, "1 while it has a hold: its log grows until it is released.");
-  gauge(x, "hold_reached", s->hold_reached != 0, "1 once it has come to its hold.");
+  expose_seconds(x, "applied_time_seconds", s->applied_time_ms, "Of the last commit that it shows, Unix time.");
+  expose_seconds(x, "apply_delay_short_seconds", s->delay_short_ms,
+                 "What it shows is so much younger than the delay asks for, as after a checkpoint.");
+  expose_seconds(x, "primary_heard_seconds", s->primary_heard_ms, "Since a primary last answered; +Inf if none has.");
+  expose_gauge(x, "hold", s->hold.kind != DW_HOLD_NONE, "1 while it has a hold: its log grows until it is released.");
+  expose_gauge(x, "hold_reached", s->hold_reached != 0, "1 once it has come to its hold.");
 }
 
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
   char left[32];
   if (!x->v->has_failover) return;
-  family(x, "failover_state_info", "gauge", "Always 1; the part that this node plays is in the label.");
-  print(x, "dabbawal_failover_state_info{%s,state=\"%s\"} 1\n", x->base, failover_state_name(r->state));
-  family(x, "lease_remaining_seconds", "gauge",
-         "Until this node would stop acknowledging, were its lease not renewed.");
-  seconds(left, sizeof left, r->lease_left_ms);
-  print(x, "dabbawal_lease_remaining_seconds{%s} %s\n", x->base, left);
-  gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator answers.");
-  gauge(x, "coordinator_writable", r->writable, "1 while the coordinator takes writes: without them no failover.");
-  gauge(x, "coordinator_stranger", r->stranger,
-        "1 if the cluster's name is another cluster's there: this node takes no part in failover.");
-  gauge(x, "coordinator_database_bytes", r->database_bytes, "Size of the coordinator's database.");
-  gauge(x, "failover_paused", r->paused, "1 while failover is paused.");
-  gauge(x, "failover_has_leader", r->has_leader, "1 while some node has the lease.");
-  gauge(x, "failover_restricted", r->restricted, "1 while only writes that followers confirm are taken.");
-  gauge(x, "failover_term", r->term, "Promotions that the coordinator has recorded.");
-  counter(x, "failovers_total", r->failovers, "Failovers that made this node primary.");
+  expose_family(x, "failover_state_info", "gauge", "Always 1; the part that this node plays is in the label.");
+  expose_print(x, "dabbawal_failover_state_info{%s,state=\"%s\"} 1\n", x->base, failover_state_name(r->state));
+  expose_family(x, "lease_remaining_seconds", "gauge",
+                "Until this node would stop acknowledging, were its lease not renewed.");
+  expose_ms(left, sizeof left, r->lease_left_ms);
+  expose_print(x, "dabbawal_lease_remaining_seconds{%s} %s\n", x->base, left);
+  expose_gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator answers.");
+  expose_gauge(x, "coordinator_writable", r->writable,
+               "1 while the coordinator takes writes: without them no failover.");
+  expose_gauge(x, "coordinator_stranger", r->stranger,
+               "1 if the cluster's name is another cluster's there: this node takes no part in failover.");
+  expose_gauge(x, "coordinator_database_bytes", r->database_bytes, "Size of the coordinator's database.");
+  expose_gauge(x, "failover_paused", r->paused, "1 while failover is paused.");
+  expose_gauge(x, "failover_has_leader", r->has_leader, "1 while some node has the lease.");
+  expose_gauge(x, "failover_restricted", r->restricted, "1 while only writes that followers confirm are taken.");
+  expose_gauge(x, "failover_term", r->term, "Promotions that the coordinator has recorded.");
+  expose_counter(x, "failovers_total", r->failovers, "Failovers that made this node primary.");
 }
 
 static void command_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (!r->command_count) return;
-  family(x, "resp_command_calls_total", "counter", "Commands of Redis clients that were run, by command.");
+  expose_family(x, "resp_command_calls_total", "counter", "Commands of Redis clients that were run, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
-    print(x, "dabbawal_resp_command_calls_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
-          (unsigned long long)r->by_command[i].calls);
-  family(x, "resp_command_seconds_total", "counter",
-         "Time until their answers were ready, commits and what they waited for included.");
+    expose_print(x, "dabbawal_resp_command_calls_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
+                 (unsigned long long)r->by_command[i].calls);
+  expose_family(x, "resp_command_seconds_total", "counter",
+                "Time until their answers were ready, commits and what they waited for included.");
   for (unsigned i = 0; i < r->command_count; i++)
-    print(x, "dabbawal_resp_command_seconds_total{%s,command=\"%s\"} %.6f\n", x->base, r->by_command[i].name,
-          (double)r->by_command[i].ns / 1e9);
-  family(x, "resp_command_errors_total", "counter", "Those answered with an error, whether they were run or not.");
+    expose_print(x, "dabbawal_resp_command_seconds_total{%s,command=\"%s\"} %.6f\n", x->base, r->by_command[i].name,
+                 (double)r->by_command[i].ns / 1e9);
+  expose_family(x, "resp_command_errors_total", "counter",
+                "Those answered with an error, whether they were run or not.");
   for (unsigned i = 0; i < r->command_count; i++)
-    print(x, "dabbawal_resp_command_errors_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
-          (unsigned long long)(r->by_command[i].rejected + r->by_command[i].failed));
+    expose_print(x, "dabbawal_resp_command_errors_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
+                 (unsigned long long)(r->by_command[i].rejected + r->by_command[i].failed));
 }
 
 static void front_end_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (x->v->has_resp) {
-    gauge(x, "resp_connections", r->connections, "Redis clients connected.");
-    gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
-    gauge(x, "resp_memory_bytes", r->memory, "Held by large commands and replies of Redis clients.");
-    gauge(x, "resp_memory_limit_bytes", r->memory_limit, "What they may hold together: --client-memory.");
-    counter(x, "resp_connections_accepted_total", r->connections_total, "Redis clients accepted.");
-    counter(x, "resp_connections_rejected_total", r->rejected_total, "Redis clients turned away: too many.");
-    counter(x, "resp_commands_total", r->commands_total, "Commands of Redis clients.");
-    counter(x, "resp_errors_total", r->errors_total, "Commands answered with an error.");
-    counter(x, "resp_reads_total", r->reads_total, "Keys read by Redis clients.");
-    counter(x, "resp_writes_total", r->writes_total, "Commits of Redis clients.");
-    counter(x, "resp_stale_reads_total", r->stale_total, "Reads refused because the data was too old.");
-    counter(x, "resp_indoubt_writes_total", r->indoubt_total, "Writes whose answer was that they are in doubt.");
-    gauge(x, "resp_channels", r->channels, "Channels that have subscribers.");
-    gauge(x, "resp_patterns", r->patterns, "Patterns that have subscribers.");
-    counter(x, "resp_slow_subscribers_total", r->slow_subscribers_total,
-            "Subscribers disconnected: too much was unread.");
-    counter(x, "resp_messages_dropped_total", r->messages_dropped_total,
-            "Published messages dropped between nodes: too many waited.");
+    expose_gauge(x, "resp_connections", r->connections, "Redis clients connected.");
+    expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
+    expose_gauge(x, "resp_memory_bytes", r->memory, "Held by large commands and replies of Redis clients.");
+    expose_gauge(x, "resp_memory_limit_bytes", r->memory_limit, "What they may hold together: --client-memory.");
+    expose_counter(x, "resp_connections_accepted_total", r->connections_total, "Redis clients accepted.");
+    expose_counter(x, "resp_connections_rejected_total", r->rejected_total, "Redis clients turned away: too many.");
+    expose_counter(x, "resp_commands_total", r->commands_total, "Commands of Redis clients.");
+    expose_counter(x, "resp_errors_total", r->errors_total, "Commands answered with an error.");
+    expose_counter(x, "resp_reads_total", r->reads_total, "Keys read by Redis clients.");
+    expose_counter(x, "resp_writes_total", r->writes_total, "Commits of Redis clients.");
+    expose_counter(x, "resp_stale_reads_total", r->stale_total, "Reads refused because the data was too old.");
+    expose_counter(x, "resp_indoubt_writes_total", r->indoubt_total, "Writes whose answer was that they are in doubt.");
+    expose_gauge(x, "resp_channels", r->channels, "Channels that have subscribers.");
+    expose_gauge(x, "resp_patterns", r->patterns, "Patterns that have subscribers.");
+    expose_counter(x, "resp_slow_subscribers_total", r->slow_subscribers_total,
+                   "Subscribers disconnected: too much was unread.");
+    expose_counter(x, "resp_messages_dropped_total", r->messages_dropped_total,
+                   "Published messages dropped between nodes: too many waited.");
     command_metrics(x);
   }
-  counter(x, "log_lines_lost_total", x->v->epochs.log_lines_lost, "Lines that the daemon's log did not take.");
-  counter(x, "http_requests_total", x->v->http_requests, "HTTP requests.");
-  family(x, "process_start_time_seconds", "gauge", "When the process started, Unix time.");
-  print(x, "dabbawal_process_start_time_seconds{%s} %.3f\n", x->base, x->v->start_time_s);
-  gauge(x, "process_resident_memory_bytes", x->v->resident_bytes, "Resident memory of the process.");
-  gauge(x, "process_open_fds", x->v->open_fds, "Open file descriptors.");
+  expose_counter(x, "log_lines_lost_total", x->v->epochs.log_lines_lost, "Lines that the daemon's log did not take.");
+  expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests.");
+  expose_family(x, "process_start_time_seconds", "gauge", "When the process started, Unix time.");
+  expose_print(x, "dabbawal_process_start_time_seconds{%s} %.3f\n", x->base, x->v->start_time_s);
+  expose_gauge(x, "process_resident_memory_bytes", x->v->resident_bytes, "Resident memory of the process.");
+  expose_gauge(x, "process_open_fds", x->v->open_fds, "Open file descriptors.");
 }
 
 int metrics_render(const struct node_view *v, struct buf *out) {
   struct exposition x = {.out = out, .v = v};
   char region[2 * DW_REGION_BYTES + 4];
-  label(region, sizeof region, v->status.region);
+  expose_label(region, sizeof region, v->status.region);
   snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id, region);
   node_metrics(&x);
   storage_metrics(&x);
