@@ -86,6 +86,7 @@ struct option {
   int64_t min;
   uint64_t max;
   const struct option_word *words;
+  bool live; /* changes while the node runs, by a reload or CONFIG SET; else it takes a restart */
 };
 extern const struct option option_table[];
 extern const size_t option_count;
