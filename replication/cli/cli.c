@@ -74,6 +74,6 @@ bool cli_arguments(const char *command, int argc, char **argv, const struct cli_
     else
       good = cli_wrong(command, "unexpected argument '%.200s'", argv[i]);
   }
-  if (*count < min) good = cli_wrong(command, "too few arguments: see dabbawal --help");
+  if (*count < min) good = cli_wrong(command, "too few arguments: see dabbawal %s --help", command);
   return good;
 }

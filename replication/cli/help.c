@@ -1,0 +1,120 @@
+/* See help.h. */
+#include "replication/cli/help.h"
+
+#include <stdbool.h>
+#include <string.h>
+
+#include "replication/server/config.h"
+#include "replication/server/prose.h"
+#include "replication/text.h"
+
+#define SUMMARY_COLUMN 21
+#define FLAG_COLUMN 26
+
+/* One that has only subcommands gets one line for them all. */
+static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
+  char subs[PROSE_COLUMNS] = "";
+  const struct cli_command *end = c;
+  for (size_t n = 0; end->name && strcmp(end->name, c->name) == 0; end++, n = strlen(subs))
+    if (end->sub) snprintf(subs + n, sizeof subs - n, "%s%s", n ? "|" : "", end->sub);
+  if (end - c <= 3) {
+    prose_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
+    return c + 1;
+  }
+  fprintf(f, "  %s %s\n", c->name, subs);
+  return end;
+}
+
+void help_overview(FILE *f) {
+  fputs("usage: dabbawal COMMAND [arguments] [options]\n", f);
+  for (const struct cli_group *g = cli_groups; g->title; g++) {
+    fprintf(f, "\n%s\n", g->title);
+    for (const struct cli_command *c = g->commands; c->name;) c = overview_line(f, c);
+  }
+  fputs("\nMore\n", f);
+  prose_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "that command and its options; also COMMAND --help");
+  prose_entry(f, "help", "access", SUMMARY_COLUMN, "TLS and log-in, for all commands");
+  prose_entry(f, "help", "all", SUMMARY_COLUMN, "everything, with the exit codes; also man dabbawal");
+  prose_entry(f, "-V,", "--version", SUMMARY_COLUMN, "which version this is");
+}
+
+/* Some are not in the usage already. */
+static bool has_options(const struct cli_command *c) {
+  for (const struct cli_flag *o = c->flags; o->name; o++)
+    if (!strstr(c->usage, o->name)) return true;
+  return false;
+}
+
+void help_usage(FILE *f, const struct cli_command *c, const char *first, const char *others) {
+  const char *form = c->usage;
+  do {
+    const int n = (int)strcspn(form, "\n");
+    fprintf(f, "%sdabbawal %s%s%s%s%.*s%s\n", form == c->usage ? first : others, c->name, c->sub ? " " : "",
+            c->sub ? c->sub : "", n ? " " : "", n, form, has_options(c) ? " [options]" : "");
+    form += n;
+  } while (*form++);
+}
+
+static void list(const struct cli_flag *flags, int column) {
+  if (flags->name) putchar('\n');
+  for (; flags->name; flags++) prose_entry(stdout, flags->name, flags->arg, column, flags->text);
+}
+
+static void about_access(void) {
+  prose_wrap(stdout, "", "", cli_access_text);
+  list(cli_access_flags, FLAG_COLUMN);
+}
+
+/* NULL: any. Returns the traits of those that were shown. */
+static unsigned about_commands(const char *name, const char *sub) {
+  const struct cli_command *c;
+  unsigned traits = 0, shown = 0;
+  for (size_t i = 0; (c = cli_command_at(i)); i++) {
+    if ((name && strcmp(c->name, name) != 0) || (sub && !(c->sub && strcmp(c->sub, sub) == 0))) continue;
+    if (shown++) putchar('\n');
+    help_usage(stdout, c, "usage: ", "       ");
+    putchar('\n');
+    prose_wrap(stdout, "  ", "  ", c->text);
+    list(c->flags, FLAG_COLUMN);
+    traits |= c->traits;
+  }
+  return traits;
+}
+
+int help_about(const char *name, const char *sub) {
+  if (strcmp(name, "help") == 0) {
+    help_overview(stdout);
+  } else if (strcmp(name, "access") == 0) {
+    about_access();
+  } else if (strcmp(name, "all") == 0) {
+    about_commands(NULL, NULL);
+    putchar('\n');
+    about_access();
+    puts("\nExit codes");
+    list(cli_exit_codes, 7);
+  } else if (!cli_command_find(name, NULL)) {
+    return help_unknown(name);
+  } else if (about_commands(name, cli_command_find(name, sub) ? sub : NULL) & CLI_DIALS) {
+    puts("\nFor TLS and log-in (--tls-dir, --user) see dabbawal help access.");
+  }
+  return EXIT_OK;
+}
+
+int help_unknown(const char *name) {
+  char shown[101], meant[200] = "";
+  const struct cli_command *c, *last = NULL;
+  size_t n = 0;
+  for (size_t i = 0; (c = cli_command_at(i)) && n < sizeof meant; i++) {
+    const bool sub = c->sub && strcmp(name, c->sub) == 0, again = last && strcmp(last->name, c->name) == 0;
+    if (!sub && (again || !close_spelling(name, c->name))) continue;
+    n += (size_t)snprintf(meant + n, sizeof meant - n, "%s'%s%s%s'", n ? " or " : "", c->name, sub ? " " : "",
+                          sub ? c->sub : "");
+    last = c;
+  }
+  text_clean(shown, sizeof shown, name);
+  if (n)
+    fprintf(stderr, "dabbawal: unknown command '%s': did you mean %s?\n", shown, meant);
+  else
+    fprintf(stderr, "dabbawal: unknown command '%s': see dabbawal --help\n", shown);
+  return EXIT_CONFIG;
+}
