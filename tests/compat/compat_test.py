@@ -109,7 +109,6 @@ def names_now(nodes):
 
 
 def names():
-    tool = output(f"{BUILD}/dabbawal", "--help")
     with Nodes() as nodes:
         now = names_now(nodes)
         gone = []
@@ -117,7 +116,9 @@ def names():
             for line in f.read().splitlines():
                 kind, name = line.split(" ", 1)
                 if kind == "tool":
-                    missing = [w for w in re.split(r" (?=--)", name) if w not in tool]
+                    words = re.split(r" (?=--)", name)
+                    tool = output(f"{BUILD}/dabbawal", *words[0].split(), "--help")
+                    missing = [w for w in words if w not in tool]
                     gone += [f"tool {name}: {m}" for m in missing]
                 elif name not in now[kind]:
                     gone.append(line)
