@@ -1,0 +1,187 @@
+"""What real daemons tell a service manager, and when they stop feeding its watchdog.   usage: notify_test.py SOURCE_DIR BUILD_DIR"""
+
+import os
+import queue
+import re
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+SOURCE, BUILD = sys.argv[1], os.path.abspath(sys.argv[2])
+sys.dont_write_bytecode = True
+sys.path.insert(0, f"{SOURCE}/tests/support")
+from processes import PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+FED = "WATCHDOG=1"
+
+
+class Node:
+    """A daemon, and the service manager that it talks to."""
+
+    def __init__(self, processes, name, *options, abstract=False):
+        self.processes, self.name, self.options = processes, name, options
+        self.listen, self.resp = free_ports(2)
+        self.stuck = f"{processes.dir}/{name}.stuck"
+        os.mkdir(self.stuck)
+        self.address = f"{'@' if abstract else ''}{processes.dir}/{name}.sock"
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.socket.bind(re.sub("^@", "\0", self.address))
+        self.said = queue.Queue()
+        threading.Thread(target=self.hear, daemon=True).start()
+
+    def hear(self):
+        while True:
+            self.said.put(self.socket.recv(4096).decode())
+
+    def start(self, *env):
+        program = "follower" if "--primary" in self.options else "primary"
+        self.process = self.processes.run(
+            self.name, "env", f"NOTIFY_SOCKET={self.address}", f"LD_PRELOAD={BUILD}/tests/libdwstuck.so", f"DW_STUCK={self.stuck}",
+            *env, f"{BUILD}/dabbawal-{program}", "--data", f"{self.processes.dir}/{self.name}", "--listen", self.listen,
+            "--resp", self.resp, *self.options)
+        return self
+
+    def says(self, pattern, never=r"(?!)"):
+        """The next datagram that has the pattern; neither it nor one before has `never`."""
+        until = time.monotonic() + PATIENCE_S
+        while time.monotonic() < until:
+            text = self.said.get(timeout=PATIENCE_S)
+            assert not re.search(never, text), f"{self.name} said {text!r} before {pattern!r}"
+            if re.search(pattern, text):
+                return text
+        sys.exit(f"{self.name} never said {pattern!r}")
+
+    def forget(self):
+        """Takes what has been said so far."""
+        return [self.said.get() for _ in range(self.said.qsize())]
+
+    def hold(self, what):
+        os.mkfifo(f"{self.stuck}/{what}")
+
+    def let_go(self, what):
+        os.open(f"{self.stuck}/{what}", os.O_RDWR)  # for good: a thread may have found the name already
+        os.unlink(f"{self.stuck}/{what}")
+
+    def is_held(self):
+        """Does a thread sit at a pipe of hold()? Then it is asleep in a call whose first argument is AT_FDCWD."""
+        tasks = f"/proc/{self.process.pid}/task"
+        return any(re.match(r"\d+ 0x(ffffffff)?ffffff9c ", read(f"{tasks}/{t}/syscall")) for t in os.listdir(tasks))
+
+    def log(self):
+        return read(f"{self.processes.dir}/{self.name}.log")
+
+    def redis(self, *words):
+        return subprocess.check_output(["redis-cli", "-p", str(self.resp), *words], text=True, timeout=PATIENCE_S).strip()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
+def read(path):
+    try:
+        with open(path) as f:
+            return f.read()
+    except OSError:
+        return ""
+
+
+def a_life_from_ready_to_stopping(processes):
+    primary = Node(processes, "life", abstract=True).start("WATCHDOG_USEC=1000", "WATCHDOG_PID=1")
+    primary.says("^READY=1", never=FED)
+    assert primary.redis("SET", "k", "v") == "OK"
+    follower = Node(processes, "life-follower", "--primary", primary.listen).start()
+    primary.says("^STATUS=Primary with 1 follower$", never=FED)
+    follower.says(rf"^STATUS=Follower of 127.0.0.1:{primary.listen} \(streaming\)", never=FED)
+    primary.process.send_signal(signal.SIGHUP)
+    primary.says(r"^RELOADING=1\nMONOTONIC_USEC=\d+$", never="READY")
+    primary.says("^READY=1", never="STOPPING")
+    primary.process.terminate()
+    primary.says("^STOPPING=1")
+    assert primary.process.wait(PATIENCE_S) == 0
+    follower.kill()
+
+
+def a_long_recovery_tells_how_far_it_is_and_asks_for_time(processes):
+    node = Node(processes, "recovery").start()
+    node.says("^READY=1")
+    for i in range(5):  # large enough to be packed
+        assert node.redis("SET", f"k{i}", "tiffin " * 15000) == "OK"
+    node.kill()
+    node.socket.sendto(b"killed", node.address)
+    node.says("killed")
+    node.hold("replay")
+    node.hold("listen")
+    node.start("WATCHDOG_USEC=1000")
+    node.says(r"^STATUS=Recovering: replayed the log up to LSN \d+ of [1-9]\d* .*\nEXTEND_TIMEOUT_USEC=60000000$", never=f"READY|{FED}")
+    node.let_go("replay")
+    node.says("^STATUS=Recovering: the log is replayed", never=f"READY|{FED}")
+    node.let_go("listen")
+    node.says("^READY=1", never=FED)
+    assert node.redis("STRLEN", "k4") == "105000"
+    node.kill()
+
+
+def a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time(processes):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"etcd://127.0.0.1:{silent.getsockname()[1]}"
+        node = Node(processes, "waits", "--coordinator", url, "--cluster-name", "c", "--node-id", 1, "--peers", silent.getsockname()[1])
+        node.start().says(f"^STATUS=Waiting for a role from the coordinator {url} [^\n]*$", never="READY")
+        node.process.terminate()
+        node.says("^STOPPING=1", never="READY")
+    assert node.process.wait(PATIENCE_S) == 0
+
+
+def a_disk_that_hangs_is_no_deadlock(processes):
+    """A follower's loop sits in the sync itself; a primary's waits for a mutex that the writer has."""
+    primary = Node(processes, "slow", "--mode", "sync", "--ack-timeout", "1h", "--peer-timeout", "1h").start("WATCHDOG_USEC=200000")
+    primary.says("^READY=1")
+    follower = Node(processes, "slow-follower", "--primary", primary.listen, "--peer-timeout", "1h").start("WATCHDOG_USEC=200000")
+    primary.says("with 1 follower")
+    for node in follower, primary:
+        node.hold("disk")
+        writer = processes.run("writer", "redis-cli", "-e", "-p", primary.resp, "SET", "k", "v")
+        await_("a sync that hangs", node.is_held)
+        node.forget()
+        for _ in range(40):
+            node.says(FED)
+        assert writer.poll() is None
+        node.let_go("disk")
+        assert writer.wait(PATIENCE_S) == 0
+    primary.kill()
+    follower.kill()
+
+
+def a_deadlock_starves_the_watchdog(processes):
+    node = Node(processes, "deadlock").start("WATCHDOG_USEC=200000")
+    node.says(FED)
+    with open(f"{node.stuck}/deadlock", "w"):
+        pass
+    await_("the deadlock in the log", lambda: "if this deadlock lasts" in node.log())
+
+    def starves():  # a thread that the machine keeps from running is taken to work, so one word may come now and then
+        node.forget()
+        time.sleep(0.4)
+        return FED not in node.forget()
+
+    await_("two time-outs without a word", starves)
+    node.kill()
+
+
+def a_service_manager_that_is_not_there_costs_a_warning(processes):
+    for name, address, warning in ("gone", f"{processes.dir}/nobody", "can't be told READY=1"), ("odd", "nonsense", "is not the address"):
+        node = Node(processes, name).start(f"NOTIFY_SOCKET={address}")
+        await_(warning, lambda node=node, warning=warning: warning in node.log() and "ready role=" in node.log())
+        assert node.redis("PING") == "PONG"
+        node.kill()
+
+
+for test in (a_life_from_ready_to_stopping, a_long_recovery_tells_how_far_it_is_and_asks_for_time,
+             a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time, a_disk_that_hangs_is_no_deadlock,
+             a_deadlock_starves_the_watchdog, a_service_manager_that_is_not_there_costs_a_warning):
+    with Processes("notify") as running:
+        test(running)
+    print("ok:", test.__name__.replace("_", " "))

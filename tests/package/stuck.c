@@ -1,0 +1,60 @@
+/* libdwstuck.so, for LD_PRELOAD: trouble on demand, by what stands in the folder $DW_STUCK.
+ *
+ *   disk      a named pipe: a sync sits in the kernel, with a mutex held that replication's loop wants, until it is
+ * opened and gone replay    likewise who unpacks a block of the log listen    likewise who opens a port deadlock  a
+ * file: that loop waits for a mutex that it holds itself
+ */
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#define EXPORT __attribute__((visibility("default")))
+
+static pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER;
+
+static bool there(const char *name, char path[512]) {
+  snprintf(path, 512, "%s/%s", getenv("DW_STUCK"), name);
+  return access(path, F_OK) == 0;
+}
+
+static void sit_at(const char *pipe) {
+  char path[512];
+  pthread_mutex_lock(&mu);
+  while (there(pipe, path)) close(open(path, O_RDONLY | O_CLOEXEC));
+  pthread_mutex_unlock(&mu);
+}
+
+EXPORT int fdatasync(int fd) {
+  sit_at("disk");
+  return (int)syscall(SYS_fdatasync, fd);
+}
+
+EXPORT int epoll_wait(int fd, struct epoll_event *events, int most, int timeout) {
+  char name[16], path[512];
+  if (pthread_getname_np(pthread_self(), name, sizeof name) == 0 && strcmp(name, "dw-loop") == 0) {
+    pthread_mutex_lock(&mu);
+    if (there("deadlock", path)) pthread_mutex_lock(&mu);
+    pthread_mutex_unlock(&mu);
+  }
+  return epoll_pwait(fd, events, most, timeout, NULL);
+}
+
+EXPORT int listen(int fd, int backlog) {
+  sit_at("listen");
+  return (int)syscall(SYS_listen, fd, backlog);
+}
+
+EXPORT size_t ZSTD_decompressDCtx(void *context, void *to, size_t cap, const void *from, size_t n) {
+  size_t (*real)(void *, void *, size_t, const void *, size_t);
+  void *found = dlsym(RTLD_NEXT, "ZSTD_decompressDCtx");
+  memcpy(&real, &found, sizeof real);
+  sit_at("replay");
+  return real(context, to, cap, from, n);
+}
