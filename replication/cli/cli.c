@@ -42,6 +42,21 @@ static const struct cli_option *find(const struct cli_option *o, size_t n, const
   return NULL;
 }
 
+static const char *spelt_like(const struct cli_option *o, size_t n, const char *name) {
+  for (size_t i = 0; i < n; i++)
+    if (close_spelling(name + strspn(name, "-"), o[i].name + strspn(o[i].name, "-"))) return o[i].name;
+  return NULL;
+}
+
+static bool unknown_option(const char *command, const char *arg, const struct cli_option *o, size_t n) {
+  char name[64];
+  snprintf(name, sizeof name, "%.*s", (int)strcspn(arg, "="), arg);
+  const char *meant = spelt_like(o, n, name);
+  if (!meant) meant = spelt_like(cli_access_options, cli_access_option_count, name);
+  return meant ? cli_wrong(command, "unknown option %.200s: did you mean %s?", arg, meant)
+               : cli_wrong(command, "unknown option %.200s", arg);
+}
+
 static bool take_option(const char *command, int argc, char **argv, int *i, const struct cli_option *o, size_t n) {
   char *arg = argv[*i], *eq = strchr(arg, '=');
   const struct cli_option *f = find(o, n, arg, eq ? (size_t)(eq - arg) : strlen(arg));
@@ -50,7 +65,7 @@ static bool take_option(const char *command, int argc, char **argv, int *i, cons
     return cli_wrong(
         command,
         "a password is no argument, which others can see: --password-file, --ask-password or DABBAWAL_PASSWORD");
-  if (!f) return cli_wrong(command, "unknown option %.200s", arg);
+  if (!f) return unknown_option(command, arg, o, n);
   if (f->given) *f->given = true;
   if (!f->value) return eq ? cli_wrong(command, "%.200s: takes no value", f->name) : true;
   if (eq)

@@ -1,6 +1,7 @@
 /* See commands.h. */
 #include "replication/cli/commands.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "replication/cli/cli.h"
@@ -269,6 +270,21 @@ const struct cli_flag cli_exit_codes[] = {
   {"130", NULL, "load was ended by Ctrl-C"},
   {0}};
 /* clang-format on */
+
+struct cli_title cli_command_title(const struct cli_command *c) {
+  struct cli_title t;
+  snprintf(t.text, sizeof t.text, "%s%s%s", c->name, c->sub ? " " : "", c->sub ? c->sub : "");
+  return t;
+}
+
+struct cli_title cli_command_subs(const struct cli_command *first) {
+  struct cli_title t = {""};
+  for (const struct cli_command *c = first; c->name && strcmp(c->name, first->name) == 0; c++) {
+    const size_t n = strlen(t.text);
+    if (c->sub) snprintf(t.text + n, sizeof t.text - n, "%s%s", n ? "|" : "", c->sub);
+  }
+  return t;
+}
 
 const struct cli_command *cli_command_at(size_t i) {
   for (const struct cli_group *g = cli_groups; g->title; g++)

@@ -1,4 +1,5 @@
-/* The table of the tool's commands. main() finds them here, and --help is made of it. */
+/* The table of the tool's commands. main() finds them here, and --help, the man page, docs/tool.md and the shells'
+ * completion are made of it. tests/manual/manual_test.py compares each row with what its command parses. */
 #ifndef DW_CLI_COMMANDS_H
 #define DW_CLI_COMMANDS_H
 
@@ -38,6 +39,12 @@ extern const char cli_access_text[];
 
 /* Code and meaning in `name` and `text`. */
 extern const struct cli_flag cli_exit_codes[];
+
+struct cli_title {
+  char text[60];
+};
+struct cli_title cli_command_title(const struct cli_command *); /* "status", "wal dump" */
+struct cli_title cli_command_subs(const struct cli_command *);  /* from that row on: "verify|dump|repair" */
 
 /* Row i, counted through all groups; NULL behind the last. */
 const struct cli_command *cli_command_at(size_t i);

@@ -92,7 +92,7 @@ int cli_diverged(int argc, char **argv) {
   while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
   if (which == 3) return cli_fail("diverged", EXIT_CONFIG, "unknown command '%.100s': list, show or replay", rest[0]);
   if ((values && which != 1) || ((to || dry || missing) && which != 2))
-    return cli_fail("diverged", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal --help",
+    return cli_fail("diverged", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal diverged --help",
                     rest[0]);
   if (which == 2 && !to) return cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
   int rc = which == 0 ? list(rest[1]) : which == 1 ? show(rest[1], values) : cli_replay(rest[1], to, dry, missing);

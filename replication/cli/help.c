@@ -11,17 +11,15 @@
 #define SUMMARY_COLUMN 21
 #define FLAG_COLUMN 26
 
-/* One that has only subcommands gets one line for them all. */
+/* One that has many subcommands gets one line for them all. Returns the next row. */
 static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
-  char subs[PROSE_COLUMNS] = "";
   const struct cli_command *end = c;
-  for (size_t n = 0; end->name && strcmp(end->name, c->name) == 0; end++, n = strlen(subs))
-    if (end->sub) snprintf(subs + n, sizeof subs - n, "%s%s", n ? "|" : "", end->sub);
+  while (end->name && strcmp(end->name, c->name) == 0) end++;
   if (end - c <= 3) {
     prose_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
     return c + 1;
   }
-  fprintf(f, "  %s %s\n", c->name, subs);
+  fprintf(f, "  %s %s\n", c->name, cli_command_subs(c).text);
   return end;
 }
 
@@ -49,8 +47,8 @@ void help_usage(FILE *f, const struct cli_command *c, const char *first, const c
   const char *form = c->usage;
   do {
     const int n = (int)strcspn(form, "\n");
-    fprintf(f, "%sdabbawal %s%s%s%s%.*s%s\n", form == c->usage ? first : others, c->name, c->sub ? " " : "",
-            c->sub ? c->sub : "", n ? " " : "", n, form, has_options(c) ? " [options]" : "");
+    fprintf(f, "%sdabbawal %s%s%.*s%s\n", form == c->usage ? first : others, cli_command_title(c).text, n ? " " : "", n,
+            form, has_options(c) ? " [options]" : "");
     form += n;
   } while (*form++);
 }

@@ -218,7 +218,7 @@ int cli_user(int argc, char **argv) {
   size_t v = 0, n;
   while (v < sizeof verbs / sizeof *verbs && (argc < 2 || strcmp(argv[1], verbs[v].name) != 0)) v++;
   if (v == sizeof verbs / sizeof *verbs)
-    return cli_fail("user", EXIT_CONFIG, "add, grant, revoke, password, delete or list: see dabbawal --help");
+    return cli_fail("user", EXIT_CONFIG, "add, grant, revoke, password, delete or list: see dabbawal user --help");
   if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
                      verbs[v].least, verbs[v].most, &n))
     return EXIT_CONFIG;

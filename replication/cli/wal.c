@@ -256,7 +256,7 @@ int cli_wal(int argc, char **argv) {
   bool is_verify = which == 0, is_dump = which == 1, is_repair = which == 2;
   if (which == 3) return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': verify, dump or repair", rest[0]);
   if (((values || who) && !is_dump) || (from && is_verify) || (ask && !is_verify))
-    return cli_fail("wal", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal --help", rest[0]);
+    return cli_fail("wal", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal wal --help", rest[0]);
   if (is_dump && from && !parse_number(from, 1, UINT64_MAX, &lsn))
     return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
   if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");

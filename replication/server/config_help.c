@@ -1,7 +1,11 @@
 /* --help of the daemons, from the table and the defaults. */
+#include "replication/server/config_help.h"
+
 #include <string.h>
 
-#include "replication/server/config.h"
+#include "replication/server/prose.h"
+
+#define HELP_COLUMN 27
 
 void option_show(const struct option *o, uint64_t v, char *out, size_t cap) {
   static const struct {
@@ -22,54 +26,81 @@ void option_show(const struct option *o, uint64_t v, char *out, size_t cap) {
     }
 }
 
-static void show_default(FILE *f, const struct config *c, const struct option *o) {
-  char text[64] = "";
-  if (o->type == OPTION_FLAG || o->width == 0 || o->type <= OPTION_ADDRESS) return;
-  const uint64_t v = option_number(c, o);
-  if (o->type == OPTION_WORD) {
-    fputs(" (", f);
-    for (const struct option_word *w = o->words; w->word; w++) fprintf(f, "%s%s", w == o->words ? "" : "|", w->word);
-    fputs(")", f);
-    for (const struct option_word *w = o->words; w->word; w++)
-      if (w->value == v) snprintf(text, sizeof text, "%s", w->word);
-  } else if (o->type == OPTION_NUMBER) {
-    snprintf(text, sizeof text, "%d", (int)v);
-  } else {
-    option_show(o, v, text, sizeof text);
+static void show_amount(const struct option *o, uint64_t v, char *out, size_t cap) {
+  if (o->type == OPTION_NUMBER || !v)
+    snprintf(out, cap, "%lld", o->min < 0 ? (long long)(int32_t)v : (long long)v);
+  else
+    option_show(o, v, out, cap);
+}
+
+static void amount_facts(const struct option *o, uint64_t usual, struct option_facts *facts) {
+  char low[32], high[32];
+  if (usual || o->min <= 0) show_amount(o, usual, facts->usual, sizeof facts->usual);
+  show_amount(o, (uint64_t)o->min, low, sizeof low);
+  show_amount(o, o->max, high, sizeof high);
+  if (o->max < (o->type == OPTION_SIZE ? 1ull << 40 : UINT64_MAX)) /* else it is no bound in practice */
+    snprintf(facts->range, sizeof facts->range, "%s to %s", low, high);
+  else
+    snprintf(facts->range, sizeof facts->range, "%s or more", low);
+}
+
+struct option_facts option_facts(const struct option *o) {
+  struct option_facts facts = {.setting = o->type == OPTION_FLAG ? o->max != 0 : strcmp(o->name, "config") != 0};
+  struct config c;
+  config_init(&c, DAEMON_PRIMARY); /* a follower's are the same */
+  if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME)
+    amount_facts(o, option_number(&c, o), &facts);
+  if (o->type == OPTION_FLAG && facts.setting) snprintf(facts.usual, sizeof facts.usual, "no");
+  for (const struct option_word *w = o->words; w && w->word; w++) {
+    const size_t n = strlen(facts.words);
+    snprintf(facts.words + n, sizeof facts.words - n, "%s%s", n ? "|" : "", w->word);
+    if (w->value == option_number(&c, o)) snprintf(facts.usual, sizeof facts.usual, "%s", w->word);
   }
-  if (text[0] && strcmp(o->name, "node-id") != 0 && strcmp(o->name, "max-staleness") != 0) fprintf(f, " [%s]", text);
+  return facts;
+}
+
+const char *config_exit_code(size_t i) {
+  static const char *const meanings[] = {
+      [EXIT_OK] = "stopped as asked",
+      [EXIT_RUNTIME] = "something failed while running",
+      [EXIT_CONFIG] = "a wrong option, configuration file or directory",
+      [EXIT_LOCKED] = "another process has the data directory open",
+      [EXIT_BAD_DATA] = "the data is corrupt, of a foreign or parted history, or of a newer format",
+      [EXIT_BIND] = "an address is in use or can't be bound"};
+  return i < sizeof meanings / sizeof *meanings ? meanings[i] : NULL;
+}
+
+static void help_option(FILE *f, const struct option *o) {
+  const struct option_facts facts = option_facts(o);
+  char name[64], words[sizeof facts.words + 3] = "", usual[sizeof facts.usual + 3] = "", text[800];
+  snprintf(name, sizeof name, "--%s", o->name);
+  if (facts.words[0]) snprintf(words, sizeof words, " (%s)", facts.words);
+  if (facts.usual[0] && o->arg) snprintf(usual, sizeof usual, " [%s]", facts.usual);
+  snprintf(text, sizeof text, "%s%s%s%s", o->help, words, usual, o->live ? " (live)" : "");
+  prose_entry(f, name, o->arg, HELP_COLUMN, text);
 }
 
 void config_help(FILE *f, enum daemon_kind kind) {
-  struct config c;
-  config_init(&c, kind);
   fprintf(f,
           kind == DAEMON_PRIMARY
               ? "usage: %s --data DIR --listen HOST:PORT [options]\n\nA dabbawal primary: takes writes, logs them, "
                 "ships the log to followers.\n"
               : "usage: %s --data DIR --primary HOST:PORT [options]\n\nA dabbawal follower: receives the log of its "
-                "primary, applies it and serves reads.\n",
+                "primary, applies it, serves reads.\n",
           config_program(kind));
-  for (size_t k = 0; k < option_count; k++) {
-    const struct option *o = &option_table[k];
-    char head[64];
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
     if (o->group) fprintf(f, "\n%s\n", o->group);
-    if (!(o->kinds & kind)) continue;
-    snprintf(head, sizeof head, "--%s%s%s", o->name, o->arg ? " " : "", o->arg ? o->arg : "");
-    fprintf(f, "  %-24s %s", head, o->help);
-    show_default(f, &c, o);
-    fputs("\n", f);
+    if (o->kinds & kind) help_option(f, o);
   }
-  fputs("\nAddresses are HOST:PORT, :PORT or PORT; without a host they mean 127.0.0.1, *:PORT means every interface, "
-        "port\n"
-        "0 any free port. Sizes take KiB, MiB, GiB (or K, M, G), times ms, s, m, h, d; a bare time is milliseconds.\n"
-        "SIGTERM and SIGINT stop cleanly, another one some seconds later at once; SIGHUP reopens the log file.\n"
-        "\nExit codes\n"
-        "  0  stopped as asked\n"
-        "  1  something failed while running\n"
-        "  2  a wrong option, configuration file or directory\n"
-        "  3  another process has the data directory open\n"
-        "  4  the data is corrupt, of a foreign or parted history, or of a newer format\n"
-        "  5  an address is in use or can't be bound\n",
-        f);
+  fputc('\n', f);
+  prose_wrap(f, "", "",
+             "Defaults stand in []. What is (live) changes while the node runs, by `dabbawal config` or a reload; all "
+             "else takes a restart.\n"
+             "Addresses are HOST:PORT, :PORT or PORT; without a host they mean 127.0.0.1, *:PORT means every "
+             "interface, port 0 any free port. Sizes take KiB, MiB, GiB (or K, M, G), times ms, s, m, h, d; a bare "
+             "time is milliseconds.\n"
+             "SIGTERM and SIGINT stop cleanly, another one some seconds later at once; SIGHUP reopens the log file "
+             "and reloads --config.");
+  fputs("\nExit codes\n", f);
+  for (size_t i = 0; config_exit_code(i); i++) fprintf(f, "  %zu  %s\n", i, config_exit_code(i));
 }

@@ -3,11 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/server/config.h"
+#include "replication/server/config_help.h"
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
 
-#define HEAD "| option | default | takes | what it does |\n"
+#define HEAD "| option | default | takes | a change | what it does |\n"
 
 static void write_option(FILE *f, const struct option *o) {
   fprintf(f, "| `--%s", o->name);
@@ -18,54 +18,25 @@ static void write_option(FILE *f, const struct option *o) {
   fputs("` | ", f);
 }
 
-static bool is_number(const struct option *o) {
-  return o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME;
-}
-
-static void write_amount(FILE *f, const struct option *o, uint64_t v) {
-  char text[64];
-  if (o->type == OPTION_NUMBER)
-    snprintf(text, sizeof text, "%lld", o->min < 0 ? (long long)(int32_t)v : (long long)v);
-  else
-    option_show(o, v, text, sizeof text);
-  fputs(v || o->type == OPTION_NUMBER ? text : "0", f);
-}
-
-static void write_default(FILE *f, const struct config *c, const struct option *o) {
-  if (o->required) {
+static void write_facts(FILE *f, const struct option *o) {
+  const struct option_facts facts = option_facts(o);
+  if (o->required)
     fputs(o->kinds == o->required ? "required" : "primary: required", f);
-  } else if (o->type == OPTION_WORD) {
-    for (const struct option_word *w = o->words; w->word; w++)
-      if (w->value == option_number(c, o)) fputs(w->word, f);
-  } else if (is_number(o)) {
-    uint64_t v = option_number(c, o);
-    if (v || o->min <= 0) write_amount(f, o, v); /* else it is none that one could give */
-  }
-  fputs(" | ", f);
-}
-
-static void write_range(FILE *f, const struct option *o) {
+  else if (o->arg)
+    fputs(facts.usual, f);
+  fprintf(f, " | %s", facts.range);
   for (const struct option_word *w = o->words; w && w->word; w++)
     fprintf(f, "%s`%s`", w == o->words ? "" : ", ", w->word);
-  if (is_number(o)) {
-    write_amount(f, o, (uint64_t)o->min);
-    bool bounded = o->max < (o->type == OPTION_SIZE ? 1ull << 40 : UINT64_MAX); /* in practice */
-    fputs(bounded ? " to " : " or more", f);
-    if (bounded) write_amount(f, o, o->max);
-  }
-  fputs(" | ", f);
+  fprintf(f, " | %s | ", o->live ? "live" : facts.setting ? "restart" : "");
 }
 
 /* The options from `k` on as far as the next group. */
 static void write_group(FILE *f, size_t k) {
-  struct config c;
-  config_init(&c, DAEMON_PRIMARY);
-  fputs(HEAD "|---|---|---|---|\n", f);
+  fputs(HEAD "|---|---|---|---|---|\n", f);
   for (size_t first = k; k < option_count && (k == first || !option_table[k].group); k++) {
     const struct option *o = &option_table[k];
     write_option(f, o);
-    write_default(f, &c, o);
-    write_range(f, o);
+    write_facts(f, o);
     if (o->kinds == DAEMON_FOLLOWER) fputs("`dabbawal-follower` only: ", f);
     doc_cell(f, o->help);
     if (o->alias && strlen(o->alias) > 1) fprintf(f, "; also `--%s`", o->alias);

@@ -1,0 +1,31 @@
+/* The settings of the sample file: for each a comment, and `#name = default`, or `#name =` where it has none. */
+#include <string.h>
+
+#include "replication/manual/parts.h"
+#include "replication/server/prose.h"
+
+void sample_terms(const struct option *o, bool what_it_takes, char *out, size_t cap) {
+  const struct option_facts facts = option_facts(o);
+  const char *takes = facts.words[0] ? facts.words : facts.range[0] ? facts.range : o->arg ? o->arg : "yes|no";
+  const char *who = o->kinds == DAEMON_FOLLOWER     ? "For dabbawal-follower only. "
+                    : o->required == DAEMON_PRIMARY ? "A primary needs it. "
+                    : o->required                   ? "Required. "
+                                                    : "";
+  char first[sizeof facts.words + 10] = "";
+  if (what_it_takes) snprintf(first, sizeof first, "Takes %s%s ", takes, takes[strlen(takes) - 1] == '.' ? "" : ".");
+  snprintf(out, cap, "%s%s%s", first, who, o->live ? "Changes while running." : "A change needs a restart.");
+}
+
+void sample_settings(FILE *f) {
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+    const struct option_facts facts = option_facts(o);
+    char text[800];
+    if (o->group) fprintf(f, "\n#### %s ####\n", o->group);
+    if (!facts.setting) continue;
+    fputc('\n', f);
+    prose_wrap(f, "# ", "# ", o->help);
+    sample_terms(o, true, text, sizeof text);
+    prose_wrap(f, "# ", "# ", text);
+    fprintf(f, "#%s =%s%s\n", o->name, facts.usual[0] ? " " : "", facts.usual);
+  }
+}
