@@ -37,6 +37,7 @@
 
 #include "wal/base/bytes.h"
 #include "wal/base/pages.h"
+#include "wal/base/pages.h"
 #include "wal/base/status.h"
 
 #define BATCH_HEADER_BYTES 12u
@@ -246,15 +247,17 @@ static struct store_file *rocks_make(struct store *s, const struct store_body *b
   if (n_system) memcpy(head, system, n_system * sizeof *head);
   head[n_system] =
       (struct wal_op){OP_PUT, (const uint8_t *)STORE_MARKER_KEY, STORE_MARKER_KEY_BYTES, marker, STORE_MARKER_BYTES};
-  struct buf sort = {0};
+  /* Not malloc's, which would keep as much for each thread that has ever made a file: pages.h. */
+  const size_t sort_bytes = store_sort_bytes(ops) + 1;
+  struct buf sort = {.data = pages_new(sort_bytes), .cap = sort_bytes};
   const struct sort_item *items;
   size_t count;
   struct store_file *file = NULL;
-  if (store_sort_items(bodies, n, ops, &sort, &items, &count) == DW_OK && process_enter()) {
+  if (sort.data && store_sort_items(bodies, n, ops, &sort, &items, &count) == DW_OK && process_enter()) {
     file = bulk_make(r->bulk, head, n_system + 1, items, count);
     process_leave();
   }
-  buf_free(&sort);
+  pages_free(sort.data, sort_bytes);
   free(head);
   return file;
 }

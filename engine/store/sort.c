@@ -89,7 +89,7 @@ int store_sort_items(const struct store_body *bodies, size_t n, size_t ops, stru
   scratch->len = 0;
   *sorted = NULL;
   *count = 0;
-  int rc = buf_reserve(scratch, ops * (sizeof(struct sort_op) + 2 * sizeof(struct sort_item)));
+  int rc = buf_reserve(scratch, store_sort_bytes(ops));
   if (rc || ops == 0) return rc;
   large_pages(scratch->data, scratch->cap);
   struct sort_op *all = (struct sort_op *)(void *)scratch->data;

@@ -23,6 +23,11 @@ static inline bool sort_same_key(const struct sort_item *a, const struct sort_it
   return a->prefix == b->prefix && a->op->klen == b->op->klen && memcmp(a->op->key, b->op->key, a->op->klen) == 0;
 }
 
+/* The scratch that so many operations need. */
+static inline size_t store_sort_bytes(size_t ops) {
+  return ops * (sizeof(struct sort_op) + 2 * sizeof(struct sort_item));
+}
+
 /* The operations of valid bodies, `ops` in all, in the order of their keys, those of equal keys in the order that they
  * had. *items, *count of them, stand in `scratch`, which is the caller's, and point to the bodies. DW_NO_MEMORY,
  * DW_CORRUPT. */
