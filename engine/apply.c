@@ -28,8 +28,18 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
+/* Most batches are a block or two: their lists stand on the stack. */
+#define FEW_BLOCKS 8u
+#define FEW_BODIES 64u
+struct few {
+  struct wal_block *blocks[FEW_BLOCKS];
+  struct buf scratch[FEW_BLOCKS];
+  struct store_body bodies[FEW_BODIES];
+};
+
 /* One store write's worth of blocks. */
 struct apply_batch {
+  const struct few *few; /* where its lists began; NULL: on the heap */
   struct wal_block **blocks;
   struct buf *scratch; /* per block: its decompressed payload, if it was not at hand */
   size_t n, cap;
@@ -49,12 +59,19 @@ struct apply_batch {
   struct delay_part part; /* what it has of that one */
 };
 
-static int grow(void **p, size_t *cap, size_t need, size_t size) {
+static void *on_heap(const struct apply_batch *b, void *list) {
+  return b->few && (uintptr_t)list - (uintptr_t)b->few < sizeof *b->few ? NULL : list;
+}
+
+/* One of the batch's lists. */
+static int grow(const struct apply_batch *b, void **p, size_t *cap, size_t need, size_t size) {
   if (need <= *cap) return DW_OK;
   size_t cap2 = *cap ? *cap : 16;
   while (cap2 < need) cap2 *= 2;
-  void *p2 = realloc(*p, cap2 * size);
+  const bool moves = *p && !on_heap(b, *p);
+  void *p2 = realloc(moves ? NULL : *p, cap2 * size);
   if (!p2) return dw_fail_nomem(cap2 * size);
+  if (moves) memcpy(p2, *p, *cap * size);
   *p = p2;
   *cap = cap2;
   return DW_OK;
@@ -66,9 +83,9 @@ static void batch_drop_blocks(struct apply_batch *b) {
     wal_block_unref(b->blocks[i]);
     buf_free(&b->scratch[i]);
   }
-  free(b->blocks);
-  free(b->scratch);
-  free(b->bodies);
+  free(on_heap(b, b->blocks));
+  free(on_heap(b, b->scratch));
+  free(on_heap(b, b->bodies));
 }
 
 static void batch_free(struct apply_batch *b) {
@@ -82,7 +99,7 @@ static int add_commits(struct apply_batch *b, const struct wal_block *block, con
   uint64_t ops;
   int rc = payload_validate(raw, n, block->h.commit_count, block->h.version, &ops);
   if (rc) return rc;
-  rc = grow((void **)&b->bodies, &b->bodies_cap, b->bodies_n + block->h.commit_count + 1, sizeof *b->bodies);
+  rc = grow(b, (void **)&b->bodies, &b->bodies_cap, b->bodies_n + block->h.commit_count + 1, sizeof *b->bodies);
   if (rc) return rc;
   size_t off = 0;
   const size_t first = b->bodies_n;
@@ -100,7 +117,7 @@ static int add_commits(struct apply_batch *b, const struct wal_block *block, con
 }
 
 static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
-  int rc = grow((void **)&b->epochs, &b->epochs_cap, b->epochs_n + 1, sizeof *b->epochs);
+  int rc = grow(b, (void **)&b->epochs, &b->epochs_cap, b->epochs_n + 1, sizeof *b->epochs);
   if (rc) return rc;
   rc = epoch_record_decode(raw, n, &b->epochs[b->epochs_n]);
   if (rc == DW_OK) b->epochs_n++;
@@ -110,8 +127,8 @@ static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
 /* With its commits up to `last`. Takes the reference to `block` in any case. */
 static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last) {
   size_t cap = b->cap;
-  int rc = grow((void **)&b->blocks, &cap, b->n + 1, sizeof *b->blocks);
-  if (rc == DW_OK) rc = grow((void **)&b->scratch, &b->cap, b->n + 1, sizeof *b->scratch);
+  int rc = grow(b, (void **)&b->blocks, &cap, b->n + 1, sizeof *b->blocks);
+  if (rc == DW_OK) rc = grow(b, (void **)&b->scratch, &b->cap, b->n + 1, sizeof *b->scratch);
   if (rc) {
     wal_block_unref(block);
     return rc;
@@ -194,6 +211,7 @@ static int batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batc
                          dw_lsn limit, const struct delay *delay, size_t max, struct store *to) {
   b->end = *from;
   while ((b->raw_bytes < max || ends_with_epoch(b)) && !b->stopped) {
+    if (b->n && b->end.lsn >= limit) break; /* the cursor would say so, under the log's lock */
     struct wal_block *block;
     int rc = wal_cursor_next_committed(*c, limit, &block);
     if (rc == DW_NOT_FOUND || (rc && b->n))
@@ -315,6 +333,7 @@ struct apply_result {
   bool repairable; /* damage in an old segment, and peers to repair it from: waits for the scrub job */
                    /* neither: the log could not be read, fatal */
   struct apply_batch batch;
+  struct few few;
 };
 
 /* Room for the batch's epochs, before the store has them. */
@@ -326,9 +345,16 @@ static int reserve_epochs(dw_engine *e, const struct apply_batch *b) {
   return rc;
 }
 
-static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, size_t max_bytes,
+static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, size_t max_bytes, uint64_t start,
                        struct apply_result *out) {
-  *out = (struct apply_result){0};
+  out->rc = DW_OK;
+  out->again = out->repairable = false;
+  out->batch = (struct apply_batch){.few = &out->few,
+                                    .blocks = out->few.blocks,
+                                    .scratch = out->few.scratch,
+                                    .cap = FEW_BLOCKS,
+                                    .bodies = out->few.bodies,
+                                    .bodies_cap = FEW_BODIES};
   if (!e->apply_cursor) out->rc = cursor_reset(e);
   if (out->rc == DW_OK)
     out->rc =
@@ -338,7 +364,8 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
   if (out->rc == DW_OK) out->rc = reserve_epochs(e, &out->batch);
   if (out->rc == DW_OK && out->batch.n) {
     batch_time(&out->batch, e->time.stored);
-    if (is_primary(e)) disk_begin(e, DISK_APPLY); /* a follower's batches may be large, and nobody waits for them */
+    /* A follower's batches may be large, and nobody waits for them. */
+    if (is_primary(e)) disk_begin_at(e, DISK_APPLY, start);
     if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
     out->rc = batch_write(e->store->store, &out->batch);
     if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
@@ -416,7 +443,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
   pthread_mutex_unlock(&e->mu);
 
   struct apply_result result;
-  apply_once(e, limit, &delay, max_bytes, &result);
+  apply_once(e, limit, &delay, max_bytes, start, &result);
   if (result.again) (void)room_refused(e, result.rc, false);
   batch_drop_blocks(&result.batch);
 

@@ -60,21 +60,26 @@ struct wal_block *wal_block_ref(struct wal_block *b) {
   return b;
 }
 
+/* So many bytes stand behind the block, in one piece of memory with it. */
+#define BEHIND_BYTES 768u
+
 void wal_block_unref(struct wal_block *b) {
   if (!b || atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel) != 1) return;
-  free(b->bytes);
+  if (!b->behind) free(b->bytes);
   free(b->raw);
   free(b);
 }
 
 /* An empty shell with one reference; bytes holds `cap`. */
 static struct wal_block *block_new(size_t cap) {
-  struct wal_block *b = calloc(1, sizeof *b);
-  if (b && !(b->bytes = malloc(cap))) {
-    free(b);
-    b = NULL;
-  }
+  const bool behind = cap <= BEHIND_BYTES;
+  struct wal_block *b = malloc(sizeof *b + (behind ? cap : 0));
   if (!b) return NULL;
+  *b = (struct wal_block){.behind = behind, .bytes = behind ? (uint8_t *)(b + 1) : malloc(cap)};
+  if (!b->bytes) {
+    free(b);
+    return NULL;
+  }
   large_pages(b->bytes, cap);
   atomic_init(&b->refs, 1);
   return b;
@@ -146,7 +151,7 @@ int wal_block_create(const struct block_header *like, const void *raw, size_t n,
     }
     large_pages(b->raw, n);
     memcpy(b->raw, raw, n);
-    uint8_t *shrunk = realloc(b->bytes, WAL_BLOCK_HEADER_BYTES + align8(stored));
+    uint8_t *shrunk = b->behind ? NULL : realloc(b->bytes, WAL_BLOCK_HEADER_BYTES + align8(stored));
     if (shrunk) b->bytes = shrunk;
   } else {
     memcpy(b->bytes + WAL_BLOCK_HEADER_BYTES, raw, n);

@@ -11,7 +11,7 @@
 #include "wal/internal.h"
 
 static struct tail_entry *entry_at(struct wal *w, size_t i) {
-  return &w->tail[(w->tail_head + i) % w->tail_cap];
+  return &w->tail[(w->tail_head + i) & (w->tail_cap - 1)]; /* a power of two */
 }
 
 static size_t entry_bytes(const struct wal_block *b) {
@@ -22,7 +22,7 @@ static void drop_oldest(struct wal *w) {
   struct tail_entry *e = entry_at(w, 0);
   w->tail_bytes -= entry_bytes(e->block);
   wal_block_unref(e->block);
-  w->tail_head = (w->tail_head + 1) % w->tail_cap;
+  w->tail_head = (w->tail_head + 1) & (w->tail_cap - 1);
   w->tail_count--;
 }
 

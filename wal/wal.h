@@ -25,6 +25,7 @@ struct wal_cursor;
 /* Immutable once appended; shared by the tail cache, shippers and the applier. */
 struct wal_block {
   atomic_uint refs;
+  bool behind; /* bytes are no allocation of their own */
   struct block_header h;
   uint8_t *bytes; /* h as stored + payload + padding; block_total_bytes(&h) */
   uint8_t *raw;   /* decompressed payload, or NULL if bytes + header is it (codec RAW) or not at hand */
