@@ -1,5 +1,4 @@
-/* `dabbawal status HOST:PORT`: asks a node's RESP or HTTP port (whichever it is) for its status and shows a table. */
-#include <cjson/cJSON.h>
+/* `dabbawal status HOST:PORT`: a node's verdict, what to do, and its table. And `dabbawal checksum`. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,92 +7,62 @@
 #include <unistd.h>
 
 #include "replication/cli/access.h"
-#include "replication/failover/etcd_json.h"
-#include "replication/failover/secret.h"
+#include "replication/cli/ask.h"
+#include "replication/cli/status_table.h"
+#include "replication/cli/verdict.h"
 #include "replication/server/config.h"
 #include "replication/server/daemon.h"
+#include "replication/server/fields.h"
 #include "replication/server/records_hash.h"
 #include "replication/server/resp/call.h"
-#include "replication/cli/status_table.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
-#define ANSWER_MAX (16u << 20)
 
-/* ---- asking ------------------------------------------------------------------------------------ */
-
-/* HTTP/1.0, so that the answer simply ends with the connection. */
-static int make_request(const struct dial_access *a, struct buf *out) {
-  static const char head[] = "GET /status HTTP/1.0\r\nAccept: application/json\r\n", basic[] = "Authorization: Basic ";
-  char pair[2 * SECRET_BYTES];
-  int rc = buf_append(out, head, sizeof head - 1);
-  if (rc == DW_OK && a->password) {
-    snprintf(pair, sizeof pair, "%.1024s:%s", a->user ? a->user : "default", a->password);
-    rc = buf_append(out, basic, sizeof basic - 1);
-    if (rc == DW_OK) rc = base64_encode(out, pair, strlen(pair));
-    if (rc == DW_OK) rc = buf_append(out, "\r\n", 2);
-  }
-  return rc ? rc : buf_append(out, "\r\n", 2);
-}
-
-/* Leaves the body of the answer. */
-static int take_answer(const struct dial *d, struct buf *answer) {
-  char said[300];
-  if (answer->len < 12 || memcmp(answer->data, "HTTP/1.", 7) != 0)
-    return dw_fail(DW_CORRUPT, "%s speaks neither RESP nor HTTP: is it the --resp or --http port?", d->address);
-  const char *text = (const char *)answer->data, *split = memmem(text, answer->len, "\r\n\r\n", 4);
-  const size_t head = split ? (size_t)(split + 4 - text) : answer->len;
-  if (split && memcmp(text + 8, " 200", 4) == 0) {
-    buf_consume(answer, head);
+/* A node of an older release has no verdict: it gets one here. */
+static int show_json(const char *json, const cJSON *status) {
+  if (!status || field_object(status, "verdict")) {
+    puts(json);
     return DW_OK;
   }
-  snprintf(said, sizeof said, "%.3s %.*s", text + 9, (int)(answer->len - head), text + head);
-  said[strcspn(said, "\r\n")] = 0;
-  return dw_fail(DW_CORRUPT, "%s: GET /status is answered with '%.9s%s'%s", d->address, text, said,
-                 dial_advice(d, said));
+  char *all = strdup(json);
+  if (all) all = findings_json_join(all, NULL);
+  if (!all) return dw_fail_nomem(strlen(json));
+  puts(all);
+  free(all);
+  return DW_OK;
 }
 
-static int ask_http(const char *address, struct buf *body) {
-  struct dial d;
-  struct buf request = {0};
-  int rc = dial_open(&d, address, NULL, TIMEOUT_MS);
-  if (rc == DW_OK) rc = make_request(&d.access, &request);
-  body->len = 0;
-  for (size_t n = request.len; rc == DW_OK; n = 0)
-    rc = body->len > ANSWER_MAX ? dw_fail(DW_CORRUPT, "%s: the answer does not end", address)
-                                : dial_exchange(&d, request.data, n, body, TIMEOUT_MS);
-  if (rc == DW_CLOSED) rc = take_answer(&d, body);
-  dial_close(&d);
-  buf_free(&request);
-  return rc;
+static int show_words(const cJSON *status, const char *resp_address) {
+  const struct style style = style_of(stdout);
+  char options[COMMAND_BYTES];
+  struct verdict verdict;
+  ask_options(options);
+  struct findings *all = findings_new(options);
+  if (!all) return dw_fail_nomem(sizeof *all);
+  findings_of_node(all, status, &(struct findings_hints){.self = resp_address});
+  findings_node_verdict(all, status, &verdict);
+  print_verdict(stdout, &style, &verdict);
+  print_findings(stdout, &style, all);
+  if (all->count) putchar('\n');
+  status_table(stdout, status); /* last: scripts read its rows up to the end */
+  free(all);
+  return DW_OK;
 }
-
-/* RESP first; what does not understand it, or closes on it, is asked by HTTP. */
-static int ask(const char *address, struct buf *json) {
-  char kind = 0;
-  json->len = 0;
-  int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, json);
-  if (rc == DW_CORRUPT || rc == DW_CLOSED) rc = ask_http(address, json);
-  return rc;
-}
-
-/* ---- showing ----------------------------------------------------------------------------------- */
 
 static int show(const char *address, bool raw, bool clear) {
   struct buf json = {0};
-  int rc = ask(address, &json);
+  bool by_http;
+  int rc = ask_status(address, NULL, TIMEOUT_MS, &json, &by_http);
   if (clear) fputs("\033[H\033[2J", stdout);
-  if (rc == DW_OK && raw) {
-    while (json.len && json.data[json.len - 1] == '\n') json.len--;
-    printf("%.*s\n", (int)json.len, (const char *)json.data);
-  } else if (rc == DW_OK) {
-    cJSON *o = cJSON_ParseWithLength((const char *)json.data, json.len);
-    if (cJSON_IsObject(o) && cJSON_IsString(cJSON_GetObjectItemCaseSensitive(o, "role")))
-      status_table(stdout, o);
+  if (rc == DW_OK) {
+    cJSON *status = ask_parse(address, (const char *)json.data);
+    if (raw)
+      rc = show_json((const char *)json.data, status);
     else
-      rc = dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
-    cJSON_Delete(o);
+      rc = status ? show_words(status, by_http ? NULL : address) : DW_CORRUPT;
+    cJSON_Delete(status);
   }
   fflush(stdout);
   buf_free(&json);
@@ -101,10 +70,12 @@ static int show(const char *address, bool raw, bool clear) {
 }
 
 static int watch(const char *address, bool raw) {
-  bool terminal = isatty(STDOUT_FILENO) == 1;
+  bool terminal = terminal_takes_codes(stdout);
   for (;;) { /* until interrupted; a node that restarts is waited for */
     if (show(address, raw, terminal) != DW_OK) {
-      printf("%s: %s\n", address, dw_last_error());
+      char why[600];
+      text_clean(why, sizeof why, dw_last_error());
+      printf("%s: %s\n", address, why);
       fflush(stdout);
     } else if (!terminal && !raw) {
       printf("\n");

@@ -65,13 +65,37 @@ static bool is_there(const struct node *n, uint64_t node_id) {
   return health_elsewhere(n, node_id);
 }
 
+static void note_quorum(struct node *n, const struct takeover_in *in, uint32_t sync_acks) {
+  struct quorum_report *q = &n->quorum_report;
+  pthread_mutex_lock(&n->report_mu);
+  q->promises = (uint32_t)in->need;
+  q->sync_acks = sync_acks;
+  q->ack_timeout_ms = n->opt->ack_timeout_ms;
+  q->count = (uint32_t)in->peers;
+  for (size_t i = 0; i < in->peers; i++) {
+    memcpy(q->peer[i].address, n->ids.at[i].address, sizeof q->peer[i].address);
+    q->peer[i].node_id = in->peer[i].node_id;
+  }
+  pthread_mutex_unlock(&n->report_mu);
+}
+
+void quorum_report_get(dw_engine *e, struct quorum_report *out) {
+  struct node *n = engine_replication(e);
+  out->promises = out->count = 0;
+  if (!n) return;
+  pthread_mutex_lock(&n->report_mu);
+  *out = n->quorum_report;
+  pthread_mutex_unlock(&n->report_mu);
+}
+
 static void look(struct node *n, struct takeover *out) {
   struct takeover_peer peer[PEER_IDS_MAX];
   const struct msg_member *primary = members_primary(&n->members.list);
   const dw_peer_state state = n->report.primary_state; /* this thread alone writes it */
   struct node_settings all;
   members_careful(n, &all);
-  struct acks_asked asked = engine_acks_asked(n->e);
+  const struct acks_asked lately = engine_acks_asked(n->e);
+  struct acks_asked asked = lately;
   acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)n->opt->mode, .acks = (uint16_t)n->opt->acks});
   const struct promotion_config cfg = {.mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count};
   struct takeover_in in = {.peer = peer,
@@ -91,6 +115,7 @@ static void look(struct node *n, struct takeover *out) {
                                      .there = node_id && is_there(n, node_id)};
   }
   takeover_judge(&in, out);
+  note_quorum(n, &in, lately.most_synced);
 }
 
 /* A node that is only restarted is no news either. */
