@@ -40,6 +40,7 @@
 #include "replication/receiver.h"
 #include "replication/repeats.h"
 #include "replication/shipper.h"
+#include "replication/quorum_report.h"
 #include "replication/takeover.h"
 #include "replication/node/link.h"
 #include "replication/node/trust.h"
@@ -291,6 +292,7 @@ struct node {
   struct members members_report; /* report_mu; a copy of members */
   struct anchors anchors;        /* report_mu; anchors.h */
   struct takeover takeover;      /* report_mu; could another node take over? */
+  struct quorum_report quorum_report; /* report_mu */
   char settings_differ[SETTINGS_TEXT_BYTES]; /* report_mu; "": they do not */
 };
 
