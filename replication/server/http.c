@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "replication/server/client_status.h"
+#include "replication/server/findings.h"
 #include "replication/failover/status.h"
 #include "replication/server/http_door.h"
 #include "replication/server/status_json.h"
@@ -72,6 +73,7 @@ static int page_status(const struct http_server *h, struct node_view *v, struct 
   char *json = status_json(&v->status, &v->uncounted, &v->epochs, NULL);
   if (json && v->has_failover) json = failover_json_join(json, &v->failover, NULL);
   if (json && v->has_resp) json = client_json_join(json, &v->resp, NULL);
+  if (json) json = findings_json_join(json, NULL);
   if (!json) return DW_NO_MEMORY;
   p->type = "application/json";
   int rc = page_text(p, MHD_HTTP_OK, json);

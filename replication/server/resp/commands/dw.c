@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/server/client_status.h"
+#include "replication/server/findings.h"
 #include "replication/server/resp/internal.h"
 #include "replication/failover/status.h"
 #include "replication/server/records_hash.h"
@@ -126,6 +127,7 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
     resp_server_metrics(c->s, &clients);
     json = client_json_join(json, &clients, &n);
   }
+  if (json) json = findings_json_join(json, &n);
   if (json)
     resp_bulk(&c->out, json, n);
   else
