@@ -185,6 +185,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
       install(TARGETS ${exe} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
     endif()
   endforeach()
+  include(replication/manual/manual.cmake)
 endif()
 
 # ---- benches: one program per question, over shared helpers -------------------------------------

@@ -276,6 +276,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
+# Help, man pages, the sample file, and completion in the real shells: docs/tool.md.
+if(TARGET dw_manual)
+  add_test(NAME integration.manual COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/manual_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.manual PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -10,6 +10,7 @@
 
 #include "engine/delay.h"
 #include "replication/delay_status.h"
+#include "replication/server/quorum_json.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
 #include "wal/base/hash.h"
@@ -164,7 +165,8 @@ static bool add_epochs(cJSON *o, const struct status_epochs *e) {
     if (!add_epoch(list, &e->last[i])) return false;
   return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
          add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
-         add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover);
+         add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover) &&
+         quorum_json_add(o, &e->quorum);
 }
 
 int status_epochs_get(dw_engine *e, struct status_epochs *out) {
@@ -176,6 +178,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   health_facts_get(e, &out->facts);
   host_warnings_get(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
+  quorum_report_get(e, &out->quorum);
   engine_upgrade_look(e, &out->upgrade);
   out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
   (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
