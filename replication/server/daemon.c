@@ -30,6 +30,7 @@
 #include "replication/server/http.h"
 #include "replication/server/log.h"
 #include "replication/server/memory_wait.h"
+#include "replication/server/notify.h"
 #include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status_json.h"
@@ -49,6 +50,7 @@ struct daemon {
   enum daemon_kind kind;
   struct config c;
   struct logger *log;
+  struct notify *notify; /* NULL: no service manager */
   dw_engine *engine;
   struct resp_server *resp;
   struct http_server *http;
@@ -107,6 +109,12 @@ static void say_failure(const struct daemon *d, const char *fmt, ...) {
 
 #define IMPATIENT_S 1
 
+static void reload(struct daemon *d) {
+  notify_reloading(d->notify);
+  logger_reopen(d->log);
+  notify_reloaded(d->notify, NULL);
+}
+
 static void *signal_main(void *arg) {
   struct daemon *d = arg;
   struct timespec first = {0}, now;
@@ -117,7 +125,7 @@ static void *signal_main(void *arg) {
       pthread_mutex_unlock(&d->mu);
       if (over) break;
       if (sig == SIGHUP)
-        logger_reopen(d->log);
+        reload(d);
       else
         logger_line(d->log, DW_LOG_INFO, "%s: nothing to do; SIGHUP reopens the log file", strsignal(sig));
       continue;
@@ -308,6 +316,7 @@ static int await_role(struct daemon *d) {
   }
   logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role in cluster %s", d->c.coordinator,
               d->c.cluster_name);
+  notify_waiting(d->notify, d->c.coordinator);
   if (!failover_run_role(d->failover, asked_to_stop, d, &d->c.engine.role, d->follow)) return ASKED_TO_STOP;
   if (d->kind == DAEMON_PRIMARY && !guard_may_begin(&d->guard) &&
       guard_role(&d->guard, failover_run_finds_none(d->failover)))
@@ -341,6 +350,7 @@ static int open_engine(struct daemon *d) {
     int code = await_role(d);
     if (code) return code;
   }
+  d->guard.host.replay = notify_opening(d->notify);
   int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->guard.host, &d->engine);
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);
@@ -489,8 +499,10 @@ static int run(struct daemon *d) {
   if (code == EXIT_OK) code = open_front_ends(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
+  if (code == EXIT_OK) notify_ready(d->notify, d->engine);
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);
+    notify_stopping(d->notify);
     if (d->guard.refused) return close_all(d, not_guarded(d, EXIT_CONFIG));
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
     guard_stopping(&d->guard, strsignal(sig));
@@ -544,7 +556,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   } else if (data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;
-  } else if (start_signals(&d) != DW_OK) {
+  } else if (notify_start(d.log, &d.notify) != DW_OK || start_signals(&d) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_RUNTIME;
   } else {
@@ -553,6 +565,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     code = run(&d);
     stop_signals(&d);
   }
+  notify_end(d.notify);
   logger_close(d.log);
   buf_free(&errors);
   config_free(&d.c);
