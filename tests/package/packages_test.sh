@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# The Debian packages: lintian, the unit's hardening, and their life in an empty root (root.sh), which inside.sh plays.
+# usage: packages_test.sh SOURCE_DIR BUILD_DIR [--long] [--no-boot] [--like VARIANT]
+#   --long     the packages as they are shipped, compiled with Debian's flags; and three nodes with etcd
+#   --no-boot  as on a machine that lets no systemd run in the root
+set -euo pipefail
+source=$(readlink -f "$1") build=$(readlink -f "$2")
+shift 2
+like=(--like release) long=0 boot=()
+while [ $# -gt 0 ]; do
+  case $1 in
+  --long) like=() long=1 ;;
+  --no-boot) boot=(--no-boot) ;;
+  --like) like=(--like "$2") && shift ;;
+  *) echo "unknown option $1" && exit 2 ;;
+  esac
+  shift
+done
+dir=$(mktemp -d "${TMPDIR:-/tmp}/dw-package.XXXXXX")
+root() { "$source/tests/package/root.sh" "$1" "$dir/empty" "${@:2}"; }
+trap 'root down; rm -rf --one-file-system "$dir"' EXIT
+trap 'exit 1' INT TERM
+
+fail() {
+  echo "FAILED: $*"
+  exit 1
+}
+
+# What the mirror does not hand out is no fault of the packages; what they depend on in vain is.
+install() {
+  root run apt-get install --simulate "$@" >"$dir/apt.log" 2>&1 || fail "apt can't install $*: $(tail "$dir/apt.log")"
+  if ! root online apt-get install -y --download-only "$@" >"$dir/apt.log" 2>&1; then
+    echo "NO EMPTY ROOT: Debian's mirror is out of reach, the rest was not tried: $(tail -n 2 "$dir/apt.log")"
+    exit 0
+  fi
+  root online apt-get install -y "$@" >"$dir/apt.log" 2>&1 || fail "apt-get install $*: $(tail -n 30 "$dir/apt.log")"
+}
+
+play() {
+  root run bash inside.sh "$1" || fail "$1"
+  echo "ok: ${1//_/ }"
+}
+
+debs=$build/package-test
+nice "$source/dw" package --out "$debs" "${like[@]}" >/dev/null
+nice lintian --allow-root --fail-on error,warning "$debs"/*.deb || fail "lintian"
+echo "ok: lintian finds nothing"
+
+mkdir "$dir/given"
+cp "$debs"/{dabbawal,libdabbawal0,libdabbawal-dev}_*.deb "$source/README.md" "$source/tests/package/inside.sh" \
+  "$build/tests/libdwstuck.so" "$dir/given/"
+dpkg-deb --raw-extract "$debs"/dabbawal_*.deb "$dir/next"
+cp "$dir/next/lib/systemd/system/dabbawal@.service" "$dir/dabbawal@main.service"
+systemd-analyze security --offline=true --threshold=19 "$dir/dabbawal@main.service" >"$dir/security" || fail "$(cat "$dir/security")"
+echo "ok: $(tail -n 1 "$dir/security")"
+sed -i 's/^Version: .*/&+next/' "$dir/next/DEBIAN/control"
+dpkg-deb --root-owner-group -Znone --build "$dir/next" "$dir/given/next.deb" >/dev/null
+
+root up "${boot[@]}" "$dir"/given/* || { [ $? = 77 ] && exit 0; } || fail "root.sh up"
+install "./$(basename "$debs"/dabbawal_*.deb)" redis-tools
+if [ -e "$dir/empty/pid" ]; then
+  echo "systemd runs in the empty root"
+  play the_readme_runs_a_primary_and_a_follower
+  play main_works_as_it_is_installed
+  play a_second_node_follows_by_one_line
+  install ./next.deb
+  cp "$dir/apt.log" "$dir/empty/root/root/upgrade.log"
+  play an_upgrade_restarts_nothing_and_its_commands_hand_over
+  play certificates_archives_and_a_restore_work_under_the_hardening
+  play wrong_files_stop_the_unit_for_good
+  play a_deadlock_ends_in_a_restart
+  if [ $long = 1 ]; then
+    install etcd-server
+    play with_a_coordinator_any_node_may_start_first
+  fi
+else
+  echo "NO SYSTEMD IN THE EMPTY ROOT: the unit's command is run as its user instead"
+  PYTHONPATH=$source/tests/support python3 -Bc 'import processes; print(*processes.free_ports(3))' >"$dir/empty/root/root/ports"
+  play the_command_of_the_unit_works
+fi
+play a_purge_keeps_the_data
+
+install "./$(basename "$debs"/libdabbawal0_*.deb)" "./$(basename "$debs"/libdabbawal-dev_*.deb)" gcc libc6-dev pkg-config
+play the_readme_embeds_the_packaged_library
+if [ -e "$source/.git" ]; then
+  git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
+  install g++ cmake ninja-build git librocksdb-dev libssl-dev
+  play the_readme_embeds_it_from_a_git_url_with_cmake
+fi

@@ -1,0 +1,148 @@
+#!/usr/bin/env bash
+# An empty Debian with a running systemd, to try the packages in. It has its own processes, mounts, cgroups and network (loopback
+# alone); nothing is installed or started on this machine. For root.
+#
+# usage: root.sh up DIR [--no-boot] [DEB...]  makes it in DIR, with the files in its /root, and boots it. Where it is there: boots it
+#        root.sh run DIR [COMMAND...]         a command in it, or a shell; in its /root
+#        root.sh online DIR COMMAND...        likewise with this machine's network: for apt
+#        root.sh down DIR                     shuts it down; rm -rf DIR removes it then
+#
+# `up` ends with 77 where there is no root to be had. Where it can't boot it says so, DIR/pid is missing, and `run` is chroot.
+set -euo pipefail
+self=$(readlink -f "$0")
+
+cannot() {
+  echo "NO EMPTY ROOT: $*"
+  exit 77
+}
+
+make_root() {
+  local mirror
+  [ "$(id -u)" = 0 ] || cannot "it takes root to make one"
+  command -v mmdebstrap >/dev/null || cannot "mmdebstrap is missing"
+  # shellcheck source=/dev/null
+  . /etc/os-release
+  # This machine's sources, so that the root gets the libraries that the packages were built with.
+  # shellcheck disable=SC2016
+  mirror=$(apt-get indextargets --format 'deb $(REPO_URI) $(RELEASE) main' 'Identifier: Packages' 'Origin: Debian' | sort -u)
+  [ -n "$mirror" ] || cannot "apt has no lists of Debian here"
+  apt-config dump | grep -E '^Acquire::(https?::Proxy|Check-(Date|Valid-Until))' >"$dir/apt.conf" || true
+  printf '%s\n' 'APT::Install-Recommends "false";' 'Acquire::Languages "none";' 'Acquire::Retries "3";' >>"$dir/apt.conf"
+  if ! unshare --mount mmdebstrap --variant=apt --include=systemd,systemd-sysv,dbus --skip=cleanup/apt/lists --aptopt="$dir/apt.conf" \
+    --dpkgopt=force-unsafe-io "$VERSION_CODENAME" "$dir/new" - <<<"$mirror" >"$dir/bootstrap.log" 2>&1; then
+    tail -n 5 "$dir/bootstrap.log"
+    rm -rf --one-file-system "$dir/new"
+    cannot "Debian's mirror is out of reach, or this machine allows no mounts"
+  fi
+  printf '127.0.0.1 localhost empty\n::1 localhost\n' >"$dir/new/etc/hosts"
+  echo empty >"$dir/new/etc/hostname"
+  # What would reach for the kernel, the consoles or the mirror.
+  for unit in getty.target systemd-{sysctl,binfmt,modules-load,random-seed,pstore}.service proc-sys-fs-binfmt_misc.automount \
+    sys-kernel-{config,debug,tracing}.mount {apt-daily,apt-daily-upgrade,fstrim,e2scrub_all}.timer e2scrub_reap.service; do
+    ln -sf /dev/null "$dir/new/etc/systemd/system/$unit"
+  done
+  mv "$dir/new" "$root"
+}
+
+# Process 1 of the new namespaces. The kernel's settings are the machine's, so they are read-only here.
+become_systemd() {
+  mount --bind "$root" "$root"
+  cd "$root"
+  mount -t proc proc proc
+  mount --bind -o ro proc/sys proc/sys
+  mount -t sysfs -o ro sysfs sys
+  mount -t cgroup2 cgroup2 sys/fs/cgroup
+  mount -t tmpfs -o mode=755 tmpfs dev
+  mkdir dev/pts
+  mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
+  ln -s pts/ptmx dev/ptmx
+  for device in null zero full random urandom tty; do cp -a "/dev/$device" dev/; done
+  pivot_root . mnt
+  umount -l mnt
+  exec env -i container=other /usr/bin/setpriv --bounding-set=-sys_module,-sys_time,-sys_rawio /lib/systemd/systemd --unit=multi-user.target
+}
+
+# systemd takes the whole tree of cgroups that it sees for its own: it gets a branch of ours.
+boot() {
+  local tree
+  tree=$(findmnt -n -f -t cgroup2 -o TARGET) || return 1
+  tree=$tree$(sed -n 's/^0:://p' /proc/self/cgroup)/dabbawal-root.$$
+  mkdir "$tree" || return 1
+  echo "$tree" >"$dir/cgroup"
+  (
+    echo "$BASHPID" >"$tree/cgroup.procs"
+    exec setsid unshare --mount --pid --net --uts --ipc --cgroup --fork --kill-child "$self" init "$dir"
+  ) </dev/null >"$dir/boot.log" 2>&1 &
+  local parent=$! pid
+  for _ in $(seq 1200); do
+    [ -d "/proc/$parent" ] || return 1
+    if pid=$(pgrep -P $parent -x systemd); then
+      echo "$pid" >"$dir/pid"
+      case $(enter --net systemctl is-system-running 2>/dev/null) in running | degraded) return 0 ;; esac
+    fi
+    sleep 0.1
+  done
+  return 1
+}
+
+# Is DIR/pid still that root's systemd?
+booted() { [ -e "$dir/pid" ] && [ "/proc/$(cat "$dir/pid")/root" -ef "$root" ]; }
+
+# enter --net|--mount COMMAND...
+enter() {
+  local into=(chroot "$root") variables=(HOME=/root "TERM=${TERM:-dumb}" LANG=C.UTF-8 PATH=/usr/local/bin:/usr/sbin:/usr/bin)
+  ! booted || into=(nsenter --target "$(cat "$dir/pid")" --mount --pid --uts --ipc --cgroup "$1")
+  [ "$1" = --net ] || variables+=(DEBIAN_FRONTEND=noninteractive ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"})
+  shift
+  "${into[@]}" env -i -C /root "${variables[@]}" "${@:-bash}"
+}
+
+down() {
+  local tree
+  if booted; then
+    kill -s RTMIN+3 "$(cat "$dir/pid")" # halt
+    for _ in $(seq 300); do
+      booted || break
+      sleep 0.1
+    done
+    ! booted || kill -KILL "$(cat "$dir/pid")"
+  fi
+  rm -f "$dir/pid"
+  [ -e "$dir/cgroup" ] || return 0
+  tree=$(cat "$dir/cgroup")
+  [ ! -e "$tree/cgroup.kill" ] || echo 1 >"$tree/cgroup.kill"
+  for _ in $(seq 100); do
+    [ -d "$tree" ] || break
+    find "$tree" -depth -type d -exec rmdir {} + 2>/dev/null || sleep 0.1
+  done
+  rm "$dir/cgroup"
+}
+
+up() {
+  local wanted=1
+  [ "${1:-}" != --no-boot ] || { wanted=0 && shift; }
+  mkdir -p "$dir"
+  [ -d "$root" ] || make_root
+  [ $# = 0 ] || cp "$@" "$root/root/"
+  if [ $wanted = 0 ] || booted; then return; fi
+  down
+  boot && return
+  down
+  echo "NO SYSTEMD IN THE EMPTY ROOT: this machine does not let it boot. $(tail -n 3 "$dir/boot.log" 2>/dev/null)"
+}
+
+if [ $# -lt 2 ]; then
+  sed -n '2,/^set /s/^# \?//p' "$self" >&2
+  exit 2
+fi
+command=$1 dir=$(readlink -m "$2")
+root=$dir/root
+shift 2
+case $command in
+up) up "$@" ;;
+run) enter --net "$@" ;;
+online) enter --mount "$@" ;;
+down) down ;;
+init) become_systemd ;;
+*) exec "$self" ;;
+esac
