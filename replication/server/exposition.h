@@ -1,6 +1,6 @@
 /* Prometheus' text format, for the files that write /metrics. Base units (seconds, bytes), counters end in _total, every sample
  * carries node and region; samples about a follower carry `follower` and `follower_region` besides. `promtool check metrics` must
- * stay silent. Names are given without "dabbawal_".
+ * stay silent, and docs/metrics.md has a row for each family. Names are given without "dabbawal_".
  */
 #ifndef DW_CMD_EXPOSITION_H
 #define DW_CMD_EXPOSITION_H
@@ -24,5 +24,9 @@ void expose_family(struct exposition *, const char *name, const char *type, cons
 void expose_gauge(struct exposition *, const char *name, uint64_t value, const char *help);
 void expose_counter(struct exposition *, const char *name, uint64_t value, const char *help);
 void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge, as expose_ms */
+
+/* Parts of metrics_render. */
+void latency_metrics(struct exposition *); /* metrics_latency.c */
+void process_metrics(struct exposition *); /* metrics_process.c */
 
 #endif

@@ -1,10 +1,8 @@
-/* What /metrics has, and what probes answer. */
+/* What /metrics has (docs/metrics.md), and what probes answer. */
 #include "replication/server/metrics.h"
 
-#include <dirent.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "replication/server/exposition.h"
 #include "replication/server/status_json.h"
@@ -138,6 +136,17 @@ static void storage_metrics(struct exposition *x) {
   expose_ms(reach, sizeof reach, s->token_reach_ms);
   expose_print(x, "dabbawal_token_reach_seconds{%s} %s\n", x->base, reach);
   expose_gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
+}
+
+static void store_metrics(struct exposition *x) {
+  const struct meter_readings *m = &x->v->meters;
+  expose_gauge(x, "store_size_bytes", m->store_bytes, "Size of the store's table files.");
+  expose_gauge(x, "store_merge_backlog_bytes", m->merge_backlog_bytes, "What merges have yet to rewrite, estimated.");
+  expose_gauge(x, "store_unmerged_files", m->unmerged_files, "Table files that were not merged yet: level 0.");
+  expose_counter(x, "block_cache_hits_total", m->block_hits,
+                 "Blocks that reads of keys found in the cache, estimated.");
+  expose_counter(x, "block_cache_misses_total", m->block_misses, "Blocks that they read from files, estimated.");
+  expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory that the cache of blocks takes.");
 }
 
 static void archive_metrics(struct exposition *x) {
@@ -286,6 +295,8 @@ static void front_end_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (x->v->has_resp) {
     expose_gauge(x, "resp_connections", r->connections, "Redis clients connected.");
+    expose_gauge(x, "resp_connections_limit", r->max_clients,
+                 "How many may be: --max-clients, or fewer for want of file descriptors.");
     expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
     expose_gauge(x, "resp_memory_bytes", r->memory, "Held by large commands and replies of Redis clients.");
     expose_gauge(x, "resp_memory_limit_bytes", r->memory_limit, "What they may hold together: --client-memory.");
@@ -307,10 +318,6 @@ static void front_end_metrics(struct exposition *x) {
   }
   expose_counter(x, "log_lines_lost_total", x->v->epochs.log_lines_lost, "Lines that the daemon's log did not take.");
   expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests.");
-  expose_family(x, "process_start_time_seconds", "gauge", "When the process started, Unix time.");
-  expose_print(x, "dabbawal_process_start_time_seconds{%s} %.3f\n", x->base, x->v->start_time_s);
-  expose_gauge(x, "process_resident_memory_bytes", x->v->resident_bytes, "Resident memory of the process.");
-  expose_gauge(x, "process_open_fds", x->v->open_fds, "Open file descriptors.");
 }
 
 int metrics_render(const struct node_view *v, struct buf *out) {
@@ -320,28 +327,15 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id, region);
   node_metrics(&x);
   storage_metrics(&x);
+  store_metrics(&x);
   archive_metrics(&x);
   follower_metrics(&x);
   delay_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);
+  latency_metrics(&x);
+  process_metrics(&x);
   return x.no_memory ? dw_fail_nomem(out->len) : DW_OK;
-}
-
-void metrics_process(struct node_view *v) {
-  unsigned long long pages = 0, resident = 0;
-  FILE *f = fopen("/proc/self/statm", "re");
-  if (f) {
-    if (fscanf(f, "%llu %llu", &pages, &resident) != 2) resident = 0;
-    fclose(f);
-  }
-  v->resident_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
-  v->open_fds = 0;
-  DIR *d = opendir("/proc/self/fd");
-  if (!d) return;
-  for (const struct dirent *e; (e = readdir(d));) v->open_fds += e->d_name[0] != '.';
-  closedir(d);
-  v->open_fds--; /* the directory itself */
 }
 
 /* ---- probes ------------------------------------------------------------------------------------ */

@@ -5,6 +5,8 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
+#include "engine/meters.h"
+#include "replication/node/ack_meters.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status_json.h"
 #include "wal/base/bytes.h"
@@ -15,11 +17,14 @@ struct node_view {
   bool has_failover; /* there is a coordinator */
   struct failover_report failover;
   struct status_epochs epochs;
+  struct meter_readings meters;
+  struct ack_readings acks;
   bool has_resp;
   struct resp_metrics resp;
   uint64_t http_requests;
   double start_time_s; /* Unix time of the process */
-  uint64_t resident_bytes, open_fds;
+  uint64_t resident_bytes, virtual_bytes, open_fds, max_fds, threads; /* by metrics_process, as the next */
+  double cpu_s;
 };
 
 /* Fills the process' own figures from /proc; 0 where that fails. */
