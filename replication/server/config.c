@@ -286,7 +286,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
 static void take_flags(struct loading *l, int argc, char **argv) {
   for (int i = 1; i < argc; i++) {
     const char *arg = argv[i], *name = arg;
-    if (strcmp(arg, "-h") != 0 && strncmp(arg, "--", 2) != 0) {
+    if (strcmp(arg, "-h") != 0 && strcmp(arg, "-V") != 0 && strncmp(arg, "--", 2) != 0) {
       complain(l, NULL, "unexpected argument '%.200s': options begin with --", arg);
       continue;
     }

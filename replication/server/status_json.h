@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "replication/follower_reasons.h"
 #include "replication/health.h"
+#include "replication/quorum_report.h"
 #include "replication/uncounted.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
@@ -22,6 +23,7 @@ struct status_epochs {
   char failover[400];  /* "": nobody to tell */
   char settings_differ[400]; /* dw_settings_differ */
   struct host_warnings warnings;
+  struct quorum_report quorum;
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };
