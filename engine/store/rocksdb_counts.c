@@ -1,8 +1,7 @@
 /* Hits and misses of the block cache (block_counts.h).
  *
  * RocksDB's statistics have them, but through the C API they come only together with clock readings in each read and
- * write. What a thread's own context counts costs next to nothing, and is looked at around one read in
- * ROCKS_COUNT_EVERY. */
+ * write. What a thread's own context counts costs next to nothing, and is looked at around some of its reads. */
 #include "engine/store/block_counts.h"
 #include "engine/store/rocksdb_inside.h"
 

@@ -194,14 +194,14 @@ def reads_count_by_consistency_with_their_waits(primary, follower):
 
 
 def the_store_and_its_caches(node):
-    start(node, "--durability", "os", "--record-cache", 1)
+    start(node)
     keys, value = [f"key{i}" for i in range(1000)], random.Random(1).randbytes
     m = scrape(node)
     assert m["block_cache_hits_total"] == m["block_cache_misses_total"] == m["store_merge_backlog_bytes"] == 0
     assert m["store_size_bytes"] < 10000
     node.redis.mset({key: value(3000) for key in keys})
     node.end()
-    start(node)  # all is in files, and nothing in a cache
+    start(node, "--record-cache", 1)  # all is in files, and nothing in a cache
 
     def on_disk():
         return sum(os.path.getsize(f) for f in glob.glob(f"{node.dir}/**/*.sst", recursive=True))
@@ -218,10 +218,14 @@ def the_store_and_its_caches(node):
     for read in (get_each, lambda: node.redis.mget(keys)):
         change = Change(node)
         read()
-        assert 900 <= change.of("block_cache_hits_total") <= 1100 and change.of("block_cache_misses_total") == 0
-    node.redis.set("a", "write has the store looked at")
+        hits, misses = change.of("block_cache_hits_total"), change.of("block_cache_misses_total")
+        assert 900 <= hits <= 1100 and misses == 0, (hits, misses)
+    node.redis.set("key1", "after a write the store is looked at sooner")
     await_("the cache's size", lambda: scrape(node)["block_cache_bytes"] > 3000000)
-    assert scrape(node)["store_unmerged_files"] >= 1
+    unmerged = scrape(node)["store_unmerged_files"]
+    node.end()
+    start(node)
+    assert scrape(node)["store_unmerged_files"] > unmerged
 
 
 def the_process_and_its_limits(node):
