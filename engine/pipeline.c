@@ -34,6 +34,7 @@ bool pipeline_full(const dw_engine *e) {
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
   r->rc = rc;
   r->state = REQUEST_DONE;
+  if (e->meters.on) meters_answered(e, r);
   if (rc == DW_OK)
     e->commits++;
   else
@@ -117,6 +118,7 @@ void pipeline_advance(dw_engine *e) {
   if (e->tenure.fenced) return; /* what is committed is decided elsewhere now */
   dw_lsn before = e->gate.commit;
   uint64_t commits = e->gate.degraded_commits, now = engine_now_ns(e);
+  e->meters.now_ns = now;
   unsigned events = gate_advance(&e->gate, now);
   if (before <= e->applied.lsn) e->behind_since_ns = now;
   if (is_primary(e)) atomic_store_explicit(&e->commit_lsn, e->gate.commit, memory_order_release);

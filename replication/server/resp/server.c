@@ -195,6 +195,7 @@ static void add_counts(struct resp_metrics *m, const struct resp_loop *l) {
   m->stale_total += atomic_load_explicit(&k->stale, memory_order_relaxed);
   m->indoubt_total += atomic_load_explicit(&k->indoubt, memory_order_relaxed);
   m->commands_total += atomic_load_explicit(&k->unknown, memory_order_relaxed);
+  for (unsigned i = 0; i < RESP_CONSISTENCIES; i++) latency_read(&k->read_times[i], &m->read_times[i]);
 }
 
 void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
@@ -203,6 +204,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
       .threads = s->loop_count, .memory = atomic_load(&s->memory.used), .memory_limit = s->memory.limit};
   pthread_mutex_lock(&s->clients.mu);
   m->connections = s->clients.count;
+  m->max_clients = s->opt.max_clients;
   m->connections_total = s->clients.total;
   m->rejected_total = s->clients.rejected;
   pthread_mutex_unlock(&s->clients.mu);
