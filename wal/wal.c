@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "wal/base/latency.h"
 #include "wal/internal.h"
 
 void wal_say(struct wal *w, int level, const char *fmt, ...) {
@@ -70,6 +71,7 @@ static int sync_segment(struct wal *w, struct segment *s) {
   s->file_users++;
   s->syncing = true;
   struct env_file *file = s->file;
+  const uint64_t began = w->opt.sync_times ? w->env->ops->mono_ns(w->env) : 0;
   pthread_mutex_unlock(&w->mu);
   rc = w->env->ops->fdatasync(file);
   if (rc == DW_OK && s->tmp) rc = segment_take_name(w, s);
@@ -79,6 +81,7 @@ static int sync_segment(struct wal *w, struct segment *s) {
   pthread_cond_broadcast(&w->synced_cond);
   s->file_users--;
   w->syncs++;
+  if (w->opt.sync_times) latency_add(w->opt.sync_times, began, w->env->ops->mono_ns(w->env), 1);
   if (rc == DW_OK && s->synced < upto) s->synced = upto;
   if (rc == DW_OK && w->durable_lsn < lsn) w->durable_lsn = lsn;
   segment_close_unused(w, s);

@@ -280,6 +280,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
     else
       buf_free(&said);
   }
+  if (h != HANDLED && !c->first_try_ns) c->first_try_ns = c->l->now_ns;
   if (h != HANDLED) return h;
   if (c->making) make_forget(c);
   if (c->elsewhere) elsewhere_forget(c);
