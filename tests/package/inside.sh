@@ -73,7 +73,7 @@ an_upgrade_restarts_nothing_and_its_commands_hand_over() {
   says 'dabbawal@second takes no writes' cat /root/upgrade.log
   systemctl restart dabbawal@second
   await says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
-  tr -d '\r' </root/upgrade.log | grep -A 1 '^    dabbawal switchover' >/tmp/commands
+  grep -A 1 '^    dabbawal switchover' /root/upgrade.log >/tmp/commands
   says 'systemctl restart dabbawal@main' cat /tmp/commands
   sh -e /tmp/commands >/dev/null
   # No file was changed, and each comes back as what it has become.

@@ -26,14 +26,11 @@ fail() {
   exit 1
 }
 
-# What the mirror does not hand out is no fault of the packages; what they depend on in vain is.
 install() {
-  root run apt-get install --simulate "$@" >"$dir/apt.log" 2>&1 || fail "apt can't install $*: $(tail "$dir/apt.log")"
-  if ! root online apt-get install -y --download-only "$@" >"$dir/apt.log" 2>&1; then
-    echo "NO EMPTY ROOT: Debian's mirror is out of reach, the rest was not tried: $(tail -n 2 "$dir/apt.log")"
-    exit 0
-  fi
-  root online apt-get install -y "$@" >"$dir/apt.log" 2>&1 || fail "apt-get install $*: $(tail -n 30 "$dir/apt.log")"
+  root install "$@" >"$dir/apt.log" 2>&1 || case $? in
+  77) tail -n 3 "$dir/apt.log" && exit 0 ;;
+  *) fail "apt-get install $*: $(tail -n 30 "$dir/apt.log")" ;;
+  esac
 }
 
 play() {
@@ -57,7 +54,7 @@ sed -i 's/^Version: .*/&+next/' "$dir/next/DEBIAN/control"
 dpkg-deb --root-owner-group -Znone --build "$dir/next" "$dir/given/next.deb" >/dev/null
 
 root up "${boot[@]}" "$dir"/given/* || { [ $? = 77 ] && exit 0; } || fail "root.sh up"
-install "./$(basename "$debs"/dabbawal_*.deb)" redis-tools
+install './dabbawal_*.deb' redis-tools
 if [ -e "$dir/empty/pid" ]; then
   echo "systemd runs in the empty root"
   play the_readme_runs_a_primary_and_a_follower
@@ -80,7 +77,7 @@ else
 fi
 play a_purge_keeps_the_data
 
-install "./$(basename "$debs"/libdabbawal0_*.deb)" "./$(basename "$debs"/libdabbawal-dev_*.deb)" gcc libc6-dev pkg-config
+install './libdabbawal0_*.deb' './libdabbawal-dev_*.deb' gcc libc6-dev pkg-config
 play the_readme_embeds_the_packaged_library
 if [ -e "$source/.git" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"

@@ -4,10 +4,10 @@
 #
 # usage: root.sh up DIR [--no-boot] [DEB...]  makes it in DIR, with the files in its /root, and boots it. Where it is there: boots it
 #        root.sh run DIR [COMMAND...]         a command in it, or a shell; in its /root
-#        root.sh online DIR COMMAND...        likewise with this machine's network: for apt
+#        root.sh install DIR PACKAGE...       apt-get install in it: names, or files as ./NAME.deb, also with wildcards
 #        root.sh down DIR                     shuts it down; rm -rf DIR removes it then
 #
-# `up` ends with 77 where there is no root to be had. Where it can't boot it says so, DIR/pid is missing, and `run` is chroot.
+# Exit code 77: there is no root, or no mirror, to be had. Where `up` can't boot it says so, DIR/pid is missing, and `run` is chroot.
 set -euo pipefail
 self=$(readlink -f "$0")
 
@@ -88,13 +88,21 @@ boot() {
 # Is DIR/pid still that root's systemd?
 booted() { [ -e "$dir/pid" ] && [ "/proc/$(cat "$dir/pid")/root" -ef "$root" ]; }
 
-# enter --net|--mount COMMAND...
+# enter --net|--mount COMMAND...: with the root's network, or without it
 enter() {
   local into=(chroot "$root") variables=(HOME=/root "TERM=${TERM:-dumb}" LANG=C.UTF-8 PATH=/usr/local/bin:/usr/sbin:/usr/bin)
   ! booted || into=(nsenter --target "$(cat "$dir/pid")" --mount --pid --uts --ipc --cgroup "$1")
-  [ "$1" = --net ] || variables+=(DEBIAN_FRONTEND=noninteractive ${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"})
+  [ "$1" = --net ] || variables+=(${http_proxy:+"http_proxy=$http_proxy"} ${https_proxy:+"https_proxy=$https_proxy"})
   shift
   "${into[@]}" env -i -C /root "${variables[@]}" "${@:-bash}"
+}
+
+# The download alone has this machine's network: the scripts of packages talk to what runs in the root. What the mirror does not hand
+# out is no fault of the packages; what they depend on in vain is.
+install_packages() {
+  enter --net sh -c "apt-get install --simulate $*" >/dev/null
+  enter --mount sh -c "apt-get install -y --download-only $*" || cannot "Debian's mirror is out of reach"
+  enter --net sh -c "DEBIAN_FRONTEND=noninteractive apt-get install -y -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold $*"
 }
 
 down() {
@@ -141,7 +149,7 @@ shift 2
 case $command in
 up) up "$@" ;;
 run) enter --net "$@" ;;
-online) enter --mount "$@" ;;
+install) install_packages "$@" ;;
 down) down ;;
 init) become_systemd ;;
 *) exec "$self" ;;
