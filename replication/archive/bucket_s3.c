@@ -29,7 +29,8 @@ static int s3_put(struct bucket *b, const char *name, const void *data, size_t n
 /* A part has to be the one asked for, and to end early only with the object. */
 static int accept_range(const struct s3_request *r, const struct s3_http_answer *a) {
   if (a->status == 416) return DW_OK; /* it begins behind the object's end */
-  if (a->status != 206) return accept_stored(r, a);
+  if (a->status == 200) return accept_stored(r, a);
+  if (a->status != 206) return dw_fail(DW_CORRUPT, "that is neither the object nor a part of it");
   char expected[sizeof a->range];
   const uint64_t end = r->skip + r->into->len;
   size_t n = (size_t)snprintf(expected, sizeof expected, "bytes %" PRIu64 "-%" PRIu64 "/", r->skip, end - 1);

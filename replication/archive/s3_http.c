@@ -99,8 +99,8 @@ static size_t on_body(char *bytes, size_t one, size_t n, void *arg) {
 }
 
 static int header_list(const struct buf *headers, struct curl_slist **list) {
-  for (size_t at = 0; at <= headers->len;) {
-    const char *line = at < headers->len ? (const char *)headers->data + at : "content-type: application/octet-stream";
+  for (size_t at = 0; at < headers->len;) {
+    const char *line = (const char *)headers->data + at;
     struct curl_slist *longer = curl.curl_slist_append(*list, line);
     if (!longer) return dw_fail_nomem(strlen(line));
     *list = longer;

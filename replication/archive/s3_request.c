@@ -44,8 +44,11 @@ static int exchange(struct call *c) {
   else
     snprintf(path, sizeof path, "%s", c->address.path[0] ? c->address.path : "/");
   c->signed_s = wall_s(s) + s->ahead_s;
-  const struct s3_pair given[] = {
-      {"range", r->range}, {"content-md5", r->body && c->digests.md5[0] ? c->digests.md5 : NULL}, {0}};
+  /* With a body libcurl would send a type of its own, and Ceph refuses one that is not signed. */
+  const struct s3_pair given[] = {{"range", r->range},
+                                  {"content-type", r->body ? "application/octet-stream" : NULL},
+                                  {"content-md5", r->body && c->digests.md5[0] ? c->digests.md5 : NULL},
+                                  {0}};
   const struct s3_unsigned request = {r->method,    c->address.host,   path,       r->query, given, c->digests.sha256,
                                       region_of(c), &c->settings.keys, c->signed_s};
   struct buf url = {0}, headers = {0};

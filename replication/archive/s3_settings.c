@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "replication/text.h"
 #include "wal/base/status.h"
@@ -49,10 +50,14 @@ static bool is_section(struct span line, const char *kind, const char *name) {
   return is(trimmed(inside.at + k, inside.at + inside.n), name);
 }
 
+/* In capitals too, as AWS's tools take them. */
 static bool is_key(struct span block, struct span key, const char *wanted) {
-  if (!block.n) return is(key, wanted);
-  return strlen(wanted) > block.n && memcmp(wanted, block.at, block.n) == 0 && wanted[block.n] == '.' &&
-         is(key, wanted + block.n + 1);
+  if (block.n) {
+    if (strlen(wanted) <= block.n || strncasecmp(wanted, block.at, block.n) != 0 || wanted[block.n] != '.')
+      return false;
+    wanted += block.n + 1;
+  }
+  return strlen(wanted) == key.n && strncasecmp(wanted, key.at, key.n) == 0;
 }
 
 /* The last one that the file has; empty: none. */
@@ -60,7 +65,8 @@ static struct span in_file(struct span file, const char *kind, const char *name,
   struct span found = {0}, block = {0};
   size_t block_indent = 0;
   bool inside = false;
-  for (size_t at = 0, n; at < file.n; at += n + 1) {
+  const bool marked = file.n >= 3 && memcmp(file.at, "\xef\xbb\xbf", 3) == 0; /* as editors on Windows save it */
+  for (size_t at = marked ? 3 : 0, n; at < file.n; at += n + 1) {
     const char *start = file.at + at, *end = memchr(start, '\n', file.n - at);
     n = end ? (size_t)(end - start) : file.n - at;
     const struct span line = trimmed(start, start + n);

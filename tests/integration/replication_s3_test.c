@@ -189,6 +189,21 @@ START_TEST(only_the_part_that_was_asked_for_is_taken) {
   ck_assert(bucket_get(bucket, "a", 99, &got) == DW_OK && got_is("<Error></Error>"));
 }
 
+START_TEST(a_success_of_another_kind_is_no_empty_object) {
+  ANSWERS(1, "203\nETag: \"e\"\n\n0123", "204\nETag: \"e\"\n\n");
+  for (int i = 0; i < 2; i++) GIVES(bucket_get(bucket, "a", 99, &got), DW_IO);
+}
+
+START_TEST(a_content_type_is_signed_where_it_is_sent) {
+  ANSWERS(1, STORED, STORED "1");
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_OK);
+  stop_mock();
+  ck_assert(strstr(mock.heads[0], "\ncontent-type: application/octet-stream\r") &&
+            strstr(mock.heads[0], "SignedHeaders=content-md5;content-type;host;"));
+  ck_assert_ptr_null(strcasestr(mock.heads[1], "content-type"));
+}
+
 START_TEST(empty_and_broken_pages_do_not_end_a_listing) {
   ANSWERS(2, PAGE("", "t+1="), "200\n\n", PAGE(KEY("") KEY("a"), "t2"), "200\n\n<ListBucketResult>" KEY("b"),
           PAGE("", "t3"), LAST_PAGE(KEY("b") KEY("c/")));
@@ -253,6 +268,8 @@ int main(void) {
   tcase_add_loop_test(bad, what_passes_is_tried_again, 0, 8);
   tcase_add_test(bad, attempts_end_and_refusals_are_final);
   tcase_add_test(bad, only_the_part_that_was_asked_for_is_taken);
+  tcase_add_test(bad, a_success_of_another_kind_is_no_empty_object);
+  tcase_add_test(bad, a_content_type_is_signed_where_it_is_sent);
   tcase_add_test(bad, empty_and_broken_pages_do_not_end_a_listing);
   tcase_add_test(bad, a_region_is_kept_once_it_is_told_and_the_endpoint_stays);
   tcase_add_test(bad, new_keys_are_used_at_once_and_no_message_has_them);

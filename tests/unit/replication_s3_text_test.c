@@ -103,6 +103,20 @@ START_TEST(settings_come_from_variables_then_from_files) {
   ck_assert_str_eq(settings.keys.id, "HERE");
 }
 
+START_TEST(a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon) {
+  static const char *const configs[] = {"\xef\xbb\xbf[default]\nendpoint_url = https://store.test\n",
+                                        "[default]\nENDPOINT_URL = https://store.test\n"};
+  static const char *const given[] = {"HOME=home", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", NULL};
+  variables = given;
+  for (size_t i = 0; i < 2; i++) {
+    struct mem_env *files = mem_env_create();
+    mem_env_put(files, "home/.aws/config", configs[i], strlen(configs[i]));
+    ck_assert_int_eq(s3_settings_read(mem_env_env(files), variable, &settings), DW_OK);
+    mem_env_destroy(files);
+    ck_assert_str_eq(address("pay"), "store.test /pay");
+  }
+}
+
 START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
   static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no key"},
                                          {"AWS_PROFILE=role", "role"},
@@ -156,6 +170,7 @@ int main(void) {
   TCase *c = tcase_create("all");
   tcase_add_loop_test(c, signatures_are_those_of_the_documentation, 0, 4);
   tcase_add_test(c, settings_come_from_variables_then_from_files);
+  tcase_add_test(c, a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon);
   tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
   tcase_add_test(c, a_page_is_taken_whole_or_not_at_all);
   suite_add_tcase(s, c);
