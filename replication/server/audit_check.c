@@ -88,6 +88,8 @@ static int check_file(struct checking *k, int fd, const char *name) {
   if (rc == DW_OK && had)
     found(k, "%s ends with line %llu, but the cluster has a hash of line %llu: it was cut short", name, (ull)chain.seq,
           (ull)had);
+  else if (rc == DW_OK && !chain.seq && k->due > 1) /* every file but the first comes into being with a line */
+    found(k, "%s lacks even its first line: it was cut short", name);
   k->c->files++, k->c->lines += chain.seq, k->c->torn += chain.torn;
   memcpy(k->c->sha, chain.sha, sizeof chain.sha);
   k->linked = rc == DW_OK;

@@ -187,6 +187,16 @@ static bool parse(const char *line, size_t n, struct parsed *p) {
   return good;
 }
 
+/* Would a reader of JSON take it for an event? A crash leaves the beginning of a line, or one with zeros in it. */
+static bool looks_whole(const char *line, size_t n) {
+  const char *end = NULL;
+  cJSON *o = memchr(line, 0, n) ? NULL : cJSON_ParseWithLengthOpts(line, n, &end, false);
+  bool whole = cJSON_IsObject(o);
+  for (; whole && end < line + n; end++) whole = strchr(" \t\r\n", *end);
+  cJSON_Delete(o);
+  return whole;
+}
+
 int audit_line_take(struct audit_chain *c, const char *line, size_t n) {
   const ull number = c->seq + c->torn + 1;
   struct parsed p;
@@ -196,6 +206,8 @@ int audit_line_take(struct audit_chain *c, const char *line, size_t n) {
   c->open_end = line[n - 1] != '\n';
   if (!parse(line, n - !c->open_end, &p)) {
     if (c->after_piece) return dw_fail(DW_CORRUPT, "lines %llu and %llu are damaged", number - 1, number);
+    if (looks_whole(line, n))
+      return dw_fail(DW_CORRUPT, "line %llu does not fit its hash: it was changed or put in", number);
     c->after_piece = true; /* a torn one, if the next goes on from the last whole one and there is no gap */
     c->torn++;
     return DW_OK;

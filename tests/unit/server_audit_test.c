@@ -9,6 +9,7 @@
 #include "engine/batch_newer.h"
 #include "engine/engine.h"
 #include "replication/server/audit_anchors.h"
+#include "replication/server/audit_check.h"
 #include "replication/server/audit_file.h"
 #include "replication/server/audit_read.h"
 #include "replication/server/audit_tally.h"
@@ -176,6 +177,47 @@ START_TEST(a_piece_left_by_a_crash_is_torn_not_damage) {
     ck_assert_uint_eq(s.seq, 3);
     ck_assert_uint_eq(s.torn, 1);
   }
+}
+END_TEST
+
+START_TEST(an_event_that_was_put_in_is_no_piece_but_a_line_with_a_hole_is) {
+  static const char *const made_up[] = {"{\"seq\":3,\"event\":\"user\",\"what\":\"never\"}", " {\"event\":\"x\"} \r"};
+  struct audit_chain s;
+  write_lines(3);
+  load();
+  char *third = strstr(text, "{\"seq\":3,"), line[AUDIT_LINE_BYTES];
+  const size_t before = (size_t)(third - text);
+  snprintf(line, sizeof line, "%.4000s", third);
+  for (size_t i = 0; i < 4; i++) {
+    text_n = before + (size_t)sprintf(third, "%s%s%s", made_up[i % 2], i < 2 ? "\n" : "", i < 2 ? line : "");
+    save();
+    ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
+    ck_assert_msg(strstr(dw_last_error(), "line 3 ") != NULL, "%s", dw_last_error());
+  }
+  text_n = before + (size_t)sprintf(third, "%s%s", line, line);
+  memset(strstr(third, "because"), 0, 7); /* what a power cut may leave */
+  save();
+  ck_assert_int_eq(audit_verify(path, &s), DW_OK);
+  ck_assert(s.seq == 3 && s.torn == 1);
+}
+END_TEST
+
+static void keep_finding(void *arg, const char *sentence) {
+  snprintf(arg, 200, "%s", sentence);
+}
+
+START_TEST(a_later_file_that_was_emptied_shows_without_anchors) {
+  char finding[200] = "";
+  const struct audit_check fresh = {.from = 1, .found = keep_finding, .arg = finding};
+  struct audit_check c = fresh;
+  write_lines(2);
+  ck_assert_int_eq(rename(path, older(1)), 0);
+  write_lines(2);
+  ck_assert(audit_check_dir(dir, &c) == DW_OK && c.files == 2 && !c.findings);
+  ck_assert_int_eq(truncate(path, 0), 0);
+  c = fresh;
+  ck_assert_int_eq(audit_check_dir(dir, &c), DW_OK);
+  ck_assert_msg(c.findings == 1 && strstr(finding, "audit.log lacks even its first line"), "%s", finding);
 }
 END_TEST
 
@@ -360,6 +402,8 @@ int main(void) {
   tcase_add_test(t, every_changed_byte_shows);
   tcase_add_test(t, a_line_that_was_taken_out_or_put_in_shows);
   tcase_add_test(t, a_piece_left_by_a_crash_is_torn_not_damage);
+  tcase_add_test(t, an_event_that_was_put_in_is_no_piece_but_a_line_with_a_hole_is);
+  tcase_add_test(t, a_later_file_that_was_emptied_shows_without_anchors);
   tcase_add_test(t, a_line_of_any_length_is_no_trace_of_a_crash_and_is_not_read_into_memory);
   tcase_add_test(t, a_flood_of_refusals_is_summed_up_and_takes_no_room_from_others);
   tcase_add_test(t, what_finds_no_room_is_counted);
