@@ -282,6 +282,8 @@ if(TARGET dw_manual)
   set_tests_properties(integration.manual PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+include(package/tests.cmake)
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
