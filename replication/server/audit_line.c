@@ -191,7 +191,7 @@ static bool parse(const char *line, size_t n, struct parsed *p) {
 static bool looks_whole(const char *line, size_t n) {
   const char *end = NULL;
   cJSON *o = memchr(line, 0, n) ? NULL : cJSON_ParseWithLengthOpts(line, n, &end, false);
-  bool whole = cJSON_IsObject(o);
+  bool whole = end && cJSON_IsObject(o);
   for (; whole && end < line + n; end++) whole = strchr(" \t\r\n", *end);
   cJSON_Delete(o);
   return whole;
