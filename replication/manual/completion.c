@@ -32,7 +32,7 @@ static struct offer offer_for(const char *usage, bool node) {
     if (*s >= 'a' && *s <= 'z' && strspn(s, "abcdefghijklmnopqrstuvwxyz0123456789-") == n) add(&o, s, n);
     s += n;
   }
-  for (size_t k = 0; strstr(usage, "NAME[=VALUE]") && k < option_count; k++)
+  for (size_t k = 0; strstr(usage, "=VALUE") && k < option_count; k++)
     if (option_facts(&option_table[k]).setting) add(&o, option_table[k].name, strlen(option_table[k].name));
   if (files || dirs) add(&o, files ? "@file" : "@dir", files ? 5 : 4);
   return o;
