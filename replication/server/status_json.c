@@ -59,6 +59,31 @@ static bool add_bool(cJSON *o, const char *name, int v) {
   return cJSON_AddBoolToObject(o, name, v != 0) != NULL;
 }
 
+static bool add_if(cJSON *o, const char *name, bool known, uint64_t v) {
+  return known ? add_u64(o, name, v) : cJSON_AddNullToObject(o, name) != NULL;
+}
+
+static bool add_signed_if(cJSON *o, const char *name, bool known, int64_t v) {
+  char text[24];
+  snprintf(text, sizeof text, "%lld", (long long)v);
+  return (known ? cJSON_AddRawToObject(o, name, text) : cJSON_AddNullToObject(o, name)) != NULL;
+}
+
+static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
+  if (!e) return true;
+  const struct follower_outlook one = outlook_of(&e->outlook, f);
+  const struct lag_verdict *v = &one.lag;
+  char text[LAG_TEXT_BYTES];
+  lag_verdict_say(v, text);
+  return add_text(o, "behind", lag_cause_name(v->cause)) && add_text(o, "behind_text", text) &&
+         add_if(o, "applies_per_s", v->has_rates, v->applies_per_s) &&
+         add_signed_if(o, "gains_per_s", v->has_rates, v->gains_per_s) &&
+         (v->trend == LAG_TREND_UNKNOWN ? cJSON_AddNullToObject(o, "catches_up") != NULL
+                                        : add_bool(o, "catches_up", v->trend == LAG_CATCHES_UP)) &&
+         add_if(o, "caught_up_in_ms", v->trend == LAG_CATCHES_UP, v->caught_up_in_ms) &&
+         add_signed_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
+}
+
 /* Of a node that has not said it: null. */
 static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_id) {
   uint32_t i = 0;
@@ -66,8 +91,10 @@ static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_i
   return add_known(o, "format_reads", u && i < u->count && u->node[i].reads ? u->node[i].reads : UINT64_MAX);
 }
 
-static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed, const char *why,
-                         const struct upgrade_verdict *u) {
+static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
+                         const struct status_epochs *e) {
+  const char *why = e ? follower_reason(&e->reasons, f->node_id) : "";
+  const struct upgrade_verdict *u = e ? &e->upgrade : NULL;
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
     cJSON_Delete(o);
@@ -79,7 +106,7 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          add_u64(o, "lag_lsns", f->lag_lsns) && add_u64(o, "lag_bytes", f->lag_bytes) &&
          add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
          add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
-         add_bool(o, "delayed", delayed) && add_text(o, "error", why) &&
+         add_bool(o, "delayed", delayed) && add_text(o, "error", why) && add_lag(o, f, e) &&
          (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
 }
 
@@ -89,10 +116,7 @@ static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *
   if (!list) return false;
   for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++) {
     const uint64_t id = s->followers[i].node_id;
-    const char *why = e ? follower_reason(&e->reasons, id) : "";
-    if (!add_follower(list, &s->followers[i], !uncounted_has(u, id), delay_status_has(s, id), why,
-                      e ? &e->upgrade : NULL))
-      return false;
+    if (!add_follower(list, &s->followers[i], !uncounted_has(u, id), delay_status_has(s, id), e)) return false;
   }
   return true;
 }
@@ -176,6 +200,8 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   health_facts_get(e, &out->facts);
   host_warnings_get(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
+  outlook_get(e, &out->outlook);
+  process_facts_get(&out->process);
   engine_upgrade_look(e, &out->upgrade);
   out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
   (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
@@ -282,13 +308,46 @@ static bool add_archive(cJSON *status, const dw_status *s) {
          add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error);
 }
 
+static bool add_disk(cJSON *status, const struct disk_outlook *d) {
+  if (!d->total_bytes) return cJSON_AddNullToObject(status, "disk") != NULL;
+  const struct disk_forecast *f = &d->forecast;
+  cJSON *o = cJSON_AddObjectToObject(status, "disk");
+  return o && add_u64(o, "total_bytes", d->total_bytes) && add_u64(o, "free_bytes", d->free_bytes) &&
+         add_u64(o, "left_bytes", d->left_bytes) && add_u64(o, "store_bytes", d->store_bytes) &&
+         add_u64(o, "log_replay_bytes", d->replay_bytes) && add_u64(o, "log_connected_bytes", d->connected_bytes) &&
+         add_u64(o, "log_absent_bytes", d->absent_bytes) &&
+         add_if(o, "growth_bytes_per_hour", f->grows, f->bytes_per_hour) &&
+         add_if(o, "full_in_ms", d->full || f->grows, d->full ? 0 : f->full_in_ms) &&
+         add_u64(o, "watched_ms", f->watched_ms);
+}
+
+static bool add_doubt(cJSON *status, const struct doubt_outlook *d) {
+  if (!d->last_lsn) return cJSON_AddNullToObject(status, "in_doubt") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "in_doubt");
+  return o && add_u64(o, "writes", doubt_writes(d)) && add_u64(o, "first_lsn", d->first_lsn) &&
+         add_u64(o, "last_lsn", d->last_lsn) && add_u64(o, "for_ms", d->for_ms) &&
+         add_bool(o, "since_open", d->since_open);
+}
+
+static bool add_process(cJSON *status, const struct process_facts *p) {
+  cJSON *files = cJSON_AddObjectToObject(status, "files");
+  return files && add_if(files, "open", p->open_files, p->open_files) &&
+         add_if(files, "limit", p->file_limit, p->file_limit) && add_u64(status, "pid", p->pid) &&
+         add_u64(status, "wall_ms", p->wall_ms) && add_if(status, "uptime_ms", p->uptime_ms, p->uptime_ms) &&
+         add_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
+}
+
+static bool add_outlook(cJSON *o, const struct status_epochs *e) {
+  return !e || (add_disk(o, &e->outlook.disk) && add_doubt(o, &e->outlook.doubt) && add_process(o, &e->process));
+}
+
 char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {
   cJSON *o = cJSON_CreateObject();
   struct health health;
   status_health(s, e, &health);
   char *text = o && add_identity(o, s) && add_followers(o, s, u, e) && add_members(o, s) && add_upgrade(o, s, e) &&
                        add_epochs(o, e) && add_archive(o, s) && add_delay(o, s) && add_text(o, "copy_of", s->copy_of) &&
-                       add_state(o, s, &health)
+                       add_outlook(o, e) && add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

@@ -9,6 +9,8 @@
 #include "engine/engine.h"
 #include "replication/follower_reasons.h"
 #include "replication/health.h"
+#include "replication/outlook.h"
+#include "replication/server/process_facts.h"
 #include "replication/uncounted.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
@@ -17,6 +19,8 @@ struct status_epochs {
   uint64_t log_lines_lost; /* that the log did not take */
   struct health_facts facts;
   struct follower_reasons reasons;
+  struct outlook outlook;
+  struct process_facts process;
   struct upgrade_verdict upgrade; /* who reads which format, and who holds the next one up */
   int failover_ready;  /* dw_failover_ready */
   char failover[400];  /* "": nobody to tell */
