@@ -115,7 +115,7 @@ const struct option option_table[] = {
   {"audit-keep", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "of DIR/audit.log and the files before it; the oldest are removed. 0: all", NULL, FIELD(audit_keep_bytes), 0, SIZE_MAX_BYTES, NULL, FIXED},
   {"pid-file", NULL, OPTION_PATH, BOTH, 0, "FILE", "written when ready, removed at the end", NULL, FIELD(pid_file), 0, 0, NULL, FIXED},
   {"help", "h", OPTION_FLAG, BOTH, 0, NULL, "lists the options", NULL, FIELD(help), 0, 0, NULL, FIXED},
-  {"version", NULL, OPTION_FLAG, BOTH, 0, NULL, "says which version this is", NULL, FIELD(version), 0, 0, NULL, FIXED},
+  {"version", "V", OPTION_FLAG, BOTH, 0, NULL, "says which version this is", NULL, FIELD(version), 0, 0, NULL, FIXED},
 };
 const size_t option_count = sizeof option_table / sizeof *option_table;
 /* clang-format on */

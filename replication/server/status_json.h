@@ -10,6 +10,7 @@
 #include "replication/follower_reasons.h"
 #include "replication/health.h"
 #include "replication/outlook.h"
+#include "replication/quorum_report.h"
 #include "replication/server/process_facts.h"
 #include "replication/uncounted.h"
 
@@ -26,6 +27,7 @@ struct status_epochs {
   char failover[400];  /* "": nobody to tell */
   char settings_differ[400]; /* dw_settings_differ */
   struct host_warnings warnings;
+  struct quorum_report quorum;
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };
