@@ -588,6 +588,7 @@ static void *replay_thread(void *arg) {
     more = rc == DW_OK && batch.n;
     if (replay_await_turn(r, number)) {
       if (more) rc = replay_write(r->e, &batch, file);
+      if (more && rc == DW_OK) host_replayed(r->e, batch.end.lsn, r->limit);
       replay_end_turn(r, rc);
     } else {
       if (file) r->e->store->store->ops->drop(file);
@@ -610,6 +611,7 @@ int apply_until(dw_engine *e, dw_lsn limit, uint64_t batches) {
   pthread_mutex_init(&r.read_mu, NULL);
   pthread_mutex_init(&r.mu, NULL);
   pthread_cond_init(&r.moved, NULL);
+  host_replayed(e, e->applied.lsn, limit);
   pthread_t other;
   bool two = e->threads && thread_start(&other, replay_thread, &r, "dw-replay") == DW_OK;
   replay_thread(&r);

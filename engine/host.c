@@ -24,3 +24,9 @@ void host_warnings_get(dw_engine *e, struct host_warnings *w) {
   w->security[0] = w->audit[0] = 0;
   if (e->host) e->host->warnings(e->host->arg, w);
 }
+
+void host_replayed(dw_engine *e, dw_lsn lsn, dw_lsn end) {
+  if (!e->host || !e->host->replay) return;
+  e->host->replay->lsn = lsn;
+  e->host->replay->end = end;
+}

@@ -7,6 +7,8 @@
 #ifndef DW_HOST_H
 #define DW_HOST_H
 
+#include <stdatomic.h>
+
 #include "dabbawal.h"
 #include "wal/base/hash.h"
 
@@ -17,16 +19,22 @@ struct host_warnings { /* sentences; "": none */
   char security[300], audit[300];
 };
 
+struct host_replay { /* how far the log is replayed while the engine opens; any thread may look */
+  _Atomic dw_lsn lsn, end;
+};
+
 struct engine_host {
   bool closes; /* a cluster that begins here */
   /* Before a directory without a cluster takes one: DW_OK, or the error that it fails with. Any of the engine's threads. */
   int (*may_join)(void *arg, const struct hash128 *cluster_id);
   void (*warnings)(void *arg, struct host_warnings *); /* for the status; any thread */
   void *arg;
+  struct host_replay *replay; /* NULL: nobody looks */
 };
 
 /* These ask the engine's host, if it has one. */
 int host_may_join(dw_engine *, const struct hash128 *cluster_id);
 void host_warnings_get(dw_engine *, struct host_warnings *);
+void host_replayed(dw_engine *, dw_lsn lsn, dw_lsn end);
 
 #endif
