@@ -1,4 +1,4 @@
-/* What DW.STATUS and /status say about the memory of Redis clients: the object "clients". */
+/* What DW.STATUS and /status say about Redis clients and their limits: the object "clients". */
 #ifndef DW_CMD_CLIENT_STATUS_H
 #define DW_CMD_CLIENT_STATUS_H
 

@@ -4,7 +4,9 @@
 
 #include "engine/disk_trend.h"
 #include "engine/doubt_watch.h"
+#include "engine/outlook.h"
 #include "tests/support/check_main.h"
+#include "tests/support/engine_fixture.h"
 
 #define SEC 1000000000ull
 #define MB 1000000ull
@@ -147,6 +149,44 @@ START_TEST(doubts_age_until_what_was_remembered_commits) {
 }
 END_TEST
 
+/* ---- in an engine ----------------------------------------------------------------------------- */
+
+static const struct disk filling = {.left = 60 * GB, .per_s = 50 * MB};
+
+static uint64_t own_clock(struct env *env) {
+  (void)env;
+  return (1000 + now_s) * SEC;
+}
+
+static int own_disk(struct env *env, const char *path, struct env_space *space) {
+  (void)env, (void)path;
+  *space = (struct env_space){.free_bytes = left_at(&filling, now_s), .total_bytes = TOTAL};
+  return DW_OK;
+}
+
+START_TEST(an_engine_watches_its_disk_whether_anybody_asks_or_not) {
+  struct env_ops ops = *env_posix()->ops;
+  struct env env = {&ops};
+  struct disk_outlook d;
+  ops.mono_ns = own_clock;
+  ops.disk_space = own_disk;
+  engine_fixture_start();
+  config.env = &env;
+  config.threads = false;
+  open_engine();
+  for (; now_s <= 2 * MINUTE_S; now_s++) {
+    while (engine_step(e)) continue;
+    if (_i) engine_disk_outlook(e, &d);
+  }
+  engine_disk_outlook(e, &d);
+  engine_fixture_end();
+  ck_assert(d.total_bytes == TOTAL && d.free_bytes == 54 * GB && !d.full && d.forecast.grows);
+  ck_assert_uint_eq(d.left_bytes, 54 * GB - options.memtable_bytes);
+  ck_assert_uint_eq(d.forecast.bytes_per_hour, 180 * GB);
+  ck_assert_double_eq_tol((double)d.forecast.full_in_ms, (double)d.left_bytes / 50e3, 2);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("outlook");
   TCase *c = tcase_create("core");
@@ -161,6 +201,7 @@ int main(void) {
   tcase_add_test(c, a_load_that_has_ended_is_forgotten);
   tcase_add_test(c, another_disk_and_a_long_pause_begin_anew);
   tcase_add_test(c, doubts_age_until_what_was_remembered_commits);
+  tcase_add_loop_test(c, an_engine_watches_its_disk_whether_anybody_asks_or_not, 0, 2);
   suite_add_tcase(s, c);
   return check_main(s);
 }

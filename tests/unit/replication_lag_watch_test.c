@@ -67,7 +67,9 @@ static const struct world well = {.writes = 100, .link = ANY, .applies = ANY};
 
 /* Well at first; then this is named, and nothing wrong on the way there. */
 static struct lag_verdict is_named(struct world w, enum lag_cause cause) {
-  ck_assert_int_eq(run(well, 20).cause, LAG_NONE);
+  struct world before = well;
+  before.old_release = w.old_release;
+  ck_assert_int_eq(run(before, 20).cause, LAG_NONE);
   ck_assert_uint_eq(named, 1u << LAG_NONE);
   const struct lag_verdict v = run(w, 30);
   ck_assert_str_eq(lag_cause_name(v.cause), lag_cause_name(cause));

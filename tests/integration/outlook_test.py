@@ -1,0 +1,200 @@
+"""What real daemons say of what lies ahead (docs/outlook.md): followers behind a thin link, with a slow disk, with a slow
+applier and on purpose are each named rightly, at the same time; writes in doubt are counted, also after kill -9.
+
+usage: outlook_test.py SOURCE_DIR BUILD_DIR LIBDWSLOW
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import sys
+import threading
+import time
+import urllib.request
+
+SOURCE, BUILD, SLOW = sys.argv[1:4]
+sys.path.insert(0, f"{SOURCE}/tests/support")
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
+
+CAUSES = {"2": "network", "3": "disk", "4": "processor", "5": "on-purpose", "6": "no"}
+WRITES_PER_S = 100
+
+
+class ThinLink:
+    """While `thin`, 10 kB a second pass towards the follower."""
+
+    def __init__(self, target):
+        self.listener, self.target, self.thin = socket.create_server((HOST, 0)), target, True
+        self.port = self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            near = self.listener.accept()[0]
+            far = socket.create_connection((HOST, self.target))
+            for way in (near, far, False), (far, near, True):
+                threading.Thread(target=self.carry, args=way, daemon=True).start()
+
+    def carry(self, source, sink, down):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1000 if self.thin else 65536):
+                sink.sendall(data)
+                if down and self.thin:
+                    time.sleep(len(data) / 10000)
+
+
+class Primary:
+    def __init__(self, processes):
+        self.processes = processes
+        self.listen, self.resp, self.http = free_ports(3)
+
+    def start(self, *flags):
+        self.process = self.processes.run(
+            "1", "env", f"LD_PRELOAD={SLOW}", f"{BUILD}/dabbawal-primary", "--data", f"{self.processes.dir}/1",
+            "--node-id", 1, "--listen", f"{HOST}:{self.listen}", "--resp", f"{HOST}:{self.resp}",
+            "--http", f"{HOST}:{self.http}", "--peer-timeout", "10m", "--max-clients", 77, *flags)
+        await_("the primary", lambda: http_ok(self.http, "/healthz"))
+
+    def get(self, path):
+        time.sleep(0.1)  # whoever polls
+        with urllib.request.urlopen(f"http://{HOST}:{self.http}{path}", timeout=PATIENCE_S) as answer:
+            return answer.read().decode()
+
+    def status(self):
+        return json.loads(self.get("/status"))
+
+    def followers(self):
+        return {f["node_id"]: f for f in self.status()["followers"]}
+
+    def metric(self, name, labels=""):
+        found = re.search(rf"^dabbawal_{name}\{{.*{labels}.*\}} (\S+)$", self.get("/metrics"), re.MULTILINE)
+        return float(found[1]) if found else None
+
+    @contextlib.contextmanager
+    def client(self):
+        with socket.create_connection((HOST, self.resp), PATIENCE_S) as s, s.makefile("r") as answers:
+
+            def say(command):
+                s.sendall(f"{command}\r\n".encode())
+                return answers.readline().strip()
+
+            yield say
+
+
+def start_follower(processes, node, port, *flags, slow="DW_SLOW_NOTHING"):
+    return processes.run(
+        node, "env", f"LD_PRELOAD={SLOW}", f"{slow}={processes.dir}/slow", f"{BUILD}/dabbawal-follower",
+        "--data", f"{processes.dir}/{node}", "--node-id", node, "--primary", f"{HOST}:{port}", "--peer-timeout", "10m",
+        *flags)
+
+
+def write(primary, enough):
+    with primary.client() as say:
+        while not enough.wait(1 / WRITES_PER_S):
+            assert say(f"SET k {os.urandom(1000).hex()}{'x' * 20000}") == "+OK"  # enough to be compressed
+
+
+def await_followers(primary, what, wanted):
+    """Until it is true of all of them in one answer, which is returned."""
+    seen = {}
+
+    def so():
+        seen.update(primary.followers())
+        return wanted(seen)
+
+    try:
+        await_(what, so)
+    except SystemExit:
+        print(json.dumps(seen, indent=1))
+        raise
+    return seen
+
+
+def causes(followers):
+    return {node: f["behind"] for node, f in followers.items()}
+
+
+def each_cause_is_named(processes):
+    primary = Primary(processes)
+    primary.start()
+    link, slow = ThinLink(primary.listen), pathlib.Path(processes.dir, "slow")
+    start_follower(processes, 2, link.port)
+    start_follower(processes, 3, primary.listen, slow="DW_SLOW_DISK")
+    start_follower(processes, 4, primary.listen, slow="DW_SLOW_APPLY")
+    start_follower(processes, 5, primary.listen, "--apply-delay", "1h")
+    well = start_follower(processes, 6, primary.listen)
+    await_followers(primary, "five that are not behind", lambda f: causes(f) == dict.fromkeys(CAUSES, "no"))
+
+    slow.touch()
+    enough = threading.Event()
+    writer = threading.Thread(target=write, args=(primary, enough), daemon=True)
+    writer.start()
+    seen = await_followers(primary, "each cause",
+                           lambda f: causes(f) == CAUSES and f["2"]["catches_up"] is False and f["2"]["applies_per_s"])
+    assert seen["2"]["caught_up_in_ms"] is None and "will not catch up" in seen["2"]["behind_text"], seen
+    assert seen["6"]["caught_up_in_ms"] == 0 and seen["6"]["behind_text"] == "", seen
+    assert seen["5"]["catches_up"] is None and seen["6"]["clock_ahead_ms"] is not None, seen
+    await_("the cause as a metric", lambda: primary.metric("follower_behind", 'follower="2".*cause="network"') == 1)
+    await_("no end", lambda: primary.metric("follower_catch_up_seconds", 'follower="2"') == float("inf"))
+    assert primary.metric("follower_behind", 'follower="2".*cause="on-purpose"') == 0
+
+    await_followers(primary, "a backlog that outlasts what rates remember", lambda f: f["2"]["lag_lsns"] > 300)
+    enough.set()
+    writer.join()
+    seen = await_followers(primary, "an end", lambda f: f["2"]["catches_up"] and f["2"]["caught_up_in_ms"])
+    assert seen["2"]["gains_per_s"] > 0 and "will have caught up" in seen["2"]["behind_text"], seen
+    link.thin = False
+    slow.unlink()
+    well.kill()
+    after = {"2": "no", "3": "no", "4": "no", "5": "on-purpose", "6": "away"}
+    await_followers(primary, "that they have caught up", lambda f: causes(f) == after)
+
+
+def the_node_tells_of_itself(primary):
+    before_ms = time.time() * 1000
+    s = await_("a look at the disk", lambda: (s := primary.status())["disk"] and s)
+    assert s["pid"] == primary.process.pid and before_ms - 1 <= s["wall_ms"] <= time.time() * 1000, s
+    assert s["uptime_ms"] > 0 and s["resident_bytes"] > 1e6 and 5 < s["files"]["open"] < s["files"]["limit"], s
+    assert s["clients"]["limit"] == 77 and s["clients"]["rejected"] == 0, s
+    disk = s["disk"]
+    assert 0 < disk["left_bytes"] < disk["free_bytes"] <= disk["total_bytes"] and disk["log_replay_bytes"] > 0, disk
+    assert primary.metric("disk_left_bytes") > 0
+
+
+def writes_in_doubt_are_counted(processes):
+    primary = Primary(processes)
+    primary.start("--mode", "sync")
+    the_node_tells_of_itself(primary)
+    follower = start_follower(processes, 2, primary.listen)
+    await_("writes", lambda: primary.status()["takes_writes"])
+    with primary.client() as say:
+        assert say("SET a 1") == "+OK" and primary.status()["in_doubt"] is None
+        follower.send_signal(signal.SIGSTOP)
+        os.waitpid(follower.pid, os.WUNTRACED)
+        assert say("DW.MODE SYNC 1 TIMEOUT 300") == "+OK"
+        lsns = []
+        while len(lsns) < 3:  # on a busy machine one may time out before it is logged
+            lsns += map(int, re.findall(r"^-INDOUBT lsn=(\d+)", say("SET a 2")))
+    these = {"writes": 3, "first_lsn": lsns[0], "last_lsn": lsns[2]}
+    doubt = await_("an age", lambda: (d := primary.status()["in_doubt"])["for_ms"] > 1000 and d)
+    assert doubt == these | {"for_ms": doubt["for_ms"], "since_open": False}, doubt
+    assert primary.metric("writes_in_doubt") == 3 and primary.metric("writes_in_doubt_age_seconds") > 1
+    await_followers(primary, "no cause for silence", lambda f: causes(f) == {"2": "unknown"})
+
+    primary.process.kill()
+    primary.process.wait()
+    primary.start("--mode", "sync")
+    doubt = primary.status()["in_doubt"]
+    assert doubt["since_open"] and doubt["first_lsn"] <= lsns[0] and doubt["last_lsn"] == lsns[2], doubt
+    follower.send_signal(signal.SIGCONT)
+    await_("that they commit", lambda: primary.status()["in_doubt"] is None)
+    assert primary.metric("writes_in_doubt") == 0
+
+
+for test in each_cause_is_named, writes_in_doubt_are_counted:
+    with Processes("outlook") as started:
+        test(started)
