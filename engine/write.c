@@ -252,7 +252,8 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   if (rc) return rc;
   if (b->ops == 0 && !x) return DW_OK;
   if (b->body.len >= WRITE_AHEAD_BYTES && (rc = prepare_large(e, &r))) return rc;
-  r.deadline_ns = request_deadline(&r, engine_now_ns(e));
+  r.queued_ns = engine_now_ns(e);
+  r.deadline_ns = request_deadline(&r, r.queued_ns);
 
   pthread_mutex_lock(&e->mu);
   rc = refuse_now(e, &r.need);
@@ -401,7 +402,8 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   if (!may_wait) rc = tries ? refuse_full(e, &need) : refuse_now(e, &need);
   if (rc == DW_OK) {
     drain_accepted(e, r);
-    r->deadline_ns = request_deadline(r, engine_now_ns(e));
+    r->queued_ns = engine_now_ns(e);
+    r->deadline_ns = request_deadline(r, r->queued_ns);
     (kind == BODY_FIRST ? request_list_push_first : request_list_push)(&e->writers.queue, r);
     stir(e);
     bool held = e->writers.hold.target != 0;

@@ -284,6 +284,12 @@ endif()
 
 include(package/tests.cmake)
 
+# What moves which metric: docs/metrics.md.
+if(TARGET dwhang AND NOT DW_COVERAGE)
+  add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

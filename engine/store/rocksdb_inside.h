@@ -2,6 +2,7 @@
  *
  *   rocksdb.c          open and close, writes, single reads
  *   rocksdb_options.c  how RocksDB is set up
+ *   rocksdb_counts.c   how often the cache has a block
  *   rocksdb_iter.c     iterators and snapshots
  *   rocksdb_reclaim.c  the space of namespaces that were emptied
  *
@@ -36,6 +37,7 @@ struct rocks {
   rocksdb_writeoptions_t *write;
   rocksdb_cache_t *cache; /* of blocks; NULL: none */
   uint64_t cache_bytes;
+  struct block_counts *counts; /* NULL: none */
   struct buf batch, sort; /* writer's; kept between writes */
   struct bulk *bulk;
   struct reclaim reclaim;
@@ -55,6 +57,9 @@ static inline struct rocks *rocks_of(struct store *s) {
 int rocks_fail(const char *dir, char *err); /* takes RocksDB's error text (and frees it); NULL is success */
 int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);
+
+/* rocksdb_counts.c: rocks_look_with, of a read that counts for `counts`. */
+int rocks_look_counted(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
 
 /* rocksdb_options.c: the caller's to destroy */
 rocksdb_cache_t *rocks_cache(uint64_t bytes);

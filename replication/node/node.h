@@ -131,6 +131,7 @@ struct peer {
   struct shipper *ship;
   struct wal_cursor *cursor;
   struct node_ckpt *ckpt;
+  struct ack_meter *meter; /* ack_meters.h; NULL: its acks are not timed */
   dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
   bool guest;             /* link_is_guest */
@@ -290,6 +291,7 @@ struct node {
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */
   struct members members_report; /* report_mu; a copy of members */
+  struct ack_meter *ack_meters;  /* report_mu; those of all peers */
   struct anchors anchors;        /* report_mu; anchors.h */
   struct takeover takeover;      /* report_mu; could another node take over? */
   struct quorum_report quorum_report; /* report_mu */

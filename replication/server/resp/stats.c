@@ -4,7 +4,7 @@
  * Each loop counts in fields that it alone writes. The clock is read once for each command: the end of one is the
  * beginning of the next. A command's time ends when its answer is ready: for a write that is when its commit has been
  * acknowledged, for one that a work item carries out when that is done. What it had waited for before it ran is not in
- * it.
+ * it; only the histograms of reads have that, too.
  *
  * Of a slow command the arguments are kept, cut as Redis cuts them. A write's are gone when its answer comes; so it
  * takes the beginning of the first one along (pending_write.noted).
@@ -136,6 +136,12 @@ static void count_answer(struct resp_loop *l, const struct cmd_spec *spec, uint6
   if (failed) count_up(&l->counts.by_command[index_of(spec)].failed);
 }
 
+/* Of keys that it names: walks, scripts and transactions take as long as they were asked to. In MULTI it is only
+ * queued. */
+static bool is_timed_read(const struct conn *c, const struct cmd_spec *spec) {
+  return (spec->flags & (CMD_READ | CMD_WALKS | CMD_SCRIPT | CMD_NO_MULTI | CMD_BAD_MULTI)) == CMD_READ && !c->multi;
+}
+
 void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t errors) {
   struct resp_loop *l = c->l;
   const struct cmd_spec *spec = c->spec;
@@ -151,6 +157,8 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   if (!(spec->flags & CMD_SENTINEL)) c->asked_more = true;
   const uint64_t begun = l->now_ns, now = server_now_ns();
   l->now_ns = now;
+  if (is_timed_read(c, spec))
+    latency_add(&l->counts.read_times[c->read.consistency], c->first_try_ns ? c->first_try_ns : begun, now, 1);
   if (c->answers_later) {
     if (!c->work) return;
     c->begun_ns = begun;
