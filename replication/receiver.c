@@ -337,6 +337,7 @@ void receiver_input(struct receiver *r, const void *p, size_t n, uint64_t now_ns
   recv_clock(r, now_ns);
   if (!recv_talking(r)) return;
   if (n) r->in_ns = r->now_ns;
+  hindrance_input(&r->hindrance, n);
   if (frame_reader_feed(&r->in, p, n)) recv_end(r, DW_NO_MEMORY, false, "no memory for what it sends");
   recv_advance(r);
 }
@@ -382,6 +383,10 @@ void receiver_anchors(struct receiver *r, const uint8_t *anchors, uint32_t count
 void receiver_wall(struct receiver *r, uint64_t wall_ns, uint64_t now_ns) {
   r->wall_ns = wall_ns;
   r->wall_at_ns = now_ns;
+}
+
+void receiver_applier(struct receiver *r, dw_lsn commit_lsn, dw_lsn applied, bool store_waits, uint64_t now_ns) {
+  hindrance_applier(&r->hindrance, commit_lsn, applied, store_waits, now_ns);
 }
 
 void receiver_tick(struct receiver *r, uint64_t now_ns) {

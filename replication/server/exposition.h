@@ -27,6 +27,7 @@ void expose_seconds(struct exposition *, const char *name, uint64_t ms, const ch
 
 /* Parts of metrics_render. */
 void latency_metrics(struct exposition *); /* metrics_latency.c */
+void outlook_metrics(struct exposition *); /* metrics_outlook.c */
 void process_metrics(struct exposition *); /* metrics_process.c */
 
 #endif

@@ -606,4 +606,7 @@ void check_iterator(struct world *, struct sim_node *, dw_iter *, const struct r
 bool check_converged(struct world *);
 void check_files(struct world *, struct sim_node *);
 
+/* sim_outlook.c */
+void outlook_doubted(struct world *, struct sim_node *, const struct wreq *, dw_lsn);
+
 #endif
