@@ -452,7 +452,9 @@ void apply_step(dw_engine *e, struct request_list *done) {
   if (result.rc == DW_OK && result.batch.n) {
     apply_took(e, &result.batch);
     if (e->applied.lsn >= limit) e->behind_since_ns = start;
-    acks_lately_note(&e->acks_lately, &result.batch.asked, engine_now_ns(e));
+    e->meters.now_ns = engine_now_ns(e);
+    if (e->meters.on) latency_add(&e->meters.applies, start, e->meters.now_ns, 1);
+    acks_lately_note(&e->acks_lately, &result.batch.asked, e->meters.now_ns);
     apply_works(e);
     size_t before = done->count;
     pipeline_complete(e, done);

@@ -40,6 +40,7 @@ static void wal_damaged(void *arg) {
 static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool loading, struct store **out) {
   struct store_options so = {.env = e->env,
                              .large = e->large,
+                             .counts = e->meters.on ? &e->meters.blocks : NULL,
                              .loading = loading,
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .record_cache_bytes = e->opt.record_cache_bytes,
@@ -83,6 +84,7 @@ int engine_open_wal(dw_engine *e, const struct node_file *of, const struct wal_p
                            .must_reach = *must_reach,
                            .sync_later = is_primary(e), /* open_log does, mostly with its epoch's record */
                            .names_synced = e->log_named,
+                           .sync_times = e->meters.on ? &e->meters.syncs : NULL,
                            .log = wal_log,
                            .damaged = wal_damaged,
                            .log_arg = e};
@@ -398,6 +400,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   if (!e) return dw_fail_nomem(sizeof *e);
   e->env = config && config->env ? config->env : env_posix();
   e->host = config ? config->host : NULL;
+  e->meters.on = e->host != NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
   e->replay_bytes = config && config->replay_bytes ? config->replay_bytes : REPLAY_MAX_BYTES;

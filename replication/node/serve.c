@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/node/ack_meters.h"
 #include "replication/node/anchors.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
@@ -158,6 +159,7 @@ static void peer_close(struct peer *p, int code, const char *why) {
   close_cursor(p);
   p->pin = UINT64_MAX;
   p->make_waits = false;
+  ack_meter_end(p);
   report_note_followers(n);
   quorum_ended(&n->quorum, p, why);
   quorum_gone(&n->quorum, p, node_now(n));
@@ -378,6 +380,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     p->admitted = n->members_changed = true;
     p->spoke = false;
     word_newcomer(n, p);
+    ack_meter_begin(p, hello->node_id);
     p->pin = hello->at.lsn;
     n->pins_changed = n->report_urgent = true;
     rc = locate_start(p, hello);
@@ -403,7 +406,9 @@ static bool on_read_log(struct peer *p, size_t max) {
   if (at_end || count) rc = DW_OK; /* an error behind good blocks is met again by the next read */
   if (rc) dw_error_copy(why, sizeof why);
   bool live = p->cursor && wal_cursor_live(p->cursor);
-  shipper_blocks(p->ship, rc, blocks, count, at_end, live, why, node_now(p->n));
+  const uint64_t now = node_now(p->n);
+  if (p->meter && count) ack_meter_sent(p->meter, block_last_lsn(&blocks[count - 1]->h), now);
+  shipper_blocks(p->ship, rc, blocks, count, at_end, live, why, now);
   return at_end;
 }
 
@@ -415,6 +420,7 @@ static void on_formats(struct peer *p) {
 
 static void on_probe(struct peer *p, const struct msg_probe *probe) {
   struct node *n = p->n;
+  p->heard = (struct lag_heard){probe->mono_ns, probe->hindrance};
   if (probe->wall_ns && !p->guest) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
   if (n->follow) {
     follow_relay(n, p, probe);
@@ -434,7 +440,9 @@ static void on_marks(struct peer *p, const struct msg_ack *marks) {
   struct node *n = p->n;
   if (!p->spoke) word_newcomer(n, p); /* one that was new knows its cluster by now, and answers */
   p->spoke = true;
-  if (quorum_marks(&n->quorum, p, marks, node_now(n))) n->acks_changed = true;
+  const uint64_t now = node_now(n);
+  if (p->meter) ack_meter_acked(p->meter, marks, now);
+  if (quorum_marks(&n->quorum, p, marks, now)) n->acks_changed = true;
   n->report_changed = true;
   if (p->pin != UINT64_MAX && marks->durable > p->pin)
     p->pin = marks->durable; /* told to the engine at the next tick */

@@ -373,6 +373,8 @@ static int collect(void *arg, struct node_view *v) {
   v->has_failover = d->failover != NULL;
   if (d->failover) failover_run_report(d->failover, &v->failover);
   uncounted_get(d->engine, &v->uncounted);
+  meters_read(d->engine, &v->meters);
+  ack_meters_read(d->engine, &v->acks);
   return rc ? rc : dw_status_get(d->engine, &v->status);
 }
 
