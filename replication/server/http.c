@@ -12,7 +12,9 @@
 #include "replication/server/findings.h"
 #include "replication/server/latency_json.h"
 #include "replication/failover/status.h"
+#include "replication/server/events.h"
 #include "replication/server/http_door.h"
+#include "replication/server/page.h"
 #include "replication/server/status_json.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
@@ -27,6 +29,7 @@ struct http_server {
 struct page {
   unsigned status;
   const char *type;
+  const char *policy; /* Content-Security-Policy; NULL: none */
   struct buf body;
 };
 
@@ -83,6 +86,16 @@ static int page_status(const struct http_server *h, struct node_view *v, struct 
   return rc;
 }
 
+static int page_events(const struct http_server *h, struct node_view *v, struct page *p) {
+  (void)v;
+  char *json = events_json(h->opt.events, h->opt.cluster_name);
+  if (!json) return DW_NO_MEMORY;
+  p->type = "application/json";
+  int rc = page_text(p, MHD_HTTP_OK, json);
+  free(json);
+  return rc;
+}
+
 /* What load balancers ask: one line, the same for both. */
 static int page_role(struct page *p, const struct node_view *v, bool good, const char *not_because) {
   char why[512];
@@ -123,6 +136,7 @@ static int page_index(const struct http_server *h, struct node_view *v, struct p
   snprintf(text, sizeof text,
            "<!DOCTYPE html><html lang=en><title>dabbawal %s</title><h1>dabbawal %s, %s</h1><ul>"
            "<li><a href=/status>/status</a> JSON<li><a href=/metrics>/metrics</a> Prometheus"
+           "<li><a href=/events>/events</a> the log's last lines"
            "<li><a href=/healthz>/healthz</a> does it work<li><a href=/readyz>/readyz</a> may it get reads"
            "<li><a href=/primary>/primary</a> does it take writes<li><a href=/replica>/replica</a> is it a follower "
            "that may "
@@ -140,6 +154,7 @@ static const struct {
              {"/healthz", page_health, false, FOR_ALL},
              {"/readyz", page_ready, false, FOR_ALL},
              {"/status", page_status, false, FOR_USERS},
+             {"/events", page_events, false, FOR_USERS},
              {"/primary", page_primary, true, FOR_ALL},
              {"/replica", page_replica, true, FOR_ALL},
              {"/", page_index, false, FOR_USERS}};
@@ -166,18 +181,35 @@ static bool needs_login(const struct http_server *h, const char *url) {
   return !free_for_all;
 }
 
-static void make_page(struct http_server *h, const char *url, struct page *p) {
-  *p = (struct page){.status = MHD_HTTP_OK, .type = "text/plain; charset=utf-8"};
-  size_t i = find_page(url);
-  if (i == sizeof pages / sizeof *pages) {
-    page_text(p, MHD_HTTP_NOT_FOUND, "not found: try / /status /metrics /healthz /readyz /primary /replica");
-    return;
-  }
+/* Some HTTP libraries ask for text/html by themselves, Java's among them; browsers name XHTML as well. */
+static bool from_browser(struct MHD_Connection *c) {
+  const char *accept = MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_ACCEPT);
+  return accept && strstr(accept, "text/html") && strstr(accept, "application/xhtml+xml");
+}
+
+static int page_browser(struct page *p) {
+  p->type = "text/html; charset=utf-8";
+  p->policy = page_policy;
+  return buf_append(&p->body, page_html, strlen(page_html));
+}
+
+static int page_of_node(struct http_server *h, size_t i, struct page *p) {
   struct node_view *v = calloc(1, sizeof *v);
   int rc = v ? h->opt.collect(h->opt.arg, v) : DW_NO_MEMORY;
   if (v) v->http_requests = atomic_load(&h->requests);
   if (rc == DW_OK) rc = pages[i].make(h, v, p);
   free(v);
+  return rc;
+}
+
+static void make_page(struct http_server *h, struct MHD_Connection *c, const char *url, struct page *p) {
+  *p = (struct page){.status = MHD_HTTP_OK, .type = "text/plain; charset=utf-8"};
+  size_t i = find_page(url);
+  if (i == sizeof pages / sizeof *pages) {
+    page_text(p, MHD_HTTP_NOT_FOUND, "not found: try / /status /metrics /healthz /readyz /primary /replica /events");
+    return;
+  }
+  const int rc = strcmp(url, "/") == 0 && from_browser(c) ? page_browser(p) : page_of_node(h, i, p);
   if (rc) {
     p->body.len = 0;
     p->type = "text/plain; charset=utf-8";
@@ -197,6 +229,8 @@ static enum MHD_Result answer(struct MHD_Connection *c, struct page *p, const ch
   }
   MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, p->type);
   MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+  MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+  if (p->policy) MHD_add_response_header(r, "Content-Security-Policy", p->policy);
   if (allow) MHD_add_response_header(r, MHD_HTTP_HEADER_ALLOW, allow);
   if (p->status == MHD_HTTP_UNAUTHORIZED)
     MHD_add_response_header(r, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Basic realm=\"dabbawal\", charset=\"UTF-8\"");
@@ -230,7 +264,7 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
   if (verdict == HTTP_PENDING) return MHD_YES;
   atomic_fetch_add(&h->requests, 1);
   if (verdict == HTTP_ALLOWED)
-    make_page(h, url, &p);
+    make_page(h, c, url, &p);
   else
     page_text(&p,
               verdict == HTTP_UNKNOWN     ? MHD_HTTP_UNAUTHORIZED

@@ -1,4 +1,5 @@
-/* HTTP for operators: /metrics /healthz /readyz /status /primary /replica, and / with a list of them. One thread (http_door.h).
+/* HTTP for operators: /metrics /healthz /readyz /status /events /primary /replica, and /: for browsers the page (page.h), for
+ * programs a list of routes. One thread (http_door.h).
  * Where the node asks for a log-in, the four that load balancers need are free; the others are for users (http_login.h). */
 #ifndef DW_HTTP_SERVER_H
 #define DW_HTTP_SERVER_H
@@ -16,6 +17,8 @@ struct http_options {
   struct tls_context *tls;   /* these three outlive the server. NULL: no TLS */
   struct users *users;       /* NULL: everybody is served */
   struct audit *audit;       /* may be NULL */
+  struct events *events;     /* these two as well, and may be NULL */
+  const char *cluster_name;
   bool tls_required;
   bool open_metrics;    /* /metrics needs no log-in */
   uint32_t patience_ms; /* for a request and its answer, the handshake included; 0: HTTP_PATIENCE_MS */

@@ -12,12 +12,14 @@
 #include <unistd.h>
 
 #include "engine/log_queue.h"
+#include "replication/server/events.h"
 #include "replication/text.h"
 #include "wal/base/others.h"
 #include "wal/base/status.h"
 
 struct logger {
   struct log_queue *queue;
+  struct events *events;
   dw_log_level least;
   char *path; /* NULL: stderr */
   int fd;     /* the queue's thread's */
@@ -81,6 +83,7 @@ static void open_anew(struct logger *l) {
 static bool take_line(void *arg, const struct log_line *line) {
   struct logger *l = arg;
   if (atomic_exchange(&l->reopen, false)) open_anew(l);
+  if (line->text) events_add(l->events, line); /* also what a full disk does not take */
   return !line->text || write_line(l, line);
 }
 
@@ -89,6 +92,7 @@ static bool take_line(void *arg, const struct log_line *line) {
 static void dispose(void *arg) {
   struct logger *l = arg;
   if (l->path && l->fd >= 0) close(l->fd);
+  events_free(l->events);
   free(l->path);
   free(l);
 }
@@ -98,8 +102,9 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
   if (!l) return dw_fail_nomem(sizeof *l);
   l->least = least;
   l->fd = STDERR_FILENO;
-  int rc = DW_OK;
-  if (path) {
+  l->events = events_create();
+  int rc = l->events ? DW_OK : dw_fail_nomem((size_t)EVENTS_KEPT * EVENT_TEXT_BYTES);
+  if (rc == DW_OK && path) {
     l->path = strdup(path);
     l->fd = l->path ? open_file(path) : -1;
     if (l->fd < 0)
@@ -126,6 +131,10 @@ void logger_flush(struct logger *l, uint32_t timeout_ms) {
 
 bool logger_to_file(const struct logger *l) {
   return l->path != NULL;
+}
+
+struct events *logger_events(const struct logger *l) {
+  return l->events;
 }
 
 void logger_reopen(struct logger *l) {

@@ -9,6 +9,7 @@
 
 #include "dabbawal.h"
 
+struct events;
 struct logger;
 
 /* path NULL: stderr. DW_IO if the file can't be opened, DW_NO_MEMORY. */
@@ -20,6 +21,8 @@ void logger_flush(struct logger *, uint32_t timeout_ms);
 /* Opens the file anew (it was renamed away). Keeps the old one and says why if that fails. */
 void logger_reopen(struct logger *);
 bool logger_to_file(const struct logger *);
+/* Its last lines (events.h); they are the logger's, until logger_close. */
+struct events *logger_events(const struct logger *);
 
 /* Any thread. A line is one write, so lines never mix; line breaks in the text become '?'. */
 void logger_line(struct logger *, dw_log_level, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
