@@ -1,0 +1,35 @@
+"""bench/sizing.py with few writes: it runs through, and its figures can be true. Nothing is said about speed, but that no
+answer comes sooner than the line allows.
+
+usage: sizing_test.py SOURCE_DIR BUILD_DIR
+"""
+
+import pathlib
+import subprocess
+import sys
+
+SOURCE, BUILD = sys.argv[1:3]
+
+out = subprocess.run([sys.executable, f"{SOURCE}/bench/sizing.py", "--bin", BUILD, "--scale", "0.002"],
+                     stdout=subprocess.PIPE, text=True, check=True).stdout
+print(out)
+tables = [part.splitlines() for part in out.split("\n\n") if part.startswith("|")]
+space, times = ([[cell.strip() for cell in row.split("|")[1:-1]] for row in table[2:]] for table in tables)
+
+
+def first(cell):
+    return float(cell.split("/")[0].replace(",", ""))
+
+
+assert len(space) == 9 and len(times) == 8
+for value, _, _, store, log, _, sent, _, memory, _ in space:
+    noise = 16 + first(value) / 2  # bytes of a write, and so MB of a million: no compression gets below
+    assert all(first(cell) >= noise * 0.99 for cell in (store, log, sent)) and first(log) < 20 * noise, value
+    assert first(memory) > 1
+for place, mode, alone, many, rate, _ in times:
+    assert first(rate) > 0
+    if place != "same machine" and mode != "async":
+        assert min(first(alone), first(many)) >= (70 if "applied" in mode else 35), (place, mode)
+
+page = pathlib.Path(SOURCE, "docs/sizing.md").read_text()
+assert all(table[0] in page for table in tables), "docs/sizing.md has other columns"
