@@ -25,7 +25,6 @@
 #include "replication/server/resp/server.h"
 #include "wal/base/status.h"
 
-#define OPTIONS_MAX 128
 #define FILE_LINE_MAX 4094
 #define FILE_LINES_MAX 10000
 #define ENOUGH (-1)
@@ -50,6 +49,7 @@ struct place {
   const char *file; /* NULL: a flag */
   unsigned line;
   const char *name;
+  bool alone; /* neither: by config_value */
 };
 
 static void add_line(struct loading *l, struct buf *to, const struct place *at, const char *fmt, va_list ap) {
@@ -59,7 +59,7 @@ static void add_line(struct loading *l, struct buf *to, const struct place *at, 
     snprintf(head, sizeof head, "%.400s:%u: %.100s%s", at->file, at->line, at->name ? at->name : "",
              at->name ? ": " : "");
   else if (at)
-    snprintf(head, sizeof head, "--%.100s: ", at->name);
+    snprintf(head, sizeof head, "%s%.100s: ", at->alone ? "" : "--", at->name);
   text_printable(text);
   text_printable(head);
   if (buf_append(to, head, strlen(head)) || buf_append(to, text, strlen(text)) || buf_append(to, "\n", 1))
@@ -88,16 +88,6 @@ const char *config_program(enum daemon_kind kind) {
   return kind == DAEMON_PRIMARY ? "dabbawal-primary" : "dabbawal-follower";
 }
 
-static size_t find_option(const char *name, size_t n) {
-  for (size_t i = 0; i < option_count; i++) {
-    const struct option *o = &option_table[i];
-    if ((strlen(o->name) == n && memcmp(o->name, name, n) == 0) ||
-        (o->alias && strlen(o->alias) == n && memcmp(o->alias, name, n) == 0))
-      return i;
-  }
-  return option_count;
-}
-
 /* What to say about a name that is not in the table, or is the other program's. */
 static void unknown(struct loading *l, const struct place *at, const char *name, size_t i) {
   const char *dashes = at ? "" : "--";
@@ -119,24 +109,6 @@ static void unknown(struct loading *l, const struct place *at, const char *name,
 
 static bool says_ms(const char *name, size_t n) {
   return n > 3 && memcmp(name + n - 3, "-ms", 3) == 0;
-}
-
-uint64_t option_number(const struct config *c, const struct option *o) {
-  const char *field = (const char *)c + o->offset;
-  uint64_t v = 0;
-  uint32_t v32;
-  memcpy(o->width == 8 ? (void *)&v : &v32, field, o->width == 8 ? 8 : 4);
-  return o->width == 8 ? v : v32;
-}
-
-static void store_number(struct config *c, const struct option *o, uint64_t v) {
-  void *field = (char *)c + o->offset;
-  if (o->width == 8) {
-    memcpy(field, &v, 8);
-  } else {
-    uint32_t v32 = (uint32_t)v;
-    memcpy(field, &v32, 4);
-  }
 }
 
 static bool store_string(struct loading *l, const struct option *o, char *s) {
@@ -185,7 +157,7 @@ static bool take_amount(struct loading *l, const struct option *o, const struct 
   if (!size && !l->given[o - option_table].in_ms &&
       doubtful_duration(text, most < o->max ? most : o->max, words, sizeof words))
     warn(l, at, "%s", words);
-  store_number(l->c, o, v);
+  option_store(l->c, o, v);
   return true;
 }
 
@@ -196,7 +168,7 @@ static bool take_number(struct loading *l, const struct option *o, const struct 
     complain(l, at, "'%.200s' is not a number from %lld to %llu", text, (long long)o->min, (unsigned long long)o->max);
     return false;
   }
-  store_number(l->c, o, minus ? 0 - v : v);
+  option_store(l->c, o, minus ? 0 - v : v);
   return true;
 }
 
@@ -230,7 +202,10 @@ static bool take_addresses(struct loading *l, const struct option *o, const stru
 
 static bool take_coordinator(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   if (coordinator_check(text) == DW_OK) return store_string(l, o, strdup(text));
-  complain(l, at, "%s", dw_last_error());
+  if (strchr(text, '@')) /* the message would have the password */
+    complain(l, at, "user and password are no part of it: --coordinator-user, --coordinator-password-file");
+  else
+    complain(l, at, "%s", dw_last_error());
   return false;
 }
 
@@ -265,7 +240,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
   case OPTION_TIME: return take_amount(l, o, at, text);
   case OPTION_WORD:
     if (word_value(o, text, &v, all, sizeof all)) {
-      store_number(l->c, o, v);
+      option_store(l->c, o, v);
       return true;
     }
     complain(l, at, "'%.200s' is none of %s", text, all);
@@ -275,7 +250,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
       complain(l, at, "'%.200s' is neither yes nor no", text);
       return false;
     }
-    *(bool *)((char *)l->c + o->offset) = strcmp(text, "no") != 0;
+    option_store(l->c, o, strcmp(text, "no") != 0);
     return true;
   }
   return false;
@@ -286,14 +261,14 @@ static bool take(struct loading *l, const struct option *o, const struct place *
 static void take_flags(struct loading *l, int argc, char **argv) {
   for (int i = 1; i < argc; i++) {
     const char *arg = argv[i], *name = arg;
-    if (strcmp(arg, "-h") != 0 && strncmp(arg, "--", 2) != 0) {
+    if (strcmp(arg, "-h") != 0 && strcmp(arg, "-V") != 0 && strncmp(arg, "--", 2) != 0) {
       complain(l, NULL, "unexpected argument '%.200s': options begin with --", arg);
       continue;
     }
     name += arg[1] == '-' ? 2 : 1;
     size_t n = strcspn(name, "=");
     const char *value = name[n] == '=' ? name + n + 1 : NULL;
-    size_t k = find_option(name, n);
+    size_t k = option_find(name, n);
     char shown[81];
     snprintf(shown, sizeof shown, "%.*s", (int)(n < 80 ? n : 80), name);
     if (k == option_count || !(option_table[k].kinds & l->kind)) {
@@ -348,10 +323,12 @@ static void take_line(struct loading *l, struct place *at, char *text) {
   bool closed = config_line(text, &name, &value);
   if (!*name && !value) return;
   if (!value) {
-    complain(l, at, "'%.200s': expected name = value", name);
+    const size_t n = strcspn(name, " "); /* what follows a word that is not ours may be Redis' password */
+    const bool hidden = name[n] && option_find(name, n) == option_count;
+    complain(l, at, "'%.*s%s': expected name = value", hidden && n < 200 ? (int)n : 200, name, hidden ? " ..." : "");
     return;
   }
-  size_t k = find_option(name, strlen(name));
+  size_t k = option_find(name, strlen(name));
   if (k == option_count || !(option_table[k].kinds & l->kind)) {
     unknown(l, at, name, k);
     return;
@@ -361,7 +338,7 @@ static void take_line(struct loading *l, struct place *at, char *text) {
   if (strncmp(value, "\xe2\x80", 2) == 0 && value[2] && strchr("\x98\x99\x9c\x9d\x9e", value[2]))
     warn(l, at, "the typographic quotes are taken for a part of %.200s: write \" or '", value);
   if (!l->given[k].flag) l->given[k].in_ms = says_ms(name, strlen(name));
-  if ((o->type == OPTION_FLAG && !o->max) || strcmp(o->name, "config") == 0)
+  if (!option_is_setting(o))
     complain(l, at, "is only for the command line");
   else if (!closed)
     complain(l, at, "%.200s: the quote is not closed; a value that begins with one stands between the other kind",
@@ -432,7 +409,17 @@ static void take_file(struct loading *l, const char *path) {
 /* ---- all of it --------------------------------------------------------------------------------- */
 
 static bool ok(const struct loading *l, const char *name) {
-  return !l->given[find_option(name, strlen(name))].bad;
+  return !l->given[option_find(name, strlen(name))].bad;
+}
+
+static void note_origins(struct loading *l) {
+  for (size_t k = 0; k < option_count; k++) {
+    const struct given *g = &l->given[k];
+    if (g->flag)
+      l->c->origin[k] = (struct config_origin){.source = FROM_FLAG};
+    else if (g->line)
+      l->c->origin[k] = (struct config_origin){FROM_FILE, g->line};
+  }
 }
 
 static void cross_checks(struct loading *l) {
@@ -527,9 +514,10 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
     errors->len = 0;
     return DW_OK;
   }
-  const char *file = l.flag_value[find_option("config", 6)];
+  const char *file = l.flag_value[option_find("config", 6)];
   if (file) take_file(&l, file);
   store_flags(&l);
+  note_origins(&l);
   forget_self(&c->peers, c->listen);
   forget_self(&c->peers, c->advertise);
   cross_checks(&l);
@@ -544,6 +532,25 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   c->engine.client_address = c->client_address;
   if (l.no_memory) return dw_fail_nomem(0);
   return l.failed ? dw_fail(DW_INVALID, "wrong options") : DW_OK;
+}
+
+int config_value(enum daemon_kind kind, const char *name, const char *text, uint64_t *value, struct buf *warnings) {
+  struct buf errors = {0};
+  struct config c = {.warnings = *warnings};
+  struct loading l = {.c = &c, .kind = kind, .errors = &errors};
+  const size_t k = option_find(name, strlen(name));
+  const struct option *o = &option_table[k];
+  config_init(&l.usual, kind);
+  l.given[k].in_ms = says_ms(name, strlen(name));
+  int rc = take(&l, o, &(struct place){.name = o->name, .alone = true}, text) ? DW_OK : DW_INVALID;
+  *value = option_number(&c, o);
+  *warnings = c.warnings;
+  if (l.no_memory)
+    rc = dw_fail_nomem(0);
+  else if (rc)
+    dw_fail(rc, "%.*s", (int)errors.len - 1, (const char *)errors.data);
+  buf_free(&errors);
+  return rc;
 }
 
 void config_free(struct config *c) {

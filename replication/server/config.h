@@ -30,6 +30,14 @@ struct config_failover {
   uint32_t keep, early; /* words */
 };
 
+#define OPTIONS_MAX 128 /* rows that the table may have */
+
+enum config_source { FROM_DEFAULT, FROM_FILE, FROM_FLAG, FROM_SET };
+struct config_origin {
+  enum config_source source;
+  unsigned line; /* FROM_FILE */
+};
+
 /* Strings are the config's own; NULL: not given. `engine` points to them. */
 struct config {
   dw_options engine;
@@ -48,6 +56,7 @@ struct config {
   uint32_t log_level; /* dw_log_level */
   bool help, version, auto_rejoin, open_metrics, insecure;
   struct buf warnings; /* lines of text, as errors below: what is taken, but perhaps not meant */
+  struct config_origin origin[OPTIONS_MAX]; /* by the rows of option_table */
 };
 
 /* Takes flags (argv[1] on), then the file that --config names; flags win. Every mistake adds one line to `errors`, without
@@ -55,6 +64,9 @@ struct config {
  * checked. config_free in any case. */
 int config_load(struct config *, enum daemon_kind, int argc, char **argv, struct buf *errors);
 void config_free(struct config *);
+/* One value for an option that is no string, named as in the file, and checked as there. Lines go to `warnings`. DW_INVALID
+ * with a message that names the option, DW_NO_MEMORY. */
+int config_value(enum daemon_kind, const char *name, const char *text, uint64_t *value, struct buf *warnings);
 
 void config_help(FILE *, enum daemon_kind);
 const char *config_program(enum daemon_kind); /* "dabbawal-primary" */
@@ -93,7 +105,17 @@ extern const size_t option_count;
 
 /* config.c, config_help.c */
 void config_init(struct config *, enum daemon_kind);                               /* the defaults */
-uint64_t option_number(const struct config *, const struct option *);              /* of a field that is no string or flag */
 void option_show(const struct option *, uint64_t value, char *out, size_t cap);    /* "64MiB", "10s" */
+
+/* config_value.c */
+#define OPTION_TEXT_BYTES 600
+size_t option_find(const char *name, size_t n); /* its row, also by its alias; option_count: there is none */
+bool option_is_setting(const struct option *);  /* not for the command line alone, as --help and --config */
+uint64_t option_number(const struct config *, const struct option *); /* these two: of a field that is no string */
+void option_store(struct config *, const struct option *, uint64_t value);
+bool option_same(const struct config *, const struct config *, const struct option *);
+/* As the file would have it, in one spelling for each value, but without the password of a URL. In `room`, static, or the
+ * config's own. NULL: not given. */
+const char *option_text(const struct config *, const struct option *, char room[OPTION_TEXT_BYTES]);
 
 #endif

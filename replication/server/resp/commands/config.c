@@ -1,12 +1,15 @@
-/* CONFIG: settings that tools ask for before they begin, and the few that can be set while the server runs.
- * MODULE, which has as little to tell. */
+/* CONFIG: settings that tools ask for before they begin, and the daemon's own (running.h), of which DW.CONFIG tells
+ * more. MODULE, which has as little to tell. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/server/resp/glob.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/running.h"
+#include "wal/base/status.h"
 
 #define SLOW_MOST_LIMIT 10000
+#define UNSUPPORTED "ERR CONFIG SET is not supported: use the daemon's flags or its config file"
 
 /* NULL: see current(). */
 static const char *const settings[][2] = {
@@ -47,45 +50,95 @@ static const char *current(const struct resp_server *s, const char *name, char t
   return text;
 }
 
+static bool asks_for(const struct cmd *cmd, const char *name) {
+  for (size_t i = 2; i < cmd->argc; i++)
+    if (cmd_is(cmd, i, name) || resp_glob(cmd->argv[i], cmd->argl[i], name, strlen(name))) return true;
+  return false;
+}
+
+/* Returns how many they are. */
+static size_t get_own(struct running *running, const struct cmd *cmd, struct buf *found) {
+  struct config now;
+  const enum daemon_kind kind = running_now(running, &now);
+  size_t hits = 0;
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+    char room[OPTION_TEXT_BYTES];
+    if (!(o->kinds & kind) || !option_is_setting(o) || !asks_for(cmd, o->name)) continue;
+    const char *text = option_text(&now, o, room);
+    hits++;
+    resp_bulk_str(found, o->name);
+    resp_bulk_str(found, text ? text : "");
+  }
+  return hits;
+}
+
 static enum handled config_get(struct conn *c, const struct cmd *cmd) {
   size_t hits = 0;
   struct buf found = {0};
   char text[24];
   for (size_t k = 0; k < sizeof settings / sizeof *settings; k++) {
     const char *name = settings[k][0];
-    bool hit = false;
-    for (size_t i = 2; i < cmd->argc; i++)
-      hit |= cmd_is(cmd, i, name) || resp_glob(cmd->argv[i], cmd->argl[i], name, strlen(name));
-    if (!hit) continue;
+    if (!asks_for(cmd, name)) continue;
     hits++;
     resp_bulk_str(&found, name);
     resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current(c->s, name, text));
   }
+  if (c->s->opt.running) hits += get_own(c->s->opt.running, cmd, &found);
   resp_map(&c->out, c->proto, hits);
   resp_raw(&c->out, found.data, found.len);
   buf_free(&found);
   return HANDLED;
 }
 
+static struct running_asker asker_of(const struct conn *c) {
+  struct running_asker who = {0};
+  if (c->access.login.user) snprintf(who.user, sizeof who.user, "%s", login_name(&c->access.login));
+  memcpy(who.address, c->peer, sizeof who.address);
+  return who;
+}
+
+/* False: it has been answered. */
+static bool change(struct conn *c, const struct config_change *changes, size_t count) {
+  const struct running_asker who = asker_of(c);
+  const int rc = count ? running_change(c->s->opt.running, changes, count, &who) : DW_OK;
+  if (rc) conn_error(c, "%s %s", rc == DW_NO_MEMORY ? "OOM" : "ERR", dw_last_error());
+  return rc == DW_OK;
+}
+
+/* Argument i names a setting of the daemon's, and has a value behind it. Redis has a name for one of them. */
+static bool is_own(const struct conn *c, const struct cmd *cmd, size_t i, struct config_change *out) {
+  const char *name = cmd_is(cmd, i, "maxclients") ? "max-clients" : NULL;
+  for (const struct option *o = option_table; !name && o < option_table + option_count; o++)
+    name = cmd_is(cmd, i, o->name) ? o->name : o->alias && cmd_is(cmd, i, o->alias) ? o->alias : NULL;
+  if (!name || !c->s->opt.running || i + 1 == cmd->argc) return false;
+  *out = (struct config_change){name, cmd->argv[i + 1], strlen(name), cmd->argl[i + 1]};
+  return true;
+}
+
+/* Argument i names one of SLOWLOG's two. False: it has been answered. */
+static bool slowlog_value(struct conn *c, const struct cmd *cmd, size_t i, bool is_slower, long long *v) {
+  if (i + 1 < cmd->argc && cmd_int(cmd, i + 1, v) && (is_slower ? *v >= -1 : *v >= 0 && *v <= SLOW_MOST_LIMIT))
+    return true;
+  conn_error(c, "ERR CONFIG SET failed (possibly related to argument '%s') - argument must be a number from %s",
+             is_slower ? "slowlog-log-slower-than" : "slowlog-max-len", is_slower ? "-1" : "0 to 10000");
+  return false;
+}
+
 /* All of it or nothing. */
 static enum handled config_set(struct conn *c, const struct cmd *cmd) {
   long long slower = atomic_load(&c->s->stats.slower_than_us), most = atomic_load(&c->s->stats.slow_most);
+  struct config_change own[OPTIONS_MAX];
+  size_t count = 0;
   for (size_t i = 2; i < cmd->argc; i += 2) {
-    const bool is_slower = cmd_is(cmd, i, "slowlog-log-slower-than"), is_most = cmd_is(cmd, i, "slowlog-max-len");
-    long long v;
-    if (!is_slower && !is_most) {
-      conn_error(c, "ERR CONFIG SET is not supported: use the daemon's flags or its config file");
+    const bool is_slower = cmd_is(cmd, i, "slowlog-log-slower-than");
+    if (is_slower || cmd_is(cmd, i, "slowlog-max-len")) {
+      if (!slowlog_value(c, cmd, i, is_slower, is_slower ? &slower : &most)) return HANDLED;
+    } else if (count == OPTIONS_MAX || !is_own(c, cmd, i, &own[count++])) {
+      conn_error(c, UNSUPPORTED);
       return HANDLED;
     }
-    if (i + 1 == cmd->argc || !cmd_int(cmd, i + 1, &v) || v < (is_slower ? -1 : 0) ||
-        (is_most && v > SLOW_MOST_LIMIT)) {
-      conn_error(c, "ERR CONFIG SET failed (possibly related to argument '%s') - argument must be a number from %d%s",
-                 is_slower ? "slowlog-log-slower-than" : "slowlog-max-len", is_slower ? -1 : 0,
-                 is_slower ? "" : " to 10000");
-      return HANDLED;
-    }
-    *(is_slower ? &slower : &most) = v;
   }
+  if (!change(c, own, count)) return HANDLED;
   atomic_store(&c->s->stats.slower_than_us, slower);
   atomic_store(&c->s->stats.slow_most, (unsigned)most);
   return reply_ok(c, cmd);
@@ -106,11 +159,99 @@ static const struct subcommand config_subs[] = {
     {"get", -3, RIGHT_MONITOR, config_get, "<pattern> [<pattern> ...]", "Settings whose names match, and their values.",
      0},
     {"set", -4, RIGHT_ADMIN, config_set, "<directive> <value> [<directive> <value> ...]",
-     "Changes slowlog-log-slower-than (microseconds) or slowlog-max-len until the restart.", 0},
+     "Changes live settings, slowlog-log-slower-than (microseconds) or slowlog-max-len until the restart.", 0},
     {"resetstat", 2, RIGHT_ADMIN, config_resetstat, "", "INFO counts from zero again; /metrics does not.", 0},
     {"rewrite", 2, RIGHT_ADMIN, config_rewrite, "", "Refused.", 0},
 };
 static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
+
+/* ---- DW.CONFIG --------------------------------------------------------------------------------------- */
+
+static bool is_daemon(struct conn *c) {
+  if (!c->s->opt.running) conn_error(c, "ERR this server is no daemon's, and has no settings");
+  return c->s->opt.running != NULL;
+}
+
+static enum handled dw_config_show(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  if (!is_daemon(c)) return HANDLED;
+  char *json = running_json(c->s->opt.running);
+  if (json)
+    resp_bulk_str(&c->out, json);
+  else
+    conn_error(c, "OOM no memory");
+  free(json);
+  return HANDLED;
+}
+
+/* SET has names and values, RESET names. */
+static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
+  const size_t step = cmd_is(cmd, 1, "SET") ? 2 : 1, count = (cmd->argc - 2) / step;
+  struct config_change all[OPTIONS_MAX];
+  if (!is_daemon(c)) return HANDLED;
+  if (cmd->argc % step || count > OPTIONS_MAX) {
+    conn_error(c, "ERR wrong number of arguments for 'dw.config|%s' command", step == 2 ? "set" : "reset");
+    return HANDLED;
+  }
+  for (size_t k = 0, i = 2; k < count; k++, i += step) {
+    all[k] = (struct config_change){.name = cmd->argv[i], .name_n = cmd->argl[i]};
+    if (step == 2) all[k].value = cmd->argv[i + 1], all[k].value_n = cmd->argl[i + 1];
+  }
+  return change(c, all, count) ? reply_ok(c, cmd) : HANDLED;
+}
+
+/* It reads a file, so it runs in an operator's thread. */
+struct reload_work {
+  struct work w;
+  struct running *running;
+  struct running_asker who;
+  int rc;
+  struct dw_message why;
+  char said[3 + RUNNING_SAID_BYTES];
+};
+
+static bool reload_run(struct work *w) {
+  struct reload_work *k = (struct reload_work *)w;
+  k->rc = running_reload(k->running, &k->who, k->said + 3);
+  if (k->rc) k->why = dw_error_keep();
+  return false;
+}
+
+static void reload_after(struct work *w) {
+  struct reload_work *k = (struct reload_work *)w;
+  if (k->rc)
+    conn_error(w->c, "ERR %s", k->why.text);
+  else
+    resp_simple(&w->c->out, k->said);
+  free(k);
+}
+
+static enum handled dw_config_reload(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  if (!is_daemon(c)) return HANDLED;
+  struct reload_work *k = malloc(sizeof *k);
+  if (!k) {
+    conn_error(c, "OOM no memory");
+    return HANDLED;
+  }
+  *k = (struct reload_work){.w = {.run = reload_run, .after = reload_after, .operators = true},
+                            .running = c->s->opt.running,
+                            .who = asker_of(c),
+                            .said = "OK "};
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
+static const struct subcommand dw_config_subs[] = {
+    {"show", 2, RIGHT_MONITOR, dw_config_show, "",
+     "Each setting, where it comes from and what needs a restart, as JSON.", 0},
+    {"set", -4, RIGHT_ADMIN, dw_config_change, "<name> <value> [<name> <value> ...]",
+     "Changes all of them or none, until the restart.", 0},
+    {"reset", -3, RIGHT_ADMIN, dw_config_change, "<name> [<name> ...]", "Flags and file hold for them again.", 0},
+    {"reload", 2, RIGHT_ADMIN, dw_config_reload, "", "Reads the configuration file again.", 0},
+};
+static const struct subcommands dw_config_subcommands = {dw_config_subs,
+                                                         sizeof dw_config_subs / sizeof *dw_config_subs};
 
 /* ---- modules and clusters: there are none ------------------------------------------------------------ */
 
@@ -131,7 +272,8 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("config", 0, NULL, "server", "Settings that tools ask for.", "SET takes slowlog-log-slower-than and slowlog-max-len; all else is a flag of the daemon.", &config_subcommands),
+    CONTAINER("config", CMD_SECRET_IF_REFUSED, NULL, "server", "Settings that tools ask for, and the daemon's own.", "Of Redis' names SET takes maxclients, slowlog-log-slower-than and slowlog-max-len; besides the [live settings](configuration.md#while-a-node-runs). No REWRITE.", &config_subcommands),
+    CONTAINER("dw.config", CMD_SECRET_IF_REFUSED | CMD_BAD_MULTI, NULL, "dabbawal", "The daemon's settings, for `dabbawal config`.", "Not in Redis.", &dw_config_subcommands),
     CONTAINER("module", 0, NULL, "server", "There are no modules.", "None can be loaded.", &module_subcommands),
     COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
     COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),

@@ -1,0 +1,194 @@
+/* dabbawal config: the settings of a node that runs, and where each comes from; changes to them. */
+#include <cjson/cJSON.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/access.h"
+#include "replication/server/config.h"
+#include "replication/server/resp/call.h"
+#include "replication/text.h"
+#include "wal/base/status.h"
+
+#define TIMEOUT_MS 10000u
+#define VALUE_WIDTH 24 /* a longer one pushes the rest of its line aside */
+
+struct wish {
+  const char *rest[1 + OPTIONS_MAX]; /* the node, then NAME or NAME=VALUE */
+  size_t count, values;
+  bool reset, reload, changed, json;
+};
+
+static const char *text_of(const cJSON *o, const char *name, const char *otherwise) {
+  char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
+  if (!s) return otherwise;
+  text_printable(s);
+  return s;
+}
+
+static bool is_true(const cJSON *o, const char *name) {
+  return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, name));
+}
+
+/* ---- asking ---------------------------------------------------------------------------------------- */
+
+static int ask(const char *address, size_t argc, const void *const *argv, const size_t *argl, struct buf *text) {
+  char kind = 0;
+  const int rc = resp_call_argv(address, TIMEOUT_MS, argc, argv, argl, &kind, text);
+  if (rc == DW_OK) return EXIT_OK;
+  if (rc == DW_INVALID && strstr(dw_last_error(), "unknown command"))
+    return cli_fail("config", EXIT_RUNTIME, "%s is of a release that reads its settings at the start alone", address);
+  return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());
+}
+
+static int change(const char *address, const struct wish *w) {
+  const char *verb = w->reload ? "RELOAD" : w->reset ? "RESET" : "SET";
+  const void *argv[2 + 2 * OPTIONS_MAX] = {"DW.CONFIG", verb};
+  size_t argl[2 + 2 * OPTIONS_MAX] = {9, strlen(verb)}, argc = 2;
+  for (size_t i = 1; i < w->count && !w->reload; i++) {
+    const char *arg = w->rest[i];
+    const size_t n = strcspn(arg, "=");
+    argv[argc] = arg, argl[argc++] = n;
+    if (arg[n]) argv[argc] = arg + n + 1, argl[argc++] = strlen(arg + n + 1);
+  }
+  struct buf text = {0};
+  const int code = ask(address, argc, argv, argl, &text);
+  if (code == EXIT_OK && w->reload && !w->json) {
+    char said[200];
+    snprintf(said, sizeof said, "%.*s", (int)(text.len < sizeof said ? text.len : sizeof said),
+             (const char *)text.data);
+    text_printable(said);
+    printf("Reloaded: %s.\n\n", strncmp(said, "OK ", 3) == 0 ? said + 3 : said);
+  }
+  buf_free(&text);
+  return code;
+}
+
+/* ---- choosing -------------------------------------------------------------------------------------- */
+
+/* By the node's own list, for it may be of a newer release; by ours only for a second name. */
+static bool names(const char *arg, const cJSON *setting) {
+  const char *name = text_of(setting, "name", "");
+  const size_t n = strcspn(arg, "="), k = option_find(arg, n);
+  return k < option_count ? strcmp(option_table[k].name, name) == 0
+                          : strlen(name) == n && strncasecmp(arg, name, n) == 0;
+}
+
+static bool all_known(const struct wish *w, const cJSON *settings) {
+  bool good = true;
+  for (size_t i = 1; i < w->count; i++) {
+    const cJSON *one;
+    const char *meant = NULL;
+    bool known = false;
+    cJSON_ArrayForEach(one, settings) {
+      known |= names(w->rest[i], one);
+      if (!meant && close_spelling(w->rest[i], text_of(one, "name", ""))) meant = text_of(one, "name", "");
+    }
+    if (!known)
+      good = cli_wrong("config", "the node has no setting '%.80s'%s%s%s", w->rest[i], meant ? ": did you mean " : "",
+                       meant ? meant : "", meant ? "?" : "");
+  }
+  return good;
+}
+
+static bool wanted(const struct wish *w, const cJSON *setting) {
+  bool named = w->count == 1;
+  for (size_t i = 1; i < w->count; i++) named |= names(w->rest[i], setting);
+  if (strcmp(text_of(setting, "source", ""), "default") != 0 || is_true(setting, "waits_for_restart")) return named;
+  return named && !w->changed && !(w->reload && w->count == 1);
+}
+
+/* ---- showing --------------------------------------------------------------------------------------- */
+
+static void show_one(const cJSON *s, int name_width) {
+  const char *source = text_of(s, "source", "?"), *later = text_of(s, "after_restart", "not given");
+  const cJSON *line = cJSON_GetObjectItemCaseSensitive(s, "line");
+  char from[40];
+  if (cJSON_IsNumber(line))
+    snprintf(from, sizeof from, "file, line %d", line->valueint);
+  else
+    snprintf(from, sizeof from, "%s", strcmp(source, "set") == 0 ? "set while running" : source);
+  printf("%-*s  %-*s  %-17s  ", name_width, text_of(s, "name", "?"), VALUE_WIDTH, text_of(s, "value", "-"), from);
+  if (is_true(s, "waits_for_restart"))
+    printf("WAITS FOR A RESTART: then %s\n", later);
+  else if (cJSON_HasObjectItem(s, "after_restart"))
+    printf("live; after a restart %s\n", later);
+  else
+    printf("%s\n", is_true(s, "live") ? "live" : "by a restart");
+}
+
+static void show_table(const cJSON *top, const cJSON *settings) {
+  const cJSON *one;
+  const char *file = text_of(top, "file", NULL), *error = text_of(top, "reload_error", NULL);
+  int width = (int)strlen("SETTING");
+  bool any_set = false, any_file = false;
+  cJSON_ArrayForEach(one, settings) {
+    const size_t n = strlen(text_of(one, "name", "?"));
+    if (n > (size_t)width && n < 64) width = (int)n;
+    any_set |= strcmp(text_of(one, "source", ""), "set") == 0;
+    any_file |= cJSON_HasObjectItem(one, "line");
+  }
+  printf("%-*s  %-*s  %-17s  %s\n", width, "SETTING", VALUE_WIDTH, "VALUE", "FROM", "CHANGES");
+  cJSON_ArrayForEach(one, settings) show_one(one, width);
+  if (any_set || error || (any_file && file)) printf("\n");
+  if (any_set)
+    printf("What is set while running is gone at a restart: to keep it, write it into %s.\n",
+           file ? file : "the node's flags");
+  else if (any_file && file)
+    printf("The file is %s.\n", file);
+  if (error) printf("THE LAST RELOAD HAS FAILED, and changed nothing: %s\n", error);
+}
+
+static int show_chosen(const struct wish *w, cJSON *top, cJSON *settings) {
+  if (!all_known(w, settings)) return EXIT_RUNTIME;
+  for (cJSON *one = settings->child, *next; one; one = next) {
+    next = one->next;
+    if (!wanted(w, one)) cJSON_Delete(cJSON_DetachItemViaPointer(settings, one));
+  }
+  if (!w->json) return show_table(top, settings), EXIT_OK;
+  char *json = cJSON_PrintUnformatted(top);
+  if (!json) return cli_fail("config", EXIT_RUNTIME, "no memory");
+  puts(json);
+  free(json);
+  return EXIT_OK;
+}
+
+static int show(const char *address, const struct wish *w) {
+  struct buf text = {0};
+  int code = ask(address, 2, (const void *const[]){"DW.CONFIG", "SHOW"}, (const size_t[]){9, 4}, &text);
+  cJSON *top = code ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
+  cJSON *settings = cJSON_GetObjectItemCaseSensitive(top, "settings");
+  if (code == EXIT_OK)
+    code = cJSON_IsArray(settings) ? show_chosen(w, top, settings)
+                                   : cli_fail("config", EXIT_RUNTIME, "%s has answered with no settings", address);
+  cJSON_Delete(top);
+  buf_free(&text);
+  return code;
+}
+
+static bool take_wish(int argc, char **argv, struct wish *w) {
+  const struct cli_option options[] = {{"--reset", NULL, &w->reset},
+                                       {"--reload", NULL, &w->reload},
+                                       {"--changed", NULL, &w->changed},
+                                       {"--json", NULL, &w->json}};
+  if (!cli_arguments("config", argc, argv, options, sizeof options / sizeof *options, w->rest, 1, 1 + OPTIONS_MAX,
+                     &w->count))
+    return false;
+  for (size_t i = 1; i < w->count; i++) w->values += strchr(w->rest[i], '=') != NULL;
+  if ((w->values > 0) + w->reset + w->reload > 1)
+    return cli_wrong("config", "NAME=VALUE, --reset and --reload: one of them at a time");
+  if (w->values && w->values != w->count - 1)
+    return cli_wrong("config", "either each NAME has its =VALUE, to change them, or none, to show them");
+  return !w->reset || w->count > 1 || cli_wrong("config", "--reset needs the NAME of a setting");
+}
+
+int cli_config(int argc, char **argv) {
+  struct wish w = {0};
+  if (!take_wish(argc, argv, &w)) return EXIT_CONFIG;
+  char *address = cli_node(w.rest[0]);
+  if (!address) return cli_fail("config", EXIT_CONFIG, "%s", dw_last_error());
+  int code = w.values || w.reset || w.reload ? change(address, &w) : EXIT_OK;
+  if (code == EXIT_OK) code = show(address, &w);
+  free(address);
+  return code;
+}
