@@ -57,6 +57,7 @@
 #include "engine/identity.h"
 #include "engine/key_count.h"
 #include "engine/log_queue.h"
+#include "engine/meters.h"
 #include "engine/primary_clock.h"
 #include "engine/store/readers.h"
 #include "engine/repair.h"
@@ -352,6 +353,7 @@ struct dw_engine {
   struct known known;
   struct block_time time;
   struct delay_run delay;
+  struct meters meters;
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;

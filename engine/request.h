@@ -23,7 +23,7 @@ struct write_request {
   uint32_t user;        /* writer.h; 0: nobody */
   struct wal_block *built; /* large: its block, until the log leader takes that over; or NULL */
   struct block_need need;
-  uint64_t timeout_ns, deadline_ns;
+  uint64_t queued_ns, timeout_ns, deadline_ns;
   enum request_state state;
   uint64_t number; /* settle.c's */
   dw_lsn lsn;

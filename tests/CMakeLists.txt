@@ -276,6 +276,20 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
+# Help, man pages, the sample file, and completion in the real shells: docs/tool.md.
+if(TARGET dw_manual)
+  add_test(NAME integration.manual COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/manual_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.manual PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
+include(package/tests.cmake)
+
+# What moves which metric: docs/metrics.md.
+if(TARGET dwhang AND NOT DW_COVERAGE)
+  add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -239,7 +239,7 @@ int rocks_snap_marker(struct store_snap *base, struct wal_pos *pos) {
 }
 
 int rocks_snap_look(struct store_snap *base, const void *key, size_t klen, store_see_fn see, void *arg) {
-  return rocks_look_with(snap_of(base)->db, snap_of(base)->read, key, klen, see, arg);
+  return rocks_look_counted(snap_of(base)->db, snap_of(base)->read, key, klen, see, arg);
 }
 
 /* What the iterator sees it holds itself: the snapshot may go before it. */

@@ -20,6 +20,7 @@
 #include "dabbawal.h"
 #include "wal/format.h"
 
+struct block_counts;
 struct large_values;
 struct part;
 struct store;
@@ -30,6 +31,7 @@ struct store_snap;
 struct store_options {
   struct env *env;            /* store_mem keeps its flushed image through it; RocksDB ignores it */
   struct large_values *large; /* store_front notes in it what has large values, and keeps it; NULL: nowhere */
+  struct block_counts *counts; /* RocksDB adds to them, and keeps the pointer; NULL: nothing is counted */
   uint64_t block_cache_bytes; /* 0: no cache */
   uint64_t record_cache_bytes; /* of these, at most, store_front keeps for records that were read lately; 0: half of them */
   uint64_t memtable_bytes;    /* flushes by itself when about so much is unflushed; 0: RocksDB 64 MiB, memory never */
@@ -54,6 +56,7 @@ struct store_health {
   bool write_stopped;          /* writes would block */
   uint64_t delayed_write_rate; /* bytes/s, 0: not delayed */
   uint64_t memtable_bytes, sst_bytes, approximate_keys;
+  uint64_t merge_backlog_bytes, unmerged_files, block_cache_bytes;
   bool flush_pending;
   unsigned large_writes; /* of 8 MiB and more that it takes as quickly as can be before it has to merge */
 };

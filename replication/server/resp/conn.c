@@ -391,7 +391,7 @@ static enum handled run_one(struct conn *c, const uint8_t *data) {
 /* Makes the parser hold the next command. False: there is none, or none that may run. */
 static void begin_command(struct conn *c) {
   c->in_room = 0;
-  c->deadline_ns = c->asks_until_ns = 0;
+  c->deadline_ns = c->asks_until_ns = c->first_try_ns = 0;
   c->strong_done = false;
 }
 

@@ -164,6 +164,7 @@ struct conn {
 
   struct conn *poll_prev, *poll_next; /* BLOCK_WAIT and those behind it: looked at by the timer */
   uint64_t deadline_ns;               /* of these; UINT64_MAX: none, 0: not set */
+  uint64_t first_try_ns;              /* of the command at hand, if it had to wait; else 0 */
   uint32_t wait_replicas;
   struct work *work; /* BLOCK_WORK */
   struct making *making;       /* make.c: the command at hand as a batch, made by another thread; NULL: none */
@@ -245,6 +246,7 @@ struct loop_counts {
     char name[16]; /* written before count is first */
     atomic_uint_fast64_t count;
   } by_error[ERROR_KINDS];
+  struct latency read_times[RESP_CONSISTENCIES];
 };
 
 struct command_total {

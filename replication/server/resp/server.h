@@ -6,6 +6,7 @@
 
 #include "dabbawal.h"
 #include "replication/failover/machine.h"
+#include "wal/base/latency.h"
 
 #define RESP_LOGIN_MS 10000u
 #define RESP_SCRIPT_TIMEOUT_MS 500u
@@ -38,10 +39,12 @@ struct resp_options {
 
 #define RESP_METRICS_COMMANDS 192
 #define RESP_MAX_THREADS 64
+#define RESP_CONSISTENCIES (DW_SETTLED + 1u)
 struct resp_metrics {
   uint32_t threads;
   uint32_t thread_connections[RESP_MAX_THREADS]; /* open now, and those on their way there */
   uint64_t connections;       /* open now */
+  uint64_t max_clients;
   uint64_t connections_total; /* accepted since start */
   uint64_t rejected_total;    /* over max_clients */
   uint64_t memory, memory_limit; /* bytes: budget.h */
@@ -55,6 +58,7 @@ struct resp_metrics {
     uint64_t calls, ns, rejected, failed; /* ns: until the answer was ready, a write's commit included */
   } by_command[RESP_METRICS_COMMANDS]; /* those that were called */
   unsigned command_count;
+  struct latency_counts read_times[RESP_CONSISTENCIES]; /* by dw_consistency; stats.c says of which commands */
 };
 
 struct resp_server;

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "replication/server/client_status.h"
+#include "replication/server/findings.h"
+#include "replication/server/latency_json.h"
 #include "replication/server/resp/internal.h"
 #include "replication/failover/status.h"
 #include "replication/server/records_hash.h"
@@ -125,7 +127,11 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
     struct resp_metrics clients;
     resp_server_metrics(c->s, &clients);
     json = client_json_join(json, &clients, &n);
+    struct meter_readings meters;
+    meters_read(c->s->e, &meters);
+    if (json) json = latency_json_join(json, &meters, &clients, &n);
   }
+  if (json) json = findings_json_join(json, &n);
   if (json)
     resp_bulk(&c->out, json, n);
   else
