@@ -56,7 +56,7 @@ void running_begin(struct running *r, const struct running_parts *parts) {
   const bool hung_up = r->hung_up;
   pthread_cond_broadcast(&r->begun);
   pthread_mutex_unlock(&r->mu);
-  if (hung_up) running_hang_up(r);
+  if (hung_up) (void)running_hang_up(r); /* the log says what came of it */
 }
 
 void running_end(struct running *r) {
@@ -282,11 +282,11 @@ int running_reload(struct running *r, const struct running_asker *who, char said
   return rc;
 }
 
-void running_hang_up(struct running *r) {
+int running_hang_up(struct running *r) {
   char said[RUNNING_SAID_BYTES];
   pthread_mutex_lock(&r->mu);
   const bool runs = r->state == RUNS;
   r->hung_up = !runs;
   pthread_mutex_unlock(&r->mu);
-  if (runs && r->start->file) (void)running_reload(r, NULL, said);
+  return runs && r->start->file ? running_reload(r, NULL, said) : DW_OK;
 }

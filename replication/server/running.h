@@ -40,8 +40,8 @@ int running_change(struct running *, const struct config_change *, size_t count,
 /* Reads the file. `said` gets a sentence about what has changed. DW_INVALID: it has mistakes, or there is none;
  * DW_NO_MEMORY. Nothing has changed then. */
 int running_reload(struct running *, const struct running_asker *, char said[RUNNING_SAID_BYTES]);
-/* SIGHUP: a reload if there is a file, and the log says what came of it. Before running_begin it is put off until then. */
-void running_hang_up(struct running *);
+/* SIGHUP: running_reload if there is a file. Before running_begin it is put off until then, and DW_OK. */
+int running_hang_up(struct running *);
 
 enum daemon_kind running_now(struct running *, struct config *now); /* as merge_now */
 char *running_json(struct running *);                               /* as config_json */

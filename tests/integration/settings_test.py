@@ -58,6 +58,7 @@ class Node:
             return f.read()
 
     def audit(self):
+        await_("an audit log", lambda: os.path.exists(f"{self.data}/audit.log"))
         with open(f"{self.data}/audit.log") as f:
             return f.read()
 
@@ -164,7 +165,7 @@ def changes_take_effect(node):
         has(say(eye, command), "-NOPERM")
     assert not http_ok(node.http, "/metrics")
     assert say(first, "CONFIG SET open-metrics yes login-timeout 100ms") == OK
-    assert http_ok(node.http, "/metrics")
+    await_("open metrics", lambda: http_ok(node.http, "/metrics"))
     with socket.create_connection((HOST, node.resp), PATIENCE_S) as stranger:
         has(stranger.makefile().read(), "no log-in within 100 ms")
     await_("the record", lambda: any('"open-metrics=yes"' in line and '"root"' in line for line in node.audit().splitlines()))
