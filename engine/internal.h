@@ -12,6 +12,7 @@
  *   settle.c     whoever waits for all that came before
  *   background.c threads for what no writer does: async requests, time-outs, background sync
  *   room.c       trimming the log, and what gives way when the disk gets full
+ *   outlook.c    when it will be, and since when writes are in doubt
  *   scrub_run.c  a thread that reads old segments and repairs them from peers
  *   read_only.c  an engine that has none of all this, but a store
  *   freshness.c  may a read be answered now? No lock if nothing has to be waited for, else it waits on `mu`
@@ -49,7 +50,9 @@
 #include "engine/crew.h"
 #include "engine/delay_run.h"
 #include "engine/disk_calls.h"
+#include "engine/doubt_watch.h"
 #include "engine/engine.h"
+#include "engine/outlook.h"
 #include "engine/exact.h"
 #include "engine/far_behind.h"
 #include "engine/group_hold.h"
@@ -166,6 +169,8 @@ struct block_time {
 struct disk_room {
   struct room_in in;            /* mu; when it was last looked at */
   struct retention_share share; /* mu */
+  uint64_t left;                /* mu; outlook.c's, as the next */
+  struct disk_trend trend;
   bool log_refused;             /* mu; to make room for a write */
   uint64_t refused_ns;          /* mu; when it last was */
   char text[256];               /* mu; while it is refused: what is needed */
@@ -250,6 +255,7 @@ struct tenure {
   uint32_t restrict_acks;               /* engine_restrict */
   atomic_uint_fast64_t recovered_lsn;   /* primary: the log's end as it was found at open or promotion; 0 on a follower. Read without mu */
   atomic_uint_fast64_t doubt_lsn;       /* primary: the last one that was answered in doubt: it may be applied yet. Read without mu */
+  struct doubt_watch doubt_watch;       /* outlook.c */
 };
 
 /* What is wrong. All under mu. */

@@ -258,6 +258,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   e->upkeep.room.in = disk;
   retention_share(&in, &e->upkeep.room.share);
   archiving_note_room(e, &in, &room);
+  outlook_see_disk(e, room.for_log);
   if (disk.log_refused || disk.store_refused) {
     char text[256];
     describe(e, &disk, text, sizeof text);

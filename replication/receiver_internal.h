@@ -102,6 +102,7 @@ struct receiver {
   bool sync_now;
   uint64_t sync_epoch; /* of the log's end when the sync began; then of what is durable: goes into our frames */
   uint64_t lazy_bytes, lazy_ns; /* unsynced that nobody waits for; since when (0: none) */
+  struct hindrance hindrance;
 
   /* acks */
   bool ack_now;

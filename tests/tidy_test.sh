@@ -39,7 +39,7 @@ codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]
 [ "$(codes engine/include/dabbawal.h | wc -l)" -ge 15 ] || complain "the result codes were not found"
 
 # Pure files read no clock, start no thread, touch no file or socket.
-pure=(engine/{acks_lately,block_clock,commit_gate,delay,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
+pure=(engine/{acks_lately,block_clock,commit_gate,delay,disk_trend,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
   replication/*.c replication/failover/machine*.c replication/archive/{archiver,day_index,merge_plan,object}.c
   replication/failover/{keys,etcd_json}.c wal/{format,format_payload,pack}.c
   replication/server/resp/{budget,channels,codec,glob,permit,skip}.c replication/server/users/{record,rules,turns}.c replication/server/watchdog.c replication/cli/load_{rdb,resp}.c)

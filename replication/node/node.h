@@ -16,6 +16,7 @@
  *     word          whose acknowledgements count                       word.c
  *     strong        readers that wait for an answer of the primary      strong.c
  *     report        what dw_status_get shows                            report.c
+ *     outlook       why followers are behind, and for how long         outlook.c
  *     health        what is wrong with it, told in the log              health.c
  *
  * Everything runs in the loop thread, but for: the hooks that the engine calls (node.c; they set a bit and wake the
@@ -37,6 +38,7 @@
 #include "replication/node/checkpoint_send.h"
 #include "replication/follower_reasons.h"
 #include "replication/members.h"
+#include "replication/outlook.h"
 #include "replication/receiver.h"
 #include "replication/repeats.h"
 #include "replication/shipper.h"
@@ -146,6 +148,8 @@ struct peer {
   struct locate_job locate;
   struct ckpt_job job;
   struct fetch_job fetch;
+  struct lag_heard heard; /* outlook.c */
+  struct lag_watch lag;
   char address[DW_ADDRESS_BYTES + 16];
 };
 
@@ -198,6 +202,7 @@ struct node_report {
   dw_follower_status followers[DW_STATUS_MAX_FOLLOWERS];
   struct uncounted uncounted; /* of those */
   struct follower_reasons reasons;
+  struct follower_outlooks outlooks; /* of those that are connected */
   dw_peer_state primary_state;
   char primary[DW_ADDRESS_BYTES];
   uint32_t bootstraps;
@@ -332,6 +337,10 @@ void bootstrap_expire(struct node *, uint64_t now_ns); /* UINT64_MAX: all */
 
 /* report.c: for when they are not there any more */
 void report_note_followers(struct node *);
+
+/* outlook.c: while a report is made. The peer is NULL if it is away */
+void outlook_follower(struct peer *, const dw_follower_status *, const struct engine_positions *, bool delayed,
+                      struct follower_outlooks *);
 
 /* health.c: at ticks */
 void health_pump(struct node *, uint64_t now_ns);

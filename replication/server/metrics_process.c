@@ -1,22 +1,10 @@
 /* The process' own figures in /metrics, by the names that all of Prometheus' client libraries give them. */
-#include <dirent.h>
-#include <errno.h>
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "replication/server/exposition.h"
-
-/* To count them takes one. */
-static uint64_t open_fds(uint64_t most) {
-  uint64_t n = 0;
-  DIR *d = opendir("/proc/self/fd");
-  if (!d) return errno == EMFILE ? most : 0;
-  for (const struct dirent *e; (e = readdir(d));) n += e->d_name[0] != '.';
-  closedir(d);
-  return n - 1;
-}
 
 static double seconds_of(struct timeval t) {
   return (double)t.tv_sec + (double)t.tv_usec / 1e6;
@@ -31,9 +19,10 @@ void metrics_process(struct node_view *v) {
   }
   v->resident_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
   v->virtual_bytes = pages * (uint64_t)sysconf(_SC_PAGESIZE);
-  struct rlimit files;
-  v->max_fds = getrlimit(RLIMIT_NOFILE, &files) == 0 ? files.rlim_cur : 0;
-  v->open_fds = open_fds(v->max_fds);
+  struct process_facts facts;
+  process_facts_get(&facts);
+  v->max_fds = facts.file_limit;
+  v->open_fds = facts.open_files;
   struct stat tasks; /* a folder for each, and its own two links */
   v->threads = stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink > 2 ? tasks.st_nlink - 2 : 0;
   struct rusage used;
