@@ -49,7 +49,7 @@ const struct option option_table[] = {
   {"script-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "a Lua script that needs more is stopped", NULL, FIELD(script_memory), 1u << 20, 256u << 20, NULL, LIVE},
   {"resp-threads", NULL, OPTION_NUMBER, BOTH, 0, "N", "threads that serve Redis clients, 1 to 64; 0: one for each processor, but at most 2", NULL, FIELD(resp_threads), 0, 64, NULL, FIXED},
 
-  {"mode", NULL, OPTION_WORD, BOTH, 0, "MODE", "whom a write waits for", "Commits", FIELD(engine.mode), 0, 0, mode_words, LIVE},
+  {"mode", NULL, OPTION_WORD, BOTH, 0, "MODE", "whom a write waits for; a node that was started with async needs a restart for another", "Commits", FIELD(engine.mode), 0, 0, mode_words, LIVE},
   {"acks", NULL, OPTION_NUMBER, BOTH, 0, "N", "how many followers, in semi-sync and sync mode", NULL, FIELD(engine.acks), 1, DW_MAX_ACKS, NULL, FIXED},
   {"ack", NULL, OPTION_WORD, BOTH, 0, "LEVEL", "what they must have done", NULL, FIELD(engine.ack), 0, 0, ack_words, LIVE},
   {"ack-timeout", NULL, OPTION_TIME, BOTH, 0, "MS", "how long a write (follower: a STRONG read) waits", NULL, FIELD(engine.ack_timeout_ms), 1, DAY_MS, NULL, LIVE},
