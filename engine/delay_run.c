@@ -129,7 +129,7 @@ int delay_after_open(dw_engine *e) {
     engine_log(e, d->hold.kind ? DW_LOG_WARN : DW_LOG_INFO,
                "lags on purpose: commits are applied %.10g s after their time%s%s; its priority is %u",
                (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
-               d->hold.kind ? delay_hold_text(&d->hold).text : "", e->opt.priority);
+               d->hold.kind ? delay_hold_text(&d->hold).text : "", e->tuned.priority);
   if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_note_shown(e, &e->applied, &e->delay.part);
   return e->delay.noted == delay_lags(d) ? DW_OK : save_note(e, delay_lags(d), &d->hold);
 }

@@ -293,8 +293,8 @@ uint64_t exact_now_ms(const struct exact_view *v) {
   return v->turn->wall_ns / 1000000u;
 }
 
-const dw_options *exact_options(const struct exact_view *v) {
-  return &v->e->opt;
+const struct tuning *exact_tuning(const struct exact_view *v) {
+  return &v->e->tuned;
 }
 
 /* The step may stand in the log, and show as soon as it is applied. */

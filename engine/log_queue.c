@@ -22,7 +22,7 @@ struct head {
 
 struct log_queue {
   struct env *env;
-  dw_log_level least;
+  _Atomic dw_log_level least;
   struct log_sink sink;
   pthread_mutex_t mu; /* never held while the log is written */
   pthread_cond_t wake, moved;
@@ -183,6 +183,10 @@ static void add(struct log_queue *q, const char *text, struct head h) {
   }
   wake(q);
   pthread_mutex_unlock(&q->mu);
+}
+
+void log_queue_level(struct log_queue *q, dw_log_level least) {
+  q->least = least;
 }
 
 void log_queue_line(void *queue, dw_log_level level, const char *line) {

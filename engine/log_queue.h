@@ -34,6 +34,7 @@ struct log_sink {
 
 /* Lines below `least` are left out. DW_NO_MEMORY: the sink's arg is the caller's. */
 int log_queue_create(struct env *, dw_log_level least, const struct log_sink *, struct log_queue **);
+void log_queue_level(struct log_queue *, dw_log_level least); /* any thread */
 
 /* A dw_log_fn; arg: the queue. Any thread, any lock held; never waits for the log. */
 void log_queue_line(void *queue, dw_log_level, const char *line);

@@ -55,7 +55,7 @@ struct run {
  * on its way to the followers. What is too large for a pack zstd shrinks nearly as well alone, and the log on disk is
  * the smaller. */
 static int level_for(const dw_engine *e, size_t bytes) {
-  return e->opt.listen && WAL_BLOCK_HEADER_BYTES + bytes <= WAL_PACK_BLOCK_BYTES ? 0 : e->opt.zstd_level;
+  return e->opt.listen && WAL_BLOCK_HEADER_BYTES + bytes <= WAL_PACK_BLOCK_BYTES ? 0 : e->tuned.zstd_level;
 }
 
 static uint8_t *put_sizes(uint8_t *p, uint32_t ops, uint32_t body_bytes) {

@@ -51,6 +51,8 @@ struct failover_run {
   pthread_cond_t followed;
   /* all below: mu */
   dw_engine *engine;
+  struct failover_options tuned; /* not yet told to the machine, if tuned_anew */
+  bool tuned_anew;
   bool stop, restricted;
   bool open_as_known, found_none;
   dw_role open_as;
@@ -450,6 +452,8 @@ static bool hear(struct failover_run *r) {
   char why[400];
   memcpy(why, r->promote_why, sizeof why);
   if (done) r->promotion = PROMOTION_NONE;
+  if (r->tuned_anew) failover_tune(r->machine, &r->tuned);
+  r->tuned_anew = false;
   pthread_mutex_unlock(&r->mu);
   if (done) failover_promoted(r->machine, now_ns(), rc, why);
   if (stop) failover_stop(r->machine);
@@ -561,6 +565,15 @@ void failover_run_attach(struct failover_run *r, dw_engine *e, int rc, const cha
     start_promoter(r);
   else if (r->promotion == PROMOTION_RUNS)
     promotion_ended(r, rc, follows ? dw_last_error() : why);
+  pthread_cond_signal(&r->wake);
+  pthread_mutex_unlock(&r->mu);
+}
+
+void failover_run_tune(struct failover_run *r, const struct failover_options *o, uint64_t max_lag_ms) {
+  r->opt.max_lag_ms = max_lag_ms;
+  pthread_mutex_lock(&r->mu);
+  r->tuned = *o;
+  r->tuned_anew = true;
   pthread_cond_signal(&r->wake);
   pthread_mutex_unlock(&r->mu);
 }

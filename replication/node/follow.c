@@ -132,6 +132,10 @@ void follow_anchors(struct node *n, const uint8_t *encoded, uint32_t count) {
   transport_pump_again(n->t);
 }
 
+void follow_priority(struct node *n) {
+  receiver_priority(n->follow->r, n->members.self.priority);
+}
+
 void follow_formats(struct node *n) {
   receiver_formats(n->follow->r, &n->members.self.formats, node_now(n));
   n->follow->dirty = true;

@@ -7,6 +7,7 @@
 #include "replication/node/asker.h"
 #include "replication/settings.h"
 
+/* As the node was opened, whatever mode its writes have by now: engine/tuning.h. */
 static void own_settings(const struct node *n, struct node_settings *s) {
   *s = (struct node_settings){.mode = (uint8_t)n->opt->mode, .acks = (uint8_t)n->opt->acks};
   s->peers = (uint8_t)asker_count(n);
@@ -19,7 +20,7 @@ void members_setup(struct node *n) {
   memset(&self, 0, sizeof self);
   self.node_id = id.node_id;
   self.role = (uint8_t)id.role;
-  self.priority = n->opt->priority;
+  self.priority = engine_tuning(n->e)->priority;
   self.delayed = n->opt->apply_delay_ms != 0;
   snprintf(self.region, sizeof self.region, "%s", id.region);
   if (n->opt->client_address) snprintf(self.client, sizeof self.client, "%s", n->opt->client_address);
@@ -100,10 +101,19 @@ static bool connected(const struct peer *p) {
   return p->conn && p->admitted && !p->guest && shipper_hello(p->ship) && shipper_hello(p->ship)->has_member;
 }
 
+static void note_priority(struct node *n) {
+  const uint32_t priority = engine_tuning(n->e)->priority;
+  if (priority == n->members.self.priority) return;
+  n->members.self.priority = priority;
+  n->members_changed = true;
+  if (n->follow) follow_priority(n);
+}
+
 void members_pump(struct node *n, bool tick) {
   struct msg_members next;
   dw_role role = (dw_role)n->role;
   if (n->settings_due && tick) note_settings(n);
+  if (tick) note_priority(n);
   if (!n->members_changed && n->members.self.role == role) return;
   n->members_changed = false;
   members_begin(&n->members, role, &next);

@@ -46,7 +46,7 @@ int guard_role(struct guard *g, bool begins) {
   return g->empty ? noted(g, closed_before_open(&g->closed, &(struct hash128){0}, begins)) : DW_OK;
 }
 
-/* Options are read at the start alone, so this line is the record of their changes. None of these is a secret. */
+/* The record of options that change by a restart; running.c has that of the others. None of these is a secret. */
 static void record_start(const struct guard *g, const char *warning) {
   const struct config *c = g->config;
   static const char *const modes[] = {[DW_ASYNC] = "async", [DW_SEMI_SYNC] = "semi-sync", [DW_SYNC] = "sync"};

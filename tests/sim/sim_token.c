@@ -18,7 +18,7 @@ void token_plan(struct world *w) {
 }
 
 void token_opened(struct sim_node *n) {
-  n->e->opt.token_ms = 1ull << 50; /* clocks jump by years here, and what is taken off nobody has asked for */
+  n->e->tuned.token_ms = 1ull << 50; /* clocks jump by years here, and what is taken off nobody has asked for */
 }
 
 bool token_is(const struct wal_op *op) {

@@ -195,7 +195,7 @@ START_TEST(a_directory_of_the_first_release_waits_as_long_as_log_is_kept) {
   open_engine();
   ck_assert_int_eq(engine_upgrade(e, false, NULL), DW_UNSUPPORTED);
   ck_assert_ptr_nonnull(strstr(dw_last_error(), "before they were noted"));
-  e->opt.retain_ms = 0;
+  e->tuned.retain_ms = 0;
   ck_assert_int_eq(engine_upgrade(e, false, NULL), DW_OK);
 }
 END_TEST

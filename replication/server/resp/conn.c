@@ -86,9 +86,9 @@ void conn_drop(struct conn *c) {
 }
 
 dw_read_options conn_default_read(const struct resp_server *s) {
-  if (!s->opt.max_staleness_ms)
-    return (dw_read_options){0}; /* a primary's data has no age: the bound holds there, too */
-  return (dw_read_options){.consistency = DW_BOUNDED, .max_staleness_ms = s->opt.max_staleness_ms};
+  const uint64_t bound_ms = s->opt.max_staleness_ms;
+  if (!bound_ms) return (dw_read_options){0}; /* a primary's data has no age: the bound holds there, too */
+  return (dw_read_options){.consistency = DW_BOUNDED, .max_staleness_ms = bound_ms};
 }
 
 /* ---- output ------------------------------------------------------------------------------------ */

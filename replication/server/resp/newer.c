@@ -33,7 +33,7 @@ bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
 /* Not wait_more: a client that has said all and closed its side still has its writes done. */
 enum handled newer_await(struct conn *c) {
   const uint64_t now = server_now_ns();
-  const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_options(c->s->e)->ack_timeout_ms;
+  const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms;
   int rc = engine_format_ahead(c->s->e, false);
   const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
   if (!c->deadline_ns) c->deadline_ns = now + ms * 1000000u;

@@ -87,21 +87,27 @@ static int init_identity(struct resp_server *s) {
   return rc;
 }
 
+void resp_server_tune(struct resp_server *s, const struct resp_options *o) {
+  s->opt.max_clients = o->max_clients ? o->max_clients : 10000;
+  s->opt.login_ms = o->login_ms ? o->login_ms : RESP_LOGIN_MS;
+  s->opt.script_timeout_ms = o->script_timeout_ms ? o->script_timeout_ms : RESP_SCRIPT_TIMEOUT_MS;
+  s->opt.script_memory = o->script_memory ? o->script_memory : RESP_SCRIPT_MEMORY;
+  s->opt.max_staleness_ms = o->max_staleness_ms == UINT64_MAX ? 0 : o->max_staleness_ms;
+  s->memory.limit = o->client_memory ? o->client_memory : s->usual_memory;
+  for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->lobby.opt.patience_ms = s->opt.login_ms;
+}
+
 static struct resp_server *server_create(dw_engine *e, const struct resp_options *opt) {
   struct resp_server *s = calloc(1, sizeof *s);
   if (!s) return NULL;
   s->e = e;
   s->opt = *opt;
-  if (!s->opt.max_clients) s->opt.max_clients = 10000;
-  if (!s->opt.login_ms) s->opt.login_ms = RESP_LOGIN_MS;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;
-  if (!s->opt.script_timeout_ms) s->opt.script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS;
-  if (!s->opt.script_memory) s->opt.script_memory = RESP_SCRIPT_MEMORY;
-  s->memory.limit = s->opt.client_memory ? s->opt.client_memory : budget_default(memory_limit());
+  s->usual_memory = budget_default(memory_limit());
+  resp_server_tune(s, opt);
   if (!s->opt.threads) s->opt.threads = default_threads();
   if (s->opt.threads > RESP_MAX_THREADS) s->opt.threads = RESP_MAX_THREADS;
-  if (s->opt.max_staleness_ms == UINT64_MAX) s->opt.max_staleness_ms = 0;
   snprintf(s->cluster_name, sizeof s->cluster_name, "%s", opt->cluster_name ? opt->cluster_name : "dabbawal");
   s->started_ns = server_now_ns();
   pthread_mutex_init(&s->clients.mu, NULL);
