@@ -56,6 +56,23 @@ void gate_take(struct commit_gate *g, struct commit_gate *from, uint64_t deadlin
   gate_free(from);
 }
 
+bool gate_waits_by_default(const struct commit_gate *g) {
+  return g->count && g->entries[g->head].need.mode == DW_SYNC && g->entries[g->head].need.from_default;
+}
+
+uint64_t gate_let_go(struct commit_gate *g, dw_mode mode, dw_lsn before, uint64_t now_ns) {
+  uint64_t commits = 0;
+  for (size_t i = 0; i < g->count; i++) {
+    struct gate_entry *e = &g->entries[(g->head + i) % g->cap];
+    if (e->need.mode != DW_SYNC) continue;
+    if (!e->need.from_default || e->last_lsn >= before) break;
+    e->need.mode = (uint8_t)mode;
+    e->deadline_ns = now_ns;
+    commits += e->commits;
+  }
+  return commits;
+}
+
 void gate_local(struct commit_gate *g, dw_lsn written, dw_lsn durable, uint64_t now_ns) {
   if (written > g->written) g->written = written;
   if (durable > g->durable) g->durable = durable;

@@ -67,6 +67,7 @@
 #include "engine/request.h"
 #include "engine/retention.h"
 #include "engine/scrub.h"
+#include "engine/tuning.h"
 
 /* ---- the store, shared with readers --------------------------------------------------------- */
 
@@ -315,6 +316,7 @@ struct dw_engine {
   char copy_of[256]; /* place.h */
   struct log_queue *log; /* NULL, without threads: lines go straight to opt.log */
   dw_options opt; /* strings are ours; opt.role is what it was opened as */
+  struct tuning tuned; /* not constant: holds in place of the same fields of `opt` */
   struct env_file *lock;
   struct block_source source_copy;
   const struct block_source *source; /* NULL: nobody to repair from */
@@ -714,7 +716,8 @@ int engine_open_wal(dw_engine *, const struct node_file *of, const struct wal_po
                     struct wal_recovery *, struct wal **);
 /* Applies what is known committed, queues the rest; sets applied, gate, epoch. */
 int engine_replay(dw_engine *, const struct wal_recovery *);
-int options_copy(dw_options *dst, const dw_options *src); /* checks, fills 0s in, copies strings */
+int options_settle(dw_options *);                         /* checks, and fills 0s in */
+int options_copy(dw_options *dst, const dw_options *src); /* likewise, and copies strings */
 void options_free(dw_options *);
 
 /* room.c, without mu */

@@ -220,7 +220,7 @@ static int adopt_log(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->applied = genesis;
   gate_free(&e->gate);
-  gate_init(&e->gate, 0, e->opt.ack_timeout_ms * 500000ull);
+  gate_init(&e->gate, 0, e->tuned.ack_timeout_ms * 500000ull);
   e->wal = wal;
   background_scrub(e);
   stir(e);
@@ -412,7 +412,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->parting.parted = e->trouble.log_newer = false;
   apply_works(e);
   gate_free(&e->gate);
-  gate_init(&e->gate, pos->lsn, e->opt.ack_timeout_ms * 500000ull);
+  gate_init(&e->gate, pos->lsn, e->tuned.ack_timeout_ms * 500000ull);
   struct wal_stat st;
   wal_stat(e->wal, &st);
   gate_local(&e->gate, st.end.lsn, st.durable_lsn, engine_now_ns(e));

@@ -9,6 +9,14 @@ uint64_t scrub_budget(const struct scrub_pace *p, uint64_t now_ns) {
   return bytes ? bytes : 1;
 }
 
+void scrub_set_pace(struct scrub_pace *p, uint64_t bytes_per_s, uint64_t interval_ns) {
+  if (bytes_per_s == p->bytes_per_s && interval_ns == p->interval_ns) return;
+  p->bytes_per_s = bytes_per_s;
+  p->interval_ns = interval_ns;
+  p->next_ns = p->inside || !p->began_ns ? 0 : p->began_ns + interval_ns;
+  if (!bytes_per_s) p->inside = false;
+}
+
 void scrub_began(struct scrub_pace *p, uint64_t now_ns) {
   p->inside = true;
   p->began_ns = now_ns;

@@ -5,6 +5,7 @@
 #include "engine/batch_newer.h"
 #include "engine/internal.h"
 #include "engine/tokens.h"
+#include "engine/tuning.h"
 #include "engine/visit.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
@@ -85,7 +86,7 @@ static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const str
 
 /* There is no record of it: can it be new? */
 static int can_be_new(struct exact_view *v, const dw_token *t) {
-  const uint64_t ms = token_ms(t->bytes), now = exact_now_ms(v), keep = exact_options(v)->token_ms;
+  const uint64_t ms = token_ms(t->bytes), now = exact_now_ms(v), keep = exact_tuning(v)->token_ms;
   dw_token floor;
   if (ms > now + TOKEN_AHEAD_MS)
     return dw_fail(DW_STALE,

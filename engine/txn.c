@@ -251,7 +251,7 @@ int dw_transact(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *ar
   int rc = engine_ours(e);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : e->opt.ack_timeout_ms;
+  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms;
   const uint64_t end = engine_now_ns(e) + ms * 1000000u;
   for (unsigned attempt = 1;; attempt++) {
     rc = attempt_once(e, wo, fn, arg, lsn);

@@ -185,6 +185,7 @@ void receiver_applied(struct receiver *, dw_lsn applied, uint64_t now_ns);
 /* This node is about to promise `epoch` to `node_id`: a stream below it ends at once, no ack for it leaves after this. */
 void receiver_fence(struct receiver *, uint64_t epoch, uint64_t node_id, uint64_t now_ns);
 void receiver_formats(struct receiver *, const struct msg_formats *, uint64_t now_ns);
+void receiver_priority(struct receiver *, uint32_t priority); /* for the next HELLO */
 /* At most ANCHORS_MAX, encoded; sent if that can be done now. */
 void receiver_anchors(struct receiver *, const uint8_t *anchors, uint32_t count, uint64_t now_ns);
 /* For the primary, which compares it with its own. */

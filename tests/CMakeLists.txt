@@ -235,6 +235,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
 endif()
 
+# Settings that change while daemons run: docs/configuration.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.settings PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # Random histories of daemons that archive, restored to random points: docs/backups.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -24,7 +24,7 @@ struct failover_run_options {
   bool has_data;                   /* the data directory is not new */
   uint64_t own_epoch;              /* the last one that it has begun; 0: none */
   struct hash128 own_cluster;      /* what its data is of; zero: of none yet */
-  uint64_t max_lag_ms;             /* as in dw_promote_options */
+  _Atomic uint64_t max_lag_ms;             /* as in dw_promote_options */
   dw_log_fn log;
   void *log_arg;
 };
@@ -40,6 +40,8 @@ bool failover_run_finds_none(struct failover_run *);
 /* The engine is open (rc DW_OK), or could not be opened. */
 void failover_run_attach(struct failover_run *, dw_engine *, int rc, const char *why);
 
+/* Any thread. As failover_tune, and max_lag_ms of the options. */
+void failover_run_tune(struct failover_run *, const struct failover_options *, uint64_t max_lag_ms);
 void failover_run_report(struct failover_run *, struct failover_report *); /* any thread */
 /* Who may take over from this node when it stops: ids, the best first; returns how many. Waits for a fresh look at the
  * coordinator, a second at most. One thread at a time, before failover_run_stop. */

@@ -33,6 +33,7 @@
 #include <stdatomic.h>
 
 #include "engine/engine.h"
+#include "engine/tuning.h"
 #include "replication/ack_quorum.h"
 #include "replication/node/checkpoint_recv.h"
 #include "replication/node/checkpoint_send.h"
@@ -352,6 +353,7 @@ void follow_destroy(struct node *);
 uint64_t follow_pump(struct node *, unsigned wake, bool tick, uint64_t now_ns);
 void follow_stop(struct node *);
 void follow_formats(struct node *); /* members.self.formats have changed */
+void follow_priority(struct node *); /* likewise; the primary hears of it with the next connection */
 void follow_anchors(struct node *, const uint8_t *encoded, uint32_t count);
 bool follow_idle(const struct node *); /* no connection and no job is left */
 bool follow_stopped(const struct node *); /* follow_stop was called: it does nothing any more */

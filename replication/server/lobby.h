@@ -61,7 +61,7 @@ struct lobby_options {
   struct tls_context *tls; /* NULL: who speaks TLS is refused */
   bool tls_required;       /* who does not is refused... */
   const char *wants_tls;   /* ... with these bytes */
-  uint32_t patience_ms;    /* from arrival to lobby_forget */
+  _Atomic uint32_t patience_ms; /* from arrival to lobby_forget */
   atomic_uint *total;      /* counts who is in a line, of several lobbies; may be NULL */
   struct audit *audit;
   dw_log_fn log; /* may be NULL */

@@ -18,7 +18,7 @@
 
 struct logger {
   struct log_queue *queue;
-  dw_log_level least;
+  _Atomic dw_log_level least;
   char *path; /* NULL: stderr */
   int fd;     /* the queue's thread's */
   bool torn;  /* likewise: the last line is a piece, as on a full disk */
@@ -122,6 +122,11 @@ void logger_close(struct logger *l) {
 
 void logger_flush(struct logger *l, uint32_t timeout_ms) {
   (void)log_queue_flush(l->queue, timeout_ms);
+}
+
+void logger_level(struct logger *l, dw_log_level least) {
+  l->least = least;
+  log_queue_level(l->queue, least);
 }
 
 bool logger_to_file(const struct logger *l) {
