@@ -5,6 +5,7 @@
 #include "engine/disk_trend.h"
 #include "engine/doubt_watch.h"
 #include "engine/outlook.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/engine_fixture.h"
 
@@ -187,6 +188,27 @@ START_TEST(an_engine_watches_its_disk_whether_anybody_asks_or_not) {
 }
 END_TEST
 
+START_TEST(nothing_is_left_while_writes_are_refused_whatever_the_disk_says) {
+  struct disk_outlook d;
+  static const char value[4096];
+  int rc = DW_OK;
+  engine_fixture_start();
+  config.env = fault_env_env(faults);
+  options.zstd_level = 0;
+  open_engine();
+  AWAIT("a look at the disk", (engine_disk_outlook(e, &d), d.total_bytes));
+  ck_assert(!d.full && d.left_bytes > 0);
+  fault_env_fail(faults, FAULT_ALLOCATE, 1, DW_NO_SPACE, true);
+  for (int i = 0; i < 10000 && rc == DW_OK; i++) rc = dw_put(e, NULL, "k", 1, value, sizeof value, NULL);
+  ck_assert_int_eq(rc, DW_NO_SPACE);
+  engine_disk_outlook(e, &d);
+  ck_assert(d.full && d.left_bytes == 0 && d.free_bytes > 0);
+  fault_env_fail(faults, FAULT_ALLOCATE, 0, DW_OK, false);
+  AWAIT("room", (engine_disk_outlook(e, &d), !d.full && d.left_bytes > 0));
+  engine_fixture_end();
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("outlook");
   TCase *c = tcase_create("core");
@@ -202,6 +224,7 @@ int main(void) {
   tcase_add_test(c, another_disk_and_a_long_pause_begin_anew);
   tcase_add_test(c, doubts_age_until_what_was_remembered_commits);
   tcase_add_loop_test(c, an_engine_watches_its_disk_whether_anybody_asks_or_not, 0, 2);
+  tcase_add_test(c, nothing_is_left_while_writes_are_refused_whatever_the_disk_says);
   suite_add_tcase(s, c);
   return check_main(s);
 }
