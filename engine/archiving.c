@@ -133,7 +133,7 @@ int engine_note_archive_met(dw_engine *e) {
 void archiving_keep(dw_engine *e, struct retention_in *in) {
   if (!e->opt.archive) return;
   const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
-  in->archive_bytes = e->opt.retain_bytes > least ? e->opt.retain_bytes : least;
+  in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
   pthread_mutex_lock(&e->mu);
   in->archived = e->archiving.archived.lsn;
   pthread_mutex_unlock(&e->mu);

@@ -80,6 +80,12 @@ void gate_push(struct commit_gate *, const struct gate_entry *);
 /* Has none: takes over those of another one, with a new deadline. */
 void gate_take(struct commit_gate *, struct commit_gate *from, uint64_t deadline_ns, bool answered);
 
+/* Is the first entry one that has mode sync from the engine's settings? */
+bool gate_waits_by_default(const struct commit_gate *);
+/* Such entries get `mode` instead, with their time over, as far as they end before `before` and no other one in mode sync
+ * stands between. Returns how many commits they have. */
+uint64_t gate_let_go(struct commit_gate *, dw_mode mode, dw_lsn before, uint64_t now_ns);
+
 /* Each takes in news; call gate_advance afterwards. */
 void gate_local(struct commit_gate *, dw_lsn written, dw_lsn durable, uint64_t now_ns);
 void gate_marks(struct commit_gate *, const struct ack_marks *);

@@ -200,13 +200,13 @@ static bool promoted_lately(dw_engine *e) {
   for (size_t i = e->epochs.count; i-- > 0 && !since;)
     if (e->epochs.records[i].reason == EPOCH_PROMOTED) since = e->epochs.records[i].wall_ns;
   pthread_mutex_unlock(&e->mu);
-  return since && (now < since || now - since < e->opt.retain_ms * 1000000ull);
+  return since && (now < since || now - since < e->tuned.retain_ms * 1000000ull);
 }
 
 /* How much log others may come for. Where nobody does, a follower still keeps about as much as its primary needs for
  * replay, which may have to be repaired from here. */
 static uint64_t retain_bytes(dw_engine *e) {
-  const uint64_t most = e->opt.retain_bytes, replay = 2 * e->opt.memtable_bytes;
+  const uint64_t most = e->tuned.retain_bytes, replay = 2 * e->opt.memtable_bytes;
   if (e->opt.peers || known_followers(e)) return most;
   if (is_primary(e)) return promoted_lately(e) ? most : 0;
   return most < replay ? most : replay;
@@ -222,7 +222,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
                             .pinned = UINT64_MAX,
                             .keep_for_absent = e->opt.listen != NULL,
                             .retain_bytes = retain_bytes(e),
-                            .retain_ns = e->opt.retain_ms * 1000000ull,
+                            .retain_ns = e->tuned.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
   archiving_keep(e, &in);
   struct room_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};

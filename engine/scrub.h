@@ -28,6 +28,8 @@ struct scrub_pace {
 };
 /* Bytes to read now; 0: not now. */
 uint64_t scrub_budget(const struct scrub_pace *, uint64_t now_ns);
+/* From now on. A pass that is under way ends where the rate is 0. */
+void scrub_set_pace(struct scrub_pace *, uint64_t bytes_per_s, uint64_t interval_ns);
 void scrub_began(struct scrub_pace *, uint64_t now_ns);
 void scrub_read(struct scrub_pace *, uint64_t bytes, uint64_t now_ns);
 void scrub_ended(struct scrub_pace *, uint64_t now_ns);

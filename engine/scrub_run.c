@@ -173,6 +173,8 @@ static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node,
 
 void scrub_step(dw_engine *e) {
   struct scrub *s = &e->upkeep.scrub;
+  scrub_init(e); /* the pace may have been changed */
+  if (!s->pace.bytes_per_s) wal_scrub_close(s->pass), s->pass = NULL;
   pthread_mutex_lock(&e->mu);
   struct wal *w = e->wal; /* an install waits until this step is done */
   struct node_file node = e->node;
@@ -193,8 +195,7 @@ void scrub_step(dw_engine *e) {
 }
 
 void scrub_init(dw_engine *e) {
-  e->upkeep.scrub.pace.bytes_per_s = e->opt.scrub_bytes_per_s;
-  e->upkeep.scrub.pace.interval_ns = e->opt.scrub_interval_ms * 1000000ull;
+  scrub_set_pace(&e->upkeep.scrub.pace, e->tuned.scrub_bytes_per_s, e->tuned.scrub_interval_ms * 1000000ull);
 }
 
 /* mu held, no step under way: the log is about to be replaced or closed. */

@@ -131,7 +131,7 @@ static void status_log(dw_engine *e, dw_status *s) {
 static void status_members(const dw_engine *e, dw_status *s) {
   dw_member *self = &s->members[0];
   s->member_count = 1;
-  *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = e->opt.priority};
+  *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = e->tuned.priority};
   snprintf(self->region, sizeof self->region, "%s", e->opt.region);
   if (e->opt.client_address) snprintf(self->client_address, sizeof self->client_address, "%s", e->opt.client_address);
   if (s->role != DW_PRIMARY) return;
@@ -164,7 +164,8 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   snprintf(c->why, sizeof c->why, "%s", e->trouble.failed);
   c->hangs = !c->stopped && disk_hangs_now(e, c->why, sizeof c->why);
   if (e->upkeep.room.log_refused) snprintf(c->no_space, sizeof c->no_space, "%s", e->upkeep.room.text);
-  if (is_primary(e) && !e->tenure.fenced && e->opt.mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
+  const dw_mode mode = tuning_commits(&e->tuned).mode;
+  if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
     c->lacking = e->opt.acks - e->gate.marks.connected;
     (void)gate_unnamed(&e->gate, c->unnamed);
   }
@@ -213,8 +214,9 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   s->promised_epoch = e->node.promised_epoch;
   s->promised_node = e->node.promised_node;
   s->fenced = e->tenure.fenced;
-  s->mode = e->opt.mode;
-  s->ack = e->opt.ack;
+  const struct tuned_commits usual = tuning_commits(&e->tuned);
+  s->mode = usual.mode;
+  s->ack = usual.ack;
   s->acks = e->opt.acks;
   s->degraded = e->gate.degraded_pairs > 0;
   s->degraded_commits = e->gate.degraded_commits;

@@ -109,7 +109,7 @@ int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
   if (rc == DW_NOT_FOUND) {
     const int looked = look_at_floor(ref->store, &floor);
     const bool old = memcmp(t->bytes, floor.bytes, TOKEN_BYTES) < 0 ||
-                     token_ms(t->bytes) + e->opt.token_ms < block_time_last(e) / 1000000u;
+                     token_ms(t->bytes) + e->tuned.token_ms < block_time_last(e) / 1000000u;
     rc = looked ? looked : old ? dw_fail(DW_STALE, "the token is too old") : rc;
   }
   store_ref_put(ref);
@@ -126,7 +126,7 @@ static void step_over(dw_token *t) {
 /* The oldest ones, and how many of them have to go. */
 static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, struct survey *s) {
   const struct store_ops *ops = it->ops;
-  const uint64_t keep = e->opt.token_ms, room = e->opt.token_bytes;
+  const uint64_t keep = e->tuned.token_ms, room = e->tuned.token_bytes;
   uint64_t excess = 0, bytes = 0, seen = 0;
   size_t klen, vlen;
   for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && seen < SAMPLE;
@@ -207,6 +207,7 @@ void token_table_status(dw_engine *e, dw_status *s) {
   const uint64_t now = block_time_last(e) / 1000000u;
   pthread_mutex_lock(&e->mu);
   s->tokens = t->count;
-  s->token_reach_ms = t->floor_ms < now && now - t->floor_ms < e->opt.token_ms ? now - t->floor_ms : e->opt.token_ms;
+  s->token_reach_ms =
+      t->floor_ms < now && now - t->floor_ms < e->tuned.token_ms ? now - t->floor_ms : e->tuned.token_ms;
   pthread_mutex_unlock(&e->mu);
 }

@@ -91,6 +91,7 @@ void members_begin(struct members *m, dw_role role, struct msg_members *next) {
       next->member[i].settings = m->self.settings;
       next->member[i].formats = m->self.formats;
       next->member[i].delayed = m->self.delayed;
+      next->member[i].priority = m->self.priority;
     }
   push(m, next, &m->self);
 }

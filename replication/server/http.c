@@ -291,6 +291,11 @@ uint16_t http_server_port(const struct http_server *h) {
   return h->port;
 }
 
+void http_server_tune(struct http_server *h, uint64_t max_staleness_ms, bool open_metrics) {
+  h->opt.max_staleness_ms = max_staleness_ms;
+  h->opt.open_metrics = open_metrics;
+}
+
 void http_server_stop(struct http_server *h) {
   if (!h) return;
   http_door_close(h->door);

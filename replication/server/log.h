@@ -20,6 +20,7 @@ void logger_close(struct logger *);
 void logger_flush(struct logger *, uint32_t timeout_ms);
 /* Opens the file anew (it was renamed away). Keeps the old one and says why if that fails. */
 void logger_reopen(struct logger *);
+void logger_level(struct logger *, dw_log_level least); /* any thread */
 bool logger_to_file(const struct logger *);
 /* Its last lines (events.h); they are the logger's, until logger_close. */
 struct events *logger_events(const struct logger *);

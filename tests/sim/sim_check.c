@@ -40,7 +40,9 @@ static struct block_need need_of(const struct world *w, const struct sim_node *n
     need.mode = (uint8_t)o->mode;
     need.ack = (uint8_t)o->ack;
     need.acks = (uint16_t)(o->mode == DW_ASYNC ? 0 : plan_acks(w, n->idx));
+    if (r->need.mode < need.mode) need = r->need; /* it may have been answered so */
   }
+  if (need.from_default && settings_lowered(n)) need.mode = DW_ASYNC; /* settings_acked sees to the answers */
   if (r->life != node_life(n)) need.durability = DW_DURABILITY_OS; /* the disk's own rules hold for it: check_opened */
   return need;
 }
@@ -309,6 +311,7 @@ static void check_ok(struct world *w, struct sim_node *n, struct wreq *q) {
   if (need.mode == DW_SYNC && need.ack == DW_ACK_APPLIED && holders(w, r, DW_ACK_APPLIED, n->idx) < need.acks)
     world_violation(w, n, "applied acks", "LSN %llu is answered, %u followers have applied it, %u were asked for",
                     (ull)q->lsn, holders(w, r, DW_ACK_APPLIED, n->idx), need.acks);
+  if (r->who[q->lsn - r->first_lsn] == q) settings_acked(w, n, q, holders(w, r, r->need.ack, n->idx));
   epochs_acked(w, n, q);
 }
 
@@ -375,7 +378,7 @@ void check_pending(struct world *w) {
     if (n->hung_ns || (n->answers_ns && n->answers_ns + timeout * MS + LATE_NS > w->now)) continue;
     /* Semi-sync waits from when it is logged on, and a write that can't be decided yet may hold that up. */
     const dw_mode mode = q->wo.mode ? q->wo.mode : w->plan.opt.mode;
-    const uint64_t queued = w->plan.exact && mode == DW_SEMI_SYNC ? timeout * MS + LATE_NS : 0;
+    const uint64_t queued = w->plan.exact && (mode == DW_SEMI_SYNC || w->plan.tuned) ? timeout * MS + LATE_NS : 0;
     if (node_mono(n) > q->at_mono + timeout * MS + LATE_NS + queued)
       world_violation(w, n, "every write is answered", "write %u has waited %.3f s, its time-out is %u ms", q->id,
                       (double)(node_mono(n) - q->at_mono) / 1e9, timeout);

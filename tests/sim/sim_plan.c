@@ -131,6 +131,7 @@ void plan_draw(struct world *w) {
   heard_plan(w);
   archive_plan(w);
   lag_plan(w);
+  settings_plan(w);
   p->lost_clocks = rng_percent(&w->r_clock, 20);
   p->hangs = p->fault_gap_ns && rng_percent(&w->r_hang, w->lease ? 40 : 10);
 }
@@ -174,6 +175,7 @@ void plan_print(const struct world *w) {
   if (p->counters) printf("  plan: counters\n");
   if (p->expiry) printf("  plan: deadlines%s\n", o->max_bytes ? ", and a lid" : "");
   if (p->delay_ms) printf("  plan: n%u lags by %u ms\n", p->nodes - 1, p->delay_ms);
+  if (p->tuned) printf("  plan: modes change while nodes run\n");
   if (p->news) printf("  plan: messages\n");
   if (p->archive) printf("  plan: an archive, every %llu ms\n", (unsigned long long)o->archive_ms);
   if (p->disk_bytes) printf("  plan: disks of %llu B\n", (unsigned long long)p->disk_bytes);

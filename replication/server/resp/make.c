@@ -65,7 +65,7 @@ static void after(struct work *w) {
 
 static bool large_write_waits(struct conn *c, const dw_batch *b) {
   const bool now = room_there(c->s) && engine_takes_now(c->s->e, b);
-  return !now && wait_more(c, c->write.timeout_ms ? c->write.timeout_ms : engine_options(c->s->e)->ack_timeout_ms);
+  return !now && wait_more(c, c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms);
 }
 
 bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {

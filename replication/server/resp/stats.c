@@ -168,7 +168,9 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   count_answer(l, spec, now - begun, atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors);
   if (!is_slow(c->s, now - begun) || !may_tell(spec)) return;
   struct buf args = {0};
-  note_command(&args, cmd);
+  const bool hides = spec->flags & CMD_SECRET_IF_REFUSED && cmd->argc > 2 &&
+                     atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors;
+  note_command(&args, hides ? &(struct cmd){2, cmd->argv, cmd->argl} : cmd);
   remember(c, &args, now - begun);
   buf_free(&args);
 }
