@@ -312,6 +312,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# The page at /, in Chromium: docs/page.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.page PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
 # Certificates, what is closed, who did what: docs/security.md, docs/audit.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part certs closed audit)
