@@ -12,6 +12,7 @@
  *   settle.c     whoever waits for all that came before
  *   background.c threads for what no writer does: async requests, time-outs, background sync
  *   room.c       trimming the log, and what gives way when the disk gets full
+ *   outlook.c    when it will be, and since when writes are in doubt
  *   scrub_run.c  a thread that reads old segments and repairs them from peers
  *   read_only.c  an engine that has none of all this, but a store
  *   freshness.c  may a read be answered now? No lock if nothing has to be waited for, else it waits on `mu`
@@ -49,7 +50,9 @@
 #include "engine/crew.h"
 #include "engine/delay_run.h"
 #include "engine/disk_calls.h"
+#include "engine/doubt_watch.h"
 #include "engine/engine.h"
+#include "engine/outlook.h"
 #include "engine/exact.h"
 #include "engine/far_behind.h"
 #include "engine/group_hold.h"
@@ -64,6 +67,7 @@
 #include "engine/request.h"
 #include "engine/retention.h"
 #include "engine/scrub.h"
+#include "engine/tuning.h"
 
 /* ---- the store, shared with readers --------------------------------------------------------- */
 
@@ -166,6 +170,8 @@ struct block_time {
 struct disk_room {
   struct room_in in;            /* mu; when it was last looked at */
   struct retention_share share; /* mu */
+  uint64_t left;                /* mu; outlook.c's, as the next */
+  struct disk_trend trend;
   bool log_refused;             /* mu; to make room for a write */
   uint64_t refused_ns;          /* mu; when it last was */
   char text[256];               /* mu; while it is refused: what is needed */
@@ -250,6 +256,7 @@ struct tenure {
   uint32_t restrict_acks;               /* engine_restrict */
   atomic_uint_fast64_t recovered_lsn;   /* primary: the log's end as it was found at open or promotion; 0 on a follower. Read without mu */
   atomic_uint_fast64_t doubt_lsn;       /* primary: the last one that was answered in doubt: it may be applied yet. Read without mu */
+  struct doubt_watch doubt_watch;       /* outlook.c */
 };
 
 /* What is wrong. All under mu. */
@@ -309,6 +316,7 @@ struct dw_engine {
   char copy_of[256]; /* place.h */
   struct log_queue *log; /* NULL, without threads: lines go straight to opt.log */
   dw_options opt; /* strings are ours; opt.role is what it was opened as */
+  struct tuning tuned; /* not constant: holds in place of the same fields of `opt` */
   struct env_file *lock;
   struct block_source source_copy;
   const struct block_source *source; /* NULL: nobody to repair from */
@@ -708,7 +716,8 @@ int engine_open_wal(dw_engine *, const struct node_file *of, const struct wal_po
                     struct wal_recovery *, struct wal **);
 /* Applies what is known committed, queues the rest; sets applied, gate, epoch. */
 int engine_replay(dw_engine *, const struct wal_recovery *);
-int options_copy(dw_options *dst, const dw_options *src); /* checks, fills 0s in, copies strings */
+int options_settle(dw_options *);                         /* checks, and fills 0s in */
+int options_copy(dw_options *dst, const dw_options *src); /* likewise, and copies strings */
 void options_free(dw_options *);
 
 /* room.c, without mu */

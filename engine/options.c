@@ -129,17 +129,21 @@ static int copy_string(const char **s) {
   return *s ? DW_OK : dw_fail_nomem(n);
 }
 
+int options_settle(dw_options *o) {
+  if (o->mode == DW_MODE_DEFAULT) o->mode = DW_ASYNC;
+  if (o->ack == DW_ACK_DEFAULT) o->ack = DW_ACK_DURABLE;
+  if (o->durability == DW_DURABILITY_DEFAULT) o->durability = DW_DURABILITY_DISK;
+  if (!o->region) o->region = "";
+  if (o->retain_ms > UINT64_MAX / 1000000u) o->retain_ms = UINT64_MAX / 1000000u; /* for ever */
+  o->priority = delay_priority(o);
+  return options_check(o);
+}
+
 int options_copy(dw_options *dst, const dw_options *src) {
   dw_options o;
   dw_options_init(&o);
   if (src) o = *src;
-  if (o.mode == DW_MODE_DEFAULT) o.mode = DW_ASYNC;
-  if (o.ack == DW_ACK_DEFAULT) o.ack = DW_ACK_DURABLE;
-  if (o.durability == DW_DURABILITY_DEFAULT) o.durability = DW_DURABILITY_DISK;
-  if (!o.region) o.region = "";
-  if (o.retain_ms > UINT64_MAX / 1000000u) o.retain_ms = UINT64_MAX / 1000000u; /* for ever */
-  o.priority = delay_priority(&o);
-  int rc = options_check(&o);
+  int rc = options_settle(&o);
   if (rc) return rc;
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
     rc = copy_string(string_of(&o, i));

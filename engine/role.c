@@ -26,11 +26,12 @@ typedef unsigned long long ull;
 /* What a block above commit_lsn waits for. ours: this node had it as the primary that it goes on as. So what needed no
  * followers, or not for ever, may have been answered and read here, and settings that ask for more come too late. */
 static struct block_need tail_need(const dw_engine *e, const struct block_header *h, bool ours) {
+  const struct tuned_commits usual = tuning_commits(&e->tuned);
   struct block_need need = h->need;
   if (need.from_default)
-    need = (struct block_need){.mode = (uint8_t)e->opt.mode,
-                               .ack = (uint8_t)e->opt.ack,
-                               .acks = (uint16_t)(e->opt.mode == DW_ASYNC ? 0 : e->opt.acks),
+    need = (struct block_need){.mode = (uint8_t)usual.mode,
+                               .ack = (uint8_t)usual.ack,
+                               .acks = (uint16_t)(usual.mode == DW_ASYNC ? 0 : e->opt.acks),
                                .from_default = true};
   if (ours && need.mode > h->need.mode) need = h->need;
   need.durability = DW_DURABILITY_OS; /* recovery synced it */
@@ -91,7 +92,7 @@ static int tail_read(dw_engine *e, struct log_tail *t) {
 /* Puts it before the gate, which has no entries. Followers have their time from now on, however long the disk took
  * since the tail was read. mu held, or nobody else about. */
 static void tail_enter(dw_engine *e, struct log_tail *t) {
-  gate_take(&e->gate, &t->gate, engine_now_ns(e) + e->opt.ack_timeout_ms * 1000000ull, t->ours);
+  gate_take(&e->gate, &t->gate, engine_now_ns(e) + e->tuned.ack_timeout_ms * 1000000ull, t->ours);
   for (size_t i = 0; i < t->epochs.count; i++) epochs_add(&e->epochs, &t->epochs.records[i]);
   e->unapplied_bytes += t->bytes;
   gate_advance(&e->gate, engine_now_ns(e));
@@ -392,7 +393,7 @@ static void gate_restart(dw_engine *e) {
   wal_stat(e->wal, &st);
   dw_lsn commit = e->gate.commit;
   gate_free(&e->gate);
-  gate_init(&e->gate, commit, e->opt.ack_timeout_ms * 500000ull);
+  gate_init(&e->gate, commit, e->tuned.ack_timeout_ms * 500000ull);
   gate_local(&e->gate, st.end.lsn, st.durable_lsn, engine_now_ns(e));
   e->known_commit = commit;
   e->tenure.recovered_lsn = e->tenure.doubt_lsn = 0;

@@ -99,11 +99,19 @@ static bool rewritten_for_others(const struct failover *f) {
   return false;
 }
 
+void failover_tune(struct failover *f, const struct failover_options *o) {
+  f->opt.priority = o->priority;
+  f->opt.early = o->early;
+  f->opt.candidate_wait_ns = o->candidate_wait_ns;
+  f->opt.cooldown_ns = o->cooldown_ns;
+  f->opt.max_per_hour = o->max_per_hour;
+}
+
 uint64_t failover_publish_due(const struct failover *f) {
   const struct failover_member *p = &f->published;
   if (!f->lease || !f->view_sent_ns) return UINT64_MAX; /* whose the name is comes first */
   bool news = f->unpublished || f->anew || p->epoch != f->st.epoch || p->primary != f->st.primary ||
-              p->healthy != f->st.healthy || p->has_data != f->st.has_data ||
+              p->healthy != f->st.healthy || p->has_data != f->st.has_data || p->priority != f->opt.priority ||
               !hash128_eq(&p->cluster, &f->st.cluster) ||
               (f->lost && (f->published_ns < f->lost_ns || p->durable_lsn != f->st.durable_lsn));
   uint64_t again = f->published_ns + (rewritten_for_others(f) ? f->opt.renew_ns : REFRESH_NS);

@@ -420,6 +420,7 @@ static void on_formats(struct peer *p) {
 
 static void on_probe(struct peer *p, const struct msg_probe *probe) {
   struct node *n = p->n;
+  p->heard = (struct lag_heard){probe->mono_ns, probe->hindrance};
   if (probe->wall_ns && !p->guest) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
   if (n->follow) {
     follow_relay(n, p, probe);
@@ -497,7 +498,7 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
 
 /* Packing for a few followers is cheap, for many it would take a core of its own: they share what there is. */
 static uint64_t pack_rate(const struct node *n) {
-  if (!n->opt->zstd_level) return 0;
+  if (!engine_tuning(n->e)->zstd_level) return 0;
   return n->peer_count <= PACK_FREELY ? UINT64_MAX : PACK_BYTES_PER_S / n->peer_count;
 }
 

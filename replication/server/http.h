@@ -1,4 +1,5 @@
-/* HTTP for operators: /metrics /healthz /readyz /status /primary /replica, and / with a list of them. One thread (http_door.h).
+/* HTTP for operators: /metrics /healthz /readyz /status /events /primary /replica, and /: for browsers the page (page.h), for
+ * programs a list of routes. One thread (http_door.h).
  * Where the node asks for a log-in, the four that load balancers need are free; the others are for users (http_login.h). */
 #ifndef DW_HTTP_SERVER_H
 #define DW_HTTP_SERVER_H
@@ -12,12 +13,14 @@ struct http_options {
   /* Fills what is asked for; called in the server's thread. Non-zero: answers 500. */
   int (*collect)(void *arg, struct node_view *);
   void *arg;
-  uint64_t max_staleness_ms; /* for /readyz, see node_ready */
+  _Atomic uint64_t max_staleness_ms; /* for /readyz, see node_ready */
   struct tls_context *tls;   /* these three outlive the server. NULL: no TLS */
   struct users *users;       /* NULL: everybody is served */
   struct audit *audit;       /* may be NULL */
+  struct events *events;     /* these two as well, and may be NULL */
+  const char *cluster_name;
   bool tls_required;
-  bool open_metrics;    /* /metrics needs no log-in */
+  _Atomic bool open_metrics; /* /metrics needs no log-in */
   uint32_t patience_ms; /* for a request and its answer, the handshake included; 0: HTTP_PATIENCE_MS */
   dw_log_fn log;        /* may be NULL */
   void *log_arg;
@@ -28,6 +31,7 @@ struct http_server;
 /* DW_OK, DW_INVALID (address), DW_IO (can't bind: the message names the address), DW_NO_MEMORY. */
 int http_server_start(const struct http_options *, struct http_server **);
 uint16_t http_server_port(const struct http_server *);
+void http_server_tune(struct http_server *, uint64_t max_staleness_ms, bool open_metrics); /* any thread */
 void http_server_stop(struct http_server *);
 
 #endif

@@ -18,7 +18,7 @@
 #define BUDGET_LEAST ((size_t)192 << 20) /* of a default: the largest command (RESP_MAX_COMMAND) fits */
 
 struct budget {
-  size_t limit;
+  atomic_size_t limit; /* may fall below what is used: then nobody gets more */
   atomic_size_t used;
 };
 

@@ -40,6 +40,7 @@
 #include <uv.h>
 
 #include "engine/engine.h"
+#include "engine/tuning.h"
 #include "replication/server/lobby.h"
 #include "replication/server/resp/access.h"
 #include "replication/server/resp/budget.h"
@@ -359,6 +360,7 @@ struct resp_server {
   } post;
 
   struct budget memory;
+  size_t usual_memory; /* its limit where none is set */
   struct room room;
   struct clients clients;
   struct statistics stats;

@@ -17,17 +17,17 @@ struct resp_options {
   int bound;                 /* a socket bound to it already (listener_bind), the server's from here on; 0: none */
   struct tls_context *tls;   /* outlives the server; NULL: no TLS */
   bool tls_required;
-  uint32_t login_ms;         /* for handshake and log-in; 0: RESP_LOGIN_MS */
+  _Atomic uint32_t login_ms;         /* for handshake and log-in; 0: RESP_LOGIN_MS */
   const char *data;          /* where the local socket is made, borrowed for the server's life; NULL: nowhere */
   const char *cluster_name;  /* what SENTINEL calls this cluster; NULL: "dabbawal" */
-  uint64_t max_staleness_ms; /* default bound of reads; 0 or UINT64_MAX: none (EVENTUAL) */
-  uint32_t max_clients;      /* 0: 10000 */
+  _Atomic uint64_t max_staleness_ms; /* default bound of reads; 0 or UINT64_MAX: none (EVENTUAL) */
+  _Atomic uint32_t max_clients;      /* 0: 10000 */
   uint64_t client_memory;    /* all clients' commands and replies together (budget.h); 0: as the machine's memory says */
   uint32_t threads;          /* that serve connections; 0: one for each processor, but at most 2 */
   uint32_t memory_wait_ms;   /* how long a client waits for room in it before it is refused; 0: 5000 */
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
-  uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
-  uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */
+  _Atomic uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
+  _Atomic uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */
   dw_log_fn log;             /* may be NULL */
   void *log_arg;
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */
@@ -35,6 +35,7 @@ struct resp_options {
   void *failover_arg;
   struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
   struct audit *audit; /* replication/audit.h; may be NULL */
+  struct running *running; /* replication/server/running.h; NULL: CONFIG knows none of the daemon's settings */
 };
 
 #define RESP_METRICS_COMMANDS 192
@@ -66,6 +67,8 @@ struct resp_server;
 /* The engine must outlive the server. `listen` is borrowed for the call.
  * DW_OK, DW_INVALID (address), DW_IO (can't bind: the message names the address), DW_NO_MEMORY. */
 int resp_server_start(dw_engine *, const struct resp_options *, struct resp_server **);
+/* Any thread: takes client_memory and the fields that are atomic anew. Connections keep the bound that they began with. */
+void resp_server_tune(struct resp_server *, const struct resp_options *);
 uint16_t resp_server_port(const struct resp_server *);
 /* For a clean end, before dw_stop would answer them as in doubt: reads no more from clients and waits until the writes that they have
  * sent are answered, but no longer than that. False: some are not. */
