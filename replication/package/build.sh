@@ -69,6 +69,12 @@ dabbawal ($version) unstable; urgency=medium
  -- $maintainer  $(date -u -R -d "@$seconds")
 TEXT
 
+# debhelper builds in a home of its own, where ccache would begin with nothing.
+if command -v ccache >/dev/null; then
+  CCACHE_MAXSIZE=$(ccache --get-config max_size) CCACHE_DIR=$(ccache --get-config cache_dir)
+  export CCACHE_MAXSIZE CCACHE_DIR
+fi
+
 log=${stage%/*}/log
 echo "building $version; the log is $log"
 if ! (cd "$stage" && DW_LIKE=$like dpkg-buildpackage --build=binary --no-pre-clean --no-sign) >"$log" 2>&1; then

@@ -23,8 +23,8 @@
 #define QUIET_US (3 * SECOND_US)   /* a start says nothing for so long */
 #define EXTEND_US (60 * SECOND_US) /* asked for anew each second */
 #define LOOKS 4u                   /* in one time-out of the watchdog */
-#define LOOK_MAX_US (5 * SECOND_US)
-#define SEND_S 5 /* a service manager that takes nothing holds nobody up for longer */
+#define LOOK_MAX_US 4730000ull     /* out of step with threads that wake by the clock */
+#define SEND_S 5                   /* a service manager that takes nothing holds nobody up for longer */
 #define LINE_BYTES 900
 
 enum phase { OPENING, WAITING, READY, RELOADING, STOPPING, ENDED };
@@ -37,6 +37,7 @@ struct notify {
   uint64_t began_us, look_us; /* look_us 0: no watchdog */
   struct host_replay replay;
   atomic_bool send_failed; /* the last time; it was said */
+  atomic_bool deadlocked;  /* at the last look */
   pthread_t teller, feeder;
   bool telling, feeding; /* that thread is to be joined */
 
@@ -82,6 +83,8 @@ static void tell_start(struct notify *n) {
   const unsigned long long lsn = n->replay.lsn, end = n->replay.end, s = (now_us() - n->began_us) / SECOND_US;
   if (n->phase == WAITING)
     say(n, "STATUS=Waiting for a role from the coordinator %s (%llu s)", n->coordinator, s);
+  else if (n->deadlocked) /* no watchdog runs yet: the start's time-out stands in for it */
+    say(n, "STATUS=Deadlocked while starting (%llu s)", s);
   else if (lsn < end)
     say(n, "STATUS=Recovering: replayed the log up to LSN %llu of %llu (%llu s)\nEXTEND_TIMEOUT_USEC=%llu", lsn, end, s,
         EXTEND_US);
@@ -137,19 +140,17 @@ static void *tell(void *arg) {
 static void *feed(void *arg) {
   struct notify *n = arg;
   struct watchdog dog = {0};
-  uint64_t before = 0;
   pthread_mutex_lock(&n->mu);
   while (pause_unless(n, n->look_us, ENDED)) {
-    if (n->phase < READY) continue;
+    const bool watched = n->phase >= READY;
     pthread_mutex_unlock(&n->mu);
     const uint64_t stuck = watchdog_look(&dog, n->seen, watchdog_threads(n->seen));
-    if (!stuck) say(n, "WATCHDOG=1");
-    if (stuck && !before)
+    if (!stuck && watched) say(n, "WATCHDOG=1");
+    if (!atomic_exchange(&n->deadlocked, stuck != 0) && stuck)
       logger_line(n->log, DW_LOG_ERROR,
                   "thread %llu waits for a lock while no thread works or waits for the disk: if this deadlock lasts, "
                   "the service manager ends the node; what was acknowledged is in its log",
                   (unsigned long long)stuck);
-    before = stuck;
     pthread_mutex_lock(&n->mu);
   }
   pthread_mutex_unlock(&n->mu);

@@ -33,6 +33,7 @@ struct thread_seen {
 struct watchdog { /* begins as zero */
   struct thread_seen suspects[WATCHDOG_SUSPECTS];
   size_t count;
+  bool busy; /* somebody was, at the last look */
 };
 
 /* One look at all threads but the one that looks. The id of a thread that is deadlocked; 0: the daemon lives. */

@@ -48,8 +48,13 @@ main_works_as_it_is_installed() {
   await says '^Primary with 0 followers' property main StatusText
   local pid
   pid=$(property main MainPID)
+  echo 'retain = long' >>/etc/dabbawal/main.conf
   systemctl reload dabbawal@main
-  await says '^active$' property main ActiveState
+  await says 'The last reload changed nothing.*retain' property main StatusText
+  sed -i 's/^retain = long/retain = 77m/' /etc/dabbawal/main.conf
+  systemctl reload dabbawal@main
+  await says '^Primary with 0 followers$' property main StatusText
+  says 77m dabbawal config 6400 retain
   [ "$(property main MainPID)" = "$pid" ]
   says '^#mode = async$' cat /etc/dabbawal/main.conf
   ls /usr/share/man/man{1/dabbawal.1,5/dabbawal.conf.5}.gz /usr/share/doc/dabbawal/install.md >/dev/null
@@ -120,16 +125,14 @@ wrong_files_stop_the_unit_for_good() {
 
 a_deadlock_ends_in_a_restart() {
   install -m 644 libdwstuck.so /usr/local/lib/
-  drop_in restored ReadWritePaths=/srv/log WatchdogSec=3 RestartSec=0 LimitCORE=0 \
-    'Environment=LD_PRELOAD=/usr/local/lib/libdwstuck.so DW_STUCK=/srv'
+  drop_in restored ReadWritePaths=/srv/log WatchdogSec=4 RestartSec=0 LimitCORE=0 \
+    'Environment=LD_PRELOAD=/usr/local/lib/libdwstuck.so DW_STUCK=/srv/log' 'ExecStopPost=/bin/rm -f /srv/log/deadlock'
   systemctl restart dabbawal@restored
-  touch /srv/deadlock
+  touch /srv/log/deadlock
   await says 'if this deadlock lasts' cat /srv/log/restored
   await says 'Watchdog timeout' journal restored
-  rm /srv/deadlock
   await says '^[1-9]' property restored NRestarts
   await says '^200$' redis-cli -p 6402 GET paid
-  systemctl kill --signal=KILL dabbawal@restored || true # it may have started before the file was gone
 }
 
 with_a_coordinator_any_node_may_start_first() {
@@ -164,7 +167,7 @@ a_purge_keeps_the_data() {
   [ ! -e /etc/dabbawal/main.conf ]
   [ ! -L /etc/systemd/system/multi-user.target.wants/dabbawal@main.service ]
   [ -d /run/systemd/system ] || return 0
-  [ -z "$(pgrep -u dabbawal)" ]
+  says '^0$' pgrep -c -u dabbawal
   [ -d /var/backups/dabbawal/shop ]
 }
 

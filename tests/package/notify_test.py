@@ -169,6 +169,8 @@ def a_deadlock_starves_the_watchdog(processes):
 
     await_("two time-outs without a word", starves)
     node.kill()
+    node.start("WATCHDOG_USEC=200000").says(r"^STATUS=Deadlocked while starting \(\d+ s\)$", never="^READY")  # it asks for no time
+    node.kill()
 
 
 def a_service_manager_that_is_not_there_costs_a_warning(processes):

@@ -2,11 +2,12 @@
  *
  *   disk      a named pipe: a sync sits in the kernel, with a mutex held that replication's loop wants, until it is
  * opened and gone replay    likewise who unpacks a block of the log listen    likewise who opens a port deadlock  a
- * file: that loop waits for a mutex that it holds itself
+ * file: that loop waits for a mutex that it holds itself, and a start does not get its second port
  */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +19,7 @@
 #define EXPORT __attribute__((visibility("default")))
 
 static pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER;
+static atomic_bool listens;
 
 static bool there(const char *name, char path[512]) {
   snprintf(path, 512, "%s/%s", getenv("DW_STUCK"), name);
@@ -47,7 +49,12 @@ EXPORT int epoll_wait(int fd, struct epoll_event *events, int most, int timeout)
 }
 
 EXPORT int listen(int fd, int backlog) {
+  char path[512];
   sit_at("listen");
+  if (atomic_exchange(&listens, true) && there("deadlock", path)) {
+    pthread_mutex_lock(&mu);
+    pthread_mutex_lock(&mu);
+  }
   return (int)syscall(SYS_listen, fd, backlog);
 }
 

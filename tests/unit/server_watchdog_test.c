@@ -41,7 +41,8 @@ END_TEST
 
 START_TEST(so_may_a_worker_that_computes) {
   threads[WORKER].doing = THREAD_RUNNING;
-  ck_assert_uint_eq(look(), 0);
+  ck_assert_uint_eq(look(), 7); /* so far it may be a tick */
+  for (int i = 0; i < 100; i++) ck_assert_uint_eq(look(), 0);
   threads[WORKER].doing = THREAD_IDLE;
   ck_assert_uint_eq(look(), 7);
 }
@@ -49,6 +50,7 @@ END_TEST
 
 START_TEST(clients_that_are_served_hide_no_deadlock) {
   threads[CLIENTS].doing = THREAD_RUNNING;
+  ck_assert_uint_eq(look(), 7);
   ck_assert_uint_eq(look(), 7);
 }
 END_TEST
