@@ -1,0 +1,556 @@
+# promtool test rules rules_test.yml
+#
+# A value for each minute; `1x4` is five of them. `exp_alerts: []` says when a rule must be quiet. The query for ALERTS lists all that
+# fires at its time, so it also says that nothing else does.
+rule_files: [rules.yml]
+evaluation_interval: 1m
+tests:
+  - name: a planned switchover, with a restart of the old primary behind it, fires nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 1 1 1 0 1x10}
+      - {series: 'up{cluster="shop", instance="db2", job="dabbawal"}', values: 1x15}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1 1 0 0 stale 0x10}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db2"}', values: 0 1 0 1x12}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="fenced"}', values: 0 0 1 0 stale 0x10}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db2", problem="not-following"}', values: 0 0 1 0x12}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db2", problem="few-followers"}', values: 0 0 0 0 1 0x10}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db2", follower="1"}', values: _ _ _ 1 0 1x10}
+      - {series: 'dabbawal_failover_ready{cluster="shop", instance="db2"}', values: 1 1 1 1 0 1x10}
+      - {series: 'dabbawal_failovers_total{cluster="shop", instance="db2"}', values: 0x15}
+      - {series: 'dabbawal_process_start_time_seconds{cluster="shop", instance="db1"}', values: 100x3 stale 400x10}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 15m, exp_samples: []}
+
+  - name: a follower that is an hour behind on purpose fires nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x20}
+      - {series: 'up{cluster="shop", instance="db3", job="dabbawal"}', values: 1x20}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x20}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="3"}', values: 1x20}
+      - {series: 'dabbawal_follower_delayed{cluster="shop", instance="db1", follower="3"}', values: 1x20}
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="3"}', values: 3600x20}
+      - {series: 'dabbawal_staleness_seconds{cluster="shop", instance="db3"}', values: 3600x20}
+      - {series: 'dabbawal_primary_heard_seconds{cluster="shop", instance="db3"}', values: 0.5x20}
+      - {series: 'dabbawal_hold{cluster="shop", instance="db3"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: DabbawalFollowerBehind, eval_time: 20m, exp_alerts: []}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m, exp_samples: []}
+
+  - name: a node that is meant to be alone fires nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x15}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x15}
+      - {series: 'dabbawal_failover_ready{cluster="shop", instance="db1"}', values: 0x15}
+    alert_rule_test:
+      - {alertname: DabbawalNoFailover, eval_time: 15m, exp_alerts: []}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 15m, exp_samples: []}
+
+  - name: the primary is killed; another cluster's primary does not stand in for it, and is no second one
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 1 0x3}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1 1 stale}
+      - {series: 'up{cluster="shop", instance="db2", job="dabbawal"}', values: 1x5}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db2"}', values: 0x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x5}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: DabbawalNoPrimary, eval_time: 2m, exp_alerts: []}
+      - {alertname: DabbawalNodeDown, eval_time: 3m, exp_alerts: []}
+      - {alertname: DabbawalTwoPrimaries, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNoPrimary", alertstate="firing", severity="critical", cluster="shop"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeDown", alertstate="firing", severity="warning", cluster="shop", instance="db1", job="dabbawal"}'}
+
+  - name: all nodes are gone at once
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 0 0}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1 stale}
+    alert_rule_test:
+      - {alertname: DabbawalNoPrimary, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNoPrimary", alertstate="firing", severity="critical", cluster="shop"}'}
+
+  - name: two nodes stay primary
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x3}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db2"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalTwoPrimaries, eval_time: 2m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalTwoPrimaries", alertstate="firing", severity="critical", cluster="shop"}'}
+
+  - name: followers are missing for more than a moment
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="few-followers"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalTooFewFollowers, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalTooFewFollowers", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="few-followers"}'}
+
+  - name: writes stay in doubt
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="writes-in-doubt"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalWritesInDoubt, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalWritesInDoubt", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="writes-in-doubt"}'}
+
+  - name: semi-sync stays degraded
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="degraded"}', values: 1x4 0 1x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalDegraded, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDegraded", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="degraded"}'}
+
+  - name: one commit in 200 is slow, and later all are
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_commit_duration_seconds_bucket{cluster="shop", instance="db1", mode="sync", le="0.5"}', values: 0+199x12 2388x12}
+      - {series: 'dabbawal_commit_duration_seconds_bucket{cluster="shop", instance="db1", mode="sync", le="2.5"}', values: 0+200x25}
+      - {series: 'dabbawal_commit_duration_seconds_bucket{cluster="shop", instance="db1", mode="sync", le="+Inf"}', values: 0+200x25}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x25}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x25}
+    alert_rule_test:
+      - {alertname: DabbawalSlowCommits, eval_time: 12m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalSlowCommits", alertstate="firing", severity="warning", cluster="shop", instance="db1", mode="sync"}'}
+
+  - name: the job is taken out of the configuration
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x5 stale}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x5 stale}
+    alert_rule_test:
+      - {alertname: DabbawalNotScraped, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNotScraped", alertstate="firing", severity="warning", job="dabbawal"}'}
+
+  - name: three restarts are maintenance, four are a loop
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_process_start_time_seconds{cluster="shop", instance="db1"}', values: 100+60x4}
+    alert_rule_test:
+      - {alertname: DabbawalNodeRestarts, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeRestarts", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: a store that is opened anew at once is no failure, one that stays so is
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="store-refuses"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalNodeFailed, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeFailed", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="store-refuses"}'}
+
+  - name: damage is repaired by a peer the first time, and not the second
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_log_damaged_segments{cluster="shop", instance="db1"}', values: 1x9 0 1x10}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalLogDamaged, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalLogDamaged", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: open files come close to their limit
+    interval: 1m
+    input_series:
+      - {series: 'process_open_fds{cluster="shop", instance="db1", job="dabbawal"}', values: 800x5 801x5}
+      - {series: 'process_max_fds{cluster="shop", instance="db1", job="dabbawal"}', values: 1000x11}
+      - {series: 'process_open_fds{cluster="shop", instance="db1", job="etcd"}', values: 999x11}
+      - {series: 'process_max_fds{cluster="shop", instance="db1", job="etcd"}', values: 1000x11}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalOutOfFiles, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalOutOfFiles", alertstate="firing", severity="warning", cluster="shop", instance="db1", job="dabbawal"}'}
+
+  - name: clients come close to their limit
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_resp_connections{cluster="shop", instance="db1"}', values: 8000x5 8001x5}
+      - {series: 'dabbawal_resp_connections_limit{cluster="shop", instance="db1"}', values: 10000x11}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalOutOfClients, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalOutOfClients", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: a clock stays wrong
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="clock-wrong"}', values: 1x9 0 1x10}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalClockWrong, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalClockWrong", alertstate="firing", severity="warning", cluster="shop", instance="db1", problem="clock-wrong"}'}
+
+  - name: a change of settings reaches all nodes in half an hour, and the next one does not
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_settings_differ{cluster="shop", instance="db1"}', values: 1x29 0 1x30}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x61}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x61}
+    alert_rule_test:
+      - {alertname: DabbawalSettingsDiffer, eval_time: 29m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 61m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalSettingsDiffer", alertstate="firing", severity="warning", cluster="shop"}'}
+
+  - name: a disk stays full
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="disk-full"}', values: 1 0 1 1}
+    alert_rule_test:
+      - {alertname: DabbawalDiskFull, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFull", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="disk-full"}'}
+
+  - name: a disk has two hours left, and then less
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_disk_full_in_seconds{cluster="shop", instance="db1"}', values: 7200x10 7000x10}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalDiskFullSoon, eval_time: 10m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFullSoon", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
+
+  - name: one disk comes to less than two days, another to less than a tenth
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_disk_full_in_seconds{cluster="shop", instance="db1"}', values: 172800x30 100000x30}
+      - {series: 'dabbawal_disk_left_bytes{cluster="shop", instance="db2"}', values: 100x30 99x30}
+      - {series: 'dabbawal_disk_size_bytes{cluster="shop", instance="db2"}', values: 1000x61}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x61}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x61}
+    alert_rule_test:
+      - {alertname: DabbawalDiskFills, eval_time: 30m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 61m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFills", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFills", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
+
+  - name: a follower is restarted, and later stays away; only its primary tells
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="3"}', values: 0 0 1 0x2}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x5}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db2", follower="3"}', values: 0x5}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db2"}', values: 0x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x5}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: DabbawalFollowerAway, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerAway", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="3"}'}
+
+  - name: a follower stays refused
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="refused"}', values: 1x4 0 1x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalNotFollowing, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNotFollowing", alertstate="firing", severity="warning", cluster="shop", instance="db1", problem="refused"}'}
+
+  - name: a follower falls behind, while one with its id in another cluster is delayed
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="2"}', values: 30x5 31x5}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="2"}', values: 1x11}
+      - {series: 'dabbawal_follower_delayed{cluster="shop", instance="db1", follower="2"}', values: 0x11}
+      - {series: 'dabbawal_follower_delayed{cluster="other", instance="db9", follower="2"}', values: 1x11}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalFollowerBehind, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerBehind", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="2"}'}
+
+  - name: a delayed follower loses its primary
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_primary_heard_seconds{cluster="shop", instance="db1"}', values: 300x5 301x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalDelayedFollowerCutOff, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDelayedFollowerCutOff", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: a hold is not released
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_hold{cluster="shop", instance="db1"}', values: 1x60}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x60}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: DabbawalHoldForgotten, eval_time: 59m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 60m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalHoldForgotten", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: an old primary has kept commits
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_diverged_commits{cluster="shop", instance="db1"}', values: 0x5 3x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalDiverged, eval_time: 5m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalDiverged", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: nobody could take over for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_failover_ready{cluster="shop", instance="db1"}', values: 0x9 1 0x10}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x21}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="2"}', values: 1x21}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalNoFailover, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNoFailover", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: a node is restarted long after its last failover, and then takes over again
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_failovers_total{cluster="shop", instance="db1"}', values: 1 1 0 0 1}
+    alert_rule_test:
+      - {alertname: DabbawalFailedOver, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: a pause is not ended
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_failover_paused{cluster="shop", instance="db1"}', values: 1x60}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x60}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: DabbawalFailoverPaused, eval_time: 59m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 60m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFailoverPaused", alertstate="firing", severity="warning", cluster="shop"}'}
+
+  - name: etcd is away for a moment; then one node is cut off from it, one finds it full, and one is a stranger
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_coordinator_reachable{cluster="shop", instance="db1"}', values: 0 0 1 0x2}
+      - {series: 'dabbawal_coordinator_writable{cluster="shop", instance="db2"}', values: 1x2 0x2}
+      - {series: 'dabbawal_coordinator_stranger{cluster="shop", instance="db3"}', values: 0x2 1x2}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x5}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: DabbawalCoordinatorUnusable, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCoordinatorUnusable", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCoordinatorUnusable", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCoordinatorUnusable", alertstate="firing", severity="warning", cluster="shop", instance="db3"}'}
+
+  - name: the archive stays away
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-behind"}', values: 1x4 0 1x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveBehind, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveBehind", alertstate="firing", severity="warning", cluster="shop"}'}
+
+  - name: little headroom matters once commits wait and no node has more
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_archive_waiting_seconds{cluster="shop", instance="db1"}', values: 5 5 60x3}
+      - {series: 'dabbawal_archive_headroom_seconds{cluster="shop", instance="db1"}', values: 600x5}
+      - {series: 'dabbawal_archive_waiting_seconds{cluster="shop", instance="db2"}', values: 5 5 60x3}
+      - {series: 'dabbawal_archive_headroom_seconds{cluster="shop", instance="db2"}', values: 600 600 7200 7200 900 900}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x5}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveGapSoon, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveGapSoon", alertstate="firing", severity="critical", cluster="shop"}'}
+
+  - name: a new base mends the first gap, and not the second
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-gap"}', values: 1x14 0 1x15}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x31}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x31}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveGap, eval_time: 14m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 31m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveGap", alertstate="firing", severity="critical", cluster="shop"}'}
+
+  - name: a certificate is not renewed
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="certificate"}', values: 1x9 0 1x10}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalCertificate, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCertificate", alertstate="firing", severity="warning", cluster="shop", instance="db1", problem="certificate"}'}
+
+  - name: a certificate has three days left, and then two
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_tls_certificate_left_seconds{cluster="shop", instance="db1"}', values: 259200x10 172800x10}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x21}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x21}
+    alert_rule_test:
+      - {alertname: DabbawalCertificateEnds, eval_time: 10m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCertificateEnds", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
+
+  - name: a change over to TLS is finished, and the next one is not
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_security_warning{cluster="shop", instance="db1"}', values: 1x29 0 1x30}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x61}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x61}
+    alert_rule_test:
+      - {alertname: DabbawalInsecure, eval_time: 29m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 61m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalInsecure", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: the audit log stays unwritten
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_audit_problem{cluster="shop", instance="db1"}', values: 1x4 0 1x5}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalNoAudit, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalNoAudit", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
