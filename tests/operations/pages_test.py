@@ -1,0 +1,242 @@
+"""Runs the commands of docs/operations.md and docs/operations/, each page in the situation that it is for.
+
+usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: with all that they print
+
+A scene is named as its page. It finds the cluster of three-nodes.md with db1 as the primary, and leaves it so.
+"""
+
+import contextlib
+import ctypes
+import datetime
+import glob
+import os
+import re
+import signal
+import subprocess
+import sys
+
+from hosts import SOURCE, Site, await_
+
+DATA = "/var/lib/dabbawal/shop"
+CONF = "/etc/dabbawal/shop.conf"
+
+
+def back_to_db1(site, primary="db2"):
+    site.await_followers(primary, 2)
+    site.do(f"dabbawal switchover {primary}:6400 db1:6400")
+
+
+def one_machine(site, page):
+    site.do("unset DABBAWAL_TLS_DIR")
+    page.run_rest()
+    site.do(". ./shop.env")
+
+
+def bulk_input(site, page):
+    page.run_rest()
+    site.do("cli db1 GET item:1000\n#> 1000")
+
+
+def logs(site, page):
+    page.run_rest()
+    site.do(f"ssh db3 'sed -i /^log-file/d {CONF} && systemctl restart dabbawal@shop'")
+
+
+def settings(site, page):
+    page.run_rest()
+
+
+def switch_over(site, page):
+    page.run("Switch over")
+    site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
+    site.await_followers("db2", 2)
+    page.run("Switch over")
+
+
+def restart(site, page):
+    page.run("Restart a node")
+    site.signal("db3", signal.SIGKILL)
+    page.run("A node is down")
+
+
+def upgrade(site, page):
+    site.do("touch dabbawal_2.0_amd64.deb")
+    page.run_rest()
+    back_to_db1(site)
+
+
+def follower_behind(site, page):
+    site.signal("db3", signal.SIGSTOP)
+    site.do("cli db1 -r 20 INCR visits")
+    page.run("A follower is behind")
+    site.signal("db3", signal.SIGCONT)
+    page.run("A follower is behind")
+    site.do("dabbawal config db3:6400 --reset max-staleness")
+    site.do("dabbawal follow db3:6400 nobody")
+    page.run("It does not follow at all")
+
+
+def writes_in_doubt(site, page):
+    def hang(number):
+        for host in "db2", "db3":
+            site.signal(host, number)
+
+    hang(signal.SIGSTOP)
+    page.run("Writes in doubt")
+    lsn = site.status("db1")["written_lsn"]
+    hang(signal.SIGCONT)
+    page.run("Settle them", {"4711": lsn})
+    site.await_followers("db1", 2)
+    hang(signal.SIGSTOP)
+    site.do("printf 'DW.MODE SYNC 1 TIMEOUT 200\\nSET shop:order:18 paid\\n' | cli db1\n#> INDOUBT...")
+    for host in "db1", "db2", "db3":  # the followers die with it unread
+        site.signal(host, signal.SIGKILL)
+    site.do("for host in db2 db3; do ssh $host systemctl start dabbawal@shop; done")
+    site.do("dabbawal promote db2:6400")
+    site.do("ssh db1 systemctl start dabbawal@shop")
+    site.await_followers("db2", 2)
+    site.do("cli db2 EXISTS shop:order:18\n#> 0")
+    page.run_rest()
+    back_to_db1(site)
+
+
+def primary_is_dead(site, page):
+    site.signal("db1", signal.SIGKILL)
+    page.run("Promote a follower")
+    page.run("The old primary comes back")
+    back_to_db1(site)
+    site.await_followers("db1", 2)
+    site.do(f"ssh db1 'systemctl stop dabbawal@shop && sed -i /^auto-rejoin/d {CONF}'")
+    site.do("dabbawal promote db2:6400")
+    site.do("ssh db1 systemctl start dabbawal@shop")
+    site.do("dabbawal status db1:6400\n#> primary 1 ... FENCED")
+    page.run("Two primaries")
+    site.do(f"ssh db1 'echo auto-rejoin = yes >> {CONF} && systemctl restart dabbawal@shop'")
+    back_to_db1(site)
+
+
+def nodes(site, page):
+    page.run("Add a node")
+    page.run("Add a node")
+    site.await_followers("db1", 3)
+    page.run("Replace a node")
+    site.await_followers("db1", 3)
+    page.run("Remove a node")
+    assert sorted(f["node_id"] for f in site.status("db1")["followers"]) == ["2", "3"]
+
+
+def certificates(site, page):
+    site.do("dabbawal certs node db3 db3 --renew --days 10")
+    site.do("scp certs/node-db3/tls.crt certs/node-db3/tls.key db3:/etc/dabbawal/tls/")
+    site.do("dabbawal status db3:6400\n#> PROBLEM certificate: ...")
+    site.do("[ -d certs/node-db4 ] || dabbawal certs node db4 db4")
+    page.run_rest()
+    site.do("curl -sS --cacert certs/ca.crt --cert certs/node-db4/tls.crt --key certs/node-db4/tls.key https://db1:8400/healthz 2>&1 || true\n"
+            "#> ...revoked...")
+
+
+def damage(site, page):
+    site.do("cli db1 SET shop:mark $(openssl rand -hex 8000)")
+    site.do("cli db1 -r 20 INCR visits")
+    site.await_followers("db1", 2)
+    site.do("ssh db3 systemctl stop dabbawal@shop")
+    with open(max(glob.glob(site.path("db3", f"{DATA}/wal/0*")), key=written), "r+b") as segment:
+        segment.seek(written(segment.name) // 2)
+        segment.write(b"damage")
+    page.run("Damage")
+    page.run("Damage")
+    site.await_followers("db1", 2)
+    page.run("Damage")
+
+
+def written(path):
+    with open(path, "rb") as f:
+        return len(f.read().rstrip(b"\0"))
+
+
+def full_disk(site, page):
+    disk = site.path("db1", "/var/lib/dabbawal")
+    if not os.path.ismount(disk):
+        print("NO MOUNTS here: the commands for a full disk were not run")
+        page.left.clear()
+        return
+    os.mkdir(f"{disk}/shop.old")
+    with contextlib.suppress(OSError), open(f"{disk}/shop.old/ballast", "wb", buffering=0) as ballast:
+        while True:
+            ballast.write(bytes(1 << 20))
+    await_("a write is refused", lambda: "OK" not in site.do("openssl rand -base64 1000000 | cli db1 -x SET shop:large"))
+    page.run_rest()
+
+
+def backup(site, page):
+    def archived():
+        lsn = site.status("db1")["commit_lsn"]
+        site.do(f"dabbawal status db1:6400 --json | jq -e '.archive.archived_lsn >= {lsn}'")
+
+    site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 100ms >> {CONF}'; done")
+    page.run("Archive")
+    site.do("cli db1 SET shop:tea 3\n#> OK")
+    archived()
+    page.run("Each night, each week")
+    before = {"2026-12-19T14:05:00+05:30": datetime.datetime.now(datetime.timezone.utc).isoformat(timespec="milliseconds")}
+    site.do("cli db1 DEL shop:tea\n#> 1")
+    archived()
+    page.run("Put keys back", before)
+    site.do("cli db1 SET shop:tea wrong\n#> OK")
+    page.run("Restore everything", before)
+    page.run("Restore everything")
+
+
+def automatic_failover(site, page):
+    etcd = {"e1:2379,e2:2379,e3:2379": f"127.0.0.1:{site.start_etcd()}"}
+    page.run("Switch it on", etcd)
+    site.signal("db1", signal.SIGKILL)
+    site.do("dabbawal status db2:6400 --json | jq -e '.primary_node | test(\"[23]\")'")
+    page.run("After a failover")
+    page.run("Maintenance", etcd)
+
+
+SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead, nodes,
+          certificates, damage, full_disk, backup, automatic_failover)
+
+
+@contextlib.contextmanager
+def small_disk(path):
+    """A file system that can be filled, and that only this process and its children see. Where that is not permitted, the folder."""
+    libc, new_mounts, new_user, uid, gid = ctypes.CDLL(None), 0x20000, 0x10000000, os.getuid(), os.getgid()
+    own = libc.unshare(new_mounts) == 0
+    if not own and libc.unshare(new_mounts | new_user) == 0:
+        with contextlib.suppress(OSError):
+            for name, text in ("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1"):
+                with open(f"/proc/self/{name}", "w") as f:
+                    f.write(text)
+            own = True
+    mount = f"mount --make-rprivate / && mount -t tmpfs -o size=256m tmpfs {path}"
+    mounted = own and subprocess.run(mount, shell=True, check=False).returncode == 0
+    try:
+        yield
+    finally:
+        if mounted:
+            subprocess.run(["umount", "--lazy", path], check=True)
+
+
+def main():
+    scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
+    pages = {name.removesuffix(".md") for name in os.listdir(f"{SOURCE}/docs/operations")}
+    assert pages == {"three-nodes", *scenes}, f"a page without a scene, or the other way round: {pages ^ {'three-nodes', *scenes}}"
+    with open(f"{SOURCE}/docs/operations.md") as index:
+        missing = pages - set(re.findall(r"\(operations/([a-z-]+)\.md", index.read()))
+    assert not missing, f"docs/operations.md does not lead to {missing}"
+
+    with Site("ops") as site, small_disk(site.path("db1", "/var/lib/dabbawal")):
+        site.set_up_cluster()
+        with site.page("operations.md") as page:
+            page.run_rest()
+        for name in [word for word in sys.argv[3:] if word != "--show"] or scenes:
+            site.await_followers("db1", 2)
+            with site.page(f"operations/{name}.md") as page:
+                scenes[name](site, page)
+            print(f"{name}.md: as it says", flush=True)
+
+
+main()
