@@ -22,10 +22,10 @@ from dataclasses import dataclass, field
 
 SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402, F401
 
 HOSTS = "db1", "db2", "db3", "db4"
-PORTS = "7400", "7401", "7402", "6400", "6401", "6402", "8400", "8401", "8402", "9093", "5001"
+PORTS = "7400", "7401", "7402", "6400", "6401", "6402", "8400", "8401", "8402"
 STAND_INS = "ssh", "scp", "systemctl", "journalctl", "apt", "chown", "runuser"
 FOLDERS = "etc/dabbawal", "etc/cron.d", "etc/logrotate.d", "etc/prometheus", "var/lib/dabbawal", "var/log/dabbawal", "run", "root"
 LOOKS = re.compile(r"\bdabbawal (status|doctor|backups|diverged list|config \S+( [a-z-]+)*$)|\b(curl|journalctl|tail|ls) |cli .* GET ")
@@ -128,7 +128,7 @@ class Site(Processes):
         await_("the nodes have ended", lambda: not glob.glob(f"{self.dir}/*/run/*.pid"))
         for log in sorted(glob.glob(f"{self.dir}/*/run/*.log")) if failed else ():
             with open(log, errors="replace") as f:
-                print(self.as_shown(f"== {log}\n" + "".join(f.readlines()[-12:])))
+                print(self.as_shown(f"== {os.path.relpath(log, self.dir)}\n" + "".join(f.readlines()[-12:])))
         super().__exit__(failed, *rest)
 
     def path(self, host, path):

@@ -26,6 +26,14 @@ def back_to_db1(site, primary="db2"):
     site.do(f"dabbawal switchover {primary}:6400 db1:6400")
 
 
+def promote_db2(site):
+    """Nodes write by themselves now and then, so db3 may have more."""
+    site.do("dabbawal promote db2:6400 || dabbawal promote db3:6400")
+    if site.status("db2")["role"] != "primary":
+        site.await_followers("db3", 1)
+        site.do("dabbawal switchover db3:6400 db2:6400")
+
+
 def one_machine(site, page):
     site.do("unset DABBAWAL_TLS_DIR")
     page.run_rest()
@@ -48,9 +56,10 @@ def settings(site, page):
 
 def switch_over(site, page):
     page.run("Switch over")
+    page.run("Afterwards")
     site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
     site.await_followers("db2", 2)
-    page.run("Switch over")
+    page.run("Afterwards")
 
 
 def restart(site, page):
@@ -92,7 +101,7 @@ def writes_in_doubt(site, page):
     for host in "db1", "db2", "db3":  # the followers die with it unread
         site.signal(host, signal.SIGKILL)
     site.do("for host in db2 db3; do ssh $host systemctl start dabbawal@shop; done")
-    site.do("dabbawal promote db2:6400")
+    promote_db2(site)
     site.do("ssh db1 systemctl start dabbawal@shop")
     site.await_followers("db2", 2)
     site.do("cli db2 EXISTS shop:order:18\n#> 0")
@@ -101,13 +110,16 @@ def writes_in_doubt(site, page):
 
 
 def primary_is_dead(site, page):
+    site.do("ssh db3 systemctl stop dabbawal@shop")  # so that db2 has the longest log, as the page assumes
+    site.do("cli db1 SET shop:last 1\n#> OK")
     site.signal("db1", signal.SIGKILL)
+    site.do("ssh db3 systemctl start dabbawal@shop")
     page.run("Promote a follower")
     page.run("The old primary comes back")
     back_to_db1(site)
     site.await_followers("db1", 2)
     site.do(f"ssh db1 'systemctl stop dabbawal@shop && sed -i /^auto-rejoin/d {CONF}'")
-    site.do("dabbawal promote db2:6400")
+    promote_db2(site)
     site.do("ssh db1 systemctl start dabbawal@shop")
     site.do("dabbawal status db1:6400\n#> primary 1 ... FENCED")
     page.run("Two primaries")
@@ -140,7 +152,7 @@ def damage(site, page):
     site.do("cli db1 -r 20 INCR visits")
     site.await_followers("db1", 2)
     site.do("ssh db3 systemctl stop dabbawal@shop")
-    with open(max(glob.glob(site.path("db3", f"{DATA}/wal/0*")), key=written), "r+b") as segment:
+    with open(max(glob.glob(site.path("db3", f"{DATA}/wal-*/0*")), key=written), "r+b") as segment:
         segment.seek(written(segment.name) // 2)
         segment.write(b"damage")
     page.run("Damage")

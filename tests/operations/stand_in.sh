@@ -9,7 +9,7 @@ fail() {
 }
 
 # A wildcard becomes the host's own address, so that nothing listens beyond loopback.
-at_host() { sed "s|$SITE/here/|$SITE/$HOST/|g; s|= \*:|= $HOST:|g"; }
+at_host() { sed -E "s,$SITE/(here|[0-9.]+)/,$SITE/$HOST/,g; s,= \*:,= $HOST:,g"; }
 
 do_ssh() {
   export HOST=$1
