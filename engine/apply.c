@@ -452,7 +452,9 @@ void apply_step(dw_engine *e, struct request_list *done) {
   if (result.rc == DW_OK && result.batch.n) {
     apply_took(e, &result.batch);
     if (e->applied.lsn >= limit) e->behind_since_ns = start;
-    acks_lately_note(&e->acks_lately, &result.batch.asked, engine_now_ns(e));
+    e->meters.now_ns = engine_now_ns(e);
+    if (e->meters.on) latency_add(&e->meters.applies, start, e->meters.now_ns, 1);
+    acks_lately_note(&e->acks_lately, &result.batch.asked, e->meters.now_ns);
     apply_works(e);
     size_t before = done->count;
     pipeline_complete(e, done);
@@ -588,6 +590,7 @@ static void *replay_thread(void *arg) {
     more = rc == DW_OK && batch.n;
     if (replay_await_turn(r, number)) {
       if (more) rc = replay_write(r->e, &batch, file);
+      if (more && rc == DW_OK) host_replayed(r->e, batch.end.lsn, r->limit);
       replay_end_turn(r, rc);
     } else {
       if (file) r->e->store->store->ops->drop(file);
@@ -610,6 +613,7 @@ int apply_until(dw_engine *e, dw_lsn limit, uint64_t batches) {
   pthread_mutex_init(&r.read_mu, NULL);
   pthread_mutex_init(&r.mu, NULL);
   pthread_cond_init(&r.moved, NULL);
+  host_replayed(e, e->applied.lsn, limit);
   pthread_t other;
   bool two = e->threads && thread_start(&other, replay_thread, &r, "dw-replay") == DW_OK;
   replay_thread(&r);

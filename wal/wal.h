@@ -52,6 +52,8 @@ int wal_block_raw(const struct wal_block *, struct buf *scratch, const uint8_t *
 
 /* ---- opening ------------------------------------------------------------------------------- */
 
+struct latency;
+
 struct wal_options {
   struct env *env;
   struct hash128 cluster_id;
@@ -64,6 +66,7 @@ struct wal_options {
   struct wal_pos must_reach; /* the store's persisted boundary: anything below is known durable */
   bool names_synced;         /* the caller has just synced `dir` */
   bool sync_later;           /* the caller calls wal_sync itself before it lets anything new count: see wal_open */
+  struct latency *sync_times; /* gets each sync that wal_stat counts, under the log's lock; NULL: they are not timed */
   void (*log)(void *arg, int level, const char *line); /* dw_log_level; may be NULL */
   void (*damaged)(void *log_arg); /* a cursor has met damage (repair.h); its thread, without locks; may be NULL */
   void *log_arg;

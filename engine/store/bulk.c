@@ -126,7 +126,7 @@ static bool had_error(rocksdb_t *db) {
   return rocks_property(db, "rocksdb.background-errors") != 0;
 }
 
-static int level0_files(rocksdb_t *db) {
+int bulk_level0_files(rocksdb_t *db) {
   if (!seat_enter()) return LEVEL0_FILES;
   char *files = rocksdb_property_value(db, "rocksdb.num-files-at-level0");
   seat_leave();
@@ -149,7 +149,7 @@ static bool has_stopped_merging(struct bulk *b, rocksdb_t *db) {
     b->errors = errors;
     b->error_ms = now_ms();
   }
-  return errors && level0_files(db) > STORE_MERGE_FILES + 1 &&
+  return errors && bulk_level0_files(db) > STORE_MERGE_FILES + 1 &&
          (!rocks_property(db, "rocksdb.num-running-compactions") || now_ms() - b->error_ms < RETRY_MS);
 }
 
@@ -157,7 +157,7 @@ int bulk_await_merges(struct bulk *b, rocksdb_t *db) {
   for (int i = 0; has_stopped_merging(b, db); i++) {
     if (i == MERGE_WAITS)
       return dw_fail(DW_NO_SPACE, "RocksDB has %d files to merge and does not, since an error in the background",
-                     level0_files(db));
+                     bulk_level0_files(db));
     nanosleep(&(struct timespec){0, 10000000}, NULL); /* it has nothing to wait for */
   }
   return DW_OK;
@@ -165,7 +165,7 @@ int bulk_await_merges(struct bulk *b, rocksdb_t *db) {
 
 unsigned bulk_room(const struct bulk *b, rocksdb_t *db) {
   if (b->failed || had_error(db)) return 0;
-  int n = level0_files(db);
+  int n = bulk_level0_files(db);
   return n < LEVEL0_FILES ? (unsigned)(LEVEL0_FILES - n) : 0;
 }
 

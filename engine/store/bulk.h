@@ -24,6 +24,8 @@ bool bulk_restore(const char *dir, const char *why);
  * leave less space to merge them. Waits a moment for it; DW_NO_SPACE: there are too many. For writers. */
 int bulk_await_merges(struct bulk *, rocksdb_t *);
 
+int bulk_level0_files(rocksdb_t *); /* any thread */
+
 /* How many more it takes. None while RocksDB has to merge what it got already: ordinary writes are slowed down then, a
  * file would not be. Any thread. */
 unsigned bulk_room(const struct bulk *, rocksdb_t *);

@@ -348,6 +348,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   strcpy(r->dir, dir);
   r->read_only = opt->read_only;
   r->loading = opt->loading;
+  r->counts = opt->counts;
   r->file_bytes = opt->file_bytes ? opt->file_bytes : STORE_BULK_BYTES;
   bool same = false;
   int rc = same_bytes(&same);
@@ -476,7 +477,7 @@ static int rocks_look(struct store *s, const void *key, size_t klen, store_see_f
                           rocksdb_cache_get_usage(r->cache) > rocksdb_cache_get_capacity(r->cache) / 16 * 15,
                           memory_order_relaxed);
   const bool stays = !atomic_load_explicit(&r->cache_full, memory_order_relaxed) || admit(&mine, key, klen);
-  return rocks_look_with(r, stays ? r->read : r->read_passing, key, klen, see, arg);
+  return rocks_look_counted(r, stays ? r->read : r->read_passing, key, klen, see, arg);
 }
 
 static int see_marker(void *pos, const char *val, size_t n) {
@@ -545,6 +546,9 @@ static void rocks_health(struct store *s, struct store_health *h) {
   h->memtable_bytes = rocks_property(r->db, "rocksdb.cur-size-all-mem-tables");
   h->sst_bytes = rocks_property(r->db, "rocksdb.total-sst-files-size");
   h->approximate_keys = rocks_property(r->db, "rocksdb.estimate-num-keys");
+  h->merge_backlog_bytes = rocks_property(r->db, "rocksdb.estimate-pending-compaction-bytes");
+  h->unmerged_files = (uint64_t)bulk_level0_files(r->db);
+  h->block_cache_bytes = rocks_property(r->db, "rocksdb.block-cache-usage");
   h->flush_pending = rocks_property(r->db, "rocksdb.mem-table-flush-pending") != 0;
   h->large_writes = r->bulk ? bulk_room(r->bulk, r->db) : 0;
 }
