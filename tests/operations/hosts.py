@@ -27,7 +27,7 @@ from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  
 HOSTS = "db1", "db2", "db3", "db4"
 PORTS = "7400", "7401", "7402", "6400", "6401", "6402", "8400", "8401", "8402"
 STAND_INS = "ssh", "scp", "systemctl", "journalctl", "apt", "chown", "runuser"
-FOLDERS = "etc/dabbawal", "etc/cron.d", "etc/logrotate.d", "etc/prometheus", "var/lib/dabbawal", "var/log/dabbawal", "run", "root"
+FOLDERS = "etc/dabbawal", "etc/prometheus", "var/lib/dabbawal", "var/log/dabbawal", "run", "root"
 LOOKS = re.compile(r"\bdabbawal (status|doctor|backups|diverged list|config \S+( [a-z-]+)*$)|\b(curl|journalctl|tail|ls) |cli .* GET ")
 VERDICTS = 0, 5, 6  # of a doctor that is asked no question: they go by this machine's disk and load, too
 
@@ -88,14 +88,13 @@ class Page:
         assert failed or not self.left, f"{self.path}: nothing runs the commands under '{self.left[0][0]}'"
 
     def run(self, heading, examples=None):
-        """The next block, which stands under that heading. examples: what takes the place of the page's LSNs, times and so on."""
+        """The next block, which stands under that heading. Returns what it prints. examples: what replaces its LSNs, times and so on."""
         found, block = self.left.pop(0)
         assert found == heading, f"{self.path}: the next commands stand under '{found}', not '{heading}'"
         for example, real in (examples or {}).items():
             assert example in block, f"{self.path}, {heading}: '{example}' is not there"
             block = block.replace(example, str(real))
-        for command in commands_of(block):
-            self.site.obey(command, f"{self.path}, {heading}")
+        return "".join(self.site.obey(command, f"{self.path}, {heading}") for command in commands_of(block))
 
     def run_rest(self):
         while self.left:
@@ -117,7 +116,8 @@ class Site(Processes):
         os.mkdir(f"{self.dir}/bin")
         for program in STAND_INS:
             os.symlink(f"{SOURCE}/tests/operations/stand_in.sh", f"{self.dir}/bin/{program}")
-        self.env = {"PATH": f"{self.dir}/bin:{BUILD}:{os.environ['PATH']}", "SITE": self.dir, "HOST": "here", "LC_ALL": "C.UTF-8"}
+        self.env = {"PATH": f"{self.dir}/bin:{BUILD}:{os.environ['PATH']}", "SITE": self.dir, "HOST": "here", "TMPDIR": self.dir,
+                    "LC_ALL": "C.UTF-8"}
         with open(f"{self.dir}/shell", "w") as f:
             f.write(f"cd {self.dir}/here/root\n")
 

@@ -2,12 +2,11 @@
 
 usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: with all that they print
 
-A scene is named as its page. It finds the cluster of three-nodes.md with db1 as the primary, and leaves it so.
+A scene is named as its page. It finds the cluster of three-nodes.md with db1 as the primary, and leaves it so, but for the last.
 """
 
 import contextlib
 import ctypes
-import datetime
 import glob
 import os
 import re
@@ -21,9 +20,13 @@ DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
 
 
-def back_to_db1(site, primary="db2"):
+def back_to_db1(site):
+    site.do("await_followers 2")
+    primary = "db" + site.status("db1")["primary_node"]
     site.await_followers(primary, 2)
-    site.do(f"dabbawal switchover {primary}:6400 db1:6400")
+    if primary != "db1":
+        site.do(f"dabbawal switchover {primary}:6400 db1:6400")
+        site.await_followers("db1", 2)
 
 
 def promote_db2(site):
@@ -117,7 +120,6 @@ def primary_is_dead(site, page):
     page.run("Promote a follower")
     page.run("The old primary comes back")
     back_to_db1(site)
-    site.await_followers("db1", 2)
     site.do(f"ssh db1 'systemctl stop dabbawal@shop && sed -i /^auto-rejoin/d {CONF}'")
     promote_db2(site)
     site.do("ssh db1 systemctl start dabbawal@shop")
@@ -148,22 +150,23 @@ def certificates(site, page):
 
 
 def damage(site, page):
-    site.do("cli db1 SET shop:mark $(openssl rand -hex 8000)")
-    site.do("cli db1 -r 20 INCR visits")
+    value = os.urandom(4000)  # stands in the log as it is
+    with open(site.path("here", "/root/value"), "wb") as f:
+        f.write(value)
+    site.do("cli db1 -x SET shop:mark < value\n#> OK")
+    site.await_followers("db1", 2)
+    site.do("cli db1 -r 5 INCR visits")  # what is synced behind it tells damage from a torn end
     site.await_followers("db1", 2)
     site.do("ssh db3 systemctl stop dabbawal@shop")
-    with open(max(glob.glob(site.path("db3", f"{DATA}/wal-*/0*")), key=written), "r+b") as segment:
-        segment.seek(written(segment.name) // 2)
-        segment.write(b"damage")
+    for path in glob.glob(site.path("db3", f"{DATA}/wal-*/*.wal")):
+        with open(path, "r+b") as segment:
+            if (at := segment.read().find(value[2000:2016])) >= 0:
+                segment.seek(at)
+                segment.write(b"damage")
     page.run("Damage")
     page.run("Damage")
     site.await_followers("db1", 2)
-    page.run("Damage")
-
-
-def written(path):
-    with open(path, "rb") as f:
-        return len(f.read().rstrip(b"\0"))
+    assert len({line.split()[-1] for line in page.run("Damage").splitlines()}) == 1
 
 
 def full_disk(site, page):
@@ -180,36 +183,39 @@ def full_disk(site, page):
     page.run_rest()
 
 
-def backup(site, page):
-    def archived():
-        lsn = site.status("db1")["commit_lsn"]
-        site.do(f"dabbawal status db1:6400 --json | jq -e '.archive.archived_lsn >= {lsn}'")
-
-    site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 100ms >> {CONF}'; done")
-    page.run("Archive")
-    site.do("cli db1 SET shop:tea 3\n#> OK")
-    archived()
-    page.run("Each night, each week")
-    before = {"2026-12-19T14:05:00+05:30": datetime.datetime.now(datetime.timezone.utc).isoformat(timespec="milliseconds")}
-    site.do("cli db1 DEL shop:tea\n#> 1")
-    archived()
-    page.run("Put keys back", before)
-    site.do("cli db1 SET shop:tea wrong\n#> OK")
-    page.run("Restore everything", before)
-    page.run("Restore everything")
-
-
 def automatic_failover(site, page):
-    etcd = {"e1:2379,e2:2379,e3:2379": f"127.0.0.1:{site.start_etcd()}"}
-    page.run("Switch it on", etcd)
+    page.run("Switch it on", site.etcd)
     site.signal("db1", signal.SIGKILL)
     site.do("dabbawal status db2:6400 --json | jq -e '.primary_node | test(\"[23]\")'")
     page.run("After a failover")
-    page.run("Maintenance", etcd)
+    page.run("Maintenance", site.etcd)
+    back_to_db1(site)
+
+
+def backup(site, page):
+    def archive_all():
+        """Returns the time of the last commit."""
+        lsn = site.status("db1")["commit_lsn"]
+        said = site.do(f"dabbawal backups file:///var/backups/dabbawal/shop | awk '/newest: LSN/ && $3 >= {lsn} {{print \"at\", $5}}'\n#> at ...")
+        return said.split()[-1]
+
+    site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 200ms >> {CONF}'; done")
+    page.run("Archive")
+    back_to_db1(site)
+    site.do("cli db1 SET shop:tea 3\n#> OK")
+    before = {"2026-12-19T14:05:00+05:30": archive_all()}
+    page.run("Each night, each week")
+    site.do("cli db1 DEL shop:tea\n#> 1")
+    archive_all()
+    page.run("Put keys back", before)
+    site.do("cli db1 SET shop:tea wrong\n#> OK")
+    node_id = re.search(r"node (\d+), the primary", page.run("Restore everything", before))[1]
+    page.run("Restore everything", site.etcd)
+    page.run("Restore everything", {"3466981236717166678": node_id})
 
 
 SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead, nodes,
-          certificates, damage, full_disk, backup, automatic_failover)
+          certificates, damage, full_disk, automatic_failover, backup)
 
 
 @contextlib.contextmanager
@@ -241,6 +247,7 @@ def main():
     assert not missing, f"docs/operations.md does not lead to {missing}"
 
     with Site("ops") as site, small_disk(site.path("db1", "/var/lib/dabbawal")):
+        site.etcd = {"e1:2379,e2:2379,e3:2379": f"127.0.0.1:{site.start_etcd()}"}
         site.set_up_cluster()
         with site.page("operations.md") as page:
             page.run_rest()
