@@ -25,6 +25,7 @@
 #include "engine/node_settings.h"
 #include "replication/anchor.h"
 #include "replication/news.h"
+#include "replication/hindrance.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 #include "wal/format.h"
@@ -311,6 +312,7 @@ struct msg_probe {
   uint64_t id, mono_ns;
   uint8_t hops;
   uint64_t wall_ns; /* appended later: the sender's wall clock; 0: not told */
+  struct hindrance_told hindrance; /* appended later */
 };
 struct msg_probe_answer {
   uint64_t id, mono_ns; /* echoed */

@@ -21,6 +21,7 @@
  *        receiver_probe                                 a strong read, or a cascaded follower's probe
  *        receiver_formats                               what this node reads, or who follows it, has changed
  *        receiver_wall                                  now and then: what the wall clock says
+ *        receiver_applier                               now and then: what the applier is at
  *        and the answers to actions.
  *   2. After each of them, until both have nothing more:
  *        a. write receiver_output() to the socket FIRST: an ack of "received" must be on its way before a sync starts;
@@ -188,6 +189,8 @@ void receiver_formats(struct receiver *, const struct msg_formats *, uint64_t no
 void receiver_anchors(struct receiver *, const uint8_t *anchors, uint32_t count, uint64_t now_ns);
 /* For the primary, which compares it with its own. */
 void receiver_wall(struct receiver *, uint64_t wall_ns, uint64_t now_ns);
+/* For the primary, which says why this node is behind: hindrance.h. */
+void receiver_applier(struct receiver *, dw_lsn commit_lsn, dw_lsn applied, bool store_waits, uint64_t now_ns);
 /* A fresh probe, sent now: its id, or 0: not streaming, or the output is full. RECV_PROBE_DONE or RECV_PROBES_LOST follows,
  * unless nobody answers it (a circle of followers) or STALENESS_PROBES newer ones were asked for meanwhile: keep a
  * deadline. hops: 0 for our own. Several strong reads that begin before it is called may share one. */

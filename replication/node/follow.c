@@ -601,6 +601,9 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
     receiver_applied(f->r, pos.applied.lsn, now_ns);
     f->dirty = true;
   }
+  struct applier_look applier;
+  if (tick && engine_applier_look(n->e, &applier))
+    receiver_applier(f->r, applier.commit_lsn, applier.applied_lsn, applier.store_waits, now_ns);
   if (f->catch_up) pump_catch_up(f, now_ns);
   if (f->job_waits && n->locates == 0) {
     f->job_waits = false;
