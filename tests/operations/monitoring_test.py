@@ -21,8 +21,8 @@ from hosts import HOST, PATIENCE_S, SOURCE, Site, await_, free_ports, http_ok
 FOLDER = f"{SOURCE}/docs/monitoring"
 REAL_TIME = "--real-time" in sys.argv
 SELECTOR = re.compile(r"\b(?:dabbawal_\w+|process_\w+|up\b)(?:\{[^}]*\})?")
-# These have no sample until a node has watched its disk for minutes. Their families are in /metrics from the start.
-LATE = ("dabbawal_disk_full_in_seconds",)
+# What has no sample until a node has watched its disk for a while is looked up in docs/metrics.md, which a test compares with /metrics.
+LATE = () if REAL_TIME else ("dabbawal_disk_full_in_seconds",)
 
 
 def load(name):
@@ -137,8 +137,8 @@ class Watch:
         labels = set()
         for selector in SELECTOR.findall(expr):
             if selector.startswith(LATE):
-                self.site.do(f"curl -sS --cacert certs/ca.crt -u prometheus:$(cat /etc/prometheus/dabbawal/password) https://db1:8400/metrics\n"
-                             f"#> # TYPE {selector.split('{')[0]} gauge")
+                with open(f"{SOURCE}/docs/metrics.md") as f:
+                    assert f"`{selector.split('{')[0]}`" in f.read(), f"{where}: {selector} is not in docs/metrics.md"
             else:
                 labels.update(*self.await_series(where, f"last_over_time({selector}[5m])"))
         return labels
@@ -202,7 +202,7 @@ def each_query_of_the_dashboard_has_series_with_the_labels_of_its_legend(watch):
             watch.await_selectors(where, expr)
             watch.query(expr)
             if not expr.startswith(LATE):
-                series = watch.await_series(where, re.sub(r"^(dabbawal_problem.*) == 1$|^(.*) > 0$", r"\1\2", expr))
+                series = watch.await_series(where, re.sub(r"^(dabbawal_problem.*) == 1$|^(.*) (> 0|< \+Inf)$", r"\1\2", expr))
                 legend = set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"]))
                 assert all(legend <= set(labels) for labels in series), f"{where}: {legend} are not among {series}"
 
