@@ -211,6 +211,7 @@ void background_tick(dw_engine *e, struct request_list *done) {
   pipeline_advance(e);
   pipeline_complete(e, done);
   write_time_outs(e, now, done);
+  tuning_let_go(e, now);
   if (e->stopping) pipeline_fail_all(e, DW_CLOSED, "the engine is closing", done);
   outlook_tick(e, now);
   if (e->tenure.paused_until_ns <= now) e->tenure.paused_until_ns = 0;
@@ -249,7 +250,7 @@ static void tick_run(void *arg) {
 /* fdatasync of what OS-durable writes left to the kernel. */
 static void sync_if_due(dw_engine *e) {
   uint64_t now = engine_now_ns(e);
-  if (now - e->upkeep.last_sync_ns < e->opt.sync_interval_ms * 1000000ull) return;
+  if (now - e->upkeep.last_sync_ns < e->tuned.sync_interval_ms * 1000000ull) return;
   disk_call_begin(&e->disk, DISK_SYNC_LATER, now); /* stirs nobody: at rest there is nothing to sync */
   int rc = wal_sync(e->wal, NULL);
   disk_end(e, DISK_SYNC_LATER);
@@ -370,7 +371,7 @@ static bool maint_quiet(dw_engine *e) {
 }
 
 static uint64_t maint_next(dw_engine *e) {
-  const uint64_t now = engine_now_ns(e), sync = e->upkeep.last_sync_ns + e->opt.sync_interval_ms * 1000000ull;
+  const uint64_t now = engine_now_ns(e), sync = e->upkeep.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
   const bool syncs = e->wal && !e->upkeep.installing && !e->trouble.failed_rc,
              yields = e->upkeep.room.share.absent || e->upkeep.room.share.connected;
   const uint64_t soon = syncs && sync < now + MAINT_NS ? sync : now + MAINT_NS;

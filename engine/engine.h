@@ -114,7 +114,7 @@ struct engine_identity {
 void engine_identity(dw_engine *, struct engine_identity *);
 dw_role engine_role(dw_engine *); /* now; takes no lock */
 struct env *engine_env(dw_engine *);
-const dw_options *engine_options(dw_engine *); /* strings in it are the engine's copies */
+const dw_options *engine_options(dw_engine *); /* as it was opened: tuning.h. Strings in it are the engine's copies */
 /* printf to the embedder's log function. level: dw_log_level. Never waits for it: log_queue.h. */
 void engine_log(dw_engine *, int level, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 uint64_t engine_log_lost(dw_engine *); /* lines that the log function did not take, since open */

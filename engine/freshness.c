@@ -130,7 +130,7 @@ int read_consistent(dw_engine *e, const dw_read_options *ro) {
   case DW_STRONG:
   case DW_SETTLED:
     goal.settled = ro->consistency == DW_SETTLED;
-    if (!ro->wait_ms) wait_ns = (uint64_t)e->opt.ack_timeout_ms * 1000000u;
+    if (!ro->wait_ms) wait_ns = (uint64_t)e->tuned.ack_timeout_ms * 1000000u;
     if (is_primary(e)) {
       goal.lsn = primary_goal(e, goal.settled);
       break;

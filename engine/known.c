@@ -113,7 +113,8 @@ size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
   size_t n = 0;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count && n < cap; i++)
-    if (known_node_expected(&k->list.node[i], now, e->opt.retain_ms, e->opt.peers != NULL)) out[n++] = k->list.node[i];
+    if (known_node_expected(&k->list.node[i], now, e->tuned.retain_ms, e->opt.peers != NULL))
+      out[n++] = k->list.node[i];
   pthread_mutex_unlock(&k->mu);
   return n;
 }
@@ -207,7 +208,7 @@ bool known_followers(dw_engine *e) {
   bool any = false;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count && !any; i++) any = k->list.node[i].follower;
-  if (k->unsure_ns && engine_now_ns(e) - k->unsure_ns >= e->opt.retain_ms * 1000000ull) {
+  if (k->unsure_ns && engine_now_ns(e) - k->unsure_ns >= e->tuned.retain_ms * 1000000ull) {
     k->unsure_ns = 0;
     k->changed = true;
   }
@@ -225,7 +226,7 @@ void known_judge(dw_engine *e, bool finish, struct upgrade_verdict *out) {
                                .listen = e->opt.listen,
                                .known = &k->list,
                                .wall_ns = e->env->ops->wall_ns(e->env),
-                               .retain_ms = e->opt.retain_ms};
+                               .retain_ms = e->tuned.retain_ms};
   pthread_mutex_lock(&k->mu);
   q.unsure = unsure && k->unsure_ns;
   upgrade_judge(&q, out);

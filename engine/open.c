@@ -244,7 +244,7 @@ int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   dw_lsn commit = rec->max_commit_lsn > e->applied.lsn ? rec->max_commit_lsn : e->applied.lsn;
   if ((rc = delay_before_replay(e, &commit))) return rc;
   if (commit > rec->end.lsn) commit = rec->end.lsn;
-  gate_init(&e->gate, commit, e->opt.ack_timeout_ms * 500000ull);
+  gate_init(&e->gate, commit, e->tuned.ack_timeout_ms * 500000ull);
   gate_local(&e->gate, rec->end.lsn, rec->end.lsn, engine_now_ns(e));
   e->tenure.epoch = rec->end.epoch;
   e->upkeep.persisted_lsn = e->applied.lsn;
@@ -422,6 +422,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
     free(e);
     return rc;
   }
+  tuning_store(&e->tuned, &e->opt);
   atomic_init(&e->role, (int)e->opt.role);
   e->name = strdup(dir);
   scrub_init(e);

@@ -29,7 +29,7 @@ static int ask_all(dw_engine *e, bool finish) {
   if (e->reads < BATCH_NEWER_BLOCK)
     return dw_fail(DW_UNSUPPORTED, "nothing was written: this node itself reads no more than format %u", e->reads);
   known_judge(e, finish, &v);
-  if (finish && e->opt.mode == DW_SYNC && v.readers < e->opt.acks)
+  if (finish && tuning_commits(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
     return dw_fail(
         DW_NOT_ENOUGH_FOLLOWERS,
         "nothing was written: sync mode waits for %u followers, but only %u nodes are known that read format 2: "

@@ -26,14 +26,15 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
   if ((unsigned)wo->durability > DW_DURABILITY_DISK)
     return dw_fail(DW_INVALID, "write option durability is %d", (int)wo->durability);
   if (wo->acks > DW_MAX_ACKS) return dw_fail(DW_INVALID, "write option acks is %u, at most %u", wo->acks, DW_MAX_ACKS);
+  const struct tuned_commits usual = tuning_commits(&e->tuned);
   *need = (struct block_need){0};
-  need->mode = (uint8_t)(wo->mode ? wo->mode : e->opt.mode);
-  need->ack = (uint8_t)(wo->ack ? wo->ack : e->opt.ack);
+  need->mode = (uint8_t)(wo->mode ? wo->mode : usual.mode);
+  need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
   need->acks = (uint16_t)(wo->acks ? wo->acks : e->opt.acks);
-  need->durability = (uint8_t)(wo->durability ? wo->durability : e->opt.durability);
+  need->durability = (uint8_t)(wo->durability ? wo->durability : usual.durability);
   need->from_default = wo->mode == DW_MODE_DEFAULT && wo->ack == DW_ACK_DEFAULT && wo->acks == 0;
   if (need->mode == DW_ASYNC) need->acks = 0;
-  *timeout_ns = (uint64_t)(wo->timeout_ms ? wo->timeout_ms : e->opt.ack_timeout_ms) * 1000000u;
+  *timeout_ns = (uint64_t)(wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms) * 1000000u;
   return DW_OK;
 }
 

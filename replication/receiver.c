@@ -366,6 +366,10 @@ void receiver_fence(struct receiver *r, uint64_t epoch, uint64_t node_id, uint64
              (unsigned long long)epoch, (unsigned long long)node_id, (unsigned long long)theirs);
 }
 
+void receiver_priority(struct receiver *r, uint32_t priority) {
+  r->cfg.self.priority = priority;
+}
+
 void receiver_formats(struct receiver *r, const struct msg_formats *formats, uint64_t now_ns) {
   recv_clock(r, now_ns);
   r->cfg.formats = *formats;

@@ -28,6 +28,7 @@ void cli_doubt(const char *command, const char *option, const char *text, uint64
 
 /* Exit codes are those of config.h. argv[0] is the command's name. */
 int cli_status(int argc, char **argv);
+int cli_config(int argc, char **argv);
 int cli_load(int argc, char **argv);
 int cli_checksum(int argc, char **argv);
 int cli_wal(int argc, char **argv);

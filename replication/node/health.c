@@ -96,7 +96,8 @@ static void look(struct node *n, struct takeover *out) {
   members_careful(n, &all);
   const struct acks_asked lately = engine_acks_asked(n->e);
   struct acks_asked asked = lately;
-  acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)n->opt->mode, .acks = (uint16_t)n->opt->acks});
+  const dw_mode mode = tuning_commits(engine_tuning(n->e)).mode;
+  acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)n->opt->acks});
   const struct promotion_config cfg = {.mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count};
   struct takeover_in in = {.peer = peer,
                            .peers = n->ids.named ? n->ids.count : 0,

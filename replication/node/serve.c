@@ -498,7 +498,7 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
 
 /* Packing for a few followers is cheap, for many it would take a core of its own: they share what there is. */
 static uint64_t pack_rate(const struct node *n) {
-  if (!n->opt->zstd_level) return 0;
+  if (!engine_tuning(n->e)->zstd_level) return 0;
   return n->peer_count <= PACK_FREELY ? UINT64_MAX : PACK_BYTES_PER_S / n->peer_count;
 }
 

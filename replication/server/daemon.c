@@ -33,6 +33,7 @@
 #include "replication/server/notify.h"
 #include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
+#include "replication/server/running.h"
 #include "replication/server/status_json.h"
 #include "replication/server/users/users.h"
 #include "replication/text.h"
@@ -51,6 +52,8 @@ struct daemon {
   struct config c;
   struct logger *log;
   struct notify *notify; /* NULL: no service manager */
+  struct running *running;
+  uint32_t most_clients; /* by the limit of open files; 0: any number */
   dw_engine *engine;
   struct resp_server *resp;
   struct http_server *http;
@@ -112,7 +115,7 @@ static void say_failure(const struct daemon *d, const char *fmt, ...) {
 static void reload(struct daemon *d) {
   notify_reloading(d->notify);
   logger_reopen(d->log);
-  notify_reloaded(d->notify, NULL);
+  notify_reloaded(d->notify, running_hang_up(d->running) ? dw_last_error() : NULL);
 }
 
 static void *signal_main(void *arg) {
@@ -127,7 +130,7 @@ static void *signal_main(void *arg) {
       if (sig == SIGHUP)
         reload(d);
       else
-        logger_line(d->log, DW_LOG_INFO, "%s: nothing to do; SIGHUP reopens the log file", strsignal(sig));
+        logger_line(d->log, DW_LOG_INFO, "%s: nothing to do; SIGHUP reopens the log file and reloads", strsignal(sig));
       continue;
     }
     d->signal = sig;
@@ -190,6 +193,7 @@ static void share_file_limit(struct daemon *d) {
     r.rlim_cur = before;
   }
   rlim_t kept = r.rlim_cur / 2 < FILES_KEPT ? r.rlim_cur / 2 : FILES_KEPT, clients = r.rlim_cur - kept;
+  if (d->c.resp && clients < UINT32_MAX) d->most_clients = (uint32_t)clients;
   if (!d->c.resp || r.rlim_cur == RLIM_INFINITY || clients >= d->c.max_clients) return;
   logger_line(d->log, DW_LOG_WARN, "max-clients is %llu in place of %llu: at most %llu files can be open",
               (unsigned long long)clients, (unsigned long long)d->c.max_clients, (unsigned long long)r.rlim_cur);
@@ -404,6 +408,7 @@ static int open_front_ends(struct daemon *d) {
                               .failover = d->failover ? report_failover : NULL,
                               .audit = d->audit,
                               .users = d->users,
+                              .running = d->running,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -424,6 +429,15 @@ static int open_front_ends(struct daemon *d) {
   if (rc == DW_OK) return EXIT_OK;
   say_failure(d, "%s: %s", dw_rc_name(rc), dw_last_error());
   return rc == DW_IO ? EXIT_BIND : daemon_exit_code(rc);
+}
+
+static void begin_running(struct daemon *d) {
+  running_begin(d->running, &(struct running_parts){.engine = d->engine,
+                                                    .resp = d->resp,
+                                                    .http = d->http,
+                                                    .failover = d->failover,
+                                                    .audit = d->audit,
+                                                    .most_clients = d->most_clients});
 }
 
 static int write_pid(struct daemon *d) {
@@ -462,6 +476,7 @@ static void say_ready(struct daemon *d) {
 /* ---- the whole --------------------------------------------------------------------------------- */
 
 static int close_all(struct daemon *d, int code) {
+  running_end(d->running);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
   http_server_stop(d->http);
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
@@ -499,6 +514,7 @@ static int run(struct daemon *d) {
   if (code == EXIT_OK) code = open_users(d);
   if (code == EXIT_OK) code = open_guard(d);
   if (code == EXIT_OK) code = open_front_ends(d);
+  if (code == EXIT_OK) begin_running(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
   if (code == EXIT_OK) notify_ready(d->notify, d->engine);
@@ -558,7 +574,8 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   } else if (data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;
-  } else if (notify_start(d.log, &d.notify) != DW_OK || start_signals(&d) != DW_OK) {
+  } else if (notify_start(d.log, &d.notify) != DW_OK ||
+             running_create(kind, argc, argv, &d.c, d.log, &d.running) != DW_OK || start_signals(&d) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_RUNTIME;
   } else {
@@ -567,6 +584,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     code = run(&d);
     stop_signals(&d);
   }
+  running_free(d.running);
   notify_end(d.notify);
   logger_close(d.log);
   buf_free(&errors);
