@@ -12,6 +12,7 @@ import contextlib
 import glob
 import json
 import os
+import pathlib
 import random
 import re
 import signal
@@ -68,6 +69,13 @@ def commands_of(block):
         elif line and not line.startswith("#"):
             commands.append(Command(line))
     return commands
+
+
+def stands_still(pid):
+    try:
+        return all(pathlib.Path(stat).read_text().rsplit(")", 1)[1].split()[0] == "T" for stat in glob.glob(f"/proc/{pid}/task/*/stat"))
+    except OSError:  # a thread has ended meanwhile
+        return False
 
 
 class Page:
@@ -187,10 +195,13 @@ class Site(Processes):
 
         await_(f"{count} followers of {primary}", there)
 
-    def signal(self, host, number, name="shop"):
-        pid_file = self.path(host, f"/run/{name}.pid")
+    def signal(self, host, number):
+        pid_file = self.path(host, "/run/shop.pid")
         with open(pid_file) as f:
-            os.kill(int(f.read()), number)
+            pid = int(f.read())
+        os.kill(pid, number)
+        if number == signal.SIGSTOP:
+            await_(f"{host} stands still", lambda: stands_still(pid))
         if number == signal.SIGKILL:
             await_(f"{host} has ended", lambda: not os.path.exists(pid_file))
 

@@ -202,7 +202,7 @@ def each_query_of_the_dashboard_has_series_with_the_labels_of_its_legend(watch):
             watch.await_selectors(where, expr)
             watch.query(expr)
             if not expr.startswith(LATE):
-                series = watch.await_series(where, re.sub(r"^(dabbawal_problem.*) == 1$|^(.*) (> 0|< \+Inf)$", r"\1\2", expr))
+                series = watch.await_series(where, re.sub(r" (> 0|< \+Inf)$", "", expr))
                 legend = set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"]))
                 assert all(legend <= set(labels) for labels in series), f"{where}: {legend} are not among {series}"
 

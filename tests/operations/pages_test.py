@@ -93,21 +93,28 @@ def writes_in_doubt(site, page):
         for host in "db2", "db3":
             site.signal(host, number)
 
+    def write_in_doubt(key):
+        site.await_followers("db1", 2)
+        hang(signal.SIGSTOP)
+        site.do(f"printf 'DW.MODE SYNC 1 TIMEOUT 200\\nSET {key} paid\\n' | cli db1\n#> INDOUBT ...")
+
     hang(signal.SIGSTOP)
     page.run("Writes in doubt")
     lsn = site.status("db1")["written_lsn"]
     hang(signal.SIGCONT)
     page.run("Settle them", {"4711": lsn})
-    site.await_followers("db1", 2)
-    hang(signal.SIGSTOP)
-    site.do("printf 'DW.MODE SYNC 1 TIMEOUT 200\\nSET shop:order:18 paid\\n' | cli db1\n#> INDOUBT...")
+    write_in_doubt("shop:order:18")
+    page.run("If no follower can come back soon")
+    hang(signal.SIGCONT)
+    page.run("If no follower can come back soon")
+    write_in_doubt("shop:order:19")
     for host in "db1", "db2", "db3":  # the followers die with it unread
         site.signal(host, signal.SIGKILL)
     site.do("for host in db2 db3; do ssh $host systemctl start dabbawal@shop; done")
     promote_db2(site)
     site.do("ssh db1 systemctl start dabbawal@shop")
     site.await_followers("db2", 2)
-    site.do("cli db2 EXISTS shop:order:18\n#> 0")
+    site.do("cli db2 EXISTS shop:order:19\n#> 0")
     page.run_rest()
     back_to_db1(site)
 
