@@ -296,13 +296,14 @@ if(TARGET dwhang AND NOT DW_COVERAGE)
   set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# Why followers are behind, and writes in doubt: docs/outlook.md.
+# Why followers are behind, and writes in doubt: docs/outlook.md. The script of docs/sizing.md, shortly.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_library(dwslow SHARED integration/outlook_slow.c)
   target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
   add_test(NAME integration.outlook COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/outlook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
     $<TARGET_FILE:dwslow>)
-  set_tests_properties(integration.outlook PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.sizing COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/sizing_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.outlook integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.
