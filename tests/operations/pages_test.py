@@ -96,8 +96,9 @@ def writes_in_doubt(site, page):
     def write_in_doubt(key):
         site.await_followers("db1", 2)
         hang(signal.SIGSTOP)
-        site.do(f"printf 'DW.MODE SYNC 1 TIMEOUT 200\\nSET {key} paid\\n' | cli db1\n#> INDOUBT ...")
+        site.do(f"cli db1 SET {key} paid\n#> INDOUBT ...")
 
+    site.do("dabbawal config db1:6400 ack-timeout=1s")  # until it is killed
     hang(signal.SIGSTOP)
     page.run("Writes in doubt")
     lsn = site.status("db1")["written_lsn"]
