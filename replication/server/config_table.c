@@ -37,7 +37,7 @@ const struct option option_table[] = {
   {"apply-delay", NULL, OPTION_TIME, BOTH, 0, "TIME", "as a follower it has the log at once, and applies it so much later; a --priority of 100 then counts as 0", NULL, FIELD(engine.apply_delay_ms), 0, 366 * DAY_MS, NULL, FIXED},
 
   {"resp", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "serve Redis clients here", "Front ends", FIELD(resp), 0, 0, NULL, FIXED},
-  {"http", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "serve /metrics /healthz /readyz /status /primary /replica here", NULL, FIELD(http), 0, 0, NULL, FIXED},
+  {"http", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "serve a page for browsers, /metrics /healthz /readyz /status /events /primary /replica here", NULL, FIELD(http), 0, 0, NULL, FIXED},
   {"client-address", NULL, OPTION_ADDRESS, BOTH, 0, "HOST:PORT", "where clients reach --resp, told to the other nodes; --resp itself if not given", NULL, FIELD(client_address), 1, 0, NULL, FIXED},
   {"cluster-name", "cluster", OPTION_TEXT, BOTH, 0, "NAME", "of this cluster, at the coordinator and for SENTINEL [dabbawal]", NULL, FIELD(cluster_name), 0, 63, NULL, FIXED},
   {"max-staleness", NULL, OPTION_TIME, BOTH, 0, "MS", "default bound of reads here, and of /readyz; 0: none", NULL, FIELD(max_staleness_ms), 0, 365 * DAY_MS, NULL, LIVE},
