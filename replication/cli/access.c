@@ -67,7 +67,7 @@ static int find_password(const char *user, struct secret *s) {
 }
 
 /* Found once, whatever comes of it: a command may make many connections. */
-static int get(struct dial_access *out) {
+int cli_access_get(struct dial_access *out) {
   static struct dial_access access;
   static struct secret password;
   static struct dw_message why;
@@ -88,7 +88,7 @@ static int get(struct dial_access *out) {
 }
 
 void cli_access_install(void) {
-  dial_set_usual(get);
+  dial_set_usual(cli_access_get);
 }
 
 /* A name without a '/' is an address if it can be one, though a directory may be called 6400. */

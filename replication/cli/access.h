@@ -6,11 +6,14 @@
 
 #include "replication/cli/cli.h"
 #include "replication/node/tls.h"
+#include "replication/server/resp/dial.h"
 
 extern const struct cli_option cli_access_options[];
 extern const size_t cli_access_option_count;
 
 void cli_access_install(void); /* once, in main */
+/* What connections get that name no access, for who makes his own of it. The first call may ask for a password. DW_INVALID. */
+int cli_access_get(struct dial_access *);
 struct tls_settings cli_access_tls(void); /* for who dials the port for nodes: all NULL, or what is given */
 
 /* A node as somebody has named it: as parse_address, or the path of a data directory or of its local socket. The caller frees it.
