@@ -235,6 +235,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
 endif()
 
+# Settings that change while daemons run: docs/configuration.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.settings PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # Random histories of daemons that archive, restored to random points: docs/backups.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
@@ -288,6 +294,15 @@ include(package/tests.cmake)
 if(TARGET dwhang AND NOT DW_COVERAGE)
   add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
+# Why followers are behind, and writes in doubt: docs/outlook.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_library(dwslow SHARED integration/outlook_slow.c)
+  target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
+  add_test(NAME integration.outlook COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/outlook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
+    $<TARGET_FILE:dwslow>)
+  set_tests_properties(integration.outlook PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.

@@ -19,6 +19,14 @@ static const struct cli_command watching[] = {
    FLAGS({"--watch", NULL, "anew each second"},
          {"--json", NULL, "as JSON, for programs"})},
 
+  {"config", NULL, "HOST:PORT [NAME...]\nHOST:PORT NAME=VALUE...\nHOST:PORT --reset NAME...\nHOST:PORT --reload", cli_config,
+   CLI_DIALS, "show a node's settings, or change them while it runs",
+   "Shows each setting, where its value comes from, and what needs a restart. NAME=VALUE changes live ones, all of them "
+   "or none, at this node alone and until it stops. See docs/configuration.md.",
+   FLAGS({"--reset", NULL, "take back what the NAMEs were set to: flags and file hold again"},
+         {"--reload", NULL, "have the node read its file again, as SIGHUP does, and say what came of it"},
+         {"--changed", NULL, "leave out what has its default"},
+         {"--json", NULL, "for programs"})},
   {"checksum", NULL, "HOST:PORT|DIR", cli_checksum, CLI_DIALS, "count and hash all records, to compare nodes",
    "Prints the number of records, the applied LSN, and a hash over all records; equal data gives equal hashes. DIR is a "
    "data directory, in use or not, or a copy of one; nothing in it is changed.",

@@ -132,6 +132,10 @@ void follow_anchors(struct node *n, const uint8_t *encoded, uint32_t count) {
   transport_pump_again(n->t);
 }
 
+void follow_priority(struct node *n) {
+  receiver_priority(n->follow->r, n->members.self.priority);
+}
+
 void follow_formats(struct node *n) {
   receiver_formats(n->follow->r, &n->members.self.formats, node_now(n));
   n->follow->dirty = true;
@@ -601,6 +605,9 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
     receiver_applied(f->r, pos.applied.lsn, now_ns);
     f->dirty = true;
   }
+  struct applier_look applier;
+  if (tick && engine_applier_look(n->e, &applier))
+    receiver_applier(f->r, applier.commit_lsn, applier.applied_lsn, applier.store_waits, now_ns);
   if (f->catch_up) pump_catch_up(f, now_ns);
   if (f->job_waits && n->locates == 0) {
     f->job_waits = false;

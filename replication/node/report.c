@@ -114,7 +114,9 @@ static void fill_followers(struct node *n, struct node_report *r) {
     for (size_t i = 0; i < n->quorum.count && r->follower_count < DW_STATUS_MAX_FOLLOWERS; i++) {
       const struct quorum_follower *q = &n->quorum.followers[i];
       if ((q->conn == NULL) != (absent == 1) || (absent && !missed(n, q->node_id))) continue;
-      fill_follower(n, q, &pos, &r->followers[r->follower_count++]);
+      dw_follower_status *f = &r->followers[r->follower_count++];
+      fill_follower(n, q, &pos, f);
+      outlook_follower(peer_of(n, q->conn), f, &pos, q->delayed, &r->outlooks);
       struct follower_reason *why = &r->reasons.at[r->reasons.count++];
       why->node_id = q->node_id;
       memcpy(why->why, q->why, sizeof why->why);

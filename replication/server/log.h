@@ -19,6 +19,7 @@ void logger_close(struct logger *);
 void logger_flush(struct logger *, uint32_t timeout_ms);
 /* Opens the file anew (it was renamed away). Keeps the old one and says why if that fails. */
 void logger_reopen(struct logger *);
+void logger_level(struct logger *, dw_log_level least); /* any thread */
 bool logger_to_file(const struct logger *);
 
 /* Any thread. A line is one write, so lines never mix; line breaks in the text become '?'. */

@@ -330,6 +330,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   store_metrics(&x);
   archive_metrics(&x);
   follower_metrics(&x);
+  outlook_metrics(&x);
   delay_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);

@@ -82,6 +82,7 @@ struct plan {
   bool counters;        /* sim_count.c */
   bool expiry;          /* sim_expiry.c */
   bool news;            /* sim_news.c */
+  bool tuned;           /* sim_settings.c */
   bool archive;         /* sim_archive.c */
   uint32_t delay_ms;    /* of the last node, sim_delay.c; 0: none */
   bool hangs;           /* disks that do not answer */
@@ -296,6 +297,9 @@ struct sim_node {
   struct rec *backup_tail;
   bool relived; /* its disk was put back with its random numbers: it draws epochs again that it had begun */
 
+  bool lowered;          /* its mode was changed to another than sync, ... */
+  uint32_t lowered_life; /* ... in this life */
+
   uint64_t heard_ns[SIM_NODES]; /* when the last message of each was published */
   struct sim_iter *iters;
   struct sim_strong *strongs;
@@ -337,7 +341,7 @@ struct sim_archive;
 struct world {
   uint64_t seed, now, step;
   struct plan plan;
-  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news;
+  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings;
   struct event *heap;
   size_t heap_n, heap_cap;
   uint64_t seq;
@@ -483,6 +487,12 @@ void heard_start(struct world *);
 void heard_opened(struct sim_node *);
 void heard_look(struct world *, struct sim_node *); /* after anything it did */
 
+/* sim_settings.c */
+void settings_plan(struct world *);
+void settings_start(struct world *);
+bool settings_lowered(const struct sim_node *); /* what goes by its settings may be committed without followers */
+void settings_acked(struct world *, struct sim_node *, const struct wreq *, unsigned holders); /* answered OK just now */
+
 /* sim_archive.c */
 void archive_plan(struct world *);
 void archive_start(struct world *);
@@ -605,5 +615,8 @@ struct rec *check_applied(struct world *, struct sim_node *); /* the record that
 void check_iterator(struct world *, struct sim_node *, dw_iter *, const struct rec *at);
 bool check_converged(struct world *);
 void check_files(struct world *, struct sim_node *);
+
+/* sim_outlook.c */
+void outlook_doubted(struct world *, struct sim_node *, const struct wreq *, dw_lsn);
 
 #endif

@@ -400,6 +400,7 @@ static void world_make(struct world *w, uint64_t seed, bool trace) {
   w->r_count = rng_make(seed, 26);
   w->r_expiry = rng_make(seed, 27);
   w->r_news = rng_make(seed, 28);
+  w->r_settings = rng_make(seed, 1003);
   w->now = 1000 * SEC;
   plan_draw(w);
   model_init(w);
@@ -473,6 +474,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   count_start(w);
   expiry_start(w);
   heard_start(w);
+  settings_start(w);
   archive_start(w);
   lag_start(w);
   uint64_t end = w->now + w->plan.run_ns;
