@@ -1,0 +1,224 @@
+"""dabbawal doctor with real daemons, and its advice acted on: where it says safe the node is stopped and writes go on, where
+it does not they fail, and the commands that it prints are run."""
+
+import json
+import os
+import subprocess
+import time
+
+from common import HOST, PATIENCE_S, await_, doctor, eventually, freeze, leave_in_doubt, play, pretender, start, tool, with_status
+from nodes import dabbawal, refusal, says
+
+SAFE, NOT_SAFE, NOT_KNOWN = 0, 6, 7
+
+
+def answer(code, *words):
+    return eventually(f"exit code {code} of doctor {words}", lambda: doctor(*words), lambda r: r["code"] == code)["question"]
+
+
+def found(name, *words):
+    def named(report):
+        return [f for f in report["findings"] if f["finding"] == name]
+    return named(eventually(name, lambda: doctor(*words), named))[0]
+
+
+def well(count, *words):
+    return eventually("all to be well", lambda: doctor(*words), lambda r: sum(n["answers"] for n in r["nodes"]) == count and
+                      all(f["level"] == "note" for f in r["findings"]))
+
+
+def paste(command):
+    done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def gone(primary, node_id):
+    await_("the primary to miss it", lambda: any(f["node_id"] == node_id and f["state"] == "disconnected"
+                                                  for f in primary.status()["followers"]))
+
+
+def each_node_is_restarted_as_it_advises(n1, n2, n3):
+    start((n1, n2, n3), "--mode", "sync")
+    well(3, n3.http)
+    words = (f"Node 1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least room",
+             "All that answer run", "None differs", "What to do next")
+    eventually("all answers", lambda: tool("doctor", n3.resp).stdout, lambda text: all(w in text for w in words))
+
+    answer(SAFE, n1.resp, "--restart", f"{HOST}:{n2.resp}")
+    n2.end()
+    n1.set("a", 1)
+    answer(NOT_SAFE, n1.resp, "--restart", 3)
+    says(dabbawal("doctor", n1.resp, "--restart", 3, "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node 3.", "they would fail")
+    n3.end()
+    gone(n1, "3")
+    says(refusal(n1.redis, "SET", "b", 1), "followers")
+    assert doctor(n1.resp)["verdict"]["level"] == "critical"
+    n2.start()
+    n3.start()
+    well(3, n1.resp)
+
+    def has_advice(report):
+        assert report["code"] == NOT_SAFE
+        return report["question"]["commands"]
+    hand_over, again = eventually("an heir", lambda: doctor(n2.resp, "--restart", 1), has_advice)["question"]["commands"]
+    paste(hand_over)
+    heir, other = (n2, n3) if hand_over.endswith(f":{n2.resp}") else (n3, n2)
+    answer(SAFE, *again.split()[2:])
+    says(paste(f"{again} --timeout 20s"), "SAFE to restart node 1.")
+    n1.end()
+    heir.set("c", 1)
+    n1.start()
+    well(3, heir.resp)
+
+    dabbawal("follow", other.resp, n1.listen)  # as a restart with the old --primary does
+    mend = found("follower-relayed", heir.resp, other.resp)
+    answer(NOT_SAFE, heir.resp, "--restart", 1)
+    paste(*mend["commands"])
+    well(3, heir.resp)
+
+
+def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
+    everybody = (n1.resp, n2.resp, n3.resp)
+    start((n1, n2, n3), "--mode", "sync")
+    well(3, n1.resp)
+    lsn = n1.set("paid", 1)
+    await_("both to have it", lambda: all(f["durable_lsn"] == lsn and f["counts"] for f in n1.status()["followers"]))
+    freeze(n2)
+    freeze(n3)
+    # To their primary both still stream.
+    says(eventually("the primary's answer", lambda: doctor(n1.resp, "--restart", 2, "--timeout", "500ms"), lambda r: r["code"] != 1)
+         ["question"]["why"], "depend on node 3")
+    leave_in_doubt(n1)
+    n2.end(kill=True)
+    n3.end(kill=True)
+    doubt = eventually("the doubt", lambda: doctor(n1.resp), lambda r: r["in_doubt"])
+    assert doubt["in_doubt"] == [{"node_id": "1", "first_lsn": lsn + 1, "last_lsn": lsn + 1}], doubt
+    says(paste(doubt["topics"]["in_doubt"].split("'")[1]), "maybe")
+    n1.end(kill=True)
+    assert doctor(*everybody)["code"] == 1
+
+    n2.start()
+    eventually("one promise not to be enough", lambda: found("no-primary", *everybody), lambda f: not f["commands"])
+    n3.start()
+    answer(NOT_SAFE, *everybody, "--restart", 3)
+    promote = eventually("a command", lambda: found("no-primary", *everybody)["commands"], bool)[0]
+    paste(promote)
+    heir = n2 if promote.endswith(f":{n2.resp}") else n3
+    await_("writes", lambda: heir.status()["takes_writes"])
+    heir.set("after", 1)
+    assert heir.redis.get("paid") == b"1"
+    answer(NOT_KNOWN, *everybody, "--remove", 1)
+
+    n1.start()
+    rejoin = found("fenced", *everybody)["commands"]
+    eventually("its own commit to be seen", lambda: doctor(*everybody, "--remove", 1),
+               lambda r: r["code"] == NOT_SAFE and f"LSNs {lsn + 1} to {lsn + 1}" in r["question"]["why"])
+    paste(*rejoin)
+    says(paste(*found("diverged", *everybody)["commands"]), ".blocks")
+    eventually("the files to be seen", lambda: doctor(*everybody, "--remove", 1),
+               lambda r: r["code"] == NOT_SAFE and "diverged/" in r["question"]["why"])
+
+
+def what_single_writes_ask_for_counts(n1, n2):
+    start((n1, n2))
+    well(2, n1.resp)
+    says(answer(SAFE, n1.resp, "--restart", 2)["why"], "No write waits")
+    says(answer(NOT_SAFE, n1.resp, "--remove", 2)["why"], "only copy")
+    careful = n1.client()
+    careful.execute_command("DW.MODE", "SYNC", 1)
+    careful.set("a", 1)
+    answer(NOT_SAFE, n1.resp, "--restart", 2)
+    n2.end()
+    gone(n1, "2")
+    says(refusal(careful, "SET", "b", 1), "followers")
+
+
+def a_node_is_removed_once_another_one_archives(n1, n2, n3):
+    archive = ("--archive", f"file://{n1.processes.dir}/archive", "--archive-interval", "100ms")
+    os.mkdir(f"{n1.processes.dir}/archive")
+    start((n1, n2), "--mode", "sync")
+    n3.start("--node-id", 3, "--primary", n1.listen, "--mode", "sync", *archive)
+    eventually("its archive to matter", lambda: doctor(n1.resp, "--remove", 3),
+               lambda r: r["code"] == NOT_SAFE and "archive" in r["question"]["why"])
+    eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not given on node 1" in r["topics"]["settings"])
+    n2.end()
+    n2.start(*n2.flags, *archive)
+    forget = answer(SAFE, n1.resp, "--remove", 3)["commands"]
+    n3.end()
+    gone(n1, "3")
+    await_("nobody to name it", lambda: len(n1.status()["members"]) == 2)
+    paste(*forget)
+    lsn = n1.set("a", 1)
+    await_("the archive to go on", lambda: n2.status()["archive"]["archived_lsn"] >= lsn)
+    assert [n["node_id"] for n in doctor(n1.resp)["nodes"]] == ["1", "2"]
+
+
+def password_file(node):
+    path = f"{node.processes.dir}/pass word"
+    with open(path, "w") as f:
+        f.write("open sesame, please\n")
+    os.chmod(path, 0o600)
+    return path
+
+
+def add_users(primary, first_at, password):
+    dabbawal("user", "add", first_at, "root", "all", "--new-password-file", password)
+    await_("the local socket", lambda: tool("status", primary.dir).returncode == 0)
+    dabbawal("user", "add", primary.dir, "watch", "monitor", "--new-password-file", password)
+
+
+def without_tls_the_password_goes_to_named_addresses_only(n1, n2, elsewhere):
+    password = password_file(n1)
+    login = ("--user", "watch", "--password-file", password)
+    n1.start("--node-id", 1)
+    n2.start("--node-id", 2, "--primary", n1.listen, "--client-address", f"{HOST}:{elsewhere.resp}")
+    add_users(n1, n1.resp, password)
+    with pretender(elsewhere.resp, lambda c, _: c.sendall(b"-NOAUTH Authentication required.\r\n")) as heard:
+        advice = found("not-logged-in", n1.resp, *login)
+        assert heard and not any(b"sesame" in request or b"AUTH" in request for request in heard), heard
+    assert advice["commands"] == [f"dabbawal doctor {HOST}:{n1.resp} {HOST}:{elsewhere.resp} --user watch --password-file '{password}'"]
+    eventually("both to answer", lambda: doctor(n1.resp, n2.resp, *login), lambda r: [n["answers"] for n in r["nodes"]] == [True, True])
+
+
+def with_tls_a_monitor_gets_into_all_nodes(n1, n2):
+    certs, password = f"{n1.processes.dir}/certs", password_file(n1)
+    dabbawal("certs", "init", "--dir", certs)
+    for n, more in ((n1, ("--retain", "1h")), (n2, ("--primary", n1.listen))):
+        dabbawal("certs", "node", n.name, HOST, "--dir", certs)
+        n.processes.run(n.name, "dabbawal-primary" if n is n1 else "dabbawal-follower", "--data", n.dir, "--listen", n.listen,
+                        "--resp", n.resp, "--tls-dir", f"{certs}/node-{n.name}", *more)
+        await_("the node", lambda n=n: tool("status", n.dir).returncode == 0)
+    add_users(n1, n1.dir, password)
+    report = well(2, n1.resp, "--tls-ca", f"{certs}/ca.crt", "--user", "watch", "--password-file", password)
+    says(report["topics"]["settings"], "--retain is ", "1h on node")
+    says(dabbawal("doctor", n1.resp, code=1), "CRITICAL: No node answers.", "--tls-ca")
+
+
+def old_and_slow_nodes_are_findings(old, slow):
+    first_release = {"role": "primary", "node_id": "1", "version": "0.1.0\033[2J", "writable": True, "mode": "sync", "acks": 1, "epoch": 1,
+                     "followers": [{"node_id": "2", "state": "disconnected"}],
+                     "members": [{"node_id": "3", "client_address": f"{old.processes.dir}/socket"}]}
+
+    def drip(connection, request):
+        if b"DW.STATUS" in request:
+            return
+        connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n")
+        while True:  # until the doctor hangs up
+            connection.sendall(b" ")
+            time.sleep(0.05)
+    with pretender(old.resp, with_status(json.dumps(first_release).encode())), pretender(slow.http, drip):
+        said = eventually("the old node", lambda: tool("doctor", old.resp, slow.http, "--timeout", "500ms"), lambda r: r.returncode != 1)
+    assert said.returncode == 6, said
+    says(said.stdout, "CRITICAL: Node 1 refuses writes", "Node 2 is away", "0.1.0?[2J (an older release", "has not answered within 0.5 s",
+         "Node 3: not asked")
+
+
+def wrong_usage_asks_nobody(node):
+    for words in ((), (node.resp, "--restart", 1, "--remove", 1), (node.resp, "--timeout", "soon"), ("a:b:c",)):
+        assert tool("doctor", *words).returncode == 2, words
+
+
+play(each_node_is_restarted_as_it_advises, a_primary_is_lost_with_a_write_in_doubt, what_single_writes_ask_for_counts,
+     a_node_is_removed_once_another_one_archives, without_tls_the_password_goes_to_named_addresses_only,
+     with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, wrong_usage_asks_nobody)
