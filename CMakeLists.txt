@@ -173,6 +173,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
   include(replication/server/resp/lua/lua.cmake)
+  include(replication/server/page.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})

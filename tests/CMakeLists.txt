@@ -296,19 +296,26 @@ if(TARGET dwhang AND NOT DW_COVERAGE)
   set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# Why followers are behind, and writes in doubt: docs/outlook.md.
+# Why followers are behind, and writes in doubt: docs/outlook.md. The script of docs/sizing.md, shortly.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_library(dwslow SHARED integration/outlook_slow.c)
   target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
   add_test(NAME integration.outlook COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/outlook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
     $<TARGET_FILE:dwslow>)
-  set_tests_properties(integration.outlook PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.sizing COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/sizing_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.outlook integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
+# The page at /, in Chromium: docs/page.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.page PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # Certificates, what is closed, who did what: docs/security.md, docs/audit.md.

@@ -421,6 +421,8 @@ static int open_front_ends(struct daemon *d) {
                               .tls_required = tls_required,
                               .users = d->users,
                               .audit = d->audit,
+                              .events = logger_events(d->log),
+                              .cluster_name = d->c.cluster_name,
                               .open_metrics = d->c.open_metrics,
                               .log = logger_engine,
                               .log_arg = d->log};

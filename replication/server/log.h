@@ -9,6 +9,7 @@
 
 #include "dabbawal.h"
 
+struct events;
 struct logger;
 
 /* path NULL: stderr. DW_IO if the file can't be opened, DW_NO_MEMORY. */
@@ -21,6 +22,8 @@ void logger_flush(struct logger *, uint32_t timeout_ms);
 void logger_reopen(struct logger *);
 void logger_level(struct logger *, dw_log_level least); /* any thread */
 bool logger_to_file(const struct logger *);
+/* Its last lines (events.h); they are the logger's, until logger_close. */
+struct events *logger_events(const struct logger *);
 
 /* Any thread. A line is one write, so lines never mix; line breaks in the text become '?'. */
 void logger_line(struct logger *, dw_log_level, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
