@@ -156,6 +156,7 @@ TYPED = {
     "dabbawal status --tls-dir ": {"a-dir"},
     "dabbawal follow db1:6400 no": {"nobody"},
     "dabbawal certs revoke ": {"node", "client"},
+    "dabbawal config db1:6400 retain": {"retain", "retain-bytes"},
     "dabbawal nonsense ": set(),
     "dabbawal-primary --pri": {"--priority"},
     "dabbawal-follower --pri": {"--priority", "--primary"},
