@@ -306,6 +306,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.outlook integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# The doctor's advice acted on, status and top on a terminal, and the fields of --json: docs/doctor.md, docs/status.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  foreach(name doctor terminal json)
+    add_test(NAME integration.doctor_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/doctor/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.doctor_${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -15,8 +15,25 @@
 
 static const struct cli_command watching[] = {
   {"status", NULL, "HOST:PORT", cli_status, CLI_DIALS, "show a node and its followers",
-   "Shows a node and its followers, from its --resp or --http port.",
+   "Shows a node and its followers, from its --resp or --http port. The first line is the verdict: OK, WARNING or "
+   "CRITICAL; what is wrong follows, with what to do. The exit code is 0 whenever the node answers.",
    FLAGS({"--watch", NULL, "anew each second"},
+         {"--json", NULL, "as JSON, for programs"})},
+
+  {"top", NULL, "HOST:PORT", cli_top, CLI_DIALS, "watch rates, latency and followers live",
+   "Shows a node's verdict, rates and latency, and how far its followers are behind and why, anew each second, from its "
+   "--resp or --http port. q or Ctrl-C ends it. A node that goes away is waited for.",
+   FLAGS({"--interval", "TIME", "between two looks [1s]"})},
+
+  {"doctor", NULL, "HOST:PORT...", cli_doctor, CLI_DIALS, "ask all nodes what is wrong, and what is safe",
+   "Asks these nodes, and all that they know, and says whether each may be restarted or removed, which writes are in "
+   "doubt, what fills up first, whether clocks, versions or settings differ, and what to do next. It changes nothing; "
+   "the right monitor is enough. Without TLS a password goes only to the addresses that are named.\n"
+   "The exit code is 0 if all is well, or safe; 5 with warnings; 6 if something is critical, or not safe; 7 if it is "
+   "not known to be safe; 1 if no node answers.",
+   FLAGS({"--restart", "NODE", "only say whether this node, by its id or address, may be restarted now"},
+         {"--remove", "NODE", "likewise, whether it may be removed for good"},
+         {"--timeout", "TIME", "for each node's answer [3s]"},
          {"--json", NULL, "as JSON, for programs"})},
 
   {"config", NULL, "HOST:PORT [NAME...]\nHOST:PORT NAME=VALUE...\nHOST:PORT --reset NAME...\nHOST:PORT --reload", cli_config,
@@ -27,6 +44,7 @@ static const struct cli_command watching[] = {
          {"--reload", NULL, "have the node read its file again, as SIGHUP does, and say what came of it"},
          {"--changed", NULL, "leave out what has its default"},
          {"--json", NULL, "for programs"})},
+
   {"checksum", NULL, "HOST:PORT|DIR", cli_checksum, CLI_DIALS, "count and hash all records, to compare nodes",
    "Prints the number of records, the applied LSN, and a hash over all records; equal data gives equal hashes. DIR is a "
    "data directory, in use or not, or a copy of one; nothing in it is changed.",
@@ -275,6 +293,9 @@ const struct cli_flag cli_exit_codes[] = {
   {"2", NULL, "wrong usage"},
   {"3", NULL, "another process has the data directory open (wal repair)"},
   {"4", NULL, "the log (or audit log, or archive) is corrupt, or of a newer format"},
+  {"5", NULL, "doctor has warnings"},
+  {"6", NULL, "doctor finds something critical, or not safe"},
+  {"7", NULL, "doctor does not know whether it is safe"},
   {"130", NULL, "load was ended by Ctrl-C"},
   {0}};
 /* clang-format on */
