@@ -49,7 +49,7 @@ class Command:
 
     def is_met_by(self, code, output):
         lines = iter(output.splitlines())
-        codes = VERDICTS if re.search(r"dabbawal doctor (?!.*--re)", self.text) else (self.code,)
+        codes = VERDICTS if not self.code and re.search(r"dabbawal doctor (?!.*--re)", self.text) else (self.code,)
         return code in codes and all(any(re.fullmatch(pattern(shown), line.strip()) for line in lines) for shown in self.prints)
 
 
