@@ -162,10 +162,13 @@ static int open_store(struct rebuild *r, bool must_exist, struct store **out) {
   return rc;
 }
 
-int rebuild_start(struct rebuild *r, const struct hash128 *cluster, const struct wal_pos *pos) {
+int rebuild_start(struct rebuild *r, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos) {
   struct store *s;
-  r->node = (struct node_file){
-      .cluster_id = *cluster, .generation = 1, .created_wall_ns = r->env->ops->wall_ns(r->env), .follows = true};
+  r->node = (struct node_file){.cluster_id = *cluster,
+                               .node_id = node_id,
+                               .generation = 1,
+                               .created_wall_ns = r->env->ops->wall_ns(r->env),
+                               .follows = true};
   int rc = r->env->ops->random(r->env, r->node.incarnation.b, sizeof r->node.incarnation.b);
   while (rc == DW_OK && !r->node.node_id) rc = r->env->ops->random(r->env, &r->node.node_id, sizeof r->node.node_id);
   if (rc == DW_OK) rc = r->env->ops->sync_dir(r->env, r->store);

@@ -25,8 +25,9 @@ int rebuild_begin(struct env *, const char *dir, uint64_t round_bytes, struct re
 void rebuild_close(struct rebuild *); /* NULL is fine. What was not finished goes, but for the folder that says so */
 
 const char *rebuild_store(const struct rebuild *); /* an empty folder */
-/* The files are there, and synced; none at the cluster's genesis. DW_CORRUPT: the store does not stand at `pos`. */
-int rebuild_start(struct rebuild *, const struct hash128 *cluster, const struct wal_pos *pos);
+/* The files are there, and synced; none at the cluster's genesis. DW_CORRUPT: the store does not stand at `pos`. node_id 0: one
+ * is drawn. */
+int rebuild_start(struct rebuild *, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos);
 /* The next block, which is committed; it is borrowed. DW_DIVERGED, here or later: it does not follow the one before. */
 int rebuild_append(struct rebuild *, struct wal_block *);
 /* The first `commits` of the next block, as a block that no other history has. Nothing may follow it. */

@@ -197,7 +197,7 @@ static int carry_out(struct run *r, const char *dir) {
   r->done = 0;
   rc = rebuild_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : REBUILD_ROUND_BYTES, &r->rebuild);
   if (rc == DW_OK && p->base) rc = fetch_base(r);
-  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, &p->from);
+  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, r->opt->node_id, &p->from);
   if (rc == DW_OK && p->stop_lsn > p->from.lsn) rc = replay_log(r);
   if (rc == DW_OK) rc = finish(r);
   rebuild_close(r->rebuild);

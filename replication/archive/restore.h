@@ -13,6 +13,7 @@
 struct restore_options {
   struct hash128 cluster;
   struct history_target target;
+  uint64_t node_id; /* 0: one is drawn */
   bool rejoin;  /* a follower of that cluster; else the primary of a new one */
   bool go_on;   /* deadlines go by the present time at once; else time stands (engine/standing.h) */
   bool dry_run; /* plans, and looks whether the base's pieces are there. `dir` may be NULL */

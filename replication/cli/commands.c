@@ -183,6 +183,7 @@ static const struct cli_command backups[] = {
          {"--epoch", "N", "the history to take, where it asks"},
          CLUSTER,
          {"--dry-run", NULL, "only say what it would do"},
+         {"--node-id", "N", "the id of the node in DIR; drawn at random if not given"},
          {"--rejoin", NULL, "make DIR a follower of the old cluster"},
          {"--go-on", NULL, "let keys expire from the start"},
          {"--keys", "PREFIX", "put back the keys that begin so"},

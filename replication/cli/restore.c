@@ -70,7 +70,7 @@ static int restore(struct archive_use *u, const char *dir, const struct restore_
 }
 
 int cli_restore(int argc, char **argv) {
-  const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *rest[2] = {0};
+  const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *node_id = NULL, *rest[2] = {0};
   struct archive_use u;
   struct restore_keys keys = {0};
   struct restore_options opt = {.say = use_say, .progress = use_progress, .arg = &u};
@@ -78,6 +78,7 @@ int cli_restore(int argc, char **argv) {
                                        {"--to-lsn", &to_lsn, NULL},
                                        {"--epoch", &epoch, NULL},
                                        {"--cluster", &cluster, NULL},
+                                       {"--node-id", &node_id, NULL},
                                        {"--rejoin", NULL, &opt.rejoin},
                                        {"--go-on", NULL, &opt.go_on},
                                        {"--dry-run", NULL, &opt.dry_run},
@@ -91,6 +92,8 @@ int cli_restore(int argc, char **argv) {
   if (!cli_arguments("restore", argc, argv, options, sizeof options / sizeof *options, rest, 1, 2, &n) ||
       take_target(to_time, to_lsn, epoch, &opt.target))
     return EXIT_CONFIG;
+  if (node_id && !parse_number(node_id, 1, UINT64_MAX, &opt.node_id))
+    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': it takes a number from 1 on", node_id);
   if (restore_keys_asked(&keys))
     return n == 1 ? restore_keys_run(rest[0], &keys, cluster, &opt, &u)
                   : cli_fail("restore", EXIT_CONFIG, "it restores into a directory or, with --keys, --into a cluster");
