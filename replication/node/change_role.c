@@ -154,12 +154,15 @@ static void demote_run(void *arg) { /* worker */
   if (c->rc && c->rc != DW_LOCKED && !c->primary[0]) engine_cease(c->n->e);
 }
 
-/* An operator's word holds over restarts; one of the cluster's own takes its place, and is found again by asking. */
+/* An operator's word holds over restarts; one of the cluster's own takes its place. A node that is set to be the
+ * primary finds that one again by asking. One that is set to follow would not ask: its old primary serves it, as a
+ * relay, and its acks would count for nobody. */
 static void note_told(struct node *n, bool by_operator, const char *primary) {
   const struct told *set = &n->settings_of_open;
   const dw_options opt = {.role = set->role, .primary = set->setting[0] ? set->setting : NULL};
   const bool as_set = set->role == DW_FOLLOWER && primary && strcmp(set->setting, primary) == 0;
-  const bool keep = by_operator && !as_set;
+  const bool moved = set->role == DW_FOLLOWER && primary && primary[0];
+  const bool keep = (by_operator || moved) && !as_set;
   char dir[4096], *end;
   if (n->opt->stay_follower || (!keep && !n->was_told)) return;
   int rc = engine_store_dir(n->e, dir, sizeof dir);

@@ -71,7 +71,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     n1.start()
     well(3, heir.resp)
 
-    dabbawal("follow", other.resp, n1.listen)  # as a restart with the old --primary does
+    dabbawal("follow", other.resp, n1.listen)
     mend = found("follower-relayed", heir.resp, other.resp)
     answer(NOT_SAFE, heir.resp, "--restart", 1)
     paste(*mend["commands"])

@@ -59,7 +59,6 @@ def settings(site, page):
 
 def switch_over(site, page):
     page.run("Switch over")
-    page.run("Afterwards")
     site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
     site.await_followers("db2", 2)
     page.run("Afterwards")
@@ -217,9 +216,9 @@ def backup(site, page):
     archive_all()
     page.run("Put keys back", before)
     site.do("cli db1 SET shop:tea wrong\n#> OK")
-    node_id = re.search(r"node (\d+), the primary", page.run("Restore everything", before))[1]
+    page.run("Restore everything", before)
     page.run("Restore everything", site.etcd)
-    page.run("Restore everything", {"3466981236717166678": node_id})
+    page.run("Restore everything")
 
 
 SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead, nodes,
