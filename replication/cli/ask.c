@@ -13,6 +13,7 @@
 #include "wal/base/status.h"
 
 #define ANSWER_MAX (16u << 20)
+#define ELEMENTS_MAX 1024u
 
 /* HTTP/1.0, so that the answer simply ends with the connection. */
 static int make_request(const struct dial_access *a, struct buf *out) {
@@ -83,8 +84,23 @@ int ask_status(const char *address, const struct dial_access *access, unsigned t
   return rc ? rc : make_line(json);
 }
 
-cJSON *ask_parse(const char *address, const char *json) {
+/* Lists are searched for each element of others. cJSON bounds the depth. */
+static bool is_modest(const cJSON *o) {
+  size_t count = 0;
+  for (const cJSON *one = o->child; one; one = one->next)
+    if (++count > ELEMENTS_MAX || !is_modest(one)) return false;
+  return true;
+}
+
+cJSON *ask_json(const char *json) {
   cJSON *o = cJSON_ParseWithOpts(json, NULL, true);
+  if (o && is_modest(o)) return o;
+  cJSON_Delete(o);
+  return NULL;
+}
+
+cJSON *ask_parse(const char *address, const char *json) {
+  cJSON *o = ask_json(json);
   if (field_is_status(o)) return o;
   cJSON_Delete(o);
   dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);

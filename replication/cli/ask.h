@@ -11,6 +11,8 @@
  * the usual one. timeout_ms is for each step. Errors name the address. */
 int ask_status(const char *address, const struct dial_access *, unsigned timeout_ms, struct buf *json, bool *by_http);
 
+/* NULL: it is no JSON, or has an array or object of more than 1024 elements, as no node has. cJSON_Delete it. */
+cJSON *ask_json(const char *json);
 /* NULL, with a message that names the address: it is no status of dabbawal. cJSON_Delete it. */
 cJSON *ask_parse(const char *address, const char *json);
 

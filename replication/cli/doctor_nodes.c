@@ -115,7 +115,8 @@ static void add_answering(struct diagnosis *d, const struct asked *a, const char
 }
 
 static void add_missed(struct diagnosis *d, const char *id) {
-  if (*id && !doctor_node_by_id(d, id)) add_node(d, id, member_address(d, id, "client_address"));
+  if (*id && d->count < DOCTOR_NODES_MAX && !doctor_node_by_id(d, id))
+    add_node(d, id, member_address(d, id, "client_address"));
 }
 
 static void add_all_of(struct diagnosis *d, const cJSON *list) {

@@ -11,7 +11,7 @@
 
 static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double first, double last, const char *fate) {
   char *text = d->topic[TOPIC_IN_DOUBT];
-  const char *dir = doctor_setting(n, "data");
+  char dir[DOCTOR_ADDRESS_BYTES] = "";
   const double for_ms = field_number(field_object(n->status, "in_doubt"), "for_ms");
   d->doubt[d->doubts++] = (struct doubt){n, first, last};
   if (first == last)
@@ -21,8 +21,9 @@ static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double f
                   last);
   if (for_ms > 0) sentences_add(text, "That has been so for at least %s", words_time(for_ms).text);
   sentences_add(text, "%s", fate);
-  if (d->doubts == 1)
-    sentences_add(text, "On its machine 'dabbawal wal dump %s --from %.0f' shows the keys", *dir ? dir : "DIR", first);
+  if (d->doubts > 1) return;
+  if (!shell_word(dir, sizeof dir, doctor_setting(n, "data")) || dir[1] != '/') snprintf(dir, sizeof dir, " DIR");
+  sentences_add(text, "On its machine 'dabbawal wal dump%s --from %.0f' shows the keys", dir, first);
 }
 
 /* A follower's log is ahead of its commits all the time: that is a doubt only once its primary is gone. */

@@ -99,7 +99,7 @@ static void finish(struct errand *e, bool ended) {
     const size_t more = e->got.len - (size_t)(zero + 1 - text);
     e->by_http = text[0] == BY_HTTP;
     e->status = ask_parse(e->address, text + 1);
-    if (e->status && memchr(zero + 1, 0, more)) e->config = cJSON_Parse(zero + 1);
+    if (e->status && memchr(zero + 1, 0, more)) e->config = ask_json(zero + 1);
   }
   if (!e->status) fail(e);
   buf_free(&e->got);

@@ -214,6 +214,12 @@ def old_and_slow_nodes_are_findings(old, slow):
          "Node 3: not asked")
 
 
+def endless_lists_are_no_status(node):
+    status = {"role": "primary", "node_id": "1", "members": [{"node_id": str(i)} for i in range(1, 2000)]}
+    with pretender(node.resp, with_status(json.dumps(status).encode())):
+        says(doctor(node.resp)["nodes"][0]["error"], "no status of dabbawal")
+
+
 def wrong_usage_asks_nobody(node):
     for words in ((), (node.resp, "--restart", 1, "--remove", 1), (node.resp, "--timeout", "soon"), ("a:b:c",)):
         assert tool("doctor", *words).returncode == 2, words
@@ -221,4 +227,4 @@ def wrong_usage_asks_nobody(node):
 
 play(each_node_is_restarted_as_it_advises, a_primary_is_lost_with_a_write_in_doubt, what_single_writes_ask_for_counts,
      a_node_is_removed_once_another_one_archives, without_tls_the_password_goes_to_named_addresses_only,
-     with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, wrong_usage_asks_nobody)
+     with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, endless_lists_are_no_status, wrong_usage_asks_nobody)

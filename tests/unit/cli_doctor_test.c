@@ -288,7 +288,7 @@ START_TEST(another_node_at_an_address_is_not_taken_for_the_one_that_is_expected)
   asked[2].expected = "3";
   d = doctor_judge(asked, asked_count, "");
   ck_assert_uint_eq(d->answering, 2);
-  ck_assert_ptr_nonnull(strstr(finding_called("node-silent")->what, "Another node does at db3:6400"));
+  ck_assert_ptr_nonnull(strstr(d->findings->at[0].what, "Another node does at db3:6400"));
   ck_assert_int_eq(node("2")->restart.safety, MAYBE);
 }
 END_TEST
