@@ -303,6 +303,10 @@ static void say_how_to_remove(const struct question *q) {
         q->answer->why,
         "To remove it: stop it, wait until the other followers have no lag, and take %s out of --peers on all nodes",
         field_text(peer, "address"));
+  } else if (!field_object(q->primary, "quorum")) {
+    sentences_add(q->answer->why,
+                  "To remove it: stop it, wait until the other followers have no lag, and take it out of "
+                  "--peers wherever it stands");
   } else if (q->entry) {
     sentences_add(q->answer->why, "To remove it: stop it, and let the others forget it");
     COMMANDS_ADD(&q->answer->commands, q->d->findings->options, "forget", q->d->leader->resp, q->x->id);

@@ -137,6 +137,7 @@ static const struct {
   {"async, and the last follower", YES, NO, "only copy of the newest", {.status[1] = ASYNC, .entry[3] = AWAY, .status[3] = SILENT}},
   {"async, but single writes wait", NO, NO, "", {.status[1] = "'mode':'async',", .entry[3] = AWAY}},
   {"the primary's release does not tell", MAYBE, MAYBE, "its release", {.status[1] = "'quorum':null,"}},
+  {"... nor who stands in its --peers", MAYBE, MAYBE, "wherever it stands", {.status[1] = "'quorum':null,"}},
   {"it is down", YES, MAYBE, "keep that if you can", {.entry[2] = AWAY, .status[2] = SILENT}},
   {"both are down", YES, NO, "bring it back soon", {.entry = {[2] = AWAY, AWAY}, .status = {[2] = SILENT, SILENT}}},
   {"it has come after the primary answered", NO, NO, "", {.entry = {[2] = AWAY, AWAY}, .status[3] = SILENT}},
