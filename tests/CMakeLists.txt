@@ -314,6 +314,15 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
+# The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  foreach(name pages monitoring)
+    add_test(NAME operations.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/operations/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(operations.${name} PROPERTIES TIMEOUT 600 LABELS integration)
+  endforeach()
+  set_tests_properties(operations.pages PROPERTIES COST 60)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
