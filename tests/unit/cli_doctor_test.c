@@ -137,6 +137,7 @@ static const struct {
   {"async, and the last follower", YES, NO, "only copy of the newest", {.status[1] = ASYNC, .entry[3] = AWAY, .status[3] = SILENT}},
   {"async, but single writes wait", NO, NO, "", {.status[1] = "'mode':'async',", .entry[3] = AWAY}},
   {"the primary's release does not tell", MAYBE, MAYBE, "its release", {.status[1] = "'quorum':null,"}},
+  {"... nor who stands in its --peers", MAYBE, MAYBE, "wherever it stands", {.status[1] = "'quorum':null,"}},
   {"it is down", YES, MAYBE, "keep that if you can", {.entry[2] = AWAY, .status[2] = SILENT}},
   {"both are down", YES, NO, "bring it back soon", {.entry = {[2] = AWAY, AWAY}, .status = {[2] = SILENT, SILENT}}},
   {"it has come after the primary answered", NO, NO, "", {.entry = {[2] = AWAY, AWAY}, .status[3] = SILENT}},
@@ -288,7 +289,7 @@ START_TEST(another_node_at_an_address_is_not_taken_for_the_one_that_is_expected)
   asked[2].expected = "3";
   d = doctor_judge(asked, asked_count, "");
   ck_assert_uint_eq(d->answering, 2);
-  ck_assert_ptr_nonnull(strstr(finding_called("node-silent")->what, "Another node does at db3:6400"));
+  ck_assert_ptr_nonnull(strstr(d->findings->at[0].what, "Another node does at db3:6400"));
   ck_assert_int_eq(node("2")->restart.safety, MAYBE);
 }
 END_TEST
