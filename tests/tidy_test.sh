@@ -42,7 +42,8 @@ codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]
 pure=(engine/{acks_lately,block_clock,commit_gate,delay,disk_trend,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
   replication/*.c replication/failover/machine*.c replication/archive/{archiver,day_index,merge_plan,object}.c
   replication/failover/{keys,etcd_json}.c wal/{format,format_payload,pack}.c
-  replication/server/resp/{budget,channels,codec,glob,permit,skip}.c replication/server/users/{record,rules,turns}.c replication/server/watchdog.c replication/cli/load_{rdb,resp}.c)
+  replication/server/resp/{budget,channels,codec,glob,permit,skip}.c replication/server/users/{record,rules,turns}.c replication/server/watchdog.c replication/cli/load_{rdb,resp}.c
+  replication/server/{fields,findings,findings_node}.c replication/cli/{doctor_{judge,nodes,stop,topics},top_screen}.c)
 hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" | grep -vE '^\S+:[0-9]+: *(/?\*|//)')
 [ -z "$hits" ] || complain "pure files do I/O:"$'\n'"$hits"
 
@@ -85,14 +86,14 @@ fi
 
 # Documents that the code refers to exist.
 # shellcheck disable=SC2013
-for doc in $(grep -ohE 'docs/[a-z0-9-]+\.md' -r README.md docs engine wal replication | sort -u); do
+for doc in $(grep -ohE 'docs/([a-z]+/)?[a-z0-9-]+\.md' -r README.md docs engine wal replication | sort -u); do
   [ -f "$doc" ] || complain "$doc is mentioned, but is not there"
 done
 
 # Relative links in documents lead to a file, and to a heading there.
 prose() { awk '/^ *```/ {code = !code; next} !code' "$1"; }
 anchors() { prose "$1" | sed -nE 's/^#+ +//p' | tr '[:upper:]' '[:lower:]' | sed -E 's/[^a-z0-9 _-]//g; s/ /-/g'; }
-for doc in README.md bench/README.md docs/*.md docs/decisions/*.md; do
+for doc in README.md bench/README.md docs/*.md docs/*/*.md; do
   while read -r link; do
     file=$doc
     [ -z "${link%%#*}" ] || file=$(dirname "$doc")/${link%%#*}
