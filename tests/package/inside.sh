@@ -154,7 +154,7 @@ the_command_of_the_unit_works() {
   local listen resp http command
   read -r listen resp http </root/ports
   sed -i "s/^listen = 7400/listen = $listen/; s/^resp = 6400/resp = $resp/; s/^http = 8400/http = $http/" /etc/dabbawal/main.conf
-  read -ra command < <(sed -n 's/^ExecStart=\(.*\)%i/\1main/p' /lib/systemd/system/dabbawal@.service)
+  read -ra command <<<"$(sed -n 's/^ExecStart=\(.*\)%i/\1main/p' /lib/systemd/system/dabbawal@.service)"
   setpriv --reuid dabbawal --regid dabbawal --clear-groups "${command[@]}" 2>/tmp/main.log &
   trap "kill $!; wait" EXIT
   await says '^OK$' redis-cli -p "$resp" SET paid 100
