@@ -9,6 +9,7 @@ until it prints that, as an operator would.
 """
 
 import contextlib
+import functools
 import glob
 import json
 import os
@@ -20,6 +21,8 @@ import subprocess
 import sys
 import time
 from dataclasses import dataclass, field
+
+import redis
 
 SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
 sys.path.insert(0, f"{SOURCE}/tests/support")
@@ -139,6 +142,11 @@ class Site(Processes):
                 print(self.as_shown(f"== {os.path.relpath(log, self.dir)}\n" + "".join(f.readlines()[-12:])))
         super().__exit__(failed, *rest)
 
+    @functools.cached_property
+    def etcd(self):
+        """Starts it. Is the pages' example of its members, and what replaces that."""
+        return {"e1:2379,e2:2379,e3:2379": f"{HOST}:{self.start_etcd()}"}
+
     def path(self, host, path):
         return f"{self.dir}/{self.names.get(host, host)}{path}"
 
@@ -184,13 +192,13 @@ class Site(Processes):
         return self.obey(commands_of(text)[0], "the test")
 
     def status(self, host):
-        return json.loads(self.do(f"ssh {host} dabbawal status /var/lib/dabbawal/shop --json"))
+        with redis.Redis(unix_socket_path=self.path(host, "/var/lib/dabbawal/shop/admin.sock"), socket_timeout=PATIENCE_S) as client:
+            return json.loads(client.execute_command("DW.STATUS"))
 
     def await_followers(self, primary, count):
         """Until so many have all, and count."""
         def there():
             followers = self.status(primary)["followers"]
-            time.sleep(0.05)
             return sum(f["state"] == "streaming" and f["lag_lsns"] == 0 and f["counts"] for f in followers) == count
 
         await_(f"{count} followers of {primary}", there)

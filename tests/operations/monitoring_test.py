@@ -150,7 +150,7 @@ def give_the_nodes_all_that_has_metrics(site):
     site.do("ssh db3 'echo apply-delay = 1h >> /etc/dabbawal/shop.conf'")
     for host in "db1", "db2", "db3":
         site.do(f"printf '{lines}' | ssh {host} 'cat >> /etc/dabbawal/shop.conf && systemctl restart dabbawal@shop'")
-        site.do("await_followers 2")
+        site.await_followers("db1", 2)
     site.do("cli db1 -r 5 INCR visits")
 
 

@@ -21,8 +21,7 @@ CONF = "/etc/dabbawal/shop.conf"
 
 
 def back_to_db1(site):
-    site.do("await_followers 2")
-    primary = "db" + site.status("db1")["primary_node"]
+    primary = await_("a primary", lambda: next((host for host in ("db1", "db2", "db3") if site.status(host)["writable"]), None))
     site.await_followers(primary, 2)
     if primary != "db1":
         site.do(f"dabbawal switchover {primary}:6400 db1:6400")
@@ -194,7 +193,7 @@ def full_disk(site, page):
 def automatic_failover(site, page):
     page.run("Switch it on", site.etcd)
     site.signal("db1", signal.SIGKILL)
-    site.do("dabbawal status db2:6400 --json | jq -e '.primary_node | test(\"[23]\")'")
+    await_("another primary", lambda: site.status("db2")["primary_node"] in ("2", "3"))
     page.run("After a failover")
     page.run("Maintenance", site.etcd)
     back_to_db1(site)
@@ -237,7 +236,7 @@ def small_disk(path):
                 with open(f"/proc/self/{name}", "w") as f:
                     f.write(text)
             own = True
-    mount = f"mount --make-rprivate / && mount -t tmpfs -o size=256m tmpfs {path}"
+    mount = f"mount --make-rprivate / && mount -t tmpfs -o size=128m tmpfs {path}"
     mounted = own and subprocess.run(mount, shell=True, check=False).returncode == 0
     try:
         yield
@@ -255,7 +254,6 @@ def main():
     assert not missing, f"docs/operations.md does not lead to {missing}"
 
     with Site("ops") as site, small_disk(site.path("db1", "/var/lib/dabbawal")):
-        site.etcd = {"e1:2379,e2:2379,e3:2379": f"127.0.0.1:{site.start_etcd()}"}
         site.set_up_cluster()
         with site.page("operations.md") as page:
             page.run_rest()
