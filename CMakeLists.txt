@@ -16,6 +16,7 @@ endif()
 set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g") # without NDEBUG: assertions state invariants, keep them
 
 set(DW_SANITIZE "" CACHE STRING "'', 'address' (with undefined) or 'thread'")
+set(DW_PACKAGE_VERSION "" CACHE STRING "of the package that the programs are built for; shown by --version and in the status")
 option(DW_COVERAGE "gcov instrumentation" OFF)
 option(DW_FUZZ "build libFuzzer targets (clang)" OFF)
 option(DW_WERROR "warnings are errors" OFF)
@@ -172,6 +173,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
+  set_source_files_properties(replication/server/build_name.c PROPERTIES COMPILE_DEFINITIONS DW_PACKAGE_VERSION="${DW_PACKAGE_VERSION}")
   include(replication/server/resp/lua/lua.cmake)
   include(replication/server/page.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal)

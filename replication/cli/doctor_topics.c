@@ -142,7 +142,8 @@ static void judge_clocks(struct diagnosis *d) {
 /* Releases with one number differ in what they read, or in what their status has. */
 static void release_of(const struct doctor_node *n, char out[120]) {
   const double reads = field_number(n->status, "format_reads");
-  snprintf(out, 120, "%.40s (%sreads format %.0f)", field_text(n->status, "version"),
+  const char *build = field_text(n->status, "build");
+  snprintf(out, 120, "%.60s (%sreads format %.0f)", *build ? build : field_text(n->status, "version"),
            field_object(n->status, "verdict") ? "" : "an older release, ", reads > 0 ? reads : 1);
 }
 

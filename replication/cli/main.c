@@ -7,6 +7,7 @@
 #include "replication/cli/access.h"
 #include "replication/cli/commands.h"
 #include "replication/cli/help.h"
+#include "replication/server/build_name.h"
 #include "replication/server/config.h"
 #include "wal/base/standard_fds.h"
 
@@ -44,7 +45,7 @@ int main(int argc, char **argv) {
   int code = help(argc, argv);
   if (code >= 0) return code;
   if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "-V") == 0) {
-    printf("dabbawal %s\n", dw_version());
+    build_print_version("dabbawal");
     return EXIT_OK;
   }
   const struct cli_command *c = cli_command_find(argv[1], NULL);

@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "engine/identity.h"
+#include "replication/server/build_name.h"
 #include "replication/server/audit_writer.h"
 #include "replication/server/data_dir.h"
 #include "engine/delay.h"
@@ -572,7 +573,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   } else if (d.c.help) {
     config_help(stdout, kind);
   } else if (d.c.version) {
-    printf("%s %s\n", config_program(kind), dw_version());
+    build_print_version(config_program(kind));
   } else if (data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;

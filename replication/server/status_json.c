@@ -10,6 +10,7 @@
 
 #include "engine/delay.h"
 #include "replication/delay_status.h"
+#include "replication/server/build_name.h"
 #include "replication/server/quorum_json.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
@@ -222,7 +223,7 @@ static bool add_identity(cJSON *o, const dw_status *s) {
   hash128_hex(&cluster, hex);
   return add_text(o, "role", status_role(s->role)) && add_id(o, "node_id", s->node_id) &&
          add_text(o, "cluster_id", hash128_zero(&cluster) ? "" : hex) && add_text(o, "region", s->region) &&
-         add_text(o, "version", dw_version());
+         add_text(o, "version", dw_version()) && add_text(o, "build", build_name());
 }
 
 /* Only of a node that has it. */

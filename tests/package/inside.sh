@@ -56,6 +56,10 @@ main_works_as_it_is_installed() {
   await says '^Primary with 0 followers$' property main StatusText
   says 77m dabbawal config 6400 retain
   [ "$(property main MainPID)" = "$pid" ]
+  local version
+  version=$(dpkg-query --show --showformat "\${Version}" dabbawal)
+  [[ $(dabbawal -V) == *"(package $version)" ]]
+  [ "$(dabbawal status 6400 --json | jq -r .build)" = "$version" ]
   says '^#mode = async$' cat /etc/dabbawal/main.conf
   ls /usr/share/man/man{1/dabbawal.1,5/dabbawal.conf.5}.gz /usr/share/doc/dabbawal/install.md >/dev/null
 }
