@@ -61,6 +61,8 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
     if (!field_is(best->status, "mode", "sync"))
       sentences_add(f->advice, "In mode %s the last writes may be on the old primary alone",
                     field_text(best->status, "mode"));
+    else
+      sentences_add(f->advice, "If mode=async was set on the old primary, writes since then may be on that alone");
     COMMAND(d, f, "promote", best->resp);
   }
 }

@@ -81,8 +81,10 @@ struct others {
   char ready_ids[SENTENCES_BYTES], unsure_ids[SENTENCES_BYTES];
 };
 
-static double priority_of(const struct question *q, const char *id) {
-  return field_number(field_find(q->primary, "members", "node_id", id), "priority");
+/* By its own word, if it answers: the primary has heard of no change since it connected. */
+static double priority_of(const struct question *q, const struct doctor_node *n) {
+  const cJSON *own = field_find(n->status, "members", "node_id", n->id);
+  return field_number(own ? own : field_find(q->primary, "members", "node_id", n->id), "priority");
 }
 
 static void count_others(const struct question *q, struct others *o) {
@@ -93,7 +95,7 @@ static void count_others(const struct question *q, struct others *o) {
     if (n == q->x || n == q->d->leader) continue;
     if (field_find(peers, "peers", "node_id", n->id) && (gets_log(entry) || doctor_follows(n))) {
       o->promisers++;
-      o->eligible += priority_of(q, n->id) != 0;
+      o->eligible += priority_of(q, n) != 0;
     }
     const enum safety keeps = keeps_up(q, entry);
     o->copies += keeps == SAFETY_YES;
@@ -272,6 +274,17 @@ static void weigh_only_copy(const struct question *q) {
     weigh(q, SAFETY_UNKNOWN, "It does not follow, and its log may have commits that the primary has not");
 }
 
+/* A removal is for good, a mode that was set is not. */
+static void weigh_mode_to_come(const struct question *q, const struct others *o) {
+  const char *later = field_text(field_find(q->d->leader->config, "settings", "name", "mode"), "after_restart");
+  const double acks = field_number(q->primary, "acks");
+  if (field_is(q->primary, "mode", "async") && *later && o->ready + o->unsure < acks)
+    weigh(q, SAFETY_NO,
+          "The primary is in mode async only until its restart: in mode %s writes wait for %.0f, and %.0f followers "
+          "would keep up",
+          later, acks, o->ready + o->unsure);
+}
+
 static void weigh_those_left(const struct question *q, const struct others *o) {
   const cJSON *quorum = field_object(q->primary, "quorum");
   const bool peer = field_find(quorum, "peers", "node_id", q->x->id) != NULL;
@@ -283,8 +296,7 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
   else if (peer && there && o->promisers < need_then)
     weigh(q, SAFETY_NO, "No node could take over any more: that would need %.0f promises, and %.0f could be given",
           need_then, o->promisers);
-  else if (peer && there && field_object(q->primary, "coordinator") && o->eligible == 0 &&
-           priority_of(q, q->x->id) != 0)
+  else if (peer && there && field_object(q->primary, "coordinator") && o->eligible == 0 && priority_of(q, q->x) != 0)
     weigh(q, SAFETY_NO, "No node would take over by itself any more: the other followers have the priority 0");
   EACH_NODE(n, q->d) {
     if (n != q->x && (field_number(n->status, "damage_now") > 0 || doctor_has_problem(n, "log-damaged")))
@@ -328,6 +340,7 @@ static void weigh_follower(const struct question *q) {
   if (q->removing) {
     if (q->x->status) weigh_only_copy(q);
     weigh_those_left(q, &o);
+    weigh_mode_to_come(q, &o);
     say_how_to_remove(q);
   } else {
     weigh_coming_back(q);
@@ -337,12 +350,16 @@ static void weigh_follower(const struct question *q) {
 
 /* ---- the primary --------------------------------------------------------------------------------- */
 
+static int promise_of(const cJSON *status) {
+  return field_is(status, "mode", "sync") ? 2 : field_is(status, "mode", "semi-sync");
+}
+
 static bool could_lead(const struct question *q, const struct doctor_node *n) {
   const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
   const cJSON *peers = field_list(field_object(n->status, "quorum"), "peers");
   return n != q->x && counts(entry) && keeps_up(q, entry) == SAFETY_YES && !field_true(entry, "delayed") &&
-         priority_of(q, n->id) != 0 && *n->resp && field_number(n->status, "listen_port") > 0 &&
-         (!peers || peers->child);
+         priority_of(q, n) != 0 && *n->resp && field_number(n->status, "listen_port") > 0 && (!peers || peers->child) &&
+         promise_of(n->status) >= promise_of(q->primary);
 }
 
 /* With a coordinator SIGTERM hands over, too; whether that will work can't be seen from here. */
@@ -352,14 +369,15 @@ static void weigh_primary(const struct question *q) {
   struct others o;
   count_others(q, &o);
   EACH_NODE(n, q->d) {
-    if (could_lead(q, n) && (!heir || priority_of(q, n->id) > priority_of(q, heir->id))) heir = n;
+    if (could_lead(q, n) && (!heir || priority_of(q, n) > priority_of(q, heir))) heir = n;
   }
   weigh(q, SAFETY_NO, "It is the primary: writes would fail until %sanother node has taken over",
         q->removing ? "" : "it is back or ");
   if (!heir) {
     weigh(q, SAFETY_NO,
-          "No follower is ready for that: one has to answer here, keep up, and have --listen and --peers");
-  } else if (o.ready + o.unsure - 1 < acks_needed(q->primary)) {
+          "No follower is ready for that: one has to answer here, keep up, have --listen and --peers, and no weaker "
+          "--mode");
+  } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) || o.ready + o.unsure - 1 < acks_needed(heir->status)) {
     weigh(q, SAFETY_NO, "To hand over does not help, for then the new primary would lack a follower");
   } else {
     weigh(q, SAFETY_NO, "Hand over to node %s first, then ask again", heir->id);

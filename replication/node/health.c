@@ -70,7 +70,7 @@ static void note_quorum(struct node *n, const struct takeover_in *in, uint32_t s
   pthread_mutex_lock(&n->report_mu);
   q->promises = (uint32_t)in->need;
   q->sync_acks = sync_acks;
-  q->ack_timeout_ms = n->opt->ack_timeout_ms;
+  q->ack_timeout_ms = engine_tuning(n->e)->ack_timeout_ms;
   q->count = (uint32_t)in->peers;
   for (size_t i = 0; i < in->peers; i++) {
     memcpy(q->peer[i].address, n->ids.at[i].address, sizeof q->peer[i].address);

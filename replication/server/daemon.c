@@ -3,7 +3,8 @@
  * Signals. They are blocked before any thread is made, so only the signal thread ever takes them, by sigwait: there is
  * no handler and nothing async-signal-unsafe. The first SIGTERM or SIGINT asks the main thread to stop (if recovery is
  * still running, as soon as it is done); another one seconds later exits at once, which a log-structured engine
- * survives like any kill. Sooner it is the same wish: timeout(1) and others signal the process and its group.
+ * survives like any kill. Sooner it is the same wish: timeout(1) and others signal the process and its group. SIGHUP's
+ * reload reads a file, which may hang: it has a thread of its own, which the end waits for only a moment.
  *
  * What goes wrong before "ready" is one line on stderr (and in the log file, if there is one) and an exit code.
  */
@@ -48,6 +49,8 @@
 #define HEAR_MS 500u       /* for their answers, once nothing is waited for any more */
 #define ASKED_TO_STOP (-1) /* before there was anything to open; no exit code */
 
+enum reload { RELOAD_NONE, RELOAD_RUNS, RELOAD_DUE };
+
 struct daemon {
   enum daemon_kind kind;
   struct config c;
@@ -68,10 +71,12 @@ struct daemon {
   char client_address[DW_ADDRESS_BYTES + 8];
   double started_s;
   bool pid_written;
+  bool has_reloader;  /* to be joined; the signal thread's, until that has ended */
+  enum reload reload; /* mu */
   struct data_dir_own own;
 
   sigset_t signals;
-  pthread_t signal_thread;
+  pthread_t signal_thread, reloader;
   pthread_mutex_t mu;
   pthread_cond_t wake;
   int signal; /* mu; the one that asked to stop, 0: none yet */
@@ -112,11 +117,44 @@ static void say_failure(const struct daemon *d, const char *fmt, ...) {
 /* ---- signals ----------------------------------------------------------------------------------- */
 
 #define IMPATIENT_S 1
+#define RELOAD_END_S 2 /* for a reload that is under way at the end */
+
+static void *reload_main(void *arg) {
+  struct daemon *d = arg;
+  pthread_mutex_lock(&d->mu);
+  while (d->reload == RELOAD_DUE) {
+    d->reload = RELOAD_RUNS;
+    pthread_mutex_unlock(&d->mu);
+    notify_reloading(d->notify);
+    notify_reloaded(d->notify, running_hang_up(d->running) ? dw_last_error() : NULL);
+    pthread_mutex_lock(&d->mu);
+  }
+  d->reload = RELOAD_NONE;
+  pthread_mutex_unlock(&d->mu);
+  return NULL;
+}
 
 static void reload(struct daemon *d) {
-  notify_reloading(d->notify);
   logger_reopen(d->log);
-  notify_reloaded(d->notify, running_hang_up(d->running) ? dw_last_error() : NULL);
+  pthread_mutex_lock(&d->mu);
+  const bool under_way = d->reload != RELOAD_NONE;
+  d->reload = RELOAD_DUE;
+  pthread_mutex_unlock(&d->mu);
+  if (under_way) return;
+  if (d->has_reloader) pthread_join(d->reloader, NULL);
+  d->has_reloader = thread_start(&d->reloader, reload_main, d, "dw-reload") == DW_OK;
+  if (!d->has_reloader) reload_main(d);
+}
+
+/* All is closed. A reload that hangs still uses what would be freed next. */
+static void end_reload(struct daemon *d, int code) {
+  struct timespec until;
+  clock_gettime(CLOCK_REALTIME, &until);
+  until.tv_sec += RELOAD_END_S;
+  if (!d->has_reloader || pthread_timedjoin_np(d->reloader, NULL, &until) == 0) return;
+  logger_line(d->log, DW_LOG_WARN, "the reload still waits for its file, and is given up");
+  logger_flush(d->log, 2000);
+  _exit(code);
 }
 
 static void *signal_main(void *arg) {
@@ -586,6 +624,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     share_file_limit(&d);
     code = run(&d);
     stop_signals(&d);
+    end_reload(&d, code);
   }
   running_free(d.running);
   notify_end(d.notify);

@@ -134,6 +134,15 @@ def what_single_writes_ask_for_counts(n1, n2):
     says(refusal(careful, "SET", "b", 1), "followers")
 
 
+def a_priority_that_was_set_counts(n1, n2, n3):
+    start((n1, n2, n3), "--mode", "sync")
+    for never, heir in ((n2, n3), (n3, n2)):
+        dabbawal("config", never.resp, "priority=0")
+        dabbawal("config", heir.resp, "--reset", "priority")
+        eventually("the other heir", lambda: doctor(n1.resp, "--restart", 1)["question"]["commands"],
+                   lambda commands, heir=heir: commands and commands[0].endswith(f":{heir.resp}"))
+
+
 def a_node_is_removed_once_another_one_archives(n1, n2, n3):
     archive = ("--archive", f"file://{n1.processes.dir}/archive", "--archive-interval", "100ms")
     os.mkdir(f"{n1.processes.dir}/archive")
@@ -227,4 +236,5 @@ def wrong_usage_asks_nobody(node):
 
 play(each_node_is_restarted_as_it_advises, a_primary_is_lost_with_a_write_in_doubt, what_single_writes_ask_for_counts,
      a_node_is_removed_once_another_one_archives, without_tls_the_password_goes_to_named_addresses_only,
-     with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, endless_lists_are_no_status, wrong_usage_asks_nobody)
+     with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, endless_lists_are_no_status, wrong_usage_asks_nobody,
+     a_priority_that_was_set_counts)

@@ -4,6 +4,7 @@ usage: settings_test.py SOURCE_DIR BIN_DIR
 """
 
 import base64
+import fcntl
 import json
 import os
 import signal
@@ -172,6 +173,24 @@ def changes_take_effect(node):
     assert "hunter2" not in node.log() + node.audit()
 
 
+def a_file_that_hangs_does_not_hold_up_the_end(node):
+    """Who opens a file that is leased waits, and makes the lease read as the one that it is to become."""
+    node.write("")
+    node.start()
+    signal.signal(signal.SIGIO, signal.SIG_IGN)
+    with open(node.file) as f:
+        try:
+            fcntl.fcntl(f, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        except OSError as refused:
+            print(f"no lease of a file here, so none hangs: {refused}")
+            return
+        node.process.send_signal(signal.SIGHUP)
+        await_("the reload to hang", lambda: fcntl.fcntl(f, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+        node.process.terminate()
+        assert node.process.wait(PATIENCE_S) == 0
+    has(node.log(), "stopped", "the reload still waits")
+
+
 def sync_is_given_up_and_had_back(processes):
     ports = free_ports(6)
     a, b = Node(processes, "a", "primary", ports[:3]), Node(processes, "b", "follower", ports[3:])
@@ -185,6 +204,7 @@ def sync_is_given_up_and_had_back(processes):
     b.process.send_signal(signal.SIGSTOP)
     os.waitpid(b.process.pid, os.WUNTRACED)
     a.config("ack-timeout=200ms")
+    await_("the status to have it", lambda: a.status()["quorum"]["ack_timeout_ms"] == 200)
     await_("a write in doubt", lambda: "INDOUBT" in a.ask("SET doubt 1"))
     assert a.ask("GET doubt") == "$-1\r\n"
     a.config("mode=async", "ack-timeout=1m")
@@ -245,5 +265,6 @@ with Processes("settings") as all_of_them:
     sources_and_reloads(alone)
     changes_take_effect(alone)
     alone.kill()
+    a_file_that_hangs_does_not_hold_up_the_end(Node(all_of_them, "hangs", "primary"))
     sync_is_given_up_and_had_back(all_of_them)
     a_priority_reaches_the_coordinator(all_of_them)

@@ -22,6 +22,7 @@ static const char SILENT[] = "silent";
   "]},"
 #define MEMBER(n, priority)                                                                                            \
   "{'node_id':'" #n "','client_address':'db" #n ":6400','address':'db" #n ":7400','priority':" #priority "}"
+#define PRIORITY(n, priority) "'members':[" MEMBER(n, priority) "]," /* set since the primary has heard it */
 #define ASYNC "'mode':'async'," QUORUM(1, 0, PEER(2) "," PEER(3))
 #define ARCHIVE(more) "'archive':{" more "'state':'active','archived_lsn':50,'last_error':''},"
 #define LEADING "'coordinator':{'state':'leading','reachable':true,'writable':true},"
@@ -135,6 +136,7 @@ static const struct {
   {"writes are in doubt", NO, NO, "as it is", {.status[1] = PROBLEM("writes-in-doubt")}},
   {"async", YES, YES, "No write waits", {.status[1] = ASYNC}},
   {"async, and the last follower", YES, NO, "only copy of the newest", {.status[1] = ASYNC, .entry[3] = AWAY, .status[3] = SILENT}},
+  {"async until the primary's restart", YES, NO, "until its restart", {.status[1] = ASYNC "'acks':2,", .config[1] = SETTING("mode", "'after_restart':'sync'")}},
   {"async, but single writes wait", NO, NO, "", {.status[1] = "'mode':'async',", .entry[3] = AWAY}},
   {"the primary's release does not tell", MAYBE, MAYBE, "its release", {.status[1] = "'quorum':null,"}},
   {"... nor who stands in its --peers", MAYBE, MAYBE, "wherever it stands", {.status[1] = "'quorum':null,"}},
@@ -148,7 +150,7 @@ static const struct {
   {"a promotion is under way", MAYBE, MAYBE, "about to change", {.status[3] = "'promised_epoch':9,"}},
   {"the primary has lost etcd", MAYBE, MAYBE, "etcd", {.status[1] = "'coordinator':{'state':'leading','reachable':false},"}},
   {"the primary has its lease", YES, YES, "", {.status[1] = LEADING}},
-  {"nobody else may be chosen", YES, NO, "priority 0", {.status[1] = LEADING "'members':[" MEMBER(2, 100) "," MEMBER(3, 0) "],"}},
+  {"nobody else may be chosen", YES, NO, "priority 0", {.status = {[1] = LEADING, [3] = PRIORITY(3, 0)}}},
   {"a fourth node is missed", YES, NO, "need 2 promises, and 1", {.status[1] = QUORUM(3, 1, PEER(2) "," PEER(3) "," PEER(4))}},
   {"it is a relay", YES, NO, "on to node 7", {.status[2] = "'followers':[{'node_id':'7','state':'streaming'}],"}},
   {"it alone archives", YES, NO, "Nothing is archived until", {.status[2] = ARCHIVE("")}},
@@ -189,11 +191,15 @@ START_TEST(a_primary_hands_over_first_to_one_that_can_take_over) {
     const char *heir;
     struct cluster cluster;
   } heirs[] = {{"db2:6400", {.status[1] = ""}},
-               {"db3:6400", {.status[1] = "'members':[" MEMBER(2, 100) "," MEMBER(3, 200) "],"}},
+               {"db3:6400", {.status[3] = PRIORITY(3, 200)}},
+               {"db3:6400", {.status[2] = PRIORITY(2, 0)}},
+               {"db3:6400", {.status[2] = "'mode':'async',"}},
+               {"db3:6400", {.status[2] = "'mode':'semi-sync',"}},
                {"db3:6400", {.entry[2] = "'delayed':true,"}},
                {"db3:6400", {.status[2] = "'listen_port':0,"}},
                {"db3:6400", {.status[2] = QUORUM(1, 0, "")}},
-               {"db3:6400", {.status[1] = ASYNC, .entry[2] = AWAY}},
+               {"db3:6400", {.status = {[1] = ASYNC, [3] = ASYNC}, .entry[2] = AWAY}},
+               {NULL, {.status[1] = ASYNC, .entry[2] = AWAY}},
                {NULL, {.entry[2] = AWAY}},
                {NULL, {.status[1] = "'acks':2,"}},
                {NULL, {.status = {[2] = SILENT, SILENT}}}};
@@ -223,7 +229,7 @@ static const struct {
   {"critical", "node-silent", "", "Node 1, the primary, does not answer", {.status[1] = SILENT}},
   {"warning", "node-silent", "", "Node 3 does not answer", {.status[3] = SILENT}},
   {"critical", "two-primaries", "", "primaries: 1, 3", {.status[3] = "'role':'primary','writable':true,"}},
-  {"critical", "no-primary", "dabbawal promote db3:6400", "", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'durable_lsn':101,"}}},
+  {"critical", "no-primary", "dabbawal promote db3:6400", "mode=async", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'durable_lsn':101,"}}},
   {"critical", "no-primary", "dabbawal promote db2:6400", "", {.status = {[1] = SILENT, CUT_OFF "'epoch':2,", CUT_OFF "'durable_lsn':101,"}}},
   {"critical", "no-primary", "dabbawal promote db2:6400", "", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'delay':{},"}}},
   {"critical", "no-primary", "", "is delayed", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'delay':{},'durable_lsn':101,"}}},
