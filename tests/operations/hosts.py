@@ -196,10 +196,10 @@ class Site(Processes):
             return json.loads(client.execute_command("DW.STATUS"))
 
     def await_followers(self, primary, count):
-        """Until so many have all, and count."""
+        """Until so many count, and have applied all or lag on purpose."""
         def there():
             followers = self.status(primary)["followers"]
-            return sum(f["state"] == "streaming" and f["lag_lsns"] == 0 and f["counts"] for f in followers) == count
+            return sum(f["state"] == "streaming" and (f["lag_lsns"] == 0 or f["delayed"]) and f["counts"] for f in followers) == count
 
         await_(f"{count} followers of {primary}", there)
 
