@@ -133,7 +133,8 @@ def over_tls(p):
     assert not os.path.exists(f"{p.dir}/bases")
     assert "base of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
     assert "as the backup noted" in tool("archive", "drill", url, "--temp", p.dir)
-    assert re.search('"keeper".*backup|backup.*"keeper"', pathlib.Path(f"{data}/audit.log").read_text(), re.I)
+    audit = pathlib.Path(f"{data}/audit.log")  # a thread of its own writes it
+    await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', audit.read_text(), re.I))
 
 
 def alert_rules(p):
