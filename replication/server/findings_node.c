@@ -189,7 +189,8 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
   if (l->primary && field_false(one, "counts")) {
     f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
                      "No write waits for node %s, and no promotion asks it", id);
-    sentences_add(f->advice, "Unless it is only to serve reads, put its address into --peers on all nodes");
+    sentences_add(f->advice, "If it has just come, look again in a moment. Else put its address into --peers on all "
+                             "nodes, unless it is only to serve reads");
   }
   if (field_signed(one, "clock_ahead_ms", &ahead_ms) && (ahead_ms >= CLOCK_APART_MS || ahead_ms <= -CLOCK_APART_MS)) {
     f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s that of node %s", id,
@@ -226,6 +227,8 @@ static void look_at_own_link(const struct look *l) {
 
 /* ---- could another node take over? --------------------------------------------------------------- */
 
+#define LOSS "; one more loss and nobody can take over: "
+
 static void look_at_failover(const struct look *l) {
   const char *text = field_text(l->status, "failover");
   const cJSON *followers = field_list(l->status, "followers");
@@ -234,8 +237,13 @@ static void look_at_failover(const struct look *l) {
     return;
   if (strncmp(text, "no --peers", 10) != 0) {
     f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary were lost");
-    sentences_add(f->what, "Node %s says: %s", l->id, text);
-    sentences_add(f->advice, "Bring the missing nodes back, or take those that are gone for good out of --peers");
+    const char *loss = strstr(text, LOSS); /* that is said already */
+    if (loss)
+      sentences_add(f->what, "Node %s says: %.*s; %s", l->id, (int)(loss - text), text, loss + strlen(LOSS));
+    else
+      sentences_add(f->what, "Node %s says: %s", l->id, text);
+    sentences_add(f->advice, "Nodes that have just been started are found in a moment. Bring others back, or take "
+                             "those that are gone for good out of --peers");
   } else if (!l->primary || (followers && followers->child)) {
     f = findings_add(l->all, "no-peers", FINDING_NOTE, l->id, "Node %s names no --peers", l->id);
     sentences_add(f->advice, "Name all nodes there, on each of them: else a promotion needs --force");

@@ -288,7 +288,7 @@ static void command_metrics(struct exposition *x) {
                 "Those answered with an error, whether they were run or not.");
   for (unsigned i = 0; i < r->command_count; i++)
     expose_print(x, "dabbawal_resp_command_errors_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
-                 (unsigned long long)(r->by_command[i].rejected + r->by_command[i].failed));
+                 (unsigned long long)r->by_command[i].rejected + r->by_command[i].failed);
 }
 
 static void front_end_metrics(struct exposition *x) {

@@ -115,7 +115,7 @@ static void tell_role(struct notify *n) {
   pthread_mutex_unlock(&n->mu);
   describe(e, &n->status, role, sizeof role);
   pthread_mutex_lock(&n->mu);
-  snprintf(line, sizeof line, "%s%s%s", role, n->refused[0] ? ". The last reload changed nothing: " : "", n->refused);
+  snprintf(line, sizeof line, "%s%s%s", role, n->refused[0] ? ". The last reload was refused, " : "", n->refused);
   text_printable(line);
   if (n->phase != READY || strcmp(line, n->told) == 0) return;
   memcpy(n->told, line, sizeof line);

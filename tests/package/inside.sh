@@ -50,7 +50,7 @@ main_works_as_it_is_installed() {
   pid=$(property main MainPID)
   echo 'retain = long' >>/etc/dabbawal/main.conf
   systemctl reload dabbawal@main
-  await says 'The last reload changed nothing.*retain' property main StatusText
+  await says 'The last reload was refused, nothing was changed.*retain' property main StatusText
   sed -i 's/^retain = long/retain = 77m/' /etc/dabbawal/main.conf
   systemctl reload dabbawal@main
   await says '^Primary with 0 followers$' property main StatusText
@@ -79,9 +79,11 @@ a_second_node_follows_by_one_line() {
 an_upgrade_restarts_nothing_and_its_commands_hand_over() {
   says '[+]next$' dpkg-query -W dabbawal
   [ "$(property main MainPID && property second MainPID)" = "$(cat /root/pids)" ]
-  says 'dabbawal@second takes no writes' cat /root/upgrade.log
+  says 'dabbawal@second is a follower' cat /root/upgrade.log
   systemctl restart dabbawal@second
   await says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
+  DABBAWAL_TLS_DIR=/nowhere says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
+  says 'dabbawal@second runs what is installed' /usr/libexec/dabbawal/after-upgrade
   grep -A 1 '^    dabbawal switchover' /root/upgrade.log >/tmp/commands
   says 'systemctl restart dabbawal@main' cat /tmp/commands
   sh -e /tmp/commands >/dev/null
@@ -101,6 +103,7 @@ certificates_archives_and_a_restore_work_under_the_hardening() {
     printf '%s\n' "tls-dir = /etc/dabbawal/tls-$name" 'archive = file:///var/backups/dabbawal/shop' >>/etc/dabbawal/$name.conf
   done
   systemctl restart dabbawal@main dabbawal@second
+  dpkg -i /root/next.deb >/dev/null
   await says 'dabbawal switchover /var/lib/dabbawal/elsewhere 127.0.0.1:6400' /usr/libexec/dabbawal/after-upgrade
   dabbawal switchover /var/lib/dabbawal/elsewhere 127.0.0.1:6400 --tls-dir certs/client-admin >/dev/null
   await as_node dabbawal backup file:///var/backups/dabbawal/shop --from /var/lib/dabbawal/main --max-replay 0
