@@ -71,7 +71,7 @@ a_second_node_follows_by_one_line() {
   systemctl restart dabbawal@main dabbawal@second
   await says '^100$' redis-cli -p 6401 GET paid
   [ -e /var/lib/dabbawal/elsewhere/NODE ]
-  await says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
+  await says 'failover: ready' dabbawal status 6400
   property main MainPID >/root/pids
   property second MainPID >>/root/pids
 }
