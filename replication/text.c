@@ -1,6 +1,7 @@
 #include "replication/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* Length of the well-formed character at p, 0 if there is none that prints. U+0080 to U+009F are control characters
@@ -66,4 +67,18 @@ void text_bytes(char *dst, size_t cap, double bytes) {
   size_t u = 0;
   while (bytes >= 999.5 && u < sizeof units / sizeof *units - 1) bytes /= 1000, u++;
   snprintf(dst, cap, u == 0 || bytes >= 99.95 ? "%.0f %s" : "%.1f %s", bytes, units[u]);
+}
+
+char *text_json_join(char *object, const char *more, size_t *n) {
+  const char *end = strrchr(object, '}');
+  const size_t was = end ? (size_t)(end - object) : 0, added = more ? strlen(more) : 0;
+  char *all = more && end ? realloc(object, was + added + 1) : NULL;
+  if (!all) {
+    free(object);
+    return NULL;
+  }
+  memcpy(all + was, more, added + 1);
+  all[was] = ',';
+  if (n) *n = was + added;
+  return all;
 }

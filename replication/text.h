@@ -15,5 +15,9 @@ void text_clean(char *dst, size_t cap, const char *src);
 void text_printable(char *);
 /* "1.5 MB": decimal units, three digits or so. */
 void text_bytes(char *dst, size_t cap, double bytes);
+/* Adds the members of one JSON object, which has some, to another, as text: printed anew, numbers beyond 2^53 would be
+ * rounded. Takes `object`, which is malloc's, and returns what replaces it; its length in *n unless that is NULL.
+ * NULL: no memory, `more` is NULL, or `object` is none. */
+char *text_json_join(char *object, const char *more, size_t *n);
 
 #endif

@@ -37,7 +37,6 @@
 
 #include "wal/base/bytes.h"
 #include "wal/base/pages.h"
-#include "wal/base/pages.h"
 #include "wal/base/status.h"
 
 #define BATCH_HEADER_BYTES 12u

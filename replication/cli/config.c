@@ -6,6 +6,7 @@
 
 #include "replication/cli/access.h"
 #include "replication/server/config.h"
+#include "replication/server/fields.h"
 #include "replication/server/resp/call.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
@@ -24,10 +25,6 @@ static const char *text_of(const cJSON *o, const char *name, const char *otherwi
   if (!s) return otherwise;
   text_printable(s);
   return s;
-}
-
-static bool is_true(const cJSON *o, const char *name) {
-  return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, name));
 }
 
 /* ---- asking ---------------------------------------------------------------------------------------- */
@@ -94,7 +91,7 @@ static bool all_known(const struct wish *w, const cJSON *settings) {
 static bool wanted(const struct wish *w, const cJSON *setting) {
   bool named = w->count == 1;
   for (size_t i = 1; i < w->count; i++) named |= names(w->rest[i], setting);
-  if (strcmp(text_of(setting, "source", ""), "default") != 0 || is_true(setting, "waits_for_restart")) return named;
+  if (strcmp(text_of(setting, "source", ""), "default") != 0 || field_true(setting, "waits_for_restart")) return named;
   return named && !w->changed && !(w->reload && w->count == 1);
 }
 
@@ -109,12 +106,12 @@ static void show_one(const cJSON *s, int name_width) {
   else
     snprintf(from, sizeof from, "%s", strcmp(source, "set") == 0 ? "set while running" : source);
   printf("%-*s  %-*s  %-17s  ", name_width, text_of(s, "name", "?"), VALUE_WIDTH, text_of(s, "value", "-"), from);
-  if (is_true(s, "waits_for_restart"))
+  if (field_true(s, "waits_for_restart"))
     printf("WAITS FOR A RESTART: then %s\n", later);
   else if (cJSON_HasObjectItem(s, "after_restart"))
     printf("live; after a restart %s\n", later);
   else
-    printf("%s\n", is_true(s, "live") ? "live" : "by a restart");
+    printf("%s\n", field_true(s, "live") ? "live" : "by a restart");
 }
 
 static void show_table(const cJSON *top, const cJSON *settings) {

@@ -12,6 +12,7 @@
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
 #include "replication/server/daemon.h"
+#include "replication/server/fields.h"
 #include "replication/server/resp/call.h"
 #include "wal/base/status.h"
 
@@ -115,7 +116,7 @@ static int look(const char *address, char state[200]) {
   const char *error = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "error"));
   if (rc == DW_OK && !o) rc = dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
   snprintf(state, 200, "%.50s%s%.140s", link ? link : "no follower", error && *error ? ": " : "", error ? error : "");
-  if (rc == DW_OK && (!link || (strcmp(link, "streaming") != 0 && strcmp(link, "catching-up") != 0))) rc = DW_STALE;
+  if (rc == DW_OK && !field_gets_log(o, "primary_state")) rc = DW_STALE;
   if (rc == DW_OK) {
     const cJSON *moved = cJSON_GetObjectItemCaseSensitive(o, "bootstrap_bytes");
     const cJSON *reused = cJSON_GetObjectItemCaseSensitive(o, "bootstrap_reused_bytes");

@@ -18,7 +18,7 @@ bool doctor_leads(const struct doctor_node *n) {
 }
 
 bool doctor_follows(const struct doctor_node *n) {
-  return field_is(n->status, "primary_state", "streaming") || field_is(n->status, "primary_state", "catching-up");
+  return field_gets_log(n->status, "primary_state");
 }
 
 bool doctor_has_problem(const struct doctor_node *n, const char *name) {

@@ -40,7 +40,7 @@ static void weigh(const struct question *q, enum safety safety, const char *fmt,
 /* ---- the other followers ------------------------------------------------------------------------- */
 
 static bool gets_log(const cJSON *entry) {
-  return field_is(entry, "state", "streaming") || field_is(entry, "state", "catching-up");
+  return field_gets_log(entry, "state");
 }
 
 static bool counts(const cJSON *entry) {

@@ -211,10 +211,10 @@ void failover_not_demoted(struct failover *, uint64_t now_ns);
  * then. Nobody while failover is paused or nobody could take the lease. A planned change: neither cool-down nor cap hold it
  * back. False: a view is needed that was asked for after since_ns; call it again after the next answer. */
 bool failover_heirs(struct failover *, uint64_t since_ns, uint64_t ids[FAILOVER_MEMBERS], uint32_t *count);
-/* Steps down, gives the lease back; then the state is FO_STOPPED. */
 /* Takes priority, early, candidate_wait_ns, cooldown_ns and max_per_hour anew: they say who stands and when, and no
  * promise rests on them. */
 void failover_tune(struct failover *, const struct failover_options *);
+/* Steps down, gives the lease back; then the state is FO_STOPPED. */
 void failover_stop(struct failover *);
 
 /* May this node acknowledge writes at this moment, as far as its lease is concerned? */

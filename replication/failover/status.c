@@ -2,8 +2,6 @@
 
 #include <cjson/cJSON.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "replication/text.h"
 
@@ -32,17 +30,10 @@ static bool add_report(cJSON *o, const struct failover_report *r) {
 }
 
 char *failover_json_join(char *status, const struct failover_report *r, size_t *n) {
-  static const char name[] = ",\"coordinator\":";
-  cJSON *o = cJSON_CreateObject();
-  char *text = o && add_report(o, r) ? cJSON_PrintUnformatted(o) : NULL;
+  cJSON *o = cJSON_CreateObject(), *report = cJSON_AddObjectToObject(o, "coordinator");
+  char *more = report && add_report(report, r) ? cJSON_PrintUnformatted(o) : NULL;
   cJSON_Delete(o);
-  size_t was = strlen(status), more = text ? strlen(text) : 0;
-  char *all = text ? realloc(status, was + sizeof name + more + 1) : NULL;
-  if (!all) free(status);
-  if (all) { /* the object's last brace moves behind */
-    size_t m = was - 1 + (size_t)snprintf(all + was - 1, sizeof name + more + 2, "%s%s}", name, text);
-    if (n) *n = m;
-  }
-  cJSON_free(text);
+  char *all = text_json_join(status, more, n);
+  cJSON_free(more);
   return all;
 }

@@ -45,7 +45,7 @@ static void amount_facts(const struct option *o, uint64_t usual, struct option_f
 }
 
 struct option_facts option_facts(const struct option *o) {
-  struct option_facts facts = {.setting = o->type == OPTION_FLAG ? o->max != 0 : strcmp(o->name, "config") != 0};
+  struct option_facts facts = {.setting = option_is_setting(o)};
   struct config c;
   config_init(&c, DAEMON_PRIMARY); /* a follower's are the same */
   if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME)

@@ -66,9 +66,12 @@ const cJSON *field_find(const cJSON *o, const char *list, const char *key, const
   return NULL;
 }
 
+bool field_gets_log(const cJSON *o, const char *name) {
+  return field_is(o, name, "streaming") || field_is(o, name, "catching-up");
+}
+
 bool field_connected(const cJSON *follower) {
-  return field_is(follower, "state", "streaming") || field_is(follower, "state", "catching-up") ||
-         field_is(follower, "state", "bootstrapping");
+  return field_gets_log(follower, "state") || field_is(follower, "state", "bootstrapping");
 }
 
 bool field_is_status(const cJSON *o) {

@@ -20,6 +20,7 @@ bool field_is(const cJSON *, const char *name, const char *text);
 /* The first object in the list of that name whose `key` is this text. NULL: none, or the text is "". */
 const cJSON *field_find(const cJSON *, const char *list, const char *key, const char *text);
 
+bool field_gets_log(const cJSON *, const char *name); /* the state of that name is of a link that carries the log */
 bool field_connected(const cJSON *follower); /* an entry of `followers` that gets the log or a checkpoint */
 bool field_is_status(const cJSON *);
 /* HOST:PORT that another machine could dial, and nothing that the tool would take for a path or an option. */

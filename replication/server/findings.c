@@ -168,19 +168,8 @@ static char *judged(const char *text) {
   return json;
 }
 
-/* Joined as text: printed anew, numbers beyond 2^53 would be rounded. */
 char *findings_json_join(char *status, size_t *n) {
-  char *more = judged(status);
-  const char *end = strrchr(status, '}');
-  const size_t was = end ? (size_t)(end - status) : 0, added = more ? strlen(more) : 0;
-  char *all = more && end ? realloc(status, was + added + 1) : NULL;
-  if (all) {
-    memcpy(all + was, more, added + 1);
-    all[was] = ',';
-    if (n) *n = was + added;
-  } else {
-    free(status);
-  }
+  char *more = judged(status), *all = text_json_join(status, more, n);
   cJSON_free(more);
   return all;
 }

@@ -216,7 +216,7 @@ static void look_at_own_link(const struct look *l) {
   if (field_is(s, "primary_state", "bootstrapping")) {
     f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is getting a copy of the data", l->id);
     sentences_add(f->advice, "Wait, and send reads elsewhere meanwhile");
-  } else if (!field_is(s, "primary_state", "streaming") && !field_is(s, "primary_state", "catching-up")) {
+  } else if (!field_gets_log(s, "primary_state")) {
     add_problem(l, "not-following", field_text(s, "error"));
   } else if (staleness_ms >= BEHIND_MS && !field_object(s, "delay")) {
     f = findings_add(l->all, "follower-behind", FINDING_WARNING, l->id, "Node %s is %s behind", l->id,

@@ -34,7 +34,7 @@ static void problem_metrics(struct exposition *x) {
 
 static void node_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  char hex[33], age[32];
+  char hex[33];
   struct hash128 cluster;
   memcpy(cluster.b, s->cluster_id, 16);
   hash128_hex(&cluster, hex);
@@ -75,9 +75,8 @@ static void node_metrics(struct exposition *x) {
   expose_gauge(x, "persisted_lsn", s->persisted_lsn,
                "Last LSN in the store's files; replay after a crash starts here.");
   expose_gauge(x, "oldest_lsn", s->oldest_lsn, "First LSN that the log still holds; 0 if it is empty.");
-  expose_family(x, "staleness_seconds", "gauge", "Upper bound of the age of the data read here; +Inf if unknown.");
-  expose_ms(age, sizeof age, s->staleness_ms);
-  expose_print(x, "dabbawal_staleness_seconds{%s} %s\n", x->base, age);
+  expose_seconds(x, "staleness_seconds", s->staleness_ms,
+                 "Upper bound of the age of the data read here; +Inf if unknown.");
   expose_gauge(x, "format", s->format, "Format of this node's log and store.");
   expose_gauge(x, "format_reads", s->format_reads, "Newest format that this node reads.");
   expose_gauge(x, "degraded", s->degraded != 0, "1 while semi-sync acts as async.");
@@ -130,11 +129,8 @@ static void storage_metrics(struct exposition *x) {
   expose_gauge(x, "measured_bytes", s->measured_bytes,
                "Keys and values that count for --max-bytes, when last measured.");
   tls_metrics(x, s);
-  char reach[32];
   expose_gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
-  expose_family(x, "token_reach_seconds", "gauge", "How old a token may be to be known or new.");
-  expose_ms(reach, sizeof reach, s->token_reach_ms);
-  expose_print(x, "dabbawal_token_reach_seconds{%s} %s\n", x->base, reach);
+  expose_seconds(x, "token_reach_seconds", s->token_reach_ms, "How old a token may be to be known or new.");
   expose_gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
 }
 
@@ -251,14 +247,11 @@ static void delay_metrics(struct exposition *x) {
 
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
-  char left[32];
   if (!x->v->has_failover) return;
   expose_family(x, "failover_state_info", "gauge", "Always 1; the part that this node plays is in the label.");
   expose_print(x, "dabbawal_failover_state_info{%s,state=\"%s\"} 1\n", x->base, failover_state_name(r->state));
-  expose_family(x, "lease_remaining_seconds", "gauge",
-                "Until this node would stop acknowledging, were its lease not renewed.");
-  expose_ms(left, sizeof left, r->lease_left_ms);
-  expose_print(x, "dabbawal_lease_remaining_seconds{%s} %s\n", x->base, left);
+  expose_seconds(x, "lease_remaining_seconds", r->lease_left_ms,
+                 "Until this node would stop acknowledging, were its lease not renewed.");
   expose_gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator answers.");
   expose_gauge(x, "coordinator_writable", r->writable,
                "1 while the coordinator takes writes: without them no failover.");

@@ -1,8 +1,10 @@
 /* libdwstuck.so, for LD_PRELOAD: trouble on demand, by what stands in the folder $DW_STUCK.
  *
- *   disk      a named pipe: a sync sits in the kernel, with a mutex held that replication's loop wants, until it is
- * opened and gone replay    likewise who unpacks a block of the log listen    likewise who opens a port deadlock  a
- * file: that loop waits for a mutex that it holds itself, and a start does not get its second port
+ * - disk, a named pipe: a sync sits in the kernel, with a mutex held that replication's loop wants, until the pipe is
+ *   opened and gone
+ * - replay: likewise who unpacks a block of the log
+ * - listen: likewise who opens a port
+ * - deadlock, a file: that loop waits for a mutex that it holds itself, and a start does not get its second port
  */
 #include <dlfcn.h>
 #include <fcntl.h>
