@@ -647,6 +647,13 @@ bool follow_bootstrapping(const struct node *n) {
   return receiver_state(n->follow->r) == DW_PEER_BOOTSTRAPPING || n->follow->jobs;
 }
 
+bool follow_relayed(const struct node *n) {
+  const dw_peer_state state = receiver_state(n->follow->r);
+  struct receiver_upstream upstream;
+  receiver_upstream(n->follow->r, &upstream);
+  return (state == DW_PEER_STREAMING || state == DW_PEER_CATCHING_UP) && upstream.role == DW_FOLLOWER;
+}
+
 void follow_report(struct node *n, struct node_report *r) {
   r->primary_state = receiver_state(n->follow->r);
   const char *why = r->primary_state == DW_PEER_REFUSED ? receiver_refusal(n->follow->r) : n->follow->last_end;

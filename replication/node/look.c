@@ -107,6 +107,11 @@ static bool lost(struct look *k, uint64_t now_ns) {
   return doubt && (fresh != UINT64_MAX || now_ns - k->lost_ns >= limit);
 }
 
+/* The primary that it has gone over to is a follower by now: the data still come, but its acks count for nobody. */
+static bool left_behind(const struct node *n) {
+  return n->moved && n->follow && follow_relayed(n);
+}
+
 static void found(struct look *k, size_t i) {
   const struct asker *p = &k->peer[i];
   struct node *n = k->n;
@@ -144,7 +149,7 @@ uint64_t look_pump(struct node *n, uint64_t now_ns) {
   engine_promised(n->e, &promise);
   struct lookout_self self = {.role = (dw_role)n->role,
                               .fenced = pos.fenced,
-                              .lost = lost(k, now_ns),
+                              .lost = lost(k, now_ns) || left_behind(n),
                               .epoch = pos.tail.epoch,
                               .promised_epoch = promise.epoch};
   if (lookout_tick(&k->l, &self, now_ns, &which)) found(k, which);

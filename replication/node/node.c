@@ -251,6 +251,7 @@ static void take_told(struct node *n, const dw_options *opt, const struct option
     engine_log(n->e, DW_LOG_INFO, "primary, as it was promoted, and not as it is set");
     return;
   }
+  n->moved = o->told.moved;
   n->alone = !o->told.primary[0] && !opt->peers;
   engine_log(n->e, DW_LOG_INFO, "follows %s, as it was told, and not as it is set",
              o->told.primary[0] ? o->told.primary : "nobody");

@@ -270,6 +270,7 @@ struct node {
   struct ring *ring;              /* ring.c's; NULL: nobody is asked */
   struct told settings_of_open;   /* role and `primary` as the program gave them */
   bool was_told;                  /* DIR/FOLLOW is there */
+  bool moved;                     /* and says so (told.h): a relay will not do */
   uint64_t resume_ns;             /* not before that is it tried again to follow `primary` */
   uint64_t hands_over_to;         /* node id: we pause for it ... */
   uint64_t hands_over_until_ns;   /* ... so long */
@@ -360,6 +361,7 @@ bool follow_stopped(const struct node *); /* follow_stop was called: it does not
 /* No stream below `epoch` from here on; what it held is in the log when this returns. */
 void follow_fence(struct node *, uint64_t epoch, uint64_t node_id);
 bool follow_bootstrapping(const struct node *);
+bool follow_relayed(const struct node *); /* the log comes from another follower */
 bool follow_cutting(const struct node *); /* the log is being cut */
 uint64_t follow_fresh_as_of(const struct node *); /* UINT64_MAX: unknown */
 void follow_report(struct node *, struct node_report *);

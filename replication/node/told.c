@@ -14,7 +14,7 @@
 #define FILE_BYTES (16u + 2 * DW_ADDRESS_BYTES + 8u)
 #define FILE_VERSION 1u
 
-enum { SET_FOLLOWER = 1, PROMOTED = 2 };
+enum { SET_FOLLOWER = 1, PROMOTED = 2, MOVED = 4 };
 
 static const char magic[8] = {'D', 'W', 'F', 'O', 'L', 'L', 'O', 'W'};
 
@@ -27,7 +27,8 @@ static int decode(const uint8_t *in, size_t n, struct told *t) {
     return dw_fail(DW_CORRUPT, "not a FOLLOW file, or its checksum is wrong");
   if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "format version %u", get_u32(in + 8));
   *t = (struct told){.role = get_u32(in + 12) & SET_FOLLOWER ? DW_FOLLOWER : DW_PRIMARY,
-                     .promoted = (get_u32(in + 12) & PROMOTED) != 0};
+                     .promoted = (get_u32(in + 12) & PROMOTED) != 0,
+                     .moved = (get_u32(in + 12) & MOVED) != 0};
   memcpy(t->primary, in + 16, DW_ADDRESS_BYTES - 1);
   memcpy(t->setting, in + 16 + DW_ADDRESS_BYTES, DW_ADDRESS_BYTES - 1);
   return check(t->primary);
@@ -50,11 +51,11 @@ int told_load(struct env *env, const char *dir, const dw_options *opt, struct to
   return rc;
 }
 
-int told_save(struct env *env, const char *dir, const dw_options *opt, const char *primary) {
+int told_save(struct env *env, const char *dir, const dw_options *opt, const char *primary, bool moved) {
   uint8_t out[FILE_BYTES] = {0};
   memcpy(out, magic, sizeof magic);
   put_u32(out + 8, FILE_VERSION);
-  put_u32(out + 12, (opt->role == DW_FOLLOWER ? SET_FOLLOWER : 0u) | (primary ? 0u : PROMOTED));
+  put_u32(out + 12, (opt->role == DW_FOLLOWER ? SET_FOLLOWER : 0u) | (primary ? 0u : PROMOTED) | (moved ? MOVED : 0u));
   snprintf((char *)out + 16, DW_ADDRESS_BYTES, "%s", primary ? primary : "");
   snprintf((char *)out + 16 + DW_ADDRESS_BYTES, DW_ADDRESS_BYTES, "%s", opt->primary ? opt->primary : "");
   put_u64(out + FILE_BYTES - 8, hash64(out, FILE_BYTES - 8));

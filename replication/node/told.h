@@ -14,13 +14,14 @@
 struct told {
   char primary[DW_ADDRESS_BYTES]; /* "": nobody */
   bool promoted;                  /* it is to be the primary */
+  bool moved;                     /* by a new primary, not by an operator: whoever is the primary is meant */
   dw_role role;                   /* the settings at that time: of the role ... */
   char setting[DW_ADDRESS_BYTES]; /* ... and of `primary`, "" for none */
 };
 
 /* DW_NOT_FOUND: nothing holds (any more). DW_CORRUPT, DW_IO...: nobody can tell. */
 int told_load(struct env *, const char *dir, const dw_options *, struct told *);
-int told_save(struct env *, const char *dir, const dw_options *, const char *primary); /* NULL: it was promoted */
+int told_save(struct env *, const char *dir, const dw_options *, const char *primary, bool moved); /* NULL: it was promoted */
 int told_drop(struct env *, const char *dir); /* DW_OK if there is nothing */
 
 #endif

@@ -60,7 +60,10 @@ def switch_over(site, page):
     page.run("Switch over")
     site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
     site.await_followers("db2", 2)
+    site.do("ssh db3 systemctl stop dabbawal@shop")  # it remembers db2, which by its next start only passes the log on
     page.run("Afterwards")
+    site.do("ssh db3 systemctl start dabbawal@shop")
+    site.await_followers("db1", 2)
 
 
 def restart(site, page):
