@@ -1,6 +1,7 @@
 /* See audit_writer.h. */
 #include "replication/server/audit_writer.h"
 
+#include <openssl/crypto.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -178,6 +179,9 @@ int audit_writer_start(dw_log_fn log, void *log_arg, struct audit **out) {
   pthread_mutex_init(&w->mu, NULL);
   pthread_cond_init(&w->wake, NULL);
   pthread_cond_init(&w->ended, NULL);
+  /* Else the thread's first hash opens OpenSSL's settings amid the start, under a descriptor that libuv may just have
+   * closed where ThreadSanitizer does not see it. A failure shows at that hash. */
+  (void)OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL);
   const int rc = thread_start(&w->thread, run, w, "dw-audit");
   if (rc)
     dispose(w);
