@@ -189,17 +189,39 @@ static void watch_side(struct side *s, bool hears) {
   uv_poll_start(&s->poll, (hears ? UV_READABLE : 0) | (s->unsent.len ? UV_WRITABLE : 0), on_side);
 }
 
+static void on_leaving(uv_poll_t *h, int status, int events) {
+  struct visitor *v = h->data;
+  uint8_t dropped[PIECE_BYTES];
+  (void)status, (void)events;
+  const ssize_t n = recv(v->outer.fd, dropped, sizeof dropped, 0);
+  if (n == 0 || (n < 0 && !would_block())) end(v);
+}
+
+/* A closed socket answers the visitor's goodbye with a reset, and that takes along what the kernel has not sent yet. So
+ * the visitor hangs up first, or its time runs out. */
+static void see_off(struct visitor *v) {
+  if (v->outer.ended || shutdown(v->outer.fd, SHUT_WR)) {
+    end(v);
+    return;
+  }
+  close_side(&v->inner);
+  lobby_watch(&v->door->lobby, &v->s, LOBBY_LEAVING);
+  uv_poll_start(&v->outer.poll, UV_READABLE, on_leaving);
+}
+
 static void relay(struct visitor *v) {
   int rc = tls_recheck(v->tls);
   if (rc == DW_OK) rc = inwards(v);
   if (rc == DW_OK) rc = outwards(v);
   if (rc && tls_failure(v->tls) != TLS_GOODBYE) lobby_refused(&v->door->lobby, v->caller.peer, v->tls, dw_last_error());
-  if (!send_unsent(&v->outer) || rc || (v->inner.ended && !v->outer.unsent.len)) {
+  if (!send_unsent(&v->outer) || rc) {
     end(v);
-    return;
+  } else if (v->inner.ended && !v->outer.unsent.len) {
+    see_off(v);
+  } else {
+    watch_side(&v->outer, hears_outer(v));
+    watch_side(&v->inner, hears_inner(v));
   }
-  watch_side(&v->outer, hears_outer(v));
-  watch_side(&v->inner, hears_inner(v));
 }
 
 static void on_side(uv_poll_t *h, int status, int events) {

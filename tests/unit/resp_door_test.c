@@ -198,6 +198,19 @@ START_TEST(who_has_said_goodbye_still_gets_his_answers) {
 }
 END_TEST
 
+/* A reset would take along what the kernel has not sent yet of the answer. */
+START_TEST(a_goodbye_that_comes_behind_the_last_answer_brings_no_reset) {
+  start();
+  struct dial d = dial(_i ? http_address : address, &sealed);
+  talk(&d, _i ? "GET /healthz HTTP/1.0\r\n\r\n" : "QUIT\r\n", NULL);
+  ck_assert_int_eq(poll(&(struct pollfd){.fd = d.fd, .events = POLLRDHUP}, 1, WAIT_MS), 1);
+  tls_goodbye(d.tls, &d.wire);
+  ck_assert_int_eq(send(d.fd, d.wire.data, d.wire.len, MSG_NOSIGNAL), (ssize_t)d.wire.len);
+  ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0); /* on loopback a reset is there when send returns */
+  dial_close(&d);
+}
+END_TEST
+
 START_TEST(a_hello_that_comes_byte_by_byte_is_answered) {
   start();
   struct buf hello = a_hello();
@@ -371,6 +384,7 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_test(t, large_replies_wait_sealed_in_pieces_for_a_slow_reader_and_count);
   tcase_add_loop_test(t, who_has_said_goodbye_still_gets_his_answers, 0, 2);
+  tcase_add_loop_test(t, a_goodbye_that_comes_behind_the_last_answer_brings_no_reset, 0, 2);
   tcase_add_test(t, a_hello_that_comes_byte_by_byte_is_answered);
   tcase_add_loop_test(t, a_silent_crowd_and_slow_senders_keep_nobody_out, 0, 4);
   tcase_add_test(t, handshakes_that_stop_half_way_lose_their_places);
