@@ -47,7 +47,7 @@ const struct option option_table[] = {
   {"client-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "what commands and replies of all Redis clients may hold together; 0: a quarter of the memory that the process may use, at least 192MiB", NULL, FIELD(client_memory), 0, SIZE_MAX_BYTES, NULL, LIVE},
   {"script-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "a Lua script is stopped after this; all writers wait while one runs", NULL, FIELD(script_timeout_ms), 10, 60000, NULL, LIVE},
   {"script-memory", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "a Lua script that needs more is stopped", NULL, FIELD(script_memory), 1u << 20, 256u << 20, NULL, LIVE},
-  {"resp-threads", NULL, OPTION_NUMBER, BOTH, 0, "N", "threads that serve Redis clients, 1 to 64; 0: one for each processor, but at most 2", NULL, FIELD(resp_threads), 0, 64, NULL, FIXED},
+  {"resp-threads", NULL, OPTION_NUMBER, BOTH, 0, "N", "threads that serve Redis clients, 1 to 64; 0: 2, or 1 where there are two processors at most", NULL, FIELD(resp_threads), 0, 64, NULL, FIXED},
 
   {"mode", NULL, OPTION_WORD, BOTH, 0, "MODE", "whom a write waits for; a node that was started with async needs a restart for another", "Commits", FIELD(engine.mode), 0, 0, mode_words, LIVE},
   {"acks", NULL, OPTION_NUMBER, BOTH, 0, "N", "how many followers, in semi-sync and sync mode", NULL, FIELD(engine.acks), 1, DW_MAX_ACKS, NULL, FIXED},

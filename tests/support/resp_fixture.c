@@ -6,7 +6,7 @@
 #include "tests/support/resp_talk.h"
 
 #define USUAL                                                                                                          \
-  { .listen = "127.0.0.1:0" }
+  { .listen = "127.0.0.1:0", .threads = 2 }
 
 struct cluster cluster;
 struct resp_options server_options = USUAL;

@@ -10,7 +10,7 @@
 #include "tests/support/cluster.h"
 
 extern struct cluster cluster;
-extern struct resp_options server_options; /* a free port of loopback; changed before a start */
+extern struct resp_options server_options; /* a free port of loopback, two loops; changed before a start */
 extern struct resp_server *server;         /* of node 0 */
 extern int fd;                             /* connected to it */
 

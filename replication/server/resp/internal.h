@@ -300,6 +300,7 @@ struct resp_loop {
   struct buf spare_in; /* an idle connection has no input buffer; this one goes round */
   dw_batch *batch;     /* for one write at a time; likewise */
   uint64_t now_ns;     /* when the last command ended, or this burst began */
+  bool busy;           /* a turn has served several connections, and there was no pause since */
   atomic_bool any_killed;
   struct conn_list line;  /* who waits for room */
 
@@ -344,6 +345,7 @@ struct resp_server {
 
   struct resp_loop *loops[RESP_MAX_THREADS];
   unsigned loop_count;
+  bool processor_to_spare; /* beside one for each loop */
 
   /* of the first loop */
   struct listener listener;

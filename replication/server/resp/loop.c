@@ -5,6 +5,7 @@
  * writes at the engine and work items come back (work is told to hurry); the remaining handles are closed; the loop has
  * nothing left and returns.
  */
+#include <poll.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -190,15 +191,29 @@ static void on_wake(uv_async_t *a) {
   if (atomic_load(&l->s->stop)) begin_stop(l);
 }
 
+/* Under load the next command is microseconds away. To sleep for so short costs a loop as much as to look out for it,
+ * and the sender a wake-up besides. One longer wait ends the looking, so a loop that has little to do just sleeps. */
+#define LOOK_OUT_NS 20000u
+
+static void look_out(struct resp_loop *l) {
+  struct pollfd events = {.fd = uv_backend_fd(&l->uv), .events = POLLIN};
+  if (l->inflight || !l->s->processor_to_spare) l->busy = false; /* others need the processor more */
+  if (!l->busy) return;
+  const uint64_t until_ns = server_now_ns() + LOOK_OUT_NS;
+  while (l->busy && poll(&events, 1, 0) == 0) l->busy = server_now_ns() < until_ns;
+}
+
 /* Before each poll, for what timers and libuv's late news of writes have left: a write that the kernel took whole after
  * all is reported before the loop polls, and what waited for it would else wait for the next event. */
 static void on_prepare(uv_prepare_t *p) {
   flush_dirty(p->data);
+  look_out(p->data);
 }
 
 /* After each poll: one write per connection that has something to say. */
 static void on_check(uv_check_t *k) {
   struct resp_loop *l = k->data;
+  if (l->dirty && l->dirty->dirty_next) l->busy = true;
   flush_dirty(l);
   if (l->finishing && !l->finished && !writes_left(l)) end_finish(l);
   if (!l->stopping || l->conns || l->inflight || l->work_under_way || uv_is_closing((uv_handle_t *)&l->wake)) return;

@@ -6,6 +6,7 @@
 #include "replication/server/resp/internal.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -71,10 +72,17 @@ static int start_listening(struct resp_server *s, const char *text) {
 
 /* ---- start and stop ------------------------------------------------------------------------------ */
 
-/* One for each processor, but of a machine that does other things, too, not many. */
+/* That this process may run on. */
+static unsigned processors(void) {
+  cpu_set_t allowed;
+  const long n = sched_getaffinity(0, sizeof allowed, &allowed) ? sysconf(_SC_NPROCESSORS_ONLN) : CPU_COUNT(&allowed);
+  return n < 1 ? 1 : (unsigned)n;
+}
+
+/* A processor is left for the log, the store and whatever else runs here: a loop that has to wait for one keeps all its
+ * clients waiting for milliseconds. */
 static unsigned default_threads(void) {
-  long n = sysconf(_SC_NPROCESSORS_ONLN);
-  return n < 1 ? 1 : n > 2 ? 2 : (unsigned)n;
+  return processors() > 2 ? 2 : 1;
 }
 
 static int init_identity(struct resp_server *s) {
@@ -108,6 +116,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   resp_server_tune(s, opt);
   if (!s->opt.threads) s->opt.threads = default_threads();
   if (s->opt.threads > RESP_MAX_THREADS) s->opt.threads = RESP_MAX_THREADS;
+  s->processor_to_spare = processors() > s->opt.threads;
   snprintf(s->cluster_name, sizeof s->cluster_name, "%s", opt->cluster_name ? opt->cluster_name : "dabbawal");
   s->started_ns = server_now_ns();
   pthread_mutex_init(&s->clients.mu, NULL);

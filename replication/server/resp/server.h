@@ -23,7 +23,7 @@ struct resp_options {
   _Atomic uint64_t max_staleness_ms; /* default bound of reads; 0 or UINT64_MAX: none (EVENTUAL) */
   _Atomic uint32_t max_clients;      /* 0: 10000 */
   uint64_t client_memory;    /* all clients' commands and replies together (budget.h); 0: as the machine's memory says */
-  uint32_t threads;          /* that serve connections; 0: one for each processor, but at most 2 */
+  uint32_t threads;          /* that serve connections; 0: 2, or 1 where there are two processors at most */
   uint32_t memory_wait_ms;   /* how long a client waits for room in it before it is refused; 0: 5000 */
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
   _Atomic uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
