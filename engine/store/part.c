@@ -83,22 +83,40 @@ int part_grow(struct part *p, size_t bytes) {
   return DW_OK;
 }
 
+#define HEAD_AHEAD 16u
+#define ENTRY_AHEAD 8u
+
+/* Puts the entries from `first` on into their chains; until then `next` says which head is theirs. A head and the entry
+ * that it names are seldom in the processor's cache, so those of later entries are fetched meanwhile. */
+static void link_entries(struct part *p, uint32_t first) {
+  for (uint32_t i = first; i < p->count; i++) {
+    struct part_entry *e = &p->entries[i];
+    if (p->count - i > HEAD_AHEAD) __builtin_prefetch(&p->heads[e[HEAD_AHEAD].next]);
+    const uint32_t later =
+        p->count - i > ENTRY_AHEAD ? atomic_load_explicit(&p->heads[e[ENTRY_AHEAD].next], memory_order_relaxed) : 0;
+    if (later) __builtin_prefetch(&p->entries[later - 1]);
+    atomic_uint *head = &p->heads[e->next];
+    e->next = atomic_load_explicit(head, memory_order_relaxed);
+    const bool again = e->next && p->entries[e->next - 1].tag == e->tag;
+    e->other = again ? p->entries[e->next - 1].other : e->next;
+    atomic_store_explicit(head, i + 1, memory_order_release);
+  }
+}
+
 void part_add(struct part *p, const struct store_body *bodies, size_t n, struct large_values *large) {
+  const uint32_t first = p->count;
   for (size_t i = 0; i < n; i++) {
     memcpy(p->in->data + p->len, bodies[i].data, bodies[i].n);
     size_t end = p->len + bodies[i].n, off = p->len;
     struct wal_op op;
     for (; body_next_op(p->in->data, end, &off, &op) == DW_OK; p->len = off) {
-      uint64_t hash = hash64(op.key, op.klen);
-      atomic_uint *head = &p->heads[hash & (p->size.heads - 1)];
-      const uint32_t next = atomic_load_explicit(head, memory_order_relaxed), tag = (uint32_t)(hash >> 32);
-      const bool again = next && p->entries[next - 1].tag == tag;
+      const uint64_t hash = hash64(op.key, op.klen);
       p->entries[p->count++] = (struct part_entry){
-          .next = next, .other = again ? p->entries[next - 1].other : next, .tag = tag, .at = (uint32_t)p->len};
+          .next = (uint32_t)(hash & (p->size.heads - 1)), .tag = (uint32_t)(hash >> 32), .at = (uint32_t)p->len};
       large_values_note(large, hash, op.type == OP_PUT ? op.vlen : 0);
-      atomic_store_explicit(head, p->count, memory_order_release);
     }
   }
+  link_entries(p, first);
   atomic_store_explicit(&p->visible, p->count, memory_order_release);
 }
 

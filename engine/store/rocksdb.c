@@ -247,7 +247,7 @@ static struct store_file *rocks_make(struct store *s, const struct store_body *b
   head[n_system] =
       (struct wal_op){OP_PUT, (const uint8_t *)STORE_MARKER_KEY, STORE_MARKER_KEY_BYTES, marker, STORE_MARKER_BYTES};
   /* Not malloc's, which would keep as much for each thread that has ever made a file: pages.h. */
-  const size_t sort_bytes = store_sort_bytes(ops) + 1;
+  const size_t sort_bytes = pages_all_used(store_sort_bytes(ops) + 1);
   struct buf sort = {.data = pages_new(sort_bytes), .cap = sort_bytes};
   const struct sort_item *items;
   size_t count;

@@ -16,6 +16,11 @@ void *pages_new(size_t n) {
   return p;
 }
 
+/* From 6.7 on Linux lets a mapping of whole large pages begin with one, too. */
+size_t pages_all_used(size_t n) {
+  return n < 2 * SMALL_BYTES ? n : (n + SMALL_BYTES - 1) & ~(SMALL_BYTES - 1);
+}
+
 void pages_free(void *p, size_t n) {
   if (p) (void)munmap(p, n);
 }
