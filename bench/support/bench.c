@@ -184,6 +184,7 @@ static void help(const char *question, const struct bench_flag *flags) {
   for (const struct bench_flag *f = common; f->name; f++) show_flag(f);
   for (const struct bench_flag *f = flags; f && f->name; f++) show_flag(f);
   printf("  --%-14s %s\n", "json", "one JSON object per case");
+  printf("  --%-14s %s\n", "alone", "leave the other side out where it runs by itself");
 }
 
 static const struct bench_flag *find_flag(const struct bench_flag *flags, const char *name) {
@@ -218,6 +219,10 @@ static void parse(int argc, char **argv, const char *question, const struct benc
     }
     if (strcmp(name, "json") == 0) {
       bench.json = true;
+      continue;
+    }
+    if (strcmp(name, "alone") == 0) {
+      bench.alone = true;
       continue;
     }
     const struct bench_flag *f = find_flag(common, name);
@@ -393,6 +398,10 @@ static void show(const struct bench_case *c, struct rounds *ours, struct rounds 
 
 void bench_compare(const struct bench_case *c) {
   if (!bench_wants(c->name)) return;
+  struct bench_case ours_only = *c;
+  ours_only.theirs.name = NULL;
+  ours_only.reach = c->reach_value ? c->reach : 0;
+  if (bench.alone && !c->both) c = &ours_only;
   struct rounds *r = calloc(2, sizeof *r);
   if (!r) bench_die("no memory");
   double ratios[BENCH_MAX_ROUNDS] = {0};

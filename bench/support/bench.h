@@ -8,7 +8,7 @@
  *   --seconds S   how long one side measures          --case TEXT     only cases with TEXT in their names
  *   --rounds N    pairs (medians of them)             --value-bytes N
  *   --json        one JSON object per case on stdout  --segment-mb N  of the log
- *   --help
+ *   --alone       our side only (bench/against.py)    --help
  *
  * Progress goes to stderr, results to stdout. Everything on disk lives in one fresh directory under $TMPDIR.
  */
@@ -30,7 +30,7 @@ struct bench {
   const char *name;
   double seconds;
   int rounds;
-  bool json;
+  bool json, alone;
   const char *only;
   int value_bytes, segment_mb;
   char dir[BENCH_PATH_BYTES / 2]; /* removed at exit */
