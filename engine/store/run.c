@@ -162,9 +162,8 @@ int run_make(struct run_bytes *in, size_t from, size_t to, uint32_t ops, struct 
   }
   for (size_t i = 0; i < count; i++) {
     if (i + 1 < count && sort_same_key(&items[i], &items[i + 1])) continue;
-    const struct sort_op *op = items[i].op;
-    r->head[r->count] = head_of(op->key + r->common, op->klen - r->common);
-    r->at[r->count++] = (uint32_t)(op->record - in->data);
+    r->head[r->count] = items[i].prefix; /* head_of, without a look at the record, which is in no cache */
+    r->at[r->count++] = (uint32_t)(items[i].op->record - in->data);
   }
   *out = r;
   return DW_OK;

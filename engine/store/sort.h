@@ -15,7 +15,7 @@ struct sort_op {
 };
 
 struct sort_item {
-  uint64_t prefix;          /* eight bytes of the key, as a number that sorts like them */
+  uint64_t prefix;          /* eight bytes of the key behind those that all begin with, as a number that sorts like them */
   const struct sort_op *op; /* in the order of arrival */
 };
 
