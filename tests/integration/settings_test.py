@@ -173,6 +173,56 @@ def changes_take_effect(node):
     assert "hunter2" not in node.log() + node.audit()
 
 
+def the_log_goes_by_what_is_set(node):
+    def stored_for(value):
+        before = node.status()["stored_bytes"]
+        assert node.ask("SET", "k", value) == OK
+        return node.status()["stored_bytes"] - before
+
+    def all_is_synced():
+        status = node.status()
+        return status["durable_lsn"] == status["written_lsn"]
+
+    node.write("sync-interval = 1h\n")
+    node.start()
+    assert stored_for("a" * 50000) < 1000 and all_is_synced()
+    node.config("zstd-level=0", "durability=os")
+    assert stored_for("a" * 50000) > 50000 and not all_is_synced()
+    node.config("sync-interval=10ms")
+    await_("the background sync", all_is_synced)
+
+    greedy = ("EVAL", "return #string.rep(string.rep('x', 1000), 10000)", "0")
+    node.config("script-timeout=1m")
+    assert node.ask(*greedy) == ":10000000\r\n"
+    node.config("script-memory=1MiB")
+    has(node.ask(*greedy), "memory")
+
+    node.config("token-retain=2m")
+    assert node.status()["token_reach_ms"] == 120000
+    node.kill()
+
+
+def the_log_is_kept_for_a_follower_as_long_as_is_set(processes, setting):
+    ports = free_ports(6)
+    name = setting.split("=")[0]
+    a, b = Node(processes, f"{name}-a", "primary", ports[:3]), Node(processes, f"{name}-b", "follower", ports[3:])
+    a.write("segment-bytes = 256KiB\nmemtable = 1MiB\nzstd-level = 0\ndurability = os\n")
+    b.write(f"primary = {a.listen}\n")
+    a.start()
+    b.start()
+    assert a.ask("SET first 1") == OK
+    await_("the follower to have it", lambda: b.ask("GET first") == "$1\r\n1\r\n")
+    needed = int(b.status()["written_lsn"]) + 1
+    b.kill()
+    for i in range(60):
+        assert a.ask("SET", f"k{i}", "v" * 100000) == OK
+    await_("the store's files to have most of it", lambda: int(a.status()["persisted_lsn"]) > needed + 30)
+    assert int(a.status()["oldest_lsn"]) <= needed
+    a.config(setting)
+    await_(f"the log to be trimmed for {setting}", lambda: int(a.status()["oldest_lsn"]) > needed)
+    a.kill()
+
+
 def a_file_that_hangs_does_not_hold_up_the_end(node):
     """Who opens a file that is leased waits, and makes the lease read as the one that it is to become."""
     node.write("")
@@ -234,7 +284,7 @@ def sync_is_given_up_and_had_back(processes):
     b.kill()
 
 
-def a_priority_reaches_the_coordinator(processes):
+def failover_goes_by_what_is_set(processes):
     etcd = processes.start_etcd()
     ports = free_ports(6)
     c, d = Node(processes, "c", "primary", ports[:3]), Node(processes, "d", "follower", ports[3:])
@@ -259,12 +309,25 @@ def a_priority_reaches_the_coordinator(processes):
     d.config("priority=0")
     await_("priority 0 in etcd", lambda: published() == [0])
 
+    await_("a write", lambda: c.ask("SET before 1") == OK)
+    await_("the follower to have it", lambda: d.ask("GET before") == "$1\r\n1\r\n")
+    c.kill()
+    d.config("failover-max-lag=1ms")
+    d.config("priority=6")
+    await_("data that is too old for a failover", lambda: "allowed are 1 ms" in d.log())
+    assert d.status()["role"] == "follower"
+    d.config("failover-max-lag=0")
+    await_("the failover", lambda: d.ask("SET taken over") == OK)
+
 
 with Processes("settings") as all_of_them:
     alone = Node(all_of_them, "alone", "primary")
     sources_and_reloads(alone)
     changes_take_effect(alone)
     alone.kill()
+    the_log_goes_by_what_is_set(Node(all_of_them, "log", "primary"))
+    the_log_is_kept_for_a_follower_as_long_as_is_set(all_of_them, "retain=1ms")
+    the_log_is_kept_for_a_follower_as_long_as_is_set(all_of_them, "retain-bytes=1MiB")
     a_file_that_hangs_does_not_hold_up_the_end(Node(all_of_them, "hangs", "primary"))
     sync_is_given_up_and_had_back(all_of_them)
-    a_priority_reaches_the_coordinator(all_of_them)
+    failover_goes_by_what_is_set(all_of_them)
