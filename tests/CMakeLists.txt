@@ -366,7 +366,10 @@ if(TARGET bench_commit AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
     set_tests_properties(bench.${name} PROPERTIES TIMEOUT 120 LABELS bench)
   endforeach()
   add_test(NAME bench.report COMMAND ${PROJECT_SOURCE_DIR}/tests/bench_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(bench.report PROPERTIES TIMEOUT 120 LABELS bench)
+  add_test(NAME bench.against COMMAND ${PROJECT_SOURCE_DIR}/bench/against.py --bin ${PROJECT_BINARY_DIR} ${PROJECT_BINARY_DIR} 2
+    bench_commit --case "OS, 1 thread" --seconds 0.05)
+  set_tests_properties(bench.against PROPERTIES PASS_REGULAR_EXPRESSION "^OS, 1 thread: [0-9.]+x .* commits/s, 2 pairs")
+  set_tests_properties(bench.report bench.against PROPERTIES TIMEOUT 120 LABELS bench)
 endif()
 
 # The longest first: else one of them is alone at the end. Seconds where it takes most, about; what is shorter than 40 is not named.
