@@ -5,11 +5,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "replication/cli/access.h"
+#include "replication/cli/ask.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/keys_back.h"
+#include "wal/base/moment.h"
 #include "replication/server/config.h"
+#include "replication/server/fields.h"
 
 bool restore_keys_asked(const struct restore_keys *k) {
   return k->prefix || k->into || k->database || k->temporary || k->only_missing || k->delete_newer;
@@ -36,6 +40,43 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
                              .dry_run = opt->dry_run,
                              .only_missing = k->only_missing,
                              .delete_newer = k->delete_newer};
+  return EXIT_OK;
+}
+
+#define STATUS_MS 5000u
+#define LOOKS 30u /* a second apart */
+
+/* The last commit of the node, if it is of that cluster and says so to this user; else 0. */
+static dw_lsn last_commit(const char *address, const struct hash128 *cluster) {
+  struct buf json = {0};
+  bool by_http;
+  cJSON *status = ask_status(address, NULL, STATUS_MS, &json, &by_http) ? NULL : ask_json((const char *)json.data);
+  const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
+  cJSON_Delete(status);
+  buf_free(&json);
+  return lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
+}
+
+/* Right after a mistake the archive is some seconds behind the cluster, and its last values may be older than those of
+ * the time that is asked for. What else is wrong with it the restore says. */
+static int await_the_time(struct archive_use *u, const struct restore_options *opt, const char *address) {
+  const struct restore_options look = {.cluster = opt->cluster, .target = opt->target, .dry_run = true};
+  const dw_lsn last = opt->target.kind == HISTORY_TO_TIME ? last_commit(address, &opt->cluster) : 0;
+  struct restore_report r;
+  for (unsigned looks = 0; last && restore_run(env_posix(), u->bucket, NULL, &look, &r) == DW_OK; looks++) {
+    if (!r.open_end || r.time_ns >= opt->target.value || r.lsn >= last) break;
+    if (looks == LOOKS || interrupt_signal())
+      return cli_fail(
+          "restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
+          "the archive ends before --to-time, at LSN %llu, %s, and the cluster has commits up to LSN %llu; "
+          "nothing was done. dabbawal status says how far the archive is. For its last values: --to-lsn %llu",
+          (unsigned long long)r.lsn, moment_text(r.time_ns).text, (unsigned long long)last, (unsigned long long)r.lsn);
+    if (!looks) {
+      printf("waits up to %u s for the archive, which ends before --to-time\n", LOOKS);
+      fflush(stdout);
+    }
+    (void)sleep(1);
+  }
   return EXIT_OK;
 }
 
@@ -76,6 +117,7 @@ int restore_keys_run(const char *source, const struct restore_keys *k, const cha
   if (code == EXIT_OK && archive) {
     code = use_open(u, "restore", source);
     if (code == EXIT_OK) code = use_cluster(u, cluster, &opt.cluster);
+    if (code == EXIT_OK) code = await_the_time(u, &opt, address);
     if (code == EXIT_OK) code = from_archive(u, k->temporary, opt, &back);
     use_close(u);
   } else if (code == EXIT_OK) {

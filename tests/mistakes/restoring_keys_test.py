@@ -1,8 +1,11 @@
 """docs/restoring-keys.md: after a mistake, from a held follower and from an archive, into the running primary."""
 
+import datetime
 import os
+import signal
+import subprocess
 
-from nodes import await_, dabbawal, play, says
+from nodes import BUILD, PATIENCE_S, await_, dabbawal, play, says
 
 PREFIX = "pay[1]:"  # a pattern would take it for "pay1:"
 FAR_MS = 4102444800000
@@ -68,4 +71,39 @@ def from_an_archive(p):
     assert os.listdir(temporary) == []
 
 
-play(from_a_held_follower, from_an_archive)
+def from_an_archive_that_has_not_come_so_far(p):
+    url = f"file://{p.dir}.archive"
+    archiving = "--archive", url, "--archive-interval", "20ms"
+    os.mkdir(url[7:])
+
+    def await_archived():
+        lsn = p.status()["commit_lsn"]
+        await_("it is archived", lambda: p.status()["archive"]["archived_lsn"] >= lsn)
+
+    p.start(*archiving).set("balance", 100)
+    await_archived()
+    p.end()
+    p.start("--mode", "async").set("balance", 200)
+    good = datetime.datetime.now(datetime.UTC) + datetime.timedelta(milliseconds=100)
+    await_("that time to be over", lambda: datetime.datetime.now(datetime.UTC) > good + datetime.timedelta(milliseconds=100))
+    p.redis.delete("balance")
+    command = [f"{BUILD}/dabbawal", "restore", url, "--to-time", good.isoformat(timespec="milliseconds"), "--keys", "balance",
+               "--only-missing", "--into", str(p.resp), "--temp", p.processes.dir]
+    refused = subprocess.run(command, capture_output=True, text=True, timeout=30 + PATIENCE_S, check=False)
+    assert refused.returncode == 1 and not p.redis.exists("balance"), refused
+    says(refused.stderr, "the archive ends before --to-time", "nothing was done", "--to-lsn")
+
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
+        says(waiting.stdout.readline(), "waits")
+        waiting.send_signal(signal.SIGSTOP)
+        try:
+            p.end()
+            p.start(*archiving)
+            await_archived()
+        finally:
+            waiting.send_signal(signal.SIGCONT)
+        says(waiting.stdout.read(), "1 keys were missing")
+    assert (waiting.returncode, p.redis.get("balance")) == (0, b"200")
+
+
+play(from_a_held_follower, from_an_archive, from_an_archive_that_has_not_come_so_far)
