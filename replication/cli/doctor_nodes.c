@@ -137,12 +137,31 @@ static void add_those_missed_by(struct diagnosis *d, const struct doctor_node *n
   add_all_of(d, field_list(field_object(n->status, "quorum"), "peers"));
 }
 
+static bool same_host(const char *a, const char *b) {
+  const char *port = strrchr(a, ':');
+  return port && strncmp(a, b, (size_t)(port - a) + 1) == 0;
+}
+
+/* Of a node that has gone the others may know only where it listened for them. NULL: not it alone is on that host. */
+static struct doctor_node *missed_on_host(struct diagnosis *d, const char *address) {
+  struct doctor_node *found = NULL;
+  for (struct doctor_node *n = d->node; n < d->node + d->count; n++) {
+    if (!same_host(address, *n->address ? n->address : doctor_listen_address(d, n))) continue;
+    if (found || *n->address) return NULL;
+    found = n;
+  }
+  if (found) text_clean(found->address, sizeof found->address, address);
+  return found;
+}
+
 static void add_silent(struct diagnosis *d, const struct asked *a) {
   struct doctor_node *n = d->node + d->answering;
   while (n < d->node + d->count && (*a->expected ? strcmp(n->id, a->expected) : strcmp(n->address, a->address)) != 0)
     n++;
-  if (n == d->node + d->count)
-    n = *a->expected || field_id(a->status, "node_id")[0] ? NULL : add_node(d, "", a->address);
+  if (n == d->node + d->count) {
+    if (*a->expected || field_id(a->status, "node_id")[0]) return;
+    if (!(n = missed_on_host(d, a->address))) n = add_node(d, "", a->address);
+  }
   if (n && !n->asked) n->asked = a;
 }
 

@@ -196,6 +196,8 @@ def automatic_failover(site, page):
     page.run("Switch it on", site.etcd)
     site.signal("db1", signal.SIGKILL)
     await_("another primary", lambda: site.status("db2")["primary_node"] in ("2", "3"))
+    said = site.do("dabbawal doctor db1:6400 db2:6400 db3:6400\n#> Node 1 at db1:6400: does not answer")
+    assert "Node at" not in said, said
     page.run("After a failover")
     page.run("Maintenance", site.etcd)
     back_to_db1(site)
