@@ -14,7 +14,7 @@ route:
       receiver: tickets
       group_by: [cluster]
       group_wait: 1m
-      group_interval: 10m
+      group_interval: 2m
       repeat_interval: 12h
 
 receivers:
