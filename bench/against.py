@@ -32,7 +32,7 @@ def knows_alone(program):
 
 def report(case, unit, pairs):
     logs = [math.log(this / other) for this, other in pairs if this > 0 and other > 0]
-    this, other = (statistics.median(side) for side in zip(*pairs))
+    this, other = (statistics.median(side) for side in zip(*pairs, strict=True))
     if len(logs) < 2:
         print(f"{case}: {this:.6g} for {other:.6g} {unit}; too few pairs above zero for a ratio")
         return
