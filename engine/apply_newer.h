@@ -1,4 +1,4 @@
-/* What blocks of version 2 bring that a store does not know, for the apply leader (apply.c).
+/* What blocks of version 2 bring that a store does not know, for the apply leader (apply_batch.c).
  *
  * A range that is deleted stands in the log as its two ends. Stores, their caches and table files know keys only, so whoever
  * applies it makes deletes of it: of all keys that are there at that point, in the store at its boundary or put by what comes

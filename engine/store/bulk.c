@@ -188,13 +188,15 @@ static void add_head(rocksdb_sstfilewriter_t *w, const struct wal_op *head, size
   }
 }
 
-/* In key order they lie anywhere in memory: each is asked for some steps ahead. */
+/* In key order they lie anywhere in memory: each is asked for some steps ahead. A hundred bytes lie in up to three
+ * lines of the processor's cache. */
 static void add_items(rocksdb_sstfilewriter_t *w, const struct sort_item *items, size_t count, char **err) {
   for (size_t i = 0; i < count && !*err; i++) {
     if (i + 2 * AHEAD < count) __builtin_prefetch(items[i + 2 * AHEAD].op);
     if (i + AHEAD < count) {
       __builtin_prefetch(items[i + AHEAD].op->record);
       __builtin_prefetch(items[i + AHEAD].op->record + 64);
+      __builtin_prefetch(items[i + AHEAD].op->record + items[i + AHEAD].op->record_bytes - 1);
     }
     if (i + 1 < count && sort_same_key(&items[i], &items[i + 1])) continue;
     struct wal_op op = {0};
@@ -206,10 +208,8 @@ static void add_items(rocksdb_sstfilewriter_t *w, const struct sort_item *items,
   }
 }
 
-/* What RocksDB writes in this way it has the kernel forget, megabyte by megabyte. But these are the newest records, and
- * the next merge reads them all: so they are fetched back, by the kernel, while others go on. */
-static void fetch_back(const char *path) {
-  int fd = open(path, O_RDONLY | O_CLOEXEC);
+void bulk_fetch_back(const struct store_file *f) {
+  int fd = open(f->path, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
   struct stat st;
   const off_t size = fstat(fd, &st) == 0 ? st.st_size : 0;
@@ -230,7 +230,6 @@ struct store_file *bulk_make(struct bulk *b, const struct wal_op *head, size_t n
   if (!err) add_items(w, items, count, &err);
   if (!err) rocksdb_sstfilewriter_finish(w, &err);
   rocksdb_sstfilewriter_destroy(w);
-  if (!err) fetch_back(f->path);
   if (!err) return f;
   rocksdb_free(err);
   bulk_drop(f);

@@ -35,6 +35,9 @@ unsigned bulk_room(const struct bulk *, rocksdb_t *);
  * still succeed. */
 struct store_file *bulk_make(struct bulk *, const struct wal_op *head, size_t n, const struct sort_item *items,
                              size_t count);
+/* What RocksDB writes in this way it has the kernel forget, megabyte by megabyte. This has it read again, while others
+ * go on: for the newest records, which gets and the next merge ask for. A backlog would take a sixth longer by it. */
+void bulk_fetch_back(const struct store_file *);
 void bulk_drop(struct store_file *);
 /* Writes it, as a whole, and durable at once; for one writer at a time. The file is gone in any case. On an error
  * nothing is written, and an ordinary write may still succeed. */

@@ -280,6 +280,7 @@ static int rocks_write(struct store *s, const struct store_body *bodies, size_t 
   if (rc) return rc;
   if (!r->loading && (rc = bulk_await_merges(r->bulk, r->db))) return dw_fail_prefix(rc, "%s", r->dir);
   struct store_file *file = rocks_make(s, bodies, n, system, n_system, pos);
+  if (file) bulk_fetch_back(file);
   if (file && rocks_take(s, file, pos) == DW_OK) return DW_OK;
   uint8_t marker[STORE_MARKER_BYTES];
   store_marker_make(s, pos, marker);
