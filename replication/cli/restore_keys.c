@@ -11,9 +11,9 @@
 #include "replication/cli/ask.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/keys_back.h"
-#include "wal/base/moment.h"
 #include "replication/server/config.h"
 #include "replication/server/fields.h"
+#include "wal/base/moment.h"
 
 bool restore_keys_asked(const struct restore_keys *k) {
   return k->prefix || k->into || k->database || k->temporary || k->only_missing || k->delete_newer;
@@ -46,25 +46,35 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
 #define STATUS_MS 5000u
 #define LOOKS 30u /* a second apart */
 
-/* The last commit of the node, if it is of that cluster and says so to this user; else 0. */
-static dw_lsn last_commit(const char *address, const struct hash128 *cluster) {
+/* The last commit of the node; 0 if it is of another cluster, or does not say so to this user. */
+static int last_commit(const char *address, const struct hash128 *cluster, dw_lsn *last) {
   struct buf json = {0};
   bool by_http;
-  cJSON *status = ask_status(address, NULL, STATUS_MS, &json, &by_http) ? NULL : ask_json((const char *)json.data);
+  const int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
+  cJSON *status = rc ? NULL : ask_json((const char *)json.data);
   const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
   cJSON_Delete(status);
   buf_free(&json);
-  return lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
+  *last = lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
+  return rc == DW_INVALID && !by_http ? DW_OK : rc;
 }
 
 /* Right after a mistake the archive is some seconds behind the cluster, and its last values may be older than those of
- * the time that is asked for. What else is wrong with it the restore says. */
+ * the time that is asked for. Where either of the two gives no answer, that can't be ruled out. */
 static int await_the_time(struct archive_use *u, const struct restore_options *opt, const char *address) {
   const struct restore_options look = {.cluster = opt->cluster, .target = opt->target, .dry_run = true};
-  const dw_lsn last = opt->target.kind == HISTORY_TO_TIME ? last_commit(address, &opt->cluster) : 0;
-  struct restore_report r;
-  for (unsigned looks = 0; last && restore_run(env_posix(), u->bucket, NULL, &look, &r) == DW_OK; looks++) {
-    if (!r.open_end || r.time_ns >= opt->target.value || r.lsn >= last) break;
+  dw_lsn last = 0;
+  for (unsigned looks = 0; opt->target.kind == HISTORY_TO_TIME; looks++) {
+    struct restore_report r;
+    const int rc = restore_run(env_posix(), u->bucket, NULL, &look, &r);
+    if (rc) return use_fail(u, rc);
+    if (!r.open_end || r.time_ns >= opt->target.value) break;
+    if (!looks && last_commit(address, &opt->cluster, &last))
+      return cli_fail("restore", EXIT_RUNTIME,
+                      "the archive ends before --to-time, and whether the cluster has later commits is not known: %s; "
+                      "nothing was done",
+                      dw_last_error());
+    if (r.lsn >= last) break;
     if (looks == LOOKS || interrupt_signal())
       return cli_fail(
           "restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,

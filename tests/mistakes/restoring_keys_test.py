@@ -93,6 +93,13 @@ def from_an_archive_that_has_not_come_so_far(p):
     assert refused.returncode == 1 and not p.redis.exists("balance"), refused
     says(refused.stderr, "the archive ends before --to-time", "nothing was done", "--to-lsn")
 
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as waiting:
+        says(waiting.stdout.readline(), "waits")
+        os.rename(url[7:], f"{url[7:]}.away")  # a look that fails is no reason to begin
+        said = waiting.stdout.read()
+    os.rename(f"{url[7:]}.away", url[7:])
+    assert waiting.returncode and "restores" not in said, said
+
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
         says(waiting.stdout.readline(), "waits")
         waiting.send_signal(signal.SIGSTOP)
