@@ -162,10 +162,10 @@ static void note_told(struct node *n, bool by_operator, const char *primary) {
   const dw_options opt = {.role = set->role, .primary = set->setting[0] ? set->setting : NULL};
   const bool as_set = set->role == DW_FOLLOWER && primary && strcmp(set->setting, primary) == 0;
   const bool moved = !by_operator && set->role == DW_FOLLOWER && primary && primary[0];
-  const bool keep = (by_operator || moved) && !as_set;
+  const bool keep = moved || (by_operator && !as_set);
   char dir[4096], *end;
   if (n->opt->stay_follower || (!keep && !n->was_told)) return;
-  n->moved = keep && moved;
+  n->moved = moved;
   int rc = engine_store_dir(n->e, dir, sizeof dir);
   if (rc == DW_OK && (end = strrchr(dir, '/'))) *end = '\0';
   if (rc == DW_OK) rc = keep ? told_save(n->env, dir, &opt, primary, moved) : told_drop(n->env, dir);

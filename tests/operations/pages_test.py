@@ -64,6 +64,11 @@ def switch_over(site, page):
     page.run("Afterwards")
     site.do("ssh db3 systemctl start dabbawal@shop")
     site.await_followers("db1", 2)
+    site.do("ssh db3 systemctl stop dabbawal@shop")  # back at the primary of its file, it still means whoever leads
+    site.do("dabbawal switchover db1:6400 db2:6400")
+    site.do("ssh db3 systemctl start dabbawal@shop")
+    site.await_followers("db2", 2)
+    back_to_db1(site)
 
 
 def restart(site, page):
