@@ -18,8 +18,6 @@ size_t varint32_get_long(const uint8_t *p, size_t avail, uint32_t *v) {
   return 0;
 }
 
-#define LARGE_PAGE ((uintptr_t)2 << 20)
-
 void large_pages(void *p, size_t n) {
   uintptr_t from = ((uintptr_t)p + LARGE_PAGE - 1) & ~(LARGE_PAGE - 1), to = ((uintptr_t)p + n) & ~(LARGE_PAGE - 1);
   if (from < to) (void)madvise((void *)from, to - from, MADV_HUGEPAGE); /* without it goes as well */

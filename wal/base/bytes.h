@@ -56,6 +56,7 @@ static inline size_t varint32_get(const uint8_t *p, size_t avail, uint32_t *v) {
   return 1;
 }
 
+#define LARGE_PAGE ((size_t)2 << 20)
 /* Of n bytes that malloc gave, and that are about to be written for the first time: if there are many megabytes, the
  * kernel is asked for pages of 2 MiB. With small ones it has to be entered every 4 KiB, which in a virtual machine
  * takes several times as long as filling them. */

@@ -18,7 +18,7 @@ void *pages_new(size_t n) {
 
 /* From 6.7 on Linux lets a mapping of whole large pages begin with one, too. */
 size_t pages_all_used(size_t n) {
-  return n < 2 * SMALL_BYTES ? n : (n + SMALL_BYTES - 1) & ~(SMALL_BYTES - 1);
+  return n < SMALL_BYTES + LARGE_PAGE ? n : (n + LARGE_PAGE - 1) & ~(LARGE_PAGE - 1);
 }
 
 void pages_free(void *p, size_t n) {
