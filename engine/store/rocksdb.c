@@ -42,7 +42,8 @@
 #define BATCH_HEADER_BYTES 12u
 #define BATCH_KEEP_BYTES (256u << 10) /* a buffer that grew larger is given back after the write */
 #define LARGE_BYTES (1u << 20)
-#define PERSISTED_TIER 2 /* rocksdb::kPersistedTier; the C API has no name for it */
+#define BACKLOG_BODIES 1000u /* recent writes come as one body, large values as a few */
+#define PERSISTED_TIER 2     /* rocksdb::kPersistedTier; the C API has no name for it */
 
 static const struct store_ops rocks_ops;
 
@@ -280,7 +281,7 @@ static int rocks_write(struct store *s, const struct store_body *bodies, size_t 
   if (rc) return rc;
   if (!r->loading && (rc = bulk_await_merges(r->bulk, r->db))) return dw_fail_prefix(rc, "%s", r->dir);
   struct store_file *file = rocks_make(s, bodies, n, system, n_system, pos);
-  if (file) bulk_fetch_back(file);
+  if (file && n < BACKLOG_BODIES) bulk_fetch_back(file);
   if (file && rocks_take(s, file, pos) == DW_OK) return DW_OK;
   uint8_t marker[STORE_MARKER_BYTES];
   store_marker_make(s, pos, marker);
