@@ -79,7 +79,7 @@ static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
  * in small pages each record would cost a walk through the page tables, and each page a fault. */
 static int unpack(struct apply_batch *b, const uint8_t **raw, size_t *n) {
   const struct wal_block *block = b->blocks[b->n - 1];
-  if (!b->many.data && b->raw_bytes > APPLY_MAX_BYTES) {
+  if (!b->many.data && b->raw_bytes > APPLY_MAX_BYTES && !block->raw && block->h.codec != BLOCK_RAW) {
     b->many.data = pages_new(REPLAY_MAX_BYTES);
     b->many.cap = b->many.data ? REPLAY_MAX_BYTES : 0;
   }

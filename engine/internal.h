@@ -7,6 +7,7 @@
  *   log_step.c   ONE log leader takes a group: blocks, append, sync         | `mu` guards the queue, the lists,
  *   commit_gate  commit_lsn moves                                           | the gate and the marks; it is never
  *   apply.c      ONE apply leader writes the store up to commit_lsn         | held over disk I/O or a store write
+ *   apply_batch.c what goes into one such write                             |
  *   pipeline.c   answers the requests that are done                         |
  *   request.h    what a request is; request_wait.c: how its writer sleeps
  *   settle.c     whoever waits for all that came before
