@@ -14,6 +14,7 @@
 #include "replication/server/config.h"
 #include "replication/server/fields.h"
 #include "wal/base/moment.h"
+#include "wal/base/status.h"
 
 bool restore_keys_asked(const struct restore_keys *k) {
   return k->prefix || k->into || k->database || k->temporary || k->only_missing || k->delete_newer;
@@ -50,13 +51,26 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
 static int last_commit(const char *address, const struct hash128 *cluster, dw_lsn *last) {
   struct buf json = {0};
   bool by_http;
-  const int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
-  cJSON *status = rc ? NULL : ask_json((const char *)json.data);
+  int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
+  cJSON *status = rc ? NULL : ask_parse(address, (const char *)json.data);
+  if (rc == DW_OK && !status) rc = DW_CORRUPT;
+  if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || strstr(dw_last_error(), "unknown command")))
+    rc = DW_OK; /* these last; after others it is worth trying again */
   const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
   cJSON_Delete(status);
   buf_free(&json);
   *last = lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
-  return rc == DW_INVALID && !by_http ? DW_OK : rc;
+  return rc;
+}
+
+/* What is wrong with the archive is told once, and not at each look. */
+static int fail_with_reasons(struct archive_use *u, const struct restore_options *opt, int rc) {
+  const struct dw_message why = dw_error_keep();
+  const struct restore_options look = {
+      .cluster = opt->cluster, .target = opt->target, .dry_run = true, .say = opt->say, .arg = opt->arg};
+  struct restore_report r;
+  (void)restore_run(env_posix(), u->bucket, NULL, &look, &r);
+  return use_fail(u, dw_fail_again(rc, &why));
 }
 
 /* Right after a mistake the archive is some seconds behind the cluster, and its last values may be older than those of
@@ -67,7 +81,7 @@ static int await_the_time(struct archive_use *u, const struct restore_options *o
   for (unsigned looks = 0; opt->target.kind == HISTORY_TO_TIME; looks++) {
     struct restore_report r;
     const int rc = restore_run(env_posix(), u->bucket, NULL, &look, &r);
-    if (rc) return use_fail(u, rc);
+    if (rc) return fail_with_reasons(u, opt, rc);
     if (!r.open_end || r.time_ns >= opt->target.value) break;
     if (!looks && last_commit(address, &opt->cluster, &last))
       return cli_fail("restore", EXIT_RUNTIME,

@@ -3,9 +3,11 @@
 import datetime
 import os
 import signal
+import socketserver
 import subprocess
+import threading
 
-from nodes import BUILD, PATIENCE_S, await_, dabbawal, play, says
+from nodes import BUILD, HOST, PATIENCE_S, await_, dabbawal, play, says
 
 PREFIX = "pay[1]:"  # a pattern would take it for "pay1:"
 FAR_MS = 4102444800000
@@ -71,6 +73,22 @@ def from_an_archive(p):
     assert os.listdir(temporary) == []
 
 
+def with_a_status_of(answer, command):
+    """All that the command prints where --into names a primary that answers so to DW.STATUS."""
+
+    class Primary(socketserver.BaseRequestHandler):
+        def handle(self):
+            self.request.sendall(b"+master\r\n" if b"ROLE" in self.request.recv(4096) else answer + b"\r\n")
+
+    with socketserver.TCPServer((HOST, 0), Primary) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        words = command[1:]
+        words[words.index("--into") + 1] = server.server_address[1]
+        said = dabbawal(*words, code=1)
+        server.shutdown()
+    return said
+
+
 def from_an_archive_that_has_not_come_so_far(p):
     url = f"file://{p.dir}.archive"
     archiving = "--archive", url, "--archive-interval", "20ms"
@@ -92,6 +110,9 @@ def from_an_archive_that_has_not_come_so_far(p):
     refused = subprocess.run(command, capture_output=True, text=True, timeout=30 + PATIENCE_S, check=False)
     assert refused.returncode == 1 and not p.redis.exists("balance"), refused
     says(refused.stderr, "the archive ends before --to-time", "nothing was done", "--to-lsn")
+    for answer in b"-ERR max number of clients reached", b"+{}":
+        says(with_a_status_of(answer, command), "whether the cluster has later commits is not known", "nothing was done")
+    says(with_a_status_of(b"-NOPERM no right", command), "the archive ends at LSN")
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as waiting:
         says(waiting.stdout.readline(), "waits")
