@@ -253,6 +253,7 @@ static void take_told(struct node *n, const dw_options *opt, const struct option
   }
   n->moved = o->told.moved;
   n->alone = !o->told.primary[0] && !opt->peers;
+  if (n->moved && strcmp(o->told.primary, o->told.setting) == 0) return;
   engine_log(n->e, DW_LOG_INFO, "follows %s, as it was told, and not as it is set",
              o->told.primary[0] ? o->told.primary : "nobody");
 }
