@@ -94,7 +94,7 @@ static int unpack(struct apply_batch *b, const uint8_t **raw, size_t *n) {
 /* With its commits up to `last`. Takes the reference to `block` in any case. */
 static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last) {
   size_t cap = b->cap;
-  int rc = grow(b, (void **)&b->blocks, &cap, b->n + 1, sizeof *b->blocks);
+  int rc = grow(b, (void **)&b->blocks, &cap, b->n + 1, sizeof(struct wal_block *));
   if (rc == DW_OK) rc = grow(b, (void **)&b->scratch, &b->cap, b->n + 1, sizeof *b->scratch);
   if (rc) {
     wal_block_unref(block);
