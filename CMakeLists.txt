@@ -195,7 +195,7 @@ endif()
 file(GLOB BENCHES CONFIGURE_DEPENDS bench/bench_*.c)
 file(GLOB BENCH_SUPPORT CONFIGURE_DEPENDS bench/support/*.c)
 if(TARGET dw_replication AND DW_BENCHES AND BENCH_SUPPORT AND NOT DW_SANITIZE AND NOT DW_FUZZ)
-  add_library(dw_bench_support STATIC ${BENCH_SUPPORT})
+  add_library(dw_bench_support STATIC ${BENCH_SUPPORT} tests/support/ports.c)
   target_include_directories(dw_bench_support PUBLIC ${ROCKSDB_INCLUDE})
   target_link_libraries(dw_bench_support PRIVATE dw_flags PUBLIC dw_replication_all)
   pkg_check_modules(LMDB IMPORTED_TARGET lmdb) # a peer of the benches, nothing else

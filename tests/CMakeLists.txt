@@ -268,6 +268,11 @@ if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COV
   set_tests_properties(compat.nodes PROPERTIES COST 60)
 endif()
 
+if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME unit.ports COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/support/ports_test.py)
+  set_tests_properties(unit.ports PROPERTIES TIMEOUT 60 LABELS unit)
+endif()
+
 # Daemons that archive, and are killed: docs/archive.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -11,8 +11,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bench/support/records.h"
 #include "bench/support/tcp.h"
+#include "tests/support/ports.h"
 
 #define START_S 30.0
 
@@ -21,18 +21,8 @@ static struct sockaddr_in loopback(uint16_t port) {
       .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
 }
 
-/* Below those that the kernel gives to clients. */
 uint16_t program_port(void) {
-  static uint64_t state;
-  if (!state) state = bench_ns();
-  for (;;) {
-    const uint16_t port = (uint16_t)(12000 + rnd_next(&state) % 20000);
-    const struct sockaddr_in at = loopback(port);
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    const bool is_free = fd >= 0 && bind(fd, (const struct sockaddr *)&at, sizeof at) == 0;
-    if (fd >= 0) close(fd);
-    if (is_free) return port;
-  }
+  return (uint16_t)test_pick_port(); /* benches run beside the tests, too */
 }
 
 pid_t program_start(const char *const *argv, const char *log) {

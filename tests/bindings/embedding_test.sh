@@ -9,19 +9,8 @@ trap 'rm -rf "$dir"' EXIT
 cd "$dir"
 
 # Two free ports for the page's, and another place than /usr/local.
-read -r first second < <(python3 - <<'PYTHON'
-import random, socket
-held = []
-while len(held) < 2:
-    s = socket.socket()
-    try:
-        s.bind(("127.0.0.1", random.randrange(20000, 32000)))
-        held.append(s)
-    except OSError:
-        s.close()
-print(*(s.getsockname()[1] for s in held))
-PYTHON
-)
+coproc python3 -B "$source/tests/support/hold_ports.py" 2
+read -r first second <&"${COPROC[0]}"
 # snippets LANGUAGE: all of them, one after the other.
 snippets() {
   awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/docs/embedding.md" |

@@ -3,12 +3,9 @@
 usage: python_test.py SOURCE_DIR BUILD_DIR
 """
 
-import contextlib
 import os
-import random
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -18,17 +15,10 @@ import unittest
 SOURCE, BUILD = sys.argv[1:3]
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
 sys.dont_write_bytecode = True
-sys.path.insert(0, f"{SOURCE}/docs/examples")
+sys.path[:0] = [f"{SOURCE}/docs/examples", f"{SOURCE}/tests/support"]
 
 import dabbawal  # noqa: E402
-
-
-def free_port():
-    """Below those that the kernel gives to outgoing connections."""
-    while True:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", random.randrange(20000, 32000)))
-            return probe.getsockname()[1]
+from processes import free_ports  # noqa: E402
 
 
 class Bindings(unittest.TestCase):
@@ -155,7 +145,7 @@ class Bindings(unittest.TestCase):
             db["a"]
 
     def test_followers_are_read_with_a_session_or_a_bound(self):
-        address = f"127.0.0.1:{free_port()}"
+        address = f"127.0.0.1:{free_ports(1)[0]}"
         primary = self.open("primary", listen=address)
         follower = self.open("follower", role=dabbawal.FOLLOWER, primary=address)
         lsn = primary.put("paid", "100", mode=dabbawal.ASYNC)

@@ -73,7 +73,9 @@ if [ -e "$dir/empty/pid" ]; then
   fi
 else
   echo "NO SYSTEMD IN THE EMPTY ROOT: the unit's command is run as its user instead"
-  PYTHONPATH=$source/tests/support python3 -Bc 'import processes; print(*processes.free_ports(3))' >"$dir/empty/root/root/ports"
+  coproc python3 -B "$source/tests/support/hold_ports.py" 3
+  read -r ports <&"${COPROC[0]}"
+  echo "$ports" >"$dir/empty/root/root/ports"
   play the_command_of_the_unit_works
 fi
 play a_purge_keeps_the_data

@@ -12,22 +12,30 @@ import urllib.request
 
 HOST = "127.0.0.1"
 PATIENCE_S = 60
+HELD_PORTS = 512
+_held = []
 
 
 def free_ports(n):
-    """Below the range of outgoing connections, so that they stay free until a server listens there."""
-    held = []
-    while len(held) < n:
+    """Below the range of outgoing connections, and held as ports.c holds its own: nobody else gets them, neither before
+    their server listens nor while it is down."""
+    return [_hold_port() for _ in range(n)]
+
+
+def _hold_port():
+    while True:
         s = socket.socket()
         try:
-            s.bind((HOST, random.randrange(12000, 32000)))
-            held.append(s)
+            s.bind((HOST, random.SystemRandom().randrange(12000, 32000)))
         except OSError:
             s.close()
-    ports = [s.getsockname()[1] for s in held]
-    for s in held:
-        s.close()
-    return ports
+            continue
+        # Set only now, the option lets a server listen there, and the socket is still in the way of a search like this one.
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        _held.append(s)
+        if len(_held) > HELD_PORTS:
+            _held.pop(0).close()
+        return s.getsockname()[1]
 
 
 def await_(what, condition):
