@@ -60,7 +60,7 @@ static bool is_key(struct span block, struct span key, const char *wanted) {
   return strlen(wanted) == key.n && strncasecmp(wanted, key.at, key.n) == 0;
 }
 
-/* The last one that the file has; empty: none. */
+/* The last one that the file has; empty: none. name NULL: in any section. wanted NULL: of any key. */
 static struct span in_file(struct span file, const char *kind, const char *name, const char *wanted) {
   struct span found = {0}, block = {0};
   size_t block_indent = 0;
@@ -73,12 +73,12 @@ static struct span in_file(struct span file, const char *kind, const char *name,
     if (!line.n || line.at[0] == '#' || line.at[0] == ';') continue;
     const char *equals = memchr(line.at, '=', line.n);
     if (line.at[0] == '[') {
-      inside = is_section(line, kind, name), block.n = 0;
+      inside = !name || is_section(line, kind, name), block.n = 0;
     } else if (inside && equals) {
       const struct span key = trimmed(line.at, equals), value = trimmed(equals + 1, line.at + line.n);
       const size_t indent = (size_t)(line.at - start);
       if (indent <= block_indent) block.n = 0;
-      if (is_key(block, key, wanted)) found = value;
+      if (wanted ? is_key(block, key, wanted) : value.n > 0) found = value;
       if (!block.n && !value.n) block = key, block_indent = indent;
     }
   }
@@ -174,6 +174,20 @@ static int split_endpoint(const char *url, struct s3_settings *out) {
   return rc ? rc : take(out->base, sizeof out->base, b, "endpoint_url");
 }
 
+static bool has_an_endpoint(struct span file) {
+  return in_file(file, "", NULL, "endpoint_url").n || in_file(file, "", NULL, "s3.endpoint_url").n;
+}
+
+/* With keys from variables, a misspelt profile would send to Amazon what is meant for a store that the files name. */
+static int check_no_endpoint_is_missed(const struct sources *s) {
+  if (strcmp(s->profile, "default") == 0 || in_profile(s, NULL).n) return DW_OK;
+  if (!has_an_endpoint(s->config) && !has_an_endpoint(s->credentials)) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "the AWS profile \"%s\" (AWS_PROFILE) has no settings in ~/.aws/config or ~/.aws/credentials, where "
+                 "another has an endpoint_url: nothing is sent to Amazon in its place",
+                 s->profile);
+}
+
 static int read_endpoint(const struct sources *s, struct s3_settings *out) {
   char services[128] = "", url[512] = "";
   int rc = take(services, sizeof services, in_config(s, "services"), "services");
@@ -182,7 +196,8 @@ static int read_endpoint(const struct sources *s, struct s3_settings *out) {
   if (services[0]) value = either(value, in_file(s->config, "services", services, "s3.endpoint_url"));
   value = either(value, either(in_profile(s, "s3.endpoint_url"), in_profile(s, "endpoint_url")));
   rc = take(url, sizeof url, value, "endpoint_url");
-  return rc || !url[0] ? rc : split_endpoint(url, out);
+  if (rc) return rc;
+  return url[0] ? split_endpoint(url, out) : check_no_endpoint_is_missed(s);
 }
 
 bool s3_region_valid(const char *region) {

@@ -117,6 +117,19 @@ START_TEST(a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon) {
   }
 }
 
+START_TEST(a_misspelt_profile_does_not_send_the_archive_to_amazon) {
+#define KEYS "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak"), DW_INVALID);
+  ck_assert_ptr_nonnull(strstr(dw_error_keep().text, "\"bnak\""));
+
+  /* No endpoint is lost: a variable gives it, the profile is there and has none, or no file has any. */
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak", "AWS_ENDPOINT_URL=https://other.test"), DW_OK);
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=here"), DW_OK);
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak", "AWS_CONFIG_FILE=none"), DW_OK);
+  ck_assert_int_eq(SETTINGS("AWS_CONFIG_FILE=home/.aws/config", KEYS), DW_OK);
+#undef KEYS
+}
+
 START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
   static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no key"},
                                          {"AWS_PROFILE=role", "role"},
@@ -171,6 +184,7 @@ int main(void) {
   tcase_add_loop_test(c, signatures_are_those_of_the_documentation, 0, 4);
   tcase_add_test(c, settings_come_from_variables_then_from_files);
   tcase_add_test(c, a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon);
+  tcase_add_test(c, a_misspelt_profile_does_not_send_the_archive_to_amazon);
   tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
   tcase_add_test(c, a_page_is_taken_whole_or_not_at_all);
   suite_add_tcase(s, c);
