@@ -172,6 +172,7 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   is(&b, "both", "as-a-says");
   resp_once(b.resp_port, reply, sizeof reply, "EXISTS common");
   ck_assert_str_eq(reply, ":0");
+  await_number(&a, "applied_lsn", status_number(b.resp_port, "commit_lsn"));
   ck_assert_int_eq(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)),
                    EXIT_OK); /* nothing to write */
   ck_assert_int_eq(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d", b.resp_port)), EXIT_RUNTIME);

@@ -77,12 +77,16 @@ try() {
   missed=": $(tail -n 1 "$dir/out")"
 }
 
-# A search that runs out of time has caught nothing.
+# A search that runs out of time has caught nothing. The limit is in seconds of the processor, which other tests share.
 search() {
   local limit=$1
   shift
   rc=0
-  timeout "$limit" "$dir/program" "$@" --label "mutant $name: " >"$dir/out" 2>&1 || rc=$?
+  (
+    ulimit -S -c 0 -t "$limit"
+    timeout $((limit * 5)) "$dir/program" "$@" --label "mutant $name: " || exit
+  ) >"$dir/out" 2>&1 || rc=$?
+  [ $rc != $((128 + $(kill -l XCPU))) ] || rc=124
   line=$(sed -n '/VIOLATION/{s/VIOLATION/caught at/p;q}' "$dir/out")
   if [ -z "$line" ] && [ $rc != 0 ] && [ $rc != 124 ]; then
     line="mutant $name: caught: the program died ($(grep -m1 -E 'ssert|ERROR' "$dir/out" || echo "status $rc"))"
