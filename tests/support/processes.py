@@ -26,7 +26,7 @@ def _hold_port():
     while True:
         s = socket.socket()
         try:
-            s.bind((HOST, random.SystemRandom().randrange(12000, 32000)))
+            s.bind((HOST, random.randrange(12000, 32000)))
         except OSError:
             s.close()
             continue
