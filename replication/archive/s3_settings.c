@@ -60,7 +60,8 @@ static bool is_key(struct span block, struct span key, const char *wanted) {
   return strlen(wanted) == key.n && strncasecmp(wanted, key.at, key.n) == 0;
 }
 
-/* The last one that the file has; empty: none. name NULL: in any section. wanted NULL: of any key. */
+/* The last one that the file has; empty: none. name NULL: any section that gives it a value will do. wanted NULL: the
+ * line that begins the section. */
 static struct span in_file(struct span file, const char *kind, const char *name, const char *wanted) {
   struct span found = {0}, block = {0};
   size_t block_indent = 0;
@@ -74,11 +75,12 @@ static struct span in_file(struct span file, const char *kind, const char *name,
     const char *equals = memchr(line.at, '=', line.n);
     if (line.at[0] == '[') {
       inside = !name || is_section(line, kind, name), block.n = 0;
+      if (inside && !wanted) return line;
     } else if (inside && equals) {
       const struct span key = trimmed(line.at, equals), value = trimmed(equals + 1, line.at + line.n);
       const size_t indent = (size_t)(line.at - start);
       if (indent <= block_indent) block.n = 0;
-      if (wanted ? is_key(block, key, wanted) : value.n > 0) found = value;
+      if (is_key(block, key, wanted) && (name || value.n)) found = value;
       if (!block.n && !value.n) block = key, block_indent = indent;
     }
   }
@@ -183,7 +185,7 @@ static int check_no_endpoint_is_missed(const struct sources *s) {
   if (strcmp(s->profile, "default") == 0 || in_profile(s, NULL).n) return DW_OK;
   if (!has_an_endpoint(s->config) && !has_an_endpoint(s->credentials)) return DW_OK;
   return dw_fail(DW_INVALID,
-                 "the AWS profile \"%s\" (AWS_PROFILE) has no settings in ~/.aws/config or ~/.aws/credentials, where "
+                 "the AWS profile \"%s\" (AWS_PROFILE) is neither in ~/.aws/config nor in ~/.aws/credentials, where "
                  "another has an endpoint_url: nothing is sent to Amazon in its place",
                  s->profile);
 }

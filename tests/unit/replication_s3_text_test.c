@@ -130,6 +130,21 @@ START_TEST(a_misspelt_profile_does_not_send_the_archive_to_amazon) {
 #undef KEYS
 }
 
+START_TEST(an_empty_profile_is_there_and_an_empty_endpoint_hides_no_other) {
+  static const struct {
+    const char *profile, *config;
+    int rc;
+  } cases[] = {
+      {"AWS_PROFILE=bare", "[profile own]\nendpoint_url = https://store.test\n[profile bare]\n", DW_OK},
+      {"AWS_PROFILE=onw", "[profile own]\nendpoint_url = https://store.test\n[default]\nendpoint_url =\n", DW_INVALID}};
+  const char *const given[] = {"HOME=home", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", cases[_i].profile, NULL};
+  struct mem_env *files = mem_env_create();
+  mem_env_put(files, "home/.aws/config", cases[_i].config, strlen(cases[_i].config));
+  variables = given;
+  ck_assert_int_eq(s3_settings_read(mem_env_env(files), variable, &settings), cases[_i].rc);
+  mem_env_destroy(files);
+}
+
 START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
   static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no key"},
                                          {"AWS_PROFILE=role", "role"},
@@ -185,6 +200,7 @@ int main(void) {
   tcase_add_test(c, settings_come_from_variables_then_from_files);
   tcase_add_test(c, a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon);
   tcase_add_test(c, a_misspelt_profile_does_not_send_the_archive_to_amazon);
+  tcase_add_loop_test(c, an_empty_profile_is_there_and_an_empty_endpoint_hides_no_other, 0, 2);
   tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
   tcase_add_test(c, a_page_is_taken_whole_or_not_at_all);
   suite_add_tcase(s, c);
