@@ -192,13 +192,16 @@ static bool range_has(const struct changes *t, const struct change *c, const voi
   return key_cmp(bytes_at(t, c->at), c->klen, key, klen) <= 0 && key_cmp(key, klen, changes_value(t, c), c->vlen) < 0;
 }
 
-const struct change *changes_find(const struct changes *t, const void *key, size_t klen) {
+const struct change *changes_find_skipping_deletes(const struct changes *t, const void *key, size_t klen,
+                                                   dw_lsn since) {
   if (t->first == t->end) return NULL;
   const uint64_t hash = hash64(key, klen);
   uint64_t i = t->buckets[wrap(hash, t->cap)], r = t->ranges;
   while (i != NONE && i >= t->first) {
     const struct change *c = change_at(t, i);
-    if (c->hash == hash && c->klen == klen && memcmp(bytes_at(t, c->at), key, klen) == 0) break;
+    if (c->hash == hash && c->klen == klen && memcmp(bytes_at(t, c->at), key, klen) == 0 &&
+        (c->type != OP_DELETE || c->lsn <= since))
+      break;
     i = c->older;
   }
   const bool found = i != NONE && i >= t->first;
@@ -208,6 +211,10 @@ const struct change *changes_find(const struct changes *t, const void *key, size
     r = c->older;
   }
   return found ? change_at(t, i) : NULL;
+}
+
+const struct change *changes_find(const struct changes *t, const void *key, size_t klen) {
+  return changes_find_skipping_deletes(t, key, klen, UINT64_MAX);
 }
 
 size_t changes_behind(const struct changes *t, dw_lsn since) {

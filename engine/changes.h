@@ -38,6 +38,8 @@ size_t changes_bytes(const struct changes *); /* of memory in use */
 /* The newest change of this key (with its namespace byte), which may be a range that it lies in; NULL: none behind the floor.
  * Valid, as its bytes, until the next add. */
 const struct change *changes_find(const struct changes *, const void *key, size_t klen);
+/* As changes_find, but it skips deletes of this single key that are later than `since`. */
+const struct change *changes_find_skipping_deletes(const struct changes *, const void *key, size_t klen, dw_lsn since);
 const uint8_t *changes_value(const struct changes *, const struct change *); /* if kept */
 
 size_t changes_behind(const struct changes *, dw_lsn since); /* so many are known of behind it */

@@ -56,8 +56,8 @@ void counter_noted(struct counter_notes *notes, uint32_t op, int64_t delta) {
   notes->n++;
 }
 
-int counter_add(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
-                const dw_bounds *bounds, int64_t *value, struct counter_notes *notes) {
+static int change(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
+                  const dw_bounds *bounds, int64_t *value, struct counter_notes *notes, bool reserves) {
   struct standing s = {0};
   char text[COUNTER_TEXT_BYTES];
   int64_t sum;
@@ -71,10 +71,23 @@ int counter_add(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key
     return refuse(s.value, delta, bounds);
   *value = sum;
   const size_t n = (size_t)snprintf(text, sizeof text, "%" PRId64, sum);
-  rc = s.head.deadline_ms ? batch_put_head(out, exact_tag(v), ns, key, klen, &s.head, text, n)
-                          : batch_put_in(out, ns, key, klen, text, n);
+  if (reserves && !s.head.first_reserved) s.head.first_reserved = exact_lsn(v);
+  rc = value_needs_head(&s.head) ? batch_put_head(out, exact_tag(v), ns, key, klen, &s.head, text, n)
+                                 : batch_put_in(out, ns, key, klen, text, n);
   if (rc == DW_OK) counter_noted(notes, out->ops - 1, delta);
   return rc;
+}
+
+int counter_add(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
+                const dw_bounds *bounds, int64_t *value, struct counter_notes *notes) {
+  return change(v, out, ns, key, klen, delta, bounds, value, notes, false);
+}
+
+int counter_reserve(struct exact_view *v, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left,
+                    struct counter_notes *notes) {
+  static const dw_bounds stock = {0, INT64_MAX};
+  if (!out->tag) return exact_await_format(v);
+  return change(v, out, NS_USER, key, klen, -amount, &stock, left, notes, true);
 }
 
 int counter_note(struct exact_view *v, dw_batch *out, const struct counter_notes *notes) {

@@ -20,6 +20,8 @@ struct counter_notes {
  * number. Else errors of exact_*, as they are. */
 int counter_add(struct exact_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta, const dw_bounds *,
                 int64_t *value, struct counter_notes *);
+/* As counter_add, for a reservation: subtracts `amount` without going below 0, and sets the value's first_reserved if it is not set. */
+int counter_reserve(struct exact_view *, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left, struct counter_notes *);
 /* For who puts the sum himself: it is that operation of `out`. Of more than DW_MAX_ADDS the last ones are not noted. */
 void counter_noted(struct counter_notes *, uint32_t op, int64_t delta);
 /* The notes count the operations of `out`, so the write must not bring others: exact_own, exact_drop. */

@@ -351,6 +351,7 @@ int engine_at_point(dw_engine *, const dw_read_options *, size_t keys, int (*rea
                     void *arg);
 int engine_point_look(struct engine_point *, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg); /* as engine_look */
 uint64_t engine_point_deadline(const struct engine_point *); /* of the value that `see` has, or had last; 0: none */
+dw_lsn engine_point_first_reserved(const struct engine_point *); /* of the same value: struct value_head */
 uint64_t engine_point_now_ms(struct engine_point *);         /* the one time by which all its looks are judged */
 
 /* A primary confirms nothing (STRONG and BOUNDED reads, probes) from until_ns (monotonic) on, and from writes_until_ns

@@ -232,15 +232,24 @@ static int reaches_back(struct exact_view *v, const dw_point *p) {
                  (unsigned long long)p->lsn, (unsigned long long)changes_floor(v->e->exact.logged) + 1);
 }
 
-int exact_unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p) {
+static int unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p, bool missing) {
   struct read_key k;
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
-  const struct change *c = changes_find(v->e->exact.logged, k.internal, klen + 1);
+  const struct change *c =
+      changes_find_skipping_deletes(v->e->exact.logged, k.internal, klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
   rc = reaches_back(v, p);
   return rc ? rc : lsn > p->lsn ? changed(v, lsn) : DW_OK;
+}
+
+int exact_unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p) {
+  return unchanged(v, ns, key, klen, p, false);
+}
+
+int exact_still_missing(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p) {
+  return unchanged(v, ns, key, klen, p, true);
 }
 
 int exact_behind(struct exact_view *v, const dw_point *p, size_t *n) {

@@ -37,6 +37,8 @@ int exact_look(struct exact_view *, uint8_t ns, const void *key, size_t klen, ex
 int exact_hinted(struct exact_view *, const uint8_t hint[2]);
 /* DW_OK: the key has not changed since then. DW_CONFLICT: it has, or nobody can tell any more. */
 int exact_unchanged(struct exact_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
+/* As exact_unchanged, for a key that was missing or expired at that point. Deleting such a key is not a change. */
+int exact_still_missing(struct exact_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
 /* For who has read much: how many operations were logged since then? DW_CONFLICT: nobody can tell any more. */
 int exact_behind(struct exact_view *, const dw_point *, size_t *n);
 struct exact_change {

@@ -506,7 +506,7 @@ struct read_plain {
   void *arg;
   dw_engine *asks; /* for now_ms, at the first deadline; NULL: that is known */
   uint64_t now_ms;
-  uint64_t deadline_ms; /* of the value, if it has a header */
+  uint64_t deadline_ms, first_reserved; /* of the value, if it has a header */
 };
 int read_see_plain(void *plain, const char *val, size_t n);
 /* A user's key as the store has it: with the namespace before it. */

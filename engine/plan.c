@@ -111,12 +111,12 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
   const struct plan *p = r->plan;
   bool repeats = false;
   r->result = (struct plan_result){.failed = UINT32_MAX};
-  int rc = p->named ? token_ask(v, &p->token, &r->result, &repeats) : DW_OK;
+  int rc = p->named ? token_ask(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
   if (rc || repeats) return rc;
   if (p->reads && (rc = reads_hold(p->reads, v))) return rc;
   rc = conditions_hold(p, v, &r->result.failed);
   if (rc == DW_OK) rc = adds_apply(p, v, out, &r->result);
-  return rc || !p->named ? rc : token_note(v, &p->token, &r->result, out);
+  return rc || !p->named ? rc : token_note(v, &p->token, &r->result, NULL, out);
 }
 
 static bool needs_format_2(const struct plan *p) {

@@ -75,7 +75,7 @@ int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   if (!p->store) rc = begin(p);
-  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, 0};
+  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, 0, 0};
   if (rc == DW_OK)
     rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
                         : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &p->plain);
@@ -86,6 +86,10 @@ int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_
 
 uint64_t engine_point_deadline(const struct engine_point *p) {
   return p->plain.deadline_ms;
+}
+
+dw_lsn engine_point_first_reserved(const struct engine_point *p) {
+  return p->plain.first_reserved;
 }
 
 uint64_t engine_point_now_ms(struct engine_point *p) {

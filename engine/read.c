@@ -47,6 +47,7 @@ __attribute__((noinline)) static int see_headed(struct read_plain *p, const char
   if (head.deadline_ms && p->asks) p->now_ms = block_time_now_ms(p->asks), p->asks = NULL;
   if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
   p->deadline_ms = head.deadline_ms;
+  p->first_reserved = head.first_reserved;
   return p->see(p->arg, val + skip, n - skip);
 }
 

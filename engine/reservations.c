@@ -58,6 +58,7 @@ int reservation_look(struct exact_view *v, const uint8_t id[RESERVATION_ID_BYTES
 static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct reservation *r) {
   uint8_t head[HEAD_BYTES], key[RESERVATION_DUE_BYTES];
   struct buf val = {0};
+  const bool bound = r->state == RESERVATION_HELD;
   head[0] = (uint8_t)r->state;
   put_u64(head + 1, r->due_ms);
   put_u64(head + 9, (uint64_t)r->amount);
@@ -67,25 +68,34 @@ static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct r
   int rc = buf_append(&val, head, sizeof head);
   if (rc == DW_OK) rc = buf_append(&val, r->key.data, r->key.len);
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, id_key(r->id, key), val.data, val.len);
-  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), NULL, 0);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), "\1", bound ? 1 : 0);
   buf_free(&val);
   if (rc == DW_OK) reservations_note(e, exact_lsn(v), r->due_ms);
   return rc;
 }
 
-/* What comes back after the counter's deadline would be added to the next one under its key. */
-static int see_lasting(void *arg, const struct value_head *head, const char *val, size_t n) {
+static int see_head(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)val, (void)n;
-  *(bool *)arg = !head->deadline_ms;
+  *(struct value_head *)arg = *head;
   return DW_OK;
 }
 
-/* A counter that was deleted, or has expired, does not come back for it. */
+static int see_bound(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head, (void)val;
+  *(bool *)arg = n > 0;
+  return DW_OK;
+}
+
+/* Only the counter that the amount was taken from gets it back, not a later one under the same key. */
 static int give_back(struct exact_view *v, dw_batch *out, const struct reservation *r, struct counter_notes *notes) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  struct value_head head = {0};
   int64_t left;
-  bool lasting;
-  const int rc = exact_look(v, NS_USER, r->key.data, r->key.len, see_lasting, &lasting);
-  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  bool bound = false;
+  int rc = exact_look(v, NS_USER, r->key.data, r->key.len, see_head, &head);
+  if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
+    rc = exact_look(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
+  if (rc || bound) return rc == DW_NOT_FOUND ? DW_OK : rc;
   return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
@@ -121,6 +131,7 @@ struct asked {
   uint64_t hold_ms;
   enum reservation_state end; /* for who ends one */
   struct plan_result result;
+  const struct exact_write *also;
 };
 
 static void show_left(struct asked *a, int64_t left) {
@@ -134,7 +145,7 @@ static int can_be_new(struct exact_view *v, const dw_token *id) {
     return dw_fail(DW_STALE,
                    "nothing was done: the id is of a time %llu s ahead of the cluster's, up to %llu s are allowed",
                    (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000);
-  if (made + RESERVATION_KEPT_MS > now) return DW_OK;
+  if (made + RESERVATION_KEPT_MS > now) return token_not_given_up(v, id);
   return dw_fail(DW_STALE,
                  "nothing was done now; whether it was before nobody can tell: the id is %llu s old, and reservations "
                  "are remembered for %llu s after their end",
@@ -151,15 +162,14 @@ static int again(struct exact_view *v, struct asked *a, const struct reservation
 }
 
 static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct reservation *r) {
-  static const dw_bounds stock = {0, INT64_MAX};
   struct counter_notes notes = {.n = 0};
   const uint64_t now = exact_now_ms(v);
-  bool lasting = true;
+  struct value_head head = {0};
   int rc = can_be_new(v, a->id);
-  if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_lasting, &lasting);
+  if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_head, &head);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if (!lasting) return dw_fail(DW_INVALID, "nothing was done: a counter with a deadline can't be reserved of");
-  rc = counter_add(v, out, NS_USER, a->key, a->klen, -a->amount, &stock, &r->left, &notes);
+  if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: a counter with a deadline can't be reserved of");
+  rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
   if (rc) return rc;
@@ -181,7 +191,7 @@ static int decide_reserve(void *arg, struct exact_view *v, dw_batch *out) {
   else if (rc == DW_NOT_FOUND)
     rc = reserve(v, out, a, &r);
   buf_free(&r.key);
-  return rc;
+  return rc || !a->also ? rc : a->also->decide(a->also->arg, v, out);
 }
 
 static int check_id(const dw_token *id) {
@@ -198,10 +208,9 @@ static int run(struct asked *a, const dw_write_options *wo, exact_decide_fn deci
   return rc;
 }
 
-int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
-               int64_t amount, uint64_t hold_ms, dw_lsn *lsn) {
-  VISIT;
-  struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}};
+int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
+                     int64_t amount, uint64_t hold_ms, const struct exact_write *also, dw_lsn *lsn) {
+  struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}, also};
   if (lsn) *lsn = 0;
   if (!e || !id) return dw_fail_null("dw_reserve", e ? "the id" : "the engine");
   int rc = check_id(id);
@@ -216,6 +225,12 @@ int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, con
   if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
   engine_call_end(e, call);
   return rc;
+}
+
+int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
+               int64_t amount, uint64_t hold_ms, dw_lsn *lsn) {
+  VISIT;
+  return reservation_take(e, wo, id, key, klen, amount, hold_ms, NULL, lsn);
 }
 
 /* ---- confirming and cancelling ----------------------------------------------------------------------- */
@@ -245,12 +260,13 @@ static int decide_end(void *arg, struct exact_view *v, dw_batch *out) {
     rc = refuse(&r);
   }
   buf_free(&r.key);
-  return rc;
+  return rc || !a->also ? rc : a->also->decide(a->also->arg, v, out);
 }
 
-static int end(const char *call, dw_engine *e, const dw_write_options *wo, const dw_token *id,
-               enum reservation_state how, dw_lsn *lsn) {
-  struct asked a = {.e = e, .id = id, .end = how, .result = {.failed = UINT32_MAX}};
+int reservation_finish(dw_engine *e, const dw_write_options *wo, const dw_token *id, enum reservation_state how,
+                       const struct exact_write *also, dw_lsn *lsn) {
+  struct asked a = {.e = e, .id = id, .end = how, .result = {.failed = UINT32_MAX}, .also = also};
+  const char *call = how == RESERVATION_CONFIRMED ? "dw_confirm" : "dw_cancel";
   if (lsn) *lsn = 0;
   if (!e || !id) return dw_fail_null(call, e ? "the id" : "the engine");
   int rc = check_id(id);
@@ -259,10 +275,10 @@ static int end(const char *call, dw_engine *e, const dw_write_options *wo, const
 
 int dw_confirm(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
   VISIT;
-  return end("dw_confirm", e, wo, id, RESERVATION_CONFIRMED, lsn);
+  return reservation_finish(e, wo, id, RESERVATION_CONFIRMED, NULL, lsn);
 }
 
 int dw_cancel(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
   VISIT;
-  return end("dw_cancel", e, wo, id, RESERVATION_CANCELLED, lsn);
+  return reservation_finish(e, wo, id, RESERVATION_CANCELLED, NULL, lsn);
 }

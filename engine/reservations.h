@@ -6,11 +6,16 @@
  *                     \---deadline--> EXPIRED ----a day--> forgotten    likewise: reservations_due.c
  *
  *   NS_RESERVATIONS   0 id:16              -> state:u8 due:u64 amount:u64 left:u64 reserved:u64 ended:u64 counter's key
- *                     1 due:u64 (big end first) id:16 -> nothing
+ *                     1 due:u64 (big end first) id:16 -> one byte if it is held and bound to a lifetime, else nothing
  *
  * `due` is the deadline, later the time at which the record is forgotten, in ms; `left` is what was left in the counter then, reserved and
  * ended are LSNs. Time is that of the log's blocks, which never falls: one order of commits decides between a confirmation and the
  * deadline.
+ *
+ * A reservation is bound to one lifetime of its counter. The first reservation writes its LSN into the counter's value header
+ * (first_reserved). Adding to the counter keeps that field; deleting or replacing the value drops it. The amount goes back only if
+ * the field is set and is not later than the reservation. So deletes and plain puts need not look for reservations. Reservations that
+ * release 3a33994 made are not bound, and go back to whichever counter has the key.
  */
 #ifndef DW_RESERVATIONS_H
 #define DW_RESERVATIONS_H
@@ -41,6 +46,13 @@ int reservation_end(dw_engine *, struct exact_view *, dw_batch *out, struct rese
                     struct counter_notes *);
 int reservation_forget(dw_batch *out, const struct reservation *);
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]); /* by due_ms and id */
+
+/* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after the step has
+ * succeeded or was found to be a repeat, and an error from it refuses the whole write. */
+int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen, int64_t amount,
+                     uint64_t hold_ms, const struct exact_write *also, dw_lsn *);
+int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id, enum reservation_state,
+                       const struct exact_write *also, dw_lsn *);
 
 /* ---- reservations_due.c -------------------------------------------------------------------------------- */
 

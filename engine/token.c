@@ -4,6 +4,7 @@
 
 #include "engine/batch_newer.h"
 #include "engine/internal.h"
+#include "engine/reservations.h"
 #include "engine/tokens.h"
 #include "engine/tuning.h"
 #include "engine/visit.h"
@@ -58,28 +59,87 @@ int token_record_see(void *arg, const char *val, size_t n) {
   *r = (struct token_record){.kind = *p, .lsn = get_u64(p + 1), .result = {.failed = UINT32_MAX, .added_n = added}};
   p += FIXED_BYTES + len;
   for (uint32_t i = 0; i < added; i++) r->result.added[i] = (int64_t)get_u64(p + 8 * i);
+  r->extra_at = FIXED_BYTES + len + 8 * (size_t)added;
   return DW_OK;
 }
 
+struct lookup {
+  struct token_record *record;
+  struct buf *extra;
+};
+
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
+  const struct lookup *l = arg;
   (void)head;
-  return token_record_see(arg, val, n);
+  const int rc = token_record_see(l->record, val, n);
+  if (rc || !l->extra || n == l->record->extra_at) return rc;
+  return buf_append(l->extra, val + l->record->extra_at, n - l->record->extra_at);
 }
 
-static int look(struct exact_view *v, const dw_token *t, struct token_record *r) {
+static int look(struct exact_view *v, const dw_token *t, struct token_record *r, struct buf *extra) {
   *r = (struct token_record){0};
-  return exact_look(v, NS_TOKENS, t->bytes, TOKEN_BYTES, see, r);
+  return exact_look(v, NS_TOKENS, t->bytes, TOKEN_BYTES, see, &(struct lookup){r, extra});
 }
 
 static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const struct plan_result *result,
-                dw_batch *out) {
+                const struct buf *extra, dw_batch *out) {
   uint8_t val[FIXED_BYTES + 5 + 8 * RESULTS];
   const uint32_t added = result ? result->added_n : 0;
   val[0] = kind;
   put_u64(val + 1, exact_lsn(v));
   size_t n = FIXED_BYTES + varint32_put(val + FIXED_BYTES, added);
   for (uint32_t i = 0; i < added; i++, n += 8) put_u64(val + n, (uint64_t)result->added[i]);
-  return batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, val, n);
+  if (!extra) return batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, val, n);
+  struct buf whole = {0};
+  int rc = buf_append(&whole, val, n);
+  if (rc == DW_OK) rc = buf_append(&whole, extra->data, extra->len);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, whole.data, whole.len);
+  buf_free(&whole);
+  return rc;
+}
+
+/* ---- tokens that are given up ------------------------------------------------------------------------ */
+
+static const char given_up_key[] = CLUSTER_GIVEN_UP_KEY;
+
+static int see_token(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  memcpy(arg, val, n < TOKEN_BYTES ? n : TOKEN_BYTES);
+  return DW_OK;
+}
+
+/* All zero if none was given up. */
+static int highest_given_up(struct exact_view *v, dw_token *highest) {
+  *highest = (dw_token){0};
+  const int rc = exact_look(v, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, see_token, highest->bytes);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int give_up(struct exact_view *v, const dw_token *t, dw_batch *out) {
+  dw_token highest;
+  int rc = highest_given_up(v, &highest);
+  if (rc == DW_OK && memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0)
+    rc = batch_put_in(out, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, t->bytes, TOKEN_BYTES);
+  return rc ? rc : note(v, t, TOKEN_GIVEN_UP, NULL, NULL, out);
+}
+
+static int refuse_given_up(const struct token_record *r) {
+  return dw_fail(DW_CONFLICT, "nothing was done: the token was given up when dw_outcome asked for it, with LSN %llu",
+                 (ull)r->lsn);
+}
+
+/* The id of a reservation may be a day old, and the table may have forgotten it long before. */
+int token_not_given_up(struct exact_view *v, const dw_token *t) {
+  struct token_record r;
+  dw_token floor, highest;
+  int rc = look(v, t, &r, NULL);
+  if (rc != DW_NOT_FOUND) return rc == DW_OK && r.kind == TOKEN_GIVEN_UP ? refuse_given_up(&r) : rc;
+  rc = highest_given_up(v, &highest);
+  if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
+  rc = token_floor(v, &floor);
+  if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
+  return dw_fail(DW_STALE, "nothing was done: the id is older than the tokens that are remembered, and dw_outcome may "
+                           "have given it up. Use a new id");
 }
 
 /* ---- its time ---------------------------------------------------------------------------------------- */
@@ -105,23 +165,22 @@ static int can_be_new(struct exact_view *v, const dw_token *t) {
 
 /* ---- deciding ---------------------------------------------------------------------------------------- */
 
-int token_ask(struct exact_view *v, const dw_token *t, struct plan_result *result, bool *repeats) {
+int token_ask(struct exact_view *v, const dw_token *t, struct plan_result *result, struct buf *extra, bool *repeats) {
   struct token_record r;
-  int rc = look(v, t, &r);
+  int rc = look(v, t, &r, extra);
   *repeats = false;
   if (rc == DW_NOT_FOUND) return can_be_new(v, t);
   if (rc) return rc;
-  if (r.kind == TOKEN_GIVEN_UP)
-    return dw_fail(DW_CONFLICT, "nothing was done: the token was given up when dw_outcome asked for it, with LSN %llu",
-                   (ull)r.lsn);
+  if (r.kind == TOKEN_GIVEN_UP) return refuse_given_up(&r);
   *repeats = true;
   *result = r.result;
   exact_repeats(v, r.lsn);
   return DW_OK;
 }
 
-int token_note(struct exact_view *v, const dw_token *t, const struct plan_result *result, dw_batch *out) {
-  return note(v, t, TOKEN_DONE, result, out);
+int token_note(struct exact_view *v, const dw_token *t, const struct plan_result *result, const struct buf *extra,
+               dw_batch *out) {
+  return note(v, t, TOKEN_DONE, result, extra, out);
 }
 
 struct question {
@@ -130,15 +189,29 @@ struct question {
   bool done;
 };
 
+/* A reservation is a write with a token, too. Its record is not in the table, so that a program may use one id for a
+ * reservation and for the payment that goes with it. */
+static int look_for_write(struct exact_view *v, const dw_token *t, struct token_record *r) {
+  struct reservation held = {.state = 0};
+  const int rc = look(v, t, r, NULL);
+  if (rc == DW_OK ? r->kind == TOKEN_DONE : rc != DW_NOT_FOUND) return rc;
+  const int reserved = reservation_look(v, t->bytes, &held);
+  buf_free(&held.key);
+  if (reserved) return reserved == DW_NOT_FOUND ? rc : reserved;
+  *r = (struct token_record){
+      .kind = TOKEN_DONE, .lsn = held.reserved, .result = {.failed = UINT32_MAX, .added_n = 1, .added = {held.left}}};
+  return DW_OK;
+}
+
 static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
   struct question *q = arg;
   struct token_record r;
   q->done = false;
   q->result = (struct plan_result){.failed = UINT32_MAX};
-  int rc = look(v, q->token, &r);
+  int rc = look_for_write(v, q->token, &r);
   if (rc == DW_NOT_FOUND) {
     rc = can_be_new(v, q->token);
-    return rc ? rc : note(v, q->token, TOKEN_GIVEN_UP, NULL, out);
+    return rc ? rc : give_up(v, q->token, out);
   }
   if (rc) return rc;
   exact_repeats(v, r.lsn); /* of a token that was given up: the answer waits for that to be committed */

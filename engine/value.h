@@ -3,8 +3,8 @@
  * does gets an empty header. So a get compares 8 bytes that it copies anyway, nothing old is rewritten, and the log, the store
  * and every cache in between go on handling plain puts.
  *
- *   value := tag:8  type:u8  n:u8  fields:n  bytes        fields: deadline:u64 ms since the Unix epoch, 0 or missing: none;
- *                                                         a later release may append, and who does not know that passes it over
+ *   value  := tag:8  type:u8  n:u8  fields:n  bytes
+ *   fields := deadline:u64  first_reserved:u64            a missing field is 0; a release skips the fields that it does not know
  */
 #ifndef DW_VALUE_H
 #define DW_VALUE_H
@@ -14,14 +14,19 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VALUE_HEAD_BYTES 18u /* at most, as written here; a read one has up to 265 */
+#define VALUE_HEAD_BYTES 26u /* at most, as written here; a read one has up to 265 */
 
 enum { VALUE_BYTES = 0 }; /* types; others are to come */
 
 struct value_head {
   uint8_t type;
-  uint64_t deadline_ms;
+  uint64_t deadline_ms;    /* since the Unix epoch; 0: none */
+  uint64_t first_reserved; /* of a counter: the LSN of the first reservation in its lifetime (reservations.h); 0: none */
 };
+
+static inline bool value_needs_head(const struct value_head *head) {
+  return head->deadline_ms || head->first_reserved;
+}
 
 /* A value lives through the millisecond of its deadline, so it has all the time that it was given. */
 static inline bool deadline_passed(uint64_t deadline_ms, uint64_t now_ms) {

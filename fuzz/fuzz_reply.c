@@ -2,6 +2,7 @@
  * never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/fuzz.h"
+#include "replication/server/resp/codec.h"
 #include "replication/server/resp/reply.h"
 
 #define TEXT_MAX 64u
@@ -29,11 +30,25 @@ static int read_all(const uint8_t *p, size_t n, size_t piece, struct buf *heard)
   return rc;
 }
 
+/* A reply that was stored under a token: converting it twice changes nothing more, and a failure changes nothing. */
+static void convert(const uint8_t *p, size_t n, enum resp_proto to) {
+  struct buf once = {0}, twice = {0};
+  CHECK(buf_append(&once, p, n) == DW_OK);
+  const int rc = resp_convert(&once, to);
+  CHECK(rc == DW_OK || (rc == DW_CORRUPT && once.len == n && memcmp(once.data, p, n) == 0));
+  CHECK(buf_append(&twice, once.data, once.len) == DW_OK);
+  const int again = resp_convert(&twice, to);
+  CHECK(again || (twice.len == once.len && memcmp(twice.data, once.data, once.len) == 0));
+  buf_free(&once);
+  buf_free(&twice);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   if (size < 1) return 0;
   size_t piece = 1 + data[0] % 16;
   uint8_t *p = exact_copy(data + 1, --size);
   struct buf whole = {0}, pieces = {0};
+  if (size) convert(p, size, piece % 2 ? RESP2 : RESP3);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);
   CHECK(read_all(p, size, piece, &pieces) == rc);

@@ -202,6 +202,7 @@ static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= N
 #define CLUSTER_FORMAT_BYTES 16u
 #define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/record.h */
 #define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/tokens.h */
+#define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/tokens.h */
 
 struct wal_op {
   uint8_t type;

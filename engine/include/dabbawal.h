@@ -715,18 +715,20 @@ DW_API int dw_token_make(dw_token *);
  * The cluster goes over to format 2 with the first one (dw_upgrade_finish), hence DW_UNSUPPORTED where a node does not read that, and, of calls
  * that do not wait, DW_WOULD_BLOCK while earlier writes are in doubt. DW_INVALID: it is no UUID of version 7; DW_NO_MEMORY. */
 DW_API int dw_batch_token(dw_batch *, const dw_token *);
-/* What became of the write with this token? DW_OK: it is committed, with this LSN (may be NULL). DW_NOT_FOUND: it never happened, and can't any
+/* What became of the write or reservation with this token? DW_OK: it is committed, with this LSN (may be NULL). DW_NOT_FOUND: it never happened, and can't any
  * more: this very answer is written down, and a first try that comes late is DW_CONFLICT. DW_STALE: too old, nobody can tell. Others as
  * dw_write's: not known yet, ask again; an LSN says that it is in the log, and in doubt. At the primary, any number of times. */
 DW_API int dw_outcome(dw_engine *, const dw_write_options *, const dw_token *, dw_lsn *lsn);
 
 /* Takes `amount`, 1 or more, of a counter for hold_ms: whoever confirms in time keeps it, what is cancelled or not confirmed goes back by
  * itself, about a tenth of a second after its time, at this primary or the next. Never more is given out than there is.
+ * The amount goes back only to the counter that it was taken from: not if that was deleted, has expired or was replaced by a put. Restock with dw_add.
  * `id` names the reservation, a new one for each. It also makes all three calls safe to repeat, also after a time-out, a crash or a
  * failover: what was done once is answered as then, with its LSN, and not done again.
  * _reserve: DW_CONFLICT: there is not so much; dw_added says what there is, with DW_OK what is left. DW_INVALID also: the counter is no number, or has a deadline;
  *   the id is no UUID of version 7, or has reserved something else. DW_STALE: the id's time is more than a day ago, so it may have been used
  *   and forgotten, or more than an hour ahead. DW_UNSUPPORTED: needs format 2 of all nodes (dw_upgrade_finish), to which it takes the cluster.
+ *   DW_CONFLICT or DW_STALE also if dw_outcome has given the id up.
  * _confirm: DW_CONFLICT: it was cancelled, or its time is over, whether the amount has gone back yet or not.
  * _cancel: DW_CONFLICT: it was confirmed. One whose time is over is cancelled as well as any.
  * Both: DW_NOT_FOUND: there is none, or it has ended more than a day ago. Time is the commits', not this machine's clock.

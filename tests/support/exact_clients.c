@@ -107,11 +107,9 @@ static enum said outcome(struct exact_client *c, uint64_t *lsn) {
   return said;
 }
 
-static bool add(struct exact_client *c) {
-  char by[24];
-  int64_t number = 0;
-  uint64_t lsn = 0;
-  struct wire_reply r;
+/* Before some of the retries it asks for the outcome. False: there was no answer. */
+static bool settle_doubt(struct exact_client *c) {
+  uint64_t lsn;
   if (c->asking || (c->doubt && register_draw(&c->rnd, 3) == 0)) {
     enum said was = outcome(c, &lsn);
     c->asking = was == AGAIN;
@@ -120,11 +118,22 @@ static bool add(struct exact_client *c) {
     c->hopeless |= was == REFUSED;
   }
   c->doubt = false;
+  return true;
+}
+
+static bool add(struct exact_client *c) {
+  char by[24];
+  int64_t number = 0;
+  uint64_t lsn = 0;
+  struct wire_reply r;
+  if (!settle_doubt(c)) return false;
   snprintf(by, sizeof by, "%lld", (long long)c->now.change[0].by);
-  wire_add(&c->wire, "DW.TOKEN", c->token, (char *)NULL);
-  wire_add(&c->wire, "INCRBY", names[c->now.change[0].key], by, (char *)NULL);
+  const bool once = register_draw(&c->rnd, 2); /* each attempt chooses, since both forms share one record */
+  const char *const words[] = {"DW.ONCE", c->token, "INCRBY", names[c->now.change[0].key], by};
+  if (!once) wire_add(&c->wire, "DW.TOKEN", c->token, (char *)NULL);
+  wire_add_words(&c->wire, once ? words : words + 2, once ? 5 : 3);
   wire_add(&c->wire, "DW.LSN", (char *)NULL);
-  enum said said = wire_flush(&c->wire) ? hear(c, '+', &r) : AGAIN;
+  enum said said = !wire_flush(&c->wire) ? AGAIN : once ? DONE : hear(c, '+', &r);
   if (said == DONE) said = hear_write(c, ':', &number, &lsn);
   if (said == AGAIN) return false;
   if (said == REFUSED && !c->hopeless) wrong(c, "refused, although nobody gave it up");
@@ -203,6 +212,7 @@ static bool reserve(struct exact_client *c) {
   int64_t left = 0;
   uint64_t lsn = 0;
   const int key = c->now.change[0].key;
+  if (!settle_doubt(c)) return false;
   snprintf(amount, sizeof amount, "%lld", -(long long)c->now.change[0].by);
   snprintf(hold, sizeof hold, "%llu", (ull)c->hold_ms);
   wire_add(&c->wire, "DW.RESERVE", c->token, names[key], amount, hold, (char *)NULL);

@@ -11,7 +11,7 @@
 
 enum exact_doing {
   EXACT_NOTHING,
-  EXACT_ADD,      /* DW.TOKEN, INCRBY */
+  EXACT_ADD,      /* INCRBY, with DW.ONCE or DW.TOKEN */
   EXACT_TRANSFER, /* WATCH, MGET, MULTI, EXEC; what is in doubt is asked with DW.OUTCOME */
   EXACT_RESERVE,
   EXACT_CONFIRM,

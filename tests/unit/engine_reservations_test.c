@@ -194,6 +194,43 @@ START_TEST(a_counter_that_has_become_something_else_holds_nobody_up) {
 }
 END_TEST
 
+START_TEST(what_expires_does_not_go_to_a_later_counter_under_the_same_key) {
+  open_engine();
+  put("stock", "4");
+  const dw_token a = id(1), b = id(2);
+  ck_assert_int_eq(reserve(&a, 4, SEC), DW_OK);
+  ck_assert_int_eq(dw_delete(e, NULL, "stock", 5, NULL), DW_OK);
+  ck_assert_int_eq(dw_add(e, NULL, "stock", 5, 8, NULL, NULL, NULL), DW_OK);
+  ck_assert_int_eq(reserve(&b, 3, SEC), DW_OK);
+  ck_assert_int_eq(dw_add(e, NULL, "stock", 5, 2, NULL, NULL, NULL), DW_OK);
+  close_engine();
+  open_engine();
+  pass(SEC);
+  expect("stock", "10");
+}
+END_TEST
+
+START_TEST(an_id_that_was_given_up_never_reserves_even_when_its_token_is_forgotten) {
+  options.token_ms = 60 * SEC;
+  open_engine();
+  put("stock", "10");
+  const dw_token done = id(1), given_up = id(2), unused = id(3);
+  dw_lsn reserved, outcome;
+  ck_assert_int_eq(dw_reserve(e, NULL, &done, "stock", 5, 1, DAY, &reserved), DW_OK);
+  ck_assert_int_eq(dw_outcome(e, NULL, &done, &outcome), DW_OK);
+  ck_assert_uint_eq(outcome, reserved);
+  ck_assert_int_eq(dw_outcome(e, NULL, &given_up, NULL), DW_NOT_FOUND);
+  ck_assert_int_eq(reserve(&given_up, 1, SEC), DW_CONFLICT);
+  for (int i = 0; i < 3; i++) { /* the table is trimmed after commits */
+    pass(100 * SEC);
+    put("other", "1");
+  }
+  ck_assert_int_eq(reserve(&given_up, 1, SEC), DW_STALE);
+  ck_assert_int_eq(reserve(&unused, 1, SEC), DW_OK);
+  expect("stock", "8");
+}
+END_TEST
+
 START_TEST(what_can_not_go_back_while_writes_are_refused_goes_back_afterwards) {
   options.mode = DW_SYNC;
   open_engine();
@@ -303,6 +340,8 @@ int main(void) {
   tcase_add_test(t, ended_ones_are_forgotten_after_a_day_and_their_ids_are_too_old_then);
   tcase_add_test(t, hundreds_go_back_in_one_commit);
   tcase_add_test(t, a_counter_that_has_become_something_else_holds_nobody_up);
+  tcase_add_test(t, what_expires_does_not_go_to_a_later_counter_under_the_same_key);
+  tcase_add_test(t, an_id_that_was_given_up_never_reserves_even_when_its_token_is_forgotten);
   tcase_add_test(t, what_can_not_go_back_while_writes_are_refused_goes_back_afterwards);
   tcase_add_test(t, a_reservation_survives_an_opening_and_a_promotion_and_comes_back_after_them);
   tcase_add_test(t, the_stock_is_exact_after_thousands_of_reservations_by_several_threads);

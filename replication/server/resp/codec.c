@@ -31,6 +31,10 @@ static bool add_arg(struct resp_parser *p, size_t off, size_t n) {
   return true;
 }
 
+const uint8_t *resp_partial_name(const struct resp_parser *p, const uint8_t *data, size_t *n) {
+  return p->expect > 0 && p->argc ? resp_arg_at(p, data, 0, n) : NULL;
+}
+
 const uint8_t *resp_arg_at(const struct resp_parser *p, const uint8_t *data, size_t i, size_t *n) {
   *n = p->args[i].n;
   return (p->is_inline ? p->unquoted : data) + p->args[i].off;

@@ -45,6 +45,8 @@ void resp_parser_free(struct resp_parser *);
 enum resp_result resp_parse(struct resp_parser *, const uint8_t *data, size_t n, size_t *used, const char **error);
 /* The bytes of argument i; `data` as given to resp_parse. */
 const uint8_t *resp_arg_at(const struct resp_parser *, const uint8_t *data, size_t i, size_t *n);
+/* The first argument of a multibulk command that is not complete; NULL if it has not been read yet. */
+const uint8_t *resp_partial_name(const struct resp_parser *, const uint8_t *data, size_t *n);
 
 /* Replies, appended to out. DW_OK or DW_NO_MEMORY. Who does not look must ask resp_lost before anything of out is sent: a
  * reply that is missing, or lacks a part, would make a client take the next one for it. */
@@ -70,6 +72,9 @@ int resp_push(struct buf *out, enum resp_proto, size_t n);    /* n replies follo
 int resp_bool(struct buf *out, enum resp_proto, bool v);      /* 1 or 0 */
 int resp_double(struct buf *out, enum resp_proto, double v);  /* a bulk string */
 int resp_text(struct buf *out, enum resp_proto, const void *p, size_t n); /* for people to read, "verbatim": a bulk string */
+/* Rewrites finished replies for a client that speaks `to`. Towards RESP3 only nils change, because RESP2 does not say what was a map
+ * or a set. DW_OK, DW_NO_MEMORY, or DW_CORRUPT if the bytes are not replies; after an error `reply` is unchanged. */
+int resp_convert(struct buf *reply, enum resp_proto to);
 /* Has any of these failed in this thread since it last asked? */
 bool resp_lost(void);
 

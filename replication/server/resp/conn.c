@@ -44,7 +44,8 @@ void conn_unref(struct conn *c) {
   buf_free(&c->wire);
   tls_free(c->tls);
   buf_free(&c->multi_bytes);
-  buf_free(&c->watched);
+  watches_clear(&c->watches);
+  tokens_reset(&c->tokens);
   resp_parser_free(&c->parser);
   free(c);
 }
@@ -309,8 +310,9 @@ static void refuse_command(struct conn *c, const char *kind, const char *why) {
     c->out = before;
     queue_reply(c, &said);
   }
-  if (c->multi) spoil_multi(c);
-  c->named = false; /* it may have been the write that the token was for */
+  size_t name_n = 0;
+  const uint8_t *name = resp_partial_name(&c->parser, c->in.data + c->in_used, &name_n);
+  resp_refused_unread(c, name, name_n);
   c->in_used += resp_skip_begin(&c->skip, &c->parser);
   resp_parser_free(&c->parser);
   c->in_room = 0;

@@ -208,6 +208,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
+  if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {
     if (h == HANDLED && c->multi) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
@@ -217,6 +218,20 @@ static enum handled run_handler(struct conn *c, const struct cmd *cmd, const str
   if (h == HANDLED && (spec->subs || spec->rights & RIGHT_ADMIN)) access_ran(c, cmd, spec, errors);
   if (spec->flags & CMD_READ && !access_is_free(&c->access)) access_has_read(c);
   return h;
+}
+
+/* What depends on a command that did not run must not run either. */
+static void after_rejection(struct conn *c, const struct cmd *cmd) {
+  if (c->multi)
+    spoil_multi(c);
+  else if (cmd->argc > 1 && cmd_is(cmd, 0, "watch"))
+    watches_refuse(&c->watches);
+}
+
+void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
+  const struct cmd cmd = {2, (const uint8_t *[]){name, NULL}, (size_t[]){n, 0}};
+  after_rejection(c, &cmd);
+  tokens_command_ended(c, &cmd, name ? resp_find(name, n) : NULL, true);
 }
 
 /* *rejected: it got no further than here. */
@@ -250,8 +265,13 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     return run_handler(c, cmd, spec);
   }
   *rejected = true;
-  if (c->multi) spoil_multi(c);
+  after_rejection(c, cmd);
   return HANDLED;
+}
+
+enum handled resp_run_inner(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
+  bool rejected;
+  return run(c, cmd, spec, &rejected);
 }
 
 enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
@@ -285,8 +305,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   if (c->making) make_forget(c);
   if (c->elsewhere) elsewhere_forget(c);
   if (c->prepared) prepare_forget(c);
-  /* A refused write takes its token along: under it the next one might pass for a repeat, and not be done. */
-  if (!c->multi && spec && spec->edit && spec->flags & CMD_WRITE) c->named = false;
+  if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
   stats_ran(c, cmd, rejected, errors);
   return h;
 }

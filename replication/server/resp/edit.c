@@ -30,6 +30,7 @@ static int see(void *arg, const char *val, size_t n) {
 
 static int see_logged(void *arg, const struct value_head *head, const char *val, size_t n) {
   ((struct looking *)arg)->e->deadline_ms = head->deadline_ms;
+  ((struct looking *)arg)->e->first_reserved = head->first_reserved;
   return see(arg, val, n);
 }
 
@@ -46,6 +47,7 @@ static int look_at_point(struct edit *e, const uint8_t *key, size_t klen, struct
   int rc = note(e, key, klen);
   if (rc == DW_OK) rc = engine_point_look(e->point, database_ns(e->db), key, klen, see, l);
   if (rc == DW_OK) e->deadline_ms = engine_point_deadline(e->point);
+  if (rc == DW_OK) e->first_reserved = engine_point_first_reserved(e->point);
   e->holds_ms = nearer_deadline(e->holds_ms, e->deadline_ms);
   return rc;
 }
@@ -54,6 +56,7 @@ static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, con
   const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, e->db, key, klen);
   struct looking l = {e, keeps};
   e->deadline_ms = own ? own->deadline_ms : 0;
+  e->first_reserved = own ? own->first_reserved : 0;
   if (own) {
     *val = own->val;
     *vlen = own->vlen;
@@ -81,17 +84,26 @@ uint64_t edit_now_ms(const struct edit *e) {
   return e->log ? exact_now_ms(e->log) : engine_point_now_ms(e->point);
 }
 
-int edit_put_until(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-                   uint64_t deadline_ms) {
+static int put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+               const struct value_head *head) {
   const uint8_t ns = database_ns(e->db);
-  if (deadline_ms && deadline_passed(deadline_ms, edit_now_ms(e))) return edit_delete(e, key, klen);
-  if (deadline_ms && e->log) return deadline_put(e->log, e->out, ns, key, klen, val, vlen, deadline_ms);
-  const struct value_head head = {.deadline_ms = deadline_ms};
-  int rc = deadline_ms ? batch_put_head(e->out, e->out->tag, ns, key, klen, &head, val, vlen)
-                       : batch_put_in(e->out, ns, key, klen, val, vlen);
+  int rc = DW_OK;
+  if (head->deadline_ms && deadline_passed(head->deadline_ms, edit_now_ms(e))) return edit_delete(e, key, klen);
+  if (head->deadline_ms && e->log && !head->first_reserved)
+    return deadline_put(e->log, e->out, ns, key, klen, val, vlen, head->deadline_ms);
+  if (head->deadline_ms && e->log) rc = deadline_announce(e->log, e->out, ns, key);
+  if (rc == DW_OK)
+    rc = value_needs_head(head) ? batch_put_head(e->out, e->out->tag, ns, key, klen, head, val, vlen)
+                                : batch_put_in(e->out, ns, key, klen, val, vlen);
   if (rc || e->log) return rc;
   if (!val) val = (const uint8_t *)"";
-  return overlay_set(&e->over, &(struct overlay_entry){key, val, klen, vlen, deadline_ms, .db = e->db});
+  return overlay_set(
+      &e->over, &(struct overlay_entry){key, val, klen, vlen, head->deadline_ms, head->first_reserved, .db = e->db});
+}
+
+int edit_put_until(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                   uint64_t deadline_ms) {
+  return put(e, key, klen, val, vlen, &(struct value_head){.deadline_ms = deadline_ms});
 }
 
 int edit_put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
@@ -105,13 +117,14 @@ struct made {
 
 int edit_put_made(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                   uint64_t deadline_ms) {
-  if (e->log) return edit_put_until(e, key, klen, val, vlen, deadline_ms);
+  const struct value_head head = {.deadline_ms = deadline_ms, .first_reserved = e->first_reserved};
+  if (e->log) return put(e, key, klen, val, vlen, &head);
   struct made *m = malloc(sizeof *m + vlen);
   if (!m) return dw_fail_nomem(vlen);
   m->next = e->made;
   e->made = m;
   if (vlen) memcpy(m->bytes, val, vlen);
-  return edit_put_until(e, key, klen, m->bytes, vlen, deadline_ms);
+  return put(e, key, klen, m->bytes, vlen, &head);
 }
 
 void edit_added(struct edit *e, int64_t by) {
@@ -219,7 +232,8 @@ int job_watched(struct job *j, struct exact_view *v) {
     const uint8_t *at = j->watched.data + done;
     const dw_point point = {get_u64(at), get_u64(at + 8)};
     const uint32_t klen = get_u32(at + 16);
-    rc = exact_unchanged(v, at[20], at + WATCH_HEAD_BYTES, klen, &point);
+    const uint8_t ns = at[20] & (uint8_t)~WATCH_WAS_MISSING;
+    rc = (ns == at[20] ? exact_unchanged : exact_still_missing)(v, ns, at + WATCH_HEAD_BYTES, klen, &point);
     done += WATCH_HEAD_BYTES + klen;
   }
   j->lost = rc == DW_CONFLICT;

@@ -27,6 +27,7 @@ struct edit {
   struct buf *seen;           /* at a point: the keys that were looked at are noted here (klen:u32 ns:u8 key); or NULL */
   struct buf value;           /* the last one looked at */
   uint64_t deadline_ms;       /* of that one, also after edit_there; 0: it has none, or is not there */
+  dw_lsn first_reserved;      /* of that one likewise: struct value_head */
   uint64_t holds_ms;          /* the nearest deadline of all that was looked at; 0: none */
   struct vm_task *script;     /* that calls the command at hand, and whose time may be over at any key; or NULL */
   struct made *made;          /* edit_put_made's */
@@ -37,7 +38,8 @@ struct edit {
 int edit_look(struct edit *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
 int edit_there(struct edit *, const uint8_t *key, size_t klen); /* the same, if only that is asked */
 /* Key and value are borrowed until edit_end, as a command's arguments are; of _made the value is copied. deadline_ms 0: none, as after
- * edit_put; one that has passed deletes the key. */
+ * edit_put; one that has passed deletes the key. edit_put_made modifies the value that was looked at last, so a counter keeps its
+ * reservations; the other two replace the value. */
 int edit_put(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
 int edit_put_until(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen, uint64_t deadline_ms);
 int edit_put_made(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen, uint64_t deadline_ms);
@@ -61,7 +63,7 @@ struct job {
   size_t *argl, *begin;  /* begin[k]: of command k; begin[count]: their number */
   struct buf *said;      /* what commands without keys have answered, by their places; NULL: there are none */
   struct buf bytes;      /* what argv points into, if it is the job's own */
-  struct buf watched;    /* keys that must not have changed: epoch:u64 lsn:u64 klen:u32 ns:u8 key */
+  struct buf watched;    /* keys that must not have changed: watch.h */
   uint64_t watched_ms;   /* one of them ends then, which is a change; 0: none does */
   bool lost;             /* one has: nothing was done */
   struct scripts *scripts;   /* the server's */
@@ -72,7 +74,6 @@ struct job {
   const struct conn *asker;  /* for the record of what they are refused */
   struct buf news;           /* what its last run has published: for post_publish_all, once that is committed */
 };
-#define WATCH_HEAD_BYTES 21u
 static inline uint64_t nearer_deadline(uint64_t a_ms, uint64_t b_ms) { return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms; }
 struct cmd job_command(const struct job *, uint32_t k);
 edit_fn edit_of(const struct cmd *); /* NULL: it is not about keys */

@@ -12,6 +12,7 @@
  *   write.c     writes in flight             room.c     how many there may be
  *   make.c      batches of large values      prepare.c  commands that look at such before they write
  *   large.c     reads of large values        work.c     threads for what may block
+ *   token.h     idempotency tokens           watch.h    watched keys
  *   role.c      who may write, and who instead
  *   post.c      published messages           channels.c who listens to what
  *   newer.c     the first write that needs format 2
@@ -50,6 +51,8 @@
 #include "replication/server/resp/post.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/resp/skip.h"
+#include "replication/server/resp/token.h"
+#include "replication/server/resp/watch.h"
 #include "replication/node/listener.h"
 
 #define CONN_INFLIGHT_MAX 1024u    /* writes and replies behind them, of one connection */
@@ -188,10 +191,8 @@ struct conn {
   struct buf multi_bytes; /* queued commands: argc:u32 (n:u32 bytes)* */
   uint32_t multi_count;
   uint64_t loads_began_ns; /* the SCRIPT LOADs of one EXEC share their time */
-  dw_token token; /* DW.TOKEN: of the next write, if `named` */
-  bool named;
-  struct buf watched; /* both as a job has them: edit.h */
-  uint64_t watched_ms;
+  struct conn_tokens tokens;
+  struct watches watches;
 };
 
 /* One entry of a connection's queue: a write in flight, or a reply that must not overtake those before it. */
@@ -208,8 +209,7 @@ struct pending_write {
   size_t counted;      /* of it, in the connection's queue_bytes */
   struct job *job;     /* what makes the reply; NULL: it is there */
   enum resp_proto proto;
-  dw_token token; /* if `named` */
-  bool named;
+  struct write_token token;
   size_t bytes;
 
   /* for stats.c */
@@ -381,6 +381,10 @@ static inline void count_up(atomic_uint_fast64_t *m) { count_more(m, 1); }
 
 /* Runs one parsed command. */
 enum handled resp_dispatch(struct conn *, const struct cmd *);
+/* For DW.ONCE: checks and runs the command that it wraps. spec is NULL for an unknown one. */
+enum handled resp_run_inner(struct conn *, const struct cmd *, const struct cmd_spec *);
+/* A command was refused before all of it was read. name is NULL if not even that had arrived. */
+void resp_refused_unread(struct conn *, const uint8_t *name, size_t n);
 /* An engine error as a reply. */
 void reply_rc(struct conn *, struct buf *out, int rc, dw_lsn lsn, const char *message);
 void conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

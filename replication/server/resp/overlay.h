@@ -13,6 +13,7 @@ struct overlay_entry {
   const uint8_t *key, *val; /* borrowed; key NULL: an empty place; val NULL: deleted */
   size_t klen, vlen;
   uint64_t deadline_ms;
+  uint64_t first_reserved;
   unsigned db;
   /* overlay.c's */
   uint32_t flushes; /* of its database, before it */

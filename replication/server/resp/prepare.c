@@ -195,10 +195,11 @@ static unsigned flags_of(const struct job *j) {
 }
 
 bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
+  if (c->tokens.current.source) return false; /* a token is looked for in the log's order */
   const unsigned flags = flags_of(j);
   /* No loop runs a script; and what a script writes does not outlive its call, as it would have to at a point. */
   if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
-  if (c->prepared || c->named) return c->prepared != NULL; /* a token is looked for in the log's order */
+  if (c->prepared) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }
 

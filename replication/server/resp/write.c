@@ -13,7 +13,6 @@
 
 #include "engine/batch_newer.h"
 #include "engine/deadline.h"
-#include "engine/tokens.h"
 #include "engine/writer.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
@@ -86,6 +85,7 @@ static void say(struct conn *c, struct pending_write *p) {
   }
   if (p->lsn) c->last_lsn = p->lsn;
   if (p->job && p->job->selects) c->db = p->job->selected;
+  if (p->token.source) tokens_job_answered(c, &p->token, p->job, &p->reply);
   if (p->reply.len) {
     if (p->reply.data[0] == '-') count_up(&c->l->counts.errors), stats_error(c->l, p->reply.data + 1, p->reply.len - 1);
     resp_raw(&c->out, p->reply.data, p->reply.len);
@@ -134,58 +134,10 @@ static void on_commit(void *arg, int rc, dw_lsn lsn) {
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
 enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
 
-/* What a write with a token has answered stands with it, in the place of what it added to: a number as it is, so that
- * dw_added knows it, other short replies eight bytes at a time behind their length; of long ones that is 0. A program
- * may have added to counters under the same token, and one of them stand at AS_TEXT. */
-#define AS_TEXT INT64_MIN
-
-static void keep_reply(const struct buf *reply, struct plan_result *r) {
-  const size_t words = (reply->len + 7) / 8;
-  const bool ok = reply->len == 5 && memcmp(reply->data, "+OK", 3) == 0;
-  *r = (struct plan_result){.failed = UINT32_MAX};
-  if (reply->data[0] == ':') {
-    r->added[r->added_n++] = strtoll((const char *)reply->data + 1, NULL, 10); /* ends with \r\n */
-  } else if (!ok && words + 2 <= DW_MAX_ADDED) {
-    r->added[0] = AS_TEXT;
-    r->added[1] = (int64_t)reply->len;
-    memcpy(&r->added[2], reply->data, reply->len);
-    r->added_n = 2 + (uint32_t)words;
-  } else if (!ok) {
-    r->added[0] = AS_TEXT;
-    r->added_n = 2;
-  }
-}
-
-static bool is_text(const struct plan_result *r) {
-  if (r->added_n < 2 || r->added[0] != AS_TEXT) return false;
-  const uint64_t n = (uint64_t)r->added[1], room = 8 * (uint64_t)(r->added_n - 2);
-  if (n > room || n + 8 <= room) return false;
-  return !n || (n > 2 && memcmp((const char *)&r->added[2] + n - 2, "\r\n", 2) == 0);
-}
-
-static int repeat_reply(struct buf *reply, const struct plan_result *r) {
-  reply->len = 0;
-  if (!r->added_n) return resp_simple(reply, "OK");
-  if (!is_text(r)) return resp_int(reply, r->added[0]);
-  if (!r->added[1]) return resp_error(reply, "DONE before, with this token; the answer was too long to be kept");
-  return resp_raw(reply, &r->added[2], (size_t)r->added[1]);
-}
-
-static int decide_once(struct pending_write *p, struct edit *e) {
-  struct plan_result r;
-  bool repeats;
-  int rc = token_ask(e->log, &p->token, &r, &repeats);
-  if (rc || repeats) return rc ? rc : repeat_reply(e->reply, &r);
-  rc = job_run(p->job, e);
-  if (rc || !dw_batch_count(e->out)) return rc; /* it has written nothing: the token is free */
-  keep_reply(e->reply, &r);
-  return token_note(e->log, &p->token, &r, e->out);
-}
-
 static int decide(void *arg, struct exact_view *view, dw_batch *out) {
   struct pending_write *p = arg;
   struct edit e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
-  int rc = p->named ? decide_once(p, &e) : job_run(p->job, &e);
+  int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
   edit_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
 }
@@ -198,7 +150,7 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
 }
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
-  int rc = p->named ? engine_format_ahead(c->s->e, false) : DW_OK;
+  int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   writer_act_for(access_user_id(c));
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
   writer_act_for(0);
@@ -226,15 +178,13 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
   p->c = c;
   p->proto = c->proto;
   p->bytes = bytes;
-  p->token = c->token;
-  p->named = c->named;
-  c->named = false;
+  p->token = c->tokens.current;
   stats_write_begins(p, cmd, 1);
   return p;
 }
 
 enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
-  if (c->named) return write_edit(c, cmd);
+  if (c->tokens.current.source) return write_edit(c, cmd);
   if (c->db && newer_lacks(c, cmd)) return newer_await(c);
   if (make_later(c, cmd, pairs) || !room_take(c)) return HANDLE_LATER;
   const size_t bytes = cmd_bytes(cmd);
@@ -252,7 +202,8 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   const size_t bytes = cmd->argl[1] + cmd->argl[val];
   const uint64_t tag = deadline_tag(c->s->e);
   const uint8_t ns = database_ns(c->db);
-  if (!tag || c->named || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1]) return write_edit(c, cmd);
+  if (!tag || c->tokens.current.source || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
+    return write_edit(c, cmd);
   if (!room_take(c)) return HANDLE_LATER;
   const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
   const struct value_head head = {.deadline_ms = deadline_ms};

@@ -54,6 +54,7 @@ static int carry(struct edit *e, const struct cmd *cmd, struct place to, bool mo
   size_t n;
   int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
   e->db = to.db;
+  e->first_reserved = 0; /* reservations name their counter by its key, so the copy is a new counter */
   if (rc == DW_OK) rc = edit_put_made(e, cmd->argv[to.key], cmd->argl[to.key], val, n, e->deadline_ms);
   e->db = own;
   return rc || !move ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);

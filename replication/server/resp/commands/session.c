@@ -44,7 +44,7 @@ static enum handled cmd_quit(struct conn *c, const struct cmd *cmd) {
 static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   txn_leave(c);
-  c->named = false;
+  tokens_reset(&c->tokens);
   post_leave(c);
   c->write = (dw_write_options){0};
   c->read = conn_default_read(c->s);

@@ -2,29 +2,19 @@
  *
  * An EXEC that may write, or that rests on what was watched, runs in the log's order (edit.h), so nothing comes between
  * its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where values
- * are large a worker does either (prepare.c).
- *
- * A watched key is remembered with the point at which it was: whatever was logged since counts, whoever wrote it. So
- * does its deadline once that has passed, before anybody has logged the delete. */
+ * are large a worker does either (prepare.c). WATCH itself is in watch.c. */
 #include <stdlib.h>
 
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
-#define WATCHED_MAX (1u << 20) /* bytes of keys that one connection watches */
-
-static void unwatch(struct conn *c) {
-  buf_free(&c->watched);
-  c->watched_ms = 0;
-}
-
 void txn_leave(struct conn *c) {
   c->multi = c->multi_bad = false;
   c->multi_count = 0;
-  c->named = false; /* it was this one's */
+  tokens_use_up(&c->tokens);
   buf_free(&c->multi_bytes);
-  unwatch(c);
+  watches_clear(&c->watches);
 }
 
 static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
@@ -49,99 +39,9 @@ static enum handled cmd_discard(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* ---- WATCH ----------------------------------------------------------------------------------------- */
-
-static int watch_key(struct conn *c, const dw_point *at, const uint8_t *key, size_t klen) {
-  uint8_t head[WATCH_HEAD_BYTES];
-  if (c->watched.len + sizeof head + klen > WATCHED_MAX)
-    return dw_fail(DW_INVALID, "a connection can watch %u bytes of keys", WATCHED_MAX);
-  put_u64(head, at->epoch);
-  put_u64(head + 8, at->lsn);
-  put_u32(head + 16, (uint32_t)klen);
-  head[20] = database_ns(c->db);
-  int rc = buf_append(&c->watched, head, sizeof head);
-  return rc ? rc : buf_append(&c->watched, key, klen);
-}
-
-/* The look for the nearest deadline of a WATCH's keys. */
-struct watching {
-  struct work w;
-  struct job *job;
-  uint64_t holds_ms;
-};
-
-static int nearest_at_point(struct engine_point *point, void *arg) {
-  struct watching *k = arg;
-  const struct cmd cmd = job_command(k->job, 0);
-  struct edit e = {.db = k->job->db, .point = point};
-  int rc = DW_OK;
-  for (size_t i = 1; rc == DW_OK && i < cmd.argc; i++) {
-    rc = edit_there(&e, cmd.argv[i], cmd.argl[i]);
-    if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC says what is wrong with a key */
-  }
-  k->holds_ms = e.holds_ms;
-  edit_end(&e);
-  return rc;
-}
-
-static bool watching_run(struct work *w) {
-  struct watching *k = (struct watching *)w;
-  if (engine_at_point(w->e, NULL, k->job->begin[1], nearest_at_point, k))
-    k->holds_ms = 1; /* what can't be read counts as changed */
-  return false;
-}
-
-static void watching_after(struct work *w) {
-  struct watching *k = (struct watching *)w;
-  w->c->watched_ms = nearer_deadline(w->c->watched_ms, k->holds_ms);
-  resp_simple(&w->c->out, "OK");
-  job_free(k->job);
-  free(k);
-}
-
-/* Answers the command, unless it fails. */
-static int watch_deadlines(struct conn *c, const struct cmd *cmd) {
-  struct watching *k = calloc(1, sizeof *k);
-  if (!k || !(k->job = job_copy(cmd))) {
-    free(k);
-    return dw_fail_nomem(cmd_bytes(cmd));
-  }
-  k->job->db = c->db;
-  k->w = (struct work){.c = c, .e = c->s->e, .run = watching_run, .after = watching_after, .reads = true};
-  if (any_large(c, cmd, cmd->argc - 1)) {
-    work_start(c, &k->w);
-  } else {
-    watching_run(&k->w);
-    watching_after(&k->w);
-  }
-  return DW_OK;
-}
-
-static enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
-  if (c->multi) {
-    conn_error(c, "ERR WATCH inside MULTI is not allowed");
-    return HANDLED;
-  }
-  if (server_role(c->s) != DW_PRIMARY) { /* what is logged the primary knows alone */
-    reply_rc(c, &c->out, DW_READ_ONLY, 0, "");
-    return HANDLED;
-  }
-  const dw_point at = engine_read_point(c->s->e);
-  const size_t before = c->watched.len;
-  int rc = DW_OK;
-  for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) rc = watch_key(c, &at, cmd->argv[i], cmd->argl[i]);
-  if (rc == DW_OK && engine_format(c->s->e) < 2) return reply_ok(c, cmd); /* there are no deadlines */
-  if (rc == DW_OK) rc = watch_deadlines(c, cmd);
-  if (rc) {
-    c->watched.len = before;
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-  }
-  return HANDLED;
-}
-
 static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (!c->multi) unwatch(c); /* within a transaction it comes too late */
+  if (!c->multi) watches_clear(&c->watches); /* within a transaction it comes too late */
   resp_simple(&c->out, "OK");
   return HANDLED;
 }
@@ -150,7 +50,8 @@ static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
 
 struct found {
   bool writes, others; /* one of its commands may write; has no keys */
-  bool newer;          /* newer_lacks */
+  bool publishes;
+  bool newer; /* newer_lacks */
   size_t keys;
 };
 
@@ -163,7 +64,7 @@ static struct job *unpack(const struct conn *c, struct found *f) {
   j->array = true;
   j->channels = c->s->post.channels;
   j->db = c->db;
-  j->watched_ms = c->watched_ms;
+  j->watched_ms = c->watches.expires_ms;
   j->argv = calloc(cap, sizeof *j->argv);
   j->argl = calloc(cap, sizeof *j->argl);
   j->begin = malloc((c->multi_count + 1) * sizeof *j->begin);
@@ -182,6 +83,7 @@ static struct job *unpack(const struct conn *c, struct found *f) {
     }
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
     f->writes |= resp_find(cmd.argv[0], cmd.argl[0])->flags & CMD_WRITE;
+    f->publishes |= cmd_is(&cmd, 0, "publish");
     f->others |= !edit_of(&cmd);
     f->newer |= newer_lacks(c, &cmd);
     j->selects |= cmd_is(&cmd, 0, "select") && !cmd_database(&cmd, 1, &j->selected);
@@ -196,6 +98,8 @@ static struct job *unpack(const struct conn *c, struct found *f) {
 static int run_others(struct conn *c, struct job *j) {
   if (!(j->said = calloc(j->count, sizeof *j->said))) return dw_fail_nomem(j->count * sizeof *j->said);
   size_t bytes = 0;
+  const enum resp_proto proto = c->proto;
+  if (c->tokens.current.source) c->proto = RESP3; /* as the rest of the reply is: token_reply.c */
   c->loads_began_ns = 0;
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
@@ -213,6 +117,7 @@ static int run_others(struct conn *c, struct job *j) {
     c->out = kept;
     bytes += j->said[k].len;
   }
+  c->proto = proto;
   struct buf none = {0};
   int rc = memory_room(c, &none, bytes);
   buf_free(&none);
@@ -275,7 +180,10 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     return HANDLED;
   }
-  const bool decides = f.writes || c->watched.len;
+  const struct buf *watched = &c->watches.keys;
+  struct write_token *token = &c->tokens.current;
+  const bool decides = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
+  if (!decides) token->source = NO_TOKEN;      /* it only reads, so there is nothing to record */
   if (c->inflight && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
     job_free(j);
     set_block(c, BLOCK_WRITES);
@@ -289,7 +197,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     return HANDLE_LATER;
   }
-  int rc = c->watched.len ? buf_append(&j->watched, c->watched.data, c->watched.len) : DW_OK;
+  int rc = watched->len ? buf_append(&j->watched, watched->data, watched->len) : DW_OK;
   if (rc == DW_OK && f.others) rc = run_others(c, j);
   if (rc) {
     job_free(j);
@@ -312,6 +220,11 @@ static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
     conn_error(c, bad ? "EXECABORT Transaction discarded because of previous errors." : "ERR EXEC without MULTI");
     return HANDLED;
   }
+  if (c->watches.refused) {
+    txn_leave(c);
+    conn_error(c, EXEC_ABORTED " a WATCH before it was refused, so its keys were not guarded");
+    return HANDLED;
+  }
   enum handled h = exec(c, cmd);
   if (h == HANDLED) txn_leave(c);
   return h;
@@ -324,7 +237,7 @@ static struct cmd_spec specs[] = {
             "Runs the transaction: one point in time, one commit.", SAME),
     COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
     COMMAND("watch", -2, CMD_NO_MULTI, RIGHT_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
-            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only."),
+            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only. A connection can watch 1 MiB of keys, counting each key once and 21 bytes more for each. If WATCH is refused, the next EXEC fails, unless UNWATCH or DISCARD comes first."),
     COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
 };
 /* clang-format on */

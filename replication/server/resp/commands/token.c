@@ -1,0 +1,223 @@
+/* Which command an idempotency token applies to. See token.h. */
+#include "replication/server/resp/token.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#include "engine/tokens.h"
+#include "replication/server/resp/internal.h"
+
+#define UUID_TEXT 36u
+#define RETRIES_MAX CONN_INFLIGHT_MAX
+
+/* ---- parsing --------------------------------------------------------------------------------------- */
+
+/* Accepts 16 bytes, or a UUID in its usual text form. */
+static bool parse_uuid(const uint8_t *p, size_t len, dw_token *t) {
+  static const char digits[] = "0123456789abcdef";
+  *t = (dw_token){0};
+  if (len == sizeof t->bytes) memcpy(t->bytes, p, len);
+  if (len != UUID_TEXT) return len == sizeof t->bytes;
+  for (size_t at = 0, n = 0; at < UUID_TEXT; at++) {
+    const bool dash = at == 8 || at == 13 || at == 18 || at == 23;
+    const char *digit = dash || !p[at] ? NULL : strchr(digits, tolower(p[at]));
+    if (dash ? p[at] != '-' : !digit) return false;
+    if (dash) continue;
+    t->bytes[n / 2] = (uint8_t)(t->bytes[n / 2] << 4 | (digit - digits));
+    n++;
+  }
+  return true;
+}
+
+static void token_text(const dw_token *t, char out[UUID_TEXT + 1]) {
+  for (size_t i = 0, at = 0; i < sizeof t->bytes; i++) {
+    if (i == 4 || i == 6 || i == 8 || i == 10) out[at++] = '-';
+    at += (size_t)snprintf(out + at, UUID_TEXT + 1 - at, "%02x", t->bytes[i]);
+  }
+}
+
+#define NOT_A_TOKEN "ERR a token is a UUID of version 7: 16 bytes, or as text"
+
+bool token_argument(struct conn *c, const struct cmd *cmd, size_t i, dw_token *t) {
+  if (parse_uuid(cmd->argv[i], cmd->argl[i], t) && token_valid(t)) return true;
+  conn_error(c, NOT_A_TOKEN);
+  return false;
+}
+
+/* ---- tokens that wait for a script to be sent again ------------------------------------------------- */
+
+struct retry {
+  dw_token id;
+  uint64_t fingerprint;
+};
+
+/* Removes the oldest entry with this token or, if `id` is NULL, with this fingerprint. False: there is none. */
+static bool take_retry(struct buf *retries, const dw_token *id, uint64_t fingerprint, struct retry *found) {
+  for (size_t at = 0; at < retries->len; at += sizeof *found) {
+    memcpy(found, retries->data + at, sizeof *found);
+    if (id ? memcmp(&found->id, id, sizeof *id) != 0 : found->fingerprint != fingerprint) continue;
+    retries->len -= sizeof *found;
+    memmove(retries->data + at, retries->data + at + sizeof *found, retries->len - at);
+    return true;
+  }
+  return false;
+}
+
+/* The client sends the token again by itself, so a later script without a token must not get it. */
+static void forget_retry(struct conn_tokens *t, const dw_token *id) {
+  struct retry found;
+  while (take_retry(&t->retries, id, 0, &found)) continue;
+}
+
+void tokens_job_answered(struct conn *c, const struct write_token *token, const struct job *j,
+                         const struct buf *reply) {
+  struct conn_tokens *t = &c->tokens;
+  forget_retry(t, &token->id); /* in a pipeline it was sent again before the NOSCRIPT was known */
+  if (token->source != FROM_DW_TOKEN || !reply_is_noscript(reply)) return;
+  const struct retry r = {token->id, job_fingerprint(j)};
+  if (t->retries.len < RETRIES_MAX * sizeof r && buf_append(&t->retries, &r, sizeof r) == DW_OK) return;
+  /* Without the entry, the script would be sent again and run without its token. */
+  server_log(c->s, DW_LOG_WARN, "RESP: %s: closed: cannot keep more tokens of scripts that were answered NOSCRIPT",
+             c->peer);
+  conn_drop(c);
+}
+
+/* For a script that has no token of its own. False: an earlier EVALSHA has to be answered first. */
+static bool resume_retry(struct conn *c, const struct cmd *cmd) {
+  struct conn_tokens *t = &c->tokens;
+  struct retry found;
+  if (t->evalsha_sent && c->inflight) return false;
+  if (t->retries.len && take_retry(&t->retries, NULL, command_fingerprint(cmd, c->db), &found))
+    t->next = (struct write_token){FROM_DW_TOKEN, found.id};
+  return true;
+}
+
+/* ---- around each command --------------------------------------------------------------------------- */
+
+/* These write to the log, but their commits cannot carry a token. */
+static bool is_admin_write(const struct cmd *cmd) {
+  if (cmd_is(cmd, 0, "dw.goon")) return true;
+  if (cmd->argc < 2) return false;
+  return cmd_is(cmd, 0, "dw.upgrade") ||
+         (cmd_is(cmd, 0, "acl") && (cmd_is(cmd, 1, "setuser") || cmd_is(cmd, 1, "deluser")));
+}
+
+static bool uses_token(const struct cmd *cmd, const struct cmd_spec *spec) {
+  return spec->flags & CMD_WRITE || cmd_is(cmd, 0, "exec") || is_admin_write(cmd);
+}
+
+static bool ends_transaction(const struct cmd *cmd) {
+  return cmd_is(cmd, 0, "exec") || (cmd->argc > 2 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec"));
+}
+
+/* Answers an error, and aborts the transaction if one is open. */
+static enum handled refuse(struct conn *c, const struct cmd *cmd, const char *why) {
+  const bool aborts = c->multi && ends_transaction(cmd);
+  if (c->multi) spoil_multi(c);
+  if (aborts) txn_leave(c);
+  conn_error(c, "%s %s", aborts ? EXEC_ABORTED : "ERR nothing was done:", why);
+  return HANDLED;
+}
+
+bool tokens_admit(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, enum handled *h) {
+  struct conn_tokens *t = &c->tokens;
+  if (!c->inflight) t->evalsha_sent = false;
+  if (t->current.source == FROM_DW_ONCE || !uses_token(cmd, spec)) return true;
+  if (t->refused) {
+    *h = refuse(c, cmd, "the DW.TOKEN before this write was refused");
+    return false;
+  }
+  if (t->next.source && is_admin_write(cmd)) {
+    *h = refuse(c, cmd, "this command cannot have a token; send it without DW.TOKEN");
+    return false;
+  }
+  if (!t->next.source && spec->flags & CMD_SCRIPT && !resume_retry(c, cmd)) {
+    set_block(c, BLOCK_WRITES);
+    *h = HANDLE_LATER;
+    return false;
+  }
+  t->current = t->next;
+  if (t->current.source && spec->flags & CMD_SCRIPT) t->evalsha_sent = true;
+  return true;
+}
+
+void tokens_use_up(struct conn_tokens *t) {
+  t->next.source = t->current.source = NO_TOKEN;
+  t->refused = false;
+}
+
+void tokens_reset(struct conn_tokens *t) {
+  buf_free(&t->retries);
+  *t = (struct conn_tokens){0};
+}
+
+static void refuse_next_write(struct conn_tokens *t) {
+  tokens_use_up(t);
+  t->refused = true;
+}
+
+void tokens_command_ended(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool rejected) {
+  c->tokens.current.source = NO_TOKEN;
+  if (c->multi) { /* the token is the transaction's, and txn_leave uses it up */
+    if (spec && ends_transaction(cmd)) txn_leave(c);
+  } else if (!spec || uses_token(cmd, spec)) {
+    tokens_use_up(&c->tokens);
+  } else if (rejected && cmd_is(cmd, 0, "dw.token") && cmd->argc > 1) {
+    refuse_next_write(&c->tokens);
+  }
+}
+
+/* ---- commands -------------------------------------------------------------------------------------- */
+
+static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
+  char text[UUID_TEXT + 1];
+  dw_token id;
+  if (cmd->argc > 1) refuse_next_write(&c->tokens);
+  if (cmd->argc > 2) {
+    conn_error(c, NOT_A_TOKEN);
+  } else if (cmd->argc == 2) {
+    if (!token_argument(c, cmd, 1, &id)) return HANDLED;
+    forget_retry(&c->tokens, &id);
+    c->tokens.next = (struct write_token){FROM_DW_TOKEN, id};
+    c->tokens.refused = false;
+    resp_simple(&c->out, "OK");
+  } else if (dw_token_make(&id) == DW_OK) {
+    token_text(&id, text);
+    resp_bulk_str(&c->out, text);
+  } else {
+    conn_error(c, "ERR %s", dw_last_error());
+  }
+  return HANDLED;
+}
+
+static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
+  struct conn_tokens *t = &c->tokens;
+  const struct cmd inner = {cmd->argc - 2, cmd->argv + 2, cmd->argl + 2};
+  const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
+  const bool exec = cmd_is(&inner, 0, "exec");
+  dw_token id;
+  if (!parse_uuid(cmd->argv[1], cmd->argl[1], &id) || !token_valid(&id))
+    return refuse(c, cmd, "the token must be a UUID of version 7, as text or as 16 bytes");
+  if (c->multi && !exec) return refuse(c, cmd, "inside MULTI, only EXEC can follow DW.ONCE and its token");
+  if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
+    return refuse(c, cmd, "DW.ONCE takes a command that writes keys, or EXEC");
+  if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
+    return refuse(c, cmd, "DW.TOKEN has set a different token for this write");
+  if (c->inflight && spec && !(spec->flags & CMD_PIPELINE)) {
+    set_block(c, BLOCK_WRITES);
+    return HANDLE_LATER;
+  }
+  forget_retry(t, &id);
+  t->current = (struct write_token){FROM_DW_ONCE, id};
+  return resp_run_inner(c, &inner, spec);
+}
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI | CMD_SECRET_IF_REFUSED, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
+            "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](tokens.md)."),
+    COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
+            "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](tokens.md#dwtoken)."),
+};
+/* clang-format on */
+COMMAND_LIST(token_commands, specs);

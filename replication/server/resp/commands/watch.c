@@ -1,0 +1,121 @@
+/* WATCH. A key is remembered with the read position at which it was first watched. Every write to it that is logged
+ * later counts as a change, and so does its expiry, even before the delete is logged. job_watched (edit.c) checks this
+ * in the log's order. */
+#include "replication/server/resp/watch.h"
+
+#include <stdlib.h>
+
+#include "engine/store/treap.h"
+#include "replication/server/resp/edit.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+void watches_clear(struct watches *w) {
+  buf_free(&w->keys);
+  treap_unref(w->index);
+  *w = (struct watches){0};
+}
+
+void watches_refuse(struct watches *w) {
+  watches_clear(w);
+  w->refused = true;
+}
+
+static int add_key(struct watches *w, const dw_point *at, uint8_t ns, const uint8_t *key, size_t klen) {
+  const size_t begin = w->keys.len;
+  uint8_t head[WATCH_HEAD_BYTES];
+  put_u64(head, at->epoch);
+  put_u64(head + 8, at->lsn);
+  put_u32(head + 16, (uint32_t)klen);
+  head[WATCH_HEAD_BYTES - 1] = ns;
+  int rc = klen > WATCHED_MAX ? DW_INVALID : buf_append(&w->keys, head, sizeof head);
+  if (rc == DW_OK) rc = buf_append(&w->keys, key, klen);
+  const uint8_t *name = rc ? NULL : w->keys.data + begin + WATCH_HEAD_BYTES - 1;
+  if (name && treap_find(w->index, name, 1 + klen)) {
+    w->keys.len = begin;
+    return DW_OK;
+  }
+  if (rc == DW_INVALID || w->keys.len > WATCHED_MAX)
+    return dw_fail(DW_INVALID, "too many watched keys: a connection can watch %u bytes, counting %u more for each key",
+                   WATCHED_MAX, WATCH_HEAD_BYTES);
+  return rc ? rc : treap_put(&w->index, name, (uint32_t)(1 + klen), NULL, 0);
+}
+
+/* Looks up the keys that one WATCH has added. A worker does this if a value is large, and the connection waits
+ * meanwhile. */
+struct lookup {
+  struct work w;
+  uint8_t *keys;
+  size_t bytes, count;
+  unsigned db;
+  uint64_t expires_ms;
+};
+
+static int look_at_point(struct engine_point *point, void *arg) {
+  struct lookup *k = arg;
+  struct edit e = {.db = k->db, .point = point};
+  int rc = DW_OK;
+  for (size_t at = 0; rc == DW_OK && at < k->bytes;) {
+    uint8_t *entry = k->keys + at;
+    const uint32_t klen = get_u32(entry + 16);
+    rc = edit_there(&e, entry + WATCH_HEAD_BYTES, klen);
+    entry[WATCH_HEAD_BYTES - 1] = (uint8_t)(database_ns(k->db) | (rc == DW_NOT_FOUND ? WATCH_WAS_MISSING : 0));
+    if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC says what is wrong with a key */
+    at += WATCH_HEAD_BYTES + klen;
+  }
+  k->expires_ms = e.holds_ms;
+  edit_end(&e);
+  return rc;
+}
+
+static bool lookup_run(struct work *w) {
+  struct lookup *k = (struct lookup *)w;
+  if (engine_at_point(w->e, NULL, k->count, look_at_point, k)) k->expires_ms = 1; /* unreadable counts as changed */
+  return false;
+}
+
+static void lookup_after(struct work *w) {
+  struct lookup *k = (struct lookup *)w;
+  struct watches *all = &w->c->watches;
+  all->expires_ms = nearer_deadline(all->expires_ms, k->expires_ms);
+  resp_simple(&w->c->out, "OK");
+  free(k);
+}
+
+/* Answers the command, unless it fails. */
+static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
+  const struct buf *keys = &c->watches.keys;
+  struct lookup *k = malloc(sizeof *k);
+  if (!k) return dw_fail_nomem(sizeof *k);
+  *k = (struct lookup){.w = {.c = c, .e = c->s->e, .run = lookup_run, .after = lookup_after, .reads = true},
+                       .keys = keys->data + from,
+                       .bytes = keys->len - from,
+                       .count = cmd->argc - 1,
+                       .db = c->db};
+  if (any_large(c, cmd, cmd->argc - 1)) {
+    work_start(c, &k->w);
+  } else {
+    lookup_run(&k->w);
+    lookup_after(&k->w);
+  }
+  return DW_OK;
+}
+
+enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
+  if (c->multi) {
+    conn_error(c, "ERR WATCH inside MULTI is not allowed");
+    return HANDLED;
+  }
+  const dw_point at = engine_read_point(c->s->e);
+  const size_t before = c->watches.keys.len;
+  int rc = server_role(c->s) == DW_PRIMARY ? DW_OK : DW_READ_ONLY; /* only the primary knows what is logged */
+  for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++)
+    rc = add_key(&c->watches, &at, database_ns(c->db), cmd->argv[i], cmd->argl[i]);
+  if (rc == DW_OK && engine_format(c->s->e) < 2) return reply_ok(c, cmd); /* no key has an expiry time */
+  if (rc == DW_OK) rc = look_up_keys(c, cmd, before);
+  if (rc) {
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    watches_refuse(&c->watches);
+  }
+  return HANDLED;
+}
