@@ -265,7 +265,9 @@ if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COV
     add_test(NAME compat.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/compat/compat_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${part})
     set_tests_properties(compat.${part} PROPERTIES TIMEOUT 600 LABELS compat)
   endforeach()
-  set_tests_properties(compat.nodes PROPERTIES COST 60)
+  add_test(NAME compat.mixed COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/compat/mixed_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(compat.mixed PROPERTIES TIMEOUT 900 LABELS compat)
+  set_tests_properties(compat.nodes compat.mixed PROPERTIES COST 60)
 endif()
 
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)

@@ -7,7 +7,6 @@ usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program|nodes        one o
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -16,6 +15,7 @@ import urllib.request
 
 SOURCE, BUILD, PART = sys.argv[1:4]
 sys.path.insert(0, f"{SOURCE}/tests/support")
+from old_release import build_release  # noqa: E402
 from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
 
 FIRST = "54d37e1"
@@ -186,23 +186,6 @@ def program():
         assert said.endswith("\nok\n"), said[-1000:]
 
 
-def first_release(folder):
-    """Its programs, built from this project's history; None where that is not here."""
-    old = f"{folder}/source"
-    if subprocess.run(["git", "-C", SOURCE, "cat-file", "-e", f"{FIRST}^{{commit}}"], capture_output=True).returncode:
-        return None
-    os.mkdir(old)
-    archive = subprocess.run(["git", "-C", SOURCE, "archive", FIRST], capture_output=True, check=True).stdout
-    subprocess.run(["tar", "-x", "-C", old], input=archive, check=True)
-    compiler = ["-DCMAKE_C_COMPILER_LAUNCHER=ccache"] if shutil.which("ccache") else []
-    env = {**os.environ, "CCACHE_BASEDIR": old, "CCACHE_NOHASHDIR": "1"}
-    for command in (["cmake", "-S", old, "-B", f"{old}/b", "-G", "Ninja", "-DDW_TESTS=OFF", "-DCMAKE_BUILD_TYPE=Debug", *compiler],
-                    ["ninja", "-C", f"{old}/b", "dabbawal-primary", "dabbawal-follower"]):
-        done = subprocess.run(command, capture_output=True, text=True, env=env)
-        assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
-    return f"{old}/b"
-
-
 def step(run, old):
     """A follower of the first release holds the step to format 2 up; past it, it keeps what it has until it is upgraded."""
     _, listen, primary, _ = run.start("step-p")
@@ -237,7 +220,7 @@ def step(run, old):
 
 def nodes():
     with Nodes() as run:
-        old = first_release(run.dir)
+        old = build_release(SOURCE, FIRST, run.dir)
         if not old:
             print("NO HISTORY in this copy: nodes of the first release were not tried")
             return
