@@ -400,7 +400,8 @@ static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, b
 static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn after) {
   r->decided = true;
   r->verdict = rc;
-  r->lsn = repeats;
+  r->lsn =
+      rc ? 0 : repeats; /* a refusal only waits for the earlier write; with its LSN it would get that one's answer */
   r->after = after > repeats ? after : repeats;
   r->error[0] = '\0';
   if (rc) dw_error_copy(r->error, sizeof r->error);

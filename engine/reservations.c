@@ -120,6 +120,20 @@ int reservation_forget(dw_batch *out, const struct reservation *r) {
   return rc ? rc : batch_delete_in(out, NS_RESERVATIONS, key, id_key(r->id, key));
 }
 
+static int see_applied(void *arg, const char *val, size_t n) {
+  return reservation_read(val, n, arg);
+}
+
+int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
+  uint8_t key[1 + RESERVATION_ID_BYTES];
+  struct reservation r = {.state = 0};
+  const int rc = engine_look(e, NULL, NS_RESERVATIONS, key, id_key(id->bytes, key), see_applied, &r);
+  buf_free(&r.key);
+  if (rc == DW_NOT_FOUND) return engine_token_look(e, id, lsn) == DW_CONFLICT ? DW_CONFLICT : rc;
+  *lsn = r.ended;
+  return rc || r.state == RESERVATION_CONFIRMED ? rc : DW_NOT_FOUND;
+}
+
 /* ---- reserving --------------------------------------------------------------------------------------- */
 
 struct asked {

@@ -47,6 +47,9 @@ int reservation_end(dw_engine *, struct exact_view *, dw_batch *out, struct rese
 int reservation_forget(dw_batch *out, const struct reservation *);
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]); /* by due_ms and id */
 
+/* What this node has applied, for a confirmation that another history had. DW_OK: it is confirmed here too, with this LSN. DW_CONFLICT:
+ * dw_outcome gave the id up. DW_NOT_FOUND: neither. Any thread. */
+int reservation_confirmed(dw_engine *, const dw_token *id, dw_lsn *);
 /* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after the step has
  * succeeded or was found to be a repeat, and an error from it refuses the whole write. */
 int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen, int64_t amount,

@@ -183,6 +183,18 @@ int token_note(struct exact_view *v, const dw_token *t, const struct plan_result
   return note(v, t, TOKEN_DONE, result, extra, out);
 }
 
+int token_note_if_free(struct exact_view *v, const dw_token *t, const struct plan_result *result, dw_batch *out,
+                       bool *added) {
+  struct token_record r;
+  int rc = look(v, t, &r, NULL);
+  *added = false;
+  if (rc != DW_NOT_FOUND) return rc;
+  rc = can_be_new(v, t);
+  if (rc) return rc == DW_STALE ? DW_OK : rc;
+  *added = true;
+  return note(v, t, TOKEN_DONE, result, NULL, out);
+}
+
 struct question {
   const dw_token *token;
   struct plan_result result;

@@ -26,6 +26,8 @@
 int token_ask(struct exact_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
 /* Records the write under its token. `extra` may be NULL. */
 int token_note(struct exact_view *, const dw_token *, const struct plan_result *, const struct buf *extra, dw_batch *out);
+/* As token_note, unless the token has a record or is too old. Unlike token_ask it does not make the write a repeat. */
+int token_note_if_free(struct exact_view *, const dw_token *, const struct plan_result *, dw_batch *out, bool *added);
 /* For the id of a new reservation. DW_CONFLICT: dw_outcome has said that it never happened. DW_STALE: it may have said so, and the
  * record is gone. */
 int token_not_given_up(struct exact_view *, const dw_token *);

@@ -3,6 +3,7 @@
  *   pass 0: the names of writes (engine/tokens.h): what the new history has, or has given up, is not written again
  *   pass 1: all keys of the file, and which operation is the last one of each
  *   pass 2: those operations, in groups: GET what is there, say what it would become, then SET or DEL
+ *   last:   the tokens of what was replayed are recorded, so that a client's retry does not write it a second time
  *
  * Of a range that was deleted those keys are that the file itself has put before: what else lies in it stays as it is.
  *
@@ -57,7 +58,8 @@ typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const s
 struct named {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
-  bool known; /* to the new history */
+  bool confirms; /* the token is the id of a reservation that this commit confirms */
+  bool known;    /* to the new history */
 };
 struct names {
   struct named *list;
@@ -73,6 +75,7 @@ struct walk {
   struct buf scratch;
   struct buf sums; /* of one commit, in the order of its operations */
   size_t sum;      /* the next one */
+  bool gave_back;  /* the last put of this commit was a sum */
   op_fn fn;
   void *arg;
 };
@@ -84,6 +87,7 @@ static int find_sums(struct walk *w, const struct wal_commit *c) {
   size_t at = 0;
   int rc = DW_OK;
   w->sums.len = w->sum = 0;
+  w->gave_back = false;
   added_walk_begin(&added, c);
   for (uint32_t i = 0; rc == DW_OK && added.any && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK; i++) {
     s.key = op.key;
@@ -113,7 +117,9 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   if (rc == DW_OK) rc = buf_append(&key, r.key.data, r.key.len);
   const struct wal_op put = {.type = OP_PUT, .key = key.data, .klen = (uint32_t)key.len};
   const struct sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
-  if (rc == DW_OK) rc = w->fn(w->arg, w->ordinal++, &put, &sum, 0);
+  const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
+  w->gave_back = false;
+  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &put, &sum, 0);
   buf_free(&r.key);
   buf_free(&key);
   return rc;
@@ -129,6 +135,7 @@ static int walk_body(struct walk *w, const struct store_body *b) {
     if (!ns_is_database(op.key[0]) && op.key[0] != NS_RESERVATIONS) continue;
     struct value_head stored = {0};
     const size_t head = op.type == OP_PUT ? value_head_get(w->tag, op.val, op.vlen, &stored) : 0;
+    if (ns_is_database(op.key[0])) w->gave_back = sum != NULL;
     op.val += head;
     op.vlen -= (uint32_t)head;
     rc = ns_is_database(op.key[0]) ? w->fn(w->arg, w->ordinal++, &op, sum, stored.deadline_ms)
@@ -138,15 +145,22 @@ static int walk_body(struct walk *w, const struct store_body *b) {
 }
 
 /* NULL: it has none. */
-static const uint8_t *token_of(const struct wal_commit *c) {
+static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
   struct wal_op op;
   size_t at = 0;
-  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK)
-    if (op.type == OP_PUT && op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES) return op.key + 1;
+  *confirms = false;
+  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
+    if (op.type != OP_PUT) continue;
+    if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
+      return op.vlen && op.val[0] == TOKEN_GIVEN_UP ? NULL : op.key + 1;
+    *confirms =
+        op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
+    if (*confirms) return op.key + 2;
+  }
   return NULL;
 }
 
-static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token) {
+static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token, bool confirms) {
   if (x->n == x->cap) {
     const size_t cap = x->cap ? 2 * x->cap : 256;
     struct named *grown = realloc(x->list, cap * sizeof *grown);
@@ -155,17 +169,18 @@ static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token) {
     x->cap = cap;
   }
   struct named *one = &x->list[x->n++];
-  *one = (struct named){.lsn = lsn};
+  *one = (struct named){.lsn = lsn, .confirms = confirms};
   memcpy(one->token, token, TOKEN_BYTES);
   return DW_OK;
 }
 
 /* Is this commit to be walked? */
 static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
-  const uint8_t *token = token_of(c);
+  bool confirms;
+  const uint8_t *token = token_of(c, &confirms);
   *walked = w->names->whole;
   if (!token) return DW_OK;
-  if (!w->names->whole) return add_name(w->names, lsn, token);
+  if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
   *walked = !w->names->list[w->name++].known;
   return DW_OK;
 }
@@ -311,7 +326,16 @@ struct group_op {
 
 /* What a reply is to. */
 struct question {
-  enum asked { ASKED_NAME, ASKED_TIME, ASKED_DEADLINE, ASKED_VALUE, ASKED_WRITE, ASKED_ELSE } what;
+  enum asked {
+    ASKED_NAME,
+    ASKED_CONFIRMED,
+    ASKED_RECORD,
+    ASKED_TIME,
+    ASKED_DEADLINE,
+    ASKED_VALUE,
+    ASKED_WRITE,
+    ASKED_ELSE
+  } what;
   struct group_op *op;
 };
 
@@ -320,8 +344,9 @@ struct replay {
   struct resp_client *client;
   struct names *names;
   bool dry_run, only_missing;
-  uint8_t ns;      /* of the connection's database */
-  uint64_t now_ms; /* there */
+  bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
+  uint8_t ns;         /* of the connection's database */
+  uint64_t now_ms;    /* there */
   struct question questions[3 * GROUP_OPS + 1];
   struct buf bytes;
   struct group_op op[GROUP_OPS];
@@ -417,20 +442,32 @@ static int take_time(struct replay *r, const struct resp_reader *reply) {
   return DW_OK;
 }
 
+static bool is_older_release(const struct resp_reader *reply) {
+  return memmem(reply->text.data, reply->text.len, "unknown command", 15) ||
+         memmem(reply->text.data, reply->text.len, "number of arguments", 19);
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
   if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
   const struct question *q = &r->questions[r->answered++];
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
     return DW_OK; /* a release without deadlines */
+  if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
+    r->named += q->what == ASKED_CONFIRMED;
+    r->older_release = true;
+    return DW_OK;
+  }
   if (reply->kind == '-')
     return dw_fail(DW_INVALID, "the answer is: %.*s", (int)reply->text.len, (const char *)reply->text.data);
   switch (q->what) {
+  case ASKED_CONFIRMED:
   case ASKED_NAME: say_name(&r->names->list[r->named++], reply); break;
   case ASKED_TIME: return take_time(r, reply);
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
   case ASKED_VALUE: say(r, q->op, reply->kind == '$', reply); break;
   case ASKED_WRITE: r->written++; break;
+  case ASKED_RECORD:
   case ASKED_ELSE: break;
   }
   return DW_OK;
@@ -503,11 +540,28 @@ static int flush(struct replay *r) {
 static int ask_names(struct replay *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const void *argv[] = {"DW.BOOKED", r->names->list[i].token};
-    rc = ask(r, (struct question){.what = ASKED_NAME}, 2, argv, (const size_t[]){strlen(argv[0]), TOKEN_BYTES});
+    const struct named *one = &r->names->list[i];
+    const void *argv[] = {"DW.BOOKED", one->token, "CONFIRMED"};
+    rc = ask(r, (struct question){.what = one->confirms ? ASKED_CONFIRMED : ASKED_NAME}, one->confirms ? 3 : 2, argv,
+             (const size_t[]){strlen(argv[0]), TOKEN_BYTES, strlen(argv[2])});
     if (rc == DW_OK && (r->expected == GROUP_OPS || i + 1 == r->names->n)) rc = await(r);
   }
   r->names->whole = true;
+  return rc;
+}
+
+static int record_tokens(struct replay *r) {
+  const void *argv[1 + GROUP_OPS] = {"DW.REPLAYED"};
+  size_t argl[1 + GROUP_OPS] = {strlen(argv[0])}, argc = 1;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
+    const struct named *one = &r->names->list[i];
+    if (!one->known && !one->confirms) argv[argc] = one->token, argl[argc++] = TOKEN_BYTES;
+    if (argc == 1 || (argc <= GROUP_OPS && i + 1 < r->names->n)) continue;
+    rc = ask(r, (struct question){.what = ASKED_RECORD}, argc, argv, argl);
+    if (rc == DW_OK) rc = await(r);
+    argc = 1;
+  }
   return rc;
 }
 
@@ -555,6 +609,10 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
     if (rc == DW_OK) rc = find_last(&x);
     if (rc == DW_OK) rc = walk(file, &names, replay_op, r);
     if (rc == DW_OK) rc = flush(r);
+    if (rc == DW_OK && !dry_run && !only_missing) rc = record_tokens(r);
+    if (r->older_release)
+      printf("warning: the primary runs an older release: a write or confirmation that a client retries may count "
+             "twice\n");
     resp_client_close(r->client);
     buf_free(&r->bytes);
     printf("%llu keys %s, %llu the same already, %llu left as they are\n", (ull)r->written,

@@ -245,6 +245,14 @@ static void add_named(struct buf *payload, const dw_token *t, const char *key) {
   buf_append(payload, "\0", 1);
 }
 
+static const char *uuid(const dw_token *t) {
+  static char text[37];
+  for (size_t i = 0, at = 0; i < sizeof t->bytes; i++)
+    at += (size_t)snprintf(text + at, sizeof text - at, "%s%02x", i >= 4 && i <= 10 && i % 2 == 0 ? "-" : "",
+                           t->bytes[i]);
+  return text;
+}
+
 START_TEST(writes_whose_tokens_the_new_history_has_are_left_out) {
   dw_token t[4];
   dw_engine *e;
@@ -276,6 +284,8 @@ START_TEST(writes_whose_tokens_the_new_history_has_are_left_out) {
     resp_once(a.resp_port, reply, sizeof reply, "EXISTS %c", 'a' + i);
     ck_assert_str_eq(reply, i == 2 ? ":1" : ":0");
   }
+  resp_once(a.resp_port, reply, sizeof reply, "DW.ONCE %s SET c again", uuid(&t[2]));
+  ck_assert_msg(strncmp(reply, "-DONE ", 6) == 0, "%s", reply);
 }
 END_TEST
 
@@ -342,6 +352,34 @@ START_TEST(deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer) {
   is(&a, "over", "newer");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has("until 2100-01-01T00:00:00.000Z 1 bytes: the same is there");
+}
+END_TEST
+
+START_TEST(a_reservation_counts_once_whichever_history_confirmed_it) {
+  char file[600], data[300], reply[200];
+  dw_engine *e;
+  dw_token t[3];
+  snprintf(data, sizeof data, "%s/old", dir);
+  ck_assert_int_eq(dw_open(data, NULL, &e), DW_OK);
+  ck_assert_int_eq(dw_upgrade_finish(e, NULL), DW_OK);
+  ck_assert_int_eq(dw_add(e, NULL, "stock", 5, 10, NULL, NULL, NULL), DW_OK);
+  for (int i = 0; i < 3; i++) {
+    ck_assert_int_eq(dw_token_make(&t[i]), DW_OK);
+    ck_assert_int_eq(dw_reserve(e, NULL, &t[i], "stock", 5, 1 << i, 600000, NULL), DW_OK);
+    ck_assert_int_eq(dw_confirm(e, NULL, &t[i], NULL), DW_OK);
+  }
+  save_node(e, data, file);
+  ck_assert_int_eq(dw_close(e), DW_OK);
+
+  a.exe = "dabbawal-primary";
+  snprintf(a.data, sizeof a.data, "%s/a", dir);
+  daemon_start(&a);
+  set(&a, "stock", "100");
+  resp_once(a.resp_port, reply, sizeof reply, "DW.RESERVE %s stock 1 600000", uuid(&t[0]));
+  resp_once(a.resp_port, reply, sizeof reply, "DW.CONFIRM %s", uuid(&t[0]));
+  resp_once(a.resp_port, reply, sizeof reply, "DW.OUTCOME %s", uuid(&t[1]));
+  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  is(&a, "stock", "105"); /* 10 were added; 1 was confirmed in both, 2 were given up, 4 were confirmed in the file */
 }
 END_TEST
 
@@ -415,6 +453,7 @@ int main(void) {
   tcase_add_test(t, what_format_2_has_is_written_again_as_users_know_it);
   tcase_add_test(t, writes_whose_tokens_the_new_history_has_are_left_out);
   tcase_add_test(t, deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer);
+  tcase_add_test(t, a_reservation_counts_once_whichever_history_confirmed_it);
   tcase_add_test(t, counters_get_what_was_added_and_reservations_count_if_they_were_confirmed);
   tcase_add_test(t, wrong_uses_say_what_is_wrong);
   suite_add_tcase(s, t);

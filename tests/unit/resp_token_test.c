@@ -70,6 +70,14 @@ START_TEST(once_runs_a_write_once_and_refuses_another_under_its_token) {
 }
 END_TEST
 
+START_TEST(a_different_command_is_refused_also_while_the_first_is_not_committed) {
+  for (int i = 0; i < 20; i++) {
+    const struct token t = new_token();
+    EXPECT(DIFFERENT, "DW.ONCE %s SET a 1\nDW.ONCE %s SET b 1", t.text, t.text);
+  }
+}
+END_TEST
+
 START_TEST(once_records_a_command_that_changed_nothing) {
   const struct token del = new_token(), incr = new_token();
   EXPECT(":0\r\n", "DW.ONCE %s DEL k", del.text);
@@ -104,6 +112,7 @@ START_TEST(once_wraps_exec_and_nothing_else_in_a_transaction) {
   EXPECT("-EXECABORT", "MULTI\nINCR a\nDW.ONCE %s INCR a\nEXEC", u.text);
   EXPECT("-EXECABORT", "MULTI\nINCR a\nDW.ONCE bad EXEC");
   EXPECT("$1\r\n1\r\n", "GET a");
+  for (int i = 0; i < 2; i++) EXPECT("*2\r\n" OK ":1\r\n", "MULTI\nSELECT 2\nINCR a\nDW.ONCE %s EXEC", u.text);
 }
 END_TEST
 
@@ -114,6 +123,7 @@ START_TEST(eval_and_evalsha_are_one_command) {
   const struct token t = new_token();
   memcpy(sha, ask("SCRIPT LOAD %s", script) + 5, 40);
   EXPECT("-NOSCRIPT", "SCRIPT FLUSH\nDW.ONCE %s EVALSHA %s 1 n", t.text, sha);
+  EXPECT("*1\r\n-NOSCRIPT", "MULTI\nEVALSHA %s 1 n\nDW.ONCE %s EXEC", sha, t.text);
   EXPECT(":1\r\n", "DW.ONCE %s EVAL %s 1 n", t.text, script);
   EXPECT(":1\r\n", "SCRIPT FLUSH\nDW.ONCE %s EVALSHA %s 1 n", t.text, sha);
   EXPECT(DIFFERENT, "DW.ONCE %s EVALSHA %s 1 m", t.text, sha);
@@ -173,15 +183,15 @@ START_TEST(every_command_that_writes_uses_the_token_up) {
 END_TEST
 
 START_TEST(commands_that_may_be_writes_use_the_token_up_and_reads_do_not) {
-  static const char *const writes[] = {"HSET h f v", "EXEC", "ACL SETUSER x on >p +@all ~*", "ACL DELUSER x",
-                                       "DW.GOON"};
+  static const char *const writes[] = {"HSET h f v",    "EXEC",    "ACL SETUSER x on >p +@all ~*",
+                                       "ACL DELUSER x", "DW.GOON", "DISCARD"};
   for (size_t i = 0; i < sizeof writes / sizeof *writes; i++) {
     const struct token t = new_token();
     EXPECT("-ERR ", "DW.TOKEN %s\n%s", t.text, writes[i]);
     EXPECT(NIL, "INCR n\nDW.OUTCOME %s", t.text);
   }
   const struct token t = new_token();
-  for (int i = 0; i < 2; i++) EXPECT(":6\r\n", "DW.TOKEN %s\nGET n\nPING\nDW.TOKEN\nINCR n", t.text);
+  for (int i = 0; i < 2; i++) EXPECT(":7\r\n", "DW.TOKEN %s\nGET n\nPING\nDW.TOKEN\nINCR n", t.text);
 }
 END_TEST
 
@@ -235,6 +245,7 @@ START_TEST(the_outcome_covers_reservations_and_messages) {
   ck_assert_int_eq(strtoll(ask("DW.OUTCOME %s", id.text) + 1, NULL, 10), lsn);
   ck_assert_int_eq(strtoll(ask("DW.OUTCOME %s", t.text) + 1, NULL, 10), lsn);
   EXPECT(DIFFERENT, "DW.TOKEN %s\nSET n 9", t.text);
+  EXPECT(DIFFERENT, "DW.TOKEN %s\nDW.RESERVE %s n 1 60000", t.text, late.text);
   EXPECT(NIL, "DW.OUTCOME %s", late.text);
   EXPECT("-CONFLICT", "DW.RESERVE %s n 1 60000", late.text);
   EXPECT("-CONFLICT", "DW.ONCE %s DW.CANCEL %s", late.text, id.text);
@@ -330,6 +341,7 @@ int main(void) {
   TCase *t = tcase_create("token");
   tcase_add_checked_fixture(t, resp_fixture_start, resp_fixture_end);
   tcase_add_test(t, once_runs_a_write_once_and_refuses_another_under_its_token);
+  tcase_add_test(t, a_different_command_is_refused_also_while_the_first_is_not_committed);
   tcase_add_test(t, once_records_a_command_that_changed_nothing);
   tcase_add_test(t, once_that_is_refused_leaves_its_token_free_and_nothing_on_the_connection);
   tcase_add_test(t, once_wraps_exec_and_nothing_else_in_a_transaction);

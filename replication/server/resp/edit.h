@@ -66,6 +66,7 @@ struct job {
   struct buf watched;    /* keys that must not have changed: watch.h */
   uint64_t watched_ms;   /* one of them ends then, which is a change; 0: none does */
   bool lost;             /* one has: nothing was done */
+  bool lacks_script;     /* its last run had an EVALSHA of a script that is not known */
   struct scripts *scripts;   /* the server's */
   uint64_t scripts_began_ns; /* of this run: its scripts share one time limit */
   size_t scripts_held;       /* scripts_hold */

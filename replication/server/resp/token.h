@@ -19,6 +19,7 @@
 #include "wal/base/bytes.h"
 
 #define TOKEN_REPLY_BYTES 65536u /* the longest reply that is stored for a repeat, measured in RESP3 */
+#define NOT_A_TOKEN "ERR a token is a UUID of version 7: 16 bytes, or as text"
 
 struct job;
 
@@ -51,6 +52,7 @@ void tokens_command_ended(struct conn *, const struct cmd *, const struct cmd_sp
 void tokens_job_answered(struct conn *, const struct write_token *, const struct job *, const struct buf *reply);
 void tokens_use_up(struct conn_tokens *);
 void tokens_reset(struct conn_tokens *); /* also frees memory */
+bool token_parse(const struct cmd *, size_t i, dw_token *); /* argument i; any thread */
 /* Parses argument i. False: it is not a token, and the error has been sent. */
 bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
 
@@ -59,11 +61,13 @@ bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
 /* A hash of the database, the commands and their arguments. EVAL and EVALSHA of one script have the same. */
 uint64_t job_fingerprint(const struct job *);
 uint64_t command_fingerprint(const struct cmd *, unsigned db);
-bool reply_is_noscript(const struct buf *reply);
 /* As job_run, in the log's order: runs the job and records its reply, or gives the recorded reply. DW_INVALID: the token was used
  * with a different command. Other errors are those of token_ask. */
 int token_run_job(const struct write_token *, struct job *, struct edit *);
-/* Records the token of a command that is idempotent by itself and so makes its own reply. Errors as for token_run_job. */
-int token_record_use(const struct write_token *, uint64_t fingerprint, struct exact_view *, dw_batch *out);
+/* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program may
+ * use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors as for token_run_job. */
+int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct exact_view *, dw_batch *out);
+/* The edit of DW.REPLAYED: records each token that is still free as done, without a reply. */
+int token_edit_replayed(struct edit *, const struct cmd *);
 
 #endif

@@ -17,6 +17,7 @@
 #include "wal/base/status.h"
 
 #define EXTRA_HEAD_BYTES 9u
+#define REPLAYED_MAX 1000u
 
 /* ---- fingerprints ---------------------------------------------------------------------------------- */
 
@@ -44,14 +45,16 @@ static uint64_t mix_command(uint64_t hash, const struct cmd *cmd) {
 }
 
 uint64_t command_fingerprint(const struct cmd *cmd, unsigned db) {
-  return mix_command(db, cmd);
+  return mix_command(mix(0, db), cmd);
 }
 
 uint64_t job_fingerprint(const struct job *j) {
-  uint64_t hash = j->array ? mix(j->db, j->count) : j->db;
+  uint64_t hash = j->array;
+  unsigned db = j->db;
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
-    hash = mix_command(hash, &cmd);
+    if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db); /* a repeat may begin where the first try ended */
+    hash = mix_command(mix(hash, db), &cmd);
   }
   return hash;
 }
@@ -90,8 +93,7 @@ static bool is_text(const struct plan_result *r) {
 static int reply_from_short_form(struct buf *reply, const struct plan_result *r) {
   if (!r->added_n) return resp_simple(reply, "OK");
   if (!is_text(r)) return resp_int(reply, r->added[0]);
-  if (!r->added[1])
-    return resp_error(reply, "DONE this write was done before, but its reply was too long to be stored");
+  if (!r->added[1]) return resp_error(reply, "DONE this write was done before, but its reply is not stored");
   return resp_raw(reply, &r->added[2], (size_t)r->added[1]);
 }
 
@@ -110,10 +112,6 @@ static int check_same_command(const struct write_token *t, const struct buf *ext
   return dw_fail(DW_INVALID, "nothing was done: this token was already used with a different command");
 }
 
-bool reply_is_noscript(const struct buf *reply) {
-  return reply->len > 10 && memcmp(reply->data, "-NOSCRIPT ", 10) == 0;
-}
-
 static int repeat(struct edit *e, const struct plan_result *result, const struct buf *extra) {
   e->reply->len = 0;
   const int rc = extra->len > EXTRA_HEAD_BYTES
@@ -130,7 +128,7 @@ static int first_try(const struct write_token *t, struct job *j, struct edit *e,
   int rc = job_run(j, e);
   if (rc) return rc;
   const bool had_effect = dw_batch_count(e->out) || j->news.len;
-  if (!had_effect && (t->source == FROM_DW_TOKEN || reply_is_noscript(e->reply))) /* the token stays free */
+  if (!had_effect && (t->source == FROM_DW_TOKEN || j->lacks_script)) /* the token stays free */
     return resp_convert(e->reply, proto);
   shorten(e->reply, &result);
   rc = begin_extra(extra, t->source == FROM_DW_ONCE, fingerprint);
@@ -154,15 +152,32 @@ int token_run_job(const struct write_token *t, struct job *j, struct edit *e) {
   return rc;
 }
 
-int token_record_use(const struct write_token *t, uint64_t fingerprint, struct exact_view *v, dw_batch *out) {
+int token_record_use(const struct write_token *t, uint64_t fingerprint, bool reserves, struct exact_view *v,
+                     dw_batch *out) {
   struct plan_result result = {.failed = UINT32_MAX};
   struct buf extra = {0};
   bool used;
   int rc = token_ask(v, &t->id, &result, &extra, &used);
-  if (rc == DW_OK && used && t->source == FROM_DW_ONCE) rc = check_same_command(t, &extra, fingerprint);
+  if (rc == DW_OK && used && (reserves || t->source == FROM_DW_ONCE)) rc = check_same_command(t, &extra, fingerprint);
   if (rc == DW_OK && !used) rc = begin_extra(&extra, true, fingerprint);
   if (rc == DW_OK && !used) rc = token_note(v, &t->id, &result, &extra, out);
   if (rc == DW_OK && dw_batch_count(out)) exact_repeats(v, 0); /* the command or the token is new: there is a commit */
   buf_free(&extra);
   return rc;
+}
+
+int token_edit_replayed(struct edit *e, const struct cmd *cmd) {
+  const struct plan_result no_reply = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
+  long long count = 0;
+  dw_token id;
+  if (!e->log || cmd->argc > 1 + REPLAYED_MAX) return resp_error(e->reply, "ERR at most %u tokens", REPLAYED_MAX);
+  for (size_t i = 1; i < cmd->argc; i++)
+    if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
+  for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {
+    bool added;
+    const int rc = token_note_if_free(e->log, &id, &no_reply, e->out, &added);
+    if (rc) return rc;
+    count += added;
+  }
+  return resp_int(e->reply, count);
 }

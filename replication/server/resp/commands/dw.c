@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/reservations.h"
 #include "replication/server/client_status.h"
 #include "replication/server/findings.h"
 #include "replication/server/latency_json.h"
@@ -199,7 +200,11 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   memcpy(token.bytes, cmd->argv[1], sizeof token.bytes);
-  const int rc = engine_token_look(c->s->e, &token, &lsn);
+  if (cmd->argc > 3 || (cmd->argc == 3 && !cmd_is(cmd, 2, "CONFIRMED"))) {
+    conn_error(c, "ERR syntax error");
+    return HANDLED;
+  }
+  const int rc = (cmd->argc == 3 ? reservation_confirmed : engine_token_look)(c->s->e, &token, &lsn);
   if (rc == DW_OK)
     resp_int(&c->out, (long long)lsn);
   else if (rc == DW_NOT_FOUND)
@@ -336,7 +341,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),
     COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, RIGHT_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records that are stored, in all databases and with their deadlines, and the LSN that it is of.", "Not in Redis."),
-    COMMAND("dw.booked", 2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token", "What this node has of a write with this token, 16 bytes: its LSN, nil, or why it can't be written.", "Not in Redis."),
+    COMMAND("dw.booked", -2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "For `dabbawal diverged replay`: returns the LSN of the write with this 16-byte token, or of the confirmation of this reservation; nil; or why it must not be replayed.", "Not in Redis."),
     COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until a write that is in doubt is committed.", "Not in Redis."),
 };
 /* clang-format on */

@@ -43,7 +43,7 @@ static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
 
 static int record_token(void *arg, struct exact_view *v, dw_batch *out) {
   const struct asking *k = arg;
-  return token_record_use(&k->token, k->fingerprint, v, out);
+  return token_record_use(&k->token, k->fingerprint, k->ask == RESERVE, v, out);
 }
 
 static void carry_out(struct work *w) {

@@ -113,6 +113,7 @@ static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool rea
                          .read_only = read_only,
                          .edit = e};
   int rc = scripts_run(j->scripts, &r);
+  j->lacks_script |= by_sha && !r.task.compiled;
   e->proto = r.task.proto;
   e->reply = r.task.reply;
   e->room = room;

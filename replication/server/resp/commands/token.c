@@ -36,10 +36,12 @@ static void token_text(const dw_token *t, char out[UUID_TEXT + 1]) {
   }
 }
 
-#define NOT_A_TOKEN "ERR a token is a UUID of version 7: 16 bytes, or as text"
+bool token_parse(const struct cmd *cmd, size_t i, dw_token *t) {
+  return parse_uuid(cmd->argv[i], cmd->argl[i], t) && token_valid(t);
+}
 
 bool token_argument(struct conn *c, const struct cmd *cmd, size_t i, dw_token *t) {
-  if (parse_uuid(cmd->argv[i], cmd->argl[i], t) && token_valid(t)) return true;
+  if (token_parse(cmd, i, t)) return true;
   conn_error(c, NOT_A_TOKEN);
   return false;
 }
@@ -73,7 +75,7 @@ void tokens_job_answered(struct conn *c, const struct write_token *token, const 
                          const struct buf *reply) {
   struct conn_tokens *t = &c->tokens;
   forget_retry(t, &token->id); /* in a pipeline it was sent again before the NOSCRIPT was known */
-  if (token->source != FROM_DW_TOKEN || !reply_is_noscript(reply)) return;
+  if (token->source != FROM_DW_TOKEN || reply->len < 10 || memcmp(reply->data, "-NOSCRIPT ", 10) != 0) return;
   const struct retry r = {token->id, job_fingerprint(j)};
   if (t->retries.len < RETRIES_MAX * sizeof r && buf_append(&t->retries, &r, sizeof r) == DW_OK) return;
   /* Without the entry, the script would be sent again and run without its token. */
@@ -160,7 +162,7 @@ void tokens_command_ended(struct conn *c, const struct cmd *cmd, const struct cm
   c->tokens.current.source = NO_TOKEN;
   if (c->multi) { /* the token is the transaction's, and txn_leave uses it up */
     if (spec && ends_transaction(cmd)) txn_leave(c);
-  } else if (!spec || uses_token(cmd, spec)) {
+  } else if (!spec || uses_token(cmd, spec) || cmd_is(cmd, 0, "discard")) {
     tokens_use_up(&c->tokens);
   } else if (rejected && cmd_is(cmd, 0, "dw.token") && cmd->argc > 1) {
     refuse_next_write(&c->tokens);
@@ -196,8 +198,7 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
   const bool exec = cmd_is(&inner, 0, "exec");
   dw_token id;
-  if (!parse_uuid(cmd->argv[1], cmd->argl[1], &id) || !token_valid(&id))
-    return refuse(c, cmd, "the token must be a UUID of version 7, as text or as 16 bytes");
+  if (!token_parse(cmd, 1, &id)) return refuse(c, cmd, "the token must be a UUID of version 7, as text or as 16 bytes");
   if (c->multi && !exec) return refuse(c, cmd, "inside MULTI, only EXEC can follow DW.ONCE and its token");
   if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
     return refuse(c, cmd, "DW.ONCE takes a command that writes keys, or EXEC");
@@ -218,6 +219,8 @@ static struct cmd_spec specs[] = {
             "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](tokens.md)."),
     COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
             "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](tokens.md#dwtoken)."),
+    COMMAND("dw.replayed", -2, CMD_WRITES | CMD_NEWER | CMD_BAD_MULTI, RIGHT_WRITE, write_edit, token_edit_replayed, NO_KEY, "dabbawal", "token [token ...]",
+            "For `dabbawal diverged replay`: records up to 1,000 tokens as done, and returns how many were still free.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(token_commands, specs);

@@ -237,7 +237,7 @@ static struct cmd_spec specs[] = {
             "Runs the transaction: one point in time, one commit.", SAME),
     COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
     COMMAND("watch", -2, CMD_NO_MULTI, RIGHT_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
-            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only. A connection can watch 1 MiB of keys, counting each key once and 21 bytes more for each. If WATCH is refused, the next EXEC fails, unless UNWATCH or DISCARD comes first."),
+            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only. A connection can watch 1 MiB of keys, counting each key once and 21 bytes more for each. If WATCH is refused outside MULTI, the next EXEC fails, unless UNWATCH or DISCARD comes first."),
     COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
 };
 /* clang-format on */
