@@ -340,6 +340,7 @@ void background_maintain(dw_engine *e, bool has_log) {
   }
   delay_step(e);
   note_applied(e);
+  clock_note_save(e, false);
   uint64_t now = engine_now_ns(e);
   if (now - e->upkeep.last_poll_ns >= STORE_POLL_NS) {
     e->upkeep.last_poll_ns = now;

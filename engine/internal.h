@@ -47,6 +47,7 @@
 #include "engine/archiving.h"
 #include "engine/batch.h"
 #include "engine/block_clock.h"
+#include "engine/clock_note.h"
 #include "engine/commit_gate.h"
 #include "engine/crew.h"
 #include "engine/delay_run.h"
@@ -165,6 +166,8 @@ struct block_time {
   uint64_t noted; /* blocks that were not seen, of a checkpoint, are no later */
   atomic_uint_fast64_t now_ms, now_until_ns; /* what readers go by, without the lock, until that monotonic time */
   uint64_t stored; /* the apply role's: no block that the store has is later */
+  struct clock_note saved; /* the maintenance job's: what DIR/LOCK holds */
+  bool note_loaded;        /* an opening that failed before that must not replace the note */
 };
 
 /* room.c's */

@@ -387,6 +387,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   rc = open_beside_end(&beside, there, open_store(e, false));
   if (rc == DW_OK) rc = open_log(e);
   if (rc == DW_OK) rc = delay_after_open(e);
+  if (rc == DW_OK) clock_note_load(e);
   if (rc == DW_OK) e->upkeep.last_sync_ns = engine_now_ns(e);
   if (rc == DW_OK && e->threads) key_count_few(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);
@@ -512,6 +513,7 @@ int engine_close(dw_engine *e) {
 
   int rc = DW_OK;
   if (e->lock) known_save(e, true);
+  clock_note_save(e, true);
   wal_cursor_close(e->apply_cursor);
   scrub_drop(e);
   if (e->source && e->source->destroy) e->source->destroy(e->source->ctx);

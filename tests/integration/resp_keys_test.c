@@ -240,6 +240,21 @@ START_TEST(every_key_comes_up_at_random) {
 }
 END_TEST
 
+START_TEST(a_key_that_expired_at_a_follower_stays_expired_after_its_restart) {
+  open_follower();
+  talk(fd, "SET session 1 PX 1000\r\nSET last 1\r\n", OK OK);
+  await_same(primary, follower);
+  ck_assert_int_eq(dw_follow(follower->e, NULL), DW_OK); /* it does not get the primary's delete */
+  AWAIT("the expiry", strcmp(node_get(follower, NULL, "session"), "DW_NOT_FOUND") == 0);
+  node_close(follower);
+  follower->opt.primary = NULL;
+  follower->opt.stay_follower = 1;
+  node_open(follower);
+  ck_assert_str_eq(node_get(follower, NULL, "session"), "DW_NOT_FOUND");
+  ck_assert_str_eq(node_get(follower, NULL, "last"), "1");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("resp_keys");
   TCase *t = tcase_create("all");
@@ -253,6 +268,7 @@ int main(void) {
   tcase_add_test(t, a_repeated_token_neither_renews_a_deadline_nor_flushes_again);
   tcase_add_test(t, large_values_keep_their_deadlines_wherever_they_go);
   tcase_add_test(t, a_follower_has_deadlines_and_databases_and_the_same_checksum);
+  tcase_add_test(t, a_key_that_expired_at_a_follower_stays_expired_after_its_restart);
   tcase_add_test(t, the_checksum_tells_deadlines_and_databases_apart_and_is_the_old_one_without);
   tcase_add_test(t, a_connection_stays_in_its_database_until_it_is_reset);
   tcase_add_test(t, a_walk_begins_at_the_prefix_and_keys_answers_more_than_it_had_room_for);

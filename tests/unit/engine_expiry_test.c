@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock_note.h"
 #include "engine/sweep.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -168,6 +169,49 @@ START_TEST(opened_for_reading_it_stands_at_the_time_of_its_log) {
 }
 END_TEST
 
+/* Second run: the first process was killed, so only the note from before the expiry exists. */
+START_TEST(a_follower_that_restarts_without_a_primary_keeps_counting_time) {
+  char lock[600];
+  uint8_t before[512];
+  config.store = NULL;
+  open_engine();
+  put_for("short", "1", 4000);
+  put_for("long", "2", MINUTE);
+  put("last", "3");
+  close_engine();
+  options.role = DW_FOLLOWER;
+  open_engine();
+  pass(100);
+  expect("short", "1");
+  snprintf(lock, sizeof lock, "%s/LOCK", dir);
+  FILE *f = fopen(lock, "r+");
+  ck_assert_ptr_nonnull(f);
+  const size_t n = fread(before, 1, sizeof before, f);
+  passed_ms += 5000;
+  expect("short", NULL);
+  close_engine();
+  rewind(f);
+  if (_i) ck_assert_uint_eq(fwrite(before, 1, n, f), n);
+  fclose(f);
+  passed_ms += 1000;
+  open_engine();
+  expect("short", NULL);
+  expect("long", "2");
+  ck_assert_uint_eq(dw_now_ms(e), BEGIN_MS + 6100);
+}
+END_TEST
+
+START_TEST(the_saved_time_never_runs_ahead_after_a_clock_jump) {
+  const struct clock_note note = {.time = 5000, .mono = 100, .wall = 9000};
+  ck_assert_uint_eq(clock_note_time(&note, 130, 9030), 5030);
+  ck_assert_uint_eq(clock_note_time(&note, 130, 99000), 5030); /* the wall clock jumped ahead */
+  ck_assert_uint_eq(clock_note_time(&note, 130, 0), 5000);     /* or back */
+  ck_assert_uint_eq(clock_note_time(&note, 20, 9030), 5000);   /* the monotonic clock is shifted back */
+  ck_assert_uint_eq(clock_note_time(&note, 7000, 9030), 5030); /* or ahead */
+  ck_assert_uint_eq(clock_note_time(&(struct clock_note){0}, 130, 9030), 0);
+}
+END_TEST
+
 START_TEST(a_reservation_brings_no_counter_back) {
   dw_token id;
   open_engine();
@@ -327,6 +371,8 @@ int main(void) {
   tcase_add_test(t, a_value_that_looks_as_if_it_had_a_header_stays_as_it_is);
   tcase_add_test(t, iterators_snapshots_and_transactions_judge_when_they_are_made);
   tcase_add_test(t, opened_for_reading_it_stands_at_the_time_of_its_log);
+  tcase_add_loop_test(t, a_follower_that_restarts_without_a_primary_keeps_counting_time, 0, 2);
+  tcase_add_test(t, the_saved_time_never_runs_ahead_after_a_clock_jump);
   tcase_add_loop_test(t, what_has_ended_is_deleted_also_by_the_next_opening, 0, 4);
   tcase_add_test(t, a_session_that_is_renewed_while_it_is_swept_stays);
   tcase_add_test(t, under_a_lid_what_is_read_stays_and_other_keys_are_left_alone);
