@@ -2,10 +2,11 @@
  *
  * Checked: a record that is accepted is written back to the same bytes; whatever rules make can be stored and read
  * again; a rule that is refused changes nothing; a user as ACL LIST tells him, given back as rules, may the same; a
- * walk skips no key that he may read. Input: tried as a record, then as words with blanks between, each of which is a
- * rule and a key. */
+ * walk skips no key that he may read; the fallback for older releases allows no denied command. Input: tried as a
+ * record, then as words with blanks between, each of which is a rule and a key. */
 #include "engine/store/store.h"
 #include "fuzz/fuzz.h"
+#include "replication/server/resp/catalog.h"
 #include "replication/server/users/rules.h"
 #include "wal/base/hash.h"
 
@@ -50,8 +51,10 @@ static void check_told(const struct user_record *u, const struct words *keys) {
   CHECK(tell_user(u, true, &told) == DW_OK);
   struct feed f = {told.data + strlen("user x "), told.len - strlen("user x ")};
   user_begin(&again, "x", 1, u->id);
-  while (next_word(&f, &word, &n)) CHECK(word[0] == '#' || rule_apply(&again, word, n, &tools) == DW_OK);
+  while (next_word(&f, &word, &n)) CHECK(word[0] == '#' || rule_apply(&again, word, n, &tools, catalog()) == DW_OK);
   CHECK(again.flags == u->flags);
+  for (size_t i = 0; i < catalog()->count; i++)
+    CHECK(command_denied(&again, &catalog()->at[i]) == command_denied(u, &catalog()->at[i]));
   for (unsigned right = 1; right < RIGHTS_ALL; right *= 2) CHECK(user_has(&again, right) == user_has(u, right));
   for (size_t i = 0; i < keys->count; i++) {
     for (unsigned rights = RIGHT_READ; rights <= READ_AND_WRITE; rights++)
@@ -73,6 +76,39 @@ static void check_walk(const struct user_record *u, const struct words *keys) {
       if (may[k] && key_cmp(keys->at[k], keys->n[k], keys->at[i], keys->n[i]) > 0)
         CHECK(skip > 0 && key_cmp(keys->at[k], keys->n[k], next, (size_t)skip) >= 0);
   }
+}
+
+static void check_fallback(const struct user_record *u) {
+  static struct user_record fallback, read;
+  struct buf val = {0};
+  user_fallback(u, catalog(), &fallback);
+  CHECK(!(fallback.rights & ~u->rights) && !(fallback.flags & ~u->flags));
+  for (size_t i = 0; fallback.flags & USER_ON && i < catalog()->count; i++) {
+    const struct acl_command *c = &catalog()->at[i];
+    const bool lacks_keys = c->needs == NEEDS_ALL_KEYS && !user_may_every_key(&fallback, c->rights);
+    CHECK(!command_denied(u, c) || lacks_keys || !command_within_rights(&fallback, c));
+  }
+  CHECK(user_encode(&fallback, &val) == DW_OK && user_decode("x", 1, val.data, val.len, &read) == DW_OK);
+  val.len = 0;
+  if (u->command_rules_n)
+    CHECK(user_rules_encode(u, &fallback, &val) == DW_OK && user_rules_decode(val.data, val.len, &read) == DW_OK);
+  CHECK(read.flags == u->flags && read.rights == u->rights);
+  CHECK(read.patterns_n == u->patterns_n && memcmp(read.patterns, u->patterns, u->patterns_n) == 0);
+  CHECK(read.command_rules_n == u->command_rules_n &&
+        memcmp(read.command_rules, u->command_rules, u->command_rules_n) == 0);
+  buf_free(&val);
+}
+
+/* Inserts the right fingerprint, which the fuzzer could not guess. */
+static void as_rules_record(const uint8_t *data, size_t size) {
+  static struct user_record u;
+  struct buf val = {0};
+  user_begin(&u, "x", 1, USER_ID_FIRST);
+  CHECK(user_rules_encode(&u, &u, &val) == DW_OK);
+  val.len = 9;
+  CHECK(buf_append(&val, data, size) == DW_OK);
+  if (user_rules_decode(val.data, val.len, &u) == DW_OK) check_fallback(&u);
+  buf_free(&val);
 }
 
 static void as_record(const uint8_t *data, size_t size, const struct words *keys) {
@@ -99,12 +135,13 @@ static void as_rules(const struct words *w) {
   for (size_t i = 0; i < w->count; i++) {
     before.len = after.len = 0;
     CHECK(user_encode(&u, &before) == DW_OK);
-    const int rc = rule_apply(&u, w->at[i], w->n[i], &tools);
+    const int rc = rule_apply(&u, w->at[i], w->n[i], &tools, catalog());
     CHECK(user_encode(&u, &after) == DW_OK);
     CHECK(rc == DW_OK || (rc == DW_INVALID && same_bytes(&after, before.data, before.len)));
     CHECK(user_decode("x", 1, after.data, after.len, &read) == DW_OK);
   }
   check_told(&u, w);
+  check_fallback(&u);
   check_walk(&u, w);
   buf_free(&before);
   buf_free(&after);
@@ -116,6 +153,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   for (const uint8_t *word; w.count < WORDS_MAX && next_word(&f, &word, &w.n[w.count]); w.count++)
     w.at[w.count] = exact_copy(word, w.n[w.count]);
   as_record(data, size, &w);
+  as_rules_record(data, size);
   as_rules(&w);
   for (size_t i = 0; i < w.count; i++) free(w.at[i]);
   return 0;

@@ -1,5 +1,6 @@
 /* dabbawal user: the rules of ACL SETUSER for people who do not want to learn them, and passwords that `ps` does not
  * show. docs/users.md. */
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,11 +14,11 @@
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 30000u
-#define WORDS_MAX 20u
+#define WORDS_MAX (20u + COMMAND_RULES_BYTES / 4) /* a command rule takes at least 4 bytes */
 
 struct asked {
   char *node;
-  const char *name, *keys, *channels, *password_file;
+  const char *name, *keys, *channels, *password_file, *commands;
   unsigned rights;
   bool no_password, keep;
 };
@@ -112,11 +113,33 @@ static int user_add(const struct asked *a) {
   return code ? code : change(a, &w);
 }
 
+/* +@write would undo -flushall. A grant must not do that, so the user's command rules are stated again after it. */
+static int add_command_rules(const struct asked *a, struct words *w) {
+  struct words ask;
+  struct buf text = {0};
+  char kind;
+  begin(&ask, "GETUSER", a->name);
+  int code = send_words(a, &ask, &kind, &text);
+  if (code == EXIT_OK && buf_append(&text, "", 1) != DW_OK)
+    code = cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error());
+  char *line = code ? NULL : strstr((char *)text.data, "\ncommands\n");
+  if (line) {
+    line += strlen("\ncommands\n");
+    line[strcspn(line, "\n")] = 0;
+  }
+  char *rules = line ? strstr(line, " -") : NULL; /* they follow the categories, and start with a denial */
+  for (const char *rule; w->count < WORDS_MAX && (rule = strsep(&rules, " "));)
+    if (*rule) add(w, "", rule);
+  buf_free(&text);
+  return code;
+}
+
 static int user_grant(const struct asked *a) {
   struct words w;
-  const int code = expect(a, true);
+  int code = expect(a, true);
   begin(&w, "SETUSER", a->name);
   add_grant(a, &w);
+  if (code == EXIT_OK) code = add_command_rules(a, &w);
   return code ? code : change(a, &w);
 }
 
@@ -134,6 +157,32 @@ static int user_revoke(const struct asked *a) {
   if (a->keys) add(&w, signs[a->rights & READ_AND_WRITE], a->keys);
   if (a->channels) add(&w, "-&", a->channels);
   return code ? code : change(a, &w);
+}
+
+static int change_commands(const struct asked *a, const char *sign) {
+  struct words w;
+  char name[ACL_COMMAND_NAME_BYTES];
+  begin(&w, "SETUSER", a->name);
+  for (const char *at = a->commands;; at++) {
+    const size_t n = strcspn(at, ",");
+    if (w.count == WORDS_MAX) return cli_fail("user", EXIT_CONFIG, "too many commands; nothing was done");
+    snprintf(name, sizeof name, "%.*s", (int)n, at);
+    if (!isalpha((unsigned char)name[0]) && strcmp(name, "@" DANGEROUS_CATEGORY) != 0)
+      return cli_fail("user", EXIT_CONFIG, "'%s' is not a command or @dangerous; use grant or revoke for permissions",
+                      name);
+    add(&w, sign, name);
+    if (!*(at += n)) break;
+  }
+  const int code = expect(a, true);
+  return code ? code : change(a, &w);
+}
+
+static int user_deny(const struct asked *a) {
+  return change_commands(a, "-");
+}
+
+static int user_allow(const struct asked *a) {
+  return change_commands(a, "+");
 }
 
 static int user_password(const struct asked *a) {
@@ -213,12 +262,14 @@ int cli_user(int argc, char **argv) {
     size_t least, most, first_option, options;
   } verbs[] = {{"add", user_add, 2, 3, 0, 4},       {"grant", user_grant, 3, 3, 0, 2},
                {"revoke", user_revoke, 3, 3, 0, 2}, {"password", user_password, 2, 2, 3, 2},
-               {"delete", user_delete, 2, 2, 0, 0}, {"list", user_list, 1, 1, 0, 0}};
+               {"delete", user_delete, 2, 2, 0, 0}, {"list", user_list, 1, 1, 0, 0},
+               {"deny", user_deny, 3, 3, 0, 0},     {"allow", user_allow, 3, 3, 0, 0}};
   const char *rest[3] = {NULL};
   size_t v = 0, n;
   while (v < sizeof verbs / sizeof *verbs && (argc < 2 || strcmp(argv[1], verbs[v].name) != 0)) v++;
   if (v == sizeof verbs / sizeof *verbs)
-    return cli_fail("user", EXIT_CONFIG, "add, grant, revoke, password, delete or list: see dabbawal user --help");
+    return cli_fail("user", EXIT_CONFIG,
+                    "add, grant, revoke, deny, allow, password, delete or list: see dabbawal user --help");
   if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
                      verbs[v].least, verbs[v].most, &n))
     return EXIT_CONFIG;
@@ -226,7 +277,8 @@ int cli_user(int argc, char **argv) {
                        : a.keys || a.channels      ? READ_AND_WRITE
                                                    : RIGHTS_ALL;
   a.name = rest[1];
-  if ((rest[2] && !parse_rights(rest[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
+  if (verbs[v].run == user_deny || verbs[v].run == user_allow) a.commands = rest[2];
+  if ((rest[2] && !a.commands && !parse_rights(rest[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
   if (!(a.node = cli_node(rest[0]))) return cli_fail("user", EXIT_CONFIG, "%s", dw_last_error());
   const int code = verbs[v].run(&a);
   free(a.node);

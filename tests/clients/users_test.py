@@ -1,7 +1,8 @@
 """Users at real daemons: ACL's answers beside a real Redis's; the command line; kill -9, a failover, and the crowd that comes back;
 a follower with a client's certificate.
 
-usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N]
+usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N] [--older-bin DIR]
+With --older-bin, the programs of a release without command rules follow this one and are promoted.
 It prints how long the crowd took, at a node that has proven no password yet: --connections 10000 --users 10.
 """
 
@@ -19,6 +20,7 @@ parser.add_argument("source")
 parser.add_argument("bin")
 parser.add_argument("--connections", type=int, default=300)
 parser.add_argument("--users", type=int, default=3)
+parser.add_argument("--older-bin")
 args = parser.parse_args()
 sys.path.insert(0, f"{args.source}/tests/support")
 
@@ -95,6 +97,31 @@ app AUTH reader x
 app SET a 1
 app CONFIG SET a b
 app FLUSHALL
+root ACL SETUSER limited on nopass ~* +@all -@dangerous -getdel -client|id +config|get
+root ACL SETUSER limited -nope
+root ACL SETUSER limited -config|nope
+app AUTH limited x
+app FLUSHALL
+app FLUSHDB
+app KEYS *
+app GETDEL a
+app CLIENT ID
+app CLIENT GETNAME
+app CLIENT LIST
+app CONFIG GET databases
+app CONFIG RESETSTAT
+app ACL SETUSER limited +@all
+app SET a 1
+root ACL SETUSER limited +@write
+app GETDEL a
+root COMMAND GETKEYSANDFLAGS SET a 1
+root COMMAND GETKEYSANDFLAGS SET a 1 GET
+root COMMAND GETKEYSANDFLAGS MSET a 1 b 2
+root COMMAND GETKEYSANDFLAGS DEL a b
+root COMMAND GETKEYSANDFLAGS RENAME a b
+root COMMAND GETKEYSANDFLAGS COPY a b
+root COMMAND GETKEYSANDFLAGS INCR a
+root COMMAND GETKEYSANDFLAGS EVAL x 1 a
 app RESET
 app GET a:1
 """
@@ -121,14 +148,14 @@ def beside_redis(processes):
 
 
 class Node:
-    def __init__(self, processes, name, follows=None, *options):
-        self.processes, self.name = processes, name
+    def __init__(self, processes, name, follows=None, *options, programs=args.bin):
+        self.processes, self.name, self.programs = processes, name, programs
         self.listen, self.port = free_ports(2)
         self.address = f"{HOST}:{self.port}"
         self.start(follows, *options)
 
     def start(self, follows=None, *options):
-        role = [f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{follows.listen}"] if follows else [f"{args.bin}/dabbawal-primary"]
+        role = [f"{self.programs}/dabbawal-follower", f"--primary={HOST}:{follows.listen}"] if follows else [f"{self.programs}/dabbawal-primary"]
         self.process = self.processes.run(self.name, *role, f"--data={self.processes.dir}/{self.name}", f"--resp={self.address}",
                                           f"--listen={HOST}:{self.listen}", f"--max-clients={args.connections + 100}", *options)
         await_(self.name, lambda: answers(self.port))
@@ -175,6 +202,15 @@ def by_the_command_line(processes, node):
     tool("user", "revoke", at, "shop", "all")
     tool("user", "grant", at, "shop", "read")
     tool("user", "list", at, says=" %R~* &* -@all +@read\n")
+    tool("user", "deny", at, "shop", "flushall,@dangerous,getdel,del")
+    tool("user", "allow", at, "shop", "keys,del")
+    tool("user", "allow", at, "shop", "@admin", code=2, says="use grant")
+    tool("user", "deny", at, "shop", "flushal", code=1, says="Unknown command")
+    tool("user", "grant", at, "shop", "write")
+    expect("FLUSHALL after a grant", node.ask("shop", "first", "FLUSHALL")[:7], b"-NOPERM")
+    tool("user", "list", at, says=" -@all +@read +@write -@dangerous -getdel +keys\n")
+    local = subprocess.run(["redis-cli", "-s", f"{processes.dir}/{node.name}/admin.sock", "CLIENT", "INFO"], capture_output=True, text=True, check=True)
+    expect("CLIENT INFO on the local socket", dict(field.split("=") for field in local.stdout.split())["user"], "(local-socket)")
     tool("user", "password", at, "shop", "--keep", NEW_PASSWORD="second")
     expect("the password that is kept", node.ask("shop", "first", "GET", "early"), b"$1\r\n1\r\n")
     tool("user", "password", at, "shop", NEW_PASSWORD="third")
@@ -236,6 +272,33 @@ def over_a_failover(processes):
                 expect(f"passwords in {file}", "password0" in (text := f.read()) or "root's" in text, False)
 
 
+def with_an_older_release(processes):
+    primary = Node(processes, "primary")
+    older = Node(processes, "older", primary, programs=args.older_bin)
+    expect("the first user", primary.ask(None, None, *"ACL SETUSER root on nopass ~* +@all -flushall".split()), OK)
+    for name, rule in (("mute", "-ping"), ("strict", "-@dangerous"), ("gone", "-get"), ("app", "-flushall")):
+        expect(name, primary.ask("root", "x", "ACL", "SETUSER", name, "on", ">pw", "~*", "+@read", "+@write", rule), OK)
+    expect("a write", primary.ask("app", "pw", "SET", "a", 1), OK)
+    await_("the older follower", lambda: older.ask("app", "pw", "GET", "a") == b"$1\r\n1\r\n")
+    expect("KEYS at the follower", older.ask("strict", "pw", "KEYS", "*")[:7], b"-NOPERM")
+    primary.kill()
+    tool("promote", older.address, "--force")
+    for name, password in (("root", "x"), ("app", "pw"), ("strict", "pw")):
+        expect(f"a write by {name}", older.ask(name, password, "SET", "b", 1), OK)
+        expect(f"FLUSHALL by {name}", older.ask(name, password, "FLUSHALL")[:7], b"-NOPERM")
+        expect(f"a script of {name}", b"can't run" in older.ask(name, password, "EVAL", "return redis.call('flushall')", 0), True)
+    expect("a user who may not PING", older.ask("mute", "pw", "PING")[:10], b"-WRONGPASS")
+    for change in ("SETUSER app resetpass >new", "SETUSER strict -@write", "DELUSER gone", "SETUSER gone on nopass"):
+        expect(change, older.ask("root", "x", "ACL", *change.split())[:1] in b"+:", True)
+    older.kill()
+    older.programs = args.bin
+    older.start()
+    expect("the new password", older.ask("app", "new", "FLUSHALL")[:7], b"-NOPERM")
+    for line in (" ~* resetchannels -@all +@read +@write -flushall\n", "user gone on nopass resetchannels -@all\n"):
+        tool("user", "list", older.address, says=line)
+    expect("a permission that the older release removed", older.ask("strict", "pw", "SET", "b", 2)[:7], b"-NOPERM")
+
+
 def log_has(node, text):
     with open(f"{node.processes.dir}/{node.name}.log") as f:
         return text in f.read()
@@ -261,6 +324,6 @@ def with_a_clients_certificate(processes):
 
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-for part in (beside_redis, over_a_failover, with_a_clients_certificate):
+for part in (beside_redis, over_a_failover, with_a_clients_certificate, *([with_an_older_release] if args.older_bin else [])):
     with Processes("users") as running:
         part(running)

@@ -6,7 +6,9 @@
 #include <unistd.h>
 
 #include "engine/batch_newer.h"
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/permit.h"
 #include "replication/server/users/record.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -366,6 +368,152 @@ START_TEST(test_monitoring_shows_no_keys_and_nothing_shows_passwords) {
 }
 END_TEST
 
+START_TEST(test_no_password_reaches_the_slow_log_or_the_audit_log) {
+  static const char *const commands[] = {"CONFIG SET requirepass secret",
+                                         "CONFIG SET slowlog-max-len 128 masterauth secret",
+                                         "CONFIG secret",
+                                         "SENTINEL SET mymaster auth-pass secret",
+                                         "SENTINEL CONFIG SET sentinel-pass secret",
+                                         "COMMAND GETKEYS AUTH root secret",
+                                         "CLIENT AUTH secret",
+                                         "ACL SETUSER bob >secret nonsense",
+                                         "ACL SETUSR bob >secret",
+                                         "AUTH root secret more",
+                                         "HELLO 2 AUTH secret",
+                                         "MIGRATE host 1 key 0 1 AUTH secret",
+                                         "DW.FOLLOW redis://root:secret@127.0.0.1:1/0",
+                                         "EVAL \"redis.call('auth','secret')\" 0",
+                                         "EVAL_RO \"redis.call('auth',ARGV[1])\" 0 secret"};
+  ANSWERS(fd, OK, "CONFIG SET slowlog-log-slower-than 0");
+  for (size_t i = 0; i < sizeof commands / sizeof *commands; i++) {
+    ck_assert_msg(*ask(fd, "%s", commands[i]) == '-', "%s: %s", commands[i], reply);
+    ANSWERS(fd, OK, "MULTI");
+    ask(fd, "%s", commands[i]);
+    ask(fd, "EXEC");
+    ck_assert_msg(!strstr(ask(fd, "SLOWLOG GET -1"), "secret"), "%s: %s", commands[i], reply);
+    ck_assert_msg(!on_record("secret"), "%s: %s", commands[i], record);
+  }
+  MENTIONS(fd, "*2\r\n$6\r\nCONFIG\r\n$3\r\nSET\r\n", "SLOWLOG GET -1");
+}
+END_TEST
+
+/* ---- denied commands ------------------------------------------------------------------------------- */
+
+START_TEST(test_a_denied_command_is_refused_alone_in_transactions_and_in_scripts) {
+  const int app = user("app", _i ? "~* +@all -@dangerous" : "~* +@read +@write -FlushAll");
+  ANSWERS(app, OK, "SET a 1");
+  ANSWERS(app, "-" NO_RIGHT " 'flushall' command\r\n", "FLUSHALL");
+  talk(app, "MULTI\r\nflushall\r\nEXEC\r\n",
+       OK "-" NO_RIGHT " 'flushall' command\r\n-EXECABORT Transaction discarded because of previous errors.\r\n");
+  if (strstr(ask(app, "EVAL \"return 7\" 0"), ":7")) { /* built with Lua */
+    MENTIONS(app, "can't run this command", "EVAL \"return redis.call('flushall')\" 0");
+    ANSWERS(app, "$-1\r\n", "EVAL \"return redis.acl_check_cmd('flushall')\" 0");
+  }
+  MENTIONS(app, _i ? NO_RIGHT : "$1\r\na", "KEYS *");
+  MENTIONS(app, NO_RIGHT, "ACL SETUSER app +flushall");
+  MENTIONS(app, "role:master", "INFO");
+  ANSWERS(fd, OK, "ACL SETUSER app +flushall");
+  talk(app, "MULTI\r\nFLUSHALL\r\n", OK "+QUEUED\r\n");
+  ANSWERS(fd, OK, "ACL SETUSER app -flushall");
+  MENTIONS(app, "-EXECABORT Transaction discarded because of: NOPERM", "EXEC");
+  ANSWERS(fd, OK, "ACL SETUSER app -exec");
+  talk(app, "MULTI\r\nDEL a\r\n", OK "+QUEUED\r\n");
+  MENTIONS(app, "-EXECABORT Transaction discarded because of: NOPERM", "EXEC");
+  ANSWERS(app, "$1\r\n1\r\n", "GET a");
+  close(app);
+}
+END_TEST
+
+static int see_user(void *out, const char *val, size_t n) {
+  return user_decode("app", 3, val, n, out);
+}
+
+/* The user `app` as a release without command rules reads it. */
+static const struct user_record *app_of_older_release(void) {
+  static struct user_record u;
+  ck_assert_int_eq(engine_look(cluster.node[0].e, NULL, NS_USERS, "uapp", 4, see_user, &u), DW_OK);
+  return &u;
+}
+
+static void check_denial(int app, const struct cmd_spec *spec, const struct subcommand *sub) {
+  const uint8_t *argv[8] = {(const uint8_t *)spec->name};
+  size_t argl[8] = {spec->name_n};
+  const struct cmd cmd = {(size_t)abs(sub ? sub->arity : spec->arity), argv, argl};
+  char line[100];
+  size_t n = (size_t)snprintf(line, sizeof line, "%s", spec->name);
+  for (size_t i = 1; i < cmd.argc; i++) {
+    const char *word = sub && i == 1 ? sub->name : "+switch-master"; /* a channel that is open to every user */
+    argv[i] = (const uint8_t *)word;
+    argl[i] = strlen(word);
+    n += (size_t)snprintf(line + n, sizeof line - n, " %s", word);
+  }
+  ANSWERS(fd, OK, "ACL SETUSER app +@all -%s", catalog_entry(spec, sub)->name);
+  ck_assert_msg(strstr(ask(app, "%s", line), NO_RIGHT), "%s: %s", line, reply);
+  const struct user_record *older = app_of_older_release();
+  ck_assert_msg(!(older->flags & USER_ON) || permit_command(older, &cmd, spec) != LACKS_NOTHING,
+                "an older release allows %s", line);
+}
+
+START_TEST(test_every_command_can_be_denied_and_older_releases_refuse_it_too) {
+  const int app = user("app", "~* &*");
+  for (size_t i = 0; i < resp_command_count(); i++) {
+    const struct cmd_spec *s = resp_command(i);
+    if (!s->subs && !(s->rights & ANYBODY)) check_denial(app, s, NULL);
+    for (size_t k = 0; s->subs && k < s->subs->count; k++) check_denial(app, s, &s->subs->at[k]);
+  }
+  close(app);
+}
+END_TEST
+
+START_TEST(test_the_last_matching_command_rule_decides) {
+  static const char *const rows[][2] = {{"+@all -get -get -set +get", "+@all -set"},
+                                        {"+@all -config +config|get", "+@all -config +config|get"},
+                                        {"+@all -config|set -config", "+@all -config"},
+                                        {"+@all -@dangerous +keys +@dangerous", "+@all"},
+                                        {"+@read +get", "-@all +@read"},
+                                        {"-flushall +@write", "-@all +@write"},
+                                        {"+@write -incr +@read", "-@all +@read +@write -incr"},
+                                        {"-@dangerous +@write", "-@all +@write -@dangerous +@write"},
+                                        {"-@dangerous +@write -@write", "-@all -@dangerous"},
+                                        {"+@all -get -@all", "-@all"}};
+  char line[100];
+  for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+    ANSWERS(fd, OK, "ACL SETUSER app reset %s", rows[i][0]);
+    snprintf(line, sizeof line, "\r\n%s\r\n", rows[i][1]);
+    MENTIONS(fd, line, "ACL GETUSER app");
+  }
+  const int app = user("app", "~* +@all -get -config +config|get");
+  MENTIONS(app, NO_RIGHT, "CONFIG RESETSTAT");
+  MENTIONS(app, "databases", "CONFIG GET databases");
+  ANSWERS(app, "$-1\r\n", "GETDEL a");
+  MENTIONS(app, "\r\nflushall\r\n", "ACL CAT dangerous");
+  close(app);
+}
+END_TEST
+
+static void write_as_older_release(const struct user_record *u) {
+  struct buf val = {0};
+  dw_batch *b = dw_batch_create();
+  ck_assert_int_eq(user_encode(u, &val), DW_OK);
+  ck_assert_int_eq(batch_put_in(b, NS_USERS, "uapp", 4, val.data, val.len), DW_OK);
+  ck_assert_int_eq(dw_write(cluster.node[0].e, NULL, b, NULL), DW_OK);
+  dw_batch_destroy(b);
+  buf_free(&val);
+}
+
+START_TEST(test_a_change_of_permissions_by_an_older_release_replaces_the_command_rules) {
+  close(user("app", "~* +@read +@write -flushall"));
+  struct user_record u = *app_of_older_release();
+  ck_assert(user_may_key(&u, READ_AND_WRITE, "a", 1) && user_may_every_key(&u, RIGHT_READ));
+  u.flags = USER_ON; /* resetpass */
+  write_as_older_release(&u);
+  MENTIONS(fd, "user app on ~* resetchannels -@all +@read +@write -flushall\r\n", "ACL LIST");
+  u.rights = RIGHT_READ;
+  write_as_older_release(&u);
+  MENTIONS(fd, "user app on %R~* %W~** resetchannels -@all +@read\r\n", "ACL LIST");
+}
+END_TEST
+
 /* ---- changes --------------------------------------------------------------------------------------- */
 
 START_TEST(test_a_log_in_ends_with_its_user_or_its_password) {
@@ -386,6 +534,20 @@ START_TEST(test_a_log_in_ends_with_its_user_or_its_password) {
   ANSWERS(off, TAKEN_AWAY, "PING");
   ANSWERS(again, WRONG, "AUTH off any");
   close(old), close(new), close(again), close(off);
+}
+END_TEST
+
+START_TEST(test_stating_the_same_password_again_keeps_connections) {
+  const int app = stranger();
+  ANSWERS(fd, OK, "ACL SETUSER app reset on >one ~* +@write");
+  ANSWERS(app, OK, "AUTH app one");
+  ANSWERS(fd, OK, "ACL SETUSER app reset on >one ~* +@write");
+  ANSWERS(app, OK, "SET a 1");
+  ANSWERS(fd, OK, "ACL SETUSER app resetpass >two >one");
+  ANSWERS(app, OK, "SET a 2");
+  ANSWERS(fd, OK, "ACL SETUSER app resetpass >two");
+  ANSWERS(app, TAKEN_AWAY, "SET a 3");
+  close(app);
 }
 END_TEST
 
@@ -416,8 +578,10 @@ START_TEST(test_ids_are_given_once_and_names_stay_known) {
 END_TEST
 
 START_TEST(test_the_last_administrator_stays) {
-  static const char *const refused[] = {"SETUSER root off",   "SETUSER root -@admin", "SETUSER root resetpass",
-                                        "SETUSER root reset", "DELUSER root",         "DELUSER root keyless"};
+  static const char *const refused[] = {"SETUSER root off",     "SETUSER root -@admin",      "SETUSER root resetpass",
+                                        "SETUSER root reset",   "SETUSER root -acl|setuser", "SETUSER root -@dangerous",
+                                        "SETUSER root -config", "SETUSER root -ping",        "DELUSER root",
+                                        "DELUSER root keyless"};
   ANSWERS(fd, OK, "ACL SETUSER keyless on +@admin");
   for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) MENTIONS(fd, "no administrator", "ACL %s", refused[i]);
   const int other = user("other", "+@admin");
@@ -431,8 +595,8 @@ START_TEST(test_the_last_administrator_stays) {
 END_TEST
 
 START_TEST(test_a_rule_that_is_refused_changes_nothing) {
-  static const char *const rules[] = {"+get",   "-flushall", "-@dangerous", "+@pubsub", "\"(~a +@read)\"", "#00",
-                                      "-~none", ">"};
+  static const char *const rules[] = {"+set",     "-flushal",        "-config|nope", "+config", "-auth", "-",
+                                      "+@pubsub", "\"(~a +@read)\"", "#00",          "-~none",  ">"};
   for (size_t i = 0; i < sizeof rules / sizeof *rules; i++)
     MENTIONS(fd, "-ERR Error in ACL SETUSER modifier", "ACL SETUSER app on +@read %s", rules[i]);
   ANSWERS(fd, "*1\r\n$4\r\nroot\r\n", "ACL USERS");
@@ -600,6 +764,12 @@ int main(void) {
   tcase_add_test(some, test_a_subscriber_who_loses_a_channel_hears_no_more_of_it);
   tcase_add_test(some, test_monitoring_shows_no_keys_and_nothing_shows_passwords);
   tcase_add_test(some, test_a_log_in_ends_with_its_user_or_its_password);
+  tcase_add_test(some, test_no_password_reaches_the_slow_log_or_the_audit_log);
+  tcase_add_loop_test(some, test_a_denied_command_is_refused_alone_in_transactions_and_in_scripts, 0, 2);
+  tcase_add_test(some, test_every_command_can_be_denied_and_older_releases_refuse_it_too);
+  tcase_add_test(some, test_the_last_matching_command_rule_decides);
+  tcase_add_test(some, test_a_change_of_permissions_by_an_older_release_replaces_the_command_rules);
+  tcase_add_test(some, test_stating_the_same_password_again_keeps_connections);
   tcase_add_test(some, test_ids_are_given_once_and_names_stay_known);
   tcase_add_test(some, test_the_last_administrator_stays);
   tcase_add_test(some, test_a_rule_that_is_refused_changes_nothing);

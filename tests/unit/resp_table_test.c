@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
@@ -14,6 +15,7 @@ static void check_text(const char *command, const char *what, const char *text) 
 }
 
 START_TEST(test_every_command_says_what_it_is) {
+  ck_assert_uint_lt(catalog()->count, ACL_COMMANDS_MAX);
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
     ck_assert_ptr_eq(resp_find((const uint8_t *)s->name, s->name_n), s);

@@ -41,9 +41,13 @@ void access_ran(struct conn *c, const struct cmd *cmd, const struct cmd_spec *sp
   command_name(cmd, spec, what);
   const char *event = strcmp(what, "config|set") == 0 && !failed ? "setting" : "command";
   size_t n = strlen(what);
-  for (size_t i = sub ? 2 : 1; !failed && !(spec->flags & CMD_SECRET) && i < cmd->argc && n < sizeof what; i++)
-    n += (size_t)snprintf(what + n, sizeof what - n, " %.*s", (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128),
-                          (const char *)cmd->argv[i]);
+  for (size_t i = sub ? 2 : 1; !failed && !(spec->flags & CMD_SECRET) && i < cmd->argc && n < sizeof what; i++) {
+    /* DW.FOLLOW is recorded before its address is checked, and that may be user:password@host. */
+    const uint8_t *at = memrchr(cmd->argv[i], '@', cmd->argl[i]), *from = at ? at : cmd->argv[i];
+    const size_t len = cmd->argl[i] - (size_t)(from - cmd->argv[i]);
+    n += (size_t)snprintf(what + n, sizeof what - n, " %s%.*s", at ? "..." : "", (int)(len < 128 ? len : 128),
+                          (const char *)from);
+  }
   access_record(c, (struct audit_event){.event = event, .what = what, .why = failed ? "it has failed" : NULL});
 }
 
@@ -154,7 +158,9 @@ static bool permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec
   char name[COMMAND_NAME_BYTES];
   if (lack == LACKS_NOTHING) return true;
   command_name(cmd, spec, name);
-  refuse(c, name, lack, before);
+  const bool ends = strcmp(name, "exec") == 0; /* a refused EXEC ends the transaction too */
+  if (ends) txn_leave(c);
+  refuse(c, name, lack, ends ? EXEC_ABORTED " " : before);
   return false;
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/commands/expire.h"
 #include "replication/server/resp/post.h"
 
@@ -65,6 +66,7 @@ static bool hands_over(const struct user_record *u, const struct cmd *cmd) {
 enum lack permit_command(const struct user_record *u, const struct cmd *cmd, const struct cmd_spec *spec) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   const unsigned asks = sub ? sub->rights : spec->rights, rights = asks & RIGHTS_ALL;
+  if (u->command_rules_n && command_denied(u, catalog_entry(spec, sub))) return LACKS_RIGHT;
   if (asks & (ANYBODY | ANY_USER) || (asks & NODES_HAND_OVER && hands_over(u, cmd))) return LACKS_NOTHING;
   if (asks & READ_OR_WRITE) return user_has(u, RIGHT_READ) || user_has(u, RIGHT_WRITE) ? LACKS_NOTHING : LACKS_RIGHT;
   if (asks & (ON_CHANNELS | ON_PATTERNS)) return of_subscriptions(u, cmd, asks & ON_PATTERNS);

@@ -10,6 +10,7 @@
 #include "wal/base/status.h"
 
 #define TRIES 4
+#define NOT_RESTRICTED ". One administrator must have no command denied other than read and write commands"
 #define PASSWORD_RULES_MAX (2 * PASSWORDS_MAX) /* each costs a scrypt */
 
 struct draft {
@@ -19,7 +20,10 @@ struct draft {
   dw_batch *batch;
 };
 
-static bool administers(const struct draft *d, const struct user_record *u) {
+static bool administers(const struct draft *d, const struct user_record *user) {
+  struct user_record fallback;
+  const struct user_record *u = &fallback;
+  user_fallback(user, d->c->commands, &fallback);
   const bool needs_none = d->c->by == LOGIN_CERTIFICATE || d->c->by == LOGIN_LOCAL;
   return u->flags & USER_ON && u->rights & RIGHT_ADMIN && (u->passwords || u->flags & USER_NOPASS || needs_none);
 }
@@ -38,20 +42,35 @@ static bool another_administers(const struct draft *d, size_t names) {
 static int refuse_lock_out(const struct draft *d) {
   if (!d->t->count)
     return dw_fail(DW_INVALID, "nothing was done: from the first user on everybody has to log in, so he has to be an "
-                               "administrator who can: on >password +@admin");
-  return dw_fail(DW_INVALID, "nothing was done: no administrator would be left who is on and has a password");
+                               "administrator who can: on >password +@admin" NOT_RESTRICTED);
+  return dw_fail(DW_INVALID,
+                 "nothing was done: no administrator would be left who is on and has a password" NOT_RESTRICTED);
 }
 
-static int put_user(dw_batch *b, const struct user_record *u, bool deletes) {
-  uint8_t key[USER_NAME_BYTES] = {KEY_USER};
-  const size_t n = strlen(u->name);
+/* A NULL value deletes the record. */
+static int write_record(dw_batch *b, uint8_t kind, const char *name, const struct buf *val) {
+  uint8_t key[USER_NAME_BYTES] = {kind};
+  const size_t n = strlen(name);
+  memcpy(key + 1, name, n);
+  return val ? batch_put_in(b, NS_USERS, key, 1 + n, val->data, val->len) : batch_delete_in(b, NS_USERS, key, 1 + n);
+}
+
+static int put_user(const struct draft *d, const struct user_record *u) {
+  struct user_record fallback;
   struct buf val = {0};
-  memcpy(key + 1, u->name, n);
-  if (deletes) return batch_delete_in(b, NS_USERS, key, 1 + n);
-  int rc = user_encode(u, &val);
-  if (rc == DW_OK) rc = batch_put_in(b, NS_USERS, key, 1 + n, val.data, val.len);
+  user_fallback(u, d->c->commands, &fallback);
+  int rc = user_encode(&fallback, &val);
+  if (rc == DW_OK) rc = write_record(d->batch, KEY_USER, u->name, &val);
+  val.len = 0;
+  if (rc == DW_OK && u->command_rules_n) rc = user_rules_encode(u, &fallback, &val);
+  if (rc == DW_OK) rc = write_record(d->batch, KEY_RULES, u->name, u->command_rules_n ? &val : NULL);
   buf_free(&val);
   return rc;
+}
+
+static int delete_user(dw_batch *b, const struct user_record *u) {
+  const int rc = write_record(b, KEY_USER, u->name, NULL);
+  return rc ? rc : write_record(b, KEY_RULES, u->name, NULL);
 }
 
 /* ---- setting ----------------------------------------------------------------------------------------- */
@@ -68,7 +87,7 @@ static int apply_rules(const struct user_change *c, struct user_record *u) {
     passwords += c->bytes[i] && (c->word[i][0] == '>' || c->word[i][0] == '<');
     if (passwords > PASSWORD_RULES_MAX)
       return dw_fail(DW_INVALID, "ACL SETUSER takes %u passwords at a time", PASSWORD_RULES_MAX);
-    const int rc = rule_apply(u, c->word[i], c->bytes[i], &scrypt_tools);
+    const int rc = rule_apply(u, c->word[i], c->bytes[i], &scrypt_tools, c->commands);
     if (rc) return rc == DW_INVALID ? refuse_rule(c->word[i], c->bytes[i]) : rc;
   }
   return DW_OK;
@@ -83,7 +102,7 @@ static int begin_user(struct draft *d, struct user_record *u) {
   user_begin(u, d->c->word[0], d->c->bytes[0], d->stamp.next_id++);
   for (size_t i = 0; d->t->open && strcmp(u->name, USER_DEFAULT) == 0 && i < sizeof everything / sizeof *everything;
        i++)
-    (void)rule_apply(u, everything[i], strlen(everything[i]), NULL);
+    (void)rule_apply(u, everything[i], strlen(everything[i]), NULL, d->c->commands);
   name_key(u->id, key);
   return batch_put_in(d->batch, NS_USERS, key, sizeof key, u->name, strlen(u->name));
 }
@@ -105,7 +124,7 @@ static int draft_set(struct draft *d) {
   const bool matters = !d->t->count || (before && before->is.flags & USER_ON && before->is.rights & RIGHT_ADMIN);
   if (matters && !administers(d, &u) && !another_administers(d, 1)) return refuse_lock_out(d);
   rc = tell_user(&u, false, &d->c->told);
-  return rc ? rc : put_user(d->batch, &u, false);
+  return rc ? rc : put_user(d, &u);
 }
 
 /* ---- deleting ---------------------------------------------------------------------------------------- */
@@ -126,7 +145,7 @@ static int draft_delete(struct draft *d) {
     matters |= u->flags & USER_ON && u->rights & RIGHT_ADMIN;
     if (d->c->deleted++) rc = buf_append(&d->c->told, " ", 1);
     if (rc == DW_OK) rc = buf_append(&d->c->told, u->name, strlen(u->name));
-    if (rc == DW_OK) rc = put_user(d->batch, u, true);
+    if (rc == DW_OK) rc = delete_user(d->batch, u);
   }
   return rc == DW_OK && matters && !another_administers(d, d->c->count) ? refuse_lock_out(d) : rc;
 }

@@ -2,7 +2,7 @@
  *
  *   record.c  a user's bytes, and what he may    rules.c   ACL SETUSER's rules        turns.c  whose password is tried when
  *   table.c   all users, read from the store     users.c   log-ins                    proof.c  the threads that try passwords
- *   change.c  commits that change users          scrypt.c  all that OpenSSL does
+ *   change.c  commits that change users          scrypt.c  all that OpenSSL does      command_rules.c  denied commands
  */
 #ifndef DW_USERS_INSIDE_H
 #define DW_USERS_INSIDE_H

@@ -3,10 +3,12 @@
 
 #include "engine/store/store.h"
 #include "replication/server/resp/glob.h"
+#include "wal/base/hash.h"
 #include "wal/base/status.h"
 
 #define VERSION 1u
 #define HEAD_BYTES (9u + SALT_BYTES)
+#define RULES_HEAD_BYTES 13u
 
 bool pattern_valid(const void *text, size_t n) {
   const uint8_t *p = text;
@@ -139,6 +141,58 @@ int user_decode(const void *name, size_t name_n, const void *val, size_t n, stru
   memcpy(u->name, name, name_n);
   if (decode(val, n, u)) return DW_OK;
   return dw_fail(DW_UNSUPPORTED, "what the store has of user %s only a newer release can read", u->name);
+}
+
+static uint64_t fingerprint(const struct user_record *u) {
+  uint8_t bytes[6 + PATTERNS_BYTES] = {[4] = u->flags & USER_ON, u->rights};
+  put_u32(bytes, u->id);
+  memcpy(bytes + 6, u->patterns, u->patterns_n);
+  return hash64(bytes, 6 + u->patterns_n);
+}
+
+int user_rules_encode(const struct user_record *u, const struct user_record *fallback, struct buf *out) {
+  uint8_t head[RULES_HEAD_BYTES] = {VERSION, [9] = u->flags & USER_ON, u->rights};
+  put_u64(head + 1, fingerprint(fallback));
+  put_u16(head + 11, (uint16_t)u->command_rules_n);
+  int rc = buf_append(out, head, sizeof head);
+  if (rc == DW_OK) rc = buf_append(out, u->command_rules, u->command_rules_n);
+  return rc ? rc : buf_append(out, u->patterns, u->patterns_n);
+}
+
+/* Checks the syntax only: a newer release may have denied a command that this one does not know. */
+static bool command_rules_valid(const uint8_t *p, size_t n) {
+  size_t start = 0;
+  for (size_t i = 0; i < n; i++) {
+    if (p[i] < ' ' || p[i] > '~' || (i == start && p[i] != '+' && p[i] != '-')) return false;
+    if (p[i] != ' ') continue;
+    if (i - start < 2) return false;
+    start = i + 1;
+  }
+  return n && start == n;
+}
+
+static bool decode_rules(const uint8_t *p, size_t n, struct user_record *u) {
+  if (n < RULES_HEAD_BYTES || p[0] != VERSION || p[9] & ~USER_ON || p[10] & ~RIGHTS_ALL) return false;
+  const size_t rules_n = get_u16(p + 11), rest = n - RULES_HEAD_BYTES;
+  if (rules_n > COMMAND_RULES_BYTES || rules_n > rest || rest - rules_n > PATTERNS_BYTES) return false;
+  u->flags = (uint8_t)((u->flags & USER_NOPASS) | p[9]);
+  u->rights = p[10];
+  u->command_rules_n = rules_n;
+  memcpy(u->command_rules, p + RULES_HEAD_BYTES, rules_n);
+  u->patterns_n = rest - rules_n;
+  memset(u->patterns, 0, sizeof u->patterns);
+  memcpy(u->patterns, p + RULES_HEAD_BYTES + rules_n, u->patterns_n);
+  return command_rules_valid(p + RULES_HEAD_BYTES, rules_n) && patterns_valid(u);
+}
+
+int user_rules_decode(const void *val, size_t n, struct user_record *u) {
+  struct user_record full;
+  memcpy(&full, u, sizeof full);
+  if (!decode_rules(val, n, &full))
+    return dw_fail(DW_UNSUPPORTED, "only a newer release can read the command rules of user %s", u->name);
+  if (get_u64((const uint8_t *)val + 1) != fingerprint(u)) return DW_STALE;
+  memcpy(u, &full, sizeof full);
+  return DW_OK;
 }
 
 void stamp_encode(const struct users_stamp *s, uint8_t out[STAMP_BYTES]) {

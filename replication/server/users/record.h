@@ -3,7 +3,12 @@
  *   NS_USERS  "s"                    -> version:u8 next_id:u32 changes:u64       there from the first user on, for ever
  *             "n" id:u32 (big end first) -> name                                 likewise
  *             "u" name               -> version:u8 id:u32 flags:u8 rights:u8 cost:u8 salt:16 count:u8 count * hash:32 pattern*
+ *             "v" name               -> version:u8 fingerprint:u64 on:u8 rights:u8 n:u16 n bytes of command rules pattern*
  *             pattern := kind:u8 n:u8 n bytes
+ *
+ * Only a user with command rules (command_rules.h) has a "v" record. Releases without command rules do not read it, so that user's "u"
+ * record holds reduced permissions (user_fallback), and "v" holds the real ones. The fingerprint covers the id, the on flag, the rights and
+ * the patterns in "u". If such a release has changed any of these, "v" is out of date and is ignored.
  *
  * A user's record is valid if and only if: version is 1; the name is one (user_name_valid); id >= USER_ID_FIRST; flags and rights
  * have no unknown bit; cost is SCRYPT_COST to SCRYPT_COST_MAX; count <= PASSWORDS_MAX, and 0 with USER_NOPASS; the patterns fill the
@@ -24,6 +29,7 @@
 #define PASSWORDS_MAX 4u
 #define PATTERN_MAX 255u
 #define PATTERNS_BYTES 4096u
+#define COMMAND_RULES_BYTES 1024u
 
 enum user_flags { USER_ON = 1, USER_NOPASS = 2 };
 #define PATTERN_CHANNEL 4u /* a kind; those of keys are RIGHT_READ, RIGHT_WRITE or both */
@@ -35,6 +41,8 @@ struct user_record {
   uint8_t salt[SALT_BYTES], hash[PASSWORDS_MAX][PASSWORD_HASH_BYTES];
   size_t patterns_n;
   uint8_t patterns[PATTERNS_BYTES]; /* as they are stored */
+  size_t command_rules_n;
+  char command_rules[COMMAND_RULES_BYTES]; /* such as "-@dangerous +keys ": lower case, each followed by a space */
 };
 
 struct pattern {
@@ -60,13 +68,19 @@ int user_password_place(const struct user_record *, const uint8_t hash[PASSWORD_
 
 /* ---- as stored --------------------------------------------------------------------------------------- */
 
-enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u' }; /* first bytes */
+enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u', KEY_RULES = 'v' }; /* first bytes */
 #define NAME_KEY_BYTES 5u
 void name_key(uint32_t id, uint8_t key[NAME_KEY_BYTES]);
 
 int user_encode(const struct user_record *, struct buf *out); /* appends. DW_NO_MEMORY */
 /* DW_UNSUPPORTED: it is not valid. Bytes of *out that mean nothing are 0. */
 int user_decode(const void *name, size_t name_n, const void *val, size_t n, struct user_record *out);
+
+/* Appends the "v" record of a user whose "u" record is `fallback`. Returns DW_OK or DW_NO_MEMORY. */
+int user_rules_encode(const struct user_record *, const struct user_record *fallback, struct buf *out);
+/* Applies a "v" record to a decoded "u" record. Returns DW_OK, DW_STALE if the record is out of date, or DW_UNSUPPORTED if it is not
+ * valid. After an error the user is unchanged. */
+int user_rules_decode(const void *val, size_t n, struct user_record *);
 
 /* Valid if and only if it has its 13 bytes, version is 1 and next_id >= USER_ID_FIRST. */
 struct users_stamp {

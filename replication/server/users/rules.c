@@ -35,10 +35,17 @@ void user_begin(struct user_record *u, const void *name, size_t n, uint32_t id) 
 
 /* ---- passwords --------------------------------------------------------------------------------------- */
 
+/* A user keeps the first salt, also through `reset`. So the same password gives the same hash again, and the
+ * connections that logged in with it stay valid. */
+static bool has_salt(const struct user_record *u) {
+  static const uint8_t none[SALT_BYTES];
+  return u->passwords || memcmp(u->salt, none, SALT_BYTES) != 0;
+}
+
 static int add_password(struct user_record *u, struct word w, const struct password_tools *tools) {
   uint8_t hash[PASSWORD_HASH_BYTES];
   if (!w.n || w.n > USER_PASSWORD_MAX) return dw_fail(DW_INVALID, "A password has 1 to %u bytes", USER_PASSWORD_MAX);
-  int rc = u->passwords ? DW_OK : tools->salt(u->salt);
+  int rc = has_salt(u) ? DW_OK : tools->salt(u->salt);
   if (rc == DW_OK) rc = tools->hash(u, w.p, w.n, hash);
   if (rc || user_password_place(u, hash) >= 0) return rc;
   if (u->passwords == PASSWORDS_MAX) return dw_fail(DW_INVALID, "A user has %u passwords at most", PASSWORDS_MAX);
@@ -147,17 +154,49 @@ const char *category_at(size_t i, unsigned *right) {
   return names[i];
 }
 
-static int change_rights(struct user_record *u, bool adds, struct word w) {
-  unsigned rights = 0, one;
-  if (!w.n || w.p[0] != '@') return dw_fail(DW_INVALID, "Rights are given by category, not by command: see ACL CAT");
-  if (is(w, "@all")) rights = adds ? RIGHTS_OF_COMMANDS : RIGHTS_ALL;
-  for (size_t i = 0; category_at(i, &one); i++)
-    if (is(behind(w, 1), category_at(i, NULL))) rights = one;
-  if (!rights) return dw_fail(DW_INVALID, "Unknown command or category name in ACL");
-  if (!adds && rights == RIGHT_MONITOR && u->rights & RIGHT_ADMIN)
-    return dw_fail(DW_INVALID, "An administrator may always monitor: take @admin away first");
+static int change_rights(struct user_record *u, bool adds, struct word w, const struct acl_catalog *commands) {
+  unsigned rights = 0;
+  size_t i = 0;
+  if (is(w, "@all")) {
+    rights = adds ? RIGHTS_OF_COMMANDS : RIGHTS_ALL;
+    u->command_rules_n = 0;
+  } else {
+    while (category_at(i, &rights) && !(w.n && w.p[0] == '@' && is(behind(w, 1), category_at(i, NULL)))) i++;
+    if (!category_at(i, NULL)) return command_rule_add(u, commands, adds, w.p, w.n);
+    if (!adds && rights == RIGHT_MONITOR && u->rights & RIGHT_ADMIN)
+      return dw_fail(DW_INVALID, "An administrator may always monitor: take @admin away first");
+    const int rc = command_rules_follow_right(u, commands, adds, category_at(i, NULL));
+    if (rc) return rc;
+  }
   u->rights = (uint8_t)(adds ? u->rights | rights : u->rights & ~rights);
   return DW_OK;
+}
+
+/* ---- the fallback for older releases ----------------------------------------------------------------- */
+
+/* The pattern `**` matches every key too, but FLUSHALL and DBSIZE accept only `*`. Returns false if it does not fit. */
+static bool replace_star(struct user_record *u, unsigned rights) {
+  static const struct word star = {(const uint8_t *)"*", 1}, two_stars = {(const uint8_t *)"**", 2};
+  if (!user_may_every_key(u, rights)) return true;
+  take_kinds(u, rights, &star);
+  return add_pattern(u, rights, two_stars) == DW_OK;
+}
+
+static void make_unavailable(struct user_record *u, const struct acl_command *c) {
+  unsigned removed = c->rights;
+  if (c->needs == NEEDS_LOGIN) u->flags &= (uint8_t)~USER_ON;
+  if (c->needs == NEEDS_LOGIN || !command_within_rights(u, c)) return;
+  if (c->needs == NEEDS_ALL_KEYS && replace_star(u, c->rights)) return;
+  if (c->needs == NEEDS_RIGHTS && removed == READ_AND_WRITE) removed = RIGHT_WRITE;
+  if (removed & RIGHT_MONITOR) removed |= RIGHT_ADMIN; /* admin includes monitor */
+  u->rights &= (uint8_t)~removed;
+}
+
+void user_fallback(const struct user_record *u, const struct acl_catalog *commands, struct user_record *out) {
+  *out = *u;
+  out->command_rules_n = 0;
+  for (size_t i = 0; u->command_rules_n && i < commands->count; i++)
+    if (command_denied(u, &commands->at[i])) make_unavailable(out, &commands->at[i]);
 }
 
 /* ---- a rule ------------------------------------------------------------------------------------------ */
@@ -166,7 +205,7 @@ static int apply_word(struct user_record *u, struct word w) {
   static const struct word star = {(const uint8_t *)"*", 1}, all = {(const uint8_t *)"@all", 4};
   if (is(w, "allkeys")) return add_pattern(u, READ_AND_WRITE, star);
   if (is(w, "allchannels")) return add_pattern(u, PATTERN_CHANNEL, star);
-  if (is(w, "allcommands") || is(w, "nocommands")) return change_rights(u, is(w, "allcommands"), all);
+  if (is(w, "allcommands") || is(w, "nocommands")) return change_rights(u, is(w, "allcommands"), all, NULL);
   if (is(w, "on")) {
     u->flags |= USER_ON;
   } else if (is(w, "off")) {
@@ -181,7 +220,7 @@ static int apply_word(struct user_record *u, struct word w) {
     take_kinds(u, PATTERN_CHANNEL, NULL);
   } else if (is(w, "reset")) {
     u->flags = u->rights = u->passwords = 0;
-    u->patterns_n = 0;
+    u->patterns_n = u->command_rules_n = 0;
   } else if (!is(w, "clearselectors") && !is(w, "sanitize-payload") && !is(w, "skip-sanitize-payload")) {
     return syntax_error(); /* those three hold as it is: there are no selectors, and no RESTORE */
   }
@@ -192,7 +231,8 @@ static bool begins_pattern(struct word w) {
   return w.n && (w.p[0] == '~' || w.p[0] == '%' || w.p[0] == '&');
 }
 
-int rule_apply(struct user_record *u, const void *rule, size_t n, const struct password_tools *tools) {
+int rule_apply(struct user_record *u, const void *rule, size_t n, const struct password_tools *tools,
+               const struct acl_catalog *commands) {
   struct word w = {rule, n};
   if (!n) return DW_OK;
   const bool removes = w.p[0] == '-' && begins_pattern(behind(w, 1));
@@ -208,7 +248,7 @@ int rule_apply(struct user_record *u, const void *rule, size_t n, const struct p
   case '!': return dw_fail(DW_INVALID, "Passwords are kept as scrypt, which can't be made of their SHA-256");
   case '(': return dw_fail(DW_INVALID, "There are no selectors");
   case '+':
-  case '-': return change_rights(u, w.p[0] == '+', behind(w, 1));
+  case '-': return change_rights(u, w.p[0] == '+', behind(w, 1), commands);
   default: return apply_word(u, w);
   }
 }
@@ -251,7 +291,9 @@ int tell_rights(const struct user_record *u, struct buf *out) {
     rc = say(out, " +@");
     if (rc == DW_OK) rc = say(out, category_at(i, NULL));
   }
-  return rc;
+  if (rc || !u->command_rules_n) return rc;
+  rc = say(out, " ");
+  return rc ? rc : buf_append(out, u->command_rules, u->command_rules_n - 1);
 }
 
 int tell_password(const struct user_record *u, unsigned i, struct buf *out) {

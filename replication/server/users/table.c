@@ -61,8 +61,7 @@ static struct user *with_memory(struct user *fresh, const struct user_table *bef
   return fresh;
 }
 
-static int read_user(struct users *u, struct user_table *t, const char *name, size_t name_n, const char *val,
-                     size_t n) {
+static int read_user(struct user_table *t, const char *name, size_t name_n, const char *val, size_t n) {
   if (!t->at && !(t->at = calloc(USERS_MAX, sizeof(struct user *)))) return dw_fail_nomem(0);
   if (t->count == USERS_MAX) return dw_fail(DW_UNSUPPORTED, "the store has more than %u users", USERS_MAX);
   struct user *one = calloc(1, sizeof *one);
@@ -72,12 +71,19 @@ static int read_user(struct users *u, struct user_table *t, const char *name, si
   if (rc)
     free(one);
   else
-    t->at[t->count++] = with_memory(one, u->table);
+    t->at[t->count++] = one;
   return rc;
 }
 
+/* These records sort after all users. One without a user remains from a delete by an older release. */
+static int read_rules(struct user_table *t, const char *name, size_t name_n, const char *val, size_t n) {
+  struct user *one = table_find(t, name, name_n);
+  const int rc = one ? user_rules_decode(val, n, &one->is) : DW_OK;
+  return rc == DW_STALE ? DW_OK : rc;
+}
+
 static int read_all(struct users *u, struct user_table *t) {
-  static const uint8_t from[] = {KEY_STAMP}, to[] = {KEY_USER + 1};
+  static const uint8_t from[] = {KEY_STAMP}, to[] = {KEY_RULES + 1};
   dw_iter *it;
   int rc = engine_iter(u->e, NULL, NS_USERS, &(dw_range){from, 1, to, 1}, true, &it);
   if (rc) return rc;
@@ -86,7 +92,8 @@ static int read_all(struct users *u, struct user_table *t) {
     const char *key = dw_iter_key(it, &klen), *val = dw_iter_value(it, &n);
     t->open = false;
     if (klen == 1 && key[0] == KEY_STAMP) rc = stamp_decode(val, n, &t->stamp);
-    if (key[0] == KEY_USER) rc = read_user(u, t, key + 1, klen - 1, val, n);
+    if (key[0] == KEY_USER) rc = read_user(t, key + 1, klen - 1, val, n);
+    if (key[0] == KEY_RULES) rc = read_rules(t, key + 1, klen - 1, val, n);
     if (rc != DW_UNSUPPORTED) continue;
     if (!t->partial) engine_log(u->e, DW_LOG_WARN, "%s; the others log in as usual", dw_last_error());
     t->partial = true;
@@ -94,6 +101,7 @@ static int read_all(struct users *u, struct user_table *t) {
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);
+  for (size_t i = 0; i < t->count; i++) t->at[i] = with_memory(t->at[i], u->table);
   return rc;
 }
 

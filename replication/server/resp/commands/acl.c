@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/edit.h"
 #include "replication/server/resp/internal.h"
 #include "replication/server/users/change.h"
@@ -121,32 +122,21 @@ static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
 
 /* ---- categories -------------------------------------------------------------------------------------- */
 
-static bool asks_for(unsigned asks, unsigned right) {
-  return asks & right || (asks & READ_OR_WRITE && right & READ_AND_WRITE);
-}
-
-static size_t commands_of(unsigned right, struct buf *out) {
-  char name[64];
+static size_t commands_of(size_t category, struct buf *out) {
+  const struct acl_catalog *all = catalog();
   size_t count = 0;
-  for (size_t i = 0; i < resp_command_count(); i++) {
-    const struct cmd_spec *s = resp_command(i);
-    if (asks_for(s->rights, right)) count++, resp_bulk_str(out, s->name);
-    for (size_t k = 0; s->subs && k < s->subs->count; k++) {
-      snprintf(name, sizeof name, "%s|%s", s->name, s->subs->at[k].name);
-      if (asks_for(s->subs->at[k].rights, right)) count++, resp_bulk_str(out, name);
-    }
-  }
+  for (size_t i = 0; i < all->count; i++)
+    if (catalog_in_category(&all->at[i], category)) count++, resp_bulk_str(out, all->at[i].name);
   return count;
 }
 
 static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
   struct buf names = {0};
   size_t count = 0;
-  unsigned right;
   bool known = cmd->argc == 2;
-  for (size_t i = 0; cmd->argc <= 3 && category_at(i, &right); i++) {
-    if (cmd->argc == 2) count++, resp_bulk_str(&names, category_at(i, NULL));
-    if (cmd->argc == 3 && cmd_is(cmd, 2, category_at(i, NULL))) known = true, count = commands_of(right, &names);
+  for (size_t i = 0; cmd->argc <= 3 && catalog_category(i); i++) {
+    if (cmd->argc == 2) count++, resp_bulk_str(&names, catalog_category(i));
+    if (cmd->argc == 3 && cmd_is(cmd, 2, catalog_category(i))) known = true, count = commands_of(i, &names);
   }
   if (cmd->argc > 3)
     conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.3s'. Try ACL HELP.",
@@ -184,7 +174,7 @@ static bool changing_run(struct work *w) {
 
 /* What has come of the rules, never the rules: a password may stand where one was meant. */
 static void record_change(const struct changing *k) {
-  char what[PATTERNS_BYTES];
+  char what[PATTERNS_BYTES + COMMAND_RULES_BYTES];
   const struct buf *told = &k->change.told;
   const bool may_hold = told->len && (k->rc == DW_OK || k->change.lsn);
   snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_hold ? " " : "",
@@ -239,8 +229,11 @@ static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
   k->w = (struct work){.run = changing_run, .after = changing_after, .writes = true};
   k->users = c->s->opt.users;
   k->deletes = cmd_is(cmd, 1, "deluser");
-  k->change = (struct user_change){
-      .count = cmd->argc - 2, .word = k->job->argv + 2, .bytes = k->job->argl + 2, .by = c->access.login.by};
+  k->change = (struct user_change){.count = cmd->argc - 2,
+                                   .word = k->job->argv + 2,
+                                   .bytes = k->job->argl + 2,
+                                   .by = c->access.login.by,
+                                   .commands = catalog()};
   snprintf(k->by, sizeof k->by, "%s", login_name(&c->access.login));
   work_start(c, &k->w);
   return HANDLED;
@@ -255,14 +248,14 @@ static const struct subcommand acl_subs[] = {
      "Makes or changes a user, in the whole cluster.", 0},
     {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF, acl_change, "<username> [<username> ...]", "Deletes users, likewise.",
      0},
-    {"cat", -2, ANY_USER, acl_cat, "[<category>]", "The rights that there are, or the commands that ask for one.", 0},
+    {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the categories, or the commands in one.", 0},
     {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: refusals are in audit.log.", 0},
 };
 static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Five categories; no rules about single commands, no selectors: [users.md](users.md).", &acl_subcommands),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Six categories. Single commands can be denied but not granted. No selectors: [users.md](users.md).", &acl_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);
