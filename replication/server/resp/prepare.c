@@ -233,6 +233,10 @@ static enum handled ends(struct conn *c) {
   } else {
     if (k->job->selects) c->db = k->job->selected;
     if (k->job->news.len) post_published(c);
+    if (k->reply.len && k->reply.data[0] == '-') {
+      count_up(&c->l->counts.errors);
+      stats_error(c->l, k->reply.data + 1, k->reply.len - 1);
+    }
     buf_free(&c->out);
     c->out = k->reply;
     k->reply = (struct buf){0};

@@ -8,12 +8,17 @@
  *
  * Of a slow command the arguments are kept, cut as Redis cuts them. A write's are gone when its answer comes; so it
  * takes the beginning of the first one along (pending_write.noted).
+ *
+ * The arguments of a command that failed can be anything, such as a password meant for a Redis setting. So only its
+ * name is kept. A command that MULTI has queued has not run yet, and is not kept at all.
  */
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/permit.h"
 #include "wal/base/env.h"
 
 #define SLOW_US 10000
@@ -21,6 +26,7 @@
 #define SLOW_MOST 128u
 #define SLOW_ARGS 32u
 #define SLOW_BYTES 128u
+#define ERROR_CODE_MAX 32u
 #define RATE_NS 1000000000u
 
 struct slow_command {
@@ -82,7 +88,16 @@ static void note_command(struct buf *b, const struct cmd *cmd) {
   if (n < cmd->argc) note_more(b, cmd->argc - n);
 }
 
+static void note_name(struct buf *b, const struct cmd_spec *spec) {
+  resp_array(b, 1);
+  resp_bulk(b, spec->name, spec->name_n);
+}
+
 static void note_write(struct buf *b, const struct pending_write *p) {
+  if (p->rc == DW_OK && p->reply.len && p->reply.data[0] == '-') {
+    note_name(b, p->spec);
+    return;
+  }
   const size_t shown = p->noted_n < NOTED_BYTES ? p->noted_n : NOTED_BYTES;
   uint8_t text[NOTED_BYTES + 40];
   resp_array(b, p->argc > 1 ? 3 : 1 + p->argc);
@@ -165,12 +180,11 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
     note_command(&c->noted, may_tell(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
     return;
   }
-  count_answer(l, spec, now - begun, atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors);
-  if (!is_slow(c->s, now - begun) || !may_tell(spec)) return;
+  const bool failed = atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors;
+  count_answer(l, spec, now - begun, failed);
+  if (!is_slow(c->s, now - begun) || !may_tell(spec) || (c->multi && !(spec->flags & CMD_NO_MULTI))) return;
   struct buf args = {0};
-  const bool hides = spec->flags & CMD_SECRET_IF_REFUSED && cmd->argc > 2 &&
-                     atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors;
-  note_command(&args, hides ? &(struct cmd){2, cmd->argv, cmd->argl} : cmd);
+  note_command(&args, failed ? &(struct cmd){subcommand_of(cmd, spec) ? 2 : 1, cmd->argv, cmd->argl} : cmd);
   remember(c, &args, now - begun);
   buf_free(&args);
 }
@@ -199,16 +213,24 @@ void stats_write_ends(const struct pending_write *p, uint64_t now_ns) {
 void stats_work_ends(struct conn *c, uint64_t errors) {
   if (!c->noted.len) return; /* it was to make a read fresh enough; the command itself is yet to come */
   const uint64_t ns = server_now_ns() - c->begun_ns;
-  count_answer(c->l, c->spec, ns, atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors);
+  const bool failed = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors;
+  count_answer(c->l, c->spec, ns, failed);
+  if (failed) {
+    c->noted.len = 0;
+    note_name(&c->noted, c->spec);
+  }
   if (is_slow(c->s, ns) && may_tell(c->spec)) remember(c, &c->noted, ns);
   buf_free(&c->noted);
 }
 
+/* The first word of an error becomes part of an INFO field name, and scripts choose that word. As in Redis, an error
+ * that does not start with a code and a space counts as ERR. */
 void stats_error(struct resp_loop *l, const void *text, size_t n) {
-  const char *from = text, *end = memchr(text, ' ', n);
+  const uint8_t *from = text, *end = memchr(text, ' ', n < ERROR_CODE_MAX ? n : ERROR_CODE_MAX);
   char name[sizeof l->counts.by_error[0].name] = {0};
-  size_t len = end ? (size_t)(end - from) : n;
-  memcpy(name, from, len < sizeof name ? len : sizeof name - 1);
+  if (!end || end == from) strcpy(name, "ERR");
+  for (size_t i = 0; end && from + i < end && i < sizeof name - 1; i++)
+    name[i] = (char)((from[i] < 0x80 && isalnum(from[i])) || from[i] == '-' || from[i] == '.' ? from[i] : '_');
   for (size_t i = 0; i < ERROR_KINDS; i++) {
     const bool is_new = !atomic_load_explicit(&l->counts.by_error[i].count, memory_order_relaxed);
     if (is_new) memcpy(l->counts.by_error[i].name, name, sizeof name);
@@ -439,7 +461,7 @@ static const struct subcommands latency_subcommands = {latency_subs, sizeof late
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Commands that took long.", "Writes wait for disks and followers: they are in it from 50 times slowlog-log-slower-than on (0.5 s), with the " "beginning of their first argument.", &slowlog_subcommands),
+    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Commands that took long.", "Writes wait for disks and followers: they are in it from 50 times slowlog-log-slower-than on (0.5 s), with the " "beginning of their first argument. A command that failed is logged without its arguments.", &slowlog_subcommands),
     CONTAINER("latency", 0, NULL, "server", "Always empty: see SLOWLOG, INFO commandstats and /metrics.", "No samples are taken.", &latency_subcommands),
 };
 /* clang-format on */

@@ -21,6 +21,26 @@ static void add(struct buf *b, const char *fmt, ...) {
   resp_raw(b, line, n < (int)sizeof line ? (size_t)n : sizeof line - 1);
 }
 
+#define TEXT_BYTES 300u
+
+/* Makes text from users and other nodes safe as an INFO value, in place. Client libraries split the reply into lines,
+ * also at U+2028 and U+2029, and take a value with both ',' and '=' for a list of fields. */
+static const char *as_value(char *text, bool in_list) {
+  const bool has_comma = strchr(text, ',') != NULL;
+  text_printable(text);
+  for (char *p = text; *p; p++) {
+    if (strncmp(p, "\xe2\x80\xa8", 3) == 0 || strncmp(p, "\xe2\x80\xa9", 3) == 0) memset(p, '?', 3);
+    if ((*p == '=' && (in_list || has_comma)) || (*p == ',' && in_list)) *p = '?';
+  }
+  return text;
+}
+
+static void add_text(struct buf *b, const char *name, const char *text) {
+  char value[TEXT_BYTES];
+  snprintf(value, sizeof value, "%s", text);
+  add(b, "%s:%s\r\n", name, as_value(value, false));
+}
+
 /* Where this client reaches the primary: by its client address, else by what is known of it. */
 static void primary_at(struct conn *c, const dw_status *s, char host[DW_ADDRESS_BYTES], int *port) {
   char at[DW_ADDRESS_BYTES];
@@ -68,7 +88,8 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
     bool up = s->primary_state == DW_PEER_STREAMING || s->primary_state == DW_PEER_CATCHING_UP;
     const uint64_t heard_ms = s->apply_delay_ms ? s->primary_heard_ms : s->staleness_ms;
     primary_at(c, s, host, &port);
-    add(b, "master_host:%s\r\nmaster_port:%d\r\nmaster_link_status:%s\r\n", host, port, up ? "up" : "down");
+    add_text(b, "master_host", host);
+    add(b, "master_port:%d\r\nmaster_link_status:%s\r\n", port, up ? "up" : "down");
     add(b, "master_last_io_seconds_ago:%lld\r\nmaster_sync_in_progress:%d\r\n",
         heard_ms == UINT64_MAX ? -1ll : (long long)(heard_ms / 1000), s->primary_state == DW_PEER_BOOTSTRAPPING);
     add(b, "slave_read_repl_offset:%llu\r\nslave_repl_offset:%llu\r\nslave_priority:%u\r\nslave_read_only:1\r\n",
@@ -80,16 +101,17 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
     const dw_follower_status *f = &s->followers[i];
     if (!connected(f)) continue;
     follower_at(c, s, f, host, &port);
-    add(b, "slave%u:ip=%s,port=%d,state=%s,offset=%llu,lag=%llu\r\n", k++, host, port, redis_state(f->state),
-        (unsigned long long)f->applied_lsn, (unsigned long long)(f->lag_ms / 1000));
+    add(b, "slave%u:ip=%s,port=%d,state=%s,offset=%llu,lag=%llu\r\n", k++, as_value(host, true), port,
+        redis_state(f->state), (unsigned long long)f->applied_lsn, (unsigned long long)(f->lag_ms / 1000));
   }
   add(b, "master_replid:%s00000000\r\nmaster_repl_offset:%llu\r\nsecond_repl_offset:-1\r\n", cluster,
       (unsigned long long)s->written_lsn);
   char primary[DW_ADDRESS_BYTES];
   conn_reach(c, s->primary_client, primary);
-  add(b, "dw_cluster_name:%s\r\ndw_primary:%s\r\ndw_term:%llu\r\ndw_promised_epoch:%llu\r\ndw_fenced:%d\r\n",
-      c->s->cluster_name, primary, (unsigned long long)epoch_term(s->epoch), (unsigned long long)s->promised_epoch,
-      s->fenced);
+  add_text(b, "dw_cluster_name", c->s->cluster_name);
+  add_text(b, "dw_primary", primary);
+  add(b, "dw_term:%llu\r\ndw_promised_epoch:%llu\r\ndw_fenced:%d\r\n", (unsigned long long)epoch_term(s->epoch),
+      (unsigned long long)s->promised_epoch, s->fenced);
   add(b, "dw_epoch:%llu\r\ndw_commit_lsn:%llu\r\ndw_applied_lsn:%llu\r\ndw_durable_lsn:%llu\r\ndw_degraded:%d\r\n",
       (unsigned long long)s->epoch, (unsigned long long)s->commit_lsn, (unsigned long long)s->applied_lsn,
       (unsigned long long)s->durable_lsn, s->degraded);
@@ -97,13 +119,11 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
     add(b, "dw_staleness_ms:-1\r\n");
   else
     add(b, "dw_staleness_ms:%llu\r\n", (unsigned long long)s->staleness_ms);
-  char why[300], clean[300]; /* of what is wrong, most serious first; "" if nothing is */
+  char why[TEXT_BYTES]; /* of what is wrong, most serious first; "" if nothing is */
   dw_problems(c->s->e, why, sizeof why);
-  text_clean(clean, sizeof clean, why);
-  add(b, "dw_problem:%s\r\n", clean);
+  add_text(b, "dw_problem", why);
   dw_failover_ready(c->s->e, why, sizeof why);
-  text_clean(clean, sizeof clean, why);
-  add(b, "dw_failover:%s\r\n", clean);
+  add_text(b, "dw_failover", why);
 }
 
 const char *conn_mode(const struct conn *c) {
@@ -163,7 +183,7 @@ static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
   add_bytes(b, "used_memory_rss", used);
   add_bytes(b, "used_memory_peak", memory_peak());
   add_bytes(b, "total_system_memory", (long long)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
-  add_bytes(b, "maxmemory", 0);
+  add_bytes(b, "maxmemory", (long long)engine_options(c->s->e)->max_bytes);
   add(b, "maxmemory_policy:%s\r\nmem_fragmentation_ratio:1.00\r\n", eviction_policy(c->s));
   add(b, "mem_clients_normal:%zu\r\nmaxmemory_clients:%zu\r\n", atomic_load(&c->s->memory.used), c->s->memory.limit);
 }
@@ -339,7 +359,7 @@ static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("info", -1, CMD_SENTINEL, ANY_USER, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "What monitoring asks for.", "Fields that Redis does not have begin with `dw_`. `redis_mode` is sentinel for who uses SENTINEL and nothing that a Sentinel " "does not have. `usec` of commandstats and SLOWLOG ends when the answer is ready: a write's commit is in it."),
+    COMMAND("info", -1, CMD_SENTINEL, ANY_USER, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "What monitoring asks for.", "Fields that Redis does not have begin with `dw_`. `redis_mode` is sentinel for who uses SENTINEL and nothing that a Sentinel " "does not have. `usec` of commandstats and SLOWLOG ends when the answer is ready: a write's commit is in it. `maxmemory` is `--max-bytes`, which limits keys and values, not `used_memory`."),
     COMMAND("role", 1, CMD_SENTINEL, ANY_USER, cmd_role, NULL, NO_KEY, "server", "", "master or slave, and who else.", "Offsets are LSNs."),
 };
 /* clang-format on */
