@@ -47,7 +47,11 @@ static const struct {
      "'client|setname' command\r\n-ERR wrong number of arguments for 'client' command\r\n"},
     {"COMMAND INFO nosuch\r\nCOMMAND GETKEYS MSET a 1 b 2\r\n", "*1\r\n$-1\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n"},
     {"COMMAND INFO get\r\n",
-     "*1\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n*0\r\n*0\r\n*0\r\n*0\r\n"},
+     "*1\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n*1\r\n+@read\r\n*0\r\n"
+     "*1\r\n*6\r\n$5\r\nflags\r\n*2\r\n+RO\r\n+access\r\n"
+     "$12\r\nbegin_search\r\n*4\r\n$4\r\ntype\r\n$5\r\nindex\r\n$4\r\nspec\r\n*2\r\n$5\r\nindex\r\n:1\r\n"
+     "$9\r\nfind_keys\r\n*4\r\n$4\r\ntype\r\n$5\r\nrange\r\n$4\r\nspec\r\n"
+     "*6\r\n$7\r\nlastkey\r\n:0\r\n$7\r\nkeystep\r\n:1\r\n$5\r\nlimit\r\n:0\r\n*0\r\n"},
     {"CONFIG GET save\r\nCONFIG GET maxmem*\r\nCONFIG GET nosuch\r\nCONFIG GET\r\n",
      "*2\r\n$4\r\nsave\r\n$0\r\n\r\n*4\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n$16\r\nmaxmemory-policy\r\n$"
      "10\r\nnoeviction\r\n*0\r\n"
@@ -201,7 +205,8 @@ static const struct {
     /* ours: no empty keys, no settings by CONFIG */
     {"SET \"\" x\r\nGET \"\"\r\n",
      "-ERR empty key: keys are 1 to 65536 bytes\r\n-ERR empty key: keys are 1 to 65536 bytes\r\n"},
-    {"CONFIG SET save x\r\n", "-ERR CONFIG SET is not supported: use the daemon's flags or its config file\r\n"},
+    {"CONFIG SET save x\r\n",
+     "-ERR CONFIG SET is not supported for 'save': use the daemon's flags or its config file\r\n"},
     {"SCAN 12345\r\nSCAN 18446744073709551615\r\nSCAN 18446744073709551616\r\n",
      "-ERR invalid cursor: this server has not given it since it started; begin again at 0\r\n"
      "-ERR invalid cursor: this server has not given it since it started; begin again at 0\r\n-ERR invalid cursor\r\n"},

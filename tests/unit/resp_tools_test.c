@@ -75,6 +75,19 @@ static const struct {
     {"COMMAND LIST FILTERBY PATTERN ge?\r\nCOMMAND LIST FILTERBY MODULE x\r\nCOMMAND LIST FOO\r\nCOMMAND DOCS "
      "nosuch\r\n",
      "*1\r\n$3\r\nget\r\n*0\r\n-ERR syntax error\r\n*0\r\n"},
+    {"COMMAND LIST FILTERBY PATTERN client|i?\r\n", "*1\r\n$9\r\nclient|id\r\n"},
+    /* CLIENT REPLY, with replies that come at once, after a commit, from a worker and from the timer */
+    {"ECHO a\r\nCLIENT REPLY SKIP\r\nECHO b\r\nECHO c\r\n", "$1\r\na\r\n$1\r\nc\r\n"},
+    {"SET a 1\r\nCLIENT REPLY SKIP\r\nINCR a\r\nINCR a\r\nCLIENT REPLY SKIP\r\nDBSIZE\r\nCLIENT REPLY SKIP\r\nWAIT 1 "
+     "1\r\n"
+     "CLIENT REPLY SKIP\r\nnosuch\r\nCLIENT REPLY SKIP\r\nGET a\r\nGET b\r\n",
+     "+OK\r\n:3\r\n$-1\r\n"},
+    {"PING\r\nCLIENT REPLY OFF\r\nINCR a\r\nGET a\r\nCLIENT REPLY SKIP\r\nINCR a\r\nINCR a\r\nCLIENT REPLY ON\r\nGET "
+     "a\r\n"
+     "CLIENT REPLY OFF\r\nPING\r\nRESET\r\n",
+     "+PONG\r\n+OK\r\n$1\r\n3\r\n+RESET\r\n"},
+    {"MULTI\r\nCLIENT REPLY OFF\r\nEXEC\r\n",
+     "+OK\r\n+QUEUED\r\n*1\r\n-ERR CLIENT REPLY OFF and SKIP are not allowed inside MULTI\r\n"},
     {"CLUSTER NODES\r\nREADONLY\r\n",
      "-ERR This instance has cluster support disabled\r\n-ERR This instance has cluster support disabled\r\n"},
     {"COMMAND DOCS strlen\r\n", "*2\r\n$6\r\nstrlen\r\n*8\r\n$7\r\nsummary\r\n$32\r\nThe length of a value, in "
@@ -180,6 +193,37 @@ START_TEST(test_commands_are_counted_and_timed) {
 }
 END_TEST
 
+START_TEST(test_text_from_users_cannot_break_the_lines_of_info) {
+  stop_server();
+  server_options.cluster_name = "a=b,c\r\nd:\xff\xe2\x80\xa8";
+  start_server();
+  expect_part(ask("INFO replication\r\n"), "\r\ndw_cluster_name:a?b,c??d:????\r\n");
+  if (!strstr(ask("EVAL \"return 7\" 0\r\n"), ":7")) return; /* built without Lua */
+  ask("EVAL \"return {err='word'}\" 0\r\n");
+  ask("EVAL \"return {err=' x'}\" 0\r\n");
+  ask("EVAL \"return {err=ARGV[1]}\" 0 \"a:b,c=#\\xff\\x00 x\"\r\n");
+  ask("EVAL_RO \"return {err='OWN x'}\" 0\r\n");
+  expect_part(ask("INFO errorstats\r\n"), "# Errorstats\r\nerrorstat_ERR:count=");
+  expect_part(got, "\r\nerrorstat_OWN:count=1\r\n");
+  for (const char *line = strstr(got, "errorstat_"); *line != '\r'; line = strchr(line, '\n') + 1) {
+    int end = 0;
+    (void)sscanf(line, "errorstat_%*[A-Za-z_]:count=%*[0-9]%n", &end);
+    ck_assert_msg(end && line[end] == '\r', "%s", got);
+  }
+}
+END_TEST
+
+START_TEST(test_maxmemory_is_the_size_limit) {
+  stop_server();
+  node_close(&cluster.node[0]);
+  cluster.node[0].opt.max_bytes = 64u << 20;
+  node_open(&cluster.node[0]);
+  start_server();
+  talk(fd, "CONFIG GET maxmemory\r\n", "*2\r\n$9\r\nmaxmemory\r\n$8\r\n67108864\r\n");
+  expect_part(ask("INFO memory\r\n"), "\r\nmaxmemory:67108864\r\nmaxmemory_human:64.00M\r\n");
+}
+END_TEST
+
 START_TEST(test_slow_commands_are_kept_and_cut) {
   talk(fd, "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 3\r\nCLIENT SETNAME me\r\n", "+OK\r\n+OK\r\n");
   talk(fd, "AUTH default secret\r\nGET " X100 X100 "\r\n", "+OK\r\n$-1\r\n");
@@ -209,7 +253,8 @@ START_TEST(test_clients_are_listed_and_killed) {
   int third = talk_connect(resp_server_port(server));
   ask_on(third, "SUBSCRIBE x\r\n");
   expect_part(ask("CLIENT LIST ID 2 77\r\n"), " name=one ");
-  expect_part(got, " cmd=client ");
+  expect_part(got, " cmd=client|id ");
+  expect_part(got, " fd=");
   expect_part(got, " tot-mem="); /* redis-py can't read a line without it */
   ck_assert_ptr_null(strstr(got, "id=1 "));
   expect_part(ask("CLIENT LIST TYPE pubsub\r\n"), "flags=P db=0 sub=1 psub=0 ");
@@ -315,6 +360,8 @@ int main(void) {
   tcase_add_test(t, test_a_sentinel_is_one_to_who_asks_nothing_else);
   tcase_add_test(t, test_info_has_what_redis_cli_stat_shows);
   tcase_add_test(t, test_commands_are_counted_and_timed);
+  tcase_add_test(t, test_text_from_users_cannot_break_the_lines_of_info);
+  tcase_add_test(t, test_maxmemory_is_the_size_limit);
   tcase_add_test(t, test_slow_commands_are_kept_and_cut);
   tcase_add_test(t, test_clients_are_listed_and_killed);
   tcase_add_loop_test(t, test_each_command_answers_once_in_a_transaction, 0, 4);

@@ -5,6 +5,7 @@
  */
 #include <stdlib.h>
 
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/internal.h"
 
 #define LOCAL_MORE 16u /* a node that is full still takes its administrators */
@@ -77,7 +78,8 @@ void clients_show(struct conn *c) {
   const size_t channels = c->subscriber ? subscriber_count(c->subscriber, TOPIC_CHANNEL) : 0;
   atomic_store_explicit(&c->shown.patterns, (int)patterns, memory_order_relaxed);
   atomic_store_explicit(&c->shown.channels, (int)channels, memory_order_relaxed);
-  atomic_store_explicit(&c->shown.command, c->spec ? (int)c->spec->index : -1, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.command, c->spec ? (int)catalog_position(c->spec, c->subcommand) : -1,
+                        memory_order_relaxed);
   atomic_store_explicit(&c->shown.blocked,
                         c->block == BLOCK_WAIT || c->block == BLOCK_READ || (c->work && c->work->waits),
                         memory_order_relaxed);

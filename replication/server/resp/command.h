@@ -62,8 +62,7 @@ enum cmd_flags {
   CMD_SECRET = 128,  /* SLOWLOG does not tell its arguments */
   CMD_WALKS = 256,   /* may take long: a transaction answers it with an error */
   CMD_NEWER = 512,   /* what it writes needs format 2, whatever its arguments are (newer.c) */
-  CMD_SCRIPT = 1024, /* runs one: what it touches is not known ahead, and its second argument counts the keys that it names */
-  CMD_SECRET_IF_REFUSED = 2048 /* then SLOWLOG tells only its first argument: CONFIG SET requirepass */
+  CMD_SCRIPT = 1024 /* runs one: what it touches is not known ahead, and its second argument counts the keys that it names */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/address.h"
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/internal.h"
 
 /* ---- how a connection is told ------------------------------------------------------------------------ */
@@ -42,7 +43,8 @@ static const char *user_of(const struct conn *c, const struct user_table *users)
 
 /* clients.mu held. */
 static void client_line(const struct conn *c, const struct user_table *users, struct buf *out) {
-  char line[700], local[DW_ADDRESS_BYTES], flags[4] = "", command[32] = "NULL";
+  char line[700], local[DW_ADDRESS_BYTES], flags[4] = "", command[64] = "NULL", user[USER_NAME_BYTES];
+  uv_os_fd_t fd = -1;
   const uint64_t now = server_now_ns(), active = atomic_load_explicit(&c->shown.active_ns, memory_order_relaxed);
   const int multi = load(&c->shown.multi), last = load(&c->shown.command);
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
@@ -50,8 +52,12 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   local_address(c, local);
   snprintf(flags, sizeof flags, "%s%s%s", listens(c) ? "P" : "", multi >= 0 ? "x" : "",
            atomic_load_explicit(&c->shown.blocked, memory_order_relaxed) ? "b" : "");
-  if (last >= 0) snprintf(command, sizeof command, "%s", resp_command((size_t)last)->name);
-  int n = snprintf(line, sizeof line, "id=%llu addr=%s laddr=%s name=", (unsigned long long)c->id, c->peer, local);
+  if (last >= 0) snprintf(command, sizeof command, "%s", catalog()->at[last].name);
+  snprintf(user, sizeof user, "%s", user_of(c, users));
+  for (char *space = user; (space = strchr(space, ' '));) *space = '-'; /* "(local socket)": spaces separate fields */
+  (void)uv_fileno((const uv_handle_t *)&c->tcp, &fd);
+  int n = snprintf(line, sizeof line, "id=%llu addr=%s laddr=%s fd=%d name=", (unsigned long long)c->id, c->peer, local,
+                   fd);
   resp_raw(out, line, (size_t)n);
   if (c->name) resp_raw(out, c->name, strlen(c->name));
   /* Libraries miss each field that Redis has: those that nothing here stands for are 0. */
@@ -62,7 +68,7 @@ static void client_line(const struct conn *c, const struct user_table *users, st
                (unsigned long long)((now - c->since_ns) / 1000000000u),
                (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
                load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), multi, input, queued, sent, sent,
-               input + queued + sent, command, user_of(c, users), load(&c->shown.proto));
+               input + queued + sent, command, user, load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
 }
 
@@ -272,17 +278,6 @@ static enum handled client_id(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* ON is how it is; a connection that is never answered would not fit in with pipelining here. */
-static enum handled client_reply(struct conn *c, const struct cmd *cmd) {
-  if (cmd_is(cmd, 2, "ON"))
-    resp_simple(&c->out, "OK");
-  else if (cmd_is(cmd, 2, "OFF") || cmd_is(cmd, 2, "SKIP"))
-    conn_error(c, "ERR CLIENT REPLY OFF and SKIP are not supported");
-  else
-    conn_error(c, "ERR syntax error");
-  return HANDLED;
-}
-
 static enum handled client_on_off(struct conn *c, const struct cmd *cmd) {
   if (cmd_is(cmd, 2, "ON") || cmd_is(cmd, 2, "OFF")) return reply_ok(c, cmd);
   conn_error(c, "ERR syntax error");
@@ -326,7 +321,7 @@ static const struct subcommand client_subs[] = {
      "All connections, or those that match.", 0},
     {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: no connection is closed for want of memory.", 0},
     {"no-touch", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: reads leave no trace.", 0},
-    {"reply", 3, ANY_USER, client_reply, "ON", "Nothing: OFF and SKIP are refused.", 0},
+    {"reply", 3, ANY_USER, client_reply, "(ON|OFF|SKIP)", "Turns replies on or off, or omits the next one.", 0},
     {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>", "Nothing: it is not kept.", 0},
     {"setname", 3, ANY_USER, client_setname, "<name>", "Gives this connection a name.", 0},
     {"tracking", -3, ANY_USER, client_tracking, "OFF", "Nothing: ON is refused.", 0},
@@ -336,7 +331,7 @@ static const struct subcommands client_subcommands = {client_subs, sizeof client
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "This connection and others.", "No tracking, no PAUSE; names have up to 4096 bytes.", &client_subcommands),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "This connection and others.", "No tracking, no PAUSE; names have up to 4096 bytes. LIST shows 0 for buffers that only Redis has. REPLY OFF and SKIP are refused inside MULTI, and also drop published messages.", &client_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

@@ -9,14 +9,13 @@
 #include "wal/base/status.h"
 
 #define SLOW_MOST_LIMIT 10000
-#define UNSUPPORTED "ERR CONFIG SET is not supported: use the daemon's flags or its config file"
 
 /* NULL: see current(). */
 static const char *const settings[][2] = {
     {"save", ""},
     {"appendonly", "yes"},
     {"appendfsync", "always"},
-    {"maxmemory", "0"},
+    {"maxmemory", NULL},
     {"maxmemory-policy", NULL},
     {"maxclients", NULL},
     {"databases", "16"},
@@ -42,6 +41,7 @@ const char *eviction_policy(const struct resp_server *s) {
 static const char *current(const struct resp_server *s, const char *name, char text[24]) {
   long long v = 0;
   if (strcmp(name, "maxmemory-policy") == 0) return eviction_policy(s);
+  if (strcmp(name, "maxmemory") == 0) v = (long long)engine_options(s->e)->max_bytes;
   if (strcmp(name, "maxclients") == 0) v = s->opt.max_clients;
   if (strcmp(name, "port") == 0) v = s->port;
   if (strcmp(name, "slowlog-log-slower-than") == 0) v = atomic_load(&s->stats.slower_than_us);
@@ -134,7 +134,8 @@ static enum handled config_set(struct conn *c, const struct cmd *cmd) {
     if (is_slower || cmd_is(cmd, i, "slowlog-max-len")) {
       if (!slowlog_value(c, cmd, i, is_slower, is_slower ? &slower : &most)) return HANDLED;
     } else if (count == OPTIONS_MAX || !is_own(c, cmd, i, &own[count++])) {
-      conn_error(c, UNSUPPORTED);
+      conn_error(c, "ERR CONFIG SET is not supported for '%.*s': use the daemon's flags or its config file",
+                 (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128), (const char *)cmd->argv[i]);
       return HANDLED;
     }
   }
@@ -272,8 +273,8 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("config", CMD_SECRET_IF_REFUSED, NULL, "server", "Settings that tools ask for, and the daemon's own.", "Of Redis' names SET takes maxclients, slowlog-log-slower-than and slowlog-max-len; besides the [live settings](configuration.md#while-a-node-runs). No REWRITE.", &config_subcommands),
-    CONTAINER("dw.config", CMD_SECRET_IF_REFUSED | CMD_BAD_MULTI, NULL, "dabbawal", "The daemon's settings, for `dabbawal config`.", "Not in Redis.", &dw_config_subcommands),
+    CONTAINER("config", 0, NULL, "server", "Settings that tools ask for, and the daemon's own.", "Of Redis' names SET takes maxclients, slowlog-log-slower-than and slowlog-max-len; besides the [live settings](configuration.md#while-a-node-runs). No REWRITE. `maxmemory` shows `--max-bytes`.", &config_subcommands),
+    CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "The daemon's settings, for `dabbawal config`.", "Not in Redis.", &dw_config_subcommands),
     CONTAINER("module", 0, NULL, "server", "There are no modules.", "None can be loaded.", &module_subcommands),
     COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
     COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),

@@ -3,8 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/catalog.h"
 #include "replication/server/resp/glob.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/key_specs.h"
+#include "replication/server/resp/permit.h"
 
 enum handled reply_ok(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -43,9 +46,9 @@ static void help(struct conn *c, const struct cmd_spec *spec) {
 
 enum handled cmd_container(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
-  for (size_t i = 0; i < spec->subs->count; i++) {
-    const struct subcommand *sub = &spec->subs->at[i];
-    if (!cmd_is(cmd, 1, sub->name)) continue;
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  c->subcommand = subcommand_number(spec, sub);
+  if (sub) {
     if (arity_fits(sub->arity, cmd->argc)) return sub->fn(c, cmd);
     conn_error(c, "ERR wrong number of arguments for '%s|%s' command", spec->name, sub->name);
     return HANDLED;
@@ -63,30 +66,56 @@ enum handled cmd_container(struct conn *c, const struct cmd *cmd) {
 
 /* ---- COMMAND --------------------------------------------------------------------------------------- */
 
-/* Redis' ten fields, without the last one; categories, tips and key specifications are empty here. */
-static void describe(struct conn *c, const char *name, int arity, unsigned flags, int first, int last, int step) {
+static void describe_categories(struct conn *c, const struct acl_command *entry) {
+  char name[32];
+  size_t count = 0;
+  for (size_t i = 0; catalog_category(i); i++) count += catalog_in_category(entry, i);
+  resp_set(&c->out, c->proto, count);
+  for (size_t i = 0; catalog_category(i); i++) {
+    snprintf(name, sizeof name, "@%s", catalog_category(i));
+    if (catalog_in_category(entry, i)) resp_simple(&c->out, name);
+  }
+}
+
+/* The first nine of Redis' ten fields, for a command or (sub is not NULL) one of its subcommands. */
+static void describe(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
+  const struct acl_command *entry = catalog_entry(s, sub);
+  const unsigned flags = sub ? (sub->key ? CMD_READ : 0) : s->flags & CMD_NO_MULTI ? 0 : s->flags;
   struct buf *out = &c->out;
   resp_array(out, 10);
-  resp_bulk_str(out, name);
-  resp_int(out, arity);
-  resp_set(out, c->proto, 1);
+  resp_bulk_str(out, entry->name);
+  resp_int(out, sub ? sub->arity : s->arity);
+  resp_set(out, c->proto, flags & CMD_SCRIPT ? 2 : 1);
   resp_simple(out, flags & CMD_WRITE ? "write" : flags & CMD_READ ? "readonly" : "fast");
-  resp_int(out, first);
-  resp_int(out, last);
-  resp_int(out, step);
-  for (int i = 0; i < 3; i++) resp_set(out, c->proto, 0);
+  if (flags & CMD_SCRIPT) resp_simple(out, "movablekeys");
+  resp_int(out, sub ? sub->key : s->first_key);
+  resp_int(out, sub ? sub->key : s->last_key);
+  resp_int(out, sub ? sub->key != 0 : s->key_step);
+  describe_categories(c, entry);
+  resp_set(out, c->proto, 0); /* tips */
+  key_specs_reply(out, c->proto, s, sub);
+}
+
+static void describe_subcommand(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
+  describe(c, s, sub);
+  resp_array(&c->out, 0);
 }
 
 static void describe_command(struct conn *c, const struct cmd_spec *s) {
-  char name[64];
-  describe(c, s->name, s->arity, s->flags & CMD_NO_MULTI ? 0 : s->flags, s->first_key, s->last_key, s->key_step);
+  describe(c, s, NULL);
   resp_array(&c->out, s->subs ? s->subs->count : 0);
-  for (size_t i = 0; s->subs && i < s->subs->count; i++) {
-    const struct subcommand *sub = &s->subs->at[i];
-    snprintf(name, sizeof name, "%s|%s", s->name, sub->name);
-    describe(c, name, sub->arity, sub->key ? CMD_READ : 0, sub->key, sub->key, sub->key != 0);
-    resp_array(&c->out, 0);
-  }
+  for (size_t i = 0; s->subs && i < s->subs->count; i++) describe_subcommand(c, s, &s->subs->at[i]);
+}
+
+/* Looks up "get" or "config|get". Returns NULL if there is no such command. */
+static const struct cmd_spec *find_name(const uint8_t *name, size_t n, const struct subcommand **sub) {
+  const uint8_t *bar = memchr(name, '|', n);
+  const size_t first = bar ? (size_t)(bar - name) : n;
+  const struct cmd_spec *s = resp_find(name, first);
+  *sub = NULL;
+  if (s && bar)
+    *sub = subcommand_of(&(struct cmd){2, (const uint8_t *[]){name, bar + 1}, (size_t[]){first, n - first - 1}}, s);
+  return bar && !*sub ? NULL : s;
 }
 
 static enum handled command_all(struct conn *c) {
@@ -107,8 +136,11 @@ static enum handled command_info(struct conn *c, const struct cmd *cmd) {
   if (too_many_names(c, cmd)) return HANDLED;
   resp_array(&c->out, cmd->argc - 2);
   for (size_t i = 2; i < cmd->argc; i++) {
-    const struct cmd_spec *s = resp_find(cmd->argv[i], cmd->argl[i]);
-    if (s)
+    const struct subcommand *sub;
+    const struct cmd_spec *s = find_name(cmd->argv[i], cmd->argl[i], &sub);
+    if (sub)
+      describe_subcommand(c, s, sub);
+    else if (s)
       describe_command(c, s);
     else
       resp_nil(&c->out, c->proto);
@@ -122,19 +154,27 @@ static enum handled command_count(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+/* There are no modules, so that filter passes nothing. */
+static bool passes_filter(const struct cmd *cmd, const struct acl_command *entry) {
+  if (cmd_is(cmd, 3, "PATTERN")) return resp_glob(cmd->argv[4], cmd->argl[4], entry->name, strlen(entry->name));
+  for (size_t i = 0; cmd_is(cmd, 3, "ACLCAT") && catalog_category(i); i++)
+    if (cmd_is(cmd, 4, catalog_category(i))) return catalog_in_category(entry, i);
+  return false;
+}
+
 static enum handled command_list(struct conn *c, const struct cmd *cmd) {
   struct buf names = {0};
   size_t n = 0;
-  const bool filter = cmd->argc > 2, pattern = filter && cmd->argc == 5 && cmd_is(cmd, 3, "PATTERN");
+  const bool filter = cmd->argc > 2;
   if (filter && (cmd->argc != 5 || !cmd_is(cmd, 2, "FILTERBY") ||
-                 !(pattern || cmd_is(cmd, 3, "MODULE") || cmd_is(cmd, 3, "ACLCAT")))) {
+                 !(cmd_is(cmd, 3, "PATTERN") || cmd_is(cmd, 3, "MODULE") || cmd_is(cmd, 3, "ACLCAT")))) {
     conn_error(c, "ERR syntax error");
     return HANDLED;
   }
-  for (size_t i = 0; i < resp_command_count(); i++) {
-    const struct cmd_spec *s = resp_command(i);
-    if (filter && !(pattern && resp_glob(cmd->argv[4], cmd->argl[4], s->name, s->name_n))) continue;
-    resp_bulk(&names, s->name, s->name_n);
+  for (size_t i = 0; i < catalog()->count; i++) {
+    const struct acl_command *entry = &catalog()->at[i];
+    if (filter && !passes_filter(cmd, entry)) continue;
+    resp_bulk_str(&names, entry->name);
     n++;
   }
   resp_array(&c->out, n);
@@ -251,9 +291,7 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
     for (size_t i = first; i <= last; i += step) {
       if (flags) resp_array(&c->out, 2);
       resp_bulk(&c->out, cmd->argv[2 + i], cmd->argl[2 + i]);
-      if (!flags) continue;
-      resp_set(&c->out, c->proto, 1);
-      resp_simple(&c->out, s->flags & CMD_WRITE ? "RW" : "RO");
+      if (flags) key_flags_reply(&c->out, c->proto, s, &(struct cmd){argc, cmd->argv + 2, cmd->argl + 2}, i);
     }
   }
   return HANDLED;
@@ -284,7 +322,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", SAME, &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", "The only flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those of [users.md](users.md). No tips or notes. DOCS gives every argument as a string, and does not take `command|subcommand`.", &command_subcommands, 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

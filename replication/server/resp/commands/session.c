@@ -50,6 +50,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->read = conn_default_read(c->s);
   c->proto = RESP2;
   c->db = 0;
+  c->reply_mode = REPLY_ON;
   (void)clients_name(c, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
   access_reset(c);
