@@ -213,6 +213,7 @@ static bool send_now(struct conn *c, size_t *done) {
 
 /* One write per burst. */
 void flush_out(struct conn *c) {
+  if (c->reply_mode) reply_mode_discard(c);
   if (c->closing || c->out_sending) return;
   if (c->out.len || (c->wire.len && c->block != BLOCK_END)) {
     size_t done = 0;
@@ -313,6 +314,7 @@ static void refuse_command(struct conn *c, const char *kind, const char *why) {
   size_t name_n = 0;
   const uint8_t *name = resp_partial_name(&c->parser, c->in.data + c->in_used, &name_n);
   resp_refused_unread(c, name, name_n);
+  if (c->reply_mode) reply_mode_command_done(c);
   c->in_used += resp_skip_begin(&c->skip, &c->parser);
   resp_parser_free(&c->parser);
   c->in_room = 0;
@@ -471,6 +473,7 @@ static void run_commands(struct conn *c) {
   atomic_store_explicit(&c->shown.active_ns, c->l->now_ns, memory_order_relaxed);
   while (!c->closing && !c->quit && c->block == BLOCK_NONE) {
     if (c->unknown && !door_passes(c)) break;
+    if (c->reply_mode && !reply_mode_ready(c)) break;
     c->stalled = c->out.len + c->out_sending + c->queue_bytes > soft_limit(c, OUT_SOFT); /* the peer must read first */
     if (c->stalled) break;
     if (at == ahead && !c->parsed && !c->skip.args && c->parser.expect < 0 && c->in.len > c->in_used && !c->unknown) {

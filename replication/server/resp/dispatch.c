@@ -307,5 +307,6 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   if (c->prepared) prepare_forget(c);
   if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
   stats_ran(c, cmd, rejected, errors);
+  if (c->reply_mode) reply_mode_command_done(c);
   return h;
 }

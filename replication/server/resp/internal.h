@@ -49,6 +49,7 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/cursors.h"
 #include "replication/server/resp/post.h"
+#include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/resp/skip.h"
 #include "replication/server/resp/token.h"
@@ -99,6 +100,8 @@ struct conn {
   char peer[DW_ADDRESS_BYTES];
   enum resp_proto proto; /* of its replies; its own loop's */
   unsigned db;           /* SELECT */
+  enum reply_mode reply_mode; /* CLIENT REPLY */
+  unsigned subcommand;        /* of the last command that has any, for CLIENT LIST (subcommand_number) */
   struct base_copy *backup; /* the checkpoint that DW.BACKUP hands out; NULL: none */
   struct access access;
 
@@ -119,7 +122,7 @@ struct conn {
     atomic_int multi; /* commands queued, -1: no MULTI */
     atomic_int proto, db;
     atomic_int channels, patterns; /* subscribed to */
-    atomic_int command;            /* the last one, as in resp_commands; -1: none */
+    atomic_int command;            /* the last one, as its catalog_position; -1: none */
     atomic_bool blocked;
     atomic_uint_fast64_t active_ns; /* when it last said something */
   } shown;
