@@ -49,9 +49,9 @@ static int refuse_lock_out(const struct draft *d) {
 
 /* A NULL value deletes the record. */
 static int write_record(dw_batch *b, uint8_t kind, const char *name, const struct buf *val) {
-  uint8_t key[USER_NAME_BYTES] = {kind};
+  uint8_t key[1 + USER_NAME_BYTES] = {kind};
   const size_t n = strlen(name);
-  memcpy(key + 1, name, n);
+  memcpy(key + 1, name, n + 1);
   return val ? batch_put_in(b, NS_USERS, key, 1 + n, val->data, val->len) : batch_delete_in(b, NS_USERS, key, 1 + n);
 }
 
@@ -116,7 +116,7 @@ static int draft_set(struct draft *d) {
     return dw_fail(DW_INVALID, "a user's name has 1 to %u visible characters of ASCII, and does not begin with '('",
                    USER_NAME_BYTES - 1);
   const struct user *before = table_find(d->t, name, n);
-  struct user_record u;
+  struct user_record u = {0};
   if (before) u = before->is;
   int rc = before ? DW_OK : begin_user(d, &u);
   if (rc == DW_OK) rc = apply_rules(d->c, &u);
