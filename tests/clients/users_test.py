@@ -2,7 +2,7 @@
 a follower with a client's certificate.
 
 usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N] [--older-bin DIR]
-With --older-bin, the programs of a release without command rules follow this one and are promoted.
+With --older-bin it runs only one case: the programs of a release without command rules follow this one and are promoted.
 It prints how long the crowd took, at a node that has proven no password yet: --connections 10000 --users 10.
 """
 
@@ -324,6 +324,6 @@ def with_a_clients_certificate(processes):
 
 
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-for part in (beside_redis, over_a_failover, with_a_clients_certificate, *([with_an_older_release] if args.older_bin else [])):
+for part in [with_an_older_release] if args.older_bin else [beside_redis, over_a_failover, with_a_clients_certificate]:
     with Processes("users") as running:
         part(running)

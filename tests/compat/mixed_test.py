@@ -85,3 +85,4 @@ with Processes("mixed") as running:
         print("NO HISTORY in this copy: nodes of release 3a33994 were not tried")
         sys.exit(0)
     tokens_and_reservations(running, old_programs)
+    subprocess.run([sys.executable, f"{SOURCE}/tests/clients/users_test.py", SOURCE, BUILD, f"--older-bin={old_programs}"], check=True)

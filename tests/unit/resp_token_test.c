@@ -67,6 +67,7 @@ START_TEST(once_runs_a_write_once_and_refuses_another_under_its_token) {
   EXPECT(DIFFERENT, "SELECT 1\nDW.ONCE %s INCRBY n 5", t.text);
   EXPECT("$1\r\n5\r\n", "SELECT 0\nGET n");
   EXPECT(":6\r\n", "INCR n");
+  EXPECT("*1\r\n$1\r\nn\r\n", "COMMAND GETKEYS DW.ONCE %s INCRBY n 5", t.text);
 }
 END_TEST
 

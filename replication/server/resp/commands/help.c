@@ -80,7 +80,7 @@ static void describe_categories(struct conn *c, const struct acl_command *entry)
 /* The first nine of Redis' ten fields, for a command or (sub is not NULL) one of its subcommands. */
 static void describe(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
   const struct acl_command *entry = catalog_entry(s, sub);
-  const unsigned flags = sub ? (sub->key ? CMD_READ : 0) : s->flags & CMD_NO_MULTI ? 0 : s->flags;
+  const unsigned flags = sub ? (sub->key ? CMD_READ : 0) : s->flags & CMD_NO_MULTI ? s->flags & CMD_WRITE : s->flags;
   struct buf *out = &c->out;
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);
@@ -278,6 +278,8 @@ static bool find_keys(const struct cmd_spec *s, const struct cmd *cmd, size_t ar
 }
 
 static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
+  const struct cmd wrapped = {cmd->argc - 2, cmd->argv + 2, cmd->argl + 2};
+  if (cmd->argc > 4 && cmd_is(cmd, 2, "dw.once")) cmd = &wrapped; /* name and token take the place of COMMAND GETKEYS */
   const struct cmd_spec *s = resp_find(cmd->argv[2], cmd->argl[2]);
   size_t argc = cmd->argc - 2, first, last, step;
   if (!s) {

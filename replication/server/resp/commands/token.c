@@ -215,7 +215,7 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI | CMD_SECRET_IF_REFUSED, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
+    COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
             "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](tokens.md)."),
     COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
             "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](tokens.md#dwtoken)."),
