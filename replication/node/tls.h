@@ -22,8 +22,8 @@
  * as a secret of Kubernetes has. The authority's own directory has ca.crt, ca.key, ca.crl, and one such for each holder: node-NAME/,
  * client-USER/.
  *
- * A peer is accepted if and only if its certificate leads to an authority, is in date, is in no revocation list (also one that is
- * out of date), is of the cluster that our own is of (see tls_role), and names the host that was dialled, if one was.
+ * A peer is accepted if and only if its chain leads to an authority, with no certificate in it expired or revoked (tls_chain.c has
+ * the rules), and its certificate is of the cluster that our own is of (see tls_role), and names the host that was dialled, if one was.
  *
  * Errors of a connection are DW_INVALID with a sentence that names the peer, DW_CLOSED if the peer has said goodbye, or DW_NO_MEMORY.
  * After one the connection is good for tls_peer, tls_failure and tls_free alone; `wire` may have got an alert that tells the peer why.
@@ -57,6 +57,9 @@ struct tls_settings {                 /* strings are copied; NULL and "" are the
   const char *dir;                    /* where the files lie that are not named */
   const char *cert, *key, *ca, *crl;  /* `ca` is needed; `cert` and `key`, too, unless `anonymous` */
   const char *nodes;                  /* "NAME[,NAME...]": only these are nodes. NULL: all that are marked so */
+  const char *listen;                 /* "host:port" on which other nodes connect to this one; NULL: none do */
+  bool dials;                         /* this node connects to other nodes */
+  bool has_peers;                     /* this node votes in promotions, so it needs a node's certificate */
   bool anonymous;                     /* a client: it may have no certificate */
   bool watch;                         /* a thread calls tls_context_refresh for files that have changed and rested for 0.25 s */
   void (*told)(void *arg, bool trouble, const char *line); /* from that thread: files were taken, or could not be. May be NULL */
@@ -79,7 +82,8 @@ bool tls_is_asked_for(const dw_options *);
 struct tls_settings tls_settings_of(const dw_options *); /* borrows its strings */
 void tls_context_close(struct tls_context *); /* after its last connection; NULL is fine */
 /* Reads the files again if one has changed. Connections that stand go on; new ones get what is new. An error: the old ones stay
- * in use, all four. Reads files: not for event loops. */
+ * in use, all four. One exception: if only the new certificate is rejected, because peers would refuse it, the new CAs and CRLs
+ * still apply, provided that they trust or revoke the old certificate. Reads files: not for event loops. */
 int tls_context_refresh(struct tls_context *);
 void tls_context_facts(struct tls_context *, struct tls_facts *);
 /* Grows when authorities or revocation lists have changed: time for tls_recheck. One atomic load. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "replication/node/tls_internal.h"
+#include "replication/text.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -26,7 +27,8 @@ struct stamp {
 };
 
 struct tls_context {
-  char *path[FILES], *nodes; /* never change; NULL: none */
+  char *path[FILES];        /* never change; NULL: none */
+  struct tls_duties duties; /* never change */
   bool watching;
   pthread_t watcher;
   void (*told)(void *, bool, const char *);
@@ -35,16 +37,18 @@ struct tls_context {
   pthread_mutex_t reading; /* held while files are read; before `lock` */
   bool needed[FILES];      /* reading: it was named, or has been there */
   struct stamp tried[FILES], taken[FILES];
+  int64_t
+      reread_s; /* reading: when a certificate becomes valid or expires, so that unchanged files are checked again */
 
   pthread_mutex_t lock;
   pthread_cond_t closing_changed;
-  bool closing;                     /* lock */
-  SSL_CTX *ssl;                     /* lock */
-  struct cert_name own;             /* lock */
-  int64_t ends_s;                   /* lock */
-  uint64_t reloads;                 /* lock */
-  char unreadable[256], unfit[256]; /* lock: the files; our certificate */
-  _Atomic uint64_t trust;           /* written under lock */
+  bool closing;           /* lock */
+  SSL_CTX *ssl;           /* lock */
+  struct tls_own own;     /* lock */
+  uint64_t reloads;       /* lock */
+  char unreadable[256];   /* lock: why all files of before stay in use */
+  char rejected[256];     /* lock: why the certificate of before stays in use */
+  _Atomic uint64_t trust; /* written under lock */
 };
 
 /* ---- one reading ---------------------------------------------------------------------------- */
@@ -96,6 +100,16 @@ static int take_items(const struct tls_context *c, SSL_CTX *ssl, enum file which
   return dw_fail(DW_INVALID, "%s is damaged behind its first %d: %s", path, count, openssl_reason());
 }
 
+/* `openssl verify -CAfile` applies CRLs that are in the same file as the CAs. */
+static int take_crls_of_ca_file(const struct tls_context *c, SSL_CTX *ssl, const uint8_t *text, size_t n) {
+  BIO *pem = openssl.BIO_new_mem_buf(text, (int)n);
+  int took = pem ? 1 : -1;
+  while (took == 1) took = take_item(ssl, REVOKED, pem, false);
+  openssl.BIO_free(pem);
+  if (!took && ERR_GET_REASON(openssl.ERR_peek_last_error()) == PEM_R_NO_START_LINE) return DW_OK;
+  return dw_fail(DW_INVALID, "%s holds a CRL that can't be used: %s", c->path[AUTHORITY], openssl_reason());
+}
+
 static int take_file(const struct tls_context *c, SSL_CTX *ssl, enum file which) {
   uint8_t *text;
   size_t n;
@@ -104,6 +118,8 @@ static int take_file(const struct tls_context *c, SSL_CTX *ssl, enum file which)
   BIO *pem = openssl.BIO_new_mem_buf(n ? (void *)text : "", (int)n);
   openssl.ERR_clear_error();
   rc = pem ? take_items(c, ssl, which, pem) : dw_fail_nomem(n);
+  openssl.ERR_clear_error();
+  if (!rc && which == AUTHORITY) rc = take_crls_of_ca_file(c, ssl, text, n);
   openssl.ERR_clear_error();
   openssl.BIO_free(pem);
   if (which == KEY && n) openssl.OPENSSL_cleanse(text, n);
@@ -116,7 +132,7 @@ static int take_file(const struct tls_context *c, SSL_CTX *ssl, enum file which)
 static SSL_CTX *new_ssl(void) {
   SSL_CTX *ssl = openssl.SSL_CTX_new(openssl.TLS_method());
   if (!ssl) return NULL;
-  openssl.SSL_CTX_set_security_level(ssl, 2);
+  openssl.SSL_CTX_set_security_level(ssl, TLS_SECURITY_LEVEL);
   openssl.SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION |
                                        SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
   openssl.SSL_CTX_set_num_tickets(ssl, 0);
@@ -150,21 +166,51 @@ static bool is_there(const struct stamp *s) {
   return s->inode || s->bytes;
 }
 
-static void put_in_use(struct tls_context *c, SSL_CTX *ssl, const struct stamp stamps[FILES]) {
-  struct cert_name own = {0};
-  int64_t ends_s;
-  const int unfit = tls_verify_own(ssl, c->nodes, &own, &ends_s);
+static int64_t now_seconds(void) {
+  struct env *env = env_posix();
+  return (int64_t)(env->ops->wall_ns(env) / 1000000000u);
+}
+
+/* Takes over `ssl`. */
+static void put_in_use(struct tls_context *c, SSL_CTX *ssl, const struct tls_own *own, const char *rejected,
+                       const struct stamp stamps[FILES]) {
   pthread_mutex_lock(&c->lock);
   SSL_CTX *old = c->ssl;
-  c->ssl = ssl, c->own = own, c->ends_s = ends_s;
+  c->ssl = ssl, c->own = *own;
   c->reloads += old != NULL;
-  c->unreadable[0] = c->unfit[0] = 0;
-  if (unfit) dw_error_copy(c->unfit, sizeof c->unfit);
+  c->unreadable[0] = 0;
+  text_clean(c->rejected, sizeof c->rejected, rejected);
   if (memcmp(c->taken, stamps, CERT * sizeof *stamps) != 0) c->trust++;
   pthread_mutex_unlock(&c->lock);
   openssl.SSL_CTX_free(old);
   memcpy(c->taken, stamps, sizeof c->taken);
   for (int i = 0; i < FILES; i++) c->needed[i] |= is_there(&stamps[i]); /* a list that vanishes pardons nobody */
+  if (own->changes_s < c->reread_s) c->reread_s = own->changes_s;
+}
+
+/* A rejected renewal must not delay a revocation, so the CAs and CRLs of `renewed` are combined with the certificate in
+ * use. False if they do not trust that certificate: then nothing changes. The last error is why the renewal was
+ * rejected, and is extended here. */
+static bool keep_certificate(struct tls_context *c, SSL_CTX *renewed, int64_t now_s, const struct stamp stamps[FILES]) {
+  const struct dw_message why = dw_error_keep();
+  struct tls_own own;
+  SSL_CTX *ssl = new_ssl();
+  bool usable = ssl && tls_own_copy(ssl, c->ssl);
+  if (usable) {
+    openssl.SSL_CTX_set1_cert_store(ssl, openssl.SSL_CTX_get_cert_store(renewed));
+    tls_own_check(ssl, &c->duties, now_s, &own);
+    usable = !own.problem[0] || own.revoked;
+  }
+  dw_fail(DW_INVALID, "the new certificate is rejected%s: %s",
+          !usable       ? ""
+          : own.revoked ? ", and the previous one is revoked"
+                        : ", and the previous one stays in use",
+          why.text);
+  if (usable)
+    put_in_use(c, ssl, &own, dw_last_error(), stamps);
+  else
+    openssl.SSL_CTX_free(ssl);
+  return usable;
 }
 
 static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
@@ -173,8 +219,19 @@ static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
   for (enum file i = 0; !rc && i < FILES; i++)
     if (c->needed[i] || is_there(&stamps[i == KEY ? CERT : i])) rc = take_file(c, ssl, i);
   if (!rc) {
-    put_in_use(c, ssl, stamps);
-    return DW_OK;
+    const int64_t now_s = now_seconds();
+    struct tls_own own;
+    tls_own_check(ssl, &c->duties, now_s, &own);
+    c->reread_s = own.changes_s;
+    if (c->ssl) rc = tls_own_check_renewal(c->ssl, &c->own, ssl, &own, &c->duties, now_s);
+    if (!rc) {
+      put_in_use(c, ssl, &own, "", stamps);
+      return DW_OK;
+    }
+    if (keep_certificate(c, ssl, now_s, stamps)) {
+      openssl.SSL_CTX_free(ssl);
+      return rc;
+    }
   }
   openssl.SSL_CTX_free(ssl);
   if (c->ssl) dw_fail_prefix(rc, "the files of TLS that were read before stay in use");
@@ -188,7 +245,8 @@ static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
  * line. */
 static int refresh(struct tls_context *c, const struct stamp stamps[FILES], bool *news) {
   pthread_mutex_lock(&c->reading);
-  const bool due = !c->ssl || c->unreadable[0] || memcmp(c->taken, stamps, sizeof c->taken) != 0;
+  const bool due =
+      !c->ssl || c->unreadable[0] || memcmp(c->taken, stamps, sizeof c->taken) != 0 || now_seconds() >= c->reread_s;
   const int rc = due ? read_files(c, stamps) : DW_OK;
   *news = due && (!rc || memcmp(c->tried, stamps, sizeof c->tried) != 0);
   memcpy(c->tried, stamps, sizeof c->tried);
@@ -274,6 +332,13 @@ static int place_files(struct tls_context *c, const struct tls_settings *s) {
   return rc;
 }
 
+static int copy_duties(const struct tls_settings *s, struct tls_duties *d) {
+  struct address listen;
+  d->listens = given(s->listen), d->dials = s->dials, d->has_peers = s->has_peers;
+  if (d->listens && address_parse(s->listen, &listen) == DW_OK) memcpy(d->host, listen.host, sizeof d->host);
+  return !given(s->nodes) || (d->nodes = strdup(s->nodes)) ? DW_OK : dw_fail_nomem(strlen(s->nodes));
+}
+
 int tls_context_open(const struct tls_settings *s, struct tls_context **out) {
   int rc = openssl_load();
   if (rc) return rc;
@@ -283,7 +348,7 @@ int tls_context_open(const struct tls_settings *s, struct tls_context **out) {
   pthread_mutex_init(&c->lock, NULL);
   pthread_cond_init(&c->closing_changed, NULL);
   c->told = s->told, c->arg = s->arg;
-  if (given(s->nodes) && !(c->nodes = strdup(s->nodes))) rc = dw_fail_nomem(strlen(s->nodes));
+  rc = copy_duties(s, &c->duties);
   if (!rc) rc = place_files(c, s);
   if (!rc) rc = tls_context_refresh(c);
   if (!rc && s->watch) c->watching = (rc = thread_start(&c->watcher, watch, c, "dw-tls-files")) == DW_OK;
@@ -304,7 +369,10 @@ struct tls_settings tls_settings_of(const dw_options *o) {
                                .key = o->tls_key,
                                .ca = o->tls_ca,
                                .crl = o->tls_crl,
-                               .nodes = o->tls_nodes};
+                               .nodes = o->tls_nodes,
+                               .listen = o->listen,
+                               .has_peers = given(o->peers),
+                               .dials = given(o->primary) || given(o->peers) || given(o->repair_from)};
 }
 
 int tls_context_of(const dw_options *o, void (*told)(void *, bool, const char *), void *arg, struct tls_context **out) {
@@ -323,7 +391,7 @@ void tls_context_close(struct tls_context *c) {
   if (c->watching) pthread_join(c->watcher, NULL);
   openssl.SSL_CTX_free(c->ssl);
   for (int i = 0; i < FILES; i++) free(c->path[i]);
-  free(c->nodes);
+  free(c->duties.nodes);
   pthread_cond_destroy(&c->closing_changed);
   pthread_mutex_destroy(&c->lock);
   pthread_mutex_destroy(&c->reading);
@@ -333,18 +401,21 @@ void tls_context_close(struct tls_context *c) {
 void tls_context_now(struct tls_context *c, struct tls_loaded *now) {
   pthread_mutex_lock(&c->lock);
   openssl.SSL_CTX_up_ref(c->ssl);
-  *now = (struct tls_loaded){.ssl = c->ssl, .own = c->own, .nodes = c->nodes, .trust = c->trust};
+  *now = (struct tls_loaded){.ssl = c->ssl, .own = c->own.who, .nodes = c->duties.nodes, .trust = c->trust};
   pthread_mutex_unlock(&c->lock);
 }
 
 void tls_context_facts(struct tls_context *c, struct tls_facts *f) {
-  struct env *env = env_posix();
-  const int64_t now_s = (int64_t)(env->ops->wall_ns(env) / 1000000000u);
+  const int64_t now_s = now_seconds();
   pthread_mutex_lock(&c->lock);
-  const int64_t left_s = c->ends_s - now_s;
-  *f = (struct tls_facts){.own = c->own, .reloads = c->reloads};
-  f->days_left = c->ends_s == INT64_MAX ? INT64_MAX : (left_s - (left_s < 0 ? DAY_S - 1 : 0)) / DAY_S;
-  memcpy(f->problem, c->unreadable[0] ? c->unreadable : c->unfit, sizeof f->problem);
+  const int64_t left_s = c->own.ends_s - now_s;
+  *f = (struct tls_facts){.own = c->own.who, .reloads = c->reloads};
+  f->days_left = c->own.ends_s == INT64_MAX ? INT64_MAX : (left_s - (left_s < 0 ? DAY_S - 1 : 0)) / DAY_S;
+  memcpy(f->problem,
+         c->unreadable[0] ? c->unreadable
+         : c->rejected[0] ? c->rejected
+                          : c->own.problem,
+         sizeof f->problem);
   pthread_mutex_unlock(&c->lock);
 }
 

@@ -1,9 +1,8 @@
-/* Whether a certificate will do, and the sentence if not. OpenSSL follows the chain; who the holder is, and whether
- * that is whom we want, is decided here. The rules stand in tls.h and replication/cert_name.h. */
+/* Whether a certificate will do, and the sentence if not. tls_chain.c verifies the chain; who the holder is, and
+ * whether that is whom we want, is decided here. The rules stand in tls.h and replication/cert_name.h. */
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
-#include <time.h>
 
 #include "replication/node/tls_internal.h"
 #include "replication/text.h"
@@ -11,8 +10,7 @@
 
 /* ---- what a certificate says ---------------------------------------------------------------- */
 
-/* "" unless there is exactly one, and it is text that fits. */
-static void common_name(const X509_NAME *of, char name[CERT_NAME_BYTES]) {
+void tls_common_name(const X509_NAME *of, char name[CERT_NAME_BYTES]) {
   unsigned char *text = NULL;
   name[0] = 0;
   const int at = openssl.X509_NAME_get_index_by_NID(of, NID_commonName, -1);
@@ -46,7 +44,7 @@ static bool good_for_both_ends(X509 *cert) {
          openssl.X509_check_purpose(cert, X509_PURPOSE_SSL_CLIENT, 0) == 1;
 }
 
-static bool read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
+bool tls_read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
   *peer = (struct tls_peer){0};
   const ASN1_INTEGER *serial = openssl.X509_get0_serialNumber(cert);
   const unsigned char *digits = openssl.ASN1_STRING_get0_data(serial);
@@ -54,70 +52,9 @@ static bool read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
     snprintf(peer->serial + 2 * i, 3, "%02X", digits[i]);
   if (!read_mark(cert, &peer->who)) return false;
   if (peer->who.kind != CERT_NONE) return true;
-  common_name(openssl.X509_get_subject_name(cert), peer->who.name);
+  tls_common_name(openssl.X509_get_subject_name(cert), peer->who.name);
   peer->who.kind = cert_name_listed(nodes, peer->who.name) && good_for_both_ends(cert) ? CERT_NODE : CERT_CLIENT;
   return true;
-}
-
-static int64_t seconds_of(const ASN1_TIME *t) {
-  struct tm tm;
-  return openssl.ASN1_TIME_to_tm(t, &tm) ? timegm(&tm) : 0;
-}
-
-static const char *date_of(const ASN1_TIME *t, char text[32]) {
-  struct tm tm;
-  return openssl.ASN1_TIME_to_tm(t, &tm) && strftime(text, 32, "%Y-%m-%d %H:%M UTC", &tm) ? text : "an unknown day";
-}
-
-/* ---- the chain ------------------------------------------------------------------------------ */
-
-/* An authority need not have a revocation list, and one that is out of date still counts: else a forgotten list would
- * stop a cluster. */
-static int forgive_lists(int ok, X509_STORE_CTX *chain) {
-  const int error = openssl.X509_STORE_CTX_get_error(chain);
-  if (ok || (error != X509_V_ERR_UNABLE_TO_GET_CRL && error != X509_V_ERR_CRL_HAS_EXPIRED &&
-             error != X509_V_ERR_CRL_NOT_YET_VALID))
-    return ok;
-  openssl.X509_STORE_CTX_set_error(chain, X509_V_OK);
-  return 1;
-}
-
-static int say_why_not(X509_STORE_CTX *chain, const char *peer) {
-  const int error = openssl.X509_STORE_CTX_get_error(chain);
-  X509 *leaf = openssl.X509_STORE_CTX_get0_cert(chain), *at = openssl.X509_STORE_CTX_get_current_cert(chain);
-  const char *whose =
-      openssl.X509_STORE_CTX_get_error_depth(chain) ? "the authority behind the certificate" : "the certificate";
-  char text[CERT_NAME_BYTES];
-  if (!at) at = leaf;
-  switch (error) {
-  case X509_V_ERR_CERT_HAS_EXPIRED:
-    return dw_fail(DW_INVALID, "%s of %s expired on %s", whose, peer, date_of(openssl.X509_get0_notAfter(at), text));
-  case X509_V_ERR_CERT_NOT_YET_VALID:
-    return dw_fail(DW_INVALID, "%s of %s is not valid before %s: is a clock wrong?", whose, peer,
-                   date_of(openssl.X509_get0_notBefore(at), text));
-  case X509_V_ERR_CERT_REVOKED: return dw_fail(DW_INVALID, "%s of %s is revoked", whose, peer);
-  case X509_V_ERR_INVALID_PURPOSE:
-    return dw_fail(DW_INVALID, "%s of %s is not made for this end of a connection: see its key usage", whose, peer);
-  case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
-  case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-  case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-  case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-  case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-  case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-    common_name(openssl.X509_get_issuer_name(leaf), text);
-    return dw_fail(DW_INVALID, "the certificate of %s is signed by an authority that is not trusted here (\"%s\")",
-                   peer, text);
-  default:
-    return dw_fail(DW_INVALID, "%s of %s is refused: %s", whose, peer, openssl.X509_verify_cert_error_string(error));
-  }
-}
-
-static int follow_chain(X509_STORE_CTX *chain, unsigned long flags, const char *peer) {
-  /* A partial chain: who trusts one department's authority need not trust the company's. */
-  openssl.X509_STORE_CTX_set_flags(chain, flags | X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL |
-                                              X509_V_FLAG_PARTIAL_CHAIN);
-  openssl.X509_STORE_CTX_set_verify_cb(chain, forgive_lists);
-  return openssl.X509_verify_cert(chain) == 1 ? DW_OK : say_why_not(chain, peer);
 }
 
 /* ---- whom we want --------------------------------------------------------------------------- */
@@ -136,7 +73,7 @@ static int check_cluster(const struct tls_question *q, const struct cert_name *w
   return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, and ours names none", q->peer, who->cluster);
 }
 
-static int check_node(const struct tls_question *q, const struct cert_name *who) {
+int tls_check_node(const struct tls_question *q, const struct cert_name *who) {
   const bool listed = cert_name_listed(q->nodes, who->name);
   if (who->kind == CERT_NODE && (listed || !q->nodes)) return DW_OK;
   if (who->kind == CERT_CLIENT && who->cluster[0])
@@ -148,12 +85,16 @@ static int check_node(const struct tls_question *q, const struct cert_name *who)
                  who->name);
 }
 
-static int check_host(const struct tls_question *q, X509 *cert, const struct cert_name *who) {
+bool tls_names_host(X509 *cert, const char *host) {
   const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
-  int found = openssl.X509_check_ip_asc(cert, q->host, 0);
+  int found = openssl.X509_check_ip_asc(cert, host, 0);
   /* -2: it is no address. To OpenSSL a name that begins with a dot stands for all below it. */
-  if (found == -2 && q->host[0] != '.') found = openssl.X509_check_host(cert, q->host, 0, flags, NULL);
-  if (found == 1) return DW_OK;
+  if (found == -2 && host[0] != '.') found = openssl.X509_check_host(cert, host, 0, flags, NULL);
+  return found == 1;
+}
+
+static int check_host(const struct tls_question *q, X509 *cert, const struct cert_name *who) {
+  if (tls_names_host(cert, q->host)) return DW_OK;
   return dw_fail(DW_INVALID,
                  "the certificate of %s is for another name: it is that of \"%s\", and %s is not among its hosts",
                  q->peer, who->name, q->host);
@@ -162,8 +103,8 @@ static int check_host(const struct tls_question *q, X509 *cert, const struct cer
 int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_peer *peer) {
   X509 *cert = openssl.X509_STORE_CTX_get0_cert(chain);
   const struct cert_name *who = &peer->who;
-  const bool readable = read_holder(cert, q->nodes, peer);
-  int rc = follow_chain(chain, 0, q->peer);
+  const bool readable = tls_read_holder(cert, q->nodes, peer);
+  int rc = tls_chain_verify(chain, q->peer);
   if (rc) { /* another cluster has another authority as a rule, and its name says more */
     const struct dw_message why = dw_error_keep();
     if (!readable || !q->cluster[0] || check_cluster(q, who) == DW_OK) return dw_fail_again(rc, &why);
@@ -172,43 +113,17 @@ int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_p
   if (!readable)
     rc = dw_fail(DW_INVALID, "the certificate of %s has a \"dabbawal:\" name that is not valid, or two", q->peer);
   if (!rc) rc = check_cluster(q, who);
-  if (!rc && has_to_be_a_node(q, who)) rc = check_node(q, who);
+  if (!rc && has_to_be_a_node(q, who)) rc = tls_check_node(q, who);
   if (!rc && q->host) rc = check_host(q, cert, who);
   if (rc) openssl.X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED);
   return rc;
 }
 
-/* Dates aside. *ends_s may be NULL. */
-static int verify_alone(SSL_CTX *ssl, X509 *cert, STACK_OF(X509) * others, const char *peer, int64_t *ends_s) {
-  X509_STORE_CTX *chain = openssl.X509_STORE_CTX_new();
-  int rc = chain && openssl.X509_STORE_CTX_init(chain, openssl.SSL_CTX_get_cert_store(ssl), cert, others)
-               ? follow_chain(chain, X509_V_FLAG_NO_CHECK_TIME, peer)
-               : dw_fail(DW_NO_MEMORY, "no memory to check the certificate of %s", peer);
-  const OPENSSL_STACK *found = rc || !ends_s ? NULL : (OPENSSL_STACK *)openssl.X509_STORE_CTX_get0_chain(chain);
-  for (int i = 0; found && i < openssl.OPENSSL_sk_num(found); i++) {
-    const int64_t ends = seconds_of(openssl.X509_get0_notAfter(openssl.OPENSSL_sk_value(found, i)));
-    if (ends < *ends_s) *ends_s = ends;
-  }
-  openssl.X509_STORE_CTX_free(chain);
-  openssl.ERR_clear_error();
-  return rc;
-}
-
 int tls_verify_again(SSL_CTX *now, SSL *ssl, const char *peer) {
-  X509 *cert = openssl.SSL_get0_peer_certificate(ssl);
-  return cert ? verify_alone(now, cert, openssl.SSL_get0_verified_chain(ssl), peer, NULL) : DW_OK;
-}
-
-int tls_verify_own(SSL_CTX *ssl, const char *nodes, struct cert_name *who, int64_t *ends_s) {
-  X509 *cert = openssl.SSL_CTX_get0_certificate(ssl);
-  STACK_OF(X509) *others = NULL;
-  struct tls_peer self;
-  *ends_s = INT64_MAX;
-  if (!cert) return DW_OK;
-  *ends_s = seconds_of(openssl.X509_get0_notAfter(cert));
-  if (!read_holder(cert, nodes, &self))
-    return dw_fail(DW_INVALID, "the certificate of this node has a \"dabbawal:\" name that is not valid, or two");
-  *who = self.who;
-  openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_GET_CHAIN_CERTS, 0, (void *)&others);
-  return verify_alone(ssl, cert, others, "this node", ends_s);
+  const struct tls_chain_query query = {.trust = now,
+                                        .cert = openssl.SSL_get0_peer_certificate(ssl),
+                                        .others = openssl.SSL_get_peer_cert_chain(ssl),
+                                        .holder = peer};
+  struct tls_chain_result unused;
+  return query.cert ? tls_chain_check(&query, &unused) : DW_OK;
 }

@@ -266,7 +266,15 @@ START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
   ck_assert(nodes_meet());
   ck_assert_str_eq(tls_peer(dialler.tls)->who.name, "renewed");
   certs_issue(ours, &(struct test_cert){.name = "a", .kind = CERT_NODE, .days = -1}, server.dir);
-  ck_assert_int_eq(tls_context_refresh(server.context), DW_OK);
+  ck_assert_int_eq(tls_context_refresh(server.context), DW_INVALID);
+  tls_context_facts(server.context, &facts);
+  ck_says(facts.problem, "the new certificate is rejected, and the previous one stays in use: it, or its CA, expired");
+  ck_assert_int_eq(facts.days_left, 12);
+  ck_assert(nodes_meet());
+  hang_up(&server);
+  tls_context_close(server.context);
+  server.context = NULL;
+  ck_assert(!nodes_meet()); /* after a restart there is no previous certificate */
   tls_context_facts(server.context, &facts);
   ck_assert_str_eq(facts.problem, "");
   ck_assert_int_eq(facts.days_left, -1);
