@@ -125,7 +125,9 @@ START_TEST(a_misspelt_profile_does_not_send_the_archive_to_amazon) {
   /* No endpoint is lost: a variable gives it, the profile is there and has none, or no file has any. */
   ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak", "AWS_ENDPOINT_URL=https://other.test"), DW_OK);
   ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=here"), DW_OK);
-  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak", "AWS_CONFIG_FILE=none"), DW_OK);
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_PROFILE=bnak", "AWS_CONFIG_FILE=home/.aws/credentials"), DW_OK);
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_CONFIG_FILE=none"), DW_INVALID);
+  ck_assert_int_eq(SETTINGS("HOME=home", KEYS, "AWS_CONFIG_FILE=none", "AWS_ENDPOINT_URL=https://other.test"), DW_OK);
   ck_assert_int_eq(SETTINGS("AWS_CONFIG_FILE=home/.aws/config", KEYS), DW_OK);
 #undef KEYS
 }
@@ -143,6 +145,90 @@ START_TEST(an_empty_profile_is_there_and_an_empty_endpoint_hides_no_other) {
   variables = given;
   ck_assert_int_eq(s3_settings_read(mem_env_env(files), variable, &settings), cases[_i].rc);
   mem_env_destroy(files);
+}
+
+#define URL "endpoint_url = https://hush.test\n"
+#define KEYS_OF(profile) "[" profile "]\naws_access_key_id = a\naws_secret_access_key = b\n"
+static const struct {
+  const char *profile, *credentials, *config;
+  const char *refusal; /* part of the message; NULL: the files are accepted */
+  const char *host;    /* if they are; "": Amazon's */
+} endpoint_cases[] = {
+    {"bank", KEYS_OF("bank"), "[profile bnak]\n" URL, "line 2 of the AWS config file", NULL},
+    {"bank", KEYS_OF("bank"), "[profil bank]\n" URL, "not exactly [profile NAME]", NULL},
+    {"bank", KEYS_OF("bank"), "[bank]\n" URL, "not exactly [profile NAME]", NULL},
+    {"bank", KEYS_OF("bank"), "[profile bank]\nregion = x\n[bank]\n" URL, "not exactly [profile NAME]", NULL},
+    {"bank", KEYS_OF("bank"), "[profile bank]\n[DEFAULT]\n" URL, "not exactly [profile NAME]", NULL},
+    {"bank", KEYS_OF("bank") "[profile bank]\n" URL, "", "line 5 of the AWS credentials file", NULL},
+    {"my p", KEYS_OF("my p"), "[profile \"my p\"]\n" URL, "without quotes", NULL},
+    {"my p", KEYS_OF("my p"), "[profile 'my p']\nservices = own\n[services own]\ns3 =\n " URL, "without quotes", NULL},
+    {"default", KEYS_OF("default"), "[Default]\n" URL, "not exactly", NULL},
+    {"default", KEYS_OF("default"), "[defualt]\n" URL, "no section for this profile", NULL},
+    {"default", "", URL, "not inside a section", NULL},
+    {"default", "", "[default\n" URL, "not inside a section", NULL},
+    {"default", "", "[default]\r" URL, "not understood", NULL},
+    {"default", "", "[default]\nendpoint_url: https://hush.test\n", "not understood", NULL},
+    {"default", "", "[default]\nendpoint_url: https://hush.test/a=b\n", "not understood", NULL},
+    {"default", "", "[default]\nendpoint_url https://hush.test\n", "not understood", NULL},
+    {"default", "", "[default]\nendpoint_url =\n  https://hush.test\n", "not understood", NULL},
+    {"default", "", "[default]\nendpoint = https://hush.test\n", "not understood", NULL},
+    {"default", "", "[default]\nendpiont_url = https://hush.test\n", "not understood", NULL},
+    {"default", "", "[default]\ns3api =\n " URL, "not understood", NULL},
+    {"default", "", "[default]\n" URL "endpoint_url =\n", "contradicts", NULL},
+    {"default", "", "[default]\n" URL "endpoint_url = https://other.test\n", "contradicts", NULL},
+    {"default", "", "[default]\nservices = onw\n[services own]\ns3 =\n " URL, "names no [services NAME]", NULL},
+    {"default", "", "[default]\nservices = own\n" URL, "names no [services NAME]", NULL},
+    {"default", "", "[default]\nservices: own\n[services own]\ns3 =\n " URL, "not understood", NULL},
+    {"default", "", "[default]\n[services own]\ns3 =\n " URL, "no profile uses", NULL},
+    {"default", "", "[default]\nservices = own\n[services own]\ns3 =\n" URL, "indent", NULL},
+    /* The user has chosen. */
+    {"bank", KEYS_OF("bank") "services = own\n", "[services own]\ns3 =\n " URL, NULL, "hush.test"},
+    {"default", "", "[default]\ns3 =\n " URL "s3api =\n " URL "[broken]\nendpoint: x\n", NULL, "hush.test"},
+    {"bank", KEYS_OF("bank") KEYS_OF("lab"), "[profile lab]\n" URL, NULL, ""},
+    {"default", KEYS_OF("lab") URL, "", NULL, ""},
+    {"bank", KEYS_OF("bank"), "[profile bank]\n[profile lab]\n" URL, NULL, ""},
+    {"default", "", "[default]\nservices = own\n[services own]\nsqs =\n " URL, NULL, ""},
+    {"default", "", "[default]\noutput: json\nsts_regional_endpoints = regional\nuse_fips_endpoint = false\n# " URL,
+     NULL, ""},
+};
+#undef KEYS_OF
+#undef URL
+
+static int read_files(const char *credentials, const char *config, size_t config_bytes, const char *one_more_variable,
+                      const char *profile) {
+  char selected[64];
+  snprintf(selected, sizeof selected, "AWS_PROFILE=%s", profile);
+  const char *const given[] = {"HOME=home", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b",
+                               selected,    one_more_variable,     NULL};
+  struct mem_env *files = mem_env_create();
+  mem_env_put(files, "home/.aws/credentials", credentials, strlen(credentials));
+  mem_env_put(files, "home/.aws/config", config, config_bytes);
+  variables = given;
+  const int rc = s3_settings_read(mem_env_env(files), variable, &settings);
+  variables = NULL;
+  mem_env_destroy(files);
+  return rc;
+}
+
+START_TEST(ambiguous_files_are_refused_unless_a_variable_gives_the_endpoint) {
+  const char *credentials = endpoint_cases[_i].credentials, *config = endpoint_cases[_i].config,
+             *profile = endpoint_cases[_i].profile, *refusal = endpoint_cases[_i].refusal;
+  const int rc = read_files(credentials, config, strlen(config), NULL, profile);
+  const struct dw_message why = dw_error_keep();
+  ck_assert_msg(rc == (refusal ? DW_INVALID : DW_OK), "%s: %s", config, rc ? why.text : "accepted");
+  if (refusal)
+    ck_assert_msg(strstr(why.text, refusal) && !strstr(why.text, "hush"), "%s", why.text);
+  else
+    ck_assert_str_eq(settings.host, endpoint_cases[_i].host);
+  ck_assert_int_eq(read_files(credentials, config, strlen(config), "AWS_ENDPOINT_URL=https://other.test", profile),
+                   DW_OK);
+  ck_assert_str_eq(settings.host, "other.test");
+}
+
+START_TEST(a_config_file_in_utf16_is_refused) {
+  static const char config[] = "\xff\xfe[\0d\0e\0f\0a\0u\0l\0t\0]\0\n";
+  ck_assert_int_eq(read_files("", config, sizeof config, NULL, "default"), DW_INVALID);
+  ck_assert_ptr_nonnull(strstr(dw_error_keep().text, "UTF-16"));
 }
 
 START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
@@ -199,6 +285,9 @@ int main(void) {
   tcase_add_loop_test(c, signatures_are_those_of_the_documentation, 0, 4);
   tcase_add_test(c, settings_come_from_variables_then_from_files);
   tcase_add_test(c, a_byte_order_mark_and_capitals_do_not_send_the_archive_to_amazon);
+  tcase_add_loop_test(c, ambiguous_files_are_refused_unless_a_variable_gives_the_endpoint, 0,
+                      sizeof endpoint_cases / sizeof *endpoint_cases);
+  tcase_add_test(c, a_config_file_in_utf16_is_refused);
   tcase_add_test(c, a_misspelt_profile_does_not_send_the_archive_to_amazon);
   tcase_add_loop_test(c, an_empty_profile_is_there_and_an_empty_endpoint_hides_no_other, 0, 2);
   tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
