@@ -11,6 +11,8 @@
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
+#define MILLION 1000000u
+
 /* Digits only: strtoull would take blanks and signs. */
 static bool digits(const char *text, const char **end, uint64_t *out) {
   char *stop;
@@ -31,35 +33,64 @@ bool parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *out) {
 
 struct unit {
   const char *name;
-  uint64_t factor;
+  uint64_t factor, divisor;
 };
 
+/* Up to six digits after the point, in millionths. */
+static bool fraction(const char **at, uint64_t *millionths) {
+  *millionths = 0;
+  if (**at != '.') return true;
+  const char *first = ++*at;
+  for (uint64_t weight = MILLION / 10; weight && **at >= '0' && **at <= '9'; weight /= 10)
+    *millionths += (uint64_t)(*(*at)++ - '0') * weight;
+  return *at > first;
+}
+
+/* Rounds to the nearest whole value, but not down to 0, which turns many settings off. */
 static bool with_unit(const char *text, const struct unit *units, uint64_t *out) {
   const char *end;
-  uint64_t v;
-  if (!digits(text, &end, &v)) return false;
+  uint64_t whole, millionths;
+  if (!digits(text, &end, &whole)) return false;
+  if (!*end) {
+    *out = whole;
+    return true;
+  }
+  if (!fraction(&end, &millionths)) return false;
+  end += strspn(end, " \t");
   for (const struct unit *u = units; u->name; u++) {
     if (strcasecmp(end, u->name) != 0) continue;
-    if (v > UINT64_MAX / u->factor) return false;
-    *out = v * u->factor;
+    const uint64_t rest = (millionths * u->factor + MILLION / 2) / MILLION + u->divisor / 2;
+    if (whole > (UINT64_MAX - rest) / u->factor) return false;
+    const uint64_t v = (whole * u->factor + rest) / u->divisor;
+    if (!v && (whole || millionths)) return false;
+    *out = v;
     return true;
   }
   return false;
 }
 
+/* kB, MB and GB are powers of 1024 in both Redis and PostgreSQL. */
 bool parse_size(const char *text, uint64_t *out) {
-  static const struct unit units[] = {{"", 1},           {"B", 1},
-                                      {"K", 1ull << 10}, {"KiB", 1ull << 10},
-                                      {"M", 1ull << 20}, {"MiB", 1ull << 20},
-                                      {"G", 1ull << 30}, {"GiB", 1ull << 30},
-                                      {"T", 1ull << 40}, {"TiB", 1ull << 40},
-                                      {NULL, 0}};
+  static const struct unit units[] = {{"B", 1, 1},
+                                      {"K", 1ull << 10, 1},
+                                      {"KB", 1ull << 10, 1},
+                                      {"KiB", 1ull << 10, 1},
+                                      {"M", 1ull << 20, 1},
+                                      {"MB", 1ull << 20, 1},
+                                      {"MiB", 1ull << 20, 1},
+                                      {"G", 1ull << 30, 1},
+                                      {"GB", 1ull << 30, 1},
+                                      {"GiB", 1ull << 30, 1},
+                                      {"T", 1ull << 40, 1},
+                                      {"TB", 1ull << 40, 1},
+                                      {"TiB", 1ull << 40, 1},
+                                      {0}};
   return with_unit(text, units, out);
 }
 
 bool parse_duration_ms(const char *text, uint64_t *out) {
-  static const struct unit units[] = {{"", 1},        {"ms", 1},       {"s", 1000}, {"m", 60000},
-                                      {"h", 3600000}, {"d", 86400000}, {NULL, 0}};
+  static const struct unit units[] = {{"us", 1, 1000},   {"ms", 1, 1},      {"s", 1000, 1},     {"m", 60000, 1},
+                                      {"min", 60000, 1}, {"h", 3600000, 1}, {"d", 86400000, 1}, {0}};
   return with_unit(text, units, out);
 }
 

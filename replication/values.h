@@ -7,8 +7,10 @@
 #include <stdint.h>
 
 bool parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *out); /* decimal, the whole text */
-bool parse_size(const char *text, uint64_t *out);                               /* 4096, 64KiB, 64k, 1GiB, 1G */
-bool parse_duration_ms(const char *text, uint64_t *out);                        /* 1500, 1500ms, 10s, 5m, 24h, 7d */
+/* Units take any letter case. With a unit, the number may have up to six decimals and be followed by blanks; the result is rounded,
+ * and is refused if it rounds down to 0. All size units are powers of 1024. */
+bool parse_size(const char *text, uint64_t *out);        /* 4096, 64k, 64kB, 64KiB, 1.5 GB */
+bool parse_duration_ms(const char *text, uint64_t *out); /* 1500, 2000us, 1500ms, 10s, 5m, 5 min, 1.5h, 7d */
 /* A bare number is milliseconds, where many mean seconds. True if that is likely, as seconds are no more than most_ms: then `out` has
  * the value in words and what to write. */
 bool doubtful_duration(const char *text, uint64_t most_ms, char *out, size_t cap);

@@ -1,6 +1,7 @@
 /* See keep.h. */
 #include "replication/archive/keep.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -19,7 +20,7 @@ int keep_parse(const char *text, struct keep_rule *out) {
   for (const char *at = text;; at++) {
     const size_t digits = strspn(at, "0123456789");
     const unsigned long n = digits && digits <= 6 ? strtoul(at, NULL, 10) : KEEP_MAX + 1;
-    const char *unit = at[digits] ? strchr(units, at[digits]) : NULL;
+    const char *unit = at[digits] ? strchr(units, tolower((unsigned char)at[digits])) : NULL;
     if (!unit || n > KEEP_MAX || (at[digits + 1] && at[digits + 1] != ','))
       return dw_fail(DW_INVALID, "it takes hours, days, weeks, months and years, up to %u of each, as in 7d,4w,12m,7y",
                      KEEP_MAX);

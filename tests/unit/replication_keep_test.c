@@ -353,7 +353,7 @@ START_TEST(a_rule_has_numbers_with_units_each_once) {
   static const char *const wrong[] = {"",      "7",     "d",   "7d,",     "7d 4w", "7x",
                                       "7d,8d", "1h,1d", "-1d", "100001y", "7dd",   "99999999999999999999d"};
   struct keep_rule rule;
-  OK(keep_parse("7y,7d,12m,4w", &rule));
+  OK(keep_parse("7Y,7d,12M,4w", &rule));
   ck_assert(rule.hours == 168 && rule.weeks == 4 && rule.months == 12 && rule.years == 7);
   for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
     ck_assert_msg(keep_parse(wrong[i], &rule) == DW_INVALID, "%s", wrong[i]);

@@ -40,6 +40,29 @@ static size_t lines(void) {
   return n;
 }
 
+START_TEST(sizes_and_durations_are_read_as_redis_and_postgresql_users_write_them) {
+  static const struct {
+    const char *text;
+    uint64_t value;
+  } sizes[] = {{"0", 0}, {"0kb", 0}, {"7B", 7}, {"1k", 1024}, {"1kB", 1024}, {"1KIB", 1024}, {"1m", 1 << 20}, {"64mb", 64 << 20},
+               {"64 MB", 64 << 20}, {"1.5Gb", 3 << 29}, {"2TB", 2ull << 40}, {"0.1kB", 102}, {"18446744073709551615B", UINT64_MAX}},
+    times[] = {{"15", 15}, {"15MS", 15}, {"1500us", 2}, {"10 s", 10000}, {"0.25S", 250}, {"5M", 300000}, {"5min", 300000},
+               {"5 MIN", 300000}, {"1.5h", 5400000}, {"7D", 604800000}, {"0s", 0}};
+  static const char *const wrong[] = {"", "1.5", "1.", "1 ", " 1", "-1", "1e3", "0x10", "1,5h", "1.h", ".5h", "1h30m", "1 k B",
+                                      "0.1B", "100us", "1.1234567m", "16777216TB", "18446744073709552s"};
+  uint64_t v = 0;
+  for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++)
+    ck_assert_msg(parse_size(sizes[i].text, &v) && v == sizes[i].value, "%s", sizes[i].text);
+  for (size_t i = 0; i < sizeof times / sizeof *times; i++)
+    ck_assert_msg(parse_duration_ms(times[i].text, &v) && v == times[i].value, "%s", times[i].text);
+  for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+    ck_assert_msg(!parse_size(wrong[i], &v) && !parse_duration_ms(wrong[i], &v), "%s", wrong[i]);
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--memtable", "128MB", "--retain", "90min"), DW_OK);
+  ck_assert(config.engine.memtable_bytes == 128 << 20 && config.engine.retain_ms == 5400000);
+  done();
+}
+END_TEST
+
 START_TEST(every_wrong_value_gives_one_line_that_names_the_flag) {
   static const struct {
     const char *flag, *value, *says;
@@ -54,7 +77,7 @@ START_TEST(every_wrong_value_gives_one_line_that_names_the_flag) {
       {"--ack", "DURABLE", "received, durable or applied"},
       {"--durability", "tape", "disk or os"},
       {"--ack-timeout", "0", "1ms to 1d"},
-      {"--ack-timeout", "10 s", "not a time"},
+      {"--ack-timeout", "10 x", "not a time"},
       {"--sync-interval", "2h", "1ms to 1h"},
       {"--segment-bytes", "1KiB", "64KiB to 4GiB"},
       {"--segment-bytes", "8GiB", "64KiB to 4GiB"},
@@ -561,6 +584,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("config");
   TCase *t = tcase_create("config");
+  tcase_add_test(t, sizes_and_durations_are_read_as_redis_and_postgresql_users_write_them);
   tcase_add_test(t, every_wrong_value_gives_one_line_that_names_the_flag);
   tcase_add_test(t, every_option_without_its_value_gives_one_line);
   tcase_add_test(t, all_mistakes_are_reported_not_only_the_first);
