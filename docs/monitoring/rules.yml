@@ -246,7 +246,11 @@ groups:
           runbook: docs/operations/nodes.md
 
       - alert: DabbawalFailedOver
-        expr: increase(dabbawal_failovers_total[15m]) > 0
+        # increase() needs a sample from before the takeover. A node that was just started, or was never scraped before, has none.
+        expr: >-
+          increase(dabbawal_failovers_total[15m]) > 0
+          or (dabbawal_failovers_total > 0 and time() - dabbawal_process_start_time_seconds < 15 * 60)
+          or (dabbawal_failovers_total > 0 unless last_over_time(dabbawal_failovers_total[1d] offset 15m))
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} has taken over by itself."

@@ -422,6 +422,22 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
+  - name: a takeover before the first scrape, by a new target (db1) and by a restarted node whose counter was 1 before (db2)
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_failovers_total{cluster="shop", instance="db1"}', values: _x30 1x30}
+      - {series: 'dabbawal_failovers_total{cluster="shop", instance="db2"}', values: 1x60}
+      - {series: 'dabbawal_process_start_time_seconds{cluster="shop", instance="db2"}', values: -9000x29 1790x30}
+    alert_rule_test:
+      - {alertname: DabbawalFailedOver, eval_time: 29m, exp_alerts: []}
+      - {alertname: DabbawalFailedOver, eval_time: 47m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname="DabbawalFailedOver"}
+        eval_time: 31m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
+
   - name: a pause is not ended
     interval: 1m
     input_series:
