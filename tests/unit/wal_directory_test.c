@@ -2,14 +2,19 @@
  * descriptor, and what is left to other users of the machine? */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <poll.h>
 #include <pthread.h>
 #include <sched.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -215,6 +220,35 @@ START_TEST(an_old_directory_loses_what_others_may_do_and_nothing_else) {
 }
 END_TEST
 
+/* As systemd's RestrictSUIDSGID does, for the calling process. */
+static bool forbid_chmod_with_setgid(void) {
+  struct sock_filter code[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+                               BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fchmod, 0, 3),
+                               BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[1])),
+                               BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, S_ISUID | S_ISGID, 0, 1),
+                               BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
+                               BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+  const struct sock_fprog program = {sizeof code / sizeof *code, code};
+  return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0;
+}
+
+START_TEST(a_setgid_directory_is_closed_to_others_under_the_systemd_unit) {
+  ck_assert(mkdir("data", 0700) == 0 && mkdir("data/store", 0700) == 0);
+  ck_assert(chmod("data", 02775) == 0 && chmod("data/store", 02755) == 0);
+  const pid_t child = fork();
+  bool changed;
+  if (!child) _exit(!forbid_chmod_with_setgid() ? 2 : others_out_of_dir("data", false, &changed) != DW_OK);
+  int status;
+  struct stat data, store;
+  ck_assert_int_eq(waitpid(child, &status, 0), child);
+  ck_assert_int_eq(status, 0);
+  ck_assert(stat("data", &data) == 0 && stat("data/store", &store) == 0);
+  const mode_t setgid = knows_acls() ? S_ISGID : 0;
+  ck_assert_uint_eq(data.st_mode & 07777, setgid | 0770);
+  ck_assert_uint_eq(store.st_mode & 07777, setgid | 0750);
+}
+END_TEST
+
 START_TEST(what_is_no_regular_file_keeps_its_mode) {
   int null = open("/dev/null", O_WRONLY | O_CLOEXEC), file;
   mode_t before = mode_of("/dev/null");
@@ -241,6 +275,7 @@ int main(void) {
   tcase_add_test(c, no_file_gets_the_number_of_a_closed_standard_descriptor);
   tcase_add_test(c, a_new_directory_is_for_its_owner_alone_whatever_the_umask);
   tcase_add_test(c, an_old_directory_loses_what_others_may_do_and_nothing_else);
+  tcase_add_test(c, a_setgid_directory_is_closed_to_others_under_the_systemd_unit);
   tcase_add_test(c, what_is_no_regular_file_keeps_its_mode);
   suite_add_tcase(s, c);
   return check_main(s);

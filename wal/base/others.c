@@ -19,6 +19,7 @@
 #include "wal/base/status.h"
 
 #define DEFAULT_ACL "system.posix_acl_default"
+#define ACCESS_ACL "system.posix_acl_access"
 #define DEPTH 8 /* of folders; ours have three */
 #define OTHERS 07u
 
@@ -44,8 +45,20 @@ static bool acl_is_missing(int dir) {
   return fgetxattr(dir, DEFAULT_ACL, NULL, 0) < 0 && errno == ENODATA;
 }
 
+/* systemd's RestrictSUIDSGID forbids a chmod that has the setgid bit, even if the bit is set already. An access ACL of
+ * three entries sets the permission bits alone, and is not stored. If the file has a real ACL, or the file system has
+ * none, the setgid bit is given up: it matters more that others stay out. */
+static bool shut_without_setting_setgid(int fd, mode_t mode) {
+  struct acl acl = acl_for(false);
+  acl.entry[0].perm = htole16((uint16_t)(mode >> 6 & 7));
+  acl.entry[1].perm = htole16((uint16_t)(mode >> 3 & 7));
+  const bool has_none = fgetxattr(fd, ACCESS_ACL, NULL, 0) < 0 && errno == ENODATA;
+  return (has_none && fsetxattr(fd, ACCESS_ACL, &acl, sizeof acl, 0) == 0) || fchmod(fd, mode & 01770u) == 0;
+}
+
 static int shut(int fd, const struct stat *st, const char *name) {
   if (!(st->st_mode & OTHERS) || fchmod(fd, st->st_mode & 07770u) == 0) return DW_OK;
+  if (errno == EPERM && st->st_mode & (S_ISUID | S_ISGID) && shut_without_setting_setgid(fd, st->st_mode)) return DW_OK;
   return dw_fail_errno(errno, "%s can still be used by other users: chmod", name);
 }
 
