@@ -2,6 +2,8 @@
 #include "replication/server/notify.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -46,6 +48,8 @@ struct notify {
   enum phase phase;
   dw_engine *engine;
   char coordinator[300], refused[400], told[LINE_BYTES];
+
+  int request_fd; /* of the reload that is under way; -1: none. Used by the one thread that reloads */
 
   dw_status status;                          /* the teller's */
   struct thread_seen seen[WATCHDOG_THREADS]; /* the feeder's */
@@ -166,6 +170,38 @@ static uint64_t look_interval_us(void) {
   return us / LOOKS < LOOK_MAX_US ? us / LOOKS : LOOK_MAX_US;
 }
 
+/* ---- answers to `systemctl reload` --------------------------------------------------------------- */
+
+static bool runtime_path(const char *name, char path[PATH_MAX]) {
+  const char *dir = getenv("RUNTIME_DIRECTORY");
+  return dir && dir[0] == '/' && snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
+}
+
+static void offer_answers(void) {
+  char path[PATH_MAX];
+  const int fd =
+      runtime_path("reload-result", path) ? open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600) : -1;
+  if (fd >= 0) close(fd);
+}
+
+/* Called before the configuration file is read, so the answer is never about an older version of that file. */
+static int take_request(void) {
+  char path[PATH_MAX];
+  const int fd = runtime_path("reload-request", path) ? open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC) : -1;
+  if (fd >= 0) (void)unlink(path);
+  return fd;
+}
+
+static void answer_request(struct notify *n, const char *refused) {
+  char line[sizeof n->refused];
+  if (n->request_fd < 0) return;
+  text_clean(line, sizeof line, refused ? refused : "OK");
+  if (dprintf(n->request_fd, "%s\n", line) < 0)
+    logger_line(n->log, DW_LOG_WARN, "cannot tell systemctl the result of the reload: %s", strerror(errno));
+  close(n->request_fd);
+  n->request_fd = -1;
+}
+
 /* ---- life ---------------------------------------------------------------------------------------- */
 
 /* It is not connected: a service manager that executes itself anew may make its socket anew. */
@@ -190,7 +226,8 @@ int notify_start(struct logger *log, struct notify **out) {
   struct notify *n = calloc(1, sizeof *n);
   if (!n) return dw_fail_nomem(sizeof *n);
   n->log = log;
-  n->fd = -1;
+  n->fd = n->request_fd = -1;
+  offer_answers();
   n->began_us = now_us();
   n->look_us = look_interval_us();
   pthread_mutex_init(&n->mu, NULL);
@@ -234,6 +271,7 @@ void notify_ready(struct notify *n, dw_engine *e) {
 
 void notify_reloading(struct notify *n) {
   if (!n) return;
+  n->request_fd = take_request();
   pthread_mutex_lock(&n->mu);
   if (n->phase == READY) {
     n->phase = RELOADING;
@@ -251,6 +289,7 @@ void notify_reloaded(struct notify *n, const char *refused) {
     say(n, "READY=1");
   }
   pthread_mutex_unlock(&n->mu);
+  answer_request(n, refused);
 }
 
 void notify_stopping(struct notify *n) {

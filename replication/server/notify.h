@@ -23,7 +23,11 @@ void notify_waiting(struct notify *, const char *coordinator);
 struct host_replay *notify_opening(struct notify *);
 /* The engine is borrowed until notify_stopping. */
 void notify_ready(struct notify *, dw_engine *);
-/* Both do nothing unless the daemon is ready. refused: why the old settings stay; NULL: they do not. */
+/* Both do nothing unless the daemon is ready. refused: why the old settings stay; NULL: they do not.
+ *
+ * sd_notify cannot make a reload fail, so replication/package/reload waits for an answer in $RUNTIME_DIRECTORY. The file
+ * reload-result, made by notify_start, says that this daemon answers. notify_reloading opens and unlinks reload-request if it is
+ * there, and notify_reloaded writes one line to it: "OK" or `refused`. One reload at a time. */
 void notify_reloading(struct notify *);
 void notify_reloaded(struct notify *, const char *refused);
 /* The watchdog is fed on. When it returns, the engine is not looked at any more. */

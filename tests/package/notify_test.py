@@ -105,6 +105,30 @@ def a_life_from_ready_to_stopping(processes):
     follower.kill()
 
 
+def a_reload_fails_if_the_node_refuses_its_file(processes):
+    runtime, conf = f"{processes.dir}/runtime", f"{processes.dir}/reload.conf"
+    os.mkdir(runtime)
+
+    def reload(text):
+        with open(conf, "w") as f:
+            f.write(text)
+        return subprocess.run([f"{SOURCE}/replication/package/reload", str(node.process.pid)], capture_output=True, text=True,
+                              env={**os.environ, "RUNTIME_DIRECTORY": runtime}, timeout=PATIENCE_S, check=False)
+
+    with open(conf, "w"):
+        node = Node(processes, "reload", "--config", conf).start(f"RUNTIME_DIRECTORY={runtime}")
+    node.says("^READY=1")
+    for minutes in 77, 78:
+        refused = reload("retain = long\n")
+        assert refused.returncode == 1 and "nothing was changed" in refused.stderr and "retain" in refused.stderr, refused
+        assert reload(f"retain = {minutes} min\n").returncode == 0
+        assert node.redis("CONFIG", "GET", "retain").split() == ["retain", f"{minutes}m"]
+    os.unlink(f"{runtime}/reload-result")  # as with a daemon of an older release
+    assert reload("retain = 79m\n").returncode == 0
+    await_("the reload", lambda: "79m" in node.redis("CONFIG", "GET", "retain"))
+    node.kill()
+
+
 def a_long_recovery_tells_how_far_it_is_and_asks_for_time(processes):
     node = Node(processes, "recovery").start()
     node.says("^READY=1")
@@ -181,7 +205,8 @@ def a_service_manager_that_is_not_there_costs_a_warning(processes):
         node.kill()
 
 
-for test in (a_life_from_ready_to_stopping, a_long_recovery_tells_how_far_it_is_and_asks_for_time,
+for test in (a_life_from_ready_to_stopping, a_reload_fails_if_the_node_refuses_its_file,
+             a_long_recovery_tells_how_far_it_is_and_asks_for_time,
              a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time, a_disk_that_hangs_is_no_deadlock,
              a_deadlock_starves_the_watchdog, a_service_manager_that_is_not_there_costs_a_warning):
     with Processes("notify") as running:
