@@ -290,6 +290,15 @@ int dw_hold_at(dw_engine *e, const dw_hold *hold) {
   return rc;
 }
 
+void delay_apply_due(dw_engine *e) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  while (pipeline_can_apply(e)) apply_step(e, &done);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+}
+
 /* ---- what ends it ----------------------------------------------------------------------------- */
 
 static int refuse_while_held(const dw_engine *e, int rc, const char *what) {

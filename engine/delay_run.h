@@ -37,6 +37,10 @@ void delay_note_shown(dw_engine *, const struct wal_pos *applied, const struct d
 int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagging rules that level out; without mu */
 void delay_status(dw_engine *, dw_status *);              /* without mu */
 
+/* For an engine without threads, without mu: applies what is committed and due. Unlike engine_step it runs no maintenance, which
+ * would trim the log by the caller's options instead of the node's. dw_status shows how far it came. */
+void delay_apply_due(dw_engine *);
+
 /* ---- what ends it: mu held ---- */
 /* Its log has parted from the primary's, and a checkpoint is to replace it: what it showed of that log now would be taken back. */
 bool delay_awaits_checkpoint(const dw_engine *);

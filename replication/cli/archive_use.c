@@ -4,11 +4,13 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config.h"
+#include "replication/server/owner.h"
 #include "replication/text.h"
 
 #define PLAIN_NS 5000000000ull /* between two lines of progress, where no terminal is */
@@ -46,6 +48,13 @@ int use_open(struct archive_use *u, const char *command, const char *url) {
   *u = (struct archive_use){.command = command, .began_ns = mono_ns()};
   u->shown_ns = u->began_ns;
   const int rc = bucket_open(env_posix(), url, &u->bucket);
+  return rc ? use_fail(u, rc) : EXIT_OK;
+}
+
+int use_for_writing(struct archive_use *u) {
+  static const char scheme[] = "file://";
+  const char *url = u->bucket->url;
+  const int rc = strncmp(url, scheme, strlen(scheme)) == 0 ? owner_check_new(url + strlen(scheme), BUCKET_MARK) : DW_OK;
   return rc ? use_fail(u, rc) : EXIT_OK;
 }
 

@@ -163,21 +163,22 @@ static int make_holder(const struct authority *a, const struct holder *h, EVP_PK
   return made ? DW_OK : pem_fail(DW_IO, "a new certificate");
 }
 
-static int make_dir(const char *path) {
-  if (mkdir(path, 0700) == 0) return env_sync_parent(env_posix(), path);
-  return errno == EEXIST ? DW_OK : dw_fail_errno(errno, "make %s", path);
+static int make_dir(const char *path, bool inherits_owner) {
+  if (mkdir(path, 0700) != 0) return errno == EEXIST ? DW_OK : dw_fail_errno(errno, "make %s", path);
+  const int rc = inherits_owner ? pem_adopt_directory(path) : DW_OK;
+  return rc ? rc : env_sync_parent(env_posix(), path);
 }
 
 /* On record first: nobody holds a certificate that can't be revoked. */
 static int hand_out(const struct authority *a, X509 *cert, EVP_PKEY *key, const char *path) {
   char issued[PATH_MAX], serial[AUTHORITY_SERIAL_BYTES], name[80];
   int rc = pem_path(issued, a->dir, AUTHORITY_ISSUED);
-  if (rc == DW_OK) rc = make_dir(issued);
+  if (rc == DW_OK) rc = make_dir(issued, true);
   if (rc == DW_OK) rc = authority_serial(cert, serial);
   if (rc) return rc;
   snprintf(name, sizeof name, "%s.crt", serial);
   rc = pem_write_cert(issued, name, cert);
-  if (rc == DW_OK) rc = make_dir(path);
+  if (rc == DW_OK) rc = make_dir(path, true);
   if (rc == DW_OK) rc = pem_copy(a->dir, path, TLS_FILE_AUTHORITY);
   if (rc == DW_OK && pem_exists(a->dir, TLS_FILE_REVOKED)) rc = pem_copy(a->dir, path, TLS_FILE_REVOKED);
   if (rc == DW_OK) rc = pem_write_key(path, TLS_FILE_KEY, key);
@@ -312,7 +313,7 @@ static int make_authority(struct authority *a, const char *cluster, int days) {
 int authority_create(const char *dir, const char *cluster, int days) {
   char mark[CERT_MARK_BYTES];
   int rc = cert_mark_format(cluster, CERT_NODE, "any", mark);
-  if (rc == DW_OK) rc = make_dir(dir);
+  if (rc == DW_OK) rc = make_dir(dir, false); /* a new CA belongs to the user who creates it */
   if (rc) return rc;
   struct authority *a = enter(dir, true);
   if (!a) return DW_IO;

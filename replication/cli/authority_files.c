@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <openssl/err.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -51,6 +52,26 @@ int pem_read_cert(const char *dir, const char *name, X509 **out) {
   return *out ? DW_OK : dw_fail(DW_INVALID, "%s%s%s holds no certificate", dir ? dir : "", dir ? "/" : "", name);
 }
 
+/* Refusing root would not help here: the node's user usually cannot read the CA's key, so only root can renew. */
+static bool inherit_owner(int fd, const char *path, mode_t mode) {
+  char parent[PATH_MAX];
+  struct stat model, own;
+  if (geteuid() != 0) return true;
+  snprintf(parent, sizeof parent, "%s", path);
+  const bool replaces = lstat(path, &model) == 0 && S_ISREG(model.st_mode);
+  if ((!replaces && stat(dirname(parent), &model) != 0) || fstat(fd, &own) != 0) return false;
+  if (replaces && fchmod(fd, (own.st_mode | (model.st_mode & (mode | S_IRGRP))) & 0777u) != 0) return false;
+  if (!replaces && model.st_uid == 0) return true;
+  return (own.st_uid == model.st_uid && own.st_gid == model.st_gid) || fchown(fd, model.st_uid, model.st_gid) == 0;
+}
+
+int pem_adopt_directory(const char *path) {
+  const int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+  const int rc = fd >= 0 && inherit_owner(fd, path, 0700) ? DW_OK : dw_fail_errno(errno, "set the owner of %s", path);
+  if (fd >= 0) close(fd);
+  return rc;
+}
+
 int pem_write(const char *dir, const char *name, BIO *text, mode_t mode) {
   char path[PATH_MAX], next[PATH_MAX + 8], *bytes = NULL;
   int rc = pem_path(path, dir, name);
@@ -61,7 +82,7 @@ int pem_write(const char *dir, const char *name, BIO *text, mode_t mode) {
   if (fd < 0) return dw_fail_errno(errno, "create %s", next);
   const long n = BIO_get_mem_data(text, &bytes);
   errno = ENOSPC; /* a short write sets none */
-  if (write(fd, bytes, (size_t)n) != n || fsync(fd) != 0 || rename(next, path) != 0) {
+  if (!inherit_owner(fd, path, mode) || write(fd, bytes, (size_t)n) != n || fsync(fd) != 0 || rename(next, path) != 0) {
     rc = dw_fail_errno(errno, "write %s", path);
     (void)unlink(next);
   }

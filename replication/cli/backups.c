@@ -115,6 +115,7 @@ int cli_backups(int argc, char **argv) {
       use_keep_rule("backups", keep, &rule))
     return EXIT_CONFIG;
   int code = use_open(&u, "backups", url);
+  if (code == EXIT_OK && keep && !dry_run) code = use_for_writing(&u);
   if (code == EXIT_OK) code = keep ? use_cluster(&u, cluster, clusters) : use_clusters(&u, cluster, clusters, &n);
   if (code == EXIT_OK && keep) code = use_keep(&u, clusters, &rule, dry_run);
   for (size_t i = 0; code == EXIT_OK && i < n; i++) code = show_cluster(&u, &clusters[i]);

@@ -161,7 +161,8 @@ static int issue(struct authority *a, const struct wish *w, enum cert_kind kind)
                            .days = w->days ? w->days : HOLDER_DAYS,
                            .renew = w->renew};
   if (X509_cmp_current_time(X509_get0_notAfter(authority_cert(a))) < 0)
-    cli_wrong("certs", "the authority has expired: nobody will accept what it signs");
+    return dw_fail(DW_INVALID, "nothing was signed: the CA has expired, so no node would accept the certificate. "
+                               "Create a new CA with dabbawal certs init --dir DIR");
   const int rc = authority_issue(a, &h, path);
   if (rc) return rc;
   printf("%s: ", path);

@@ -4,16 +4,18 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "engine/delay.h"
 #include "engine/delay_note.h"
+#include "engine/delay_run.h"
 #include "engine/engine.h"
 #include "engine/identity.h"
 #include "replication/cli/access.h"
 #include "replication/delay_status.h"
 #include "replication/server/config.h"
+#include "replication/server/fields.h"
+#include "replication/server/owner.h"
 #include "replication/server/resp/call.h"
 #include "replication/text.h"
 #include "wal/base/moment.h"
@@ -48,34 +50,46 @@ static int ask(const char *address, const dw_hold *hold) {
   return rc == DW_TIMEOUT ? dw_fail_prefix(rc, "whether it was done is not known, see dabbawal status") : rc;
 }
 
-static double number_of(const cJSON *o, const char *name) {
-  return cJSON_GetNumberValue(cJSON_GetObjectItemCaseSensitive(o, name));
+#define SHORT_OF_HOLD "the hold is set, but the node has not reached it: "
+
+static int fail_stopped(const char *error) {
+  return dw_fail(DW_IO, SHORT_OF_HOLD "its engine has stopped (%.300s). Fix the cause, and restart the node", error);
 }
 
-/* Prints where it stands. waits: once it has come to its hold, or to the end of what is committed, or can't go on. */
+static int fail_uncommitted(void) {
+  return dw_fail(DW_IO, SHORT_OF_HOLD "it needs a primary to learn that the end of its log is committed");
+}
+
+/* For --now. DW_OK: the node is at its hold, or the hold lies in the future. DW_STALE: it is on its way. */
+static int check_arrival(const cJSON *status) {
+  const cJSON *delay = field_object(status, "delay");
+  const double applied = field_number(status, "applied_lsn");
+  if (field_true(delay, "hold_reached")) return DW_OK;
+  if (field_true(status, "failed")) return fail_stopped(field_text(status, "error"));
+  if (!field_true(delay, "hold_at_once"))
+    return dw_fail(DW_CONFLICT, "another command replaced the hold before the node reached it");
+  if (applied < field_number(status, "commit_lsn")) return DW_STALE;
+  const bool cut_off = applied < field_number(status, "written_lsn") && !field_gets_log(status, "primary_state");
+  return cut_off ? fail_uncommitted() : DW_OK;
+}
+
+/* Prints the node's position. waits: once the node has reached its hold, or cannot go further. */
 static int show(const char *address, bool waits) {
-  for (bool done = false; !done;) {
+  for (;; usleep(LOOK_US)) {
     struct buf json = {0};
     char kind, line[DELAY_STATUS_BYTES];
-    const int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json);
+    int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json);
     cJSON *status = rc ? NULL : cJSON_ParseWithLength((const char *)json.data, json.len);
-    const cJSON *delay = cJSON_GetObjectItemCaseSensitive(status, "delay");
-    const char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(delay, "text"));
-    const bool on_its_way = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(delay, "hold_at_once")) &&
-                            cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(delay, "hold_reached")) &&
-                            cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(status, "failed")) &&
-                            number_of(status, "applied_lsn") < number_of(status, "commit_lsn");
-    done = !waits || !on_its_way;
-    text_clean(line, sizeof line, text ? text : "OK");
-    cJSON_Delete(status);
     buf_free(&json);
     if (rc) return dw_fail_prefix(rc, "it was done, but where the node stands is not known");
-    if (done)
-      printf("%s\n", line);
-    else
-      usleep(LOOK_US);
+    const char *text = field_text(field_object(status, "delay"), "text");
+    text_clean(line, sizeof line, *text ? text : "OK");
+    if (waits) rc = check_arrival(status);
+    cJSON_Delete(status);
+    if (rc == DW_STALE) continue;
+    printf("%s\n", line);
+    return rc;
   }
-  return DW_OK;
 }
 
 static int hold_node(const char *where, const dw_hold *hold) {
@@ -102,27 +116,15 @@ static void say_errors(void *arg, dw_log_level level, const char *line) {
   if (level == DW_LOG_ERROR) cli_wrong("hold", "%s", line);
 }
 
-/* An opening replaces files, and those of root would keep the node from starting. */
-static int check_user(const char *dir) {
-  struct stat note;
-  char *path = path_join(dir, DELAY_NOTE_NAME);
-  const bool foreign = geteuid() == 0 && path && stat(path, &note) == 0 && note.st_uid != 0;
-  free(path);
-  if (!foreign) return DW_OK;
-  return dw_fail(DW_INVALID,
-                 "the node of %s runs as user %u, who could not read what root writes there: run this with "
-                 "sudo -u '#%u'. Nothing was changed",
-                 dir, note.st_uid, note.st_uid);
-}
-
-/* Without threads and without a primary it applies no more than it had shown, or was about to. */
+/* Without threads and without a primary the engine applies no more than it had shown, or was about to, except for
+ * --now. */
 static int hold_directory(struct env *env, const char *dir, const dw_hold *hold) {
   struct delay_note note;
   dw_options options;
   dw_engine *e;
   int rc = delay_note_load(env, dir, &note);
   if (rc == DW_NOT_FOUND) return dw_fail(DW_INVALID, "%s is not the directory of a follower with --apply-delay", dir);
-  if (rc || (rc = check_user(dir))) return rc;
+  if (rc || (rc = owner_check(dir, DELAY_NOTE_NAME))) return rc;
   dw_options_init(&options);
   options.role = DW_FOLLOWER;
   options.apply_delay_ms = note.delay_ms;
@@ -131,9 +133,12 @@ static int hold_directory(struct env *env, const char *dir, const dw_hold *hold)
   dw_status *status = malloc(sizeof *status);
   char line[DELAY_STATUS_BYTES];
   rc = status ? dw_hold_at(e, hold) : dw_fail_nomem(sizeof *status);
+  if (rc == DW_OK && hold->at_once) delay_apply_due(e);
   if (rc == DW_OK && (rc = dw_status_get(e, status)) == DW_OK) {
     delay_status_say(status, line);
     printf("%s\n", line);
+    if (hold->at_once && !status->hold_reached && status->applied_lsn < status->written_lsn)
+      rc = status->failed ? fail_stopped(status->error) : fail_uncommitted();
   }
   free(status);
   const struct dw_message why = dw_error_keep();

@@ -7,6 +7,7 @@
 #include "engine/identity.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
+#include "replication/server/owner.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -30,6 +31,7 @@ int cli_new_identity(int argc, char **argv) {
   struct node_file node;
   int rc = node_file_load(env, rest[0], &node);
   if (rc == DW_NOT_FOUND) rc = dw_fail(DW_INVALID, "%s: not a data directory (no NODE file)", rest[0]);
+  if (rc == DW_OK) rc = owner_check(rest[0], "NODE");
   char *path = rc == DW_OK ? path_join(rest[0], "LOCK") : NULL;
   if (rc == DW_OK) rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
   if (rc == DW_OK) rc = renew(env, rest[0], &node);

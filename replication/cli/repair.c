@@ -12,6 +12,7 @@
 #include "replication/cli/access.h"
 #include "replication/cli/wal.h"
 #include "replication/server/config.h"
+#include "replication/server/owner.h"
 #include "replication/node/repair_source.h"
 #include "wal/base/status.h"
 #include "wal/repair.h"
@@ -182,6 +183,7 @@ int cli_wal_repair(const char *dir, const char *log, const char *from) {
   int rc = node_file_load(env, dir, &node);
   if (rc == DW_NOT_FOUND)
     return dw_fail(DW_INVALID, "%s: not a data directory (no NODE file), so it can't be locked", dir);
+  if (rc == DW_OK) rc = owner_check(dir, "NODE");
   char *path = rc == DW_OK ? path_join(dir, "LOCK") : NULL;
   if (rc == DW_OK) rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
   free(path);

@@ -8,6 +8,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/cli/restore_keys.h"
 #include "replication/server/config.h"
+#include "replication/server/owner.h"
 #include "replication/server/resp/call.h"
 #include "wal/base/moment.h"
 
@@ -99,6 +100,7 @@ int cli_restore(int argc, char **argv) {
                   : cli_fail("restore", EXIT_CONFIG, "it restores into a directory or, with --keys, --into a cluster");
   if (n < 2 && !opt.dry_run)
     return cli_fail("restore", EXIT_CONFIG, "name the directory to restore into, behind the URL");
+  if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   (void)interrupt_take();
   int code = use_open(&u, "restore", rest[0]);
   if (code == EXIT_OK) code = use_cluster(&u, cluster, &opt.cluster);

@@ -33,6 +33,7 @@
 #include "replication/server/log.h"
 #include "replication/server/memory_wait.h"
 #include "replication/server/notify.h"
+#include "replication/server/owner.h"
 #include "replication/server/resp/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/running.h"
@@ -612,7 +613,8 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     config_help(stdout, kind);
   } else if (d.c.version) {
     build_print_version(config_program(kind));
-  } else if (data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
+  } else if (owner_check(d.c.data, "NODE") != DW_OK ||
+             data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;
   } else if (notify_start(d.log, &d.notify) != DW_OK ||

@@ -1,6 +1,7 @@
 """docs/delayed-follower.md with real daemons and kill -9. Where time must not matter the delay is an hour."""
 
 import datetime
+import glob
 import os
 import re
 import time
@@ -118,7 +119,7 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
         os.chown(f"{f.dir}/DELAY", 4711, -1)
         says(dabbawal("hold", f.dir, code=1), "sudo -u '#4711'")
         os.chown(f"{f.dir}/DELAY", 0, -1)
-    says(dabbawal("hold", f.dir, "--at", mistake, "--now"), f"LSN {mistake}")
+    says(dabbawal("hold", f.dir, "--at", mistake, "--now"), f"HELD at LSN {mistake}")
     f.start()
     assert f.redis.dbsize() == mistake
     dabbawal("hold", f.resp, "--release")
@@ -151,6 +152,30 @@ def its_deadlines_stand_with_its_log(p, f):
 
 def fill(primary, count):
     return write(primary, ((f"k{i}", os.urandom(4000)) for i in range(count)))
+
+
+def hold_now_fails_if_the_engine_stops_before_the_hold(p, f):
+    p.start("--mode", "sync")
+    follow(f, p, *HOUR)
+    lsn = max(p.set(f"k{i}", "v") for i in range(5))
+    f.await_lsn("commit_lsn", lsn)
+    f.end()
+    p.end()
+    f.start()
+    for segment in glob.glob(f"{f.dir}/wal-*/*"):
+        os.unlink(segment)
+    says(dabbawal("hold", f.resp, "--at", lsn - 1, "--now", code=1), "has not reached it", "engine has stopped")
+
+
+def hold_now_fails_if_the_commit_is_not_known_to_be_committed(p, f):
+    p.start("--mode", "sync")
+    follow(f, p, *HOUR)
+    lsn = max(p.set(f"k{i}", "v") for i in range(5))
+    f.end()
+    p.end()
+    says(dabbawal("hold", f.dir, "--at", lsn, "--now", code=1), f"shows LSN {lsn - 1}", "needs a primary")
+    f.start()
+    says(dabbawal("hold", f.resp, "--at", lsn, "--now", code=1), "needs a primary")
 
 
 def its_log_keeps_the_delay_and_a_checkpoint_brings_the_present(p, f):
@@ -188,5 +213,6 @@ def more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory(p
 play(commits_come_late_and_never_early_also_after_kill_9, no_write_waits_for_it_to_apply_however_short_the_delay,
      it_acknowledges_is_well_and_gets_no_readers,
      it_does_not_go_looking_for_a_primary, a_hold_is_exact_inside_a_block_and_outlives_kill_9,
+     hold_now_fails_if_the_engine_stops_before_the_hold, hold_now_fails_if_the_commit_is_not_known_to_be_committed,
      its_deadlines_stand_with_its_log, its_log_keeps_the_delay_and_a_checkpoint_brings_the_present,
      more_than_a_primary_may_leave_unapplied_neither_stalls_nor_stays_in_memory)

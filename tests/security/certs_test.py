@@ -84,6 +84,8 @@ def days_are_as_asked_for_but_end_with_the_authority():
     assert "EXPIRED" in certs("client", "late", "--days", "-1")
     assert "expired" in verify("certs/client-late", code=2)
     assert int(certs("client", "long").split(": ")[2].split()[0]) in (9, 10)
+    certs("init", "--days", "-1", "--dir", "expired")
+    assert "the CA has expired" in certs("client", "x", "--dir", "expired", code=2)
 
 
 def an_authority_that_exists_signs_too():
