@@ -344,7 +344,7 @@ endif()
 
 # Certificates, what is closed, who did what: docs/security.md, docs/audit.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(part certs closed audit)
+  foreach(part certs chains closed audit root)
     add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(security.${part} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()

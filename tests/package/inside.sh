@@ -49,7 +49,7 @@ main_works_as_it_is_installed() {
   local pid
   pid=$(property main MainPID)
   echo 'retain = long' >>/etc/dabbawal/main.conf
-  systemctl reload dabbawal@main
+  if systemctl reload dabbawal@main 2>/dev/null; then return 1; fi
   await says 'The last reload was refused, nothing was changed.*retain' property main StatusText
   sed -i 's/^retain = long/retain = 77m/' /etc/dabbawal/main.conf
   systemctl reload dabbawal@main
