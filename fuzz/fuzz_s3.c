@@ -17,7 +17,10 @@ static bool printable(const char *text) {
 static void as_settings(const uint8_t *data, size_t size) {
   static struct s3_settings s;
   struct mem_env *files = mem_env_create();
-  mem_env_put(files, "home/.aws/config", data, size);
+  const uint8_t *split = size ? memchr(data, '\f', size) : NULL; /* a form feed begins the credentials file */
+  const size_t config_bytes = split ? (size_t)(split - data) : size;
+  mem_env_put(files, "home/.aws/config", data, config_bytes);
+  if (split) mem_env_put(files, "home/.aws/credentials", split + 1, size - config_bytes - 1);
   if (s3_settings_read(mem_env_env(files), variable, &s) == DW_OK) {
     const struct s3_address a = s3_address(&s, s.region, "pay");
     CHECK(s.keys.id[0] && s.keys.secret[0] && printable(s.keys.id) && printable(s.keys.token) && s.attempts >= 1);

@@ -134,7 +134,7 @@ static int hold_directory(struct env *env, const char *dir, const dw_hold *hold)
   char line[DELAY_STATUS_BYTES];
   rc = status ? dw_hold_at(e, hold) : dw_fail_nomem(sizeof *status);
   if (rc == DW_OK && hold->at_once) delay_apply_due(e);
-  if (rc == DW_OK && (rc = dw_status_get(e, status)) == DW_OK) {
+  if (status && rc == DW_OK && (rc = dw_status_get(e, status)) == DW_OK) {
     delay_status_say(status, line);
     printf("%s\n", line);
     if (hold->at_once && !status->hold_reached && status->applied_lsn < status->written_lsn)

@@ -97,7 +97,8 @@ void config_help(FILE *f, enum daemon_kind kind) {
              "Defaults stand in []. What is (live) changes while the node runs, by `dabbawal config` or a reload; all "
              "else takes a restart.\n"
              "Addresses are HOST:PORT, :PORT or PORT; without a host they mean 127.0.0.1, *:PORT means every "
-             "interface, port 0 any free port. Sizes take kB, MB, GB, TB (or K, KiB and so on; all are powers of 1024), times us, ms, s, min (or m), h, d, in any letter case; a bare "
+             "interface, port 0 any free port. Sizes take kB, MB, GB, TB (or K, KiB and so on; all are powers of "
+             "1024), times us, ms, s, min (or m), h, d, in any letter case; a bare "
              "time is milliseconds.\n"
              "SIGTERM and SIGINT stop cleanly, another one some seconds later at once; SIGHUP reopens the log file "
              "and reloads --config.");
