@@ -613,7 +613,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     config_help(stdout, kind);
   } else if (d.c.version) {
     build_print_version(config_program(kind));
-  } else if (owner_check(d.c.data, "NODE") != DW_OK ||
+  } else if (owner_check_node(d.c.data) != DW_OK ||
              data_dir_open_log(d.c.data, d.c.log_file, (dw_log_level)d.c.log_level, &d.log) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;

@@ -1,12 +1,14 @@
 /* See owner.h. */
 #include "replication/server/owner.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -43,6 +45,24 @@ static bool stat_marker(const char *dir, const char *marker, struct stat *st) {
 int owner_check(const char *dir, const char *marker) {
   struct stat st;
   return stat_marker(dir, marker, &st) ? check(dir, st.st_uid, "") : DW_OK;
+}
+
+/* RocksDB replaces CURRENT whenever it opens a store. */
+static bool last_opened_by_root(const char *dir) {
+  char current[NAME_MAX + sizeof "/CURRENT"];
+  struct stat st;
+  bool by_root = false;
+  DIR *d = opendir(dir);
+  for (const struct dirent *entry; d && !by_root && (entry = readdir(d));) {
+    snprintf(current, sizeof current, "%s/CURRENT", entry->d_name);
+    by_root = strncmp(entry->d_name, "store-", 6) == 0 && stat_marker(dir, current, &st) && st.st_uid == 0;
+  }
+  if (d) closedir(d);
+  return by_root;
+}
+
+int owner_check_node(const char *dir) {
+  return geteuid() != 0 || last_opened_by_root(dir) ? DW_OK : owner_check(dir, "NODE");
 }
 
 int owner_check_new(const char *dir, const char *marker) {

@@ -7,6 +7,9 @@
  * for any other user, and if there is no marker. Any thread. */
 int owner_check(const char *dir, const char *marker);
 
+/* The same for a daemon and its data directory. A node that root was already running keeps starting. */
+int owner_check_node(const char *dir);
+
 /* The same for a directory that the caller may be about to set up. Without a marker, the owner is that of `dir` itself,
  * or of its parent if `dir` does not exist. */
 int owner_check_new(const char *dir, const char *marker);

@@ -54,6 +54,8 @@ def root_is_refused_in_the_directories_of_another_user(processes):
     # A node that root has always run keeps working in a directory of another user, such as a container's volume.
     os.chown("restored", USER, USER)
     Node(processes, "restored").start().stop()
+    os.chown("restored/NODE", USER, USER)  # another user created the node, and root has run it since
+    Node(processes, "restored").start().stop()
 
 
 def certificates_keep_their_owner(_processes):
