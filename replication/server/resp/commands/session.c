@@ -163,13 +163,13 @@ static enum handled cmd_time(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("ping", -1, CMD_PUBSUB | CMD_SENTINEL, ANY_USER, cmd_ping, NULL, NO_KEY, "connection", "[message]", "Answers PONG, or the message.", SAME),
-    COMMAND("echo", 2, 0, ANY_USER, cmd_echo, NULL, NO_KEY, "connection", "message", "Answers the message.", SAME),
+    COMMAND("ping", -1, CMD_PIPELINE | CMD_PUBSUB | CMD_SENTINEL, ANY_USER, cmd_ping, NULL, NO_KEY, "connection", "[message]", "Answers PONG, or the message.", SAME),
+    COMMAND("echo", 2, CMD_PIPELINE, ANY_USER, cmd_echo, NULL, NO_KEY, "connection", "message", "Answers the message.", SAME),
     COMMAND("quit", -1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_quit, NULL, NO_KEY, "connection", "", "Closes the connection.", SAME),
     COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Makes the connection what it was at the beginning.", SAME),
     COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses RESP2 or RESP3; says who this is.", SAME),
     COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in. Where there are no users, `default` may with any password.", "Failures slow down the next attempts: [users.md](users.md)."),
-    COMMAND("time", 1, 0, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "The time of day here.", SAME),
+    COMMAND("time", 1, CMD_PIPELINE, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "The time of day here.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(session_commands, specs);
