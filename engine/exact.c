@@ -152,6 +152,20 @@ static int find_said(struct exact_view *v, const uint8_t *key, size_t klen, cons
   return DW_OK;
 }
 
+/* A value too large for `changes` is still in its request while that is in the current group. Reading it from there
+ * saves ending the group, which costs a sync. False: it is not available. */
+static bool find_in_group(const struct exact_view *v, const struct change *c, const uint8_t *key, struct wal_op *put) {
+  if (c->lsn <= v->turn->written) return false;
+  const struct write_request *r = v->kept->head;
+  for (dw_lsn lsn = v->turn->written + 1; lsn < c->lsn; lsn++) r = r->next;
+  const uint8_t *body = r->made ? v->e->exact.bodies.data + r->made_at : r->body;
+  bool found = false;
+  struct wal_op op;
+  for (size_t at = r->ext_bytes; body && body_next_op(body, r->body_bytes, &at, &op) == DW_OK;)
+    if (op.klen == c->klen && memcmp(op.key, key, op.klen) == 0) *put = op, found = true;
+  return found;
+}
+
 static int look(struct exact_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
   const struct changes *logged = v->e->exact.logged;
   const struct change *c;
@@ -162,6 +176,8 @@ static int look(struct exact_view *v, const uint8_t *key, size_t klen, struct se
   const dw_lsn applied = applied_now(v);
   if (c && c->lsn > applied) v->unsettled = true;
   if (c && (c->type != OP_PUT || c->kept)) return see_change(logged, c, s);
+  struct wal_op put;
+  if (c && find_in_group(v, c, key, &put)) return see_stored(s, (const char *)put.val, put.vlen);
   if (c && c->lsn > applied) return not_yet(v, c->lsn);
   if (changes_floor(logged) > applied) return not_yet(v, changes_floor(logged));
   unsigned ticket;
@@ -180,6 +196,13 @@ int exact_look(struct exact_view *v, uint8_t ns, const void *key, size_t klen, e
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
+}
+
+int exact_key_snapshot(struct exact_view *v, uint8_t ns, dw_snapshot **out) {
+  dw_lsn waits_for = 0;
+  const int rc = snapshot_of_logged_keys(v->e, ns, &waits_for, out);
+  v->unsettled = true;
+  return waits_for ? not_yet(v, waits_for) : rc;
 }
 
 static int see_nothing(void *arg, const struct value_head *head, const char *val, size_t n) {
