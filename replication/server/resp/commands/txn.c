@@ -276,6 +276,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   const bool decides = f.writes || c->watched.len;
+  if (c->inflight && !decides && ordered_transaction(c, cmd, j, &c->multi_bytes)) return HANDLED;
   if (c->inflight && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
     job_free(j);
     set_block(c, BLOCK_WRITES);
