@@ -33,6 +33,9 @@ typedef int (*exact_decide_fn)(void *arg, struct exact_view *, dw_batch *out);
  * DW_NOT_FOUND, or an error. Sees what `out` has for this key, too. What is past its deadline is not there. */
 typedef int (*exact_see_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
 int exact_look(struct exact_view *, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg);
+/* A snapshot of the keys of one namespace, and of their expiry times, as exact_look sees them but without `out`. Its values are not valid.
+ * It shows uncommitted writes, so read it only after this write has been answered with what `decide` returned. The caller destroys it. */
+int exact_key_snapshot(struct exact_view *, uint8_t ns, dw_snapshot **out);
 /* As exact_look of one of deadline.h's hints, but mostly without a search. */
 int exact_hinted(struct exact_view *, const uint8_t hint[2]);
 /* DW_OK: the key has not changed since then. DW_CONFLICT: it has, or nobody can tell any more. */

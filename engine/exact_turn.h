@@ -22,4 +22,8 @@ static inline bool exact_concerns(const dw_engine *e, const struct request_list 
 }
 void exact_decide(dw_engine *, struct exact_turn *); /* the log role's, without mu */
 
+/* snapshot.c; the log role's. A snapshot of the store, overlaid with the keys in `ns` that are logged and not applied; see exact_key_snapshot.
+ * DW_WOULD_BLOCK: that is not possible until the LSN in *waits_for is applied. DW_NO_MEMORY, or the store's error. */
+int snapshot_of_logged_keys(dw_engine *, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out);
+
 #endif

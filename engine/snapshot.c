@@ -1,8 +1,13 @@
 /* Snapshots: one point of the store for reads by any threads. */
 #include <stdlib.h>
+#include <string.h>
 
+#include "engine/changes.h"
+#include "engine/exact_turn.h"
 #include "engine/internal.h"
+#include "engine/store/over.h"
 #include "engine/sweep.h"
+#include "engine/value.h"
 #include "wal/base/status.h"
 
 struct dw_snapshot {
@@ -95,6 +100,76 @@ dw_lsn dw_snapshot_lsn(const dw_snapshot *s) {
 
 dw_point dw_snapshot_point(const dw_snapshot *s) {
   return s ? s->at.point : (dw_point){0};
+}
+
+/* ---- with what is logged and not applied ---------------------------------------------------- */
+
+/* Every writer waits while the changes are copied and sorted. With more than this it is cheaper to wait for the store.
+ */
+#define OVERLAY_CHANGES 4096u
+#define OVERLAY_BYTES (64u << 10)
+
+/* Appends the changes after `lsn` as operations; of a value only its header. */
+static int logged_keys(dw_engine *e, uint8_t ns, dw_lsn lsn, dw_batch *out, dw_lsn *waits_for) {
+  const struct changes *logged = e->exact.logged;
+  const uint64_t tag = atomic_load_explicit(&e->value_tag, memory_order_acquire);
+  const size_t count = changes_behind(logged, lsn);
+  const uint8_t *key;
+  bool possible = count <= OVERLAY_CHANGES && changes_floor(logged) <= lsn;
+  for (size_t i = count; possible && i-- > 0;) {
+    const struct change *c = changes_last(logged, i, &key);
+    struct batch_record op = {c->type, ns, key + 1, c->klen - 1, .val = key + c->klen};
+    struct value_head head;
+    if (c->type != OP_DELETE_RANGE && key[0] != ns) continue;
+    possible = (c->type == OP_DELETE || (c->type == OP_PUT && c->kept)) && out->body.len < OVERLAY_BYTES;
+    if (!possible) break;
+    if (c->type == OP_PUT && value_tagged(tag, op.val, c->vlen)) op.vlen = value_head_get(tag, op.val, c->vlen, &head);
+    const int rc = batch_add_record(&out->body, &op);
+    if (rc) return rc;
+    out->ops++;
+  }
+  if (possible) return DW_OK;
+  *waits_for = count ? changes_last(logged, 0, &key)->lsn : changes_floor(logged);
+  return DW_WOULD_BLOCK;
+}
+
+static int sorted_run(const dw_batch *b, struct run **out) {
+  struct buf scratch = {0};
+  struct run_bytes *bytes = run_bytes_new(b->body.len);
+  if (!bytes) return dw_fail_nomem(b->body.len);
+  memcpy(bytes->data, b->body.data, b->body.len);
+  const int rc = run_make(bytes, 0, b->body.len, b->ops, &scratch, out);
+  run_bytes_unref(bytes);
+  buf_free(&scratch);
+  return rc;
+}
+
+int snapshot_of_logged_keys(dw_engine *e, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out) {
+  dw_snapshot *s = calloc(1, sizeof *s);
+  dw_batch keys = {0};
+  struct run *run = NULL;
+  if (!s) return dw_fail_nomem(sizeof *s);
+  int rc = snap_point_take(e, NULL, &s->at);
+  if (rc == DW_OK) rc = logged_keys(e, ns, s->at.point.lsn, &keys, waits_for);
+  if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &run);
+  if (run) {
+    const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
+    rc = store_over_snap(s->at.snap, &pos, &run, 1, &s->at.snap);
+    if (rc) { /* that has destroyed the store's snapshot */
+      store_ref_put(s->at.ref);
+      s->at.ref = NULL;
+    }
+  }
+  run_unref(run);
+  buf_free(&keys.body);
+  if (rc) {
+    snap_point_drop(&s->at);
+    free(s);
+    return rc;
+  }
+  held_begin(&s->held, e->holders, give_back);
+  *out = s;
+  return DW_OK;
 }
 
 /* ---- reads --------------------------------------------------------------------------------- */

@@ -4,7 +4,8 @@
  *
  * Commands run until the input has no whole one left, one of them must wait (block), or the peer does not read its
  * replies (OUT_SOFT). Then the rest of the input stays where it is, and once there is more than a little of it the
- * socket is not read either: back-pressure down to the client.
+ * socket is not read either: back-pressure down to the client. A client that does not read at all may be blocked in
+ * sending, so its commands go on and its replies are buffered, up to a limit (unread.c).
  *
  * A command that is over a limit, or that there is no memory for, is answered and dropped as it comes: clients send all
  * of a command before they read. For the same reason a connection whose last word is said is not closed at once, which
@@ -78,6 +79,7 @@ void conn_drop(struct conn *c) {
   if (c->block == BLOCK_END && !c->listed) c->l->turned_away--;
   set_block(c, BLOCK_NONE);
   room_forget(c);
+  unread_forget(c);
   clients_remove(c);
   if (c->work) atomic_store(&c->work->cancel, true);
   access_closes(c);
@@ -100,6 +102,7 @@ dw_read_options conn_default_read(const struct resp_server *s) {
 struct out_write {
   uv_write_t req;
   struct conn *c;
+  struct out_write *next; /* in c->buffered */
   struct buf bytes;
   size_t given;    /* of them */
   struct buf wire; /* TLS: the last of those, sealed */
@@ -133,7 +136,7 @@ static bool send_more(struct out_write *w) {
     if (!sealed_make(c, &w->bytes, &w->given)) return false;
     w->wire = c->wire;
     c->wire = (struct buf){0};
-    c->out_sending = w->bytes.len + w->wire.len;
+    c->out_sending = c->buffered.bytes + w->bytes.len + w->wire.len;
     b = chunk(&w->wire, 0);
   } else {
     b = chunk(&w->bytes, w->given);
@@ -143,24 +146,53 @@ static bool send_more(struct out_write *w) {
 }
 
 static void write_free(struct out_write *w) {
-  w->c->out_sending = 0;
   buf_free(&w->bytes);
   sealed_done(w->c->l, &w->wire);
   free(w);
 }
 
+/* Moves `out` to the end of the buffered replies. Separate pieces are freed as they are sent, and never copied to
+ * grow. A socket write must be in progress. False: there is no memory for that. */
+static bool buffer_replies(struct conn *c) {
+  if (!c->out.len) return true;
+  struct out_write *w = calloc(1, sizeof *w);
+  if (!w) return false;
+  memory_shrink(&c->out);
+  w->c = c;
+  w->bytes = c->out;
+  c->out = (struct buf){0};
+  *(c->buffered.head ? &c->buffered.tail->next : &c->buffered.head) = w;
+  c->buffered.tail = w;
+  c->buffered.bytes += w->bytes.len;
+  c->out_sending += w->bytes.len;
+  return true;
+}
+
+/* Frees the write that has ended and starts the next buffered one. False: none is in progress any more. */
+static bool send_next(struct conn *c, struct out_write *w) {
+  for (;;) {
+    write_free(w);
+    c->out_sending = c->buffered.bytes;
+    if (!(w = c->buffered.head)) return false;
+    c->buffered.head = w->next;
+    c->buffered.bytes -= w->bytes.len;
+    if (!c->closing && send_more(w)) return true;
+    conn_drop(c);
+  }
+}
+
 static void on_written(uv_write_t *req, int status) {
   struct out_write *w = (struct out_write *)req;
   struct conn *c = w->c;
+  unread_progress(c);
   if (status == 0 && !c->closing && w->given < w->bytes.len) {
     memory_sent(&w->bytes, w->given - (w->given < OUT_CHUNK ? w->given : OUT_CHUNK), w->given);
     if (send_more(w)) return;
     status = UV_ENOMEM;
   }
   if (status < 0) conn_drop(c);
-  write_free(w);
   conn_dirty(c); /* more to send, a command that waited for this, or the end */
-  conn_unref(c);
+  if (!send_next(c, w)) conn_unref(c);
 }
 
 /* What the socket does not take at once goes with libuv: all from `sent` on. */
@@ -175,7 +207,7 @@ static bool send_later(struct conn *c, size_t sent) {
   w->given = sent;
   if (send_more(w)) return true;
   conn_drop(c);
-  write_free(w);
+  send_next(c, w);
   c->refs--;
   return false;
 }
@@ -232,6 +264,18 @@ void flush_out(struct conn *c) {
   if ((c->quit || (c->leave && idle)) && !c->inflight && !c->out.len && !c->out_sending) conn_end(c);
 }
 
+/* Must the next command wait because too many replies are unsent? */
+static bool replies_pile_up(const struct conn *c) {
+  const size_t recent = c->out.len + c->queue_bytes, limit = soft_limit(c, OUT_SOFT);
+  return recent + c->out_sending > limit && (recent > limit || !unread_may_buffer(c));
+}
+
+/* After a flush. True: a stalled connection may run commands again. */
+static bool make_reply_room(struct conn *c) {
+  if (c->queue_bytes > soft_limit(c, OUT_SOFT)) return false; /* the write that they wait for makes it dirty again */
+  return !c->out_sending || (unread_may_buffer(c) && buffer_replies(c));
+}
+
 /* The end of a turn of the loop. A connection that is flushed may find room to go on, and be dirty again: in the next
  * turn, so that one who asks for much and reads fast does not keep the others waiting. */
 void flush_dirty(struct resp_loop *l) {
@@ -242,9 +286,8 @@ void flush_dirty(struct resp_loop *l) {
     c->dirty = false;
     flush_out(c);
     if (!c->closing) memory_settle(c);
-    bool room = !c->out_sending && c->queue_bytes <= soft_limit(c, OUT_SOFT); /* replies that wait for a write make it
-                                                                               * dirty again */
-    if (!c->closing && c->stalled && c->block == BLOCK_NONE && room) run_commands(c);
+    if (!c->closing && c->stalled && c->block == BLOCK_NONE && make_reply_room(c)) run_commands(c);
+    if (!c->closing && c->out_sending) unread_watch(c);
   }
   if (l->dirty) uv_async_send(&l->wake);
 }
@@ -460,6 +503,17 @@ static bool run_get(struct conn *c, const struct get_ahead *g) {
   return true;
 }
 
+/* After QUIT or a protocol error. The client may send the rest of its pipeline before it reads the last replies. */
+static void discard_input(struct conn *c) {
+  c->dropped += c->in.len - c->in_used;
+  c->in_used = c->in.len;
+  resp_parser_free(&c->parser);
+  if (c->dropped <= END_BYTES) return;
+  server_log(c->s, DW_LOG_WARN, "RESP: closed the connection of %s: it keeps sending after QUIT or a protocol error",
+             c->peer);
+  conn_drop(c);
+}
+
 static void run_commands(struct conn *c) {
   if (c->block == BLOCK_END) return;
   struct get_ahead gets[LOOK_AHEAD];
@@ -469,7 +523,7 @@ static void run_commands(struct conn *c) {
   atomic_store_explicit(&c->shown.active_ns, c->l->now_ns, memory_order_relaxed);
   while (!c->closing && !c->quit && c->block == BLOCK_NONE) {
     if (c->unknown && !door_passes(c)) break;
-    c->stalled = c->out.len + c->out_sending + c->queue_bytes > soft_limit(c, OUT_SOFT); /* the peer must read first */
+    c->stalled = replies_pile_up(c);
     if (c->stalled) break;
     if (at == ahead && !c->parsed && !c->skip.args && c->parser.expect < 0 && c->in.len > c->in_used && !c->unknown) {
       ahead = gets_ahead(c, gets);
@@ -487,6 +541,8 @@ static void run_commands(struct conn *c) {
     c->in_used += c->parsed_bytes;
     c->parsed = false;
   }
+  const bool discards = c->quit && !c->unknown;
+  if (discards) discard_input(c);
   if (c->closing) return;
   if (c->unknown)
     door_watch(c);
@@ -495,7 +551,7 @@ static void run_commands(struct conn *c) {
   if (c->block != BLOCK_ROOM) c->has_turn = false;
   tidy_input(c);
   bool stuck = c->block != BLOCK_NONE || c->stalled;
-  set_reading(c, !c->quit && !(stuck && backlog(c)) && c->block != BLOCK_MEMORY && !c->in_pinned);
+  set_reading(c, discards || (!c->quit && !(stuck && backlog(c)) && c->block != BLOCK_MEMORY && !c->in_pinned));
   memory_settle(c);
   clients_show(c);
   conn_dirty(c);

@@ -208,6 +208,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
+  if (c->inflight && ordered_is_read(spec)) return ordered_read(c, cmd);
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {
     if (h == HANDLED && c->multi) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
@@ -265,8 +266,8 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   c->answers_later = false;
   if (!c->inflight) {
     h = run(c, cmd, spec, &rejected);
-  } else if (c->inflight >= CONN_INFLIGHT_MAX || !spec ||
-             !(spec->flags & CMD_PIPELINE || (c->multi && !(spec->flags & CMD_NO_MULTI)))) {
+  } else if (c->inflight >= CONN_INFLIGHT_MAX || c->ordered.failed || !spec ||
+             !(spec->flags & CMD_PIPELINE || ordered_is_read(spec) || (c->multi && !(spec->flags & CMD_NO_MULTI)))) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   } else { /* what it says at once must not overtake the writes before it */

@@ -62,6 +62,8 @@ static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, con
   int rc = e->script ? vm_may_go_on(e->script) : DW_OK;
   if (rc == DW_OK)
     rc = e->log ? exact_look(e->log, database_ns(e->db), key, klen, see_logged, &l) : look_at_point(e, key, klen, &l);
+  e->looks++;
+  e->hits += rc == DW_OK;
   *val = e->value.data;
   *vlen = rc == DW_OK ? e->value.len : 0;
   return rc;

@@ -28,6 +28,7 @@ struct edit {
   struct buf value;           /* the last one looked at */
   uint64_t deadline_ms;       /* of that one, also after edit_there; 0: it has none, or is not there */
   uint64_t holds_ms;          /* the nearest deadline of all that was looked at; 0: none */
+  uint32_t looks, hits;       /* stored keys that were looked at, and found */
   struct vm_task *script;     /* that calls the command at hand, and whose time may be over at any key; or NULL */
   struct made *made;          /* edit_put_made's */
   struct counter_notes *sums; /* in the log's order: edit_added's */

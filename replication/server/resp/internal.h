@@ -6,10 +6,12 @@
  *   door.c      from a socket to a client    sealed.c   TLS on a connection
  *   conn.c      connections: input, commands in turn, output
  *   memory.c    what connections may hold together (budget.h), and who waits for room
+ *   unread.c    clients that send commands and do not read the replies
  *   dispatch.c  checks that all commands share
  *   access.c    who a connection is          permit.c   what a command asks of him
  *   edit.c      commands that read or change keys, wherever that is looked at
  *   write.c     writes in flight             room.c     how many there may be
+ *   ordered.c   reads between pipelined writes
  *   make.c      batches of large values      prepare.c  commands that look at such before they write
  *   large.c     reads of large values        work.c     threads for what may block
  *   role.c      who may write, and who instead
@@ -26,8 +28,8 @@
  *
  * ORDER. A connection's replies leave in the order of its commands. Writes are sent to the engine without waiting for each
  * other; each stands in the connection's queue until it is answered, and only the head of the queue may speak: an early failure
- * never overtakes an earlier write that still waits for followers. Commands that are no writes wait until the queue is empty
- * (BLOCK_WRITES), so a pipelined GET sees the SETs before it. What looks before it writes is decided in the log's order: it is
+ * never overtakes an earlier write that still waits for followers. A read that more writes follow joins the queue (ordered.c).
+ * Other commands wait until the queue is empty (BLOCK_WRITES). Either way a pipelined GET sees the SETs before it. What looks before it writes is decided in the log's order: it is
  * one step to all clients, and to a program that embeds the engine.
  */
 #ifndef DW_RESP_INTERNAL_H
@@ -37,6 +39,7 @@
 #include <stdatomic.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/queue.h>
 #include <uv.h>
 
 #include "engine/engine.h"
@@ -57,7 +60,7 @@
 #define SERVER_INFLIGHT_BYTES (32u << 20) /* likewise, and the last one may go beyond it */
 #define IN_CHUNK 65536u
 #define UNKNOWN_BYTES 4096         /* of a command before the log-in */
-#define OUT_SOFT (1u << 20)        /* unsent reply bytes: no more commands are run */
+#define OUT_SOFT (1u << 20)        /* unsent reply bytes: commands wait for the client to read (but see unread.c) */
 #define OUT_HARD (256u << 20)      /* a reply that would let more pile up is refused */
 #define CLUSTER_NAME_BYTES 64u
 #define COMMANDS_MAX 192u
@@ -137,7 +140,7 @@ struct conn {
   size_t parsed_bytes; /* ... and it has this many bytes */
   const char *parse_error; /* the input ends in this, once its turn comes */
   struct resp_skip skip;   /* the rest of a command that was refused */
-  uint64_t dropped;        /* BLOCK_END: bytes that have come since */
+  uint64_t dropped;        /* bytes that have come since `quit` */
 
   /* memory.c */
   size_t held;             /* as the server's budget has it */
@@ -147,7 +150,18 @@ struct conn {
 
   /* output */
   struct buf out;     /* replies not yet given to the socket */
-  size_t out_sending; /* bytes given to it */
+  size_t out_sending; /* bytes given to it, and those in `buffered` */
+  struct {            /* replies that come after the socket write in progress and before `out` */
+    struct out_write *head, *tail;
+    size_t bytes;
+  } buffered;
+  struct { /* unread.c */
+    LIST_ENTRY(conn) link;
+    bool watched;           /* in the loop's list */
+    bool stopped;           /* the client does not read, so its replies are buffered */
+    size_t queued;          /* 1 + the bytes that the socket held at the last check; 0: a write has completed since */
+    uint64_t full_since_ns; /* no more replies could be buffered since then; 0: they can */
+  } unread;
   bool dirty;
   struct conn *dirty_next;
 
@@ -156,6 +170,11 @@ struct conn {
   unsigned inflight; /* entries */
   size_t queue_bytes; /* of replies in it */
   unsigned announced; /* namespace and first byte of a key whose hint is stored (engine/deadline.h); 0 once the queue is empty */
+  struct { /* all 0 once the queue is empty */
+    size_t largest_write; /* bytes, of the writes that the queue has held */
+    unsigned reads_ahead; /* reads in the input that are known to have a write after them */
+    bool failed;          /* an ordered read must be repeated: no more commands join the queue */
+  } ordered;
 
   enum block block;
 
@@ -194,6 +213,15 @@ struct conn {
   uint64_t watched_ms;
 };
 
+/* ordered.c */
+enum ordered_state {
+  ORDERED_NONE,     /* the entry is not an ordered read */
+  ORDERED_FINAL,    /* once the entry is done, it has its result */
+  ORDERED_FAILED,   /* the engine did not answer it: it is repeated on committed data */
+  ORDERED_SNAPSHOT, /* it has its snapshot, which a worker is yet to read */
+  ORDERED_LSN       /* DW.LSN */
+};
+
 /* One entry of a connection's queue: a write in flight, or a reply that must not overtake those before it. */
 struct pending_write {
   struct pending_write *next;      /* in the queue */
@@ -211,6 +239,14 @@ struct pending_write {
   dw_token token; /* if `named` */
   bool named;
   size_t bytes;
+
+  struct {
+    enum ordered_state state;
+    int verdict;           /* what the read returned to the log leader; 0: it has not run */
+    size_t estimate;       /* bytes that its reply was expected to have */
+    uint32_t looks, hits;  /* keys that it read, and found */
+    dw_snapshot *snapshot; /* owned; NULL: none */
+  } ordered;
 
   /* for stats.c */
   const struct cmd_spec *spec;
@@ -281,6 +317,8 @@ struct resp_loop {
   uv_async_t wake;
   uv_timer_t timer; /* runs only while somebody is in `polling` */
   uv_timer_t watch;
+  uv_timer_t unread_timer;  /* runs only while `unread` is not empty */
+  LIST_HEAD(, conn) unread; /* connections whose commands wait for the client to read */
   uv_prepare_t prepare;
   uv_check_t check;
   pthread_t thread;
@@ -491,6 +529,14 @@ void flush_out(struct conn *);
 void conn_hear_no_more(struct conn *); /* what it sends from now on is left to the kernel */
 void set_block(struct conn *, enum block);
 
+/* ---- unread.c ----------------------------------------------------------------------------- */
+
+/* Call after a flush that left replies unsent. If commands wait for them, a timer checks from now on whether the client reads. */
+void unread_watch(struct conn *);
+void unread_forget(struct conn *);           /* the connection closes */
+void unread_progress(struct conn *);         /* a socket write has completed */
+bool unread_may_buffer(const struct conn *); /* the client does not read, and there is memory for more of its replies */
+
 /* ---- memory.c ----------------------------------------------------------------------------- */
 
 /* May n more bytes be appended to `into`, a reply or what is queued? To be asked before anything large is. DW_NO_MEMORY: not just now,
@@ -511,6 +557,7 @@ int input_grow(struct conn *); /* makes room to read into. DW_NO_MEMORY: malloc 
  * which would take milliseconds. Returns how much that is. */
 size_t memory_give_back(const void *, size_t n);
 void memory_sent(const struct buf *, size_t from, size_t to); /* likewise, of a reply that goes out from its beginning to its end */
+void memory_shrink(struct buf *);  /* frees the unused capacity, if there is much of it */
 void memory_settle(struct conn *); /* buffers have changed */
 size_t soft_limit(const struct conn *, size_t usual); /* of what may pile up, which is less once the budget is used up */
 
@@ -577,6 +624,22 @@ void batch_done(struct resp_loop *);
 void queue_reply(struct conn *, struct buf *reply);
 int queue_message(struct conn *, const struct news *); /* likewise a PUBLISH; copied. DW_NO_MEMORY */
 void writes_completed(struct resp_loop *); /* after a wake-up */
+/* For ordered.c. */
+void queue_append(struct conn *, struct pending_write *); /* takes the entry over */
+void queue_drain(struct conn *);                          /* sends the replies of the finished entries at the head */
+void queue_committed(void *entry, int rc, dw_lsn);        /* a dw_commit_fn; any thread */
+
+/* ---- ordered.c ------------------------------------------------------------------------------------- */
+
+/* All in the connection's loop, and only while its queue is not empty. */
+bool ordered_is_read(const struct cmd_spec *); /* a command that ordered_read takes */
+/* Replaces the handler of such a command: the read joins the queue, or waits until that is empty. */
+enum handled ordered_read(struct conn *, const struct cmd *);
+/* The same for a transaction without writes, `cmd` being its EXEC. True: the job and the buffer that holds its arguments are taken over. */
+bool ordered_transaction(struct conn *, const struct cmd *, struct job *, struct buf *arguments);
+void ordered_lsn(struct conn *); /* DW.LSN, answered after the writes in the queue */
+/* The head of the queue is an ordered read and is done. False: its reply is not ready, and queue_drain will be called again. */
+bool ordered_finish(struct conn *, struct pending_write *);
 
 /* ---- work.c ------------------------------------------------------------------------------- */
 
@@ -592,6 +655,7 @@ struct work {
   bool operators;     /* a matter of the operator's: waits behind no client's */
   bool writes;        /* a server that finishes waits for its answer */
   bool reads;         /* a large value: it takes a processor for a while, and waits for nobody */
+  bool detached;      /* work_start_detached */
   /* Worker thread; touches the engine and its own fields only. True: not finished, run me again after others. */
   bool (*run)(struct work *);
   void (*after)(struct work *); /* loop; the connection may be closing, then replies go nowhere. Frees the work */
@@ -599,6 +663,8 @@ struct work {
 int work_pool_start(struct resp_server *);
 void work_pool_stop(struct resp_server *); /* nothing may be under way */
 void work_start(struct conn *, struct work *);
+/* The same for work that does not belong to the command at hand: the connection goes on, and the work is never cancelled. */
+void work_start_detached(struct conn *, struct work *);
 /* Work without `run`, whose `l` is set: somebody else calls work_is_done, once, from any thread, perhaps even before. */
 void work_await(struct conn *, struct work *);
 void work_is_done(struct work *);

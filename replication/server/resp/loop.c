@@ -175,6 +175,7 @@ static void close_rest(struct resp_loop *l) {
   uv_close((uv_handle_t *)&l->wake, NULL);
   uv_close((uv_handle_t *)&l->timer, NULL);
   uv_close((uv_handle_t *)&l->watch, NULL);
+  uv_close((uv_handle_t *)&l->unread_timer, NULL);
   uv_close((uv_handle_t *)&l->prepare, NULL);
   uv_close((uv_handle_t *)&l->check, NULL);
 }
@@ -250,9 +251,10 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   }
   uv_timer_init(&l->uv, &l->timer);
   uv_timer_init(&l->uv, &l->watch);
+  uv_timer_init(&l->uv, &l->unread_timer);
   uv_prepare_init(&l->uv, &l->prepare);
   uv_check_init(&l->uv, &l->check);
-  l->wake.data = l->watch.data = l->timer.data = l->prepare.data = l->check.data = l;
+  l->wake.data = l->watch.data = l->timer.data = l->unread_timer.data = l->prepare.data = l->check.data = l;
   uv_prepare_start(&l->prepare, on_prepare);
   uv_check_start(&l->check, on_check);
   pthread_mutex_init(&l->arrivals.mu, NULL);

@@ -88,7 +88,7 @@ void memory_sent(const struct buf *b, size_t from, size_t to) {
 
 /* ---- waiting ------------------------------------------------------------------------------------- */
 
-static void shrink(struct buf *b) {
+void memory_shrink(struct buf *b) {
   if (!b->len) buf_free(b);
   uint8_t *less = b->len && b->cap - b->len > IN_CHUNK ? realloc(b->data, b->len) : NULL;
   if (!less) return;
@@ -101,7 +101,7 @@ bool memory_later(struct conn *c, int rc) {
   uint64_t now = server_now_ns();
   if (!c->asks_until_ns) c->asks_until_ns = now + c->s->opt.memory_wait_ms * 1000000ull;
   if (now >= c->asks_until_ns) return false;
-  shrink(&c->out);
+  memory_shrink(&c->out);
   memory_settle(c);
   poll_begin(c, BLOCK_MEMORY);
   return true;

@@ -26,6 +26,7 @@ struct reading {
   int (*run)(struct reading *); /* it reads and answers in its own way; NULL: with value_reply */
   bool walks;                   /* through keys, which its arguments are not: always in another thread */
   const struct user_record *user; /* of a walk: access_lend */
+  dw_snapshot *snapshot;        /* that a walk reads; NULL: the store, as fresh as `ro` asks */
   const atomic_bool *cancel;    /* there: nobody wants the reply any more */
   const char *name; /* of the command, lower case */
   bool array;       /* it answers for each key... */
@@ -50,5 +51,9 @@ enum handled read_command(struct conn *, const struct cmd *, const char *name, b
 enum handled read_as(struct conn *, struct reading *); /* likewise; what the connection knows is filled in */
 /* What is left to do in the loop, with its result; `why` goes with an error. */
 enum handled reading_ends(struct conn *, const struct reading *, int rc, const char *why);
+
+/* commands/scan.c: runs a command with CMD_WALKS on a worker thread, into an empty r->out. If r->takes is more than r->room afterwards, the
+ * reply is incomplete: run it again with that much room. */
+int walk_run(struct reading *r, struct cursors *);
 
 #endif

@@ -158,14 +158,27 @@ void work_is_done(struct work *w) {
   pthread_mutex_unlock(&l->s->pool->mu);
 }
 
-void work_start(struct conn *c, struct work *w) {
-  struct work_pool *p = c->s->pool;
-  w->l = c->l;
-  if (w->waits && c->eof) atomic_store(&w->cancel, true);
-  work_await(c, w);
+static void submit(struct work_pool *p, struct work *w) {
   if (give(w->operators ? &p->operators : w->reads ? &p->readers : &p->clients, w)) return;
   while (run_for_user(w)) continue; /* no threads at all: here, then */
   work_is_done(w);
+}
+
+void work_start(struct conn *c, struct work *w) {
+  w->l = c->l;
+  if (w->waits && c->eof) atomic_store(&w->cancel, true);
+  work_await(c, w);
+  submit(c->s->pool, w);
+}
+
+void work_start_detached(struct conn *c, struct work *w) {
+  w->detached = true;
+  w->c = c;
+  w->l = c->l;
+  w->e = c->s->e;
+  c->refs++;
+  c->l->work_under_way++;
+  submit(c->s->pool, w);
 }
 
 void work_completed(struct resp_loop *l) {
@@ -178,6 +191,11 @@ void work_completed(struct resp_loop *l) {
     if (!w) return;
     struct conn *c = w->c;
     l->work_under_way--;
+    if (w->detached) {
+      w->after(w);
+      conn_unref(c);
+      continue;
+    }
     c->work = NULL;
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
     w->after(w);

@@ -28,7 +28,7 @@ static void pending_free(struct pending_write *p) {
   free(p);
 }
 
-static void enqueue(struct conn *c, struct pending_write *p) {
+void queue_append(struct conn *c, struct pending_write *p) {
   *c->queue_tail = p;
   c->queue_tail = &p->next;
   c->refs++;
@@ -48,7 +48,7 @@ void queue_reply(struct conn *c, struct buf *reply) {
   p->done = true;
   p->reply = *reply;
   *reply = (struct buf){0};
-  enqueue(c, p);
+  queue_append(c, p);
 }
 
 int queue_message(struct conn *c, const struct news *m) {
@@ -59,7 +59,7 @@ int queue_message(struct conn *c, const struct news *m) {
   if (rc)
     free(p);
   else
-    enqueue(c, p);
+    queue_append(c, p);
   return rc;
 }
 
@@ -95,9 +95,10 @@ static void say(struct conn *c, struct pending_write *p) {
 }
 
 /* The queue's head speaks, as far as it is done. */
-static void drain(struct conn *c) {
+void queue_drain(struct conn *c) {
   c->refs++; /* the last entry of a connection that is gone would take it along */
   for (struct pending_write *p; (p = c->queue_head) && p->done;) {
+    if (p->ordered.state && !ordered_finish(c, p)) break;
     c->queue_head = p->next;
     if (!p->next) c->queue_tail = &c->queue_head;
     c->inflight--;
@@ -108,6 +109,7 @@ static void drain(struct conn *c) {
     conn_unref(c);
   }
   if (!c->inflight) c->announced = 0; /* by its next write this node may have another history */
+  if (!c->inflight) memset(&c->ordered, 0, sizeof c->ordered);
   conn_dirty(c);
   if (!c->closing && c->block == BLOCK_WRITES && !c->inflight) conn_resume(c);
   conn_unref(c);
@@ -129,6 +131,10 @@ static void on_commit(void *arg, int rc, dw_lsn lsn) {
   } while (!atomic_compare_exchange_weak_explicit(&l->done, &top, p, memory_order_release, memory_order_relaxed));
   if (!top) uv_async_send(&l->wake); /* whoever finds it empty wakes the loop for all that follow */
   atomic_fetch_sub(&l->in_callback, 1);
+}
+
+void queue_committed(void *entry, int rc, dw_lsn lsn) {
+  on_commit(entry, rc, lsn);
 }
 
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
@@ -210,7 +216,8 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   }
   count_up(&c->l->counts.writes);
   c->was_master = true;
-  enqueue(c, p);
+  if (p->bytes > c->ordered.largest_write) c->ordered.largest_write = p->bytes;
+  queue_append(c, p);
   c->l->inflight++;
   room_begins(c->s, p);
   if (p->job && p->job->selects) set_block(c, BLOCK_WRITES); /* whether it runs decides where the next command does */
@@ -313,13 +320,13 @@ void writes_completed(struct resp_loop *l) {
   room_call(l->s);
   const uint64_t now = server_now_ns();
   for (struct pending_write *p = first, *next; p; p = next) {
-    next = p->done_next; /* drain() frees it */
+    next = p->done_next; /* queue_drain() frees it */
     stats_write_ends(p, now);
     l->inflight--;
     p->done = true;
     p->c->queue_bytes += p->reply.len - p->counted;
     p->counted = p->reply.len;
-    if (p->c->queue_head == p) drain(p->c);
+    if (p->c->queue_head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
   }
 }
 

@@ -15,7 +15,10 @@
 
 static enum handled cmd_dw_lsn(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, (long long)c->last_lsn);
+  if (c->inflight)
+    ordered_lsn(c);
+  else
+    resp_int(&c->out, (long long)c->last_lsn);
   return HANDLED;
 }
 
@@ -331,7 +334,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until so many followers have this connection's writes.", SAME),
-    COMMAND("dw.lsn", 1, 0, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "The LSN of this connection's last write.", "Not in Redis."),
+    COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "The LSN of this connection's last write.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "How fresh this connection's reads must be: EVENTUAL, BOUNDED ms, SESSION lsn, STRONG, SETTLED or DEFAULT.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),

@@ -42,6 +42,16 @@ static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struc
   return &b->range;
 }
 
+/* Of the snapshot if there is one, else of the store. */
+static int open_iter(dw_engine *e, const dw_read_options *ro, dw_snapshot *snapshot, uint8_t ns, const dw_range *range,
+                     bool stored, dw_iter **it) {
+  return snapshot ? engine_snapshot_iter(snapshot, ns, range, stored, it) : engine_iter(e, ro, ns, range, stored, it);
+}
+
+static int reading_iter(const struct reading *r, const dw_range *range, dw_iter **it) {
+  return open_iter(r->e, &r->ro, r->snapshot, database_ns(r->db), range, false, it);
+}
+
 /* Goes on to the first key from here on that he may read; user: NULL if he may all. False: there is none, or nobody
  * wants it. */
 static bool at_readable(dw_iter *it, const struct user_record *user, const atomic_bool *cancel) {
@@ -111,6 +121,7 @@ struct scan_call {
   struct work w;
   struct scan_options o;
   dw_read_options ro;
+  dw_snapshot *snapshot;          /* may be NULL */
   const struct user_record *user; /* access_lend */
   uint8_t ns;
   uint8_t *from; /* the key to begin at; n 0: the first */
@@ -144,7 +155,7 @@ static int scan_some(dw_engine *e, struct scan_call *k) {
   dw_iter *it;
   struct bounds b;
   const uint64_t now_ms = dw_now_ms(e);
-  int rc = engine_iter(e, &k->ro, k->ns, bounds_of(k->o.match, k->o.match_n, &b), true, &it);
+  int rc = open_iter(e, &k->ro, k->snapshot, k->ns, bounds_of(k->o.match, k->o.match_n, &b), true, &it);
   if (rc) return rc;
   if (k->n)
     dw_iter_seek(it, k->from, k->n);
@@ -155,20 +166,20 @@ static int scan_some(dw_engine *e, struct scan_call *k) {
   return rc;
 }
 
-static int scan_reply(struct conn *c, const struct scan_call *k) {
-  const size_t before = c->out.len;
+static int scan_reply(struct cursors *cursors, struct buf *out, const struct scan_call *k) {
+  const size_t before = out->len;
   uint64_t next = 0;
   char text[24];
   if (!k->next.len)
-    cursors_end(&c->s->cursors, k->o.cursor);
-  else if (!(next = cursors_go_on(&c->s->cursors, k->o.cursor, k->next.data, k->next.len)))
+    cursors_end(cursors, k->o.cursor);
+  else if (!(next = cursors_go_on(cursors, k->o.cursor, k->next.data, k->next.len)))
     return dw_fail_nomem(k->next.len);
   snprintf(text, sizeof text, "%llu", (unsigned long long)next);
-  int rc = resp_array(&c->out, 2);
-  if (rc == DW_OK) rc = resp_bulk_str(&c->out, text);
-  if (rc == DW_OK) rc = resp_array(&c->out, k->found);
-  if (rc == DW_OK) rc = resp_raw(&c->out, k->keys.data, k->keys.len);
-  if (rc) c->out.len = before;
+  int rc = resp_array(out, 2);
+  if (rc == DW_OK) rc = resp_bulk_str(out, text);
+  if (rc == DW_OK) rc = resp_array(out, k->found);
+  if (rc == DW_OK) rc = resp_raw(out, k->keys.data, k->keys.len);
+  if (rc) out->len = before;
   return rc;
 }
 
@@ -190,7 +201,7 @@ static bool scan_run(struct work *w) {
 static void scan_after(struct work *w) {
   struct scan_call *k = (struct scan_call *)w;
   const bool found = k->rc == DW_OK;
-  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(w->c, k);
+  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->out, k);
   if (k->rc) reply_rc(w->c, &w->c->out, k->rc, 0, found ? dw_last_error() : k->error);
   scan_free(k);
   free(k);
@@ -226,7 +237,7 @@ static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
   if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_elsewhere(c, &k);
   if (rc == DW_OK) rc = scan_some(c->s->e, &k);
-  if (rc == DW_OK) rc = scan_reply(c, &k);
+  if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->out, &k);
   scan_free(&k);
   if (read_later(c, rc)) return HANDLE_LATER;
   if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
@@ -255,7 +266,7 @@ static int read_matching(struct reading *r) {
   struct bounds b;
   size_t found = 0, n;
   dw_iter *it;
-  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), bounds_of(pattern, r->cmd->argl[1], &b), false, &it);
+  int rc = reading_iter(r, bounds_of(pattern, r->cmd->argl[1], &b), &it);
   if (rc) return rc;
   r->takes = BESIDE_VALUE;
   for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r->user, r->cancel); dw_iter_next(it)) {
@@ -307,7 +318,7 @@ static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
 static int draw_key(const struct reading *r, const dw_range *range, uint64_t coins, struct buf *key) {
   struct buf last = {0};
   dw_iter *it;
-  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), range, false, &it);
+  int rc = reading_iter(r, range, &it);
   if (rc) return rc;
   dw_iter_seek_first(it);
   rc = key_here(it, key);
@@ -331,7 +342,7 @@ static const dw_range *draw_range(const struct user_record *user, uint64_t coins
 /* Makes it the first key from there on, round the end, that he may read. */
 static int next_readable(const struct reading *r, struct buf *key) {
   dw_iter *it;
-  int rc = engine_iter(r->e, &r->ro, database_ns(r->db), NULL, false, &it);
+  int rc = reading_iter(r, NULL, &it);
   if (rc) return rc;
   if (key->len) dw_iter_seek(it, key->data, key->len);
   if (!key->len || !at_readable(it, r->user, r->cancel)) dw_iter_seek_first(it);
@@ -366,6 +377,7 @@ static enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
 struct count_work {
   struct work w;
   dw_read_options ro;
+  dw_snapshot *snapshot; /* may be NULL */
   uint8_t ns;
   long long count;
   int rc;
@@ -375,7 +387,7 @@ struct count_work {
 static bool count_run(struct work *w) {
   struct count_work *k = (struct count_work *)w;
   dw_iter *it;
-  k->rc = engine_iter(w->e, &k->ro, k->ns, NULL, false, &it);
+  k->rc = open_iter(w->e, &k->ro, k->snapshot, k->ns, NULL, false, &it);
   if (k->rc == DW_OK) {
     for (dw_iter_seek_first(it); dw_iter_valid(it) && k->count <= DBSIZE_EXACT; dw_iter_next(it)) k->count++;
     k->rc = dw_iter_status(it);
@@ -412,6 +424,35 @@ static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   k->ns = database_ns(c->db);
   work_start(c, &k->w);
   return HANDLED;
+}
+
+/* ---- between pipelined writes (resp/ordered.c) ------------------------------------------------------ */
+
+static int walk_scan(struct reading *r, struct cursors *cursors) {
+  struct scan_call k = {.o = parse_scan(r->cmd),
+                        .ro = r->ro,
+                        .snapshot = r->snapshot,
+                        .user = r->user,
+                        .ns = database_ns(r->db),
+                        .most = OUT_SOFT};
+  if (k.o.error) return resp_error(r->out, "%s", k.o.error);
+  int rc = k.o.cursor ? cursors_find(cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
+  if (rc == DW_OK) rc = scan_some(r->e, &k);
+  if (rc == DW_OK) rc = scan_reply(cursors, r->out, &k);
+  scan_free(&k);
+  return rc;
+}
+
+static int walk_count(struct reading *r) {
+  struct count_work k = {.w.e = r->e, .ro = r->ro, .snapshot = r->snapshot, .ns = database_ns(r->db)};
+  count_run(&k.w);
+  return k.rc ? dw_fail(k.rc, "%s", k.error) : resp_int(r->out, k.count);
+}
+
+int walk_run(struct reading *r, struct cursors *cursors) {
+  if (cmd_is(r->cmd, 0, "scan")) return walk_scan(r, cursors);
+  if (cmd_is(r->cmd, 0, "keys")) return read_matching(r);
+  return cmd_is(r->cmd, 0, "dbsize") ? walk_count(r) : read_any(r);
 }
 
 /* clang-format off */
