@@ -28,6 +28,7 @@ struct exact_view {
   bool unsettled;                  /* it has seen what is logged and not applied yet */
   bool drop;
   bool ends_group;
+  bool reads_group; /* exact_read_from_group */
   dw_lsn repeats;
   dw_lsn waits_for; /* not 0: it can't be decided before this is applied */
   bool next_group;  /* or it goes into the next one */
@@ -155,7 +156,7 @@ static int find_said(struct exact_view *v, const uint8_t *key, size_t klen, cons
 /* A value too large for `changes` is still in its request while that is in the current group. Reading it from there
  * saves ending the group, which costs a sync. False: it is not available. */
 static bool find_in_group(const struct exact_view *v, const struct change *c, const uint8_t *key, struct wal_op *put) {
-  if (c->lsn <= v->turn->written) return false;
+  if (!v->reads_group || c->lsn <= v->turn->written) return false;
   const struct write_request *r = v->kept->head;
   for (dw_lsn lsn = v->turn->written + 1; lsn < c->lsn; lsn++) r = r->next;
   const uint8_t *body = r->made ? v->e->exact.bodies.data + r->made_at : r->body;
@@ -196,6 +197,10 @@ int exact_look(struct exact_view *v, uint8_t ns, const void *key, size_t klen, e
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
+}
+
+void exact_read_from_group(struct exact_view *v) {
+  v->reads_group = true;
 }
 
 int exact_key_snapshot(struct exact_view *v, uint8_t ns, dw_snapshot **out) {
