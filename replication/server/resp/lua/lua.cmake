@@ -16,7 +16,7 @@ if(NOT DW_LUA)
 endif()
 
 # The archives become one object, in which the calls of these functions lead to bounded_NAME: bounds.c says why.
-set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring)
+set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring luaS_newlstr)
 list(TRANSFORM lua_bounded PREPEND "-Wl,--wrap=" OUTPUT_VARIABLE lua_wraps)
 list(TRANSFORM lua_bounded REPLACE ".+" "--redefine-sym=__wrap_\\0=bounded_\\0" OUTPUT_VARIABLE lua_names) # tests have __wrap_malloc
 if(DW_SANITIZE STREQUAL "thread") # which follows only this one
