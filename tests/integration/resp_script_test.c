@@ -102,6 +102,38 @@ START_TEST(test_scripts_that_one_transaction_loads_share_their_time) {
 }
 END_TEST
 
+/* CVE-2022-24834: cjson overflows its buffer with a string of 352 MiB. The daemons allow a script less memory than
+ * that, but the guard must not depend on it. */
+START_TEST(test_no_memory_limit_lets_a_string_grow_too_long_for_cjson) {
+  server_options.script_memory = 4ull << 30;
+  restart();
+  is_stopped(
+      MEGABYTE("0123456789abcdef") "return #cjson.encode(loadstring('local s = ... return s' .. ('..s'):rep(21))(s))",
+      "would exceed 268435456 bytes");
+}
+END_TEST
+
+/* pairs() follows the hashes, so two sets of strings with equal hashes come out in the same order. */
+START_TEST(test_every_byte_of_a_long_string_counts_for_its_hash) {
+  answers("local function order(size, at, first) local t, o = {}, {} "
+          "for i = 1, 60 do t[('x'):rep(at) .. string.char(first + i) .. ('x'):rep(size - at - 1)] = i end "
+          "for _, i in pairs(t) do o[#o + 1] = i end return table.concat(o, ' ') end "
+          "for _, size in ipairs({32, 33, 100, 300}) do for at = 0, size - 1 do "
+          "if order(size, at, 0) == order(size, at, 100) then return {size, at} end end end return 'all count'",
+          "all count");
+}
+END_TEST
+
+/* Strings are created again while the collector is freeing their earlier copies, and while their table grows. */
+START_TEST(test_equal_long_strings_are_one_string_across_collections) {
+  answers("local pad, kept = ('p'):rep(40), {} collectgarbage('setpause', 100) "
+          "for i = 1, 200000 do local s = pad .. i % 3001 kept[i % 1000] = s "
+          "local old = i - 999 if old > 0 and kept[old % 1000] ~= pad .. old % 3001 then return i end end "
+          "return 'all equal'",
+          "all equal");
+}
+END_TEST
+
 START_TEST(test_memory_is_bounded_whoever_takes_it) {
   static const char *const greedy[] = {
       "local t = {} while true do t = {t} end",
@@ -330,6 +362,9 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, resp_fixture_end);
   tcase_add_test(t, test_time_is_bounded_wherever_it_is_spent);
   tcase_add_test(t, test_scripts_that_one_transaction_loads_share_their_time);
+  tcase_add_test(t, test_no_memory_limit_lets_a_string_grow_too_long_for_cjson);
+  tcase_add_test(t, test_every_byte_of_a_long_string_counts_for_its_hash);
+  tcase_add_test(t, test_equal_long_strings_are_one_string_across_collections);
   tcase_add_test(t, test_memory_is_bounded_whoever_takes_it);
   tcase_add_test(t, test_answers_count_as_clients_memory);
   tcase_add_test(t, test_depth_and_odd_numbers_are_errors);

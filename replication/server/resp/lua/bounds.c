@@ -10,7 +10,7 @@
  *   lua_rawgeti, lua_next   table.sort, insert, remove, concat; cjson.encode
  *   luaL_addlstring         string.rep
  *   strcoll, strtod         comparing long strings, taking them for numbers
- *   memcmp                  making a string that is there already, or whose hash is
+ *   memcmp, luaS_newlstr    making a string that is there already, or whose hash is (strings.c)
  *   strchr                  the collector, for each table with a __mode
  *   malloc, realloc, free   cjson, which would take any amount, and exit if it gets none
  *
@@ -25,6 +25,12 @@
 
 #define HOOK_INSTRUCTIONS 200
 #define STACK_SPARE ((size_t)128 << 10) /* for a command, and for what recurses between two checks */
+
+/* Of one allocation, whatever --script-memory allows. This keeps CVE-2022-24834 out of reach: cjson 2.1.0 reserves six
+ * bytes for each byte of a string that it encodes, adds what its buffer holds, and doubles the buffer's size from 1023
+ * until that fits, all in an int. From about 341 MiB a string overflows that int, and then the buffer. */
+#define BLOCK_MAX_BYTES ((size_t)256 << 20)
+_Static_assert(7 * BLOCK_MAX_BYTES + 3 <= (size_t)1023 << 21, "cjson's buffer sizes must fit into an int");
 
 static _Thread_local struct vm *running;
 
@@ -116,6 +122,9 @@ void *bounded_realloc(void *p, size_t n) {
   const size_t had = old ? old->bytes : 0;
   bounds_check();
   if (n > had) bounds_room(n - had);
+  if (n > BLOCK_MAX_BYTES)
+    bounds_stop(dw_fail(DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes",
+                        BLOCK_MAX_BYTES));
   if (old) LIST_REMOVE(old, link);
   struct vm_block *b = realloc(old, sizeof *b + n);
   if (!b) {
@@ -154,6 +163,7 @@ static int panic(lua_State *L) {
 lua_State *bounds_new_state(struct vm *vm) {
   lua_State *L = lua_newstate(allocate, vm);
   lua_atpanic(L, panic);
+  strings_check_layout(L);
   lua_sethook(L, hook, LUA_MASKCALL | LUA_MASKCOUNT, HOOK_INSTRUCTIONS); /* coroutines inherit it */
   return L;
 }

@@ -41,6 +41,10 @@ void bounds_check(void);             /* stops the script if it is killed, or out
 size_t bounds_room(size_t needed);   /* the memory that is left; stops the script if that is less */
 _Noreturn void bounds_stop(int rc);  /* vm_run returns rc */
 
+/* ---- strings.c ---- */
+
+void strings_check_layout(lua_State *); /* stops the script if Lua's internal structures are not as expected */
+
 /* ---- sandbox.c ---- */
 
 void sandbox_open(lua_State *); /* pushes the table behind the globals */
