@@ -33,6 +33,8 @@ typedef int (*exact_decide_fn)(void *arg, struct exact_view *, dw_batch *out);
  * DW_NOT_FOUND, or an error. Sees what `out` has for this key, too. What is past its deadline is not there. */
 typedef int (*exact_see_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
 int exact_look(struct exact_view *, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg);
+/* From here on exact_look finds large values in the earlier writes of the same group, instead of waiting until they are applied. */
+void exact_read_from_group(struct exact_view *);
 /* A snapshot of the keys of one namespace, and of their expiry times, as exact_look sees them but without `out`. Its values are not valid.
  * It shows uncommitted writes, so read it only after this write has been answered with what `decide` returned. The caller destroys it. */
 int exact_key_snapshot(struct exact_view *, uint8_t ns, dw_snapshot **out);

@@ -88,6 +88,7 @@ static void restart_with_wait(uint32_t ms) {
   stop_server();
   server_options.memory_wait_ms = ms;
   start_server();
+  talk(fd, "PING\r\n", "+PONG\r\n"); /* on a port with TLS, a connection counts from its first byte */
 }
 
 static struct dial connect_client(bool tls) {
@@ -226,6 +227,25 @@ START_TEST(test_a_client_that_does_not_read_and_waits_for_memory_is_closed) {
   expect_all(&idle, &value); /* no command of this one was waiting */
   dial_close(&idle), dial_close(&d);
   buf_free(&value), buf_free(&commands);
+}
+END_TEST
+
+START_TEST(test_buffered_replies_that_are_never_read_are_dropped_when_memory_runs_low) {
+  restart_with_wait(200);
+  key[1] = 0;
+  struct buf small = store_value(100000), commands = {0};
+  struct dial d = connect_client(false), other = connect_client(false);
+  for (int i = 0; i < 300; i++) add(&commands, "GET k\r\n");
+  ck_assert(send_all(&d, &commands));
+  AWAIT("every command to run", metrics().hits_total == 300);
+  struct buf large = store_value(30 * MB);
+  ck_assert_int_eq(closed_lines, 0);
+  commands.len = strlen("GET k\r\n");
+  ck_assert(send_all(&other, &commands));
+  AWAIT("the connection to be closed", closed_lines == 1);
+  expect_all(&other, &large);
+  dial_close(&d), dial_close(&other);
+  buf_free(&small), buf_free(&large), buf_free(&commands);
 }
 END_TEST
 
@@ -501,6 +521,7 @@ int main(void) {
   tcase_add_loop_test(t, test_input_after_quit_or_a_protocol_error_does_not_block_the_client, 0, 2);
   tcase_add_loop_test(t, test_a_client_that_never_reads_is_closed_at_the_limit, 0, COUNT(never_read));
   tcase_add_test(t, test_a_client_that_does_not_read_and_waits_for_memory_is_closed);
+  tcase_add_test(t, test_buffered_replies_that_are_never_read_are_dropped_when_memory_runs_low);
   tcase_add_test(t, test_clients_that_do_not_read_leave_memory_for_one_that_does);
   suite_add_tcase(s, t);
   t = tcase_create("ordered");

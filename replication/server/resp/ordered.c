@@ -68,6 +68,7 @@ static int run_edit(struct pending_write *p, struct edit *e) {
 
 static int run_in_log_order(void *entry, struct exact_view *view, dw_batch *out) {
   struct pending_write *p = entry;
+  exact_read_from_group(view);
   const int rc = is_walk(p) ? exact_key_snapshot(view, database_ns(p->job->db), &p->ordered.snapshot)
                             : run_edit(p, &(struct edit){.log = view, .out = out});
   return p->ordered.verdict = rc ? rc : ANSWERED;

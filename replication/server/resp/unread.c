@@ -46,10 +46,11 @@ void unread_forget(struct conn *c) {
   c->unread.full_since_ns = 0;
 }
 
-/* A command that waits for memory counts, too: reading would free this connection's part of that memory, and every
- * command of the pipeline would wait for it in turn. The login timeout limits a client that has not logged in. */
+/* A command that waits for memory counts, too: every command of the pipeline would wait for it in turn. So do buffered
+ * replies with no command waiting, because other clients may need their memory. The login timeout limits a client that
+ * has not logged in. */
 static bool waits_for_client(const struct conn *c) {
-  return c->out_sending && !c->unknown && (c->stalled || c->block == BLOCK_MEMORY);
+  return c->out_sending && !c->unknown && (c->stalled || c->block == BLOCK_MEMORY || c->buffered.head);
 }
 
 /* Bytes that libuv and the kernel hold for the client. This shows a slow reader's progress long before a write
@@ -85,7 +86,7 @@ static void check(struct conn *c, uint64_t now_ns) {
   c->unread.stopped = true;
   if (c->block != BLOCK_MEMORY && has_memory(c)) {
     c->unread.full_since_ns = 0;
-    conn_dirty(c); /* flush_dirty buffers the replies and runs more commands */
+    if (c->stalled) conn_dirty(c); /* flush_dirty buffers the replies and runs more commands */
   } else if (!c->unread.full_since_ns) {
     c->unread.full_since_ns = now_ns;
   } else if (now_ns - c->unread.full_since_ns >= c->s->opt.memory_wait_ms * 1000000ull) {
