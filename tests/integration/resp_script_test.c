@@ -124,12 +124,13 @@ START_TEST(test_every_byte_of_a_long_string_counts_for_its_hash) {
 }
 END_TEST
 
-/* Strings are created again while the collector is freeing their earlier copies, and while their table grows. */
+/* Strings that were garbage are created again at each stage of a collection, and must survive it. */
 START_TEST(test_equal_long_strings_are_one_string_across_collections) {
-  answers("local pad, kept = ('p'):rep(40), {} collectgarbage('setpause', 100) "
-          "for i = 1, 200000 do local s = pad .. i % 3001 kept[i % 1000] = s "
-          "local old = i - 999 if old > 0 and kept[old % 1000] ~= pad .. old % 3001 then return i end end "
-          "return 'all equal'",
+  answers("local function make(c) local t = {} for i = 100, 199 do t[i] = c:rep(40) .. i end return t end "
+          "collectgarbage('setstepmul', 1) "
+          "for steps = 0, 1000, 20 do collectgarbage() make('a') for i = 1, steps do collectgarbage('step') end "
+          "local kept = make('a') collectgarbage() local others, again = make('b'), make('a') "
+          "for i = 100, 199 do if kept[i] ~= again[i] then return steps end end end return 'all equal'",
           "all equal");
 }
 END_TEST
