@@ -251,6 +251,8 @@ struct tenure {
   bool ceased;                          /* ... or it was told to stop, whether it could note why or not */
   char fence_address[DW_ADDRESS_BYTES]; /* of the node that was promised it, "" if unknown */
   uint64_t paused_until_ns;             /* primary: nothing is logged before; 0: not paused */
+  bool handed_over;                     /* fenced by a switchover; writes are queued while it is still paused */
+  uint64_t followers_due_ns;            /* engine_expect_followers */
   atomic_uint_fast64_t lease_until_ns;  /* lease_end.c; UINT64_MAX: for ever. Read without mu */
   uint64_t writes_until_ns;             /* likewise. From then on only with so many acks, if not 0: */
   uint32_t writes_acks;
@@ -675,6 +677,10 @@ int role_queue_tail(dw_engine *);                        /* what is above commit
 bool role_succeeded(dw_engine *); /* succeeded.c, at open: does a peer have what a newer primary wrote? Blocks on the network */
 int role_save_node(dw_engine *, const struct node_file *); /* NODE, then the engine's copy; node_mu held, not mu */
 int role_refuse_fenced(const dw_engine *, const char *what); /* DW_FENCED; mu held */
+/* For the tick: refuses the writes that a switchover still holds if the new primary is overdue. mu held. */
+void role_release_held(dw_engine *, uint64_t now_ns, struct request_list *done);
+/* True if a write that lacks followers should stay queued instead of being refused (engine_expect_followers). mu held. */
+bool role_awaits_followers(const dw_engine *, const struct block_need *);
 /* Does a log that ends here still lack what this node once had (identity.h)? */
 bool role_lacks(const struct node_file *, const struct wal_pos *end);
 void role_forget_lack(dw_engine *, const struct wal_pos *end); /* at open: `end` is on disk */

@@ -229,6 +229,8 @@ endif()
 # TLS and log-ins, with real clients and a real etcd: docs/connecting.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.etcd_recovers COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_recovers.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.etcd_recovers PROPERTIES TIMEOUT 300 LABELS integration)
   add_test(NAME integration.secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/secure_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME integration.tls_change_over COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/tls_change_over.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.tls_change_over integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)

@@ -187,8 +187,8 @@ static void conn_end(struct conn *c) {
   uv_os_fd_t fd;
   if (c->block == BLOCK_END) return;
   if (c->tls) sealed_goodbye(c);
-  if (c->eof || !c->quit || (!c->listed && c->l->turned_away == TURNED_AWAY) ||
-      uv_fileno((const uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
+  if (c->eof || (!c->listed && c->l->turned_away == TURNED_AWAY) || uv_fileno((const uv_handle_t *)&c->tcp, &fd) ||
+      shutdown(fd, SHUT_WR)) {
     conn_drop(c);
     return;
   }

@@ -315,6 +315,7 @@ struct resp_loop {
   uint64_t view_ns;
   unsigned subscribers;           /* connections with subscriptions */
   unsigned turned_away;           /* connections in BLOCK_END that were never let in */
+  unsigned cut_off_ticks;         /* post.c: timer ticks since the node last could follow */
   uint64_t users_watched;         /* the users' version that their rights were checked at */
   char watched[DW_ADDRESS_BYTES]; /* the primary that they know of; "": none yet */
 
