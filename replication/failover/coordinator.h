@@ -43,6 +43,7 @@ struct coord_survey {
   bool never_compacted;             /* its history is there from the first change on */
   uint64_t used_bytes, quota_bytes; /* quota_bytes 0: it does not tell */
   bool drops_leases;                /* of a version that may end a lease right after its renewal */
+  bool status_denied;               /* this user may not read the status: only `full` is known */
   char version[24];                 /* of who answered; "": it does not tell */
 };
 

@@ -11,6 +11,8 @@
  *
  * With a user, the password buys a token, which goes with each request. etcd forgets tokens (after minutes, at a
  * restart, when users change): a request that is refused for that has done nothing, and is made again with a new one.
+ * An etcd that was restored from a snapshot does not refuse an old token: the token names a Raft index, and etcd waits
+ * until it has reached that index. So the token is also replaced after a read or a lease renewal has timed out.
  * To check a password takes etcd a tenth of a second, so one that was refused is not sent again for LOGIN_PAUSE_MS.
  */
 #include <arpa/inet.h>
@@ -36,6 +38,8 @@
 #define SCHEME "etcd://"
 #define SCHEME_TLS "etcds://"
 #define LOGIN_PAUSE_MS 1000u
+#define PATH_RANGE "/v3/kv/range"
+#define PATH_KEEPALIVE "/v3/lease/keepalive"
 
 struct etcd {
   struct coordinator base;
@@ -48,6 +52,7 @@ struct etcd {
   bool tls;
   char *user, *password_file; /* NULL: none */
   bool logged_in;             /* `headers` have a token, or etcd wants none */
+  bool full;                  /* the last result of probe_space */
   uint64_t refused_until_ms;
   struct dw_message refusal;
 };
@@ -197,11 +202,18 @@ static bool wants_login(const struct etcd *c, long status) {
 
 /* ---- one call, at any endpoint -------------------------------------------------------------------------- */
 
+/* A write also times out when etcd's disk hangs. Logging in is a write too, so it would fail then, and the node would
+ * lose the token that still renews its lease. */
+static bool blames_token(const char *path) {
+  return strcmp(path, PATH_RANGE) == 0 || strcmp(path, PATH_KEEPALIVE) == 0;
+}
+
 static int call_endpoint(struct etcd *c, const char *path, unsigned timeout_ms, long *status) {
   const uint64_t end_ms = now_ms() + timeout_ms;
   for (bool again = false;; again = true) {
     int rc = c->user && !c->logged_in ? log_in(c, left_ms(end_ms)) : DW_OK;
     if (rc == DW_OK) rc = post(c, path, &c->ask, left_ms(end_ms), status);
+    if (rc == DW_TIMEOUT && blames_token(path)) c->logged_in = false;
     if (rc || !wants_login(c, *status)) return rc;
     if (!c->user)
       return dw_fail(DW_IO, "etcd at %s wants a user and a password: --coordinator-user", c->endpoint[c->current]);
@@ -255,7 +267,7 @@ static int etcd_grant(struct coordinator *base, uint64_t ttl_ms, unsigned timeou
 
 static int etcd_keepalive(struct coordinator *base, uint64_t lease, unsigned timeout_ms, uint64_t *granted_ms) {
   struct etcd *c = (struct etcd *)base;
-  int rc = lease_call(c, "/v3/lease/keepalive", false, lease, 0, timeout_ms);
+  int rc = lease_call(c, PATH_KEEPALIVE, false, lease, 0, timeout_ms);
   return rc ? rc : read_answer(c, etcd_get_keepalive(c->answer.data, c->answer.len, granted_ms));
 }
 
@@ -265,20 +277,35 @@ static int etcd_age(struct coordinator *base, uint64_t lease, unsigned timeout_m
   return rc ? rc : read_answer(c, etcd_get_age(c->answer.data, c->answer.len, idle_ms));
 }
 
+static bool denied(int rc) {
+  return rc == DW_IO && strstr(dw_last_error(), "permission denied");
+}
+
+/* Finds out without the status whether etcd is full: a full etcd grants no lease. The lease has no keys and expires
+ * unused. Any other failure says nothing about space. */
+static bool probe_space(struct etcd *c, unsigned timeout_ms) {
+  uint64_t lease, granted_ms;
+  const int rc = etcd_grant(&c->base, 1000, timeout_ms, &lease, &granted_ms);
+  if (rc == DW_OK || rc == DW_NO_SPACE) c->full = rc == DW_NO_SPACE;
+  return c->full;
+}
+
 static int etcd_survey(struct coordinator *base, unsigned timeout_ms, struct coord_survey *out) {
   struct etcd *c = (struct etcd *)base;
   c->ask.len = 0;
   int rc = buf_append(&c->ask, "{}", 2);
   if (rc == DW_OK) rc = call(c, "/v3/maintenance/status", timeout_ms / 2);
+  if (denied(rc)) { /* many releases show their status only to root */
+    *out = (struct coord_survey){.status_denied = true, .full = probe_space(c, timeout_ms / 2)};
+    return DW_OK;
+  }
   if (rc == DW_OK) rc = read_answer(c, etcd_get_status(c->answer.data, c->answer.len, out));
   if (rc) return rc;
   c->ask.len = 0;
   rc = etcd_put_first(&c->ask);
-  if (rc == DW_OK) rc = call(c, "/v3/kv/range", timeout_ms / 2);
+  if (rc == DW_OK) rc = call(c, PATH_RANGE, timeout_ms / 2);
   out->never_compacted = rc == DW_OK;
-  const bool denied =
-      rc == DW_IO && strstr(dw_last_error(), "permission denied"); /* to a user who has our keys alone */
-  return rc == DW_STALE || denied ? DW_OK : rc;
+  return rc == DW_STALE || denied(rc) ? DW_OK : rc; /* denied: the user may read only the cluster's keys */
 }
 
 static int etcd_revoke(struct coordinator *base, uint64_t lease, unsigned timeout_ms) {
@@ -290,7 +317,7 @@ static int etcd_list(struct coordinator *base, const char *prefix, unsigned time
   *out = (struct coord_entries){0};
   c->ask.len = 0;
   int rc = etcd_put_range(&c->ask, prefix);
-  if (rc == DW_OK) rc = call(c, "/v3/kv/range", timeout_ms);
+  if (rc == DW_OK) rc = call(c, PATH_RANGE, timeout_ms);
   return rc ? rc : read_answer(c, etcd_get_range(c->answer.data, c->answer.len, strlen(prefix), out));
 }
 

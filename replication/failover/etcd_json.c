@@ -343,5 +343,8 @@ int etcd_get_error(const uint8_t *p, size_t n, long status) {
   if (grpc == 5) rc = DW_NOT_FOUND;                                    /* of all we ask for only leases */
   if (grpc == 8 && strstr(reason, "space exceeded")) rc = DW_NO_SPACE; /* else: too many requests */
   if (grpc == 11) rc = DW_STALE;
+  if (status == 404 && !grpc)
+    return dw_fail(rc, "HTTP status 404: the JSON gateway is off, or this is not etcd's client port. Set "
+                       "'enable-grpc-gateway: true' in etcd's configuration file");
   return dw_fail(rc, "HTTP status %ld: %s", status, reason);
 }

@@ -211,6 +211,9 @@ bool failover_returns(const struct failover *f) {
    * has lost its data. That one is open, so it asks for promises like any other. */
   bool was_last = f->st.open && f->st.has_data && f->own_epoch && f->st.epoch == f->own_epoch;
   if (virgin(f)) return (f->opt.first || was_last) && !failover_superseded(f);
+  /* The record is outdated, as after etcd was restored from a snapshot. Its pause must not hold back the last primary.
+   */
+  if (was_last && f->st.epoch > f->view.record.epoch) return !failover_superseded(f);
   return f->view.record.node_id == f->opt.node_id && f->st.has_data && f->st.epoch >= f->view.record.epoch &&
          f->st.epoch <= f->own_epoch && !failover_superseded(f);
 }
@@ -219,6 +222,11 @@ bool failover_returns(const struct failover *f) {
  * confirms what they have. */
 static bool primary_talks(const struct failover *f) {
   return f->st.link_up && f->now < f->heard_ns + f->opt.ttl_ns;
+}
+
+/* The coordinator has lost a record that this node saw, and the last primary has had two leases to write it again. */
+static bool record_lost(const struct failover *f) {
+  return f->saw_record && f->now >= f->lost_ns + 2 * f->opt.ttl_ns;
 }
 
 bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
@@ -238,7 +246,7 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
     text = f->st.open ? "it has no data" : "it is not open yet, and was never a primary";
   else if (f->opt.priority == 0 && !failover_returns(f))
     text = "its priority is 0";
-  else if (virgin(f) && !failover_returns(f))
+  else if (virgin(f) && !failover_returns(f) && !record_lost(f))
     text = "the coordinator has no record of a primary yet: the first one is a dabbawal-primary's";
   else if (f->view.paused && !failover_returns(f))
     text = "failover is paused";

@@ -405,6 +405,10 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
   if (answer.rc) answer.why = dw_last_error();
   failover_health_heard(&r->health, a->kind, answer.rc, answer.why);
   if (a->kind == FO_SURVEY && answer.rc == DW_OK) {
+    if (survey.status_denied && !r->health.survey.status_denied)
+      say(r, DW_LOG_INFO,
+          "coordinator: etcd shows its status only to the role root. Failover works, but this node cannot warn about "
+          "etcd's size, version or compaction");
     failover_health_surveyed(&r->health, &survey);
     answer.done = !survey.full;
   }

@@ -117,6 +117,7 @@ START_TEST(leases_and_transactions_likewise) {
                    DW_NOT_FOUND);
   ck_assert_int_eq(TRY(etcd_get_error, "{\"error\":\"etcdserver: no leader\",\"code\":14}", 503), DW_IO);
   ck_assert_int_eq(TRY(etcd_get_error, "404 page not found", 404), DW_IO);
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "enable-grpc-gateway"));
 }
 END_TEST
 

@@ -246,6 +246,53 @@ START_TEST(a_lease_that_ends_right_after_its_renewal_makes_no_two_primaries) {
 }
 END_TEST
 
+/* The coordinator comes back with the keys and leases of `snapshot`, and with its lower revision. */
+static void restore(const struct fsim *snapshot) {
+  s.kv = snapshot->kv;
+  s.revision = snapshot->revision;
+  s.max_term = snapshot->max_term;
+  s.lease_count = snapshot->lease_count;
+  memcpy(s.member_lease, snapshot->member_lease, sizeof s.member_lease);
+  memcpy(s.leases, snapshot->leases, sizeof s.leases);
+  for (uint32_t i = 0; i < s.lease_count; i++) s.leases[i].expires_ns = s.now_ns + s.ttl_ns;
+  s.coordinator_down = false;
+}
+
+START_TEST(a_cluster_recovers_from_a_coordinator_that_was_restored_or_emptied) {
+  static struct fsim snapshot;
+  const bool emptied = _i & 1, switched = _i & 2, long_outage = _i & 4, paused = _i & 8;
+  start_all();
+  s.kv.paused = paused;
+  snapshot = emptied ? (struct fsim){0} : s;
+  s.kv.paused = false;
+  if (switched) fsim_switch_over(&s);
+  fsim_run(&s, 10000);
+  if (switched && paused) fsim_kill(&s, 0); /* the primary that the snapshot names */
+  const int leader = fsim_leader(&s);
+  s.coordinator_down = true;
+  fsim_run(&s, long_outage ? 20000 : 100);
+  restore(&snapshot);
+  fsim_run(&s, 15000);
+  ck_assert(fsim_run_until_acks(&s, 50, 1000));
+  if (paused || !switched) ck_assert_int_eq(fsim_leader(&s), leader);
+  sound();
+}
+END_TEST
+
+START_TEST(followers_take_over_if_the_coordinator_was_emptied_and_the_primary_is_gone) {
+  static const struct fsim empty;
+  start_all();
+  s.coordinator_down = true;
+  fsim_kill(&s, 0);
+  fsim_run(&s, 10000);
+  restore(&empty);
+  fsim_run(&s, 9000);
+  ck_assert_int_eq(fsim_leader(&s), -1); /* the last primary has time to return */
+  ck_assert(fsim_run_until_acks(&s, 50, 10000));
+  sound();
+}
+END_TEST
+
 int main(void) {
   Suite *suite = suite_create("failover_coordinator");
   TCase *t = tcase_create("coordinator");
@@ -262,6 +309,8 @@ int main(void) {
   tcase_add_test(t, a_name_that_nobody_has_claimed_yet_is_claimed_beside_an_older_primary);
   tcase_add_test(t, a_name_that_was_given_up_is_the_next_cluster_s);
   tcase_add_test(t, a_lease_that_ends_right_after_its_renewal_makes_no_two_primaries);
+  tcase_add_loop_test(t, a_cluster_recovers_from_a_coordinator_that_was_restored_or_emptied, 0, 16);
+  tcase_add_test(t, followers_take_over_if_the_coordinator_was_emptied_and_the_primary_is_gone);
   suite_add_tcase(suite, t);
   return check_main(suite);
 }
