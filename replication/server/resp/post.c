@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "replication/failover/machine.h"
 #include "replication/node/herald.h"
 #include "replication/server/resp/glob.h"
 #include "replication/server/resp/internal.h"
@@ -11,6 +12,7 @@
 #define UNREAD_LONG (UNREAD_MAX / 4)
 #define UNREAD_LONG_NS 60000000000ull
 #define BESIDE_MESSAGE 64u /* bytes of RESP around it */
+#define CUT_OFF_TICKS 30u  /* of watch_ms; a switchover or an automatic rejoin passes through the same states sooner */
 
 /* ---- the server ------------------------------------------------------------------------------------ */
 
@@ -133,6 +135,59 @@ void post_deliver(struct resp_loop *l) {
   }
 }
 
+/* ---- a node that cannot follow ---------------------------------------------------------------------- */
+
+/* True if the primary's messages will not reach this node until an operator acts. */
+static bool cut_off(const struct resp_server *s, const dw_status *v) {
+  struct failover_report report;
+  if (v->role == DW_PRIMARY) return v->fenced;
+  if (v->primary_state == DW_PEER_REFUSED) return true;
+  if (dw_problems(s->e, NULL, 0) & (DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_LOG_NEWER | DW_PROBLEM_DISK_FULL)) return true;
+  if (v->primary[0]) return false;
+  if (!s->opt.failover) return true;
+  s->opt.failover(s->opt.failover_arg, &report); /* the coordinator names the next primary */
+  return report.stranger;
+}
+
+/* Sentinel clients also subscribe to patterns such as "[-+]sdown", "+s*" and "switch-master". Some use "*". */
+static bool is_sentinel_pattern(const struct conn *c, const struct topic_name *p) {
+  static const uint8_t event[] = "+switch-master";
+  uint8_t channel[40] = "+";
+  size_t sign = 0;
+  while (sign < p->n && p->bytes[sign] && strchr("[+-]", p->bytes[sign])) sign++;
+  if ((sign || c->asked_sentinel) && resp_glob(p->bytes, p->n, event, sizeof event - 1)) return true;
+  if (p->n - sign >= sizeof channel) return false;
+  memcpy(channel + 1, p->bytes + sign, p->n - sign);
+  return post_is_sentinels(channel, 1 + p->n - sign) || post_is_sentinels(p->bytes, p->n);
+}
+
+static bool hears_only_sentinel(const struct conn *c) {
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_CHANNEL, t));)
+    if (!post_is_sentinels(t->bytes, t->n)) return false;
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_PATTERN, t));)
+    if (!is_sentinel_pattern(c, t)) return false;
+  return true;
+}
+
+/* A subscriber cannot tell a quiet channel from a node that gets no messages. Disconnected, it looks for the primary.
+ */
+static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
+  unsigned dropped = 0;
+  l->cut_off_ticks = cut_off(l->s, v) ? l->cut_off_ticks + 1 : 0;
+  if (l->cut_off_ticks < CUT_OFF_TICKS) return;
+  l->cut_off_ticks = 0;
+  for (struct conn *c = l->conns; c; c = c->next) {
+    if (!c->subscriber || c->closing || hears_only_sentinel(c)) continue;
+    conn_drop(c);
+    dropped++;
+  }
+  if (dropped)
+    server_log(l->s, DW_LOG_WARN,
+               "RESP: disconnected %u subscribers because this node cannot follow a primary and would miss its "
+               "messages. 'dabbawal status' shows the cause",
+               dropped);
+}
+
 /* ---- +switch-master -------------------------------------------------------------------------------- */
 
 /* "<name> <old ip> <old port> <new ip> <new port>", as this client reaches them. False: as `hear`. */
@@ -160,6 +215,7 @@ static void on_watch(uv_timer_t *t) {
   for (struct conn *c = l->conns; users != l->users_watched && c; c = c->next) check_rights(c);
   l->users_watched = users;
   const dw_status *v = loop_view(l, true);
+  drop_cut_off_subscribers(l, v);
   if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
   char before[DW_ADDRESS_BYTES];
   memcpy(before, l->watched, sizeof before);
@@ -175,6 +231,7 @@ int post_join(struct conn *c) {
   c->subscriber = subscriber_create(c->s->post.channels, l->index, c);
   if (!c->subscriber) return dw_fail_nomem(0);
   if (l->subscribers++) return DW_OK;
+  l->cut_off_ticks = 0;
   memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
   uv_timer_start(&l->watch, on_watch, c->s->opt.watch_ms, c->s->opt.watch_ms);
   return DW_OK;

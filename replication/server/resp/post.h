@@ -7,7 +7,8 @@
  * One channel has the node's own news: +switch-master. Each loop looks for another primary by its timer, while anybody there listens.
  *
  * A subscriber hears all or is disconnected: when more than UNREAD_MAX wait for it, a quarter of that for a minute, or more than
- * --client-memory has room for. So is one who may not hear all of it any more. */
+ * --client-memory has room for. So is one who may not hear all of it any more. A node that cannot follow until an operator acts
+ * disconnects all subscribers except those of Sentinel's channels. */
 #ifndef DW_RESP_POST_H
 #define DW_RESP_POST_H
 
