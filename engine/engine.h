@@ -240,7 +240,8 @@ void engine_promised(dw_engine *, struct engine_promise *);
 
 /* Promises candidate `node_id`, durably, to follow and acknowledge nothing below `epoch`. `address`: of the candidate,
  * for messages, may be "". When it returns DW_OK a primary of a lower epoch is fenced: what was queued is not done, what
- * was logged is in doubt, commit_lsn stands still. A follower's stream is the caller's to end, before it reads the
+ * was logged is in doubt, commit_lsn stands still. In a switchover, queued writes are held until engine_demote, for 2 s
+ * at most. A follower's stream is the caller's to end, before it reads the
  * log's end for an answer. DW_FENCED: our log's epoch or another candidate's promise is as high already; the message says
  * which. DW_INVALID: an epoch that can't be (epoch_plausible). DW_IO, DW_NO_SPACE: nothing is promised. Blocks on disk. */
 int engine_promise(dw_engine *, uint64_t epoch, uint64_t node_id, const char *address);
@@ -251,9 +252,16 @@ int engine_promise(dw_engine *, uint64_t epoch, uint64_t node_id, const char *ad
  * Blocks on disk. */
 int engine_unpromise(dw_engine *, uint64_t epoch, const struct engine_promise *before);
 
-/* A primary logs nothing until `until_ns` (monotonic; 0: goes on now): writes wait in the queue. *writing: a group is being
- * logged just now. */
+/* A primary logs nothing until `until_ns` (monotonic; 0: goes on now): writes wait in the queue. *writing: a write is being
+ * logged, or is logged and not answered yet. Fencing the primary now would leave that write in doubt. */
 void engine_pause(dw_engine *, uint64_t until_ns, bool *writing);
+
+/* True if this node is a follower, or a primary that was fenced by a switchover and is about to follow. Any thread. */
+bool engine_stepped_aside(dw_engine *);
+
+/* Until `until_ns` (monotonic), a sync write that finds too few followers waits in the queue instead of being refused.
+ * Call it before engine_promote: the followers need a moment to connect to the new primary. Any thread. */
+void engine_expect_followers(dw_engine *, uint64_t until_ns);
 
 /* Could this node begin an epoch, as far as its own disk is concerned? DW_CLOSED: its log has stopped; another code: its
  * store takes no writes just now, or waits for a repair of the log. Ask before others are asked for a promise. */

@@ -146,6 +146,7 @@ bool pipeline_can_log(const dw_engine *e) {
       e->tenure.paused_until_ns)
     return false;
   if (e->writers.held_back) return false;
+  if (e->tenure.followers_due_ns && role_awaits_followers(e, &e->writers.queue.head->need)) return false;
   if (!hold_closed(&e->writers.hold, e->writers.queue.count)) return false;
   if (e->writers.waiting == e->writers.queue.head && e->applied.lsn < e->writers.waits_for &&
       e->applied.lsn < e->gate.written)

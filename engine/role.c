@@ -156,11 +156,23 @@ int role_refuse_fenced(const dw_engine *e, const char *what) {
                  e->tenure.fence_address[0] ? e->tenure.fence_address : "unknown");
 }
 
+/* How long writes wait for the new primary after a switchover has fenced this one. */
+#define SUCCESSOR_NS 2000000000ull
+
+/* True if fencing would leave a write in doubt. mu held. */
+static bool writes_in_progress(const dw_engine *e) {
+  return e->writers.log_busy || e->writers.pending.head || e->writers.lingering.head;
+}
+
+static void stop_acknowledging(dw_engine *e) {
+  e->tenure.fenced = true;
+  atomic_store_explicit(&e->commit_lsn, UINT64_MAX, memory_order_release);
+}
+
 /* From here on nothing is acknowledged. mu held. */
 static void cease(dw_engine *e, const char *what, struct request_list *done) {
   char why[160];
-  e->tenure.fenced = true;
-  atomic_store_explicit(&e->commit_lsn, UINT64_MAX, memory_order_release);
+  stop_acknowledging(e);
   e->tenure.paused_until_ns = 0;
   role_refuse_fenced(e, what);
   dw_error_copy(why, sizeof why);
@@ -175,7 +187,20 @@ static void fence(dw_engine *e, struct request_list *done) {
              "fenced: epoch %llu was promised to node %llu (%s), ours is %llu: nothing is acknowledged any more",
              (ull)e->node.promised_epoch, (ull)e->node.promised_node,
              e->tenure.fence_address[0] ? e->tenure.fence_address : "address unknown", (ull)e->tenure.epoch);
-  cease(e, "this primary is fenced", done);
+  e->tenure.handed_over = e->tenure.paused_until_ns && !writes_in_progress(e);
+  if (!e->tenure.handed_over) {
+    cease(e, "this primary is fenced", done);
+    return;
+  }
+  /* The queued writes stay until this node follows its successor. A client that retries then finds a primary. */
+  stop_acknowledging(e);
+  e->tenure.paused_until_ns = engine_now_ns(e) + SUCCESSOR_NS;
+  pipeline_moved(e);
+}
+
+void role_release_held(dw_engine *e, uint64_t now_ns, struct request_list *done) {
+  if (e->tenure.handed_over && e->tenure.paused_until_ns && e->tenure.paused_until_ns <= now_ns)
+    cease(e, "this primary is fenced", done);
 }
 
 void engine_cease(dw_engine *e) {
@@ -294,11 +319,29 @@ void engine_promised(dw_engine *e, struct engine_promise *out) {
 
 void engine_pause(dw_engine *e, uint64_t until_ns, bool *writing) {
   pthread_mutex_lock(&e->mu);
-  e->tenure.paused_until_ns = is_primary(e) && !e->tenure.fenced ? until_ns : 0;
-  *writing = e->writers.log_busy;
+  if (is_primary(e) && !e->tenure.fenced) e->tenure.paused_until_ns = until_ns;
+  *writing = writes_in_progress(e);
   stir(e);
   pipeline_kick(e);
   pthread_mutex_unlock(&e->mu);
+}
+
+bool engine_stepped_aside(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const bool aside = !is_primary(e) || e->tenure.handed_over;
+  pthread_mutex_unlock(&e->mu);
+  return aside;
+}
+
+void engine_expect_followers(dw_engine *e, uint64_t until_ns) {
+  pthread_mutex_lock(&e->mu);
+  e->tenure.followers_due_ns = until_ns;
+  pthread_mutex_unlock(&e->mu);
+}
+
+bool role_awaits_followers(const dw_engine *e, const struct block_need *need) {
+  return need->mode == DW_SYNC && e->gate.marks.connected < need->acks &&
+         e->env->ops->mono_ns(e->env) < e->tenure.followers_due_ns;
 }
 
 /* ---- opening -------------------------------------------------------------------------------- */
@@ -557,8 +600,8 @@ int engine_demote(dw_engine *e) {
   }
   const dw_lsn shown = atomic_load(&e->commit_lsn);
   const bool before = e->tenure.fenced;
-  e->tenure.fenced = true; /* whoever is logging just now answers its group so */
-  atomic_store_explicit(&e->commit_lsn, UINT64_MAX, memory_order_release);
+  stop_acknowledging(e); /* a group that is being logged just now is answered DW_FENCED too */
+  e->tenure.paused_until_ns = 0;
   pipeline_fail_all(e, DW_FENCED, "this node becomes a follower", &done);
   pthread_cond_broadcast(&e->writers.space_cond);
   pthread_mutex_unlock(&e->mu);
@@ -581,8 +624,7 @@ int engine_demote(dw_engine *e) {
   atomic_store_explicit(&e->fresh_as_of, UINT64_MAX, memory_order_release);
   atomic_store(&e->role, DW_FOLLOWER);
   delay_lift(e, false);
-  e->tenure.fenced = e->tenure.ceased = false;
-  e->tenure.paused_until_ns = 0;
+  e->tenure.fenced = e->tenure.ceased = e->tenure.handed_over = false;
   apply_role_release(e);
   engine_log(e, DW_LOG_WARN, "follower now: the log ends at LSN %llu, applied is LSN %llu", (ull)e->gate.written,
              (ull)e->applied.lsn);

@@ -64,6 +64,7 @@ int write_refuse_few(const dw_engine *e, const struct block_need *need) {
 static int refuse_now(dw_engine *e, const struct block_need *need) {
   if (e->stopping) return dw_fail(DW_CLOSED, "the engine is closing");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
+  if (e->tenure.handed_over && e->tenure.paused_until_ns) return DW_OK; /* it is held, and refused later (role.c) */
   if (e->tenure.fenced) return role_refuse_fenced(e, "nothing was done, this primary is fenced");
   if (!is_primary(e)) return refuse_follower(e);
   if (!confirmed_by(need, e->tenure.restrict_acks) && e->tenure.restrict_acks)
@@ -73,7 +74,8 @@ static int refuse_now(dw_engine *e, const struct block_need *need) {
   if (lease_writes_over(e) && write_refuse_past_lease(e, need)) return DW_FENCED;
   if (e->trouble.store_error_rc)
     return dw_fail(e->trouble.store_error_rc, "nothing was logged: the store refuses writes: %s", e->trouble.failed);
-  if (need->mode == DW_SYNC && e->gate.marks.connected < need->acks) return write_refuse_few(e, need);
+  if (need->mode == DW_SYNC && e->gate.marks.connected < need->acks && !role_awaits_followers(e, need))
+    return write_refuse_few(e, need);
   return DW_OK;
 }
 
@@ -139,6 +141,7 @@ void write_time_outs(dw_engine *e, uint64_t now, struct request_list *done) {
       if (r->fn && r->deadline_ns <= now) time_out(e, r, done);
     }
   }
+  role_release_held(e, now, done);
 }
 
 /* Nothing is logged before more is applied: exact.h. mu held. */

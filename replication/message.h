@@ -291,7 +291,7 @@ struct msg_fenced {
   uint8_t verdict; /* enum fence_verdict */
   uint8_t role;    /* dw_role */
   bool fenced;     /* a primary that acknowledges nothing any more */
-  bool writing;    /* a primary that is just appending to its log: `durable` will move */
+  bool writing;    /* a primary that is appending to its log, or has not answered a logged write yet */
   bool has_data;   /* false: it has no log yet, and its word is worth nothing */
   uint32_t priority;
   struct hash128 cluster_id;

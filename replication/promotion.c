@@ -9,6 +9,7 @@
 #include "wal/base/status.h"
 
 #define TERMS_AHEAD (1u << 20)
+#define FOLLOWING_MS 2000u /* a follower whose data is older may be unable to follow */
 
 typedef unsigned long long ull;
 
@@ -142,10 +143,11 @@ static bool somebody_has_more(struct promotion *p) {
     if (!m->has_data && p->cfg.mode != DW_ASYNC) continue; /* it lacks what it once had: it can't be promoted itself */
     how_much_more(&m->durable, &p->self.durable, more);
     fail(p, DW_STALE,
-         "node %llu (a %s%s%s) has %s: its log ends at LSN %llu of epoch %llu, this one at LSN %llu of epoch %llu",
+         "node %llu (a %s%s%s) has %s: its log ends at LSN %llu of epoch %llu, this one at LSN %llu of epoch %llu%s",
          (ull)m->node_id, m->role == DW_PRIMARY ? m->fenced ? "fenced primary" : "primary" : "follower",
          peer->name[0] ? ", " : "", peer->name, more, (ull)m->durable.lsn, (ull)m->durable.epoch,
-         (ull)p->self.durable.lsn, (ull)p->self.durable.epoch);
+         (ull)p->self.durable.lsn, (ull)p->self.durable.epoch,
+         m->role == DW_PRIMARY && !m->fenced ? ". To replace a running primary, use 'dabbawal switchover'" : "");
     return true;
   }
   return false;
@@ -194,6 +196,25 @@ static bool find_primary(struct promotion *p) {
   return true;
 }
 
+/* A plain promotion fences a live primary, which then waits for an operator. That stops all writes if the remaining
+ * followers are too few for `acks`. It also does if the primary writes on, so that some of several required promises
+ * are given and the others are refused. A coordinator (min_term) repairs both by itself. True: p->primary is set. */
+static bool depends_on_primary(struct promotion *p) {
+  size_t found = p->cfg.peers, followers = 0;
+  if (p->cfg.mode == DW_ASYNC || p->cfg.min_term) return false;
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct msg_fenced *m = &p->peer[i].last;
+    if (!p->peer[i].answered || !m->has_data) continue;
+    if (m->durable.epoch > p->self.durable.epoch) return false;
+    if (m->durable.epoch < p->self.durable.epoch) continue;
+    if (m->role == DW_PRIMARY && !m->fenced) found = i;
+    followers += m->role == DW_FOLLOWER && m->staleness_ms <= FOLLOWING_MS;
+  }
+  if (found == p->cfg.peers || (followers >= p->cfg.acks && promotion_need(&p->cfg) <= 2)) return false;
+  p->primary = found;
+  return true;
+}
+
 static void lost_the_primary(struct promotion *p) {
   const struct promotion_peer *peer = &p->peer[p->primary];
   fail(p, DW_IO, "the primary that was to hand over%s%s is gone: %s", peer->name[0] ? ", " : "", peer->name, peer->why);
@@ -205,6 +226,10 @@ static void drained(struct promotion *p) {
   if (outdated(p, p->primary, p->self.durable.epoch)) return; /* this node still follows, perhaps another one */
   if (peer->unreachable) {
     lost_the_primary(p);
+  } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns && m->writing) {
+    fail(p, DW_TIMEOUT,
+         "the primary has not finished its writes in time: they wait for its disk or for acknowledgements. Check its "
+         "status and try again");
   } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns) {
     fail(p, DW_TIMEOUT, "the primary's log ends at LSN %llu, this one at LSN %llu: not caught up in time",
          (ull)m->durable.lsn, (ull)p->self.durable.lsn);
@@ -260,11 +285,37 @@ static void asked_around(struct promotion *p) {
          p->cfg.peers + 1, p->cfg.acks, count(p, -1) + 1, missing);
     return;
   }
+  if (!p->cfg.handover && depends_on_primary(p)) {
+    p->tries_handover = p->cfg.handover = true;
+    p->was_forced = p->cfg.force;
+    p->cfg.force = false; /* a forced promise does not wait for the primary's writes */
+  }
   if (p->cfg.handover) {
     p->phase = PROMOTING_DRAINING;
     p->peer[p->primary].asked = p->peer[p->primary].answered = false;
     return;
   }
+  choose_epoch(p);
+  p->phase = PROMOTING_SELF;
+}
+
+static uint64_t try_end_ns(const struct promotion *p) {
+  return p->start_ns + p->cfg.timeout_ns / 4 * 3;
+}
+
+/* A plain promotion must still replace a primary that answers but is too broken to hand over. */
+static void end_handover_try(struct promotion *p) {
+  struct promotion_peer *from = &p->peer[p->primary];
+  if (p->phase == PROMOTING_SELF) { /* the primary has promised */
+    p->tries_handover = false;
+    p->cfg.force = p->was_forced;
+    return;
+  }
+  if (p->phase != PROMOTING_FAILED && p->now_ns < try_end_ns(p)) return;
+  p->tries_handover = p->cfg.handover = false;
+  p->cfg.force = p->was_forced;
+  from->answered = !from->unreachable; /* its last answer counts */
+  if (!p->cfg.force && somebody_has_more(p)) return;
   choose_epoch(p);
   p->phase = PROMOTING_SELF;
 }
@@ -314,6 +365,7 @@ static void advance(struct promotion *p) {
   if (p->phase == PROMOTING_ASKING) asked_around(p);
   if (p->phase == PROMOTING_DRAINING) drained(p);
   if (p->phase == PROMOTING_HANDING) handed(p);
+  if (p->tries_handover) end_handover_try(p);
   if (p->phase == PROMOTING_SELF) ended_in_time(p);
   if (p->phase == PROMOTING_PROMISING) collected(p);
 }
@@ -408,6 +460,7 @@ void promotion_begun(struct promotion *p, int rc, const char *text, uint64_t now
 }
 
 void promotion_beaten(struct promotion *p, uint64_t epoch, uint64_t node_id) {
+  p->tries_handover = false;
   if (!promotion_settled(p))
     fail(p, DW_FENCED, "node %llu was faster: it was promised epoch %llu", (ull)node_id, (ull)epoch);
 }
@@ -443,7 +496,7 @@ bool promotion_lonely(const struct promotion *p) {
 
 uint64_t promotion_next_tick(const struct promotion *p) {
   if (p->phase == PROMOTING_ASKING) return p->start_ns + p->cfg.timeout_ns / 2;
-  uint64_t end = end_ns(p);
+  uint64_t end = p->tries_handover ? try_end_ns(p) : end_ns(p);
   if (p->phase == PROMOTING_DRAINING) return p->peer[p->primary].answered && p->pause_ns < end ? p->pause_ns : end;
   if (p->phase == PROMOTING_SELF && p->cfg.handover) return UINT64_MAX;
   return p->phase >= PROMOTING_HANDING && p->phase <= PROMOTING_PROMISING ? end : UINT64_MAX;

@@ -12,6 +12,8 @@
  *   FAILED: somebody has more, too few answer, too stale, another candidate was faster, out of time (also while the driver
  *           still ends this node's own stream)
  *
+ * A plain promotion turns into a handover if the primary answers and the cluster could take no writes without it.
+ *
  * Until PROMISING_SELF nothing has changed anywhere: a promotion that can't succeed disturbs nobody. From then on those
  * who promised take no stream of an older epoch.
  *
@@ -80,6 +82,9 @@ struct promotion {
   uint64_t start_ns, now_ns, epoch;
   size_t primary;    /* from DRAINING on: the peer that hands over */
   uint64_t pause_ns; /* when it is asked again */
+  /* cfg.handover was not requested: the promotion tries one first, and goes on without it if the primary fails to
+   * promise. Until then cfg.force is off, and was_forced holds it. */
+  bool tries_handover, was_forced;
   struct promotion_peer peer[PROMOTION_PEERS];
   int code;
   char text[400];

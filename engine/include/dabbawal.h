@@ -473,8 +473,9 @@ DW_API int dw_close(dw_engine *);
 
 typedef struct {
   int force;            /* be content with the promises that come, and with a log that may lack acknowledged writes */
-  int handover;         /* the primary lives: it pauses its writes until this node has everything, then is fenced. Writes that
-                           wait meanwhile are not done, or go on if this fails. DW_NOT_FOUND: no primary answers */
+  int handover;         /* the primary lives: it pauses its writes until this node has everything, then is fenced. It answers
+                           all logged writes first, so none is left in doubt. Writes that wait meanwhile are not done, or go on if
+                           this fails. DW_NOT_FOUND: no primary answers */
   uint64_t max_lag_ms;  /* refuse if this node's data is staler than that, or of unknown age; 0: any age will do */
   uint32_t timeout_ms;  /* for all of it; 0: 5000 */
   uint32_t min_term;    /* the new epoch's term is at least this: a coordinator was told so, and may know of terms that no node in
@@ -484,6 +485,7 @@ typedef struct {
 /* Follower -> primary, without closing: iterators and readers stay. Asks `peers` for what they have, then for the promise to
  * follow and acknowledge no older epoch, and begins a new epoch once nodes - acks of them (this one included) have
  * promised and nobody among them has a longer log. An old primary that promises, or hears of it later, answers DW_FENCED.
+ * If the primary answers and the cluster could take no writes without it, as in a sync pair, a handover is tried first.
  * NULL options: the defaults. Blocks; any thread, one at a time. DW_OK also means that the epoch's record is durable here.
  * Errors: DW_INVALID (a primary already, no data yet, no peers and not forced), DW_STALE (max_lag_ms, or somebody has more:
  * the message says who and by how much), DW_NOT_ENOUGH_FOLLOWERS (too few promises), DW_FENCED (somebody else was faster),

@@ -102,16 +102,19 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
   return DW_OK;
 }
 
-/* Whoever we pause for gets its promise only if we have no more than it, and nothing may be logged between that look
- * and the fence: the promise has to reach the disk, which may take longer than is left of the pause. Who forces it
- * takes us as we are. */
-static int promise_at_rest(struct node *n, const struct msg_fence *ask, const char *address, bool *writing) {
-  bool pauses = n->role == DW_PRIMARY && n->hands_over_to == ask->node_id && !ask->force, other;
+/* In a switchover the primary promises only when it has answered every logged write and has no more than the candidate.
+ * Nothing may be logged between that check and the fence, so the pause is extended while the promise is written to
+ * disk. A forced promotion skips all this. */
+static int promise_at_rest(struct peer *p, const struct msg_fence *ask, const char *address, bool *writing) {
+  struct node *n = p->n;
+  bool pauses = n->role == DW_PRIMARY && p->asked_pause && !ask->force, other;
   if (pauses) {
+    n->hands_over_to = ask->node_id; /* another candidate may have asked for a pause since */
     n->hands_over_until_ns = node_now(n) + FENCE_REST_NS;
     engine_pause(n->e, n->hands_over_until_ns, writing);
   }
-  int rc = *writing ? dw_fail(DW_STALE, "this primary is just appending to its log") : promise(n, ask, false, address);
+  int rc = *writing ? dw_fail(DW_STALE, "this primary has writes in progress") : promise(n, ask, false, address);
+  if (!rc) p->asked_pause = false; /* a pause is for one epoch */
   if (!rc || !pauses) return rc;
   const struct dw_message why = dw_error_keep();
   n->hands_over_until_ns = node_now(n) + FENCE_PAUSE_MS * 1000000ull;
@@ -155,12 +158,14 @@ static int begun(struct peer *p, const struct msg_fence *ask, const char *addres
 }
 
 /* Who is fenced already, or no primary, hands nothing over: nobody can tell what it has logged since. */
-static void pause_for(struct node *n, uint64_t node_id, bool *writing) {
+static void pause_for(struct peer *p, uint64_t node_id, bool *writing) {
+  struct node *n = p->n;
   struct engine_positions pos;
   uint64_t until = node_now(n) + FENCE_PAUSE_MS * 1000000ull;
   engine_pause(n->e, until, writing);
   engine_positions(n->e, &pos);
   if (pos.role != DW_PRIMARY || pos.fenced) return;
+  p->asked_pause = true;
   n->hands_over_to = node_id;
   n->hands_over_until_ns = until;
 }
@@ -175,9 +180,9 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
   reach(p, ask->address, address);
   if (n->trust) reach_as_named(n, ask->node_id, address);
   if (ask->what == FENCE_PAUSE) {
-    pause_for(n, ask->node_id, &m.writing);
+    pause_for(p, ask->node_id, &m.writing);
   } else if (ask->what != FENCE_ASK) {
-    int rc = ask->what == FENCE_PROMISE ? promise_at_rest(n, ask, address, &m.writing) : begun(p, ask, address);
+    int rc = ask->what == FENCE_PROMISE ? promise_at_rest(p, ask, address, &m.writing) : begun(p, ask, address);
     m.verdict = rc ? FENCE_REFUSED : FENCE_PROMISED;
     if (rc) dw_error_copy(m.text, MSG_TEXT_BYTES);
     if (rc)

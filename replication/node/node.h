@@ -141,6 +141,7 @@ struct peer {
   bool spoke;             /* it has acknowledged something since its last HELLO */
   atomic_bool gone;       /* what a worker still does for it is of no use */
   bool fence_waits;       /* a candidate's question, until the log was cut */
+  bool asked_pause;       /* a candidate that has asked this primary to pause for a switchover */
   bool make_waits;        /* for the resumed checkpoint: the connection before this one still has a job on it; or for
                              the one that is being made for somebody else */
   struct hash128 make_id; /* then */

@@ -20,6 +20,7 @@
 
 #define PROMOTE_TIMEOUT_MS 5000u
 #define PROMOTE_NEWS_NS 2000000000ull /* for telling the peers that the epoch has begun */
+#define FOLLOWERS_NS 2000000000ull    /* after a switchover, for the followers to connect to the new primary */
 
 struct candidate {
   struct promotion p;
@@ -270,6 +271,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   case PROMOTION_BEGIN:
     if (!c->beginning) {
       c->beginning = true;
+      if (c->p.cfg.handover) engine_expect_followers(n->e, now_ns + FOLLOWERS_NS);
       change_role_begin_epoch(n, promotion_epoch(&c->p));
     }
     break;

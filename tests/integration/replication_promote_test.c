@@ -333,6 +333,66 @@ START_TEST(a_primary_under_load_hands_over_and_nothing_is_lost) {
 }
 END_TEST
 
+/* Writes until the old primary refuses. `acked` also counts the refused write. */
+static void *write_through_switchover(void *arg) {
+  struct writer *w = arg;
+  char key[40];
+  dw_lsn lsn;
+  int rc;
+  do {
+    snprintf(key, sizeof key, "w%d-%06u", w->id, w->acked++);
+  } while ((rc = put(w->n, key, key, &lsn)) == DW_OK);
+  ck_assert_msg((rc == DW_FENCED || rc == DW_READ_ONLY) && !lsn, "%s: %s", dw_rc_name(rc), dw_last_error());
+  return NULL;
+}
+
+START_TEST(a_switchover_leaves_no_write_in_doubt) {
+  static const dw_mode modes[] = {DW_SYNC, DW_SYNC, DW_SEMI_SYNC, DW_ASYNC};
+  struct cluster_node *from = p, *to = f1;
+  unsigned written = 0;
+  for (int i = 0; i < 3; i++) {
+    c.node[i].opt.mode = modes[_i];
+    c.node[i].opt.ack = _i == 1 ? DW_ACK_APPLIED : DW_ACK_DURABLE;
+    c.node[i].opt.ack_timeout_ms = AWAIT_MS;
+  }
+  cluster_open_three(&c);
+  for (int turn = 0; turn < 5; turn++) {
+    struct writer w[4];
+    pthread_t t[4];
+    for (int i = 0; i < 4; i++) {
+      w[i] = (struct writer){.n = from, .id = 4 * turn + i};
+      pthread_create(&t[i], NULL, write_through_switchover, &w[i]);
+    }
+    await_applied(to, written + 20);
+    int rc = dw_promote(to->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS});
+    ck_assert_msg(rc == DW_OK, "%s: %s", dw_rc_name(rc), dw_last_error());
+    for (int i = 0; i < 4; i++) pthread_join(t[i], NULL), written += w[i].acked - 1;
+    await_streaming(to, 2);
+    await_applied(to, written);
+    ck_assert_uint_eq(records(to), written); /* all that were answered OK, and none that was refused */
+    struct cluster_node *next = from;
+    from = to;
+    to = next;
+  }
+}
+END_TEST
+
+/* _i: forced. */
+START_TEST(a_pair_takes_writes_after_a_promotion_beside_its_live_primary) {
+  snprintf(p->peers, sizeof p->peers, "%s", f1->listen);
+  snprintf(f1->peers, sizeof f1->peers, "%s", p->listen);
+  node_open(p);
+  node_open(f1);
+  await_streaming(p, 1);
+  node_put(p, "before", "1");
+  await_same(p, f1);
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.force = _i}) == DW_OK, "%s", dw_last_error());
+  await_streaming(f1, 1);
+  node_put(f1, "after", "2");
+  await_same(f1, p);
+}
+END_TEST
+
 /* The pause has ended and the writes have gone on: whoever asked for it is nobody special any more. */
 START_TEST(a_primary_whose_handover_failed_does_not_follow_that_candidate_later) {
   node_open(p);
@@ -530,6 +590,8 @@ int main(void) {
   tcase_add_test(t, of_two_candidates_at_once_no_two_acknowledge);
   tcase_add_test(t, a_tail_that_was_in_doubt_is_decided_by_the_new_primary);
   tcase_add_test(t, a_primary_under_load_hands_over_and_nothing_is_lost);
+  tcase_add_loop_test(t, a_switchover_leaves_no_write_in_doubt, 0, 4);
+  tcase_add_loop_test(t, a_pair_takes_writes_after_a_promotion_beside_its_live_primary, 0, 2);
   tcase_add_test(t, a_primary_whose_handover_failed_does_not_follow_that_candidate_later);
   tcase_add_test(t, with_peers_a_directory_opens_as_what_its_history_says);
   tcase_add_test(t, an_impossible_epoch_wedges_nobody);

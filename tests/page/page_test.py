@@ -281,7 +281,9 @@ def a_primary_that_takes_no_writes(p, page):
     new = Node(p, "s2", "--node-id=2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
     page.shows("#followers", "streaming")
     run("redis-cli", "-h", HOST, "-p", old.resp, "SET", "k", "v")
+    old.process.send_signal(signal.SIGSTOP)  # a primary that answers would hand over and follow
     run(TOOL, "promote", f"{HOST}:{new.resp}")
+    old.process.send_signal(signal.SIGCONT)
     page.shows("h2", "Node 2 is primary", "Node 1 is fenced")
     page.shows("#verdict code", "dabbawal rejoin")
     page.look("fenced")

@@ -149,6 +149,7 @@ struct wreq {
   bool has_put;
   bool lost; /* acknowledged, then lost by a primary that had not promised more and went on */
   uint64_t relied; /* not 0: it is committed, and a primary of this epoch was the first to answer somebody by it */
+  uint64_t fenced_for; /* not 0: it was left in doubt when its primary was fenced for this epoch */
   uint64_t sent;           /* number, in the order in which they were queued */
   struct sim_exact *exact; /* NULL: it asks for nothing */
   struct sim_adds *adds;   /* NULL: none */
@@ -204,6 +205,7 @@ struct begun {
 void epochs_begun(struct world *, struct sim_node *, struct rec *, uint32_t reason);
 const struct begun *epochs_find(const struct world *, uint64_t epoch);
 void epochs_acked(struct world *, struct sim_node *, struct wreq *); /* answered OK just now */
+void epochs_fenced_in_doubt(struct world *, struct sim_node *, struct wreq *); /* answered DW_FENCED with an LSN */
 void epochs_relied(struct world *, struct sim_node *, struct wreq *); /* an answer to somebody else stands on it */
 bool epochs_twice(const struct world *, uint64_t epoch);             /* two histories have an epoch of this number */
 /* This node's log gives up what is not before `to`. */

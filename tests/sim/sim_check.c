@@ -363,6 +363,7 @@ void check_answer(struct world *w, struct wreq *q, int rc, dw_lsn lsn) {
   default: world_violation(w, n, "answers", "write %u is answered %s", q->id, dw_rc_name(rc));
   }
   if (q->state == WRITE_DOUBT) w->st.doubt++;
+  if (q->state == WRITE_DOUBT && rc == DW_FENCED) epochs_fenced_in_doubt(w, n, q);
   if (q->state == WRITE_DOUBT) outlook_doubted(w, n, q, lsn);
   if (q->state == WRITE_NOT_DONE) w->st.not_done++;
   world_trace(w, n, "write %u: %s, LSN %llu", q->id, dw_rc_name(rc), (ull)lsn);

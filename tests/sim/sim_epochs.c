@@ -68,6 +68,21 @@ static void must_have(struct world *w, struct sim_node *n, struct wreq *q, const
                   q->id, (ull)q->lsn, (ull)q->rec->epoch, q->node, (ull)b->epoch, b->node);
 }
 
+static void must_not_be_in_doubt(struct world *w, struct sim_node *n, const struct wreq *q, const struct begun *b) {
+  if (q->fenced_for == b->epoch && q->node == b->from)
+    world_violation(w, n, "a switchover leaves no write in doubt",
+                    "write %u, LSN %llu, was left in doubt when n%d handed over to epoch %llu of n%d", q->id,
+                    (ull)q->lsn, q->node, (ull)b->epoch, b->node);
+}
+
+void epochs_fenced_in_doubt(struct world *w, struct sim_node *n, struct wreq *q) {
+  struct engine_promise promise;
+  engine_promised(n->e, &promise);
+  q->fenced_for = promise.epoch;
+  const struct begun *b = epochs_find(w, promise.epoch);
+  if (b && b->at > q->at_ns) must_not_be_in_doubt(w, n, q, b);
+}
+
 void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t reason) {
   for (size_t i = 0; i < w->begun_n; i++) {
     const struct begun *b = &w->begun[i];
@@ -103,7 +118,10 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
     const struct begun *before = epochs_find(w, r->parent->epoch);
     if (before && before->at < n->ask_ns) b->from = before->node; /* else promoted by itself meanwhile */
   }
-  for (struct wreq *q = w->reqs; q; q = q->next) must_have(w, n, q, b);
+  for (struct wreq *q = w->reqs; q; q = q->next) {
+    must_have(w, n, q, b);
+    must_not_be_in_doubt(w, n, q, b);
+  }
 }
 
 void epochs_acked(struct world *w, struct sim_node *n, struct wreq *q) {

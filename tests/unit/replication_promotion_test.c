@@ -567,6 +567,76 @@ START_TEST(a_primary_that_is_lost_or_refuses_ends_a_handover) {
 }
 END_TEST
 
+/* Peer 0 is a live primary, the others are followers. All logs end at LSN 100. */
+static void start_beside_primary(const struct promotion_config *cfg, uint64_t follower_staleness_ms) {
+  struct msg_fenced m = primary(2, 5, 100, false, FENCE_TOLD);
+  start(cfg, 5, 100);
+  says(0, FENCE_ASK, &m, 1);
+  for (size_t i = 1; i < cfg->peers; i++) {
+    m = answer(2 + i, 5, 100, FENCE_TOLD);
+    m.staleness_ms = follower_staleness_ms;
+    says(i, FENCE_ASK, &m, 1);
+  }
+}
+
+START_TEST(a_promotion_becomes_a_handover_if_the_cluster_depends_on_its_live_primary) {
+  static const struct {
+    size_t peers;
+    uint32_t acks;
+    dw_mode mode;
+    uint64_t staleness_ms;
+    uint32_t min_term;
+    bool force, handover;
+  } t[] = {{1, 1, DW_SYNC, .handover = true},
+           {1, 1, DW_SEMI_SYNC, .handover = true},
+           {1, 1, DW_SYNC, .force = true, .handover = true},
+           {2, 2, DW_SYNC, .handover = true},
+           {2, 1, DW_SYNC, .staleness_ms = UINT64_MAX, .handover = true}, /* the other follower does not follow */
+           {4, 1, DW_SYNC, .handover = true},                             /* some promises may be refused */
+           {4, 1, DW_SYNC, .force = true},
+           {2, 1, DW_SYNC, .handover = false},
+           {1, 1, DW_ASYNC, .handover = false},
+           {1, 1, DW_SYNC, .min_term = 1}};
+  for (size_t i = 0; i < sizeof t / sizeof *t; i++) {
+    struct promotion_config cfg = config(t[i].peers, t[i].acks);
+    cfg.mode = t[i].mode;
+    cfg.force = t[i].force;
+    cfg.min_term = t[i].min_term;
+    start_beside_primary(&cfg, t[i].staleness_ms);
+    ck_assert_msg(promotion_next(&p) == (t[i].handover ? PROMOTION_WAIT : PROMOTION_PROMISE_SELF), "case %zu", i);
+    if (!t[i].handover) continue;
+    struct msg_fenced m = primary(2, 5, 100, false, FENCE_TOLD);
+    says(0, FENCE_PAUSE, &m, 2);
+    ck_assert(!p.cfg.force); /* or the primary would not follow afterwards */
+    m.verdict = FENCE_PROMISED;
+    says(0, FENCE_PROMISE, &m, 2);
+    ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
+    ck_assert(p.cfg.force == t[i].force);
+  }
+}
+END_TEST
+
+START_TEST(a_promotion_goes_on_if_the_primary_is_too_broken_to_hand_over) {
+  enum { HANGS_IN_A_WRITE, HANGS_IN_THE_PROMISE, REFUSES, DIES, HAS_MORE };
+  struct promotion_config cfg = config(1, 1);
+  struct msg_fenced m = primary(2, 5, _i == HAS_MORE ? 101 : 100, _i == HANGS_IN_A_WRITE, FENCE_TOLD);
+  start_beside_primary(&cfg, 0);
+  says(0, FENCE_PAUSE, &m, 2);
+  m.verdict = FENCE_REFUSED;
+  if (_i == HANGS_IN_THE_PROMISE) promotion_asked(&p, 0);
+  if (_i == REFUSES) says(0, FENCE_PROMISE, &m, 2);
+  if (_i == DIES) promotion_unreachable(&p, 0, "gone", 2);
+  ck_assert_uint_le(promotion_next_tick(&p), cfg.timeout_ns);
+  promotion_tick(&p, 750 * MS);
+  if (_i == HAS_MORE) {
+    failed(DW_STALE, "use 'dabbawal switchover'");
+    return;
+  }
+  promise_self(5, 100);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_BEGIN);
+}
+END_TEST
+
 START_TEST(answers_to_nothing_change_nothing) {
   struct promotion_config cfg = config(2, 1);
   struct msg_fenced m = answer(2, 5, 100, FENCE_PROMISED);
@@ -611,6 +681,8 @@ int main(void) {
   tcase_add_test(t, while_the_primary_does_not_answer_there_is_nothing_to_do);
   tcase_add_test(t, nobody_hands_over_what_a_newer_primary_has_written);
   tcase_add_test(t, a_primary_that_is_lost_or_refuses_ends_a_handover);
+  tcase_add_test(t, a_promotion_becomes_a_handover_if_the_cluster_depends_on_its_live_primary);
+  tcase_add_loop_test(t, a_promotion_goes_on_if_the_primary_is_too_broken_to_hand_over, 0, 5);
   tcase_add_test(t, answers_to_nothing_change_nothing);
   suite_add_tcase(s, t);
   return check_main(s);

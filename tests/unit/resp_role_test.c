@@ -54,6 +54,7 @@ static void fill_status(void *ctx, dw_status *s) {
   pthread_mutex_lock(&known_mu);
   s->primary_node = primary_node;
   s->primary_state = link_state;
+  if (link_state != DW_PEER_DISCONNECTED) snprintf(s->primary, sizeof s->primary, "10.0.0.2:7400");
   snprintf(s->primary_client, sizeof s->primary_client, "%s", primary_client);
   s->member_count = 3;
   s->members[0] = (dw_member){.node_id = 1, .role = s->role, .priority = 100, .client_address = "*:6379"};
@@ -229,6 +230,70 @@ START_TEST(a_write_in_flight_when_its_primary_is_fenced_is_in_doubt) {
 }
 END_TEST
 
+static bool pause_writes(void) {
+  bool writing;
+  engine_pause(e, UINT64_MAX, &writing);
+  return writing;
+}
+
+static void await_writes_received(uint64_t n) {
+  for (struct resp_metrics m = {0}; m.writes_total < n; usleep(1000)) resp_server_metrics(server, &m);
+}
+
+#define READONLY "-READONLY You can't write against a read only replica. primary=10.0.0.2:6379\r\n"
+
+/* _i: whether the new primary begins its epoch, so that this node follows it. */
+START_TEST(a_switchover_holds_writes_and_then_answers_as_a_follower) {
+  char byte;
+  ck_assert(!pause_writes());
+  talk_send(fd, "SET a 1\r\n");
+  await_writes_received(1);
+  fence();
+  talk_send(fd, "INCR b\r\n");
+  await_writes_received(2);
+  ck_assert_int_eq(recv(fd, &byte, 1, MSG_DONTWAIT), -1);
+  if (_i) ck_assert_int_eq(engine_demote(e), DW_OK);
+  talk_expect(fd, READONLY READONLY);
+  talk_expect_end(fd);
+  /* A reset could discard replies that the client has not read yet. */
+  for (int i = 0; i < 2; i++) ck_assert_int_eq(send(fd, "SET a 2\r\n", 9, MSG_NOSIGNAL), 9);
+  reconnect();
+  talk(fd, "MGET a b\r\nSET a 3\r\n", "*2\r\n$-1\r\n$-1\r\n" READONLY);
+}
+END_TEST
+
+/* _i: the write waits for a follower to store it, or to apply it. */
+START_TEST(a_paused_primary_reports_a_write_that_is_not_answered_yet) {
+  struct ack_marks m = {.connected = 1};
+  m.mark[LEVEL_RECEIVED][0] = 1;
+  m.mark[LEVEL_DURABLE][0] = (dw_lsn)_i;
+  engine_acks(e, &m);
+  talk(fd, "DW.MODE SYNC 1 APPLIED TIMEOUT 60000\r\nSET a 1\r\n", "+OK\r\n");
+  for (dw_status s = {0}; s.written_lsn < 1 || s.applied_lsn < (dw_lsn)_i; usleep(1000)) dw_status_get(e, &s);
+  ck_assert(pause_writes());
+  m.mark[LEVEL_DURABLE][0] = m.mark[LEVEL_APPLIED][0] = 1;
+  engine_acks(e, &m);
+  talk_expect(fd, "+OK\r\n");
+  while (pause_writes()) usleep(1000);
+}
+END_TEST
+
+START_TEST(a_new_primary_holds_sync_writes_until_its_followers_connect_or_are_overdue) {
+  struct ack_marks m = {.connected = 1};
+  m.mark[LEVEL_RECEIVED][0] = m.mark[LEVEL_DURABLE][0] = 1;
+  engine_expect_followers(e, UINT64_MAX);
+  talk(fd, "DW.MODE SYNC 1 TIMEOUT 60000\r\nSET a 1\r\n", "+OK\r\n");
+  await_writes_received(1);
+  engine_acks(e, &m);
+  talk_expect(fd, "+OK\r\n");
+  engine_acks(e, &(struct ack_marks){0});
+  talk_send(fd, "SET a 2\r\n");
+  await_writes_received(2);
+  engine_expect_followers(e, 1);
+  talk_expect(fd, "-NOREPLICAS ");
+}
+END_TEST
+
 START_TEST(a_node_that_is_promoted_takes_writes_on_connections_it_had) {
   fence();
   ck_assert_int_eq(engine_demote(e), DW_OK);
@@ -373,6 +438,45 @@ START_TEST(subscribers_hear_of_another_primary) {
 }
 END_TEST
 
+static int subscribe(const char *command, int names) {
+  char reply[1000];
+  const int s = talk_connect(resp_server_port(server));
+  talk_send(s, command);
+  while (names--) talk_reply(s, reply, sizeof reply);
+  return s;
+}
+
+/* _i: a fenced primary, a follower that its primary refuses, a follower of nobody. */
+START_TEST(a_node_that_cannot_follow_disconnects_subscribers_except_sentinel_clients) {
+  know(2, "10.0.0.2:6379", DW_PEER_DISCONNECTED);
+  const int gone[] = {subscribe("SUBSCRIBE jobs\r\n", 1), subscribe("PSUBSCRIBE *\r\n", 1),
+                      subscribe("SUBSCRIBE +switch-master jobs\r\n", 2)};
+  const int stay[] = {subscribe("SUBSCRIBE +switch-master __sentinel__:hello\r\n", 2),
+                      subscribe("PSUBSCRIBE switch-master [-+]sdown +slave +s*\r\n", 4),
+                      subscribe("SENTINEL master shop\r\nPSUBSCRIBE *\r\n", 2)};
+  if (_i == 1) know(2, "10.0.0.2:6379", DW_PEER_REFUSED);
+  if (_i == 0)
+    fence();
+  else
+    ck_assert_int_eq(engine_demote(e), DW_OK);
+  for (size_t i = 0; i < 3; i++) talk_expect_end(gone[i]), close(gone[i]);
+  for (size_t i = 0; i < 3; i++) talk(stay[i], "PING\r\n", "*2\r\n$4\r\npong\r\n$0\r\n\r\n"), close(stay[i]);
+}
+END_TEST
+
+START_TEST(a_follower_that_has_only_lost_its_connection_keeps_its_subscribers) {
+  know(2, "10.0.0.2:6379", DW_PEER_CONNECTING);
+  ck_assert_int_eq(engine_demote(e), DW_OK);
+  talk(fd, "SUBSCRIBE jobs +switch-master\r\n",
+       "*3\r\n$9\r\nsubscribe\r\n$4\r\njobs\r\n:1\r\n*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:2\r\n");
+  for (int tick = 0; tick < 100; tick++) { /* each message takes one tick of the timer */
+    char message[200];
+    know(2, tick % 2 ? "10.0.0.2:6379" : "10.0.0.3:6379", DW_PEER_CONNECTING);
+    ck_assert_uint_gt(talk_reply(fd, message, sizeof message), 0);
+  }
+}
+END_TEST
+
 START_TEST(in_resp3_news_are_pushes_among_the_answers) {
   ck_assert_int_eq(strncmp(ask("HELLO 3\r\n"), "%7\r\n", 4), 0);
   talk(fd, "SUBSCRIBE +switch-master\r\n", ">3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n");
@@ -466,6 +570,11 @@ int main(void) {
   tcase_add_test(t, a_transaction_ends_where_its_reads_are_refused);
   tcase_add_test(t, a_fenced_primary_names_epoch_and_successor_and_hangs_up);
   tcase_add_test(t, a_write_in_flight_when_its_primary_is_fenced_is_in_doubt);
+  tcase_add_loop_test(t, a_switchover_holds_writes_and_then_answers_as_a_follower, 0, 2);
+  tcase_add_loop_test(t, a_paused_primary_reports_a_write_that_is_not_answered_yet, 0, 2);
+  tcase_add_test(t, a_new_primary_holds_sync_writes_until_its_followers_connect_or_are_overdue);
+  tcase_add_loop_test(t, a_node_that_cannot_follow_disconnects_subscribers_except_sentinel_clients, 0, 3);
+  tcase_add_test(t, a_follower_that_has_only_lost_its_connection_keeps_its_subscribers);
   tcase_add_test(t, who_finds_no_descriptor_left_is_not_told_of_memory);
   tcase_add_test(t, a_node_that_is_promoted_takes_writes_on_connections_it_had);
   tcase_add_test(t, who_has_written_to_a_promoted_node_is_sent_away_when_it_follows_again);

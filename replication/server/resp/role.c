@@ -75,6 +75,8 @@ int reply_fenced(struct conn *c, struct buf *out, dw_lsn lsn) {
   const dw_status *v = loop_view(c->l, false);
   if (view_is_master(v)) v = loop_view(c->l, true); /* looked at before it was fenced */
   c->leave = true;
+  /* Client libraries retry after READONLY. They pass FENCED on to the application. */
+  if (!lsn && engine_stepped_aside(c->s->e)) return reply_read_only(c, out);
   named(c, v->primary_client, primary);
   return lsn ? resp_error(out, "FENCED epoch=%llu primary=%s INDOUBT lsn=%llu: logged here, not acknowledged",
                           (unsigned long long)v->promised_epoch, primary[0] ? primary : "unknown",
