@@ -465,7 +465,7 @@ static void look_answer(struct failover *f, const struct failover_answer *a) {
   failover_take_view(f, a->view, f->asked_ns);
   note_stranger(f);
   if (f->stranger) return;
-  f->saw_record |= f->view.has_record && f->view.record.epoch;
+  if (f->view.has_record && f->view.record.epoch > f->recorded_epoch) f->recorded_epoch = f->view.record.epoch;
   if (f->state == FO_LEADING || f->state == FO_KEPT) check_leading(f);
   if (f->state == FO_PROMOTING) check_opening(f);
   const struct failover_view *v = &f->view;

@@ -211,9 +211,8 @@ bool failover_returns(const struct failover *f) {
    * has lost its data. That one is open, so it asks for promises like any other. */
   bool was_last = f->st.open && f->st.has_data && f->own_epoch && f->st.epoch == f->own_epoch;
   if (virgin(f)) return (f->opt.first || was_last) && !failover_superseded(f);
-  /* The record is outdated, as after etcd was restored from a snapshot. Its pause must not hold back the last primary.
-   */
-  if (was_last && f->st.epoch > f->view.record.epoch) return !failover_superseded(f);
+  /* The record has gone back, as after a restore from a snapshot. An old pause must not stop the last primary. */
+  if (was_last && f->recorded_epoch > f->view.record.epoch) return !failover_superseded(f);
   return f->view.record.node_id == f->opt.node_id && f->st.has_data && f->st.epoch >= f->view.record.epoch &&
          f->st.epoch <= f->own_epoch && !failover_superseded(f);
 }
@@ -226,7 +225,7 @@ static bool primary_talks(const struct failover *f) {
 
 /* The coordinator has lost a record that this node saw, and the last primary has had two leases to write it again. */
 static bool record_lost(const struct failover *f) {
-  return f->saw_record && f->now >= f->lost_ns + 2 * f->opt.ttl_ns;
+  return f->recorded_epoch && f->now >= f->lost_ns + 2 * f->opt.ttl_ns;
 }
 
 bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {

@@ -41,7 +41,7 @@ struct failover {
 
   /* what was seen */
   bool seen; /* a view at all */
-  bool saw_record; /* of a primary of this cluster, in any view so far */
+  uint64_t recorded_epoch; /* the highest that any view has had on record for this cluster */
   struct failover_view view;
   uint64_t view_sent_ns, look_took_ns;
   int64_t leader_revision;
