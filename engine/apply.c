@@ -132,7 +132,6 @@ void apply_newer_release(dw_engine *e) {
 void apply_step(dw_engine *e, struct request_list *done) {
   assert(!e->writers.apply_busy);
   e->writers.apply_busy = true;
-  e->trouble.store_retry = false;
   dw_lsn limit = e->gate.commit;
   uint64_t start = engine_now_ns(e);
   /* Far behind nobody waits; and after an error it should not cost so much to try again. */
@@ -148,6 +147,9 @@ void apply_step(dw_engine *e, struct request_list *done) {
 
   pthread_mutex_lock(&e->mu);
   e->writers.apply_busy = false;
+  /* Cleared after the attempt. If it were cleared before, an attempt that takes longer than the retry interval would
+   * find the next retry already due, and its thread would never get to check a deadline. */
+  e->trouble.store_retry = false;
   if (result.rc == DW_OK && result.batch.n) {
     apply_took(e, &result.batch);
     if (e->applied.lsn >= limit) e->behind_since_ns = start;

@@ -159,6 +159,7 @@ int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_lsn commit_lsn
   if (rc == DW_OK) rc = wal_block_create(&like, raw, sizeof raw, 0, &block);
   disk_begin(e, DISK_SYNC);
   if (rc == DW_OK) rc = wal_append(e->wal, &block, 1, rec.epoch, commit_lsn);
+  if (rc == DW_NO_SPACE && reserve_borrow(e, &block, 1)) rc = wal_append(e->wal, &block, 1, rec.epoch, commit_lsn);
   if (rc == DW_OK) rc = wal_sync(e->wal, NULL);
   disk_end(e, DISK_SYNC);
   if (rc == DW_OK) {

@@ -145,12 +145,20 @@ static size_t add_to_runs(struct run *runs, size_t n, struct write_request *r) {
   return n;
 }
 
+/* On a full disk each write is a group of its own, because a refusal applies to the whole group and deletes must get
+ * through. mu held. */
+static size_t group_max_count(const dw_engine *e) {
+  const struct disk_room *r = &e->upkeep.room;
+  return reserve_deletes_only(&r->reserve.plan) || (r->log_refused && r->reserve.held) ? 1 : GROUP_MAX_COUNT;
+}
+
 /* Takes up to a group's worth from the queue, split into runs. mu held. */
 static size_t take_group(dw_engine *e, struct request_list *group, struct run *runs, size_t max_runs,
                          struct request_list *done) {
   const bool past_lease = lease_writes_over(e);
+  const size_t max_count = group_max_count(e);
   size_t n = 0;
-  while (e->writers.queue.head && group->count < GROUP_MAX_COUNT) {
+  while (e->writers.queue.head && group->count < max_count) {
     struct write_request *r = e->writers.queue.head;
     if (group->count && group->bytes + r->body_bytes > GROUP_MAX_BYTES) break;
     if (n == max_runs && !joins(&runs[n - 1], r)) break;
@@ -256,6 +264,11 @@ static void hold_next(dw_engine *e, uint64_t now) {
   if (e->writers.hold.target && e->writers.queue.head) request_look(e->writers.queue.head); /* becomes the timer */
 }
 
+static int append(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
+  const int rc = wal_append(e->wal, blocks, n, epoch, commit);
+  return rc == DW_NO_SPACE && reserve_borrow(e, blocks, n) ? wal_append(e->wal, blocks, n, epoch, commit) : rc;
+}
+
 #define RUNS_MAX 64
 #define SHIP_BYTES 65536u /* more is sent by the loop while we sync */
 
@@ -281,6 +294,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   const size_t bytes = group.bytes;
   dw_lsn commit = e->gate.commit;
   uint64_t epoch = e->tenure.epoch;
+  const bool deletes_only = reserve_deletes_only(&e->upkeep.room.reserve.plan);
   const bool exact = exact_concerns(e, &group);
   struct exact_turn turn;
   if (exact)
@@ -295,8 +309,9 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   }
   size_t built = 0;
   while (built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK) blocks[built] = runs[built].block, built++;
+  if (rc == DW_OK && deletes_only) rc = reserve_admit(e, blocks, n);
   disk_begin_at(e, DISK_APPEND, start);
-  if (rc == DW_OK && n) rc = wal_append(e->wal, blocks, n, epoch, commit);
+  if (rc == DW_OK && n) rc = append(e, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
     (void)room_refused(e, rc, true);

@@ -12,8 +12,9 @@
  * After a crash on the way the one with the highest number holds (identity.h): so before it has its name the log is
  * kept from its marker on (`keep`), until it is the store, or is gone again.
  *
- * Not for a full disk, nor for want of memory: there the store goes on by itself, and another one would need more. What
- * fails is tried again after pauses that grow; they do so as well if the store works for a moment only.
+ * Not for want of memory: there the store goes on by itself, and another one would need more. On a full disk only when
+ * reserve.c asks for it, after it has released space. What fails is tried again after pauses that grow; they do so as
+ * well if the store works for a moment only.
  */
 #include <stdlib.h>
 
@@ -42,6 +43,7 @@ void reopen_works(dw_engine *e) {
  * again. */
 static bool mendable(const dw_engine *e) {
   const int rc = e->trouble.store_error_rc; /* DW_CLOSED: the process exits */
+  if (e->upkeep.room.reserve.reopen) return true;
   if (rc == DW_NO_MEMORY) return e->trouble.health.background_errors > e->trouble.errors_outlived;
   return rc && rc != DW_NO_SPACE && rc != DW_CLOSED;
 }
@@ -140,6 +142,7 @@ static void give_up(dw_engine *e, struct making *m) {
 
 void reopen_step(dw_engine *e) {
   struct reopen *r = &e->trouble.reopen;
+  const bool for_space = e->upkeep.room.reserve.reopen;
   const bool mend = mendable(e); /* else what an attempt has left is to go */
   e->writers.apply_busy = true;  /* nothing is applied meanwhile, and nobody else replaces store or log */
   struct making m = {.old = e->store, .generation = e->node.generation, .number = r->number + 1, .end = e->applied};
@@ -161,6 +164,8 @@ void reopen_step(dw_engine *e) {
     background_scrub(e);
     old = m.old;
   }
+  if (for_space) e->upkeep.room.reserve.reopen = false;
+  if (!r->pause_ns) r->pause_ns = PAUSE_MIN_NS;
   r->pause_ns = 2 * r->pause_ns < PAUSE_MAX_NS ? 2 * r->pause_ns : PAUSE_MAX_NS;
   r->next_ns = engine_now_ns(e) + r->pause_ns;
   apply_role_release(e);

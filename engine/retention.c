@@ -124,9 +124,10 @@ void room_judge(const struct room_in *in, struct room *out) {
   *out = (struct room){.for_log = UINT64_MAX, .lacking = refused, .spare = UINT64_MAX}; /* at least one segment goes */
   if (in->free == UINT64_MAX) return;
   /* A small disk is not kept empty for the store's sake. */
-  const uint64_t floor = in->store_refused ? store_needs(in) : least(in->memtable_bytes, in->total / 16);
+  const uint64_t floor =
+      in->reserve_owed + (in->store_refused ? store_needs(in) : least(in->memtable_bytes, in->total / 16));
   const uint64_t comfort = least(store_needs(in), in->total / 4) + 2 * in->segment_bytes;
-  const uint64_t want = in->store_refused && floor > comfort ? floor : comfort;
+  const uint64_t want = greatest(floor, comfort);
   out->for_log = in->free > floor ? in->free - floor : 0;
   if (in->free < want) out->lacking = want - in->free;
   out->spare = in->free - least(want, in->free);
@@ -142,7 +143,7 @@ void room_describe(const struct room_in *in, const struct retention_share *share
                    char *out, size_t cap) {
   struct room room;
   room_judge(in, &room);
-  const uint64_t log = share->log + share->connected + share->absent, ours = log + in->store_bytes;
+  const uint64_t log = share->log + share->connected + share->absent, ours = log + in->store_bytes + in->reserve_bytes;
   char followers[80] = "", others[40] = "";
   int n = 0;
   if (share->connected)

@@ -45,6 +45,7 @@ uint64_t retention_segment_bytes(uint64_t most, uint64_t now, uint64_t disk_byte
 struct room_in {
   uint64_t free, total; /* of the disk; free UINT64_MAX: nobody can tell */
   uint64_t segment_bytes, memtable_bytes, store_bytes;
+  uint64_t reserve_bytes, reserve_owed; /* size of the reserve file; the part of `free` that must go back into it */
   bool log_refused, store_refused; /* for want of space, whatever `free` says */
 };
 struct room {

@@ -3,6 +3,7 @@
  *   every 50 ms    prepares a file for the next segment, if one is wanted
  *   every 250 ms   looks at disk, log and store; flushes the store, trims the log, names who is to be let go
  *   ... and where nothing is written every 5 s; every second if the log has something that can go
+ *   with each look  keeps the reserve for a full disk, and has the store free the space of deleted keys (reserve.c)
  *   a refusal      gets its message here: how much has to be freed, and what is there
  *
  * All by the maint job (without threads: by engine_step) but for the refusals, which log leader, appliers and
@@ -19,7 +20,8 @@
 #define LOOK_NS 250000000u /* between two, while something is written */
 #define ASK_AGAIN_NS 10000000000ull
 #define PREPARE_AGAIN_NS 1000000000u
-#define REFUSED_NS 1000000000u /* a refusal counts for so long if none follows */
+#define FLUSH_SLACK_BYTES (256u << 10) /* for a table file's index and the store's list of files */
+#define REFUSED_NS 1000000000u         /* a refusal counts for so long if none follows */
 
 /* All segments: what is kept is counted from the newest back, so a part of the list would not do. */
 static struct wal_segment_info *list_segments(dw_engine *e, size_t *n) {
@@ -86,7 +88,8 @@ int room_refused(dw_engine *e, int rc, bool by_log) {
 static void log_has_room(dw_engine *e) {
   e->upkeep.disk_full = false;
   pthread_mutex_lock(&e->mu);
-  bool over = e->upkeep.room.log_refused && engine_now_ns(e) - e->upkeep.room.refused_ns >= REFUSED_NS;
+  bool over = e->upkeep.room.log_refused && !reserve_deletes_only(&e->upkeep.room.reserve.plan) &&
+              engine_now_ns(e) - e->upkeep.room.refused_ns >= REFUSED_NS;
   if (over) e->upkeep.room.log_refused = false;
   pthread_mutex_unlock(&e->mu);
   if (over) engine_log(e, DW_LOG_INFO, "the disk has room again, the log can grow");
@@ -237,12 +240,15 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   wal_resize(e->wal, disk.segment_bytes);
   pthread_mutex_lock(&e->mu);
   disk.log_refused = e->upkeep.disk_full || e->upkeep.room.log_refused;
-  disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
+  const bool store_stopped = disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
   pthread_mutex_unlock(&e->mu);
+  reserve_step(e, store, health, log.end_bytes, &disk);
   room_judge(&disk, &room);
   wal_room(e->wal, room.for_log);
   in.lacking = room.lacking;
-  flush_if_due(e, store, health, &in, room.lacking && !disk.store_refused);
+  /* A flush that runs out of space would stop the store, and deletes with it. */
+  const bool flush_fits = !store->ops->reclaim || disk.free > health->memtable_bytes + FLUSH_SLACK_BYTES;
+  if (flush_fits) flush_if_due(e, store, health, &in, room.lacking && !store_stopped);
 
   dw_lsn unpinned = retention_trim_lsn(&in);
   pthread_mutex_lock(&e->mu);
@@ -263,7 +269,9 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
     char text[256];
     describe(e, &disk, text, sizeof text);
   }
+  const bool unreported = reserve_deletes_only(&e->upkeep.room.reserve.plan) && !e->upkeep.room.log_refused;
   pthread_mutex_unlock(&e->mu);
+  if (unreported) (void)room_refused(e, reserve_refuse(e), true);
   if (lsn) trim(e, lsn);
   free(segments);
 }

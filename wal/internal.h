@@ -119,6 +119,7 @@ struct wal {
   atomic_bool reserved; /* DIR/reserve is there */
   uint64_t looked_ns;   /* at how much space is left; the appender's */
   bool urgent;          /* the appender's: what it writes goes on where commits find no room */
+  bool forced;          /* the appender's: see wal_force_next_append */
   uint64_t truncations; /* cursors drop what they have read ahead; mu */
   struct cut {
     uint64_t seq, off;

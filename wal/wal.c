@@ -249,8 +249,9 @@ static int append_blocks(struct wal *w, struct wal_block **blocks, size_t n) {
   size_t bytes = 0;
   for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
   int rc;
-  if (n == 1 && blocks[0]->h.kind == BLOCK_EPOCH) {
+  if (w->forced || (n == 1 && blocks[0]->h.kind == BLOCK_EPOCH)) {
     rc = write_urgent(w, blocks, n, bytes);
+    w->forced = false;
   } else {
     rc = check_room(w);
     if (rc) return rc;
@@ -260,6 +261,10 @@ static int append_blocks(struct wal *w, struct wal_block **blocks, size_t n) {
   }
   if (rc && rc != DW_NO_SPACE && rc != DW_NO_MEMORY) wal_stop(w, rc);
   return rc;
+}
+
+void wal_force_next_append(struct wal *w) {
+  w->forced = true;
 }
 
 int wal_append(struct wal *w, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit_lsn) {

@@ -140,6 +140,10 @@ void wal_resize(struct wal *, uint64_t segment_bytes);
 /* From now on new files may take so many bytes of the disk (at first: any number); what needs more gets DW_NO_SPACE, but for
  * an epoch's record, which begins a small one. While that is less than a segment, wal_trim keeps no spares. */
 void wal_room(struct wal *, uint64_t bytes);
+/* For the appender, after it has freed space elsewhere: the next append ignores wal_room. If it needs a new segment, that
+ * has WAL_SMALL_SEGMENT_BYTES, or the size of the blocks if they are larger. */
+void wal_force_next_append(struct wal *);
+#define WAL_SMALL_SEGMENT_BYTES (256u << 10)
 /* Removes the files that are ready for the next segments. False: there was none. */
 bool wal_drop_spares(struct wal *);
 /* Nothing was written for a while: the blocks in memory go that are applied. Who still wants one reads the file. */

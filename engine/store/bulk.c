@@ -33,7 +33,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "engine/store/seats.h"
@@ -47,8 +46,6 @@
  * If the last one has a large value, a deletion of what is in no namespace stands behind it, in a block of its own. */
 #define END_KEY "\xff"
 #define END_FROM_BYTES (64u << 10)
-#define MERGE_WAITS 100 /* of 10 ms */
-#define RETRY_MS 1500   /* it tries again once a second */
 
 struct store_file {
   atomic_bool used;
@@ -60,7 +57,6 @@ struct bulk {
   rocksdb_options_t *options;
   rocksdb_envoptions_t *env;
   rocksdb_ingestexternalfileoptions_t *ingest;
-  uint64_t errors, error_ms; /* so many in the background, the last one seen then; the writer's */
   struct store_file files[FILES];
   char path[]; /* what RocksDB takes over */
 };
@@ -133,34 +129,6 @@ int bulk_level0_files(rocksdb_t *db) {
   int n = files ? atoi(files) : LEVEL0_FILES;
   rocksdb_free(files);
   return n;
-}
-
-static uint64_t now_ms(void) {
-  struct timespec t;
-  clock_gettime(CLOCK_MONOTONIC, &t);
-  return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
-
-/* A merge that RocksDB refuses to begin, for want of space say, counts as running for the second that it sleeps before
- * it tries again: but it is one more error each time. */
-static bool has_stopped_merging(struct bulk *b, rocksdb_t *db) {
-  const uint64_t errors = rocks_property(db, "rocksdb.background-errors");
-  if (errors != b->errors) {
-    b->errors = errors;
-    b->error_ms = now_ms();
-  }
-  return errors && bulk_level0_files(db) > STORE_MERGE_FILES + 1 &&
-         (!rocks_property(db, "rocksdb.num-running-compactions") || now_ms() - b->error_ms < RETRY_MS);
-}
-
-int bulk_await_merges(struct bulk *b, rocksdb_t *db) {
-  for (int i = 0; has_stopped_merging(b, db); i++) {
-    if (i == MERGE_WAITS)
-      return dw_fail(DW_NO_SPACE, "RocksDB has %d files to merge and does not, since an error in the background",
-                     bulk_level0_files(db));
-    nanosleep(&(struct timespec){0, 10000000}, NULL); /* it has nothing to wait for */
-  }
-  return DW_OK;
 }
 
 unsigned bulk_room(const struct bulk *b, rocksdb_t *db) {

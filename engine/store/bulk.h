@@ -20,10 +20,6 @@ void bulk_destroy(struct bulk *); /* NULL is fine */
  * its name: true, and it is worth another try. */
 bool bulk_restore(const char *dir, const char *why);
 
-/* Since an error in the background RocksDB may not be merging, for want of space say, though it takes writes: and more files
- * leave less space to merge them. Waits a moment for it; DW_NO_SPACE: there are too many. For writers. */
-int bulk_await_merges(struct bulk *, rocksdb_t *);
-
 int bulk_level0_files(rocksdb_t *); /* any thread */
 
 /* How many more it takes. None while RocksDB has to merge what it got already: ordinary writes are slowed down then, a

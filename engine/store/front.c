@@ -436,6 +436,29 @@ static int front_flush(struct store *s, bool wait) {
   return rc;
 }
 
+static void reclaimer_run(void *arg) {
+  struct front *f = arg;
+  pthread_mutex_lock(&f->mu);
+  (void)settle(f); /* the next writer gets the error */
+  f->under->ops->reclaim(f->under, f->reclaim_how);
+  f->reclaiming = false;
+  pthread_mutex_unlock(&f->mu);
+}
+
+/* The store below must have the deletes before it can compact them. */
+static void front_reclaim(struct store *s, enum store_reclaim how) {
+  struct front *f = front_of(s);
+  pthread_mutex_lock(&f->mu);
+  const bool settled = f->settled == f->written && !f->reclaiming;
+  if (!settled) {
+    if (!f->reclaiming || how > f->reclaim_how) f->reclaim_how = how;
+    if (!f->reclaiming) crew_call(&f->reclaimer);
+    f->reclaiming = true;
+  }
+  pthread_mutex_unlock(&f->mu);
+  if (settled) f->under->ops->reclaim(f->under, how);
+}
+
 static int front_checkpoint(struct store *s, const char *dir) {
   struct front *f = front_of(s);
   pthread_mutex_lock(&f->mu);
@@ -451,7 +474,11 @@ static int front_copy(struct store *s, const char *dir) {
 
 static void front_health(struct store *s, struct store_health *h) {
   struct front *f = front_of(s);
+  pthread_mutex_lock(&f->mu);
+  const bool reclaiming = f->reclaiming && f->reclaim_how != STORE_RECLAIM_COUNT; /* first: the request moves down */
+  pthread_mutex_unlock(&f->mu);
   f->under->ops->health(f->under, h);
+  h->reclaiming |= reclaiming;
   pthread_mutex_lock(&f->runs_mu);
   for (int i = 0; i < 2; i++) h->memtable_bytes += runs_memory(&f->parts[i].runs);
   pthread_mutex_unlock(&f->runs_mu);
@@ -494,6 +521,7 @@ static void front_close(struct store *s) {
     pthread_mutex_unlock(&f->mu);
     crew_dismiss(&f->job);
     crew_dismiss(&f->flusher);
+    crew_dismiss(&f->reclaimer);
     crew_leave();
     pthread_mutex_lock(&f->mu);
     if (settle(f) == DW_OK && large_values_changes(f->large) != f->large_saved)
@@ -537,6 +565,7 @@ static int front_open(const char *dir, const struct store_options *opt, struct s
     }
     f->job = (struct crew_job){.run = front_run, .arg = f};
     f->flusher = (struct crew_job){.run = flusher_run, .arg = f};
+    f->reclaimer = (struct crew_job){.run = reclaimer_run, .arg = f};
     if (rc == DW_OK) rc = crew_join();
   }
   if (rc) {
@@ -567,6 +596,7 @@ static const struct store_ops front_ops = {
     .checkpoint = front_checkpoint,
     .copy = front_copy,
     .health = front_health,
+    .reclaim = front_reclaim,
     .cached = front_cached,
     .iter_create = front_iter_create,
     .iter_range = front_iter_range,

@@ -48,6 +48,9 @@ struct front {
   struct crew_job job;
   struct crew_job flusher; /* for flushes that nobody waits for */
   bool flushing;
+  struct crew_job reclaimer; /* passes a request to reclaim on, after the deletes that came before it */
+  bool reclaiming;
+  enum store_reclaim reclaim_how; /* the most urgent request while `reclaiming` */
   int flush_rc; /* of the last flush */
   char flush_why[300];
 };

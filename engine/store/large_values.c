@@ -8,6 +8,7 @@
 #define SETS 8192u
 #define WAYS 8u /* one cache line */
 #define UNIT 4096u
+#define DELETED 0x8000u /* in the size: the value is gone; the entry counts as empty and is not saved */
 
 /* 48 bits of a key's hash above its size in units, 16 bits: 64 MiB are 16384. 0: empty. */
 struct large_values {
@@ -29,7 +30,7 @@ bool large_values_any(const struct large_values *l) {
 }
 
 static uint64_t size_of(uint64_t entry) {
-  return (entry & 0xffff) * UNIT;
+  return entry & DELETED ? 0 : (entry & 0xffff) * UNIT;
 }
 
 static void put(struct large_values *l, atomic_uint_fast64_t *at, uint64_t entry) {
@@ -43,11 +44,11 @@ void large_values_note(struct large_values *l, uint64_t hash, size_t size) {
   if (!l || (!large && !large_values_any(l))) return;
   atomic_uint_fast64_t *set = l->at[hash % SETS], *least = set;
   const uint64_t units = (size + UNIT - 1) / UNIT,
-                 entry = large ? hash >> 16 << 16 | (units < 0xffff ? units : 0xffff) : 0;
+                 entry = large ? hash >> 16 << 16 | (units < DELETED ? units : DELETED - 1) : 0;
   for (unsigned i = 0; i < WAYS; i++) {
     const uint64_t now = atomic_load_explicit(&set[i], memory_order_relaxed);
     if (now && now >> 16 == hash >> 16) {
-      put(l, &set[i], entry);
+      put(l, &set[i], large ? entry : now | DELETED);
       return;
     }
     if (size_of(now) < size_of(atomic_load_explicit(least, memory_order_relaxed))) least = &set[i];
@@ -67,6 +68,17 @@ size_t large_values_size(const struct large_values *l, uint64_t hash) {
   return 0;
 }
 
+size_t large_values_take_deleted(struct large_values *l, uint64_t hash) {
+  if (!large_values_any(l)) return 0;
+  atomic_uint_fast64_t *set = l->at[hash % SETS];
+  for (unsigned i = 0; i < WAYS; i++) {
+    uint_fast64_t now = atomic_load_explicit(&set[i], memory_order_relaxed);
+    if (now & DELETED && now >> 16 == hash >> 16 && atomic_compare_exchange_strong(&set[i], &now, 0))
+      return size_of(now ^ DELETED);
+  }
+  return 0;
+}
+
 uint64_t large_values_changes(const struct large_values *l) {
   return l ? atomic_load_explicit(&l->changes, memory_order_relaxed) : 0;
 }
@@ -82,7 +94,7 @@ int large_values_save(const struct large_values *l, struct buf *out) {
       uint8_t saved[SAVED_BYTES];
       put_u16(saved, (uint16_t)s);
       put_u64(saved + 2, now);
-      if (now) rc = buf_append(out, saved, sizeof saved);
+      if (size_of(now)) rc = buf_append(out, saved, sizeof saved);
     }
   }
   return rc;

@@ -25,6 +25,8 @@ void large_values_free(struct large_values *);
 void large_values_note(struct large_values *, uint64_t hash, size_t size);
 /* About its size, rounded up; 0: it is not known to be large. */
 size_t large_values_size(const struct large_values *, uint64_t hash);
+/* If the key's large value was deleted or replaced by a small one, returns its size, once. Otherwise returns 0. */
+size_t large_values_take_deleted(struct large_values *, uint64_t hash);
 bool large_values_any(const struct large_values *); /* false: all are small, as far as is known */
 
 /* As bytes to be kept beside the values. What `load` does not understand it leaves out. */

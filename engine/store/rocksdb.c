@@ -59,6 +59,7 @@ static int code_of(const char *msg) {
   if (dw_says_none_left(msg)) return DW_NO_MEMORY; /* whatever it could not do for that reason */
   if (starts_with(msg, "Corruption")) return DW_CORRUPT;
   if (starts_with(msg, "IO error: No space left")) return DW_NO_SPACE;
+  if (starts_with(msg, "Result incomplete: IO error: No space left")) return DW_NO_SPACE; /* during a write stall */
   if (starts_with(msg, "IO error: lock ") || starts_with(msg, "IO error: While lock file")) return DW_LOCKED;
   if (starts_with(msg, "Invalid argument") && strstr(msg, "create_if_missing is false")) return DW_NOT_FOUND;
   if (starts_with(msg, "Invalid argument: Directory exists")) return DW_INVALID;
@@ -273,21 +274,29 @@ static int rocks_take(struct store *s, struct store_file *file, const struct wal
   return rc;
 }
 
+static int write_file_or_batch(struct store *s, const struct store_body *bodies, size_t n, const struct wal_op *system,
+                               size_t n_system, const struct wal_pos *pos) {
+  struct rocks *r = rocks_of(s);
+  struct store_file *file = rocks_make(s, bodies, n, system, n_system, pos);
+  if (file && n < BACKLOG_BODIES) bulk_fetch_back(file);
+  if (file && rocks_take(s, file, pos) == DW_OK) return DW_OK;
+  uint8_t marker[STORE_MARKER_BYTES];
+  store_marker_make(s, pos, marker);
+  const int rc = write_batch(r, bodies, n, system, n_system, marker);
+  if (r->batch.cap > BATCH_KEEP_BYTES) buf_free(&r->batch);
+  if (r->sort.cap > BATCH_KEEP_BYTES) buf_free(&r->sort);
+  return rc;
+}
+
 static int rocks_write(struct store *s, const struct store_body *bodies, size_t n, const struct wal_op *system,
                        size_t n_system, const struct wal_pos *pos) {
   struct rocks *r = rocks_of(s);
   if (r->read_only) return fail_read_only(r, "write");
   int rc = store_check_system_ops(system, n_system);
   if (rc) return rc;
-  if (!r->loading && (rc = bulk_await_merges(r->bulk, r->db))) return dw_fail_prefix(rc, "%s", r->dir);
-  struct store_file *file = rocks_make(s, bodies, n, system, n_system, pos);
-  if (file && n < BACKLOG_BODIES) bulk_fetch_back(file);
-  if (file && rocks_take(s, file, pos) == DW_OK) return DW_OK;
-  uint8_t marker[STORE_MARKER_BYTES];
-  store_marker_make(s, pos, marker);
-  rc = write_batch(r, bodies, n, system, n_system, marker);
-  if (r->batch.cap > BATCH_KEEP_BYTES) buf_free(&r->batch);
-  if (r->sort.cap > BATCH_KEEP_BYTES) buf_free(&r->sort);
+  deletes_begin_write(r, bodies, n);
+  rc = write_file_or_batch(s, bodies, n, system, n_system, pos);
+  deletes_end_write(r, rc == DW_OK);
   return rc;
 }
 
@@ -317,7 +326,9 @@ static int rocks_write_emptying(struct store *s, const struct store_body *bodies
   if (rc == DW_OK) rc = room_for(2 * bytes_of(bodies, n));
   if (rc == DW_OK) rc = slow_batch(bodies, n, system, n_system, marker, &wb);
   if (rc == DW_OK) {
+    deletes_begin_write(r, bodies, n);
     reclaim_write(r, wb, emptied_by(bodies, n), &err);
+    deletes_end_write(r, !err);
     rocksdb_writebatch_destroy(wb);
   }
   process_leave();
@@ -371,6 +382,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   if (opt->block_cache_bytes) r->cache = rocks_cache(opt->block_cache_bytes);
   r->cache_bytes = opt->block_cache_bytes;
   rocksdb_options_t *o = rocks_options(opt, r->cache);
+  if (opt->pause_compactions) rocksdb_options_set_disable_auto_compactions(o, 1);
   rc = process_open(o, dir, opt->read_only, &r->db, &err);
   if (err && !opt->read_only && bulk_restore(dir, err)) {
     rocksdb_free(err);
@@ -401,7 +413,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     rocks_free(r);
     return rc;
   }
-  reclaim_open(r);
+  reclaim_open(r, opt);
   *out = &r->base;
   return DW_OK;
 }
@@ -540,7 +552,8 @@ static int rocks_copy(struct store *s, const char *dir) {
 }
 
 static void rocks_health(struct store *s, struct store_health *h) {
-  const struct rocks *r = rocks_of(s);
+  struct rocks *r = rocks_of(s);
+  reclaim_health(r, h); /* first: the other fields then show the result of a finished compaction */
   h->background_errors = rocks_property(r->db, "rocksdb.background-errors");
   h->write_stopped = rocks_property(r->db, "rocksdb.is-write-stopped") != 0;
   h->delayed_write_rate = rocks_property(r->db, "rocksdb.actual-delayed-write-rate");
@@ -571,6 +584,7 @@ static const struct store_ops rocks_ops = {
     .checkpoint = rocks_checkpoint,
     .copy = rocks_copy,
     .health = rocks_health,
+    .reclaim = rocks_reclaim,
     .cached_in_front = rocks_cached_in_front,
     .iter_create = rocks_iter_create,
     .iter_range = rocks_iter_range,

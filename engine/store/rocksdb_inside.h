@@ -4,7 +4,8 @@
  *   rocksdb_options.c  how RocksDB is set up
  *   rocksdb_counts.c   how often the cache has a block
  *   rocksdb_iter.c     iterators and snapshots
- *   rocksdb_reclaim.c  the space of namespaces that were emptied
+ *   rocksdb_reclaim.c  the job that frees disk space; the space of namespaces that were emptied
+ *   rocksdb_deletes.c  the space of deleted keys
  *
  * They share one table of operations: an iterator is reached through its store's as well as through its own. */
 #ifndef DW_STORE_ROCKSDB_INSIDE_H
@@ -15,18 +16,34 @@
 #include <rocksdb/c.h>
 
 #include "engine/crew.h"
+#include "engine/store/garbage.h"
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
 
 /* rocksdb_reclaim.c's. */
 struct reclaim {
-  pthread_mutex_t mu; /* guards the next three, and what the store notes of them */
-  uint32_t spaces;    /* a bit for each namespace that is to be merged */
-  uint64_t sequence;  /* RocksDB's, when the last one was emptied */
-  bool joined;        /* the crew */
-  atomic_bool stop;
+  pthread_mutex_t mu;       /* for changes to the next two, and to what the store notes of them */
+  _Atomic uint32_t spaces;  /* a bit for each namespace that is to be merged */
+  uint64_t sequence;        /* RocksDB's, when the last one was emptied */
+  atomic_bool joined;       /* the crew */
+  atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
+  atomic_bool running, stop;
+  atomic_bool paused;       /* automatic compactions are off */
   struct crew_job job;
 };
+
+/* rocksdb_deletes.c's. */
+struct deletes {
+  struct large_values *large; /* NULL: deletes are not tracked */
+  atomic_bool files_seen;     /* the tombstones that the files had at open are counted */
+  atomic_bool writing;        /* `garbage` includes deletes that RocksDB does not have yet */
+  pthread_mutex_t mu;         /* guards the rest; never held over I/O */
+  struct garbage *garbage;    /* NULL: none */
+  bool planned;               /* nothing in it was worth a compaction, or that failed */
+  uint64_t sequence;          /* RocksDB's, after the last write with deletes */
+  uint64_t writes;            /* with deletes */
+};
+#define DELETES_MIN_BYTES (64u << 10) /* less is not worth a compaction even on a full disk */
 
 struct rocks {
   struct store base;
@@ -41,6 +58,7 @@ struct rocks {
   struct buf batch, sort; /* writer's; kept between writes */
   struct bulk *bulk;
   struct reclaim reclaim;
+  struct deletes deletes;
   size_t file_bytes;
   bool read_only, loading, slow_batches;
   pthread_mutex_t seen_mu; /* guards the next two */
@@ -67,10 +85,22 @@ rocksdb_options_t *rocks_options(const struct store_options *, rocksdb_cache_t *
 rocksdb_options_t *rocks_bulk_options(void); /* of files that are made for level 0 */
 
 /* rocksdb_reclaim.c */
-void reclaim_open(struct rocks *); /* goes on with what was left undone */
+void reclaim_open(struct rocks *, const struct store_options *); /* goes on with what was left undone */
 void reclaim_close(struct rocks *);
 /* rocksdb_write, of a batch that empties these namespaces, a bit for each. */
 void reclaim_write(struct rocks *, rocksdb_writebatch_t *, uint32_t spaces, char **err);
+void rocks_reclaim(struct store *, enum store_reclaim); /* store_ops */
+void reclaim_health(struct rocks *, struct store_health *);
+bool reclaim_snapshot_before(struct rocks *, uint64_t sequence);
+/* For the job: compacts the files that overlap the range, on all levels. False: it may have failed. */
+bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char *last, size_t last_n);
+
+/* rocksdb_deletes.c. The writer calls the first two before and after each write. */
+void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);
+void deletes_end_write(struct rocks *, bool written);
+bool deletes_due(struct rocks *, enum store_reclaim); /* is deletes_compact worth calling? Any thread */
+void deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks */
+void deletes_health(struct rocks *, struct store_health *);
 
 /* rocksdb_iter.c: store_ops */
 int rocks_iter_create(struct store *, uint8_t ns, struct store_iter **out);

@@ -40,6 +40,7 @@ struct store_options {
   bool beside;                /* read-only beside a writer: holds all files, so that those it removes later are not missed */
   bool must_exist;            /* else DW_NOT_FOUND; set it whenever data ought to be there */
   bool loading;               /* much is written, then the store is opened anew: merges nothing meanwhile */
+  bool pause_compactions;     /* no automatic compaction until the first STORE_RECLAIM_URGENT has finished */
   bool force_slow_batches;    /* for tests: RocksDB batches are built record by record, see rocksdb.c */
 };
 
@@ -59,6 +60,17 @@ struct store_health {
   uint64_t merge_backlog_bytes, unmerged_files, block_cache_bytes;
   bool flush_pending;
   unsigned large_writes; /* of 8 MiB and more that it takes as quickly as can be before it has to merge */
+  /* See store_ops.reclaim. */
+  bool has_garbage;         /* an urgent compaction would probably free space */
+  bool reclaiming;          /* a request is being carried out */
+  bool compactions_paused;  /* store_options.pause_compactions still applies */
+  uint64_t deleting_writes; /* writes with deletes since open */
+};
+
+enum store_reclaim {
+  STORE_RECLAIM_COUNT, /* only bring store_health.has_garbage up to date */
+  STORE_RECLAIM_IDLE,  /* compact key ranges of which at least a sixteenth is deleted */
+  STORE_RECLAIM_URGENT /* the disk is full: compact even if it frees little */
 };
 
 /* Of records that were read lately, in front of the files: cache.h. */
@@ -123,6 +135,9 @@ struct store_ops {
    * `dir` or `dir`.tmp may be there in part. */
   int (*copy)(struct store *, const char *dir);
   void (*health)(struct store *, struct store_health *);
+  /* Starts to free the disk space of deleted keys in the background, and returns at once. Any thread. NULL: the store
+   * cannot do this on request. */
+  void (*reclaim)(struct store *, enum store_reclaim);
   /* So many of block_cache_bytes are taken by a cache in front of it. Any thread. */
   void (*cached_in_front)(struct store *, uint64_t bytes);
   void (*cached)(struct store *, struct store_cache_state *); /* NULL: it has no such cache. Any thread */

@@ -9,6 +9,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/engine_fixture.h"
+#include "wal/base/status.h"
 
 #define SEGMENT 65536u
 #define PLENTY (1ull << 40)
@@ -247,6 +248,76 @@ START_TEST(a_store_that_is_behind_is_not_asked_for_a_flush) {
 }
 END_TEST
 
+static atomic_bool failing, stalled;
+
+/* While `failing`, the first attempt fails at once. Each later one fails only after the next retry has become due. */
+static int write_slowly(struct store *store, const struct store_body *bodies, size_t n, const struct wal_op *system,
+                        size_t n_system, const struct wal_pos *marker) {
+  static unsigned failures;
+  for (const unsigned before = looks; (failing && failures && looks < before + 2) || stalled;) poll(NULL, 0, 1);
+  failures += failing;
+  return failing ? dw_fail(DW_NO_SPACE, "no space") : store_mem()->write(store, bodies, n, system, n_system, marker);
+}
+
+static void health_of_stalled(struct store *store, struct store_health *h) {
+  health_of_busy(store, h);
+  h->write_stopped = stalled;
+}
+
+static void open_slow_store(void) {
+  busy = *store_mem();
+  busy.open = open_busy;
+  busy.write = write_slowly;
+  busy.health = health_of_stalled;
+  config.store = &busy;
+  options.ack_timeout_ms = 500;
+  open_engine();
+}
+
+static void expect_in_doubt_until_cleared(atomic_bool *trouble) {
+  dw_lsn lsn;
+  ck_assert_int_eq(dw_put(e, NULL, "k", 1, "v", 1, &lsn), DW_TIMEOUT);
+  ck_assert_uint_ne(lsn, 0);
+  *trouble = false;
+  AWAIT("the write to be applied", dw_wait(e, lsn, NULL) == DW_OK);
+}
+
+START_TEST(a_write_times_out_when_the_store_fails_more_slowly_than_it_is_retried) {
+  open_slow_store();
+  failing = true;
+  expect_in_doubt_until_cleared(&failing);
+}
+END_TEST
+
+START_TEST(a_write_times_out_while_the_store_has_stopped_writes) {
+  open_slow_store();
+  stalled = true;
+  AWAIT("the engine to see the stall", status().write_stalled);
+  expect_in_doubt_until_cleared(&stalled);
+}
+END_TEST
+
+static void wait_in_callback(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)rc, (void)lsn;
+  while (held) poll(NULL, 0, 1);
+}
+
+START_TEST(an_asynchronous_write_times_out_while_it_waits_for_space_in_the_queue) {
+  static char value[8u << 20];
+  options.zstd_level = 1;
+  open_engine();
+  dw_batch *b = dw_batch_create();
+  ck_assert_int_eq(dw_batch_put(b, "k", 1, value, sizeof value), DW_OK);
+  held = true;
+  int rc = DW_OK;
+  while (rc == DW_OK) rc = dw_write_async(e, &(dw_write_options){.timeout_ms = 100}, b, wait_in_callback, NULL);
+  held = false;
+  ck_assert_int_eq(rc, DW_TIMEOUT);
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was queued"));
+  dw_batch_destroy(b);
+}
+END_TEST
+
 /* Who would see that it holds writes back waits for it. */
 START_TEST(a_store_that_lets_a_flush_wait_is_behind_and_no_sign_of_a_disk_that_hangs) {
   busy = *store_mem();
@@ -276,6 +347,9 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_checked_fixture(t, setup, engine_fixture_end);
   tcase_add_test(t, a_store_that_is_behind_is_not_asked_for_a_flush);
+  tcase_add_test(t, a_write_times_out_when_the_store_fails_more_slowly_than_it_is_retried);
+  tcase_add_test(t, a_write_times_out_while_the_store_has_stopped_writes);
+  tcase_add_test(t, an_asynchronous_write_times_out_while_it_waits_for_space_in_the_queue);
   tcase_add_test(t, a_store_that_lets_a_flush_wait_is_behind_and_no_sign_of_a_disk_that_hangs);
   tcase_add_test(t, no_log_is_kept_for_followers_that_nobody_has_met);
   tcase_add_test(t, a_follower_that_is_away_finds_its_log_also_after_a_restart);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "wal/base/reserve_file.h"
 #include "wal/base/status.h"
 
 int env_pread_exact(struct env *env, struct env_file *f, const char *path, uint64_t off, void *buf, size_t n) {
@@ -44,7 +45,7 @@ int env_read_file(struct env *env, const char *path, size_t max, uint8_t **out, 
   return DW_OK;
 }
 
-int env_write_file_atomic(struct env *env, const char *dir, const char *name, const void *buf, size_t n) {
+static int replace_file(struct env *env, const char *dir, const char *name, const void *buf, size_t n) {
   size_t len = strlen(dir) + strlen(name) + 8;
   char *path = malloc(len), *tmp = malloc(len);
   struct env_file *f = NULL;
@@ -64,6 +65,15 @@ out:
   free(path);
   free(tmp);
   return rc;
+}
+
+/* Promotions, fencing and holds must work on a full disk, so state files may use the directory's reserve. */
+int env_write_file_atomic(struct env *env, const char *dir, const char *name, const void *buf, size_t n) {
+  const int rc = replace_file(env, dir, name, buf, n);
+  if (rc != DW_NO_SPACE) return rc;
+  const struct dw_message why = dw_error_keep();
+  if (!reserve_file_release(env, dir, n + RESERVE_FILE_SLACK_BYTES)) return dw_fail_again(rc, &why);
+  return replace_file(env, dir, name, buf, n);
 }
 
 int env_sync_parent(struct env *env, const char *path) {

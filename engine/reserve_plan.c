@@ -1,0 +1,129 @@
+/* See reserve_plan.h. */
+#include "engine/reserve_plan.h"
+
+#define MIB (1ull << 20)
+#define SECOND 1000000000ull
+#define BASE_BYTES (2 * MIB)       /* for state files, a few small log segments and opening the store */
+#define MAX_BYTES (2048 * MIB)     /* RocksDB limits one compaction to 1,600 MiB of input */
+#define PLENTY_BYTES (16384 * MIB) /* with this much free, there is time to enlarge the reserve later */
+#define PLENTY_MAX_BYTES (64 * MIB)
+#define GROW_STEP_BYTES (64 * MIB) /* some file systems write the zeros, and the maintenance job has other duties */
+#define RETRY_NS (60 * SECOND)     /* after an attempt, if nothing was deleted since */
+#define RETRY_SOON_NS (2 * SECOND)
+#define IDLE_NS (4 * SECOND) /* a node is idle if its log grows by less than IDLE_BYTES in this time */
+#define IDLE_BYTES MIB
+
+static uint64_t least(uint64_t a, uint64_t b) {
+  return a < b ? a : b;
+}
+
+static uint64_t minus(uint64_t a, uint64_t b) {
+  return a > b ? a - b : 0;
+}
+
+/* A compaction writes at most as much as there is data. */
+static uint64_t wanted_bytes(const struct reserve_in *in) {
+  const uint64_t data = in->store->sst_bytes + in->store->memtable_bytes;
+  if (data < MIB && !in->daemon) return 0;
+  const uint64_t for_data = in->disk->free >= PLENTY_BYTES ? least(data / 16, PLENTY_MAX_BYTES) : data;
+  return least(BASE_BYTES + for_data, least(in->disk->total / 8, MAX_BYTES));
+}
+
+bool reserve_disk_is_short(const struct room_in *disk) {
+  return disk->free < disk->memtable_bytes + 2 * disk->store_bytes;
+}
+
+static void lend(struct reserve_plan *p, uint64_t held) {
+  if (!p->lent) p->owed_to = held;
+  p->lent = true;
+}
+
+/* A follower must take the primary's puts to get to the deletes after them, so puts may use half of its reserve. */
+bool reserve_plan_lend(struct reserve_plan *p, uint64_t held, uint64_t bytes, bool adds_data, bool follower) {
+  if (!held && !p->lent) return false;
+  if (adds_data && (!follower || p->lent_to_log + bytes > (p->lent ? p->owed_to : held) / 2)) return false;
+  lend(p, held);
+  if (adds_data) p->lent_to_log += bytes;
+  return true;
+}
+
+/* Without deletes an attempt is made only to get the store writing again, because deletes need that. To spend the
+ * reserve on ordinary compactions would let the data grow until the reserve is too small for it. */
+static bool attempt_due(const struct reserve_plan *p, const struct reserve_in *in, bool full) {
+  const bool stuck = in->disk->store_refused && reserve_disk_is_short(in->disk);
+  const bool changed = in->store->deleting_writes != p->deleting_writes;
+  if (!full || !(stuck || in->store->has_garbage) || (in->store->reclaiming && !stuck)) return false;
+  return !p->attempt_ns || in->now_ns - p->attempt_ns >= (changed || stuck ? RETRY_SOON_NS : RETRY_NS);
+}
+
+static void start_compaction(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
+  p->phase = RESERVE_COMPACT;
+  p->deleting_writes = in->store->deleting_writes;
+  out->reclaim = true;
+  out->how = STORE_RECLAIM_URGENT;
+}
+
+/* The log keeps an eighth, so that deletes still work if another program takes what the store was given. */
+static void start_attempt(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
+  lend(p, in->held);
+  out->size = least(in->held, p->owed_to / 8 + BASE_BYTES / 4);
+  out->reopen = in->store->background_errors && reserve_disk_is_short(in->disk);
+  if (out->reopen)
+    p->phase = RESERVE_REOPEN;
+  else
+    start_compaction(p, in, out);
+}
+
+/* The file never takes the space that the next log segment needs. Small differences are ignored. */
+static void resize(struct reserve_plan *p, const struct reserve_in *in, uint64_t wanted, struct reserve_out *out) {
+  struct room room;
+  room_judge(in->disk, &room);
+  const uint64_t segment = in->disk->segment_bytes, goal = p->lent ? least(p->owed_to, wanted) : wanted;
+  const uint64_t spare = minus(room.for_log, p->lent ? segment : 2 * segment);
+  if (wanted < in->held / 2 || (p->lent && wanted < in->held))
+    out->size = wanted;
+  else if (goal > in->held + (p->lent ? 0 : in->held / 8))
+    out->size += least(goal - in->held, least(spare, GROW_STEP_BYTES));
+  if (!p->lent || !spare || out->size < goal) return;
+  p->lent = false;
+  p->lent_to_log = 0;
+}
+
+static void reclaim_if_idle(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
+  if (p->window_ns && in->now_ns - p->window_ns < IDLE_NS) return;
+  out->reclaim = p->window_ns && in->log_end_bytes - p->window_bytes < IDLE_BYTES;
+  out->how = STORE_RECLAIM_IDLE;
+  p->window_ns = in->now_ns;
+  p->window_bytes = in->log_end_bytes;
+}
+
+void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
+  const struct store_health *store = in->store;
+  const uint64_t wanted = wanted_bytes(in);
+  *out = (struct reserve_out){.size = in->held};
+  /* RocksDB counts one more error for each compaction that it refuses, once per second. */
+  p->blocked = store->unmerged_files > STORE_MERGE_FILES + 1 && (p->blocked || store->background_errors > p->errors);
+  p->errors = store->background_errors;
+  const bool failed_before = store->background_errors && reserve_disk_is_short(in->disk);
+  const bool full = reserve_deletes_only(p) || in->disk->log_refused || in->disk->store_refused ||
+                    (failed_before && store->has_garbage);
+
+  if (p->phase == RESERVE_COMPACT && (!store->reclaiming || in->disk->store_refused)) {
+    p->phase = RESERVE_WATCH;
+    p->attempt_ns = in->now_ns;
+  }
+  if (p->phase == RESERVE_REOPEN) {
+    if (!in->reopening) start_compaction(p, in, out);
+  } else if (p->phase == RESERVE_WATCH && store->compactions_paused && !store->reclaiming) {
+    start_compaction(p, in, out); /* the node was started on a full disk */
+  } else if (p->phase == RESERVE_WATCH && attempt_due(p, in, full)) {
+    start_attempt(p, in, out);
+  } else if (p->phase == RESERVE_WATCH) {
+    if (!p->blocked && !in->disk->store_refused) resize(p, in, wanted, out);
+    if (full)
+      out->reclaim = true, out->how = STORE_RECLAIM_COUNT;
+    else
+      reclaim_if_idle(p, in, out);
+  }
+  out->owed = p->lent ? minus(least(p->owed_to, wanted), out->size) : 0;
+}
