@@ -66,6 +66,7 @@
 #include "engine/store/readers.h"
 #include "engine/repair.h"
 #include "engine/request.h"
+#include "engine/reserve.h"
 #include "engine/retention.h"
 #include "engine/scrub.h"
 #include "engine/tuning.h"
@@ -173,6 +174,7 @@ struct disk_room {
   struct retention_share share; /* mu */
   uint64_t left;                /* mu; outlook.c's, as the next */
   struct disk_trend trend;
+  struct reserve reserve;
   bool log_refused;             /* mu; to make room for a write */
   uint64_t refused_ns;          /* mu; when it last was */
   char text[256];               /* mu; while it is refused: what is needed */

@@ -42,6 +42,7 @@ static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool lo
                              .large = e->large,
                              .counts = e->meters.on ? &e->meters.blocks : NULL,
                              .loading = loading,
+                             .pause_compactions = e->upkeep.room.reserve.pause_compactions,
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .record_cache_bytes = e->opt.record_cache_bytes,
                              .memtable_bytes = e->opt.memtable_bytes,
@@ -379,6 +380,7 @@ static void free_sync(dw_engine *e) {
 static int open_to_write(dw_engine *e, const char *const *own_files) {
   bool there = false;
   int rc = open_directory(e, own_files, &there);
+  if (rc == DW_OK && there) reserve_open(e);
   if (rc == DW_OK) rc = known_open(e);
   if (rc == DW_OK) rc = parting_count(e);
   struct open_beside beside;

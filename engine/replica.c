@@ -71,6 +71,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   if (rc) return rc;
   disk_begin(e, DISK_APPEND);
   rc = wal_append_sealed(e->wal, blocks, n);
+  if (rc == DW_NO_SPACE && reserve_borrow(e, blocks, n)) rc = wal_append_sealed(e->wal, blocks, n);
   disk_end(e, DISK_APPEND);
   if (rc) return replica_failed(e, room_refused(e, rc, true));
   const struct block_header *last = &blocks[n - 1]->h;

@@ -146,6 +146,14 @@ static bool waits_for_store(const dw_engine *e) {
   return e->writers.waiting && e->writers.waiting == e->writers.queue.head;
 }
 
+/* A call into a failing or stalled store has no deadline, so a writer leaves it to the apply job. A writer inside a
+ * callback may be that job. mu held. */
+static bool must_not_apply(const dw_engine *e) {
+  const struct store_health *h = &e->trouble.health;
+  return (e->trouble.store_error_rc || h->write_stopped || h->delayed_write_rate) && e->threads &&
+         !pipeline_in_callback();
+}
+
 /* A step of whatever role is free. False: there is nothing to do for this writer. mu held. */
 static bool serve_step(dw_engine *e, struct write_request *r, struct request_list *done) {
   if (r->state == REQUEST_QUEUED && pipeline_can_log(e)) {
@@ -153,6 +161,10 @@ static bool serve_step(dw_engine *e, struct write_request *r, struct request_lis
     /* The next group's leader starts while we apply; and if it has to wait for what is applied, somebody applies. */
     if (pipeline_can_log(e) || e->writers.waiting) pipeline_kick(e);
   } else if ((r->state == REQUEST_LOGGED || waits_for_store(e)) && pipeline_can_apply(e)) {
+    if (must_not_apply(e)) {
+      background_apply(e);
+      return false;
+    }
     apply_step(e, done);
     if (e->writers.waiting) pipeline_kick(e); /* perhaps for this */
   } else {
@@ -342,6 +354,21 @@ static int refuse_full(dw_engine *e, const struct block_need *need) {
                  e->writers.queue.count, (size_t)e->writers.unheard_bytes);
 }
 
+/* mu held; dropped while it waits. */
+static int await_queue_space(dw_engine *e, const struct block_need *need, uint64_t timeout_ns) {
+  int rc = refuse_now(e, need);
+  if (rc || !pipeline_full(e)) return rc;
+  const uint64_t deadline_ns = engine_now_ns(e) + timeout_ns;
+  while (rc == DW_OK && pipeline_full(e)) {
+    if (engine_now_ns(e) >= deadline_ns)
+      return dw_fail(DW_TIMEOUT, "nothing was queued: the queue stayed full because the log or the callbacks are too "
+                                 "slow; try again");
+    env_cond_wait(e->env, &e->writers.space_cond, &e->mu, deadline_ns);
+    rc = refuse_now(e, need);
+  }
+  return rc;
+}
+
 enum body_kind {
   BODY_COPIED,   /* it goes behind the request, */
   BODY_PREPARED, /* likewise, and a large one is made ready in this thread, */
@@ -398,8 +425,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   }
 
   pthread_mutex_lock(&e->mu);
-  while (may_wait && !(rc = refuse_now(e, &need)) && pipeline_full(e))
-    pthread_cond_wait(&e->writers.space_cond, &e->mu);
+  if (may_wait) rc = await_queue_space(e, &need, timeout_ns);
   if (!may_wait) rc = tries ? refuse_full(e, &need) : refuse_now(e, &need);
   if (rc == DW_OK) {
     drain_accepted(e, r);
