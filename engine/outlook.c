@@ -17,7 +17,8 @@ void engine_disk_outlook(dw_engine *e, struct disk_outlook *out) {
   *out = (struct disk_outlook){0};
   pthread_mutex_lock(&e->mu);
   if (r->in.free != UINT64_MAX && r->in.total) {
-    const bool full = r->log_refused || e->trouble.store_error_rc == DW_NO_SPACE;
+    const struct trouble *t = &e->trouble;
+    const bool store_full = t->store_error_rc == DW_NO_SPACE, full = r->log_refused || store_full;
     *out = (struct disk_outlook){.total_bytes = r->in.total,
                                  .free_bytes = r->in.free,
                                  .left_bytes = full ? 0 : r->left,
@@ -26,6 +27,7 @@ void engine_disk_outlook(dw_engine *e, struct disk_outlook *out) {
                                  .connected_bytes = r->share.connected,
                                  .absent_bytes = r->share.absent,
                                  .full = full,
+                                 .only_store_full = store_full && !t->failed_rc && !t->log_damaged && !t->log_newer,
                                  .forecast = disk_trend_foresee(&r->trend)};
   }
   pthread_mutex_unlock(&e->mu);

@@ -16,6 +16,7 @@ struct disk_outlook {
   uint64_t store_bytes;
   uint64_t replay_bytes, connected_bytes, absent_bytes; /* of the log: struct retention_share */
   bool full; /* writes are refused now */
+  bool only_store_full; /* dw_status.failed is set, and only because the store has no space */
   struct disk_forecast forecast;
 };
 

@@ -62,6 +62,7 @@ char *failover_member_json(const struct failover_member *m) {
              cJSON_AddStringToObject(o, "region", m->region) && cJSON_AddStringToObject(o, "address", m->address) &&
              cJSON_AddBoolToObject(o, "primary", m->primary) && cJSON_AddBoolToObject(o, "healthy", m->healthy) &&
              cJSON_AddBoolToObject(o, "has_data", m->has_data) &&
+             (!m->space || cJSON_AddBoolToObject(o, "has_space", m->space == FO_SPACE_OK)) &&
              (!m->by_lease || cJSON_AddTrueToObject(o, "by_lease")) && add_cluster(o, &m->cluster));
 }
 
@@ -126,7 +127,9 @@ static bool member(const cJSON *o, const struct coord_entry *e, struct failover_
     return false;
   m->priority = (uint32_t)priority;
   m->by_lease = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "by_lease")); /* older ones have no such field */
-  if (id(o, "load", &load)) m->load = load > UINT32_MAX ? UINT32_MAX : (uint32_t)load; /* older ones do not tell */
+  bool has_space;
+  if (flag(o, "has_space", &has_space)) m->space = has_space ? FO_SPACE_OK : FO_SPACE_LOW; /* likewise */
+  if (id(o, "load", &load)) m->load = load > UINT32_MAX ? UINT32_MAX : (uint32_t)load;     /* older ones do not tell */
   return id(o, "epoch", &m->epoch) && id(o, "lsn", &m->durable_lsn) &&
          (cJSON_IsNull(lag) || id(o, "lag_ms", &m->lag_ms)) && text(o, "region", m->region) &&
          text(o, "address", m->address) && flag(o, "primary", &m->primary) && flag(o, "healthy", &m->healthy) &&

@@ -75,6 +75,9 @@ struct failover_options {
   uint32_t missed_renewals, max_per_hour; /* 0 per hour: no cap */
 };
 
+/* Does a node have enough free disk space to work as the primary? */
+enum failover_space { FO_SPACE_UNKNOWN, FO_SPACE_OK, FO_SPACE_LOW };
+
 /* The node as its engine reports it. */
 struct failover_status {
   bool open;     /* false: it waits for PROMOTE or FOLLOW to be opened as primary or follower; then has_data: the directory exists,
@@ -83,6 +86,11 @@ struct failover_status {
   bool fenced;   /* a primary that is: it must become a follower before it can be promoted */
   bool healthy;  /* log and store work */
   bool hangs;    /* ... they do not because the disk does not answer */
+  bool disk_full;  /* writes that add data are refused */
+  bool store_full; /* deletes are refused, too */
+  enum failover_space space;
+  uint32_t caught_up_count;
+  uint64_t caught_up[FAILOVER_MEMBERS]; /* primary: ids of the voting followers that lag by less than a second */
   bool has_data;
   bool link_up;  /* follower: its primary talks to it */
   bool at_tail;  /* and has nothing more to send: lag_ms tells when a primary confirmed that */
@@ -105,6 +113,7 @@ struct failover_member {
   uint64_t node_id, epoch, durable_lsn, lag_ms;
   uint32_t priority, load;
   bool primary, healthy, has_data;
+  enum failover_space space; /* unknown for older releases */
   bool by_lease; /* it judges others by their leases. An older version takes a key that is not rewritten for dead */
   int64_t revision;
   char region[FAILOVER_TEXT], address[FAILOVER_TEXT];
