@@ -119,6 +119,7 @@ static void lease_gone(struct failover *f) {
 }
 
 static const char *trouble(const struct failover *f) {
+  if (f->yield.active) return "its disk is full, and a follower has space";
   return f->st.hangs ? "its disk does not answer" : "the log or the store has failed";
 }
 
@@ -333,6 +334,7 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
   /* Whoever is being promoted tells his followers himself; the leader key names his predecessor for a moment longer. */
   if (f->st.open && st->promised_epoch > f->st.promised_epoch) f->follow_at = f->now + 2 * f->opt.renew_ns;
   f->st = *st;
+  failover_judge_space(f);
   if ((!st->open || st->primary || st->fenced) && st->epoch > f->own_epoch) f->own_epoch = st->epoch;
   if (!st->at_tail || st->lag_ms < f->opt.ttl_ns / MS) f->heard_ns = now_ns;
   if (st->open) f->opening = false;

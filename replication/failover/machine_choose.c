@@ -1,10 +1,10 @@
 /* Who should lead, judged by one node from what it has seen: pure questions over struct failover.
  *
  * Candidates are compared by what they have durable - (epoch, LSN): in one epoch there is one writer, so the greater
- * pair has all that the lesser has, or its tail was never acknowledged - then by priority, preferred region, lag, load,
- * and at last by node id, so that all nodes agree on one order. Each waits `candidate_wait` for every better one it
- * sees alive, and once more if not all nodes have been seen: bounded, so that a better candidate that does nothing
- * stops nobody.
+ * pair has all that the lesser has, or its tail was never acknowledged - then by disk space, priority, preferred
+ * region, lag, load, and at last by node id, so that all nodes agree on one order. Each waits `candidate_wait` for
+ * every better one it sees alive, and once more if not all nodes have been seen: bounded, so that a better candidate
+ * that does nothing stops nobody.
  */
 #include <stdio.h>
 #include <string.h>
@@ -40,6 +40,7 @@ int failover_compare(const struct failover_options *o, const struct failover_mem
                      const struct failover_member *b) {
   int by = order(a->epoch, b->epoch);
   if (!by) by = order(a->durable_lsn, b->durable_lsn);
+  if (!by) by = order(b->space == FO_SPACE_LOW, a->space == FO_SPACE_LOW);
   if (!by) by = order(a->priority, b->priority);
   if (!by) by = order(member_preferred(o, a), member_preferred(o, b));
   if (!by) by = order(lag_class(b->lag_ms), lag_class(a->lag_ms));
@@ -57,6 +58,7 @@ void failover_self(const struct failover *f, struct failover_member *m) {
                                 .primary = f->st.primary,
                                 .healthy = f->st.healthy,
                                 .has_data = f->st.has_data,
+                                .space = f->st.space,
                                 .by_lease = true,
                                 .cluster = f->st.cluster};
   snprintf(m->region, sizeof m->region, "%s", f->opt.region);
@@ -112,7 +114,7 @@ uint64_t failover_publish_due(const struct failover *f) {
   if (!f->lease || !f->view_sent_ns) return UINT64_MAX; /* whose the name is comes first */
   bool news = f->unpublished || f->anew || p->epoch != f->st.epoch || p->primary != f->st.primary ||
               p->healthy != f->st.healthy || p->has_data != f->st.has_data || p->priority != f->opt.priority ||
-              !hash128_eq(&p->cluster, &f->st.cluster) ||
+              p->space != f->st.space || !hash128_eq(&p->cluster, &f->st.cluster) ||
               (f->lost && (f->published_ns < f->lost_ns || p->durable_lsn != f->st.durable_lsn));
   uint64_t again = f->published_ns + (rewritten_for_others(f) ? f->opt.renew_ns : REFRESH_NS);
   return news || again < f->publish_at ? f->publish_at : again;
@@ -167,11 +169,17 @@ static bool last_may_return(const struct failover *f) {
   return f->now < f->lost_ns + f->opt.ttl_ns;
 }
 
-static bool limited(const struct failover *f, char why[FAILOVER_WHY]) {
+uint32_t failover_count_last_hour(const struct failover *f) {
   const struct failover_record *r = &f->view.record;
   uint32_t recent = 0;
-  if (!f->view.has_record || !r->count) return false;
   for (uint32_t i = 0; i < r->count; i++) recent += stamp_age_ms(f, r->stamps_ms[i]) < HOUR_MS;
+  return recent;
+}
+
+static bool limited(const struct failover *f, char why[FAILOVER_WHY]) {
+  const struct failover_record *r = &f->view.record;
+  if (!f->view.has_record || !r->count) return false;
+  const uint32_t recent = failover_count_last_hour(f);
   uint64_t last = stamp_age_ms(f, r->stamps_ms[r->count - 1]);
   if (last < f->opt.cooldown_ns / MS && last_may_return(f))
     snprintf(why, FAILOVER_WHY,
@@ -224,7 +232,9 @@ static bool primary_talks(const struct failover *f) {
 bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   const char *text = NULL;
   why[0] = 0;
-  if (!f->st.healthy)
+  if (f->yield.active)
+    text = "its disk is full, and it has stepped down for a follower that has space";
+  else if (!f->st.healthy)
     text = f->st.hangs ? "its disk does not answer" : "its log or store has failed";
   else if (f->full)
     text = "the coordinator takes no writes, its database is full: nobody can take the lease";

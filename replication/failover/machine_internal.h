@@ -13,11 +13,19 @@ struct member_seen {
   uint64_t since_ns;
 };
 
+/* machine_space.c's. */
+struct failover_yield {
+  uint64_t full_since_ns; /* 0: the disk is not full, or this node does not lead */
+  uint64_t until_ns, next_ns;
+  bool active; /* st.healthy is false only so that another node takes over */
+};
+
 struct failover {
   struct failover_options opt;
   enum failover_state state;
   uint64_t now, wall_ms;
   struct failover_status st;
+  struct failover_yield yield;
   uint64_t own_epoch; /* the last one that it has begun, as far as it was seen */
 
   /* the request that is out */
@@ -95,6 +103,9 @@ void failover_take_age(struct failover *, uint64_t idle_ns);
 /* The leader missed its renewals, as far as this node can see. */
 bool failover_suspect(const struct failover *);
 bool failover_fresh(const struct failover *, const struct failover_member *);
+uint32_t failover_count_last_hour(const struct failover *);
+/* machine_space.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
+void failover_judge_space(struct failover *);
 /* machine_name.c. Another cluster has the name: this node takes no part. */
 bool failover_stranger(const struct failover *);
 /* It can say whose the name is, and nobody has yet. */

@@ -126,6 +126,9 @@ static void take_status(struct failover_run *r) {
     uncounted_get(e, &u);
     failover_see(r->engine_status, &u, &r->status);
     r->status.promised_epoch = r->engine_status->promised_epoch;
+    struct disk_outlook disk;
+    engine_disk_outlook(e, &disk);
+    failover_see_disk(&disk, &r->status);
   }
   r->status.hangs = e ? engine_disk_hangs(e) : opening_hangs(r);
   if (r->status.hangs) r->status.healthy = false;
