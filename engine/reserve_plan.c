@@ -97,12 +97,21 @@ static void reclaim_if_idle(struct reserve_plan *p, const struct reserve_in *in,
   p->window_bytes = in->log_end_bytes;
 }
 
+/* The more data arrives after compactions have stopped, the more must be deleted before one fits again. RocksDB counts
+ * an error for each compaction that it refuses, once per second. On a small disk that is too late, because there one
+ * compaction rewrites most of the store. */
+static bool compactions_blocked(const struct reserve_plan *p, const struct reserve_in *in) {
+  const uint64_t files = in->store->sst_bytes;
+  const bool may_not_fit = files > in->disk->total / 5 * 2 && in->disk->free + in->held < least(files, MAX_BYTES);
+  return in->store->unmerged_files > STORE_MERGE_FILES + 1 &&
+         (p->blocked || may_not_fit || in->store->background_errors > p->errors);
+}
+
 void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
   const struct store_health *store = in->store;
   const uint64_t wanted = wanted_bytes(in);
   *out = (struct reserve_out){.size = in->held};
-  /* RocksDB counts one more error for each compaction that it refuses, once per second. */
-  p->blocked = store->unmerged_files > STORE_MERGE_FILES + 1 && (p->blocked || store->background_errors > p->errors);
+  p->blocked = compactions_blocked(p, in);
   p->errors = store->background_errors;
   const bool failed_before = store->background_errors && reserve_disk_is_short(in->disk);
   const bool full = reserve_deletes_only(p) || in->disk->log_refused || in->disk->store_refused ||

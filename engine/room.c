@@ -138,7 +138,7 @@ static void flush_store(dw_engine *e, struct store *store) {
   e->upkeep.flush_failed = true;
 }
 
-/* The pace of a burst is forgotten within minutes. */
+/* The pace of a burst is forgotten within minutes, or sooner on an idle node, whose large spare segments then go. */
 static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
   struct disk_room *r = &e->upkeep.room;
   const uint64_t now = engine_now_ns(e), grown = st->end_bytes > r->end_bytes ? st->end_bytes - r->end_bytes : 0;
@@ -147,6 +147,7 @@ static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
     r->bytes_per_s -= r->bytes_per_s / 256;
   if (pace > r->bytes_per_s) r->bytes_per_s = pace;
   if (grown || !r->looked_ns) r->grew_ns = now;
+  if (now - r->grew_ns >= 4 * IDLE_NS) r->bytes_per_s = 0;
   r->end_bytes = st->end_bytes;
   r->looked_ns = now;
 }

@@ -5,7 +5,6 @@
  * that they were skipped.
  */
 #include <fcntl.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +16,7 @@
 #include "dabbawal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/own_mounts.h"
 #include "tests/support/proxy.h"
 #include "wal/base/env.h"
 
@@ -27,18 +27,6 @@ static bool mounted;
 
 static void quiet(void *arg, dw_log_level level, const char *line) {
   (void)arg, (void)level, (void)line;
-}
-
-static bool own_mounts(void) {
-  uid_t uid = getuid();
-  if (unshare(CLONE_NEWNS) != 0) {
-    if (unshare(CLONE_NEWUSER | CLONE_NEWNS) != 0) return false;
-    FILE *map = fopen("/proc/self/uid_map", "w");
-    if (!map) return false;
-    fprintf(map, "0 %u 1", uid);
-    if (fclose(map) != 0) return false;
-  }
-  return mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0;
 }
 
 /* One that copies on write: a small btrfs in a file. */

@@ -190,11 +190,24 @@ def full_disk(site, page):
         page.left.clear()
         return
     os.mkdir(f"{disk}/shop.old")
-    with contextlib.suppress(OSError), open(f"{disk}/shop.old/ballast", "wb", buffering=0) as ballast:
-        while True:
-            ballast.write(bytes(1 << 20))
-    await_("a write is refused", lambda: "OK" not in site.do("openssl rand -base64 1000000 | cli db1 -x SET shop:large"))
+
+    def fill():
+        with contextlib.suppress(OSError), open(f"{disk}/shop.old/ballast", "ab", buffering=0) as ballast:
+            while True:
+                ballast.write(bytes(1 << 20))
+
+    def refuses():
+        fill()
+        return "OK" not in site.do("openssl rand -base64 1000000 | cli db1 -x SET shop:large")
+
+    site.do("cli db1 SET shop:old 1\n#> OK")
+    await_("a write is refused", refuses)
+    page.run("A full disk")
+    for heading in "Delete keys", "Switch over", "Restart":
+        fill()
+        page.run(heading)
     page.run_rest()
+    back_to_db1(site)
 
 
 def automatic_failover(site, page):

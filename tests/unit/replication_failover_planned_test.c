@@ -112,6 +112,66 @@ START_TEST(a_primary_made_by_hand_without_a_coordinator_goes_on_and_takes_the_le
 }
 END_TEST
 
+static void fill_disk(int i) {
+  s.n[i].disk_full = true;
+  s.n[i].space = FO_SPACE_LOW;
+}
+
+static uint64_t demotions(void) {
+  return s.n[0].demotions + s.n[1].demotions + s.n[2].demotions;
+}
+
+START_TEST(a_full_primary_hands_over_to_the_follower_with_space_and_it_stays_there) {
+  s.n[1].opt.priority = 200;
+  s.n[1].space = FO_SPACE_LOW;
+  s.n[2].space = FO_SPACE_OK;
+  start_all();
+  fill_disk(0);
+  fsim_run(&s, 7000);
+  ck_assert_int_eq(fsim_leader(&s), 0);
+  fsim_run(&s, 5000);
+  ck_assert_int_eq(fsim_leader(&s), 2);
+  fill_disk(2);
+  fsim_run(&s, 200000);
+  ck_assert_int_eq(fsim_leader(&s), 2);
+  ck_assert_uint_eq(demotions(), 1);
+  s.n[0].disk_full = false;
+  s.n[0].space = FO_SPACE_OK;
+  fsim_run(&s, 5000);
+  ck_assert_int_eq(fsim_leader(&s), 0);
+  ck_assert_str_eq(s.violation, "");
+}
+END_TEST
+
+enum { ALL_FULL, OLDER_RELEASES, PAUSED, PRIORITY_ZERO, NOT_STREAMING, REASONS };
+
+START_TEST(a_full_primary_stays_if_no_follower_can_do_better) {
+  for (int i = 1; i < FSIM_NODES; i++) {
+    s.n[i].space = _i == ALL_FULL ? FO_SPACE_LOW : _i == OLDER_RELEASES ? FO_SPACE_UNKNOWN : FO_SPACE_OK;
+    if (_i == PRIORITY_ZERO) s.n[i].opt.priority = 0;
+  }
+  start_all();
+  s.kv.paused = _i == PAUSED;
+  s.n[1].cut_nodes = s.n[2].cut_nodes = _i == NOT_STREAMING;
+  fill_disk(0);
+  fsim_run(&s, 100000);
+  ck_assert_uint_eq(demotions(), 0);
+  ck_assert(s.n[0].primary);
+}
+END_TEST
+
+START_TEST(a_full_primary_returns_if_no_follower_takes_over) {
+  s.n[1].space = s.n[2].space = FO_SPACE_OK;
+  start_all();
+  fill_disk(0);
+  fsim_run(&s, 7900);
+  s.n[1].cut_coordinator = s.n[2].cut_coordinator = true;
+  fsim_run(&s, 20000);
+  ck_assert_uint_eq(demotions(), 1);
+  ck_assert_int_eq(fsim_leader(&s), 0);
+}
+END_TEST
+
 int main(void) {
   Suite *suite = suite_create("failover_planned");
   TCase *t = tcase_create("planned");
@@ -122,6 +182,9 @@ int main(void) {
   tcase_add_test(t, a_follower_is_not_led_back_to_whom_the_leader_key_still_names);
   tcase_add_test(t, no_cool_down_waits_for_a_primary_that_was_replaced_by_hand);
   tcase_add_test(t, a_primary_made_by_hand_without_a_coordinator_goes_on_and_takes_the_lease_later);
+  tcase_add_test(t, a_full_primary_hands_over_to_the_follower_with_space_and_it_stays_there);
+  tcase_add_loop_test(t, a_full_primary_stays_if_no_follower_can_do_better, 0, REASONS);
+  tcase_add_test(t, a_full_primary_returns_if_no_follower_takes_over);
   suite_add_tcase(suite, t);
   return check_main(suite);
 }
