@@ -84,7 +84,7 @@ enum {
   DW_INVALID,              /* an argument is wrong: nothing was done */
   DW_IO,                   /* the operating system or the store failed; the message names the file */
   DW_CORRUPT,              /* bytes on disk or from a peer fail their checks; nothing was served or cut */
-  DW_NO_SPACE,             /* the disk is full: nothing was logged; try again once there is space */
+  DW_NO_SPACE,             /* the disk is full: nothing was logged; free space, or delete keys */
   DW_LOCKED,               /* another process (or handle) has this directory open */
   DW_READ_ONLY,            /* this node is a follower: write at the primary; or it was opened for reading only */
   DW_STALE,                /* the asked consistency can't be met within wait_ms */
@@ -549,7 +549,8 @@ typedef void (*dw_commit_fn)(void *arg, int rc, dw_lsn lsn);
 
 /* Queues a copy of the batch and returns. DW_OK: `fn` will be called exactly once. Any other code: it will not. Blocks
  * while the queue is full, or while answers worth 64 MiB wait for callbacks (push-back: hold no lock here that they take),
- * never drops. A batch of 256 KiB and more is compressed here, and waits here while the store has no room for it, for
+ * for timeout_ms at the most: then it returns DW_TIMEOUT, and nothing was queued.
+ * It never drops an accepted write. A batch of 256 KiB and more is compressed here, and waits here while the store has no room for it, for
  * timeout_ms at the most, which begin anew once it is queued. An empty batch is answered in this thread, before it
  * returns. Errors: DW_INVALID, DW_READ_ONLY, DW_NOT_ENOUGH_FOLLOWERS, DW_NO_MEMORY, DW_CLOSED, and the store's, as
  * above. */

@@ -52,7 +52,9 @@ static const struct problem {
     {"log-damaged", FINDING_CRITICAL, "has a damaged log",
      "It repairs the log from its --peers or --repair-from: keep them running. Then have the disk checked"},
     {"disk-full", FINDING_CRITICAL, "has a full disk",
-     "Enlarge the disk, or remove other files from it, never any of the log or the store. Writes go on by themselves"},
+     "Delete keys, enlarge the disk, or remove other files from it, never any of the log or the store. Writes resume "
+     "by "
+     "themselves"},
     {"fenced", LEFT_OUT, "was the primary, and has been replaced",
      "Send writes to the new primary, and let this node follow it. What only this node has is kept in files"},
     {"lease-over", LEFT_OUT, "has lost its lease as the primary",

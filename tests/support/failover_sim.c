@@ -303,6 +303,10 @@ static void status_of(const struct fsim *s, int i, struct failover_status *st) {
   st->cluster.b[0] = n->cluster;
   for (int j = 0; j < s->count; j++) st->link_up |= follows(s, i, j);
   st->at_tail = st->link_up;
+  st->disk_full = n->disk_full;
+  st->space = n->space;
+  for (int j = 0; j < s->count; j++)
+    if (follows(s, j, i)) st->caught_up[st->caught_up_count++] = s->n[j].id;
   memcpy(st->following, n->following, sizeof st->following);
 }
 

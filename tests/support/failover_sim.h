@@ -37,6 +37,8 @@ struct fsim_node {
   /* the engine */
   bool open, primary, restricted, healthy;
   bool fenced; /* a primary no more, and not yet a follower */
+  bool disk_full;
+  enum failover_space space;
   uint64_t hung_at; /* since then its disk does not answer; 0: it does */
   uint64_t epoch, lsn, promised;
   uint8_t cluster; /* 0: none yet */

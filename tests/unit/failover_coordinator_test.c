@@ -298,6 +298,7 @@ START_TEST(what_a_node_writes_others_read) {
                               .load = 250,
                               .healthy = true,
                               .by_lease = true,
+                              .space = FO_SPACE_LOW,
                               .cluster.b = {0x01, 0xfe, [15] = 0x9a},
                               .region = "r \"q\"",
                               .address = "h:1"};
@@ -325,6 +326,7 @@ START_TEST(what_a_node_writes_others_read) {
   ck_assert_uint_eq(v.members[0].lag_ms, UINT64_MAX);
   ck_assert_uint_eq(v.members[0].load, 250);
   ck_assert(v.members[0].by_lease);
+  ck_assert_int_eq(v.members[0].space, FO_SPACE_LOW);
   ck_assert_str_eq(v.members[0].region, "r \"q\"");
   ck_assert(v.members[0].healthy && !v.members[0].primary && !v.members[0].has_data);
   ck_assert_uint_eq(v.record.term, 4);
