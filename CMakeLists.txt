@@ -4,7 +4,7 @@
 #   programs (replication/cli, server, failover) -> replication -> engine -> wal -> (os, zstd, xxHash)
 # Users link one libdabbawal (static or shared) made of the first three layers' objects.
 cmake_minimum_required(VERSION 3.20)
-project(dabbawal VERSION 0.1.0 LANGUAGES C CXX) # CXX: one function, engine/store/try.h
+project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: one function, engine/store/try.h
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -17,6 +17,7 @@ set(CMAKE_C_FLAGS_RELWITHDEBINFO "-O2 -g") # without NDEBUG: assertions state in
 
 set(DW_SANITIZE "" CACHE STRING "'', 'address' (with undefined) or 'thread'")
 set(DW_PACKAGE_VERSION "" CACHE STRING "of the package that the programs are built for; shown by --version and in the status")
+set(DW_COMMIT "" CACHE STRING "the commit that --version prints; empty: ask git")
 option(DW_COVERAGE "gcov instrumentation" OFF)
 option(DW_FUZZ "build libFuzzer targets (clang)" OFF)
 option(DW_WERROR "warnings are errors" OFF)
@@ -49,6 +50,18 @@ if(DW_PROGRAMS)
 endif()
 find_library(ROCKSDB_LIB rocksdb REQUIRED)
 find_path(ROCKSDB_INCLUDE rocksdb/c.h REQUIRED)
+file(STRINGS ${ROCKSDB_INCLUDE}/rocksdb/version.h DW_ROCKSDB_VERSION REGEX "^#define ROCKSDB_(MAJOR|MINOR|PATCH) ")
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${ROCKSDB_INCLUDE}/rocksdb/version.h)
+string(REGEX MATCHALL "[0-9]+" DW_ROCKSDB_VERSION "${DW_ROCKSDB_VERSION}")
+list(JOIN DW_ROCKSDB_VERSION . DW_ROCKSDB_VERSION)
+if(DW_ROCKSDB_VERSION VERSION_LESS 7.8)
+  message(FATAL_ERROR "dabbawal needs RocksDB 7.8 or newer, but ${ROCKSDB_INCLUDE} has ${DW_ROCKSDB_VERSION}")
+endif()
+include(CheckSymbolExists)
+check_symbol_exists(__GLIBC__ stdlib.h DW_HAVE_GLIBC)
+if(NOT DW_HAVE_GLIBC)
+  message(FATAL_ERROR "dabbawal needs Linux with glibc; musl and other C libraries lack functions that it uses")
+endif()
 
 add_library(dw_flags INTERFACE)
 target_compile_definitions(dw_flags INTERFACE _GNU_SOURCE)
@@ -132,7 +145,7 @@ if(TARGET dw_replication)
   endif()
   add_custom_command(OUTPUT ${whole} COMMAND ${merge} -o ${whole} ${below} COMMAND ${CMAKE_OBJCOPY} --localize-hidden
     --weaken-symbol=__cxa_begin_catch --weaken-symbol=__cxa_end_catch --weaken-symbol=__gxx_personality_v0 ${whole} # RocksDB brings them along
-    DEPENDS ${below} COMMAND_EXPAND_LISTS VERBATIM)
+    DEPENDS ${DW_LAYERS} ${below} COMMAND_EXPAND_LISTS VERBATIM)
   set_source_files_properties(${whole} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)
 
   foreach(header dabbawal.h dabbawal.hpp) # alone: users do not see the headers beside them
@@ -173,13 +186,18 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
-  set_source_files_properties(replication/server/build_name.c PROPERTIES COMPILE_DEFINITIONS DW_PACKAGE_VERSION="${DW_PACKAGE_VERSION}")
+  set_source_files_properties(replication/server/build_name.c PROPERTIES
+    COMPILE_DEFINITIONS "DW_PACKAGE_VERSION=\"${DW_PACKAGE_VERSION}\";DW_ROCKSDB_VERSION=\"${DW_ROCKSDB_VERSION}\"")
+  set(commit_source ${CMAKE_CURRENT_BINARY_DIR}/build_commit.c)
+  add_custom_target(dw_commit BYPRODUCTS ${commit_source} COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DCOMMIT=${DW_COMMIT}
+    -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
   include(replication/server/resp/lua/lua.cmake)
   include(replication/server/page.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})
-    add_executable(${exe} replication/${main}.c)
+    add_executable(${exe} replication/${main}.c ${commit_source})
+    add_dependencies(${exe} dw_commit)
     target_link_libraries(${exe} PRIVATE dw_flags dw_programs)
     if(NOT DW_SANITIZE) # which have a `new` of their own
       target_sources(${exe} PRIVATE replication/server/new.cc)

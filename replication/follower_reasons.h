@@ -7,6 +7,11 @@
 #include "dabbawal.h"
 
 #define FOLLOWER_WHY_BYTES 200u
+/* Starts the reason of a follower that has given up on its primary's checkpoints. Health reports search for it. */
+#define FOLLOWER_GAVE_UP "stopped retrying: cannot open the primary's checkpoint"
+#define FOLLOWER_GAVE_UP_ADVICE                                                                                        \
+  "Compare '--version' on both nodes and run the newer build on this follower, or repair the primary's store if it "   \
+  "is damaged. Then restart the follower"
 
 struct follower_reason {
   uint64_t node_id;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "replication/cert_name.h"
+#include "replication/follower_reasons.h"
 
 typedef unsigned long long ull;
 
@@ -60,8 +61,11 @@ static void judge_primary(const dw_status *s, const struct engine_condition *c, 
 }
 
 static void judge_follower(const dw_status *s, const struct health_facts *f, struct health *h) {
-  if (s->primary_state == DW_PEER_REFUSED)
-    add(h, DW_PROBLEM_REFUSED, "its primary %s refuses it: %s", s->primary, f->link[0] ? f->link : s->error);
+  const char *why = f->link[0] ? f->link : s->error;
+  if (s->primary_state == DW_PEER_REFUSED && strstr(why, FOLLOWER_GAVE_UP))
+    add(h, DW_PROBLEM_NOT_FOLLOWING, "%s", why);
+  else if (s->primary_state == DW_PEER_REFUSED)
+    add(h, DW_PROBLEM_REFUSED, "its primary %s refuses it: %s", s->primary, why);
   else if (!s->primary[0])
     add(h, DW_PROBLEM_NOT_FOLLOWING, "it follows nobody: no primary is known, or it was told so");
   else if (f->link[0])

@@ -492,6 +492,7 @@ bool receiver_next(struct receiver *r, struct recv_action *a) {
   if (r->phase == RP_CLOSING && (r->out.bytes == 0 || r->now_ns >= r->linger_ns)) {
     r->phase = RP_WAITING;
     uint64_t wait = r->retry_ns > r->now_ns ? r->retry_ns - r->now_ns : 0;
+    if (r->retry_ns == UINT64_MAX) wait = UINT64_MAX;
     *a = (struct recv_action){.type = RECV_CLOSE, .close = {r->end_code, r->end_text, wait, r->at_archive}};
     return true;
   }

@@ -8,6 +8,8 @@
  *     +--- any error ------ BOOTSTRAPPING
  *     +--- REFUSE (diverged, foreign, unsupported, locked): as WAITING, but slowly, and shown as refused
  *
+ * After RECV_UNREADABLE_LIMIT checkpoints that arrived intact but could not be opened, the receiver stays in WAITING for good, shown as refused.
+ *
  * Who has an archive and is offered a checkpoint only because its place is trimmed hangs up, lets the driver read the archive
  * (RECV_CLOSE with `to_archive`), and dials again when that is over. After RECV_ARCHIVE_TURNS of that without a stream it takes the checkpoint.
  *
@@ -59,6 +61,7 @@
 #define RECV_REFUSED_NS 10000000000ull      /* between attempts after a refusal */
 #define RECV_TRUNCATE_ROUNDS 16             /* HELLOs without progress on one connection */
 #define RECV_ARCHIVE_TURNS 6
+#define RECV_UNREADABLE_LIMIT 2 /* unreadable checkpoints in a row; the second rules out damage on the local disk */
 
 struct receiver;
 
@@ -165,7 +168,7 @@ struct recv_action {
     struct {
       int code; /* DW_*: why; DW_DIVERGED, DW_UNSUPPORTED, DW_LOCKED: refused */
       const char *text;
-      uint64_t retry_ns; /* from now until the next RECV_CONNECT */
+      uint64_t retry_ns; /* from now until the next RECV_CONNECT; UINT64_MAX: none will come */
       bool to_archive;   /* instead: the driver may append to the log until it says receiver_archive_read */
     } close;
   };

@@ -66,6 +66,7 @@ struct receiver {
   char end_text[MSG_TEXT_BYTES + 1];
   uint64_t linger_ns;
   bool at_archive;        /* the driver reads it, or is about to: nothing is dialled */
+  unsigned unreadable;    /* checkpoints that could not be opened since the last one that was installed */
   unsigned archive_turns; /* since the last stream */
 
   /* the connection */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "engine/engine.h"
+#include "replication/follower_reasons.h"
 #include "replication/receiver_internal.h"
 
 typedef unsigned long long ull;
@@ -268,8 +269,19 @@ int recv_on_done(struct receiver *r, const struct frame *f) {
   return rc;
 }
 
+/* Every file matched the primary's hash, so fetching the checkpoint again cannot help. If the connection broke during
+ * the installation, the next unreadable checkpoint ends the retries. */
+static void give_up(struct receiver *r, const char *why, uint64_t now_ns) {
+  recv_clock(r, now_ns);
+  if (!recv_talking(r)) return;
+  recv_end(r, DW_UNSUPPORTED, true, FOLLOWER_GAVE_UP ": %s", why ? why : "");
+  r->retry_ns = UINT64_MAX;
+}
+
 void receiver_installed(struct receiver *r, int rc, const struct receiver_position *pos, const char *text,
                         uint64_t now_ns) {
+  if (rc == DW_OK) r->unreadable = 0;
+  if (rc == DW_CORRUPT && ++r->unreadable >= RECV_UNREADABLE_LIMIT) give_up(r, text, now_ns);
   if (recv_answer(r, RS_INSTALL, rc, text, now_ns)) {
     struct buf b = {0};
     bool sent = recv_push(r, msg_put_ckpt_installed(&b, &r->me, &r->ckpt.manifest.id), &b);

@@ -1,4 +1,5 @@
-/* How RocksDB is set up: each setting that is not its default, and why. */
+/* How RocksDB is set up: each setting that is not its default, and why. Settings that decide the format of files are
+ * pinned even where they equal the default, because defaults change between RocksDB releases. */
 #include "engine/store/rocksdb_inside.h"
 
 #define DEFAULT_MEMTABLE_BYTES (64u << 20)
@@ -15,8 +16,28 @@
  * empty store takes. */
 #define MANIFEST_PIECE_BYTES (64u << 10)
 
+/* Nodes and backups exchange RocksDB's files, so every build must write what RocksDB 7.8, the oldest supported
+ * release, can read. RocksDB 11 defaults to table format 7, which 7.8 reports as corrupt. */
+#define TABLE_FORMAT_VERSION 5
+#define CHECKSUM_XXH3 4 /* rocksdb::kXXH3; the C API has no name for it */
+
+static void pin_table_format(rocksdb_block_based_table_options_t *t) {
+  rocksdb_block_based_options_set_format_version(t, TABLE_FORMAT_VERSION);
+  rocksdb_block_based_options_set_checksum(t, CHECKSUM_XXH3);
+  rocksdb_block_based_options_set_index_type(t, rocksdb_block_based_table_index_type_binary_search);
+  rocksdb_block_based_options_set_data_block_index_type(t,
+                                                        rocksdb_block_based_table_data_block_index_type_binary_search);
+  rocksdb_block_based_options_set_block_size(t, 4096);
+  rocksdb_block_based_options_set_block_restart_interval(t, 16);
+  rocksdb_block_based_options_set_index_block_restart_interval(t, 1);
+  rocksdb_block_based_options_set_use_delta_encoding(t, 1);
+  rocksdb_block_based_options_set_partition_filters(t, 0);
+  rocksdb_block_based_options_set_whole_key_filtering(t, 1);
+}
+
 static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
   rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
+  pin_table_format(t);
   rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes it over */
   rocksdb_block_based_options_set_block_size_deviation(t, BLOCK_DEVIATION);
   if (cache)
@@ -35,6 +56,24 @@ static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   rocksdb_options_destroy(err ? more : o);
   if (!err) return more;
   rocksdb_free(err);
+  return o;
+}
+
+/* The format settings outside pin_table_format. Each text is applied separately, because a RocksDB that does not know
+ * one option rejects the whole text. Takes the options over. */
+static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
+  static const char *const texts[] = {
+      "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression",
+      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=true;block_align=false}",
+      /* RocksDB 7.8 does not have the following options, and behaves as these values say. */
+      "write_identity_file=true", "track_and_verify_wals=false", "persist_user_defined_timestamps=true",
+      "block_based_table_factory={separate_key_value_in_data_block=false}",
+      "block_based_table_factory={uniform_cv_threshold=-1}"};
+  rocksdb_options_set_compression(o, rocksdb_no_compression); /* unless compression_per_level is set */
+  rocksdb_options_set_compaction_style(o, rocksdb_level_compaction);
+  rocksdb_options_set_num_levels(o, 7);
+  rocksdb_options_set_enable_blob_files(o, 0);
+  for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) o = set_text(o, texts[i]);
   return o;
 }
 
@@ -59,8 +98,8 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_create_if_missing(o, !opt->must_exist && !opt->read_only);
   rocksdb_options_set_paranoid_checks(o, 1);
   rocksdb_options_set_max_open_files(o, opt->beside ? -1 : MAX_OPEN_FILES);
-  /* Beside a writer: the sooner it has them open the better. */
-  rocksdb_options_set_skip_checking_sst_file_sizes_on_db_open(o, opt->beside);
+  /* Alongside a writer, open the files before it can delete them. RocksDB 11 no longer has this option. */
+  if (opt->beside) o = set_text(o, "skip_checking_sst_file_sizes_on_db_open=true");
   /* With a limit on open files it opens 16 at most before it is ready, and would start 15 threads for that, also for
    * none; and the system may have few: process.h. */
   rocksdb_options_set_max_file_opening_threads(o, 1);
@@ -94,14 +133,13 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_stats_dump_period_sec(o, 0);
   rocksdb_options_set_stats_persist_period_sec(o, 0);
   set_tables(o, cache);
-  return set_text(set_text(set_text(o, HINT_INSERTS), FLUSH_NOT_AT_END), LATE_READAHEAD);
+  return set_text(set_text(set_text(pin_file_formats(o), HINT_INSERTS), FLUSH_NOT_AT_END), LATE_READAHEAD);
 }
 
 rocksdb_options_t *rocks_bulk_options(void) {
   rocksdb_options_t *o = rocksdb_options_create();
-  rocksdb_options_set_compression(o, rocksdb_no_compression);
   set_tables(o, NULL);
-  return o;
+  return pin_file_formats(o);
 }
 
 #define SHARD_BYTES (8u << 20)

@@ -9,7 +9,7 @@
 #define CHECKSUM_BYTES 8u
 #define DAY_S 86400
 
-static const char magic[8] = "DWARCIDX";
+static const char magic[8] = {'D', 'W', 'A', 'R', 'C', 'I', 'D', 'X'};
 
 struct archive_name day_index_name(const struct hash128 *cluster, uint32_t day) {
   const time_t seconds = (time_t)day * DAY_S;

@@ -8,7 +8,7 @@
 #define OBJECT_VERSION 1u
 #define CHECKSUM_AT (OBJECT_HEADER_BYTES - 8)
 
-static const char magic[8] = "DWARCLOG";
+static const char magic[8] = {'D', 'W', 'A', 'R', 'C', 'L', 'O', 'G'};
 
 static int order(uint64_t a, uint64_t b) {
   return (a > b) - (a < b);

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/follower_reasons.h"
 #include "replication/node/catch_up.h"
 #include "replication/node/checkpoint_reuse.h"
 #include "replication/node/node.h"
@@ -232,6 +233,11 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
   f->connected = false;
   bool refused = receiver_state(f->r) == DW_PEER_REFUSED, again = strcmp(f->last_end, why) == 0;
   snprintf(f->last_end, sizeof f->last_end, "%s", why);
+  if (retry_ns == UINT64_MAX) {
+    engine_log(n->e, DW_LOG_ERROR, "primary %s: %s", n->primary, why);
+    engine_log(n->e, DW_LOG_ERROR, FOLLOWER_GAVE_UP_ADVICE);
+    return;
+  }
   engine_log(n->e,
              again     ? DW_LOG_DEBUG
              : refused ? DW_LOG_ERROR

@@ -35,13 +35,15 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 case $like in "" | release | debug) ;; *) die "--like takes release or debug, not '$like'" ;; esac
-for tool in dh rsync; do command -v $tool >/dev/null || die "$tool is missing: run ./dw setup"; done
+for tool in dh rsync; do command -v $tool >/dev/null || die "$tool is missing: run ./dw setup package"; done
 
 release=$(sed -nE 's/^project\(dabbawal VERSION ([0-9.]+).*/\1/p' CMakeLists.txt)
 maintainer="" seconds=$(date +%s) commit=0
 if [ -e .git ]; then
   maintainer=$(git log -1 --format='%an <%ae>')
-  commit=$(git rev-list --count HEAD).g$(git rev-parse --short=8 HEAD)
+  DW_COMMIT=$(git rev-parse --short=8 HEAD)
+  export DW_COMMIT
+  commit=$(git rev-list --count HEAD).g$DW_COMMIT
   if git diff --quiet HEAD; then seconds=$(git log -1 --format=%ct); else commit+=$(date -u +.%Y%m%d%H%M%S); fi
 fi
 [ -z "${DEBEMAIL:-}" ] || maintainer="${DEBFULLNAME:-dabbawal} <$DEBEMAIL>"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/follower_reasons.h"
 #include "replication/server/fields.h"
 #include "replication/server/findings.h"
 
@@ -114,7 +115,7 @@ static void add_problem(const struct look *l, const char *name, const char *why)
   if (strcmp(name, "certificate") == 0 && days_left < 0) level = FINDING_CRITICAL;
   struct finding *f = findings_add(l->all, name, level, l->id, "Node %s %s", l->id, p->what);
   if (*why) sentences_add(f->what, "It says: %s", why);
-  sentences_add(f->advice, "%s", p->advice);
+  sentences_add(f->advice, "%s", strstr(why, FOLLOWER_GAVE_UP) ? FOLLOWER_GAVE_UP_ADVICE : p->advice);
   problem_commands(l, f, why);
 }
 
@@ -161,7 +162,10 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
       findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id, "Node %s%s%s%s %s", id,
                    *address ? " (" : "", address, *address ? ")" : "", refused ? "is refused" : "is away");
   if (*error) sentences_add(f->what, "Its last connection to node %s ended so: %s", l->id, error);
-  sentences_add(f->advice, refused ? "Its own status says why" : "Start it, or mend the network to it");
+  if (strstr(error, FOLLOWER_GAVE_UP))
+    sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
+  else
+    sentences_add(f->advice, refused ? "Its own status says why" : "Start it, or mend the network to it");
   if (peer)
     sentences_add(f->advice, "If it is gone for good take its address out of --peers on all nodes");
   else /* no command: pasted without a thought it would end the warning, and leave the cause */

@@ -1,6 +1,7 @@
 /* Bootstrap over the wire: late followers, broken and resumed transfers, retention. */
 #include <arpa/inet.h>
 #include <check.h>
+#include <dlfcn.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -9,6 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "replication/follower_reasons.h"
 #include "replication/node/node.h"
 #include "tests/support/await.h"
 #include "tests/support/cluster.h"
@@ -426,6 +428,39 @@ START_TEST(followers_that_come_and_go_leave_a_bounded_number_of_checkpoints) {
 }
 END_TEST
 
+static atomic_int opens_to_fail;
+
+/* Replaces RocksDB's function, to fail as RocksDB 7.8 does on a table format that it does not know. */
+void *rocksdb_open(const void *options, const char *dir, char **err);
+void *rocksdb_open(const void *options, const char *dir, char **err) {
+  void *(*real)(const void *, const char *, char **);
+  *(void **)&real = dlsym(RTLD_NEXT, "rocksdb_open");
+  if (atomic_load(&opens_to_fail) == 0 || !strstr(dir, "store-000002")) return real(options, dir, err);
+  atomic_fetch_sub(&opens_to_fail, 1);
+  *err = strdup("Corruption: Corrupt or unsupported format_version: 7");
+  return NULL;
+}
+
+START_TEST(a_follower_that_cannot_open_checkpoints_says_why_and_stops_retrying) {
+  dw_status s;
+  node_open(p);
+  fill_and_trim(0, 1);
+  atomic_store(&opens_to_fail, 100);
+  node_open(f1);
+  await_log(f1, "restart the follower");
+  await_primary_state(f1, DW_PEER_REFUSED);
+  node_status(f1, &s);
+  ck_assert_msg(strstr(s.error, FOLLOWER_GAVE_UP) && strstr(s.error, "format_version: 7"), "%s", s.error);
+  await_log(p, FOLLOWER_GAVE_UP);
+  ck_assert_int_eq(atomic_load(&opens_to_fail), 100 - RECV_UNREADABLE_LIMIT);
+
+  atomic_store(&opens_to_fail, RECV_UNREADABLE_LIMIT - 1); /* a single failure is retried */
+  node_reopen(f1);
+  await_same(p, f1);
+  assert_equal_data(p, f1);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("replication: bootstrap");
   TCase *t = tcase_create("bootstrap");
@@ -446,6 +481,7 @@ int main(void) {
   tcase_add_test(t, a_vanished_follower_does_not_keep_the_log_for_ever);
   tcase_add_test(t, a_follower_may_be_closed_in_the_middle_of_a_bootstrap);
   tcase_add_test(t, followers_that_come_and_go_leave_a_bounded_number_of_checkpoints);
+  tcase_add_test(t, a_follower_that_cannot_open_checkpoints_says_why_and_stops_retrying);
   suite_add_tcase(s, t);
   SRunner *r = srunner_create(s);
   srunner_run_all(r, CK_NORMAL);

@@ -75,7 +75,9 @@ def a_mistyped_command_gets_a_suggestion():
 def all_programs_say_their_version():
     for program in ("dabbawal", *DAEMONS):
         said = run(f"{BUILD}/{program}", "-V").stdout
-        assert re.fullmatch(program + r" \d+\.\d+\.\d+\S*\n", said) and said == run(f"{BUILD}/{program}", "--version").stdout
+        commit = "[0-9a-f]{8,}" if os.path.exists(f"{SOURCE}/.git") else "unknown"
+        assert re.fullmatch(rf"{program} \d+\.\d+\.\d+ \(commit {commit}, RocksDB \d+\.\d+\.\d+\)\n", said), said
+        assert said == run(f"{BUILD}/{program}", "--version").stdout
 
 
 def each_command_parses_the_options_of_its_rows_and_no_others():

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/follower_reasons.h"
 #include "replication/health.h"
 #include "replication/server/fields.h"
 #include "replication/server/findings.h"
@@ -165,6 +166,16 @@ START_TEST(the_status_keeps_its_text_and_gains_both_fields) {
 }
 END_TEST
 
+START_TEST(both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened) {
+#define GAVE_UP "stopped retrying: cannot open the primary\\u0027s checkpoint"
+  const char *const statuses[] = {WITH("'state':'disconnected','error':'" GAVE_UP "',"),
+                                  FOLLOWER("'problems':[{'problem':'not-following','why':'" GAVE_UP "'}],")};
+  judge(statuses[_i], &(struct findings_hints){.self = "", .primary = ""});
+  ck_assert_msg(strstr(all->at[0].advice, FOLLOWER_GAVE_UP_ADVICE), "%s", all->at[0].advice);
+  ck_assert_ptr_null(strstr(all->at[0].advice, "network"));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("findings");
   TCase *t = tcase_create("findings");
@@ -173,6 +184,7 @@ int main(void) {
   tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);
   tcase_add_test(t, of_too_many_findings_the_least_serious_give_way);
   tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
+  tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 2);
   suite_add_tcase(s, t);
   return check_main(s);
 }
