@@ -53,7 +53,7 @@ if [ -n "$only" ]; then
   names=("${wanted[@]}")
 fi
 for tool in jq gnuplot; do
-  command -v $tool >/dev/null || { echo "bench: $tool is missing: ./dw setup" >&2; exit 1; }
+  command -v $tool >/dev/null || { echo "bench: $tool is missing: ./dw setup full" >&2; exit 1; }
 done
 
 if [ -n "$plots" ]; then

@@ -1,12 +1,18 @@
 # Every tests/<group>/<layer>_*_test.c is one Check program, linked with its layer and those below:
 #   wal_x_test.c -> dw_wal_all, engine_x_test.c -> dw_engine_all, replication_x_test.c; all others -> dw_programs.
 # Shared helpers live in tests/support/.
-pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
+# tiers.sh decides which tests are in the quick tier.
 file(GLOB SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
+list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/sanitizer_speed\\.c$")
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
   set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+endif()
+if(DW_SANITIZE) # an object file, not a member of the archive: it has to take precedence over the sanitizer's library
+  add_library(dw_sanitizer_speed OBJECT support/sanitizer_speed.c)
+  target_link_libraries(dw_sanitizer_speed PRIVATE dw_flags)
+  target_compile_definitions(dw_sanitizer_speed PUBLIC _mark_point=sampled_mark_point)
 endif()
 
 # What tests/faults/ can make fail: support/fault_calls.c has a wrapper for each (the linker complains if not).
@@ -34,6 +40,9 @@ function(dw_test source)
   endif()
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK)
+  if(DW_SANITIZE)
+    target_link_libraries(${name} PRIVATE dw_sanitizer_speed)
+  endif()
   if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged)_test$") # a path in the flags: ccache knows no other checkout's
     target_compile_definitions(${name} PRIVATE DW_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
   endif()
@@ -145,7 +154,10 @@ endif()
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME unit.tidy COMMAND ${PROJECT_SOURCE_DIR}/tests/tidy_test.sh ${PROJECT_SOURCE_DIR})
   add_test(NAME unit.lint COMMAND nice ${PROJECT_SOURCE_DIR}/tests/lint_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(unit.lint PROPERTIES TIMEOUT 1800 COST 170)
+  set_tests_properties(unit.lint PROPERTIES TIMEOUT 3600 COST 170)
+  add_test(NAME unit.dw COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/dw_test.py ${PROJECT_SOURCE_DIR})
+  add_test(NAME integration.readme COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/readme_test.py ${PROJECT_SOURCE_DIR})
+  set_tests_properties(unit.dw integration.readme PROPERTIES TIMEOUT 1200 COST 60)
 endif()
 
 # Real processes that crash: docs/crash-testing.md. Slow, so in CI by the plain build alone.
@@ -353,7 +365,7 @@ if(TARGET dabbawal_shared AND NOT DW_SANITIZE)
   add_test(NAME integration.install COMMAND ${PROJECT_SOURCE_DIR}/tests/install_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.install PROPERTIES TIMEOUT 300 LABELS integration)
   add_test(NAME integration.subproject COMMAND nice ${PROJECT_SOURCE_DIR}/tests/subproject_test.sh ${PROJECT_SOURCE_DIR})
-  set_tests_properties(integration.subproject PROPERTIES TIMEOUT 1800 LABELS integration COST 170)
+  set_tests_properties(integration.subproject PROPERTIES TIMEOUT 3600 LABELS integration COST 170)
 endif()
 
 # The benches, shortly: that they run and their figures can be true. Speed is not a test's business.

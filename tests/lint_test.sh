@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints what has come since the first release: clang-tidy (.clang-tidy), shellcheck, ruff. Files that stood then are left as they are.
+# Lints what has come since the first release: clang-tidy (.clang-tidy), shellcheck, ruff, mypy. Files that stood then are left as they are.
 # usage: lint_test.sh SOURCE_DIR BUILD_DIR      BUILD_DIR: has compile_commands.json
 set -uo pipefail
 cd "$1" || exit 1
@@ -20,7 +20,9 @@ mapfile -t c < <(fresh '*.c' | while read -r file; do ! grep -qF "/$file\"" "$bu
 if [ ${#c[@]} -gt 0 ]; then
   # The analyzer gives a function up after so many steps: a tenth of its default, in a quarter of the time.
   steps=(--extra-arg=-Xclang --extra-arg=-analyzer-config --extra-arg=-Xclang --extra-arg=max-nodes=20000)
-  printf '%s\0' "${c[@]}" | xargs -0 -n 4 -P "$(nproc)" clang-tidy -p "$build" --quiet "${steps[@]}" 2> >(grep -vE '^[0-9]+ warnings? generated' >&2) || bad=1
+  # The analyzer takes three quarters of the time, much of it in page faults. Huge pages, and a heap that is not trimmed, avoid most of them.
+  heap=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824
+  printf '%s\0' "${c[@]}" | GLIBC_TUNABLES=$heap xargs -0 -n 8 -P "$(nproc)" clang-tidy -p "$build" --quiet "${steps[@]}" 2> >(grep -vE '^[0-9]+ warnings? generated' >&2) || bad=1
 fi
 
 mapfile -t sh < <({ fresh '*.sh'; fresh tests fuzz bench | xargs -r grep -lE '^#!.*\b(ba)?sh\b'; } | sort -u)
@@ -32,6 +34,11 @@ if [ ${#py[@]} -gt 0 ]; then
   [ -d "$NODE_PATH/${ruff%@*}" ] ||
     npm install --silent --no-audit --no-fund --prefix "$build/lint" "$ruff" || { echo "lint: npm can't install $ruff"; exit 1; }
   node tests/lint/ruff.cjs "${py[@]}" || bad=1
+fi
+
+mapfile -t typed < <(fresh '*.py' | grep -v '^tests/')
+if [ ${#typed[@]} -gt 0 ]; then # the benches import helpers of the tests, which have no annotations
+  MYPYPATH=tests/support mypy --cache-dir="$build/lint/mypy" --follow-imports=silent --disallow-untyped-defs "${typed[@]}" || bad=1
 fi
 echo "lint: ${#c[@]} C files, ${#sh[@]} scripts, ${#py[@]} Python files"
 exit $bad

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # dabbawal as a part of other people's CMake projects, built as they build it: Release, where gcc at -O3 warns of more. Warnings are errors here.
-#   add_subdirectory, gcc, Debian's hardening flags, the programs too
-#   FetchContent from a local git URL, clang, the programs too
-#   by itself, gcc, without the packages that only the programs need: the library
+#   add_subdirectory, make, gcc, Debian's hardening flags, the programs too
+#   FetchContent from a local git URL, ninja, clang, the programs too
+#   by itself, make, gcc, without the packages that only the programs need: the library
 # usage: subproject_test.sh SOURCE_DIR
 set -euo pipefail
 source=$1
@@ -62,13 +62,16 @@ run() {
 project sub "add_subdirectory($source dabbawal)"
 CC=gcc CFLAGS=$(dpkg-buildflags --get CFLAGS) CPPFLAGS=$(dpkg-buildflags --get CPPFLAGS) LDFLAGS=$(dpkg-buildflags --get LDFLAGS)
 export CC CFLAGS="$CFLAGS $CPPFLAGS" LDFLAGS
-cmake -G Ninja -S "$dir/sub" -B "$dir/sub/b" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
-cmake --build "$dir/sub/b" >"$dir/log" || { grep -A9 'error:' "$dir/log"; exit 1; }
+cmake -G "Unix Makefiles" -S "$dir/sub" -B "$dir/sub/b" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
+# The static library first and by itself: make then builds only what the library declares as its dependencies.
+cmake --build "$dir/sub/b" --target dabbawal_static >"$dir/log"
+cmake --build "$dir/sub/b" >"$dir/log"
 run sub
 "$dir/sub/b/dabbawal/dabbawal-primary" --help >/dev/null
 
 # The same without Lua.
-cmake -DDW_LUA=OFF "$dir/sub/b" >/dev/null
+cmake -DDW_LUA=OFF "$dir/sub/b" >"$dir/log"
+grep -q 'built without Lua scripting' "$dir/log"
 cmake --build "$dir/sub/b" --target dabbawal-primary >"$dir/log" || { cat "$dir/log"; exit 1; }
 python3 "$source/tests/clients/without_lua.py" "$source" "$dir/sub/b/dabbawal"
 
@@ -91,8 +94,8 @@ for folder in "${folders[@]}"; do
     esac
   done
 done
-PKG_CONFIG_LIBDIR=$dir/pc cmake -G Ninja -S "$source" -B "$dir/alone" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_TESTS=OFF -DDW_BENCHES=OFF \
+PKG_CONFIG_LIBDIR=$dir/pc cmake -G "Unix Makefiles" -S "$source" -B "$dir/alone" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_TESTS=OFF -DDW_BENCHES=OFF \
   >/dev/null 2>"$dir/log"
 grep -q 'The library is built alone' "$dir/log"
-cmake --build "$dir/alone" >"$dir/log" || { grep -A9 'error:' "$dir/log"; exit 1; }
+cmake --build "$dir/alone" >"$dir/log"
 [ -e "$dir/alone/libdabbawal.so" ] && [ ! -e "$dir/alone/dabbawal" ]

@@ -22,6 +22,9 @@ function(dw_cpp_test name)
   add_executable(${name} ${name}.cpp)
   set_target_properties(${name} PROPERTIES CXX_STANDARD 17 CXX_STANDARD_REQUIRED ON CXX_EXTENSIONS OFF)
   target_link_libraries(${name} PRIVATE dw_flags dabbawal::dabbawal ${ARGN})
+  if(DW_SANITIZE) # optimizing the instrumented templates takes far longer than the test runs
+    set_source_files_properties(${name}.cpp PROPERTIES COMPILE_OPTIONS -O0)
+  endif()
   add_test(NAME bindings.${name} COMMAND ${name})
   set_tests_properties(bindings.${name} PROPERTIES TIMEOUT 600 LABELS bindings
     ENVIRONMENT "TSAN_OPTIONS=suppressions=${PROJECT_SOURCE_DIR}/tests/support/tsan.supp")

@@ -108,7 +108,8 @@ await 60 'both followers to stream' sh -c "[ \"\$(redis-cli -p ${port[primary.re
 step '2. The data: this machine'"'"'s package index'
 index=$dir/index
 apt-cache dumpavail >"$index" 2>/dev/null || true
-[ -s "$index" ] || cp /var/lib/dpkg/status "$index"
+[ -s "$index" ] || cp /var/lib/dpkg/status "$index" 2>/dev/null ||
+  find /usr/bin/ -type f -printf 'Package: %P\nVersion: %Ts\nArchitecture: any\nSize: %s\n\n' >"$index" # not Debian: the installed programs
 printf '  %s records, %s bytes\n' "$(grep -c '^Package:' "$index")" "$(stat -c %s "$index")"
 
 step '3. Load it'

@@ -19,7 +19,7 @@ FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--d
 
 class Browser:
     def __init__(self, directory, *flags):
-        program = shutil.which("chromium") or sys.exit("chromium is not on PATH: ./dw setup")
+        program = shutil.which("chromium") or sys.exit("chromium is not on PATH: ./dw setup full")
         if os.geteuid() == 0:
             flags = (*flags, "--no-sandbox")
         with open(f"{directory}/chromium.log", "w") as log:  # it reads from descriptor 3, and writes to 4

@@ -7,6 +7,9 @@ set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARG
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})
+if(DW_SANITIZE)
+  target_link_libraries(dw_sim PRIVATE dw_sanitizer_speed PkgConfig::CHECK)
+endif()
 
 # CI's share; bigger runs: ./dw sim --count N. In a program of one thread TSan finds no races, but wrong uses of mutexes and locks
 # that are taken in both orders.
@@ -24,10 +27,10 @@ else()
   set(replays 100)
 endif()
 add_test(NAME sim.seeds COMMAND nice $<TARGET_FILE:dw_sim> --count ${seeds})
-set_tests_properties(sim.seeds PROPERTIES TIMEOUT 1800 LABELS sim COST 90)
+set_tests_properties(sim.seeds PROPERTIES TIMEOUT 3600 LABELS sim COST 90)
 if(replays)
   add_test(NAME sim.replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${replays} --seed 5001 --twice)
-  set_tests_properties(sim.replay PROPERTIES TIMEOUT 1800 LABELS sim COST 40)
+  set_tests_properties(sim.replay PROPERTIES TIMEOUT 3600 LABELS sim COST 40)
 endif()
 
 # The mutants need the objects, not the flags of a sanitizer.

@@ -43,7 +43,7 @@ class Balanced(Processes):
         path = f"{self.dir}/haproxy.cfg"
         with open(path, "w") as f:
             f.write(text)
-        program = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin") or sys.exit("no haproxy: ./dw setup")
+        program = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin") or sys.exit("no haproxy: ./dw setup full")
         checked = subprocess.run([program, "-c", "-f", path], capture_output=True, text=True)
         assert checked.returncode == 0 and "WARNING" not in checked.stderr, checked.stderr
         self.run("haproxy", program, "-db", "-f", path)

@@ -53,7 +53,7 @@ def start_both(processes, build, *node_options):
     """Returns their ports, Redis's first."""
     redis_port, our_port, listen_port = free_ports(3)
     # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
-    program = shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup")
+    program = shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup full")
     link = f"{processes.dir}/redis-server"
     os.symlink(program, link)
     processes.run("redis", link, "--port", redis_port, "--bind", HOST, "--save", "", "--appendonly", "no", "--dir", processes.dir)

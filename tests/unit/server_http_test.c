@@ -225,7 +225,10 @@ static void check_with_promtool(void) {
 }
 
 START_TEST(metrics_pass_promtool) {
-  if (system("command -v promtool >/dev/null 2>&1") != 0) return; /* not installed here */
+  if (system("command -v promtool >/dev/null 2>&1") != 0) {
+    fprintf(stderr, "skipped: metrics_pass_promtool: promtool is not installed\n");
+    return;
+  }
   fill_view();
   metrics_process(&view);
   ck_assert_uint_gt(view.resident_bytes, 100000);

@@ -1,0 +1,131 @@
+"""./dw installs only what a command needs, and counts tests correctly. apt and the build are stand-ins; ctest is real.
+
+usage: dw_test.py SOURCE_DIR
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+SOURCE = Path(sys.argv[1])
+SHELL_TOOLS = "bash sh dirname readlink awk grep sed paste mkdir tee chmod rm touch env cat nproc ctest sleep pgrep".split()
+SERVERS = {"etcd-server", "haproxy", "prometheus", "prometheus-alertmanager", "chromium"}
+BUILD_TOOLS = {"gcc": "echo /", "g++": "", "cmake": "", "ninja": "", "pkg-config": ""}
+APT = {"dpkg-query": "exit 1", "id": "echo 0", "apt-get": 'case $* in install*) echo "$@" >asked ;; esac'}
+
+
+def machine(programs):
+    """A copy of dw, on a machine that has the shell's tools and these stand-ins."""
+    root = Path(tempfile.mkdtemp(dir=WORK))
+    for name in ("bin", "tests/unit"):
+        (root / name).mkdir(parents=True)
+    for name in ("dw", "tests/run.sh", "tests/tiers.sh", "tests/count.awk"):
+        shutil.copy(SOURCE / name, root / name)
+    for name in SHELL_TOOLS:
+        (root / "bin" / name).symlink_to(shutil.which(name))
+    for name, body in programs.items():
+        (root / "bin" / name).write_text(f"#!/bin/sh\n{body}\n")
+        (root / "bin" / name).chmod(0o755)
+    return root
+
+
+def dw(root, *words, **env):
+    return subprocess.run([root / "dw", *words], env={"PATH": f"{root}/bin", **env}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, timeout=300)
+
+
+def asked_by(*words):
+    root = machine(APT)
+    said = dw(root, *words).stdout
+    asked = {word for word in (root / "asked").read_text().split() if word[0].islower() and word != "install"}
+    assert all(package in said for package in asked), said
+    return asked
+
+
+def each_command_has_its_own_list():
+    build = asked_by("setup")
+    assert "librocksdb-dev" in build and not build & SERVERS, build
+    assert asked_by("setup", "demo") - build == {"redis-tools"}
+    assert asked_by("setup", "test") - build == {"check", "libasan8", "libubsan1"}
+    assert asked_by("setup", "full") >= build | SERVERS | {"mypy"}
+
+
+def services_are_neither_started_nor_enabled():
+    # Plays a package's postinst, with the PATH that apt is told to use.
+    postinst = """for word; do case $word in DPkg::Path=*) dir=${word#*=}; dir=${dir%%:*}
+      for helper in invoke-rc.d deb-systemd-invoke; do cat $dir/$helper >>starters; done
+      for helper in 'deb-systemd-helper enable x.service' 'update-rc.d x defaults'; do
+        set -- $helper; sed 's/ exec / echo /' $dir/$1 >$1; sh ./$helper >>called
+      done ;; esac; done"""
+    root = machine({**APT, "apt-get": postinst})
+    assert dw(root, "setup", "full").returncode == 0
+    assert (root / "starters").read_text() == "#!/bin/sh\n" * 2
+    assert (root / "called").read_text() == "deb-systemd-helper update-state x.service\nupdate-rc.d x defaults-disabled\n"
+
+
+def other_distributions_need_no_dpkg():
+    done = dw(machine(BUILD_TOOLS), "build")
+    assert done.returncode == 0, done.stdout
+    done = dw(machine({**BUILD_TOOLS, "pkg-config": '[ "$2" != libuv ]'}), "build")
+    assert done.returncode == 1 and "dnf install libuv-devel\n" in done.stdout and "conda-forge libuv\n" in done.stdout, done.stdout
+
+
+def warnings_are_errors_only_on_request():
+    root = machine({**BUILD_TOOLS, "cmake": 'echo "$@" >asked'})
+    for env, value in (({}, "OFF"), ({"DW_WERROR": "ON"}, "ON")):
+        dw(root, "build", **env)
+        assert f"-DDW_WERROR:BOOL={value}" in (root / "asked").read_text()
+
+
+def with_tests(variants, **programs):
+    root = machine({**BUILD_TOOLS, **dict.fromkeys("redis-cli etcd ip dh rsync node npm".split(), ""), **programs})
+    for variant, tests in variants.items():
+        (root / "build" / variant).mkdir(parents=True)
+        lines = [f'add_test({name} sh -c "echo {variant}/{name} >>{root}/ran; {script}")\n' for name, script in tests.items()]
+        (root / "build" / variant / "CTestTestfile.cmake").write_text("".join(lines))
+    for name in ("a_test", "resp_script_test"):
+        (root / f"tests/unit/{name}.c").touch()
+    return root
+
+
+def both_tiers_run_each_test_once_and_add_up():
+    cases = "echo '100%: Checks: 5, Failures: 0, Errors: 0'"
+    variants = {
+        "asan": {"unit.a_test": f"{cases}; echo 'skipped: no mounts'", "unit.resp_script_test": cases, "sim.seeds": "", "crash.few": ""},
+        "tsan": {"unit.a_test": cases, "sim.seeds": ""},
+        "release": {"unit.lint": "", "integration.clients": "echo 'NO NPM REGISTRY: not tried'", "integration.new": ""},
+    }
+    everything = sorted(f"{variant}/{name}" for variant, tests in variants.items() for name in tests)
+    for calls in ([["test"], ["test", "--rest"]], [["test", "--full"]]):
+        root = with_tests(variants)
+        for words in calls:
+            done = dw(root, *words, DW_RESULTS=f"{root}/results", DW_BUILD_AHEAD="1")
+            assert done.returncode == 0, done.stdout
+            if words == ["test"]:
+                assert done.stdout.endswith("\n9 passed, 0 failed, 1 skipped\n"), done.stdout
+        assert sorted((root / "ran").read_text().split()) == everything
+        assert done.stdout.endswith("\n19 passed, 0 failed, 2 skipped\n"), done.stdout
+        assert "skipped: asan/unit.a_test: no mounts\n" in done.stdout and "skipped: release/integration.clients: NO NPM" in done.stdout
+
+
+def every_kind_of_failure_is_counted():
+    leak = "echo '100%: Checks: 2, Failures: 0, Errors: 0'; exit 1"
+    variants = {"asan": {"crash.few": "echo '50%: Checks: 4, Failures: 1, Errors: 1'; exit 1", "crash.leak": leak},
+                "release": {"unit.lint": "exit 1", "integration.killed": "kill -9 $$"}}
+    root = with_tests(variants, ninja="case $* in *tsan*) exit 1 ;; esac")
+    done = dw(root, "test", "--rest")
+    assert done.returncode == 1 and done.stdout.endswith("\n3 passed, 6 failed\n"), done.stdout
+    for name in ("asan/crash.few", "asan/crash.leak", "release/unit.lint", "release/integration.killed", "build of tsan"):
+        assert f"failed: {name}\n" in done.stdout, done.stdout
+    assert dw(with_tests(variants), "test", "--release", "no_such_test").returncode == 1
+
+
+with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
+    os.chdir(WORK)
+    for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
+                 warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted):
+        test()
+        print("ok:", test.__name__)

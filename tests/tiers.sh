@@ -1,0 +1,31 @@
+# shellcheck shell=bash
+# Which test runs in which tier. Sourced by tests/run.sh; docs/testing.md describes the tiers.
+#
+# The quick tier is every test program written in C (unit, contract, faults, integration), the fuzz corpora and a few simulator runs.
+# So a new C test is quick by default, and a new script is in the full suite by default. The exceptions follow.
+
+# Too slow for the quick tier: these take longest under ASan, up to two minutes each on a busy machine.
+slow_tests=(
+  contract.engine_store_iter_test
+  contract.engine_store_test
+  faults.engine_calls_test
+  faults.engine_replica_calls_test
+  faults.replication_memory_test
+  integration.replication_slow_test
+  unit.resp_large_test
+  unit.resp_server_test
+)
+
+# A C test whose source matches this needs a server or a tool that `./dw setup test` does not install.
+needs_full_setup='etcd_proc\.h|netns\.h|swift_start|/usr/bin/python3|btrfs'
+
+# Tests that only compute and have no time limit inside. They run at low priority alongside all other tests of
+# `./dw test --rest`, which spend much of their time waiting.
+# shellcheck disable=SC2034 # read by run.sh
+background_tests='^(unit\.lint|integration\.subproject|sim\.seeds|sim\.replay)$'
+
+is_quick() {
+  local name=$1 source=tests/${1/.//}.c
+  case $name in fuzz.* | sim.replay) return 0 ;; esac
+  [ -f "$source" ] && [[ " ${slow_tests[*]} " != *" $name "* ]] && ! grep -qE "$needs_full_setup" "$source"
+}
