@@ -17,7 +17,7 @@ import subprocess
 import sys
 
 
-def run(program, flags):
+def run(program: str, flags: list[str]) -> dict[tuple[str, str], float]:
     """The figure of each case, by its name and unit."""
     os.sync()  # or this run's syncs wait for what the last one wrote
     done = subprocess.run([program, "--json", "--rounds", "1", *flags], capture_output=True, text=True, check=False)
@@ -26,11 +26,11 @@ def run(program, flags):
     return {(c["case"], c["unit"]): c["ours"]["median"] for c in map(json.loads, done.stdout.splitlines())}
 
 
-def knows_alone(program):
+def knows_alone(program: str) -> bool:
     return "--alone" in subprocess.run([program, "--help"], capture_output=True, text=True, check=True).stdout
 
 
-def report(case, unit, pairs):
+def report(case: str, unit: str, pairs: list[tuple[float, float]]) -> None:
     logs = [math.log(this / other) for this, other in pairs if this > 0 and other > 0]
     this, other = (statistics.median(side) for side in zip(*pairs, strict=True))
     if len(logs) < 2:
@@ -40,7 +40,7 @@ def report(case, unit, pairs):
     print(f"{case}: {math.exp(statistics.mean(logs)):.3f}x ± {doubt:.1%} ({this:.6g} for {other:.6g} {unit}, {len(logs)} pairs)")
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", default="build/release", help="where this build's programs are (%(default)s)")
     parser.add_argument("other", help="where the other build's programs are")
@@ -61,8 +61,8 @@ def main():
                 cases[case].append((figure, figures[1][case]))
     if not cases:
         sys.exit("against: the two have no case in common")
-    for (case, unit), pairs in cases.items():
-        report(case, unit, pairs)
+    for (name, unit), pairs in cases.items():
+        report(name, unit, pairs)
 
 
 if __name__ == "__main__":

@@ -18,6 +18,8 @@ import sys
 import threading
 import time
 import urllib.request
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests/support"))
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
@@ -32,25 +34,28 @@ MODES = {"async": (), "semi-sync": ("--mode", "semi-sync"), "sync": ("--mode", "
          "sync, applied": ("--mode", "sync", "--ack", "applied")}
 OK = b"+OK\r\n"
 
+Process = subprocess.Popen[bytes]
+Row = tuple[str, ...]
+
 
 class LongLine:
     """A TCP relay that holds everything back for half of the round trip, each way. It limits no bandwidth and loses nothing."""
 
-    def __init__(self, target, round_trip_ms):
+    def __init__(self, target: int, round_trip_ms: float) -> None:
         self.target, self.delay_s, self.loop = target, round_trip_ms / 2000, asyncio.new_event_loop()
         server = self.loop.run_until_complete(asyncio.start_server(self.serve, HOST, 0))
         self.port = server.sockets[0].getsockname()[1]
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
-    async def serve(self, near_in, near_out):
+    async def serve(self, near_in: asyncio.StreamReader, near_out: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
             far_in, far_out = await asyncio.open_connection(HOST, self.target)
             await asyncio.gather(self.carry(near_in, far_out), self.carry(far_in, near_out))
 
-    async def carry(self, source, sink):
-        due = asyncio.Queue()
+    async def carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+        due: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
 
-        async def deliver():
+        async def deliver() -> None:
             while (piece := await due.get())[1] and not sink.is_closing():
                 await asyncio.sleep(piece[0] - self.loop.time())
                 sink.write(piece[1])
@@ -67,7 +72,7 @@ class LongLine:
 class Pair:
     """A primary and a follower that streams."""
 
-    def __init__(self, processes, binaries, mode, round_trip_ms=0):
+    def __init__(self, processes: Processes, binaries: str, mode: str, round_trip_ms: float = 0) -> None:
         self.processes, self.binaries = processes, binaries
         self.listen, self.resp, self.http = free_ports(3)
         self.primary = self.start("primary", 1, "--listen", f"{HOST}:{self.listen}", "--resp", f"{HOST}:{self.resp}",
@@ -75,40 +80,40 @@ class Pair:
         await_("the primary", lambda: http_ok(self.http, "/healthz"))
         self.follower = self.follow(2, LongLine(self.listen, round_trip_ms).port if round_trip_ms else self.listen)
 
-    def start(self, role, node, *flags):
+    def start(self, role: str, node: int, *flags: str) -> Process:
         return self.processes.run(node, f"{self.binaries}/dabbawal-{role}", "--data", f"{self.processes.dir}/{node}",
                                   "--node-id", node, *flags)
 
-    def follow(self, node, port):
+    def follow(self, node: int, port: int) -> Process:
         process = self.start("follower", node, "--primary", f"{HOST}:{port}")
         await_("a follower", lambda: self.seen(node).get("state") == "streaming")
         return process
 
-    def status(self):
+    def status(self) -> dict[str, Any]:
         with urllib.request.urlopen(f"http://{HOST}:{self.http}/status", timeout=PATIENCE_S) as answer:
             return json.load(answer)
 
-    def seen(self, node):
+    def seen(self, node: int) -> dict[str, Any]:
         return next((f for f in self.status()["followers"] if f["node_id"] == str(node)), {})
 
-    def settle(self):
+    def settle(self) -> None:
         written = self.status()["written_lsn"]
         await_("the follower to have all", lambda: self.seen(2)["applied_lsn"] >= written)
         if self.status()["degraded_commits"]:
             sys.exit("semi-sync mode has degraded: its figures would be those of async")
 
 
-def most_memory_mb(process):
+def most_memory_mb(process: Process) -> float:
     lines = pathlib.Path(f"/proc/{process.pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) * 1024 / 1e6
 
 
-def processor_s(process):
+def processor_s(process: Process) -> float:
     fields = pathlib.Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def commands(count, value_bytes):
+def commands(count: int, value_bytes: int) -> bytes:
     """New keys; half of each value is random, as in all benches."""
     fresh = KEY_BYTES + value_bytes // 2
     noise = os.urandom(count * fresh)
@@ -118,7 +123,7 @@ def commands(count, value_bytes):
                     for at in range(0, len(noise), fresh))
 
 
-def write(port, count, value_bytes, at_once):
+def write(port: int, count: int, value_bytes: int, at_once: int) -> list[float]:
     """Returns how long each exchange took, in ms, sorted."""
     took = []
     with socket.create_connection((HOST, port), PATIENCE_S) as s, s.makefile("rb") as answers:
@@ -130,22 +135,22 @@ def write(port, count, value_bytes, at_once):
             answer = answers.read(n * len(OK))
             took.append((time.perf_counter() - began) * 1000)
             if answer != OK * n:
-                sys.exit(f"a write was refused: {answer.replace(OK, b'')[:200]}")
+                sys.exit(f"a write was refused: {answer.replace(OK, b'')[:200]!r}")
     return sorted(took)
 
 
-def figure(x):
+def figure(x: float) -> str:
     """Three digits are more than a second run repeats."""
     return f"{float(f'{x:.3g}'):,.0f}" if x >= 100 else f"{x:.3g}"
 
 
-def space_row(o, value_bytes, mode, count, at_once):
+def space_row(o: argparse.Namespace, value_bytes: int, mode: str, count: int, at_once: int) -> Row:
     with Processes("sizing") as processes:
         pair = Pair(processes, o.bin, mode)
         pair.follow(3, pair.listen).kill()  # what a follower that is away lacks is the log, to the byte
         await_("a follower to be away", lambda: pair.seen(3)["state"] == "disconnected")
 
-        def sums():
+        def sums() -> tuple[float, ...]:
             return (pair.seen(3)["lag_bytes"] / 1e6, pair.status()["syncs"] / 1e3,
                     pair.seen(2)["sent_bytes"] / 1e6, processor_s(pair.primary), processor_s(pair.follower))
 
@@ -164,7 +169,7 @@ def space_row(o, value_bytes, mode, count, at_once):
             syncs, sent, " / ".join(processors), memory, latency)
 
 
-def space_table(o):
+def space_table(o: argparse.Namespace) -> Iterator[Row]:
     yield ("value, bytes", "writes", "measured", "store, MB", "log, MB", "syncs, thousands", "to each follower, MB",
            "processor, s: primary / follower", "most memory, MB: primary / follower", "latency, ms: median / p99")
     for value_bytes, many, few in SIZES:
@@ -172,7 +177,7 @@ def space_table(o):
             yield space_row(o, value_bytes, mode, max(20, int(count * o.scale)), at_once)
 
 
-def benchmark(pair, clients, count):
+def benchmark(pair: Pair, clients: int, count: int) -> tuple[float, str]:
     """Writes a second; median and p99 in ms."""
     out = subprocess.run(["redis-benchmark", "-h", HOST, "-p", str(pair.resp), "-t", "set", "-d", "100", "-r", "100000000",
                           "-c", str(clients), "-n", str(count), "--csv"], capture_output=True, text=True, check=True)
@@ -181,7 +186,7 @@ def benchmark(pair, clients, count):
     return float(row["rps"]), f"{figure(float(row['p50_latency_ms']))} / {figure(float(row['p99_latency_ms']))}"
 
 
-def time_table(o):
+def time_table(o: argparse.Namespace) -> Iterator[Row]:
     yield ("follower", "mode", "1 client, ms: median / p99", f"{CLIENTS} clients, ms: median / p99",
            f"{CLIENTS} clients, writes a second", "a million take, s")
     for round_trip_ms in 0, o.round_trip_ms:
@@ -196,7 +201,7 @@ def time_table(o):
             yield place, mode, one, many, figure(rate), figure(MILLION / rate)
 
 
-def show(rows):
+def show(rows: Iterable[Row]) -> None:
     for number, row in enumerate(rows):
         print("|", " | ".join(row), "|", flush=True)
         if number == 0:
@@ -204,7 +209,7 @@ def show(rows):
     print()
 
 
-def main():
+def main() -> None:
     p = argparse.ArgumentParser(description=__doc__)
     p.add_argument("--bin", default="build/release", help="where the daemons are (%(default)s)")
     p.add_argument("--scale", type=float, default=1, help="so many times as many writes (%(default)s)")

@@ -17,10 +17,17 @@ get(key, consistency=BOUNDED, max_staleness_ms=500). dabbawal.h says what they d
 with "fork".
 """
 
+from __future__ import annotations
+
 import contextlib
 import ctypes
 import os
+from collections.abc import Callable, Iterator
 from ctypes import POINTER, Structure, c_char_p, c_int, c_int64, c_size_t, c_uint32, c_uint64, c_void_p
+from typing import Any, Union
+
+Data = Union[bytes, bytearray, memoryview, str]
+Records = Iterator[tuple[bytes, bytes]]
 
 PRIMARY, FOLLOWER = range(2)  # role
 ASYNC, SEMI_SYNC, SYNC = range(1, 4)  # mode
@@ -32,10 +39,11 @@ EVENTUAL, BOUNDED, SESSION, STRONG, SETTLED = range(5)  # consistency
 class Error(Exception):
     """What a call answered that is not DW_OK. Each code has a class below."""
 
+    code: int
     lsn = 0  # of a write that is in doubt: ask again with Engine.wait; 0: certainly not done
 
 
-def _kind(code, name, *bases):
+def _kind(code: int, name: str, *bases: type) -> type[Error]:
     return type(name, (Error, *bases), {"code": code, "__module__": __name__})
 
 
@@ -146,10 +154,10 @@ class Value(Structure):
 _TRANSACTION = ctypes.CFUNCTYPE(c_int, c_void_p, c_void_p)  # dw_txn_fn
 
 
-def _load():
+def _load() -> ctypes.CDLL:
     lib = ctypes.CDLL(os.environ.get("DABBAWAL_LIBRARY", "libdabbawal.so.0"))
     read, write, text = POINTER(ReadOptions), POINTER(WriteOptions), (c_char_p, c_size_t)
-    signatures = {
+    signatures: dict[str, tuple[Any, ...]] = {
         "options_init_sized": (None, POINTER(Options), c_size_t),
         "open_sized": (c_int, c_char_p, POINTER(Options), c_size_t, POINTER(c_void_p)),
         "close": (c_int, c_void_p),
@@ -199,18 +207,18 @@ def _load():
 _lib = _load()
 
 
-def _check(rc, lsn=None):
+def _check(rc: int, lsn: c_uint64 | None = None) -> None:
     if rc != 0:
         error = _KINDS.get(rc, Error)(_lib.dw_last_error().decode(errors="replace"))
         error.code, error.lsn = rc, lsn.value if lsn else 0
         raise error
 
 
-def _bytes(text):
+def _bytes(text: Data) -> bytes:
     return text.encode() if isinstance(text, str) else bytes(memoryview(text))  # bytes(3) would be three zeros
 
 
-def _fill(options, names):
+def _fill(options: Any, names: dict[str, Any]) -> Any:
     known = dict(options._fields_)
     for name, value in names.items():
         if name not in known:
@@ -219,18 +227,18 @@ def _fill(options, names):
     return options
 
 
-def _bounds(least, most):
+def _bounds(least: int | None, most: int | None) -> Bounds:
     return Bounds(-(2**63) if least is None else least, 2**63 - 1 if most is None else most)
 
 
-def make_token():
+def make_token() -> bytes:
     """A new name for a write, 16 bytes: see Engine.batch."""
     token = ctypes.create_string_buffer(16)
     _check(_lib.dw_token_make(token))
     return token.raw
 
 
-def _token(token):
+def _token(token: Data) -> bytes:
     token = _bytes(token)
     if len(token) != 16:
         raise Invalid(f"a token has 16 bytes, not {len(token)}")
@@ -241,28 +249,28 @@ class Batch:
     """Writes that happen together or not at all, in this order: see Engine.batch."""
 
     lsn = 0  # once it is written
-    added = ()  # likewise, what the first 16 adds have come to
+    added: tuple[int, ...] = ()  # likewise, what the first 16 adds have come to
 
-    def __init__(self):
-        self._operations = []
+    def __init__(self) -> None:
+        self._operations: list[tuple[bytes, bytes | tuple[int, Bounds] | None]] = []
 
-    def __setitem__(self, key, value):
+    def __setitem__(self, key: Data, value: Data) -> None:
         self._operations.append((_bytes(key), _bytes(value)))
 
-    def __delitem__(self, key):
+    def __delitem__(self, key: Data) -> None:
         self._operations.append((_bytes(key), None))
 
-    def add(self, key, delta=1, least=None, most=None):
+    def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None) -> None:
         """To a counter, as Engine.add."""
         self._operations.append((_bytes(key), (delta, _bounds(least, most))))
 
 
-def _range(start, end):
+def _range(start: Data | None, end: Data | None) -> Range:
     start, end = (text if text is None else _bytes(text) for text in (start, end))
     return Range(start, len(start or b""), end, len(end or b""))
 
 
-def _read(get, key, default, *where):
+def _read(get: Callable[..., int], key: Data, default: Any, *where: Any) -> Any:
     key, value = _bytes(key), Value()
     rc = get(*where, key, len(key), value)
     if rc == NotFound.code:
@@ -277,36 +285,36 @@ def _read(get, key, default, *where):
 class Transaction:
     """Reads at one point, and writes that its own reads see at once: see Engine.transact."""
 
-    def __init__(self, engine, raw):
+    def __init__(self, engine: Engine, raw: Any) -> None:
         self._engine, self._raw = engine, raw
 
     @property
-    def _handle(self):
+    def _handle(self) -> Any:
         if not self._raw:
             raise Invalid("this transaction has ended")
         return self._raw
 
-    def get(self, key, default=None):
+    def get(self, key: Data, default: Any = None) -> Any:
         return _read(_lib.dw_txn_get, key, default, self._handle)
 
-    def __getitem__(self, key):
+    def __getitem__(self, key: Data) -> bytes:
         value = self.get(key)
         if value is None:
             raise NotFound(key)
         return value
 
-    def __contains__(self, key):
+    def __contains__(self, key: Data) -> bool:
         return self.get(key) is not None
 
-    def __setitem__(self, key, value):
+    def __setitem__(self, key: Data, value: Data) -> None:
         key, value = _bytes(key), _bytes(value)
         _check(_lib.dw_txn_put(self._handle, key, len(key), value, len(value)))
 
-    def __delitem__(self, key):
+    def __delitem__(self, key: Data) -> None:
         key = _bytes(key)
         _check(_lib.dw_txn_delete(self._handle, key, len(key)))
 
-    def range(self, start=None, end=None):
+    def range(self, start: Data | None = None, end: Data | None = None) -> Records:
         """As Engine.range."""
         return self._engine._walk(_lib.dw_txn_iter, self._handle, _range(start, end))
 
@@ -314,19 +322,21 @@ class Transaction:
 class Engine:
     """A node: its directory, open until close() or the end of a with statement."""
 
-    def __init__(self, directory, **options):
-        self._open, self._iterators, how = c_void_p(), set(), Options()
+    def __init__(self, directory: str | os.PathLike[str], **options: Any) -> None:
+        self._open: c_void_p | None = c_void_p()
+        self._iterators: set[int | None] = set()
+        how = Options()
         size = ctypes.sizeof(how)
         _lib.dw_options_init_sized(how, size)
         _check(_lib.dw_open_sized(os.fsencode(directory), _fill(how, options), size, self._open))
 
-    def __enter__(self):
+    def __enter__(self) -> Engine:
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.close()
 
-    def close(self):
+    def close(self) -> None:
         """No other thread may be in a call."""
         while self._iterators:
             _lib.dw_iter_destroy(self._iterators.pop())
@@ -335,39 +345,39 @@ class Engine:
             _check(_lib.dw_close(handle))
 
     @property
-    def _handle(self):
+    def _handle(self) -> Any:
         if not self._open:
             raise Closed("this engine is closed")
         return self._open
 
-    def put(self, key, value, **how):
+    def put(self, key: Data, value: Data, **how: Any) -> int:
         """Returns the LSN of the write."""
         key, value, lsn = _bytes(key), _bytes(value), c_uint64()
-        how = _fill(WriteOptions(), how)
-        _check(_lib.dw_put(self._handle, how, key, len(key), value, len(value), lsn), lsn)
+        options = _fill(WriteOptions(), how)
+        _check(_lib.dw_put(self._handle, options, key, len(key), value, len(value), lsn), lsn)
         return lsn.value
 
-    def put_for(self, key, value, life_ms, **how):
+    def put_for(self, key: Data, value: Data, life_ms: int, **how: Any) -> int:
         """As put, of a value that ends after so many milliseconds."""
         key, value, lsn = _bytes(key), _bytes(value), c_uint64()
-        how = _fill(WriteOptions(), how)
-        _check(_lib.dw_put_for(self._handle, how, key, len(key), value, len(value), life_ms, lsn), lsn)
+        options = _fill(WriteOptions(), how)
+        _check(_lib.dw_put_for(self._handle, options, key, len(key), value, len(value), life_ms, lsn), lsn)
         return lsn.value
 
-    def deadline(self, key, **how):
+    def deadline(self, key: Data, **how: Any) -> int | None:
         """In ms since 1970, or None. Raises NotFound."""
         key, ms = _bytes(key), c_uint64()
         _check(_lib.dw_get_deadline(self._handle, _fill(ReadOptions(), how), key, len(key), None, ms))
         return ms.value or None
 
-    def delete(self, key, **how):
+    def delete(self, key: Data, **how: Any) -> int:
         """Returns the LSN. A key that is not there is no error."""
         key, lsn = _bytes(key), c_uint64()
         _check(_lib.dw_delete(self._handle, _fill(WriteOptions(), how), key, len(key), lsn), lsn)
         return lsn.value
 
     @contextlib.contextmanager
-    def batch(self, token=None, **how):
+    def batch(self, token: Data | None = None, **how: Any) -> Iterator[Batch]:
         """Writes the Batch at the end of the with statement, unless an exception leaves it. However often a write with the same token is
         sent, it happens once."""
         batch, lsn = Batch(), c_uint64()
@@ -393,31 +403,31 @@ class Engine:
         finally:
             _lib.dw_batch_destroy(raw)
 
-    def add(self, key, delta=1, least=None, most=None, **how):
+    def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None, **how: Any) -> int:
         """Adds to a counter, which is decimal text, and returns what it has come to. Conflict: that would be below least or above most."""
         key, value, lsn = _bytes(key), c_int64(), c_uint64()
-        how = _fill(WriteOptions(), how)
-        _check(_lib.dw_add(self._handle, how, key, len(key), delta, _bounds(least, most), value, lsn), lsn)
+        options = _fill(WriteOptions(), how)
+        _check(_lib.dw_add(self._handle, options, key, len(key), delta, _bounds(least, most), value, lsn), lsn)
         return value.value
 
-    def reserve(self, reservation, key, amount, hold_ms, **how):
+    def reserve(self, reservation: Data, key: Data, amount: int, hold_ms: int, **how: Any) -> int:
         """Takes so much of a counter for so long; then it goes back by itself, unless it is confirmed. reservation: a new token, its name. Each
         call can be repeated, and returns the LSN."""
         key = _bytes(key)
         return self._reservation(_lib.dw_reserve, reservation, how, key, len(key), amount, hold_ms)
 
-    def confirm(self, reservation, **how):
+    def confirm(self, reservation: Data, **how: Any) -> int:
         return self._reservation(_lib.dw_confirm, reservation, how)
 
-    def cancel(self, reservation, **how):
+    def cancel(self, reservation: Data, **how: Any) -> int:
         return self._reservation(_lib.dw_cancel, reservation, how)
 
-    def _reservation(self, call, reservation, how, *rest):
+    def _reservation(self, call: Callable[..., int], reservation: Data, how: dict[str, Any], *rest: Any) -> int:
         lsn = c_uint64()
         _check(call(self._handle, _fill(WriteOptions(), how), _token(reservation), *rest, lsn), lsn)
         return lsn.value
 
-    def outcome(self, token, **how):
+    def outcome(self, token: Data, **how: Any) -> int | None:
         """The LSN of the write with this token. None: it never happened, and can't any more."""
         lsn = c_uint64()
         rc = _lib.dw_outcome(self._handle, _fill(WriteOptions(), how), _token(token), lsn)
@@ -426,43 +436,44 @@ class Engine:
         _check(rc, lsn)
         return lsn.value
 
-    def wait(self, lsn, **how):
+    def wait(self, lsn: int, **how: Any) -> None:
         """Until this write is committed and applied here."""
         _check(_lib.dw_wait(self._handle, lsn, _fill(WriteOptions(), how)))
 
-    def get(self, key, default=None, **how):
+    def get(self, key: Data, default: Any = None, **how: Any) -> Any:
         return _read(_lib.dw_get, key, default, self._handle, _fill(ReadOptions(), how))
 
-    def __getitem__(self, key):
+    def __getitem__(self, key: Data) -> bytes:
         value = self.get(key)
         if value is None:
             raise NotFound(key)
         return value
 
-    def __setitem__(self, key, value):
+    def __setitem__(self, key: Data, value: Data) -> None:
         self.put(key, value)
 
-    def __delitem__(self, key):
+    def __delitem__(self, key: Data) -> None:
         self.delete(key)
 
-    def __contains__(self, key):
+    def __contains__(self, key: Data) -> bool:
         return self.get(key) is not None
 
-    def prefix(self, start, **how):
+    def prefix(self, start: Data, **how: Any) -> Records:
         """Yields (key, value) of the keys that begin so, in byte order, as they are when the iteration begins."""
         start = _bytes(start)
         return self._walk(_lib.dw_iter_create_prefix, self._handle, _fill(ReadOptions(), how), start, len(start))
 
-    def range(self, start=None, end=None, **how):
+    def range(self, start: Data | None = None, end: Data | None = None, **how: Any) -> Records:
         """The same from start on and before end; None: open on that side."""
         return self._walk(_lib.dw_iter_create_range, self._handle, _fill(ReadOptions(), how), _range(start, end))
 
-    def transact(self, function, **how):
+    def transact(self, function: Callable[[Transaction], Any], **how: Any) -> Any:
         """Calls function(transaction) and commits what it has written, if nobody else has written what it read; else it is called
         again. An exception that leaves it ends the transaction, and nothing is done. Returns what the function does."""
-        outcome, lsn = {}, c_uint64()
+        outcome: dict[str, Any] = {}
+        lsn = c_uint64()
 
-        def run(_, raw):
+        def run(_: Any, raw: Any) -> int:
             transaction = Transaction(self, raw)
             outcome.clear()
             try:
@@ -480,10 +491,10 @@ class Engine:
         _check(rc, lsn)
         return outcome["result"]
 
-    def _walk(self, create, *where):
-        raw, size = c_void_p(), c_size_t()
-        _check(create(*where, raw))
-        raw = raw.value  # can be in a set
+    def _walk(self, create: Callable[..., int], *where: Any) -> Records:
+        created, size = c_void_p(), c_size_t()
+        _check(create(*where, created))
+        raw = created.value  # can be in a set
         self._iterators.add(raw)
         try:
             _lib.dw_iter_seek_first(raw)
