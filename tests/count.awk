@@ -14,6 +14,7 @@ FILENAME ~ /LastTestsFailed/ { sub(/^[0-9]+:/, ""); failed[$0] = 1; next }
 END {
   for (name in failed) names[name] = 1
   for (name in names) {
+    if ((name in cases) && !cases[name] && !skips[name]++) why[name] = "it has no case for this build"
     total = cases[name] ? cases[name] : 1
     failures = bad[name] ? bad[name] : (name in failed)
     skipped = skips[name] + 0

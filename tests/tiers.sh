@@ -16,8 +16,8 @@ slow_tests=(
   unit.resp_server_test
 )
 
-# A C test whose source matches this needs a server or a tool that `./dw setup test` does not install.
-needs_full_setup='etcd_proc\.h|netns\.h|swift_start|/usr/bin/python3|btrfs'
+# A C test whose source matches this needs root, or a server or tool that `./dw setup test` does not install.
+needs_full_setup='etcd_proc\.h|netns\.h|own_mounts|swift_start|/usr/bin/python3|btrfs'
 
 # Tests that only compute and have no time limit inside. They run at low priority alongside all other tests of
 # `./dw test --rest`, which spend much of their time waiting.

@@ -203,15 +203,22 @@ START_TEST(damaged_files_are_errors_or_harmless) {
 }
 END_TEST
 
+static bool write_setting(const char *path, const char *format, unsigned id) {
+  FILE *file = fopen(path, "w");
+  if (!file) return false;
+  fprintf(file, format, id);
+  return fclose(file) == 0;
+}
+
 /* A file system of 4 MiB of this process' own, where the kernel lets us; its mounts end with the process. */
 static bool mount_small_disk(const char *dir) {
-  uid_t uid = getuid();
+  const unsigned uid = getuid(), gid = getgid();
   if (unshare(CLONE_NEWNS) != 0) {
     if (unshare(CLONE_NEWUSER | CLONE_NEWNS) != 0) return false;
-    FILE *map = fopen("/proc/self/uid_map", "w");
-    if (!map) return false;
-    fprintf(map, "0 %u 1", uid);
-    if (fclose(map) != 0) return false;
+    /* Creating a file needs the group to be mapped, too. */
+    if (!write_setting("/proc/self/setgroups", "deny", 0) || !write_setting("/proc/self/uid_map", "0 %u 1", uid) ||
+        !write_setting("/proc/self/gid_map", "0 %u 1", gid))
+      return false;
   }
   return mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) == 0 && mount("tmpfs", dir, "tmpfs", 0, "size=4m") == 0;
 }

@@ -231,6 +231,7 @@ START_TEST(a_crash_on_the_way_loses_nothing) {
     AWAIT("it has its name", fault_env_held(faults) && there("store-000001.1"));
   } else {
     AWAIT_WRITES();
+    AWAIT("the old store to be deleted", !there("store-000001")); /* cp fails if files vanish meanwhile */
   }
   ck_assert_int_eq(system(cmd), 0);
   fault_env_hold(faults, NULL);
