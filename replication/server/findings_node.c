@@ -165,7 +165,7 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
   if (strstr(error, FOLLOWER_GAVE_UP))
     sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
   else
-    sentences_add(f->advice, refused ? "Its own status says why" : "Start it, or mend the network to it");
+    sentences_add(f->advice, refused ? "Its own status says why" : "Start it, or repair the network to it");
   if (peer)
     sentences_add(f->advice, "If it is gone for good take its address out of --peers on all nodes");
   else /* no command: pasted without a thought it would end the warning, and leave the cause */

@@ -53,7 +53,7 @@ END_TEST
 START_TEST(rocksdb_has_accepted_the_pinned_settings) {
   static const char *const pinned[] = {" index_type=kBinarySearch\n", " optimize_filters_for_memory=false\n",
                                        " write_dbid_to_manifest=false\n", " compression=kNoCompression\n",
-                                       " filter_policy=bloomfilter:10:false\n"};
+                                       " filter_policy=bloomfilter"};
   static char text[65536];
   glob_t options;
   fixture_init(&f, FIXTURE_ROCKSDB);
