@@ -496,7 +496,7 @@ START_TEST(test_a_pipeline_gets_the_replies_of_its_commands_sent_one_by_one) {
   struct buf commands = {0}, replies = {0};
   char *reply = malloc(MB);
   talk(fd, "DW.MODE ASYNC\r\nFLUSHALL\r\n", "+OK\r\n+OK\r\n");
-  for (int i = 0; i < 600; i++) {
+  for (int i = 0; i < (BULKY_TESTS ? 600 : 150); i++) {
     const size_t from = commands.len;
     add_random_command(&commands, seed);
     talk_send_n(fd, commands.data + from, commands.len - from);
@@ -523,7 +523,7 @@ int main(void) {
   tcase_add_test(t, test_a_client_that_does_not_read_and_waits_for_memory_is_closed);
   tcase_add_test(t, test_buffered_replies_that_are_never_read_are_dropped_when_memory_runs_low);
   tcase_add_test(t, test_clients_that_do_not_read_leave_memory_for_one_that_does);
-  suite_add_tcase(s, t);
+  if (BULKY_TESTS) suite_add_tcase(s, t);
   t = tcase_create("ordered");
   tcase_add_checked_fixture(t, setup_follower, teardown_follower);
   tcase_add_loop_test(t, test_a_read_sees_the_writes_before_it_and_does_not_hold_back_those_after_it, 0, COUNT(levels));
