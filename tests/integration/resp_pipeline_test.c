@@ -176,6 +176,24 @@ START_TEST(test_a_client_that_sends_everything_before_it_reads_gets_every_reply)
 }
 END_TEST
 
+/* The other client's end shows that the time limit has passed. */
+START_TEST(test_a_client_with_one_large_unread_reply_is_closed_only_when_commands_wait) {
+  restart_with_wait(200);
+  key[1] = 0;
+  struct buf value = store_value(25 * MB), commands = {0};
+  struct dial idle = connect_client(false), other = connect_client(false);
+  add(&commands, "GET k\r\n");
+  ck_assert(send_all(&idle, &commands) && send_all(&other, &commands));
+  AWAIT("both replies", metrics().hits_total == 2);
+  ck_assert(send_all(&other, &commands));
+  AWAIT("a connection to be closed", closed_lines > 0);
+  expect_all(&idle, &value);
+  ck_assert_int_eq(closed_lines, 1);
+  dial_close(&idle), dial_close(&other);
+  buf_free(&value), buf_free(&commands);
+}
+END_TEST
+
 /* The server has unsent replies when it reaches the last command, and the client has much left to send. */
 START_TEST(test_input_after_quit_or_a_protocol_error_does_not_block_the_client) {
   struct buf value = store_value(OVER_SOCKETS), commands = {0}, replies = {0};
@@ -518,6 +536,7 @@ int main(void) {
   TCase *t = tcase_create("unread");
   tcase_add_checked_fixture(t, setup_unread, teardown_unread);
   tcase_add_loop_test(t, test_a_client_that_sends_everything_before_it_reads_gets_every_reply, 0, UNREAD_KINDS);
+  tcase_add_test(t, test_a_client_with_one_large_unread_reply_is_closed_only_when_commands_wait);
   tcase_add_loop_test(t, test_input_after_quit_or_a_protocol_error_does_not_block_the_client, 0, 2);
   tcase_add_loop_test(t, test_a_client_that_never_reads_is_closed_at_the_limit, 0, COUNT(never_read));
   tcase_add_test(t, test_a_client_that_does_not_read_and_waits_for_memory_is_closed);

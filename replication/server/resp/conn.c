@@ -395,6 +395,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
     run_commands(c);
   else if (backlog(c))
     set_reading(c, false);
+  if (!c->closing && c->stalled) unread_watch(c);
   if (!c->closing) memory_settle(c);
 }
 

@@ -531,7 +531,7 @@ void set_block(struct conn *, enum block);
 
 /* ---- unread.c ----------------------------------------------------------------------------- */
 
-/* Call after a flush that left replies unsent. If commands wait for them, a timer checks from now on whether the client reads. */
+/* Call when replies stay unsent or more input arrives. If commands wait for those replies, a timer checks from now on whether the client reads. */
 void unread_watch(struct conn *);
 void unread_forget(struct conn *);           /* the connection closes */
 void unread_progress(struct conn *);         /* a socket write has completed */

@@ -50,7 +50,8 @@ void unread_forget(struct conn *c) {
  * replies with no command waiting, because other clients may need their memory. The login timeout limits a client that
  * has not logged in. */
 static bool waits_for_client(const struct conn *c) {
-  return c->out_sending && !c->unknown && (c->stalled || c->block == BLOCK_MEMORY || c->buffered.head);
+  const bool command_waits = (c->stalled && c->in.len > c->in_used) || c->block == BLOCK_MEMORY;
+  return c->out_sending && !c->unknown && (command_waits || c->buffered.head);
 }
 
 /* Bytes that libuv and the kernel hold for the client. This shows a slow reader's progress long before a write
