@@ -8,7 +8,7 @@
 #define PLENTY_BYTES (16384 * MIB) /* with this much free, there is time to enlarge the reserve later */
 #define PLENTY_MAX_BYTES (64 * MIB)
 #define GROW_STEP_BYTES (64 * MIB) /* some file systems write the zeros, and the maintenance job has other duties */
-#define RETRY_NS (60 * SECOND)     /* after an attempt, if nothing was deleted since */
+#define RETRY_NS (60 * SECOND)     /* after an attempt, if nothing has changed since */
 #define RETRY_SOON_NS (2 * SECOND)
 #define IDLE_NS (4 * SECOND) /* a node is idle if its log grows by less than IDLE_BYTES in this time */
 #define IDLE_BYTES MIB
@@ -29,8 +29,9 @@ static uint64_t wanted_bytes(const struct reserve_in *in) {
   return least(BASE_BYTES + for_data, least(in->disk->total / 8, MAX_BYTES));
 }
 
-bool reserve_disk_is_short(const struct room_in *disk) {
-  return disk->free < disk->memtable_bytes + 2 * disk->store_bytes;
+/* Could a compaction fail for lack of space? */
+static bool disk_is_short(const struct room_in *disk) {
+  return disk->free < disk->memtable_bytes + 2 * least(disk->store_bytes, MAX_BYTES);
 }
 
 static void lend(struct reserve_plan *p, uint64_t held) {
@@ -49,10 +50,12 @@ bool reserve_plan_lend(struct reserve_plan *p, uint64_t held, uint64_t bytes, bo
 
 /* Without deletes an attempt is made only to get the store writing again, because deletes need that. To spend the
  * reserve on ordinary compactions would let the data grow until the reserve is too small for it. */
-static bool attempt_due(const struct reserve_plan *p, const struct reserve_in *in, bool full) {
-  const bool stuck = in->disk->store_refused && reserve_disk_is_short(in->disk);
-  const bool changed = in->store->deleting_writes != p->deleting_writes;
-  if (!full || !(stuck || in->store->has_garbage) || (in->store->reclaiming && !stuck)) return false;
+static bool attempt_due(const struct reserve_plan *p, const struct reserve_in *in) {
+  const bool stuck = in->disk->store_refused;
+  const bool useful = !in->store->reclaiming && (in->store->has_garbage || in->store->compactions_paused);
+  const bool changed = in->store->deleting_writes != p->deleting_writes ||
+                       in->disk->free + in->held > p->attempt_space + in->disk->memtable_bytes;
+  if (!stuck && !useful) return false;
   return !p->attempt_ns || in->now_ns - p->attempt_ns >= (changed || stuck ? RETRY_SOON_NS : RETRY_NS);
 }
 
@@ -63,11 +66,19 @@ static void start_compaction(struct reserve_plan *p, const struct reserve_in *in
   out->how = STORE_RECLAIM_URGENT;
 }
 
-/* The log keeps an eighth, so that deletes still work if another program takes what the store was given. */
+/* Releases no more than the attempt needs, because another program may take the space. A compaction gets all but an
+ * eighth, which stays for the log. A reopened store can keep a small amount of replayed data in memory. */
+static uint64_t size_during_attempt(const struct reserve_plan *p, const struct reserve_in *in) {
+  const uint64_t buffered = in->store->memtable_bytes, for_files = BASE_BYTES / 4;
+  const uint64_t for_reopen = for_files + (buffered < in->disk->memtable_bytes / 2 ? 0 : buffered);
+  const uint64_t size = in->disk->store_refused ? minus(in->held, minus(for_reopen, in->disk->free)) : in->held;
+  return in->store->has_garbage ? least(size, p->owed_to / 8 + for_files) : size;
+}
+
 static void start_attempt(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
   lend(p, in->held);
-  out->size = least(in->held, p->owed_to / 8 + BASE_BYTES / 4);
-  out->reopen = in->store->background_errors && reserve_disk_is_short(in->disk);
+  out->size = size_during_attempt(p, in);
+  out->reopen = in->store->background_errors != 0;
   if (out->reopen)
     p->phase = RESERVE_REOPEN;
   else
@@ -84,7 +95,7 @@ static void resize(struct reserve_plan *p, const struct reserve_in *in, uint64_t
     out->size = wanted;
   else if (goal > in->held + (p->lent ? 0 : in->held / 8))
     out->size += least(goal - in->held, least(spare, GROW_STEP_BYTES));
-  if (!p->lent || !spare || out->size < goal) return;
+  if (!p->lent || spare <= minus(goal, in->held)) return;
   p->lent = false;
   p->lent_to_log = 0;
 }
@@ -104,7 +115,7 @@ static bool compactions_blocked(const struct reserve_plan *p, const struct reser
   const uint64_t files = in->store->sst_bytes;
   const bool may_not_fit = files > in->disk->total / 5 * 2 && in->disk->free + in->held < least(files, MAX_BYTES);
   return in->store->unmerged_files > STORE_MERGE_FILES + 1 &&
-         (p->blocked || may_not_fit || in->store->background_errors > p->errors);
+         (p->blocked || may_not_fit || in->store->compactions_paused || in->store->background_errors > p->errors);
 }
 
 void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
@@ -113,22 +124,26 @@ void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, stru
   *out = (struct reserve_out){.size = in->held};
   p->blocked = compactions_blocked(p, in);
   p->errors = store->background_errors;
-  const bool failed_before = store->background_errors && reserve_disk_is_short(in->disk);
-  const bool full = reserve_deletes_only(p) || in->disk->log_refused || in->disk->store_refused ||
-                    (failed_before && store->has_garbage);
+  const bool is_short = disk_is_short(in->disk);
+  const bool store_troubled = store->compactions_paused || (store->background_errors && store->has_garbage);
+  const bool full =
+      is_short && (reserve_deletes_only(p) || in->disk->log_refused || in->disk->store_refused || store_troubled);
 
   if (p->phase == RESERVE_COMPACT && (!store->reclaiming || in->disk->store_refused)) {
     p->phase = RESERVE_WATCH;
     p->attempt_ns = in->now_ns;
+    p->attempt_space = in->disk->free + in->held;
   }
   if (p->phase == RESERVE_REOPEN) {
     if (!in->reopening) start_compaction(p, in, out);
-  } else if (p->phase == RESERVE_WATCH && store->compactions_paused && !store->reclaiming) {
-    start_compaction(p, in, out); /* the node was started on a full disk */
-  } else if (p->phase == RESERVE_WATCH && attempt_due(p, in, full)) {
+  } else if (p->phase == RESERVE_COMPACT) {
+    if (!is_short) resize(p, in, wanted, out); /* a long compaction must not hold up writes once there is space */
+  } else if (full && attempt_due(p, in)) {
     start_attempt(p, in, out);
-  } else if (p->phase == RESERVE_WATCH) {
-    if (!p->blocked && !in->disk->store_refused) resize(p, in, wanted, out);
+  } else if (!is_short && store->compactions_paused && attempt_due(p, in)) {
+    start_compaction(p, in, out);
+  } else {
+    if (!is_short || !(p->blocked || in->disk->store_refused)) resize(p, in, wanted, out);
     if (full)
       out->reclaim = true, out->how = STORE_RECLAIM_COUNT;
     else

@@ -7,7 +7,8 @@
  *   WATCH --disk full, and there is garbage--> release the reserve --> [REOPEN] --> COMPACT --> WATCH: refill the reserve
  *
  * REOPEN is needed after RocksDB has run out of space. It then refuses any compaction until as much is free as the
- * compaction's input, however little the output would be. Only a new handle forgets that error.
+ * compaction's input, however little the output would be. Only a new handle forgets that error. Its automatic compactions
+ * stay paused until an attempt succeeds, because each failure fills the disk for a moment.
  */
 #ifndef DW_RESERVE_PLAN_H
 #define DW_RESERVE_PLAN_H
@@ -26,6 +27,7 @@ struct reserve_plan {
   uint64_t lent_to_log; /* while lent: bytes used by a follower for blocks that add data */
   uint64_t errors, deleting_writes; /* the store's counters: at the last step, and when the last attempt began */
   uint64_t attempt_ns;              /* when the last attempt ended; 0: there was none */
+  uint64_t attempt_space;           /* free and reserved bytes at that time */
   uint64_t window_ns, window_bytes; /* when the current period began in which writes are counted, and the log's end then */
 };
 
@@ -48,8 +50,6 @@ struct reserve_out {
 };
 
 void reserve_plan_step(struct reserve_plan *, const struct reserve_in *, struct reserve_out *);
-/* Is the disk too full for the store to compact all of its files? */
-bool reserve_disk_is_short(const struct room_in *);
 /* May the log use `bytes` of a reserve of `held` bytes? If so, the loan is recorded. */
 bool reserve_plan_lend(struct reserve_plan *, uint64_t held, uint64_t bytes, bool adds_data, bool follower);
 

@@ -241,7 +241,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   wal_resize(e->wal, disk.segment_bytes);
   pthread_mutex_lock(&e->mu);
   disk.log_refused = e->upkeep.disk_full || e->upkeep.room.log_refused;
-  const bool store_stopped = disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
+  disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
   pthread_mutex_unlock(&e->mu);
   reserve_step(e, store, health, log.end_bytes, &disk);
   room_judge(&disk, &room);
@@ -249,7 +249,7 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   in.lacking = room.lacking;
   /* A flush that runs out of space would stop the store, and deletes with it. */
   const bool flush_fits = !store->ops->reclaim || disk.free > health->memtable_bytes + FLUSH_SLACK_BYTES;
-  if (flush_fits) flush_if_due(e, store, health, &in, room.lacking && !store_stopped);
+  if (flush_fits) flush_if_due(e, store, health, &in, room.lacking && !disk.store_refused);
 
   dw_lsn unpinned = retention_trim_lsn(&in);
   pthread_mutex_lock(&e->mu);

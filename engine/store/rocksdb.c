@@ -45,6 +45,9 @@
 #define BACKLOG_BODIES 1000u /* recent writes come as one body, large values as a few */
 #define PERSISTED_TIER 2     /* rocksdb::kPersistedTier; the C API has no name for it */
 
+/* Close to level0_slowdown_writes_trigger, a flush waits for a compaction. On a full disk it would wait forever. */
+#define FLUSH_MAX_FILES 40
+
 static const struct store_ops rocks_ops;
 
 /* ---- errors -------------------------------------------------------------------------------- */
@@ -434,6 +437,9 @@ static void rocks_cached_in_front(struct store *s, uint64_t bytes) {
 static int rocks_flush(struct store *s, bool wait) {
   struct rocks *r = rocks_of(s);
   if (r->read_only) return fail_read_only(r, "flush");
+  if (!r->reclaim.paused && rocks_property(r->db, "rocksdb.background-errors") &&
+      bulk_level0_files(r->db) >= FLUSH_MAX_FILES)
+    return dw_fail(DW_NO_SPACE, "%s: cannot flush: compactions have failed, and too many files wait for one", r->dir);
   if (!process_enter()) return DW_CLOSED;
   char *err = NULL;
   rocksdb_flushoptions_t *o = rocksdb_flushoptions_create();

@@ -115,10 +115,11 @@ static void estimate_from_files(struct rocks *r) {
   }
   for (int i = 0; i < n; i++) {
     const uint64_t tombstones = rocksdb_livefiles_deletions(files, i);
-    if (!tombstones) continue;
     size_t first_n, last_n;
     const char *first = rocksdb_livefiles_smallestkey(files, i, &first_n);
     const char *last = rocksdb_livefiles_largestkey(files, i, &last_n);
+    /* bulk.c ends some files with a tombstone that hides nothing. */
+    if (!tombstones || (tombstones == 1 && last_n == 1 && last[0] == '\xff')) continue;
     const struct garbage_span span = garbage_span(first, first_n, last, last_n, tombstones * (bytes / values));
     note_span(r, &span);
   }
@@ -169,10 +170,10 @@ static uint64_t bytes_before(struct rocks *r, const struct garbage_key *key) {
   return bytes;
 }
 
-void deletes_compact(struct rocks *r, bool urgent) {
+bool deletes_compact(struct rocks *r, bool urgent) {
   struct deletes *d = &r->deletes;
   struct garbage *g = take_garbage(r);
-  if (!g) return;
+  if (!g) return true;
   uint64_t begin[GARBAGE_SPANS], end[GARBAGE_SPANS];
   garbage_sort(g);
   for (size_t i = 0; i < g->n; i++) {
@@ -203,4 +204,5 @@ void deletes_compact(struct rocks *r, bool urgent) {
   pthread_mutex_lock(&d->mu);
   d->planned = d->writes == writes;
   pthread_mutex_unlock(&d->mu);
+  return !failed;
 }

@@ -99,7 +99,7 @@ bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);
 void deletes_end_write(struct rocks *, bool written);
 bool deletes_due(struct rocks *, enum store_reclaim); /* is deletes_compact worth calling? Any thread */
-void deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks */
+bool deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks. False: a compaction failed */
 void deletes_health(struct rocks *, struct store_health *);
 
 /* rocksdb_iter.c: store_ops */

@@ -52,16 +52,20 @@ static void note_done(struct rocks *r, uint64_t sequence) {
   rocksdb_free(err);
 }
 
-static void free_emptied(struct rocks *r) {
+/* False: a compaction failed. */
+static bool free_emptied(struct rocks *r) {
   pthread_mutex_lock(&r->reclaim.mu);
   const uint32_t spaces = r->reclaim.spaces;
   const uint64_t sequence = r->reclaim.sequence;
   pthread_mutex_unlock(&r->reclaim.mu);
-  if (!spaces) return;
+  if (!spaces) return true;
   if (reclaim_snapshot_before(r, sequence))
     crew_call_at(&r->reclaim.job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + AGAIN_NS);
   else if (merge(r, spaces))
     note_done(r, sequence);
+  else
+    return false;
+  return true;
 }
 
 static void resume_compactions(struct rocks *r) {
@@ -79,9 +83,9 @@ static void run(void *arg) {
   k->running = true;
   const unsigned asked = atomic_exchange(&k->asked, 0);
   const bool urgent = asked >> STORE_RECLAIM_URGENT & 1;
-  if (urgent || !k->paused) free_emptied(r);
-  if (asked) deletes_compact(r, urgent);
-  if (urgent && k->paused && !k->stop) resume_compactions(r);
+  bool done = (k->paused && !urgent) || free_emptied(r);
+  if (asked && done) done = deletes_compact(r, urgent);
+  if (urgent && done && k->paused && !k->stop) resume_compactions(r);
   k->running = false;
   process_leave();
 }

@@ -40,7 +40,7 @@ struct store_options {
   bool beside;                /* read-only beside a writer: holds all files, so that those it removes later are not missed */
   bool must_exist;            /* else DW_NOT_FOUND; set it whenever data ought to be there */
   bool loading;               /* much is written, then the store is opened anew: merges nothing meanwhile */
-  bool pause_compactions;     /* no automatic compaction until the first STORE_RECLAIM_URGENT has finished */
+  bool pause_compactions;     /* no automatic compaction until a STORE_RECLAIM_URGENT has succeeded */
   bool force_slow_batches;    /* for tests: RocksDB batches are built record by record, see rocksdb.c */
 };
 

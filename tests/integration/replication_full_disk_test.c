@@ -108,6 +108,10 @@ static void put_keys(struct cluster_node *on_disk, uint64_t life_ms) {
     AWAIT("a put", (life_ms ? dw_put_for(primary->e, NULL, &key, sizeof key, random_value(), VALUE_BYTES, life_ms, NULL)
                             : put(key)) == DW_OK);
   AWAIT("the reserve", reserve_file_size(env_posix(), on_disk->dir) >= 3 * MIB);
+  /* No flush may be under way when the disk is filled. It would use a part of the reserve, which fill_disk then takes.
+   */
+  if (on_disk == follower) await_same(primary, follower);
+  node_reopen(on_disk);
 }
 
 /* Also uses up the log's open segment, so that the next write needs a new file however small it is. */
@@ -174,9 +178,9 @@ START_TEST(space_that_a_delete_has_borrowed_is_not_given_to_puts) {
   put_keys(primary, 0);
   fill_until_refused();
   /* The deletes free nothing. One of them opens a new segment, in which the put would fit. */
-  AWAIT("a put to be refused after a delete",
-        (fill_disk(),
-         delete_keys(KEYS, KEYS + 5000) == DW_OK && dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_NO_SPACE));
+  do AWAIT("the delete", delete_keys(KEYS, KEYS + 5000) == DW_OK);
+  while (dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_OK && (fill_disk(), true));
+  ck_assert_msg(strstr(dw_last_error(), "No space left"), "%s", dw_last_error());
   ck_assert(dw_problems(primary->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
 }
 END_TEST

@@ -94,6 +94,38 @@ START_TEST(a_failed_attempt_is_repeated_soon_only_after_more_deletes) {
 }
 END_TEST
 
+START_TEST(puts_resume_during_a_long_compaction_once_there_is_space) {
+  disk.free = 0;
+  disk.log_refused = store.has_garbage = true;
+  step(250);
+  store.reclaiming = true;
+  step(250);
+  ck_assert(reserve_deletes_only(&plan));
+  disk.free = 10 * GIB;
+  step(250);
+  ck_assert(!reserve_deletes_only(&plan));
+}
+END_TEST
+
+START_TEST(an_old_error_does_not_stop_puts_on_a_disk_with_space) {
+  disk.total = 1000 * GIB;
+  disk.free = 100 * GIB;
+  store = (struct store_health){.sst_bytes = 800 * GIB, .background_errors = 1, .has_garbage = true};
+  step(250);
+  ck_assert(!reserve_deletes_only(&plan) && !out.reopen && !urgent());
+}
+END_TEST
+
+START_TEST(a_stopped_store_without_garbage_gets_only_what_it_needs) {
+  disk.free = 0;
+  disk.store_refused = true;
+  store.background_errors = 1;
+  store.memtable_bytes = 6 * MIB;
+  step(250);
+  ck_assert(out.reopen && in.held > 43 * MIB && in.held < 44 * MIB);
+}
+END_TEST
+
 START_TEST(puts_borrow_only_on_a_follower_and_only_half) {
   ck_assert(!reserve_plan_lend(&plan, 50 * MIB, MIB, true, false));
   ck_assert(!reserve_deletes_only(&plan));
@@ -120,6 +152,9 @@ int main(void) {
   tcase_add_test(t, the_size_follows_the_data_and_the_free_space);
   tcase_add_test(t, the_reserve_is_released_only_for_garbage_and_refilled_before_puts_resume);
   tcase_add_test(t, a_failed_attempt_is_repeated_soon_only_after_more_deletes);
+  tcase_add_test(t, puts_resume_during_a_long_compaction_once_there_is_space);
+  tcase_add_test(t, an_old_error_does_not_stop_puts_on_a_disk_with_space);
+  tcase_add_test(t, a_stopped_store_without_garbage_gets_only_what_it_needs);
   tcase_add_test(t, puts_borrow_only_on_a_follower_and_only_half);
   tcase_add_test(t, only_a_node_that_is_nearly_idle_compacts_for_deletes);
   suite_add_tcase(s, t);
