@@ -25,7 +25,7 @@ struct reclaim {
   pthread_mutex_t mu;       /* for changes to the next two, and to what the store notes of them */
   _Atomic uint32_t spaces;  /* a bit for each namespace that is to be merged */
   uint64_t sequence;        /* RocksDB's, when the last one was emptied */
-  atomic_bool joined;       /* the crew */
+  atomic_bool joined;       /* the thread pool */
   atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
   atomic_bool paused;       /* automatic compactions are off */

@@ -90,7 +90,7 @@ static void run(void *arg) {
   process_leave();
 }
 
-/* Any thread. A store that is being loaded is opened anew soon. False: the job will not run. */
+/* Any thread. A store that is being loaded is reopened soon. False: the job will not run. */
 static bool call(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
   if (r->loading) return false;
