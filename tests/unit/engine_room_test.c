@@ -282,8 +282,16 @@ static void expect_in_doubt_until_cleared(atomic_bool *trouble) {
   AWAIT("the write to be applied", dw_wait(e, lsn, NULL) == DW_OK);
 }
 
+static bool apply_job_is_idle(void) {
+  pthread_mutex_lock(&e->mu);
+  const bool idle = !e->background.apply.there;
+  pthread_mutex_unlock(&e->mu);
+  return idle;
+}
+
 START_TEST(a_write_times_out_when_the_store_fails_more_slowly_than_it_is_retried) {
   open_slow_store();
+  AWAIT("the apply job to leave the retry to the writer", apply_job_is_idle());
   failing = true;
   expect_in_doubt_until_cleared(&failing);
 }
