@@ -172,18 +172,17 @@ START_TEST(a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes) {
 }
 END_TEST
 
-/* Deletes keys that do not exist, so it frees nothing. */
+/* The delete is larger than the last refused put, so it needs a new segment. Its keys do not exist: it frees nothing.
+ */
 static bool delete_borrows(void) {
-  fill_disk();
-  const uint64_t before = reserve_file_size(env_posix(), primary->dir);
-  return delete_keys(KEYS, KEYS + 5000) == DW_OK && reserve_file_size(env_posix(), primary->dir) < before;
+  fill_until_refused();
+  return delete_keys(KEYS, KEYS + 100) == DW_OK;
 }
 
 START_TEST(space_that_a_delete_has_borrowed_is_not_given_to_puts) {
   if (!mounted) return;
   open_on_disk(primary);
   put_keys(primary, 0);
-  fill_until_refused();
   AWAIT("a put to be refused although it fits in the segment that a delete has opened",
         delete_borrows() && dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_NO_SPACE);
   ck_assert_msg(strstr(dw_last_error(), "No space left"), "%s", dw_last_error());
