@@ -16,7 +16,10 @@ static uint64_t free_bytes(dw_engine *e) {
 void reserve_open(dw_engine *e) {
   if (!e->sops->reclaim) return;
   const uint64_t held = reserve_file_size(e->env, e->dir);
-  if (!held || free_bytes(e) >= held + e->opt.memtable_bytes) return;
+  if (!held || free_bytes(e) >= held + e->opt.memtable_bytes) {
+    e->upkeep.room.reserve.held = held;
+    return;
+  }
   (void)reserve_file_release(e->env, e->dir, held);
   e->upkeep.room.reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
 }

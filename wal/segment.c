@@ -156,9 +156,9 @@ static uint64_t size_for(struct wal *w, size_t need, bool *first) {
   pthread_mutex_lock(&w->mu);
   *first = w->count == 0;
   const bool small = w->urgent && !w->spare_count && w->for_files < w->segment_bytes;
-  const uint64_t usual = !small      ? w->segment_bytes
-                         : w->forced ? WAL_SMALL_SEGMENT_BYTES
-                                     : 0,
+  const uint64_t usual = w->forced ? WAL_SMALL_SEGMENT_BYTES
+                         : small   ? 0
+                                   : w->segment_bytes,
                  least = WAL_SEGMENT_HEADER_BYTES + need;
   pthread_mutex_unlock(&w->mu);
   return usual < least ? (least + 4095) & ~4095ull : usual;
