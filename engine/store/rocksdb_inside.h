@@ -25,7 +25,7 @@ struct reclaim {
   pthread_mutex_t mu;       /* for changes to the next two, and to what the store notes of them */
   _Atomic uint32_t spaces;  /* a bit for each namespace that is to be merged */
   uint64_t sequence;        /* RocksDB's, when the last one was emptied */
-  atomic_bool joined;       /* the crew */
+  atomic_bool joined;       /* the thread pool */
   atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
   atomic_bool paused;       /* automatic compactions are off */
@@ -99,7 +99,7 @@ bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);
 void deletes_end_write(struct rocks *, bool written);
 bool deletes_due(struct rocks *, enum store_reclaim); /* is deletes_compact worth calling? Any thread */
-void deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks */
+bool deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks. False: a compaction failed */
 void deletes_health(struct rocks *, struct store_health *);
 
 /* rocksdb_iter.c: store_ops */
