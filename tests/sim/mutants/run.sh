@@ -48,7 +48,7 @@ mutant() {
     return 1
   fi
   # shellcheck disable=SC2086
-  if ! out=$($CC $FLAGS "${objects[@]}" "$dir/mutant.o" -o "$dir/program" $LIBS 2>&1); then
+  if ! out=$($CC $FLAGS -Wl,--strip-debug "${objects[@]}" "$dir/mutant.o" -o "$dir/program" $LIBS 2>&1); then
     echo "mutant $name: does not link: $out"
     return 1
   fi
