@@ -51,7 +51,7 @@ extern "C" {
 #endif
 
 #define DW_VERSION_MAJOR 0
-#define DW_VERSION_MINOR 1
+#define DW_VERSION_MINOR 2
 #define DW_VERSION_PATCH 0
 
 /* Limits. A key is 1 B to 64 KiB of any bytes, a value 0 B to 64 MiB of any bytes, a batch at most
@@ -878,7 +878,7 @@ DW_API const char *dw_rc_name(int rc);
 /* This thread's detail of the last call that failed, "" if none. Valid until the next failing call. */
 DW_API const char *dw_last_error(void);
 
-/* "0.1.0" of the library at run time. Static. */
+/* "0.2.0" of the library at run time. Static. */
 DW_API const char *dw_version(void);
 
 /* See dw_options_init_sized. */
