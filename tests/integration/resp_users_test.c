@@ -283,7 +283,10 @@ START_TEST(test_a_transaction_is_checked_when_it_is_queued_and_when_it_runs) {
 END_TEST
 
 START_TEST(test_a_script_has_the_rights_of_who_runs_it) {
-  if (!strstr(ask(fd, "EVAL \"return 7\" 0"), ":7")) return; /* built without Lua */
+  if (!strstr(ask(fd, "EVAL \"return 7\" 0"), ":7")) {
+    fprintf(stderr, "skipped: the permissions of scripts: built without Lua\n");
+    return;
+  }
   const int app = user("app", PATTERNS);
   MENTIONS(app, "can't access at least one of the keys", "EVAL \"return redis.call('set','r:1','x')\" 0");
   MENTIONS(app, "can't access at least one of the keys", "EVAL_RO \"return redis.call('get','w:1')\" 0");

@@ -232,7 +232,7 @@ def a_file_that_hangs_does_not_hold_up_the_end(node):
         try:
             fcntl.fcntl(f, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         except OSError as refused:
-            print(f"no lease of a file here, so none hangs: {refused}")
+            print(f"skipped: a hanging read needs file leases, which are unavailable here: {refused}")
             return
         node.process.send_signal(signal.SIGHUP)
         await_("the reload to hang", lambda: fcntl.fcntl(f, fcntl.F_GETLEASE) != fcntl.F_WRLCK)

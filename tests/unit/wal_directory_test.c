@@ -108,7 +108,10 @@ static int write_without_proc(void) {
 START_TEST(without_proc_a_change_of_the_working_directory_does_no_harm) {
   ck_assert_int_eq(mkdir("data", 0700), 0);
   int code = in_child(write_without_proc);
-  if (code == NOT_ALLOWED) return;
+  if (code == NOT_ALLOWED) {
+    fprintf(stderr, "skipped: hiding /proc needs mounts, which are not permitted here\n");
+    return;
+  }
   ck_assert_int_eq(code, 0);
   ck_assert_int_eq(access("data/file", F_OK), 0);
 }
