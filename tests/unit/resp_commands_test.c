@@ -16,7 +16,7 @@
 
 #define HELLO(begin, proto)                                                                                            \
   begin                                                                                                                \
-      "\r\n$6\r\nserver\r\n$8\r\ndabbawal\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:" proto                   \
+      "\r\n$6\r\nserver\r\n$8\r\ndabbawal\r\n$7\r\nversion\r\n$5\r\n0.2.0\r\n$5\r\nproto\r\n:" proto                   \
       "\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
 #define HELLO2 HELLO("*14", "2")
 #define HELLO3 HELLO("%7", "3")

@@ -186,7 +186,7 @@ static void document(struct conn *c, const char *name, const char *group, const 
   resp_bulk_str(&c->out, "summary");
   resp_bulk_str(&c->out, summary);
   resp_bulk_str(&c->out, "since");
-  resp_bulk_str(&c->out, dw_version());
+  resp_bulk_str(&c->out, "0.1.0"); /* the command table does not record when a command was added */
   resp_bulk_str(&c->out, "group");
   resp_bulk_str(&c->out, group);
   if (!*args) return;
