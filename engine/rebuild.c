@@ -12,13 +12,16 @@
 #include "wal/base/status.h"
 
 #define PATH_BYTES 3100
+#define STORE "store-000001"
+/* In REBUILD_FOLDER. Holds the position of the store, and exists only between rounds, while the store is closed. */
+#define RESUME_FILE "RESUME"
 #define GROUP_BLOCKS 512u /* to one write of the log */
 #define GROUP_BYTES (1u << 20)
 
 typedef unsigned long long ull;
 
 /* What is moved from the work to DIR, in this order: with the last one DIR is a data directory. */
-static const char *const results[] = {"store-000001", "wal-000001", "KNOWN", "NODE"};
+static const char *const results[] = {STORE, "wal-000001", "KNOWN", "NODE"};
 #define RESULTS (sizeof results / sizeof *results)
 
 struct rebuild {
@@ -32,7 +35,7 @@ struct rebuild {
   uint64_t round_bytes, round_max;
   struct wal_block *group[GROUP_BLOCKS];
   size_t group_n, group_bytes;
-  bool finished;
+  bool finished, resumable;
 };
 
 struct path {
@@ -80,9 +83,58 @@ int rebuild_check(struct env *env, const char *dir) {
   return DW_OK;
 }
 
-static int remove_results(struct rebuild *r) {
-  int rc = env_remove_tree(r->env, r->work);
-  if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, "store-000001").text);
+struct pruning {
+  struct env *env;
+  const char *dir;
+  bool (*keep)(const void *arg, const char *name);
+  const void *arg;
+  bool keeps_directories; /* else files */
+  int rc;
+};
+
+static int prune_entry(void *arg, const char *name, bool is_dir) {
+  struct pruning *p = arg;
+  if (is_dir == p->keeps_directories && p->keep(p->arg, name)) return 0;
+  char *path = path_join(p->dir, name);
+  p->rc = !path ? DW_NO_MEMORY : is_dir ? env_remove_tree(p->env, path) : p->env->ops->unlink(p->env, path);
+  free(path);
+  return p->rc;
+}
+
+static int prune(struct pruning p) {
+  const int rc = p.env->ops->list(p.env, p.dir, prune_entry, &p);
+  return p.rc ? p.rc : rc;
+}
+
+static bool is_named(const void *wanted, const char *name) {
+  return strcmp(wanted, name) == 0;
+}
+
+static int remove_resume_file(struct rebuild *r) {
+  const int rc = r->env->ops->unlink(r->env, path_in(r->folder, RESUME_FILE).text);
+  return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : r->env->ops->sync_dir(r->env, r->folder);
+}
+
+static int write_resume_file(struct rebuild *r) {
+  uint8_t bytes[WAL_POS_BYTES];
+  wal_pos_put(bytes, &r->stored);
+  return env_write_file_atomic(r->env, r->folder, RESUME_FILE, bytes, sizeof bytes);
+}
+
+/* Damage does no harm: rebuild_start compares the position with that of the store. */
+static void read_resume_file(struct rebuild *r) {
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  r->resumable = env_read_file(r->env, path_in(r->folder, RESUME_FILE).text, WAL_POS_BYTES, &bytes, &n) == DW_OK &&
+                 n == WAL_POS_BYTES;
+  if (r->resumable) r->stored = wal_pos_get(bytes);
+  free(bytes);
+}
+
+static int remove_results(struct rebuild *r, bool keep_store) {
+  int rc = keep_store ? prune((struct pruning){r->env, r->work, is_named, STORE, true, DW_OK}) : remove_resume_file(r);
+  if (rc == DW_OK && !keep_store) rc = env_remove_tree(r->env, r->work);
+  if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, STORE).text);
   if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, "wal-000001").text);
   if (rc == DW_OK) rc = r->env->ops->unlink(r->env, path_in(r->dir, "KNOWN").text);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
@@ -105,8 +157,9 @@ static int take_directory(struct rebuild *r) {
   rc = ops->mkdir(r->env, r->folder);
   if (rc == DW_OK) rc = ops->sync_dir(r->env, r->dir);
   if (rc == DW_OK && !there) rc = env_sync_parent(r->env, r->dir);
-  if (rc == DW_OK) rc = remove_results(r);
   if (rc == DW_OK) rc = ops->mkdir(r->env, r->work);
+  if (rc == DW_OK) rc = remove_results(r, true);
+  if (rc == DW_OK) read_resume_file(r);
   return rc ? rc : ops->mkdir(r->env, r->store);
 }
 
@@ -120,10 +173,10 @@ int rebuild_begin(struct env *env, const char *dir, uint64_t round_bytes, struct
   snprintf(r->dir, sizeof r->dir, "%s", dir);
   snprintf(r->folder, sizeof r->folder, "%s/" REBUILD_FOLDER, dir);
   snprintf(r->work, sizeof r->work, "%s/" REBUILD_FOLDER "/work", dir);
-  snprintf(r->store, sizeof r->store, "%s/" REBUILD_FOLDER "/work/store-000001", dir);
+  snprintf(r->store, sizeof r->store, "%s/" REBUILD_FOLDER "/work/" STORE, dir);
   snprintf(r->log, sizeof r->log, "%s/" REBUILD_FOLDER "/work/wal-000001", dir);
   if ((rc = take_directory(r)))
-    rebuild_close(r);
+    rebuild_close(r, false);
   else
     *out = r;
   return rc;
@@ -134,12 +187,12 @@ static void drop_group(struct rebuild *r) {
   r->group_bytes = 0;
 }
 
-void rebuild_close(struct rebuild *r) {
+void rebuild_close(struct rebuild *r, bool keep_store) {
   if (!r) return;
   const struct dw_message why = dw_error_keep();
   drop_group(r);
   if (r->wal) (void)wal_close(r->wal);
-  if (r->lock && !r->finished) (void)remove_results(r);
+  if (r->lock && !r->finished) (void)remove_results(r, keep_store);
   if (r->lock) r->env->ops->unlock(r->lock);
   free(r);
   (void)dw_fail_again(DW_IO, &why);
@@ -147,6 +200,17 @@ void rebuild_close(struct rebuild *r) {
 
 const char *rebuild_store(const struct rebuild *r) {
   return r->store;
+}
+
+bool rebuild_resumable(const struct rebuild *r, struct wal_pos *pos) {
+  *pos = r->stored;
+  return r->resumable;
+}
+
+int rebuild_keep_files(struct rebuild *r, bool (*keep)(const void *arg, const char *name), const void *arg) {
+  const int rc = remove_resume_file(r);
+  r->resumable = false;
+  return rc ? rc : prune((struct pruning){r->env, r->store, keep, arg, false, DW_OK});
 }
 
 /* ---- the store, by itself --------------------------------------------------------------------- */
@@ -260,6 +324,7 @@ static int end_round(struct rebuild *r) {
   int rc = write_group(r);
   if (rc || !r->wal) return rc;
   rc = close_log(r);
+  if (rc == DW_OK) rc = remove_resume_file(r);
   if (rc == DW_OK) rc = open_engine(r, DW_FOLLOWER, &e);
   if (rc == DW_OK) rc = close_engine(e, apply_rest(r, e));
   return rc ? rc : env_remove_tree(r->env, r->log);
@@ -270,7 +335,10 @@ int rebuild_append(struct rebuild *r, struct wal_block *b) {
   r->group_bytes += block_total_bytes(&b->h);
   r->last_lsn = block_last_lsn(&b->h);
   /* Never behind an epoch's record: it is applied with the commit that follows it. */
-  if (b->h.kind == BLOCK_COMMITS && r->round_bytes + r->group_bytes >= r->round_max) return end_round(r);
+  if (b->h.kind == BLOCK_COMMITS && r->round_bytes + r->group_bytes >= r->round_max) {
+    const int rc = end_round(r);
+    return rc ? rc : write_resume_file(r);
+  }
   return r->group_n == GROUP_BLOCKS || r->group_bytes >= GROUP_BYTES ? write_group(r) : DW_OK;
 }
 
@@ -342,6 +410,7 @@ static int publish(struct rebuild *r) {
 
 int rebuild_finish(struct rebuild *r, struct rebuild_end *end) {
   int rc = end_round(r);
+  if (rc == DW_OK) rc = remove_resume_file(r);
   if (rc == DW_OK) rc = make_node(r, end);
   end->cluster = r->node.cluster_id;
   end->node_id = r->node.node_id;

@@ -1,9 +1,9 @@
 /* Making a data directory of a checkpoint's files and the log behind it.
  *
- *   rebuild_begin -> the caller fills rebuild_store() -> rebuild_start -> rebuild_append ... -> rebuild_finish
+ *   rebuild_begin -> [rebuild_keep_files, the caller fills rebuild_store()] -> rebuild_start -> rebuild_append ... -> rebuild_finish
  *
  * All work is done in DIR/restore-unfinished, and DIR gets its NODE file last. Until then every release refuses to open
- * it, as a directory that is not ours, and rebuild_begin starts it over. Blocks are replayed as at the opening of a node,
+ * it, as a directory that is not ours, and rebuild_begin takes it up again. Blocks are replayed as at the opening of a node,
  * in rounds, so that beside the store the disk holds one round of log.
  *
  * One thread at a time. After an error only rebuild_close is of use.
@@ -22,9 +22,16 @@ struct rebuild;
 int rebuild_check(struct env *, const char *dir);
 /* Errors: rebuild_check's, DW_LOCKED, the disk's. */
 int rebuild_begin(struct env *, const char *dir, uint64_t round_bytes, struct rebuild **);
-void rebuild_close(struct rebuild *); /* NULL is fine. What was not finished goes, but for the folder that says so */
+/* NULL is fine. Unless it has finished, it deletes its work but for the folder that says so. `keep_store` keeps the store
+ * for the next rebuild_begin. */
+void rebuild_close(struct rebuild *, bool keep_store);
 
-const char *rebuild_store(const struct rebuild *); /* an empty folder */
+const char *rebuild_store(const struct rebuild *); /* a directory, with whatever an earlier attempt left in it */
+/* True if the earlier attempt closed the store at the end of a round. rebuild_start may then be called with *pos. */
+bool rebuild_resumable(const struct rebuild *, struct wal_pos *pos);
+/* Otherwise call this first. It deletes every file of the store that `keep` rejects; the contents of the others are
+ * arbitrary. */
+int rebuild_keep_files(struct rebuild *, bool (*keep)(const void *arg, const char *name), const void *arg);
 /* The files are there, and synced; none at the cluster's genesis. DW_CORRUPT: the store does not stand at `pos`. node_id 0: one
  * is drawn. */
 int rebuild_start(struct rebuild *, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos);

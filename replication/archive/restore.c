@@ -30,7 +30,9 @@ struct run {
   struct rebuild *rebuild;
   size_t faults_said;
   bool base_bad; /* the error is the base's: another one may do */
+  bool resumed;  /* it continues with the store of an earlier attempt, not with the base */
   uint64_t began_ns, told_ns, done;
+  uint64_t reused; /* the bytes of `done` that an earlier attempt fetched */
 };
 
 __attribute__((format(printf, 2, 3))) static void say(const struct run *r, const char *fmt, ...) {
@@ -67,7 +69,9 @@ static int goes_on(void *arg) {
   if (r->opt->progress && now - r->told_ns >= TELL_NS) {
     const uint64_t done = r->done < all ? r->done : all;
     const uint64_t left_ms =
-        done ? (uint64_t)((double)(all - done) / (double)done * (double)(now - r->began_ns) / MS) : UINT64_MAX;
+        done > r->reused
+            ? (uint64_t)((double)(all - done) / (double)(done - r->reused) * (double)(now - r->began_ns) / MS)
+            : UINT64_MAX;
     r->told_ns = now;
     if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was ended");
   }
@@ -89,18 +93,34 @@ static int fetch_piece(struct run *r, const struct base *b, const struct base_pi
                  rc == DW_NOT_FOUND ? "missing" : "damaged", b->copy.files[p->file].name, (ull)b->copy.pos.lsn);
 }
 
+/* Whether an earlier attempt has written this piece. If it cannot be read, it is fetched. */
+static bool has_piece(struct run *r, struct env_file *f, const struct base *b, const struct base_piece *p,
+                      struct buf *bytes) {
+  size_t n = 0;
+  bytes->len = 0;
+  if (buf_reserve(bytes, p->bytes) || r->env->ops->pread(f, p->offset, bytes->data, p->bytes, &n) || n != p->bytes)
+    return false;
+  const struct hash128 got = hash128(bytes->data, n);
+  return hash128_eq(&got, &b->hashes[p->number]);
+}
+
 /* *p is the piece before the file's first, and its last afterwards. */
 static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct base_piece *p, struct buf *bytes) {
   struct env_file *f = NULL;
   char *path = path_join(rebuild_store(r->rebuild), b->copy.files[file].name);
-  int rc = path ? r->env->ops->open(r->env, path, ENV_CREATE_NEW, &f) : DW_NO_MEMORY;
+  int rc = path ? r->env->ops->open(r->env, path, ENV_CREATE, &f) : DW_NO_MEMORY;
   free(path);
   if (rc) return rc;
   for (uint64_t n = base_pieces_of(b->copy.files[file].bytes); rc == DW_OK && n; n--) {
     base_next_piece(b, p);
-    rc = fetch_piece(r, b, p, bytes);
-    if (rc == DW_OK) rc = env_pwrite(r->env, f, p->offset, bytes->data, bytes->len);
+    if (has_piece(r, f, b, p, bytes)) {
+      r->done += p->bytes, r->reused += p->bytes;
+      rc = goes_on(r);
+    } else if ((rc = fetch_piece(r, b, p, bytes)) == DW_OK) {
+      rc = env_pwrite(r->env, f, p->offset, bytes->data, bytes->len);
+    }
   }
+  if (rc == DW_OK) rc = r->env->ops->truncate(f, b->copy.files[file].bytes);
   if (rc == DW_OK) rc = r->env->ops->fdatasync(f);
   r->env->ops->close(f);
   return rc;
@@ -117,6 +137,14 @@ static int prove_base(struct run *r, const struct base *b) {
                  r->bucket->url, r->plan.base->name.text, (ull)sum.records, found, (ull)b->records, noted);
 }
 
+/* `base` may be NULL. */
+static bool is_file_of(const void *base, const char *name) {
+  const struct base *b = base;
+  for (uint32_t i = 0; b && i < b->copy.count; i++)
+    if (strcmp(b->copy.files[i].name, name) == 0) return true;
+  return false;
+}
+
 static int fetch_base(struct run *r) {
   struct base b = {0};
   struct base_piece piece = {0};
@@ -126,7 +154,10 @@ static int fetch_base(struct run *r) {
   if (rc == DW_OK && b.copy.format > ENGINE_READS)
     rc = dw_fail(DW_UNSUPPORTED, "%s/%s is of format %u, this release reads up to %u", r->bucket->url,
                  r->plan.base->name.text, b.copy.format, ENGINE_READS);
+  if (rc == DW_OK) rc = rebuild_keep_files(r->rebuild, is_file_of, &b);
   for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &piece, &bytes);
+  if (rc == DW_OK && r->reused)
+    say(r, "reused %llu bytes of the base backup that an earlier run had downloaded", (ull)r->reused);
   if (rc == DW_OK && r->opt->prove) rc = prove_base(r, &b);
   r->report->checksum = b.checksum;
   buf_free(&bytes);
@@ -148,10 +179,10 @@ static int take_block(struct run *r, struct wal_block *b) {
                  (ull)stop, (ull)b->h.first_lsn - 1, (ull)block_last_lsn(&b->h));
 }
 
-static int replay_log(struct run *r) {
+static int replay_log(struct run *r, const struct wal_pos *from) {
   struct archive_reader *reader = NULL;
   struct wal_block *b;
-  int rc = archive_reader_open(&r->catalogue, &r->plan.history, &r->plan.from, &reader);
+  int rc = archive_reader_open(&r->catalogue, &r->plan.history, from, &reader);
   for (unsigned n = 0; rc == DW_OK && archive_reader_pos(reader).lsn < r->plan.stop_lsn; n++) {
     if (n % TELL_BLOCKS == 0 && (rc = goes_on(r))) break;
     rc = archive_reader_next(reader, &b);
@@ -179,6 +210,52 @@ static int finish(struct run *r) {
   return rc;
 }
 
+/* The position has to be before the target: only the next block's chain hash proves that it is of this history. */
+static bool can_resume(const struct run *r, struct wal_pos *from) {
+  const struct restore_plan *p = &r->plan;
+  return !r->opt->prove && rebuild_resumable(r->rebuild, from) && from->lsn > p->from.lsn && from->lsn < p->stop_lsn &&
+         history_has(&p->history, from);
+}
+
+/* Reads all records, which verifies the checksums of files that may have been on disk for a long time. */
+static int resume(struct run *r, const struct wal_pos *from) {
+  const struct restore_plan *p = &r->plan;
+  const double replayed = (double)(from->lsn - p->from.lsn) / (double)(p->stop_lsn - p->from.lsn);
+  struct store_sum sum;
+  r->done = r->reused = r->report->base.bytes + (uint64_t)(replayed * (double)p->log_bytes);
+  say(r, "continuing after LSN %llu, which an earlier run had restored", (ull)from->lsn);
+  const int rc = store_sum_of(r->env, rebuild_store(r->rebuild), goes_on, r, &sum);
+  return rc == DW_OK || rc == DW_CLOSED || rc == DW_NO_MEMORY ? rc : DW_CORRUPT;
+}
+
+/* Whether the error is about the data. Otherwise the cause is outside, such as an outage or Ctrl-C. */
+static bool is_bad_data(int rc) {
+  return rc == DW_CORRUPT || rc == DW_DIVERGED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
+}
+
+static int rebuild(struct run *r, const char *dir, bool may_resume) {
+  const struct restore_plan *p = &r->plan;
+  struct wal_pos from;
+  r->began_ns = r->env->ops->mono_ns(r->env);
+  r->done = r->reused = 0;
+  r->base_bad = r->resumed = false;
+  int rc = rebuild_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : REBUILD_ROUND_BYTES, &r->rebuild);
+  if (rc) return rc;
+  r->resumed = may_resume && can_resume(r, &from);
+  if (r->resumed) {
+    rc = resume(r, &from);
+  } else {
+    from = p->from;
+    rc = p->base ? fetch_base(r) : rebuild_keep_files(r->rebuild, is_file_of, NULL);
+  }
+  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, r->opt->node_id, &from);
+  if (rc == DW_OK && p->stop_lsn > from.lsn) rc = replay_log(r, &from);
+  if (rc == DW_OK) rc = finish(r);
+  rebuild_close(r->rebuild, !is_bad_data(rc) && rc != DW_NO_SPACE);
+  r->rebuild = NULL;
+  return rc;
+}
+
 static int carry_out(struct run *r, const char *dir) {
   const struct restore_plan *p = &r->plan;
   struct restore_report *report = r->report;
@@ -193,16 +270,10 @@ static int carry_out(struct run *r, const char *dir) {
   int rc = p->base ? bases_check(r->bucket, p->base) : DW_OK;
   r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
   if (rc || r->opt->dry_run) return rc;
-  r->began_ns = r->env->ops->mono_ns(r->env);
-  r->done = 0;
-  rc = rebuild_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : REBUILD_ROUND_BYTES, &r->rebuild);
-  if (rc == DW_OK && p->base) rc = fetch_base(r);
-  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, r->opt->node_id, &p->from);
-  if (rc == DW_OK && p->stop_lsn > p->from.lsn) rc = replay_log(r);
-  if (rc == DW_OK) rc = finish(r);
-  rebuild_close(r->rebuild);
-  r->rebuild = NULL;
-  return rc;
+  rc = rebuild(r, dir, true);
+  if (!r->resumed || !is_bad_data(rc)) return rc;
+  say(r, "the restore starts over, because it cannot continue from the earlier run: %s", dw_error_keep().text);
+  return rebuild(r, dir, false);
 }
 
 /* Plans without the base that has failed. False: no other leads to the same commit; the message stays. */

@@ -2,8 +2,9 @@
  *
  *   plan (restore_plan.h) -> the base's pieces, each checked -> the log, block by block -> a node (engine/rebuild.h)
  *
- * Whatever ends it early leaves a directory that nothing opens, and the same call starts it over. Where a base turns out
- * to be damaged an earlier one is taken, if the log leads from there to the same commit.
+ * Whatever ends it early leaves a directory that nothing opens, and the same call continues there: after the last
+ * round of log that was replayed, or else with the pieces of the base that are on disk and have the right hash. Where a base
+ * turns out to be damaged an earlier one is taken, if the log leads from there to the same commit.
  */
 #ifndef DW_ARCHIVE_RESTORE_H
 #define DW_ARCHIVE_RESTORE_H

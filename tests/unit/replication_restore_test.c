@@ -311,6 +311,81 @@ START_TEST(a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_piec
 }
 END_TEST
 
+/* ---- a restore that an outage has interrupted ---- */
+
+static const struct bucket_ops *real_ops;
+static char unavailable[BUCKET_NAME_MAX + 1];
+static unsigned pieces_fetched;
+
+/* Headers stay readable, so that the restore can be planned. */
+static int get_unless_unavailable(struct bucket *b, const char *name, uint64_t offset, size_t n, struct buf *out) {
+  const bool is_piece = strstr(name, "/pieces/") != NULL;
+  if (strcmp(name, unavailable) == 0 && (is_piece || n > OBJECT_HEADER_BYTES)) return dw_fail(DW_IO, "an outage");
+  pieces_fetched += is_piece;
+  return real_ops->get(b, name, offset, n, out);
+}
+
+/* Keeps what is in the target directory. */
+static int restore_without(const char *object, dw_lsn lsn) {
+  struct bucket_ops ops = *(real_ops = bucket->ops);
+  ops.get = get_unless_unavailable;
+  snprintf(unavailable, sizeof unavailable, "%s", object);
+  said[0] = '\0', pieces_fetched = 0;
+  how.target = (struct history_target){HISTORY_TO_LSN, lsn, 0};
+  bucket->ops = &ops;
+  const int rc = restore_run(env_posix(), bucket, target, &how, &report);
+  bucket->ops = real_ops;
+  return rc;
+}
+
+static void put_in_unfinished_store(const char *name, const void *bytes, size_t n) {
+  char store[400];
+  snprintf(store, sizeof store, "%s/restore-unfinished/work/store-000001", target);
+  OK(env_write_file_atomic(env_posix(), store, name, bytes, n));
+}
+
+START_TEST(a_rerun_fetches_only_the_pieces_that_are_missing_or_damaged) {
+  static const char zeros[100000];
+  write_block(100);
+  back_up();
+  struct base b = base_at(100);
+  ck_assert_uint_gt(b.pieces, 2);
+  ck_assert_int_eq(restore_without(base_piece_name(&cluster_id, &b.set, &b.hashes[b.pieces - 1]).text, 100), DW_IO);
+  struct base_piece first = {0};
+  base_next_piece(&b, &first);
+  put_in_unfinished_store(b.copy.files[first.file].name, zeros, sizeof zeros);
+  put_in_unfinished_store("of-another-base", "x", 1);
+  OK(restore_without("", 100));
+  ck_assert_uint_eq(pieces_fetched, 2);
+  expect_data(target, 100);
+  char stray[400];
+  bool exists = true;
+  snprintf(stray, sizeof stray, "%s/store-000001/of-another-base", target);
+  OK(env_posix()->ops->exists(env_posix(), stray, &exists));
+  ck_assert(!exists);
+  base_free(&b);
+}
+END_TEST
+
+START_TEST(a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_or_the_store_is_damaged) {
+  const bool earlier = _i == 1, damaged = _i == 2;
+  write_block(2);
+  back_up();
+  write_block(2);
+  archive_log(false);
+  write_block(2);
+  const struct object_header last = archive_log(false);
+  how.round_bytes = 1;
+  ck_assert_int_eq(restore_without(object_name(&last).text, 6), DW_IO);
+  if (damaged) put_in_unfinished_store("CURRENT", "x", 1);
+  OK(restore_without("", earlier ? 3 : 6));
+  expect_data(target, earlier ? 3 : 6);
+  ck_assert_msg(!strstr(said, "continuing after LSN 4") == earlier && !strstr(said, "starts over") == !damaged, "%s",
+                said);
+  ck_assert((pieces_fetched > 0) == (earlier || damaged));
+}
+END_TEST
+
 static void ignore(void *arg, int rc, dw_lsn lsn) {
   (void)arg, (void)rc, (void)lsn;
 }
@@ -371,6 +446,9 @@ int main(void) {
   tcase_add_test(t, a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown);
   tcase_add_test(t, a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_pieces);
   tcase_add_test(t, time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_is_told_to_go_on);
+  tcase_add_test(t, a_rerun_fetches_only_the_pieces_that_are_missing_or_damaged);
+  tcase_add_loop_test(t, a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_or_the_store_is_damaged, 0,
+                      3);
   suite_add_tcase(s, t);
   return check_main(s);
 }
