@@ -1,6 +1,7 @@
 /* What an S3 store answers, and AWS's files of settings. A page that is taken is in order and within its bounds; an
  * error is printable; nothing in settings can end a header or lead a URL elsewhere. Nothing is dialled. */
 #include "fuzz/fuzz.h"
+#include "replication/archive/aws_json.h"
 #include "replication/archive/s3_reply.h"
 #include "replication/archive/s3_settings.h"
 #include "replication/text.h"
@@ -23,10 +24,23 @@ static void as_settings(const uint8_t *data, size_t size) {
   if (split) mem_env_put(files, "home/.aws/credentials", split + 1, size - config_bytes - 1);
   if (s3_settings_read(mem_env_env(files), variable, &s) == DW_OK) {
     const struct s3_address a = s3_address(&s, s.region, "pay");
-    CHECK(s.keys.id[0] && s.keys.secret[0] && printable(s.keys.id) && printable(s.keys.token) && s.attempts >= 1);
+    CHECK(s.source.kind != AWS_SOURCE_PROFILE || (s.keys.id[0] && s.keys.secret[0]));
+    CHECK(printable(s.kms_key_id) && printable(s.storage_class) && printable(s.source.url));
+    CHECK(printable(s.keys.id) && printable(s.keys.token) && s.attempts >= 1);
     CHECK(printable(a.host) && !strpbrk(a.host, " /@?#") && printable(a.path) && !strpbrk(a.path, " ?#"));
   }
   mem_env_destroy(files);
+}
+
+static void as_credentials(const uint8_t *data, size_t size) {
+  static struct s3_keys keys;
+  struct s3_error error;
+  int64_t expires_s;
+  sts_error_read(data, size, &error);
+  CHECK(printable(error.code));
+  if (sts_credentials_read(data, size, &keys, &expires_s) == DW_OK ||
+      aws_json_read(data, size, size % 2 ? AWS_SOURCE_PROCESS : AWS_SOURCE_CONTAINER, &keys, &expires_s) == DW_OK)
+    CHECK(keys.id[0] && keys.secret[0] && printable(keys.id) && printable(keys.token) && expires_s >= 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
@@ -42,6 +56,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     }
     s3_page_free(&page);
   }
+  as_credentials(data, size);
   as_settings(data, size);
   return 0;
 }

@@ -59,11 +59,20 @@ struct bucket_ops {
   void (*close)(struct bucket *); /* frees it */
 };
 
+/* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts; docs/s3.md
+ * says for how long. `waiting` runs on the calling thread, many times a second between attempts. `notice` is a line for the
+ * user every few seconds, and otherwise NULL. A result other than DW_OK ends the call and is returned. */
+struct bucket_outage {
+  int (*waiting)(void *arg, const char *notice);
+  void *arg;
+};
+
 /* The first member of each kind's own struct. */
 struct bucket {
   const struct bucket_ops *ops;
   char url[BUCKET_URL_MAX + 1]; /* without a slash at its end, and without secrets: for messages */
   atomic_bool cancelled;
+  struct bucket_outage outage; /* the owner may set it between calls */
 };
 
 /* Is it a URL of an archive? Looks at the text alone. DW_INVALID says what is wrong with it. */
@@ -100,5 +109,10 @@ int bucket_delete(struct bucket *, const char *name); /* DW_OK if it is not ther
 void bucket_cancel(struct bucket *);
 /* For the kinds, between their steps: DW_CLOSED with its message, or DW_OK. */
 int bucket_check_cancelled(const struct bucket *);
+/* The same while they wait; it also asks the outage callback. */
+static inline int bucket_keep_waiting(const struct bucket *b) {
+  const int rc = bucket_check_cancelled(b);
+  return rc || !b->outage.waiting ? rc : b->outage.waiting(b->outage.arg, NULL);
+}
 
 #endif

@@ -109,6 +109,7 @@ static int s3_list(struct bucket *b, const char *prefix, const char *after, bool
   int rc = DW_OK;
   for (unsigned idle = 0; rc == DW_OK;) {
     const struct s3_pair query[] = {{"list-type", "2"},
+                                    {"encoding-type", "url"}, /* XML cannot hold every key that others may store */
                                     {"prefix", l.prefix},
                                     {"delimiter", folders ? "/" : NULL},
                                     {"start-after", after[0] && !token ? l.after : NULL},
@@ -135,6 +136,7 @@ static int s3_list(struct bucket *b, const char *prefix, const char *after, bool
 
 static void s3_close(struct bucket *b) {
   s3_http_close(((struct s3_store *)b)->http);
+  explicit_bzero(b, sizeof(struct s3_store)); /* the cached credentials */
   free(b);
 }
 

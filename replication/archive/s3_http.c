@@ -20,6 +20,7 @@
 #define CONNECT_S 10L
 #define STALL_S 30L /* for so long less than STALL_BYTES a second: given up */
 #define STALL_BYTES 1024L
+#define LOCAL_TIMEOUT_S 5L
 #define LOOK_MS 50
 
 // clang-format off
@@ -78,6 +79,7 @@ static size_t on_header(char *line, size_t one, size_t n, void *arg) {
     a->date_s = date > 0 && date <= UINT32_MAX ? date : 0;
   }
   header_value(line, n, "x-amz-bucket-region:", a->region, sizeof a->region);
+  header_value(line, n, "x-amz-server-side-encryption:", a->encryption, sizeof a->encryption);
   header_value(line, n, "content-range:", a->range, sizeof a->range);
   return n;
 }
@@ -118,6 +120,10 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   if (r->ca_bundle[0]) { /* it alone is trusted then */
     failed = failed || curl.curl_easy_setopt(e, CURLOPT_CAINFO, r->ca_bundle);
     curl.curl_easy_setopt(e, CURLOPT_CAPATH, NULL);
+  }
+  if (r->local) {
+    failed = failed || curl.curl_easy_setopt(e, CURLOPT_PROXY, "");
+    curl.curl_easy_setopt(e, CURLOPT_TIMEOUT, LOCAL_TIMEOUT_S);
   }
   if (r->body) {
     curl.curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)r->body_bytes);

@@ -20,11 +20,13 @@ struct s3_http_request {
   struct buf *into;
   uint64_t skip;
   size_t keep;
+  bool local; /* a credentials service on this machine or link: no proxy is used, and the request times out after 5 s */
 };
 
 struct s3_http_answer {
   long status;
   bool has_etag;
+  char encryption[32];              /* x-amz-server-side-encryption, or "" */
   int64_t date_s;                   /* the server's clock; 0: not told */
   char region[S3_REGION_BYTES];     /* x-amz-bucket-region as it came, or "" */
   char range[80];                   /* Content-Range, likewise */

@@ -5,11 +5,14 @@
  * Tried again at once: a refusal from a store whose clock is minutes from ours, signed by its clock from then on; and one
  * that names another region, which is kept, too. Every other refusal is final. All requests here can be repeated.
  *
- * The settings are read anew for each request, so keys that were replaced in their file are used without a restart.
+ * The settings and credentials are read for each attempt, so new keys need no restart. If the store rejects the credentials,
+ * they are refreshed and the request is repeated once. A handle with an outage callback (bucket.h)
+ * continues past max_attempts until outage_wait has passed.
  */
 #ifndef DW_ARCHIVE_S3_REQUEST_H
 #define DW_ARCHIVE_S3_REQUEST_H
 
+#include "replication/archive/aws_credentials.h"
 #include "replication/archive/s3_http.h"
 #include "replication/archive/s3_sign.h"
 
@@ -21,6 +24,7 @@ struct s3_store {
   char name[S3_BUCKET_NAME_MAX + 1];
   char prefix[BUCKET_URL_MAX + 1]; /* "", or it ends with '/' */
   struct s3_http *http;
+  struct aws_credentials credentials;
   char region[S3_REGION_BYTES]; /* as the store has said; "": as the settings do */
   int64_t ahead_s;              /* its clock, of ours */
 };

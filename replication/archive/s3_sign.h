@@ -9,7 +9,7 @@
 #include "replication/archive/s3_settings.h"
 #include "wal/base/bytes.h"
 
-#define S3_PAIRS_MAX 8
+#define S3_PAIRS_MAX 16
 
 struct s3_pair {
   const char *name, *value; /* a pair whose value is NULL is left out */
@@ -24,7 +24,7 @@ int s3_digests(const void *payload, size_t n, struct s3_digests *);
 struct s3_unsigned {
   const char *method, *host, *path; /* path: as it is, not encoded */
   const struct s3_pair *query;      /* in any order; names that need no encoding; ends with a name of NULL. May be NULL */
-  const struct s3_pair *headers;    /* likewise; names in lower case, values without blanks around them. At most 4 */
+  const struct s3_pair *headers;    /* likewise; names in lower case, values without blanks around them. At most 12 */
   const char *payload_sha256, *region;
   const struct s3_keys *keys;
   int64_t unix_s;

@@ -58,6 +58,15 @@ int use_for_writing(struct archive_use *u) {
   return rc ? use_fail(u, rc) : EXIT_OK;
 }
 
+static int waiting(void *arg, const char *notice) {
+  if (notice) use_say(arg, notice);
+  return interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted while waiting for the store") : DW_OK;
+}
+
+void use_wait_for_outages(struct archive_use *u) {
+  u->bucket->outage = (struct bucket_outage){waiting, u};
+}
+
 void use_close(struct archive_use *u) {
   bucket_close(u->bucket);
   u->bucket = NULL;

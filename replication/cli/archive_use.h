@@ -17,6 +17,8 @@ struct archive_use {
 /* All return exit codes, and have said on stderr what is wrong. Close it whatever is returned. */
 int use_open(struct archive_use *, const char *command, const char *url);
 int use_for_writing(struct archive_use *); /* after use_open: refuses root in another user's archive (owner.h) */
+/* After use_open: wait for a store that is unavailable, with a line on stderr, until Ctrl-C. */
+void use_wait_for_outages(struct archive_use *);
 void use_close(struct archive_use *);
 /* The clusters in the archive whose ids begin with `prefix` (NULL: all); at least one. */
 int use_clusters(struct archive_use *, const char *prefix, struct hash128 out[USE_MAX_CLUSTERS], size_t *count);

@@ -145,6 +145,7 @@ int cli_backup(int argc, char **argv) {
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
   (void)interrupt_take();
   int code = use_open(&u, "backup", url);
+  if (code == EXIT_OK) use_wait_for_outages(&u);
   if (code == EXIT_OK) code = use_for_writing(&u);
   if (code == EXIT_OK) code = back_up(&u, address, &opt, keep ? &rule : NULL);
   use_close(&u);

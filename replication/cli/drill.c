@@ -89,6 +89,7 @@ int cli_archive_drill(int argc, char **argv) {
   (void)interrupt_take();
   int code = use_open(&u, COMMAND, url);
   if (code) return code;
+  use_wait_for_outages(&u);
   const struct use_words own = use_hash(&node.cluster_id);
   struct dw_message why = {"the archive can't be read, or holds not one cluster to try"};
   code = use_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);

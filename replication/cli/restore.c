@@ -103,6 +103,7 @@ int cli_restore(int argc, char **argv) {
   if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   (void)interrupt_take();
   int code = use_open(&u, "restore", rest[0]);
+  if (code == EXIT_OK) use_wait_for_outages(&u);
   if (code == EXIT_OK) code = use_cluster(&u, cluster, &opt.cluster);
   if (code == EXIT_OK) code = restore(&u, rest[1], &opt);
   use_close(&u);

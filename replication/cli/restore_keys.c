@@ -140,6 +140,7 @@ int restore_keys_run(const char *source, const struct restore_keys *k, const cha
   code = keys_back_may(&back);
   if (code == EXIT_OK && archive) {
     code = use_open(u, "restore", source);
+    if (code == EXIT_OK) use_wait_for_outages(u);
     if (code == EXIT_OK) code = use_cluster(u, cluster, &opt.cluster);
     if (code == EXIT_OK) code = await_the_time(u, &opt, address);
     if (code == EXIT_OK) code = from_archive(u, k->temporary, opt, &back);

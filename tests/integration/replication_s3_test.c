@@ -1,5 +1,7 @@
 /* s3:// against OpenStack Swift, and against a server that answers as stores do on bad days. */
+#include "replication/archive/aws_process.h"
 #include "replication/archive/bucket.h"
+#include "replication/archive/s3_settings.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/s3_servers.h"
@@ -138,17 +140,35 @@ static void stop_mock(void) {
   s3_mock_stop(&mock);
 }
 
+static uint64_t skipped_ns; /* by which the test has moved both clocks */
+
+static uint64_t moved_wall_ns(struct env *env) {
+  return env_posix()->ops->wall_ns(env) + skipped_ns;
+}
+static uint64_t moved_mono_ns(struct env *env) {
+  return env_posix()->ops->mono_ns(env) + skipped_ns;
+}
+
+static struct env *env_with_moved_clocks(void) {
+  static struct env_ops ops;
+  static struct env env = {&ops};
+  ops = *env_posix()->ops;
+  ops.wall_ns = moved_wall_ns, ops.mono_ns = moved_mono_ns;
+  skipped_ns = 0;
+  return &env;
+}
+
 static void answers(const char *attempts, const char *const *replies) {
   stop_mock();
   s3_mock_start(&mock, replies);
   s3_use_only(home, mock.port);
   setenv("AWS_MAX_ATTEMPTS", attempts, 1);
-  GIVES(bucket_open(env_posix(), "s3://pay/p", &bucket), DW_OK);
+  GIVES(bucket_open(env_with_moved_clocks(), "s3://pay/p", &bucket), DW_OK);
 }
 #define ANSWERS(attempts, ...)                                                                                         \
   do {                                                                                                                 \
-    static const char *const replies[] = {__VA_ARGS__, NULL};                                                          \
-    answers(#attempts, replies);                                                                                       \
+    static const char *const script[] = {__VA_ARGS__, NULL};                                                           \
+    answers(#attempts, script);                                                                                        \
   } while (0)
 
 START_TEST(what_passes_is_tried_again) {
@@ -157,6 +177,8 @@ START_TEST(what_passes_is_tried_again) {
                                         "500\n\n",
                                         "429\n\n",
                                         "400" ERROR("RequestTimeout"),
+                                        "400" ERROR("ThrottlingException"),
+                                        "403" ERROR("RequestLimitExceeded"),
                                         "200\nETag: \"e\"" ERROR("InternalError"),
                                         "200\n\n<html>Welcome</html>",
                                         "200\nETag: \"e\"\nContent-Length: 9\n\n<Err"};
@@ -210,7 +232,8 @@ START_TEST(empty_and_broken_pages_do_not_end_a_listing) {
   GIVES(list("", NULL), DW_OK);
   ck_assert_str_eq(listed, "a:1 b:1 ");
   stop_mock();
-  ck_assert_ptr_nonnull(strstr(mock.heads[2], "GET /pay?continuation-token=t%2B1%3D&list-type=2&prefix=p%2F "));
+  ck_assert_ptr_nonnull(
+      strstr(mock.heads[2], "GET /pay?continuation-token=t%2B1%3D&encoding-type=url&list-type=2&prefix=p%2F "));
   ANSWERS(1, PAGE(KEY("a"), "t"), PAGE("", "t"), PAGE(KEY("b"), "t"), LAST_PAGE(KEY("a")));
   GIVES(list("", NULL), DW_IO);
   SAYS("do not come to an end");
@@ -253,6 +276,204 @@ START_TEST(another_thread_ends_a_request_that_hangs) {
   pthread_join(other, NULL);
 }
 
+START_TEST(encryption_and_storage_class_are_signed_with_uploads_and_must_be_confirmed) {
+  ANSWERS(3, "200\nETag: \"e\"\nx-amz-server-side-encryption: aws:kms\n\n", STORED "1", STORED);
+  setenv("DABBAWAL_S3_SSE_KMS_KEY_ID", "alias/pay", 1);
+  setenv("DABBAWAL_S3_STORAGE_CLASS", "STANDARD_IA", 1);
+  GIVES(bucket_put(bucket, "a", NULL, 0), DW_OK);
+  GIVES(bucket_get(bucket, "a", 1, &got), DW_OK);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_IO);
+  SAYS("did not confirm the encryption");
+  stop_mock();
+  ck_assert(strstr(mock.heads[0], "encryption: aws:kms\r") && strstr(mock.heads[0], "kms-key-id: alias/pay\r") &&
+            strstr(mock.heads[0], "class: STANDARD_IA\r") && strstr(mock.heads[0], "-kms-key-id;x-amz-storage-class,"));
+  ck_assert(!strstr(mock.heads[1], "encryption") && !strstr(mock.heads[1], "storage-class"));
+}
+
+/* ---- outages ---- */
+
+#define SECOND_NS 1000000000ull
+static char notice[700];
+
+/* Each pause takes two minutes. */
+static int skip_pause(void *result, const char *line) {
+  if (line)
+    snprintf(notice, sizeof notice, "%s", line);
+  else
+    skipped_ns += 120 * SECOND_NS;
+  return *(int *)result;
+}
+
+START_TEST(an_outage_is_waited_out_with_a_notice_up_to_the_limit) {
+#define DOWN "503\n\n", "", "503\n\n", "", "503\n\n", "", "503\n\n", "503\n\n"
+  int result = DW_OK;
+  ANSWERS(1, DOWN, STORED, "403" ERROR("AccessDenied"), "");
+  unsetenv("AWS_MAX_ATTEMPTS");
+  bucket->outage = (struct bucket_outage){skip_pause, &result};
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  ck_assert_msg(strstr(notice, "(attempt 8 failed): PUT s3://pay/p/a: ") && strstr(notice, "503"), "%s", notice);
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_IO);
+  result = DW_CLOSED;
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_CLOSED);
+  ck_assert_int_eq(mock.asked, 11);
+
+  result = DW_OK;
+  ANSWERS(1, DOWN);
+  setenv("DABBAWAL_S3_OUTAGE_WAIT", "5m", 1);
+  bucket->outage = (struct bucket_outage){skip_pause, &result};
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_IO);
+  SAYS("tried 4 times");
+}
+
+/* ---- credentials: every source is a mock on loopback ---- */
+
+static struct s3_mock issuer;
+
+static const char *home_file(const char *name, const char *text) {
+  static char path[128];
+  GIVES(env_write_file_atomic(env_posix(), home, name, text, strlen(text)), DW_OK);
+  snprintf(path, sizeof path, "%s/%s", home, name);
+  return path;
+}
+
+static void use_profile(const char *text) {
+  unsetenv("AWS_ACCESS_KEY_ID"), unsetenv("AWS_SECRET_ACCESS_KEY");
+  setenv("AWS_CONFIG_FILE", home_file("config", text), 1);
+}
+
+static void use_issuer(const char *variable, const char *const *replies) {
+  char url[64];
+  use_profile("");
+  s3_mock_start(&issuer, replies);
+  snprintf(url, sizeof url, "http://127.0.0.1:%d/", issuer.port);
+  setenv(variable, url, 1);
+}
+
+/* The credentials of the mocks expire on 1 January 2099. */
+#define JSON_KEYS(id, hour)                                                                                            \
+  "200\n\n{\"AccessKeyId\":\"" id "\",\"SecretAccessKey\":\"hush\",\"Token\":\"token-" id                              \
+  "\",\"Expiration\":\"2099-01-01T" hour ":00:00Z\"}"
+
+static void put_at_minute(unsigned minute, int rc) {
+  /* If an endpoint override stops working, the test must fail before it contacts a real service. */
+  static struct s3_settings settings;
+  if (s3_settings_read(env_posix(), getenv, &settings) == DW_OK && settings.source.url[0])
+    ck_assert_int_eq(strncmp(settings.source.url, "http://127.0.0.1:", 17), 0);
+  skipped_ns = (4070908800ull + minute * 60ull) * SECOND_NS - env_posix()->ops->wall_ns(env_posix());
+  GIVES(bucket_put(bucket, "a", "1", 1), rc);
+}
+
+static void expect_keys_used(const char *ids) {
+  stop_mock();
+  ck_assert_int_eq(mock.asked, (int)strlen(ids));
+  for (size_t i = 0; ids[i]; i++) {
+    char credential[32];
+    snprintf(credential, sizeof credential, "Credential=%c/", ids[i]);
+    ck_assert_msg(strstr(mock.heads[i], credential) != NULL, "request %zu: %s", i, mock.heads[i]);
+  }
+}
+
+START_TEST(container_credentials_are_refreshed_before_expiry_and_outlast_a_failed_refresh) {
+  static const char *const replies[] = {JSON_KEYS("A", "01"), "500\n\n", JSON_KEYS("B", "02"), "403\n\nhush", NULL};
+  ANSWERS(1, STORED, STORED, STORED, STORED);
+  use_issuer("AWS_CONTAINER_CREDENTIALS_FULL_URI", replies);
+  setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", home_file("token", "first\n"), 1);
+  put_at_minute(0, DW_OK);
+  put_at_minute(54, DW_OK);
+  ck_assert_int_eq(issuer.asked, 1);
+  put_at_minute(56, DW_OK);
+  home_file("token", "second");
+  put_at_minute(57, DW_OK);
+  put_at_minute(121, DW_IO);
+  SAYS("container credentials endpoint: the server answers 403");
+  ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
+  s3_mock_stop(&issuer);
+  expect_keys_used("AAAB");
+  ck_assert(strstr(issuer.heads[0], "authorization: first\r") && strstr(issuer.heads[2], "authorization: second\r") &&
+            strstr(mock.heads[3], "x-amz-security-token: token-B\r"));
+}
+
+START_TEST(the_instance_role_is_used_only_when_enabled_and_never_through_a_proxy) {
+  static const char *const replies[] = {"200\n\nsession", "200\n\npay-role\n", JSON_KEYS("A", "01"), NULL};
+  char proxy[64];
+  ANSWERS(1, STORED);
+  use_issuer("AWS_EC2_METADATA_SERVICE_ENDPOINT", replies);
+  put_at_minute(0, DW_INVALID);
+  ck_assert_int_eq(issuer.asked, 0);
+  setenv("DABBAWAL_S3_INSTANCE_ROLE", "true", 1);
+  snprintf(proxy, sizeof proxy, "http://127.0.0.1:%d", mock.port);
+  setenv("http_proxy", proxy, 1);
+  put_at_minute(0, DW_OK);
+  s3_mock_stop(&issuer);
+  expect_keys_used("A");
+  ck_assert(strstr(issuer.heads[0], "PUT /latest/api/token ") && strstr(issuer.heads[0], "token-ttl-seconds: "));
+  ck_assert(strstr(issuer.heads[2], "GET /latest/meta-data/iam/security-credentials/pay-role ") &&
+            strstr(issuer.heads[2], "x-aws-ec2-metadata-token: session\r"));
+}
+
+#define STS_ERROR(code)                                                                                                \
+  "400\n\n<ErrorResponse><Error><Code>" code "</Code><Message>hush</Message></Error></ErrorResponse>"
+#define STS_KEYS(id)                                                                                                   \
+  "200\n\n<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>" id           \
+  "</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2099-01-01T01:00:00.5Z" \
+  "</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
+
+START_TEST(web_identity_is_retried_when_throttled_and_refreshed_when_the_store_rejects_it) {
+  static const char *const replies[] = {
+      STS_ERROR("InvalidIdentityToken"), STS_ERROR("Throttling"), STS_KEYS("A"), STS_KEYS("B"), STS_KEYS("C"), NULL};
+  ANSWERS(2, "400" ERROR("ExpiredToken"), STORED, "403" ERROR("InvalidAccessKeyId"), "403" ERROR("InvalidAccessKeyId"));
+  use_issuer("AWS_ENDPOINT_URL_STS", replies);
+  setenv("AWS_WEB_IDENTITY_TOKEN_FILE", home_file("token", "hush"), 1);
+  setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/r", 1);
+  put_at_minute(0, DW_IO);
+  SAYS("400 InvalidIdentityToken");
+  ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
+  put_at_minute(0, DW_OK);
+  put_at_minute(0, DW_IO);
+  s3_mock_stop(&issuer);
+  expect_keys_used("ABBC");
+}
+
+START_TEST(credential_process_runs_once_and_its_output_reaches_no_message) {
+  ANSWERS(3, STORED, STORED);
+  use_profile("[default]\ncredential_process = echo hush; echo hush >&2; exit 3\n");
+  put_at_minute(0, DW_IO);
+  SAYS("credential_process: the command ended with exit code 3");
+  ck_assert(!strstr(dw_error_keep().text, "hush") && !strstr(dw_error_keep().text, "tried"));
+  use_profile("[default]\ncredential_process = cat \"$HOME/the keys\" && rm \"$HOME/the keys\"\n");
+  home_file("the keys",
+            "{\"Version\": 1, \"AccessKeyId\": \"A\", \"SecretAccessKey\": \"s\", \"SessionToken\": \"t\"}\n");
+  put_at_minute(0, DW_OK);
+  put_at_minute(1, DW_OK);
+  expect_keys_used("AA");
+  ck_assert_ptr_nonnull(strstr(mock.heads[1], "x-amz-security-token: t\r"));
+}
+
+START_TEST(a_command_that_hangs_or_writes_without_end_is_stopped) {
+  struct bucket owner = {0};
+  GIVES(buf_reserve(&got, 100), DW_OK);
+  GIVES(aws_process_run(env_posix(), &owner, "sleep 600", 50, &got), DW_TIMEOUT);
+  GIVES(aws_process_run(env_posix(), &owner, "yes", 60000, &got), DW_IO);
+  got.len = 0;
+  bucket_cancel(&owner);
+  GIVES(aws_process_run(env_posix(), &owner, "sleep 600", 60000, &got), DW_CLOSED);
+  buf_free(&got);
+}
+
+static int replace_keys(void *arg, const char *line) {
+  (void)arg, (void)line;
+  home_file("config", "[default]\naws_access_key_id = B\naws_secret_access_key = s\n");
+  return DW_OK;
+}
+
+START_TEST(a_retry_reads_the_current_keys) {
+  ANSWERS(2, "503\n\n", STORED);
+  use_profile("[default]\naws_access_key_id = A\naws_secret_access_key = s\n");
+  bucket->outage.waiting = replace_keys;
+  GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
+  expect_keys_used("AB");
+}
+
 int main(void) {
   Suite *s = suite_create("s3");
   TCase *real = tcase_create("swift"), *bad = tcase_create("bad days");
@@ -265,7 +486,7 @@ int main(void) {
   if (BULKY_TESTS) suite_add_tcase(s, real); /* one thread */
   tcase_add_unchecked_fixture(bad, make_home, remove_home);
   tcase_add_checked_fixture(bad, NULL, stop_mock);
-  tcase_add_loop_test(bad, what_passes_is_tried_again, 0, 8);
+  tcase_add_loop_test(bad, what_passes_is_tried_again, 0, 10);
   tcase_add_test(bad, attempts_end_and_refusals_are_final);
   tcase_add_test(bad, only_the_part_that_was_asked_for_is_taken);
   tcase_add_test(bad, a_success_of_another_kind_is_no_empty_object);
@@ -274,6 +495,14 @@ int main(void) {
   tcase_add_test(bad, a_region_is_kept_once_it_is_told_and_the_endpoint_stays);
   tcase_add_test(bad, new_keys_are_used_at_once_and_no_message_has_them);
   tcase_add_test(bad, another_thread_ends_a_request_that_hangs);
+  tcase_add_test(bad, encryption_and_storage_class_are_signed_with_uploads_and_must_be_confirmed);
+  tcase_add_test(bad, an_outage_is_waited_out_with_a_notice_up_to_the_limit);
+  tcase_add_test(bad, container_credentials_are_refreshed_before_expiry_and_outlast_a_failed_refresh);
+  tcase_add_test(bad, the_instance_role_is_used_only_when_enabled_and_never_through_a_proxy);
+  tcase_add_test(bad, web_identity_is_retried_when_throttled_and_refreshed_when_the_store_rejects_it);
+  tcase_add_test(bad, credential_process_runs_once_and_its_output_reaches_no_message);
+  tcase_add_test(bad, a_command_that_hangs_or_writes_without_end_is_stopped);
+  tcase_add_test(bad, a_retry_reads_the_current_keys);
   suite_add_tcase(s, bad);
   return check_main(s);
 }

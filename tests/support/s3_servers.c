@@ -13,7 +13,7 @@ void s3_use_only(const char *home, int port) {
   char name[256], url[64];
   for (size_t i = 0; environ[i];) {
     snprintf(name, sizeof name, "%.*s", (int)strcspn(environ[i], "="), environ[i]);
-    if (strncmp(name, "AWS_", 4) == 0 || strcasestr(name, "_proxy"))
+    if (strncmp(name, "AWS_", 4) == 0 || strncmp(name, "DABBAWAL_S3_", 12) == 0 || strcasestr(name, "_proxy"))
       unsetenv(name), i = 0;
     else
       i++;

@@ -1,6 +1,8 @@
 /* The parts of the S3 client that talk to nobody: signatures, settings, replies. */
+#include <errno.h>
 #include <stdio.h>
 
+#include "replication/archive/aws_json.h"
 #include "replication/archive/s3_reply.h"
 #include "replication/archive/s3_sign.h"
 #include "tests/support/check_main.h"
@@ -240,7 +242,7 @@ START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
                                          {"AWS_REGION=hush.test/", "region"},
                                          {"AWS_MAX_ATTEMPTS=0", "max_attempts"}};
   for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
-    ck_assert_int_eq(SETTINGS("HOME=home", wrong[i][0]), DW_INVALID);
+    ck_assert_int_eq(SETTINGS("HOME=home", wrong[i][0], "AWS_ENDPOINT_URL=https://store.test"), DW_INVALID);
     const struct dw_message why = dw_error_keep();
     ck_assert_msg(strstr(why.text, wrong[i][1]) && !strstr(why.text, "hush"), "%s", why.text);
   }
@@ -254,7 +256,183 @@ START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
   }
 }
 
+/* These only compute settings. Nothing here connects to the addresses that they name. */
+static int read_config(const char *config, const char *const *given) {
+  struct mem_env *files = mem_env_create();
+  mem_env_put(files, "home/.aws/config", config, strlen(config));
+  variables = given;
+  const int rc = s3_settings_read(mem_env_env(files), variable, &settings);
+  variables = NULL;
+  mem_env_destroy(files);
+  return rc;
+}
+
+#define KEYS "aws_access_key_id = a\naws_secret_access_key = hush\n"
+#define WEB "AWS_WEB_IDENTITY_TOKEN_FILE=/token", "AWS_ROLE_ARN=arn:r"
+#define FULL_URI "AWS_CONTAINER_CREDENTIALS_FULL_URI="
+#define RELATIVE_URI "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI="
+#define INSTANCE "DABBAWAL_S3_INSTANCE_ROLE=true"
+#define REFUSED (-1)
+static const struct {
+  const char *profile, *variables[5];
+  int kind;
+  const char *text; /* the URL of the source, or part of the error */
+} source_cases[] = {
+    {"",
+     {"AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1"},
+     REFUSED,
+     "no key"},
+    {"", {INSTANCE}, AWS_SOURCE_INSTANCE, "http://169.254.169.254"},
+    {"instance_role = true\nec2_metadata_service_endpoint_mode = IPv6\n",
+     {0},
+     AWS_SOURCE_INSTANCE,
+     "http://[fd00:ec2::254]"},
+    {"instance_role = true\n", {"DABBAWAL_S3_INSTANCE_ROLE=false"}, REFUSED, "no key"},
+    {"", {INSTANCE, "AWS_EC2_METADATA_DISABLED=true"}, REFUSED, "AWS_EC2_METADATA_DISABLED"},
+    {"sso_session = s\n", {INSTANCE}, REFUSED, "single sign-on"},
+    {"role_arn = arn:r\nsource_profile = p\n", {INSTANCE, WEB}, REFUSED, "names a role"},
+    {"", {INSTANCE, RELATIVE_URI "/v2/c"}, AWS_SOURCE_CONTAINER, "http://169.254.170.2/v2/c"},
+    {"", {RELATIVE_URI "@hush.test/"}, REFUSED, "begin with /"},
+    {"", {FULL_URI "http://[fd00:ec2::23]/v1?a=b"}, AWS_SOURCE_CONTAINER, "http://[fd00:ec2::23]/v1?a=b"},
+    {"", {FULL_URI "https://agent.test/c"}, AWS_SOURCE_CONTAINER, "https://agent.test/c"},
+    {"", {FULL_URI "http://127.0.0.1.hush.test/c"}, REFUSED, "loopback"},
+    {"", {FULL_URI "http://localhost:1@hush.test/c"}, REFUSED, "loopback"},
+    {"credential_process = get\n", {INSTANCE, RELATIVE_URI "/c"}, AWS_SOURCE_PROCESS, ""},
+    {"credential_process = get\n", {WEB}, AWS_SOURCE_WEB_IDENTITY, "https://sts.us-east-1.amazonaws.com"},
+    {"role_arn = arn:r\nweb_identity_token_file = /t\nregion = cn-north-1\n",
+     {0},
+     AWS_SOURCE_WEB_IDENTITY,
+     "https://sts.cn-north-1.amazonaws.com.cn"},
+    {"use_fips_endpoint = true\nuse_dualstack_endpoint = true\n",
+     {WEB},
+     AWS_SOURCE_WEB_IDENTITY,
+     "https://sts-fips.us-east-1.api.aws"},
+    {"use_fips_endpoint = true\nregion = us-gov-west-1\n",
+     {WEB},
+     AWS_SOURCE_WEB_IDENTITY,
+     "https://sts.us-gov-west-1.amazonaws.com"},
+    {"endpoint_url = https://store.test\n", {WEB}, AWS_SOURCE_WEB_IDENTITY, "https://store.test"},
+    {"", {WEB, "AWS_ENDPOINT_URL_S3=https://store.test"}, REFUSED, "AWS_ENDPOINT_URL_STS"},
+    {"", {"AWS_WEB_IDENTITY_TOKEN_FILE=/token"}, REFUSED, "AWS_ROLE_ARN"},
+    {KEYS "credential_process = get\n", {WEB, INSTANCE}, AWS_SOURCE_PROFILE, ""},
+};
+
+static void expect_refusal(int rc, const char *text) {
+  const struct dw_message why = dw_error_keep();
+  ck_assert_msg(rc == DW_INVALID && strstr(why.text, text) && !strstr(why.text, "hush"), "%d: %s", rc, why.text);
+}
+
+START_TEST(the_credential_source_follows_from_the_settings) {
+  char config[400];
+  const char *given[7] = {"HOME=home"};
+  memcpy(given + 1, source_cases[_i].variables, sizeof source_cases[_i].variables);
+  snprintf(config, sizeof config, "[default]\n%s", source_cases[_i].profile);
+  const int rc = read_config(config, given);
+  if (source_cases[_i].kind == REFUSED) {
+    expect_refusal(rc, source_cases[_i].text);
+    return;
+  }
+  ck_assert_msg(rc == DW_OK, "%s", dw_error_keep().text);
+  ck_assert_int_eq(settings.source.kind, source_cases[_i].kind);
+  ck_assert_str_eq(settings.source.url, source_cases[_i].text);
+}
+
+static const struct {
+  const char *profile, *host, *refusal;
+} option_cases[] = {
+    {"use_fips_endpoint = true\n", "pay.s3-fips.us-east-1.amazonaws.com ", NULL},
+    {"s3 =\n use_dualstack_endpoint = True\n", "pay.s3.dualstack.us-east-1.amazonaws.com ", NULL},
+    {"use_fips_endpoint = true\nuse_dualstack_endpoint = true\nregion = us-gov-west-1\n",
+     "pay.s3-fips.dualstack.us-gov-west-1.amazonaws.com ", NULL},
+    {"region = cn-north-1\n", "pay.s3.cn-north-1.amazonaws.com.cn ", NULL},
+    {"region = eusc-de-east-1\n", "pay.s3.eusc-de-east-1.amazonaws.eu ", NULL},
+    {"region = us-iso-east-1\n", "pay.s3.us-iso-east-1.c2s.ic.gov ", NULL},
+    {"region = us-isob-east-1\n", "pay.s3.us-isob-east-1.sc2s.sgov.gov ", NULL},
+    {"[profile other]\nstorage_clas = x\n", "pay.s3.us-east-1.amazonaws.com ", NULL},
+    {"use_fips_endpoint = true\nregion = cn-north-1\n", NULL, "no FIPS"},
+    {"use_fips_endpoint = true\nendpoint_url = https://hush.test\n", NULL, "use_fips_endpoint"},
+    {"use_dualstack_endpoint = true\nendpoint_url = https://hush.test\n", NULL, "use_dualstack_endpoint"},
+    {"use_fips_endpoint = yes\n", NULL, "true or false"},
+    {"server_side_encryption = kms\n", NULL, "aws:kms"},
+    {"server_side_encryption = AES256\nsse_kms_key_id = hush\n", NULL, "needs server_side_encryption"},
+    {"server-side-encryption = AES256\n", NULL, "line 4"},
+    {"server_side_encryption: aws:kms\n", NULL, "line 4"},
+    {"s3 =\n sse_customer_key = hush\n", NULL, "does not support"},
+    {"storage_class = GLACIER\n", NULL, "cannot be read"},
+    {"outage_wait = long\n", NULL, "duration"},
+};
+
+START_TEST(endpoint_and_upload_settings_take_effect_or_are_refused) {
+  char config[400];
+  snprintf(config, sizeof config, "[default]\n" KEYS "%s", option_cases[_i].profile);
+  const int rc = read_config(config, (const char *const[]){"HOME=home", NULL});
+  if (option_cases[_i].refusal) {
+    expect_refusal(rc, option_cases[_i].refusal);
+    return;
+  }
+  ck_assert_msg(rc == DW_OK, "%s", dw_error_keep().text);
+  ck_assert_str_eq(address("pay"), option_cases[_i].host);
+}
+
+START_TEST(a_limit_on_attempts_turns_off_the_default_outage_wait) {
+  ck_assert(SETTINGS("HOME=home") == DW_OK && settings.outage_wait_ms == 900000);
+  ck_assert(SETTINGS("HOME=home", "AWS_MAX_ATTEMPTS=3") == DW_OK && settings.outage_wait_ms == 0);
+  ck_assert(SETTINGS("HOME=home", "AWS_MAX_ATTEMPTS=3", "DABBAWAL_S3_OUTAGE_WAIT=1h") == DW_OK &&
+            settings.outage_wait_ms == 3600000);
+}
+
+static int open_denied(struct env *env, const char *path, enum env_open_mode mode, struct env_file **out) {
+  (void)env, (void)mode, (void)out;
+  return dw_fail_errno(EACCES, "open %s", path);
+}
+
+static int exists_in_open_home_only(struct env *env, const char *path, bool *yes) {
+  (void)env;
+  *yes = strncmp(path, "open/", 5) == 0;
+  return *yes ? DW_OK : dw_fail_errno(EACCES, "stat %s", path);
+}
+
+START_TEST(a_default_file_that_cannot_be_reached_counts_as_missing) {
+  struct env env = {&(struct env_ops){.open = open_denied, .exists = exists_in_open_home_only}};
+  static const char *given[] = {"HOME=closed", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", NULL, NULL};
+  variables = given;
+  ck_assert_int_eq(s3_settings_read(&env, variable, &settings), DW_OK);
+  given[3] = "AWS_CONFIG_FILE=closed/named";
+  ck_assert_int_eq(s3_settings_read(&env, variable, &settings), DW_IO);
+  given[0] = "HOME=open", given[3] = NULL; /* the file exists, and may ask for encryption or another endpoint */
+  ck_assert_int_eq(s3_settings_read(&env, variable, &settings), DW_IO);
+  ck_assert_ptr_nonnull(strstr(dw_error_keep().text, "=/dev/null"));
+}
+
 /* ---- replies ---- */
+
+START_TEST(keys_are_decoded_if_the_store_says_that_it_encoded_them) {
+  static const char xml[] =
+      "\n<?xml version=\"1.0\"?><ListBucketResult><Contents><Key>a+b%2B%01%</Key><Size>1</Size>"
+      "</Contents><IsTruncated>false</IsTruncated><EncodingType>url</EncodingType></ListBucketResult>";
+  struct s3_page page;
+  ck_assert_int_eq(s3_page_read(xml, strlen(xml), &page), DW_OK);
+  ck_assert_str_eq(page.entries[0].name, "a b+\x01%");
+  s3_page_free(&page);
+}
+
+START_TEST(invalid_credentials_are_refused_without_quoting_them) {
+#define ID_AND_SECRET "\"AccessKeyId\":\"hush\",\"SecretAccessKey\":\"hush\""
+  static const char *const wrong[] = {"",
+                                      "hush",
+                                      "[1]",
+                                      "{" ID_AND_SECRET "}",
+                                      "{\"Version\":2," ID_AND_SECRET "}",
+                                      "{\"Version\":1,\"AccessKeyId\":\"hush\"}",
+                                      "{\"Version\":1," ID_AND_SECRET ",\"Expiration\":\"hush\"}",
+                                      "{\"Version\":1," ID_AND_SECRET ",\"SessionToken\":\"hush\\r\\nx: y\"}"};
+  int64_t expires_s;
+  for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {
+    ck_assert_int_eq(aws_json_read(wrong[i], strlen(wrong[i]), AWS_SOURCE_PROCESS, &settings.keys, &expires_s),
+                     DW_CORRUPT);
+    ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
+  }
+}
 
 START_TEST(a_page_is_taken_whole_or_not_at_all) {
   static const char xml[] =
@@ -292,6 +470,14 @@ int main(void) {
   tcase_add_loop_test(c, an_empty_profile_is_there_and_an_empty_endpoint_hides_no_other, 0, 2);
   tcase_add_test(c, a_wrong_setting_is_named_and_its_value_is_not);
   tcase_add_test(c, a_page_is_taken_whole_or_not_at_all);
+  tcase_add_loop_test(c, the_credential_source_follows_from_the_settings, 0,
+                      sizeof source_cases / sizeof *source_cases);
+  tcase_add_loop_test(c, endpoint_and_upload_settings_take_effect_or_are_refused, 0,
+                      sizeof option_cases / sizeof *option_cases);
+  tcase_add_test(c, a_limit_on_attempts_turns_off_the_default_outage_wait);
+  tcase_add_test(c, a_default_file_that_cannot_be_reached_counts_as_missing);
+  tcase_add_test(c, keys_are_decoded_if_the_store_says_that_it_encoded_them);
+  tcase_add_test(c, invalid_credentials_are_refused_without_quoting_them);
   suite_add_tcase(s, c);
   return check_main(s);
 }
