@@ -257,6 +257,8 @@ endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.s3_outage COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_outage_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.s3_outage PROPERTIES TIMEOUT 120 LABELS integration)
 endif()
 
 # What relied on the first release: docs/upgrading.md.

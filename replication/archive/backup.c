@@ -18,8 +18,9 @@ struct run {
   const struct backup_source *source;
   dw_backup_options opt;
   struct base base;
-  uint64_t began_ns, told_ns; /* monotonic: of the first put, of the last progress */
-  uint64_t done, sent;        /* bytes of the base that are there; of these, by this run */
+  struct bucket_outage outage; /* the caller's */
+  uint64_t began_ns, told_ns;  /* monotonic: of the first put, of the last progress */
+  uint64_t done, sent;         /* bytes of the base that are there; of these, by this run */
 };
 
 static uint64_t now_ns(const struct run *r) {
@@ -167,11 +168,22 @@ int backup_begin_archive(struct bucket *bucket, const char *nodes_url) {
   return same ? DW_OK : bucket_begin(bucket);
 }
 
+/* The progress callback and the closing of the engine end a backup during an outage, too. */
+static int while_waiting(void *arg, const char *notice) {
+  struct run *r = arg;
+  const int rc = r->outage.waiting(r->outage.arg, notice);
+  return rc ? rc : goes_on(r);
+}
+
 int backup_from(struct env *env, struct bucket *bucket, const struct backup_source *source,
                 const dw_backup_options *opt, dw_backup_result *out) {
   struct run r = {.env = env, .bucket = bucket, .source = source};
   if (opt) r.opt = *opt;
-  return run_backup(&r, out);
+  r.outage = bucket->outage;
+  if (r.outage.waiting) bucket->outage = (struct bucket_outage){while_waiting, &r};
+  const int rc = run_backup(&r, out);
+  bucket->outage = r.outage;
+  return rc;
 }
 
 /* ---- a node in this process ------------------------------------------------------------------- */
@@ -221,6 +233,11 @@ static int take_options(dw_backup_options *whole, const dw_backup_options *given
   return DW_OK;
 }
 
+static int log_outage(void *e, const char *notice) {
+  if (notice) engine_log(e, DW_LOG_WARN, "backup: %s", notice);
+  return engine_goes_on(e);
+}
+
 int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *given, size_t options_size,
                     dw_backup_result *out, size_t result_size) {
   VISIT;
@@ -235,6 +252,7 @@ int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *give
   const unsigned call = engine_call_begin(e);
   rc = engine_refuse_read_only(e);
   if (rc == DW_OK) rc = bucket_open(engine_env(e), url, &bucket);
+  if (rc == DW_OK) bucket->outage = (struct bucket_outage){log_outage, e};
   if (rc == DW_OK) rc = backup_begin_archive(bucket, engine_options(e)->archive);
   if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);
   bucket_close(bucket);
