@@ -7,6 +7,7 @@
 #include "tests/support/await.h"
 #include "tests/support/backup_fixture.h"
 #include "tests/support/check_main.h"
+#include "tests/support/s3_servers.h"
 
 static char target[256], said[4000];
 static struct restore_options how;
@@ -386,6 +387,19 @@ START_TEST(a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_o
 }
 END_TEST
 
+START_TEST(dw_backup_waits_for_a_store_that_is_down) {
+  static const char *const replies[] = {"503\n\n", "403\n\n", NULL};
+  static struct s3_mock store;
+  s3_mock_start(&store, replies);
+  s3_use_only(root, store.port);
+  setenv("AWS_MAX_ATTEMPTS", "1", 1);
+  setenv("DABBAWAL_S3_OUTAGE_WAIT", "1m", 1);
+  ck_assert_int_eq(dw_backup(e, "s3://pay", NULL, NULL), DW_IO);
+  SAYS("answers 403");
+  s3_mock_stop(&store);
+}
+END_TEST
+
 static void ignore(void *arg, int rc, dw_lsn lsn) {
   (void)arg, (void)rc, (void)lsn;
 }
@@ -449,6 +463,7 @@ int main(void) {
   tcase_add_test(t, a_rerun_fetches_only_the_pieces_that_are_missing_or_damaged);
   tcase_add_loop_test(t, a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_or_the_store_is_damaged, 0,
                       3);
+  tcase_add_test(t, dw_backup_waits_for_a_store_that_is_down);
   suite_add_tcase(s, t);
   return check_main(s);
 }
