@@ -307,7 +307,7 @@ static int skip_pause(void *result, const char *line) {
 START_TEST(an_outage_is_waited_out_with_a_notice_up_to_the_limit) {
 #define DOWN "503\n\n", "", "503\n\n", "", "503\n\n", "", "503\n\n", "503\n\n"
   int result = DW_OK;
-  ANSWERS(1, DOWN, STORED, "403" ERROR("AccessDenied"), "");
+  ANSWERS(1, DOWN, STORED, ("403" ERROR("AccessDenied")), "");
   unsetenv("AWS_MAX_ATTEMPTS");
   bucket->outage = (struct bucket_outage){skip_pause, &result};
   GIVES(bucket_put(bucket, "a", "1", 1), DW_OK);
