@@ -165,7 +165,7 @@ static void say_gap(dw_engine *e, dw_status *s) {
            a->archived.lsn + 1, st.oldest.lsn);
 }
 
-void archiving_status(dw_engine *e, dw_status *s) {
+void archiving_status(dw_engine *e, dw_status *s, size_t size) {
   if (!e->opt.archive || e->read_only) return;
   const uint64_t wall_ns = e->env->ops->wall_ns(e->env);
   pthread_mutex_lock(&e->mu);
@@ -180,6 +180,10 @@ void archiving_status(dw_engine *e, dw_status *s) {
   s->archive_headroom_bytes = a->headroom_bytes;
   s->archive_headroom_ms = a->bytes_per_s ? a->headroom_bytes * 1000 / a->bytes_per_s : UINT64_MAX;
   memcpy(s->archive_error, at->error, sizeof s->archive_error);
+  if (size >= offsetof(dw_status, archive_maintenance_error) + sizeof s->archive_maintenance_error) {
+    memcpy(s->archive_loss, a->gaps.loss, sizeof s->archive_loss);
+    memcpy(s->archive_maintenance_error, a->gaps.error, sizeof s->archive_maintenance_error);
+  }
   say_gap(e, s);
   pthread_mutex_unlock(&e->mu);
 }

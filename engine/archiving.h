@@ -41,6 +41,8 @@ void engine_archived(dw_engine *, const struct archived *);
 struct archive_gaps {
   uint32_t recent; /* in its last two days */
   char open[256];  /* the one that no base stands behind, as a sentence; "": there is none */
+  char loss[256];  /* dw_status.archive_loss */
+  char error[512]; /* dw_status.archive_maintenance_error */
 };
 void engine_archive_gaps(dw_engine *, const struct archive_gaps *);
 
@@ -64,6 +66,6 @@ struct retention_in;
 struct room;
 void archiving_keep(dw_engine *, struct retention_in *); /* fills in what is kept for the archive */
 void archiving_note_room(dw_engine *, const struct retention_in *, const struct room *); /* mu held; by the maint job */
-void archiving_status(dw_engine *, dw_status *);
+void archiving_status(dw_engine *, dw_status *, size_t status_size);
 
 #endif

@@ -198,7 +198,7 @@ int delay_refuse_read(const dw_engine *e, dw_consistency level) {
                  (double)e->opt.apply_delay_ms / 1e3, level == DW_BOUNDED ? "bounded" : "strong");
 }
 
-void delay_status(dw_engine *e, dw_status *s) {
+void delay_status(dw_engine *e, dw_status *s, size_t size) {
   const struct delay *d = &e->delay.machine;
   pthread_mutex_lock(&e->mu);
   if (e->rops && e->rops->delayed) e->rops->delayed(e->rctx, s);
@@ -207,6 +207,7 @@ void delay_status(dw_engine *e, dw_status *s) {
     look_at_clocks(e);
     s->apply_delay_ms = e->opt.apply_delay_ms;
     s->applied_time_ms = d->shown_ns / MS;
+    if (size >= offsetof(dw_status, applied_time_ns) + sizeof s->applied_time_ns) s->applied_time_ns = d->shown_ns;
     s->delay_short_ms = delay_short_ns(d) / MS;
     s->primary_heard_ms = !heard ? UINT64_MAX : mono > heard ? (mono - heard) / MS : 0;
     s->hold = d->hold;

@@ -35,7 +35,7 @@ void delay_took(dw_engine *, uint64_t time, const struct delay_part *part);
  * hold reached finds less there. The apply role held, not mu. */
 void delay_note_shown(dw_engine *, const struct wal_pos *applied, const struct delay_part *);
 int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagging rules that level out; without mu */
-void delay_status(dw_engine *, dw_status *);              /* without mu */
+void delay_status(dw_engine *, dw_status *, size_t status_size); /* without mu */
 
 /* For an engine without threads, without mu: applies what is committed and due. Unlike engine_step it runs no maintenance, which
  * would trim the log by the caller's options instead of the node's. dw_status shows how far it came. */

@@ -29,7 +29,7 @@ void delay_status_say(const dw_status *s, char out[DELAY_STATUS_BYTES]) {
   if (!s->apply_delay_ms) return;
   duration(s->apply_delay_ms, delay);
   duration(s->delay_short_ms, left);
-  if (s->applied_time_ms) snprintf(when, sizeof when, " of %s", moment_text(s->applied_time_ms * 1000000).text);
+  if (s->applied_time_ms) snprintf(when, sizeof when, " of %s", moment_text(s->applied_time_ns).text);
   if (s->hold.kind)
     snprintf(hold, sizeof hold, "; %s at %s", s->hold_reached ? "HELD" : "on its way to a hold",
              delay_hold_text(&s->hold).text);

@@ -13,7 +13,7 @@
  *   log is newer: it gets old, too, until this program is upgraded
  *   certificate          no                yes             yes               yes
  *   clock wrong          no                yes             yes               yes
- *   archive gap, behind  no                yes             yes               yes
+ *   archive problems     no                yes             yes               yes
  *   follower gets nothing: its data gets old, and how old it may be decides about reads
  *
  * "The primary to go to" is what load balancers ask. They cut all connections to a node that fails their check, those of readers,
@@ -25,7 +25,7 @@
 
 #include "engine/engine.h"
 
-#define HEALTH_PROBLEMS 17u /* bits of dw_problems */
+#define HEALTH_PROBLEMS 19u /* bits of dw_problems */
 #define HEALTH_WHY_BYTES 320u
 #define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE)) /* warnings, which have their own fields */
 

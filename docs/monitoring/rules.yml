@@ -304,6 +304,24 @@ groups:
           action: Bring the archive back, and make a base with dabbawal backup --max-replay 0.
           runbook: docs/operations/backup.md#when-the-archive-is-away
 
+      - alert: DabbawalArchiveLoss
+        expr: max by (cluster) (dabbawal_problem{problem="archive-loss"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: objects were deleted from the archive."
+          action: Check the bucket's lifecycle rules and who may delete. dabbawal backups shows what can still be restored.
+          runbook: docs/archive.md#deleted-objects
+
+      - alert: DabbawalArchiveMaintenance
+        expr: max by (cluster) (dabbawal_problem{problem="archive-maintenance"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: archive maintenance keeps failing."
+          action: dabbawal status shows the error. Nodes must be allowed to list, read, write and delete in the archive.
+          runbook: docs/archive.md#failing-maintenance
+
   - name: dabbawal-security
     rules:
       - alert: DabbawalCertificate

@@ -515,6 +515,34 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveGap", alertstate="firing", severity="critical", cluster="shop"}'}
 
+  - name: objects are deleted from the archive
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-loss"}', values: 0x4 1x2}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x7}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x7}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveLoss, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 7m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveLoss", alertstate="firing", severity="critical", cluster="shop"}'}
+
+  - name: archive maintenance recovers once, and then keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-maintenance"}', values: 1x14 0 1x15}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x31}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x31}
+    alert_rule_test:
+      - {alertname: DabbawalArchiveMaintenance, eval_time: 14m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 31m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveMaintenance", alertstate="firing", severity="warning", cluster="shop"}'}
+
   - name: a certificate is not renewed
     interval: 1m
     input_series:

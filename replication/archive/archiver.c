@@ -177,6 +177,12 @@ bool archiver_knows(const struct archiver *a, const struct wal_pos *to) {
   return count > 0 && all[count - 1].to.epoch == to->epoch && all[count - 1].to.lsn >= to->lsn;
 }
 
+struct object_header archiver_tip(const struct archiver *a) {
+  size_t count;
+  const struct object_header *all = tips(a, &count);
+  return count ? all[count - 1] : (struct object_header){0};
+}
+
 void archiver_forget(struct archiver *a) {
   a->tips.len = 0;
   a->archived.known = false;

@@ -73,6 +73,7 @@ struct archiver_action archiver_next(struct archiver *, const struct committed_l
 /* A look has found these objects (any number, in any order), and then it has ended. A whole look begins with
  * archiver_forget: what it does not find is not there. DW_NO_MEMORY. */
 bool archiver_knows(const struct archiver *, const struct wal_pos *to); /* an object that ends there is no news */
+struct object_header archiver_tip(const struct archiver *);             /* the newest known object; zeros: none */
 void archiver_forget(struct archiver *);
 int archiver_found(struct archiver *, const struct object_header *, uint64_t now_ns);
 void archiver_looked(struct archiver *, uint64_t now_ns);

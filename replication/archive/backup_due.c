@@ -3,12 +3,13 @@
 
 #include "replication/archive/bases.h"
 #include "replication/archive/reach.h"
+#include "replication/archive/unreadable.h"
 
-static int judge(const struct catalogue *c, const struct base_info *base, const struct wal_pos *node,
-                 uint64_t max_replay_ms, struct backup_due *out) {
+static int judge(struct catalogue *c, const struct base_info *base, const struct wal_pos *node, uint64_t max_replay_ms,
+                 struct backup_due *out) {
   struct reach reach;
   const struct reach wanted = {.epoch = node->epoch, .lsn = node->lsn};
-  const int rc = reach_from(c, &base->pos, UINT64_MAX, &reach);
+  const int rc = reach_readable(c, &base->pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
   if (rc) return rc;
   out->lsn = base->pos.lsn;
   out->bytes = base->bytes;
@@ -32,7 +33,7 @@ int backup_due(struct bucket *bucket, const struct hash128 *cluster, const struc
   const struct base_info *newest = NULL;
   for (size_t i = 0; i < bases.count; i++)
     if (!newest || !wal_pos_before(&bases.all[i].pos, &newest->pos)) newest = &bases.all[i];
-  if (newest) rc = bases_check(bucket, newest);
+  if (newest) rc = bases_check_readable(bucket, newest, UNREADABLE_PROBE_ALL);
   if (newest && rc == DW_OK) {
     rc = catalogue_load(&c, bucket, cluster, newest->pos.lsn);
     if (rc == DW_OK) rc = judge(&c, newest, node, max_replay_ms, out);

@@ -1,4 +1,4 @@
-/* Does a node need a new base? Not while the newest one is whole, and the archived log leads from it to what the node has
+/* Does a node need a new base? Not while the newest one is whole and readable, and readable log leads from it to what the node has
  * in less than max_replay_ms. */
 #ifndef DW_ARCHIVE_BACKUP_DUE_H
 #define DW_ARCHIVE_BACKUP_DUE_H

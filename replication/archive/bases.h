@@ -6,6 +6,7 @@
 #include "replication/archive/bucket.h"
 
 #define BASES_MAX 100000u
+#define BASES_UNREADABLE " is unreadable" /* follows the name in messages about such objects (unreadable.h) */
 
 /* What is kept of a manifest. */
 struct base_info {
@@ -16,9 +17,9 @@ struct base_info {
 };
 
 struct bases {
-  struct base_info *all; /* owned; by LSN */
+  struct base_info *all; /* owned; by LSN, then oldest first */
   size_t count;
-  size_t unread; /* objects beside them that are damaged, foreign, or of a newer release */
+  size_t unread; /* objects beside them that are damaged, foreign, unreadable, or of a newer release */
   dw_lsn unread_lsn; /* the highest that the name of one of these says */
 };
 
@@ -31,9 +32,12 @@ void bases_free(struct bases *);
 /* One manifest, the caller's with DW_OK. DW_CORRUPT also if it is not the one that the name stands for. */
 int bases_read(struct bucket *, const char *name, struct base *);
 
-/* Sets has[i] for each piece that a listing shows with its size; *missing: how many it does not. */
+/* Sets has[i] for each piece that a listing shows with its size and not as cold; *missing: how many it does not. */
 int bases_look_for_pieces(struct bucket *, const struct base *, bool *has, uint32_t *missing);
-/* Likewise of all. DW_CORRUPT names the first that is not there; DW_NOT_FOUND: the base has been removed. */
+/* Are all chunks there, in any storage class? DW_CORRUPT names the first that is not there; DW_NOT_FOUND: the base has been removed. */
 int bases_check(struct bucket *, const struct base_info *);
+/* The same, and DW_CORRUPT also if a chunk is in a cold storage class without a readable copy. It reads one byte of each
+ * chunk that is listed as cold, of `probes` chunks at most, and stops at the first unreadable one. */
+int bases_check_readable(struct bucket *, const struct base_info *, size_t probes);
 
 #endif

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/archive/unreadable.h"
+
 void catalogue_free(struct catalogue *c) {
   free(c->objects);
   free(c->runs);
@@ -25,10 +27,23 @@ void catalogue_add_fault(struct catalogue *c, enum catalogue_fault_kind kind, co
   c->faults = grown;
   struct catalogue_fault *fault = &grown[c->fault_count++];
   fault->kind = kind;
+  fault->unreadable = false;
   snprintf(fault->name, sizeof fault->name, "%.159s", name);
   snprintf(fault->why, sizeof fault->why, "%.199s", why);
   for (char *at = fault->name; *at; at++)
     if (*at < ' ' || *at > '~') *at = '?';
+}
+
+void catalogue_add_unreadable(struct catalogue *c, const char *name) {
+  const size_t at = c->fault_count;
+  catalogue_add_fault(c, CATALOGUE_FOREIGN, name, dw_error_keep().text);
+  if (c->fault_count > at) c->faults[at].unreadable = true;
+}
+
+const char *catalogue_fault_word(const struct catalogue_fault *f) {
+  static const char *const words[] = {
+      [CATALOGUE_DAMAGED] = "damaged", [CATALOGUE_MISSING] = "missing", [CATALOGUE_FOREIGN] = "foreign"};
+  return f->unreadable ? "unreadable" : words[f->kind];
 }
 
 struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_mark *mark) {
@@ -88,6 +103,11 @@ int catalogue_get(struct catalogue *c, size_t i, struct buf *out) {
   const struct archive_name name = object_name(&o->h);
   struct object_header h;
   int rc = bucket_get(c->bucket, name.text, (size_t)o->h.bytes, out);
+  if (unreadable_explain(c->bucket, rc)) {
+    o->usable = false;
+    catalogue_add_unreadable(c, name.text);
+    return dw_fail_prefix(DW_CORRUPT, "%s/%s is unreadable", c->bucket->url, name.text);
+  }
   if (rc == DW_OK)
     rc = object_check(out->data, out->len, &h);
   else if (rc != DW_CORRUPT)
@@ -98,6 +118,19 @@ int catalogue_get(struct catalogue *c, size_t i, struct buf *out) {
   o->usable = false;
   catalogue_add_fault(c, rc == DW_CORRUPT ? CATALOGUE_DAMAGED : CATALOGUE_FOREIGN, name.text, dw_error_keep().text);
   return dw_fail_prefix(rc, "%s/%s %s", c->bucket->url, name.text, rc == DW_CORRUPT ? "is damaged" : "can't be read");
+}
+
+int catalogue_probe(struct catalogue *c, size_t i, size_t *probes) {
+  struct catalogue_object *o = &c->objects[i];
+  if (!o->cold || !o->usable || !*probes) return DW_OK;
+  --*probes;
+  const struct archive_name name = object_name(&o->h);
+  const int rc = unreadable_probe(c->bucket, name.text);
+  if (rc && rc != DW_CORRUPT) return rc;
+  o->cold = false;
+  o->usable = rc == DW_OK;
+  if (rc) catalogue_add_unreadable(c, name.text);
+  return DW_OK;
 }
 
 /* ---- runs and gaps --------------------------------------------------------------------------- */

@@ -25,6 +25,7 @@ struct catalogue_object {
   bool usable;  /* false: gone, or damaged and among the faults */
   bool gone;    /* only an index names it: it has been merged, unless ... */
   bool missing; /* ... no others have its commits */
+  bool cold;    /* listed in a cold storage class, and not yet probed: it counts as usable until then */
   bool indexed; /* the index of its day names it */
   dw_lsn reach; /* the last LSN that it and those before it in its run hold */
 };
@@ -44,9 +45,11 @@ enum catalogue_fault_kind {
 };
 struct catalogue_fault {
   enum catalogue_fault_kind kind;
+  bool unreadable; /* unreadable.h. The kind is CATALOGUE_FOREIGN then, because the object may be intact */
   char name[160]; /* printable, cut if need be */
   char why[200];
 };
+const char *catalogue_fault_word(const struct catalogue_fault *); /* "damaged", "missing", "foreign" or "unreadable" */
 
 /* Commits that no object holds, with archived ones behind them. */
 struct catalogue_gap {
@@ -107,10 +110,14 @@ bool catalogue_removed(const struct catalogue *, dw_lsn first, dw_lsn last);
 /* Replaces `out` with object i, checked in full. DW_CORRUPT, DW_UNSUPPORTED: the message names it, and it is a fault
  * and not usable from now on. DW_NOT_FOUND: it has gone; load the catalogue anew. Other errors of the bucket. */
 int catalogue_get(struct catalogue *, size_t i, struct buf *out);
+/* If object i is listed as cold and *probes is not 0, spends one probe on whether it can be read. If it cannot, it is a
+ * fault and not usable from now on; that is not an error. Errors of the bucket. */
+int catalogue_probe(struct catalogue *, size_t i, size_t *probes);
 
 /* ---- between the catalogue's own files ------------------------------------------------------- */
 
 void catalogue_add_fault(struct catalogue *, enum catalogue_fault_kind, const char *name, const char *why);
+void catalogue_add_unreadable(struct catalogue *, const char *name); /* with this thread's error message */
 int catalogue_make_runs(struct catalogue *); /* and gaps, of its objects. DW_NO_MEMORY */
 struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_mark *);
 

@@ -10,6 +10,7 @@
 
 #include "replication/archive/catalogue.h"
 #include "replication/archive/day_index.h"
+#include "replication/archive/unreadable.h"
 
 #define LOOKS 8
 
@@ -40,6 +41,8 @@ static int foreign_name(struct look *l, const char *name) {
 static int fault_or_error(struct look *l, int rc, const char *name) {
   if (rc == DW_NOT_FOUND)
     l->vanished = true;
+  else if (unreadable_explain(l->c.bucket, rc))
+    catalogue_add_unreadable(&l->c, name);
   else if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED)
     catalogue_add_fault(&l->c, rc == DW_CORRUPT ? CATALOGUE_DAMAGED : CATALOGUE_FOREIGN, name, dw_error_keep().text);
   else
@@ -128,7 +131,7 @@ static int read_header(struct look *l, const char *name, struct object_header *h
 
 static int see_object(void *arg, const struct bucket_entry *entry) {
   struct look *l = arg;
-  struct catalogue_object o = {.usable = true};
+  struct catalogue_object o = {.usable = true, .cold = entry->cold};
   if (!object_name_parse(entry->name, &o.h)) return foreign_name(l, entry->name);
   int rc = pass_unlisted(l, &o.h);
   if (rc || catalogue_removed_in(&l->c, o.h.to.epoch, o.h.from.lsn + 1, o.h.to.lsn)) return rc;

@@ -148,11 +148,11 @@ static int time_not_there(const struct search *s, const struct catalogue_run *be
   if (!before)
     return dw_fail(DW_NOT_FOUND, "%s is before the first archived commit, LSN %" PRIu64 " of %s",
                    moment_text(s->until_ns).text, behind->from.lsn + 1, moment_text(behind->first_ns).text);
-  return dw_fail(DW_NOT_FOUND, "%s can't be had: the log between LSN %" PRIu64 " of %s and LSN %" PRIu64 " of %s %s",
-                 moment_text(s->until_ns).text, before->to.lsn, moment_text(before->last_ns).text, behind->from.lsn + 1,
-                 moment_text(behind->first_ns).text,
-                 catalogue_removed(s->catalogue, behind->from.lsn, behind->from.lsn) ? "has been removed"
-                                                                                     : "is not archived");
+  return dw_fail(
+      DW_NOT_FOUND, "%s cannot be restored: the log between LSN %" PRIu64 " of %s and LSN %" PRIu64 " of %s %s",
+      moment_text(s->until_ns).text, before->to.lsn, moment_text(before->last_ns).text, behind->from.lsn + 1,
+      moment_text(behind->first_ns).text,
+      catalogue_removed(s->catalogue, behind->from.lsn, behind->from.lsn) ? "has been removed" : "is not archived");
 }
 
 /* Adds the other histories that have a later commit than the one that is taken. */
@@ -246,6 +246,21 @@ int history_cost(const struct catalogue *c, const struct history *h, const struc
       ++*objects;
       *bytes += c->objects[k].h.bytes;
       have = c->objects[k].h.to.lsn < span->last ? c->objects[k].h.to.lsn : span->last;
+    }
+  }
+  return DW_OK;
+}
+
+int history_probe(struct catalogue *c, const struct history *h, const struct wal_pos *from, size_t probes) {
+  dw_lsn have = from->lsn;
+  for (size_t i = 0; i < h->span_count; i++) {
+    const struct history_span *span = &h->spans[i];
+    while (have < span->last) {
+      const size_t k = catalogue_find(c, span->epoch, have + 1);
+      if (k == CATALOGUE_NONE) return DW_OK;
+      const int rc = catalogue_probe(c, k, &probes);
+      if (rc) return rc;
+      if (c->objects[k].usable) have = c->objects[k].h.to.lsn < span->last ? c->objects[k].h.to.lsn : span->last;
     }
   }
   return DW_OK;

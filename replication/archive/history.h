@@ -60,5 +60,8 @@ bool history_has(const struct history *, const struct wal_pos *);
  * known to be damaged. */
 int history_cost(const struct catalogue *, const struct history *, const struct wal_pos *from, uint64_t *objects,
                  uint64_t *bytes);
+/* Probes the cold objects that reading from there would fetch, `probes` of them at most, so that history_cost knows which
+ * are unreadable. Stops at the first commit that no readable object holds. Errors of the bucket. */
+int history_probe(struct catalogue *, const struct history *, const struct wal_pos *from, size_t probes);
 
 #endif

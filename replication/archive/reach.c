@@ -13,14 +13,23 @@ struct entered {
   struct reach end;
 };
 
-static void walk(const struct catalogue *c, uint64_t until_ns, struct reach *r) {
+struct probing {
+  struct catalogue *catalogue;
+  size_t left;
+};
+
+static int walk(const struct catalogue *c, uint64_t until_ns, struct probing *probing, struct reach *r) {
   for (size_t k; (k = catalogue_find(c, r->epoch, r->lsn + 1)) != CATALOGUE_NONE;) {
     const struct object_header *h = &c->objects[k].h;
-    if (h->first_ns > until_ns) return;
+    if (h->first_ns > until_ns) break;
+    const int rc = probing ? catalogue_probe(probing->catalogue, k, &probing->left) : DW_OK;
+    if (rc) return rc;
+    if (!c->objects[k].usable) continue;
     r->lsn = h->to.lsn;
     r->bytes += h->bytes;
     if (h->last_ns > r->ns) r->ns = h->last_ns;
   }
+  return DW_OK;
 }
 
 static struct entered enter(const struct catalogue *c, size_t i, const struct wal_pos *base,
@@ -41,17 +50,28 @@ static struct entered enter(const struct catalogue *c, size_t i, const struct wa
   return e;
 }
 
-int reach_from(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct reach *out) {
+static int follow(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct probing *probing,
+                  struct reach *out) {
   struct entered *all = calloc(c->run_count + 1, sizeof *all);
   if (!all) return dw_fail_nomem(c->run_count * sizeof *all);
   *out = (struct reach){.epoch = from->epoch, .lsn = from->lsn};
-  for (size_t i = 0; i < c->run_count; i++) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < c->run_count; i++) {
     all[i] = enter(c, i, from, all);
-    if (all[i].is) walk(c, until_ns, &all[i].end);
+    if (all[i].is) rc = walk(c, until_ns, probing, &all[i].end);
     if (all[i].end.lsn > all[i].from) *out = all[i].end;
   }
   free(all);
-  return DW_OK;
+  return rc;
+}
+
+int reach_from(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct reach *out) {
+  return follow(c, from, until_ns, NULL, out);
+}
+
+int reach_readable(struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, size_t probes,
+                   struct reach *out) {
+  return follow(c, from, until_ns, &(struct probing){c, probes}, out);
 }
 
 bool reach_has_genesis(const struct catalogue *c) {

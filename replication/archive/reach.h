@@ -1,4 +1,4 @@
-/* How far does the archived log lead from a base, through objects that can be used? Pure: it looks at the catalogue alone,
+/* How far does the archived log lead from a base, through objects that can be used? It reads no blocks,
  * so it knows times by the object. Chain hashes are compared by who reads. */
 #ifndef DW_ARCHIVE_REACH_H
 #define DW_ARCHIVE_REACH_H
@@ -18,6 +18,9 @@ static inline bool reach_before(const struct reach *a, const struct reach *b) {
 /* Along the history of the highest epoch that continues `from`, through the objects whose first commit is not later than
  * until_ns. DW_NO_MEMORY. */
 int reach_from(const struct catalogue *, const struct wal_pos *from, uint64_t until_ns, struct reach *);
+/* The same, but it probes cold objects on the way, `probes` of them at most (catalogue_probe). Blocks. Errors of the
+ * bucket. */
+int reach_readable(struct catalogue *, const struct wal_pos *from, uint64_t until_ns, size_t probes, struct reach *);
 
 /* Does the log begin with the cluster? Then an empty store is a base. */
 bool reach_has_genesis(const struct catalogue *);

@@ -22,10 +22,7 @@ int archive_fail_lacking(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) 
     struct object_header h;
     if (object_name_parse(fault->name, &h) && h.to.epoch == epoch && h.from.lsn < lsn && lsn <= h.to.lsn)
       return dw_fail(DW_CORRUPT, "%s/%s is %s: %s; no other object holds LSN %" PRIu64, c->bucket->url, fault->name,
-                     fault->kind == CATALOGUE_MISSING   ? "missing"
-                     : fault->kind == CATALOGUE_DAMAGED ? "damaged"
-                                                        : "foreign",
-                     fault->why, lsn);
+                     catalogue_fault_word(fault), fault->why, lsn);
   }
   return dw_fail(DW_CORRUPT, "%s: LSN %" PRIu64 " of epoch %" PRIu64 " %s", c->bucket->url, lsn, epoch,
                  catalogue_removed_in(c, epoch, lsn, lsn) ? "has been removed meanwhile"

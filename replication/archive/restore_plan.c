@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/reach.h"
+#include "replication/archive/unreadable.h"
 #include "wal/base/moment.h"
 
 typedef unsigned long long ull;
@@ -84,9 +85,8 @@ static int base_alone(const struct planning *p, const struct base_info *base) {
   bool joins = false;
   const uint64_t next = t->kind == HISTORY_TO_TIME ? next_known(p, base, &joins) : UINT64_MAX;
   if (next != UINT64_MAX && !joins && base->time_ns != t->value)
-    return dw_fail(DW_NOT_FOUND, "%s can't be had: no log is archived between the base of %s (--to-lsn %llu) and %s",
-                   moment_text(t->value).text, moment_text(base->time_ns).text, (ull)base->pos.lsn,
-                   moment_text(next).text);
+    return dw_fail(DW_NOT_FOUND, "%s cannot be restored: no log is archived between the commits before and after it",
+                   moment_text(t->value).text);
   history_free(&plan->history);
   *plan = (struct restore_plan){.base = base,
                                 .from = base->pos,
@@ -107,10 +107,11 @@ static bool behind_stop(const struct planning *p, const struct wal_pos *pos) {
 
 static int no_base(const struct planning *p) {
   const struct history *h = &p->plan->history;
-  return dw_fail(DW_NOT_FOUND,
-                 "LSN %llu of %s can't be had: the log that leads there begins behind LSN %llu, and no base stands in "
-                 "between. `dabbawal backups` shows what can",
-                 (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
+  return dw_fail(
+      DW_NOT_FOUND,
+      "LSN %llu of %s cannot be restored: the log that leads there begins after LSN %llu, and no base stands in "
+      "between",
+      (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
 }
 
 static int base_and_log(const struct planning *p) {
@@ -128,10 +129,11 @@ static int base_and_log(const struct planning *p) {
     for (const struct base_info *b = p->bases->all; b && b < p->bases->all + p->bases->count; b++)
       if (behind_stop(p, &b->pos))
         return dw_fail(DW_NOT_FOUND,
-                       "%s can't be had: no log is archived between LSN %llu of %s and the base of %s (LSN %llu)",
+                       "%s cannot be restored: no log is archived between LSN %llu of %s and the base of %s (LSN %llu)",
                        moment_text(p->target->value).text, (ull)h->stop_lsn, moment_text(h->stop_ns).text,
                        moment_text(b->time_ns).text, (ull)b->pos.lsn);
-  return history_cost(p->c, h, &plan->from, &plan->log_objects, &plan->log_bytes);
+  const int rc = history_probe(p->c, h, &plan->from, UNREADABLE_PROBE_ALL);
+  return rc ? rc : history_cost(p->c, h, &plan->from, &plan->log_objects, &plan->log_bytes);
 }
 
 /* What can't be read is in no history, so the archive seems to end before it. */
@@ -141,12 +143,10 @@ static int check_end(const struct planning *p) {
   for (size_t i = 0; i < p->c->fault_count; i++) {
     const struct catalogue_fault *f = &p->c->faults[i];
     if (object_name_parse(f->name, &h) && behind_stop(p, &h.to))
-      return dw_fail(DW_CORRUPT, "%s/%s can't be used: %.150s. What comes before it can be had with --to-lsn %llu",
-                     p->c->bucket->url, f->name, f->why, (ull)plan->stop_lsn);
+      return dw_fail(DW_CORRUPT, "%s/%s can't be used: %.150s", p->c->bucket->url, f->name, f->why);
   }
   if (!p->target->epoch && p->bases->unread_lsn > plan->stop_lsn)
-    return dw_fail(DW_CORRUPT, "the base of LSN %llu can't be read. What comes before it can be had with --to-lsn %llu",
-                   (ull)p->bases->unread_lsn, (ull)plan->stop_lsn);
+    return dw_fail(DW_CORRUPT, "the base of LSN %llu can't be read", (ull)p->bases->unread_lsn);
   return DW_OK;
 }
 

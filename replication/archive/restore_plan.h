@@ -20,7 +20,7 @@ struct restore_plan {
   uint64_t log_objects, log_bytes;
 };
 
-/* Free the plan whatever is returned. DW_NOT_FOUND: the archive can't give that; the message says what it can.
+/* Free the plan whatever is returned. DW_NOT_FOUND: the archive can't give that; nearest.h finds what it can.
  * DW_CONFLICT: several histories fit, see history.choices. DW_CORRUPT: names an object that it takes. The bucket's. */
 int restore_plan_make(struct catalogue *, const struct bases *, const struct history_target *, struct restore_plan *);
 void restore_plan_free(struct restore_plan *);

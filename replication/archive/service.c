@@ -25,6 +25,7 @@ struct service {
   /* mu; what the keeper has to know of the archiver. */
   struct keeper_turn turn;
   bool met, round_wanted;
+  bool log_lost; /* mu; the keeper has found a loss, so the archiver must find out again where the archive ends */
 };
 
 static uint64_t now_ns(const struct service *s) {
@@ -33,9 +34,11 @@ static uint64_t now_ns(const struct service *s) {
 
 /* mu held. */
 static void tell_keeper(struct service *s, uint64_t *beginnings) {
-  const struct archiver_drive *d = &s->drive;
-  s->turn =
-      (struct keeper_turn){d->log.cluster, d->machine.archived.epoch, archiver_tends(&d->machine, &d->log, now_ns(s))};
+  struct archiver_drive *d = &s->drive;
+  if (s->log_lost) archiver_forget(&d->machine);
+  s->log_lost = false;
+  s->turn = (struct keeper_turn){d->log.cluster, d->machine.archived.epoch,
+                                 archiver_tends(&d->machine, &d->log, now_ns(s)), archiver_tip(&d->machine)};
   if (*beginnings == d->beginnings && (s->met || !d->machine.archived.known)) return;
   *beginnings = d->beginnings;
   s->met = s->round_wanted = true;
@@ -71,9 +74,11 @@ static void *run_keeper(void *arg) {
     const struct keeper_turn turn = s->turn;
     s->round_wanted = false;
     pthread_mutex_unlock(&s->mu);
-    keeper_round(&s->keeper, &turn);
+    const bool lost = keeper_round(&s->keeper, &turn);
     next_ns = now_ns(s) + s->round_ns;
     pthread_mutex_lock(&s->mu);
+    s->log_lost |= lost;
+    if (lost) s->turn.tip = (struct object_header){0};
   }
   pthread_mutex_unlock(&s->mu);
   return NULL;

@@ -13,7 +13,9 @@
 
 #include "replication/archive/bases.h"
 #include "replication/archive/chain.h"
+#include "replication/archive/loss.h"
 #include "replication/archive/reach.h"
+#include "replication/archive/unreadable.h"
 #include "replication/text.h"
 #include "wal/base/moment.h"
 
@@ -67,10 +69,23 @@ static int see_folder(void *arg, const struct bucket_entry *entry) {
   return DW_OK;
 }
 
+static int check_loss_record(struct verifier *v, const struct hash128 *cluster) {
+  char what[LOSS_TEXT_BYTES];
+  const int rc = loss_record_read(v->bucket, cluster, what);
+  if (rc == DW_OK && what[0])
+    problem(v, "lost: %s. Find out what deletes objects, then delete %s/%s to acknowledge the loss", what,
+            v->bucket->url, loss_record_name(cluster).text);
+  return rc;
+}
+
 /* ---- bases ---- */
 
+static void base_problem(struct verifier *v, const char *word, const char *sentence) {
+  problem(v, "%s: %s", strstr(sentence, BASES_UNREADABLE) ? "unreadable" : word, sentence);
+}
+
 static void unread_base(void *arg, const char *sentence) {
-  problem(arg, "damaged: %s", sentence);
+  base_problem(arg, "damaged", sentence);
 }
 
 /* DW_CORRUPT: some are damaged, and have been named. */
@@ -80,7 +95,13 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
   int rc = bases_read(v->bucket, info->name.text, &b);
   for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
     const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
-    if ((rc = bucket_get_range(v->bucket, name.text, 0, p.bytes, &v->scratch))) break;
+    rc = bucket_get_range(v->bucket, name.text, 0, p.bytes, &v->scratch);
+    if (unreadable_explain(v->bucket, rc)) {
+      problem(v, "unreadable: %s/%s, of the base backup of LSN %" PRIu64 ": %s", v->bucket->url, name.text,
+              info->pos.lsn, dw_error_keep().text);
+      rc = DW_CORRUPT;
+    }
+    if (rc) break;
     const struct hash128 found = hash128(v->scratch.data, v->scratch.len);
     if (!hash128_eq(&found, &b.hashes[p.number])) {
       problem(v, "damaged: %s/%s: its hash is not its name; it is of the base of LSN %" PRIu64, v->bucket->url,
@@ -95,13 +116,13 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
 
 /* A base counts as removed if a piece goes while it is read and its manifest has gone, too. */
 static int check_base(struct verifier *v, const struct base_info *b) {
-  int rc = bases_check(v->bucket, b);
+  int rc = bases_check_readable(v->bucket, b, UNREADABLE_PROBE_ALL);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
     rc = read_pieces(v, b);
     if (rc != DW_NOT_FOUND) return rc;
     rc = bases_check(v->bucket, b);
   }
-  if (rc == DW_CORRUPT && judged(v, b->pos.lsn)) problem(v, "missing: %s", dw_error_keep().text);
+  if (rc == DW_CORRUPT && judged(v, b->pos.lsn)) base_problem(v, "missing", dw_error_keep().text);
   return rc;
 }
 
@@ -149,6 +170,28 @@ static int read_objects(struct verifier *v) {
     if (rc == DW_OK || rc == DW_NOT_FOUND || !o->usable) rc = progress(v, o->h.bytes);
   }
   return rc || !gone ? rc : DW_NOT_FOUND;
+}
+
+/* Stops at the first unreadable object: years of cold log should cost one request and one line. */
+static int probe_cold_objects(struct verifier *v) {
+  struct catalogue *c = &v->catalogue;
+  size_t probes = UNREADABLE_PROBE_ALL;
+  uint64_t more = 0;
+  dw_lsn last = 0;
+  bool found = false;
+  for (size_t i = 0; i < c->object_count; i++) {
+    const struct catalogue_object *o = &c->objects[i];
+    if (!o->cold || !o->usable || !judged(v, o->h.to.lsn)) continue;
+    const int rc = found ? DW_OK : catalogue_probe(c, i, &probes);
+    if (rc) return rc;
+    more += found;
+    found |= !o->usable;
+    if (o->h.to.lsn > last) last = o->h.to.lsn;
+  }
+  if (more)
+    problem(v, "unreadable: %" PRIu64 " more log objects, up to LSN %" PRIu64 ", are listed in a cold storage class",
+            more, last);
+  return DW_OK;
 }
 
 /* Names what no usable object has behind *pos, and moves it to where they go on. */
@@ -208,13 +251,11 @@ static void name_gaps(struct verifier *v) {
 }
 
 static void name_faults(struct verifier *v) {
-  static const char *const words[] = {
-      [CATALOGUE_DAMAGED] = "damaged", [CATALOGUE_MISSING] = "missing", [CATALOGUE_FOREIGN] = "foreign"};
   const struct catalogue *c = &v->catalogue;
   struct object_header named;
   for (const struct catalogue_fault *f = c->faults; f < c->faults + c->fault_count; f++)
     if (!object_name_parse(f->name, &named) || judged(v, named.to.lsn))
-      problem(v, "%s: %s/%s: %s", words[f->kind], v->bucket->url, f->name, f->why);
+      problem(v, "%s: %s/%s: %s", catalogue_fault_word(f), v->bucket->url, f->name, f->why);
   v->report->problems += c->faults_unnamed;
 }
 
@@ -229,7 +270,7 @@ static int judge_base(struct verifier *v, const struct wal_pos *pos, const char 
     problem(v, "foreign: %s/%s: the archived log does not go on from its chain hash", v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
-  rc = reach_from(c, pos, UINT64_MAX, &reach);
+  rc = reach_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
   *leads = rc == DW_OK && !reach_before(&reach, &(struct reach){.epoch = end->epoch, .lsn = end->lsn});
   return rc;
 }
@@ -253,7 +294,7 @@ static int judge_bases(struct verifier *v) {
 static int check_log(struct verifier *v, const struct hash128 *cluster) {
   struct catalogue *c = &v->catalogue;
   int rc = catalogue_load(c, v->bucket, cluster, 0);
-  if (rc == DW_OK && v->options->all_bytes) rc = read_objects(v);
+  if (rc == DW_OK) rc = v->options->all_bytes ? read_objects(v) : probe_cold_objects(v);
   for (size_t i = 0; rc == DW_OK && i < c->run_count; i++)
     if (judged(v, c->runs[i].to.lsn)) rc = walk_run(v, &c->runs[i]);
   if (rc) return rc;
@@ -280,6 +321,7 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
   struct verifier v = {.bucket = bucket, .options = options, .report = report};
   *report = (struct verify_report){0};
   int rc = bucket_list_folders(bucket, archive_name(cluster, "").text, see_folder, &v);
+  if (rc == DW_OK) rc = check_loss_record(&v, cluster);
   if (rc == DW_OK) rc = check_bases(&v, cluster);
   const size_t said = report->lines.len;
   const uint64_t problems = report->problems;

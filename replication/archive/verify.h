@@ -29,7 +29,7 @@ struct verify_report {
   uint64_t removed_ranges; /* that were given up on purpose */
   uint64_t problems;
   /* Of the first VERIFY_PROBLEMS_NAMED a printable line each, that begins with "damaged: ", "missing: ", "foreign: ",
-   * "hole: " or "no base: ". Not terminated. The caller's to free, whatever is returned. */
+   * "unreadable: ", "lost: ", "hole: " or "no base: ". Not terminated. The caller's to free, whatever is returned. */
   struct buf lines;
 };
 

@@ -336,7 +336,7 @@ int keys_back_run(const char *dir, const struct keys_back *opt) {
     return code;
   }
   r->opt = opt;
-  printf("takes the keys as of LSN %llu, %s\n", (ull)engine_read_point(r->then).lsn,
+  printf("takes the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
          moment_text(dw_now_ms(r->then) * 1000000).text);
   int code = EXIT_OK;
   if (run_databases(r) != DW_OK)

@@ -18,6 +18,7 @@
 #include "replication/server/config.h"
 #include "replication/server/daemon.h"
 #include "replication/server/users/users.h"
+#include "wal/base/moment.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
 
@@ -198,7 +199,7 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
   else
     printf("block LSN %llu..%llu epoch %llu commit_lsn %llu", (unsigned long long)h->first_lsn,
            (unsigned long long)block_last_lsn(h), (unsigned long long)h->epoch, (unsigned long long)h->commit_lsn);
-  print_time(wall_ns / 1000000u);
+  printf(" %s", moment_text(wall_ns).text);
   printf(" origin %llu %s %u/%u bytes chain %s\n", (unsigned long long)h->origin_id,
          h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
 }

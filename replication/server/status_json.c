@@ -309,7 +309,8 @@ static bool add_archive(cJSON *status, const dw_status *s) {
          add_u64(o, "archived_lsn", s->archived_lsn) && add_known(o, "age_ms", s->archive_age_ms) &&
          add_u64(o, "waiting_ms", s->archive_lag_ms) && add_u64(o, "headroom_bytes", s->archive_headroom_bytes) &&
          add_known(o, "headroom_ms", s->archive_headroom_ms) && add_u64(o, "gaps", s->archive_gaps) &&
-         add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error);
+         add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error) &&
+         add_text(o, "loss", s->archive_loss) && add_text(o, "maintenance_error", s->archive_maintenance_error);
 }
 
 static bool add_disk(cJSON *status, const struct disk_outlook *d) {
