@@ -40,6 +40,7 @@ struct bucket_entry {
                        there, so it need not be valid, nor printable. Lives until the visitor returns */
   uint64_t bytes;   /* 0 of a folder */
   bool folder;
+  bool cold; /* its storage class allows reads only while a temporary copy exists (unreadable.h) */
 };
 
 /* DW_OK: go on. BUCKET_STOP: enough, the listing returns DW_OK. Anything else ends it and is returned. It may use the
@@ -64,6 +65,7 @@ struct bucket {
   const struct bucket_ops *ops;
   char url[BUCKET_URL_MAX + 1]; /* without a slash at its end, and without secrets: for messages */
   atomic_bool cancelled;
+  char refusal[64]; /* the store's error code for the last request, or "" (unreadable.h) */
 };
 
 /* Is it a URL of an archive? Looks at the text alone. DW_INVALID says what is wrong with it. */

@@ -153,7 +153,7 @@ struct page_reader {
   struct buf entries;
   char *name, *next;
   uint64_t bytes;
-  bool has_bytes, says_whether_cut, cut;
+  bool has_bytes, says_whether_cut, cut, cold;
 };
 
 static int keep_text(char **kept, const char *text, size_t max) {
@@ -164,9 +164,9 @@ static int keep_text(char **kept, const char *text, size_t max) {
 
 static int end_entry(struct page_reader *r, bool folder) {
   if (!r->name || !r->name[0] || (!folder && !r->has_bytes)) return malformed("an entry lacks its key or its size");
-  const struct bucket_entry entry = {r->name, folder ? 0 : r->bytes, folder};
+  const struct bucket_entry entry = {r->name, folder ? 0 : r->bytes, folder, r->cold};
   int rc = buf_append(&r->entries, &entry, sizeof entry);
-  if (rc == DW_OK) r->name = NULL, r->has_bytes = false;
+  if (rc == DW_OK) r->name = NULL, r->has_bytes = r->cold = false;
   return rc;
 }
 
@@ -177,6 +177,8 @@ static int page_element(void *arg, const char *path, const char *text) {
   if (strcmp(path, "NextContinuationToken") == 0) return keep_text(&r->next, text, S3_PAGE_TOKEN_MAX);
   if (strcmp(path, "Contents") == 0) return end_entry(r, false);
   if (strcmp(path, "CommonPrefixes") == 0) return end_entry(r, true);
+  if (strcmp(path, "Contents/StorageClass") == 0)
+    r->cold = strcmp(text, "GLACIER") == 0 || strcmp(text, "DEEP_ARCHIVE") == 0;
   if (strcmp(path, "Contents/Size") == 0) {
     size_t digits = strspn(text, "0123456789");
     if (digits == 0 || digits > 18 || text[digits]) return malformed("a size is no number");

@@ -124,6 +124,7 @@ static int refused(struct call *c, struct s3_error *e) {
   if (!full) c->next = correct(c, e) ? REPEAT_CORRECTED : passes(status, e->code) ? PAUSE_AND_REPEAT : GIVE_UP;
   if (quotes(e->code, keys->secret) || quotes(e->code, keys->token)) e->code[0] = 0;
   if (quotes(e->message, keys->secret) || quotes(e->message, keys->token)) e->message[0] = 0;
+  snprintf(c->store->bucket.refusal, sizeof c->store->bucket.refusal, "%s", e->code);
   return dw_fail(full ? DW_NO_SPACE : DW_IO, "%s answers %ld%s%s%s%s", c->address.host, status, e->code[0] ? " " : "",
                  e->code, e->message[0] ? ": " : "", e->message);
 }
@@ -133,6 +134,7 @@ static int attempt(struct call *c) {
   const struct s3_http_answer *a = &c->answer;
   struct s3_error error = {0};
   c->next = GIVE_UP;
+  c->store->bucket.refusal[0] = 0;
   int rc = exchange(c);
   if (rc == DW_IO || rc == DW_TIMEOUT) {
     if (!a->lasting) c->next = PAUSE_AND_REPEAT;
