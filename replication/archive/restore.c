@@ -9,8 +9,10 @@
 #include "engine/identity.h"
 #include "engine/rebuild.h"
 #include "engine/store_sum.h"
+#include "replication/archive/nearest.h"
 #include "replication/archive/reach.h"
 #include "replication/archive/reader.h"
+#include "replication/archive/unreadable.h"
 #include "wal/base/moment.h"
 
 #define MS 1000000ull
@@ -43,11 +45,9 @@ __attribute__((format(printf, 2, 3))) static void say(const struct run *r, const
 }
 
 static void say_faults(struct run *r) {
-  static const char *const kinds[] = {
-      [CATALOGUE_DAMAGED] = "damaged", [CATALOGUE_MISSING] = "missing", [CATALOGUE_FOREIGN] = "foreign"};
   for (; r->faults_said < r->catalogue.fault_count; r->faults_said++) {
     const struct catalogue_fault *f = &r->catalogue.faults[r->faults_said];
-    say(r, "%s: %s/%s: %s", kinds[f->kind], r->bucket->url, f->name, f->why);
+    say(r, "%s: %s/%s: %s", catalogue_fault_word(f), r->bucket->url, f->name, f->why);
   }
 }
 
@@ -80,6 +80,8 @@ static int fetch_piece(struct run *r, const struct base *b, const struct base_pi
   const struct base_name name = base_piece_name(&b->cluster, &b->set, &b->hashes[p->number]);
   int rc = goes_on(r);
   if (rc == DW_OK) rc = bucket_get(r->bucket, name.text, p->bytes, bytes);
+  r->base_bad = unreadable_explain(r->bucket, rc);
+  if (r->base_bad) return dw_fail_prefix(DW_CORRUPT, "%s/%s" BASES_UNREADABLE, r->bucket->url, name.text);
   if (rc && rc != DW_NOT_FOUND && rc != DW_CORRUPT) return rc;
   const struct hash128 got = hash128(bytes->data, bytes->len);
   r->done += p->bytes;
@@ -190,7 +192,7 @@ static int carry_out(struct run *r, const char *dir) {
                                     .open_end = p->open_end};
   if (p->base) report->base = *p->base;
   report->expected_ms = reach_fetch_ms(report->base.bytes) + reach_replay_ms(p->stop_lsn - p->from.lsn, p->log_bytes);
-  int rc = p->base ? bases_check(r->bucket, p->base) : DW_OK;
+  int rc = p->base ? bases_check_readable(r->bucket, p->base, UNREADABLE_PROBE_ALL) : DW_OK;
   r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
   if (rc || r->opt->dry_run) return rc;
   r->began_ns = r->env->ops->mono_ns(r->env);
@@ -231,6 +233,7 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
   if (rc == DW_OK)
     while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;
   say_faults(&r);
+  if (!opt->prove) rc = nearest_add_to_error(&r.catalogue, &r.bases, &opt->target, rc);
   restore_plan_free(&r.plan);
   catalogue_free(&r.catalogue);
   bases_free(&r.bases);

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "replication/archive/loss.h"
 #include "replication/archive/verify.h"
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
@@ -18,6 +19,8 @@ static int see_stranger(void *arg, const struct bucket_entry *entry) {
   char name[200];
   const char *at = entry->name;
   if (archive_name_hash(&at, '/', &cluster)) return DW_OK;
+  at = entry->name;
+  if (archive_name_hash(&at, '.', &cluster) && strcmp(entry->name, loss_record_name(&cluster).text) == 0) return DW_OK;
   text_clean(name, sizeof name, entry->name);
   printf("note: %s/%s is foreign: it is of no cluster, and is passed over\n", (const char *)arg, name);
   return DW_OK;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/reach.h"
+#include "replication/archive/unreadable.h"
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
@@ -26,8 +27,8 @@ struct shown {
 
 static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_ns) {
   struct reach reach;
-  const int rc = reach_from(&s->catalogue, pos, UINT64_MAX, &reach);
-  if (rc) return rc;
+  const int rc = reach_readable(&s->catalogue, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
+  if (rc || (!reach.lsn && !s->count && reach_has_genesis(&s->catalogue))) return rc; /* its first object is unusable */
   s->windows[s->count++] = (struct window){pos->lsn, reach.lsn, from_ns, reach.ns > from_ns ? reach.ns : from_ns};
   if (reach.lsn == pos->lsn)
     printf("    allows %s alone: no log goes on from it\n", moment_text(from_ns).text);
@@ -39,7 +40,7 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
 }
 
 static int show_base(struct shown *s, const struct base_info *b) {
-  const int rc = bases_check(s->use->bucket, b);
+  const int rc = bases_check_readable(s->use->bucket, b, UNREADABLE_PROBE_ALL);
   if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
   printf("  base of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn, (ull)b->pos.epoch,
          use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
