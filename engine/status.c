@@ -257,8 +257,8 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   }
   if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
   if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
-  if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s);
-  if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s);
+  if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s, size);
+  if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s, size);
   if (size >= offsetof(dw_status, copy_of) + sizeof s->copy_of) memcpy(s->copy_of, e->copy_of, sizeof s->copy_of);
   engine_call_end(e, call);
   return DW_OK;

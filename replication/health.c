@@ -83,6 +83,9 @@ static void judge_archive(const dw_status *s, struct health *h) {
     add(h, DW_PROBLEM_ARCHIVE_BEHIND, "LSN %llu has been waiting to be archived for %llu s, %llu MB more can wait%s%s",
         (ull)s->archived_lsn + 1, (ull)s->archive_lag_ms / 1000, (ull)s->archive_headroom_bytes / 1000000,
         s->archive_error[0] ? ": " : "", s->archive_error);
+  if (s->archive_loss[0]) add(h, DW_PROBLEM_ARCHIVE_LOSS, "%s", s->archive_loss);
+  if (s->archive_maintenance_error[0])
+    add(h, DW_PROBLEM_ARCHIVE_MAINTENANCE, "archive maintenance keeps failing: %s", s->archive_maintenance_error);
 }
 
 void health_judge(const dw_status *s, const struct health_facts *f, struct health *h) {
@@ -98,9 +101,10 @@ void health_judge(const dw_status *s, const struct health_facts *f, struct healt
 
 const char *health_name(unsigned bit) {
   static const char *const names[HEALTH_PROBLEMS] = {
-      "log-stopped", "disk-hangs",    "store-refuses",   "log-damaged", "disk-full",     "fenced",
-      "lease-over",  "few-followers", "writes-in-doubt", "degraded",    "refused",       "not-following",
-      "clock-wrong", "log-newer",     "certificate",     "archive-gap", "archive-behind"};
+      "log-stopped", "disk-hangs",     "store-refuses", "log-damaged",        "disk-full",
+      "fenced",      "lease-over",     "few-followers", "writes-in-doubt",    "degraded",
+      "refused",     "not-following",  "clock-wrong",   "log-newer",          "certificate",
+      "archive-gap", "archive-behind", "archive-loss",  "archive-maintenance"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

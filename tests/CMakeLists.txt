@@ -278,7 +278,8 @@ endif()
 # Daemons that archive, and are killed: docs/archive.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.archive PROPERTIES TIMEOUT 600 LABELS integration)
+  add_test(NAME integration.archive_faults COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/archive/faults_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.archive integration.archive_faults PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # Real daemons that lag on purpose, keys that are put back, and the commands of docs/copying.md.

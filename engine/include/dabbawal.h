@@ -409,6 +409,9 @@ typedef struct {
   uint32_t delayed_count; /* on any node: those of `members` that are delayed followers */
   uint64_t delayed_nodes[DW_STATUS_MAX_MEMBERS];
   char copy_of[256]; /* "HOST:DIR", if this directory is known to be a copy that has kept that one's identity (docs/copying.md); or "" */
+  char archive_loss[256];              /* what was deleted from the archive other than by retention; "" if nothing */
+  char archive_maintenance_error[512]; /* why checking, merging or making a base backup keeps failing; "" if it works */
+  uint64_t applied_time_ns;            /* applied_time_ms at full precision, as a hold or a restore needs it */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
@@ -859,7 +862,9 @@ enum {
   DW_PROBLEM_LOG_NEWER = 1 << 13,     /* a follower's log goes on with what only a newer release reads: upgrade this program */
   DW_PROBLEM_CERTIFICATE = 1 << 14,   /* a warning: its certificate ends within 30 days or has, is revoked, or new files can't be taken */
   DW_PROBLEM_ARCHIVE_GAP = 1 << 15,   /* the archive could not restore the newest commits, until a base has been made */
-  DW_PROBLEM_ARCHIVE_BEHIND = 1 << 16 /* commits have been waiting to be archived for too long */
+  DW_PROBLEM_ARCHIVE_BEHIND = 1 << 16, /* commits have been waiting to be archived for too long */
+  DW_PROBLEM_ARCHIVE_LOSS = 1 << 17,   /* objects were deleted from the archive other than by retention */
+  DW_PROBLEM_ARCHIVE_MAINTENANCE = 1 << 18 /* checking the archive, merging its objects or making a base backup keeps failing */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

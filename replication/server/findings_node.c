@@ -78,6 +78,11 @@ static const struct problem {
      "Keep the archive within reach: a new base is made by itself. 'dabbawal backups URL' shows what is missing"},
     {"archive-behind", FINDING_WARNING, "has commits that wait for the archive",
      "See that the archive can be reached and has room, before the log that waits has to go"},
+    {"archive-loss", FINDING_CRITICAL, "reports that objects were deleted from the archive",
+     "Check the bucket's lifecycle rules and who may delete. 'dabbawal backups URL' shows what can still be restored. "
+     "Then delete the object CLUSTER.loss from the archive to acknowledge the loss"},
+    {"archive-maintenance", FINDING_WARNING, "cannot check or maintain the archive",
+     "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects there"},
 };
 
 static const struct problem *problem_called(const char *name) {
