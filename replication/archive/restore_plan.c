@@ -21,6 +21,17 @@ void restore_plan_free(struct restore_plan *p) {
   *p = (struct restore_plan){0};
 }
 
+void restore_tighten_base_times(const struct catalogue *c, struct bases *bases) {
+  for (size_t i = 0; i < c->run_count; i++) {
+    const struct catalogue_run *run = &c->runs[i];
+    for (size_t k = 0; run->parent == CATALOGUE_NONE && run->first_ns && k < bases->count; k++) {
+      struct base_info *b = &bases->all[k];
+      if (b->pos.lsn == run->from.lsn && b->pos.epoch == run->from.epoch && b->time_ns > run->first_ns)
+        b->time_ns = run->first_ns - 1;
+    }
+  }
+}
+
 /* The order in which histories count: by epoch, then by LSN. */
 static bool later(uint64_t epoch, dw_lsn lsn, uint64_t than_epoch, dw_lsn than_lsn) {
   return epoch > than_epoch || (epoch == than_epoch && lsn > than_lsn);

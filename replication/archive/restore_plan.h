@@ -20,6 +20,10 @@ struct restore_plan {
   uint64_t log_objects, log_bytes;
 };
 
+/* The time of a base backup is an upper bound, and under load it is later than the commits that follow. Where the archived
+ * log begins right after a base backup, this moves its time to just before that log, so that the time selects the backup. */
+void restore_tighten_base_times(const struct catalogue *, struct bases *);
+
 /* Free the plan whatever is returned. DW_NOT_FOUND: the archive can't give that; nearest.h finds what it can.
  * DW_CONFLICT: several histories fit, see history.choices. DW_CORRUPT: names an object that it takes. The bucket's. */
 int restore_plan_make(struct catalogue *, const struct bases *, const struct history_target *, struct restore_plan *);
