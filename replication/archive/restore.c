@@ -227,6 +227,7 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
   int rc = dir ? rebuild_check(env, dir) : DW_OK;
   if (rc == DW_OK) rc = bases_list(bucket, &opt->cluster, opt->say, opt->arg, &r.bases);
   if (rc == DW_OK) rc = catalogue_load(&r.catalogue, bucket, &opt->cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&r.catalogue, &r.bases);
   if (rc == DW_OK) rc = restore_plan_make(&r.catalogue, &r.bases, &opt->target, &r.plan);
   say_faults(&r);
   say_histories(&r);

@@ -96,6 +96,7 @@ static int show_cluster(struct archive_use *u, const struct hash128 *cluster) {
   printf("cluster %s\n", use_hash(cluster).text);
   int rc = bases_list(u->bucket, cluster, use_say, u, &s.bases);
   if (rc == DW_OK) rc = catalogue_load(&s.catalogue, u->bucket, cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&s.catalogue, &s.bases);
   if (rc == DW_OK) rc = (s.windows = calloc(s.bases.count + 1, sizeof *s.windows)) ? show_all(&s) : dw_fail_nomem(0);
   free(s.windows);
   catalogue_free(&s.catalogue);
