@@ -4,6 +4,7 @@ the restore points that messages suggest. Real daemons use an S3 mock on loopbac
 usage: faults_test.py SOURCE_DIR BUILD_DIR [CASE...]
 """
 
+import concurrent.futures
 import datetime
 import hashlib
 import http.server
@@ -383,10 +384,13 @@ def run(case):
         store.shutdown()
 
 
-for test in (a_refusal_names_the_nearest_restorable_points, printed_times_select_their_commit,
-             cold_objects_are_unavailable_until_a_copy_is_ready, an_idle_node_replaces_a_cold_base_backup,
-             unreadable_objects_that_are_not_needed_block_nothing, deletions_are_reported_on_an_idle_node,
-             a_loss_is_found_and_remembered_across_restarts, retention_is_not_a_loss_and_idle_checks_are_few,
-             failing_maintenance_is_reported_until_it_works):
-    if not sys.argv[3:] or test.__name__ in sys.argv[3:]:
-        run(test)
+CASES = (deletions_are_reported_on_an_idle_node, a_refusal_names_the_nearest_restorable_points,
+         failing_maintenance_is_reported_until_it_works, printed_times_select_their_commit,
+         cold_objects_are_unavailable_until_a_copy_is_ready, an_idle_node_replaces_a_cold_base_backup,
+         unreadable_objects_that_are_not_needed_block_nothing, a_loss_is_found_and_remembered_across_restarts,
+         retention_is_not_a_loss_and_idle_checks_are_few)
+
+# The cases mostly wait for the node's checks, so they run side by side. Each needs its own environment.
+if __name__ == "__main__":
+    with concurrent.futures.ProcessPoolExecutor(4) as pool:
+        list(pool.map(run, [case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]]))
