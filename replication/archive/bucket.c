@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "replication/archive/bucket_kinds.h"
+#include "replication/archive/write_once.h"
 #include "replication/text.h"
 #include "wal/base/status.h"
 
@@ -84,7 +85,8 @@ int bucket_put(struct bucket *b, const char *name, const void *data, size_t n) {
   if (rc) return rc;
   if (n > BUCKET_OBJECT_MAX)
     return dw_fail(DW_INVALID, "%s/%s: an object has at most %zu bytes, not %zu", b->url, name, BUCKET_OBJECT_MAX, n);
-  return b->ops->put(b, name, n ? data : "", n);
+  rc = b->ops->put(b, name, n ? data : "", n);
+  return rc == DW_LOCKED ? write_once_accept_same(b, name, data, n) : rc;
 }
 
 int bucket_get_range(struct bucket *b, const char *name, uint64_t offset, size_t n, struct buf *out) {

@@ -16,6 +16,7 @@
  * Errors, each with a message that names the object: DW_NOT_FOUND: the archive answers, and has no such object; never
  * anything else. DW_IO, DW_TIMEOUT, DW_NO_SPACE: it is away, refuses or is full; an S3 store has been asked several times
  * by then. DW_CLOSED: cancelled. DW_INVALID: a name, a URL or a setting. DW_UNSUPPORTED: a library is missing.
+ * DW_LOCKED: a write-once bucket refuses to delete the object, or to replace it with different bytes.
  */
 #ifndef DW_ARCHIVE_BUCKET_H
 #define DW_ARCHIVE_BUCKET_H
@@ -64,6 +65,10 @@ struct bucket {
   const struct bucket_ops *ops;
   char url[BUCKET_URL_MAX + 1]; /* without a slash at its end, and without secrets: for messages */
   atomic_bool cancelled;
+  bool keeps_versions;     /* a delete has only added a delete marker, and so freed no space */
+  bool write_once;         /* the result of the last write_once_probe (write_once.h) */
+  uint32_t next_probe_day; /* days since 1970: when merging probes again */
+  uint64_t locked_deletes; /* counted by write_once_try_delete */
 };
 
 /* Is it a URL of an archive? Looks at the text alone. DW_INVALID says what is wrong with it. */

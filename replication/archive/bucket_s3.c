@@ -48,8 +48,14 @@ static int s3_get(struct bucket *b, const char *name, uint64_t offset, size_t n,
   return s3_request((struct s3_store *)b, &r);
 }
 
+static int accept_deleted(const struct s3_request *r, const struct s3_http_answer *a) {
+  ((struct bucket *)r->arg)->keeps_versions |= a->delete_marker;
+  return DW_OK;
+}
+
 static int s3_remove(struct bucket *b, const char *name) {
-  int rc = s3_request((struct s3_store *)b, &(struct s3_request){.method = "DELETE", .object = name});
+  const struct s3_request r = {.method = "DELETE", .object = name, .accept = accept_deleted, .arg = b};
+  int rc = s3_request((struct s3_store *)b, &r);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 

@@ -73,6 +73,7 @@ static size_t on_header(char *line, size_t one, size_t n, void *arg) {
   if (header_value(line, n, "HTTP/", value, sizeof value))
     *a = (struct s3_http_answer){0}; /* after a 100, or a proxy's */
   if (header_value(line, n, "etag:", value, sizeof value)) a->has_etag = true;
+  if (header_value(line, n, "x-amz-delete-marker:", value, sizeof value)) a->delete_marker = !strcasecmp(value, "true");
   if (header_value(line, n, "date:", value, sizeof value)) {
     time_t date = curl.curl_getdate(value, NULL);
     a->date_s = date > 0 && date <= UINT32_MAX ? date : 0;

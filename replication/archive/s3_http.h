@@ -25,6 +25,7 @@ struct s3_http_request {
 struct s3_http_answer {
   long status;
   bool has_etag;
+  bool delete_marker;               /* x-amz-delete-marker: true */
   int64_t date_s;                   /* the server's clock; 0: not told */
   char region[S3_REGION_BYTES];     /* x-amz-bucket-region as it came, or "" */
   char range[80];                   /* Content-Range, likewise */

@@ -91,6 +91,13 @@ static bool is_full(long status, const char *code) {
   return status == 507 || among(code, codes);
 }
 
+/* The first two are GCS's codes, the third is R2's. */
+static bool is_locked(const char *code) {
+  static const char *const codes[] = {"RetentionPolicyNotMet", "ObjectUnderActiveHold", "ObjectLockedByBucketPolicy",
+                                      NULL};
+  return among(code, codes);
+}
+
 /* Has the refusal told us something that makes the next attempt another? */
 static bool correct(struct call *c, const struct s3_error *e) {
   struct s3_store *s = c->store;
@@ -124,8 +131,11 @@ static int refused(struct call *c, struct s3_error *e) {
   if (!full) c->next = correct(c, e) ? REPEAT_CORRECTED : passes(status, e->code) ? PAUSE_AND_REPEAT : GIVE_UP;
   if (quotes(e->code, keys->secret) || quotes(e->code, keys->token)) e->code[0] = 0;
   if (quotes(e->message, keys->secret) || quotes(e->message, keys->token)) e->message[0] = 0;
-  return dw_fail(full ? DW_NO_SPACE : DW_IO, "%s answers %ld%s%s%s%s", c->address.host, status, e->code[0] ? " " : "",
-                 e->code, e->message[0] ? ": " : "", e->message);
+  return dw_fail(full                 ? DW_NO_SPACE
+                 : is_locked(e->code) ? DW_LOCKED
+                                      : DW_IO,
+                 "%s answers %ld%s%s%s%s", c->address.host, status, e->code[0] ? " " : "", e->code,
+                 e->message[0] ? ": " : "", e->message);
 }
 
 static int attempt(struct call *c) {
