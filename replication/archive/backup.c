@@ -87,13 +87,29 @@ static int take_unfinished(void *arg, const struct bucket_entry *entry) {
   return DW_OK;
 }
 
+/* A write-once bucket keeps the "unfinished" marker of a finished backup. Reusing its chunks would give the new backup
+ * data whose locks expire early. If the manifests cannot be read, starting a new set is always safe. */
+static bool may_be_finished(const struct run *r, const struct base_set *set) {
+  struct bases bases = {0};
+  bool finished = bases_list(r->bucket, &r->base.cluster, NULL, NULL, &bases) != DW_OK;
+  for (size_t i = 0; i < bases.count; i++) finished |= base_set_eq(&bases.all[i].set, set);
+  bases_free(&bases);
+  return finished;
+}
+
 /* The newest that this node has left unfinished, or a new one. */
 static int take_set(struct run *r) {
   const struct base_name folder = base_folder(&r->base.cluster, "unfinished");
-  struct resumption resumption = {strlen(folder.text), r->env->ops->wall_ns(r->env), &r->base.set};
-  r->base.set.begun_ns = resumption.now_ns;
+  struct base_set left = {.node_id = r->base.set.node_id};
+  struct resumption resumption = {strlen(folder.text), r->env->ops->wall_ns(r->env), &left};
   const int rc = bucket_list(r->bucket, folder.text, NULL, take_unfinished, &resumption);
-  return rc ? rc : bucket_put(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text, "", 0);
+  if (rc) return rc;
+  if (left.begun_ns && !may_be_finished(r, &left)) {
+    r->base.set = left;
+    return DW_OK;
+  }
+  r->base.set.begun_ns = resumption.now_ns;
+  return bucket_put(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text, "", 0);
 }
 
 static int put_piece(struct run *r, const struct base_piece *p, struct buf *bytes) {
@@ -142,7 +158,8 @@ static int put_base(struct run *r) {
   if (rc == DW_OK) rc = bucket_put(r->bucket, base_manifest_name(&r->base).text, manifest.data, manifest.len);
   /* A backup that takes weeks is taken for dead, and --keep may have removed its pieces just now. */
   if (rc == DW_OK) rc = put_pieces(r);
-  if (rc == DW_OK) rc = bucket_delete(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text);
+  /* The backup is complete even if its marker stays; --keep removes that later. */
+  if (rc == DW_OK) (void)bucket_delete(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text);
   buf_free(&manifest);
   return rc;
 }

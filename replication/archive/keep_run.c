@@ -2,6 +2,7 @@
 #include "replication/archive/keep_run.h"
 
 #include "replication/archive/removal.h"
+#include "replication/archive/write_once.h"
 
 struct run {
   struct bucket *bucket;
@@ -56,7 +57,8 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
   if (rc == DW_OK) rc = bases_list(r->bucket, r->cluster, say, arg, &r->bases);
   if (rc == DW_OK && r->bases.unread)
     rc = dw_fail(DW_CORRUPT,
-                 "nothing is removed while nobody can tell what %zu manifests need: put them right, or delete them",
+                 "nothing is removed while %zu manifests cannot be read. Repair them, or delete each with "
+                 "`dabbawal archive remove-backup URL LSN-ID`",
                  r->bases.unread);
   if (rc == DW_OK) rc = catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
   return rc ? rc : refuse_foreign_log(&r->catalogue);
@@ -67,8 +69,10 @@ static int remove_piece(void *arg, const struct bucket_entry *entry) {
   struct hash128 hash;
   const char *rest = base_hash_parse(entry->name + r->prefix, &hash);
   if (!rest || *rest) return DW_OK; /* somebody else's */
-  r->report->base_bytes += entry->bytes;
-  return r->dry_run ? DW_OK : bucket_delete(r->bucket, entry->name);
+  bool deleted = true;
+  const int rc = r->dry_run ? DW_OK : write_once_try_delete(r->bucket, entry->name, &deleted);
+  if (deleted) r->report->base_bytes += entry->bytes;
+  return rc;
 }
 
 static bool dead(const struct base_set *set, uint64_t now_ns) {
@@ -86,12 +90,14 @@ static bool set_stays(const struct run *r, const struct base_set *set, uint64_t 
 static int remove_bases(struct run *r, uint64_t now_ns) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->bases.count; i++) {
-    r->report->bases += !r->plan.bases[i];
-    if (!r->plan.bases[i] && !r->dry_run) rc = bucket_delete(r->bucket, r->bases.all[i].name.text);
+    bool deleted = !r->plan.bases[i];
+    if (deleted && !r->dry_run) rc = write_once_try_delete(r->bucket, r->bases.all[i].name.text, &deleted);
+    r->report->bases += deleted;
+    r->plan.bases[i] = !deleted; /* a locked manifest keeps its chunks, whose own locks expire earlier */
   }
   for (size_t i = 0; rc == DW_OK && !r->dry_run && i < count_of(&r->unfinished); i++)
     if (dead(set_of(&r->unfinished, i), now_ns))
-      rc = bucket_delete(r->bucket, base_unfinished_name(r->cluster, set_of(&r->unfinished, i)).text);
+      rc = write_once_try_delete(r->bucket, base_unfinished_name(r->cluster, set_of(&r->unfinished, i)).text, NULL);
   for (size_t i = 0; rc == DW_OK && i < count_of(&r->sets); i++) {
     const struct base_name prefix = base_piece_name(r->cluster, set_of(&r->sets, i), NULL);
     r->prefix = strlen(prefix.text);
@@ -106,7 +112,7 @@ static uint64_t count_log(const struct catalogue *c, const struct catalogue_rang
     const struct object_header *h = &c->objects[i].h;
     if (h->from.lsn + 1 < range->first || h->to.lsn > range->last) continue;
     objects++;
-    *bytes += h->bytes;
+    if (!c->objects[i].gone) *bytes += h->bytes;
   }
   return objects;
 }
@@ -119,7 +125,7 @@ static struct wal_pos newest(const struct catalogue *c) {
  * that had the newest commit then stays, too. */
 static int remove_log(struct run *r) {
   const struct wal_pos end = newest(&r->catalogue);
-  int rc = DW_OK;
+  int rc = !r->dry_run && r->plan.drop_count && end.lsn ? write_once_probe(r->bucket) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count && newest(&r->catalogue).epoch == end.epoch; i++) {
     struct catalogue_range *range = &r->plan.drop[i];
     if (range->first >= end.lsn) break;
@@ -136,16 +142,27 @@ static int remove_log(struct run *r) {
   return rc;
 }
 
+static int check_kept_base(struct bucket *bucket, const struct base_info *base) {
+  const int rc = bases_check(bucket, base);
+  if (rc != DW_CORRUPT) return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
+  return dw_fail_prefix(rc,
+                        "nothing is removed while a backup to be kept is broken. Repair it, or delete it with "
+                        "`dabbawal archive remove-backup URL %s`",
+                        strrchr(base->name.text, '/') + 1);
+}
+
 int keep_run(struct bucket *bucket, const struct hash128 *cluster, const struct keep_rule *rule, uint64_t now_ns,
              bool dry_run, bases_say_fn *say, void *arg, struct keep_report *report) {
   struct run r = {.bucket = bucket, .cluster = cluster, .dry_run = dry_run, .report = report};
   *report = (struct keep_report){0};
+  bucket->locked_deletes = 0;
   int rc = look(&r, say, arg);
   if (rc == DW_OK) rc = keep_plan_make(rule, now_ns, &r.catalogue, &r.bases, &r.plan);
   for (size_t i = 0; rc == DW_OK && i < r.bases.count; i++)
-    if (r.plan.bases[i] && (rc = bases_check(bucket, &r.bases.all[i]))) dw_fail_prefix(rc, "nothing is removed");
+    if (r.plan.bases[i]) rc = check_kept_base(bucket, &r.bases.all[i]);
   if (rc == DW_OK) rc = remove_bases(&r, now_ns);
   if (rc == DW_OK) rc = remove_log(&r);
+  report->locked = bucket->locked_deletes;
   keep_plan_free(&r.plan);
   catalogue_free(&r.catalogue);
   bases_free(&r.bases);

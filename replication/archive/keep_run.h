@@ -16,6 +16,7 @@
 struct keep_report {
   uint64_t bases, base_bytes; /* removed; with the pieces of dead backups */
   uint64_t log_objects, log_bytes;
+  uint64_t locked; /* objects that the bucket refused to delete; not counted above */
 };
 
 /* dry_run: counts, and removes nothing. DW_CORRUPT: a manifest can't be read, or a base that is to stay lacks a piece.

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/day_index.h"
+#include "replication/archive/write_once.h"
 
 /* Somebody else has been faster, or an object is not sound: what depends on it is left out. */
 static int unless_unreadable(int rc) {
@@ -62,14 +63,27 @@ static int write_index(struct catalogue *c, uint32_t day) {
   if (rc == DW_OK) rc = day_index_finish(&index);
   if (rc == DW_OK) rc = bucket_put(c->bucket, day_index_name(&c->cluster, day).text, index.data, index.len);
   buf_free(&index);
-  return rc;
+  if (rc != DW_LOCKED) return rc;
+  c->bucket->next_probe_day = 0; /* an outdated index only costs extra requests */
+  return DW_OK;
 }
 
-static int write_indexes(struct catalogue *c) {
+/* A write-once bucket takes one index per day, so it is written when no more objects of that day are expected. */
+static bool index_is_due(const struct catalogue *c, uint32_t day, uint32_t today) {
+  if (!c->bucket->write_once) return true;
+  if (day + 1 >= today && day >= object_day(&c->objects[c->object_count - 1].h)) return false;
+  for (size_t i = c->day_count; i-- > 0 && c->days[i] >= day;)
+    if (c->days[i] == day) return false;
+  return true;
+}
+
+static int write_indexes(struct catalogue *c, uint32_t today) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
     const struct catalogue_object *o = &c->objects[i];
-    if (object_day(&o->h) >= c->from_day && o->indexed != merge_indexes(c, i)) rc = write_index(c, object_day(&o->h));
+    const uint32_t day = object_day(&o->h);
+    if (day >= c->from_day && o->indexed != merge_indexes(c, i) && index_is_due(c, day, today))
+      rc = write_index(c, day);
   }
   return rc;
 }
@@ -102,14 +116,25 @@ static int delete_needless(struct catalogue *c) {
       rc = unless_unreadable(rc);
     }
     if (holder == sound && has_boundary(&object, &at, &c->objects[i].h.to))
-      rc = bucket_delete(c->bucket, object_name(&c->objects[i].h).text);
+      rc = write_once_try_delete(c->bucket, object_name(&c->objects[i].h).text, NULL);
   }
   buf_free(&object);
   return rc;
 }
 
 int merge_round(struct catalogue *c, const struct merge_limits *limits) {
-  int rc = merge_all(c, limits);
-  if (rc == DW_OK) rc = write_indexes(c);
-  return rc ? rc : delete_needless(c);
+  struct bucket *bucket = c->bucket;
+  int rc = DW_OK;
+  if (c->object_count && limits->today >= bucket->next_probe_day) {
+    if ((rc = write_once_probe(bucket))) return rc;
+    bucket->next_probe_day = limits->today + 1;
+  }
+  /* Merging would only store every commit again, because the small objects cannot be deleted. */
+  if (bucket->write_once) return write_indexes(c, limits->today);
+  bucket->locked_deletes = 0;
+  rc = merge_all(c, limits);
+  if (rc == DW_OK) rc = write_indexes(c, limits->today);
+  if (rc == DW_OK) rc = delete_needless(c);
+  if (bucket->locked_deletes) bucket->next_probe_day = 0;
+  return rc;
 }

@@ -6,7 +6,8 @@
 #include "replication/archive/merge_plan.h"
 
 /* One round, with a catalogue that has just been loaded, and is loaded anew if need be. Damaged objects stay as they are,
- * and become its faults. Errors of the bucket, DW_NO_MEMORY. Blocks. */
+ * and become its faults. In a write-once bucket it only writes the indexes of finished days. Errors of the bucket,
+ * DW_NO_MEMORY. Blocks. */
 int merge_round(struct catalogue *, const struct merge_limits *);
 
 #endif

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "replication/archive/day_index.h"
+#include "replication/archive/write_once.h"
 
 struct sweep {
   struct catalogue *catalogue;
@@ -15,8 +16,9 @@ static int sweep_object(void *arg, const struct bucket_entry *entry) {
   struct object_header h;
   if (!object_name_parse(entry->name, &h) || !catalogue_removed_in(s->catalogue, h.to.epoch, h.from.lsn + 1, h.to.lsn))
     return DW_OK;
-  int rc = bucket_delete(s->catalogue->bucket, entry->name);
-  if (rc) return rc;
+  bool deleted;
+  const int rc = write_once_try_delete(s->catalogue->bucket, entry->name, &deleted);
+  if (!deleted) return rc;
   s->objects++;
   s->bytes += entry->bytes;
   return DW_OK;
@@ -31,7 +33,7 @@ static int sweep_indexes(const struct catalogue *c) {
     if (passed < c->object_count)
       from += passed;
     else
-      rc = bucket_delete(c->bucket, day_index_name(&c->cluster, c->days[d]).text);
+      rc = write_once_try_delete(c->bucket, day_index_name(&c->cluster, c->days[d]).text, NULL);
   }
   return rc;
 }
@@ -50,9 +52,35 @@ static int mark(const struct catalogue *c, struct catalogue_mark range) {
     const struct catalogue_mark *old = &c->removed[i];
     if (old->first >= range.first && old->last <= range.last && old->epoch <= range.epoch &&
         memcmp(old, &range, sizeof range) != 0)
-      rc = bucket_delete(c->bucket, catalogue_removed_name(&c->cluster, old).text);
+      rc = write_once_try_delete(c->bucket, catalogue_removed_name(&c->cluster, old).text, NULL);
   }
   return rc;
+}
+
+/* In a write-once bucket a marker would hide locked objects from every restore, and could not be deleted again. So the
+ * objects go first, oldest first, and markers cover only what has gone. */
+static int delete_then_mark(struct sweep *s, struct catalogue_mark range) {
+  const struct catalogue *c = s->catalogue;
+  struct catalogue_mark done = {.first = range.first};
+  bool deleted = true;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && deleted && i < c->object_count; i++) {
+    const struct catalogue_object *o = &c->objects[i];
+    if (o->h.from.lsn + 1 < range.first || o->h.to.lsn > range.last) continue;
+    if (done.last && done.epoch != o->h.to.epoch) {
+      if ((rc = mark(c, done))) break;
+      done.last = 0;
+    }
+    if (!o->gone) rc = write_once_try_delete(c->bucket, object_name(&o->h).text, &deleted);
+    if (!deleted) break;
+    if (!o->gone) s->objects++, s->bytes += o->h.bytes;
+    if (o->h.to.lsn > done.last) done.last = o->h.to.lsn;
+    done.epoch = o->h.to.epoch;
+  }
+  if (rc == DW_OK && deleted) return mark(c, range);
+  const struct dw_message why = dw_error_keep();
+  const int marked = done.last ? mark(c, done) : DW_OK;
+  return rc ? dw_fail_again(rc, &why) : marked;
 }
 
 int archive_remove_log(struct catalogue *c, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes) {
@@ -64,7 +92,8 @@ int archive_remove_log(struct catalogue *c, dw_lsn first, dw_lsn last, uint64_t 
   if (first > last) return DW_OK;
   const struct hash128 cluster = c->cluster;
   struct sweep sweep = {.catalogue = c};
-  int rc = mark(c, (struct catalogue_mark){first, last, newest.epoch});
+  const struct catalogue_mark range = {first, last, newest.epoch};
+  int rc = c->bucket->write_once ? delete_then_mark(&sweep, range) : mark(c, range);
   if (rc == DW_OK) rc = catalogue_load(c, c->bucket, &cluster, 0);
   if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&cluster, "log/").text, NULL, sweep_object, &sweep);
   if (rc == DW_OK) rc = sweep_indexes(c);
