@@ -1,8 +1,9 @@
-/* dabbawal archive: verify, and the way to drill. */
+/* dabbawal archive: verify, and dispatch to the other subcommands. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "replication/archive/verify.h"
+#include "replication/cli/archive_remove.h"
 #include "replication/cli/archive_use.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config.h"
@@ -81,5 +82,7 @@ static int verify(int argc, char **argv) {
 int cli_archive(int argc, char **argv) {
   if (argc > 1 && strcmp(argv[1], "verify") == 0) return verify(argc - 1, argv + 1);
   if (argc > 1 && strcmp(argv[1], "drill") == 0) return cli_archive_drill(argc - 1, argv + 1);
-  return cli_fail("archive", EXIT_CONFIG, "say `archive verify URL` or `archive drill URL`");
+  if (argc > 1 && strcmp(argv[1], "remove-backup") == 0) return cli_archive_remove_backup(argc - 1, argv + 1);
+  if (argc > 1 && strcmp(argv[1], "retire") == 0) return cli_archive_retire(argc - 1, argv + 1);
+  return cli_fail("archive", EXIT_CONFIG, "give a subcommand: verify, drill, remove-backup or retire");
 }

@@ -215,6 +215,20 @@ static const struct cli_command backups[] = {
    FLAGS({"--data", "DIR", "of the node whose cluster is tried, and whose audit log gets the result"},
          {"--temp", "DIR", "restore below it [/var/tmp]"},
          CLUSTER)},
+  {"archive", "remove-backup", "URL LSN", cli_archive, 0, "delete one broken base backup",
+   "Deletes the base backup with that LSN, after checking that it is broken and that another one is intact. If several "
+   "have that LSN, give the name LSN-ID instead. See docs/backups.md.",
+   FLAGS({"--dry-run", NULL, "check and report, but delete nothing"},
+         {"--allow-intact", NULL, "delete it even if it is not broken"},
+         {"--allow-last", NULL, "delete it even if no other intact backup restores as far"},
+         CLUSTER)},
+  {"archive", "retire", "URL --cluster ID", cli_archive, 0, "delete all backups and log of an old cluster",
+   "Deletes all objects of a cluster that no longer runs, such as the one that a restore has replaced. See "
+   "docs/backups.md.",
+   FLAGS({"--cluster", "ID", "the cluster to delete; all 32 digits"},
+         {"--dry-run", NULL, "check and report, but delete nothing"},
+         {"--allow-live", NULL, "delete it even if it was active in the last 7 days"},
+         {"--allow-last", NULL, "delete it even if no more recently active cluster has an intact backup there"})},
   {0}};
 
 #define USER_NODE " NODE is the primary's --resp port or data directory."
@@ -296,7 +310,7 @@ const struct cli_flag cli_exit_codes[] = {
   {"0", NULL, "done"},
   {"1", NULL, "something failed, or some records were not loaded"},
   {"2", NULL, "wrong usage"},
-  {"3", NULL, "another process has the data directory open (wal repair)"},
+  {"3", NULL, "another process has the data directory open (wal repair), or the bucket has locked an object (archive)"},
   {"4", NULL, "the log (or audit log, or archive) is corrupt, or of a newer format"},
   {"5", NULL, "doctor has warnings"},
   {"6", NULL, "doctor finds something critical, or not safe"},
