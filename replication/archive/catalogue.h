@@ -87,7 +87,7 @@ struct catalogue {
   uint64_t amiss;          /* stands for the holes that were found, which need no second look next time */
 };
 
-/* The clusters that have a folder in the archive: copies up to cap, *count is how many there are. Errors of the bucket. */
+/* The clusters that have objects in the archive: copies up to cap, *count is how many there are. Errors of the bucket. */
 int catalogue_clusters(struct bucket *, struct hash128 *out, size_t cap, size_t *count);
 
 /* Loads it, or loads it anew without asking again for headers that it has. from_lsn: 0 for everything; else at least

@@ -228,22 +228,33 @@ int catalogue_load(struct catalogue *c, struct bucket *bucket, const struct hash
 /* ---- clusters -------------------------------------------------------------------------------- */
 
 struct clusters {
+  struct bucket *bucket;
   struct hash128 *out;
   size_t cap, count;
 };
+
+static int see_any(void *arg, const struct bucket_entry *entry) {
+  (void)entry;
+  *(bool *)arg = true;
+  return BUCKET_STOP;
+}
 
 static int see_cluster(void *arg, const struct bucket_entry *entry) {
   struct clusters *found = arg;
   struct hash128 cluster;
   const char *at = entry->name;
   if (!archive_name_hash(&at, '/', &cluster)) return DW_OK;
+  /* A versioned bucket may still list a prefix whose objects have all been deleted. */
+  bool has_objects = false;
+  const int rc = bucket_list(found->bucket, archive_name(&cluster, "").text, NULL, see_any, &has_objects);
+  if (rc || !has_objects) return rc;
   if (found->count < found->cap) found->out[found->count] = cluster;
   found->count++;
   return DW_OK;
 }
 
 int catalogue_clusters(struct bucket *bucket, struct hash128 *out, size_t cap, size_t *count) {
-  struct clusters found = {out, cap, 0};
+  struct clusters found = {bucket, out, cap, 0};
   int rc = bucket_list_folders(bucket, "", see_cluster, &found);
   *count = found.count;
   return rc;
