@@ -257,6 +257,10 @@ endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
+  foreach(bucket minio write_once) # docs/s3-buckets.md
+    add_test(NAME integration.s3_${bucket} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_buckets_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${bucket})
+    set_tests_properties(integration.s3_${bucket} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
 endif()
 
 # What relied on the first release: docs/upgrading.md.

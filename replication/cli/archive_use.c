@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "replication/cli/archive_remove.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config.h"
@@ -14,8 +15,6 @@
 #include "replication/text.h"
 
 #define PLAIN_NS 5000000000ull /* between two lines of progress, where no terminal is */
-
-typedef unsigned long long ull;
 
 static uint64_t mono_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
@@ -139,8 +138,7 @@ int use_keep(struct archive_use *u, const struct hash128 *cluster, const struct 
   struct keep_report r;
   const int rc = keep_run(u->bucket, cluster, rule, env_posix()->ops->wall_ns(env_posix()), dry_run, use_say, u, &r);
   if (rc) return use_fail(u, rc);
-  printf("%s: %llu bases (%s), %llu objects of log (%s)\n", dry_run ? "would be removed" : "removed", (ull)r.bases,
-         use_size(r.base_bytes).text, (ull)r.log_objects, use_size(r.log_bytes).text);
+  print_removed(u->bucket, &r, dry_run);
   return EXIT_OK;
 }
 

@@ -143,7 +143,7 @@ TYPED = {
     "dabbawal --": {"--help", "--version"},
     "dabbawal wal ": {"verify", "dump", "repair"},
     "dabbawal help sw": {"switchover"},
-    "dabbawal help archive ": {"verify", "drill"},
+    "dabbawal help archive ": {"verify", "drill", "remove-backup", "retire"},
     "dabbawal upgrade ": {"finish", "a-dir"},
     "dabbawal wal dump --": {"--from", "--values", "--who", "--help"},
     "dabbawal wal dump ": {"a-dir"},
