@@ -3,8 +3,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/archive/keep_run.h"
+#include "replication/archive/discard.h"
+#include "replication/archive/merge.h"
 #include "replication/archive/restore_plan.h"
+#include "replication/archive/verify.h"
 #include "tests/sim/sim_rand.h"
 #include "tests/support/archive_fixture.h"
 #include "tests/support/check_main.h"
@@ -28,8 +30,18 @@ static struct bucket mortal;
 static unsigned changes_left;
 static void (*meanwhile)(void); /* happens once, as the removal writes its first mark */
 
+static bool (*locked)(const char *name); /* makes it a write-once bucket */
+
+static bool refuses(const char *name) {
+  struct buf byte = {0};
+  const bool refused = locked && locked(name) && bucket_get_range(buckets[THINNED], name, 0, 1, &byte) == DW_OK;
+  buf_free(&byte);
+  return refused;
+}
+
 static int mortal_put(struct bucket *b, const char *name, const void *data, size_t n) {
   (void)b;
+  if (refuses(name)) return dw_fail(DW_LOCKED, "%s is locked", name);
   if (meanwhile) meanwhile();
   meanwhile = NULL;
   return changes_left && changes_left-- ? bucket_put(buckets[THINNED], name, data, n) : DW_CLOSED;
@@ -37,6 +49,7 @@ static int mortal_put(struct bucket *b, const char *name, const void *data, size
 
 static int mortal_remove(struct bucket *b, const char *name) {
   (void)b;
+  if (refuses(name)) return dw_fail(DW_LOCKED, "%s is locked", name);
   return changes_left && changes_left-- ? bucket_delete(buckets[THINNED], name) : DW_CLOSED;
 }
 
@@ -66,7 +79,8 @@ static void setup(void) {
     OK(bucket_open(mem_env_env(disk), i ? "file:///mnt/thinned" : "file:///mnt/whole", &buckets[i]));
     OK(bucket_begin(buckets[i]));
   }
-  mortal.ops = &ops;
+  mortal = (struct bucket){.ops = &ops};
+  locked = NULL;
   archive_log_fork(&history, NULL, 0);
   now = at("2026-11-20T03:00Z");
   epoch = 1;
@@ -349,6 +363,97 @@ START_TEST(an_epoch_that_is_asked_for_gives_no_time_between_its_log_and_a_later_
 }
 END_TEST
 
+static dw_lsn locked_from;
+
+/* Log and manifests from that LSN on, and all markers and indexes. Chunks are older than their manifest. */
+static bool is_young(const char *name) {
+  struct object_header h;
+  if (object_name_parse(name, &h)) return h.to.lsn >= locked_from;
+  if (strstr(name, "/base/")) return strtoull(strrchr(name, '/') + 1, NULL, 10) >= locked_from;
+  return !strstr(name, "/pieces/");
+}
+
+static void lock_from(dw_lsn lsn) {
+  snprintf(mortal.url, sizeof mortal.url, "s3://write-once");
+  locked = is_young;
+  locked_from = lsn;
+  changes_left = UINT32_MAX;
+}
+
+static struct verify_report verified(void) {
+  struct verify_report report;
+  OK(verify_cluster(buckets[THINNED], &history.cluster, &(struct verify_options){.all_bytes = true}, &report));
+  ck_assert_msg(report.problems == 0, "%.*s", (int)report.lines.len, (const char *)report.lines.data);
+  buf_free(&report.lines);
+  return report;
+}
+
+START_TEST(retention_reports_only_unlocked_objects_and_leaves_locked_ones_restorable) {
+  for (int day = 1; day <= 12; day++) {
+    if (day == 5) fail_over();
+    commit(2, DAY / 2, true);
+    back_up(true);
+  }
+  for (dw_lsn lsn = 1; lsn < history.end.lsn; lsn += 3) {
+    const struct verify_report before = verified();
+    lock_from(lsn);
+    keep("0d");
+    const struct verify_report after = verified();
+    ck_assert_uint_gt(removed.locked, 0);
+    ck_assert_uint_eq(removed.bases, before.bases - after.bases);
+    ck_assert_uint_eq(removed.base_bytes, before.base_bytes - after.base_bytes);
+    ck_assert_uint_eq(removed.log_objects, before.objects - after.objects);
+    ck_assert_uint_eq(removed.log_bytes, before.bytes - after.bytes);
+    ck_assert_uint_le(after.first_lsn, lsn);
+    ck_assert_uint_ge(after.first_lsn + 2, lsn);
+  }
+  locked = NULL;
+  keep("0d");
+  ck_assert_uint_eq(removed.locked, 0);
+  ck_assert_uint_eq(verified().bases, 1);
+}
+END_TEST
+
+START_TEST(a_write_once_bucket_gets_no_merged_objects_and_one_full_index_per_day) {
+  struct catalogue c = {0};
+  lock_from(1);
+  now = at("2026-11-20T00:30Z");
+  for (int i = 0; i < 30; i++) {
+    commit(1, 2 * HOUR, true);
+    OK(catalogue_load(&c, &mortal, &history.cluster, CATALOGUE_RECENT));
+    OK(merge_round(&c, &(struct merge_limits){OBJECT_CLOSE_BYTES, 3, (uint32_t)(now / DAY)}));
+  }
+  OK(catalogue_load(&c, &mortal, &history.cluster, 0));
+  ck_assert_uint_eq(c.object_count, 30);
+  ck_assert_uint_eq(UINT32_MAX - changes_left, 2); /* the two indexes */
+  for (size_t i = 0; i < c.object_count; i++)
+    ck_assert(c.objects[i].indexed == (object_day(&c.objects[i].h) < now / DAY));
+  catalogue_free(&c);
+}
+END_TEST
+
+static void ignore(void *arg, const char *sentence) {
+  (void)arg, (void)sentence;
+}
+
+START_TEST(a_cluster_counts_as_live_until_a_week_after_its_last_commit_or_backup) {
+  const struct discard_options o = {.allow_last = true, .say = ignore};
+  size_t clusters;
+  commit(2, HOUR, true);
+  back_up(true);
+  commit(1, DAY, true);
+  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed), DW_INVALID);
+  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now - 8 * DAY, &o, &removed), DW_INVALID);
+  now += DAY;
+  back_up(false);
+  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed), DW_INVALID);
+  ck_assert_uint_eq(verified().bases, 1);
+  OK(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY, &o, &removed));
+  OK(catalogue_clusters(buckets[THINNED], NULL, 0, &clusters));
+  ck_assert_uint_eq(clusters, 0);
+}
+END_TEST
+
 START_TEST(a_rule_has_numbers_with_units_each_once) {
   static const char *const wrong[] = {"",      "7",     "d",   "7d,",     "7d 4w", "7x",
                                       "7d,8d", "1h,1d", "-1d", "100001y", "7dd",   "99999999999999999999d"};
@@ -373,6 +478,9 @@ int main(int argc, char **argv) {
   tcase_add_test(t, log_that_arrives_during_the_removal_is_not_judged_by_its_plan);
   tcase_add_test(t, an_epoch_that_is_asked_for_does_not_end_before_an_object_that_cannot_be_read);
   tcase_add_test(t, an_epoch_that_is_asked_for_gives_no_time_between_its_log_and_a_later_base);
+  tcase_add_test(t, retention_reports_only_unlocked_objects_and_leaves_locked_ones_restorable);
+  tcase_add_test(t, a_write_once_bucket_gets_no_merged_objects_and_one_full_index_per_day);
+  tcase_add_test(t, a_cluster_counts_as_live_until_a_week_after_its_last_commit_or_backup);
   tcase_add_test(t, a_rule_has_numbers_with_units_each_once);
   tcase_add_loop_test(t, each_promised_moment_restores_as_if_nothing_had_been_removed, 0,
                       argc > 1 ? (int)strtol(argv[1], NULL, 10) : SEEDS);
