@@ -27,6 +27,7 @@ struct s3_http_answer {
   long status;
   bool has_etag;
   char encryption[32];              /* x-amz-server-side-encryption, or "" */
+  bool delete_marker;               /* x-amz-delete-marker: true */
   int64_t date_s;                   /* the server's clock; 0: not told */
   char region[S3_REGION_BYTES];     /* x-amz-bucket-region as it came, or "" */
   char range[80];                   /* Content-Range, likewise */
