@@ -237,7 +237,7 @@ run_tests() {
   done
   case $mode:$filter in
   rest:?* | portable:?*) die "test: --$mode does not take a filter" ;;
-  full: | rest: | release:) need full ;;
+  full: | rest: | release:) need full; if [ $list_only = 0 ]; then setup_minio; fi ;;
   *) need test ;;
   esac
   mkdir -p build/runs

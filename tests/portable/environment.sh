@@ -12,7 +12,7 @@ conda=$(command -v micromamba || command -v mamba || command -v conda) || {
 }
 rm -rf "$prefix"
 "$conda" create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge \
-  c-compiler cxx-compiler cmake ninja pkg-config rocksdb openssl zstd xxhash libuv libmicrohttpd libcurl zlib liblzma-devel liblzf libmd check
+  c-compiler cxx-compiler cmake ninja pkg-config rocksdb openssl zstd xxhash libuv libmicrohttpd libcurl expat zlib liblzma-devel liblzf libmd check
 
 # conda-forge has no cJSON. Copy the system's, so that no system directory gets onto the search paths.
 mkdir -p "$prefix/include/cjson"
