@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/archive/loss.h"
 #include "replication/archive/reach.h"
 #include "replication/archive/write_once.h"
 #include "wal/base/moment.h"
@@ -261,5 +262,6 @@ int discard_cluster(struct bucket *bucket, const struct hash128 *cluster, uint64
                base_folder(cluster, steps[i].folder).text);
     report->locked = bucket->locked_deletes;
   }
-  return rc;
+  if (rc || report->locked) return rc;
+  return sweep((struct sweep){bucket, o->dry_run, NULL, NULL}, loss_record_name(cluster).text);
 }
