@@ -428,8 +428,8 @@ static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, b
 static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn after) {
   r->decided = true;
   r->verdict = rc;
-  r->lsn =
-      rc ? 0 : repeats; /* a refusal only waits for the earlier write; with its LSN it would get that one's answer */
+  /* A refusal only waits for the earlier write; with that LSN it would get the same answer. */
+  r->lsn = rc ? 0 : repeats;
   r->after = after > repeats ? after : repeats;
   r->error[0] = '\0';
   if (rc) dw_error_copy(r->error, sizeof r->error);

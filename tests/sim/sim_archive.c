@@ -168,6 +168,7 @@ static int change(struct sim_archive *a, const char *name, const struct buf *byt
 
 static int store_put(struct bucket *b, const char *name, const void *data, size_t n) {
   (void)b;
+  if (strcmp(name, BUCKET_MARK) == 0) return DW_OK; /* the probe for write-once buckets; this bucket is not one */
   return change(the_archive, name, &(struct buf){(uint8_t *)data, n, n});
 }
 

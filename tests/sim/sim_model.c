@@ -221,18 +221,25 @@ void model_request(struct world *w, struct wreq *q) {
   w->req_hash[q->body_hash % HASH_SIZE] = q;
 }
 
+/* An operation whose bytes the writer could not know when it sent its request. */
+static bool is_decided_later(const struct wal_op *op) {
+  static const char given_up[] = CLUSTER_GIVEN_UP_KEY;
+  if (op->key[0] == NS_CLUSTER && op->klen == sizeof given_up && memcmp(op->key + 1, given_up, op->klen - 1) == 0)
+    return true;
+  return token_is(op) || count_is(op) || expiry_is(op);
+}
+
 static struct wreq *who_wrote(const struct world *w, const struct wal_commit *c) {
   uint64_t h = c->op_count;
   size_t off = 0, ext = 0;
   struct wal_op op;
   struct wal_ext x;
-  while (body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK)
-    h -= token_is(&op) || count_is(&op) || expiry_is(&op);
+  while (body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK) h -= is_decided_later(&op);
   if (!h && token_is(&op)) hash_op(&h, OP_DELETE, op.key + 1, op.klen - 1, NULL, 0);
   while (c->ext && commit_next_ext(c, &ext, &x) == DW_OK)
     if (x.type != EXT_ADDED) hash_op(&h, x.type, "", 0, x.val, x.n);
   for (off = 0; body_next_op(c->body, c->body_bytes, &off, &op) == DW_OK;)
-    if (!token_is(&op) && !count_is(&op) && !expiry_is(&op)) hash_op(&h, op.type, op.key, op.klen, op.val, op.vlen);
+    if (!is_decided_later(&op)) hash_op(&h, op.type, op.key, op.klen, op.val, op.vlen);
   for (struct wreq *q = w->req_hash[h % HASH_SIZE]; q; q = q->hash_next)
     if (q->body_hash == h) return q;
   return NULL;

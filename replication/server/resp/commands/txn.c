@@ -183,7 +183,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   const struct buf *watched = &c->watches.keys;
   struct write_token *token = &c->tokens.current;
   const bool decides = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
-  if (!decides) token->source = NO_TOKEN;      /* it only reads, so there is nothing to record */
+  if (!decides) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
   if (c->inflight && !decides && ordered_transaction(c, cmd, j, &c->multi_bytes)) return HANDLED;
   if (c->inflight && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
     job_free(j);
