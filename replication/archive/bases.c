@@ -152,3 +152,14 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
   base_free(&b);
   return rc;
 }
+
+int bases_probe_largest_chunk(struct bucket *bucket, const struct base_info *info) {
+  struct base b = {0};
+  struct base_piece largest = {0};
+  int rc = bases_read(bucket, info->name.text, &b);
+  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);)
+    if (p.bytes > largest.bytes) largest = p;
+  if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number]);
+  base_free(&b);
+  return rc;
+}

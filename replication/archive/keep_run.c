@@ -2,6 +2,7 @@
 #include "replication/archive/keep_run.h"
 
 #include "replication/archive/removal.h"
+#include "replication/archive/unreadable.h"
 #include "replication/archive/write_once.h"
 
 struct run {
@@ -142,9 +143,12 @@ static int remove_log(struct run *r) {
   return rc;
 }
 
+/* The plan relies on this backup in place of older ones and their log, so it must be readable. */
 static int check_kept_base(struct bucket *bucket, const struct base_info *base) {
-  const int rc = bases_check(bucket, base);
-  if (rc != DW_CORRUPT) return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
+  int rc = bases_check_readable(bucket, base, UNREADABLE_PROBE_ALL);
+  if (rc == DW_OK) rc = bases_probe_largest_chunk(bucket, base);
+  if (rc != DW_CORRUPT || strstr(dw_error_keep().text, BASES_UNREADABLE))
+    return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
   return dw_fail_prefix(rc,
                         "nothing is removed while a backup to be kept is broken. Repair it, or delete it with "
                         "`dabbawal archive remove-backup URL %s`",

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/archive/removal.h"
 #include "replication/archive/unreadable.h"
 #include "replication/text.h"
 #include "wal/base/moment.h"
@@ -130,13 +131,42 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
   return add_object(&l->present, &h);
 }
 
+struct excuse {
+  const struct buf *known;
+  struct buf ranges;
+};
+
+static int excuse_range(void *arg, const struct catalogue_mark *notice) {
+  struct excuse *e = arg;
+  size_t n;
+  const struct range *known = ranges(e->known, &n);
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < n && known[i].epoch <= notice->epoch; i++)
+    rc = buf_append(&e->ranges, &(struct range){known[i].epoch, notice->first, notice->last}, sizeof *known);
+  return rc;
+}
+
+/* Like find_missing, but log that retention has begun to delete is not missing. */
+static int find_lost(const struct buf *known, const struct buf *present, const struct catalogue *c, uint64_t *missing,
+                     struct range *first) {
+  struct excuse e = {.known = known};
+  if (!(*missing = find_missing(known, present, c, &(struct range){0}, first))) return DW_OK;
+  int rc = archive_list_removal_notices(c, excuse_range, &e);
+  if (rc == DW_OK && present->len) rc = buf_append(&e.ranges, present->data, present->len);
+  sort_and_join(&e.ranges);
+  if (rc == DW_OK) *missing = find_missing(known, &e.ranges, c, &(struct range){0}, first);
+  buf_free(&e.ranges);
+  return rc;
+}
+
 static int compare_with_listing(struct loss_watch *w, const struct catalogue *c, char what[LOSS_TEXT_BYTES]) {
   struct listing l = {0};
   struct range lost = {0};
-  const int rc = bucket_list(c->bucket, archive_name(&c->cluster, "log/").text, NULL, see_object, &l);
+  uint64_t missing = 0;
+  int rc = bucket_list(c->bucket, archive_name(&c->cluster, "log/").text, NULL, see_object, &l);
+  sort_and_join(&l.present);
+  if (rc == DW_OK) rc = find_lost(&w->known, &l.present, c, &missing, &lost);
   if (rc == DW_OK) {
-    sort_and_join(&l.present);
-    const uint64_t missing = find_missing(&w->known, &l.present, c, &(struct range){0}, &lost);
     if (missing && missing == w->suspected)
       snprintf(what, LOSS_TEXT_BYTES, "archived log from LSN %" PRIu64 " to %" PRIu64 " was deleted", lost.first,
                lost.last);

@@ -2,6 +2,8 @@
 #include "replication/archive/removal.h"
 
 #include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "replication/archive/day_index.h"
 #include "replication/archive/write_once.h"
@@ -57,13 +59,52 @@ static int mark(const struct catalogue *c, struct catalogue_mark range) {
   return rc;
 }
 
+#define NOTICE_PREFIX "unfinished/removal-"
+
+static struct archive_name notice_name(const struct catalogue *c, const struct catalogue_mark *range) {
+  char rest[96];
+  snprintf(rest, sizeof rest, NOTICE_PREFIX "%020" PRIu64 "-%020" PRIu64 "-%016" PRIx64, range->first, range->last,
+           range->epoch);
+  return archive_name(&c->cluster, rest);
+}
+
+struct notice_listing {
+  size_t prefix;
+  removal_notice_fn *fn;
+  void *arg;
+};
+
+static int see_notice(void *arg, const struct bucket_entry *entry) {
+  const struct notice_listing *l = arg;
+  struct catalogue_mark range;
+  const char *at = entry->name + l->prefix;
+  const bool valid = archive_name_number(&at, 20, 10, '-', &range.first) &&
+                     archive_name_number(&at, 20, 10, '-', &range.last) &&
+                     archive_name_number(&at, 16, 16, '\0', &range.epoch) && range.first <= range.last;
+  return valid ? l->fn(l->arg, &range) : DW_OK;
+}
+
+int archive_list_removal_notices(const struct catalogue *c, removal_notice_fn *fn, void *arg) {
+  const struct archive_name prefix = archive_name(&c->cluster, NOTICE_PREFIX);
+  return bucket_list(c->bucket, prefix.text, NULL, see_notice, &(struct notice_listing){strlen(prefix.text), fn, arg});
+}
+
+/* A notice that is still locked is deleted by a later run. */
+static int sweep_notice(void *arg, const struct catalogue_mark *range) {
+  const struct catalogue *c = arg;
+  if (!catalogue_removed_in(c, range->epoch, range->first, range->last)) return DW_OK;
+  const int rc = bucket_delete(c->bucket, notice_name(c, range).text);
+  return rc == DW_LOCKED ? DW_OK : rc;
+}
+
 /* In a write-once bucket a marker would hide locked objects from every restore, and could not be deleted again. So the
- * objects go first, oldest first, and markers cover only what has gone. */
+ * objects go first, oldest first, and markers cover only what has gone. Until then the notice tells the nodes that the
+ * deleted objects are not a loss. */
 static int delete_then_mark(struct sweep *s, struct catalogue_mark range) {
   const struct catalogue *c = s->catalogue;
   struct catalogue_mark done = {.first = range.first};
   bool deleted = true;
-  int rc = DW_OK;
+  int rc = bucket_put(c->bucket, notice_name(c, &range).text, "", 0);
   for (size_t i = 0; rc == DW_OK && deleted && i < c->object_count; i++) {
     const struct catalogue_object *o = &c->objects[i];
     if (o->h.from.lsn + 1 < range.first || o->h.to.lsn > range.last) continue;
@@ -97,6 +138,7 @@ int archive_remove_log(struct catalogue *c, dw_lsn first, dw_lsn last, uint64_t 
   if (rc == DW_OK) rc = catalogue_load(c, c->bucket, &cluster, 0);
   if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&cluster, "log/").text, NULL, sweep_object, &sweep);
   if (rc == DW_OK) rc = sweep_indexes(c);
+  if (rc == DW_OK && c->bucket->write_once) rc = archive_list_removal_notices(c, sweep_notice, c);
   if (objects) *objects += sweep.objects;
   if (bytes) *bytes += sweep.bytes;
   return rc;

@@ -64,6 +64,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return self.listing(query)
         if store.denies(self.command, key):
             return self.refuse(403, "AccessDenied")
+        if self.command != "GET" and key in store.objects and store.locked(key):
+            return self.refuse(403, "RetentionPolicyNotMet")
         if self.command == "DELETE":
             store.objects.pop(key, None)
             return self.send(204)
@@ -87,7 +89,7 @@ class Store(http.server.ThreadingHTTPServer):
     def __init__(self):
         super().__init__((HOST, 0), Handler)
         self.objects, self.cold, self.thawed, self.requests = {}, set(), False, []
-        self.denies = lambda method, key: False
+        self.denies, self.locked = lambda method, key: False, lambda key: False
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def handle_error(self, *_):
@@ -355,6 +357,46 @@ def retention_is_not_a_loss_and_idle_checks_are_few(processes, store):
     assert len(requests) <= 8 * 5 + 2 * 5 and all(method == "GET" for method, _ in requests), requests
 
 
+def interrupted_retention_in_a_write_once_bucket_is_not_a_loss(processes, store):
+    store.locked = lambda key: "/unfinished/" not in key
+    node = archiving_node(processes, store)
+    node.archive(3)
+    node.back_up()
+    node.archive(2)
+    store.await_checks(2)
+    first, third = log_object(store, 1), log_object(store, 3)
+    store.locked = lambda key: not re.search("/(log|base|pieces)/", key)
+    store.denies = lambda method, key: (method, key) == ("DELETE", third) or method == "PUT" and "/removed/" in key
+    tool("backups", URL, "--keep", "0d", code=1)
+    assert first not in store.objects and not store.keys("/removed/")
+    store.await_checks(12)
+    assert not store.keys(".loss") and "archive-loss" not in node.problems()
+    store.denies, store.locked = lambda method, key: False, lambda key: key.endswith("dabbawal-archive")
+    tool("backups", URL, "--keep", "0d")
+    assert not store.keys("/unfinished/removal") and "\nsound" in tool("archive", "verify", URL)
+    store.await_checks(8)
+    assert not node.problems()
+    store.delete(log_object(store, 5))
+    await_("a real loss", lambda: "archive-loss" in node.problems())
+
+
+def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(processes, store):
+    node = Node(processes, "n").start()
+    node.write()
+    node.back_up()
+    older = set(store.keys("/pieces/"))
+    node.write()
+    node.back_up()
+    newer, everything = set(store.keys("/pieces/")) - older, set(store.objects)
+    store.cold = newer
+    assert "restore-object" in tool("backups", URL, "--keep", "0d", code=4)
+    store.cold, store.denies = set(), lambda method, key: method == "GET" and key in newer  # no listing shows this
+    assert "AccessDenied" in tool("backups", URL, "--keep", "0d", code=4)
+    assert set(store.objects) == everything and restored(processes, "--to-lsn", 1) == 1
+    store.cold, store.denies = older, lambda method, key: False
+    assert "removed: 1 bases" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
+
+
 def failing_maintenance_is_reported_until_it_works(processes, store):
     store.denies = lambda method, key: method == "PUT" and "/pieces/" in key
     node = Node(processes, "n", "--archive", URL, "--archive-interval", "20ms").start()
@@ -388,7 +430,8 @@ CASES = (deletions_are_reported_on_an_idle_node, a_refusal_names_the_nearest_res
          failing_maintenance_is_reported_until_it_works, printed_times_select_their_commit,
          cold_objects_are_unavailable_until_a_copy_is_ready, an_idle_node_replaces_a_cold_base_backup,
          unreadable_objects_that_are_not_needed_block_nothing, a_loss_is_found_and_remembered_across_restarts,
-         retention_is_not_a_loss_and_idle_checks_are_few)
+         retention_is_not_a_loss_and_idle_checks_are_few, interrupted_retention_in_a_write_once_bucket_is_not_a_loss,
+         retention_keeps_a_readable_backup_while_its_replacement_is_unreadable)
 
 # The cases mostly wait for the node's checks, so they run side by side. Each needs its own environment.
 if __name__ == "__main__":
