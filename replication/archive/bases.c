@@ -153,10 +153,11 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
   return rc;
 }
 
-int bases_probe_largest_chunk(struct bucket *bucket, const struct base_info *info) {
+int bases_check_usable(struct bucket *bucket, const struct base_info *info) {
   struct base b = {0};
   struct base_piece largest = {0};
-  int rc = bases_read(bucket, info->name.text, &b);
+  int rc = bases_check_readable(bucket, info, UNREADABLE_PROBE_ALL);
+  if (rc == DW_OK) rc = bases_read(bucket, info->name.text, &b);
   for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);)
     if (p.bytes > largest.bytes) largest = p;
   if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number]);

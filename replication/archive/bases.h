@@ -39,8 +39,8 @@ int bases_check(struct bucket *, const struct base_info *);
 /* The same, and DW_CORRUPT also if a chunk is in a cold storage class without a readable copy. It reads one byte of each
  * chunk that is listed as cold, of `probes` chunks at most, and stops at the first unreadable one. */
 int bases_check_readable(struct bucket *, const struct base_info *, size_t probes);
-/* Reads one byte of the largest chunk, because listings show neither denied access nor the archive tiers of
- * Intelligent-Tiering, which take no small objects. DW_CORRUPT: it is unreadable. */
-int bases_probe_largest_chunk(struct bucket *, const struct base_info *);
+/* The same for all cold chunks. It also reads one byte of the largest chunk, because listings show neither denied access
+ * nor the archive tiers of Intelligent-Tiering, which take no small objects. */
+int bases_check_usable(struct bucket *, const struct base_info *);
 
 #endif

@@ -2,7 +2,6 @@
 #include "replication/archive/keep_run.h"
 
 #include "replication/archive/removal.h"
-#include "replication/archive/unreadable.h"
 #include "replication/archive/write_once.h"
 
 struct run {
@@ -145,8 +144,7 @@ static int remove_log(struct run *r) {
 
 /* The plan relies on this backup in place of older ones and their log, so it must be readable. */
 static int check_kept_base(struct bucket *bucket, const struct base_info *base) {
-  int rc = bases_check_readable(bucket, base, UNREADABLE_PROBE_ALL);
-  if (rc == DW_OK) rc = bases_probe_largest_chunk(bucket, base);
+  const int rc = bases_check_usable(bucket, base);
   if (rc != DW_CORRUPT || strstr(dw_error_keep().text, BASES_UNREADABLE))
     return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
   return dw_fail_prefix(rc,

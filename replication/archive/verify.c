@@ -116,7 +116,7 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
 
 /* A base counts as removed if a piece goes while it is read and its manifest has gone, too. */
 static int check_base(struct verifier *v, const struct base_info *b) {
-  int rc = bases_check_readable(v->bucket, b, UNREADABLE_PROBE_ALL);
+  int rc = bases_check_usable(v->bucket, b);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
     rc = read_pieces(v, b);
     if (rc != DW_NOT_FOUND) return rc;

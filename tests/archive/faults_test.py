@@ -393,8 +393,10 @@ def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(proces
     store.cold, store.denies = set(), lambda method, key: method == "GET" and key in newer  # no listing shows this
     assert "AccessDenied" in tool("backups", URL, "--keep", "0d", code=4)
     assert set(store.objects) == everything and restored(processes, "--to-lsn", 1) == 1
-    store.cold, store.denies = older, lambda method, key: False
-    assert "removed: 1 bases" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
+    assert "unreadable: " in tool("archive", "verify", URL, code=4) and "allows nothing" in tool("backups", URL)
+    assert "no new base" not in tool("backup", URL, "--from", node.resp)
+    store.cold = older
+    assert "removed: 2 bases" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
 
 
 def failing_maintenance_is_reported_until_it_works(processes, store):

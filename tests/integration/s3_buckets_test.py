@@ -359,7 +359,7 @@ def with_write_once(processes):
     tool("backups", URL, "--keep", "0d")
     assert "locked" in tool("archive", "remove-backup", URL, min(keys("/base/")), "--allow-intact", code=3)
     assert "still locked" in tool("archive", "retire", URL, "--cluster", cluster, "--allow-live", "--allow-last", code=3)
-    assert set(objects) == everything
+    assert set(objects) - keys("/unfinished/removal-") == everything
     restore(processes, then, "--to-lsn", then_lsn).kill()
 
     WriteOnce.expired |= old
