@@ -56,16 +56,17 @@ static bool issuer_is_missing(X509_STORE_CTX *chain, int depth) {
   return depth == chain_length(chain) - 1 && openssl.X509_self_signed(chain_at(chain, depth), 0) == 0;
 }
 
-/* The signature of a CRL cannot be verified without its issuer's certificate. The operator has installed the CRL, so it
- * is trusted to revoke the top of a partial chain. */
-static bool top_is_revoked(X509_STORE_CTX *chain) {
-  const int depth = chain_length(chain) - 1;
-  if (!issuer_is_missing(chain, depth)) return false;
-  X509 *top = chain_at(chain, depth);
-  OPENSSL_STACK *crls = (OPENSSL_STACK *)openssl.X509_STORE_CTX_get1_crls(chain, openssl.X509_get_issuer_name(top));
+/* Searches all CRLs that have the name of the certificate's issuer, and sets the chain's error if one lists it. The
+ * signature of a CRL cannot be verified if the issuer's certificate is missing. The operator has installed the CRL, so
+ * it is then trusted. */
+static bool any_crl_revokes(X509_STORE_CTX *chain, int depth) {
+  X509 *cert = chain_at(chain, depth), *issuer = chain_at(chain, depth + 1 < chain_length(chain) ? depth + 1 : depth);
+  const bool unverifiable = issuer_is_missing(chain, depth);
+  OPENSSL_STACK *crls = (OPENSSL_STACK *)openssl.X509_STORE_CTX_get1_crls(chain, openssl.X509_get_issuer_name(cert));
   bool revoked = false;
   for (X509_CRL *crl; (crl = openssl.OPENSSL_sk_pop(crls)); openssl.X509_CRL_free(crl))
-    revoked |= openssl.X509_CRL_get0_by_cert(crl, NULL, top) == 1;
+    revoked |= openssl.X509_CRL_get0_by_cert(crl, NULL, cert) == 1 &&
+               (unverifiable || openssl.X509_CRL_verify(crl, openssl.X509_get0_pubkey(issuer)) == 1);
   openssl.OPENSSL_sk_free(crls);
   if (revoked) {
     openssl.X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REVOKED);
@@ -74,11 +75,19 @@ static bool top_is_revoked(X509_STORE_CTX *chain) {
   return revoked;
 }
 
+static bool top_is_revoked(X509_STORE_CTX *chain) {
+  const int depth = chain_length(chain) - 1;
+  return issuer_is_missing(chain, depth) && any_crl_revokes(chain, depth);
+}
+
 /* ---- verification --------------------------------------------------------------------------- */
 
 static bool is_tolerated(X509_STORE_CTX *chain) {
   switch (openssl.X509_STORE_CTX_get_error(chain)) {
   case X509_V_ERR_UNABLE_TO_GET_CRL:
+    /* OpenSSL also reports this if it has skipped the CA's CRL: one that names the serial number of an earlier
+     * certificate of the CA, an indirect one, or one that covers only some reasons. */
+    return !any_crl_revokes(chain, openssl.X509_STORE_CTX_get_error_depth(chain));
   case X509_V_ERR_CRL_HAS_EXPIRED:
   case X509_V_ERR_CRL_NOT_YET_VALID: return true;
   case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:

@@ -34,6 +34,7 @@
   F(X509_get0_notAfter) F(X509_get0_notBefore) F(X509_get0_serialNumber) F(X509_get_ext_d2i) F(X509_get_issuer_name) \
   F(X509_get_subject_name) F(X509_verify_cert) F(X509_verify_cert_error_string) \
   F(OPENSSL_sk_free) F(OPENSSL_sk_pop) F(SSL_CTX_get0_privatekey) F(SSL_CTX_set1_cert_store) F(SSL_CTX_use_cert_and_key) \
+  F(X509_CRL_verify) F(X509_get0_pubkey) \
   F(X509_CRL_get0_by_cert) F(X509_STORE_CTX_get0_param) F(X509_STORE_CTX_get1_certs) F(X509_STORE_CTX_get1_crls) \
   F(X509_STORE_CTX_set_error_depth) F(X509_STORE_CTX_set_purpose) F(X509_STORE_CTX_set_time) F(X509_VERIFY_PARAM_set_auth_level) \
   F(X509_cmp) F(X509_self_signed)

@@ -25,6 +25,10 @@ policy=names
 commonName=supplied
 [key_id]
 authorityKeyIdentifier=keyid
+[serial]
+authorityKeyIdentifier=keyid,issuer:always
+[some_reasons]
+issuingDistributionPoint=critical,onlysomereasons:keyCompromise
 """
 
 
@@ -60,15 +64,17 @@ def issue_node(name, by, usage=BOTH, names=f"IP:{HOST}", **more):
 
 
 def crl(word):
-    """Makes the CRL that `word` describes, and returns its file. "ca": empty; "ca-x": revokes x; "~ca": no key identifier."""
+    """Makes the CRL that `word` describes, and returns its file. "ca": empty; "ca-x": revokes x; "~ca": no key identifier;
+    "ca@section": the extensions in that section of CONFIG."""
     path = f"{word}.crl"
     if not os.path.exists(path):
-        by, *revoked = word.lstrip("~").split("-")
+        names, _, section = word.partition("@")
+        by, *revoked = names.lstrip("~").split("-")
         signer = ["-cert", f"{by}.crt", "-keyfile", f"{by}.key"]
         pathlib.Path("index").write_text("")
         for name in revoked:
             openssl_ca(*signer, "-revoke", f"{name}.crt")
-        openssl_ca(*signer, "-gencrl", *([] if word[0] == "~" else ["-crlexts", "key_id"]), "-out", f"./{path}")
+        openssl_ca(*signer, "-gencrl", *([] if word[0] == "~" else ["-crlexts", section or "key_id"]), "-out", f"./{path}")
     return f"./{path}"
 
 
@@ -208,6 +214,20 @@ def every_port_and_the_health_report_agree_with_openssl(processes):
     assert not wrong, "\n".join(wrong)
 
 
+def a_crl_that_openssl_cannot_use_still_revokes(processes):
+    make_hierarchy()
+    issue("reissued", "policy", CA, cn="issuing", key_of="issuing")
+    issue("rekeyed", "policy", CA, cn="issuing")
+    issue("repolicy", "root", CA, cn="policy", key_of="policy")
+    primary = Node(processes, "p")
+    for crls, expected in [("reissued-db2@serial", False), ("repolicy-issuing@serial", False),
+                           ("issuing-db2@some_reasons", False), ("reissued-db1@serial", True), ("rekeyed-db2", True)]:
+        install("p-tls", "root home", "db1", crls)
+        install("f-tls", "root home", FULL)
+        assert accepts(start(primary).resp, b"PING\r\n") == expected, crls
+        primary.stop()
+
+
 def start_pair(processes):
     make_hierarchy()
     install("p-tls", f"{BUNDLE} home", "db1")
@@ -282,6 +302,6 @@ def a_node_without_peers_may_renew_for_servers_only(processes):
     assert not problem(node)
 
 
-run_tests(every_port_and_the_health_report_agree_with_openssl,
+run_tests(every_port_and_the_health_report_agree_with_openssl, a_crl_that_openssl_cannot_use_still_revokes,
           a_revoked_intermediate_ends_connections_even_while_a_renewal_is_rejected,
           a_renewal_that_peers_would_refuse_is_rejected, a_node_without_peers_may_renew_for_servers_only)
