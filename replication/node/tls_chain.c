@@ -1,6 +1,6 @@
 /* Verifies a certificate chain and its CRLs as `openssl verify -crl_check_all` does, with three exceptions:
  *
- * - A CA does not need a CRL.
+ * - A CA does not need a CRL that OpenSSL can use. One that it skips still revokes what it lists.
  * - A CRL outside its validity period still applies. Otherwise a forgotten CRL would stop a cluster.
  * - If ca.crt does not lead to a root, the chain may end at an intermediate CA or at the peer's own certificate in
  * ca.crt.
