@@ -164,3 +164,22 @@ int bases_check_usable(struct bucket *bucket, const struct base_info *info) {
   base_free(&b);
   return rc;
 }
+
+int bases_verify(struct bucket *bucket, const char *manifest) {
+  struct base b = {0};
+  struct buf bytes = {0};
+  /* A manifest that the store refuses to send, such as a cold one, must give the store's error and not count as broken.
+   */
+  int rc = bucket_get_range(bucket, manifest, 0, 1, &bytes);
+  if (rc == DW_OK) rc = bases_read(bucket, manifest, &b);
+  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
+    const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
+    if ((rc = bucket_get(bucket, name.text, p.bytes, &bytes))) break;
+    const struct hash128 found = hash128(bytes.data, bytes.len);
+    if (!hash128_eq(&found, &b.hashes[p.number]))
+      rc = dw_fail(DW_CORRUPT, "%s/%s is damaged: its contents do not match its hash", bucket->url, name.text);
+  }
+  buf_free(&bytes);
+  base_free(&b);
+  return rc;
+}

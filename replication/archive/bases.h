@@ -42,5 +42,7 @@ int bases_check_readable(struct bucket *, const struct base_info *, size_t probe
 /* The same for all cold chunks. It also reads one byte of the largest chunk, because listings show neither denied access
  * nor the archive tiers of Intelligent-Tiering, which take no small objects. */
 int bases_check_usable(struct bucket *, const struct base_info *);
+/* Reads a whole backup and checks the hash of every chunk. DW_CORRUPT, DW_NOT_FOUND, or the bucket's errors. */
+int bases_verify(struct bucket *, const char *manifest);
 
 #endif

@@ -13,31 +13,12 @@
 
 /* ---- is a backup intact? ---------------------------------------------------------------------- */
 
-static int read_chunks(struct bucket *bucket, const char *manifest) {
-  struct base b = {0};
-  struct buf bytes = {0};
-  /* A manifest that the store refuses to send, such as a cold one, must give the store's error and not count as broken.
-   */
-  int rc = bucket_get_range(bucket, manifest, 0, 1, &bytes);
-  if (rc == DW_OK) rc = bases_read(bucket, manifest, &b);
-  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
-    const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
-    if ((rc = bucket_get(bucket, name.text, p.bytes, &bytes))) break;
-    const struct hash128 found = hash128(bytes.data, bytes.len);
-    if (!hash128_eq(&found, &b.hashes[p.number]))
-      rc = dw_fail(DW_CORRUPT, "%s/%s is damaged: its contents do not match its hash", bucket->url, name.text);
-  }
-  buf_free(&bytes);
-  base_free(&b);
-  return rc;
-}
-
 /* Reads the whole backup, because a listing does not show a flipped bit. An error proves neither answer. */
 static int check_intact(struct bucket *bucket, const char *manifest, const struct discard_options *o, bool *intact) {
   char line[700];
   snprintf(line, sizeof line, "checking the base backup %s", manifest);
   o->say(o->arg, line);
-  const int rc = read_chunks(bucket, manifest);
+  const int rc = bases_verify(bucket, manifest);
   *intact = rc == DW_OK;
   if (rc != DW_CORRUPT && rc != DW_NOT_FOUND) return rc;
   snprintf(line, sizeof line, "it is broken: %s", dw_error_keep().text);

@@ -143,8 +143,9 @@ static int remove_log(struct run *r) {
 }
 
 /* The plan relies on this backup in place of older ones and their log, so it must be readable. */
-static int check_kept_base(struct bucket *bucket, const struct base_info *base) {
-  const int rc = bases_check_usable(bucket, base);
+static int check_kept_base(struct bucket *bucket, const struct base_info *base, bool replaces_another) {
+  int rc = bases_check_usable(bucket, base);
+  if (rc == DW_OK && replaces_another) rc = bases_verify(bucket, base->name.text); /* no listing shows a flipped bit */
   if (rc != DW_CORRUPT || strstr(dw_error_keep().text, BASES_UNREADABLE))
     return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
   return dw_fail_prefix(rc,
@@ -160,8 +161,11 @@ int keep_run(struct bucket *bucket, const struct hash128 *cluster, const struct 
   bucket->locked_deletes = 0;
   int rc = look(&r, say, arg);
   if (rc == DW_OK) rc = keep_plan_make(rule, now_ns, &r.catalogue, &r.bases, &r.plan);
+  size_t after_removed = SIZE_MAX; /* the kept backup that follows the newest one to be removed */
+  for (size_t i = 0; rc == DW_OK && !dry_run && i + 1 < r.bases.count; i++)
+    if (!r.plan.bases[i] && r.plan.bases[i + 1]) after_removed = i + 1;
   for (size_t i = 0; rc == DW_OK && i < r.bases.count; i++)
-    if (r.plan.bases[i]) rc = check_kept_base(bucket, &r.bases.all[i]);
+    if (r.plan.bases[i]) rc = check_kept_base(bucket, &r.bases.all[i], i == after_removed);
   if (rc == DW_OK) rc = remove_bases(&r, now_ns);
   if (rc == DW_OK) rc = remove_log(&r);
   report->locked = bucket->locked_deletes;

@@ -392,6 +392,11 @@ def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(proces
     assert "restore-object" in tool("backups", URL, "--keep", "0d", code=4)
     store.cold, store.denies = set(), lambda method, key: method == "GET" and key in newer  # no listing shows this
     assert "AccessDenied" in tool("backups", URL, "--keep", "0d", code=4)
+    denies, store.denies = store.denies, lambda method, key: False
+    chunk = min(newer)
+    intact, store.objects[chunk] = store.objects[chunk], bytes([store.objects[chunk][0] ^ 1]) + store.objects[chunk][1:]
+    assert "is damaged" in tool("backups", URL, "--keep", "0d", code=4)
+    store.objects[chunk], store.denies = intact, denies
     assert set(store.objects) == everything and restored(processes, "--to-lsn", 1) == 1
     assert "unreadable: " in tool("archive", "verify", URL, code=4) and "allows nothing" in tool("backups", URL)
     assert "no new base" not in tool("backup", URL, "--from", node.resp)
