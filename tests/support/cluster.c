@@ -70,9 +70,16 @@ void cluster_of_three(struct cluster *c) {
   }
 }
 
+static bool knows_staleness(struct cluster_node *n, const dw_status *s, uint64_t unused) {
+  (void)n, (void)unused;
+  return s->staleness_ms != UINT64_MAX;
+}
+
 void cluster_open_three(struct cluster *c) {
   for (int i = 0; i < 3; i++) node_open(&c->node[i]);
   await_streaming(&c->node[0], 2);
+  /* Until a follower knows how old its data is, a promotion does not count on it, and hands over instead. */
+  for (int i = 1; i < 3; i++) await_status(&c->node[i], "a known staleness", knows_staleness, 0);
 }
 
 void cluster_free(struct cluster *c) {

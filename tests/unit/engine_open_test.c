@@ -99,6 +99,7 @@ START_TEST(a_replay_of_many_batches_ends_with_the_last_write_of_each_key) {
   pid_t pid = fork();
   if (pid == 0) {
     options.durability = DW_DURABILITY_OS;
+    config.threads = false; /* or a slow run gives maintenance the time to flush the store */
     if (engine_open(dir, &options, &config, &e)) _exit(2);
     for (int i = 0; i < WRITES; i++) {
       char key[2] = {(char)('a' + i % KEYS)};
