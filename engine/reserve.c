@@ -59,7 +59,8 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
   pthread_mutex_lock(&e->mu);
   r->held = held;
   if (out.reopen) {
-    r->reopen = r->pause_compactions = true;
+    r->pause_compactions = true;
+    r->reopen = true;
     e->trouble.reopen.next_ns = 0;
     background_apply(e);
   }
