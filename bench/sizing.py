@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints the tables of docs/sizing.md: what a million writes take of disk, memory, network and time.
+"""Prints the tables of docs/operations/deploy/sizing.md: what a million writes take of disk, memory, network and time.
 
 Real daemons with their default settings, on this machine, in a fresh folder under $TMPDIR. Needs redis-benchmark.
 """

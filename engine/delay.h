@@ -1,4 +1,4 @@
-/* What a follower that lags on purpose may apply, and where it is held. docs/delayed-follower.md
+/* What a follower that lags on purpose may apply, and where it is held. docs/operations/backup/delayed-follower.md
  *
  *   log   | applied | has waited long enough | committed, too young | not committed |
  *                   ^ shown                  ^ due: the cluster's time less the delay

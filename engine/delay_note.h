@@ -1,4 +1,4 @@
-/* What a delayed follower keeps over restarts. Byte tables: docs/delayed-follower.md.
+/* What a delayed follower keeps over restarts. Byte tables: docs/operations/backup/delayed-follower.md.
  *
  * DIR/DELAY is there while the directory is a delayed follower's, and has its hold. The store has a record, written
  * together with the first commits of a block that is applied in part: its marker still stands before that block, which

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* A busy disk keeps a sync waiting for some seconds now and then, and then the same primary goes on: it is the better one all the
- * same. docs/failover.md, "A disk that hangs", says what becomes of one that takes longer. */
+ * same. docs/concepts/failover.md, "A disk that hangs", says what becomes of one that takes longer. */
 #define DISK_HANG_NS 8000000000ull
 
 /* Each by one thread at a time. */

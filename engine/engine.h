@@ -58,7 +58,7 @@ struct engine_config {
   size_t replay_bytes; /* of the log, that a replay at open puts into the store at once, about; 0: 64 MiB */
 };
 
-/* Formats of log, store and checkpoints together; docs/upgrading.md. 1: the first release. */
+/* Formats of log, store and checkpoints together; docs/operations/deploy/upgrading.md. 1: the first release. */
 #define ENGINE_READS 2u
 uint8_t engine_reads(const dw_engine *);  /* the newest that this node reads */
 uint8_t engine_format(const dw_engine *); /* what its log and store hold. Any thread */
@@ -205,7 +205,7 @@ dw_lsn engine_pin_log(dw_engine *, dw_lsn lsn);
 
 /* ---- roles and epochs (role.c, epochs.c) ---------------------------------------------------- */
 
-/* The high half of an epoch: promotions so far. docs/decisions/0007. */
+/* The high half of an epoch: promotions so far. docs/internals/decisions/0007. */
 static inline uint64_t epoch_term(uint64_t epoch) {
   return epoch >> 32;
 }

@@ -1,8 +1,9 @@
 /* Epochs: each opening of a primary and each promotion starts one, durably, before its first commit.
  *
  * The number: high half the term (one more with each promotion), low half what tells the epochs of a term apart; see
- * docs/decisions/0007-epochs-promises-promotion.md. Both are drawn, so that a directory and an older copy of it do not
- * begin the same epoch; should they, their records differ, by which replication and engine_install tell them apart.
+ * docs/internals/decisions/0007-epochs-promises-promotion.md. Both are drawn, so that a directory and an older copy of
+ * it do not begin the same epoch; should they, their records differ, by which replication and engine_install tell them
+ * apart.
  *
  * The epoch's first record is a BLOCK_EPOCH in the log (no commits, no LSN of its own). Applying it writes the record
  * into the store's system namespace, so the history of epochs outlives trimmed segments, travels with checkpoints

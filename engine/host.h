@@ -1,4 +1,4 @@
-/* What a daemon has to say in the engine that it runs, and other programs have not (docs/security.md).
+/* What a daemon has to say in the engine that it runs, and other programs have not (docs/operations/security/README.md).
  *
  * A cluster that a daemon begins is *closed*: it serves other machines only where it has security settings. That stands
  * in its id, so every node has it with its first byte of data, of whatever release it is, and so has every copy of a

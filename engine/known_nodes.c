@@ -1,4 +1,4 @@
-/* DIR/KNOWN; see known_nodes.h. Byte table: docs/data-directory.md. */
+/* DIR/KNOWN; see known_nodes.h. Byte table: docs/internals/data-directory.md. */
 #include "engine/known_nodes.h"
 
 #include <stdlib.h>

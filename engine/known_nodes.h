@@ -1,4 +1,4 @@
-/* Whom this node has met: the file DIR/KNOWN, and the list that it holds. Byte table: docs/data-directory.md.
+/* Whom this node has met: the file DIR/KNOWN, and the list that it holds. Byte table: docs/internals/data-directory.md.
  *
  * Three questions need an answer at once after a restart, when nobody has connected yet: is there a follower that log
  * has to be kept for, which node ids are those of the configured peers, whose word counts, and how many

@@ -246,7 +246,8 @@ static void decided(dw_engine *e, struct exact_turn *turn, int rc, struct reques
   request_list_take(&e->writers.queue, &turn->later);
 }
 
-/* How many syncs' time it is worth to have a group complete: beyond, half groups are as good (docs/performance.md). */
+/* How many syncs' time it is worth to have a group complete: beyond, half groups are as good
+ * (docs/internals/performance.md). */
 #define WORTH_LOCAL 3u
 #define WORTH_ACKED 5u
 

@@ -1,4 +1,4 @@
-/* How long commits, syncs and applying take, and how the store fares (docs/metrics.md).
+/* How long commits, syncs and applying take, and how the store fares (docs/reference/metrics.md).
  *
  * Only a daemon shows any of it, so only an engine with a host (host.h) measures. Commits and applying are timed by readings of the
  * clock that are taken anyway, under the lock that is held anyway. It outlives logs and stores that are replaced.

@@ -1,4 +1,4 @@
-/* What lies ahead of an engine, beside dw_status: its disk, its writes in doubt, other nodes' clocks (docs/outlook.md).
+/* What lies ahead of an engine, beside dw_status: its disk, its writes in doubt, other nodes' clocks (docs/monitoring/forecasts.md).
  *
  * The engine's own jobs keep watch (disk_trend.h, doubt_watch.h), so the answers do not depend on who asks how often.
  * Any thread may ask; nobody waits for the disk.

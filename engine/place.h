@@ -1,4 +1,4 @@
-/* A copy of a data directory knows that it is one. docs/copying.md has what follows from it, and the bytes.
+/* A copy of a data directory knows that it is one. docs/operations/backup/copying.md has what follows from it, and the bytes.
  *
  * DIR/PLACE says where it was written, and by which numbers the file system knows that very file and its folder. A copy
  * has other numbers. A snapshot has the same, and is known where the original still stands at the noted path.

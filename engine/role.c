@@ -12,7 +12,7 @@
  * question of who may append to the log and who decides commit_lsn.
  *
  * Why a promoted node keeps everything that its log holds, and what then still waits for acknowledgements:
- * docs/decisions/0007-epochs-promises-promotion.md.
+ * docs/internals/decisions/0007-epochs-promises-promotion.md.
  */
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* The step from format 1 to format 2: one commit, which says so and draws the cluster's value tag (docs/upgrading.md).
+/* The step from format 1 to format 2: one commit, which says so and draws the cluster's value tag
+ * (docs/operations/deploy/upgrading.md).
  *
  *   key there already? -> earlier writes settled? -> does everybody read it (upgrade_judge.h)? -> log the step, wait
  * for it

@@ -1,4 +1,4 @@
-/* Who writes: the id of a user, which a commit carries as item EXT_USER of its extension (docs/wal-format.md).
+/* Who writes: the id of a user, which a commit carries as item EXT_USER of its extension (docs/internals/wal-format.md).
  *
  * A front end says for whom its thread acts, and all writes that the thread asks for until it says so again are his, by
  * whichever call. What the engine writes by itself is nobody's, and so is all in a log of format 1.

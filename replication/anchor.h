@@ -1,4 +1,4 @@
-/* An anchor: how far a node's audit log had come, and its hash there (docs/audit.md). Followers tell theirs upwards in
+/* An anchor: how far a node's audit log had come, and its hash there (docs/operations/security/audit.md). Followers tell theirs upwards in
  * heartbeats, and the primary's daemon writes them into the log. Pure.
  *
  *   node id 8   directory 8   run 8   file 4   line 4   SHA-256 32

@@ -1,5 +1,5 @@
 /* Who did what: how any part of a node puts an event on record. The daemons write it to DATA/audit.log
- * (server/audit_writer.h, docs/audit.md); a program that embeds the library has no record, and passes NULL.
+ * (server/audit_writer.h, docs/operations/security/audit.md); a program that embeds the library has no record, and passes NULL.
  *
  *   audit_record(audit, &(struct audit_event){.kind = AUDIT_REFUSAL, .event = "log-in-refused", .address = peer,
  *                                             .user = name, .via = "resp", .why = "wrong password"});

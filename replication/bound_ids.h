@@ -11,7 +11,7 @@
  * A name may have several ids: a node that was wiped draws another. Beyond BOUND_IDS_OF_A_NAME it loses its own oldest, so nobody can
  * push out what is bound to another name. Only bound_ids_forget does that.
  *
- * The file is valid if and only if it is as docs/tls.md has it: magic, version, count, entries of which each has an id that is not 0
+ * The file is valid if and only if it is as docs/operations/security/tls.md has it: magic, version, count, entries of which each has an id that is not 0
  * and stands once, a kind, and a name of UTF-8 text with zeros behind it; and the checksum.
  */
 #ifndef DW_REPLICATION_BOUND_IDS_H

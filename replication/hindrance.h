@@ -1,4 +1,4 @@
-/* What holds a follower up, as only it can tell: two sums of time that it sends along with its probes (docs/protocol.md).
+/* What holds a follower up, as only it can tell: two sums of time that it sends along with its probes (docs/internals/protocol.md).
  *
  * A follower's loop reads nothing while it syncs, so to its primary a slow disk looks like a slow link. Nor does the time in
  * syncs tell them apart: whatever arrives during one forms the next group, so a follower that keeps up with ease may be

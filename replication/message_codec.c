@@ -1,6 +1,6 @@
-/* Message bodies: encode and decode, side by side so that they can be compared line by line. docs/protocol.md has
- * the same offsets as tables. Decoders trust nothing but the frame's checksum: lengths fit, reserved bytes zero, enums
- * known, what later versions appended passed over; what they can't judge (is this LSN plausible?) is the state
+/* Message bodies: encode and decode, side by side so that they can be compared line by line. docs/internals/protocol.md
+ * has the same offsets as tables. Decoders trust nothing but the frame's checksum: lengths fit, reserved bytes zero,
+ * enums known, what later versions appended passed over; what they can't judge (is this LSN plausible?) is the state
  * machines' business.
  */
 #include <stdio.h>

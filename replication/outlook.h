@@ -1,4 +1,4 @@
-/* What lies ahead of a node, for its status and metrics (docs/outlook.md). All zero: nothing is known. */
+/* What lies ahead of a node, for its status and metrics (docs/monitoring/forecasts.md). All zero: nothing is known. */
 #ifndef DW_REPLICATION_OUTLOOK_H
 #define DW_REPLICATION_OUTLOOK_H
 

@@ -54,7 +54,7 @@ size_t promotion_need(const struct promotion_config *cfg) {
 
 /* ---- who has what ---------------------------------------------------------------------------- */
 
-/* By the epoch of the last block, then by LSN: docs/decisions/0007. */
+/* By the epoch of the last block, then by LSN: docs/internals/decisions/0007. */
 bool promotion_has_more(const struct wal_pos *a, const struct wal_pos *b) {
   return a->epoch > b->epoch || (a->epoch == b->epoch && a->lsn > b->lsn);
 }

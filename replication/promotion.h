@@ -1,4 +1,4 @@
-/* A candidate's way to a new epoch: a pure state machine. docs/decisions/0007 says why it is safe.
+/* A candidate's way to a new epoch: a pure state machine. docs/internals/decisions/0007 says why it is safe.
  *
  *   ASKING ------------> PROMISING_SELF --> PROMISING ------------> BEGINNING --> BEGUN
  *     | everybody has      | our own          | nodes - acks promises   | the engine's

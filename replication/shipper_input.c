@@ -132,7 +132,7 @@ static void on_ack(struct shipper *s, const struct frame *f) {
   s->marks_changed = true;
   s->said_durable = m.durable;
   /* A follower that has not made our epoch's record durable may still lose its log's end to another candidate, so
-   * what it acknowledges of earlier epochs does not count yet (docs/decisions/0007). */
+   * what it acknowledges of earlier epochs does not count yet (docs/internals/decisions/0007). */
   if (f->h.epoch < s->tail.epoch) return;
   s->marks.received = clamp(m.received, s->marks.received, s->sent.lsn);
   s->marks.durable = clamp(m.durable, s->marks.durable, s->sent.lsn);

@@ -160,7 +160,7 @@ if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(unit.dw integration.readme PROPERTIES TIMEOUT 1200 COST 60)
 endif()
 
-# Real processes that crash: docs/crash-testing.md. Slow, so in CI by the plain build alone.
+# Real processes that crash: docs/contributing/crash-testing.md. Slow, so in CI by the plain build alone.
 if(TARGET dw_programs)
   function(dw_crash_program name)
     add_executable(${name} ${ARGN})
@@ -238,7 +238,7 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endif()
 endif()
 
-# TLS and log-ins, with real clients and a real etcd: docs/connecting.md.
+# TLS and log-ins, with real clients and a real etcd: docs/guides/connecting.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME integration.etcd_recovers COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_recovers.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
@@ -249,37 +249,37 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
 endif()
 
-# Settings that change while daemons run: docs/configuration.md.
+# Settings that change while daemons run: docs/reference/configuration.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.settings PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# Random histories of daemons that archive, restored to random points: docs/backups.md.
+# Random histories of daemons that archive, restored to random points: docs/operations/backup/backups.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.backups PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
-# What a real Redis has stored, moved over: docs/from-redis.md.
+# What a real Redis has stored, moved over: docs/guides/from-redis.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
-# An archive in a real S3 server: docs/s3.md.
+# An archive in a real S3 server: docs/operations/backup/s3.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
   add_test(NAME integration.s3_outage COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_outage_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_outage PROPERTIES TIMEOUT 120 LABELS integration)
-  foreach(bucket minio write_once) # docs/s3-buckets.md
+  foreach(bucket minio write_once) # docs/operations/backup/s3-buckets.md
     add_test(NAME integration.s3_${bucket} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_buckets_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${bucket})
     set_tests_properties(integration.s3_${bucket} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
 endif()
 
-# What relied on the first release: docs/upgrading.md.
+# What relied on the first release: docs/operations/deploy/upgrading.md.
 if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part names data program nodes)
     add_test(NAME compat.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/compat/compat_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${part})
@@ -295,14 +295,14 @@ if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(unit.ports PROPERTIES TIMEOUT 60 LABELS unit)
 endif()
 
-# Daemons that archive, and are killed: docs/archive.md.
+# Daemons that archive, and are killed: docs/operations/backup/archive.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME integration.archive_faults COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/archive/faults_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.archive integration.archive_faults PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
-# Real daemons that lag on purpose, keys that are put back, and the commands of docs/copying.md.
+# Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name delayed_follower restoring_keys copying)
     add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/mistakes/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
@@ -310,7 +310,7 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
-# Help, man pages, the sample file, and completion in the real shells: docs/tool.md.
+# Help, man pages, the sample file, and completion in the real shells: docs/reference/cli.md.
 if(TARGET dw_manual)
   add_test(NAME integration.manual COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/manual_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.manual PROPERTIES TIMEOUT 300 LABELS integration)
@@ -318,13 +318,13 @@ endif()
 
 include(package/tests.cmake)
 
-# What moves which metric: docs/metrics.md.
+# What moves which metric: docs/reference/metrics.md.
 if(TARGET dwhang AND NOT DW_COVERAGE)
   add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# Why followers are behind, and writes in doubt: docs/outlook.md. The script of docs/sizing.md, shortly.
+# Why followers are behind, and writes in doubt: docs/monitoring/forecasts.md. The script of docs/operations/deploy/sizing.md, shortly.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_library(dwslow SHARED integration/outlook_slow.c)
   target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
@@ -334,7 +334,7 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.outlook integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# The doctor's advice acted on, status and top on a terminal, and the fields of --json: docs/doctor.md, docs/status.md.
+# The doctor's advice acted on, status and top on a terminal, and the fields of --json: docs/monitoring/doctor.md, docs/reference/status.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name doctor terminal json)
     add_test(NAME integration.doctor_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/doctor/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
@@ -357,13 +357,13 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-# The page at /, in Chromium: docs/page.md.
+# The page at /, in Chromium: docs/monitoring/status-page.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.page PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
-# Certificates, what is closed, who did what: docs/security.md, docs/audit.md.
+# Certificates, what is closed, who did what: docs/operations/security/README.md, docs/operations/security/audit.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part certs chains closed audit root)
     add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -86,14 +86,14 @@ fi
 
 # Documents that the code refers to exist.
 # shellcheck disable=SC2013
-for doc in $(grep -ohE 'docs/([a-z]+/)?[a-z0-9-]+\.md' -r README.md docs engine wal replication | sort -u); do
+for doc in $(grep -ohE 'docs/[A-Za-z0-9/-]+\.md' -r README.md docs engine wal replication | sort -u); do
   [ -f "$doc" ] || complain "$doc is mentioned, but is not there"
 done
 
 # Relative links in documents lead to a file, and to a heading there.
 prose() { awk '/^ *```/ {code = !code; next} !code' "$1"; }
 anchors() { prose "$1" | sed -nE 's/^#+ +//p' | tr '[:upper:]' '[:lower:]' | sed -E 's/[^a-z0-9 _-]//g; s/ /-/g'; }
-for doc in README.md bench/README.md docs/*.md docs/*/*.md; do
+for doc in README.md bench/README.md $(find docs -name '*.md'); do
   while read -r link; do
     file=$doc
     [ -z "${link%%#*}" ] || file=$(dirname "$doc")/${link%%#*}

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Which test runs in which tier. Sourced by tests/run.sh; docs/testing.md describes the tiers.
+# Which test runs in which tier. Sourced by tests/run.sh; docs/contributing/testing.md describes the tiers.
 #
 # The quick tier is every test program written in C (unit, contract, faults, integration), the fuzz corpora and a few simulator runs.
 # So a new C test is quick by default, and a new script is in the full suite by default. The exceptions follow.

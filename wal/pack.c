@@ -12,7 +12,7 @@
 #include "wal/pack.h"
 
 /* Level 1 does as well as level 3 on blocks of one to thirty records, at half the time. What was sent more than
- * 128 KiB ago no longer helps (docs/decisions/0006-*.md). */
+ * 128 KiB ago no longer helps (docs/internals/decisions/0006-*.md). */
 #define PACK_LEVEL 1
 #define PACK_WINDOW_LOG 17
 

@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: commits at {{ $labels.instance }} do not go by its wall clock."
           action: Set its clock right. If the cluster was restored from a backup, run dabbawal go-on.
-          runbook: docs/semantics.md#time
+          runbook: docs/concepts/guarantees.md#time
 
       - alert: DabbawalSettingsDiffer
         expr: max by (cluster) (dabbawal_settings_differ) == 1
@@ -219,7 +219,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} is held, and its log grows."
           action: Once the keys are put back, run dabbawal hold --release.
-          runbook: docs/delayed-follower.md#after-a-mistake
+          runbook: docs/operations/backup/delayed-follower.md#after-a-mistake
 
       - alert: DabbawalDiverged
         expr: dabbawal_diverged_commits > 0
@@ -311,7 +311,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: objects were deleted from the archive."
           action: Check the bucket's lifecycle rules and who may delete. dabbawal backups shows what can still be restored.
-          runbook: docs/archive.md#deleted-objects
+          runbook: docs/operations/backup/archive.md#deleted-objects
 
       - alert: DabbawalArchiveMaintenance
         expr: max by (cluster) (dabbawal_problem{problem="archive-maintenance"}) == 1
@@ -320,7 +320,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: archive maintenance keeps failing."
           action: dabbawal status shows the error. Nodes must be allowed to list, read, write and delete in the archive.
-          runbook: docs/archive.md#failing-maintenance
+          runbook: docs/operations/backup/archive.md#failing-maintenance
 
   - name: dabbawal-security
     rules:
@@ -349,7 +349,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: other machines reach {{ $labels.instance }} without TLS or without a log-in."
           action: The line INSECURE of dabbawal status says who can do what. Change over to TLS and users.
-          runbook: docs/tls.md#changing-over-without-a-stop
+          runbook: docs/operations/security/tls.md#changing-over-without-a-stop
 
       - alert: DabbawalNoAudit
         expr: dabbawal_audit_problem == 1

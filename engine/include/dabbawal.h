@@ -106,7 +106,7 @@ enum {
 
 typedef enum { DW_PRIMARY, DW_FOLLOWER } dw_role;
 
-/* Whose acknowledgement a write waits for. docs/semantics.md says what each promises. */
+/* Whose acknowledgement a write waits for. docs/concepts/guarantees.md says what each promises. */
 typedef enum {
   DW_MODE_DEFAULT, /* the engine's */
   DW_ASYNC,        /* nobody's */
@@ -136,7 +136,7 @@ typedef enum {
                   may commit a moment later, so a write that rests on such a read may undo it */
   DW_SETTLED   /* primary only: as DW_STRONG, and nothing is in doubt any more of what was when the read began: writes that
                   were answered so, and the tail that was found at open or promotion. Read with it what the next write
-                  rests on (docs/semantics.md has a transfer). Followers answer DW_STALE */
+                  rests on (docs/concepts/guarantees.md has a transfer). Followers answer DW_STALE */
 } dw_consistency;
 
 typedef struct {
@@ -178,7 +178,7 @@ typedef enum {
 } dw_evict;
 #define DW_MAX_PREFIX_BYTES 255u
 
-/* Whether links between nodes must have TLS. docs/tls.md */
+/* Whether links between nodes must have TLS. docs/operations/security/tls.md */
 typedef enum {
   DW_TLS_DEFAULT,  /* DW_TLS_REQUIRED if any file of TLS is named, else none. In a status: none */
   DW_TLS_OPTIONAL, /* TLS with nodes that speak it, plain with anybody else: for changing over, it protects nothing */
@@ -233,7 +233,7 @@ typedef struct {
                                  each can name the primary; NULL: unknown */
   /* What to do when this node has applied what its primary lacks (an old primary that comes back). 0: keep serving the
    * old data, say so, wait for dw_rejoin. 1: rejoin by itself; besides, a primary that is fenced follows the new one by
-   * itself, which it finds among `peers`. docs/failover.md */
+   * itself, which it finds among `peers`. docs/concepts/failover.md */
   int auto_rejoin;
   uint32_t priority;          /* default 100: among followers that have the same log the highest is promoted; 0: never */
   uint64_t scrub_bytes_per_s; /* default 4 MiB: how fast the background scrub reads the log's old segments; 0: never */
@@ -244,12 +244,12 @@ typedef struct {
   uint64_t token_ms;    /* default 24 h, at least a minute: so long a write's token is remembered (dw_batch_token), ... */
   uint64_t token_bytes; /* default 64 MiB: ... unless all of them take more than that: then the oldest are forgotten, but none of the last minute */
   /* For caches: a primary DELETES keys where they and their values take more than max_bytes, down to nine tenths of it, a moment after the
-   * writes: none is refused, those that outrun it are slowed. 0, the default: never. Give all nodes the same. docs/expiry.md */
+   * writes: none is refused, those that outrun it are slowed. 0, the default: never. Give all nodes the same. docs/guides/expiry.md */
   dw_evict evict;
   uint64_t max_bytes;
   const char *max_bytes_prefix; /* only keys that begin with it count and go; up to DW_MAX_PREFIX_BYTES; NULL: all */
   /* TLS between nodes: both ends show certificates. Files are PEM, and are read again within a second when they change. Needs
-   * libssl.so.3, which is loaded only then (DW_UNSUPPORTED without it). docs/tls.md */
+   * libssl.so.3, which is loaded only then (DW_UNSUPPORTED without it). docs/operations/security/tls.md */
   dw_tls tls;
   const char *tls_dir;   /* has ca.crt, tls.crt, tls.key and perhaps ca.crl, as `dabbawal certs node` makes it; or name them: */
   const char *tls_cert, *tls_key, *tls_ca, *tls_crl;
@@ -257,11 +257,11 @@ typedef struct {
   dw_may_follow_fn may_follow; /* NULL: none but nodes */
   void *may_follow_arg;
   /* "file:///DIR" or "s3://BUCKET/PREFIX": the committed log is copied there, by one of the nodes that name it; NULL: nowhere. Log that is
-   * not there yet is kept, up to retain_bytes; no write ever waits for it. docs/archive.md */
+   * not there yet is kept, up to retain_bytes; no write ever waits for it. docs/operations/backup/archive.md */
   const char *archive;
   uint64_t archive_ms; /* default 5000, 20 to 60000: so long a commit waits at most before it is sent there */
   /* As a follower this node has the log at once, and applies each commit so long after its time; up to a year. 0, the default: at once.
-   * It refuses DW_BOUNDED and DW_STRONG reads, and a `priority` that is left at 100 counts as 0. docs/delayed-follower.md */
+   * It refuses DW_BOUNDED and DW_STRONG reads, and a `priority` that is left at 100 counts as 0. docs/operations/backup/delayed-follower.md */
   uint64_t apply_delay_ms;
 } dw_options;
 
@@ -408,7 +408,7 @@ typedef struct {
   int hold_reached;
   uint32_t delayed_count; /* on any node: those of `members` that are delayed followers */
   uint64_t delayed_nodes[DW_STATUS_MAX_MEMBERS];
-  char copy_of[256]; /* "HOST:DIR", if this directory is known to be a copy that has kept that one's identity (docs/copying.md); or "" */
+  char copy_of[256]; /* "HOST:DIR", if this directory is known to be a copy that has kept that one's identity (docs/operations/backup/copying.md); or "" */
   char archive_loss[256];              /* what was deleted from the archive other than by retention; "" if nothing */
   char archive_maintenance_error[512]; /* why checking, merging or making a base backup keeps failing; "" if it works */
   uint64_t applied_time_ns;            /* applied_time_ms at full precision, as a hold or a restore needs it */
@@ -649,7 +649,7 @@ DW_API int dw_iter_status(const dw_iter *); /* DW_OK, or why the iteration stopp
 
 /* Once the millisecond of its deadline is over a key is not there, for reads at any node, conditions and counters; the primary deletes
  * it later. A plain put takes the deadline away, an add keeps it. Snapshots and iterators judge when they are made, transactions at their
- * first read; to end is no write, so ask _if_present beside _if_unchanged. Times are ms since the Unix epoch by the primary's clock, as commits have it: docs/semantics.md. */
+ * first read; to end is no write, so ask _if_present beside _if_unchanged. Times are ms since the Unix epoch by the primary's clock, as commits have it: docs/concepts/guarantees.md. */
 #define DW_MAX_DEADLINE_MS 9223372036854775807u
 DW_API uint64_t dw_now_ms(dw_engine *); /* as this node knows it; 0: it has never heard of a commit. Never blocks */
 
@@ -783,7 +783,7 @@ DW_API void dw_txn_destroy(dw_txn *); /* may come after dw_close */
 typedef int (*dw_txn_fn)(void *arg, dw_txn *);
 DW_API int dw_transact(dw_engine *, const dw_write_options *, dw_txn_fn fn, void *arg, dw_lsn *lsn);
 
-/* ---- backups: docs/backups.md -------------------------------------------------------------- */
+/* ---- backups: docs/operations/backup/backups.md -------------------------------------------------------------- */
 
 typedef struct {
   uint64_t bytes_per_s;   /* at most so much goes to the archive, on average; 0: no limit */
@@ -836,7 +836,7 @@ DW_API int dw_forget(dw_engine *, uint64_t node_id);
 /* What older releases can't read is written only once all nodes have said that they read it: the followers that are expected,
  * connected or not, and every node that `peers` names. Until then whatever needs it answers DW_UNSUPPORTED and names the node that
  * holds it up; then the cluster goes over by itself. This lets a primary go over now, whoever is missing: there is no way back, and a
- * node of an older release that is left stops where it is, with its data whole, until it is upgraded (docs/upgrading.md).
+ * node of an older release that is left stops where it is, with its data whole, until it is upgraded (docs/operations/deploy/upgrading.md).
  * It is a write, so lsn (may be NULL) and the errors are those of dw_write; besides DW_STALE: earlier writes are in doubt, ask
  * again; DW_NOT_ENOUGH_FOLLOWERS also: in sync mode, if too few nodes read it to acknowledge what comes next.
  * DW_OK with LSN 0: it was done already. */

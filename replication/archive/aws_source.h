@@ -1,4 +1,4 @@
-/* Chooses where the S3 credentials come from; docs/s3.md has the order. Pure: aws_credentials.h does the fetching. */
+/* Chooses where the S3 credentials come from; docs/operations/backup/s3.md has the order. Pure: aws_credentials.h does the fetching. */
 #ifndef DW_ARCHIVE_AWS_SOURCE_H
 #define DW_ARCHIVE_AWS_SOURCE_H
 

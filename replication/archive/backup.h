@@ -1,4 +1,4 @@
-/* Making a base: a checkpoint of a running node, put into an archive. docs/backups.md.
+/* Making a base: a checkpoint of a running node, put into an archive. docs/operations/backup/backups.md.
  *
  *   is one due? -> checkpoint, described (base_copy.h) -> note "unfinished" -> the pieces that are not there -> manifest
  *

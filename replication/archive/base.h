@@ -1,4 +1,4 @@
-/* A base as an archive holds it: the files of a checkpoint, cut into pieces, and a manifest. Pure; docs/backups.md has the
+/* A base as an archive holds it: the files of a checkpoint, cut into pieces, and a manifest. Pure; docs/operations/backup/backups.md has the
  * bytes.
  *
  *   CLUSTER/base/LSN-ID          the manifest, written last

@@ -61,7 +61,7 @@ struct bucket_ops {
   void (*close)(struct bucket *); /* frees it */
 };
 
-/* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts; docs/s3.md
+/* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts; docs/operations/backup/s3.md
  * says for how long. `waiting` runs on the calling thread, many times a second between attempts. `notice` is a line for the
  * user every few seconds, and otherwise NULL. A result other than DW_OK ends the call and is returned. */
 struct bucket_outage {

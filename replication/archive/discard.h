@@ -1,4 +1,4 @@
-/* Deletes one base backup, or all objects of a cluster, at an operator's request. See docs/backups.md.
+/* Deletes one base backup, or all objects of a cluster, at an operator's request. See docs/operations/backup/backups.md.
  *
  * Manifests are deleted first, so a backup that is still listed is still complete, and an interrupted call can be
  * repeated. Both calls block and return the bucket's errors. DW_INVALID means that a safety check failed and nothing was

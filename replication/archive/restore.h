@@ -1,4 +1,4 @@
-/* Makes a data directory of what an archive holds: docs/backups.md.
+/* Makes a data directory of what an archive holds: docs/operations/backup/backups.md.
  *
  *   plan (restore_plan.h) -> the base's pieces, each checked -> the log, block by block -> a node (engine/rebuild.h)
  *

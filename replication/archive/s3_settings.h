@@ -1,4 +1,4 @@
-/* Where an S3 store is and who we are there, from the variables and files that AWS's own tools read; docs/s3.md has the
+/* Where an S3 store is and who we are there, from the variables and files that AWS's own tools read; docs/operations/backup/s3.md has the
  * table. A variable goes before the credentials file, and that before the config file. The three parts of a key come from
  * one of these places together. No server is asked and no program is run here (see aws_credentials.h).
  * Messages repeat no value.

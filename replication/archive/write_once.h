@@ -1,5 +1,5 @@
 /* Support for write-once buckets, which refuse to overwrite or delete an object until its lock expires (a GCS retention
- * policy, an R2 bucket lock). See docs/s3-buckets.md.
+ * policy, an R2 bucket lock). See docs/operations/backup/s3-buckets.md.
  *
  * S3 Object Lock is not write-once in this sense: it accepts both requests and keeps the old version.
  *

@@ -13,7 +13,7 @@ typedef unsigned long long ull;
 void print_removed(const struct bucket *bucket, const struct keep_report *r, bool dry_run) {
   if (bucket->keeps_versions && r->base_bytes + r->log_bytes)
     printf("removed: %llu bases, %llu objects of log; no space was freed: the bucket keeps their %s as old versions "
-           "until a lifecycle rule expires them (docs/s3-buckets.md)\n",
+           "until a lifecycle rule expires them (docs/operations/backup/s3-buckets.md)\n",
            (ull)r->bases, (ull)r->log_objects, use_size(r->base_bytes + r->log_bytes).text);
   else
     printf("%s: %llu bases (%s), %llu objects of log (%s)\n", dry_run ? "would be removed" : "removed", (ull)r->bases,

@@ -39,7 +39,7 @@ static const struct cli_command watching[] = {
   {"config", NULL, "HOST:PORT [NAME...]\nHOST:PORT NAME=VALUE...\nHOST:PORT --reset NAME...\nHOST:PORT --reload", cli_config,
    CLI_DIALS, "show a node's settings, or change them while it runs",
    "Shows each setting, where its value comes from, and what needs a restart. NAME=VALUE changes live ones, all of them "
-   "or none, at this node alone and until it stops. See docs/configuration.md.",
+   "or none, at this node alone and until it stops. See docs/reference/configuration.md.",
    FLAGS({"--reset", NULL, "take back what the NAMEs were set to: flags and file hold again"},
          {"--reload", NULL, "have the node read its file again, as SIGHUP does, and say what came of it"},
          {"--changed", NULL, "leave out what has its default"},
@@ -96,17 +96,17 @@ static const struct cli_command roles[] = {
    NO_FLAGS},
 
   {"pause", NULL, COORDINATOR_USAGE, cli_pause, CLI_ACTS, "turn automatic failover off",
-   "While paused no node takes over from another by itself. All nodes obey. See docs/failover.md.",
+   "While paused no node takes over from another by itself. All nodes obey. See docs/concepts/failover.md.",
    coordinator_flags},
   {"resume", NULL, COORDINATOR_USAGE, cli_resume, CLI_ACTS, "turn it on again",
-   "Ends a pause: nodes take over from a lost primary by themselves again. See docs/failover.md.",
+   "Ends a pause: nodes take over from a lost primary by themselves again. See docs/concepts/failover.md.",
    coordinator_flags},
   {"release", NULL, COORDINATOR_USAGE, cli_release, CLI_ACTS, "free a cluster's name at the coordinator",
    "Lets another cluster have the name, once the nodes that had it are stopped or have another one.",
    coordinator_flags},
 
   {"upgrade", NULL, "HOST:PORT", cli_upgrade, CLI_DIALS, "show formats, and who holds the next one up",
-   "Says which format log and store have, what each node reads, and who holds the next one up. See docs/upgrading.md.",
+   "Says which format log and store have, what each node reads, and who holds the next one up. See docs/operations/deploy/upgrading.md.",
    NO_FLAGS},
   {"upgrade", "finish", "HOST:PORT", cli_upgrade, CLI_DIALS, "go over to the next format now",
    "Lets the primary go over to the next format now, without asking; nodes that do not read it stop until they are "
@@ -161,7 +161,7 @@ static const struct cli_command data[] = {
 static const struct cli_command backups[] = {
   {"backup", NULL, "URL", cli_backup, CLI_ACTS | CLI_DIALS, "put a checkpoint of a running node into an archive",
    "Puts a checkpoint of a running node into file:///DIR or s3://BUCKET/PREFIX, unless the archive restores that node "
-   "with less replay than --max-replay. Run again, it goes on where it was ended. See docs/backups.md.",
+   "with less replay than --max-replay. Run again, it goes on where it was ended. See docs/operations/backup/backups.md.",
    FLAGS({"--from", "HOST:PORT", "the node's --resp port [6400]"},
          {"--rate", "SIZE", "bytes a second, at most"},
          {"--max-replay", "TIME", "make none if a restore replays for less; 0: make one in any case [10m]"},
@@ -175,9 +175,9 @@ static const struct cli_command backups[] = {
   {"restore", NULL, "URL DIR\nURL|DIR --keys PREFIX --into HOST:PORT", cli_restore, CLI_ACTS | CLI_DIALS,
    "bring back a node or some keys, as of a moment",
    "The first form makes DIR the primary of a new cluster with the data of a moment, the newest if none is given. Its "
-   "keys do not expire before --go-on or `dabbawal go-on`. See docs/backups.md.\n"
+   "keys do not expire before --go-on or `dabbawal go-on`. See docs/operations/backup/backups.md.\n"
    "The second puts keys back into a running primary: as of a moment in an archive, or as a data directory has them, "
-   "such as a held follower's. See docs/restoring-keys.md.",
+   "such as a held follower's. See docs/operations/backup/restoring-keys.md.",
    FLAGS({"--to-time", "TIME", "the moment, with a zone: 2026-12-19T14:05:00+05:30"},
          {"--to-lsn", "N", "the moment, as the last commit"},
          {"--epoch", "N", "the history to take, where it asks"},
@@ -199,14 +199,14 @@ static const struct cli_command backups[] = {
 
   {"hold", NULL, "HOST:PORT|DIR", cli_hold, CLI_ACTS | CLI_DIALS, "stop a delayed follower before a mistake reaches it",
    "Stops a follower that has --apply-delay, also over restarts: where it stands, or at a commit or time. TIME has a "
-   "zone: 2026-12-19T14:05:00+05:30. See docs/delayed-follower.md.",
+   "zone: 2026-12-19T14:05:00+05:30. See docs/operations/backup/delayed-follower.md.",
    FLAGS({"--at", "LSN|TIME", "behind that commit or time"},
          {"--before", "LSN|TIME", "just before it"},
          {"--now", NULL, "go there at once"},
          {"--release", NULL, "let it go on"})},
 
   {"archive", "verify", "URL", cli_archive, 0, "prove that the archived log has no hole",
-   "Proves by the chain that the log has no hole; names what is damaged, missing or foreign. See docs/archive-verify.md.",
+   "Proves by the chain that the log has no hole; names what is damaged, missing or foreign. See docs/operations/backup/archive-verify.md.",
    FLAGS({"--all-bytes", NULL, "read every object, too"},
          {"--from-lsn", "N", "begin there"},
          CLUSTER)},
@@ -217,14 +217,14 @@ static const struct cli_command backups[] = {
          CLUSTER)},
   {"archive", "remove-backup", "URL LSN", cli_archive, 0, "delete one broken base backup",
    "Deletes the base backup with that LSN, after checking that it is broken and that another one is intact. If several "
-   "have that LSN, give the name LSN-ID instead. See docs/backups.md.",
+   "have that LSN, give the name LSN-ID instead. See docs/operations/backup/backups.md.",
    FLAGS({"--dry-run", NULL, "check and report, but delete nothing"},
          {"--allow-intact", NULL, "delete it even if it is not broken"},
          {"--allow-last", NULL, "delete it even if no other intact backup restores as far"},
          CLUSTER)},
   {"archive", "retire", "URL --cluster ID", cli_archive, 0, "delete all backups and log of an old cluster",
    "Deletes all objects of a cluster that no longer runs, such as the one that a restore has replaced. See "
-   "docs/backups.md.",
+   "docs/operations/backup/backups.md.",
    FLAGS({"--cluster", "ID", "the cluster to delete; all 32 digits"},
          {"--dry-run", NULL, "check and report, but delete nothing"},
          {"--allow-live", NULL, "delete it even if it was active in the last 7 days"},
@@ -245,7 +245,7 @@ static const struct cli_command backups[] = {
 static const struct cli_command security[] = {
   {"user", "add", "NODE NAME [RIGHTS]", cli_user, CLI_ACTS | CLI_DIALS, "make a user",
    "Makes a user. From the first one on, an administrator, everybody has to log in." USER_NODE USER_RIGHTS USER_PASSWORD
-   " See docs/users.md.",
+   " See docs/operations/security/users.md.",
    FLAGS(USER_PATTERNS, NEW_PASSWORD,
          {"--no-password", NULL, "the user logs in by certificate alone"})},
   {"user", "grant", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "give rights",
@@ -265,7 +265,7 @@ static const struct cli_command security[] = {
    "Lists the users and their rights. NODE is a node's --resp port or data directory.", NO_FLAGS},
 
   {"certs", "init", "", cli_certs, 0, "make an authority of the cluster's own",
-   "Makes an authority of the cluster's own, which signs for its nodes and clients. See docs/security.md.",
+   "Makes an authority of the cluster's own, which signs for its nodes and clients. See docs/operations/security/README.md.",
    FLAGS(CERTS_DIR,
          {"--cluster-name", "NAME", "the cluster that it is for"},
          {"--days", "N", "how long it holds [3650]"})},
@@ -281,7 +281,7 @@ static const struct cli_command security[] = {
 
   {"audit", "verify", "DIR\nFILE", cli_audit, CLI_DIALS, "check that the audit log was not changed",
    "Checks the audit log of a data directory against the hashes that other nodes have of it, or the chain of one FILE "
-   "alone. See docs/audit.md.",
+   "alone. See docs/operations/security/audit.md.",
    FLAGS({"--with", "HOST:PORT,...", "the nodes to ask, by their --resp ports; if not given, those that its daemon knows"},
          {"--from", "N", "begin with the file of that number"})},
   {0}};

@@ -1,4 +1,4 @@
-/* The table of the tool's commands. main() finds them here, and --help, the man page, docs/tool.md and the shells'
+/* The table of the tool's commands. main() finds them here, and --help, the man page, docs/reference/cli.md and the shells'
  * completion are made of it. tests/manual/manual_test.py compares each row with what its command parses. */
 #ifndef DW_CLI_COMMANDS_H
 #define DW_CLI_COMMANDS_H

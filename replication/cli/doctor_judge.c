@@ -53,7 +53,8 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
              !field_true(coordinator, "paused") && strncmp(field_text(coordinator, "decision"), "held-back", 9) != 0) {
     sentences_add(f->advice, "A node takes over by itself when the lease has ended: ask again in a few seconds");
   } else if (!field_is(best->status, "role", "follower") || field_object(best->status, "delay")) {
-    sentences_add(f->advice, "Start the primary again. Node %s is %s: read docs/failover.md before you promote it",
+    sentences_add(f->advice,
+                  "Start the primary again. Node %s is %s: read docs/concepts/failover.md before you promote it",
                   best->id, field_object(best->status, "delay") ? "delayed" : "an old primary");
   } else {
     sentences_add(f->what, "%s", field_text(coordinator, "decision"));

@@ -1,4 +1,4 @@
-/* From what the nodes of a cluster have answered to what an operator wants to know. Pure. docs/doctor.md has the rules.
+/* From what the nodes of a cluster have answered to what an operator wants to know. Pure. docs/monitoring/doctor.md has the rules.
  *
  *   doctor_nodes.c   who is there, who is missed, who leads
  *   doctor_judge.c   findings: each node's own, and what only all answers together show

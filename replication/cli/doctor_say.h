@@ -1,4 +1,4 @@
-/* A diagnosis for people, and as JSON: docs/doctor.md. */
+/* A diagnosis for people, and as JSON: docs/monitoring/doctor.md. */
 #ifndef DW_CLI_DOCTOR_SAY_H
 #define DW_CLI_DOCTOR_SAY_H
 

@@ -1,4 +1,4 @@
-/* dabbawal restore --keys PREFIX --into HOST:PORT: only some keys, as of then, into a live cluster. docs/restoring-keys.md */
+/* dabbawal restore --keys PREFIX --into HOST:PORT: only some keys, as of then, into a live cluster. docs/operations/backup/restoring-keys.md */
 #ifndef DW_CMD_RESTORE_KEYS_H
 #define DW_CMD_RESTORE_KEYS_H
 

@@ -193,8 +193,8 @@ static int settle(const char *from, const char *to, bool silent, const struct de
   cli_fail("switchover", EXIT_RUNTIME, "%s", dw_last_error());
   if (says_ok(from, "DW.FOLLOW NOBODY", d) && says_ok(from, "DW.PROMOTE", d))
     return cli_fail("switchover", EXIT_RUNTIME, "%s is the primary again", from);
-  return cli_fail("switchover", EXIT_RUNTIME, "%s; NOBODY IS PRIMARY NOW: see docs/failover.md, dabbawal promote",
-                  dw_last_error());
+  return cli_fail("switchover", EXIT_RUNTIME,
+                  "%s; NOBODY IS PRIMARY NOW: see docs/concepts/failover.md, dabbawal promote", dw_last_error());
 }
 
 static int hand_over(const char *from, const char *to, unsigned given_ms) {

@@ -1,5 +1,5 @@
 /* dabbawal user: the rules of ACL SETUSER for people who do not want to learn them, and passwords that `ps` does not
- * show. docs/users.md. */
+ * show. docs/operations/security/users.md. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -88,7 +88,8 @@ void failover_health_surveyed(struct failover_health *h, const struct coord_surv
   bool much = s->used_bytes >= quota / 10 * 8;
   if (much && !h->said_size && !s->full)
     say(h, DW_LOG_WARN,
-        "coordinator: its database holds %llu MB, and %s %llu MB: compact it (docs/failover.md) before it takes no "
+        "coordinator: its database holds %llu MB, and %s %llu MB: compact it (docs/concepts/failover.md) before it "
+        "takes no "
         "writes any more",
         (unsigned long long)(s->used_bytes / MB), s->quota_bytes ? "may hold" : "holds by default no more than",
         (unsigned long long)(quota / MB));

@@ -20,7 +20,7 @@
  * clock, and only for four fifths of its TTL; the coordinator counts the whole TTL from when it got it. So a primary
  * stops (DEMOTE) at least a fifth of the TTL before its key can vanish, as long as clocks run equally fast to 25 % and
  * the process runs. A process that was stopped past its deadline finds out when it runs again; what it answers before
- * that is held harmless by promises, not by this file: docs/decisions/0007-epochs-promises-promotion.md.
+ * that is held harmless by promises, not by this file: docs/internals/decisions/0007-epochs-promises-promotion.md.
  *
  * EARLY. Waiting for a lease of 5 s costs 5 s. So the lease may be taken from a holder that (1) missed its renewals,
  * (2) whose stream to this node has ended and (3) whose host answers that nobody listens there (connection refused).

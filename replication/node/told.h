@@ -1,5 +1,5 @@
 /* Whom this node was told to follow, or that it was promoted: the file DIR/FOLLOW. What an operator or a new primary has said holds over restarts, until the settings that it
- * overrules are changed: then those count. Byte table: docs/data-directory.md.
+ * overrules are changed: then those count. Byte table: docs/internals/data-directory.md.
  *
  * Where a lease decides who leads it is neither written nor read.
  */

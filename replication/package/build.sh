@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# ./dw package: the Debian packages of this checkout, into build/package/ (docs/install.md).
+# ./dw package: the Debian packages of this checkout, into build/package/ (docs/operations/deploy/install.md).
 #
 # dpkg-buildpackage wants debian/ at the top of a source tree, so the sources are staged beside a copy of ours. The stage stays, with
 # its objects: a second run compiles what has changed.

@@ -1,4 +1,4 @@
-/* One line of an audit log, made and checked; no I/O. docs/audit.md has the format.
+/* One line of an audit log, made and checked; no I/O. docs/operations/security/audit.md has the format.
  *
  *   {"seq":7,"time":"...Z","node":"3","event":"log-in",...,"prev":"<32 hex>","sha256":"<64 hex>","hash":"<32 hex>"}
  *

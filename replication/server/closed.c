@@ -83,10 +83,11 @@ static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_
 void closed_refusal(const struct closed *c, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]) {
   char host[ADDRESS_HOST_BYTES];
   host_for_certificate(c, host);
-  snprintf(lines[0], CLOSED_LINE_BYTES,
-           "%s %.300s would let other machines in, and %s serves this one only until it has security settings. Give "
-           "--insecure if anybody on the network may read and write everything; else (docs/security.md):",
-           c->option, c->address, joins ? "the cluster that it is to join" : "a new cluster");
+  snprintf(
+      lines[0], CLOSED_LINE_BYTES,
+      "%s %.300s would let other machines in, and %s serves this one only until it has security settings. Give "
+      "--insecure if anybody on the network may read and write everything; else (docs/operations/security/README.md):",
+      c->option, c->address, joins ? "the cluster that it is to join" : "a new cluster");
   snprintf(lines[1], CLOSED_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
   snprintf(lines[2], CLOSED_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
            joins ? "all nodes, each with its own, this one" : "again", host);
@@ -103,5 +104,5 @@ void closed_warning(const struct closed *c, bool log_in_required, char *out, siz
     text = "anybody who reaches --resp or --http is served: no log-in is asked for";
   else if (c->clients && plain)
     text = "passwords and data may cross the network in the clear: it does not ask for TLS";
-  snprintf(out, cap, "%s%s", text, text[0] ? ". See docs/security.md" : "");
+  snprintf(out, cap, "%s%s", text, text[0] ? ". See docs/operations/security/README.md" : "");
 }

@@ -1,4 +1,4 @@
-/* Closed by default: may a daemon serve other machines? docs/security.md has the table; engine/host.h says which clusters
+/* Closed by default: may a daemon serve other machines? docs/operations/security/README.md has the table; engine/host.h says which clusters
  * are closed. A daemon asks as soon as it knows enough:
  *
  *   closed_before_open   it begins a cluster, or its directory has one: nothing is made or bound yet

@@ -23,7 +23,7 @@ enum {
   EXIT_BIND = 5      /* an address is in use or not ours */
 };
 
-/* Automatic failover; docs/failover.md says what each means. */
+/* Automatic failover; docs/concepts/failover.md says what each means. */
 struct config_failover {
   uint64_t lease_ttl_ms, renew_ms, poll_ms, candidate_wait_ms, cooldown_ms, max_lag_ms;
   uint32_t missed_renewals, max_per_hour;

@@ -1,5 +1,5 @@
 /* What there is to say about an option of the table, in the same words for --help, man pages, sample file and
- * docs/configuration.md. */
+ * docs/reference/configuration.md. */
 #ifndef DW_SERVER_CONFIG_HELP_H
 #define DW_SERVER_CONFIG_HELP_H
 

@@ -1,4 +1,4 @@
-/* A node's settings as DW.CONFIG SHOW and `dabbawal config --json` have them: docs/configuration.md. Pure. */
+/* A node's settings as DW.CONFIG SHOW and `dabbawal config --json` have them: docs/reference/configuration.md. Pure. */
 #ifndef DW_CMD_CONFIG_JSON_H
 #define DW_CMD_CONFIG_JSON_H
 

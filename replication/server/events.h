@@ -1,4 +1,4 @@
-/* The log's last notable lines, kept in memory for /events (docs/page.md): all but those of level debug. A line that repeats the one
+/* The log's last notable lines, kept in memory for /events (docs/monitoring/status-page.md): all but those of level debug. A line that repeats the one
  * before it is counted there, so that one complaint does not push out what led to it. Nothing is kept that the log does not have,
  * and the log has no passwords, keys or values. */
 #ifndef DW_SERVER_EVENTS_H

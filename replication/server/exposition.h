@@ -1,6 +1,6 @@
 /* Prometheus' text format, for the files that write /metrics. Base units (seconds, bytes), counters end in _total, every sample
  * carries node and region; samples about a follower carry `follower` and `follower_region` besides. `promtool check metrics` must
- * stay silent, and docs/metrics.md has a row for each family. Names are given without "dabbawal_".
+ * stay silent, and docs/reference/metrics.md has a row for each family. Names are given without "dabbawal_".
  */
 #ifndef DW_CMD_EXPOSITION_H
 #define DW_CMD_EXPOSITION_H

@@ -3,7 +3,7 @@
  *
  * health.h decides what keeps a node from its work; its problems are findings here, beside what will do so soon or what
  * a failure would meet. All is read from the status as JSON, so the tool judges a node of an older release as that node
- * would judge itself. docs/status.md lists the findings.
+ * would judge itself. docs/reference/status.md lists the findings.
  *
  * Whatever the status holds, every text here is one line of UTF-8 without control characters, and a command is made of
  * this program's words and of quoted arguments.

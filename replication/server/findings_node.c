@@ -89,7 +89,8 @@ static const struct problem {
 };
 
 static const struct problem *problem_called(const char *name) {
-  static const struct problem newer = {"", FINDING_WARNING, "has a problem", "See docs/health.md of its release"};
+  static const struct problem newer = {"", FINDING_WARNING, "has a problem",
+                                       "See docs/monitoring/health.md of its release"};
   for (size_t i = 0; i < sizeof problems / sizeof *problems; i++)
     if (strcmp(problems[i].name, name) == 0) return &problems[i];
   return &newer;
@@ -326,7 +327,7 @@ static const struct remark {
     {"settings_differ", "settings-differ", FINDING_WARNING, "finds that nodes have different settings",
      "Give all nodes the same --mode, --acks and --peers, while all are connected"},
     {"security_warning", "insecure", FINDING_WARNING, "is open to others",
-     "Give the nodes certificates and the cluster users: docs/security.md"},
+     "Give the nodes certificates and the cluster users: docs/operations/security/README.md"},
     {"audit_problem", "no-audit", FINDING_WARNING, "can't write its audit log",
      "Look at its disk, and at DIR/audit.log"},
     {"upgrade_waits_for", "upgrade-waits", FINDING_NOTE, "can't go over to the next format yet",

@@ -76,7 +76,7 @@ int guard_open(struct guard *g, dw_engine *e, struct users *users) {
   if (!has_users && closed_needs_log_in(&g->closed) && cluster_id_closed(&id.cluster_id))
     logger_line(g->log, DW_LOG_WARN,
                 "there are no users yet: only the certificate of client " USER_FIRST_ADMIN
-                " and the local socket are served. See docs/security.md");
+                " and the local socket are served. See docs/operations/security/README.md");
   record_start(g, w.security);
   return anchorer_start(e, g->audit, users, &g->anchorer);
 }

@@ -1,4 +1,4 @@
-/* The histograms of latency in the JSON of DW.STATUS and /status (docs/metrics.md). */
+/* The histograms of latency in the JSON of DW.STATUS and /status (docs/reference/metrics.md). */
 #ifndef DW_CMD_LATENCY_JSON_H
 #define DW_CMD_LATENCY_JSON_H
 

@@ -1,4 +1,4 @@
-/* What /metrics has (docs/metrics.md), and what probes answer. */
+/* What /metrics has (docs/reference/metrics.md), and what probes answer. */
 #include "replication/server/metrics.h"
 
 #include <stdio.h>

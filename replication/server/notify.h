@@ -1,4 +1,4 @@
-/* What a daemon tells its service manager, in the datagrams of sd_notify(3) to $NOTIFY_SOCKET (docs/install.md).
+/* What a daemon tells its service manager, in the datagrams of sd_notify(3) to $NOTIFY_SOCKET (docs/operations/deploy/install.md).
  *
  *   notify_start  [notify_waiting]  notify_opening  notify_ready  [notify_reloading notify_reloaded]...  notify_stopping  notify_end
  *

@@ -3,7 +3,7 @@ last every node is killed at once. Then restores show what the archive has.
 
 usage: archive_test.py SOURCE_DIR BUILD_DIR [--real-time]
 
---real-time: with the default interval, and the 10 s that docs/semantics.md promises are checked. That needs a quiet machine.
+--real-time: with the default interval, and the 10 s that docs/concepts/guarantees.md promises are checked. That needs a quiet machine.
 """
 
 import json

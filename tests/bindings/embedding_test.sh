@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/embedding.md tells the truth: its commands install the library, its programs compile without a warning and print what stands there.
+# docs/guides/embedding.md tells the truth: its commands install the library, its programs compile without a warning and print what stands there.
 # usage: embedding_test.sh SOURCE_DIR BUILD_DIR
 set -euo pipefail
 source=$1
@@ -13,11 +13,11 @@ coproc python3 -B "$source/tests/support/hold_ports.py" 2
 read -r first second <&"${COPROC[0]}"
 # snippets LANGUAGE: all of them, one after the other.
 snippets() {
-  awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/docs/embedding.md" |
+  awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/docs/guides/embedding.md" |
     sed "s|:7400|:$first|g; s|:7401|:$second|g; s|/usr/local|$dir/prefix|g"
 }
 # output N: the Nth block without a language.
-output() { awk -v n="$1" '/^```/ {if (on) on = 0; else if (!inside && $0 == "```" && ++seen == n) on = 1; inside = !inside; next} on' "$source/docs/embedding.md"; }
+output() { awk -v n="$1" '/^```/ {if (on) on = 0; else if (!inside && $0 == "```" && ++seen == n) on = 1; inside = !inside; next} on' "$source/docs/guides/embedding.md"; }
 # prints N COMMAND...: it prints the Nth output.
 prints() {
   output "$1" >wanted

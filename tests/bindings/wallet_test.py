@@ -1,4 +1,4 @@
-"""The wallet of docs/embedding.md books each payment once, however often it is killed and its payments are sent again: alone, and as a
+"""The wallet of docs/guides/embedding.md books each payment once, however often it is killed and its payments are sent again: alone, and as a
 pair whose primary changes.
 
 usage: wallet_test.py SOURCE_DIR BUILD_DIR
@@ -105,7 +105,7 @@ def pair(test):
 
 
 with Processes("wallet") as test:
-    with open(f"{SOURCE}/docs/embedding.md") as page:
+    with open(f"{SOURCE}/docs/guides/embedding.md") as page:
         program = re.search(r"^```c wallet\.c\n(.*?)^```", page.read(), re.M | re.S)[1]
     assert program.count("\n") < 100
     with open(f"{test.dir}/wallet.c", "w") as f:

@@ -1,6 +1,6 @@
 """What people use Redis for every day, with the tools that they use, through one failover.
 
-Three nodes with etcd stand behind docs/haproxy.cfg, so each tool has one address, as with a Redis. Each does half of its job, the primary is
+Three nodes with etcd stand behind docs/examples/haproxy.cfg, so each tool has one address, as with a Redis. Each does half of its job, the primary is
 killed, and it does the other half. Those from npm are in everyday.js. usage: everyday_test.py SOURCE_DIR BUILD_DIR
 """
 

@@ -1,4 +1,4 @@
-"""The ways of docs/from-redis.md, from a real Redis: afterwards a node has its strings, in their databases, with their deadlines.
+"""The ways of docs/guides/from-redis.md, from a real Redis: afterwards a node has its strings, in their databases, with their deadlines.
 
 usage: from_redis.py SOURCE_DIR BUILD_DIR
 """

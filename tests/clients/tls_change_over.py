@@ -1,4 +1,4 @@
-"""The steps of docs/tls.md with real daemons: a cluster goes from plain links to required TLS while a client writes, and loses
+"""The steps of docs/operations/security/tls.md with real daemons: a cluster goes from plain links to required TLS while a client writes, and loses
 no write. Then what operators do afterwards: revoke, replace a node, repair a log. usage: tls_change_over.py SOURCE_DIR BUILD_DIR
 """
 

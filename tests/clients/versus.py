@@ -1,7 +1,7 @@
 """The same random commands to Redis and to a node: every reply is the same, byte for byte, but for times.
 
 Each seed is a sequence of its own: string, key and transaction commands of two connections over a few keys, in RESP2 or RESP3, one by one or
-pipelined, with wrong arguments among them. Half of them have deadlines and several databases. What docs/commands.md says to differ is left out:
+pipelined, with wrong arguments among them. Half of them have deadlines and several databases. What docs/reference/commands.md says to differ is left out:
 WATCH together with a flush, keys without a byte, values beyond 64 MiB.
 
 Two servers are never asked at the same moment. So deadlines are long past or far away, those from now are whole STEPs, of which no two are equal,

@@ -116,7 +116,7 @@ static void add_write(struct writer *w, struct sent *s) {
     add_set(w, key, seq);
 }
 
-/* The words at the beginning of an error say whether the write may have happened: docs/semantics.md. */
+/* The words at the beginning of an error say whether the write may have happened: docs/concepts/guarantees.md. */
 static enum outcome outcome_of(struct writer *w, const struct wire_reply *r) {
   static const char *const not_done[] = {"NOREPLICAS", "TIMEOUT certainly", "NOSPACE", "IOERR", "OOM"};
   if (r->kind == ':') return r->number ? ACKED : REFUSED; /* DEL of nothing writes nothing */

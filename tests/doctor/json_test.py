@@ -1,4 +1,4 @@
-"""Holds three things together: the fields that docs/status.md and docs/doctor.md list, those that --json prints, and those that
+"""Holds three things together: the fields that docs/reference/status.md and docs/monitoring/doctor.md list, those that --json prints, and those that
 have been released (fields.txt). A new field gets a row in the page and a line there; no line there is ever changed."""
 
 import json
@@ -10,11 +10,12 @@ from nodes import dabbawal
 
 TYPES = {dict: "object", list: "array", str: "string", int: "number", bool: "boolean", type(None): "null"}
 STANDS_FOR = {"KIND": ("commit", "sync", "apply", "read"), "ACTION": ("restart", "remove")}
+PAGES = {"status": "docs/reference/status.md", "doctor": "docs/monitoring/doctor.md"}
 seen = {"status": set(), "doctor": set()}
 
 
 def documented(page):
-    with open(f"{SOURCE}/docs/{page}.md") as f:
+    with open(f"{SOURCE}/{PAGES[page]}") as f:
         rows = re.findall(r"^\| `([^`]+)` \| ([a-z ]+) \|", f.read().split("\n## JSON\n")[1], re.MULTILINE)
     fields = {}
     for name, types in rows:
@@ -103,6 +104,6 @@ assert not listed - released, f"add to tests/doctor/fields.txt: {sorted(listed -
 for page, printed in seen.items():
     fields = documented(page)
     strange = sorted(f for f in printed if f[1] not in fields.get(f[0], "").split(" or "))
-    assert not strange, f"printed, and not so in docs/{page}.md: {strange}"
+    assert not strange, f"printed, and not so in {PAGES[page]}: {strange}"
     missing = sorted(fields.keys() - {name for name, _ in printed})
-    assert not missing, f"in docs/{page}.md, and never printed: {missing}"
+    assert not missing, f"in {PAGES[page]}, and never printed: {missing}"

@@ -1,4 +1,4 @@
-"""docs/haproxy.cfg as it stands, ports apart, between clients and three nodes with etcd.
+"""docs/examples/haproxy.cfg as it stands, ports apart, between clients and three nodes with etcd.
 
 Writes reach the primary and reads a follower; both go on after the primary was told to stop, and after a kill -9, and no
 client is held up by a node that is gone. usage: haproxy_test.py SOURCE_DIR BUILD_DIR

@@ -139,7 +139,7 @@ def over_tls(p):
 
 def alert_rules(p):
     """Prometheus takes the manual's rules, and a node that archives has their metrics."""
-    (rules,) = re.findall("```yaml\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/archive.md").read_text(), re.S)
+    (rules,) = re.findall("```yaml\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/operations/backup/archive.md").read_text(), re.S)
     pathlib.Path(f"{p.dir}/rules.yml").write_text(rules)
     subprocess.run(["promtool", "check", "rules", f"{p.dir}/rules.yml"], check=True)
     http, listen = free_ports(2)

@@ -105,7 +105,7 @@ def disk_hangs(node):
 def the_text_is_sound_and_documented(primary, follower):
     start_both(primary, follower)
     primary.redis.get("k")
-    with open(f"{SOURCE}/docs/metrics.md") as f:
+    with open(f"{SOURCE}/docs/reference/metrics.md") as f:
         documented = set(re.findall(r"^\| `(\w+)\S*` \| (\w+) \|", f.read(), re.M))
     for node in (primary, follower):
         text = node.page("/metrics").removeprefix("200 ")

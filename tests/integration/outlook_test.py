@@ -1,4 +1,4 @@
-"""What real daemons say of what lies ahead (docs/outlook.md): followers behind a thin link, with a slow disk, with a slow
+"""What real daemons say of what lies ahead (docs/monitoring/forecasts.md): followers behind a thin link, with a slow disk, with a slow
 applier and on purpose are each named rightly, at the same time; writes in doubt are counted, also after kill -9.
 
 usage: outlook_test.py SOURCE_DIR BUILD_DIR LIBDWSLOW

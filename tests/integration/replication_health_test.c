@@ -193,7 +193,7 @@ static void await_failover(struct cluster_node *n, const char *text) {
   AWAIT(text, says(n, text));
 }
 
-/* With another list of peers, as docs/operations.md has it: "Nodes that come and go". */
+/* With another list of peers, as docs/operations/README.md has it: "Nodes that come and go". */
 static void restart_with(struct cluster_node *n, const char *all) {
   node_close(n);
   snprintf(n->peers, sizeof n->peers, "%.199s", all);

@@ -1,4 +1,4 @@
-"""Archiving, backup, retention, restore and the removal commands in buckets that keep what is deleted: docs/s3-buckets.md.
+"""Archiving, backup, retention, restore and the removal commands in buckets that keep what is deleted: docs/operations/backup/s3-buckets.md.
 
 usage: s3_buckets_test.py SOURCE_DIR BUILD_DIR minio|write_once
 
@@ -161,7 +161,7 @@ def as_xml(value):
 
 
 def apply_documented_lifecycle(store):
-    with open(f"{SOURCE}/docs/s3-buckets.md") as page:
+    with open(f"{SOURCE}/docs/operations/backup/s3-buckets.md") as page:
         rules = json.loads(re.search(r"```json\n(.*?)```", page.read(), re.S)[1])["Rules"]
     xml = "".join(as_xml({"Rule": rule}) for rule in rules)
     store.ok("PUT", query={"lifecycle": ""}, body=f"<LifecycleConfiguration>{xml}</LifecycleConfiguration>".encode())

@@ -31,5 +31,5 @@ for place, mode, alone, many, rate, _ in times:
     if place != "same machine" and mode != "async":
         assert min(first(alone), first(many)) >= (70 if "applied" in mode else 35), (place, mode)
 
-page = pathlib.Path(SOURCE, "docs/sizing.md").read_text()
-assert all(table[0] in page for table in tables), "docs/sizing.md has other columns"
+page = pathlib.Path(SOURCE, "docs/operations/deploy/sizing.md").read_text()
+assert all(table[0] in page for table in tables), "docs/operations/deploy/sizing.md has other columns"

@@ -43,7 +43,7 @@ def titles_in(text):
     return re.findall(r"^### (.*)", text, re.M)
 
 
-TITLES = titles_in(read(f"{SOURCE}/docs/tool.md"))  # cli_manual_test holds it to the table
+TITLES = titles_in(read(f"{SOURCE}/docs/reference/cli.md"))  # cli_manual_test holds it to the table
 NAMES = {title.split()[0] for title in TITLES}
 
 

@@ -1,4 +1,4 @@
-"""The commands of docs/copying.md as they stand there, under writes, and what a copy then knows of itself."""
+"""The commands of docs/operations/backup/copying.md as they stand there, under writes, and what a copy then knows of itself."""
 
 import os
 import re
@@ -8,7 +8,7 @@ import subprocess
 
 from nodes import BUILD, PATIENCE_S, SOURCE, await_, dabbawal, play, says
 
-with open(f"{SOURCE}/docs/copying.md") as page:
+with open(f"{SOURCE}/docs/operations/backup/copying.md") as page:
     CP, RSYNC, SNAPSHOT, NEW_IDENTITY = re.findall(r"```sh\n(.*?)```", page.read(), re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-"""docs/delayed-follower.md with real daemons and kill -9. Where time must not matter the delay is an hour."""
+"""docs/operations/backup/delayed-follower.md with real daemons and kill -9. Where time must not matter the delay is an hour."""
 
 import datetime
 import glob

@@ -1,4 +1,4 @@
-"""docs/restoring-keys.md: after a mistake, from a held follower and from an archive, into the running primary."""
+"""docs/operations/backup/restoring-keys.md: after a mistake, from a held follower and from an archive, into the running primary."""
 
 import datetime
 import os

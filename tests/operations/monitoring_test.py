@@ -21,7 +21,7 @@ from hosts import HOST, PATIENCE_S, SOURCE, Site, await_, free_ports, http_ok
 FOLDER = f"{SOURCE}/docs/monitoring"
 REAL_TIME = "--real-time" in sys.argv
 SELECTOR = re.compile(r"\b(?:dabbawal_\w+|process_\w+|up\b)(?:\{[^}]*\})?")
-# What has no sample until a node has watched its disk for a while is looked up in docs/metrics.md, which a test compares with /metrics.
+# What has no sample until a node has watched its disk for a while is looked up in docs/reference/metrics.md, which a test compares with /metrics.
 LATE = () if REAL_TIME else ("dabbawal_disk_full_in_seconds",)
 
 
@@ -137,8 +137,8 @@ class Watch:
         labels = set()
         for selector in SELECTOR.findall(expr):
             if selector.startswith(LATE):
-                with open(f"{SOURCE}/docs/metrics.md") as f:
-                    assert f"`{selector.split('{')[0]}`" in f.read(), f"{where}: {selector} is not in docs/metrics.md"
+                with open(f"{SOURCE}/docs/reference/metrics.md") as f:
+                    assert f"`{selector.split('{')[0]}`" in f.read(), f"{where}: {selector} is not in docs/reference/metrics.md"
             else:
                 labels.update(*self.await_series(where, f"last_over_time({selector}[5m])"))
         return labels

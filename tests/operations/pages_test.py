@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations.md and docs/operations/, each page in the situation that it is for.
+"""Runs the commands of docs/operations/README.md and docs/operations/, each page in the situation that it is for.
 
 usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: with all that they print
 
@@ -269,15 +269,15 @@ def small_disk(path):
 
 def main():
     scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
-    pages = {name.removesuffix(".md") for name in os.listdir(f"{SOURCE}/docs/operations")}
+    pages = {name.removesuffix(".md") for name in os.listdir(f"{SOURCE}/docs/operations") if name.endswith(".md")} - {"README"}
     assert pages == {"three-nodes", *scenes}, f"a page without a scene, or the other way round: {pages ^ {'three-nodes', *scenes}}"
-    with open(f"{SOURCE}/docs/operations.md") as index:
-        missing = pages - set(re.findall(r"\(operations/([a-z-]+)\.md", index.read()))
-    assert not missing, f"docs/operations.md does not lead to {missing}"
+    with open(f"{SOURCE}/docs/operations/README.md") as index:
+        missing = pages - set(re.findall(r"\(([a-z-]+)\.md", index.read()))
+    assert not missing, f"docs/operations/README.md does not lead to {missing}"
 
     with Site("ops") as site, small_disk(site.path("db1", "/var/lib/dabbawal")):
         site.set_up_cluster()
-        with site.page("operations.md") as page:
+        with site.page("operations/README.md") as page:
             page.run_rest()
         for name in [word for word in sys.argv[3:] if word != "--show"] or scenes:
             site.await_followers("db1", 2)

@@ -61,7 +61,7 @@ main_works_as_it_is_installed() {
   [[ $(dabbawal -V) == *"(package $version)" ]]
   [ "$(dabbawal status 6400 --json | jq -r .build)" = "$version" ]
   says '^#mode = async$' cat /etc/dabbawal/main.conf
-  ls /usr/share/man/man{1/dabbawal.1,5/dabbawal.conf.5}.gz /usr/share/doc/dabbawal/install.md >/dev/null
+  ls /usr/share/man/man{1/dabbawal.1,5/dabbawal.conf.5}.gz /usr/share/doc/dabbawal/operations/deploy/install.md >/dev/null
 }
 
 a_second_node_follows_by_one_line() {

@@ -1,4 +1,4 @@
-# Daemons under a service manager, and the Debian packages: docs/install.md.
+# Daemons under a service manager, and the Debian packages: docs/operations/deploy/install.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_library(dwstuck SHARED package/stuck.c)
   target_link_libraries(dwstuck PRIVATE dw_flags ${CMAKE_DL_LIBS})

@@ -1,4 +1,4 @@
-"""The page at / in headless Chromium, against real daemons: docs/page.md.
+"""The page at / in headless Chromium, against real daemons: docs/monitoring/status-page.md.
 
 usage: page_test.py SOURCE_DIR BUILD_DIR [--shots DIR]
 --shots: lets the plots fill, adds a cluster of 20 followers, and writes screenshots there. That takes some minutes.

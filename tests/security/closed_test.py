@@ -1,4 +1,4 @@
-"""Closed by default, with real daemons; and the commands of docs/security.md."""
+"""Closed by default, with real daemons; and the commands of docs/operations/security/README.md."""
 
 import os
 import pathlib
@@ -110,7 +110,7 @@ def the_coordinator_says_whether_an_empty_primary_begins_or_joins(processes):
 
 
 def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
-    text = pathlib.Path(f"{SOURCE}/docs/security.md").read_text()
+    text = pathlib.Path(f"{SOURCE}/docs/operations/security/README.md").read_text()
     listen, resp = free_ports(2)
     ours = {"db1.example.com": HOST, "7400": str(listen), "6400": str(resp)}
     text = re.sub("|".join(ours), lambda theirs: ours[theirs[0]], text)

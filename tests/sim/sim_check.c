@@ -1,4 +1,4 @@
-/* The invariants. Each violation names one; docs/simulation.md explains them.
+/* The invariants. Each violation names one; docs/contributing/simulation.md explains them.
  *
  * What a node says is compared with what its disk holds (ground truth) and with the tree of histories (sim_model.c);
  * what a writer was told with both; what a reader saw with the state that the tree has for the node's applied position.
@@ -54,7 +54,7 @@ static void check_commit(struct world *w, struct sim_node *n, struct rec *r) {
                     (ull)r->last_lsn);
   if (need.mode == DW_ASYNC) return;
   uint8_t level = need.ack == DW_ACK_RECEIVED ? DW_ACK_RECEIVED : DW_ACK_DURABLE;
-  /* A tail that was taken over counts where this primary's own epoch is durable: docs/decisions/0007. */
+  /* A tail that was taken over counts where this primary's own epoch is durable: docs/internals/decisions/0007. */
   const bool taken_over = r->epoch < n->tail->epoch && r->life != node_life(n);
   const struct begun *mine = taken_over ? epochs_find(w, n->tail->epoch) : NULL;
   unsigned have = mine ? holders(w, mine->rec, DW_ACK_DURABLE, n->idx) : holders(w, r, level, n->idx);

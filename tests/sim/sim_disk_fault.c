@@ -232,7 +232,7 @@ void disk_each_dir(const struct sim_disk *d, const char *dir, void (*fn)(void *a
 /* ---- rot ------------------------------------------------------------------------------------- */
 
 /* Is this sector one whose loss must be noticed? Synced, in a file with a name, and, in the log, with a synced proof
- * behind it that it was synced: docs/decisions/0001 says why nobody can tell rot from a tear elsewhere. */
+ * behind it that it was synced: docs/internals/decisions/0001 says why nobody can tell rot from a tear elsewhere. */
 static bool may_rot(const struct inode *i, uint64_t s) {
   if (i->flags[s] || (s + 1) * SECTOR > i->old_size + SECTOR - 1) return false;
   return !i->is_log || (s + 1) * SECTOR <= i->proof;

@@ -1,4 +1,4 @@
-"""Three nodes with etcd, and docs/haproxy.cfg before them."""
+"""Three nodes with etcd, and docs/examples/haproxy.cfg before them."""
 
 import os
 import shutil
@@ -28,7 +28,7 @@ class Balanced(Processes):
                                 "--failover-cooldown=0", *(PATIENT if self.patient else ()))
 
     def start_haproxy(self):
-        with open(f"{self.source}/docs/haproxy.cfg") as f:
+        with open(f"{self.source}/docs/examples/haproxy.cfg") as f:
             text = f.read()
         for n in self.nodes:
             old = f"db{n['id']}:6400 port 8400"

@@ -1,4 +1,4 @@
-/* Judges a recorded history of concurrent clients: docs/semantics.md, "Reads", as conditions on times and values.
+/* Judges a recorded history of concurrent clients: docs/concepts/guarantees.md, "Reads", as conditions on times and values.
  *
  * Every write has a value of its own, so a read says which write it saw. Times are of one clock. A key is a register:
  *

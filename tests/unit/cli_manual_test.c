@@ -1,5 +1,5 @@
-/* docs/tool.md is made of the table of commands, below what stands before its first heading; DW_WRITE_DOCS=1 writes it
- * anew. */
+/* docs/reference/cli.md is made of the table of commands, below what stands before its first heading; DW_WRITE_DOCS=1
+ * writes it anew. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,7 +28,7 @@ static void write_flags(FILE *f, const char *head, const struct cli_flag *o) {
 }
 
 START_TEST(the_page_has_every_command_as_the_tool_has_it) {
-  char *text = doc_read("tool.md"), *should = NULL;
+  char *text = doc_read("reference/cli.md"), *should = NULL;
   const char *first = strstr(text, "\n## ");
   size_t n = 0;
   FILE *f = open_memstream(&should, &n);
@@ -50,7 +50,7 @@ START_TEST(the_page_has_every_command_as_the_tool_has_it) {
   fputs("\n## Exit codes\n", f);
   write_flags(f, "code", cli_exit_codes);
   fclose(f);
-  doc_check("tool.md", should);
+  doc_check("reference/cli.md", should);
   free(should);
   free(text);
 }

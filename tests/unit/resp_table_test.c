@@ -1,4 +1,5 @@
-/* The table of commands is complete, and docs/commands.md says what it says. DW_WRITE_DOCS=1 writes that file anew. */
+/* The table of commands is complete, and docs/reference/commands.md says what it says. DW_WRITE_DOCS=1 writes that file
+ * anew. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -86,7 +87,7 @@ static char *expected(void) {
 
 START_TEST(test_the_document_is_made_of_the_table) {
   char *should = expected();
-  doc_check("commands.md", should);
+  doc_check("reference/commands.md", should);
   free(should);
 }
 END_TEST

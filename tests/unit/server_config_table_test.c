@@ -1,5 +1,5 @@
-/* docs/configuration.md has a table for each group of options, made of the daemons' option table: none is missing
- * there. DW_WRITE_DOCS=1 writes the tables anew; what stands around them is written by hand. */
+/* docs/reference/configuration.md has a table for each group of options, made of the daemons' option table: none is
+ * missing there. DW_WRITE_DOCS=1 writes the tables anew; what stands around them is written by hand. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -48,16 +48,17 @@ static void write_group(FILE *f, size_t k) {
 static size_t group_of(const char *text, const char *at) {
   const char *heading = NULL;
   for (const char *h = text; (h = strstr(h, "\n## ")) && h < at; h += 4) heading = h + 4;
-  ck_assert_msg(heading, "docs/configuration.md has a table of options before its first heading");
+  ck_assert_msg(heading, "docs/reference/configuration.md has a table of options before its first heading");
   for (size_t k = 0; k < option_count; k++) {
     const char *name = option_table[k].group;
     if (name && strncmp(heading, name, strlen(name)) == 0 && heading[strlen(name)] == '\n') return k;
   }
-  ck_abort_msg("docs/configuration.md: '%.*s' is no group of the option table", (int)strcspn(heading, "\n"), heading);
+  ck_abort_msg("docs/reference/configuration.md: '%.*s' is no group of the option table", (int)strcspn(heading, "\n"),
+               heading);
 }
 
 START_TEST(the_page_has_every_option_as_the_daemons_have_it) {
-  char *text = doc_read("configuration.md"), *should = NULL;
+  char *text = doc_read("reference/configuration.md"), *should = NULL;
   size_t n = 0;
   bool told[256] = {false};
   FILE *f = open_memstream(&should, &n);
@@ -67,7 +68,7 @@ START_TEST(the_page_has_every_option_as_the_daemons_have_it) {
     fwrite(from, 1, (size_t)(table - from), f);
     size_t k = group_of(text, table);
     ck_assert_uint_lt(k, sizeof told);
-    ck_assert_msg(!told[k], "docs/configuration.md has two tables for '%s'", option_table[k].group);
+    ck_assert_msg(!told[k], "docs/reference/configuration.md has two tables for '%s'", option_table[k].group);
     told[k] = true;
     write_group(f, k);
     while (*table == '|') table += strcspn(table, "\n") + (strchr(table, '\n') != NULL);
@@ -76,9 +77,9 @@ START_TEST(the_page_has_every_option_as_the_daemons_have_it) {
   fclose(f);
   for (size_t k = 0; k < option_count; k++)
     ck_assert_msg(!option_table[k].group || told[k],
-                  "docs/configuration.md lacks a group: add the lines '## %s', '' and '%.*s' there",
+                  "docs/reference/configuration.md lacks a group: add the lines '## %s', '' and '%.*s' there",
                   option_table[k].group, (int)strlen(HEAD) - 1, HEAD);
-  doc_check("configuration.md", should);
+  doc_check("reference/configuration.md", should);
   free(should);
   free(text);
 }

@@ -1,4 +1,4 @@
-/* Histograms as /metrics and /status show them, and the table of docs/metrics.md. With real daemons:
+/* Histograms as /metrics and /status show them, and the table of docs/reference/metrics.md. With real daemons:
  * integration/metrics_test.py. */
 #include <stdio.h>
 #include <string.h>
@@ -132,7 +132,7 @@ static void write_labels(FILE *f, const char *sample) {
 }
 
 START_TEST(the_page_has_every_metric) {
-  char *text = doc_read("metrics.md"), *should = NULL;
+  char *text = doc_read("reference/metrics.md"), *should = NULL;
   size_t n = 0;
   const char *head = strstr(text, HEAD);
   ck_assert_ptr_nonnull(head);
@@ -153,7 +153,7 @@ START_TEST(the_page_has_every_metric) {
     fputs(" |\n", f);
   }
   fclose(f);
-  doc_check("metrics.md", should);
+  doc_check("reference/metrics.md", should);
   free(m);
   free(should);
   free(text);

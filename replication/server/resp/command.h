@@ -1,4 +1,4 @@
-/* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/commands.md.
+/* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/reference/commands.md.
  *
  * A command that reads or changes keys has an `edit` (edit.h), which runs wherever the keys are looked at; the others have a handler,
  * which runs in the connection's loop. */

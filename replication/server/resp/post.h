@@ -1,4 +1,4 @@
-/* The way of published messages through a server (docs/pubsub.md).
+/* The way of published messages through a server (docs/guides/pubsub.md).
  *
  *   PUBLISH, in its turn among the connection's replies --\                 /--> channels.h --> each subscriber's loop --> c->out
  *   a job's news (EXEC, scripts), once it is committed ----+-- post_publish

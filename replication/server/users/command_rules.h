@@ -1,4 +1,4 @@
-/* ACL rules about single commands: -flushall, -config|set, -@dangerous, and the + rules that undo them (docs/users.md).
+/* ACL rules about single commands: -flushall, -config|set, -@dangerous, and the + rules that undo them (docs/operations/security/users.md).
  *
  * These rules only restrict: a command that no rule denies still needs its permissions and key patterns. A user's rules are kept in
  * order, and the last one that matches a command decides. Pure, and safe in any thread. */

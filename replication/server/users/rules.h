@@ -1,4 +1,4 @@
-/* The rules of ACL SETUSER, and a user told in them (docs/users.md). A rule that could not be kept to the letter is refused. Pure. */
+/* The rules of ACL SETUSER, and a user told in them (docs/operations/security/users.md). A rule that could not be kept to the letter is refused. Pure. */
 #ifndef DW_USERS_RULES_H
 #define DW_USERS_RULES_H
 

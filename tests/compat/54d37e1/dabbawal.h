@@ -76,7 +76,7 @@ enum {
 
 typedef enum { DW_PRIMARY, DW_FOLLOWER } dw_role;
 
-/* Whose acknowledgement a write waits for. docs/semantics.md says what each promises. */
+/* Whose acknowledgement a write waits for. docs/concepts/guarantees.md says what each promises. */
 typedef enum {
   DW_MODE_DEFAULT, /* the engine's */
   DW_ASYNC,        /* nobody's */
@@ -167,7 +167,7 @@ typedef struct {
                                  each can name the primary; NULL: unknown */
   /* What to do when this node has applied what its primary lacks (an old primary that comes back). 0: keep serving the
    * old data, say so, wait for dw_rejoin. 1: rejoin by itself; besides, a primary that is fenced follows the new one by
-   * itself, which it finds among `peers`. docs/failover.md */
+   * itself, which it finds among `peers`. docs/concepts/failover.md */
   int auto_rejoin;
   uint32_t priority;          /* default 100: among followers that have the same log the highest is promoted; 0: never */
   uint64_t scrub_bytes_per_s; /* default 4 MiB: how fast the background scrub reads the log's old segments; 0: never */

@@ -1,5 +1,5 @@
-/* ACL: users, in the shapes of Redis 7.0 (docs/users.md). Where there are none it tells of one, `default`, who may do
- * everything. */
+/* ACL: users, in the shapes of Redis 7.0 (docs/operations/security/users.md). Where there are none it tells of one,
+ * `default`, who may do everything. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -255,7 +255,7 @@ static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / s
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Six categories. Single commands can be denied but not granted. No selectors: [users.md](users.md).", &acl_subcommands),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Six categories. Single commands can be denied but not granted. No selectors: [users.md](../operations/security/users.md).", &acl_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);

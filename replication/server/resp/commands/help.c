@@ -324,7 +324,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", "The only flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those of [users.md](users.md). No tips or notes. DOCS gives every argument as a string, and does not take `command|subcommand`.", &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", "The only flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those of [users.md](../operations/security/users.md). No tips or notes. DOCS gives every argument as a string, and does not take `command|subcommand`.", &command_subcommands, 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

@@ -1,4 +1,4 @@
-/* EVAL, EVALSHA, their _RO forms, and SCRIPT (docs/scripts.md).
+/* EVAL, EVALSHA, their _RO forms, and SCRIPT (docs/guides/scripts.md).
  *
  * A script is an edit that calls other commands' edits. One that may write runs in the log's order, and all it writes
  * is one commit; the _RO forms run in a worker, on a snapshot. An error that a command answers is the script's to
@@ -231,7 +231,7 @@ static const struct subcommands script_subcommands = {script_subs, sizeof script
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
-            "Runs a Lua script: one point in time, one commit.", "At the primary only. Time and memory are limited: [scripts.md](scripts.md)."),
+            "Runs a Lua script: one point in time, one commit.", "At the primary only. Time and memory are limited: [scripts.md](../guides/scripts.md)."),
     COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "The same, of a script that is known.", "As EVAL."),
     COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
             "Runs a script that only reads, at any node.", "The limits of EVAL."),

@@ -169,7 +169,7 @@ static struct cmd_spec specs[] = {
     COMMAND("quit", -1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_quit, NULL, NO_KEY, "connection", "", "Closes the connection.", SAME),
     COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Makes the connection what it was at the beginning.", SAME),
     COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses RESP2 or RESP3; says who this is.", SAME),
-    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in. Where there are no users, `default` may with any password.", "Failures slow down the next attempts: [users.md](users.md)."),
+    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in. Where there are no users, `default` may with any password.", "Failures slow down the next attempts: [users.md](../operations/security/users.md)."),
     COMMAND("time", 1, CMD_PIPELINE, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "The time of day here.", SAME),
 };
 /* clang-format on */

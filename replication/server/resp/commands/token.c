@@ -216,9 +216,9 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
-            "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](tokens.md)."),
+            "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](../guides/tokens.md)."),
     COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
-            "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](tokens.md#dwtoken)."),
+            "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](../guides/tokens.md#dwtoken)."),
     COMMAND("dw.replayed", -2, CMD_WRITES | CMD_NEWER | CMD_BAD_MULTI, RIGHT_WRITE, write_edit, token_edit_replayed, NO_KEY, "dabbawal", "token [token ...]",
             "For `dabbawal diverged replay`: records up to 1,000 tokens as done, and returns how many were still free.", "Not in Redis."),
 };

@@ -13,7 +13,7 @@ if(DW_LUA)
   endif()
   if(NOT (LUA_INCLUDE AND LUA_ARCHIVE AND LUA_CJSON_ARCHIVE AND LUA_BIT_ARCHIVE AND MD_FOUND))
     message(WARNING "The daemons are built without Lua scripting: EVAL will return an error. Scripting needs libmd, and either "
-      "-DDW_LUA_SOURCES=DIR or Debian's liblua5.1-0-dev, lua-cjson-dev and lua-bitop-dev. See docs/building.md.")
+      "-DDW_LUA_SOURCES=DIR or Debian's liblua5.1-0-dev, lua-cjson-dev and lua-bitop-dev. See docs/operations/deploy/building.md.")
     set(DW_LUA OFF)
   endif()
 else()
