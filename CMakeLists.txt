@@ -4,7 +4,7 @@
 #   programs (replication/cli, server, failover) -> replication -> engine -> wal -> (os, zstd, xxHash)
 # Users link one libdabbawal (static or shared) made of the first three layers' objects.
 cmake_minimum_required(VERSION 3.20)
-project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: one function, engine/store/try.h
+project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: one function, engine/store/rocksdb/exception_guard.h
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -37,7 +37,7 @@ find_package(Threads REQUIRED)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
-pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/late_library.h
+pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/dynlib.h
 if(DW_PROGRAMS)
   pkg_check_modules(MHD IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(CJSON IMPORTED_TARGET libcjson)
@@ -90,14 +90,15 @@ if(DW_COVERAGE)
 endif()
 
 # ---- layers ---------------------------------------------------------------------------------
-file(GLOB WAL_SOURCES CONFIGURE_DEPENDS wal/*.c wal/base/*.c)
-file(GLOB ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/store/*.c engine/store/*.cc)
-# Of failover/ the decision alone, which the simulator drives, too; what talks to a coordinator is the programs'.
-file(GLOB REPLICATION_SOURCES CONFIGURE_DEPENDS replication/*.c replication/archive/*.c replication/node/*.c
-  replication/failover/machine*.c)
-file(GLOB PROGRAM_SOURCES CONFIGURE_DEPENDS replication/failover/*.c replication/server/*.c replication/server/resp/*.c
-  replication/server/resp/commands/*.c replication/server/users/*.c replication/cli/*.c)
-list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "/(failover/machine|server/main_|cli/main\\.)[^/]*$")
+file(GLOB_RECURSE WAL_SOURCES CONFIGURE_DEPENDS wal/*.c)
+file(GLOB_RECURSE ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/*.cc)
+file(GLOB_RECURSE REPLICATION_SOURCES CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} replication/*.c)
+# The library has the failover state machine, which the simulator also drives. The etcd client belongs to the programs.
+set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/(failover|server|cli|manual)/")
+list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/failover/machine")
+list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
+list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|cli/main\\.)") # added further down
 
 function(dw_layer name)
   add_library(${name} OBJECT ${ARGN})
@@ -170,8 +171,8 @@ if(TARGET dw_replication AND DW_INSTALL)
   # What a static link needs besides, for pkg-config --static; a shared one needs -ldabbawal alone.
   set(DW_PC_PRIVATE "-lrocksdb -lstdc++ -lm -lpthread")
   file(RELATIVE_PATH DW_PC_PREFIX /p/${CMAKE_INSTALL_LIBDIR}/pkgconfig /p) # so that an installed tree can be moved
-  configure_file(engine/dabbawal.pc.in dabbawal.pc @ONLY)
-  configure_file(engine/dabbawalConfig.cmake.in dabbawalConfig.cmake @ONLY)
+  configure_file(engine/cmake/dabbawal.pc.in dabbawal.pc @ONLY)
+  configure_file(engine/cmake/dabbawalConfig.cmake.in dabbawalConfig.cmake @ONLY)
   write_basic_package_version_file(dabbawalConfigVersion.cmake COMPATIBILITY SameMajorVersion)
   install(TARGETS dabbawal_static dabbawal_shared ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}
     LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
@@ -186,13 +187,13 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
-  set_source_files_properties(replication/server/build_name.c PROPERTIES
+  set_source_files_properties(replication/server/process/build_info.c PROPERTIES
     COMPILE_DEFINITIONS "DW_PACKAGE_VERSION=\"${DW_PACKAGE_VERSION}\";DW_ROCKSDB_VERSION=\"${DW_ROCKSDB_VERSION}\"")
   set(commit_source ${CMAKE_CURRENT_BINARY_DIR}/build_commit.c)
   add_custom_target(dw_commit BYPRODUCTS ${commit_source} COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DCOMMIT=${DW_COMMIT}
-    -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
+    -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/process/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
   include(replication/server/resp/lua/lua.cmake)
-  include(replication/server/page.cmake)
+  include(replication/server/http/status_page.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})
@@ -200,7 +201,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
     add_dependencies(${exe} dw_commit)
     target_link_libraries(${exe} PRIVATE dw_flags dw_programs)
     if(NOT DW_SANITIZE) # which have a `new` of their own
-      target_sources(${exe} PRIVATE replication/server/new.cc)
+      target_sources(${exe} PRIVATE replication/server/process/operator_new.cc)
     endif()
     if(DW_INSTALL)
       install(TARGETS ${exe} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -18,7 +18,7 @@
 #include "bench/support/program.h"
 #include "bench/support/records.h"
 #include "dabbawal.h"
-#include "replication/node/tls.h"
+#include "replication/tls/tls.h"
 
 #define CLIENTS 50
 #define KEYS 10000u

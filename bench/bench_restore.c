@@ -9,8 +9,8 @@
 
 #include "bench/support/bench.h"
 #include "bench/support/load.h"
-#include "engine/engine.h"
-#include "replication/archive/restore.h"
+#include "engine/core/engine.h"
+#include "replication/archive/backup/restore.h"
 
 static int records, in_flight = 1000;
 static char unflushed[BENCH_PATH_BYTES];

@@ -1,7 +1,7 @@
 # Fuzz targets. With DW_FUZZ (clang, ./dw fuzz) each fuzz_NAME.c becomes a libFuzzer program. In every other build it is a
 # plain program that replays its seeds and its corpus, and a test: fuzz.NAME, label fuzz.
-add_library(dw_fuzz_support STATIC fuzz.c logs.c ../tests/support/mem_env.c ../tests/support/memlog.c
-  ../tests/support/repl_sim.c ../tests/support/certs.c)
+add_library(dw_fuzz_support STATIC fuzz.c logs.c ../tests/support/faults/mem_env.c ../tests/support/models/memlog.c
+  ../tests/support/models/repl_sim.c ../tests/support/certs.c)
 target_link_libraries(dw_fuzz_support PRIVATE dw_flags dw_programs)
 
 function(dw_fuzz_program name)

@@ -1,6 +1,6 @@
 #include "fuzz/fuzz.h"
 
-#include "replication/message.h"
+#include "replication/protocol/message.h"
 
 void fuzz_failed(const char *file, int line, const char *what) {
   char detail[512];

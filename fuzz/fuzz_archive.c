@@ -4,11 +4,11 @@
  *   3  objects of any LSNs, epochs and times, some of them indexed, lost or cut short. Catalogue, search, reading and
  *      merging come to an end; what is read is a chain up to the stop; merging loses no commit that could be read */
 #include "fuzz/fuzz.h"
-#include "replication/archive/day_index.h"
-#include "replication/archive/merge.h"
-#include "replication/archive/reader.h"
-#include "tests/support/mem_env.h"
-#include "tests/support/memlog.h"
+#include "replication/archive/log/day_index.h"
+#include "replication/archive/log/merge.h"
+#include "replication/archive/log/reader.h"
+#include "tests/support/faults/mem_env.h"
+#include "tests/support/models/memlog.h"
 
 #define OBJECTS_MAX 24
 #define HOUR_NS 3600000000000ull

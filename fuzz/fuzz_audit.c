@@ -5,8 +5,8 @@
 
 #include "dabbawal.h"
 #include "fuzz/fuzz.h"
-#include "replication/server/audit_line.h"
-#include "replication/text.h"
+#include "replication/server/audit/audit_line.h"
+#include "replication/util/text.h"
 
 static int take(struct audit_chain *c, const char *line, size_t n, bool seal) {
   char sealed[AUDIT_LINE_BYTES + 64], hex[33];

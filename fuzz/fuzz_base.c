@@ -2,9 +2,9 @@
  * of
  * --keep. */
 #include "fuzz/fuzz.h"
-#include "replication/archive/base.h"
-#include "replication/archive/bucket.h"
-#include "replication/archive/keep.h"
+#include "replication/archive/backup/backup_manifest.h"
+#include "replication/archive/bucket/bucket.h"
+#include "replication/archive/backup/retention_policy.h"
 
 static void check_pieces(const struct base *b) {
   uint64_t bytes = 0;

@@ -5,9 +5,9 @@
  * complete is complete after reopening; finish succeeds only if every file has the hash that was announced.
  * Input: 1 byte of choices; with bit 0 a STATE file (2 bytes of length, bytes; its checksum is repaired); steps. */
 #include "fuzz/fuzz.h"
-#include "replication/node/checkpoint_recv.h"
-#include "replication/checkpoint_transfer.h"
-#include "tests/support/mem_env.h"
+#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/stream/checkpoint_transfer.h"
+#include "tests/support/faults/mem_env.h"
 
 #define DIR_IN "top/in"
 #define FILES_MAX 4u

@@ -13,12 +13,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "fuzz/fuzz.h"
-#include "replication/node/tls.h"
-#include "replication/server/resp/codec.h"
+#include "replication/tls/tls.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/server.h"
-#include "tests/support/mem_env.h"
+#include "tests/support/faults/mem_env.h"
 
 #define PATIENCE_MS 20000 /* beyond this it hangs */
 #define LONGEST_WAIT 5u   /* ms */

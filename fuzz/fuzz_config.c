@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "fuzz/fuzz.h"
-#include "replication/server/config.h"
+#include "replication/server/config/config.h"
 
 #define FLAGS_MAX 24
 

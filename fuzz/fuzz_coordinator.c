@@ -3,7 +3,7 @@
 #include "fuzz/fuzz.h"
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/keys.h"
-#include "replication/text.h"
+#include "replication/util/text.h"
 
 static void check_text(const char *s) {
   CHECK(memchr(s, 0, FAILOVER_TEXT) && text_is_utf8(s, strlen(s)));

@@ -1,9 +1,9 @@
 /* The container of DIR/diverged. As it is: whatever comes. Then made to fit: header fields that follow from the blocks,
  * blocks that follow from each other; a file that is read to its end then holds exactly what its header says, and the
  * header is encoded to the same bytes. Input: the file. */
-#include "engine/diverged.h"
+#include "engine/role/diverged.h"
 #include "fuzz/fuzz.h"
-#include "tests/support/mem_env.h"
+#include "tests/support/faults/mem_env.h"
 
 #define PATH "d/diverged/1-1.blocks"
 

@@ -2,10 +2,10 @@
  * status and its settings. All that is printed is text without control characters, the JSON can be read, commands begin
  * with the tool's name, and nothing is called safe without a primary that answers. */
 #include "fuzz/fuzz.h"
-#include "replication/cli/doctor_say.h"
-#include "replication/cli/top_screen.h"
-#include "replication/server/fields.h"
-#include "replication/text.h"
+#include "replication/cli/status/doctor_print.h"
+#include "replication/cli/status/top_screen.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/util/text.h"
 
 #define NODES 5u
 

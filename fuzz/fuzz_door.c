@@ -9,14 +9,14 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "fuzz/fuzz.h"
-#include "replication/server/http.h"
-#include "replication/server/http_login.h"
-#include "replication/server/resp/dial.h"
+#include "replication/server/http/http.h"
+#include "replication/server/http/http_auth.h"
+#include "replication/server/resp/client/dial.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/certs.h"
-#include "tests/support/mem_env.h"
+#include "tests/support/faults/mem_env.h"
 
 #define PATIENCE_MS 60000 /* beyond this it hangs */
 

@@ -4,8 +4,8 @@
  * ends where it was asked to; its questions decode; once failed it stays so; nothing is asked while it is asked. Input:
  * 1 byte of choices; steps. */
 #include "fuzz/fuzz.h"
-#include "replication/fetcher.h"
-#include "tests/support/repl_sim.h"
+#include "replication/stream/fetcher.h"
+#include "tests/support/models/repl_sim.h"
 
 struct talk {
   struct fetcher *f;

@@ -11,12 +11,12 @@
  * libFuzzer's counters; cJSON, which is not ours to check, allocates from an arena; the process' own figures come from
  * the input instead of /proc. */
 #define metrics_process fuzz_metrics_process
-#include "replication/server/http.c" /* its handler is static */
+#include "replication/server/http/http.c" /* its handler is static */
 
 #include <cjson/cJSON.h>
 
 #include "fuzz/fuzz.h"
-#include "replication/cli/status_table.h"
+#include "replication/cli/status/status_table.h"
 
 /* ---- cJSON's nodes and strings ---------------------------------------------------------------------------- */
 

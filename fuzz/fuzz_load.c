@@ -3,8 +3,8 @@
  * Input: 1 byte: format (modulo 4; 3: the first line tells), the rest the size of pieces; the text. */
 #include "dabbawal.h"
 #include "fuzz/fuzz.h"
-#include "replication/cli/load_aof.h"
-#include "replication/cli/load_parse.h"
+#include "replication/cli/load/load_aof.h"
+#include "replication/cli/load/load_parse.h"
 
 struct heard {
   struct buf all; /* what was found, in order */

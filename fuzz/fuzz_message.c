@@ -3,8 +3,8 @@
  * Input: 1 byte of choices (bit 0: leave checksums as they are, bit 1: version 0 is negotiated, rest: size of pieces);
  * the stream. */
 #include "fuzz/fuzz.h"
-#include "replication/checkpoint_manifest.h"
-#include "replication/message.h"
+#include "replication/protocol/checkpoint_manifest.h"
+#include "replication/protocol/message.h"
 
 /* The bytes of the frame that is being looked at, and the sender it came from. */
 struct seen {

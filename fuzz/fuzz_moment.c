@@ -1,8 +1,8 @@
 /* A time as a user writes it. What is taken is, written as we write it, the same instant; a refusal is one line. */
 #include "dabbawal.h"
 #include "fuzz/fuzz.h"
-#include "replication/text.h"
-#include "wal/base/moment.h"
+#include "replication/util/text.h"
+#include "wal/base/rfc3339.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   char *text = strndup((const char *)data, size);

@@ -1,7 +1,7 @@
 /* The small files and names of a data directory: NODE, the store's marker, names of segments. What is accepted is
  * encoded to the same bytes.
  * Input: 1 byte: which (modulo 3); the bytes. As they are, then with the checksum repaired. */
-#include "engine/identity.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
 #include "fuzz/fuzz.h"
 

@@ -1,7 +1,7 @@
 /* The small files beside NODE: DELAY and PLACE, as they are and with their checksums repaired. What is taken is written
  * again as the same bytes. */
-#include "engine/delay_note.h"
-#include "engine/place.h"
+#include "engine/apply/delay_file.h"
+#include "engine/lifecycle/copy_detect.h"
 #include "fuzz/fuzz.h"
 
 static void look(const uint8_t *data, size_t size) {

@@ -1,7 +1,7 @@
 /* Commits and their operations. What payload_validate accepts, written again from what the readers return, has the same
  * bytes; what version 1 accepts so does version 2, and a dw_batch made of the same operations has the same body.
  * Input: the commit count that the header would say, 1 byte; the payload. */
-#include "engine/batch.h"
+#include "engine/commit/batch.h"
 #include "engine/store/store.h"
 #include "fuzz/fuzz.h"
 

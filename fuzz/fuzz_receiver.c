@@ -6,7 +6,7 @@
  * sizes of the manifest and installed only when all are complete; storage is asked one question at a time; everything
  * it sends decodes. Input: 1 byte of choices; steps: 1 byte says which, arguments follow. */
 #include "fuzz/fuzz.h"
-#include "tests/support/repl_sim.h"
+#include "tests/support/models/repl_sim.h"
 
 #define NODE 2u
 #define FILES_MAX 4u

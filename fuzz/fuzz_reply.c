@@ -2,8 +2,8 @@
  * never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/fuzz.h"
-#include "replication/server/resp/codec.h"
-#include "replication/server/resp/reply.h"
+#include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/protocol/reply.h"
 
 #define TEXT_MAX 64u
 

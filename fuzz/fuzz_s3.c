@@ -1,11 +1,11 @@
 /* What an S3 store answers, and AWS's files of settings. A page that is taken is in order and within its bounds; an
  * error is printable; nothing in settings can end a header or lead a URL elsewhere. Nothing is dialled. */
 #include "fuzz/fuzz.h"
-#include "replication/archive/aws_json.h"
-#include "replication/archive/s3_reply.h"
-#include "replication/archive/s3_settings.h"
-#include "replication/text.h"
-#include "tests/support/mem_env.h"
+#include "replication/archive/bucket/s3/aws_json.h"
+#include "replication/archive/bucket/s3/s3_reply.h"
+#include "replication/archive/bucket/s3/s3_settings.h"
+#include "replication/util/text.h"
+#include "tests/support/faults/mem_env.h"
 
 static char *variable(const char *name) {
   return strcmp(name, "HOME") == 0 ? "home" : NULL;

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "fuzz/fuzz.h"
-#include "replication/server/config_json.h"
+#include "replication/server/config/config_json.h"
 
 #define STEPS 8
 #define CHANGES 6

@@ -6,7 +6,7 @@
  * is answered with what it asked; a checkpoint is sent exactly as wanted; after CLOSE nothing happens any more. Input:
  * 1 byte of choices; steps: 1 byte says which, arguments follow. */
 #include "fuzz/fuzz.h"
-#include "tests/support/repl_sim.h"
+#include "tests/support/models/repl_sim.h"
 
 #define OUTPUT_MAX 65536u
 #define NODE 1u

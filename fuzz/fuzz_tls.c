@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "fuzz/fuzz.h"
-#include "replication/node/tls.h"
+#include "replication/tls/tls.h"
 #include "tests/support/certs.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"

@@ -1,8 +1,8 @@
 /* What decides whom a node believes, behind TLS: marks of certificates, DIR/BOUND, and the ids that frames claim.
  * Input: a byte that says which, then that. */
 #include "fuzz/fuzz.h"
-#include "replication/bound_ids.h"
-#include "replication/claims.h"
+#include "replication/tls/cert_binding.h"
+#include "replication/protocol/claimed_id.h"
 #include "wal/base/status.h"
 
 static void mark(uint8_t *p, size_t n) {

@@ -6,8 +6,8 @@
  * record, then as words with blanks between, each of which is a rule and a key. */
 #include "engine/store/store.h"
 #include "fuzz/fuzz.h"
-#include "replication/server/resp/catalog.h"
-#include "replication/server/users/rules.h"
+#include "replication/server/resp/command_catalog.h"
+#include "replication/server/users/acl_rules.h"
 #include "wal/base/hash.h"
 
 #define WORDS_MAX 64u

@@ -1,6 +1,6 @@
 #include "fuzz/logs.h"
 
-#include "engine/batch.h"
+#include "engine/commit/batch.h"
 
 void add(struct buf *b, const void *p, size_t n) {
   CHECK(buf_append(b, p, n) == DW_OK);

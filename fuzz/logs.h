@@ -3,7 +3,7 @@
 #define DW_FUZZ_LOGS_H
 
 #include "fuzz/fuzz.h"
-#include "tests/support/mem_env.h"
+#include "tests/support/faults/mem_env.h"
 #include "wal/wal.h"
 
 #define LOG_SEGMENT_BYTES 8192u /* small, so that a look behind the end is short */

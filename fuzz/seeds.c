@@ -6,13 +6,13 @@
 #include <errno.h>
 #include <sys/stat.h>
 
-#include "engine/diverged.h"
-#include "engine/identity.h"
+#include "engine/role/diverged.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
 #include "fuzz/seeds.h"
-#include "replication/checkpoint_manifest.h"
+#include "replication/protocol/checkpoint_manifest.h"
 #include "wal/pack.h"
-#include "replication/message.h"
+#include "replication/protocol/message.h"
 #include "wal/wal.h"
 
 static const char *dir;

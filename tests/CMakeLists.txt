@@ -1,8 +1,8 @@
-# Every tests/<group>/<layer>_*_test.c is one Check program, linked with its layer and those below:
+# Every tests/<group>/[<folder>/]<layer>_*_test.c is one Check program, linked with its layer and those below:
 #   wal_x_test.c -> dw_wal_all, engine_x_test.c -> dw_engine_all, replication_x_test.c; all others -> dw_programs.
 # Shared helpers live in tests/support/.
 # tiers.sh decides which tests are in the quick tier.
-file(GLOB SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
+file(GLOB_RECURSE SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
 list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/sanitizer_speed\\.c$")
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
@@ -15,7 +15,7 @@ if(DW_SANITIZE) # an object file, not a member of the archive: it has to take pr
   target_compile_definitions(dw_sanitizer_speed PUBLIC _mark_point=sampled_mark_point)
 endif()
 
-# What tests/faults/ can make fail: support/fault_calls.c has a wrapper for each (the linker complains if not).
+# What tests/faults/ can make fail: support/faults/fault_calls.c has a wrapper for each (the linker complains if not).
 set(FAULT_CALLS
   _mark_point clock_gettime pthread_cond_clockwait syscall open pwrite pwritev malloc calloc realloc strdup ZSTD_createCCtx ZSTD_createDCtx XXH3_createState
   ZSTD_compressCCtx ZSTD_decompressDCtx ZSTD_compressStream2 ZSTD_decompressStream pthread_create read pread fdatasync fsync fstat lstat ftruncate fallocate
@@ -28,8 +28,8 @@ list(TRANSFORM FAULT_CALLS PREPEND "LINKER:--wrap=")
 
 function(dw_test source)
   get_filename_component(name ${source} NAME_WE)
-  get_filename_component(group ${source} DIRECTORY)
-  get_filename_component(group ${group} NAME)
+  file(RELATIVE_PATH path ${CMAKE_CURRENT_SOURCE_DIR} ${source})
+  string(REGEX MATCH "^[a-z]+" group ${path})
   string(REGEX MATCH "^[a-z]+" layer ${name})
   set(lib dw_${layer}_all)
   if(NOT layer MATCHES "^(wal|engine|replication)$")
@@ -88,7 +88,7 @@ endfunction()
 # Tests that end their process, or need it to be new.
 set(NEEDS_PROCESSES
   "^(server_promises|replication_disk|replication_full_disk|engine_acks|engine_open|engine_store|engine_store_damage|engine_trim|replication_read_only|replication_shipper|replication_receiver)_test$")
-file(GLOB TEST_SOURCES CONFIGURE_DEPENDS unit/*_test.c contract/*_test.c integration/*_test.c faults/*_test.c)
+file(GLOB_RECURSE TEST_SOURCES CONFIGURE_DEPENDS unit/*_test.c contract/*_test.c integration/*_test.c faults/*_test.c)
 if(DW_SANITIZE) # they have a pthread_create of their own, too; and what their threads lock stays locked in a child
   list(FILTER TEST_SOURCES EXCLUDE REGEX "replication_(few_threads|fork)_test")
 endif()
@@ -98,11 +98,11 @@ if(DW_SANITIZE STREQUAL "thread")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "(resp_calls|replication_memory)_test")
   # One thread: state machines, formats, repairs, engines that run without theirs. Whether it uses mutexes rightly the
   # simulated seeds show.
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/wal_(clock|format|pack|repair|repair_failure|shorten|space)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/wal_(clock|format|pack|repair|repair_failure|shorten|cow_reserve)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
-    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|news|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|receiver|shipper|takeover)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_block_clock|engine_due|engine_store_admit|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_turns)_test")
+    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|receiver|shipper|readiness)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
 endif()
 if(NOT DW_LUA)
   list(FILTER TEST_SOURCES EXCLUDE REGEX "resp_script_test")
@@ -119,36 +119,37 @@ endif()
 # `nice`, here and below: what only computes leaves the processors to those that are held to seconds.
 
 # Deliberate bugs that a unit test must catch, as the simulator those of its own.
-function(dw_unit_mutants name program patches)
+function(dw_unit_mutants patches program)
+  set(name mutants_${patches})
   set_target_properties(${program} PROPERTIES EXCLUDE_FROM_ALL FALSE)
   file(GENERATE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${name}.env CONTENT
 "CC='${CMAKE_C_COMPILER}'
 FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O1 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
 SOURCE='${PROJECT_SOURCE_DIR}'
-PATCHES='${CMAKE_CURRENT_SOURCE_DIR}/unit/${patches}'
+PATCHES='${CMAKE_CURRENT_SOURCE_DIR}/mutants/${patches}'
 OBJECTS='$<JOIN:$<TARGET_OBJECTS:${program}>;$<TARGET_OBJECTS:dw_wal>;$<TARGET_OBJECTS:dw_engine>;${ARGN}, >'
 LIBS='$<TARGET_FILE:dw_test_support> ${ROCKSDB_LIB} $<JOIN:${CHECK_LINK_LIBRARIES};${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/sim/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
+  add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
   set_tests_properties(unit.${name} PROPERTIES TIMEOUT 900 LABELS unit ENVIRONMENT CK_DEFAULT_TIMEOUT=60)
 endfunction()
 if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  dw_unit_mutants(mutants engine_store_cache_test mutants)
-  dw_unit_mutants(mutants_scan engine_store_scan_test mutants/scan)
-  dw_unit_mutants(mutants_newer engine_newer_test mutants/newer)
-  dw_unit_mutants(mutants_upgrade engine_upgrade_test mutants/upgrade)
-  dw_unit_mutants(mutants_clock engine_block_clock_test mutants/clock)
-  dw_unit_mutants(mutants_token engine_token_test mutants/token)
-  dw_unit_mutants(mutants_counter engine_counter_test mutants/counter)
-  dw_unit_mutants(mutants_reservations engine_reservations_test mutants/reservations)
-  dw_unit_mutants(mutants_bound replication_bound_ids_test mutants/bound "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
-  dw_unit_mutants(mutants_catch_up replication_catch_up_test mutants/catch_up "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
-  dw_unit_mutants(mutants_keep replication_keep_test mutants/keep "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(row_cache engine_store_cache_test)
+  dw_unit_mutants(range_cache engine_store_range_cache_test)
+  dw_unit_mutants(apply_v2 engine_apply_v2_test)
+  dw_unit_mutants(upgrade engine_upgrade_test)
+  dw_unit_mutants(clock engine_commit_clock_test)
+  dw_unit_mutants(token engine_token_test)
+  dw_unit_mutants(counter engine_counter_test)
+  dw_unit_mutants(reservations engine_reservations_test)
+  dw_unit_mutants(cert_binding replication_cert_binding_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(catch_up replication_catch_up_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(backup_retention replication_backup_retention_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
 endif()
 
-if(TARGET users_turns_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  target_sources(users_turns_test PRIVATE ${PROJECT_SOURCE_DIR}/replication/server/users/turns.c) # an object that a mutant can replace
-  dw_unit_mutants(mutants_turns users_turns_test mutants/turns)
+if(TARGET users_login_throttle_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  target_sources(users_login_throttle_test PRIVATE ${PROJECT_SOURCE_DIR}/replication/server/users/login_throttle.c) # an object that a mutant can replace
+  dw_unit_mutants(login_throttle users_login_throttle_test)
 endif()
 
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
@@ -251,13 +252,13 @@ endif()
 
 # Settings that change while daemons run: docs/reference/configuration.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.settings PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # Random histories of daemons that archive, restored to random points: docs/operations/backup/backups.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.backups PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
@@ -269,12 +270,12 @@ endif()
 
 # An archive in a real S3 server: docs/operations/backup/s3.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
-  add_test(NAME integration.s3_outage COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_outage_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.s3_outage COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_outage_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.s3_outage PROPERTIES TIMEOUT 120 LABELS integration)
   foreach(bucket minio write_once) # docs/operations/backup/s3-buckets.md
-    add_test(NAME integration.s3_${bucket} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/s3_buckets_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${bucket})
+    add_test(NAME integration.s3_${bucket} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_buckets_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${bucket})
     set_tests_properties(integration.s3_${bucket} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
 endif()
@@ -297,15 +298,15 @@ endif()
 
 # Daemons that archive, and are killed: docs/operations/backup/archive.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.archive_faults COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/archive/faults_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.archive_faults COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/archive/faults_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.archive integration.archive_faults PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name delayed_follower restoring_keys copying)
-    add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/mistakes/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/recovery/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
 endif()
@@ -320,24 +321,24 @@ include(package/tests.cmake)
 
 # What moves which metric: docs/reference/metrics.md.
 if(TARGET dwhang AND NOT DW_COVERAGE)
-  add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # Why followers are behind, and writes in doubt: docs/monitoring/forecasts.md. The script of docs/operations/deploy/sizing.md, shortly.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_library(dwslow SHARED integration/outlook_slow.c)
+  add_library(dwslow SHARED integration/server/forecast_slow.c)
   target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
-  add_test(NAME integration.outlook COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/outlook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
+  add_test(NAME integration.forecast COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/forecast_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
     $<TARGET_FILE:dwslow>)
-  add_test(NAME integration.sizing COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/sizing_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.outlook integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.sizing COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/sizing_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.forecast integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The doctor's advice acted on, status and top on a terminal, and the fields of --json: docs/monitoring/doctor.md, docs/reference/status.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name doctor terminal json)
-    add_test(NAME integration.doctor_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/doctor/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    add_test(NAME integration.doctor_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/doctor/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(integration.doctor_${name} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
 endif()
@@ -353,20 +354,20 @@ endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The page at /, in Chromium: docs/monitoring/status-page.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/status_page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.page PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
 # Certificates, what is closed, who did what: docs/operations/security/README.md, docs/operations/security/audit.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(part certs chains closed audit root)
-    add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(security.${part} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
 endif()

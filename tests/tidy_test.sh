@@ -9,29 +9,17 @@ complain() {
   bad=1
 }
 
-# Includes: folder -> what it may not use. The arrows: cli -> server -> failover -> node, archive -> replication -> engine -> engine/store -> wal.
-check_includes() {
-  local folder=$1 forbidden=$2 hits
-  hits=$(grep -nE "^#include \"($forbidden)" "$folder"/*.[ch] 2>/dev/null)
-  [ -z "$hits" ] || complain "$folder may not include that:"$'\n'"$hits"
-}
-check_includes wal/base "dabbawal|engine|replication|tests|wal/[a-z_]*\.h"
-check_includes wal "dabbawal|engine|replication|tests"
-check_includes engine/store "engine/([abd-z]|c[a-qs-z])[a-z_]*\.h|replication|tests" # the crew is everybody's
-check_includes engine "replication|tests"
-check_includes replication "replication/(archive|node|failover|server|cli)|tests"
-check_includes replication/archive "replication/(failover|server|cli)|tests"
-check_includes replication/node "replication/(failover|server|cli)|tests"
-check_includes replication/failover "replication/(server|cli)|tests"
-check_includes replication/server "replication/cli|tests"
-check_includes replication/server/users "replication/cli|replication/server/resp/[^g]|tests" # but for glob.h
-check_includes replication/server/resp "replication/cli|tests"
-check_includes replication/server/resp/commands "replication/cli|tests"
-check_includes replication/server/resp/lua "engine|replication/cli|replication/server/resp/(internal|edit)|tests"
-check_includes replication/cli "replication/manual|tests"
-check_includes replication/manual "tests"
-hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -vE '^engine/store/(rocksdb(_[a-z]+)?.[ch]|(bulk|process).[ch])$')
-[ -z "$hits" ] || complain "rocksdb/c.h belongs to rocksdb*.c, bulk.c and process.c of engine/store alone: $hits"
+# A folder may include headers only from its own line of tests/folder_order.txt and from the lines above it.
+hits=$(grep -rnE '^# *include "' engine wal replication --include='*.[ch]' --include='*.cc' | awk -F: '
+  function folder(path) { sub(/\/?[^\/]*$/, "", path); return path == "" ? "engine/include" : path }
+  NR == FNR { if (!/^#/) for (i = split($0, names, " "); i; i--) rank[names[i]] = FNR; next }
+  { split($0, quoted, "\""); from = folder($1); to = folder(quoted[2]) }
+  !(from in rank) || !(to in rank) || rank[to] > rank[from]' tests/folder_order.txt -)
+[ -z "$hits" ] || complain "these includes break the order of tests/folder_order.txt:"$'\n'"$hits"
+hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^engine/store/rocksdb/')
+[ -z "$hits" ] || complain "only engine/store/rocksdb/ may include rocksdb/c.h: $hits"
+hits=$(find engine wal replication -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 35')
+[ -z "$hits" ] || complain "these folders have more than 35 files; split them by subject:"$'\n'"$hits"
 
 # The result codes stand twice, so that wal/ needs no header of engine/.
 codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]+'; }
@@ -39,11 +27,32 @@ codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]
 [ "$(codes engine/include/dabbawal.h | wc -l)" -ge 15 ] || complain "the result codes were not found"
 
 # Pure files read no clock, start no thread, touch no file or socket.
-pure=(engine/{acks_lately,block_clock,commit_gate,delay,disk_trend,due_map,far_behind,group_hold,lid,primary_clock,retention,scrub,upgrade_judge}.c
-  replication/*.c replication/failover/machine*.c replication/archive/{archiver,day_index,merge_plan,object}.c
-  replication/failover/{keys,etcd_json}.c wal/{format,format_payload,pack}.c
-  replication/server/resp/{budget,channels,codec,glob,permit,skip}.c replication/server/users/{record,rules,turns}.c replication/server/watchdog.c replication/cli/load_{rdb,resp}.c
-  replication/server/{fields,findings,findings_node}.c replication/cli/{doctor_{judge,nodes,stop,topics},top_screen}.c)
+pure=(
+  engine/apply/{delay,far_behind}.c
+  engine/clock/{commit_clock,primary_clock}.c
+  engine/commit/{recent_acks,commit_gate,group_hold}.c
+  engine/expiry/{expiry_map,eviction_policy}.c
+  engine/format/format_upgrade_policy.c
+  engine/maintenance/{disk_forecast,retention,scrub}.c
+  replication/archive/log/{archiver,day_index,merge_plan,object}.c
+  replication/cli/load/{load_rdb,load_resp}.c
+  replication/cli/status/{doctor_checks,doctor_nodes,doctor_safe_to_stop,doctor_topics,top_screen}.c
+  replication/election/*.c
+  replication/failover/{machine,machine_act,machine_choose,machine_cluster_name,machine_node,machine_disk_full,keys,etcd_json}.c
+  replication/health/*.c
+  replication/membership/*.c
+  replication/protocol/*.c
+  replication/server/process/watchdog.c
+  replication/server/resp/{memory_budget,acl_check}.c
+  replication/server/resp/protocol/{codec,glob,discard}.c
+  replication/server/resp/pubsub/channels.c
+  replication/server/status/{status_fields,findings,findings_node}.c
+  replication/server/users/{user_record,acl_rules,login_throttle}.c
+  replication/stream/*.c
+  replication/tls/{cert_binding,cert_name}.c
+  replication/util/*.c
+  wal/{format,format_payload,pack}.c
+)
 hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" | grep -vE '^\S+:[0-9]+: *(/?\*|//)')
 [ -z "$hits" ] || complain "pure files do I/O:"$'\n'"$hits"
 
@@ -55,10 +64,10 @@ hits=$(grep -rnE '\babort\(' engine wal replication --include='*.c')
 hits=$(grep -nE '\bpthread_create\(' -r engine wal replication --include='*.c' | grep -v '^wal/base/thread\.c:')
 [ -z "$hits" ] || complain "threads are started by thread_start (wal/base/thread.h):"$'\n'"$hits"
 
-# Public functions that wait or lock are no cancellation points (engine/visit.h).
-hits=$(grep -hEA2 '^[a-z].*\bdw_[a-z_]+\(dw_(engine|iter) \*' engine/*.c replication/node/*.c | grep -vE '^static|^--' |
+# Public functions that wait or lock are no cancellation points (engine/core/cancel_guard.h).
+hits=$(grep -hEA2 '^[a-z].*\bdw_[a-z_]+\(dw_(engine|iter) \*' -r engine replication/node --include='*.c' | grep -vE '^static|^--' |
   awk '/^[a-z]/ { if (name && !visit) print name; name = $0; visit = 0 } /^  VISIT;/ { visit = 1 } END { if (name && !visit) print name }')
-[ -z "$hits" ] || complain "public functions without VISIT (engine/visit.h):"$'\n'"$hits"
+[ -z "$hits" ] || complain "public functions without VISIT (engine/core/cancel_guard.h):"$'\n'"$hits"
 
 # Each fuzz target begins with a corpus and a dictionary.
 for target in $(printf '%s\n' fuzz/fuzz_*.c | sed 's/.*fuzz_//; s/\.c$//'); do
@@ -69,10 +78,10 @@ done
 # What users can type a fuzzer has to know, too.
 while read -r name; do
   grep -qxF "\"$name\"" fuzz/dict/config.dict || complain "option $name is not in fuzz/dict/config.dict"
-done < <(sed -nE 's/^  \{"([a-z-]+)".*/\1/p' replication/server/config_table.c)
+done < <(sed -nE 's/^  \{"([a-z-]+)".*/\1/p' replication/server/config/config_table.c)
 while read -r name; do
   grep -qE "^\"${name//./\\.}\\b" fuzz/dict/commands.dict || complain "command $name is not in fuzz/dict/commands.dict"
-done < <(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/*.c replication/server/resp/commands/*.c)
+done < <(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/{,*/}*.c)
 
 # A mutant that has lost its place shows here in a second, not after all others have run.
 while read -r mutant; do

@@ -25,7 +25,8 @@ needs_full_setup='etcd_proc\.h|netns\.h|own_mounts|swift_start|/usr/bin/python3|
 background_tests='^(unit\.lint|integration\.subproject|sim\.seeds|sim\.replay)$'
 
 is_quick() {
-  local name=$1 source=tests/${1/.//}.c
+  local name=$1 source
   case $name in fuzz.* | sim.replay) return 0 ;; esac
+  source=$(find "tests/${name%%.*}" -name "${name#*.}.c" 2>/dev/null)
   [ -f "$source" ] && [[ " ${slow_tests[*]} " != *" $name "* ]] && ! grep -qE "$needs_full_setup" "$source"
 }

@@ -39,7 +39,7 @@
 
 /* ---- limits -------------------------------------------------------------------------------- */
 #define WAL_MAX_KEY_BYTES (65536u + 1u) /* with the namespace byte */
-#define WAL_MAX_VALUE_BYTES (67108864u + 512u)               /* with its header, engine/value.h */
+#define WAL_MAX_VALUE_BYTES (67108864u + 512u)               /* with its header, engine/format/value_header.h */
 #define WAL_MAX_COMMIT_BYTES 134217728u                      /* body of one commit */
 #define WAL_MAX_RAW_BYTES (WAL_MAX_COMMIT_BYTES + 4096u)     /* raw payload of one block */
 #define WAL_SEAL_BYTES 28u                                   /* what sealing adds: nonce 12, tag 16 */
@@ -105,7 +105,7 @@ struct block_header {
   dw_lsn first_lsn;
   uint32_t commit_count;
   dw_lsn commit_lsn; /* commit_lsn known to the writer when it wrote the block */
-  uint64_t wall_ns;  /* commit time; not below that of the block before: engine/block_clock.h */
+  uint64_t wall_ns;  /* commit time; not below that of the block before: engine/clock/commit_clock.h */
   uint32_t stored_bytes, raw_bytes;
   uint64_t origin_id; /* node that made the block */
   uint64_t key_id;    /* what it is sealed with; 0 if and only if it is not */
@@ -183,7 +183,7 @@ enum {
   NS_USERS = 4,
   NS_MEMBERS = 5,
   NS_CLUSTER = 6,     /* settings; CLUSTER_FORMAT_KEY */
-  NS_DEADLINES = 7,   /* where keys with deadlines stand: engine/deadline.h */
+  NS_DEADLINES = 7,   /* where keys with deadlines stand: engine/expiry/ttl.h */
   NS_AUDIT = 8,       /* hashes of it */
   NS_MERGE_RULES = 9,
   NS_MERGE_STATE = 10,
@@ -196,13 +196,13 @@ enum {
 static inline uint8_t database_ns(unsigned db) { return (uint8_t)(db ? NS_DATABASE_1 + db - 1 : NS_USER); }
 static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= NS_DATABASE_1 && ns <= database_ns(DATABASES - 1)); }
 
-/* NS_CLUSTER: u32 format (2), u32 zero, the 8 bytes that stored values with a header begin with (engine/value.h). The first
+/* NS_CLUSTER: u32 format (2), u32 zero, the 8 bytes that stored values with a header begin with (engine/format/value_header.h). The first
  * commit of version 2 in a cluster's log writes it. */
 #define CLUSTER_FORMAT_KEY "format"
 #define CLUSTER_FORMAT_BYTES 16u
-#define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/record.h */
-#define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/tokens.h */
-#define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/tokens.h */
+#define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/user_record.h */
+#define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/txn/token_internal.h */
+#define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/txn/token_internal.h */
 
 struct wal_op {
   uint8_t type;

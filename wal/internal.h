@@ -6,7 +6,7 @@
  *   recovery.c  what is kept at open, and why
  *   cursor.c    readers' positions; finding boundaries
  *   trim.c      trimming, truncating, preparing
- *   space.c     room on disks that copy on write
+ *   cow_reserve.c     room on disks that copy on write
  *   inspect.c   looking at a directory from outside
  *   damage.c    finding holes in segments
  *   repair.c    rebuilding a segment from what stands and what a peer gives
@@ -114,7 +114,7 @@ struct wal {
   uint64_t spare_blocks, spare_bytes; /* appended when the last one was made; mu */
   uint64_t for_files;       /* bytes, see wal_room; mu */
   atomic_uint_fast64_t segment_bytes; /* of new segments, and of all spares; see wal_resize */
-  atomic_bool copies;   /* this disk copies on write: space.c */
+  atomic_bool copies;   /* this disk copies on write: cow_reserve.c */
   atomic_bool room;     /* there: commits may be logged */
   atomic_bool reserved; /* DIR/reserve is there */
   uint64_t looked_ns;   /* at how much space is left; the appender's */
@@ -161,7 +161,7 @@ int zero_range(struct env *, struct env_file *, uint64_t from, uint64_t to);
 /* A segment's salt says in its lowest bit whether the file may hold stale frames behind the end. */
 static inline bool segment_recycled(uint64_t salt) { return salt & 1; }
 
-/* space.c, for disks that copy on write */
+/* cow_reserve.c, for disks that copy on write */
 #define WAL_RESERVE "reserve"
 #define WAL_RESERVE_TMP "reserve.tmp"
 void look_at_disk(struct wal *);    /* at open: is it one? */

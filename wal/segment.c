@@ -4,7 +4,7 @@
  * never the leftover of a crash. A log's very first one may wait for its name until the caller syncs what is in it: one
  * sync for both. Writing into blocks that are zeroed or were used before costs a third less per
  * fdatasync than writing into unwritten extents, hence the spares: trimmed segments as they are, or files zeroed in the
- * background. Where the disk copies on write there are none, and files grow (space.c).
+ * background. Where the disk copies on write there are none, and files grow (cow_reserve.c).
  */
 #include <sched.h>
 #include <stdio.h>

@@ -20,7 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wal/base/latency.h"
+#include "wal/base/histogram.h"
 #include "wal/internal.h"
 
 void wal_say(struct wal *w, int level, const char *fmt, ...) {

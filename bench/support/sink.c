@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "bench/support/bench.h"
-#include "replication/message.h"
+#include "replication/protocol/message.h"
 #include "wal/pack.h"
 
 #define READ_BYTES (256u << 10)

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "engine/store/sort.h"
-#include "wal/base/pages.h"
+#include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
 struct run_bytes *run_bytes_new(size_t n) {

@@ -1,6 +1,6 @@
 /* The store: an ordered map that applies batches of the log atomically together with a marker that says
  * which boundary of the log it has applied. Two implementations: RocksDB (rocksdb*.c, bulk.c and
- * process.c, the only files that include rocksdb/c.h) and memory (memory.c, for simulation and tests; forgets on close what was not
+ * rocksdb_process.c, the only files that include rocksdb/c.h) and memory (memory.c, for simulation and tests; forgets on close what was not
  * flushed). tests/contract holds both to the same behaviour, and a third: RocksDB with recent writes in memory in front
  * of it (front.c), which is what an engine with threads uses.
  *
@@ -45,7 +45,7 @@ struct store_options {
 };
 
 /* Piece of a batch: the body of one commit, or a part of it, already validated (payload_validate). Ranges are for `write_emptying`
- * alone: apply_newer.h makes deletes of all others. */
+ * alone: apply_v2.h makes deletes of all others. */
 struct store_body {
   const uint8_t *data;
   size_t n;
@@ -73,7 +73,7 @@ enum store_reclaim {
   STORE_RECLAIM_URGENT /* the disk is full: compact even if it frees little */
 };
 
-/* Of records that were read lately, in front of the files: cache.h. */
+/* Of records that were read lately, in front of the files: row_cache.h. */
 struct store_cache_state {
   uint64_t hits, misses; /* nearly all: nobody waits to be counted */
   uint64_t bytes;        /* of memory in use */
@@ -239,7 +239,7 @@ static inline void store_fetch(const void *record) {
 /* Implementations embed this first. */
 struct store {
   const struct store_ops *ops;
-  /* What stored values with a header begin with (value.h); 0: its cluster is in format 1. Whoever opens or writes the store
+  /* What stored values with a header begin with (value_header.h); 0: its cluster is in format 1. Whoever opens or writes the store
    * sets it, before there is such a value (format_key.h). */
   atomic_uint_fast64_t value_tag;
 };

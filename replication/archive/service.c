@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include "engine/engine.h"
-#include "replication/archive/archiver_drive.h"
-#include "replication/archive/keeper.h"
+#include "engine/core/engine.h"
+#include "replication/archive/log/archiver_run.h"
+#include "replication/archive/maintenance.h"
 #include "wal/base/thread.h"
 
 #define LAST_PUT_NS 2000000000ull

@@ -1,4 +1,4 @@
-/* A node's two threads for dw_options.archive: one runs the archiver (archiver_drive.h), one the keeper (keeper.h), so
+/* A node's two threads for dw_options.archive: one runs the archiver (archiver_run.h), one the keeper (maintenance.h), so
  * that neither a merge nor a base holds the log up. Nothing else in the node ever waits for the archive. */
 #ifndef DW_ARCHIVE_SERVICE_H
 #define DW_ARCHIVE_SERVICE_H

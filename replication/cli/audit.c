@@ -6,14 +6,14 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "engine/identity.h"
-#include "replication/cli/access.h"
-#include "replication/server/audit_anchors.h"
-#include "replication/server/audit_check.h"
-#include "replication/server/audit_read.h"
-#include "replication/server/config.h"
-#include "replication/server/resp/call.h"
-#include "replication/text.h"
+#include "engine/lifecycle/identity.h"
+#include "replication/cli/connect_options.h"
+#include "replication/server/audit/audit_anchors.h"
+#include "replication/server/audit/audit_verify.h"
+#include "replication/server/audit/audit_read.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 10000u

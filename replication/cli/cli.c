@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/cli/access.h"
-#include "replication/server/config.h"
-#include "replication/text.h"
+#include "replication/cli/connect_options.h"
+#include "replication/server/config/config.h"
+#include "replication/util/text.h"
 
 static void say(const char *command, const char *fmt, va_list ap) {
   char line[1500];

@@ -33,7 +33,7 @@ struct cli_group {
 };
 extern const struct cli_group cli_groups[];
 
-/* What every command takes (access.h), and what there is to say about it. */
+/* What every command takes (connect_options.h), and what there is to say about it. */
 extern const struct cli_flag cli_access_flags[];
 extern const char cli_access_text[];
 

@@ -4,9 +4,9 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "replication/server/config.h"
-#include "replication/server/prose.h"
-#include "replication/text.h"
+#include "replication/server/config/config.h"
+#include "replication/server/text/text_wrap.h"
+#include "replication/util/text.h"
 
 #define SUMMARY_COLUMN 21
 #define FLAG_COLUMN 26

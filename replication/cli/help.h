@@ -16,7 +16,7 @@ int help_about(const char *name, const char *sub);
 /* Says on stderr that there is no such command, and which may be meant. Returns the exit code. */
 int help_unknown(const char *name);
 
-/* The ways to call it, each in a line: "dabbawal wal dump DIR [options]". `first` and `others` as in prose.h. */
+/* The ways to call it, each in a line: "dabbawal wal dump DIR [options]". `first` and `others` as in text_wrap.h. */
 void help_usage(FILE *, const struct cli_command *, const char *first, const char *others);
 
 #endif

@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/access.h"
-#include "replication/server/config.h"
-#include "replication/server/resp/call.h"
-#include "replication/text.h"
+#include "replication/cli/connect_options.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/access.h"
-#include "replication/failover/secret.h"
-#include "replication/server/config.h"
-#include "replication/server/resp/call.h"
-#include "replication/server/users/rules.h"
-#include "replication/text.h"
+#include "replication/cli/connect_options.h"
+#include "replication/failover/password_input.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/server/users/acl_rules.h"
+#include "replication/util/text.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 30000u

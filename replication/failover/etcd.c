@@ -6,7 +6,7 @@
  * followed, proxies of the environment are not used.
  *
  * libcurl looks up no names: on a name server that hangs it would wait for each connection anew, though the address has
- * been the same for months. names.h keeps the last good ones, and hands them to it under the name that stands in the
+ * been the same for months. resolver.h keeps the last good ones, and hands them to it under the name that stands in the
  * URL, which is also the name that a certificate must have.
  *
  * With a user, the password buys a token, which goes with each request. etcd forgets tokens (after minutes, at a
@@ -27,10 +27,10 @@
 #include <unistd.h>
 
 #include "dabbawal.h"
-#include "replication/address.h"
+#include "replication/util/address.h"
 #include "replication/failover/etcd_json.h"
-#include "replication/failover/names.h"
-#include "replication/failover/secret.h"
+#include "replication/failover/resolver.h"
+#include "replication/failover/password_input.h"
 #include "wal/base/status.h"
 
 #define ENDPOINTS_MAX 16u

@@ -36,7 +36,7 @@
  * WRITES. A coordinator keeps the history of its keys until somebody compacts it: what is written again and again fills
  * it. So nothing is, but while a member is there that knows no other sign of life (failover_member.by_lease).
  *
- * STRANGERS. Two clusters can be given one name by mistake. The first one to lead has it (machine_name.c); a node of
+ * STRANGERS. Two clusters can be given one name by mistake. The first one to lead has it (machine_cluster_name.c); a node of
  * another cluster has no lease and no member key, is not promoted, and what it has, or had published, counts for nobody.
  *
  * Nothing here is trusted with data: a promotion that this file asks for needs the promises of nodes - acks, and is refused

@@ -13,7 +13,7 @@ struct member_seen {
   uint64_t since_ns;
 };
 
-/* machine_space.c's. */
+/* machine_disk_full.c's. */
 struct failover_yield {
   uint64_t full_since_ns; /* 0: the disk is not full, or this node does not lead */
   uint64_t until_ns, next_ns;
@@ -105,9 +105,9 @@ void failover_take_age(struct failover *, uint64_t idle_ns);
 bool failover_suspect(const struct failover *);
 bool failover_fresh(const struct failover *, const struct failover_member *);
 uint32_t failover_count_last_hour(const struct failover *);
-/* machine_space.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
+/* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
 void failover_judge_space(struct failover *);
-/* machine_name.c. Another cluster has the name: this node takes no part. */
+/* machine_cluster_name.c. Another cluster has the name: this node takes no part. */
 bool failover_stranger(const struct failover *);
 /* It can say whose the name is, and nobody has yet. */
 bool failover_may_claim(const struct failover *);

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "engine/disk_calls.h"
+#include "engine/core/disk_watchdog.h"
 #include "wal/base/status.h"
 
 #define CAUGHT_UP_MS 1000u

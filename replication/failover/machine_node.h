@@ -3,9 +3,9 @@
 #define DW_REPLICATION_FAILOVER_NODE_H
 
 #include "dabbawal.h"
-#include "engine/outlook.h"
+#include "engine/maintenance/forecast.h"
 #include "replication/failover/machine.h"
-#include "replication/uncounted.h"
+#include "replication/membership/uncounted_followers.h"
 
 /* The engine is not open yet. has_data: its directory is not new; epoch: the last one that it has begun, 0: none. */
 void failover_see_closed(bool has_data, uint64_t epoch, struct failover_status *);

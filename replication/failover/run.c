@@ -10,11 +10,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "replication/failover/coordinator.h"
-#include "replication/failover/health.h"
+#include "replication/failover/coordinator_health.h"
 #include "replication/failover/keys.h"
-#include "replication/failover/names.h"
+#include "replication/failover/resolver.h"
 #include "replication/failover/machine_node.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"

@@ -2,7 +2,7 @@
  *
  *   daemon.c --start--> thread: machine (failover.h) <-> coordinator (etcd.c)
  *        <--open as--     |                          <-> engine: dw_promote, dw_follow, dw_status_get
- *        --attach-------->|                          --> replication/audit.h
+ *        --attach-------->|                          --> replication/util/audit.h
  *
  * The engine is not open yet when the thread starts: whether a node opens as primary is the lease's question. Promotions run in
  * a thread of their own, so that the lease is renewed meanwhile. Times are CLOCK_BOOTTIME, which goes on while the machine
@@ -12,7 +12,7 @@
 #define DW_CMD_FAILOVER_RUN_H
 
 #include "dabbawal.h"
-#include "replication/audit.h"
+#include "replication/util/audit.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/machine.h"
 

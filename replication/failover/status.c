@@ -3,7 +3,7 @@
 #include <cjson/cJSON.h>
 #include <stdio.h>
 
-#include "replication/text.h"
+#include "replication/util/text.h"
 
 static bool add_text(cJSON *o, const char *name, const char *s) {
   char clean[512];

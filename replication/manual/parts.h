@@ -1,11 +1,11 @@
 /* The parts of man pages, completion and sample file that are made of the two tables: the daemons' options
- * (server/config_table.c) and the tool's commands (cli/commands.c). main.c puts them into the templates. */
+ * (replication/server/config/config_table.c) and the tool's commands (cli/commands.c). main.c puts them into the templates. */
 #ifndef DW_MANUAL_PARTS_H
 #define DW_MANUAL_PARTS_H
 
 #include <stdio.h>
 
-#include "replication/server/config_help.h"
+#include "replication/server/config/config_help.h"
 
 /* man.c */
 void man_overview(FILE *);

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "replication/manual/parts.h"
-#include "replication/server/prose.h"
+#include "replication/server/text/text_wrap.h"
 
 void sample_terms(const struct option *o, bool what_it_takes, char *out, size_t cap) {
   const struct option_facts facts = option_facts(o);

@@ -13,11 +13,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/follower_reasons.h"
-#include "replication/node/catch_up.h"
-#include "replication/node/checkpoint_reuse.h"
+#include "replication/stream/follower_reasons.h"
+#include "replication/node/bootstrap/archive_catch_up.h"
+#include "replication/node/bootstrap/checkpoint_reuse.h"
 #include "replication/node/node.h"
-#include "replication/position_on_reconnect.h"
+#include "replication/stream/position_on_reconnect.h"
 #include "wal/base/status.h"
 
 #define RELAYS_MAX 4096u

@@ -6,7 +6,7 @@
  */
 #include <string.h>
 
-#include "replication/members.h"
+#include "replication/membership/members.h"
 #include "replication/node/node.h"
 
 static bool follows_us(const struct node *n, uint64_t node_id) {

@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "replication/node/node.h"
-#include "replication/node/asker.h"
-#include "replication/settings.h"
+#include "replication/node/role/asker.h"
+#include "replication/membership/settings_mismatch.h"
 
-/* As the node was opened, whatever mode its writes have by now: engine/tuning.h. */
+/* As the node was opened, whatever mode its writes have by now: engine/core/live_options.h. */
 static void own_settings(const struct node *n, struct node_settings *s) {
   *s = (struct node_settings){.mode = (uint8_t)n->opt->mode, .acks = (uint8_t)n->opt->acks};
   s->peers = (uint8_t)asker_count(n);

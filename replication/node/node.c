@@ -9,11 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/address.h"
-#include "replication/archive/bucket.h"
+#include "replication/util/address.h"
+#include "replication/archive/bucket/bucket.h"
 #include "replication/archive/service.h"
 #include "replication/node/node.h"
-#include "replication/node/anchors.h"
+#include "replication/node/audit_anchor_relay.h"
 #include "replication/node/repair_source.h"
 #include "wal/base/status.h"
 

@@ -2,22 +2,22 @@
  *
  *   struct node
  *     transport     loop thread, sockets, timer, jobs                   transport.c
- *     links         its connections, with TLS or without; whom they believe   link.c, link_meet.c, trust.c
+ *     links         its connections, with TLS or without; whom they believe   link.c, link_handshake.c, trust.c
  *     serve         connections of followers, one shipper each          serve.c, bootstrap.c
  *                   blocks for somebody who repairs his log             fetch.c
  *     follow        the connection to the primary, one receiver         follow.c
  *     fence         answers to candidates                              fence.c
  *     role          becoming primary, or following somebody else       change_role.c, promote.c
  *     members       who is in the cluster, told and shown              members.c
- *     herald        what clients publish, to followers and from the primary   herald.c
+ *     herald        what clients publish, to followers and from the primary   pubsub_relay.c
  *     formats       what this node and those behind it read            formats.c
- *     ring          whom it must not follow                            ring.c
+ *     ring          whom it must not follow                            follow_cycle_check.c
  *     look          who is the primary, if this node has lost it       look.c
- *     word          whose acknowledgements count                       word.c
+ *     word          whose acknowledgements count                       peer_ids_run.c
  *     strong        readers that wait for an answer of the primary      strong.c
  *     report        what dw_status_get shows                            report.c
- *     outlook       why followers are behind, and for how long         outlook.c
- *     health        what is wrong with it, told in the log              health.c
+ *     outlook       why followers are behind, and for how long         forecast.c
+ *     health        what is wrong with it, told in the log              health_log.c
  *
  * Everything runs in the loop thread, but for: the hooks that the engine calls (node.c; they set a bit and wake the
  * loop), serve_ship (a writer's, in a turn of its own while the loop sleeps: transport.h), strong_await (waits), the status hook (copies a snapshot), and jobs (locating a position, making and reading
@@ -32,24 +32,24 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "engine/engine.h"
-#include "engine/tuning.h"
-#include "replication/ack_quorum.h"
-#include "replication/node/checkpoint_recv.h"
-#include "replication/node/checkpoint_send.h"
-#include "replication/follower_reasons.h"
-#include "replication/members.h"
-#include "replication/outlook.h"
-#include "replication/receiver.h"
-#include "replication/repeats.h"
-#include "replication/shipper.h"
-#include "replication/quorum_report.h"
-#include "replication/takeover.h"
-#include "replication/node/link.h"
-#include "replication/node/trust.h"
-#include "replication/settings.h"
-#include "replication/node/told.h"
-#include "replication/uncounted.h"
+#include "engine/core/engine.h"
+#include "engine/core/live_options.h"
+#include "replication/stream/ack_quorum.h"
+#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/node/bootstrap/checkpoint_send.h"
+#include "replication/stream/follower_reasons.h"
+#include "replication/membership/members.h"
+#include "replication/health/forecast.h"
+#include "replication/stream/receiver.h"
+#include "replication/util/log_dedup.h"
+#include "replication/stream/shipper.h"
+#include "replication/health/quorum_report.h"
+#include "replication/election/failover_readiness.h"
+#include "replication/node/link/link.h"
+#include "replication/node/link/trust.h"
+#include "replication/membership/settings_mismatch.h"
+#include "replication/node/role/follow_file.h"
+#include "replication/membership/uncounted_followers.h"
 
 #define NODE_MAX_FOLLOWERS 64u    /* connected at once; the next one is refused */
 #define NODE_MAX_CONNECTIONS 160u /* with strangers that have said nothing yet: for the next one the oldest of them goes */
@@ -134,7 +134,7 @@ struct peer {
   struct shipper *ship;
   struct wal_cursor *cursor;
   struct node_ckpt *ckpt;
-  struct ack_meter *meter; /* ack_meters.h; NULL: its acks are not timed */
+  struct ack_meter *meter; /* ack_latency_stats.h; NULL: its acks are not timed */
   dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
   bool guest;             /* link_is_guest */
@@ -150,7 +150,7 @@ struct peer {
   struct locate_job locate;
   struct ckpt_job job;
   struct fetch_job fetch;
-  struct lag_heard heard; /* outlook.c */
+  struct lag_heard heard; /* forecast.c */
   struct lag_watch lag;
   char address[DW_ADDRESS_BYTES + 16];
 };
@@ -259,7 +259,7 @@ struct node {
   struct known_node expected[EXPECTED_MAX]; /* as followers, there or not; as of the last report */
   size_t expected_count;
   uint64_t note_ns;            /* the next look at who is there */
-  uint32_t problems, was_well; /* health.c's: DW_PROBLEM_* that were told, and those that were not there since ... */
+  uint32_t problems, was_well; /* health_log.c's: DW_PROBLEM_* that were told, and those that were not there since ... */
   uint64_t role_since_ns;      /* ... it has its role */
   int judged_as;               /* this one */
   uint64_t alone_since_ns;     /* no other node could take over; 0: one could */
@@ -268,10 +268,10 @@ struct node {
   struct follow *follow; /* NULL: no primary */
   char primary[DW_ADDRESS_BYTES]; /* whom it follows, or followed before it became primary; "": nobody */
   struct role_change role_change; /* change_role.c's */
-  struct ring *ring;              /* ring.c's; NULL: nobody is asked */
+  struct ring *ring;              /* follow_cycle_check.c's; NULL: nobody is asked */
   struct told settings_of_open;   /* role and `primary` as the program gave them */
   bool was_told;                  /* DIR/FOLLOW is there */
-  bool moved;                     /* and says so (told.h): a relay will not do */
+  bool moved;                     /* and says so (follow_file.h): a relay will not do */
   uint64_t resume_ns;             /* not before that is it tried again to follow `primary` */
   uint64_t hands_over_to;         /* node id: we pause for it ... */
   uint64_t hands_over_until_ns;   /* ... so long */
@@ -300,7 +300,7 @@ struct node {
   struct node_report report;          /* report_mu */
   struct members members_report; /* report_mu; a copy of members */
   struct ack_meter *ack_meters;  /* report_mu; those of all peers */
-  struct anchors anchors;        /* report_mu; anchors.h */
+  struct anchors anchors;        /* report_mu; audit_anchor_relay.h */
   struct takeover takeover;      /* report_mu; could another node take over? */
   struct quorum_report quorum_report; /* report_mu */
   char settings_differ[SETTINGS_TEXT_BYTES]; /* report_mu; "": they do not */
@@ -341,11 +341,11 @@ void bootstrap_expire(struct node *, uint64_t now_ns); /* UINT64_MAX: all */
 /* report.c: for when they are not there any more */
 void report_note_followers(struct node *);
 
-/* outlook.c: while a report is made. The peer is NULL if it is away */
+/* forecast.c: while a report is made. The peer is NULL if it is away */
 void outlook_follower(struct peer *, const dw_follower_status *, const struct engine_positions *, bool delayed,
                       struct follower_outlooks *);
 
-/* health.c: at ticks */
+/* health_log.c: at ticks */
 void health_pump(struct node *, uint64_t now_ns);
 bool health_elsewhere(const struct node *, uint64_t node_id); /* it follows, but somebody else: nobody misses it here */
 
@@ -377,7 +377,7 @@ int node_open_engine(const char *dir, const dw_options *, const struct engine_co
 /* dw_open beside files of the program's own: engine_config.own_files, and .host. */
 int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct engine_host *, dw_engine **);
 
-/* ring.c: loop thread. May this node follow `primary`? While OPEN: ring_pump again. FOUND: it may not, with this thread's
+/* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: ring_pump again. FOUND: it may not, with this thread's
  * message. Then ring_end. */
 enum ring_state { RING_OPEN, RING_NONE, RING_FOUND };
 enum ring_state ring_begin(struct node *, const char *primary, uint64_t now_ns);
@@ -414,7 +414,7 @@ void look_destroy(struct node *);
 void look_stop(struct node *);
 uint64_t look_pump(struct node *, uint64_t now_ns); /* when the next one is due, besides ticks */
 
-/* word.c: loop thread, but for word_setup. i: the peer, in the order of asker_peers */
+/* peer_ids_run.c: loop thread, but for word_setup. i: the peer, in the order of asker_peers */
 int word_setup(struct node *, const struct asker *peers, size_t count);
 void word_answered(struct node *, size_t i, const struct msg_fenced *);
 void word_met(struct node *, size_t i, const struct msg_fenced *); /* by a promotion */
@@ -434,7 +434,7 @@ void members_pump(struct node *, bool tick);                              /* ren
 void members_delayed(void *node, dw_status *); /* replication_ops.delayed */
 void members_status(const struct members *, dw_status *);
 
-/* herald.c: loop thread. The front end's side: herald.h */
+/* pubsub_relay.c: loop thread. The front end's side: pubsub_relay.h */
 void herald_pump(struct node *);
 void herald_heard(struct node *, const struct buf *items);
 

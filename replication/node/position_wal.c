@@ -1,5 +1,5 @@
 /* The log that a position is decided against: a struct wal. */
-#include "replication/position_on_reconnect.h"
+#include "replication/stream/position_on_reconnect.h"
 #include "wal/wal.h"
 
 struct source {

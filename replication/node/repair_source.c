@@ -11,9 +11,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "replication/address.h"
-#include "replication/fetcher.h"
-#include "replication/node/tls.h"
+#include "replication/util/address.h"
+#include "replication/stream/fetcher.h"
+#include "replication/tls/tls.h"
 #include "wal/base/status.h"
 
 #define SLICE_MS 50

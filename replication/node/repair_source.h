@@ -8,7 +8,7 @@
 #define DW_REPLICATION_REPAIR_SOURCE_H
 
 #include "dabbawal.h"
-#include "engine/repair.h"
+#include "engine/maintenance/repair.h"
 
 /* lists: "host:port[,host:port...]" each, NULL or "": none. A peer named twice is asked once. DW_INVALID with a message that
  * quotes what is wrong; with no peer at all: DW_OK, count 0. timeout_ms: for connecting, and of silence.

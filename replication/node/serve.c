@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/ack_meters.h"
-#include "replication/node/anchors.h"
+#include "replication/node/status/ack_latency_stats.h"
+#include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
 

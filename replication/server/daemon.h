@@ -2,7 +2,7 @@
 #ifndef DW_CMD_DAEMON_H
 #define DW_CMD_DAEMON_H
 
-#include "replication/server/config.h"
+#include "replication/server/config/config.h"
 
 int daemon_main(enum daemon_kind, int argc, char **argv);
 

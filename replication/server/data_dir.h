@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "replication/server/log.h"
+#include "replication/server/process/log.h"
 
 #define DATA_DIR_OWN 2 /* --log-file, --pid-file */
 

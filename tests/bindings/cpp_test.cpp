@@ -17,7 +17,7 @@
 extern "C" {
 #include "tests/support/check_main.h"
 #include "tests/support/patience.h"
-#include "tests/support/proxy.h"
+#include "tests/support/faults/proxy.h"
 }
 
 using dabbawal::batch;

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "tests/support/patience.h"
-#include "tests/support/store_fixture.h"
+#include "tests/support/fixtures/store_fixture.h"
 
 static struct store_fixture f;
 static char tmp[64];

@@ -16,7 +16,7 @@
 #include "dabbawal.h"
 #include "tests/support/await.h"
 #include "tests/support/patience.h"
-#include "tests/support/store_fixture.h"
+#include "tests/support/fixtures/store_fixture.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -229,7 +229,8 @@ START_TEST(all_stores_hold_the_same_after_the_same_random_batches) {
 }
 END_TEST
 
-/* RocksDB gets such a write as a file (store/bulk.h): behind what it has in memory, before what comes later. */
+/* RocksDB gets such a write as a file (engine/store/rocksdb/bulk.h): behind what it has in memory, before what comes
+ * later. */
 START_TEST(all_stores_hold_the_same_after_a_write_of_many_megabytes) {
   struct buf dumps[FIXTURE_KINDS] = {0};
   for (int kind = 0; kind < FIXTURE_KINDS; kind++) {

@@ -9,7 +9,7 @@
 #include <time.h>
 
 #include "dabbawal.h"
-#include "engine/identity.h"
+#include "engine/lifecycle/identity.h"
 #include "tests/support/resp_wire.h"
 #include "wal/wal.h"
 

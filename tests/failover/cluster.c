@@ -14,9 +14,9 @@
 #include "tests/failover/failover.h"
 #include "tests/support/certs.h"
 #include "tests/support/etcd_proc.h"
-#include "tests/support/netns.h"
+#include "tests/support/faults/netns.h"
 #include "tests/support/ports.h"
-#include "tests/support/proxy.h"
+#include "tests/support/faults/proxy.h"
 #include "wal/base/env.h"
 
 #define ETCD_HOST 100

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "tests/failover/failover.h"
-#include "tests/support/exact_clients.h"
+#include "tests/support/checkers/exact_clients.h"
 
 #define EXACT_WRITERS 4
 #define PATIENCE_MS 700

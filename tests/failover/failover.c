@@ -30,7 +30,7 @@
 
 #include "tests/failover/failover.h"
 #include "tests/support/check_main.h"
-#include "tests/support/netns.h"
+#include "tests/support/faults/netns.h"
 #include "wal/base/env.h"
 
 #define ROUNDS_MAX 1000

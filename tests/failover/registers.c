@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "tests/failover/failover.h"
-#include "tests/support/register_log.h"
-#include "tests/support/registers.h"
+#include "tests/support/checkers/register_log.h"
+#include "tests/support/checkers/registers.h"
 
 #define KEYS 8
 #define REGISTER_WRITERS 3

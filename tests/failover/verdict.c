@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "dabbawal.h"
-#include "engine/identity.h"
-#include "replication/server/audit_read.h"
+#include "engine/lifecycle/identity.h"
+#include "replication/server/audit/audit_read.h"
 #include "tests/failover/failover.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"

@@ -1,5 +1,5 @@
-/* A write of many megabytes while one call fails. It goes to RocksDB as a file (store/bulk.h); where that fails the
- * ordinary way is left, so a single fault is never seen outside, but of the write itself.
+/* A write of many megabytes while one call fails. It goes to RocksDB as a file (engine/store/rocksdb/bulk.h); where
+ * that fails the ordinary way is left, so a single fault is never seen outside, but of the write itself.
  */
 #include <errno.h>
 #include <glob.h>
@@ -8,11 +8,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/store/bulk.h"
+#include "engine/store/rocksdb/bulk.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "tests/support/patience.h"
-#include "tests/support/store_fixture.h"
+#include "tests/support/fixtures/store_fixture.h"
 #include "wal/base/env.h"
 
 #define VALUE_BYTES 60000u

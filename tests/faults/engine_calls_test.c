@@ -12,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "wal/base/status.h"
 
 static char root[200], dir[256];

@@ -13,9 +13,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

@@ -10,12 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/engine.h"
-#include "replication/node/checkpoint_recv.h"
-#include "replication/node/checkpoint_send.h"
-#include "replication/checkpoint_transfer.h"
+#include "engine/core/engine.h"
+#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/node/bootstrap/checkpoint_send.h"
+#include "replication/stream/checkpoint_transfer.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "wal/base/status.h"
 
 static char root[200], source_dir[256], incoming[256];

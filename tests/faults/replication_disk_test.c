@@ -16,8 +16,8 @@
 #include "dabbawal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
-#include "tests/support/own_mounts.h"
-#include "tests/support/proxy.h"
+#include "tests/support/faults/own_mounts.h"
+#include "tests/support/faults/proxy.h"
 #include "wal/base/env.h"
 
 static char root[200], disk[256], dir[300], ballast[300];

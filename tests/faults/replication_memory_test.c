@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
-#include "tests/support/repl_sim.h"
+#include "tests/support/faults/fault_calls.h"
+#include "tests/support/models/repl_sim.h"
 
 static struct sim sim;
 static struct sim_node *p, *f, *g, *late;

@@ -15,9 +15,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "tests/support/ports.h"
 #include "wal/base/status.h"
 

@@ -9,11 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/engine.h"
-#include "replication/server/resp/call.h"
+#include "engine/core/engine.h"
+#include "replication/server/resp/client/call.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fault_calls.h"
+#include "tests/support/faults/fault_calls.h"
 #include "wal/base/status.h"
 
 static const struct {

@@ -7,7 +7,7 @@
  * Writers write values of their own to a few keys, each connection by a mode drawn for it; readers read at every node
  * at every consistency. Meanwhile links stall, stall in one direction or break, processes are stopped for a while or
  * killed. Every operation is noted with its times by one monotonic clock; at the end the log says which LSN each write
- * got, and tests/support/history_check.c judges the whole.
+ * got, and tests/support/checkers/history_check.c judges the whole.
  */
 #include "tests/support/check_main.h"
 
@@ -20,12 +20,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/identity.h"
+#include "engine/lifecycle/identity.h"
 #include "tests/support/daemons.h"
-#include "tests/support/exact_clients.h"
-#include "tests/support/proxy.h"
-#include "tests/support/register_log.h"
-#include "tests/support/registers.h"
+#include "tests/support/checkers/exact_clients.h"
+#include "tests/support/faults/proxy.h"
+#include "tests/support/checkers/register_log.h"
+#include "tests/support/checkers/registers.h"
 #include "wal/base/status.h"
 
 #define NODES 3

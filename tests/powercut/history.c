@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "dabbawal.h"
-#include "replication/message.h"
+#include "replication/protocol/message.h"
 
 struct change {
   dw_lsn lsn;

@@ -27,8 +27,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
-#include "engine/identity.h"
+#include "engine/core/engine.h"
+#include "engine/lifecycle/identity.h"
 #include "tests/powercut/history.h"
 #include "tests/powercut/scenario.h"
 #include "wal/base/status.h"

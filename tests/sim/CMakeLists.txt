@@ -3,7 +3,7 @@ file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(dw_sim_objects OBJECT ${SIM_SOURCES})
 target_link_libraries(dw_sim_objects PRIVATE dw_flags)
 set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARGET_OBJECTS:dw_engine>
-  $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,node/transport|node/listener|archive/bucket_s3>)
+  $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3>)
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})
@@ -42,6 +42,6 @@ SOURCE='${PROJECT_SOURCE_DIR}'
 OBJECTS='$<JOIN:${sim_objects}, >'
 LIBS='${ROCKSDB_LIB} $<JOIN:${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES};${UV_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME sim.mutants COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
+  add_test(NAME sim.mutants COMMAND nice ${PROJECT_SOURCE_DIR}/tests/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
   set_tests_properties(sim.mutants PROPERTIES TIMEOUT 1800 LABELS sim COST 80)
 endif()

@@ -3,7 +3,7 @@
  *   sim_main.c       command line, many seeds, sums
  *   sim_world.c      events in order of virtual time; nodes: opening, stepping, crashing, closing
  *   sim_disk*.c      a machine's disk and clocks (struct env)
- *   sim_transport.c  replication/node/transport.h over a simulated network
+ *   sim_transport.c  replication/net/transport.h over a simulated network
  *   sim_plan.c       what a seed draws: topology, settings, rates
  *   sim_workload.c   writers and readers
  *   sim_faults.c     crashes, power cuts, wipes, partitions, and the operator who clears up

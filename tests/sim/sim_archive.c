@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/archive/bucket_kinds.h"
-#include "replication/archive/day_index.h"
-#include "replication/archive/merge.h"
+#include "replication/archive/bucket/bucket_internal.h"
+#include "replication/archive/log/day_index.h"
+#include "replication/archive/log/merge.h"
 
 typedef unsigned long long ull;
 

@@ -2,8 +2,8 @@
 #ifndef DW_SIM_ARCHIVE_H
 #define DW_SIM_ARCHIVE_H
 
-#include "replication/archive/archiver_drive.h"
-#include "replication/archive/catalogue.h"
+#include "replication/archive/log/archiver_run.h"
+#include "replication/archive/log/catalog.h"
 #include "tests/sim/sim.h"
 
 /* Stays in the table when it is deleted. */

@@ -1,7 +1,7 @@
 /* Reads the archive to a random commit or time, while nodes go on archiving and merging, and compares with the model:
  * the blocks are those of one history, byte for byte; it reaches back as far as the archive does; and where the model
  * has two histories that fit, the reader has asked. */
-#include "replication/archive/reader.h"
+#include "replication/archive/log/reader.h"
 #include "tests/sim/sim_archive.h"
 
 typedef unsigned long long ull;

@@ -5,7 +5,7 @@
  *                       where a primary may go on without the coordinator. Not where the cap per hour is reached
  *   a clean stop        three seconds: a handover, where etcd, the network and the nodes' workers are quick
  */
-#include "engine/disk_calls.h"
+#include "engine/core/disk_watchdog.h"
 #include "tests/sim/sim_lease.h"
 
 #define LOOK_NS (200 * MS)

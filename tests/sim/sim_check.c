@@ -5,7 +5,7 @@
  */
 #include "tests/sim/sim.h"
 
-#include "engine/internal.h"
+#include "engine/core/internal.h"
 
 #include <stdlib.h>
 #include <stdio.h>

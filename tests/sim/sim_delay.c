@@ -5,7 +5,7 @@
  * it has taken, also after a crash; inside a block exactly the commits up to the hold. Its deadlines go by the last
  * commit that it shows, and it answers no bounded read. That it comes to the end once it is released is everybody's
  * liveness. */
-#include "engine/internal.h"
+#include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 
 #include <stdlib.h>

@@ -1,12 +1,12 @@
-/* Exact writes (engine/exact.h): batches with conditions, steps on whatever value stands there, pairs of keys that are
- * read now and written later if nobody has changed them, and transactions that read a range, too. They all want the
- * same few keys, in bursts, and plain writes come in between.
+/* Exact writes (engine/txn/conditional_write.h): batches with conditions, steps on whatever value stands there, pairs
+ * of keys that are read now and written later if nobody has changed them, and transactions that read a range, too. They
+ * all want the same few keys, in bursts, and plain writes come in between.
  *
  * Judged are blocks, whoever decided them: where a commit stands in its history, all that it asked for is true of what
  * is before it. And answers: who hears of a conflict hears of what is committed, and that survives as if it had been
  * acknowledged to him.
  */
-#include "engine/exact.h"
+#include "engine/txn/conditional_write.h"
 #include "tests/sim/sim.h"
 
 #include <stdlib.h>
@@ -230,7 +230,8 @@ static void add_cond(struct world *w, struct wreq *q, unsigned key, bool unchang
 static void add_op(struct world *w, struct wreq *q, unsigned key, bool deletes) {
   struct rng *r = &w->r_exact;
   uint32_t bytes = (uint32_t)rng_between(r, 16, 60);
-  if (rng_percent(r, 8)) bytes = 5000; /* not remembered, engine/exact.c: who needs it waits for the store */
+  if (rng_percent(r, 8))
+    bytes = 5000; /* not remembered, engine/txn/conditional_write.c: who needs it waits for the store */
   if (w->plan.even && w->plan.value_max >= 16) bytes = w->plan.value_max;
   q->op[q->ops++] = (struct sim_op){.key = (uint8_t)key, .value = deletes ? 0 : model_value_new(w, bytes)};
 }

@@ -4,7 +4,7 @@
  * Judged are blocks: what the primary deletes by itself has ended, and a lock is taken only where the last one has.
  * Reads: a value shows if and only if the node's time is not past its deadline. And that time: a follower's is not
  * ahead of every primary's, nor further behind its own than its staleness, and does not fall when it is promoted. */
-#include "engine/internal.h"
+#include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 
 #include <stdlib.h>

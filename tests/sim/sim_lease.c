@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/identity.h"
+#include "engine/lifecycle/identity.h"
 #include "replication/failover/machine_node.h"
 #include "wal/base/status.h"
 

@@ -16,8 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/format_key.h"
-#include "engine/value.h"
+#include "engine/format/format_key.h"
+#include "engine/format/value_header.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 #include "wal/wal.h"

@@ -1,7 +1,7 @@
 /* Messages are published at whoever leads, some larger than a frame, and every node listens. Judged is what is heard:
  * whole, in order and once on one connection, and not before the writes that the publisher could see. */
-#include "engine/internal.h"
-#include "replication/node/herald.h"
+#include "engine/core/internal.h"
+#include "replication/node/pubsub_relay.h"
 #include "tests/sim/sim.h"
 
 #include <string.h>

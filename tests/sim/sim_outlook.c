@@ -1,8 +1,9 @@
-/* What a node says of its writes in doubt (engine/outlook.h), compared with what its writers are told. Draws nothing.
+/* What a node says of its writes in doubt (engine/maintenance/forecast.h), compared with what its writers are told.
+ * Draws nothing.
  */
 #include "tests/sim/sim.h"
 
-#include "engine/outlook.h"
+#include "engine/maintenance/forecast.h"
 
 typedef unsigned long long ull;
 

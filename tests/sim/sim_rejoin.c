@@ -19,7 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/diverged.h"
+#include "engine/role/diverged.h"
 #include "wal/base/hash.h"
 
 typedef unsigned long long ull;

@@ -6,8 +6,8 @@
  * nothing new could ever be written. Both also of nodes that were away, are behind a relay, or back with an older copy
  * of their disks.
  */
-#include "engine/engine.h"
-#include "engine/known_nodes.h"
+#include "engine/core/engine.h"
+#include "engine/role/known_nodes.h"
 #include "tests/sim/sim.h"
 
 void releases_plan(struct world *w) {

@@ -1,7 +1,7 @@
-/* An operator changes the mode of nodes that run (engine/tuning.h), at any moment and on any node. Writes in doubt may
- * then be committed without followers. Judged is that nobody who has asked for mode sync is told OK by that; and all
- * that is asked of promotions (sim_epochs.c) is asked as ever. */
-#include "engine/internal.h"
+/* An operator changes the mode of nodes that run (engine/core/live_options.h), at any moment and on any node. Writes in
+ * doubt may then be committed without followers. Judged is that nobody who has asked for mode sync is told OK by that;
+ * and all that is asked of promotions (sim_epochs.c) is asked as ever. */
+#include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 
 /* By the seed's number, so that a hundred of them in a row can be asked for: --seeds 1100..1199. */

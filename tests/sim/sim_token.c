@@ -1,9 +1,9 @@
-/* Writes with a name (engine/tokens.h): clients send the same payments again and again, each try with a value of its
- * own, to whoever leads. Judged are blocks: no history has two commits of one name. And answers: who hears OK hears the
- * LSN of a commit with that name, which is committed, and survives as if it had been acknowledged to him. Others ask
- * what became of a payment: who hears that it never happened hears the LSN that gives the name up, and no payment has
- * it. */
-#include "engine/internal.h"
+/* Writes with a name (engine/txn/token_internal.h): clients send the same payments again and again, each try with a
+ * value of its own, to whoever leads. Judged are blocks: no history has two commits of one name. And answers: who hears
+ * OK hears the LSN of a commit with that name, which is committed, and survives as if it had been acknowledged to him.
+ * Others ask what became of a payment: who hears that it never happened hears the LSN that gives the name up, and no
+ * payment has it. */
+#include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 
 #include <string.h>

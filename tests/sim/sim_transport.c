@@ -1,4 +1,4 @@
-/* replication/node/transport.h over a simulated network: byte streams with delay, fragments, full buffers, cuts at any
+/* replication/net/transport.h over a simulated network: byte streams with delay, fragments, full buffers, cuts at any
  * byte, one-way silence, half-open ends.
  *
  *   conn_send --> [pipe: in flight | arrived] --> input()          one pipe per direction of a link
@@ -8,14 +8,14 @@
  * later times. A process that dies closes its sockets (the peer reads what was sent, then end or reset); a machine that
  * dies says nothing, and its peer finds out when it sends something to the new one, or by its own time-outs.
  */
-#include "replication/node/link_internal.h"
+#include "replication/node/link/link_internal.h"
 #include "tests/sim/sim.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/transport.h"
+#include "replication/net/transport.h"
 #include "wal/base/status.h"
 
 #define REST_BYTES 65536u
@@ -310,7 +310,7 @@ static void turn_event(struct world *w, struct sim_node *n, void *arg) {
   roles_poll(w, n);
 }
 
-/* ---- node/transport.h: life -------------------------------------------------------------------- */
+/* ---- replication/net/transport.h: life -------------------------------------------------------------------- */
 
 int transport_create(const struct transport_events *ev, struct transport **out) {
   struct node *owner = ev->ctx;

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/internal.h"
+#include "engine/core/internal.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
 

@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "replication/cert_name.h"
+#include "replication/tls/cert_name.h"
 
 struct test_authority;
 

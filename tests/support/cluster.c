@@ -5,7 +5,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "engine/engine.h"
+#include "engine/core/engine.h"
 #include "replication/node/node.h"
 #include "tests/support/ports.h"
 #include "tests/support/cluster.h"

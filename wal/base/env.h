@@ -66,10 +66,10 @@ struct env_ops {
   int (*list)(struct env *, const char *path, int (*fn)(void *, const char *name, bool is_dir), void *arg);
   int (*exists)(struct env *, const char *path, bool *yes);
   /* *path leads to the directory itself from now on, whatever becomes of its name and of the working directory, until
-   * let_go_dir, which frees it. RocksDB can use it, too. See held_dir.h. NULL, both: names stay what they are here. */
+   * let_go_dir, which frees it. RocksDB can use it, too. See dir_handle.h. NULL, both: names stay what they are here. */
   int (*hold_dir)(struct env *, const char *dir, char **path);
   void (*let_go_dir)(struct env *, const char *path);
-  /* Leaves nothing in the tree, now and later, to users other than owner and group: others.h. NULL: there are none. */
+  /* Leaves nothing in the tree, now and later, to users other than owner and group: file_perms.h. NULL: there are none. */
   int (*keep_others_out)(struct env *, const char *dir, bool made, bool *changed);
   /* Exclusive lock on a file (made if missing), held until unlock. DW_LOCKED if somebody has it. */
   int (*lock)(struct env *, const char *path, struct env_file **);
@@ -79,7 +79,7 @@ struct env_ops {
 
   /* Monotonic, this machine only. Goes on while the machine sleeps: what it has not heard meanwhile is old. */
   uint64_t (*mono_ns)(struct env *);
-  uint64_t (*wall_ns)(struct env *); /* since the Unix epoch; for people. Blocks have theirs from engine/block_clock.h */
+  uint64_t (*wall_ns)(struct env *); /* since the Unix epoch; for people. Blocks have theirs from engine/clock/commit_clock.h */
   int (*random)(struct env *, void *buf, size_t n);
   /* Identifies this boot of the machine: equal ids mean that the page cache has survived. False: unknown. */
   bool (*boot_id)(struct env *, uint8_t id[16]);

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <unistd.h>
 
-#include "wal/base/forked.h"
+#include "wal/base/fork_guard.h"
 
 #define STANDARD 3
 

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "wal/base/held_dir.h"
+#include "wal/base/dir_handle.h"
 
 #define MESSAGE_BYTES sizeof(struct dw_message)
 

@@ -5,7 +5,7 @@
  */
 #include <stdlib.h>
 
-#include "replication/server/resp/catalog.h"
+#include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/internal.h"
 
 #define LOCAL_MORE 16u /* a node that is full still takes its administrators */

@@ -1,6 +1,6 @@
 /* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/reference/commands.md.
  *
- * A command that reads or changes keys has an `edit` (edit.h), which runs wherever the keys are looked at; the others have a handler,
+ * A command that reads or changes keys has an `edit` (key_command.h), which runs wherever the keys are looked at; the others have a handler,
  * which runs in the connection's loop. */
 #ifndef DW_RESP_COMMAND_H
 #define DW_RESP_COMMAND_H
@@ -11,7 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "replication/server/users/rights.h"
+#include "replication/server/users/permissions.h"
 
 struct conn;
 struct edit;
@@ -61,7 +61,7 @@ enum cmd_flags {
   CMD_SENTINEL = 64, /* Redis' Sentinels have it, too */
   CMD_SECRET = 128,  /* SLOWLOG does not tell its arguments */
   CMD_WALKS = 256,   /* may take long: a transaction answers it with an error */
-  CMD_NEWER = 512,   /* what it writes needs format 2, whatever its arguments are (newer.c) */
+  CMD_NEWER = 512,   /* what it writes needs format 2, whatever its arguments are (format_upgrade.c) */
   CMD_SCRIPT = 1024 /* runs one: what it touches is not known ahead, and its second argument counts the keys that it names */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)

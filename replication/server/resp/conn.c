@@ -5,7 +5,7 @@
  * Commands run until the input has no whole one left, one of them must wait (block), or the peer does not read its
  * replies (OUT_SOFT). Then the rest of the input stays where it is, and once there is more than a little of it the
  * socket is not read either: back-pressure down to the client. A client that does not read at all may be blocked in
- * sending, so its commands go on and its replies are buffered, up to a limit (unread.c).
+ * sending, so its commands go on and its replies are buffered, up to a limit (conn_unread_replies.c).
  *
  * A command that is over a limit, or that there is no memory for, is answered and dropped as it comes: clients send all
  * of a command before they read. For the same reason a connection whose last word is said is not closed at once, which
@@ -15,7 +15,7 @@
  * A peer that has closed its side still gets its answers. It may be gone for good, which can't be told from that: so
  * nothing is waited for on its behalf any more (WAIT, DW.WAIT, a DW.READ that may wait), it hears how things stand.
  *
- * How a connection comes about, and what holds until it has logged in: door.c. What TLS adds: sealed.c.
+ * How a connection comes about, and what holds until it has logged in: accept.c. What TLS adds: conn_tls.c.
  */
 #include <poll.h>
 #include <stdlib.h>

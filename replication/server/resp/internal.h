@@ -3,33 +3,33 @@
  *   server.c    start and stop, listener, who gets a new connection, metrics
  *   loop.c      a loop: its thread, its timers, its end
  *   clients.c   all connections: ids, names, --max-clients
- *   door.c      from a socket to a client    sealed.c   TLS on a connection
+ *   accept.c      from a socket to a client    conn_tls.c   TLS on a connection
  *   conn.c      connections: input, commands in turn, output
- *   memory.c    what connections may hold together (budget.h), and who waits for room
- *   unread.c    clients that send commands and do not read the replies
+ *   conn_memory.c    what connections may hold together (memory_budget.h), and who waits for room
+ *   conn_unread_replies.c    clients that send commands and do not read the replies
  *   dispatch.c  checks that all commands share
- *   access.c    who a connection is          permit.c   what a command asks of him
- *   edit.c      commands that read or change keys, wherever that is looked at
- *   write.c     writes in flight             room.c     how many there may be
- *   ordered.c   reads between pipelined writes
- *   make.c      batches of large values      prepare.c  commands that look at such before they write
- *   large.c     reads of large values        work.c     threads for what may block
+ *   auth.c    who a connection is          acl_check.c   what a command asks of him
+ *   key_command.c      commands that read or change keys, wherever that is looked at
+ *   write.c     writes in flight             write_admission.c     how many there may be
+ *   pipeline_reads.c   reads between pipelined writes
+ *   large_write.c      batches of large values      large_command.c  commands that look at such before they write
+ *   large_read.c     reads of large values        work.c     threads for what may block
  *   token.h     idempotency tokens           watch.h    watched keys
  *   role.c      who may write, and who instead
- *   post.c      published messages           channels.c who listens to what
- *   newer.c     the first write that needs format 2
+ *   delivery.c      published messages           channels.c who listens to what
+ *   format_upgrade.c     the first write that needs format 2
  *   scripts.c   scripts known and running    lua/       their interpreter
  *   stats.c     calls, times and errors by command; SLOWLOG, LATENCY
  *   commands/   the commands themselves, each file with its own table (command.h)
  *
  * THREADS. A server has a few loops (--resp-threads), each with a thread. A connection belongs to one of them for its
  * life: all that is done for it is done there, so nothing of a connection or a loop is locked. What loops share says with
- * what: clients.mu, cursors.mu, the work pool's. Edits (edit.h) run in the engine's threads, commit callbacks (write.c) too; they and
+ * what: clients.mu, cursors.mu, the work pool's. Edits (key_command.h) run in the engine's threads, commit callbacks (write.c) too; they and
  * work items (work.c) hand over to the connection's loop.
  *
  * ORDER. A connection's replies leave in the order of its commands. Writes are sent to the engine without waiting for each
  * other; each stands in the connection's queue until it is answered, and only the head of the queue may speak: an early failure
- * never overtakes an earlier write that still waits for followers. A read that more writes follow joins the queue (ordered.c).
+ * never overtakes an earlier write that still waits for followers. A read that more writes follow joins the queue (pipeline_reads.c).
  * Other commands wait until the queue is empty (BLOCK_WRITES). Either way a pipelined GET sees the SETs before it. What looks before it writes is decided in the log's order: it is
  * one step to all clients, and to a program that embeds the engine.
  */
@@ -43,28 +43,28 @@
 #include <sys/queue.h>
 #include <uv.h>
 
-#include "engine/engine.h"
-#include "engine/tuning.h"
-#include "replication/server/lobby.h"
-#include "replication/server/resp/access.h"
-#include "replication/server/resp/budget.h"
-#include "replication/server/resp/codec.h"
+#include "engine/core/engine.h"
+#include "engine/core/live_options.h"
+#include "replication/server/security/preauth.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
-#include "replication/server/resp/cursors.h"
-#include "replication/server/resp/post.h"
+#include "replication/server/resp/exec/scan_cursors.h"
+#include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/server.h"
-#include "replication/server/resp/skip.h"
-#include "replication/server/resp/token.h"
-#include "replication/server/resp/watch.h"
-#include "replication/node/listener.h"
+#include "replication/server/resp/protocol/discard.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/net/listener.h"
 
 #define CONN_INFLIGHT_MAX 1024u    /* writes and replies behind them, of one connection */
 #define SERVER_INFLIGHT_MAX 16384u /* writes of all: below the engine's own limit, so that the loop never blocks in it */
 #define SERVER_INFLIGHT_BYTES (32u << 20) /* likewise, and the last one may go beyond it */
 #define IN_CHUNK 65536u
 #define UNKNOWN_BYTES 4096         /* of a command before the log-in */
-#define OUT_SOFT (1u << 20)        /* unsent reply bytes: commands wait for the client to read (but see unread.c) */
+#define OUT_SOFT (1u << 20)        /* unsent reply bytes: commands wait for the client to read (but see conn_unread_replies.c) */
 #define OUT_HARD (256u << 20)      /* a reply that would let more pile up is refused */
 #define CLUSTER_NAME_BYTES 64u
 #define COMMANDS_MAX 192u
@@ -108,7 +108,7 @@ struct conn {
   struct base_copy *backup; /* the checkpoint that DW.BACKUP hands out; NULL: none */
   struct access access;
 
-  /* door.c, sealed.c */
+  /* accept.c, conn_tls.c */
   bool unknown; /* it has yet to log in */
   bool heard;   /* its first bytes have been looked at */
   bool local;   /* it came by the local socket */
@@ -148,7 +148,7 @@ struct conn {
   struct resp_skip skip;   /* the rest of a command that was refused */
   uint64_t dropped;        /* bytes that have come since `quit` */
 
-  /* memory.c */
+  /* conn_memory.c */
   size_t held;             /* as the server's budget has it */
   size_t in_room;          /* of it, for `in` to grow into; 0: nothing was asked for */
   size_t asks;             /* BLOCK_MEMORY: to hold so much */
@@ -161,7 +161,7 @@ struct conn {
     struct out_write *head, *tail;
     size_t bytes;
   } buffered;
-  struct { /* unread.c */
+  struct { /* conn_unread_replies.c */
     LIST_ENTRY(conn) link;
     bool watched;           /* in the loop's list */
     bool stopped;           /* the client does not read, so its replies are buffered */
@@ -175,7 +175,7 @@ struct conn {
   struct pending_write *queue_head, **queue_tail;
   unsigned inflight; /* entries */
   size_t queue_bytes; /* of replies in it */
-  unsigned announced; /* namespace and first byte of a key whose hint is stored (engine/deadline.h); 0 once the queue is empty */
+  unsigned announced; /* namespace and first byte of a key whose hint is stored (engine/expiry/ttl.h); 0 once the queue is empty */
   struct { /* all 0 once the queue is empty */
     size_t largest_write; /* bytes, of the writes that the queue has held */
     unsigned reads_ahead; /* reads in the input that are known to have a write after them */
@@ -184,7 +184,7 @@ struct conn {
 
   enum block block;
 
-  struct conn *line_prev, *line_next; /* BLOCK_ROOM: room.c */
+  struct conn *line_prev, *line_next; /* BLOCK_ROOM: write_admission.c */
   bool in_line;
   bool has_turn; /* has been called, and runs commands since */
 
@@ -193,9 +193,9 @@ struct conn {
   uint64_t first_try_ns;              /* of the command at hand, if it had to wait; else 0 */
   uint32_t wait_replicas;
   struct work *work; /* BLOCK_WORK */
-  struct making *making;       /* make.c: the command at hand as a batch, made by another thread; NULL: none */
+  struct making *making;       /* large_write.c: the command at hand as a batch, made by another thread; NULL: none */
   bool in_pinned;              /* that thread reads `in`, which stays as it is */
-  struct elsewhere *elsewhere; /* large.c: what the command at hand has read there; NULL: nothing */
+  struct elsewhere *elsewhere; /* large_read.c: what the command at hand has read there; NULL: nothing */
   size_t room_elsewhere;       /* what its reply may take, or takes; or its batch */
   bool strong_done;  /* DW.READ STRONG: the primary's commit_lsn has been reached for the command at hand... */
   int strong_rc;     /* ... or not, and why */
@@ -205,10 +205,10 @@ struct conn {
   dw_write_options write;
   dw_lsn last_lsn;
 
-  struct subscriber *subscriber; /* post.c; NULL: it has no subscriptions */
+  struct subscriber *subscriber; /* delivery.c; NULL: it has no subscriptions */
   uint64_t behind_since_ns;      /* much has been unread since; 0: little is */
 
-  struct prepared *prepared; /* prepare.c: the command at hand as another thread has carried it out; NULL: it has not */
+  struct prepared *prepared; /* large_command.c: the command at hand as another thread has carried it out; NULL: it has not */
   bool multi, multi_bad;
   struct buf multi_bytes; /* queued commands: argc:u32 (n:u32 bytes)* */
   uint32_t multi_count;
@@ -217,7 +217,7 @@ struct conn {
   struct watches watches;
 };
 
-/* ordered.c */
+/* pipeline_reads.c */
 enum ordered_state {
   ORDERED_NONE,     /* the entry is not an ordered read */
   ORDERED_FINAL,    /* once the entry is done, it has its result */
@@ -236,7 +236,7 @@ struct pending_write {
   dw_lsn lsn;
   char *error;         /* with rc; NULL: no memory for it */
   struct buf reply;    /* sent on DW_OK; empty: +OK */
-  bool publishes;      /* `reply` is a message (news.h), which is published in its turn */
+  bool publishes;      /* `reply` is a message (pubsub_item.h), which is published in its turn */
   size_t counted;      /* of it, in the connection's queue_bytes */
   struct job *job;     /* what makes the reply; NULL: it is there */
   enum resp_proto proto;
@@ -356,7 +356,7 @@ struct resp_loop {
   uint64_t view_ns;
   unsigned subscribers;           /* connections with subscriptions */
   unsigned turned_away;           /* connections in BLOCK_END that were never let in */
-  unsigned cut_off_ticks;         /* post.c: timer ticks since the node last could follow */
+  unsigned cut_off_ticks;         /* delivery.c: timer ticks since the node last could follow */
   uint64_t users_watched;         /* the users' version that their rights were checked at */
   char watched[DW_ADDRESS_BYTES]; /* the primary that they know of; "": none yet */
 
@@ -398,7 +398,7 @@ struct resp_server {
 
   struct {
     struct channels *channels;
-    struct node *node; /* herald.h */
+    struct node *node; /* pubsub_relay.h */
     atomic_bool heard; /* it has something for the first loop */
     atomic_uint_fast64_t let_go;
   } post;
@@ -500,7 +500,7 @@ void clients_show(struct conn *); /* its own loop: what others see of it is brou
 unsigned clients_blocked(struct resp_server *);
 void clients_close_killed(struct resp_loop *); /* after a wake-up */
 
-/* ---- door.c ------------------------------------------------------------------------------- */
+/* ---- accept.c ------------------------------------------------------------------------------- */
 
 void door_open(struct resp_loop *);
 void door_close(struct resp_loop *);
@@ -512,7 +512,7 @@ bool door_passes(struct conn *);                    /* before each command. Fals
 bool door_refuses(struct conn *, enum resp_result); /* what the parser has is too large: it has been told */
 void door_watch(struct conn *);                     /* after its commands have run */
 
-/* ---- sealed.c ----------------------------------------------------------------------------- */
+/* ---- conn_tls.c ----------------------------------------------------------------------------- */
 
 uv_buf_t sealed_room(struct conn *, size_t room);      /* to read into, where `in` has so much room */
 int sealed_open(struct conn *, const char *, size_t n); /* into `in`. 0, UV_EOF, or another error of libuv's */
@@ -537,7 +537,7 @@ void flush_out(struct conn *);
 void conn_hear_no_more(struct conn *); /* what it sends from now on is left to the kernel */
 void set_block(struct conn *, enum block);
 
-/* ---- unread.c ----------------------------------------------------------------------------- */
+/* ---- conn_unread_replies.c ----------------------------------------------------------------------------- */
 
 /* Call when replies stay unsent or more input arrives. If commands wait for those replies, a timer checks from now on whether the client reads. */
 void unread_watch(struct conn *);
@@ -545,7 +545,7 @@ void unread_forget(struct conn *);           /* the connection closes */
 void unread_progress(struct conn *);         /* a socket write has completed */
 bool unread_may_buffer(const struct conn *); /* the client does not read, and there is memory for more of its replies */
 
-/* ---- memory.c ----------------------------------------------------------------------------- */
+/* ---- conn_memory.c ----------------------------------------------------------------------------- */
 
 /* May n more bytes be appended to `into`, a reply or what is queued? To be asked before anything large is. DW_NO_MEMORY: not just now,
  * or never; then memory_later. */
@@ -579,9 +579,9 @@ struct get_ahead {
 };
 unsigned gets_ahead(const struct conn *, struct get_ahead[LOOK_AHEAD]);
 
-/* ---- large.c ------------------------------------------------------------------------------ */
+/* ---- large_read.c ------------------------------------------------------------------------------ */
 
-/* ---- make.c ------------------------------------------------------------------------------- */
+/* ---- large_write.c ------------------------------------------------------------------------------- */
 
 #define LARGE_COMMAND ((size_t)256 << 10) /* its arguments */
 /* Of a large command that writes `pairs` keys and values, from its first argument on, another thread makes the batch. True: it has
@@ -597,14 +597,14 @@ bool any_large(const struct conn *, const struct cmd *, size_t count);
 enum handled read_elsewhere(struct conn *, const struct reading *);
 void elsewhere_forget(struct conn *); /* nobody asks for it any more */
 
-/* ---- newer.c --------------------------------------------------------------------------------------- */
+/* ---- format_upgrade.c --------------------------------------------------------------------------------------- */
 
 /* Does a write need format 2 for this command, its only one or one of its transaction, and the cluster has not got it yet? */
 bool newer_lacks(const struct conn *, const struct cmd *);
 /* Then the handler returns this: it runs again when the cluster has, or has been refused. */
 enum handled newer_await(struct conn *);
 
-/* ---- room.c ---------------------------------------------------------------------------------------- */
+/* ---- write_admission.c ---------------------------------------------------------------------------------------- */
 
 bool room_there(const struct resp_server *);
 /* For one more write. False: the handler returns HANDLE_LATER, and runs again when there is. */
@@ -632,12 +632,12 @@ void batch_done(struct resp_loop *);
 void queue_reply(struct conn *, struct buf *reply);
 int queue_message(struct conn *, const struct news *); /* likewise a PUBLISH; copied. DW_NO_MEMORY */
 void writes_completed(struct resp_loop *); /* after a wake-up */
-/* For ordered.c. */
+/* For pipeline_reads.c. */
 void queue_append(struct conn *, struct pending_write *); /* takes the entry over */
 void queue_drain(struct conn *);                          /* sends the replies of the finished entries at the head */
 void queue_committed(void *entry, int rc, dw_lsn);        /* a dw_commit_fn; any thread */
 
-/* ---- ordered.c ------------------------------------------------------------------------------------- */
+/* ---- pipeline_reads.c ------------------------------------------------------------------------------------- */
 
 /* All in the connection's loop, and only while its queue is not empty. */
 bool ordered_is_read(const struct cmd_spec *); /* a command that ordered_read takes */
@@ -657,7 +657,7 @@ struct work {
   struct conn *c;
   struct resp_loop *l;
   dw_engine *e;
-  uint32_t user;      /* whose its writes are: engine/writer.h */
+  uint32_t user;      /* whose its writes are: engine/commit/write_user.h */
   atomic_bool cancel; /* nobody wants the result: run should end soon */
   bool waits;         /* for what may never come: cancelled, too, when the peer has closed its side */
   bool operators;     /* a matter of the operator's: waits behind no client's */
@@ -699,7 +699,7 @@ bool wait_check(struct conn *, const dw_status *, uint64_t now_ns);
 void txn_leave(struct conn *); /* MULTI is over */
 void backup_forget(struct conn *); /* it is freed: its checkpoint goes */
 
-/* ---- prepare.c ------------------------------------------------------------------------------------- */
+/* ---- large_command.c ------------------------------------------------------------------------------------- */
 
 /* Is the command for another thread, because of large values or a script that only reads, or has it been there? Then the handler returns prepare_*. */
 bool prepares_edit(const struct conn *, const struct cmd *);

@@ -3,7 +3,7 @@
 #ifndef DW_RESP_KEY_SPECS_H
 #define DW_RESP_KEY_SPECS_H
 
-#include "replication/server/resp/codec.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
 
 void key_specs_reply(struct buf *out, enum resp_proto, const struct cmd_spec *, const struct subcommand *); /* the last may be NULL */

@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/engine.h"
-#include "replication/address.h"
+#include "engine/core/engine.h"
+#include "replication/util/address.h"
 #include "replication/server/resp/internal.h"
-#include "replication/members.h"
+#include "replication/membership/members.h"
 
 #define ROLE_VIEW_NS 50000000ull
 

@@ -2,7 +2,7 @@
  *
  * The first loop has the listener. A new connection goes to the loop that has fewest.
  */
-#include "replication/server/memory_limit.h"
+#include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/internal.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/server/resp/scripts.h"
+#include "replication/server/resp/exec/scripts.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

@@ -1,12 +1,12 @@
 /* The RESP front end: any Redis client is a client. A few threads with their connections, on the public API (dabbawal.h) and
- * on what the engine has for its front ends besides: writes that are decided in the log's order (engine/exact.h), values that are
- * looked at where they stand, and who is primary (engine/engine.h). */
+ * on what the engine has for its front ends besides: writes that are decided in the log's order (engine/txn/conditional_write.h), values that are
+ * looked at where they stand, and who is primary (engine/core/engine.h). */
 #ifndef DW_RESP_SERVER_H
 #define DW_RESP_SERVER_H
 
 #include "dabbawal.h"
 #include "replication/failover/machine.h"
-#include "wal/base/latency.h"
+#include "wal/base/histogram.h"
 
 #define RESP_LOGIN_MS 10000u
 #define RESP_SCRIPT_TIMEOUT_MS 500u
@@ -22,7 +22,7 @@ struct resp_options {
   const char *cluster_name;  /* what SENTINEL calls this cluster; NULL: "dabbawal" */
   _Atomic uint64_t max_staleness_ms; /* default bound of reads; 0 or UINT64_MAX: none (EVENTUAL) */
   _Atomic uint32_t max_clients;      /* 0: 10000 */
-  uint64_t client_memory;    /* all clients' commands and replies together (budget.h); 0: as the machine's memory says */
+  uint64_t client_memory;    /* all clients' commands and replies together (memory_budget.h); 0: as the machine's memory says */
   uint32_t threads;          /* that serve connections; 0: 2, or 1 where there are two processors at most */
   uint32_t memory_wait_ms;   /* how long a client waits for room in it before it is refused; 0: 5000 */
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
@@ -34,8 +34,8 @@ struct resp_options {
   void (*failover)(void *arg, struct failover_report *);
   void *failover_arg;
   struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
-  struct audit *audit; /* replication/audit.h; may be NULL */
-  struct running *running; /* replication/server/running.h; NULL: CONFIG knows none of the daemon's settings */
+  struct audit *audit; /* replication/util/audit.h; may be NULL */
+  struct running *running; /* replication/server/config_live.h; NULL: CONFIG knows none of the daemon's settings */
 };
 
 #define RESP_METRICS_COMMANDS 192
@@ -48,7 +48,7 @@ struct resp_metrics {
   uint64_t max_clients;
   uint64_t connections_total; /* accepted since start */
   uint64_t rejected_total;    /* over max_clients */
-  uint64_t memory, memory_limit; /* bytes: budget.h */
+  uint64_t memory, memory_limit; /* bytes: memory_budget.h */
   uint64_t commands_total, errors_total;
   uint64_t reads_total, hits_total, writes_total, stale_total, indoubt_total;
   uint64_t channels, patterns;     /* that have subscribers */

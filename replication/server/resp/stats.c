@@ -18,7 +18,7 @@
 #include <time.h>
 
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/permit.h"
+#include "replication/server/resp/acl_check.h"
 #include "wal/base/env.h"
 
 #define SLOW_US 10000

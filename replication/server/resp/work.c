@@ -17,7 +17,7 @@
  */
 #include <stdlib.h>
 
-#include "engine/writer.h"
+#include "engine/commit/write_user.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"

@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#include "replication/server/users/rules.h"
+#include "replication/server/users/acl_rules.h"
 #include "wal/base/status.h"
 
 struct rule {

@@ -5,7 +5,7 @@
 #ifndef DW_USERS_COMMAND_RULES_H
 #define DW_USERS_COMMAND_RULES_H
 
-#include "replication/server/users/record.h"
+#include "replication/server/users/user_record.h"
 
 #define DANGEROUS_CATEGORY "dangerous"
 #define ACL_COMMAND_NAME_BYTES 64u

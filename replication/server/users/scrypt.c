@@ -4,7 +4,7 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
-#include "replication/server/users/inside.h"
+#include "replication/server/users/internal.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/engine.h"
-#include "replication/server/users/inside.h"
+#include "engine/core/engine.h"
+#include "replication/server/users/internal.h"
 #include "wal/base/status.h"
 
 #define EVERYTHING                                                                                                     \

@@ -1,6 +1,6 @@
 /* Users and their rights, for all front ends of a node: RESP, HTTP, the local socket, followers with a client's certificate.
  *
- * They stand in the replicated store (record.h). This is a copy in memory, which whoever asks first reads anew once the engine has
+ * They stand in the replicated store (user_record.h). This is a copy in memory, which whoever asks first reads anew once the engine has
  * applied a change: so a change holds for the next command of every connection, on each node from the moment that it is applied there.
  *
  *   the node                                          who is served
@@ -20,7 +20,7 @@
 #include <stdint.h>
 
 #include "dabbawal.h"
-#include "replication/server/users/rights.h"
+#include "replication/server/users/permissions.h"
 
 #define USER_NAME_BYTES 65u     /* with the 0 at its end */
 #define USER_PASSWORD_MAX 1024u /* bytes */
@@ -40,7 +40,7 @@ struct user;
 
 struct users_options {
   bool closed;  /* having no users does not open the node */
-  bool exposed; /* other machines reach it: it is `closed` if its cluster is (engine/host.h) */
+  bool exposed; /* other machines reach it: it is `closed` if its cluster is (engine/core/daemon_hooks.h) */
   bool guarded; /* it has certificates: as a new follower it does not take its empty store for a cluster without users */
 };
 /* The engine must outlive every call but users_close. DW_OK or DW_NO_MEMORY. */

@@ -3,11 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/catalog.h"
-#include "replication/server/resp/edit.h"
+#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/users/change.h"
-#include "replication/server/users/rules.h"
+#include "replication/server/users/user_update.h"
+#include "replication/server/users/acl_rules.h"
 #include "wal/base/status.h"
 
 /* ---- telling ----------------------------------------------------------------------------------------- */

@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/audit_anchors.h"
-#include "replication/server/audit_line.h"
+#include "replication/server/audit/audit_anchors.h"
+#include "replication/server/audit/audit_line.h"
 #include "replication/server/resp/internal.h"
-#include "replication/values.h"
+#include "replication/util/values.h"
 #include "wal/base/status.h"
 
 struct page {

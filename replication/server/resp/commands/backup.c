@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/archive/base_copy.h"
-#include "replication/archive/bucket.h"
+#include "replication/archive/backup/backup_source.h"
+#include "replication/archive/bucket/bucket.h"
 #include "replication/server/resp/internal.h"
 
 enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };

@@ -2,8 +2,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/address.h"
-#include "replication/server/resp/catalog.h"
+#include "replication/util/address.h"
+#include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/internal.h"
 
 /* ---- how a connection is told ------------------------------------------------------------------------ */

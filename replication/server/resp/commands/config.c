@@ -1,11 +1,11 @@
-/* CONFIG: settings that tools ask for before they begin, and the daemon's own (running.h), of which DW.CONFIG tells
+/* CONFIG: settings that tools ask for before they begin, and the daemon's own (config_live.h), of which DW.CONFIG tells
  * more. MODULE, which has as little to tell. */
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/glob.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/running.h"
+#include "replication/server/config_live.h"
 #include "wal/base/status.h"
 
 #define SLOW_MOST_LIMIT 10000

@@ -1,6 +1,6 @@
 /* Databases as a whole: SELECT FLUSHDB FLUSHALL. Each is a namespace of the one log and store (database_ns), and to
  * empty one is a single operation there, however many keys it has. */
-#include "replication/server/resp/edit.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
 
 static enum handled cmd_select(struct conn *c, const struct cmd *cmd) {

@@ -3,14 +3,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/reservations.h"
-#include "replication/server/client_status.h"
-#include "replication/server/findings.h"
-#include "replication/server/latency_json.h"
+#include "engine/txn/reservations.h"
+#include "replication/server/status/clients_json.h"
+#include "replication/server/status/findings.h"
+#include "replication/server/status/latency_json.h"
 #include "replication/server/resp/internal.h"
 #include "replication/failover/status.h"
-#include "replication/server/records_hash.h"
-#include "replication/server/status_json.h"
+#include "replication/server/status/data_checksum.h"
+#include "replication/server/status/status_json.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

@@ -1,11 +1,11 @@
 /* Commands about deadlines: the EXPIRE and TTL families, PERSIST, GETEX.
  *
- * A deadline stands with its value (engine/value.h), so to change it is to write the value again. "Now" is the engine's
- * time where the key is looked at, never this machine's clock. */
+ * A deadline stands with its value (engine/format/value_header.h), so to change it is to write the value again. "Now"
+ * is the engine's time where the key is looked at, never this machine's clock. */
 #include "replication/server/resp/commands/expire.h"
 
-#include "replication/server/resp/edit.h"
-#include "replication/server/resp/point.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/point.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 

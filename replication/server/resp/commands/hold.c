@@ -2,10 +2,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/delay_status.h"
+#include "replication/health/delay_status.h"
 #include "replication/server/resp/internal.h"
-#include "replication/values.h"
-#include "wal/base/moment.h"
+#include "replication/util/values.h"
+#include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
 
 #define USAGE "usage: DW.HOLD HERE | LSN lsn [NOW] | TIME time [NOW] | RELEASE"

@@ -6,10 +6,10 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "engine/engine.h"
-#include "engine/key_count.h"
+#include "engine/core/engine.h"
+#include "engine/read/key_count.h"
 #include "replication/server/resp/internal.h"
-#include "replication/text.h"
+#include "replication/util/text.h"
 
 static void add(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 static void add(struct buf *b, const char *fmt, ...) {

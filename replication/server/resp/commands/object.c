@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/server/resp/edit.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/point.h"
+#include "replication/server/resp/exec/point.h"
 #include "wal/base/status.h"
 
 /* ---- OBJECT ---------------------------------------------------------------------------------------- */

@@ -1,11 +1,11 @@
-/* SUBSCRIBE, PUBLISH and their kin. How messages travel: post.h.
+/* SUBSCRIBE, PUBLISH and their kin. How messages travel: delivery.h.
  *
  * In RESP2 a connection with subscriptions can do little else; in RESP3 all that is said to it here is a push, which
  * clients tell from the answers to their commands. */
 #include <stdio.h>
 
-#include "replication/server/resp/edit.h"
-#include "replication/server/resp/glob.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 

@@ -2,14 +2,15 @@
  *
  * All of one command's keys are read at one consistent point (engine_at_point), so that an MGET never sees half of an
  * MSET. Reads happen in the loop, but for those of
- * large values (resp/large.c); those whose consistency is not met yet come back later (read_later, strong_enough).
+ * large values (replication/server/resp/exec/large_read.c); those whose consistency is not met yet come back later
+ * (read_later, strong_enough).
  */
 #include <stdlib.h>
 
-#include "engine/engine.h"
-#include "replication/server/resp/edit.h"
+#include "engine/core/engine.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/point.h"
+#include "replication/server/resp/exec/point.h"
 #include "wal/base/status.h"
 
 int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t klen, int rc, const uint8_t *val,

@@ -1,10 +1,10 @@
 /* Walks through a database: SCAN KEYS RANDOMKEY DBSIZE.
  *
- * Keys are ordered, so a scan is a walk and a cursor stands for the key to go on at (resp/cursors.h): every key that is
- * there throughout a scan is returned exactly once, whatever is written meanwhile, which is more than Redis promises. A
- * cursor that is not known (any more) is an error rather than a scan with holes. A call looks at COUNT keys at most,
- * matching or not, and ends before its reply grows too large. Keys that do not begin as the pattern does are not walked
- * through.
+ * Keys are ordered, so a scan is a walk and a cursor stands for the key to go on at
+ * (replication/server/resp/exec/scan_cursors.h): every key that is there throughout a scan is returned exactly once,
+ * whatever is written meanwhile, which is more than Redis promises. A cursor that is not known (any more) is an error
+ * rather than a scan with holes. A call looks at COUNT keys at most, matching or not, and ends before its reply grows
+ * too large. Keys that do not begin as the pattern does are not walked through.
  *
  * Keys that the user may not read are passed over as if they were not there: they do not count, and no cursor stands at
  * one, which would tell that it is there. That may take long, so another thread does such walks.
@@ -15,13 +15,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/engine.h"
-#include "engine/key_count.h"
+#include "engine/core/engine.h"
+#include "engine/read/key_count.h"
 #include "engine/store/store.h"
-#include "engine/value.h"
-#include "replication/server/resp/glob.h"
+#include "engine/format/value_header.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/point.h"
+#include "replication/server/resp/exec/point.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -260,7 +260,7 @@ static int make_array(struct buf *out, size_t count) {
   return DW_OK;
 }
 
-/* Beyond its room it only measures, and runs again with more (large.c). */
+/* Beyond its room it only measures, and runs again with more (large_read.c). */
 static int read_matching(struct reading *r) {
   const uint8_t *pattern = r->cmd->argv[1];
   struct bounds b;
@@ -426,7 +426,8 @@ static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* ---- between pipelined writes (resp/ordered.c) ------------------------------------------------------ */
+/* ---- between pipelined writes (replication/server/resp/exec/pipeline_reads.c)
+ * ------------------------------------------------------ */
 
 static int walk_scan(struct reading *r, struct cursors *cursors) {
   struct scan_call k = {.o = parse_scan(r->cmd),

@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/batch.h"
-#include "replication/server/resp/edit.h"
+#include "engine/commit/batch.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/permit.h"
-#include "replication/server/resp/scripts.h"
+#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/exec/scripts.h"
 #include "wal/base/status.h"
 
 /* ---- what scripts call ----------------------------------------------------------------------------- */

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/delay_status.h"
+#include "replication/health/delay_status.h"
 #include "replication/server/resp/internal.h"
 
 #define RUN_ID_BYTES 41

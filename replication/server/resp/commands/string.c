@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/commands/expire.h"
-#include "replication/server/resp/edit.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 

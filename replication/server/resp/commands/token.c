@@ -1,10 +1,10 @@
 /* Which command an idempotency token applies to. See token.h. */
-#include "replication/server/resp/token.h"
+#include "replication/server/resp/exec/token.h"
 
 #include <ctype.h>
 #include <stdio.h>
 
-#include "engine/tokens.h"
+#include "engine/txn/token_internal.h"
 #include "replication/server/resp/internal.h"
 
 #define UUID_TEXT 36u

@@ -1,11 +1,11 @@
 /* MULTI, EXEC, DISCARD, WATCH: the queued commands become one batch, that is one commit: all or nothing, everywhere.
  *
- * An EXEC that may write, or that rests on what was watched, runs in the log's order (edit.h), so nothing comes between
- * its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where values
- * are large a worker does either (prepare.c). WATCH itself is in watch.c. */
+ * An EXEC that may write, or that rests on what was watched, runs in the log's order (key_command.h), so nothing comes
+ * between its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where
+ * values are large a worker does either (large_command.c). WATCH itself is in watch.c. */
 #include <stdlib.h>
 
-#include "replication/server/resp/edit.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 

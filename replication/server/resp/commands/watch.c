@@ -1,12 +1,12 @@
 /* WATCH. A key is remembered with the read position at which it was first watched. Every write to it that is logged
- * later counts as a change, and so does its expiry, even before the delete is logged. job_watched (edit.c) checks this
- * in the log's order. */
-#include "replication/server/resp/watch.h"
+ * later counts as a change, and so does its expiry, even before the delete is logged. job_watched (key_command.c)
+ * checks this in the log's order. */
+#include "replication/server/resp/commands/watch.h"
 
 #include <stdlib.h>
 
-#include "engine/store/treap.h"
-#include "replication/server/resp/edit.h"
+#include "engine/store/memory/treap.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/lua/inside.h"
+#include "replication/server/resp/lua/internal.h"
 
 #define DEPTH_MAX 1000 /* of tables in a reply */
 

@@ -1,4 +1,4 @@
-# Scripts for dw_programs: Lua 5.1, cjson and bit, or none.c where they are missing or unwanted.
+# Scripts for dw_programs: Lua 5.1, cjson and bit, or vm_stub.c where they are missing or unwanted.
 # They are linked statically (see below), either compiled from the source trees in DW_LUA_SOURCES or taken from the system's archives.
 set(DW_LUA_SOURCES "" CACHE PATH "a directory with the unpacked sources of Lua 5.1, lua-cjson and LuaBitOp")
 if(DW_LUA)
@@ -20,11 +20,11 @@ else()
   message(STATUS "The daemons are built without Lua scripting (DW_LUA=OFF): EVAL will return an error")
 endif()
 if(NOT DW_LUA)
-  target_sources(dw_programs PRIVATE ${CMAKE_CURRENT_LIST_DIR}/none.c)
+  target_sources(dw_programs PRIVATE ${CMAKE_CURRENT_LIST_DIR}/vm_stub.c)
   return()
 endif()
 
-# The archives become one object, in which the calls of these functions lead to bounded_NAME: bounds.c says why.
+# The archives become one object, in which the calls of these functions lead to bounded_NAME: limits.c says why.
 set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring luaS_newlstr)
 list(TRANSFORM lua_bounded PREPEND "-Wl,--wrap=" OUTPUT_VARIABLE lua_wraps)
 list(TRANSFORM lua_bounded REPLACE ".+" "--redefine-sym=__wrap_\\0=bounded_\\0" OUTPUT_VARIABLE lua_names) # tests have __wrap_malloc
@@ -42,7 +42,7 @@ add_custom_command(OUTPUT ${lua_object}
 set_source_files_properties(${lua_object} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)
 
 file(GLOB lua_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.c)
-list(FILTER lua_sources EXCLUDE REGEX "/none\\.c$")
+list(FILTER lua_sources EXCLUDE REGEX "/vm_stub\\.c$")
 set_source_files_properties(${lua_sources} PROPERTIES COMPILE_OPTIONS "-isystem;${LUA_INCLUDE}")
 target_sources(dw_programs PRIVATE ${lua_sources} ${lua_object})
 target_link_libraries(dw_programs PUBLIC PkgConfig::MD)

@@ -6,7 +6,7 @@
  * alternatives, so captures are simply made again on the way forward. As in 5.1, a pattern ends at a zero byte. */
 #include <ctype.h>
 
-#include "replication/server/resp/lua/inside.h"
+#include "replication/server/resp/lua/internal.h"
 
 #define CHOICES_MAX 200u
 #define CHECK_STEPS 4096u

@@ -4,7 +4,7 @@
  * only of a front for each: an empty table that reads through to the real one and refuses writes. The few functions
  * that pass metatables by know of fronts. Without getfenv, setfenv and newproxy there is no other way to what outlives
  * a run, and no __gc. Settings that live in C may be changed, but then the interpreter serves no other script. */
-#include "replication/server/resp/lua/inside.h"
+#include "replication/server/resp/lua/internal.h"
 
 #include <lua-bitop.h>
 #include <lua-cjson.h>

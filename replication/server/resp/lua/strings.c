@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "replication/server/resp/lua/inside.h"
+#include "replication/server/resp/lua/internal.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

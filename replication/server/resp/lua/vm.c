@@ -2,7 +2,7 @@
 #include <sha1.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/lua/inside.h"
+#include "replication/server/resp/lua/internal.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"

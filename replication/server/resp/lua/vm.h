@@ -1,10 +1,10 @@
 /* A Lua interpreter for clients' scripts. It knows nothing of keys or connections: commands go out through `call`, and come back as
  * replies. It keeps what it has compiled, and nothing else that a later script could see. One thread at a time.
  *
- *   vm.c       compiling and running            bounds.c   time, memory and stack
+ *   vm.c       compiling and running            limits.c   time, memory and stack
  *   sandbox.c  what a script can reach          pattern.c  string.find and its kin, in steps that are counted
- *   redis.c    the table `redis`                convert.c  replies to Lua's values, and back
- *   none.c     in place of all these, in a build without Lua
+ *   redis_api.c    the table `redis`                convert.c  replies to Lua's values, and back
+ *   vm_stub.c     in place of all these, in a build without Lua
  */
 #ifndef DW_RESP_LUA_VM_H
 #define DW_RESP_LUA_VM_H
@@ -12,7 +12,7 @@
 #include <stdatomic.h>
 
 #include "dabbawal.h"
-#include "replication/server/resp/codec.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
 
 #define SHA_DIGITS 40u

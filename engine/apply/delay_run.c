@@ -1,0 +1,371 @@
+/* See delay_run.h. The maint job looks at the clock, every 50 ms while the log has more than is applied, and calls the
+ * applier when the block that it stopped at is due: so even a busy follower applies in few, large batches.
+ *
+ * The log needs no care of its own: what the store has not persisted is never trimmed (retention.h).
+ *
+ * Who changes the hold, or DIR/DELAY, has the apply role: between the look at what is shown and the hold nothing is
+ * applied. */
+#include "engine/apply/delay_run.h"
+
+#include <stdio.h>
+
+#include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/core/internal.h"
+#include "wal/base/rfc3339.h"
+#include "wal/base/status.h"
+
+#define MS 1000000u
+
+typedef unsigned long long ull;
+
+static bool lags(const dw_engine *e) {
+  return e->opt.apply_delay_ms && !is_primary(e);
+}
+
+/* mu held, or nobody else about. */
+static void look_at_clocks(dw_engine *e) {
+  const uint64_t mono = engine_now_ns(e);
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t log_ns = primary_clock_now(&e->time.primary, mono);
+  pthread_mutex_unlock(&e->time.mu);
+  delay_tick(&e->delay.machine, log_ns, e->env->ops->wall_ns(e->env), mono);
+}
+
+static void show_time(dw_engine *e) {
+  atomic_store_explicit(&e->delay.shown_ms, e->delay.machine.shown_ns / MS, memory_order_relaxed);
+}
+
+/* A store notes its time only roughly. */
+static void take_store(dw_engine *e) {
+  const uint64_t most = e->time.stored || !e->applied.lsn ? e->time.stored : block_time_last(e);
+  const uint64_t least = e->time.stored > STORE_TIME_AHEAD_NS ? e->time.stored - STORE_TIME_AHEAD_NS : 0;
+  delay_replaced(&e->delay.machine, e->applied.lsn, least, most);
+  show_time(e);
+}
+
+void delay_note_shown(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
+  const struct wal_pos at = {part->lsn ? part->lsn : applied->lsn, applied->epoch, applied->chain};
+  (void)applied_note_write(e->env, e->lock, &at); /* else they find an earlier point, which was true as well */
+  e->delay.note_is_old = false;
+}
+
+/* The apply role held, not mu. */
+static int save_note(dw_engine *e, bool wanted, const dw_hold *hold) {
+  const struct delay_note note = {e->opt.apply_delay_ms, *hold};
+  disk_begin(e, DISK_APPLY);
+  const int rc = delay_note_save(e->env, e->dir, wanted ? &note : NULL);
+  disk_end(e, DISK_APPLY);
+  if (rc == DW_OK) e->delay.noted = wanted;
+  return rc;
+}
+
+/* ---- opening ---------------------------------------------------------------------------------- */
+
+static int refuse_held(const dw_engine *e, const char *how) {
+  return dw_fail(DW_INVALID,
+                 "%s is held at %s, and would apply all of its log %s: open it as a follower with --apply-delay, or "
+                 "release it (dabbawal hold %s --release). Nothing was changed",
+                 e->dir, delay_hold_text(&e->delay.machine.hold).text, how, e->dir);
+}
+
+int delay_open(dw_engine *e, bool noted) {
+  struct delay *d = &e->delay.machine;
+  struct delay_note note = {0};
+  const int rc = noted ? delay_note_load(e->env, e->dir, &note) : DW_OK;
+  if (rc) return rc;
+  *d = (struct delay){.delay_ns = e->opt.apply_delay_ms * MS, .hold = note.hold, .lifted = is_primary(e)};
+  if (d->hold.kind && !d->delay_ns) return refuse_held(e, "without a delay");
+  if (d->hold.kind && d->lifted && !e->opt.peers) return refuse_held(e, "as a primary"); /* else its history decides */
+  if (noted && !d->delay_ns)
+    engine_log(e, DW_LOG_WARN, "it lagged on purpose, and has no delay now: all that is committed is applied");
+  e->delay.noted = noted;
+  return noted && d->delay_ns && note.delay_ms != e->opt.apply_delay_ms ? save_note(e, true, &d->hold) : DW_OK;
+}
+
+/* Of the block that ends with the store's last commit; 0: the log does not have it, or it can't be read. */
+static uint64_t time_of_applied(dw_engine *e) {
+  struct wal_pos before;
+  struct wal_cursor *c;
+  struct wal_block *b;
+  uint64_t time = 0;
+  if (!e->applied.lsn || wal_boundary_at_most(e->wal, e->applied.epoch, e->applied.lsn - 1, &before) ||
+      wal_cursor_open(e->wal, &before, &c))
+    return 0;
+  if (wal_cursor_next(c, e->applied.lsn, &b) == DW_OK) {
+    time = b->h.wall_ns;
+    wal_block_unref(b);
+  }
+  wal_cursor_close(c);
+  return time;
+}
+
+/* What the last opening has noted that it shows (applied_lsn_file.h), if that is of this log. */
+static dw_lsn shown_before(dw_engine *e) {
+  struct wal_pos noted, ours;
+  if (!applied_note_read(e->env, e->dir, &noted) || noted.lsn <= e->applied.lsn) return 0;
+  const bool found = wal_boundary_at_most(e->wal, noted.epoch, noted.lsn, &ours) == DW_OK;
+  return found && hash128_eq(&ours.chain, &noted.chain) ? noted.lsn : 0;
+}
+
+int delay_before_replay(dw_engine *e, dw_lsn *commit) {
+  struct delay *d = &e->delay.machine;
+  const struct delay_part *part = &e->delay.part;
+  d->lifted = is_primary(e);
+  if (d->lifted && d->hold.kind) return refuse_held(e, "as a primary");
+  const int rc = delay_part_load(e->store->store, e->applied.lsn, &e->delay.part);
+  if (part->end.lsn > *commit) *commit = part->end.lsn;
+  if (rc || !d->delay_ns) return rc;
+  take_store(e);
+  delay_applied(d, part->lsn, part->lsn ? part->time : time_of_applied(e));
+  show_time(e);
+  d->shown_before = shown_before(e);
+  look_at_clocks(e);
+  return DW_OK;
+}
+
+int delay_after_open(dw_engine *e) {
+  const struct delay *d = &e->delay.machine;
+  if (delay_lags(d))
+    engine_log(e, d->hold.kind ? DW_LOG_WARN : DW_LOG_INFO,
+               "lags on purpose: commits are applied %.10g s after their time%s%s; its priority is %u",
+               (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
+               d->hold.kind ? delay_hold_text(&d->hold).text : "", e->tuned.priority);
+  if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_note_shown(e, &e->applied, &e->delay.part);
+  return e->delay.noted == delay_lags(d) ? DW_OK : save_note(e, delay_lags(d), &d->hold);
+}
+
+/* ---- running ---------------------------------------------------------------------------------- */
+
+/* After a demotion, a promotion that failed, or a checkpoint. mu held; dropped and retaken. */
+static void note_again(dw_engine *e) {
+  const dw_hold hold = e->delay.machine.hold;
+  apply_role_take(e);
+  pthread_mutex_unlock(&e->mu);
+  delay_note_shown(e, &e->applied, &e->delay.part);
+  const int rc = e->delay.noted ? DW_OK : save_note(e, true, &hold);
+  if (rc && !e->delay.note_failed)
+    engine_log(e, DW_LOG_WARN, "can't note that this node lags, will be tried again: %s", dw_last_error());
+  e->delay.note_failed = rc != DW_OK;
+  pthread_mutex_lock(&e->mu);
+  apply_role_release(e);
+}
+
+void delay_step(dw_engine *e) {
+  const struct delay *d = &e->delay.machine;
+  if (!lags(e)) return;
+  pthread_mutex_lock(&e->mu);
+  if (!e->writers.apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) note_again(e);
+  look_at_clocks(e);
+  if (pipeline_can_apply(e)) background_apply(e);
+  if (!e->delay.said_reached && delay_hold_reached(d, e->gate.commit)) {
+    e->delay.said_reached = true;
+    engine_log(e, DW_LOG_WARN, "has come to its hold at %s: it shows LSN %llu, and its log grows until it is released",
+               delay_hold_text(&d->hold).text, (ull)d->shown_lsn);
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+void delay_took(dw_engine *e, uint64_t time, const struct delay_part *part) {
+  if (part)
+    e->delay.part = *part;
+  else if (e->delay.part.lsn && e->delay.part.lsn <= e->applied.lsn)
+    e->delay.part = (struct delay_part){0};
+  if (!e->opt.apply_delay_ms) return;
+  delay_applied(&e->delay.machine, shown_lsn(e), time);
+  show_time(e);
+}
+
+void engine_primary_answered(dw_engine *e, uint64_t wall_ns, uint64_t round_trip_ns) {
+  if (!e->opt.apply_delay_ms) return;
+  pthread_mutex_lock(&e->mu);
+  const uint64_t mono = engine_now_ns(e);
+  if (mono > round_trip_ns) e->delay.heard_ns = mono - round_trip_ns;
+  delay_heard(&e->delay.machine, wall_ns, mono);
+  pthread_mutex_unlock(&e->mu);
+}
+
+uint64_t engine_primary_heard(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const uint64_t heard_ns = e->delay.heard_ns;
+  pthread_mutex_unlock(&e->mu);
+  return heard_ns ? heard_ns : UINT64_MAX;
+}
+
+/* Also while it has all that is committed: its deadlines come as late as its commits do. */
+int delay_refuse_read(const dw_engine *e, dw_consistency level) {
+  if (!lags(e) || (level != DW_BOUNDED && level != DW_STRONG)) return DW_OK;
+  return dw_fail(DW_STALE, "this node lags on purpose, by %.10g s, and serves no %s reads: ask another one",
+                 (double)e->opt.apply_delay_ms / 1e3, level == DW_BOUNDED ? "bounded" : "strong");
+}
+
+void delay_status(dw_engine *e, dw_status *s, size_t size) {
+  const struct delay *d = &e->delay.machine;
+  pthread_mutex_lock(&e->mu);
+  if (e->rops && e->rops->delayed) e->rops->delayed(e->rctx, s);
+  if (lags(e)) {
+    const uint64_t mono = engine_now_ns(e), heard = e->delay.heard_ns;
+    look_at_clocks(e);
+    s->apply_delay_ms = e->opt.apply_delay_ms;
+    s->applied_time_ms = d->shown_ns / MS;
+    if (size >= offsetof(dw_status, applied_time_ns) + sizeof s->applied_time_ns) s->applied_time_ns = d->shown_ns;
+    s->delay_short_ms = delay_short_ns(d) / MS;
+    s->primary_heard_ms = !heard ? UINT64_MAX : mono > heard ? (mono - heard) / MS : 0;
+    s->hold = d->hold;
+    s->hold_reached = delay_hold_reached(d, e->gate.commit);
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* ---- holding ---------------------------------------------------------------------------------- */
+
+/* mu held. */
+static int may_hold(const dw_engine *e) {
+  if (is_primary(e) || e->delay.machine.lifted)
+    return dw_fail(DW_INVALID, "this node is the primary, or becoming it: only a delayed follower can be held");
+  if (!e->opt.apply_delay_ms)
+    return dw_fail(DW_INVALID, "this follower applies each commit at once: only one with --apply-delay can be held");
+  if (e->delay.installing)
+    return dw_fail(DW_STALE, "too late: this node is just installing a checkpoint, which brings the primary's present");
+  return e->stopping ? dw_fail(DW_CLOSED, "the engine is closing") : DW_OK;
+}
+
+static bool stops_no_later(const struct delay *d, const dw_hold *hold) {
+  if (!hold->kind) return false;
+  if (!d->hold.kind || (hold->kind == DW_HOLD_LSN && hold->at == d->shown_lsn)) return true;
+  return hold->kind == d->hold.kind && hold->at <= d->hold.at;
+}
+
+/* Where it can't be noted, a hold that lets no more through is taken all the same: the mistake is on its way. mu held.
+ */
+static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
+  struct delay *d = &e->delay.machine;
+  if (saved && !stops_no_later(d, hold))
+    return dw_fail_prefix(saved, "the hold is as it was, though a restart may find the new one");
+  if (hold->kind)
+    engine_log(e, DW_LOG_WARN, "is to be held at %s%s; it shows LSN %llu", delay_hold_text(hold).text,
+               hold->at_once ? ", without the delay up to there" : "", (ull)d->shown_lsn);
+  else if (d->hold.kind)
+    engine_log(e, DW_LOG_WARN, "is released from its hold at %s", delay_hold_text(&d->hold).text);
+  d->hold = *hold;
+  e->delay.said_reached = false;
+  if (!saved) return DW_OK;
+  e->delay.noted = false; /* delay_step tries again */
+  return dw_fail_prefix(saved, "it is held, but would not be after a restart");
+}
+
+static int change_hold(dw_engine *e, const dw_hold *asked) {
+  dw_hold hold;
+  pthread_mutex_lock(&e->mu);
+  int rc = may_hold(e);
+  if (rc == DW_OK && !e->threads && e->writers.apply_busy)
+    rc = dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
+  if (rc) {
+    pthread_mutex_unlock(&e->mu);
+    return rc;
+  }
+  e->delay.wanted++; /* else an applier with a backlog never lets go */
+  apply_role_take(e);
+  e->delay.wanted--;
+  if ((rc = may_hold(e)) == DW_OK && (rc = delay_judge_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
+    e->delay.holding = true;
+    pthread_mutex_unlock(&e->mu);
+    if (e->delay.note_is_old) delay_note_shown(e, &e->applied, &e->delay.part);
+    rc = save_note(e, true, &hold);
+    pthread_mutex_lock(&e->mu);
+    e->delay.holding = false;
+    rc = take_hold(e, &hold, rc);
+  }
+  apply_role_release(e);
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+int dw_hold_at(dw_engine *e, const dw_hold *hold) {
+  VISIT;
+  if (!e) return dw_fail_null("dw_hold_at", "the engine");
+  int rc = engine_ours(e);
+  if (rc || (rc = engine_refuse_read_only(e))) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = change_hold(e, hold ? hold : &(dw_hold){0});
+  engine_call_end(e, call);
+  return rc;
+}
+
+void delay_apply_due(dw_engine *e) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  while (pipeline_can_apply(e)) apply_step(e, &done);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+}
+
+/* ---- what ends it ----------------------------------------------------------------------------- */
+
+static int refuse_while_held(const dw_engine *e, int rc, const char *what) {
+  const dw_hold *hold = &e->delay.machine.hold;
+  if (e->delay.holding) return dw_fail(rc, "this node's hold is just being changed, and %s", what);
+  if (!hold->kind) return DW_OK;
+  return dw_fail(rc, "this node is held at %s, and %s: release it first (dabbawal hold --release)",
+                 delay_hold_text(hold).text, what);
+}
+
+bool delay_awaits_checkpoint(const dw_engine *e) {
+  const struct delay *d = &e->delay.machine;
+  return e->parting.parted && e->gate.written == e->parting.parted_end.lsn && delay_lags(d) && !d->hold.kind;
+}
+
+int delay_refuse_promotion(const dw_engine *e) {
+  return refuse_while_held(e, DW_INVALID, "a promotion applies all of its log");
+}
+
+void delay_lift(dw_engine *e, bool lifted) {
+  if (lifted && delay_lags(&e->delay.machine))
+    engine_log(e, DW_LOG_WARN, "is being promoted: LSN %llu to %llu are applied now, without the delay",
+               (ull)shown_lsn(e) + 1, (ull)e->gate.written);
+  e->delay.machine.lifted = lifted;
+}
+
+int delay_before_epoch(dw_engine *e) {
+  return e->delay.noted ? save_note(e, false, &(dw_hold){0}) : DW_OK;
+}
+
+static int refuse_install(const dw_engine *e) {
+  return refuse_while_held(e, DW_UNSUPPORTED, "a checkpoint would replace what it shows with the primary's present");
+}
+
+int engine_takes_checkpoint(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const int rc = refuse_install(e);
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+int delay_install_begin(dw_engine *e) {
+  const int rc = refuse_install(e);
+  e->delay.installing = rc == DW_OK;
+  return rc;
+}
+
+void delay_install_end(dw_engine *e, bool installed) {
+  e->delay.installing = false;
+  if (installed) e->delay.part = (struct delay_part){0};
+  if (!installed || !e->opt.apply_delay_ms) return;
+  take_store(e);
+  e->delay.note_is_old = true; /* it may name a higher LSN, of another history */
+  engine_log(e, DW_LOG_WARN,
+             "a checkpoint brings the present, whatever the delay: this node shows LSN %llu, and can't be held before "
+             "that. It is the whole delay behind again from %s on",
+             (ull)e->applied.lsn,
+             moment_text((e->delay.machine.latest_ns + e->delay.machine.delay_ns) / 1000000000u * 1000000000u).text);
+}
+
+int delay_refuse_checkpoint(struct store *copy, const struct wal_pos *pos) {
+  struct delay_part part;
+  const int rc = delay_part_load(copy, pos->lsn, &part);
+  if (rc || !part.lsn) return rc;
+  return dw_fail(DW_STALE,
+                 "this node was held at LSN %llu, inside the block of LSN %llu to %llu: it gives no checkpoint until "
+                 "it has applied all of that block",
+                 (ull)part.lsn, (ull)pos->lsn + 1, (ull)part.end.lsn);
+}

@@ -1,0 +1,220 @@
+/* The engine's hold on commit_clock.h: its readings of clocks, its lock, its lines in the log. The lock is taken last,
+ * by whoever writes the log and by replication's threads, and never held over I/O. */
+#include <stdio.h>
+#include <time.h>
+
+#include "engine/core/internal.h"
+#include "engine/clock/time_freeze.h"
+#include "wal/base/bytes.h"
+#include "wal/base/rfc3339.h"
+#include "wal/base/status.h"
+
+#define MS 1000000u
+
+/* For readers, until its millisecond is over. The lock held. */
+static void show(struct block_time *t, uint64_t time, uint64_t mono) {
+  if (t->stands) time = t->stands;
+  if (time / MS == atomic_load_explicit(&t->now_ms, memory_order_relaxed) &&
+      mono < atomic_load_explicit(&t->now_until_ns, memory_order_relaxed))
+    return;
+  atomic_store_explicit(&t->now_ms, time / MS, memory_order_relaxed);
+  atomic_store_explicit(&t->now_until_ns, mono + MS - time % MS, memory_order_release);
+}
+
+static void show_heard(dw_engine *e, uint64_t mono) {
+  if (!is_primary(e)) show(&e->time, primary_clock_now(&e->time.primary, mono), mono);
+}
+
+void block_time_begin(dw_engine *e) {
+  const bool others = e->opt.peers || known_followers(e);
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t mono = engine_now_ns(e);
+  if (e->time.stands) e->time.primary = (struct primary_clock){.time = e->time.stands, .mono = mono};
+  if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
+    block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
+  if (e->time.noted > e->time.clock.highest) block_clock_seen(&e->time.clock, e->time.noted, mono);
+  block_clock_begin(&e->time.clock, mono, others);
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+uint64_t block_time_go_on(dw_engine *e) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t stood = e->time.stands, mono = engine_now_ns(e);
+  if (stood) {
+    e->time.stands = 0;
+    block_clock_seen(&e->time.clock, stood + 1, mono); /* the next block is later, whatever the clocks say */
+    block_clock_begin(&e->time.clock, mono, e->time.clock.others_exist);
+    atomic_store_explicit(&e->time.now_until_ns, 0, memory_order_release);
+  }
+  pthread_mutex_unlock(&e->time.mu);
+  return stood;
+}
+
+void block_time_seen(dw_engine *e, uint64_t wall_ns) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t mono = engine_now_ns(e);
+  if (wall_ns > e->time.stands) e->time.stands = 0;
+  block_clock_seen(&e->time.clock, wall_ns, mono);
+  primary_clock_block(&e->time.primary, wall_ns, mono);
+  show_heard(e, mono);
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+void block_time_noted(dw_engine *e, uint64_t upto) {
+  block_time_seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0);
+  pthread_mutex_lock(&e->time.mu);
+  e->time.noted = upto;
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+/* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
+uint64_t block_time_now_ms(dw_engine *e) {
+  if (e->opt.apply_delay_ms && !is_primary(e)) return atomic_load_explicit(&e->delay.shown_ms, memory_order_relaxed);
+  const uint64_t mono = engine_now_ns(e);
+  if (!e->read_only && mono >= atomic_load_explicit(&e->time.now_until_ns, memory_order_acquire)) {
+    if (is_primary(e)) return block_time_stamp(e, mono) / MS;
+    pthread_mutex_lock(&e->time.mu);
+    show_heard(e, engine_now_ns(e));
+    pthread_mutex_unlock(&e->time.mu);
+  }
+  return atomic_load_explicit(&e->time.now_ms, memory_order_relaxed);
+}
+
+uint64_t block_time_judge(dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_now_ms(e) : 0;
+}
+
+uint64_t dw_now_ms(dw_engine *e) {
+  VISIT;
+  if (!e || engine_ours(e)) return 0;
+  const unsigned call = engine_call_begin(e);
+  const uint64_t now_ms = block_time_now_ms(e);
+  engine_call_end(e, call);
+  return now_ms;
+}
+
+uint64_t engine_log_time(dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_stamp(e, engine_now_ns(e)) : 0;
+}
+
+void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_ns) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t mono = engine_now_ns(e);
+  if (time_ns < e->time.noted) e->time.noted = time_ns;
+  primary_clock_told(&e->time.primary, time_ns, round_trip_ns, mono);
+  show_heard(e, mono);
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+uint64_t block_time_last(dw_engine *e) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t last = e->time.clock.highest;
+  pthread_mutex_unlock(&e->time.mu);
+  return last;
+}
+
+uint64_t block_time_about(dw_engine *e) {
+  const uint64_t wall = e->env->ops->wall_ns(e->env), mono = engine_now_ns(e);
+  pthread_mutex_lock(&e->time.mu);
+  const struct block_clock *c = &e->time.clock;
+  const uint64_t on = c->highest && mono > c->highest_mono ? c->highest + (mono - c->highest_mono) : c->highest;
+  const uint64_t stands = e->time.stands;
+  pthread_mutex_unlock(&e->time.mu);
+  return stands ? stands : wall > on ? wall : on;
+}
+
+void engine_clock_heard(dw_engine *e, uint64_t node_id, uint64_t wall_ns, uint64_t round_trip_ns) {
+  pthread_mutex_lock(&e->time.mu);
+  block_clock_heard(&e->time.clock, node_id, wall_ns, round_trip_ns, engine_now_ns(e));
+  pthread_mutex_unlock(&e->time.mu);
+}
+
+#define TIME_KEY "\0time" /* in NS_SYSTEM; releases that do not know it leave it alone */
+
+void block_time_system_op(uint64_t upto, uint8_t val[8], struct wal_op *op) {
+  put_u64(val, upto);
+  *op = (struct wal_op){OP_PUT, (const uint8_t *)TIME_KEY, sizeof TIME_KEY - 1, val, 8};
+}
+
+int block_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
+  uint64_t stands = 0;
+  int rc = standing_store_time(store, upto);
+  if (rc == DW_OK) rc = standing_load(store, &stands);
+  if (rc) return dw_fail_prefix(rc, "%s: the time of its last block", e->dir);
+  pthread_mutex_lock(&e->time.mu);
+  e->time.stands = e->time.clock.highest > stands ? 0 : stands;
+  pthread_mutex_unlock(&e->time.mu);
+  return DW_OK;
+}
+
+/* "2026-12-20 12:00:00" */
+struct when {
+  char text[40];
+};
+static struct when when(uint64_t wall_ns) {
+  const time_t s = (time_t)(wall_ns / 1000000000u);
+  struct when w;
+  struct tm tm = {0};
+  gmtime_r(&s, &tm);
+  strftime(w.text, sizeof w.text, "%Y-%m-%d %H:%M:%S", &tm);
+  return w;
+}
+
+static void say(const struct block_clock_news *n, char *out, size_t cap) {
+  const struct when wall = when(n->wall), expected = when(n->expected), time = when(n->time);
+  switch (n->source) {
+  case CLOCK_OWN:
+    snprintf(out, cap, "this node's clock jumped from %s to %s UTC: commits follow it", expected.text, wall.text);
+    break;
+  case CLOCK_PARTLY:
+    snprintf(
+        out, cap,
+        "this node's clock jumped from %s to %s UTC and no other node confirms it: commits are of %s. If it is right, "
+        "open this node again",
+        expected.text, wall.text, time.text);
+    break;
+  case CLOCK_OTHERS:
+    snprintf(out, cap, "this node's clock says %s UTC, by others it is %s: commits go by those", wall.text,
+             expected.text);
+    break;
+  default:
+    snprintf(out, cap,
+             "this node's clock says %s UTC, which does not go with the log, whose last commit is of %s: commits go on "
+             "from there until a clock is right",
+             wall.text, time.text);
+  }
+}
+
+uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
+  struct block_clock_news news = {0};
+  pthread_mutex_lock(&e->time.mu);
+  /* Another thread was quicker: the time between the two must not pass twice. */
+  if (mono < e->time.clock.highest_mono) mono = e->time.clock.highest_mono;
+  const uint64_t time =
+      e->time.stands ? e->time.stands : block_clock_stamp(&e->time.clock, e->env->ops->wall_ns(e->env), mono, &news);
+  e->time.primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
+  show(&e->time, time, mono);
+  pthread_mutex_unlock(&e->time.mu);
+  if (news.any) {
+    char line[300];
+    say(&news, line, sizeof line);
+    engine_log(e, DW_LOG_WARN, "%s", line);
+  }
+  return time;
+}
+
+void block_time_trouble(dw_engine *e, char *why, size_t cap) {
+  struct block_clock_news now;
+  pthread_mutex_lock(&e->time.mu);
+  block_clock_look(&e->time.clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
+  const uint64_t stands = e->time.stands;
+  pthread_mutex_unlock(&e->time.mu);
+  if (stands)
+    snprintf(why, cap,
+             "time stands at %s, to which this cluster was restored: no deadline comes until `dabbawal go-on`",
+             moment_text(stands).text);
+  else if (now.any)
+    say(&now, why, cap);
+  else
+    why[0] = '\0';
+}

@@ -1,0 +1,94 @@
+/* See time_freeze.h. What the clock does meanwhile is in cluster_time.c. */
+#include "engine/clock/time_freeze.h"
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/expiry/sweep.h"
+#include "wal/base/bytes.h"
+
+#define STANDS_KEY "\0stands" /* in NS_SYSTEM; releases that do not know it go on from now */
+#define WENT_ON_KEY "went-on" /* in NS_CLUSTER: u64, the time at which it stood. Nothing reads it */
+
+static int see_time(void *arg, const char *val, size_t n) {
+  if (n == 8) *(uint64_t *)arg = get_u64(val);
+  return DW_OK;
+}
+
+static int look(struct store *s, const void *key, size_t klen, uint64_t *time_ns) {
+  *time_ns = 0;
+  const int rc = s->ops->look(s, key, klen, see_time, time_ns);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int standing_store_time(struct store *s, uint64_t *time_ns) {
+  uint8_t unused[8];
+  struct wal_op op;
+  block_time_system_op(0, unused, &op);
+  return look(s, op.key, op.klen, time_ns);
+}
+
+int standing_load(struct store *s, uint64_t *time_ns) {
+  uint64_t upto = 0;
+  *time_ns = 0;
+  int rc = store_value_tag(s) ? look(s, STANDS_KEY, sizeof STANDS_KEY - 1, time_ns) : DW_OK;
+  if (rc == DW_OK && *time_ns) rc = standing_store_time(s, &upto);
+  if (upto != *time_ns) *time_ns = 0;
+  return rc;
+}
+
+static int has_any(struct store *s, uint8_t ns, bool *yes) {
+  struct store_iter *it;
+  int rc = s->ops->iter_create(s, ns, &it);
+  if (rc) return rc;
+  it->ops->iter_first(it);
+  *yes |= it->ops->iter_valid(it);
+  rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+int standing_set(struct store *s, const struct wal_pos *pos, uint64_t time_ns, bool *stands) {
+  bool ends = false;
+  int rc = has_any(s, NS_DEADLINES, &ends);
+  if (rc == DW_OK) rc = has_any(s, NS_RESERVATIONS, &ends);
+  if (rc) return rc;
+  *stands = *stands && ends && time_ns;
+  uint8_t val[8];
+  struct wal_op ops[2] = {
+      {*stands ? OP_PUT : OP_DELETE, (const uint8_t *)STANDS_KEY, sizeof STANDS_KEY - 1, val, *stands ? 8 : 0}};
+  block_time_system_op(time_ns, val, &ops[1]);
+  return s->ops->write(s, NULL, 0, ops, 2, pos);
+}
+
+uint64_t engine_time_bound(dw_engine *e) {
+  pthread_mutex_lock(&e->time.mu);
+  const uint64_t bound = e->time.noted > e->time.clock.highest ? e->time.noted : e->time.clock.highest;
+  pthread_mutex_unlock(&e->time.mu);
+  return bound;
+}
+
+/* The commit is written each time: after one that was refused or ended in doubt the caller asks again. */
+static int go_on(dw_engine *e, dw_lsn *lsn) {
+  uint8_t stood[8];
+  if (!is_primary(e)) return dw_fail(DW_READ_ONLY, "this node is a follower: tell the primary to go on");
+  if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK; /* it has no deadlines, so it has never stood */
+  dw_batch *batch = dw_batch_create();
+  if (!batch) return DW_NO_MEMORY;
+  put_u64(stood, block_time_go_on(e));
+  int rc = batch_put_in(batch, NS_CLUSTER, WENT_ON_KEY, sizeof WENT_ON_KEY - 1, stood, sizeof stood);
+  if (rc == DW_OK) rc = dw_write(e, NULL, batch, lsn);
+  dw_batch_destroy(batch);
+  sweep_call(e);
+  return rc;
+}
+
+int dw_go_on(dw_engine *e, dw_lsn *lsn) {
+  VISIT;
+  if (lsn) *lsn = 0;
+  int rc = e ? engine_ours(e) : dw_fail_null("dw_go_on", "the engine");
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = go_on(e, lsn);
+  engine_call_end(e, call);
+  return rc;
+}

@@ -1,0 +1,479 @@
+/* What no writer does in its own thread: jobs for the crew (thread_pool.h), so an engine at rest has no threads.
+ *
+ *   log     logs groups whose first request is asynchronous
+ *   apply   applies when no synchronous writer is there to do it: always on a follower; stands aside there for a thread
+ *           that gives way to others while a backlog is applied (far_behind.h)
+ *   tick    time-outs of asynchronous requests, semi-sync deadlines, samples for lag
+ *   maint   background sync of OS-durable writes, next segments, room on the disk (disk_space.c), the store's health,
+ *           reservations whose time is over (reservations_expire.c), commits whose delay is (delay_run.c)
+ *   scrub   checks old segments, repairs damaged ones (scrub_run.c); counts keys (key_count.c)
+ *   sweep   deletes what has expired, or has no room (sweep.h)
+ *
+ * The first two stay for a moment where they have found work, for more of it. The others look and go, and say when they
+ * have to come again: soon while something happens, else much later, or not before somebody stirs the engine.
+ *
+ * Without threads (engine_config.threads = false) engine_step does one piece of any of it, in the caller's thread.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/core/internal.h"
+#include "engine/txn/reservations.h"
+#include "engine/expiry/sweep.h"
+#include "wal/base/status.h"
+#include "wal/base/thread.h"
+
+#define TICK_BUSY_NS 20000000u
+#define TICK_IDLE_NS 100000000u
+#define MAINT_NS APPLIED_NOTE_NS
+#define STAND_BY_NS 250000000u  /* for more to log or to apply */
+#define REST_NS 5000000000u     /* between two looks where nothing happens */
+#define GIVE_WAY_NS 1000000000u /* ... but the log holds what has to go as soon as others fill the disk */
+#define STORE_POLL_NS 250000000u
+#define LAG_SAMPLE_NS 100000000u
+#define BACKLOG_NICE 10 /* a tenth of the processor beside a thread that does not give way, if it wants all of it */
+
+/* Wakes the writers that were answered, outside mu. */
+static void flush_done(dw_engine *e, struct request_list *done) {
+  if (!done->head) return;
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(done);
+  pthread_mutex_lock(&e->mu);
+}
+
+/* ---- standing by for work ----------------------------------------------------------------------- */
+
+/* mu held. Who is there looks again, too. */
+static void call(dw_engine *e, struct standby *s) {
+  if (s->there) {
+    pthread_cond_signal(&s->cond);
+  } else if (e->background.manned) {
+    s->there = true;
+    crew_call(&s->job);
+  }
+}
+
+void background_log(dw_engine *e) {
+  call(e, &e->background.log);
+}
+
+void background_apply(dw_engine *e) {
+  call(e, &e->background.apply);
+}
+
+pthread_cond_t *background_apply_soon(dw_engine *e) {
+  if (e->background.apply.there) return &e->background.apply.cond;
+  call(e, &e->background.apply);
+  return NULL;
+}
+
+/* Nothing to do. False: nor has there been for a while, so `there` has ended. mu held; dropped and retaken. */
+static bool stand_by(dw_engine *e, struct standby *s, bool *waited) {
+  if (*waited)
+    s->there = false;
+  else
+    *waited = !env_cond_wait(e->env, &s->cond, &e->mu, engine_now_ns(e) + STAND_BY_NS);
+  return s->there;
+}
+
+static void log_run(void *arg) {
+  dw_engine *e = arg;
+  struct request_list done;
+  request_list_init(&done);
+  bool waited = false;
+  pthread_mutex_lock(&e->mu);
+  while (!e->closing) {
+    if (pipeline_can_log(e) && e->writers.queue.head->fn) {
+      log_step(e, false, &done);
+      if (pipeline_can_apply(e) || pipeline_can_log(e)) pipeline_kick(e);
+      flush_done(e, &done);
+      waited = false;
+    } else if (!stand_by(e, &e->background.log, &waited)) {
+      break;
+    }
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* Not where a newer epoch is promised: who is promoted, or follows anew, is waited for. What a delayed follower has not
+ * applied is no backlog. mu held. */
+static bool gives_way(dw_engine *e) {
+  if (e->opt.apply_delay_ms) return false;
+  if (is_primary(e) || e->node.promised_epoch > e->tenure.epoch) return false;
+  uint64_t distance = e->known_commit > e->applied.lsn ? e->known_commit - e->applied.lsn : 0;
+  return far_behind(&e->far_behind, e->unapplied_bytes, distance, engine_now_ns(e));
+}
+
+/* Of this thread alone, and for good. */
+static void lower_priority(void) {
+  id_t self = (id_t)gettid(); /* Linux: a thread is a "process" with a priority of its own */
+  errno = 0;
+  int now = getpriority(PRIO_PROCESS, self);
+  if (!errno) (void)setpriority(PRIO_PROCESS, self, now + BACKLOG_NICE); /* a courtesy: without it goes as well */
+}
+
+/* Applies a backlog; see far_behind.h. */
+static void *backlog_thread(void *arg) {
+  dw_engine *e = arg;
+  struct request_list done;
+  request_list_init(&done);
+  store_thread_uncounted();
+  lower_priority();
+  pthread_mutex_lock(&e->mu);
+  while (!e->closing && pipeline_can_apply(e) && gives_way(e)) {
+    apply_step(e, &done);
+    flush_done(e, &done);
+  }
+  pthread_mutex_unlock(&e->mu);
+  return NULL;
+}
+
+/* The apply job stands aside. False: there is no thread to do it. mu held; dropped and retaken. */
+static bool apply_backlog(dw_engine *e) {
+  pthread_t t;
+  pthread_mutex_unlock(&e->mu);
+  bool made = thread_start(&t, backlog_thread, e, "dw-backlog") == DW_OK;
+  if (made) pthread_join(t, NULL);
+  pthread_mutex_lock(&e->mu);
+  return made;
+}
+
+/* What there is to do, if there is anything. mu held; dropped and retaken. */
+static bool apply_some(dw_engine *e, struct request_list *done) {
+  if (reopen_due(e)) {
+    reopen_step(e);
+  } else if (pipeline_can_apply(e)) {
+    if (gives_way(e) && apply_backlog(e)) return true;
+    if (!pipeline_can_apply(e)) return true;
+    apply_step(e, done);
+    if (pipeline_can_log(e)) pipeline_kick(e);
+    flush_done(e, done);
+    pipeline_deliver(e);
+  } else if (e->writers.answers.head && !e->writers.delivering) {
+    pipeline_deliver(e);
+  } else {
+    return false;
+  }
+  return true;
+}
+
+static void apply_run(void *arg) {
+  dw_engine *e = arg;
+  struct request_list done;
+  request_list_init(&done);
+  bool waited = false;
+  pthread_mutex_lock(&e->mu);
+  while (!e->closing) {
+    if (apply_some(e, &done))
+      waited = false;
+    else if (!stand_by(e, &e->background.apply, &waited))
+      break;
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* ---- looking now and then ----------------------------------------------------------------------- */
+
+void background_stir(dw_engine *e) {
+  const unsigned rested = atomic_exchange(&e->background.rests, 0);
+  if (rested & BACKGROUND_TICK) crew_call(&e->background.tick);
+  if (rested & BACKGROUND_MAINT) crew_call(&e->background.maint);
+}
+
+void background_scrub(dw_engine *e) {
+  if (e->background.scrub.run) crew_call(&e->background.scrub);
+}
+
+/* When a job is to look again. Only the second look that finds nothing is the last one for a while: what begins without
+ * mu may have missed the first. */
+static uint64_t next_look(dw_engine *e, unsigned who, bool quiet, uint64_t soon, uint64_t late) {
+  if (!quiet) atomic_fetch_and(&e->background.rests, ~who);
+  return quiet && atomic_fetch_or(&e->background.rests, who) & who ? late : soon;
+}
+
+/* Nobody else does: whoever called the disk waits for it. mu held. */
+static void say_hang(dw_engine *e) {
+  char why[160] = "";
+  bool hangs = disk_hangs_now(e, why, sizeof why);
+  if (hangs && !e->trouble.disk_hung) engine_log(e, DW_LOG_ERROR, "%s", why);
+  if (!hangs && e->trouble.disk_hung) engine_log(e, DW_LOG_WARN, "the disk answers again");
+  e->trouble.disk_hung = hangs;
+}
+
+void background_tick(dw_engine *e, struct request_list *done) {
+  uint64_t now = engine_now_ns(e);
+  say_hang(e);
+  gate_local(&e->gate, 0, 0, now);
+  pipeline_advance(e);
+  pipeline_complete(e, done);
+  write_time_outs(e, now, done);
+  tuning_let_go(e, now);
+  if (e->stopping) pipeline_fail_all(e, DW_CLOSED, "the engine is closing", done);
+  outlook_tick(e, now);
+  if (e->tenure.paused_until_ns <= now) e->tenure.paused_until_ns = 0;
+  struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
+  if (now - last->at_ns >= LAG_SAMPLE_NS && e->gate.commit != last->commit) {
+    e->lag[e->next_lag] = (struct lag_sample){now, e->gate.commit};
+    e->next_lag = (e->next_lag + 1) % LAG_SAMPLES;
+  }
+  pipeline_kick(e);
+}
+
+/* Has time anything to end here? mu held. */
+static bool tick_quiet(const dw_engine *e) {
+  const struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
+  return !e->writers.log_busy && !e->writers.apply_busy && !e->upkeep.maint_busy && !e->tenure.paused_until_ns &&
+         !e->stopping && !e->trouble.disk_hung && !e->gate.degraded_pairs && last->commit == e->gate.commit &&
+         !disk_asked(&e->disk);
+}
+
+static void tick_run(void *arg) {
+  dw_engine *e = arg;
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  background_tick(e, &done);
+  flush_done(e, &done);
+  pipeline_deliver_once(e); /* where the apply job is held up by the store */
+  const bool busy = e->gate.count || e->writers.queue.head || e->writers.pending.head || e->writers.lingering.head ||
+                    e->writers.answers.head;
+  const uint64_t soon = engine_now_ns(e) + (busy ? TICK_BUSY_NS : TICK_IDLE_NS);
+  const uint64_t next = next_look(e, BACKGROUND_TICK, !busy && tick_quiet(e), soon, UINT64_MAX);
+  pthread_mutex_unlock(&e->mu);
+  crew_call_at(&e->background.tick, e->env, next);
+}
+
+/* fdatasync of what OS-durable writes left to the kernel. */
+static void sync_if_due(dw_engine *e) {
+  uint64_t now = engine_now_ns(e);
+  if (now - e->upkeep.last_sync_ns < e->tuned.sync_interval_ms * 1000000ull) return;
+  disk_call_begin(&e->disk, DISK_SYNC_LATER, now); /* stirs nobody: at rest there is nothing to sync */
+  int rc = wal_sync(e->wal, NULL);
+  disk_end(e, DISK_SYNC_LATER);
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  e->upkeep.last_sync_ns = now;
+  settle_synced(e, rc, &done);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+}
+
+/* After a background error of the store: does it take writes? Nobody would learn that it does not before the next one,
+ * and until then this node looks well and gives no follower a checkpoint. So one is tried that changes nothing: the
+ * marker once more, by whoever holds the apply role, us. Where commits wait to be applied the applier finds out by
+ * itself. mu held; dropped and retaken. */
+static void try_store(dw_engine *e, struct store *store, const struct store_health *health) {
+  if (health->background_errors <= e->trouble.errors_outlived || health->write_stopped || !e->wal ||
+      e->writers.apply_busy || e->trouble.failed_rc ||
+      (e->applied.lsn < e->gate.commit && delay_lets_apply(&e->delay.machine)))
+    return;
+  e->writers.apply_busy = true;
+  pthread_mutex_unlock(&e->mu);
+  struct wal_pos at;
+  int rc = store->ops->marker(store, false, &at);
+  if (rc == DW_OK) rc = store->ops->write(store, NULL, 0, NULL, 0, &at);
+  rc = room_refused(e, rc, false);
+  pthread_mutex_lock(&e->mu);
+  e->writers.apply_busy = false;
+  if (rc == DW_OK) {
+    e->trouble.errors_outlived = health->background_errors;
+    apply_works(e);
+  } else {
+    apply_refused(e, rc);
+  }
+  pipeline_kick(e);
+  pipeline_moved(e);
+}
+
+static void poll_store(dw_engine *e, bool has_log) {
+  struct store_ref *ref = store_ref_get(e);
+  struct store_health health = {0};
+  struct wal_pos persisted = {0};
+  ref->store->ops->health(ref->store, &health);
+  int rc = ref->store->ops->marker(ref->store, true, &persisted);
+  pthread_mutex_lock(&e->mu);
+  if (health.background_errors > e->trouble.health.background_errors)
+    engine_log(e, DW_LOG_ERROR, "the store reports a background error (%llu so far)",
+               (unsigned long long)health.background_errors);
+  if (health.write_stopped && !e->trouble.health.write_stopped)
+    engine_log(e, DW_LOG_WARN, "the store has stopped writes to catch up: commits wait");
+  e->trouble.health = health;
+  exact_rest(e, engine_now_ns(e));
+  if (rc == DW_OK) e->upkeep.persisted_lsn = persisted.lsn;
+  if (e->trouble.store_error_rc) { /* try again; the apply leader reports if it still fails */
+    e->trouble.store_retry = true;
+    pipeline_kick(e);
+    pipeline_moved(e);
+  }
+  try_store(e, ref->store, &health);
+  if (reopen_due(e)) background_apply(e);
+  if (e->trouble.reopen.keeps && e->trouble.reopen.keep.lsn <= persisted.lsn) persisted = e->trouble.reopen.keep;
+  e->upkeep.crowded_lsn = 0; /* until room_keep says so again */
+  pthread_mutex_unlock(&e->mu);
+  if (has_log && rc == DW_OK) room_keep(e, ref->store, &health, &persisted);
+  store_ref_put(ref);
+}
+
+/* For who opens the directory beside us; applied_lsn_file.h. A primary's commits that wait for nobody need no note:
+ * they stand in the log. A delayed follower's applier writes it itself. */
+static void note_applied(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct wal_pos at = e->applied;
+  const bool said = delay_lags(&e->delay.machine) || (is_primary(e) && e->upkeep.noted.lsn >= e->awaited_lsn &&
+                                                      e->upkeep.noted.lsn >= e->tenure.recovered_lsn);
+  pthread_mutex_unlock(&e->mu);
+  if (said || hash128_eq(&at.chain, &e->upkeep.noted.chain)) return;
+  disk_begin(e, DISK_TOUCH);
+  if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->upkeep.noted = at; /* else the next time */
+  disk_end(e, DISK_TOUCH);
+}
+
+void background_maintain(dw_engine *e, bool has_log) {
+  if (has_log) {
+    sync_if_due(e);
+    room_prepare(e);
+  }
+  delay_step(e);
+  note_applied(e);
+  clock_note_save(e, false);
+  uint64_t now = engine_now_ns(e);
+  if (now - e->upkeep.last_poll_ns >= STORE_POLL_NS) {
+    e->upkeep.last_poll_ns = now;
+    poll_store(e, has_log);
+  }
+  known_save(e, false);
+  reservations_step(e);
+  lease_touch_disk(e);
+}
+
+/* Nothing has come since the last look, and nothing is left to be done soon. mu held. */
+static bool maint_quiet(dw_engine *e) {
+  struct background *b = &e->background;
+  const struct disk_room *r = &e->upkeep.room;
+  const bool grown = b->quiet_lsn != e->gate.written;
+  b->quiet_lsn = e->gate.written;
+  if (grown || e->upkeep.installing || e->writers.log_busy || e->writers.queue.head || e->applied.lsn < e->gate.written)
+    return false;
+  if (e->trouble.store_error_rc || e->trouble.reopen.keeps || e->trouble.health.write_stopped ||
+      e->trouble.health.delayed_write_rate)
+    return false;
+  if (known_unsaved(e)) return false;
+  if (!e->wal || e->trouble.failed_rc) return true;
+  const bool flushing = r->asked_lsn > e->upkeep.persisted_lsn && r->looked_ns - r->asked_ns < REST_NS;
+  const bool lacking = r->log_refused || e->upkeep.disk_full || e->upkeep.prepare_failed || wal_wants_prepare(e->wal);
+  struct wal_stat st;
+  wal_stat(e->wal, &st);
+  return !flushing && !lacking && st.durable_lsn >= st.end.lsn;
+}
+
+static uint64_t maint_next(dw_engine *e) {
+  const uint64_t now = engine_now_ns(e), sync = e->upkeep.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
+  const bool syncs = e->wal && !e->upkeep.installing && !e->trouble.failed_rc,
+             yields = e->upkeep.room.share.absent || e->upkeep.room.share.connected;
+  const uint64_t soon = syncs && sync < now + MAINT_NS ? sync : now + MAINT_NS;
+  const uint64_t every = yields ? GIVE_WAY_NS : REST_NS, touch = lease_next_touch(e), due = reservations_next(e);
+  uint64_t late = now - now % every + every; /* all engines at once */
+  if (touch < late) late = touch;
+  if (due < late) late = due > soon ? due : soon;
+  return next_look(e, BACKGROUND_MAINT, maint_quiet(e), soon, late);
+}
+
+static void maint_run(void *arg) {
+  dw_engine *e = arg;
+  pthread_mutex_lock(&e->mu);
+  if (!e->upkeep.installing && !e->closing) {
+    e->upkeep.maint_busy = true;
+    bool has_log = e->wal != NULL; /* a follower without a cluster gets it from another thread */
+    pthread_mutex_unlock(&e->mu);
+    background_maintain(e, has_log);
+    pthread_mutex_lock(&e->mu);
+    e->upkeep.maint_busy = false;
+    pipeline_moved(e);
+  }
+  const uint64_t next = maint_next(e), tokens = token_table_next(e);
+  uint64_t count = key_count_next(e);
+  if (tokens < count) count = tokens;
+  pthread_mutex_unlock(&e->mu);
+  crew_call_at(&e->background.scrub, e->env, count);
+  crew_call_at(&e->background.maint, e->env, next);
+  sweep_call(e);
+}
+
+/* ---- all of them -------------------------------------------------------------------------------- */
+
+int background_start(dw_engine *e) {
+  struct background *b = &e->background;
+  int rc = crew_join();
+  if (rc) return rc;
+  b->log.job = (struct crew_job){.run = log_run, .arg = e};
+  b->apply.job = (struct crew_job){.run = apply_run, .arg = e};
+  b->tick = (struct crew_job){.run = tick_run, .arg = e};
+  b->maint = (struct crew_job){.run = maint_run, .arg = e};
+  b->scrub = (struct crew_job){.run = scrub_run, .arg = e};
+  b->sweep = (struct crew_job){.run = sweep_run, .arg = e};
+  pthread_mutex_lock(&e->mu);
+  b->manned = true;
+  background_log(e);
+  background_apply(e);
+  pthread_mutex_unlock(&e->mu);
+  crew_call(&b->scrub);
+  crew_call(&b->tick);
+  crew_call(&b->maint);
+  return DW_OK;
+}
+
+void background_stop(dw_engine *e) {
+  struct background *b = &e->background;
+  pthread_mutex_lock(&e->mu);
+  const bool manned = b->manned;
+  b->manned = false;
+  pthread_cond_broadcast(&b->log.cond);
+  pthread_cond_broadcast(&b->apply.cond);
+  pthread_mutex_unlock(&e->mu);
+  if (!manned) return;
+  struct crew_job *jobs[] = {&b->log.job, &b->apply.job, &b->tick, &b->maint, &b->scrub, &b->sweep};
+  for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) crew_dismiss(jobs[i]);
+  crew_leave();
+}
+
+void engine_tick(dw_engine *e) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  background_tick(e, &done);
+  pipeline_deliver(e);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+}
+
+bool engine_step(dw_engine *e) {
+  struct request_list done;
+  request_list_init(&done);
+  bool did = true;
+  pthread_mutex_lock(&e->mu);
+  if (reopen_due(e)) {
+    reopen_step(e);
+  } else if (pipeline_can_log(e)) {
+    log_step(e, true, &done);
+  } else if (pipeline_can_apply(e)) {
+    apply_step(e, &done);
+  } else {
+    background_tick(e, &done);
+    pthread_mutex_unlock(&e->mu);
+    background_maintain(e, e->wal != NULL);
+    token_table_step(e);
+    sweep_run(e);
+    scrub_step(e);
+    pthread_mutex_lock(&e->mu);
+    did = pipeline_can_log(e) || pipeline_can_apply(e);
+  }
+  pipeline_deliver(e);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+  return did;
+}

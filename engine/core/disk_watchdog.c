@@ -1,0 +1,31 @@
+#include "engine/core/disk_watchdog.h"
+
+#include <stdio.h>
+
+void disk_call_begin(struct disk_calls *d, enum disk_call call, uint64_t now_ns) {
+  atomic_store_explicit(&d->since_ns[call], now_ns ? now_ns : 1, memory_order_relaxed);
+}
+
+void disk_call_end(struct disk_calls *d, enum disk_call call) {
+  atomic_store_explicit(&d->since_ns[call], 0, memory_order_relaxed);
+}
+
+bool disk_asked(const struct disk_calls *d) {
+  for (size_t i = 0; i < DISK_CALLS; i++)
+    if (atomic_load_explicit(&d->since_ns[i], memory_order_relaxed)) return true;
+  return false;
+}
+
+bool disk_hangs(const struct disk_calls *d, uint64_t now_ns, bool store_waits, char *why, size_t cap) {
+  static const char *const what[] = {"a write to the log",   "a sync of the log", "a background sync of the log",
+                                     "a write to the store", "a write of NODE",   "a write of one byte to LOCK"};
+  for (size_t i = 0; i < DISK_CALLS; i++) {
+    uint64_t since = atomic_load_explicit(&d->since_ns[i], memory_order_relaxed);
+    if (!since || now_ns < since || now_ns - since < DISK_HANG_NS || (i == DISK_APPLY && store_waits)) continue;
+    if (why)
+      snprintf(why, cap, "the disk does not answer: %s has been under way for %llu s", what[i],
+               (unsigned long long)((now_ns - since) / 1000000000u));
+    return true;
+  }
+  return false;
+}

@@ -1,0 +1,89 @@
+/* What the engine says, to the embedder's log function or to stderr. */
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "engine/core/internal.h"
+#include "wal/base/dir_handle.h"
+#include "wal/base/status.h"
+
+/* A program that has closed its stderr has something else under that number sooner or later: a file or a connection of
+ * the engine, perhaps. The latter are closed at exec, as a real stderr hardly ever is, unless it was opened as a file.
+ */
+static bool is_stderr(int fd) {
+  struct stat st;
+  int flags = fcntl(fd, F_GETFD);
+  if (flags < 0 || fstat(fd, &st) || held_dir_has(fd)) return false;
+  return !(flags & FD_CLOEXEC) || S_ISREG(st.st_mode) || S_ISCHR(st.st_mode);
+}
+
+/* For who gave no log function: warnings and errors. */
+static bool to_stderr(dw_log_level level, const char *text) {
+  char line[LOG_LINE_BYTES + 32];
+  int fd = fileno(stderr);
+  if (!is_stderr(fd)) return false;
+  int n = snprintf(line, sizeof line, "dabbawal: %s: %s\n", level >= DW_LOG_ERROR ? "error" : "warning", text);
+  return write(fd, line, (size_t)n) == n;
+}
+
+/* On its own, since a call that hangs outlives the engine. */
+struct host {
+  dw_log_fn fn; /* NULL: stderr */
+  void *arg;
+};
+
+static bool take_line(void *arg, const struct log_line *line) {
+  const struct host *host = arg;
+  if (!host->fn) return to_stderr(line->level, line->text);
+  host->fn(host->arg, line->level, line->text);
+  return true;
+}
+
+int log_open(dw_engine *e) {
+  if (!e->threads) return DW_OK;
+  if (e->opt.log == log_queue_line) {
+    e->log = e->opt.log_arg;
+    return DW_OK;
+  }
+  struct host *host = malloc(sizeof *host);
+  if (!host) return dw_fail_nomem(sizeof *host);
+  *host = (struct host){e->opt.log, e->opt.log_arg};
+  struct log_sink sink = {.line = take_line, .done = free, .arg = host};
+  int rc = log_queue_create(e->env, host->fn ? DW_LOG_DEBUG : DW_LOG_WARN, &sink, &e->log);
+  if (rc) free(host);
+  return rc;
+}
+
+void log_close(dw_engine *e) {
+  if (e->log && e->opt.log != log_queue_line) (void)log_queue_close(e->log, LOG_CLOSE_MS);
+}
+
+static void say(dw_engine *e, int level, char *line, size_t cap) {
+  held_dir_names(line, cap);
+  if (e->log)
+    log_queue_line(e->log, (dw_log_level)level, line);
+  else if (e->opt.log)
+    e->opt.log(e->opt.log_arg, (dw_log_level)level, line);
+  else if (level >= DW_LOG_WARN)
+    (void)to_stderr((dw_log_level)level, line);
+}
+
+void engine_log(dw_engine *e, int level, const char *fmt, ...) {
+  char line[1024];
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(line, sizeof line, fmt, ap);
+  va_end(ap);
+  say(e, level, line, sizeof line);
+}
+
+uint64_t engine_log_lost(dw_engine *e) {
+  return e->log ? log_queue_lost(e->log) : 0;
+}
+
+void engine_log_flush(dw_engine *e, uint32_t timeout_ms) {
+  if (e->log) (void)log_queue_flush(e->log, timeout_ms);
+}

@@ -1,0 +1,242 @@
+/* See logger_queue.h. */
+#include "engine/core/logger_queue.h"
+
+#include <pthread.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "wal/base/status.h"
+#include "wal/base/thread.h"
+
+/* Before each text in the ring. */
+struct head {
+  uint64_t wall_ns;
+  uint32_t bytes; /* NUDGE: no text follows */
+  uint32_t level;
+  uint64_t lost_before; /* lines, between the last one in the ring and this */
+};
+#define NUDGE UINT32_MAX
+#define STAYS_NS 1000000000u /* the thread, for the next line */
+
+struct log_queue {
+  struct env *env;
+  _Atomic dw_log_level least;
+  struct log_sink sink;
+  pthread_mutex_t mu; /* never held while the log is written */
+  pthread_cond_t wake, moved;
+  pthread_t thread;
+  /* all below: mu */
+  bool started, over, busy, ended, abandoned;
+  bool past;       /* `thread` has ended for want of lines, and is to be joined */
+  size_t at, used; /* of the ring */
+  uint64_t unsaid; /* lost since the last line that found room */
+  uint64_t lost;
+  uint64_t owed; /* the thread's: lost before the next line that is handed over */
+  char ring[LOG_QUEUE_BYTES];
+};
+
+/* ---- the ring; mu held ------------------------------------------------------------------------------ */
+
+static void ring_put(struct log_queue *q, const void *data, size_t n) {
+  size_t at = (q->at + q->used) % LOG_QUEUE_BYTES, first = n < LOG_QUEUE_BYTES - at ? n : LOG_QUEUE_BYTES - at;
+  memcpy(q->ring + at, data, first);
+  memcpy(q->ring, (const char *)data + first, n - first);
+  q->used += n;
+}
+
+static void ring_take(struct log_queue *q, void *data, size_t n) {
+  size_t first = n < LOG_QUEUE_BYTES - q->at ? n : LOG_QUEUE_BYTES - q->at;
+  memcpy(data, q->ring + q->at, first);
+  memcpy((char *)data + first, q->ring, n - first);
+  q->at = (q->at + n) % LOG_QUEUE_BYTES;
+  q->used -= n;
+}
+
+static bool idle(const struct log_queue *q) {
+  return !q->used && !q->unsaid && !q->busy;
+}
+
+/* ---- handing over; mu held, dropped while the log has the line --------------------------------------- */
+
+static bool hand_over(struct log_queue *q, const struct log_line *line) {
+  q->busy = true;
+  pthread_mutex_unlock(&q->mu);
+  bool taken = q->sink.line(q->sink.arg, line);
+  pthread_mutex_lock(&q->mu);
+  q->busy = false;
+  return taken;
+}
+
+static void say_lost(struct log_queue *q, uint64_t wall_ns) {
+  char text[100];
+  if (!q->owed) return;
+  uint64_t owed = q->owed;
+  snprintf(text, sizeof text, "%llu lines of the log were lost here: it did not take them", (unsigned long long)owed);
+  if (hand_over(q, &(struct log_line){DW_LOG_WARN, wall_ns, text})) q->owed -= owed;
+}
+
+static void next_line(struct log_queue *q) {
+  struct head h;
+  char text[LOG_LINE_BYTES];
+  ring_take(q, &h, sizeof h);
+  bool nudge = h.bytes == NUDGE;
+  if (!nudge) {
+    ring_take(q, text, h.bytes);
+    text[h.bytes] = 0;
+  }
+  q->owed += h.lost_before;
+  say_lost(q, h.wall_ns);
+  if (q->abandoned || hand_over(q, &(struct log_line){(dw_log_level)h.level, h.wall_ns, nudge ? NULL : text})) return;
+  q->owed++;
+  q->lost++;
+}
+
+/* False: there is nothing to hand over. */
+static bool step(struct log_queue *q) {
+  if (q->used) {
+    next_line(q);
+  } else if (q->unsaid) {
+    q->owed += q->unsaid;
+    q->unsaid = 0;
+    say_lost(q, q->env->ops->wall_ns(q->env));
+  } else {
+    return false;
+  }
+  return true;
+}
+
+static void dispose(struct log_queue *q) {
+  if (q->sink.done) q->sink.done(q->sink.arg);
+  pthread_cond_destroy(&q->wake);
+  pthread_cond_destroy(&q->moved);
+  pthread_mutex_destroy(&q->mu);
+  free(q);
+}
+
+static void *log_thread(void *arg) {
+  struct log_queue *q = arg;
+  pthread_mutex_lock(&q->mu);
+  while (!q->abandoned) {
+    if (step(q)) continue;
+    pthread_cond_broadcast(&q->moved);
+    if (q->over) break;
+    const uint64_t until = q->env->ops->mono_ns(q->env) + STAYS_NS;
+    if (env_cond_wait(q->env, &q->wake, &q->mu, until) || q->over || !idle(q)) continue;
+    q->started = false;
+    q->past = true;
+    pthread_mutex_unlock(&q->mu);
+    return NULL;
+  }
+  q->ended = true;
+  bool abandoned = q->abandoned;
+  pthread_cond_broadcast(&q->moved);
+  pthread_mutex_unlock(&q->mu);
+  if (abandoned) dispose(q);
+  return NULL;
+}
+
+/* mu held; the thread has let go of it for the last time. */
+static void join_past(struct log_queue *q) {
+  if (q->past) pthread_join(q->thread, NULL);
+  q->past = false;
+}
+
+/* mu held. Where no thread can be had just now the next line tries again, and log_queue_close does without. */
+static void wake(struct log_queue *q) {
+  if (q->started) {
+    pthread_cond_signal(&q->wake);
+    return;
+  }
+  join_past(q);
+  q->started = thread_start(&q->thread, log_thread, q, "dw-line") == DW_OK;
+}
+
+/* ---- for everybody ----------------------------------------------------------------------------------- */
+
+int log_queue_create(struct env *env, dw_log_level least, const struct log_sink *sink, struct log_queue **out) {
+  struct log_queue *q = malloc(sizeof *q);
+  if (!q) return dw_fail_nomem(sizeof *q);
+  memset(q, 0, offsetof(struct log_queue, ring)); /* the ring's memory is not touched before it is used */
+  q->env = env;
+  q->least = least;
+  q->sink = *sink;
+  pthread_mutex_init(&q->mu, NULL);
+  pthread_cond_init(&q->wake, NULL);
+  pthread_cond_init(&q->moved, NULL);
+  *out = q;
+  return DW_OK;
+}
+
+static void add(struct log_queue *q, const char *text, struct head h) {
+  size_t n = text ? h.bytes : 0;
+  pthread_mutex_lock(&q->mu);
+  if (q->used + sizeof h + n <= LOG_QUEUE_BYTES) {
+    h.lost_before = q->unsaid;
+    q->unsaid = 0;
+    ring_put(q, &h, sizeof h);
+    if (n) ring_put(q, text, n);
+  } else if (text) {
+    q->unsaid++;
+    q->lost++;
+  }
+  wake(q);
+  pthread_mutex_unlock(&q->mu);
+}
+
+void log_queue_level(struct log_queue *q, dw_log_level least) {
+  q->least = least;
+}
+
+void log_queue_line(void *queue, dw_log_level level, const char *line) {
+  struct log_queue *q = queue;
+  if (level < q->least) return;
+  add(q, line,
+      (struct head){.wall_ns = q->env->ops->wall_ns(q->env),
+                    .bytes = (uint32_t)strnlen(line, LOG_LINE_BYTES - 1),
+                    .level = (uint32_t)level});
+}
+
+void log_queue_nudge(struct log_queue *q) {
+  add(q, NULL, (struct head){.bytes = NUDGE});
+}
+
+uint64_t log_queue_lost(struct log_queue *q) {
+  pthread_mutex_lock(&q->mu);
+  uint64_t lost = q->lost;
+  pthread_mutex_unlock(&q->mu);
+  return lost;
+}
+
+bool log_queue_flush(struct log_queue *q, uint32_t timeout_ms) {
+  uint64_t until = q->env->ops->mono_ns(q->env) + timeout_ms * 1000000ull;
+  pthread_mutex_lock(&q->mu);
+  if (!idle(q)) wake(q);
+  bool in_time = true;
+  while (!idle(q) && in_time) in_time = env_cond_wait(q->env, &q->moved, &q->mu, until);
+  bool done = idle(q);
+  pthread_mutex_unlock(&q->mu);
+  return done;
+}
+
+bool log_queue_close(struct log_queue *q, uint32_t timeout_ms) {
+  if (!q) return true;
+  uint64_t until = q->env->ops->mono_ns(q->env) + timeout_ms * 1000000ull;
+  pthread_mutex_lock(&q->mu);
+  q->over = true;
+  if (!idle(q) || q->started) wake(q);
+  bool in_time = true, more = !q->started;
+  while (q->started && !q->ended && in_time) in_time = env_cond_wait(q->env, &q->moved, &q->mu, until);
+  while (more) more = step(q);
+  join_past(q);
+  q->abandoned = q->started && !q->ended;
+  bool abandoned = q->abandoned, started = q->started;
+  pthread_t thread = q->thread;
+  pthread_mutex_unlock(&q->mu); /* abandoned, it may be gone from here on */
+  if (abandoned) pthread_detach(thread);
+  if (abandoned) return false;
+  if (started) pthread_join(thread, NULL);
+  dispose(q);
+  return true;
+}

@@ -1,0 +1,269 @@
+/* What the engine tells about itself, and the small services that replication asks of it. */
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/core/internal.h"
+#include "engine/expiry/sweep.h"
+#include "wal/base/status.h"
+
+void engine_identity(dw_engine *e, struct engine_identity *out) {
+  pthread_mutex_lock(&e->mu);
+  *out = (struct engine_identity){.role = (dw_role)atomic_load(&e->role),
+                                  .has_cluster = !hash128_zero(&e->node.cluster_id),
+                                  .cluster_id = e->node.cluster_id,
+                                  .incarnation = e->node.incarnation,
+                                  .node_id = e->node.node_id};
+  snprintf(out->region, sizeof out->region, "%s", e->opt.region);
+  pthread_mutex_unlock(&e->mu);
+}
+
+dw_role engine_role(dw_engine *e) {
+  return (dw_role)atomic_load(&e->role);
+}
+
+uint8_t engine_reads(const dw_engine *e) {
+  return e->reads;
+}
+uint8_t engine_format(const dw_engine *e) {
+  return (uint8_t)atomic_load_explicit(&e->format, memory_order_acquire);
+}
+struct env *engine_env(dw_engine *e) {
+  return e->env;
+}
+const dw_options *engine_options(dw_engine *e) {
+  return &e->opt;
+}
+
+struct wal *engine_wal(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  struct wal *wal = e->wal;
+  pthread_mutex_unlock(&e->mu);
+  return wal;
+}
+
+static uint64_t staleness_ms(dw_engine *e) {
+  uint64_t age = !is_primary(e) ? follower_staleness(e, engine_now_ns(e)) : e->tenure.fenced ? UINT64_MAX : 0;
+  return age == UINT64_MAX ? age : age / 1000000u;
+}
+
+void engine_positions(dw_engine *e, struct engine_positions *out) {
+  memset(out, 0, sizeof *out);
+  pthread_mutex_lock(&e->mu);
+  out->applied = e->applied;
+  out->touched = e->delay.part.lsn ? e->delay.part.end : e->applied;
+  out->commit_lsn = e->gate.commit;
+  out->strong_lsn = ever_committed(e);
+  out->persisted_lsn = e->upkeep.persisted_lsn;
+  out->lost_lsn = e->upkeep.scrub.lost_lsn;
+  out->epoch = e->tenure.epoch;
+  out->role = (dw_role)atomic_load(&e->role);
+  out->fenced = e->tenure.fenced;
+  out->staleness_ms = staleness_ms(e);
+  if (e->wal) {
+    struct wal_stat st;
+    wal_stat(e->wal, &st);
+    out->tail = st.end;
+    out->durable_lsn = st.durable_lsn;
+    out->oldest = st.oldest;
+    out->end_bytes = st.end_bytes;
+    out->lacks = role_lacks(&e->node, &st.end);
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+struct sleeper engine_take_acks(dw_engine *e, const struct ack_marks *marks) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  gate_marks(&e->gate, marks);
+  pipeline_advance(e);
+  pipeline_complete(e, &done);
+  const struct sleeper sleeper = pipeline_call(e);
+  pipeline_moved(e);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+  return sleeper;
+}
+
+void engine_acks(dw_engine *e, const struct ack_marks *marks) {
+  engine_wake(engine_take_acks(e, marks));
+}
+
+dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
+  pthread_mutex_lock(&e->mu);
+  e->upkeep.pin_lsn = lsn;
+  dw_lsn crowded = e->upkeep.crowded_lsn;
+  pthread_mutex_unlock(&e->mu);
+  return crowded;
+}
+
+uint64_t engine_commit_age_ns(dw_engine *e, dw_lsn applied) {
+  uint64_t age = 0, now = engine_now_ns(e);
+  pthread_mutex_lock(&e->mu);
+  /* The first sample that shows a commit above `applied` is at most one sample period too late. From the newest one
+   * back: those that are higher than what came later are of a history that this node has given up. */
+  dw_lsn later = e->gate.commit;
+  for (unsigned i = LAG_SAMPLES; i-- > 0;) {
+    const struct lag_sample *s = &e->lag[(e->next_lag + i) % LAG_SAMPLES];
+    if (s->commit <= applied || s->commit > later) break;
+    later = s->commit;
+    age = now - s->at_ns;
+  }
+  pthread_mutex_unlock(&e->mu);
+  return age;
+}
+
+static void status_log(dw_engine *e, dw_status *s) {
+  struct wal_stat st;
+  wal_stat(e->wal, &st);
+  s->written_lsn = st.end.lsn;
+  s->durable_lsn = st.durable_lsn;
+  s->oldest_lsn = st.end.lsn > st.oldest.lsn ? st.oldest.lsn + 1 : 0;
+  s->log_bytes = st.log_bytes;
+  s->raw_bytes = st.raw_bytes;
+  s->stored_bytes = st.stored_bytes;
+  s->syncs = st.syncs;
+}
+
+/* What is known without replication: this node. mu held. */
+static void status_members(const dw_engine *e, dw_status *s) {
+  dw_member *self = &s->members[0];
+  s->member_count = 1;
+  *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = e->tuned.priority};
+  snprintf(self->region, sizeof self->region, "%s", e->opt.region);
+  if (e->opt.client_address) snprintf(self->client_address, sizeof self->client_address, "%s", e->opt.client_address);
+  if (s->role != DW_PRIMARY) return;
+  s->primary_node = s->fenced ? s->promised_node : s->node_id;
+  if (!s->fenced) memcpy(s->primary_client, self->client_address, sizeof s->primary_client);
+}
+
+bool engine_disk_hangs(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  bool hangs = disk_hangs_now(e, NULL, 0);
+  pthread_mutex_unlock(&e->mu);
+  return hangs;
+}
+
+/* What waits for followers after it was answered, or since before this opening. mu held. */
+static dw_lsn doubt_lsn(dw_engine *e) {
+  dw_lsn doubt = e->tenure.doubt_lsn, recovered = e->tenure.recovered_lsn, last = doubt > recovered ? doubt : recovered;
+  return is_primary(e) && !e->tenure.fenced && e->gate.commit < last ? last : 0;
+}
+
+void engine_condition(dw_engine *e, struct engine_condition *c) {
+  *c = (struct engine_condition){0};
+  c->lease_over = engine_lease_over(e);
+  if (is_primary(e)) block_time_trouble(e, c->clock, sizeof c->clock);
+  pthread_mutex_lock(&e->mu);
+  c->stopped = e->trouble.failed_rc != DW_OK;
+  c->store_rc = e->trouble.store_error_rc;
+  c->damaged = e->trouble.log_damaged;
+  c->newer = e->trouble.log_newer;
+  snprintf(c->why, sizeof c->why, "%s", e->trouble.failed);
+  c->hangs = !c->stopped && disk_hangs_now(e, c->why, sizeof c->why);
+  if (e->upkeep.room.log_refused) snprintf(c->no_space, sizeof c->no_space, "%s", e->upkeep.room.text);
+  const dw_mode mode = tuning_commits(&e->tuned).mode;
+  if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
+    c->lacking = e->opt.acks - e->gate.marks.connected;
+    (void)gate_unnamed(&e->gate, c->unnamed);
+  }
+  c->doubt_lsn = doubt_lsn(e);
+  c->commit_lsn = e->gate.commit;
+  c->read_only = e->read_only;
+  pthread_mutex_unlock(&e->mu);
+}
+
+struct acks_asked engine_acks_asked(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  struct acks_asked asked = acks_lately_asked(&e->acks_lately, engine_now_ns(e));
+  if (is_primary(e) && e->gate.degraded_pairs) acks_asked_join(&asked, &(struct acks_asked){.any = true});
+  pthread_mutex_unlock(&e->mu);
+  return asked;
+}
+
+/* Fields that are added behind `followers` are filled in only where `size` has them. */
+#define FIRST_BYTES (offsetof(dw_status, followers) + sizeof((dw_status *)0)->followers)
+
+static void status_cache(dw_engine *e, dw_status *s) {
+  struct store_cache_state state = {0};
+  struct store_ref *ref = store_ref_get(e);
+  if (ref->store->ops->cached) ref->store->ops->cached(ref->store, &state);
+  store_ref_put(ref);
+  s->record_cache_hits = state.hits;
+  s->record_cache_misses = state.misses;
+  s->record_cache_bytes = state.bytes;
+}
+
+int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
+  VISIT;
+  if (!e || !s) return dw_fail_null("dw_status_get", e ? "the status" : "the engine");
+  if (size < FIRST_BYTES)
+    return dw_fail(DW_INVALID, "a dw_status of %zu bytes: it has at least %zu", size, FIRST_BYTES);
+  int rc = engine_ours(e);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  memset(s, 0, size);
+  pthread_mutex_lock(&e->mu);
+  s->role = (dw_role)atomic_load(&e->role);
+  s->node_id = e->node.node_id;
+  memcpy(s->cluster_id, e->node.cluster_id.b, 16);
+  snprintf(s->region, sizeof s->region, "%s", e->opt.region);
+  s->epoch = e->tenure.epoch;
+  s->promised_epoch = e->node.promised_epoch;
+  s->promised_node = e->node.promised_node;
+  s->fenced = e->tenure.fenced;
+  const struct tuned_commits usual = tuning_commits(&e->tuned);
+  s->mode = usual.mode;
+  s->ack = usual.ack;
+  s->acks = e->opt.acks;
+  s->degraded = e->gate.degraded_pairs > 0;
+  s->degraded_commits = e->gate.degraded_commits;
+  s->degraded_count = e->gate.degraded_count;
+  s->commit_lsn = e->gate.commit;
+  s->applied_lsn = shown_lsn(e);
+  s->persisted_lsn = e->upkeep.persisted_lsn;
+  if (e->wal) status_log(e, s);
+  if (e->read_only) s->written_lsn = e->gate.written;
+  s->staleness_ms = staleness_ms(e);
+  s->commits = e->commits;
+  s->approximate_keys = e->upkeep.key_count.known ? e->upkeep.key_count.keys : e->trouble.health.approximate_keys;
+  s->write_stalled = e->trouble.health.write_stopped || e->trouble.health.delayed_write_rate > 0;
+  s->stopping = e->stopping;
+  s->failed =
+      e->trouble.failed_rc != 0 || e->trouble.store_error_rc != 0 || e->trouble.log_damaged || e->trouble.log_newer;
+  s->scrub_done_bytes = e->upkeep.scrub.done;
+  s->scrub_total_bytes = e->upkeep.scrub.total;
+  s->scrub_passes = e->upkeep.scrub.passes;
+  s->damage_found = e->upkeep.scrub.found;
+  s->damage_repaired = e->upkeep.scrub.repaired;
+  s->damage_now = e->upkeep.scrub.damaged_now;
+  s->repaired_blocks = e->upkeep.scrub.repaired_blocks;
+  snprintf(s->scrub_result, sizeof s->scrub_result, "%s", e->upkeep.scrub.result);
+  s->diverged_files = e->parting.diverged_files;
+  s->diverged_commits = e->parting.diverged_commits;
+  snprintf(s->error, sizeof s->error, "%s",
+           !e->trouble.failed[0] && e->upkeep.room.log_refused ? e->upkeep.room.text : e->trouble.failed);
+  if (!s->failed && disk_hangs_now(e, s->error, sizeof s->error)) s->failed = 1;
+  if (e->opt.primary && !e->rops) snprintf(s->primary, sizeof s->primary, "%s", e->opt.primary);
+  status_members(e, s);
+  if (e->rops) e->rops->status(e->rctx, s);
+  pthread_mutex_unlock(&e->mu);
+  if (size >= offsetof(dw_status, record_cache_bytes) + sizeof s->record_cache_bytes) status_cache(e, s);
+  if (size >= offsetof(dw_status, format_reads) + sizeof s->format_reads) {
+    s->format = engine_format(e);
+    s->format_reads = engine_reads(e);
+  }
+  if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
+  if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
+  if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s, size);
+  if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s, size);
+  if (size >= offsetof(dw_status, copy_of) + sizeof s->copy_of) memcpy(s->copy_of, e->copy_of, sizeof s->copy_of);
+  engine_call_end(e, call);
+  return DW_OK;
+}
+
+int(dw_status_get)(dw_engine *e, dw_status *s) {
+  return dw_status_get_sized(e, s, FIRST_BYTES);
+}

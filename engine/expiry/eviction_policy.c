@@ -1,0 +1,88 @@
+/* See eviction_policy.h. */
+#include "engine/expiry/eviction_policy.h"
+
+#include <stdlib.h>
+
+#include "engine/format/value_header.h"
+
+#define HURRY_PART 16u /* of the lid: so much was put that it looks at once */
+#define REST_TIMES 20u /* else after so many times as long as the last look took */
+#define REST_NS 100000000u
+
+uint64_t lid_rank(dw_evict order, uint64_t deadline_ms, uint64_t now_ms, uint32_t used, uint64_t hash) {
+  const uint64_t far = 1ull << 47;
+  if (deadline_passed(deadline_ms, now_ms)) return 0;
+  const bool by_deadline = order == DW_EVICT_DEADLINE && deadline_ms && deadline_ms < far;
+  return (by_deadline ? deadline_ms : far + used) << 16 | hash >> 48;
+}
+
+uint64_t lid_next(const struct lid *l, uint64_t put) {
+  if (l->phase != LID_RESTS || !l->known) return 0;
+  if (l->bytes + (put - l->put) <= l->max_bytes) return UINT64_MAX;
+  return put - l->put > l->max_bytes / HURRY_PART ? 0 : l->again_ns;
+}
+
+/* What is put may replace what was there, so it counts only where too much was found. A lid that was lowered is no
+ * writer's doing. */
+bool lid_behind(const struct lid *l, uint64_t put) {
+  return l->over && put > l->max_bytes / 2 && l->bytes + (put - l->put) > l->max_bytes + l->max_bytes / 4;
+}
+
+static uint64_t low_mark(const struct lid *l) {
+  return l->max_bytes - l->max_bytes / 10;
+}
+
+void lid_begin(struct lid *l, uint64_t put, uint64_t now_ns) {
+  l->phase = LID_MEASURES;
+  l->bytes += put - l->put;
+  l->put = put;
+  l->began_ns = now_ns;
+  l->seen = l->n = 0;
+  l->stride = 1;
+}
+
+/* One sample of each `stride` bytes. Of two that become one the rank's hash keeps either: always the first would fall
+ * in step with keys that take turns. */
+static void sample(struct lid *l, uint64_t rank, uint64_t bytes) {
+  l->seen += bytes;
+  l->over |= l->seen > l->max_bytes;
+  while (l->n * l->stride < l->seen) {
+    l->samples[l->n++] = rank;
+    if (l->n < LID_SAMPLES) continue;
+    l->n /= 2;
+    l->stride *= 2;
+    for (size_t i = 0; i < l->n; i++) l->samples[i] = l->samples[2 * i + ((l->samples[2 * i] ^ i) & 1)];
+  }
+}
+
+bool lid_see(struct lid *l, uint64_t rank, uint64_t bytes) {
+  if (bytes > low_mark(l)) rank = 0; /* else all others would go, and then it too */
+  if (l->phase == LID_MEASURES) sample(l, rank, bytes);
+  if (l->phase != LID_EVICTS || !l->excess || rank > l->rank) return false;
+  l->excess -= bytes < l->excess ? bytes : l->excess;
+  return true;
+}
+
+void lid_evicted(struct lid *l, uint64_t bytes) {
+  l->bytes -= bytes < l->bytes ? bytes : l->bytes;
+}
+
+static int ascending(const void *a, const void *b) {
+  const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+  return (x > y) - (x < y);
+}
+
+void lid_passed(struct lid *l, uint64_t now_ns) {
+  const bool measured = l->phase == LID_MEASURES;
+  l->phase = LID_RESTS;
+  l->again_ns = now_ns + REST_NS + REST_TIMES * (now_ns - l->began_ns);
+  if (!measured) return;
+  l->known = true;
+  l->bytes = l->seen;
+  l->over = l->bytes > l->max_bytes;
+  if (!l->over) return;
+  l->phase = LID_EVICTS;
+  l->excess = l->bytes - low_mark(l);
+  qsort(l->samples, l->n, sizeof *l->samples, ascending);
+  l->rank = l->samples[(l->excess - 1) / l->stride];
+}

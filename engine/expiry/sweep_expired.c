@@ -1,0 +1,147 @@
+/* Finds what is past its deadline: takes the spans that are due from the map, walks them, and notes what lives on.
+ *
+ * A span is taken before the store is looked at, and the applier notes a put after the store has it: so each value is
+ * seen here or is in the map again. Where an eighth of what it passes has ended it goes on at once; for the rest it
+ * pauses, so that looking in vain takes a few hundredths of a processor. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/expiry/ttl.h"
+#include "engine/expiry/sweep.h"
+
+#define WORTH 8u             /* records that may be passed for one that goes */
+#define VAIN_NS 20000u       /* of pause for each one more */
+#define GATHER_NS 100000000u /* when all is done: what ends meanwhile shares a commit */
+#define SPAN_WORK 4u         /* what it takes to begin a span, as records */
+#define SPAN_RECORDS 512u    /* of a span that is noted anew */
+#define SPAN_GAP 16u         /* so many in a row without a deadline end it */
+#define LOOK_MS 3600000u
+
+/* mu held. */
+static void note(struct sweep *s, const struct due_span *span) {
+  if (!s->due && (s->due = malloc(sizeof *s->due))) s->due->n = 0;
+  if (s->due)
+    due_map_note(s->due, span);
+  else
+    s->unknown = true;
+}
+
+void sweep_due_note(struct sweep *s, const struct sweep_record *r) {
+  struct due_span span;
+  due_key_make(&span.first, r->ns, r->key, r->klen);
+  span.last = span.first;
+  span.due_ms = r->deadline_ms;
+  note(s, &span);
+}
+
+/* Into the map, if it is one, and it is none afterwards. */
+static void give_back(struct sweep *s, struct due_span *span) {
+  if (!span->due_ms) return;
+  pthread_mutex_lock(&s->mu);
+  note(s, span);
+  pthread_mutex_unlock(&s->mu);
+  span->due_ms = 0;
+}
+
+static bool swap_unknown(struct sweep *s, bool unknown) {
+  pthread_mutex_lock(&s->mu);
+  const bool was = s->unknown;
+  s->unknown = unknown;
+  pthread_mutex_unlock(&s->mu);
+  return was;
+}
+
+/* All keys that may have a deadline are due. */
+static int read_hints(struct sweep *s, struct store *store) {
+  struct store_iter *it;
+  int rc = store->ops->iter_create(store, NS_DEADLINES, &it);
+  if (rc) return rc;
+  for (it->ops->iter_first(it); it->ops->iter_valid(it); it->ops->iter_next(it)) {
+    size_t n;
+    const uint8_t *hint = (const uint8_t *)it->ops->iter_key(it, &n);
+    if (n != DEADLINE_HINT_BYTES || !ns_is_database(hint[0])) continue; /* a newer release's */
+    struct due_span span = {.first = {{hint[0], hint[1]}}, .last = {{hint[0], hint[1]}}, .due_ms = 1};
+    memset(span.last.bytes + n, UINT8_MAX, DUE_KEY_BYTES - n);
+    give_back(s, &span);
+  }
+  rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+static bool take(struct sweep *s) {
+  if (s->span.due_ms) return true;
+  pthread_mutex_lock(&s->mu);
+  const struct due_span *first = s->due ? due_map_earliest(s->due) : NULL;
+  if (first && deadline_passed(first->due_ms, s->now_ms)) {
+    s->span = *first;
+    s->due_walk.ns = first->first.bytes[0];
+    s->due_walk.from.len = 0;
+    due_map_remove(s->due, first);
+  }
+  pthread_mutex_unlock(&s->mu);
+  return s->span.due_ms != 0;
+}
+
+struct living {
+  struct sweep *s;
+  struct due_key seen;  /* last */
+  struct due_span span; /* of those that live on; due_ms 0: none yet */
+  uint32_t records, gap;
+};
+
+static bool has_ended(void *arg, const struct sweep_record *r) {
+  struct living *l = arg;
+  due_key_make(&l->seen, r->ns, r->key, r->klen);
+  if (deadline_passed(r->deadline_ms, l->s->now_ms)) return true;
+  if (++l->records > SPAN_RECORDS || ++l->gap > SPAN_GAP) give_back(l->s, &l->span);
+  if (!r->deadline_ms) return false;
+  if (!l->span.due_ms) l->span.first = l->seen, l->span.due_ms = UINT64_MAX, l->records = 0;
+  if (r->deadline_ms < l->span.due_ms) l->span.due_ms = r->deadline_ms;
+  l->span.last = l->seen;
+  l->gap = 0;
+  return false;
+}
+
+static int walk_span(struct sweep *s, struct store *store) {
+  struct sweep_walk *w = &s->due_walk;
+  struct living l = {.s = s};
+  struct due_key end, next;
+  const int rc = sweep_walk(s, store, w, due_span_range(&s->span, &end), has_ended, &l);
+  s->work += SPAN_WORK;
+  give_back(s, &l.span);
+  if (rc == DW_OK && !w->from.len) {
+    s->span.due_ms = 0;
+    return DW_OK;
+  }
+  if (rc == DW_OK) {
+    due_key_make(&next, w->ns, w->from.data, w->from.len);
+    if (memcmp(&next, &l.seen, sizeof next) == 0) return DW_OK; /* the map can't tell the rest from what is done */
+    s->span.first = next;
+  }
+  s->span.due_ms = s->now_ms - 1; /* behind all others that are due */
+  give_back(s, &s->span);
+  return rc;
+}
+
+int sweep_due_step(dw_engine *e, struct store *store) {
+  struct sweep *s = e->sweep;
+  int rc = swap_unknown(s, false) ? read_hints(s, store) : DW_OK;
+  if (rc) swap_unknown(s, true);
+  while (rc == DW_OK && s->work < SWEEP_STEP_WORK && take(s)) rc = walk_span(s, store);
+  const uint64_t vain = s->work > WORTH * s->useful ? s->work - WORTH * s->useful : 0;
+  s->due_again_ns = engine_now_ns(e) + vain * VAIN_NS + (s->work < SWEEP_STEP_WORK ? GATHER_NS : 0);
+  return rc;
+}
+
+uint64_t sweep_due_next(dw_engine *e) {
+  struct sweep *s = e->sweep;
+  pthread_mutex_lock(&s->mu);
+  const struct due_span *first = s->due ? due_map_earliest(s->due) : NULL;
+  const uint64_t due_ms = s->unknown || s->span.due_ms ? 0 : first ? first->due_ms : UINT64_MAX;
+  pthread_mutex_unlock(&s->mu);
+  if (due_ms == UINT64_MAX) return UINT64_MAX;
+  const uint64_t now_ms = block_time_judge(e), left_ms = due_ms < now_ms ? 0 : due_ms - now_ms + 1;
+  const uint64_t due_ns = engine_now_ns(e) + (left_ms < LOOK_MS ? left_ms : LOOK_MS) * 1000000u;
+  return due_ns > s->due_again_ns ? due_ns : s->due_again_ns;
+}

@@ -1,0 +1,110 @@
+/* See ttl.h. */
+#include "engine/expiry/ttl.h"
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/txn/batch_plan.h"
+#include "wal/base/status.h"
+
+int deadline_announce(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key) {
+  const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
+  const int rc = exact_hinted(v, hint);
+  return rc == DW_NOT_FOUND ? batch_put_in(out, NS_DEADLINES, hint, sizeof hint, NULL, 0) : rc;
+}
+
+static int see_hint(void *arg, const char *val, size_t n) {
+  (void)arg, (void)val, (void)n;
+  return DW_OK;
+}
+
+int deadline_announce_ahead(dw_engine *e, dw_batch *b, uint8_t ns, const void *key) {
+  const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
+  if (engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK) return DW_OK;
+  return batch_put_in(b, NS_DEADLINES, hint, sizeof hint, NULL, 0);
+}
+
+uint64_t deadline_tag(const dw_engine *e) {
+  return engine_format(e) < BATCH_NEWER_BLOCK ? 0 : atomic_load_explicit(&e->value_tag, memory_order_relaxed);
+}
+
+int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,
+                 size_t vlen, uint64_t deadline_ms) {
+  const struct value_head head = {.deadline_ms = deadline_ms};
+  if (!deadline_ms) return batch_put_in(out, ns, key, klen, val, vlen);
+  int rc = out->tag ? batch_check_key(key, klen) : exact_await_format(v);
+  if (rc == DW_OK) rc = deadline_announce(v, out, ns, key);
+  return rc ? rc : batch_put_head(out, out->tag, ns, key, klen, &head, val, vlen);
+}
+
+/* A batch belongs to no engine, so it knows neither tag nor time: the header is made in the log's order. */
+static int put_ending(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, bool relative,
+                      uint64_t ms) {
+  if (!b) return dw_fail_null("a put with a deadline", "the batch");
+  if (ms == 0 || ms > DW_MAX_DEADLINE_MS)
+    return dw_fail(DW_INVALID, "%s of %llu ms: 1 to %llu are allowed", relative ? "a lifetime" : "a deadline",
+                   (unsigned long long)ms, (unsigned long long)DW_MAX_DEADLINE_MS);
+  const struct plan_end end = {b->ops, relative, ms};
+  struct plan *p = plan_of(b);
+  if (!p) return DW_NO_MEMORY;
+  int rc = buf_reserve(&p->ends, sizeof end);
+  if (rc == DW_OK) rc = dw_batch_put(b, key, klen, val, vlen);
+  return rc ? rc : buf_append(&p->ends, &end, sizeof end);
+}
+
+int dw_batch_put_until(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, uint64_t deadline_ms) {
+  return put_ending(b, key, klen, val, vlen, false, deadline_ms);
+}
+
+int dw_batch_put_for(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, uint64_t life_ms) {
+  return put_ending(b, key, klen, val, vlen, true, life_ms);
+}
+
+int dw_put_for(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, const void *val, size_t vlen,
+               uint64_t life_ms, dw_lsn *lsn) {
+  VISIT;
+  dw_batch b = {0};
+  if (lsn) *lsn = 0;
+  if (!e) return dw_fail_null("dw_put_for", "the engine");
+  int rc = dw_batch_put_for(&b, key, klen, val, vlen, life_ms);
+  if (rc == DW_OK) rc = dw_write(e, wo, &b, lsn);
+  plan_free(b.plan);
+  buf_free(&b.body);
+  return rc;
+}
+
+struct asked {
+  const void *key;
+  size_t klen;
+  bool copies;
+  struct store_copy copy;
+  uint64_t deadline_ms;
+};
+
+static int see(void *arg, const char *val, size_t n) {
+  struct asked *a = arg;
+  store_free_copy(a->copy.val); /* of an attempt before */
+  a->copy.val = NULL;
+  return a->copies ? store_copy_value(&a->copy, val, n) : DW_OK;
+}
+
+static int look(struct engine_point *p, void *arg) {
+  struct asked *a = arg;
+  const int rc = engine_point_look(p, NS_USER, a->key, a->klen, see, a);
+  a->deadline_ms = engine_point_deadline(p);
+  return rc;
+}
+
+int dw_get_deadline(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out,
+                    uint64_t *deadline_ms) {
+  VISIT;
+  struct asked a = {.key = key, .klen = klen, .copies = out != NULL};
+  if (!e || !deadline_ms) return dw_fail_null("dw_get_deadline", e ? "the place for the deadline" : "the engine");
+  const int rc = engine_at_point(e, ro, 1, look, &a);
+  if (rc) {
+    store_free_copy(a.copy.val);
+    return rc;
+  }
+  if (out) read_give(out, &a.copy);
+  *deadline_ms = a.deadline_ms;
+  return DW_OK;
+}

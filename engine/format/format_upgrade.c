@@ -1,0 +1,188 @@
+/* The step from format 1 to format 2: one commit, which says so and draws the cluster's value tag
+ * (docs/operations/deploy/upgrading.md).
+ *
+ *   key there already? -> earlier writes settled? -> does everybody read it (format_upgrade_policy.h)? -> log the step,
+ * wait for it
+ *
+ * Two steps in one log would be two tags. So there is one at a time, and none while a write is in doubt: an earlier
+ * step may be among those, of this node or of the primary before it. Once they are settled the store has what they
+ * wrote.
+ */
+#include <sched.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "wal/base/bytes.h"
+#include "wal/base/status.h"
+
+static int settle(dw_engine *e) {
+  int rc = engine_settled(e, NULL);
+  if (rc != DW_STALE) return rc;
+  rc = read_consistent(e, &(dw_read_options){.consistency = DW_SETTLED});
+  return rc ? dw_fail_prefix(rc, "format 2 has not begun yet, nothing was written") : DW_OK;
+}
+
+static int ask_all(dw_engine *e, bool finish) {
+  struct upgrade_verdict v;
+  char who[UPGRADE_TEXT_BYTES];
+  if (e->reads < BATCH_NEWER_BLOCK)
+    return dw_fail(DW_UNSUPPORTED, "nothing was written: this node itself reads no more than format %u", e->reads);
+  known_judge(e, finish, &v);
+  if (finish && tuning_commits(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
+    return dw_fail(
+        DW_NOT_ENOUGH_FOLLOWERS,
+        "nothing was written: sync mode waits for %u followers, but only %u nodes are known that read format 2: "
+        "no write would end any more",
+        e->opt.acks, v.readers);
+  if (v.may) return DW_OK;
+  return dw_fail(
+      DW_UNSUPPORTED,
+      "nothing was written: log and store stay in format 1 until all nodes read format 2, or until `dabbawal "
+      "upgrade finish`; held up by %s",
+      upgrade_holders(&v, who));
+}
+
+static int draw_tag(dw_engine *e, uint8_t tag[8]) {
+  static const uint8_t none[8];
+  int rc = DW_OK;
+  while (rc == DW_OK && memcmp(tag, none, sizeof none) == 0) rc = e->env->ops->random(e->env, tag, sizeof none);
+  return rc;
+}
+
+/* Free its body in any case. */
+static int make_step(dw_engine *e, dw_batch *b) {
+  uint8_t val[CLUSTER_FORMAT_BYTES] = {0};
+  put_u32(val, BATCH_NEWER_BLOCK);
+  int rc = draw_tag(e, val + 8);
+  if (rc == DW_OK) rc = batch_put_in(b, NS_CLUSTER, CLUSTER_FORMAT_KEY, strlen(CLUSTER_FORMAT_KEY), val, sizeof val);
+  b->kind = BATCH_STEP;
+  return rc;
+}
+
+static int write_step(dw_engine *e, dw_lsn *lsn) {
+  dw_batch b = {0};
+  int rc = make_step(e, &b);
+  if (rc == DW_OK) rc = dw_write(e, NULL, &b, lsn);
+  buf_free(&b.body);
+  return rc;
+}
+
+static bool done(const dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK;
+}
+
+enum {
+  UPGRADE_NONE,
+  UPGRADE_ASKED,  /* for a moment */
+  UPGRADE_EARLY,  /* answered before its asker is back, who alone ends his turn */
+  UPGRADE_QUEUED, /* whoever queues a write now is behind it */
+  UPGRADE_WAITED  /* a thread waits for what is in doubt, and then for the step */
+};
+
+static int enter(dw_engine *e, int how) {
+  int none = UPGRADE_NONE;
+  if (atomic_compare_exchange_strong(&e->upgrading, &none, how)) return DW_OK;
+  return dw_fail(DW_STALE, "nothing was written: the step to format 2 is under way, ask again");
+}
+
+int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
+  dw_lsn step = 0;
+  if (lsn) *lsn = 0;
+  if (done(e)) return DW_OK;
+  int rc = engine_ours(e);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  pthread_mutex_lock(&e->upgrade_mu);
+  while (atomic_load(&e->upgrading) == UPGRADE_ASKED) sched_yield();
+  rc = enter(e, UPGRADE_WAITED);
+  const bool entered = rc == DW_OK;
+  if (rc == DW_OK) rc = settle(e);
+  if (rc == DW_OK && !done(e)) rc = ask_all(e, finish);
+  if (rc == DW_OK && !done(e)) rc = write_step(e, &step);
+  if (lsn) *lsn = step;
+  if (rc == DW_OK && step)
+    engine_log(e, DW_LOG_INFO, "log and store are of format 2 from LSN %llu on: older releases can't read what follows",
+               (unsigned long long)step);
+  if (entered) atomic_store(&e->upgrading, UPGRADE_NONE);
+  pthread_mutex_unlock(&e->upgrade_mu);
+  engine_call_end(e, call);
+  return rc;
+}
+
+struct asked {
+  dw_engine *e;
+  dw_commit_fn fn;
+  void *arg;
+};
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  const struct asked a = *(struct asked *)arg;
+  free(arg);
+  int asked = UPGRADE_ASKED;
+  if (!atomic_compare_exchange_strong(&a.e->upgrading, &asked, UPGRADE_EARLY))
+    atomic_store(&a.e->upgrading, UPGRADE_NONE);
+  if (a.fn) a.fn(a.arg, rc, lsn);
+}
+
+static int queue_step(dw_engine *e, const struct asked *a) {
+  dw_batch b = {0};
+  struct asked *copy = malloc(sizeof *copy);
+  if (!copy) return dw_fail_nomem(sizeof *copy);
+  *copy = *a;
+  int rc = make_step(e, &b);
+  if (rc == DW_OK) rc = (a->fn ? dw_write_async : dw_write_try)(e, NULL, &b, answered, copy);
+  if (rc) free(copy);
+  buf_free(&b.body);
+  return rc;
+}
+
+/* It has entered as UPGRADE_ASKED. */
+static int ask(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
+  int rc = engine_settled(e, NULL), asked = UPGRADE_ASKED;
+  if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "log and store are of format 2 already");
+  if (rc == DW_OK) rc = ask_all(e, finish);
+  if (rc == DW_OK) rc = queue_step(e, &(struct asked){e, fn, arg});
+  if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
+    atomic_store(&e->upgrading, UPGRADE_NONE);
+  return rc;
+}
+
+int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
+  const int rc = enter(e, UPGRADE_ASKED);
+  return rc ? rc : ask(e, finish, fn, arg);
+}
+
+int engine_format_ahead(dw_engine *e, bool may_wait) {
+  while (!done(e)) {
+    const int state = atomic_load(&e->upgrading);
+    if (state == UPGRADE_QUEUED) return DW_OK;
+    if (state == UPGRADE_ASKED || state == UPGRADE_EARLY) {
+      sched_yield();
+      continue;
+    }
+    if (state == UPGRADE_NONE && enter(e, UPGRADE_ASKED)) continue; /* somebody else was faster */
+    int rc = state == UPGRADE_NONE ? ask(e, false, NULL, NULL) : DW_STALE;
+    if (rc == DW_OK) return DW_OK;
+    if (rc == DW_INVALID && done(e)) return DW_OK;
+    if (state == UPGRADE_WAITED && atomic_load(&e->upgrading) != state) continue;
+    if (rc != DW_STALE && rc != DW_WOULD_BLOCK) return rc;
+    if (!may_wait)
+      return dw_fail(DW_WOULD_BLOCK, "nothing was done: format 2 can't begin while earlier writes are in doubt");
+    rc = engine_upgrade(e, false, NULL);
+    if (rc == DW_STALE && (done(e) || atomic_load(&e->upgrading) == UPGRADE_QUEUED)) return DW_OK;
+    return rc == DW_STALE ? dw_fail_prefix(DW_TIMEOUT, "nothing was done") : rc;
+  }
+  return DW_OK;
+}
+
+int dw_upgrade_finish(dw_engine *e, dw_lsn *lsn) {
+  VISIT;
+  if (!e) return dw_fail_null("dw_upgrade_finish", "the engine");
+  return engine_upgrade(e, true, lsn);
+}
+
+void engine_upgrade_look(dw_engine *e, struct upgrade_verdict *out) {
+  known_judge(e, done(e), out);
+}

@@ -1,0 +1,83 @@
+/* What an opening does beside that of the store.
+ *
+ * RocksDB syncs five to ten files and folders, one after the other, before it is open. What does not need the store is
+ * synced meanwhile by a second thread (without threads: before):
+ *
+ *   a directory without a log    its name in its parent; in it those of store and log, and KNOWN
+ *   one that has a log           the names in the log's folder
+ *   a primary's, too             the number of its next epoch, as taken
+ *
+ * What did not succeed is done again where it is due, and reported there.
+ */
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+#include "wal/base/status.h"
+#include "wal/base/thread.h"
+
+/* With peers it may turn out that this node follows now: then it begins none. */
+static uint64_t next_epoch(dw_engine *e) {
+  const struct node_file *n = &e->node;
+  uint32_t draw = 0;
+  if (!is_primary(e) || !engine_alone(e) || n->follows || !n->own_epoch || n->promised_epoch > n->own_epoch) return 0;
+  if (e->env->ops->random(e->env, &draw, sizeof draw)) return 0;
+  return epoch_next_opening(n->own_epoch, draw);
+}
+
+/* Nobody is known here yet: that is noted, too, since other directories may not say. Its folder is synced with it. */
+static bool note_nobody(dw_engine *e) {
+  if (known_nodes_save(e->env, e->dir, &e->known.list)) return false;
+  e->known.changed = false;
+  return true;
+}
+
+static void *work(void *arg) {
+  struct open_beside *b = arg;
+  dw_engine *e = b->e;
+  if (b->has_log) {
+    b->log_named = e->env->ops->sync_dir(e->env, b->log) == DW_OK;
+    if (b->node.own_epoch) b->noted = node_file_save(e->env, e->dir, &b->node) == DW_OK;
+  } else {
+    b->named = env_sync_parent(e->env, e->name) == DW_OK;
+    if (b->made) b->log_named = note_nobody(e);
+  }
+  return NULL;
+}
+
+static bool make_folders(dw_engine *e, const char *log) {
+  char *store = path_generation(e->dir, "store", e->node.generation);
+  bool made = store && e->env->ops->mkdir(e->env, store) == DW_OK && e->env->ops->mkdir(e->env, log) == DW_OK;
+  free(store);
+  return made;
+}
+
+int open_beside_begin(dw_engine *e, struct open_beside *b) {
+  *b = (struct open_beside){.e = e, .log = path_generation(e->dir, "wal", e->node.generation), .node = e->node};
+  int rc = b->log ? wal_exists(e->env, b->log, &b->has_log) : DW_NO_MEMORY;
+  if (rc) {
+    free(b->log);
+    return rc;
+  }
+  b->node.own_epoch = b->has_log ? next_epoch(e) : 0;
+  /* A follower's log is made when it meets its primary. */
+  b->made = !b->has_log && e->known.changed && !hash128_zero(&e->node.cluster_id) && make_folders(e, b->log);
+  b->threaded = e->threads && thread_start(&b->thread, work, b, "dw-open") == DW_OK;
+  if (!b->threaded) work(b);
+  return DW_OK;
+}
+
+int open_beside_end(struct open_beside *b, bool there, int rc) {
+  dw_engine *e = b->e;
+  if (b->threaded) pthread_join(b->thread, NULL);
+  free(b->log);
+  e->log_named = b->log_named;
+  if (b->node.own_epoch) e->node.own_epoch = b->node.own_epoch; /* perhaps it stands there all the same */
+  if (b->noted) e->noted_epoch = b->node.own_epoch;
+  /* A promise that stands in NODE is confirmed to whoever asks again, and the process that wrote it may have died
+   * before its sync. */
+  if (rc == DW_OK && e->node.promised_epoch > e->node.own_epoch) rc = e->env->ops->sync_dir(e->env, e->dir);
+  if (rc || b->has_log || b->named) return rc;
+  /* One that somebody else made in a place that we may not open is theirs to sync. */
+  rc = env_sync_parent(e->env, e->name);
+  return there ? DW_OK : rc;
+}

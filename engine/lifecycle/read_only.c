@@ -1,0 +1,189 @@
+/* dw_open_read_only: a data directory as it is, beside its writer or alone, without changing anything in it.
+ *
+ *   NODE -> the store's files, all held open -> what the log has behind them, in memory (wal_overlay.c)
+ *
+ * This is what an open after a crash at this moment would show, but nothing is repaired, cut or written, and no lock is
+ * taken. The writer goes on meanwhile: it removes table files that it has merged and log that is in files by then, and
+ * a bootstrap replaces both. Any of that is met as a file that is not there or as a log that does not go on where the
+ * store ends, and then all of it is looked at once more. What is still wrong after several looks is damage.
+ *
+ * The log may end in commits that wait for followers. A running writer notes what it shows of them
+ * (applied_lsn_file.h), so it is given the time to do so once. Whether there is one its lock tells, which is only
+ * looked at.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/format/format_key.h"
+#include "engine/core/internal.h"
+#include "engine/lifecycle/wal_overlay.h"
+#include "engine/store/readonly_overlay.h"
+#include "wal/base/status.h"
+
+#define LOOKS 60
+#define SAME_LOOKS 3              /* damage looks the same each time, a directory that changes does not */
+#define FIRST_PAUSE_NS 4000000ull /* then twice as long each time that it looks the same */
+
+int engine_refuse_read_only(const dw_engine *e) {
+  return e->read_only ? dw_fail(DW_READ_ONLY, "%s is open for reading only", e->name) : DW_OK;
+}
+
+static int open_files(dw_engine *e, struct store **out) {
+  struct store_options so = {.env = e->env,
+                             .block_cache_bytes = e->opt.block_cache_bytes,
+                             .read_only = true,
+                             .beside = true,
+                             .must_exist = true};
+  char *path = NULL;
+  int rc = store_dir_present(e->env, e->dir, e->node.generation, &path);
+  if (rc == DW_OK) rc = e->sops->open(path, &so, out);
+  free(path);
+  if (rc != DW_NOT_FOUND) return rc;
+  bool log = false;
+  path = path_generation(e->dir, "wal", e->node.generation);
+  rc = path ? wal_exists(e->env, path, &log) : DW_NO_MEMORY;
+  free(path);
+  if (rc) return rc;
+  return log ? dw_fail(DW_CORRUPT, "%s: the log is there, but the store is gone", e->name)
+             : dw_fail(DW_NOT_FOUND, "%s has no data yet", e->name);
+}
+
+static int read_log(dw_engine *e, struct log_view *log) {
+  if (hash128_zero(&e->node.cluster_id)) { /* a follower that waits for its first primary */
+    log->end = log->log_end = log->from;
+    return DW_OK;
+  }
+  char *dir = path_generation(e->dir, "wal", e->node.generation);
+  char *lock = path_join(e->dir, "LOCK");
+  log->lock = lock;
+  int rc = dir && lock ? log_view_read(log, dir) : DW_NO_MEMORY;
+  log->lock = NULL;
+  free(lock);
+  free(dir);
+  return rc;
+}
+
+/* Of a delayed follower no more is read than it shows: by its note, or by its store, should that be further. */
+static int find_delay(dw_engine *e, struct log_view *log) {
+  struct delay_note note;
+  struct delay_part part;
+  int rc = delay_note_load(e->env, e->dir, &note);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  log->lags = true;
+  rc = delay_part_load(log->store, log->from.lsn, &part);
+  if (part.lsn > log->applied.lsn) log->applied = (struct wal_pos){part.lsn, log->from.epoch, log->from.chain};
+  return rc;
+}
+
+/* Takes over the store. */
+static int show(dw_engine *e, const struct log_view *log) {
+  struct store *view;
+  int rc = store_view_create(log->store, log->runs, log->count, &log->end, &view);
+  if (rc) return rc;
+  struct store_ref *ref = store_ref_create(e->env, view, e->dir);
+  if (!ref) {
+    view->ops->close(view);
+    return DW_NO_MEMORY;
+  }
+  e->store = ref;
+  format_shown(e);
+  if (!log->lags || !log->time) block_time_noted(e, e->time.stored); /* else its time is known exactly */
+  block_time_seen(e, log->time);
+  e->applied = log->end;
+  e->upkeep.persisted_lsn = log->from.lsn;
+  e->tenure.epoch = log->log_end.epoch;
+  gate_init(&e->gate, log->end.lsn, 0);
+  gate_local(&e->gate, log->log_end.lsn, 0, engine_now_ns(e));
+  applied_show(e);
+  atomic_store(&e->commit_lsn, UINT64_MAX);
+  if (!log->newer[0]) return DW_OK;
+  dw_fail(DW_UNSUPPORTED, "%s", log->newer);
+  apply_newer_release(e);
+  return DW_OK;
+}
+
+/* DW_TIMEOUT: with some patience there may be more to see. */
+static int look(dw_engine *e, bool patient) {
+  struct store *files = NULL;
+  struct log_view log = {.env = e->env};
+  int rc = node_file_load(e->env, e->dir, &e->node);
+  if (rc == DW_OK) rc = open_files(e, &files);
+  if (rc || !files) return rc;
+  log.store = files;
+  (void)applied_note_read(e->env, e->dir, &log.applied); /* before the log, which then has it */
+  rc = format_key_find(files);
+  if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
+  if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
+  if (rc == DW_OK) rc = block_time_load(e, files, &e->time.stored);
+  store_marker_at_genesis(&log.from, &e->node.cluster_id);
+  log.node_id = e->node.node_id;
+  log.follows = e->node.follows;
+  log.promised_epoch = e->node.promised_epoch;
+  if (e->epochs.count) log.last_owner = e->epochs.records[e->epochs.count - 1].node_id;
+  if (rc == DW_OK) rc = find_delay(e, &log);
+  if (rc == DW_OK) rc = read_log(e, &log);
+  if (rc == DW_OK && patient && log.undecided) {
+    log_view_drop(&log);
+    rc = dw_fail(DW_TIMEOUT, "commits up to LSN %llu wait for followers", (unsigned long long)log.log_end.lsn);
+  }
+  if (rc == DW_OK) return show(e, &log);
+  const struct dw_message why = dw_error_keep();
+  if (log.store) log.store->ops->close(log.store);
+  return dw_fail_again(rc, &why);
+}
+
+static void pause_for(dw_engine *e, uint64_t ns) {
+  const uint64_t until = engine_now_ns(e) + ns;
+  pthread_mutex_lock(&e->mu);
+  while (env_cond_wait(e->env, &e->moved_cond, &e->mu, until)) {
+  }
+  pthread_mutex_unlock(&e->mu);
+}
+
+static int look_until_it_fits(dw_engine *e) {
+  char before[500] = "", why[500];
+  bool patient = true;
+  int rc, same = 0;
+  for (int looks = 1; (rc = look(e, patient)) != DW_OK; looks++) {
+    if (rc == DW_TIMEOUT) {
+      patient = false;
+      pause_for(e, 2 * APPLIED_NOTE_NS);
+      continue;
+    }
+    dw_error_copy(why, sizeof why);
+    same = strcmp(why, before) == 0 ? same + 1 : 0;
+    if ((rc != DW_CORRUPT && rc != DW_IO) || same == SAME_LOOKS || looks >= LOOKS) return rc;
+    memcpy(before, why, sizeof before);
+    pause_for(e, FIRST_PAUSE_NS << same);
+  }
+  return DW_OK;
+}
+
+int open_to_read(dw_engine *e) {
+  bool there = false;
+  e->read_only = true;
+  int rc = e->env->ops->exists(e->env, e->name, &there);
+  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s is not there", e->name);
+  if (rc == DW_OK) rc = engine_hold_directory(e);
+  if (rc) return rc;
+  if ((rc = look_until_it_fits(e))) return rc;
+  if (parting_count(e)) engine_log(e, DW_LOG_WARN, "what is in DIR/diverged is not known: %s", dw_last_error());
+  key_count_step(e);
+  return DW_OK;
+}
+
+int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
+  VISIT;
+  const struct engine_config config = {.read_only = true};
+  dw_options used;
+  if (!out) return dw_fail(DW_INVALID, "dw_open_read_only: nowhere to put the engine");
+  dw_options_init(&used);
+  used.role = DW_FOLLOWER;
+  if (opt) { /* fields that every version of it has, since nobody says how large it is */
+    used.block_cache_bytes = opt->block_cache_bytes;
+    used.log = opt->log;
+    used.log_arg = opt->log_arg;
+  }
+  return engine_open(dir, &used, &config, out);
+}

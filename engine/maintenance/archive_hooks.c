@@ -1,0 +1,189 @@
+/* The engine's part in archiving. */
+#include "engine/maintenance/archive_hooks.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+
+#define MET_FILE "ARCHIVE"
+#define MET_MAX_BYTES 4096u
+#define KEPT_SEGMENTS                                                                                                  \
+  4u /* at least, however little retain_bytes is: a node needs some seconds to learn what is archived */
+
+/* In intervals. All other nodes have had their turn within two. */
+#define GAP_AFTER 3u
+#define BEHIND_AFTER 6u
+
+/* ---- the committed log ----------------------------------------------------------------------- */
+
+/* mu held. */
+static size_t epochs_before(const dw_engine *e, dw_lsn lsn) {
+  size_t n = e->epochs.count;
+  while (n > 0 && e->epochs.records[n - 1].start.lsn >= lsn) n--;
+  return n;
+}
+
+int engine_committed_log(dw_engine *e, struct committed_log *out) {
+  uint32_t followers;
+  engine_known_count(e, &followers, NULL);
+  pthread_mutex_lock(&e->mu);
+  int rc = e->wal ? DW_OK : dw_fail(DW_NOT_FOUND, "this follower has no cluster yet");
+  if (rc == DW_OK) {
+    struct wal_stat st;
+    wal_stat(e->wal, &st);
+    out->cluster = e->node.cluster_id;
+    out->commit_lsn = e->gate.commit;
+    out->oldest = st.oldest;
+    out->end_bytes = st.end_bytes;
+    out->primary = is_primary(e);
+    out->alone = out->primary && !followers && !e->opt.peers;
+    out->epochs.len = 0;
+    const size_t epochs = epochs_before(e, e->gate.commit);
+    if (epochs) rc = buf_append(&out->epochs, e->epochs.records, epochs * sizeof *e->epochs.records);
+  }
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+/* *end: behind the last block that was taken. */
+static int read_blocks(struct wal *wal, dw_lsn commit_lsn, struct wal_pos *end,
+                       int (*take)(void *, const struct wal_block *), void *arg) {
+  struct wal_cursor *cursor;
+  int rc = wal_cursor_open(wal, end, &cursor);
+  if (rc) return rc == DW_NOT_FOUND || end->lsn > commit_lsn ? DW_STALE : rc;
+  for (struct wal_block *b; rc == DW_OK && (rc = wal_cursor_next_committed(cursor, commit_lsn, &b)) == DW_OK;) {
+    rc = take(arg, b);
+    if (rc == DW_OK && b->h.kind == BLOCK_COMMITS) *end = wal_cursor_pos(cursor);
+    wal_block_unref(b);
+  }
+  wal_cursor_close(cursor);
+  return rc == DW_NOT_FOUND ? DW_OK : rc == DW_DIVERGED ? DW_STALE : rc;
+}
+
+/* A follower's tail may have been cut, and written anew, since the commit mark was looked at. mu held. */
+static bool still_committed(const dw_engine *e, const struct wal_pos *pos) {
+  const size_t n = epochs_before(e, pos->lsn);
+  return pos->lsn <= e->gate.commit && (n == 0 || e->epochs.records[n - 1].epoch == pos->epoch);
+}
+
+int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(void *, const struct wal_block *),
+                          void *arg) {
+  pthread_mutex_lock(&e->mu);
+  if (e->upkeep.installing || !e->wal) {
+    pthread_mutex_unlock(&e->mu);
+    return dw_fail(DW_STALE, "the log is being replaced");
+  }
+  e->upkeep.syncers++;
+  struct wal *wal = e->wal;
+  const dw_lsn commit_lsn = e->gate.commit;
+  pthread_mutex_unlock(&e->mu);
+  struct wal_pos end = *from;
+  int rc = read_blocks(wal, commit_lsn, &end, take, arg);
+  pthread_mutex_lock(&e->mu);
+  if (rc == DW_OK && end.lsn > from->lsn && !still_committed(e, &end))
+    rc = dw_fail(DW_STALE, "the log has been cut before LSN %" PRIu64, end.lsn);
+  e->upkeep.syncers--;
+  pipeline_moved(e);
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+/* ---- what the archiver says ------------------------------------------------------------------ */
+
+void engine_archived(dw_engine *e, const struct archived *now) {
+  pthread_mutex_lock(&e->mu);
+  e->archiving.archived = *now;
+  pthread_mutex_unlock(&e->mu);
+}
+
+void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {
+  pthread_mutex_lock(&e->mu);
+  e->archiving.gaps = *gaps;
+  pthread_mutex_unlock(&e->mu);
+}
+
+void engine_set_archiver(dw_engine *e, void *archiver) {
+  e->archiving.archiver = archiver;
+}
+
+void *engine_archiver(dw_engine *e) {
+  return e->archiving.archiver;
+}
+
+int engine_archive_met(dw_engine *e, bool *yes) {
+  char path[4096];
+  uint8_t *url;
+  size_t n;
+  snprintf(path, sizeof path, "%s/" MET_FILE, e->dir);
+  int rc = e->env->ops->exists(e->env, path, yes);
+  if (rc || !*yes || (rc = env_read_file(e->env, path, MET_MAX_BYTES, &url, &n))) return rc;
+  *yes = n == strlen(e->opt.archive) && memcmp(url, e->opt.archive, n) == 0;
+  free(url);
+  return DW_OK;
+}
+
+int engine_note_archive_met(dw_engine *e) {
+  return env_write_file_atomic(e->env, e->dir, MET_FILE, e->opt.archive, strlen(e->opt.archive));
+}
+
+/* ---- retention and status -------------------------------------------------------------------- */
+
+void archiving_keep(dw_engine *e, struct retention_in *in) {
+  if (!e->opt.archive) return;
+  const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
+  in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
+  pthread_mutex_lock(&e->mu);
+  in->archived = e->archiving.archived.lsn;
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* An archiver that hangs in a call does not see that commits have begun to wait. */
+void archiving_note_room(dw_engine *e, const struct retention_in *in, const struct room *room) {
+  struct archiving *a = &e->archiving;
+  if (!e->opt.archive) return;
+  a->headroom_bytes = retention_headroom(in, room);
+  a->bytes_per_s = e->upkeep.room.bytes_per_s;
+  if (!a->archived.since_ns && e->gate.commit > a->archived.lsn) a->archived.since_ns = in->now_ns;
+}
+
+/* mu held. */
+static void say_gap(dw_engine *e, dw_status *s) {
+  const struct archiving *a = &e->archiving;
+  struct wal_stat st = {0};
+  if (e->wal) wal_stat(e->wal, &st);
+  s->archive_gaps = a->gaps.recent;
+  memcpy(s->archive_gap, a->gaps.open, sizeof s->archive_gap);
+  if (!a->archived.known || st.oldest.lsn <= a->archived.lsn || s->archive_lag_ms < GAP_AFTER * e->opt.archive_ms)
+    return;
+  s->archive_gaps++;
+  snprintf(s->archive_gap, sizeof s->archive_gap,
+           "LSN %" PRIu64 " to %" PRIu64
+           " have left this node's log, and are not archived: unless another node has them, "
+           "they can't be restored",
+           a->archived.lsn + 1, st.oldest.lsn);
+}
+
+void archiving_status(dw_engine *e, dw_status *s, size_t size) {
+  if (!e->opt.archive || e->read_only) return;
+  const uint64_t wall_ns = e->env->ops->wall_ns(e->env);
+  pthread_mutex_lock(&e->mu);
+  const struct archiving *a = &e->archiving;
+  const struct archived *at = &a->archived;
+  const uint64_t now_ns = engine_now_ns(e);
+  s->archive_state = at->by_us ? DW_ARCHIVE_ACTIVE : DW_ARCHIVE_STANDBY;
+  s->archived_lsn = at->lsn;
+  s->archive_age_ms = !at->time_ns ? UINT64_MAX : wall_ns > at->time_ns ? (wall_ns - at->time_ns) / 1000000 : 0;
+  s->archive_lag_ms = at->since_ns && now_ns > at->since_ns ? (now_ns - at->since_ns) / 1000000 : 0;
+  s->archive_behind = s->archive_lag_ms >= BEHIND_AFTER * e->opt.archive_ms;
+  s->archive_headroom_bytes = a->headroom_bytes;
+  s->archive_headroom_ms = a->bytes_per_s ? a->headroom_bytes * 1000 / a->bytes_per_s : UINT64_MAX;
+  memcpy(s->archive_error, at->error, sizeof s->archive_error);
+  if (size >= offsetof(dw_status, archive_maintenance_error) + sizeof s->archive_maintenance_error) {
+    memcpy(s->archive_loss, a->gaps.loss, sizeof s->archive_loss);
+    memcpy(s->archive_maintenance_error, a->gaps.error, sizeof s->archive_maintenance_error);
+  }
+  say_gap(e, s);
+  pthread_mutex_unlock(&e->mu);
+}

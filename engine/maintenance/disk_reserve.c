@@ -1,0 +1,123 @@
+/* See disk_reserve.h. */
+#include "engine/maintenance/disk_reserve.h"
+
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+#include "wal/base/reserve_file.h"
+#include "wal/base/status.h"
+
+static uint64_t free_bytes(dw_engine *e) {
+  struct env_space disk = {.free_bytes = UINT64_MAX};
+  if (e->env->ops->disk_space) (void)e->env->ops->disk_space(e->env, e->dir, &disk);
+  return disk.free_bytes;
+}
+
+void reserve_open(dw_engine *e) {
+  if (!e->sops->reclaim) return;
+  const uint64_t held = reserve_file_size(e->env, e->dir);
+  if (!held || free_bytes(e) >= held + e->opt.memtable_bytes) {
+    e->upkeep.room.reserve.held = held;
+    return;
+  }
+  (void)reserve_file_release(e->env, e->dir, held);
+  e->upkeep.room.reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
+}
+
+/* Returns the size that the file has afterwards. */
+static uint64_t resize(dw_engine *e, uint64_t held, uint64_t size) {
+  if (size == held) return held;
+  if (size < held)
+    (void)reserve_file_release(e->env, e->dir, held - size);
+  else
+    reserve_file_grow(e->env, e->dir, size);
+  return reserve_file_size(e->env, e->dir);
+}
+
+void reserve_step(dw_engine *e, struct store *store, const struct store_health *health, uint64_t log_end_bytes,
+                  struct room_in *disk) {
+  struct reserve *r = &e->upkeep.room.reserve;
+  if (!store->ops->reclaim || disk->free == UINT64_MAX) return;
+  struct reserve_in in = {.now_ns = engine_now_ns(e),
+                          .held = reserve_file_size(e->env, e->dir), /* other threads shrink it, too */
+                          .log_end_bytes = log_end_bytes,
+                          .daemon = e->host != NULL,
+                          .disk = disk,
+                          .store = health};
+  struct reserve_out out;
+  pthread_mutex_lock(&e->mu);
+  in.reopening = r->reopen;
+  reserve_plan_step(&r->plan, &in, &out);
+  const bool blocked = r->plan.blocked;
+  pthread_mutex_unlock(&e->mu);
+
+  const uint64_t held = resize(e, in.held, out.size);
+  if (out.reclaim) {
+    r->pause_compactions = false;
+    store->ops->reclaim(store, out.how);
+  }
+  pthread_mutex_lock(&e->mu);
+  r->held = held;
+  if (out.reopen) {
+    r->pause_compactions = true;
+    r->reopen = true;
+    e->trouble.reopen.next_ns = 0;
+    background_apply(e);
+  }
+  pthread_mutex_unlock(&e->mu);
+  if (held != in.held) disk->free = free_bytes(e);
+  disk->reserve_bytes = held;
+  disk->reserve_owed = out.owed;
+  disk->store_refused |= blocked;
+}
+
+/* Puts into the engine's own namespaces do not count: they are small, and deletes need some of them, such as an
+ * idempotency token or the upgrade to format 2. A block that cannot be read counts as data. */
+static bool block_adds_data(const struct wal_block *b, struct buf *scratch) {
+  const uint8_t *raw;
+  size_t raw_n;
+  struct wal_commit c;
+  struct wal_op op;
+  if (b->h.kind != BLOCK_COMMITS) return false;
+  if (wal_block_raw(b, scratch, &raw, &raw_n)) return true;
+  for (size_t at = 0; payload_next_commit(raw, raw_n, &at, &c) == DW_OK;)
+    for (size_t off = 0; body_next_op(c.body, c.body_bytes, &off, &op) == DW_OK;)
+      if (op.type == OP_PUT && ns_is_database(op.key[0])) return true;
+  return false;
+}
+
+static bool adds_data(struct wal_block **blocks, size_t n) {
+  struct buf scratch = {0};
+  bool adds = false;
+  for (size_t i = 0; i < n && !adds; i++) adds = block_adds_data(blocks[i], &scratch);
+  buf_free(&scratch);
+  return adds;
+}
+
+bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
+  struct reserve *r = &e->upkeep.room.reserve;
+  if (!e->sops->reclaim) return false;
+  const struct dw_message why = dw_error_keep();
+  const bool adds = adds_data(blocks, n);
+  uint64_t bytes = 0;
+  for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
+  if (bytes < WAL_SMALL_SEGMENT_BYTES) bytes = WAL_SMALL_SEGMENT_BYTES;
+  pthread_mutex_lock(&e->mu);
+  const bool lent = reserve_plan_lend(&r->plan, r->held, bytes, adds, !is_primary(e));
+  pthread_mutex_unlock(&e->mu);
+  if (lent) {
+    const uint64_t needed = bytes + RESERVE_FILE_SLACK_BYTES, free = free_bytes(e);
+    if (free < needed) (void)reserve_file_release(e->env, e->dir, needed - free);
+    wal_force_next_append(e->wal);
+  }
+  (void)dw_fail_again(DW_NO_SPACE, &why);
+  return lent;
+}
+
+int reserve_refuse(dw_engine *e) {
+  return dw_fail(DW_NO_SPACE, "No space left for %.40s: only deletes are accepted", e->name);
+}
+
+int reserve_admit(dw_engine *e, struct wal_block **blocks, size_t n) {
+  return adds_data(blocks, n) ? reserve_refuse(e) : DW_OK;
+}

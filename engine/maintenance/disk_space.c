@@ -1,0 +1,278 @@
+/* Room on the disk: carries out what retention.c decides, and says what holds the disk when there is none.
+ *
+ *   every 50 ms    prepares a file for the next segment, if one is wanted
+ *   every 250 ms   looks at disk, log and store; flushes the store, trims the log, names who is to be let go
+ *   ... and where nothing is written every 5 s; every second if the log has something that can go
+ *   with each look  keeps the reserve for a full disk, and has the store free the space of deleted keys
+ * (disk_reserve.c) a refusal      gets its message here: how much has to be freed, and what is there
+ *
+ * All by the maint job (without threads: by engine_step) but for the refusals, which log leader, appliers and
+ * receivers meet.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/core/internal.h"
+#include "wal/base/status.h"
+
+#define IDLE_NS 5000000000ull
+#define LOOK_NS 250000000u /* between two, while something is written */
+#define ASK_AGAIN_NS 10000000000ull
+#define PREPARE_AGAIN_NS 1000000000u
+#define FLUSH_SLACK_BYTES (256u << 10) /* for a table file's index and the store's list of files */
+#define REFUSED_NS 1000000000u         /* a refusal counts for so long if none follows */
+
+/* All segments: what is kept is counted from the newest back, so a part of the list would not do. */
+static struct wal_segment_info *list_segments(dw_engine *e, size_t *n) {
+  for (size_t cap = wal_segments(e->wal, NULL, 0) + 16;; cap = *n + 16) {
+    struct wal_segment_info *segments = malloc(cap * sizeof *segments);
+    if (!segments) return NULL; /* another time */
+    *n = wal_segments(e->wal, segments, cap);
+    if (*n <= cap) return segments;
+    free(segments);
+  }
+}
+
+/* Up to where the log is not needed for replay. An epoch record shares its LSN with the commit before it: as long as
+ * the store may have persisted that commit and not the record, the segment that ends with the record must stay, or the
+ * log would begin behind the store's boundary. */
+static dw_lsn not_needed(dw_engine *e, const struct wal_pos *persisted) {
+  pthread_mutex_lock(&e->mu);
+  bool record_behind = persisted->epoch < e->tenure.epoch;
+  pthread_mutex_unlock(&e->mu);
+  return persisted->lsn && record_behind ? persisted->lsn - 1 : persisted->lsn;
+}
+
+/* ---- what is said --------------------------------------------------------------------------- */
+
+static void look_at_disk(dw_engine *e, struct room_in *in) {
+  struct env_space disk = {.free_bytes = UINT64_MAX};
+  if (e->env->ops->disk_space) (void)e->env->ops->disk_space(e->env, e->dir, &disk); /* else it is not known */
+  in->free = disk.free_bytes;
+  in->total = disk.total_bytes;
+}
+
+/* mu held. */
+static void describe(dw_engine *e, const struct room_in *in, char *out, size_t cap) {
+  room_describe(in, &e->upkeep.room.share, e->name, e->upkeep.room.why, out, cap);
+  if (e->upkeep.room.log_refused) snprintf(e->upkeep.room.text, sizeof e->upkeep.room.text, "%s", out);
+  if (e->trouble.store_error_rc == DW_NO_SPACE && !e->trouble.failed_rc)
+    snprintf(e->trouble.failed, sizeof e->trouble.failed, "%s", out);
+}
+
+int room_refused(dw_engine *e, int rc, bool by_log) {
+  if (rc != DW_NO_SPACE) return rc;
+  char why[200], text[256];
+  dw_error_copy(why, sizeof why);
+  pthread_mutex_lock(&e->mu);
+  struct room_in in = e->upkeep.room.in;
+  memcpy(e->upkeep.room.why, why, sizeof why);
+  pthread_mutex_unlock(&e->mu);
+  look_at_disk(e, &in);
+  in.log_refused |= by_log;
+  in.store_refused |= !by_log;
+  pthread_mutex_lock(&e->mu);
+  bool first = by_log && !e->upkeep.room.log_refused;
+  if (by_log) {
+    e->upkeep.room.log_refused = true;
+    e->upkeep.room.refused_ns = engine_now_ns(e);
+  }
+  describe(e, &in, text, sizeof text);
+  pthread_mutex_unlock(&e->mu);
+  if (first) engine_log(e, DW_LOG_ERROR, "the log can't grow and takes no writes: %s (%s)", text, why);
+  return dw_fail(rc, "%s", text);
+}
+
+/* There is a file for the next segment, or none is wanted. */
+static void log_has_room(dw_engine *e) {
+  e->upkeep.disk_full = false;
+  pthread_mutex_lock(&e->mu);
+  bool over = e->upkeep.room.log_refused && !reserve_deletes_only(&e->upkeep.room.reserve.plan) &&
+              engine_now_ns(e) - e->upkeep.room.refused_ns >= REFUSED_NS;
+  if (over) e->upkeep.room.log_refused = false;
+  pthread_mutex_unlock(&e->mu);
+  if (over) engine_log(e, DW_LOG_INFO, "the disk has room again, the log can grow");
+}
+
+/* ---- what is done ---------------------------------------------------------------------------- */
+
+/* On a full disk this fails for as long as it is full: said once, tried every second. */
+void room_prepare(dw_engine *e) {
+  if (!wal_wants_prepare(e->wal)) {
+    log_has_room(e);
+    return;
+  }
+  if (engine_now_ns(e) < e->upkeep.next_prepare_ns) return;
+  int rc = wal_prepare(e->wal);
+  bool failed = rc != DW_OK;
+  e->upkeep.disk_full =
+      rc == DW_NO_SPACE && e->upkeep.prepare_failed; /* twice in a row: a compaction may have had the space */
+  if (failed) {
+    char why[200];
+    dw_error_copy(why, sizeof why);
+    if (!e->upkeep.prepare_failed)
+      engine_log(e, DW_LOG_WARN, "preparing the next log segment, will be tried again: %s", why);
+    e->upkeep.next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
+  }
+  e->upkeep.prepare_failed = failed;
+}
+
+static void note_flushing(dw_engine *e, bool flushing) {
+  pthread_mutex_lock(&e->mu);
+  e->trouble.flushing = flushing;
+  pthread_mutex_unlock(&e->mu);
+}
+
+static void flush_store(dw_engine *e, struct store *store) {
+  note_flushing(e, true);
+  const int rc = store->ops->flush(store, false);
+  note_flushing(e, false);
+  if (rc == DW_OK) {
+    e->upkeep.flush_failed = false;
+    return;
+  }
+  char why[300];
+  dw_error_copy(why, sizeof why);
+  if (!e->upkeep.flush_failed) engine_log(e, DW_LOG_WARN, "the store can't be flushed, will be tried again: %s", why);
+  e->upkeep.flush_failed = true;
+}
+
+/* The pace of a burst is forgotten within minutes, or sooner on an idle node, whose large spare segments then go. */
+static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
+  struct disk_room *r = &e->upkeep.room;
+  const uint64_t now = engine_now_ns(e), grown = st->end_bytes > r->end_bytes ? st->end_bytes - r->end_bytes : 0;
+  const uint64_t pace = r->looked_ns ? grown * 1000 / ((now - r->looked_ns) / 1000000 + 1) : 0;
+  for (uint64_t ns = now - r->looked_ns; r->looked_ns && ns >= LOOK_NS && r->bytes_per_s >= 256; ns -= LOOK_NS)
+    r->bytes_per_s -= r->bytes_per_s / 256;
+  if (pace > r->bytes_per_s) r->bytes_per_s = pace;
+  if (grown || !r->looked_ns) r->grew_ns = now;
+  if (now - r->grew_ns >= 4 * IDLE_NS) r->bytes_per_s = 0;
+  r->end_bytes = st->end_bytes;
+  r->looked_ns = now;
+}
+
+uint64_t room_segment_bytes(dw_engine *e, uint64_t *most) {
+  struct store_ref *ref = store_ref_get(e);
+  struct store_health health = {0};
+  ref->store->ops->health(ref->store, &health);
+  store_ref_put(ref);
+  struct room_in disk = {0};
+  look_at_disk(e, &disk);
+  *most = retention_segment_bytes(e->opt.segment_bytes, 0, disk.total, UINT64_MAX, 0);
+  return retention_segment_bytes(e->opt.segment_bytes, 0, disk.total, health.sst_bytes, 0);
+}
+
+static bool idle(const struct disk_room *r) {
+  return r->looked_ns - r->grew_ns >= IDLE_NS;
+}
+
+/* What was asked for takes its time: until then it is not asked for again, or there would be a file for each look. */
+static void flush_if_due(dw_engine *e, struct store *store, const struct store_health *health,
+                         const struct retention_in *in, bool lacking) {
+  struct disk_room *r = &e->upkeep.room;
+  if (in->persisted < r->asked_lsn && r->looked_ns - r->asked_ns < ASK_AGAIN_NS) return;
+  struct flush_in f = {
+      .buffered = health->memtable_bytes, .memtable_bytes = e->opt.memtable_bytes, .idle = idle(r), .lacking = lacking};
+  dw_lsn applied = e->applied_lsn;
+  for (size_t i = 0; i + 1 < in->n && in->segments[i].last_lsn <= applied; i++)
+    if (in->segments[i].last_lsn > in->persisted) f.closed += in->segments[i].bytes;
+  const bool behind = health->write_stopped || health->delayed_write_rate; /* it would let us wait, too */
+  if (!retention_flush_due(&f) || health->flush_pending || behind) return;
+  r->asked_lsn = applied;
+  r->asked_ns = r->looked_ns;
+  flush_store(e, store);
+}
+
+static void trim(dw_engine *e, dw_lsn lsn) {
+  dw_lsn oldest;
+  if (wal_trim(e->wal, lsn, &oldest) == DW_OK) {
+    e->upkeep.trim_failed = false;
+    return;
+  }
+  char why[300];
+  dw_error_copy(why, sizeof why);
+  if (!e->upkeep.trim_failed) engine_log(e, DW_LOG_WARN, "trimming the log, will be tried again: %s", why);
+  e->upkeep.trim_failed = true;
+}
+
+/* Those who followed the primary before a promotion come here next, and have never been met. */
+static bool promoted_lately(dw_engine *e) {
+  const uint64_t now = e->env->ops->wall_ns(e->env);
+  uint64_t since = 0;
+  pthread_mutex_lock(&e->mu);
+  for (size_t i = e->epochs.count; i-- > 0 && !since;)
+    if (e->epochs.records[i].reason == EPOCH_PROMOTED) since = e->epochs.records[i].wall_ns;
+  pthread_mutex_unlock(&e->mu);
+  return since && (now < since || now - since < e->tuned.retain_ms * 1000000ull);
+}
+
+/* How much log others may come for. Where nobody does, a follower still keeps about as much as its primary needs for
+ * replay, which may have to be repaired from here. */
+static uint64_t retain_bytes(dw_engine *e) {
+  const uint64_t most = e->tuned.retain_bytes, replay = 2 * e->opt.memtable_bytes;
+  if (e->opt.peers || known_followers(e)) return most;
+  if (is_primary(e)) return promoted_lately(e) ? most : 0;
+  return most < replay ? most : replay;
+}
+
+void room_keep(dw_engine *e, struct store *store, const struct store_health *health, const struct wal_pos *persisted) {
+  size_t n = 0;
+  struct wal_segment_info *segments = list_segments(e, &n);
+  if (!segments) return;
+  struct retention_in in = {.segments = segments,
+                            .n = n,
+                            .persisted = not_needed(e, persisted),
+                            .pinned = UINT64_MAX,
+                            .keep_for_absent = e->opt.listen != NULL,
+                            .retain_bytes = retain_bytes(e),
+                            .retain_ns = e->tuned.retain_ms * 1000000ull,
+                            .now_ns = engine_now_ns(e)};
+  archiving_keep(e, &in);
+  struct room_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};
+  struct room room;
+  struct wal_stat log;
+  wal_stat(e->wal, &log);
+  look_at_disk(e, &disk);
+  look_at_pace(e, &log);
+  if (idle(&e->upkeep.room)) wal_drop_blocks(e->wal);
+  disk.segment_bytes = retention_segment_bytes(e->opt.segment_bytes, log.segment_bytes, disk.total,
+                                               health->sst_bytes + log.log_bytes, e->upkeep.room.bytes_per_s);
+  wal_resize(e->wal, disk.segment_bytes);
+  pthread_mutex_lock(&e->mu);
+  disk.log_refused = e->upkeep.disk_full || e->upkeep.room.log_refused;
+  disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
+  pthread_mutex_unlock(&e->mu);
+  reserve_step(e, store, health, log.end_bytes, &disk);
+  room_judge(&disk, &room);
+  wal_room(e->wal, room.for_log);
+  in.lacking = room.lacking;
+  /* A flush that runs out of space would stop the store, and deletes with it. */
+  const bool flush_fits = !store->ops->reclaim || disk.free > health->memtable_bytes + FLUSH_SLACK_BYTES;
+  if (flush_fits) flush_if_due(e, store, health, &in, room.lacking && !disk.store_refused);
+
+  dw_lsn unpinned = retention_trim_lsn(&in);
+  pthread_mutex_lock(&e->mu);
+  in.pinned = e->upkeep.pin_lsn;
+  dw_lsn lsn = retention_trim_lsn(&in);
+  pthread_mutex_unlock(&e->mu);
+  const bool full = e->upkeep.disk_full || disk.store_refused; /* whoever met it first: then the other one rests */
+  const bool spares = full && !lsn && room.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
+  pthread_mutex_lock(&e->mu);
+  /* Who holds the oldest segment, and only then if nothing else can go: the next one's turn comes when that was not
+   * enough. */
+  e->upkeep.crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
+  e->upkeep.room.in = disk;
+  retention_share(&in, &e->upkeep.room.share);
+  archiving_note_room(e, &in, &room);
+  outlook_see_disk(e, room.for_log);
+  if (disk.log_refused || disk.store_refused) {
+    char text[256];
+    describe(e, &disk, text, sizeof text);
+  }
+  const bool unreported = reserve_deletes_only(&e->upkeep.room.reserve.plan) && !e->upkeep.room.log_refused;
+  pthread_mutex_unlock(&e->mu);
+  if (unreported) (void)room_refused(e, reserve_refuse(e), true);
+  if (lsn) trim(e, lsn);
+  free(segments);
+}

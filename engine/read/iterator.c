@@ -1,0 +1,224 @@
+/* Iterators: a reference to the store as it was when they were made, and a place in it.
+ *
+ * Where an iterator stands is noted after each move, so that to ask for it goes nowhere; it holds until the next move,
+ * or until the engine is closed (open_handles.h).
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/read/open_handles.h"
+#include "engine/core/internal.h"
+#include "engine/format/value_header.h"
+#include "wal/base/status.h"
+
+struct dw_iter {
+  struct held held; /* first */
+  struct store_ref *ref;
+  struct store_iter *it;
+  dw_point point;
+  uint64_t now_ms, deadline_ms; /* when it was made; of the value */
+  bool valid;
+  int wrong; /* the last seek's argument */
+  const char *key, *val;
+  size_t klen, vlen;
+};
+
+/* ---- ranges -------------------------------------------------------------------------------- */
+
+int range_check(const dw_range *range, dw_range *out) {
+  *out = range ? *range : (dw_range){0};
+  if ((!out->from && out->from_len) || (!out->to && out->to_len))
+    return dw_fail(DW_INVALID, "an end of the range has a length, but is NULL");
+  if (out->from_len > DW_MAX_KEY_BYTES + 1 || out->to_len > DW_MAX_KEY_BYTES + 1)
+    return dw_fail(DW_INVALID, "an end of the range is longer than keys can be: %u bytes", DW_MAX_KEY_BYTES);
+  if (out->from && out->to && key_cmp(out->from, out->from_len, out->to, out->to_len) > 0) {
+    out->to = out->from; /* none */
+    out->to_len = out->from_len;
+  }
+  return DW_OK;
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static void give_back(struct held *held) {
+  dw_iter *i = (dw_iter *)held;
+  i->it->ops->iter_destroy(i->it);
+  store_ref_put(i->ref);
+}
+
+int iter_adopt(struct held_list *in, struct store_ref *ref, struct store_iter *it, const dw_point *point,
+               uint64_t now_ms, dw_iter **out) {
+  dw_iter *i = calloc(1, sizeof *i);
+  if (!i) {
+    it->ops->iter_destroy(it);
+    store_ref_put(ref);
+    return dw_fail_nomem(sizeof *i);
+  }
+  i->ref = ref;
+  i->it = it;
+  i->point = *point;
+  i->now_ms = now_ms;
+  held_begin(&i->held, in, give_back);
+  *out = i;
+  return DW_OK;
+}
+
+static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
+                  dw_iter **out) {
+  struct store_iter *it;
+  int rc = read_consistent(e, ro);
+  if (rc) return rc;
+  const dw_point point = applied_point(e);
+  const uint64_t now_ms = stored ? 0 : block_time_judge(e);
+  struct store_ref *ref = store_ref_get(e);
+  rc = ref->store->ops->iter_range(ref->store, ns, range, &it);
+  if (rc == DW_OK) return iter_adopt(e->holders, ref, it, &point, now_ms, out);
+  store_ref_put(ref);
+  return rc;
+}
+
+int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range *range, dw_iter **out) {
+  VISIT;
+  return engine_iter(e, ro, NS_USER, range, false, out);
+}
+
+int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
+                dw_iter **out) {
+  dw_range r;
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_iter_create: no engine, or nowhere to put the iterator");
+  int rc = range_check(range, &r);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = create(e, ro, ns, &r, stored, out);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_iter_create(dw_engine *e, const dw_read_options *ro, dw_iter **out) {
+  VISIT;
+  return dw_iter_create_range(e, ro, NULL, out);
+}
+
+int dw_iter_create_prefix(dw_engine *e, const dw_read_options *ro, const void *prefix, size_t len, dw_iter **out) {
+  VISIT;
+  if (len && !prefix) return dw_fail(DW_INVALID, "the prefix has a length, but is NULL");
+  if (len > DW_MAX_KEY_BYTES)
+    return dw_fail(DW_INVALID, "a prefix of %zu bytes: keys are 1 to %u bytes", len, DW_MAX_KEY_BYTES);
+  if (!len) return dw_iter_create_range(e, ro, NULL, out);
+  uint8_t *end = malloc(len);
+  if (!end) return dw_fail_nomem(len);
+  const size_t n = prefix_end(memcpy(end, prefix, len), len);
+  int rc = dw_iter_create_range(e, ro, &(dw_range){prefix, len, n ? end : NULL, n}, out);
+  free(end);
+  return rc;
+}
+
+void dw_iter_destroy(dw_iter *i) {
+  VISIT;
+  if (!i || held_inherited(&i->held)) return;
+  held_let_go(&i->held);
+  free(i);
+}
+
+/* ---- moves --------------------------------------------------------------------------------- */
+
+static bool begin(dw_iter *i) {
+  return i && held_use(&i->held);
+}
+
+/* False: it is past its deadline. */
+static bool take_record(dw_iter *i) {
+  const uint64_t tag = store_value_tag(i->ref->store);
+  struct value_head head;
+  i->key = i->it->ops->iter_key(i->it, &i->klen);
+  i->val = i->it->ops->iter_value(i->it, &i->vlen);
+  i->deadline_ms = 0;
+  if (!value_tagged(tag, i->val, i->vlen)) return true;
+  const size_t skip = value_head_get(tag, i->val, i->vlen, &head);
+  i->val += skip;
+  i->vlen -= skip;
+  i->deadline_ms = head.deadline_ms;
+  return !deadline_passed(head.deadline_ms, i->now_ms);
+}
+
+enum way { FORWARDS, BACKWARDS };
+
+static void end(dw_iter *i, enum way way) {
+  struct store_iter *it = i->it;
+  while ((i->valid = it->ops->iter_valid(it)) && !take_record(i))
+    (way == FORWARDS ? it->ops->iter_next : it->ops->iter_prev)(it);
+  held_rest_alone(&i->held);
+}
+
+void dw_iter_seek(dw_iter *i, const void *key, size_t klen) {
+  VISIT;
+  if (!begin(i)) return;
+  i->wrong = !key && klen;
+  if (!i->wrong) i->it->ops->iter_seek(i->it, key, klen);
+  end(i, FORWARDS);
+}
+void dw_iter_seek_first(dw_iter *i) {
+  VISIT;
+  if (!begin(i)) return;
+  i->wrong = 0;
+  i->it->ops->iter_first(i->it);
+  end(i, FORWARDS);
+}
+void dw_iter_seek_last(dw_iter *i) {
+  VISIT;
+  if (!begin(i)) return;
+  i->wrong = 0;
+  i->it->ops->iter_last(i->it);
+  end(i, BACKWARDS);
+}
+void dw_iter_next(dw_iter *i) {
+  VISIT;
+  if (!dw_iter_valid(i) || !begin(i)) return;
+  i->it->ops->iter_next(i->it);
+  end(i, FORWARDS);
+}
+void dw_iter_prev(dw_iter *i) {
+  VISIT;
+  if (!dw_iter_valid(i) || !begin(i)) return;
+  i->it->ops->iter_prev(i->it);
+  end(i, BACKWARDS);
+}
+
+dw_point dw_iter_point(const dw_iter *i) {
+  return i ? i->point : (dw_point){0};
+}
+
+/* ---- where it stands ----------------------------------------------------------------------- */
+
+int dw_iter_valid(const dw_iter *i) {
+  return i && i->valid && !i->wrong && !held_over(&i->held);
+}
+
+static const char *part(const dw_iter *i, const char *bytes, size_t n, size_t *out) {
+  const bool there = dw_iter_valid(i);
+  if (out) *out = there ? n : 0;
+  return there ? bytes : NULL;
+}
+
+const char *dw_iter_key(const dw_iter *i, size_t *n) {
+  return part(i, i ? i->key : NULL, i ? i->klen : 0, n);
+}
+const char *dw_iter_value(const dw_iter *i, size_t *n) {
+  return part(i, i ? i->val : NULL, i ? i->vlen : 0, n);
+}
+
+uint64_t dw_iter_deadline(const dw_iter *i) {
+  return dw_iter_valid(i) ? i->deadline_ms : 0;
+}
+
+int dw_iter_status(const dw_iter *i) {
+  VISIT;
+  if (!i) return dw_fail(DW_INVALID, "no iterator");
+  if (i->wrong) return dw_fail(DW_INVALID, "dw_iter_seek: the key has a length, but is NULL");
+  struct held *held = (struct held *)(uintptr_t)&i->held; /* counting a use changes nothing that the caller sees */
+  if (!held_use(held))
+    return dw_fail(DW_CLOSED, "the iterator has ended: its engine was closed, or is that of the parent process");
+  int rc = i->it->ops->iter_status(i->it);
+  held_rest_alone(held);
+  return rc;
+}

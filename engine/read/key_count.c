@@ -1,0 +1,323 @@
+/* How many keys there are.
+ *
+ * RocksDB's own estimate counts what its files and memtables hold: a key that is written again and again counts each
+ * time, a deleted one is subtracted whether it was there or not. So keys are counted here as readers see them. Few are
+ * counted all; for many
+ *
+ *   first key |----a----|--b--|-------c-------|--d--| last key
+ *              ##        ##    ##              ##
+ *
+ * the keys are divided into spans that take about the same space in the files (`divide`), the beginning (#) of each
+ * span is walked through, and a span has as many keys as its beginning, times how much more space it takes. Overwritten
+ * values and deletions take space in both alike. What is in memory in front of the files is asked for a sample of its
+ * keys whether the files have them.
+ *
+ * The engine has it done by the scrub job whenever something was written, and rarely enough that it takes one
+ * two-hundredth of a processor's time, and a tenth of the disk's.
+ */
+#include "engine/read/key_count.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+#include "engine/core/internal.h"
+#include "engine/format/value_header.h"
+#include "wal/base/status.h"
+
+#define SPANS 64u
+#define SPAN_KEYS 500u          /* walked through in each */
+#define SPAN_BYTES (128u << 10) /* likewise, keys and values */
+#define ALL_BYTES (32u << 20)   /* ... in all of them: values may be large */
+#define EXACT_BYTES (16u << 20) /* ... and where all keys are counted */
+#define MEASUREMENTS 400u       /* of a part's space, to find the spans */
+#define EDGE_BYTES 1024u        /* of a key; those that are equal so far can't be divided */
+#define UNDIVIDED_KEYS 1000000u
+#define STRIDE 29u /* odd: so all spans have their turn, scattered */
+#define SURVEYS 4u /* at most, while files change */
+#define REST_CPU 200u
+#define REST_WALL 10u
+#define RETRY_NS 1000000000u
+#define FIRST_WAIT_NS 20000000u
+#define FEW_BYTES (256u << 10) /* counted sooner than a thread comes to it */
+
+struct edge {
+  size_t n;
+  uint8_t key[EDGE_BYTES];
+};
+
+struct survey {
+  struct store_iter *it;
+  const atomic_bool *stop;
+  size_t read;                 /* bytes of keys and values */
+  struct edge edge[SPANS + 1]; /* span i: from edge i to edge i + 1, the last one to the end */
+  uint64_t space[SPANS];
+  uint32_t spans;
+  uint64_t tag;
+  struct sample {
+    double keys, ending, deadlines_ms; /* walked through; those with a deadline, and the sum of these */
+  } seen;
+};
+
+static uint64_t space_between(const struct survey *s, const struct edge *a, const struct edge *b) {
+  return s->it->ops->iter_space(s->it, a->key, a->n, b->key, b->n);
+}
+
+/* Where the iterator stands; of a long key the beginning. */
+static void edge_here(const struct survey *s, struct edge *e) {
+  const char *key = s->it->ops->iter_key(s->it, &e->n);
+  if (e->n > EDGE_BYTES) e->n = EDGE_BYTES;
+  if (e->n) memcpy(e->key, key, e->n);
+}
+
+static uint64_t number_at(const struct edge *e, size_t at) {
+  uint64_t v = 0;
+  for (size_t i = at; i < at + 8; i++) v = v << 8 | (i < e->n ? e->key[i] : 0);
+  return v;
+}
+
+/* Half-way between two keys, which need not be one that exists. False: they are too close. */
+static bool middle(const struct edge *a, const struct edge *b, struct edge *out) {
+  size_t same = 0;
+  while (same < a->n && same < b->n && a->key[same] == b->key[same]) same++;
+  const uint64_t from = number_at(a, same), to = number_at(b, same);
+  if (same + 8 > EDGE_BYTES || to <= from || to - from < 2) return false;
+  const uint64_t half = from + (to - from) / 2;
+  memcpy(out->key, a->key, same);
+  for (size_t i = 0; i < 8; i++) out->key[same + i] = (uint8_t)(half >> (56 - 8 * i));
+  out->n = same + 8;
+  return true;
+}
+
+static uint32_t widest(const struct survey *s) {
+  uint32_t best = 0;
+  for (uint32_t i = 1; i < s->spans; i++)
+    if (s->space[i] > s->space[best]) best = i;
+  return best;
+}
+
+/* Halves the span that takes most, again and again. Where one half has nothing the other one is all of it. */
+static void divide(struct survey *s) {
+  for (uint32_t tries = 0; tries < MEASUREMENTS && s->spans < SPANS && !atomic_load(s->stop); tries++) {
+    const uint32_t i = widest(s);
+    struct edge half;
+    if (!s->space[i] || !middle(&s->edge[i], &s->edge[i + 1], &half)) return;
+    uint64_t before = space_between(s, &s->edge[i], &half), behind = space_between(s, &half, &s->edge[i + 1]);
+    if (!before && i) {
+      s->edge[i] = half; /* the one before has this nothing too */
+    } else if (!behind && i + 1 < s->spans) {
+      s->edge[i + 1] = half;
+    } else {
+      memmove(&s->edge[i + 2], &s->edge[i + 1], (s->spans - i) * sizeof s->edge[0]);
+      memmove(&s->space[i + 2], &s->space[i + 1], (s->spans - i - 1) * sizeof s->space[0]);
+      s->edge[i + 1] = half;
+      s->space[i] = before;
+      s->space[i + 1] = behind;
+      s->spans++;
+    }
+  }
+}
+
+/* From where the iterator stands; true: to the end, which is `to`, or that of all keys. */
+static bool walk(struct survey *s, const struct edge *to, uint64_t max_keys, size_t max_bytes, uint64_t *keys) {
+  const struct store_ops *ops = s->it->ops;
+  size_t bytes = 0, klen, vlen;
+  for (*keys = 0; ops->iter_valid(s->it); ops->iter_next(s->it)) {
+    const char *key = ops->iter_key(s->it, &klen);
+    if (to && key_cmp(key, klen, to->key, to->n) >= 0) return true;
+    if (*keys == max_keys || bytes >= max_bytes || atomic_load(s->stop)) return false;
+    const char *val = ops->iter_value(s->it, &vlen);
+    struct value_head head = {0};
+    if (value_tagged(s->tag, val, vlen)) value_head_get(s->tag, val, vlen, &head);
+    s->seen.keys++;
+    s->seen.ending += head.deadline_ms != 0;
+    s->seen.deadlines_ms += (double)(head.deadline_ms & INT64_MAX);
+    bytes += klen + vlen;
+    s->read += klen + vlen;
+    ++*keys;
+  }
+  return true;
+}
+
+static double count_span(struct survey *s, uint32_t i) {
+  const bool last = i + 1 == s->spans;
+  uint64_t keys;
+  s->it->ops->iter_seek(s->it, s->edge[i].key, s->edge[i].n);
+  if (walk(s, last ? NULL : &s->edge[i + 1], SPAN_KEYS, SPAN_BYTES, &keys) || !s->it->ops->iter_valid(s->it))
+    return (double)keys;
+  struct edge here;
+  edge_here(s, &here);
+  /* Both now: the files may have been merged since the spans were made, and take a fraction of the space. */
+  const uint64_t walked = space_between(s, &s->edge[i], &here), all = space_between(s, &s->edge[i], &s->edge[i + 1]);
+  return walked && walked < all ? (double)keys * (double)all / (double)walked : (double)keys;
+}
+
+/* Where large values have used up what may be read, the other spans are taken to be as these. */
+static double count_spans(struct survey *s) {
+  double keys = 0, space = 0, all = 0;
+  for (uint32_t i = 0; i < s->spans; i++) all += (double)s->space[i];
+  for (uint32_t turn = 0; turn < SPANS && !atomic_load(s->stop); turn++) {
+    const uint32_t i = turn * STRIDE % SPANS;
+    if (i >= s->spans) continue;
+    if (s->read > ALL_BYTES && space > 0) return keys * all / space;
+    keys += count_span(s, i);
+    space += (double)s->space[i];
+  }
+  return keys;
+}
+
+/* Of keys in files, from the first one on. */
+static double estimate(struct survey *s) {
+  const struct store_ops *ops = s->it->ops;
+  uint64_t keys;
+  ops->iter_first(s->it);
+  if (!ops->iter_valid(s->it)) return 0;
+  edge_here(s, &s->edge[0]);
+  ops->iter_last(s->it);
+  if (!ops->iter_valid(s->it)) return 0;
+  edge_here(s, &s->edge[1]);
+  if (s->edge[1].n < EDGE_BYTES) s->edge[1].key[s->edge[1].n++] = 0; /* behind the last one */
+  s->spans = 1;
+  s->space[0] = space_between(s, &s->edge[0], &s->edge[1]);
+  if (s->space[0]) {
+    s->seen = (struct sample){0}; /* the first keys do not speak for all */
+    divide(s);
+    return count_spans(s);
+  }
+  ops->iter_first(
+      s->it); /* in RocksDB's memtable, so there can't be very many; or all keys have a long beginning in common */
+  (void)walk(s, NULL, UNDIVIDED_KEYS, ALL_BYTES, &keys);
+  return (double)keys;
+}
+
+static uint64_t count(struct survey *s) {
+  uint64_t keys;
+  int64_t added;
+  s->it->ops->iter_first(s->it);
+  if (walk(s, NULL, KEY_COUNT_EXACT, EXACT_BYTES, &keys)) return keys;
+  s->it = s->it->ops->iter_settled(s->it, &added);
+  const double all = estimate(s) + (double)added;
+  return all > (double)keys ? (uint64_t)all : keys;
+}
+
+static int survey_once(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+  struct survey *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  s->stop = stop;
+  struct store_iter *it;
+  int rc = store->ops->iter_create(store, ns, &it);
+  if (rc == DW_OK) {
+    s->it = it;
+    s->tag = store_value_tag(store);
+    *out = (struct database_count){.keys = count(s)};
+    if (s->seen.ending > 0) {
+      out->ending = (uint64_t)((double)out->keys * s->seen.ending / s->seen.keys);
+      out->mean_deadline_ms = (uint64_t)(s->seen.deadlines_ms / s->seen.ending);
+    }
+    rc = it->ops->iter_status(it);
+    it->ops->iter_destroy(it);
+  }
+  free(s);
+  return rc == DW_OK && atomic_load(stop) ? dw_fail(DW_CLOSED, "the count was given up") : rc;
+}
+
+static uint64_t file_bytes(struct store *store) {
+  struct store_health health = {0};
+  store->ops->health(store, &health);
+  return health.sst_bytes;
+}
+
+/* An iterator keeps its files, but space is measured in those of the moment: where these differ an estimate may be
+ * twice too high. */
+static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
+  for (unsigned i = 1;; i++) {
+    const uint64_t before = file_bytes(store);
+    const int rc = survey_once(store, ns, stop, out);
+    if (rc || !out->keys || i == SURVEYS || file_bytes(store) == before) return rc;
+  }
+}
+
+int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
+  struct database_count found = {0};
+  int rc = survey(store, ns, stop, &found);
+  if (rc == DW_OK) *keys = found.keys;
+  return rc;
+}
+
+/* ---- the engine's ---------------------------------------------------------------------------- */
+
+int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
+  struct store_ref *ref = store_ref_get(e);
+  int rc = key_count(ref->store, ns, stop, keys);
+  store_ref_put(ref);
+  return rc;
+}
+
+bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
+  pthread_mutex_lock(&e->mu);
+  const bool known = e->upkeep.key_count.known;
+  memcpy(out, e->upkeep.key_count.databases, sizeof e->upkeep.key_count.databases);
+  pthread_mutex_unlock(&e->mu);
+  return known;
+}
+
+/* Of this thread: on a busy machine a moment's work takes long. */
+static uint64_t cpu_ns(void) {
+  struct timespec t;
+  return clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t) ? 0 : (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+}
+
+static uint64_t rest_ns(uint64_t cpu, uint64_t wall) {
+  return REST_CPU * cpu > REST_WALL * wall ? REST_CPU * cpu : REST_WALL * wall;
+}
+
+uint64_t key_count_next(const dw_engine *e) {
+  return e->applied.lsn == e->upkeep.key_count.applied ? UINT64_MAX : e->upkeep.key_count.next_ns;
+}
+
+void key_count_step(dw_engine *e) {
+  struct key_count *k = &e->upkeep.key_count;
+  struct store_ref *ref = store_ref_get(e);
+  const uint64_t start = engine_now_ns(e);
+  pthread_mutex_lock(&e->mu);
+  const dw_lsn applied = e->applied.lsn;
+  const bool other = k->of != ref->store; /* a bootstrap has replaced it */
+  const bool due = other || (applied != k->applied && start >= k->next_ns);
+  pthread_mutex_unlock(&e->mu);
+  uint64_t keys = 0;
+  if (due) {
+    const uint64_t cpu = cpu_ns();
+    const unsigned databases = store_value_tag(ref->store) ? DATABASES : 1; /* format 1 has no others */
+    struct database_count found[DATABASES] = {0};
+    int rc = DW_OK;
+    for (unsigned db = 0; rc == DW_OK && db < databases; db++) {
+      rc = survey(ref->store, database_ns(db), &e->stop_asking, &found[db]);
+      keys += found[db].keys;
+    }
+    const uint64_t now = engine_now_ns(e);
+    pthread_mutex_lock(&e->mu);
+    k->next_ns = now + (rc ? RETRY_NS : rest_ns(cpu_ns() - cpu, now - start));
+    if (rc == DW_OK) {
+      k->keys = keys;
+      memcpy(k->databases, found, sizeof found);
+      k->applied = applied;
+      k->of = ref->store;
+      k->known = true;
+    }
+    pipeline_moved(e);
+    pthread_mutex_unlock(&e->mu);
+  }
+  store_ref_put(ref);
+}
+
+void key_count_few(dw_engine *e) {
+  struct store_health health = {0};
+  e->store->store->ops->health(e->store->store, &health);
+  if (health.sst_bytes + health.memtable_bytes <= FEW_BYTES) key_count_step(e);
+}
+
+void key_count_await(dw_engine *e) {
+  const uint64_t deadline = engine_now_ns(e) + FIRST_WAIT_NS;
+  pthread_mutex_lock(&e->mu);
+  while (!e->upkeep.key_count.known && engine_now_ns(e) < deadline) pipeline_wait_moved(e, deadline);
+  pthread_mutex_unlock(&e->mu);
+}

@@ -1,0 +1,147 @@
+/* Several reads at one consistent point: engine_at_point, dw_get_many.
+ *
+ * A snapshot of the store has one point, but to make it costs more than a few gets, and it searches what is in memory
+ * where a get has an index. So up to POINT_LOOKS keys are looked up in the store as it is (store.h: point_begin), and
+ * again if that has moved on meanwhile. For more keys, the last time, and in stores that have nothing quicker, there is
+ * the snapshot.
+ */
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+#include "engine/expiry/sweep.h"
+#include "wal/base/status.h"
+
+#define POINT_TRIES 3
+#define POINT_LOOKS 1024u /* meanwhile no memory of recent writes is used again */
+
+struct engine_point {
+  dw_engine *e;
+  const dw_read_options *ro;
+  bool by_snapshot;
+  struct store *store; /* NULL: nothing has been looked at yet */
+  unsigned ticket;
+  struct store_point at;
+  struct store_ref *ref; /* these two: of a snapshot */
+  struct store_snap *snap;
+  struct read_plain plain; /* of the last look; its time stays */
+};
+
+static int begin(struct engine_point *p) {
+  struct store *store;
+  int rc = read_enter(p->e, p->ro, &store, &p->ticket);
+  if (rc) return rc;
+  if (!p->by_snapshot && store->ops->point_begin && store->ops->point_begin(store, &p->at)) {
+    p->store = store;
+    return DW_OK;
+  }
+  p->by_snapshot = true;
+  p->ref = store_ref_get(p->e);
+  store_leave(p->e, p->ticket);
+  rc = p->ref->store->ops->snap_create(p->ref->store, &p->snap);
+  if (rc)
+    store_ref_put(p->ref);
+  else
+    p->store = p->ref->store;
+  return rc;
+}
+
+/* False: what was read is not of one point. */
+static bool end(struct engine_point *p) {
+  if (!p->store) return true;
+  if (p->by_snapshot) {
+    p->snap->ops->snap_destroy(p->snap);
+    store_ref_put(p->ref);
+    return true;
+  }
+  const bool one = p->store->ops->point_end(p->store, &p->at);
+  store_leave(p->e, p->ticket);
+  return one;
+}
+
+int engine_at_point(dw_engine *e, const dw_read_options *ro, size_t keys,
+                    int (*reads)(struct engine_point *, void *arg), void *arg) {
+  const unsigned call = engine_call_begin(e);
+  for (int left = keys <= POINT_LOOKS ? POINT_TRIES : 0;; left--) {
+    struct engine_point p = {.e = e, .ro = ro, .by_snapshot = left == 0, .plain.asks = e};
+    int rc = reads(&p, arg);
+    if (!end(&p)) continue;
+    engine_call_end(e, call);
+    return rc;
+  }
+}
+
+int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg) {
+  struct read_key k;
+  int rc = read_key(&k, ns, key, klen);
+  if (rc) return rc;
+  if (!p->store) rc = begin(p);
+  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, 0, 0};
+  if (rc == DW_OK)
+    rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
+                        : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &p->plain);
+  if (rc == DW_OK) sweep_read(p->e, k.internal, klen + 1);
+  read_key_free(&k);
+  return rc;
+}
+
+uint64_t engine_point_deadline(const struct engine_point *p) {
+  return p->plain.deadline_ms;
+}
+
+dw_lsn engine_point_first_reserved(const struct engine_point *p) {
+  return p->plain.first_reserved;
+}
+
+uint64_t engine_point_now_ms(struct engine_point *p) {
+  if (p->plain.asks) p->plain.now_ms = block_time_now_ms(p->e), p->plain.asks = NULL;
+  return p->plain.now_ms;
+}
+
+/* ---- dw_get_many --------------------------------------------------------------------------- */
+
+struct many {
+  size_t n, done; /* done: values that are ours */
+  const void *const *keys;
+  const size_t *klens;
+  dw_value *values;
+  int *rcs;
+};
+
+static void release(struct many *m) {
+  while (m->done) dw_value_release(&m->values[--m->done]);
+}
+
+static void look_ahead(const struct many *m, dw_engine *e) {
+  struct engine_key next[LOOK_AHEAD];
+  size_t n = 0;
+  for (size_t i = m->done; i < m->n && n < LOOK_AHEAD; i++) next[n++] = (struct engine_key){m->keys[i], m->klens[i]};
+  engine_look_ahead(e, NS_USER, next, n);
+}
+
+static int get_each(struct engine_point *p, void *arg) {
+  struct many *m = arg;
+  release(m); /* of an attempt before */
+  for (; m->done < m->n; m->done++) {
+    const size_t i = m->done;
+    if (i % LOOK_AHEAD == 0) look_ahead(m, p->e);
+    struct store_copy copy = {0};
+    m->values[i] = (dw_value){0};
+    m->rcs[i] = engine_point_look(p, NS_USER, m->keys[i], m->klens[i], store_copy_value, &copy);
+    if (m->rcs[i] == DW_OK)
+      read_give(&m->values[i], &copy);
+    else if (m->rcs[i] != DW_NOT_FOUND)
+      return m->rcs[i];
+  }
+  return DW_OK;
+}
+
+int dw_get_many(dw_engine *e, const dw_read_options *ro, size_t n, const void *const *keys, const size_t *klens,
+                dw_value *values, int *rcs) {
+  VISIT;
+  struct many m = {.n = n, .keys = keys, .klens = klens, .values = values, .rcs = rcs};
+  if (!e || (n && (!keys || !klens || !values || !rcs)))
+    return dw_fail(DW_INVALID, "dw_get_many: no engine, keys, or place for values and results");
+  int rc = engine_at_point(e, ro, n, get_each, &m);
+  if (rc) release(&m);
+  return rc;
+}

@@ -1,0 +1,216 @@
+/* Snapshots: one point of the store for reads by any threads. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/txn/recent_writes.h"
+#include "engine/txn/conditional_write_internal.h"
+#include "engine/core/internal.h"
+#include "engine/store/over.h"
+#include "engine/expiry/sweep.h"
+#include "engine/format/value_header.h"
+#include "wal/base/status.h"
+
+struct dw_snapshot {
+  struct held held; /* first */
+  struct snap_point at;
+};
+
+/* ---- a point of the store ------------------------------------------------------------------ */
+
+static int take(struct snap_point *p) {
+  struct store *store = p->ref->store;
+  struct wal_pos pos;
+  int rc = store->ops->snap_create(store, &p->snap);
+  if (rc) return rc;
+  rc = p->snap->ops->snap_marker(p->snap, &pos);
+  struct delay_part part = {0};
+  if (rc == DW_OK && p->e->opt.apply_delay_ms) rc = delay_part_of_snapshot(p->snap, pos.lsn, &part);
+  if (rc) p->snap->ops->snap_destroy(p->snap);
+  p->point = (dw_point){pos.epoch, part.lsn ? part.lsn : pos.lsn};
+  return rc;
+}
+
+int snap_point_take(dw_engine *e, const dw_read_options *ro, struct snap_point *out) {
+  int rc = read_consistent(e, ro);
+  if (rc) return rc;
+  struct snap_point p = {.ref = store_ref_get(e), .now_ms = block_time_judge(e), .e = e};
+  if ((rc = take(&p)))
+    store_ref_put(p.ref);
+  else
+    *out = p;
+  return rc;
+}
+
+void snap_point_drop(struct snap_point *p) {
+  if (!p->ref) return;
+  p->snap->ops->snap_destroy(p->snap);
+  store_ref_put(p->ref);
+  *p = (struct snap_point){0};
+}
+
+int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
+  struct read_plain plain = {.store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms};
+  sweep_read(p->e, k->internal, klen + 1);
+  return p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, &plain);
+}
+
+int snap_point_adopt(const struct snap_point *p, struct held_list *in, struct store_iter *it, dw_iter **out) {
+  atomic_fetch_add_explicit(&p->ref->refs, 1, memory_order_relaxed);
+  return iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static void give_back(struct held *held) {
+  snap_point_drop(&((dw_snapshot *)held)->at);
+}
+
+static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
+  dw_snapshot *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  int rc = snap_point_take(e, ro, &s->at);
+  if (rc) {
+    free(s);
+    return rc;
+  }
+  held_begin(&s->held, e->holders, give_back);
+  *out = s;
+  return DW_OK;
+}
+
+int dw_snapshot_create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
+  VISIT;
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_snapshot_create: no engine, or nowhere to put the snapshot");
+  const unsigned call = engine_call_begin(e);
+  int rc = create(e, ro, out);
+  engine_call_end(e, call);
+  return rc;
+}
+
+void dw_snapshot_destroy(dw_snapshot *s) {
+  VISIT;
+  if (!s || held_inherited(&s->held)) return;
+  held_let_go(&s->held);
+  free(s);
+}
+
+dw_lsn dw_snapshot_lsn(const dw_snapshot *s) {
+  return s ? s->at.point.lsn : 0;
+}
+
+dw_point dw_snapshot_point(const dw_snapshot *s) {
+  return s ? s->at.point : (dw_point){0};
+}
+
+/* ---- with what is logged and not applied ---------------------------------------------------- */
+
+/* Every writer waits while the changes are copied and sorted. With more than this it is cheaper to wait for the store.
+ */
+#define OVERLAY_CHANGES 4096u
+#define OVERLAY_BYTES (64u << 10)
+
+/* Appends the changes after `lsn` as operations; of a value only its header. */
+static int logged_keys(dw_engine *e, uint8_t ns, dw_lsn lsn, dw_batch *out, dw_lsn *waits_for) {
+  const struct changes *logged = e->exact.logged;
+  const uint64_t tag = atomic_load_explicit(&e->value_tag, memory_order_acquire);
+  const size_t count = changes_behind(logged, lsn);
+  const uint8_t *key;
+  bool possible = count <= OVERLAY_CHANGES && changes_floor(logged) <= lsn;
+  for (size_t i = count; possible && i-- > 0;) {
+    const struct change *c = changes_last(logged, i, &key);
+    struct batch_record op = {c->type, ns, key + 1, c->klen - 1, .val = key + c->klen};
+    struct value_head head;
+    if (c->type != OP_DELETE_RANGE && key[0] != ns) continue;
+    possible = (c->type == OP_DELETE || (c->type == OP_PUT && c->kept)) && out->body.len < OVERLAY_BYTES;
+    if (!possible) break;
+    if (c->type == OP_PUT && value_tagged(tag, op.val, c->vlen)) op.vlen = value_head_get(tag, op.val, c->vlen, &head);
+    const int rc = batch_add_record(&out->body, &op);
+    if (rc) return rc;
+    out->ops++;
+  }
+  if (possible) return DW_OK;
+  *waits_for = count ? changes_last(logged, 0, &key)->lsn : changes_floor(logged);
+  return DW_WOULD_BLOCK;
+}
+
+static int sorted_run(const dw_batch *b, struct run **out) {
+  struct buf scratch = {0};
+  struct run_bytes *bytes = run_bytes_new(b->body.len);
+  if (!bytes) return dw_fail_nomem(b->body.len);
+  memcpy(bytes->data, b->body.data, b->body.len);
+  const int rc = run_make(bytes, 0, b->body.len, b->ops, &scratch, out);
+  run_bytes_unref(bytes);
+  buf_free(&scratch);
+  return rc;
+}
+
+int snapshot_of_logged_keys(dw_engine *e, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out) {
+  dw_snapshot *s = calloc(1, sizeof *s);
+  dw_batch keys = {0};
+  struct run *run = NULL;
+  if (!s) return dw_fail_nomem(sizeof *s);
+  int rc = snap_point_take(e, NULL, &s->at);
+  if (rc == DW_OK) rc = logged_keys(e, ns, s->at.point.lsn, &keys, waits_for);
+  if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &run);
+  if (run) {
+    const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
+    rc = store_over_snap(s->at.snap, &pos, &run, 1, &s->at.snap);
+    if (rc) { /* that has destroyed the store's snapshot */
+      store_ref_put(s->at.ref);
+      s->at.ref = NULL;
+    }
+  }
+  run_unref(run);
+  buf_free(&keys.body);
+  if (rc) {
+    snap_point_drop(&s->at);
+    free(s);
+    return rc;
+  }
+  held_begin(&s->held, e->holders, give_back);
+  *out = s;
+  return DW_OK;
+}
+
+/* ---- reads --------------------------------------------------------------------------------- */
+
+static int over(void) {
+  return dw_fail(DW_CLOSED, "the snapshot has ended: its engine was closed, or is that of the parent process");
+}
+
+int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out) {
+  VISIT;
+  struct read_key k;
+  struct store_copy copy = {0};
+  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_get: no snapshot, or nowhere to put the value");
+  int rc = read_key(&k, NS_USER, key, klen);
+  if (rc) return rc;
+  rc = held_use(&s->held) ? DW_OK : over();
+  if (rc == DW_OK) {
+    rc = snap_point_get(&s->at, &k, klen, &copy);
+    held_rest(&s->held);
+  }
+  read_key_free(&k);
+  if (rc == DW_OK) read_give(out, &copy);
+  return rc;
+}
+
+int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
+  VISIT;
+  return engine_snapshot_iter(s, NS_USER, range, false, out);
+}
+
+int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
+  struct store_iter *it;
+  dw_range r;
+  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_iter: no snapshot, or nowhere to put the iterator");
+  int rc = range_check(range, &r);
+  if (rc) return rc;
+  if (!held_use(&s->held)) return over();
+  struct snap_point at = s->at;
+  if (stored) at.now_ms = 0;
+  rc = at.snap->ops->snap_iter(at.snap, ns, &r, &it);
+  if (rc == DW_OK) rc = snap_point_adopt(&at, s->held.in, it, out);
+  held_rest(&s->held);
+  return rc;
+}

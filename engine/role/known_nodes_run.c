@@ -1,0 +1,273 @@
+/* The list of known_nodes.h in an open engine: in memory under a lock of its own, in DIR/KNOWN soon after.
+ *
+ * Whoever tells of a node never waits for a disk: the file is written by the maint job (without threads: by
+ * engine_step) and once more by engine_close. It is written when somebody new came, or is somebody else now, but not
+ * more than once a second, so that a crowd of strangers costs little; where only the times have gone on, every few
+ * minutes. What a crash takes is met again.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/core/internal.h"
+#include "wal/base/status.h"
+
+#define SAVE_NS 1000000000ull
+#define SAVE_TIMES_NS (300 * 1000000000ull)
+
+int known_open(dw_engine *e) {
+  struct known *k = &e->known;
+  int rc = known_nodes_load(e->env, e->dir, &k->list);
+  if (rc == DW_NO_MEMORY) return rc; /* the file may be sound */
+  if ((rc && !k->changed) || k->list.unsure) k->unsure_ns = engine_now_ns(e);
+  if (rc && rc != DW_NOT_FOUND)
+    engine_log(e, DW_LOG_WARN, "whom this node has met before is not known until they come again: %s", dw_last_error());
+  return DW_OK;
+}
+
+/* Another one of the same node id has nothing of the old one but its roles. k->mu held. */
+static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation) {
+  struct known *k = &e->known;
+  if (!known_nodes_find(&k->list, node_id)) k->changed = true;
+  struct known_node *n = known_nodes_put(&k->list, node_id);
+  if (incarnation && !hash128_zero(incarnation) && !hash128_eq(&n->incarnation, incarnation)) {
+    n->incarnation = *incarnation;
+    k->changed = true;
+  }
+  n->seen_wall_ns = e->env->ops->wall_ns(e->env);
+  k->moved = true;
+  return n;
+}
+
+/* Unlocks; what has changed is to be in the file soon. */
+static void done_with(dw_engine *e) {
+  const bool changed = e->known.changed;
+  pthread_mutex_unlock(&e->known.mu);
+  if (changed) stir(e);
+}
+
+static void set_address(struct known_node *n, const char *address) {
+  snprintf(n->address, sizeof n->address, "%s", address ? address : "");
+}
+
+void engine_known_follower(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
+  struct known *k = &e->known;
+  if (!node_id) return;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = met(e, node_id, incarnation);
+  k->changed |= !n->follower;
+  n->follower = true;
+  if (!n->peer) set_address(n, address);
+  done_with(e);
+}
+
+void engine_known_peer(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
+  struct known *k = &e->known;
+  if (!node_id) return;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = met(e, node_id, incarnation);
+  k->changed |= !n->peer || strncmp(n->address, address, sizeof n->address - 1) != 0;
+  n->peer = true;
+  set_address(n, address);
+  done_with(e);
+}
+
+void engine_known_member(dw_engine *e, uint64_t node_id, const char *address) {
+  struct known *k = &e->known;
+  if (!node_id || node_id == e->node.node_id) return;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = met(e, node_id, NULL);
+  k->changed |= !n->member;
+  n->member = true;
+  if (!n->peer && !n->follower) set_address(n, address);
+  done_with(e);
+}
+
+void engine_known_applied(dw_engine *e, uint64_t node_id, dw_lsn applied) {
+  struct known *k = &e->known;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (n) {
+    n->applied_lsn = applied;
+    n->seen_wall_ns = e->env->ops->wall_ns(e->env);
+    k->moved = true;
+  }
+  pthread_mutex_unlock(&k->mu);
+}
+
+void engine_known_reads(dw_engine *e, uint64_t node_id, uint8_t reads, uint8_t all_read) {
+  struct known *k = &e->known;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (n && (n->reads != reads || n->all_read != all_read)) {
+    n->reads = reads;
+    n->all_read = all_read;
+    k->changed = true;
+  }
+  done_with(e);
+}
+
+size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
+  struct known *k = &e->known;
+  const uint64_t now = e->env->ops->wall_ns(e->env);
+  size_t n = 0;
+  pthread_mutex_lock(&k->mu);
+  for (uint32_t i = 0; i < k->list.count && n < cap; i++)
+    if (known_node_expected(&k->list.node[i], now, e->tuned.retain_ms, e->opt.peers != NULL))
+      out[n++] = k->list.node[i];
+  pthread_mutex_unlock(&k->mu);
+  return n;
+}
+
+int engine_known_forget(dw_engine *e, uint64_t node_id) {
+  struct known *k = &e->known;
+  int rc = DW_OK;
+  pthread_mutex_lock(&k->mu);
+  const struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (!n)
+    rc = dw_fail(DW_NOT_FOUND, "no follower %llu is known here", (unsigned long long)node_id);
+  else if (n->peer && e->opt.peers)
+    rc = dw_fail(DW_INVALID, "node %llu stands in --peers (%s): take it out of the list on all nodes",
+                 (unsigned long long)node_id, n->address);
+  if (rc == DW_OK) {
+    known_nodes_forget(&k->list, node_id);
+    k->changed = true;
+  }
+  done_with(e);
+  return rc;
+}
+
+bool engine_known_settings(dw_engine *e, uint64_t node_id, const struct node_settings *s, bool only) {
+  struct known *k = &e->known;
+  bool holds = true;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (n && n->peer && s->mode) {
+    struct node_settings next = *s;
+    if (!only) node_settings_join(&next, &n->settings);
+    holds = node_settings_eq(&next, s);
+    k->changed |= !node_settings_eq(&next, &n->settings);
+    n->settings = next;
+  }
+  done_with(e);
+  return holds;
+}
+
+void engine_known_careful(dw_engine *e, struct node_settings *all) {
+  struct known *k = &e->known;
+  pthread_mutex_lock(&k->mu);
+  for (uint32_t i = 0; i < k->list.count; i++)
+    if (k->list.node[i].peer) node_settings_join(all, &k->list.node[i].settings);
+  pthread_mutex_unlock(&k->mu);
+}
+
+static void drop(dw_engine *e, uint64_t node_id, bool follower, bool peer) {
+  struct known *k = &e->known;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (n && ((follower && n->follower) || (peer && n->peer))) {
+    n->follower &= !follower;
+    n->peer &= !peer;
+    if (!n->follower && !n->peer && !n->member) known_nodes_forget(&k->list, node_id);
+    k->changed = true;
+  }
+  done_with(e);
+}
+
+void engine_known_no_follower(dw_engine *e, uint64_t node_id) {
+  drop(e, node_id, true, false);
+}
+
+void engine_known_no_peer(dw_engine *e, uint64_t node_id) {
+  drop(e, node_id, false, true);
+}
+
+void engine_known_count(dw_engine *e, uint32_t *followers, uint32_t *peers) {
+  struct known *k = &e->known;
+  uint32_t f = 0, p = 0;
+  pthread_mutex_lock(&k->mu);
+  for (uint32_t i = 0; i < k->list.count; i++) {
+    f += k->list.node[i].follower;
+    p += k->list.node[i].peer;
+  }
+  pthread_mutex_unlock(&k->mu);
+  if (followers) *followers = f;
+  if (peers) *peers = p;
+}
+
+void engine_known_nodes(dw_engine *e, struct known_nodes *out) {
+  pthread_mutex_lock(&e->known.mu);
+  *out = e->known.list;
+  pthread_mutex_unlock(&e->known.mu);
+}
+
+/* A directory that an older program has written may have followers that are away. Who has not come for as long as log
+ * is kept needs none of it: then there is nobody but who is known, and that is noted. */
+bool known_followers(dw_engine *e) {
+  struct known *k = &e->known;
+  bool any = false;
+  pthread_mutex_lock(&k->mu);
+  for (uint32_t i = 0; i < k->list.count && !any; i++) any = k->list.node[i].follower;
+  if (k->unsure_ns && engine_now_ns(e) - k->unsure_ns >= e->tuned.retain_ms * 1000000ull) {
+    k->unsure_ns = 0;
+    k->changed = true;
+  }
+  any |= k->unsure_ns != 0;
+  pthread_mutex_unlock(&k->mu);
+  return any;
+}
+
+void known_judge(dw_engine *e, bool finish, struct upgrade_verdict *out) {
+  struct known *k = &e->known;
+  const bool unsure = e->opt.listen && known_followers(e);
+  struct upgrade_question q = {.format = ENGINE_READS,
+                               .finish = finish,
+                               .peers = e->opt.peers,
+                               .listen = e->opt.listen,
+                               .known = &k->list,
+                               .wall_ns = e->env->ops->wall_ns(e->env),
+                               .retain_ms = e->tuned.retain_ms};
+  pthread_mutex_lock(&k->mu);
+  q.unsure = unsure && k->unsure_ns;
+  upgrade_judge(&q, out);
+  pthread_mutex_unlock(&k->mu);
+}
+
+static bool due(const struct known *k, uint64_t now_ns) {
+  if (!k->changed && !k->moved) return false;
+  return !k->saved_ns || now_ns - k->saved_ns >= (k->changed ? SAVE_NS : SAVE_TIMES_NS);
+}
+
+bool known_unsaved(dw_engine *e) {
+  pthread_mutex_lock(&e->known.mu);
+  const bool changed = e->known.changed;
+  pthread_mutex_unlock(&e->known.mu);
+  return changed;
+}
+
+void known_save(dw_engine *e, bool closing) {
+  struct known *k = &e->known;
+  uint64_t now = engine_now_ns(e);
+  pthread_mutex_lock(&k->mu);
+  bool save = closing ? k->changed || k->moved : due(k, now);
+  struct known_nodes *copy = save ? malloc(sizeof *copy) : NULL;
+  if (copy) {
+    *copy = k->list;
+    copy->unsure = k->unsure_ns != 0;
+    k->changed = k->moved = false;
+    k->saved_ns = now;
+  }
+  pthread_mutex_unlock(&k->mu);
+  if (!copy) return;
+  int rc = known_nodes_save(e->env, e->dir, copy);
+  free(copy);
+  if (rc) {
+    char why[300];
+    dw_error_copy(why, sizeof why);
+    if (!k->failed) engine_log(e, DW_LOG_WARN, "whom this node has met can't be noted, will be tried again: %s", why);
+    pthread_mutex_lock(&k->mu);
+    k->changed = true;
+    pthread_mutex_unlock(&k->mu);
+  }
+  k->failed = rc != DW_OK;
+}

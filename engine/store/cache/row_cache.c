@@ -1,0 +1,343 @@
+/* See row_cache.h.
+ *
+ *   slots    8 to a cache line, which the key's hash chooses: 16 bits of the hash, and where the record begins
+ *   records  klen, vlen, key, value; never changed while a slot leads to them, nor while a reader may have come by one.
+ *            Also of keys that the files do not have: vlen is ABSENT
+ *   voids    a counter for some of the hashes, and one for all: what a ticket is made of
+ */
+#include "engine/store/cache/row_cache.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "wal/base/hash.h"
+#include "wal/base/page_alloc.h"
+
+#define WORTH_BYTES (256u << 10)
+#define MOST_BYTES (1ull << 40)
+#define WAYS 8u
+#define VOIDS 4096u
+#define CHUNKS_MIN 32u
+#define CHUNK_MAX_BYTES ((size_t)1 << 20) /* no write to the files waits for longer than it takes to clear one */
+#define SPARE 2u                          /* chunks that are ready, or there is time to clear one */
+#define RECORD_MAX 16384u
+#define AT_ONCE 64u /* records that a writer forgets, or clears, while readers can keep nothing */
+#define UNIT 8u
+#define PLACE_MASK 0xffffffffffffull /* of a slot: in UNITs, from 1 */
+
+#define ABSENT UINT32_MAX
+
+struct record {
+  uint16_t klen;
+  atomic_uchar found; /* since it stands here */
+  uint32_t vlen;
+  uint8_t data[];
+};
+
+struct store_cache {
+  atomic_uint_fast64_t *slots;
+  size_t buckets; /* a power of two */
+  uint8_t *records;
+  size_t chunk_bytes;
+  unsigned chunks;
+
+  atomic_uint voids[VOIDS];
+  atomic_uint all; /* odd: closed */
+
+  pthread_mutex_t mu;
+  size_t *len;        /* mu, as all that follows; of each chunk */
+  uint64_t kept;      /* since all was forgotten */
+  unsigned at, ready; /* chunk that is being filled; empty ones behind it */
+  unsigned unused;    /* chunks that were never filled */
+  unsigned hand;      /* whose turn it is to leave a full bucket */
+  uint8_t *once;      /* a byte of bits for each slot: a hash was brought, and not kept */
+  size_t once_count;
+
+  struct {
+    atomic_uint_fast64_t hits, misses;
+    char pad[48]; /* no two in one cache line */
+  } seats[READER_SEATS];
+};
+
+static atomic_uint_fast64_t *bucket_of(const struct store_cache *c, uint64_t hash) {
+  return c->slots + (hash & (c->buckets - 1)) * WAYS;
+}
+
+static struct record *record_at(const struct store_cache *c, uint64_t slot) {
+  return (struct record *)(void *)(c->records + ((slot & PLACE_MASK) - 1) * UNIT);
+}
+
+static uint64_t slot_for(const struct store_cache *c, uint64_t hash, const struct record *r) {
+  return hash >> 48 << 48 | ((uint64_t)((const uint8_t *)r - c->records) / UNIT + 1);
+}
+
+static bool may_be(uint64_t slot, uint64_t hash) {
+  return slot && slot >> 48 == hash >> 48;
+}
+
+static size_t value_bytes(const struct record *r) {
+  return r->vlen == ABSENT ? 0 : r->vlen;
+}
+
+static size_t record_bytes(size_t klen, size_t vlen) {
+  return (sizeof(struct record) + klen + vlen + UNIT - 1) / UNIT * UNIT;
+}
+
+/* Without records. */
+static size_t own_bytes(const struct store_cache *c) {
+  return sizeof *c + c->buckets * WAYS * (sizeof *c->slots + 1) + c->chunks * sizeof *c->len;
+}
+
+struct store_cache *store_cache_new(uint64_t bytes) {
+  struct store_cache *c = bytes < WORTH_BYTES ? NULL : calloc(1, sizeof *c);
+  if (!c) return NULL;
+  if (bytes > MOST_BYTES) bytes = MOST_BYTES;
+  for (c->buckets = 1; c->buckets * 2 * WAYS * sizeof *c->slots <= bytes / 8;) c->buckets *= 2;
+  c->chunks = bytes / CHUNKS_MIN < CHUNK_MAX_BYTES ? CHUNKS_MIN : (unsigned)(bytes / CHUNK_MAX_BYTES);
+  c->chunk_bytes = ((size_t)bytes - own_bytes(c)) / c->chunks / UNIT * UNIT;
+  c->slots = pages_new(c->buckets * WAYS * sizeof *c->slots);
+  c->once = pages_new(c->buckets * WAYS);
+  c->records = pages_new(c->chunk_bytes * c->chunks);
+  c->len = calloc(c->chunks, sizeof *c->len);
+  c->ready = c->unused = c->chunks - 1;
+  pthread_mutex_init(&c->mu, NULL);
+  if (c->slots && c->once && c->records && c->len) return c;
+  store_cache_free(c);
+  return NULL;
+}
+
+void store_cache_free(struct store_cache *c) {
+  if (!c) return;
+  pages_free(c->slots, c->buckets * WAYS * sizeof *c->slots);
+  pages_free(c->once, c->buckets * WAYS);
+  pages_free(c->records, c->chunk_bytes * c->chunks);
+  free(c->len);
+  pthread_mutex_destroy(&c->mu);
+  free(c);
+}
+
+/* ---- readers ------------------------------------------------------------------------------- */
+
+/* Another thread of this seat may count at the same time: then one is lost, which is cheaper than to wait for it. */
+static void count(atomic_uint_fast64_t *n) {
+  atomic_store_explicit(n, atomic_load_explicit(n, memory_order_relaxed) + 1, memory_order_relaxed);
+}
+
+bool store_cache_find(struct store_cache *c, unsigned seat, uint64_t hash, const void *key, size_t klen,
+                      const char **val, size_t *vlen) {
+  atomic_uint_fast64_t *slots = bucket_of(c, hash);
+  for (unsigned i = 0; i < WAYS; i++) {
+    const uint64_t slot = atomic_load_explicit(&slots[i], memory_order_acquire);
+    if (!may_be(slot, hash)) continue;
+    struct record *r = record_at(c, slot);
+    if (r->klen != klen || memcmp(r->data, key, klen) != 0) continue;
+    if (!atomic_load_explicit(&r->found, memory_order_relaxed))
+      atomic_store_explicit(&r->found, 1, memory_order_relaxed);
+    *val = r->vlen == ABSENT ? NULL : (const char *)r->data + klen;
+    *vlen = value_bytes(r);
+    count(&c->seats[seat].hits);
+    return true;
+  }
+  count(&c->seats[seat].misses);
+  return false;
+}
+
+void store_cache_ahead(struct store_cache *c, unsigned step, const uint64_t *hashes, size_t n) {
+  for (size_t i = 0; i < n && step < 2; i++) {
+    atomic_uint_fast64_t *slots = bucket_of(c, hashes[i]);
+    if (!step) __builtin_prefetch(slots);
+    for (unsigned w = 0; step && w < WAYS; w++) {
+      const uint64_t slot = atomic_load_explicit(&slots[w], memory_order_relaxed);
+      if (!may_be(slot, hashes[i])) continue;
+      store_fetch(record_at(c, slot));
+    }
+  }
+}
+
+uint64_t store_cache_ask(struct store_cache *c, uint64_t hash) {
+  const uint64_t all = atomic_load_explicit(&c->all, memory_order_acquire);
+  return all << 32 | atomic_load_explicit(&c->voids[hash % VOIDS], memory_order_acquire);
+}
+
+/* A place for one more; NULL: none. mu held. */
+static struct record *reserve(struct store_cache *c, size_t bytes, bool *next) {
+  if (c->len[c->at] + bytes > c->chunk_bytes) {
+    if (!c->ready) return NULL;
+    c->ready--;
+    c->at = (c->at + 1) % c->chunks;
+    if (c->unused) c->unused--;
+    *next = true;
+  }
+  struct record *r = (struct record *)(void *)(c->records + c->at * c->chunk_bytes + c->len[c->at]);
+  c->len[c->at] += bytes;
+  return r;
+}
+
+/* Has it been brought before? mu held. */
+static bool second_time(struct store_cache *c, uint64_t hash) {
+  const size_t bits = 8 * c->buckets * WAYS, at = (hash >> 16) % bits;
+  if (c->once[at / 8] >> at % 8 & 1) return true;
+  c->once[at / 8] = (uint8_t)(c->once[at / 8] | 1u << at % 8);
+  if (++c->once_count > bits / 16) { /* or it knows those that never came */
+    memset(c->once, 0, bits / 8);
+    c->once_count = 0;
+  }
+  return false;
+}
+
+/* Its own if it is there, else an empty one, else one in turn. mu held. */
+static atomic_uint_fast64_t *slot_to_take(struct store_cache *c, uint64_t hash, const void *key, size_t klen) {
+  atomic_uint_fast64_t *slots = bucket_of(c, hash), *empty = NULL;
+  for (unsigned i = 0; i < WAYS; i++) {
+    const uint64_t slot = atomic_load_explicit(&slots[i], memory_order_relaxed);
+    if (!slot) empty = &slots[i];
+    if (!may_be(slot, hash)) continue;
+    const struct record *r = record_at(c, slot);
+    if (r->klen == klen && memcmp(r->data, key, klen) == 0) return &slots[i];
+  }
+  return empty ? empty : &slots[c->hand++ % WAYS];
+}
+
+bool store_cache_keep(struct store_cache *c, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
+                      const char *val, size_t vlen) {
+  const size_t bytes = record_bytes(klen, vlen);
+  bool next = false;
+  if (ticket >> 32 & 1 || bytes > RECORD_MAX || bytes > c->chunk_bytes || pthread_mutex_trylock(&c->mu)) return false;
+  struct record *r = NULL;
+  if (ticket == store_cache_ask(c, hash) && (c->unused || second_time(c, hash))) r = reserve(c, bytes, &next);
+  if (r) {
+    r->klen = (uint16_t)klen;
+    r->vlen = val ? (uint32_t)vlen : ABSENT;
+    atomic_init(&r->found, 0);
+    memcpy(r->data, key, klen);
+    if (val) memcpy(r->data + klen, val, vlen);
+    atomic_store_explicit(slot_to_take(c, hash, key, klen), slot_for(c, hash, r), memory_order_release);
+    c->kept++;
+  }
+  pthread_mutex_unlock(&c->mu);
+  return next;
+}
+
+/* ---- writers ------------------------------------------------------------------------------- */
+
+/* mu held. */
+static void forget_one(struct store_cache *c, uint64_t hash) {
+  atomic_uint_fast64_t *slots = bucket_of(c, hash);
+  atomic_fetch_add_explicit(&c->voids[hash % VOIDS], 1, memory_order_release);
+  for (unsigned i = 0; i < WAYS; i++)
+    if (may_be(atomic_load_explicit(&slots[i], memory_order_relaxed), hash))
+      atomic_store_explicit(&slots[i], 0, memory_order_release);
+}
+
+/* Their lines come from memory while the first is being looked at. */
+static void forget_some(struct store_cache *c, const uint64_t *hashes, size_t n) {
+  for (size_t i = 0; i < n; i++) __builtin_prefetch(bucket_of(c, hashes[i]));
+  pthread_mutex_lock(&c->mu);
+  for (size_t i = 0; i < n; i++) forget_one(c, hashes[i]);
+  pthread_mutex_unlock(&c->mu);
+}
+
+/* Who only writes pays nothing for it. */
+static bool forget_nothing(struct store_cache *c) {
+  pthread_mutex_lock(&c->mu);
+  const bool nothing = !c->kept;
+  if (nothing) atomic_fetch_add(&c->all, 2); /* but for those who are about to bring something */
+  pthread_mutex_unlock(&c->mu);
+  return nothing;
+}
+
+void store_cache_forget(struct store_cache *c, const struct store_body *bodies, size_t n) {
+  if (forget_nothing(c)) return;
+  uint64_t hashes[AT_ONCE];
+  size_t count = 0;
+  for (size_t i = 0; i < n; i++) {
+    size_t off = 0;
+    struct wal_op op;
+    while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
+      hashes[count++] = hash64(op.key, op.klen);
+      if (count == AT_ONCE) forget_some(c, hashes, count), count = 0;
+    }
+  }
+  forget_some(c, hashes, count);
+}
+
+void store_cache_close(struct store_cache *c, const struct store_body *bodies, size_t n) {
+  pthread_mutex_lock(&c->mu);
+  atomic_fetch_add(&c->all, 1);
+  for (size_t i = 0; !bodies && c->kept && i < c->buckets * WAYS; i++)
+    atomic_store_explicit(&c->slots[i], 0, memory_order_relaxed);
+  if (!bodies) c->kept = 0;
+  pthread_mutex_unlock(&c->mu);
+  if (bodies) store_cache_forget(c, bodies, n);
+}
+
+void store_cache_open(struct store_cache *c) {
+  atomic_fetch_add(&c->all, 1);
+}
+
+/* ---- room ---------------------------------------------------------------------------------- */
+
+bool store_cache_wants_room(struct store_cache *c) {
+  pthread_mutex_lock(&c->mu);
+  const bool wants = c->ready < SPARE;
+  pthread_mutex_unlock(&c->mu);
+  return wants;
+}
+
+/* Its slot is emptied, or leads to a copy. mu held. */
+static void leave(struct store_cache *c, struct record *r, size_t bytes, size_t *moved) {
+  const uint64_t hash = hash64(r->data, r->klen), slot = slot_for(c, hash, r);
+  atomic_uint_fast64_t *slots = bucket_of(c, hash);
+  for (unsigned i = 0; i < WAYS; i++) {
+    if (atomic_load_explicit(&slots[i], memory_order_relaxed) != slot) continue;
+    bool next;
+    /* Not all of them: who is asked for now has to get in, too. */
+    struct record *copy =
+        atomic_load_explicit(&r->found, memory_order_relaxed) && *moved + bytes <= c->chunk_bytes / 4 * 3
+            ? reserve(c, bytes, &next)
+            : NULL;
+    if (copy) {
+      copy->klen = r->klen;
+      copy->vlen = r->vlen;
+      atomic_init(&copy->found, 0);
+      memcpy(copy->data, r->data, r->klen + value_bytes(r));
+      *moved += bytes;
+    }
+    atomic_store_explicit(&slots[i], copy ? slot_for(c, hash, copy) : 0, memory_order_release);
+    return;
+  }
+}
+
+void store_cache_make_room(struct store_cache *c, struct readers *readers) {
+  size_t done = 0, moved = 0;
+  pthread_mutex_lock(&c->mu);
+  const unsigned chunk = (c->at + c->ready + 1) % c->chunks;
+  while (done < c->len[chunk]) {
+    for (unsigned i = 0; i < AT_ONCE && done < c->len[chunk]; i++) {
+      struct record *r = (struct record *)(void *)(c->records + chunk * c->chunk_bytes + done);
+      const size_t bytes = record_bytes(r->klen, value_bytes(r));
+      leave(c, r, bytes, &moved);
+      done += bytes;
+    }
+    pthread_mutex_unlock(&c->mu);
+    pthread_mutex_lock(&c->mu);
+  }
+  pthread_mutex_unlock(&c->mu);
+  readers_await(readers);
+  pthread_mutex_lock(&c->mu);
+  c->len[chunk] = 0;
+  c->ready++;
+  pthread_mutex_unlock(&c->mu);
+}
+
+void store_cache_look(struct store_cache *c, struct store_cache_state *s) {
+  *s = (struct store_cache_state){0};
+  for (unsigned i = 0; i < READER_SEATS; i++) {
+    s->hits += atomic_load_explicit(&c->seats[i].hits, memory_order_relaxed);
+    s->misses += atomic_load_explicit(&c->seats[i].misses, memory_order_relaxed);
+  }
+  pthread_mutex_lock(&c->mu);
+  if (c->at || c->len[0]) s->bytes = own_bytes(c) + (c->chunks - c->unused) * c->chunk_bytes;
+  pthread_mutex_unlock(&c->mu);
+}

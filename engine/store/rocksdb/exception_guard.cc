@@ -1,0 +1,11 @@
+// See try.h.
+#include "engine/store/rocksdb/exception_guard.h"
+
+int store_try(void (*fn)(void *), void *arg) {
+  try {
+    fn(arg);
+  } catch (...) {
+    return 1;
+  }
+  return 0;
+}

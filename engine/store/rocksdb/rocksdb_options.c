@@ -1,0 +1,159 @@
+/* How RocksDB is set up: each setting that is not its default, and why. Settings that decide the format of files are
+ * pinned even where they equal the default, because defaults change between RocksDB releases. */
+#include "engine/store/rocksdb/rocksdb_internal.h"
+
+#define DEFAULT_MEMTABLE_BYTES (64u << 20)
+/* Of a memtable. RocksDB's own 1 MiB, freed once, has malloc keep as much of whatever the process frees. */
+#define ARENA_BLOCK_BYTES (64u << 10)
+/* RocksDB ends a block before a record that would make it larger than a block is, if it is filled by more than a
+ * hundredth: so a large value has one of its own, and who reads a small one beside it does not read both. 100 would
+ * mean never. */
+#define BLOCK_DEVIATION 99
+#define INFO_LOG_FATAL 4 /* rocksdb::InfoLogLevel::FATAL_LEVEL; the C API has no name for it */
+/* Two nodes in one process, each with sockets and log segments, fit under the usual limit of 1024. */
+#define MAX_OPEN_FILES 400
+/* Reserved on the disk for the list of files, again and again as it grows. RocksDB's own 4 MiB would be most of what an
+ * empty store takes. */
+#define MANIFEST_PIECE_BYTES (64u << 10)
+
+/* Nodes and backups exchange RocksDB's files, so every build must write what RocksDB 7.8, the oldest supported
+ * release, can read. RocksDB 11 defaults to table format 7, which 7.8 reports as corrupt. */
+#define TABLE_FORMAT_VERSION 5
+#define CHECKSUM_XXH3 4 /* rocksdb::kXXH3; the C API has no name for it */
+
+static void pin_table_format(rocksdb_block_based_table_options_t *t) {
+  rocksdb_block_based_options_set_format_version(t, TABLE_FORMAT_VERSION);
+  rocksdb_block_based_options_set_checksum(t, CHECKSUM_XXH3);
+  rocksdb_block_based_options_set_index_type(t, rocksdb_block_based_table_index_type_binary_search);
+  rocksdb_block_based_options_set_data_block_index_type(t,
+                                                        rocksdb_block_based_table_data_block_index_type_binary_search);
+  rocksdb_block_based_options_set_block_size(t, 4096);
+  rocksdb_block_based_options_set_block_restart_interval(t, 16);
+  rocksdb_block_based_options_set_index_block_restart_interval(t, 1);
+  rocksdb_block_based_options_set_use_delta_encoding(t, 1);
+  rocksdb_block_based_options_set_partition_filters(t, 0);
+  rocksdb_block_based_options_set_whole_key_filtering(t, 1);
+}
+
+static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
+  rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
+  pin_table_format(t);
+  rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes it over */
+  rocksdb_block_based_options_set_block_size_deviation(t, BLOCK_DEVIATION);
+  if (cache)
+    rocksdb_block_based_options_set_block_cache(t, cache);
+  else
+    rocksdb_block_based_options_set_no_block_cache(t, 1);
+  rocksdb_options_set_block_based_table_factory(o, t);
+  rocksdb_block_based_options_destroy(t);
+}
+
+/* What the C API knows as text alone. A RocksDB that does not know it does without. Takes the options over. */
+static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
+  char *err = NULL;
+  rocksdb_options_t *more = rocksdb_options_create();
+  rocksdb_get_options_from_string(o, text, more, &err);
+  rocksdb_options_destroy(err ? more : o);
+  if (!err) return more;
+  rocksdb_free(err);
+  return o;
+}
+
+/* The format settings outside pin_table_format. Each text is applied separately, because a RocksDB that does not know
+ * one option rejects the whole text. Takes the options over. */
+static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
+  static const char *const texts[] = {
+      "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression",
+      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=true;block_align=false}",
+      /* RocksDB 7.8 does not have the following options, and behaves as these values say. */
+      "write_identity_file=true", "track_and_verify_wals=false", "persist_user_defined_timestamps=true",
+      "block_based_table_factory={separate_key_value_in_data_block=false}",
+      "block_based_table_factory={uniform_cv_threshold=-1}"};
+  rocksdb_options_set_compression(o, rocksdb_no_compression); /* unless compression_per_level is set */
+  rocksdb_options_set_compaction_style(o, rocksdb_level_compaction);
+  rocksdb_options_set_num_levels(o, 7);
+  rocksdb_options_set_enable_blob_files(o, 0);
+  for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) o = set_text(o, texts[i]);
+  return o;
+}
+
+/* A memtable is a skip list. An insertion goes by where the last one went only with this option: then a key near
+ * the last one, as in a sorted batch, needs two or three comparisons in place of twenty, and the marker, which is
+ * written with each batch, always lands beside its predecessor. One hint for each prefix, and the prefix is the
+ * namespace and one byte more.
+ *
+ * Ranges have a skip list of their own, but RocksDB 7.8 uses the same hints for both, and loses records by that. So a
+ * range begins with the namespace alone, which is too short to get a hint. */
+#define HINT_INSERTS "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2"
+/* rocks_close flushes; where the process exits nobody waits for that. */
+#define FLUSH_NOT_AT_END "avoid_flush_during_shutdown=true"
+
+/* Where an iterator has read so many blocks of a file it asks the kernel for what comes next, also if RocksDB's own
+ * cache has all of it. By default that is with the third: a call into the kernel for each file of a short scan. Long
+ * ones need it, for the kernel is told not to read ahead by itself. */
+#define LATE_READAHEAD "block_based_table_factory={num_file_reads_for_auto_readahead=8}"
+
+rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_t *cache) {
+  rocksdb_options_t *o = rocksdb_options_create();
+  rocksdb_options_set_create_if_missing(o, !opt->must_exist && !opt->read_only);
+  rocksdb_options_set_paranoid_checks(o, 1);
+  rocksdb_options_set_max_open_files(o, opt->beside ? -1 : MAX_OPEN_FILES);
+  /* Alongside a writer, open the files before it can delete them. RocksDB 11 no longer has this option. */
+  if (opt->beside) o = set_text(o, "skip_checking_sst_file_sizes_on_db_open=true");
+  /* With a limit on open files it opens 16 at most before it is ready, and would start 15 threads for that, also for
+   * none; and the system may have few: rocksdb_process.h. */
+  rocksdb_options_set_max_file_opening_threads(o, 1);
+  rocksdb_options_set_manifest_preallocation_size(o, MANIFEST_PIECE_BYTES);
+  rocksdb_options_set_write_buffer_size(o, opt->memtable_bytes ? opt->memtable_bytes : DEFAULT_MEMTABLE_BYTES);
+  rocksdb_options_set_max_write_buffer_number(o, 3);
+  rocksdb_options_set_arena_block_size(o, ARENA_BLOCK_BYTES);
+  rocksdb_options_set_allow_concurrent_memtable_write(o, 0); /* one writer: the plain insert is cheaper */
+  /* Not increase_parallelism(): it resizes the thread pools that all handles of the process share. */
+  rocksdb_options_set_max_background_jobs(o, opt->read_only ? 1 : 3);
+  rocksdb_options_set_disable_auto_compactions(o, opt->loading);
+  rocksdb_options_set_level0_file_num_compaction_trigger(o, STORE_MERGE_FILES);
+  /* After loading dozens of files wait for one compaction: RocksDB's limits, 20 and 36, would slow down the writes that
+   * come then. */
+  rocksdb_options_set_level0_slowdown_writes_trigger(o, 48);
+  rocksdb_options_set_level0_stop_writes_trigger(o, 64);
+  rocksdb_options_set_bytes_per_sync(o, 1 << 20); /* no burst of dirty pages at a flush's end beside log syncs */
+  rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
+  /* Level 0 is rewritten soon, everything below pays for compressing. The first level below, at most 256 MiB, which are
+   * all of a small store, is read as quickly as it can be: half-random records take 5% more space there than with zstd.
+   */
+  static const int compression[] = {rocksdb_no_compression,   rocksdb_lz4_compression,  rocksdb_zstd_compression,
+                                    rocksdb_zstd_compression, rocksdb_zstd_compression, rocksdb_zstd_compression,
+                                    rocksdb_zstd_compression};
+  rocksdb_options_set_compression_per_level(o, compression, sizeof compression / sizeof *compression);
+  rocksdb_options_set_compression_options(o, -14, 1, 0, 0); /* zstd level 1; the others are RocksDB's defaults */
+  /* RocksDB's own LOG stays empty. Built with assertions, as Debian builds it, RocksDB aborts the process at the
+   * second line that it can't write there: on a full disk. Errors reach us as statuses and through health(). */
+  rocksdb_options_set_info_log_level(o, INFO_LOG_FATAL);
+  rocksdb_options_set_keep_log_file_num(o, 1);
+  rocksdb_options_set_stats_dump_period_sec(o, 0);
+  rocksdb_options_set_stats_persist_period_sec(o, 0);
+  set_tables(o, cache);
+  return set_text(set_text(set_text(pin_file_formats(o), HINT_INSERTS), FLUSH_NOT_AT_END), LATE_READAHEAD);
+}
+
+rocksdb_options_t *rocks_bulk_options(void) {
+  rocksdb_options_t *o = rocksdb_options_create();
+  set_tables(o, NULL);
+  return pin_file_formats(o);
+}
+
+#define SHARD_BYTES (8u << 20)
+#define SHARD_BITS_MAX 6 /* RocksDB's own limit */
+
+/* RocksDB by itself makes 64 shards of 64 MiB. A block that is larger than a shard, as one with a large value, is read
+ * from its file each time, and drives out all others of the shard. */
+rocksdb_cache_t *rocks_cache(uint64_t bytes) {
+  int bits = 0;
+  while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES) bits++;
+  rocksdb_lru_cache_options_t *o = rocksdb_lru_cache_options_create();
+  rocksdb_lru_cache_options_set_capacity(o, bytes);
+  rocksdb_lru_cache_options_set_num_shard_bits(o, bits);
+  rocksdb_cache_t *cache = rocksdb_cache_create_lru_opts(o);
+  rocksdb_lru_cache_options_destroy(o);
+  return cache;
+}

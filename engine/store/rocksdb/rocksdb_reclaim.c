@@ -1,0 +1,173 @@
+/* The job that frees disk space: of namespaces that were emptied, and of deleted keys (rocksdb_deletes.c).
+ *
+ * A range only hides records. They leave the disk when RocksDB merges their files with it, which in a store that
+ * nobody writes to is never. So a job of the crew has them merged, as soon as no snapshot from before would keep them.
+ * What is still to be done is written together with the range, so it outlasts a close or a crash. */
+#include <stdlib.h>
+
+#include "engine/store/rocksdb/bulk.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/rocksdb/rocksdb_internal.h"
+
+#define EMPTIED_KEY "\0store.emptied" /* -> spaces:u32. Releases that do not know it leave it alone */
+#define AGAIN_NS 250000000u
+#define LAST_LEVEL_TOO 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized; the C API has no name for it */
+
+bool reclaim_snapshot_before(struct rocks *r, uint64_t sequence) {
+  return rocks_property(r->db, "rocksdb.num-snapshots") &&
+         rocks_property(r->db, "rocksdb.oldest-snapshot-sequence") < sequence;
+}
+
+/* The C API does not report the result. A failed compaction counts as a background error, and the explicit flush finds
+ * an earlier error that has stopped all background work. */
+bool reclaim_range(struct rocks *r, const char *first, size_t first_n, const char *last, size_t last_n) {
+  if (atomic_load(&r->reclaim.stop) || r->base.ops->flush(&r->base, true)) return false;
+  const uint64_t errors = rocks_property(r->db, "rocksdb.background-errors");
+  rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
+  rocksdb_compactoptions_set_exclusive_manual_compaction(o, 0);
+  rocksdb_compactoptions_set_bottommost_level_compaction(o, LAST_LEVEL_TOO);
+  rocksdb_compact_range_opt(r->db, o, first, first_n, last, last_n);
+  rocksdb_compactoptions_destroy(o);
+  return !atomic_load(&r->reclaim.stop) && rocks_property(r->db, "rocksdb.background-errors") == errors;
+}
+
+/* If it fails, the next urgent request or the next open tries again. */
+static bool merge(struct rocks *r, uint32_t spaces) {
+  for (unsigned ns = 0; ns < 32; ns++) {
+    const char from = (char)ns, to = (char)(ns + 1);
+    if (spaces >> ns & 1 && !reclaim_range(r, &from, 1, &to, 1)) return false;
+  }
+  return true;
+}
+
+/* Unless another one was emptied meanwhile, and the job runs again. */
+static void note_done(struct rocks *r, uint64_t sequence) {
+  char *err = NULL; /* it is done once more after the next open, then */
+  pthread_mutex_lock(&r->reclaim.mu);
+  if (r->reclaim.sequence == sequence) {
+    r->reclaim.spaces = 0;
+    rocksdb_delete(r->db, r->write, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, &err);
+  }
+  pthread_mutex_unlock(&r->reclaim.mu);
+  rocksdb_free(err);
+}
+
+/* False: a compaction failed. */
+static bool free_emptied(struct rocks *r) {
+  pthread_mutex_lock(&r->reclaim.mu);
+  const uint32_t spaces = r->reclaim.spaces;
+  const uint64_t sequence = r->reclaim.sequence;
+  pthread_mutex_unlock(&r->reclaim.mu);
+  if (!spaces) return true;
+  if (reclaim_snapshot_before(r, sequence))
+    crew_call_at(&r->reclaim.job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + AGAIN_NS);
+  else if (merge(r, spaces))
+    note_done(r, sequence);
+  else
+    return false;
+  return true;
+}
+
+static void resume_compactions(struct rocks *r) {
+  const char *name = "disable_auto_compactions", *value = "false";
+  char *err = NULL;
+  rocksdb_set_options(r->db, 1, &name, &value, &err);
+  r->reclaim.paused = err != NULL; /* then the engine asks again */
+  rocksdb_free(err);
+}
+
+static void run(void *arg) {
+  struct rocks *r = arg;
+  struct reclaim *k = &r->reclaim;
+  if (!process_enter()) return;
+  k->running = true;
+  const unsigned asked = atomic_exchange(&k->asked, 0);
+  const bool urgent = asked >> STORE_RECLAIM_URGENT & 1;
+  bool done = (k->paused && !urgent) || free_emptied(r);
+  if (asked && done) done = deletes_compact(r, urgent);
+  if (urgent && done && k->paused && !k->stop) resume_compactions(r);
+  k->running = false;
+  process_leave();
+}
+
+/* Any thread. A store that is being loaded is reopened soon. False: the job will not run. */
+static bool call(struct rocks *r) {
+  struct reclaim *k = &r->reclaim;
+  if (r->loading) return false;
+  if (!k->joined) {
+    if (crew_join() != DW_OK) return false;
+    if (atomic_exchange(&k->joined, true)) crew_leave(); /* another thread was faster */
+  }
+  crew_call(&k->job);
+  return true;
+}
+
+void rocks_reclaim(struct store *s, enum store_reclaim how) {
+  struct rocks *r = rocks_of(s);
+  struct reclaim *k = &r->reclaim;
+  if (r->read_only || !process_enter()) return;
+  if (deletes_due(r, how) || (how == STORE_RECLAIM_URGENT && (k->spaces || k->paused))) {
+    k->asked |= 1u << how;
+    if (!call(r)) k->asked = 0;
+  }
+  process_leave();
+}
+
+void reclaim_health(struct rocks *r, struct store_health *h) {
+  const struct reclaim *k = &r->reclaim;
+  h->reclaiming = k->asked != 0; /* read first: the job sets `running` before it clears `asked` */
+  h->reclaiming |= k->running;
+  h->compactions_paused = k->paused;
+  deletes_health(r, h);
+  h->has_garbage |= k->spaces != 0;
+}
+
+void reclaim_write(struct rocks *r, rocksdb_writebatch_t *wb, uint32_t spaces, char **err) {
+  struct reclaim *k = &r->reclaim;
+  uint8_t all[4];
+  pthread_mutex_lock(&k->mu);
+  put_u32(all, k->spaces | spaces);
+  rocksdb_writebatch_put(wb, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, (const char *)all, sizeof all);
+  rocksdb_write(r->db, r->write, wb, err);
+  if (!*err) {
+    k->spaces |= spaces;
+    k->sequence = rocksdb_get_latest_sequence_number(r->db);
+    (void)call(r);
+  }
+  pthread_mutex_unlock(&k->mu);
+}
+
+static int see_spaces(void *arg, const char *val, size_t n) {
+  if (n >= 4) ((struct reclaim *)arg)->spaces = get_u32((const uint8_t *)val);
+  return DW_OK;
+}
+
+void reclaim_open(struct rocks *r, const struct store_options *opt) {
+  struct reclaim *k = &r->reclaim;
+  pthread_mutex_init(&k->mu, NULL);
+  pthread_mutex_init(&r->deletes.mu, NULL);
+  r->deletes.large = opt->large;
+  k->paused = opt->pause_compactions;
+  k->job = (struct crew_job){.run = run, .arg = r};
+  if (r->read_only) return;
+  pthread_mutex_lock(&k->mu);
+  (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces, k); /* only space depends on it */
+  if (k->spaces) (void)call(r);
+  pthread_mutex_unlock(&k->mu);
+}
+
+void reclaim_close(struct rocks *r) {
+  struct reclaim *k = &r->reclaim;
+  if (k->joined) {
+    atomic_store(&k->stop, true);
+    if (process_enter()) {
+      rocksdb_disable_manual_compaction(r->db);
+      process_leave();
+    }
+    crew_dismiss(&k->job);
+    crew_leave();
+  }
+  pthread_mutex_destroy(&k->mu);
+  pthread_mutex_destroy(&r->deletes.mu);
+  free(r->deletes.garbage);
+}

@@ -1,0 +1,237 @@
+/* Reading from what is in front of the store, its cache and the store itself: single records, looks at one point,
+ * iterators and snapshots. front.c says how records move, and readers look in the same order. */
+#include "engine/store/write_buffer/front_internal.h"
+#include "engine/store/over.h"
+#include "engine/store/run.h"
+#include "wal/base/status.h"
+
+/* Neither found nor deleted here: the files have to say. */
+#define ASK_FILES (-1)
+
+/* What the engine keeps there for itself it reads once, but for the hints of ttl.h. */
+static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
+  const uint8_t *ns = key;
+  return f->cache && klen && (ns_is_database(*ns) || *ns == NS_DEADLINES);
+}
+
+/* In what is in front, then in the cache: DW_NOT_FOUND (deleted), what `see` returns, or ASK_FILES. In this order: a
+ * record is in the files, and the old one out of the cache, before it leaves the front. */
+static int look_in_memory(struct front *f, const struct store_point *p, uint64_t hash, const void *key, size_t klen,
+                          store_see_fn see, void *arg) {
+  struct wal_op op;
+  if (part_find_in(p->active, p->visible, hash, key, klen, &op) ||
+      (p->full && part_find(p->full, hash, key, klen, &op)))
+    return op.type == OP_PUT ? see(arg, (const char *)op.val, op.vlen) : DW_NOT_FOUND;
+  const char *val;
+  size_t vlen;
+  if (is_for_cache(f, key, klen) && store_cache_find(f->cache, p->ticket / 2, hash, key, klen, &val, &vlen))
+    return val ? see(arg, val, vlen) : DW_NOT_FOUND;
+  return ASK_FILES;
+}
+
+/* A part that was turned in between is both: then what is visible of it holds. */
+static void look_begins(struct front *f, struct store_point *p) {
+  p->ticket = readers_enter(&f->readers);
+  p->sent = atomic_load(&f->sent);
+  p->active = f->active;
+  p->visible = atomic_load(&p->active->visible);
+  p->full = f->full;
+  if (p->full == p->active) p->full = NULL;
+}
+
+/* Looks in the order in which records move, as look_in_memory does. */
+static bool front_empty(struct front *f) {
+  return !f->cache && !atomic_load(&f->active->visible) && !f->full;
+}
+
+/* What the files have: for the cache, and for who asked. */
+struct seen {
+  store_see_fn see;
+  void *arg;
+  bool there;
+  size_t n;
+  struct front *front; /* NULL: it is not for the cache */
+  uint64_t ticket, hash;
+  const void *key;
+  size_t klen;
+};
+
+static void keep(const struct seen *seen, const char *val) {
+  if (seen->front &&
+      store_cache_keep(seen->front->cache, seen->ticket, seen->hash, seen->key, seen->klen, val, seen->n))
+    atomic_store(&seen->front->chunk_full, true); /* who is counted in here must not wait: it is seen to afterwards */
+}
+
+static int see_file(void *arg, const char *val, size_t n) {
+  struct seen *seen = arg;
+  seen->there = true;
+  seen->n = n;
+  keep(seen, n ? val : "");
+  return seen->see(seen->arg, val, n);
+}
+
+/* The cache may be larger now, at the cost of the store's own, or want room. */
+static void chunk_full(struct front *f) {
+  struct store_cache_state state;
+  if (!atomic_exchange(&f->chunk_full, false)) return;
+  store_cache_look(f->cache, &state);
+  if (f->scans)
+    scans_beside(f->scans, state.bytes);
+  else
+    f->under->ops->cached_in_front(f->under, state.bytes);
+  pthread_mutex_lock(&f->mu);
+  front_moved(f);
+  pthread_mutex_unlock(&f->mu);
+}
+
+/* What is not in memory. */
+static int look_under(struct front *f, uint64_t hash, const void *key, size_t klen, store_see_fn see, void *arg) {
+  struct seen seen = {.see = see, .arg = arg, .hash = hash, .key = key, .klen = klen};
+  if (is_for_cache(f, key, klen)) {
+    seen.front = f;
+    seen.ticket = store_cache_ask(f->cache, hash);
+  }
+  int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
+  if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
+  front_note_size(f, key, klen,
+                  seen.n); /* it may be older than what is known, or have come another way: with a checkpoint */
+  return rc;
+}
+
+int front_look(struct store *s, const void *key, size_t klen, store_see_fn see, void *arg) {
+  struct front *f = front_of(s);
+  if (front_empty(f)) return look_under(f, 0, key, klen, see, arg);
+  const uint64_t hash = hash64(key, klen);
+  struct store_point p;
+  look_begins(f, &p);
+  int rc = look_in_memory(f, &p, hash, key, klen, see, arg);
+  readers_leave(&f->readers, p.ticket);
+  if (rc != ASK_FILES) return rc;
+  rc = look_under(f, hash, key, klen, see, arg);
+  if (atomic_load_explicit(&f->chunk_full, memory_order_relaxed)) chunk_full(f);
+  return rc;
+}
+
+/* Memory is asked for what all of these looks need first, then for what they need next, and so on: that takes as long
+ * as for one of them. */
+void front_ahead(struct store *s, const uint64_t *hashes, size_t n) {
+  struct front *f = front_of(s);
+  struct store_point p;
+  if (front_empty(f)) return;
+  look_begins(f, &p);
+  for (unsigned step = 0; step < 3; step++) {
+    part_ahead(p.active, step, hashes, n);
+    if (p.full) part_ahead(p.full, step, hashes, n);
+    if (f->cache) store_cache_ahead(f->cache, step, hashes, n);
+  }
+  readers_leave(&f->readers, p.ticket);
+}
+
+/* ---- looks at one point ---------------------------------------------------------------------
+ *
+ * What was visible in front stays where it is until we leave, and what comes later stands behind it. The store below is
+ * as it was then unless something has been sent there since: that happens once for each part that is filled, and
+ * with writes that go straight through. So is the cache: what it has and the files do not is hidden by what is in
+ * front. */
+
+bool front_point_begin(struct store *s, struct store_point *p) {
+  struct front *f = front_of(s);
+  look_begins(f, p);
+  if (p->sent % 2 == 0) return true;
+  readers_leave(&f->readers, p->ticket);
+  return false;
+}
+
+int front_point_look(struct store *s, const struct store_point *p, const void *key, size_t klen, store_see_fn see,
+                     void *arg) {
+  struct front *f = front_of(s);
+  const uint64_t hash = p->visible || p->full || f->cache ? hash64(key, klen) : 0;
+  int rc = look_in_memory(f, p, hash, key, klen, see, arg);
+  return rc == ASK_FILES ? look_under(f, hash, key, klen, see, arg) : rc;
+}
+
+bool front_point_end(struct store *s, const struct store_point *p) {
+  struct front *f = front_of(s);
+  const bool still = atomic_load(&f->sent) == p->sent;
+  readers_leave(&f->readers, p->ticket);
+  if (atomic_load_explicit(&f->chunk_full, memory_order_relaxed)) chunk_full(f);
+  return still;
+}
+
+/* ---- iterators: the store's own, and over it what is in front ------------------------------ */
+
+/* What is made of the store at one point: an iterator or a snapshot. */
+struct made {
+  uint8_t ns;
+  const dw_range *range;
+  struct store_iter *it;
+  struct store_snap *snap; /* it is NULL */
+};
+
+static int make_under(struct front *f, bool snap, struct made *m) {
+  if (snap) return f->under->ops->snap_create(f->under, &m->snap);
+  if (f->scans && m->ns == NS_USER && !store_thread_is_uncounted()) return scans_iter(f->scans, m->range, &m->it);
+  return f->under->ops->iter_range(f->under, m->ns, m->range, &m->it);
+}
+
+static void drop_under(const struct front *f, struct made *m) {
+  if (m->it)
+    f->under->ops->iter_destroy(m->it);
+  else
+    f->under->ops->snap_destroy(m->snap);
+}
+
+/* Lays over it what is in front at that point. */
+static int make_over(struct front *f, bool snap, struct made *m) {
+  struct run *all[2 * RUNS_MAX];
+  unsigned n = 0;
+  pthread_mutex_lock(&f->runs_mu); /* no part that we see is emptied before we let go of it */
+  pthread_mutex_lock(&f->mu);
+  /* What of this reaches the store before the iterator is made is the same in both. Nothing later does: that would have
+   * to turn first, or to begin a write. RocksDB takes the files and the number of the last write one after the other:
+   * with two writes in between, the first one a file, it would see the second alone. */
+  struct part *full = f->full, *active = f->active;
+  const size_t len = active->len;
+  const uint32_t count = active->count;
+  const struct wal_pos end = f->end;
+  const bool asked = f->many_runs;
+  int rc = make_under(f, snap, m);
+  pthread_mutex_unlock(&f->mu);
+  if (rc == DW_OK && (full || count)) {
+    if (full) rc = part_sort(full, full->len, full->count, &f->scratch);
+    if (rc == DW_OK) rc = part_sort(active, len, count, &f->scratch);
+    for (unsigned i = 0; full && i < full->runs.count; i++) all[n++] = full->runs.run[i];
+    for (unsigned i = 0; i < active->runs.count; i++) all[n++] = active->runs.run[i];
+    if (rc)
+      drop_under(f, m);
+    else
+      rc = snap ? store_over_snap(m->snap, &end, all, n, &m->snap)
+                : store_over_create(m->it, m->ns, m->range, all, n, &m->it);
+  }
+  if (!asked && runs_alike(&active->runs, NULL)) {
+    pthread_mutex_lock(&f->mu);
+    f->many_runs = true;
+    front_moved(f);
+    pthread_mutex_unlock(&f->mu);
+  }
+  pthread_mutex_unlock(&f->runs_mu);
+  return rc;
+}
+
+int front_iter_range(struct store *s, uint8_t ns, const dw_range *range, struct store_iter **out) {
+  struct made m = {.ns = ns, .range = range};
+  int rc = make_over(front_of(s), false, &m);
+  if (rc == DW_OK) *out = m.it;
+  return rc;
+}
+
+int front_iter_create(struct store *s, uint8_t ns, struct store_iter **out) {
+  return front_iter_range(s, ns, NULL, out);
+}
+
+int front_snap_create(struct store *s, struct store_snap **out) {
+  struct made m = {0};
+  int rc = make_over(front_of(s), true, &m);
+  if (rc == DW_OK) *out = m.snap;
+  return rc;
+}

@@ -1,0 +1,164 @@
+/* See memtable.h. */
+#include "engine/store/write_buffer/memtable.h"
+
+#include <string.h>
+
+#include "wal/base/hash.h"
+#include "wal/base/page_alloc.h"
+#include "wal/base/status.h"
+
+#define OP_BYTES 64u /* so many of a part for each of its entries */
+#define OPS_MIN 256u
+#define SCRATCH_KEEP_BYTES (4u << 20)
+
+struct part_entry {
+  uint32_t next;  /* older, same head: its number, 0: none */
+  uint32_t other; /* likewise, the first one of another tag: past a key that is written again and again */
+  uint32_t tag;   /* the other half of the key's hash */
+  uint32_t at;    /* where the operation begins in the part's bytes */
+};
+
+struct part_size part_size_for(uint64_t bytes) {
+  struct part_size s = {.bytes = bytes < PART_MAX_BYTES ? (size_t)bytes : (size_t)PART_MAX_BYTES, .heads = 1};
+  s.ops = s.bytes / OP_BYTES > OPS_MIN ? (uint32_t)(s.bytes / OP_BYTES) : OPS_MIN;
+  while (s.heads < s.ops / 2) s.heads *= 2;
+  return s;
+}
+
+int part_init(struct part *p, const struct part_size *size) {
+  p->size = *size;
+  p->runs.enough = size->ops / 16 > SORT_OPS ? size->ops / 16 : SORT_OPS;
+  p->entries = pages_new(size->ops * sizeof *p->entries);
+  p->heads = pages_new(size->heads * sizeof *p->heads);
+  return p->entries && p->heads ? part_ready(p) : dw_fail_nomem(size->ops * sizeof *p->entries);
+}
+
+void part_free(struct part *p) {
+  runs_clear(&p->runs);
+  run_bytes_unref(p->in);
+  pages_free(p->entries, p->size.ops * sizeof *p->entries);
+  pages_free(p->heads, p->size.heads * sizeof *p->heads);
+}
+
+void part_clear_runs(struct part *p) {
+  runs_clear(&p->runs);
+  p->sorted_len = p->sorted_count = 0;
+}
+
+void part_clear(struct part *p) {
+  /* It was wanted in the store long before it was full: little is written, so its memory goes back. */
+  const bool little = p->len < p->size.bytes / 4 && p->count < p->size.ops / 4;
+  /* Iterators have them, and nobody else can get them any more; or it was a large one's. */
+  if (atomic_load(&p->in->refs) > 1 || p->cap > p->size.bytes) {
+    run_bytes_unref(p->in);
+    p->in = run_bytes_new(p->cap = p->size.bytes);
+  } else if (little) {
+    run_bytes_clear(p->in);
+  }
+  atomic_store_explicit(&p->visible, 0, memory_order_relaxed);
+  if (little) {
+    pages_clear(p->entries, p->size.ops * sizeof *p->entries);
+    pages_clear(p->heads, p->size.heads * sizeof *p->heads);
+  } else {
+    for (size_t i = 0; i < p->size.heads; i++) atomic_store_explicit(&p->heads[i], 0, memory_order_relaxed);
+  }
+  p->len = p->count = 0;
+}
+
+int part_ready(struct part *p) {
+  if (!p->in) p->in = run_bytes_new(p->cap = p->size.bytes);
+  return p->in ? DW_OK : dw_fail_nomem(p->size.bytes);
+}
+
+bool part_fits(const struct part *p, size_t bytes, uint64_t ops) {
+  return p->len + bytes <= p->cap && p->count + ops <= p->size.ops;
+}
+
+int part_grow(struct part *p, size_t bytes) {
+  struct run_bytes *in = run_bytes_new(bytes + p->size.bytes);
+  if (!in) return dw_fail_nomem(bytes);
+  run_bytes_unref(p->in);
+  p->in = in;
+  p->cap = bytes + p->size.bytes;
+  return DW_OK;
+}
+
+#define HEAD_AHEAD 16u
+#define ENTRY_AHEAD 8u
+
+/* Puts the entries from `first` on into their chains; until then `next` says which head is theirs. A head and the entry
+ * that it names are seldom in the processor's cache, so those of later entries are fetched meanwhile. */
+static void link_entries(struct part *p, uint32_t first) {
+  for (uint32_t i = first; i < p->count; i++) {
+    struct part_entry *e = &p->entries[i];
+    if (p->count - i > HEAD_AHEAD) __builtin_prefetch(&p->heads[e[HEAD_AHEAD].next]);
+    const uint32_t later =
+        p->count - i > ENTRY_AHEAD ? atomic_load_explicit(&p->heads[e[ENTRY_AHEAD].next], memory_order_relaxed) : 0;
+    if (later) __builtin_prefetch(&p->entries[later - 1]);
+    atomic_uint *head = &p->heads[e->next];
+    e->next = atomic_load_explicit(head, memory_order_relaxed);
+    const bool again = e->next && p->entries[e->next - 1].tag == e->tag;
+    e->other = again ? p->entries[e->next - 1].other : e->next;
+    atomic_store_explicit(head, i + 1, memory_order_release);
+  }
+}
+
+void part_add(struct part *p, const struct store_body *bodies, size_t n, struct large_values *large) {
+  const uint32_t first = p->count;
+  for (size_t i = 0; i < n; i++) {
+    memcpy(p->in->data + p->len, bodies[i].data, bodies[i].n);
+    size_t end = p->len + bodies[i].n, off = p->len;
+    struct wal_op op;
+    for (; body_next_op(p->in->data, end, &off, &op) == DW_OK; p->len = off) {
+      const uint64_t hash = hash64(op.key, op.klen);
+      p->entries[p->count++] = (struct part_entry){
+          .next = (uint32_t)(hash & (p->size.heads - 1)), .tag = (uint32_t)(hash >> 32), .at = (uint32_t)p->len};
+      large_values_note(large, hash, op.type == OP_PUT ? op.vlen : 0);
+    }
+  }
+  link_entries(p, first);
+  atomic_store_explicit(&p->visible, p->count, memory_order_release);
+}
+
+bool part_find(const struct part *p, uint64_t hash, const void *key, size_t klen, struct wal_op *op) {
+  return part_find_in(p, atomic_load_explicit(&p->visible, memory_order_acquire), hash, key, klen, op);
+}
+
+bool part_find_in(const struct part *p, uint32_t visible, uint64_t hash, const void *key, size_t klen,
+                  struct wal_op *op) {
+  if (!visible) return false;
+  uint32_t i = atomic_load_explicit(&p->heads[hash & (p->size.heads - 1)], memory_order_acquire);
+  for (const struct part_entry *e; i; i = e->tag == (uint32_t)(hash >> 32) ? e->next : e->other) {
+    e = &p->entries[i - 1];
+    size_t off = e->at;
+    if (i <= visible && e->tag == (uint32_t)(hash >> 32) && body_next_op(p->in->data, SIZE_MAX, &off, op) == DW_OK &&
+        op->klen == klen && memcmp(op->key, key, klen) == 0)
+      return true;
+  }
+  return false;
+}
+
+void part_ahead(const struct part *p, unsigned step, const uint64_t *hashes, size_t n) {
+  if (!atomic_load_explicit(&p->visible, memory_order_acquire)) return;
+  for (size_t i = 0; i < n; i++) {
+    const atomic_uint *head = &p->heads[hashes[i] & (p->size.heads - 1)];
+    const uint32_t at = step ? atomic_load_explicit(head, memory_order_acquire) : 0;
+    const struct part_entry *e = at ? &p->entries[at - 1] : NULL;
+    if (!step) __builtin_prefetch(head);
+    if (step == 1 && e) __builtin_prefetch(e);
+    if (step < 2 || !e || e->tag != (uint32_t)(hashes[i] >> 32)) continue;
+    store_fetch(p->in->data + e->at);
+  }
+}
+
+int part_sort(struct part *p, size_t len, uint32_t count, struct buf *scratch) {
+  struct run *r;
+  if (count == p->sorted_count) return DW_OK;
+  int rc = run_make(p->in, p->sorted_len, len, count - p->sorted_count, scratch, &r);
+  if (rc == DW_OK) rc = runs_push(&p->runs, r);
+  if (scratch->cap > SCRATCH_KEEP_BYTES) buf_free(scratch);
+  if (rc) return rc;
+  p->sorted_len = len;
+  p->sorted_count = count;
+  return DW_OK;
+}

@@ -1,0 +1,169 @@
+/* See batch_plan.h. */
+#include "engine/txn/batch_plan.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch.h"
+#include "engine/expiry/ttl.h"
+#include "engine/txn/token_internal.h"
+#include "engine/txn/txn_read_set.h"
+#include "wal/base/status.h"
+
+static void plan_clear(struct plan *p) {
+  reads_unref(p->reads);
+  buf_free(&p->conditions);
+  buf_free(&p->adds);
+  buf_free(&p->ends);
+}
+
+static int plan_copy(struct plan *to, const struct plan *from) {
+  *to = *from;
+  to->conditions = to->adds = to->ends = (struct buf){0};
+  if (from->reads) to->reads = reads_ref(from->reads);
+  int rc = from->conditions_n ? buf_append(&to->conditions, from->conditions.data, from->conditions.len) : DW_OK;
+  if (rc == DW_OK && from->adds_n) rc = buf_append(&to->adds, from->adds.data, from->adds.len);
+  if (rc == DW_OK && from->ends.len) rc = buf_append(&to->ends, from->ends.data, from->ends.len);
+  return rc;
+}
+
+void plan_free(struct plan *p) {
+  if (!p) return;
+  plan_clear(p);
+  free(p);
+}
+
+struct plan *plan_of(dw_batch *b) {
+  if (!b->plan) b->plan = calloc(1, sizeof *b->plan);
+  if (!b->plan) dw_fail_nomem(sizeof *b->plan);
+  return b->plan;
+}
+
+/* ---- its own operations ------------------------------------------------------------------------------ */
+
+static int copy_until(struct plan_own *own, uint32_t ops, dw_batch *out) {
+  const size_t from = own->at;
+  struct wal_op op;
+  uint32_t n = 0;
+  while (own->ops + n < ops && body_next_op(own->body, own->n, &own->at, &op) == DW_OK) n++;
+  int rc = own->at > from ? buf_append(&out->body, own->body + from, own->at - from) : DW_OK;
+  if (rc) return rc;
+  own->ops += n;
+  out->ops += n;
+  return DW_OK;
+}
+
+static int copy_ending(struct plan_own *own, const struct plan_end *end, dw_batch *out) {
+  struct wal_op op;
+  const int rc = body_next_op(own->body, own->n, &own->at, &op);
+  if (rc) return rc;
+  own->ops++;
+  const uint64_t ms = end->ms + (end->relative ? exact_now_ms(own->view) : 0);
+  const size_t head = value_head_bytes(out->tag, op.val, op.vlen);
+  return deadline_put(own->view, out, op.key[0], op.key + 1, op.klen - 1, op.val + head, op.vlen - head,
+                      ms < DW_MAX_DEADLINE_MS ? ms : DW_MAX_DEADLINE_MS);
+}
+
+int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
+  struct plan_end end;
+  for (; own->ends_at < own->plan->ends.len; own->ends_at += sizeof end) {
+    memcpy(&end, own->plan->ends.data + own->ends_at, sizeof end);
+    if (end.op >= ops) break;
+    int rc = copy_until(own, end.op, out);
+    if (rc == DW_OK) rc = copy_ending(own, &end, out);
+    if (rc) return rc;
+  }
+  return copy_until(own, ops, out);
+}
+
+/* ---- what came of the last write --------------------------------------------------------------------- */
+
+static _Thread_local struct plan_result last = {.failed = UINT32_MAX};
+
+void plan_result_show(const struct plan_result *r) {
+  last = *r;
+}
+
+void plan_result_answer(struct plan_result *r, int rc, dw_lsn lsn) {
+  if (rc && rc != DW_CONFLICT && !lsn) r->added_n = 0;
+  plan_result_show(r);
+}
+
+uint32_t dw_failed_condition(void) {
+  return last.failed;
+}
+
+uint32_t dw_added(int64_t *values, uint32_t cap) {
+  const uint32_t n = last.added_n < cap ? last.added_n : cap;
+  if (values && n) memcpy(values, last.added, n * sizeof *values);
+  return last.added_n;
+}
+
+/* ---- writing ----------------------------------------------------------------------------------------- */
+
+struct run {
+  const struct plan *plan;
+  struct plan_result result;
+};
+
+static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+  struct run *r = arg;
+  const struct plan *p = r->plan;
+  bool repeats = false;
+  r->result = (struct plan_result){.failed = UINT32_MAX};
+  int rc = p->named ? token_ask(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
+  if (rc || repeats) return rc;
+  if (p->reads && (rc = reads_hold(p->reads, v))) return rc;
+  rc = conditions_hold(p, v, &r->result.failed);
+  if (rc == DW_OK) rc = adds_apply(p, v, out, &r->result);
+  return rc || !p->named ? rc : token_note(v, &p->token, &r->result, NULL, out);
+}
+
+static bool needs_format_2(const struct plan *p) {
+  return p->named || p->ends.len;
+}
+
+int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
+  struct run r = {b->plan, {.failed = UINT32_MAX}};
+  dw_lsn at = 0;
+  const unsigned call = engine_call_begin(e);
+  int rc = needs_format_2(b->plan) ? engine_format_ahead(e, true) : DW_OK;
+  if (rc == DW_OK) rc = exact_write(e, wo, b, &(struct exact_write){decide, &r}, &at);
+  engine_call_end(e, call);
+  plan_result_answer(&r.result, rc, at);
+  if (lsn) *lsn = at;
+  return rc;
+}
+
+struct async_run {
+  struct run run; /* first */
+  struct plan plan;
+  dw_commit_fn fn;
+  void *arg;
+};
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  struct async_run *a = arg;
+  plan_result_answer(&a->run.result, rc, lsn);
+  a->fn(a->arg, rc, lsn);
+  plan_clear(&a->plan);
+  free(a);
+}
+
+int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, bool tries, dw_commit_fn fn,
+                     void *arg) {
+  if (!fn) return dw_fail(DW_INVALID, "a write without a callback: its answer would be lost");
+  int rc = needs_format_2(b->plan) ? engine_format_ahead(e, false) : DW_OK;
+  if (rc) return rc;
+  struct async_run *a = calloc(1, sizeof *a);
+  if (!a) return dw_fail_nomem(sizeof *a);
+  *a = (struct async_run){.fn = fn, .arg = arg};
+  a->run.plan = &a->plan;
+  rc = plan_copy(&a->plan, b->plan);
+  if (rc == DW_OK) rc = exact_write_async(e, wo, b, &(struct exact_write){decide, a}, tries, answered, a);
+  if (rc) {
+    plan_clear(&a->plan);
+    free(a);
+  }
+  return rc;
+}

@@ -1,0 +1,29 @@
+/* What the log leader (log_step.c) and the deciding of exact writes (conditional_write.c) hand each other. */
+#ifndef DW_EXACT_TURN_H
+#define DW_EXACT_TURN_H
+
+#include "engine/core/internal.h"
+
+struct exact_turn {
+  /* set by the leader, under mu */
+  struct request_list *group; /* in: all that were taken; out: those to be logged */
+  struct wal_pos applied;
+  dw_lsn written;             /* the log's end */
+  uint64_t epoch, now_ns, wall_ns;
+
+  struct request_list decided; /* nothing is logged of them; `after` says when they may be answered, 0: now */
+  struct request_list later;   /* back into the queue, in front of it, until waits_for is applied */
+  dw_lsn waits_for;
+};
+
+/* Has the leader anything to decide or to note? */
+static inline bool exact_concerns(const dw_engine *e, const struct request_list *group) {
+  return e->exact.on || group->deciding || atomic_load_explicit(&e->exact.asked, memory_order_relaxed);
+}
+void exact_decide(dw_engine *, struct exact_turn *); /* the log role's, without mu */
+
+/* snapshot.c; the log role's. A snapshot of the store, overlaid with the keys in `ns` that are logged and not applied; see exact_key_snapshot.
+ * DW_WOULD_BLOCK: that is not possible until the LSN in *waits_for is applied. DW_NO_MEMORY, or the store's error. */
+int snapshot_of_logged_keys(dw_engine *, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out);
+
+#endif

@@ -1,0 +1,236 @@
+/* See recent_writes.h. */
+#include "engine/txn/recent_writes.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/store/store.h"
+#include "wal/base/hash.h"
+
+#define FIRST_CHANGES 256u
+#define FIRST_BYTES 16384u
+#define NONE UINT64_MAX
+#define RANGES_COMPARED 64u
+
+struct changes {
+  size_t max_bytes;
+  uint32_t value_bytes;
+  dw_lsn floor;
+  struct change *list; /* numbers first to end - 1, each at number % cap */
+  uint64_t *buckets;   /* cap of them: the newest one's number; NONE, or one that has left */
+  uint64_t first, end, cap;
+  uint64_t ranges; /* the newest range's number, which has the link to the one before it; NONE */
+  uint8_t *bytes;  /* places from `tail` to `head`, each at place % room */
+  uint64_t tail, head, room;
+};
+
+struct changes *changes_create(size_t max_bytes, uint32_t value_bytes) {
+  struct changes *t = calloc(1, sizeof *t);
+  if (!t) return NULL;
+  t->max_bytes = max_bytes;
+  t->value_bytes = value_bytes;
+  t->ranges = NONE;
+  return t;
+}
+
+static void forget_memory(struct changes *t) {
+  free(t->list);
+  free(t->buckets);
+  free(t->bytes);
+  t->list = NULL;
+  t->buckets = NULL;
+  t->bytes = NULL;
+  t->cap = t->room = 0;
+}
+
+void changes_destroy(struct changes *t) {
+  if (!t) return;
+  forget_memory(t);
+  free(t);
+}
+
+void changes_clear(struct changes *t, dw_lsn floor) {
+  t->floor = floor;
+  t->first = t->end = 0;
+  t->tail = t->head = 0;
+  t->ranges = NONE;
+  for (uint64_t i = 0; i < t->cap; i++) t->buckets[i] = NONE;
+}
+
+dw_lsn changes_floor(const struct changes *t) {
+  return t->floor;
+}
+
+static size_t memory_of(uint64_t cap, uint64_t room) {
+  return cap * (sizeof(struct change) + sizeof(uint64_t)) + room;
+}
+
+size_t changes_bytes(const struct changes *t) {
+  return memory_of(t->cap, t->room);
+}
+
+/* n % size, without a division: both sizes are powers of two. */
+static uint64_t wrap(uint64_t n, uint64_t size) {
+  return n & (size - 1);
+}
+
+static struct change *change_at(const struct changes *t, uint64_t number) {
+  return &t->list[wrap(number, t->cap)];
+}
+
+static const uint8_t *bytes_at(const struct changes *t, uint64_t place) {
+  return t->bytes + wrap(place, t->room);
+}
+
+static uint32_t bytes_of(const struct change *c) {
+  return c->klen + (c->kept ? c->vlen : 0);
+}
+
+/* The oldest leaves. Changes of one LSN come and go together as far as the floor says. */
+static void drop_oldest(struct changes *t) {
+  const struct change *c = change_at(t, t->first++);
+  t->floor = c->lsn;
+  t->tail = t->first == t->end ? t->head : change_at(t, t->first)->at;
+  if (t->ranges != NONE && t->ranges < t->first) t->ranges = NONE;
+}
+
+/* Where n bytes can stand in one piece; a piece never goes round the ring's end. */
+static uint64_t place_for(const struct changes *t, uint64_t n) {
+  const uint64_t left = t->room - wrap(t->head, t->room);
+  return n <= left ? t->head : t->head + left;
+}
+
+static bool fits(const struct changes *t, uint32_t n) {
+  return t->cap && t->end - t->first < t->cap && n <= t->room && place_for(t, n) + n - t->tail <= t->room;
+}
+
+/* Each search passes all ranges. So one that is deleted again and again, as by FLUSHDB, is linked once. */
+static void unlink_same_range(struct changes *t, const struct change *c) {
+  uint64_t *link = &t->ranges;
+  for (unsigned i = 0; i < RANGES_COMPARED && *link != NONE && *link >= t->first; i++) {
+    struct change *old = change_at(t, *link);
+    if (old->klen == c->klen && old->vlen == c->vlen &&
+        memcmp(bytes_at(t, old->at), bytes_at(t, c->at), bytes_of(c)) == 0) {
+      *link = old->older;
+      return;
+    }
+    link = &old->older;
+  }
+}
+
+static void link_in(struct changes *t, uint64_t number) {
+  struct change *c = change_at(t, number);
+  uint64_t *from = c->type == OP_DELETE_RANGE ? &t->ranges : &t->buckets[wrap(c->hash, t->cap)];
+  if (c->type == OP_DELETE_RANGE) unlink_same_range(t, c);
+  c->older = *from;
+  *from = number;
+}
+
+/* The same changes in more memory. False: there is none, or it would be too much. */
+static bool grow(struct changes *t, uint64_t cap, uint64_t room) {
+  if (memory_of(cap, room) > t->max_bytes) return false;
+  struct changes g = *t;
+  g.cap = cap;
+  g.room = room;
+  g.list = malloc(cap * sizeof *g.list);
+  g.buckets = malloc(cap * sizeof *g.buckets);
+  g.bytes = malloc(room);
+  if (!g.list || !g.buckets || !g.bytes) {
+    forget_memory(&g);
+    return false;
+  }
+  changes_clear(&g, t->floor);
+  for (uint64_t i = t->first; t->room && i < t->end; i++) {
+    struct change c = *change_at(t, i);
+    const uint8_t *from = bytes_at(t, c.at);
+    c.at = place_for(&g, bytes_of(&c));
+    memcpy(g.bytes + c.at % room, from, bytes_of(&c));
+    g.head = c.at + bytes_of(&c);
+    *change_at(&g, g.end) = c;
+    link_in(&g, g.end++);
+  }
+  forget_memory(t);
+  *t = g;
+  return true;
+}
+
+static void make_room(struct changes *t, uint32_t n) {
+  while (!fits(t, n)) {
+    uint64_t cap = t->cap ? t->cap : FIRST_CHANGES, room = t->room ? t->room : FIRST_BYTES;
+    if (t->cap && t->end - t->first == t->cap) cap *= 2;
+    while (room < n || (t->cap && cap == t->cap && room == t->room)) room *= 2;
+    if (grow(t, cap, room)) continue;
+    if (t->first == t->end) return; /* no memory for even one */
+    drop_oldest(t);
+  }
+}
+
+void changes_add(struct changes *t, dw_lsn lsn, const struct wal_op *op) {
+  struct change c = {.lsn = lsn, .klen = op->klen, .vlen = op->vlen, .type = op->type};
+  c.kept = op->type == OP_DELETE_RANGE || (op->type == OP_PUT && op->vlen <= t->value_bytes);
+  c.hash = op->type == OP_DELETE_RANGE ? 0 : hash64(op->key, op->klen);
+  make_room(t, bytes_of(&c));
+  if (!fits(t, bytes_of(&c))) {
+    changes_clear(t, lsn);
+    return;
+  }
+  c.at = place_for(t, bytes_of(&c));
+  memcpy(t->bytes + wrap(c.at, t->room), op->key, op->klen);
+  if (c.kept && op->vlen) memcpy(t->bytes + wrap(c.at, t->room) + op->klen, op->val, op->vlen);
+  if (t->first == t->end) t->tail = c.at;
+  t->head = c.at + bytes_of(&c);
+  *change_at(t, t->end) = c;
+  link_in(t, t->end++);
+}
+
+const uint8_t *changes_value(const struct changes *t, const struct change *c) {
+  return bytes_at(t, c->at) + c->klen;
+}
+
+/* Its end is the next namespace where there is no key. */
+static bool range_has(const struct changes *t, const struct change *c, const void *key, size_t klen) {
+  return key_cmp(bytes_at(t, c->at), c->klen, key, klen) <= 0 && key_cmp(key, klen, changes_value(t, c), c->vlen) < 0;
+}
+
+const struct change *changes_find_skipping_deletes(const struct changes *t, const void *key, size_t klen,
+                                                   dw_lsn since) {
+  if (t->first == t->end) return NULL;
+  const uint64_t hash = hash64(key, klen);
+  uint64_t i = t->buckets[wrap(hash, t->cap)], r = t->ranges;
+  while (i != NONE && i >= t->first) {
+    const struct change *c = change_at(t, i);
+    if (c->hash == hash && c->klen == klen && memcmp(bytes_at(t, c->at), key, klen) == 0 &&
+        (c->type != OP_DELETE || c->lsn <= since))
+      break;
+    i = c->older;
+  }
+  const bool found = i != NONE && i >= t->first;
+  while (r != NONE && r >= t->first && (!found || r > i)) {
+    const struct change *c = change_at(t, r);
+    if (range_has(t, c, key, klen)) return c;
+    r = c->older;
+  }
+  return found ? change_at(t, i) : NULL;
+}
+
+const struct change *changes_find(const struct changes *t, const void *key, size_t klen) {
+  return changes_find_skipping_deletes(t, key, klen, UINT64_MAX);
+}
+
+size_t changes_behind(const struct changes *t, dw_lsn since) {
+  uint64_t low = t->first, high = t->end;
+  while (low < high) {
+    const uint64_t middle = low + (high - low) / 2;
+    if (change_at(t, middle)->lsn > since)
+      high = middle;
+    else
+      low = middle + 1;
+  }
+  return t->end - low;
+}
+
+const struct change *changes_last(const struct changes *t, size_t i, const uint8_t **key) {
+  const struct change *c = change_at(t, t->end - 1 - i);
+  *key = bytes_at(t, c->at);
+  return c;
+}

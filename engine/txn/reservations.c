@@ -1,0 +1,298 @@
+/* Reservations as their owners know them, and their records. See reservations.h. */
+#include "engine/txn/reservations.h"
+
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/txn/token_internal.h"
+#include "engine/core/cancel_guard.h"
+#include "wal/base/bytes.h"
+#include "wal/base/status.h"
+
+typedef unsigned long long ull;
+
+#define HEAD_BYTES 41u
+enum { BY_ID, BY_DUE }; /* first byte of a key */
+
+/* ---- records ----------------------------------------------------------------------------------------- */
+
+static size_t id_key(const uint8_t id[RESERVATION_ID_BYTES], uint8_t key[1 + RESERVATION_ID_BYTES]) {
+  key[0] = BY_ID;
+  memcpy(key + 1, id, RESERVATION_ID_BYTES);
+  return 1 + RESERVATION_ID_BYTES;
+}
+
+size_t reservation_due_key(const struct reservation *r, uint8_t key[RESERVATION_DUE_BYTES]) {
+  key[0] = BY_DUE;
+  for (int i = 0; i < 8; i++) key[1 + i] = (uint8_t)(r->due_ms >> (56 - 8 * i));
+  memcpy(key + 9, r->id, RESERVATION_ID_BYTES);
+  return RESERVATION_DUE_BYTES;
+}
+
+int reservation_read(const char *val, size_t n, struct reservation *r) {
+  const uint8_t *p = (const uint8_t *)val;
+  if (n <= HEAD_BYTES || *p < RESERVATION_HELD || *p > RESERVATION_EXPIRED)
+    return dw_fail(DW_UNSUPPORTED, "nothing was done: a reservation that only a newer release can read");
+  r->state = *p;
+  r->due_ms = get_u64(p + 1);
+  r->amount = (int64_t)get_u64(p + 9);
+  r->left = (int64_t)get_u64(p + 17);
+  r->reserved = get_u64(p + 25);
+  r->ended = get_u64(p + 33);
+  r->key.len = 0;
+  return buf_append(&r->key, p + HEAD_BYTES, n - HEAD_BYTES);
+}
+
+static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return reservation_read(val, n, arg);
+}
+
+int reservation_look(struct exact_view *v, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *r) {
+  uint8_t key[1 + RESERVATION_ID_BYTES];
+  memcpy(r->id, id, RESERVATION_ID_BYTES);
+  return exact_look(v, NS_RESERVATIONS, key, id_key(id, key), see, r);
+}
+
+static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct reservation *r) {
+  uint8_t head[HEAD_BYTES], key[RESERVATION_DUE_BYTES];
+  struct buf val = {0};
+  const bool bound = r->state == RESERVATION_HELD;
+  head[0] = (uint8_t)r->state;
+  put_u64(head + 1, r->due_ms);
+  put_u64(head + 9, (uint64_t)r->amount);
+  put_u64(head + 17, (uint64_t)r->left);
+  put_u64(head + 25, r->reserved);
+  put_u64(head + 33, r->ended);
+  int rc = buf_append(&val, head, sizeof head);
+  if (rc == DW_OK) rc = buf_append(&val, r->key.data, r->key.len);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, id_key(r->id, key), val.data, val.len);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), "\1", bound ? 1 : 0);
+  buf_free(&val);
+  if (rc == DW_OK) reservations_note(e, exact_lsn(v), r->due_ms);
+  return rc;
+}
+
+static int see_head(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)val, (void)n;
+  *(struct value_head *)arg = *head;
+  return DW_OK;
+}
+
+static int see_bound(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head, (void)val;
+  *(bool *)arg = n > 0;
+  return DW_OK;
+}
+
+/* Only the counter that the amount was taken from gets it back, not a later one under the same key. */
+static int give_back(struct exact_view *v, dw_batch *out, const struct reservation *r, struct counter_notes *notes) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  struct value_head head = {0};
+  int64_t left;
+  bool bound = false;
+  int rc = exact_look(v, NS_USER, r->key.data, r->key.len, see_head, &head);
+  if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
+    rc = exact_look(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
+  if (rc || bound) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
+}
+
+int reservation_end(dw_engine *e, struct exact_view *v, dw_batch *out, struct reservation *r,
+                    enum reservation_state state, struct counter_notes *notes) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  int rc = state == RESERVATION_CONFIRMED ? DW_OK : give_back(v, out, r, notes);
+  /* Somebody has made the counter something else: it gets nothing back, and the others do not wait for it. */
+  if (state == RESERVATION_EXPIRED && (rc == DW_INVALID || rc == DW_CONFLICT)) rc = DW_OK;
+  if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
+  if (rc) return rc;
+  const uint64_t now = exact_now_ms(v), made = token_ms(r->id);
+  r->state = state;
+  r->ended = exact_lsn(v);
+  r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* then the id is too old to be new: can_be_new */
+  return put(e, v, out, r);
+}
+
+int reservation_forget(dw_batch *out, const struct reservation *r) {
+  uint8_t key[RESERVATION_DUE_BYTES];
+  int rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
+  return rc ? rc : batch_delete_in(out, NS_RESERVATIONS, key, id_key(r->id, key));
+}
+
+static int see_applied(void *arg, const char *val, size_t n) {
+  return reservation_read(val, n, arg);
+}
+
+int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
+  uint8_t key[1 + RESERVATION_ID_BYTES];
+  struct reservation r = {.state = 0};
+  const int rc = engine_look(e, NULL, NS_RESERVATIONS, key, id_key(id->bytes, key), see_applied, &r);
+  buf_free(&r.key);
+  if (rc == DW_NOT_FOUND) return engine_token_look(e, id, lsn) == DW_CONFLICT ? DW_CONFLICT : rc;
+  *lsn = r.ended;
+  return rc || r.state == RESERVATION_CONFIRMED ? rc : DW_NOT_FOUND;
+}
+
+/* ---- reserving --------------------------------------------------------------------------------------- */
+
+struct asked {
+  dw_engine *e;
+  const dw_token *id;
+  const void *key;
+  size_t klen;
+  int64_t amount;
+  uint64_t hold_ms;
+  enum reservation_state end; /* for who ends one */
+  struct plan_result result;
+  const struct exact_write *also;
+};
+
+static void show_left(struct asked *a, int64_t left) {
+  a->result.added[0] = left;
+  a->result.added_n = 1;
+}
+
+static int can_be_new(struct exact_view *v, const dw_token *id) {
+  const uint64_t made = token_ms(id->bytes), now = exact_now_ms(v);
+  if (made > now + RESERVATION_AHEAD_MS)
+    return dw_fail(DW_STALE,
+                   "nothing was done: the id is of a time %llu s ahead of the cluster's, up to %llu s are allowed",
+                   (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000);
+  if (made + RESERVATION_KEPT_MS > now) return token_not_given_up(v, id);
+  return dw_fail(DW_STALE,
+                 "nothing was done now; whether it was before nobody can tell: the id is %llu s old, and reservations "
+                 "are remembered for %llu s after their end",
+                 (ull)(now - made) / 1000, RESERVATION_KEPT_MS / 1000);
+}
+
+static int again(struct exact_view *v, struct asked *a, const struct reservation *r) {
+  if (r->amount != a->amount || r->key.len != a->klen || memcmp(r->key.data, a->key, a->klen) != 0)
+    return dw_fail(DW_INVALID, "nothing was done: this id has reserved something else, with LSN %llu",
+                   (ull)r->reserved);
+  show_left(a, r->left);
+  exact_repeats(v, r->reserved);
+  return DW_OK;
+}
+
+static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct reservation *r) {
+  struct counter_notes notes = {.n = 0};
+  const uint64_t now = exact_now_ms(v);
+  struct value_head head = {0};
+  int rc = can_be_new(v, a->id);
+  if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_head, &head);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: a counter with a deadline can't be reserved of");
+  rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
+  if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
+  if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
+  if (rc) return rc;
+  r->state = RESERVATION_HELD;
+  r->due_ms = now + a->hold_ms;
+  r->amount = a->amount;
+  r->reserved = exact_lsn(v);
+  rc = put(a->e, v, out, r);
+  return rc ? rc : counter_note(v, out, &notes);
+}
+
+static int decide_reserve(void *arg, struct exact_view *v, dw_batch *out) {
+  struct asked *a = arg;
+  struct reservation r = {.state = 0};
+  a->result = (struct plan_result){.failed = UINT32_MAX};
+  int rc = reservation_look(v, a->id->bytes, &r);
+  if (rc == DW_OK)
+    rc = again(v, a, &r);
+  else if (rc == DW_NOT_FOUND)
+    rc = reserve(v, out, a, &r);
+  buf_free(&r.key);
+  return rc || !a->also ? rc : a->also->decide(a->also->arg, v, out);
+}
+
+static int check_id(const dw_token *id) {
+  if (token_valid(id)) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "this is no id of a reservation: it has to be a UUID of version 7, which begins with its time");
+}
+
+static int run(struct asked *a, const dw_write_options *wo, exact_decide_fn decide, dw_lsn *lsn) {
+  dw_lsn at = 0;
+  int rc = exact_write(a->e, wo, NULL, &(struct exact_write){decide, a}, &at);
+  plan_result_answer(&a->result, rc, at);
+  if (lsn) *lsn = at;
+  return rc;
+}
+
+int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
+                     int64_t amount, uint64_t hold_ms, const struct exact_write *also, dw_lsn *lsn) {
+  struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}, also};
+  if (lsn) *lsn = 0;
+  if (!e || !id) return dw_fail_null("dw_reserve", e ? "the id" : "the engine");
+  int rc = check_id(id);
+  if (rc == DW_OK) rc = batch_check_key(key, klen);
+  if (rc == DW_OK && amount < 1)
+    rc = dw_fail(DW_INVALID, "%lld can't be reserved: it has to be 1 or more", (long long)amount);
+  if (rc == DW_OK && (hold_ms < 1 || hold_ms > DW_MAX_HOLD_MS))
+    rc = dw_fail(DW_INVALID, "reserved for %llu ms: it has to be 1 to %llu", (ull)hold_ms, (ull)DW_MAX_HOLD_MS);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  if (is_primary(e)) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
+               int64_t amount, uint64_t hold_ms, dw_lsn *lsn) {
+  VISIT;
+  return reservation_take(e, wo, id, key, klen, amount, hold_ms, NULL, lsn);
+}
+
+/* ---- confirming and cancelling ----------------------------------------------------------------------- */
+
+static int refuse(const struct reservation *r) {
+  static const char *const what[] = {[RESERVATION_HELD] = "has expired",
+                                     [RESERVATION_CONFIRMED] = "was confirmed",
+                                     [RESERVATION_CANCELLED] = "was cancelled",
+                                     [RESERVATION_EXPIRED] = "has expired"};
+  return dw_fail(DW_CONFLICT, "nothing was done: the reservation %s", what[r->state]);
+}
+
+static int decide_end(void *arg, struct exact_view *v, dw_batch *out) {
+  struct asked *a = arg;
+  struct reservation r = {.state = 0};
+  struct counter_notes notes = {.n = 0};
+  int rc = reservation_look(v, a->id->bytes, &r);
+  const bool confirms = a->end == RESERVATION_CONFIRMED;
+  if (rc == DW_NOT_FOUND) {
+    rc = dw_fail(rc, "nothing was done: there is no such reservation, or it has ended more than a day ago");
+  } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && exact_now_ms(v) >= r.due_ms)) {
+    rc = reservation_end(a->e, v, out, &r, a->end, &notes);
+    if (rc == DW_OK) rc = counter_note(v, out, &notes);
+  } else if (rc == DW_OK && (r.state == a->end || (!confirms && r.state == RESERVATION_EXPIRED))) {
+    exact_repeats(v, r.ended); /* to whom it was cancelled for it makes no difference that it had expired */
+  } else if (rc == DW_OK) {
+    rc = refuse(&r);
+  }
+  buf_free(&r.key);
+  return rc || !a->also ? rc : a->also->decide(a->also->arg, v, out);
+}
+
+int reservation_finish(dw_engine *e, const dw_write_options *wo, const dw_token *id, enum reservation_state how,
+                       const struct exact_write *also, dw_lsn *lsn) {
+  struct asked a = {.e = e, .id = id, .end = how, .result = {.failed = UINT32_MAX}, .also = also};
+  const char *call = how == RESERVATION_CONFIRMED ? "dw_confirm" : "dw_cancel";
+  if (lsn) *lsn = 0;
+  if (!e || !id) return dw_fail_null(call, e ? "the id" : "the engine");
+  int rc = check_id(id);
+  return rc ? rc : run(&a, wo, decide_end, lsn);
+}
+
+int dw_confirm(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
+  VISIT;
+  return reservation_finish(e, wo, id, RESERVATION_CONFIRMED, NULL, lsn);
+}
+
+int dw_cancel(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
+  VISIT;
+  return reservation_finish(e, wo, id, RESERVATION_CANCELLED, NULL, lsn);
+}

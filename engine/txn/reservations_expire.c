@@ -1,0 +1,187 @@
+/* What is reserved and not confirmed in time goes back, and what has ended a day ago is forgotten: by the primary,
+ * whichever it is then.
+ *
+ *   maint job: is anything due? --> the first ones in the store --> one exact write for all --> answered: more?
+ *
+ * The store tells what may be due; the write looks again, in the log's order, at each record and at the time, so a
+ * confirmation that was logged a moment before counts. One group at a time is on its way, and the job waits for none.
+ * Whoever opens or is promoted looks at once.
+ *
+ * What has gone leaves deletions behind, which a store passes slowly. So the search begins behind all that was due by
+ * some block's time, once everything is applied that was logged until then: what is logged later is due later.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/txn/reservations.h"
+#include "wal/base/status.h"
+
+#define GROUP 200u
+#define AGAIN_NS 1000000000ull /* after a write that failed, or changed nothing */
+
+_Static_assert(GROUP <= DW_MAX_ADDS, "each may go back to another counter");
+
+struct due {
+  uint64_t ms;
+  uint8_t id[RESERVATION_ID_BYTES];
+};
+
+struct due_group {
+  dw_engine *e;
+  uint32_t n;
+  struct due due[GROUP];
+};
+
+static void sooner(atomic_uint_fast64_t *at, uint64_t ms) {
+  uint64_t now = atomic_load(at);
+  while (ms < now && !atomic_compare_exchange_weak(at, &now, ms)) {
+  }
+}
+
+void reservations_note(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
+  atomic_store(&e->reservations.lsn, lsn);
+  sooner(&e->reservations.next_ms, due_ms);
+}
+
+/* ---- giving back ------------------------------------------------------------------------------------- */
+
+static int give_back(dw_engine *e, struct exact_view *v, dw_batch *out, const struct due *d,
+                     struct counter_notes *notes) {
+  struct reservation r = {.state = 0};
+  int rc = reservation_look(v, d->id, &r);
+  if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= exact_now_ms(v)) {
+    if (r.state != RESERVATION_HELD)
+      rc = reservation_forget(out, &r);
+    else
+      rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, notes);
+  }
+  buf_free(&r.key);
+  return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* a newer release's: the others do not wait for it */
+}
+
+static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+  const struct due_group *g = arg;
+  struct counter_notes notes = {.n = 0};
+  int rc = DW_OK;
+  for (uint32_t i = 0; rc == DW_OK && i < g->n; i++) rc = give_back(g->e, v, out, &g->due[i], &notes);
+  return rc ? rc : counter_note(v, out, &notes);
+}
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  struct due_group *g = arg;
+  dw_engine *e = g->e;
+  atomic_store(&e->reservations.again_ns, rc == DW_OK && lsn ? 0 : engine_now_ns(e) + AGAIN_NS);
+  atomic_store(&e->reservations.busy, false);
+  free(g);
+  stir(e);
+}
+
+/* ---- looking ----------------------------------------------------------------------------------------- */
+
+static uint64_t due_of(const char *key, size_t n) {
+  uint64_t ms = 0;
+  for (size_t i = 1; i < 9 && i < n; i++) ms = ms << 8 | (uint8_t)key[i];
+  return ms;
+}
+
+/* Up to a group's worth of what is due; *next is when more is, UINT64_MAX: nothing more is there. */
+static int find_due(struct store *store, uint64_t from_ms, uint64_t now_ms, struct due_group *g, uint64_t *next) {
+  const struct reservation first = {.due_ms = from_ms};
+  uint8_t from[RESERVATION_DUE_BYTES];
+  struct store_iter *it;
+  *next = UINT64_MAX;
+  const dw_range range = {from, reservation_due_key(&first, from), NULL, 0};
+  int rc = store->ops->iter_range(store, NS_RESERVATIONS, &range, &it);
+  if (rc) return rc;
+  for (it->ops->iter_first(it); it->ops->iter_valid(it); it->ops->iter_next(it)) {
+    size_t n;
+    const char *key = it->ops->iter_key(it, &n);
+    const uint64_t ms = due_of(key, n);
+    if (n != RESERVATION_DUE_BYTES) continue; /* a newer release's */
+    if (ms > now_ms || g->n == GROUP) {
+      *next = ms;
+      break;
+    }
+    g->due[g->n].ms = ms;
+    memcpy(g->due[g->n++].id, key + 9, RESERVATION_ID_BYTES);
+  }
+  rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+/* Everything that was logged when it was marked is applied now, and was seen: what was due by then is in the group, or
+ * gone. */
+static void move_on(struct reservations *r, const struct due_group *g, uint64_t block_ms, dw_lsn logged,
+                    dw_lsn applied) {
+  if (g->n == GROUP || applied < r->mark_lsn) return;
+  r->from_ms = g->n && g->due[0].ms < r->mark_ms ? g->due[0].ms : r->mark_ms;
+  r->mark_ms = block_ms;
+  r->mark_lsn = logged;
+}
+
+static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
+  struct reservations *r = &e->reservations;
+  uint64_t next;
+  const uint64_t block_ms = block_time_last(e) / 1000000u; /* before it is asked what is logged */
+  atomic_store(&r->next_ms, UINT64_MAX);                   /* who notes something from here on makes it sooner */
+  const dw_lsn logged = atomic_load(&r->lsn), applied = atomic_load(&e->applied_lsn);
+  struct store_ref *ref = store_ref_get(e);
+  int rc = find_due(ref->store, r->from_ms, now_ms, g, &next);
+  store_ref_put(ref);
+  if (rc == DW_OK) move_on(r, g, block_ms, logged, applied);
+  if (rc || applied < logged) sooner(&r->next_ms, now_ms + AGAIN_NS / 1000000u);
+  sooner(&r->next_ms, next);
+  return rc;
+}
+
+/* mu held. */
+static bool writes_here(const dw_engine *e) {
+  return is_primary(e) && !e->tenure.fenced && engine_format(e) >= BATCH_NEWER_BLOCK;
+}
+
+/* A new tenure knows nothing of what was logged before. */
+static bool ours(dw_engine *e) {
+  struct reservations *r = &e->reservations;
+  pthread_mutex_lock(&e->mu);
+  const bool primary = writes_here(e);
+  if (primary && r->epoch != e->tenure.epoch) {
+    r->epoch = e->tenure.epoch;
+    r->from_ms = r->mark_ms = r->mark_lsn = 0;
+    sooner(&r->next_ms, 0);
+    if (atomic_load(&r->lsn) < e->gate.written) atomic_store(&r->lsn, e->gate.written);
+  }
+  pthread_mutex_unlock(&e->mu);
+  return primary;
+}
+
+void reservations_step(dw_engine *e) {
+  struct reservations *r = &e->reservations;
+  if (!ours(e) || atomic_load(&r->busy) || engine_now_ns(e) < atomic_load(&r->again_ns)) return;
+  const uint64_t now_ms = block_time_about(e) / 1000000u;
+  if (atomic_load(&r->next_ms) > now_ms) return;
+  struct due_group *g = malloc(sizeof *g);
+  if (g) g->e = e, g->n = 0;
+  int rc = g ? look(e, now_ms, g) : DW_NO_MEMORY;
+  if (rc == DW_OK && g->n) {
+    sooner(&r->next_ms, now_ms); /* until they are gone */
+    atomic_store(&r->busy, true);
+    rc = exact_write_async(e, NULL, NULL, &(struct exact_write){decide, g}, true, answered, g);
+    if (rc == DW_OK) return;
+    atomic_store(&r->busy, false);
+  }
+  if (rc) atomic_store(&r->again_ns, engine_now_ns(e) + AGAIN_NS);
+  free(g);
+}
+
+uint64_t reservations_next(dw_engine *e) {
+  struct reservations *r = &e->reservations;
+  const uint64_t next_ms = atomic_load(&r->next_ms), again_ns = atomic_load(&r->again_ns);
+  if (!writes_here(e) || atomic_load(&r->busy) || next_ms == UINT64_MAX) return UINT64_MAX;
+  const uint64_t now_ms = block_time_about(e) / 1000000u, now_ns = engine_now_ns(e),
+                 left_ms = next_ms > now_ms ? next_ms - now_ms : 0;
+  const uint64_t due_ns = left_ms < DW_MAX_HOLD_MS ? now_ns + left_ms * 1000000u : UINT64_MAX;
+  return due_ns > again_ns ? due_ns : again_ns;
+}

@@ -1,0 +1,280 @@
+/* Tokens of writes: made, asked for, noted. See token_internal.h. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/txn/reservations.h"
+#include "engine/txn/token_internal.h"
+#include "engine/core/live_options.h"
+#include "engine/core/cancel_guard.h"
+#include "wal/base/bytes.h"
+#include "wal/base/status.h"
+
+typedef unsigned long long ull;
+
+int dw_token_make(dw_token *t) {
+  VISIT;
+  if (!t) return dw_fail_null("dw_token_make", "the token");
+  struct env *env = env_posix();
+  dw_token made;
+  const uint64_t ms = env->ops->wall_ns(env) / 1000000u;
+  int rc = env->ops->random(env, made.bytes, sizeof made.bytes);
+  if (rc) return rc;
+  for (int i = 0; i < 6; i++) made.bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
+  made.bytes[6] = (uint8_t)(0x70 | (made.bytes[6] & 0x0f));
+  made.bytes[8] = (uint8_t)(0x80 | (made.bytes[8] & 0x3f));
+  *t = made;
+  return DW_OK;
+}
+
+static int check(const dw_token *t) {
+  if (token_valid(t)) return DW_OK;
+  return dw_fail(DW_INVALID, "this is no token: it has to be a UUID of version 7, which begins with its time");
+}
+
+int dw_batch_token(dw_batch *b, const dw_token *t) {
+  if (!b || !t) return dw_fail_null("dw_batch_token", b ? "the token" : "the batch");
+  int rc = check(t);
+  struct plan *p = rc == DW_OK ? plan_of(b) : NULL;
+  if (!p) return rc ? rc : DW_NO_MEMORY;
+  p->token = *t;
+  p->named = true;
+  return DW_OK;
+}
+
+/* ---- its record -------------------------------------------------------------------------------------- */
+
+#define FIXED_BYTES 9u /* kind and LSN */
+#define RESULTS (sizeof((struct plan_result *)0)->added / sizeof(int64_t))
+
+int token_record_see(void *arg, const char *val, size_t n) {
+  struct token_record *r = arg;
+  const uint8_t *p = (const uint8_t *)val;
+  uint32_t added = 0;
+  const size_t len = n > FIXED_BYTES ? varint32_get(p + FIXED_BYTES, n - FIXED_BYTES, &added) : 0;
+  if (!len || (*p != TOKEN_DONE && *p != TOKEN_GIVEN_UP) || added > RESULTS ||
+      n - FIXED_BYTES - len < 8 * (size_t)added)
+    return dw_fail(DW_UNSUPPORTED, "nothing was done: what the store has of this token only a newer release can read");
+  *r = (struct token_record){.kind = *p, .lsn = get_u64(p + 1), .result = {.failed = UINT32_MAX, .added_n = added}};
+  p += FIXED_BYTES + len;
+  for (uint32_t i = 0; i < added; i++) r->result.added[i] = (int64_t)get_u64(p + 8 * i);
+  r->extra_at = FIXED_BYTES + len + 8 * (size_t)added;
+  return DW_OK;
+}
+
+struct lookup {
+  struct token_record *record;
+  struct buf *extra;
+};
+
+static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
+  const struct lookup *l = arg;
+  (void)head;
+  const int rc = token_record_see(l->record, val, n);
+  if (rc || !l->extra || n == l->record->extra_at) return rc;
+  return buf_append(l->extra, val + l->record->extra_at, n - l->record->extra_at);
+}
+
+static int look(struct exact_view *v, const dw_token *t, struct token_record *r, struct buf *extra) {
+  *r = (struct token_record){0};
+  return exact_look(v, NS_TOKENS, t->bytes, TOKEN_BYTES, see, &(struct lookup){r, extra});
+}
+
+static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const struct plan_result *result,
+                const struct buf *extra, dw_batch *out) {
+  uint8_t val[FIXED_BYTES + 5 + 8 * RESULTS];
+  const uint32_t added = result ? result->added_n : 0;
+  val[0] = kind;
+  put_u64(val + 1, exact_lsn(v));
+  size_t n = FIXED_BYTES + varint32_put(val + FIXED_BYTES, added);
+  for (uint32_t i = 0; i < added; i++, n += 8) put_u64(val + n, (uint64_t)result->added[i]);
+  if (!extra) return batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, val, n);
+  struct buf whole = {0};
+  int rc = buf_append(&whole, val, n);
+  if (rc == DW_OK) rc = buf_append(&whole, extra->data, extra->len);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, whole.data, whole.len);
+  buf_free(&whole);
+  return rc;
+}
+
+/* ---- tokens that are given up ------------------------------------------------------------------------ */
+
+static const char given_up_key[] = CLUSTER_GIVEN_UP_KEY;
+
+static int see_token(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  memcpy(arg, val, n < TOKEN_BYTES ? n : TOKEN_BYTES);
+  return DW_OK;
+}
+
+/* All zero if none was given up. */
+static int highest_given_up(struct exact_view *v, dw_token *highest) {
+  *highest = (dw_token){0};
+  const int rc = exact_look(v, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, see_token, highest->bytes);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int give_up(struct exact_view *v, const dw_token *t, dw_batch *out) {
+  dw_token highest;
+  int rc = highest_given_up(v, &highest);
+  if (rc == DW_OK && memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0)
+    rc = batch_put_in(out, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, t->bytes, TOKEN_BYTES);
+  return rc ? rc : note(v, t, TOKEN_GIVEN_UP, NULL, NULL, out);
+}
+
+static int refuse_given_up(const struct token_record *r) {
+  return dw_fail(DW_CONFLICT, "nothing was done: the token was given up when dw_outcome asked for it, with LSN %llu",
+                 (ull)r->lsn);
+}
+
+/* The id of a reservation may be a day old, and the table may have forgotten it long before. */
+int token_not_given_up(struct exact_view *v, const dw_token *t) {
+  struct token_record r;
+  dw_token floor, highest;
+  int rc = look(v, t, &r, NULL);
+  if (rc != DW_NOT_FOUND) return rc == DW_OK && r.kind == TOKEN_GIVEN_UP ? refuse_given_up(&r) : rc;
+  rc = highest_given_up(v, &highest);
+  if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
+  rc = token_floor(v, &floor);
+  if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
+  return dw_fail(DW_STALE, "nothing was done: the id is older than the tokens that are remembered, and dw_outcome may "
+                           "have given it up. Use a new id");
+}
+
+/* ---- its time ---------------------------------------------------------------------------------------- */
+
+/* There is no record of it: can it be new? */
+static int can_be_new(struct exact_view *v, const dw_token *t) {
+  const uint64_t ms = token_ms(t->bytes), now = exact_now_ms(v), keep = exact_tuning(v)->token_ms;
+  dw_token floor;
+  if (ms > now + TOKEN_AHEAD_MS)
+    return dw_fail(DW_STALE,
+                   "nothing was done: the token is of a time %llu s ahead of the cluster's, up to %u s are allowed",
+                   (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000);
+  if (ms + TOKEN_LEAST_MS > now) return DW_OK;
+  int rc = token_floor(v, &floor);
+  if (rc) return rc;
+  if (ms + keep >= now && memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return DW_OK;
+  const uint64_t reach = now - token_ms(floor.bytes) < keep ? now - token_ms(floor.bytes) : keep;
+  return dw_fail(DW_STALE,
+                 "nothing was done now; whether it was before nobody can tell: the token is %llu s old, and tokens are "
+                 "remembered for %llu s",
+                 (ull)((now - ms) / 1000), (ull)(reach / 1000));
+}
+
+/* ---- deciding ---------------------------------------------------------------------------------------- */
+
+int token_ask(struct exact_view *v, const dw_token *t, struct plan_result *result, struct buf *extra, bool *repeats) {
+  struct token_record r;
+  int rc = look(v, t, &r, extra);
+  *repeats = false;
+  if (rc == DW_NOT_FOUND) return can_be_new(v, t);
+  if (rc) return rc;
+  if (r.kind == TOKEN_GIVEN_UP) return refuse_given_up(&r);
+  *repeats = true;
+  *result = r.result;
+  exact_repeats(v, r.lsn);
+  return DW_OK;
+}
+
+int token_note(struct exact_view *v, const dw_token *t, const struct plan_result *result, const struct buf *extra,
+               dw_batch *out) {
+  return note(v, t, TOKEN_DONE, result, extra, out);
+}
+
+int token_note_if_free(struct exact_view *v, const dw_token *t, const struct plan_result *result, dw_batch *out,
+                       bool *added) {
+  struct token_record r;
+  int rc = look(v, t, &r, NULL);
+  *added = false;
+  if (rc != DW_NOT_FOUND) return rc;
+  rc = can_be_new(v, t);
+  if (rc) return rc == DW_STALE ? DW_OK : rc;
+  *added = true;
+  return note(v, t, TOKEN_DONE, result, NULL, out);
+}
+
+struct question {
+  const dw_token *token;
+  struct plan_result result;
+  bool done;
+};
+
+/* A reservation is a write with a token, too. Its record is not in the table, so that a program may use one id for a
+ * reservation and for the payment that goes with it. */
+static int look_for_write(struct exact_view *v, const dw_token *t, struct token_record *r) {
+  struct reservation held = {.state = 0};
+  const int rc = look(v, t, r, NULL);
+  if (rc == DW_OK ? r->kind == TOKEN_DONE : rc != DW_NOT_FOUND) return rc;
+  const int reserved = reservation_look(v, t->bytes, &held);
+  buf_free(&held.key);
+  if (reserved) return reserved == DW_NOT_FOUND ? rc : reserved;
+  *r = (struct token_record){
+      .kind = TOKEN_DONE, .lsn = held.reserved, .result = {.failed = UINT32_MAX, .added_n = 1, .added = {held.left}}};
+  return DW_OK;
+}
+
+static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
+  struct question *q = arg;
+  struct token_record r;
+  q->done = false;
+  q->result = (struct plan_result){.failed = UINT32_MAX};
+  int rc = look_for_write(v, q->token, &r);
+  if (rc == DW_NOT_FOUND) {
+    rc = can_be_new(v, q->token);
+    return rc ? rc : give_up(v, q->token, out);
+  }
+  if (rc) return rc;
+  exact_repeats(v, r.lsn); /* of a token that was given up: the answer waits for that to be committed */
+  q->done = r.kind == TOKEN_DONE;
+  q->result = r.result;
+  return DW_OK;
+}
+
+static int answer(const struct question *q, int rc, dw_lsn at) {
+  plan_result_show(&q->result);
+  if (rc || q->done) return rc;
+  return dw_fail(DW_NOT_FOUND, "it never happened, and can't any more: the token is given up with LSN %llu", (ull)at);
+}
+
+struct async_question {
+  struct question q; /* first */
+  dw_token token;
+  dw_commit_fn fn;
+  void *arg;
+};
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  struct async_question *a = arg;
+  a->fn(a->arg, answer(&a->q, rc, lsn), lsn);
+  free(a);
+}
+
+int engine_outcome_async(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_commit_fn fn, void *arg) {
+  int rc = check(t);
+  if (rc == DW_OK) rc = engine_format_ahead(e, false);
+  if (rc) return rc;
+  struct async_question *a = malloc(sizeof *a);
+  if (!a) return dw_fail_nomem(sizeof *a);
+  *a = (struct async_question){.token = *t, .fn = fn, .arg = arg};
+  a->q.token = &a->token;
+  rc = exact_write_async(e, wo, NULL, &(struct exact_write){decide_outcome, a}, false, answered, a);
+  if (rc) free(a);
+  return rc;
+}
+
+int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_lsn *lsn) {
+  VISIT;
+  if (lsn) *lsn = 0;
+  if (!e || !t) return dw_fail_null("dw_outcome", e ? "the token" : "the engine");
+  struct question q = {.token = t, .result = {.failed = UINT32_MAX}};
+  dw_lsn at = 0;
+  const unsigned call = engine_call_begin(e);
+  int rc = check(t);
+  if (rc == DW_OK) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = exact_write(e, wo, NULL, &(struct exact_write){decide_outcome, &q}, &at);
+  engine_call_end(e, call);
+  if (q.done && lsn) *lsn = at;
+  return answer(&q, rc, at);
+}

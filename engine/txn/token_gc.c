@@ -1,0 +1,213 @@
+/* The table of tokens, kept small: see token_internal.h.
+ *
+ * Every node counts them now and then, for its status. A primary takes off the oldest: those that are older than
+ * token_ms, and more where all together take more than token_bytes, but none of the last minute. It does so piece by
+ * piece, each a commit of its own that deletes a stretch and moves the floor behind it. Nothing of this has to be known
+ * when a store is opened.
+ */
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/read/key_count.h"
+#include "engine/txn/token_internal.h"
+#include "wal/base/status.h"
+
+#define PIECE 10000u             /* so many go at once: whoever applies it makes deletes of them */
+#define PAUSE_NS 20000000u       /* between two pieces */
+#define LOOK_NS 1000000000u      /* between two looks, and two counts, unless those take long */
+#define COUNT_REST 200u          /* of a count's time, */
+#define REST_MAX_NS 10000000000u /* but many come meanwhile */
+#define SAMPLE 256u              /* tokens, for what one takes */
+#define RECORD_BYTES 27u         /* of one that gave nothing */
+
+static const char floor_key[] = CLUSTER_TOKENS_KEY;
+#define FLOOR_KEY_BYTES (sizeof floor_key - 1)
+
+static int take_floor(dw_token *floor, const char *val, size_t n) {
+  if (n != TOKEN_BYTES)
+    return dw_fail(DW_UNSUPPORTED, "where the table of tokens begins only a newer release can read");
+  memcpy(floor->bytes, val, TOKEN_BYTES);
+  return DW_OK;
+}
+
+static int see_floor(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return take_floor(arg, val, n);
+}
+
+int token_floor(struct exact_view *v, dw_token *floor) {
+  *floor = (dw_token){0};
+  const int rc = exact_look(v, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, see_floor, floor);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- taking a piece off ------------------------------------------------------------------------------ */
+
+static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+  const struct token_table *t = arg;
+  dw_token floor;
+  int rc = token_floor(v, &floor);
+  if (rc || memcmp(floor.bytes, t->to.bytes, TOKEN_BYTES) >= 0) return rc;
+  if (token_ms(t->to.bytes) + TOKEN_LEAST_MS > exact_now_ms(v)) return DW_OK;
+  rc = batch_delete_range(out, NS_TOKENS, &(dw_range){floor.bytes, TOKEN_BYTES, t->to.bytes, TOKEN_BYTES});
+  return rc ? rc : batch_put_in(out, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, t->to.bytes, TOKEN_BYTES);
+}
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  dw_engine *e = arg;
+  struct token_table *t = &e->upkeep.tokens;
+  const uint64_t next = engine_now_ns(e) + (rc == DW_OK && lsn ? PAUSE_NS : LOOK_NS);
+  pthread_mutex_lock(&e->mu);
+  if (rc == DW_OK && lsn) {
+    t->count -= t->count < t->taking ? t->count : t->taking;
+    t->floor_ms = token_ms(t->to.bytes);
+  }
+  t->taking = 0;
+  t->next_ns = next;
+  const bool manned = e->background.manned;
+  pthread_mutex_unlock(&e->mu);
+  if (manned) crew_call_at(&e->background.scrub, e->env, next);
+}
+
+static void take_off(dw_engine *e, struct token_table *t) {
+  const dw_write_options soon = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS};
+  const struct exact_write x = {decide, t};
+  if (exact_write_async(e, &soon, NULL, &x, true, answered, e) == DW_OK) return;
+  pthread_mutex_lock(&e->mu);
+  t->taking = 0;
+  t->next_ns = engine_now_ns(e) + LOOK_NS;
+  pthread_mutex_unlock(&e->mu);
+}
+
+/* ---- looking ----------------------------------------------------------------------------------------- */
+
+struct survey {
+  dw_token floor, to;
+  uint64_t count, record_bytes;
+  uint32_t take; /* so many, up to `to` */
+};
+
+static int see_stored_floor(void *arg, const char *val, size_t n) {
+  return take_floor(arg, val, n);
+}
+
+static int look_at_floor(struct store *store, dw_token *floor) {
+  uint8_t key[1 + FLOOR_KEY_BYTES] = {NS_CLUSTER};
+  memcpy(key + 1, floor_key, FLOOR_KEY_BYTES);
+  const int rc = store->ops->look(store, key, sizeof key, see_stored_floor, floor);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
+  uint8_t key[1 + TOKEN_BYTES] = {NS_TOKENS};
+  struct token_record r;
+  dw_token floor = {0};
+  memcpy(key + 1, t->bytes, TOKEN_BYTES);
+  struct store_ref *ref = store_ref_get(e);
+  int rc = ref->store->ops->look(ref->store, key, sizeof key, token_record_see, &r);
+  if (rc == DW_NOT_FOUND) {
+    const int looked = look_at_floor(ref->store, &floor);
+    const bool old = memcmp(t->bytes, floor.bytes, TOKEN_BYTES) < 0 ||
+                     token_ms(t->bytes) + e->tuned.token_ms < block_time_last(e) / 1000000u;
+    rc = looked ? looked : old ? dw_fail(DW_STALE, "the token is too old") : rc;
+  }
+  store_ref_put(ref);
+  *lsn = rc == DW_OK ? r.lsn : 0;
+  return rc == DW_OK && r.kind == TOKEN_GIVEN_UP ? dw_fail(DW_CONFLICT, "the token was given up") : rc;
+}
+
+/* The token behind this one. */
+static void step_over(dw_token *t) {
+  for (int i = TOKEN_BYTES - 1; i >= 0 && ++t->bytes[i] == 0; i--) {
+  }
+}
+
+/* The oldest ones, and how many of them have to go. */
+static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, struct survey *s) {
+  const struct store_ops *ops = it->ops;
+  const uint64_t keep = e->tuned.token_ms, room = e->tuned.token_bytes;
+  uint64_t excess = 0, bytes = 0, seen = 0;
+  size_t klen, vlen;
+  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && seen < SAMPLE;
+       ops->iter_next(it), seen++) {
+    ops->iter_key(it, &klen);
+    ops->iter_value(it, &vlen);
+    bytes += 1 + klen + vlen;
+  }
+  s->record_bytes = seen ? bytes / seen : RECORD_BYTES;
+  if (s->count * s->record_bytes > room)
+    excess = s->count - room / s->record_bytes * 15 / 16; /* not at each one that comes */
+  const uint64_t slack = excess ? 0 : keep / 64;
+  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && s->take < PIECE; ops->iter_next(it)) {
+    const uint8_t *key = (const uint8_t *)ops->iter_key(it, &klen);
+    if (klen != TOKEN_BYTES) break;
+    const uint64_t ms = token_ms(key);
+    if (ms + TOKEN_LEAST_MS >= now_ms) break;
+    if (s->take >= excess && ms + keep + (s->take ? 0 : slack) >= now_ms) break;
+    memcpy(s->to.bytes, key, TOKEN_BYTES);
+    s->take++;
+  }
+  step_over(&s->to);
+}
+
+static int survey(dw_engine *e, struct store *store, bool counts, struct survey *s) {
+  struct store_iter *it;
+  int rc = look_at_floor(store, &s->floor);
+  if (rc == DW_OK && counts) rc = key_count(store, NS_TOKENS, &e->stop_asking, &s->count);
+  if (rc == DW_OK) rc = store->ops->iter_create(store, NS_TOKENS, &it);
+  if (rc) return rc;
+  walk(e, it, block_time_last(e) / 1000000u, s);
+  rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+uint64_t token_table_next(const dw_engine *e) {
+  const struct token_table *t = &e->upkeep.tokens;
+  if (engine_format(e) < BATCH_NEWER_BLOCK || t->taking || t->applied == e->applied.lsn) return UINT64_MAX;
+  return t->next_ns;
+}
+
+static uint64_t count_rest(uint64_t took_ns) {
+  const uint64_t rest = COUNT_REST * took_ns;
+  return rest < LOOK_NS ? LOOK_NS : rest > REST_MAX_NS ? REST_MAX_NS : rest;
+}
+
+void token_table_step(dw_engine *e) {
+  struct token_table *t = &e->upkeep.tokens;
+  const uint64_t start = engine_now_ns(e);
+  pthread_mutex_lock(&e->mu);
+  const bool due = token_table_next(e) <= start, counts = start >= t->count_ns;
+  const dw_lsn applied = e->applied.lsn;
+  struct survey s = {.count = t->count};
+  pthread_mutex_unlock(&e->mu);
+  if (!due) return;
+  struct store_ref *ref = store_ref_get(e);
+  const int rc = survey(e, ref->store, counts, &s);
+  store_ref_put(ref);
+  const uint64_t now = engine_now_ns(e);
+  pthread_mutex_lock(&e->mu);
+  t->next_ns = now + LOOK_NS;
+  if (rc == DW_OK) {
+    if (counts) t->count_ns = now + count_rest(now - start);
+    t->applied = applied;
+    t->count = s.count;
+    t->floor_ms = token_ms(s.floor.bytes);
+    t->to = s.to;
+    t->taking = is_primary(e) && !e->tenure.fenced ? s.take : 0;
+  }
+  const bool takes = t->taking;
+  pthread_mutex_unlock(&e->mu);
+  if (takes) take_off(e, t);
+}
+
+void token_table_status(dw_engine *e, dw_status *s) {
+  const struct token_table *t = &e->upkeep.tokens;
+  const uint64_t now = block_time_last(e) / 1000000u;
+  pthread_mutex_lock(&e->mu);
+  s->tokens = t->count;
+  s->token_reach_ms =
+      t->floor_ms < now && now - t->floor_ms < e->tuned.token_ms ? now - t->floor_ms : e->tuned.token_ms;
+  pthread_mutex_unlock(&e->mu);
+}

@@ -1,0 +1,263 @@
+/* Transactions: reads at one point, writes that happen only if nobody else has written what was read.
+ *
+ *   begin     nothing but memory: no lock, nothing in the log, nobody waits for one that is never ended
+ *   get, iter the first one takes a point of the store (snapshot.c); own writes lie over it (txn_write_set.h)
+ *   commit    the batch, with what was read (txn_read_set.h) as one more condition of its plan: the log leader decides
+ * (conditional_write.h)
+ *
+ * So they are as if each had run alone, at the moment at which it stands in the log. One that writes nothing is as if
+ * it had run at its point, and asks nobody. What the point keeps of the store is given back at the end, or when the
+ * engine is closed.
+ */
+#include <stdlib.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/txn/batch_plan.h"
+#include "engine/store/over.h"
+#include "engine/txn/txn_read_set.h"
+#include "engine/txn/txn_write_set.h"
+#include "wal/base/status.h"
+
+struct dw_txn {
+  struct held held; /* first */
+  dw_engine *e;
+  dw_read_options how;
+  bool ended;
+  struct snap_point at; /* from the first read on, as the next */
+  struct txn_reads *reads;
+  struct txn_writes writes;
+  dw_batch batch;
+};
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static void give_back(struct held *held) {
+  snap_point_drop(&((dw_txn *)held)->at);
+}
+
+int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
+  VISIT;
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_txn_begin: no engine, or nowhere to put the transaction");
+  int rc = engine_ours(e);
+  if (rc) return rc;
+  dw_txn *t = calloc(1, sizeof *t);
+  if (!t) return dw_fail_nomem(sizeof *t);
+  t->e = e;
+  if (ro) t->how = *ro;
+  t->batch.tag = atomic_load_explicit(&e->value_tag, memory_order_acquire);
+  held_begin(&t->held, e->holders, give_back);
+  *out = t;
+  return DW_OK;
+}
+
+void dw_txn_destroy(dw_txn *t) {
+  VISIT;
+  if (!t || held_inherited(&t->held)) return;
+  held_let_go(&t->held);
+  reads_unref(t->reads);
+  txn_writes_free(&t->writes);
+  plan_free(t->batch.plan);
+  buf_free(&t->batch.body);
+  free(t);
+}
+
+dw_batch *dw_txn_batch(dw_txn *t) {
+  return t ? &t->batch : NULL;
+}
+
+/* Until held_rest_alone the engine stays. */
+static int use(dw_txn *t) {
+  if (t->ended)
+    return dw_fail(DW_INVALID, "the transaction has been committed, or its commit was refused: begin another");
+  if (held_use(&t->held)) return DW_OK;
+  return dw_fail(DW_CLOSED, "the transaction has ended: its engine was closed, or is that of the parent process");
+}
+
+/* ---- reads --------------------------------------------------------------------------------- */
+
+static int take_point(dw_txn *t) {
+  if (t->at.ref) return DW_OK;
+  const unsigned call = engine_call_begin(t->e);
+  exact_ask(t->e);
+  int rc = snap_point_take(t->e, &t->how, &t->at);
+  engine_call_end(t->e, call);
+  if (rc) return rc;
+  if ((t->reads = reads_create(&t->at.point))) return DW_OK;
+  snap_point_drop(&t->at);
+  return DW_NO_MEMORY;
+}
+
+static int get(dw_txn *t, const struct read_key *k, size_t klen, struct store_copy *copy) {
+  struct wal_op own;
+  int rc = t->batch.ops ? txn_writes_find(&t->writes, &t->batch, k->internal, klen + 1, &own) : DW_NOT_FOUND;
+  if (rc == DW_OK && own.type != OP_PUT) return DW_NOT_FOUND;
+  if (rc == DW_OK) {
+    const size_t head = value_head_bytes(t->batch.tag, own.val, own.vlen);
+    return store_copy_value(copy, (const char *)own.val + head, own.vlen - head);
+  }
+  if (rc == DW_NOT_FOUND) rc = take_point(t);
+  if (rc) return rc;
+  reads_key(t->reads, k->internal, klen + 1);
+  return snap_point_get(&t->at, k, klen, copy);
+}
+
+int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
+  VISIT;
+  struct read_key k;
+  struct store_copy copy = {0};
+  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_get: no transaction, or nowhere to put the value");
+  int rc = read_key(&k, NS_USER, key, klen);
+  if (rc) return rc;
+  if ((rc = use(t)) == DW_OK) {
+    rc = get(t, &k, klen, &copy);
+    held_rest_alone(&t->held);
+  }
+  read_key_free(&k);
+  if (rc == DW_OK) read_give(out, &copy);
+  return rc;
+}
+
+static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
+  struct store_iter *it;
+  int rc = take_point(t);
+  if (rc == DW_OK && t->batch.ops) rc = txn_writes_sort(&t->writes, &t->batch);
+  if (rc == DW_OK) rc = t->at.snap->ops->snap_iter(t->at.snap, NS_USER, range, &it);
+  if (rc == DW_OK && t->batch.ops) rc = store_over_create(it, NS_USER, range, t->writes.run, t->writes.n, &it);
+  if (rc == DW_OK) rc = reads_watch(t->reads, range, it, &it);
+  return rc ? rc : snap_point_adopt(&t->at, t->held.in, it, out);
+}
+
+int dw_txn_iter(dw_txn *t, const dw_range *range, dw_iter **out) {
+  VISIT;
+  dw_range r;
+  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_iter: no transaction, or nowhere to put the iterator");
+  int rc = range_check(range, &r);
+  if (rc == DW_OK) rc = use(t);
+  if (rc) return rc;
+  rc = iterate(t, &r, out);
+  held_rest_alone(&t->held);
+  return rc;
+}
+
+/* ---- writes -------------------------------------------------------------------------------- */
+
+static int refuse_write(const dw_txn *t, const char *call) {
+  if (!t) return dw_fail_null(call, "the transaction");
+  return dw_fail(DW_INVALID, "%s: the transaction has ended", call);
+}
+
+int dw_txn_put(dw_txn *t, const void *key, size_t klen, const void *val, size_t vlen) {
+  if (!t || t->ended) return refuse_write(t, "dw_txn_put");
+  return dw_batch_put(&t->batch, key, klen, val, vlen);
+}
+
+int dw_txn_delete(dw_txn *t, const void *key, size_t klen) {
+  if (!t || t->ended) return refuse_write(t, "dw_txn_delete");
+  return dw_batch_delete(&t->batch, key, klen);
+}
+
+/* ---- the end ------------------------------------------------------------------------------- */
+
+/* What was read goes with the batch, as it is now. */
+static int close_reads(dw_txn *t) {
+  if (!t->reads) return DW_OK;
+  struct plan *p = plan_of(&t->batch);
+  if (!p) return DW_NO_MEMORY;
+  if (!p->reads) p->reads = reads_ref(t->reads);
+  reads_close(t->reads, true);
+  return DW_OK;
+}
+
+static bool writes(const dw_txn *t) {
+  return t->batch.ops || t->batch.plan;
+}
+
+int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
+  VISIT;
+  dw_lsn at = 0;
+  if (lsn) *lsn = 0;
+  if (!t) return dw_fail_null("dw_txn_commit", "the transaction");
+  int rc = use(t);
+  if (rc) return rc;
+  if (writes(t) && (rc = close_reads(t)) == DW_OK) rc = dw_write(t->e, wo, &t->batch, &at);
+  held_rest_alone(&t->held);
+  t->ended = rc == DW_OK || rc == DW_CONFLICT || at;
+  if (!t->ended && t->reads) reads_close(t->reads, false);
+  if (lsn) *lsn = at;
+  return rc;
+}
+
+static int commit_async(dw_txn *t, const dw_write_options *wo, bool tries, dw_commit_fn fn, void *arg) {
+  if (!fn) return dw_fail(DW_INVALID, "a commit without a callback: its answer would be lost");
+  int rc = use(t);
+  if (rc) return rc;
+  const bool any = writes(t);
+  if (any && (rc = close_reads(t)) == DW_OK)
+    rc = tries ? dw_write_try(t->e, wo, &t->batch, fn, arg) : dw_write_async(t->e, wo, &t->batch, fn, arg);
+  held_rest_alone(&t->held);
+  t->ended = rc == DW_OK;
+  if (rc && t->reads) reads_close(t->reads, false);
+  if (!any) fn(arg, DW_OK, 0);
+  return rc;
+}
+
+int dw_txn_commit_async(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, void *arg) {
+  VISIT;
+  return t ? commit_async(t, wo, false, fn, arg) : dw_fail_null("dw_txn_commit_async", "the transaction");
+}
+
+int dw_txn_commit_try(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, void *arg) {
+  VISIT;
+  return t ? commit_async(t, wo, true, fn, arg) : dw_fail_null("dw_txn_commit_try", "the transaction");
+}
+
+/* ---- again and again ----------------------------------------------------------------------- */
+
+#define PAUSE_NS 50000u /* about as long as a commit that does not wait for a disk */
+#define PAUSES 8u       /* it doubles so often */
+
+/* What stood in the way is committed, so the second attempt comes at once. Of those that meet again and again each
+ * draws how long it waits, from a time that grows. */
+static void pause_before(dw_engine *e, unsigned attempt) {
+  uint32_t drawn = 0;
+  if (attempt < 2 || !e->threads || e->env->ops->random(e->env, &drawn, sizeof drawn)) return;
+  const unsigned doubled = attempt - 2 < PAUSES ? attempt - 2 : PAUSES;
+  const uint64_t until = engine_now_ns(e) + drawn % ((uint64_t)PAUSE_NS << doubled);
+  pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER;
+  pthread_cond_t cond = PTHREAD_COND_INITIALIZER;
+  pthread_mutex_lock(&mu);
+  while (engine_now_ns(e) < until && env_cond_wait(e->env, &cond, &mu, until)) {
+  }
+  pthread_mutex_unlock(&mu);
+  pthread_cond_destroy(&cond);
+  pthread_mutex_destroy(&mu);
+}
+
+static int attempt_once(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *arg, dw_lsn *lsn) {
+  dw_txn *t = NULL;
+  int rc = dw_txn_begin(e, NULL, &t);
+  if (rc) return rc;
+  rc = fn(arg, t);
+  if (rc == DW_OK) rc = dw_txn_commit(t, wo, lsn);
+  dw_txn_destroy(t);
+  return rc;
+}
+
+int dw_transact(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *arg, dw_lsn *lsn) {
+  VISIT;
+  if (lsn) *lsn = 0;
+  if (!e || !fn) return dw_fail_null("dw_transact", e ? "the function" : "the engine");
+  int rc = engine_ours(e);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms;
+  const uint64_t end = engine_now_ns(e) + ms * 1000000u;
+  for (unsigned attempt = 1;; attempt++) {
+    rc = attempt_once(e, wo, fn, arg, lsn);
+    if (rc != DW_CONFLICT || engine_now_ns(e) >= end) break;
+    pause_before(e, attempt);
+  }
+  engine_call_end(e, call);
+  return rc;
+}

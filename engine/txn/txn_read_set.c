@@ -1,0 +1,313 @@
+/* See txn_read_set.h. */
+#include "engine/txn/txn_read_set.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/store/store.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+#define LISTED_KEYS 16u /* so many are searched one by one */
+#define FIRST_RANGES 32u
+#define OPEN UINT32_MAX
+
+struct key_read {
+  uint64_t hash;
+  size_t at; /* in `bytes` */
+  uint32_t klen;
+};
+
+struct range_read {
+  size_t from, to;       /* in `bounds` */
+  uint32_t from_n, to_n; /* to_n OPEN: to the end of all keys */
+};
+
+struct txn_reads {
+  atomic_uint refs;
+  dw_point at;
+  bool closed, everything;
+
+  struct buf bytes;
+  struct key_read *keys;
+  uint32_t keys_n, keys_cap;
+  uint32_t *table; /* of places in keys, and 1; 0: free. Twice keys_cap, from LISTED_KEYS on */
+
+  struct buf bounds;
+  struct range_read *ranges; /* sorted and apart up to tidy_n */
+  size_t ranges_n, ranges_cap, tidy_n;
+  struct passage *passages;
+};
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+struct txn_reads *reads_create(const dw_point *at) {
+  struct txn_reads *r = calloc(1, sizeof *r);
+  if (!r) {
+    dw_fail_nomem(sizeof *r);
+    return NULL;
+  }
+  atomic_init(&r->refs, 1);
+  r->at = *at;
+  return r;
+}
+
+struct txn_reads *reads_ref(struct txn_reads *r) {
+  atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
+  return r;
+}
+
+void reads_unref(struct txn_reads *r) {
+  if (!r || atomic_fetch_sub_explicit(&r->refs, 1, memory_order_acq_rel) > 1) return;
+  for (struct passage *s = r->passages, *next; s; s = next) {
+    next = s->next;
+    buf_free(&s->from);
+    buf_free(&s->to);
+    free(s);
+  }
+  buf_free(&r->bytes);
+  buf_free(&r->bounds);
+  free(r->keys);
+  free(r->table);
+  free(r->ranges);
+  free(r);
+}
+
+bool reads_closed(const struct txn_reads *r) {
+  return r->closed;
+}
+
+void reads_everything(struct txn_reads *r) {
+  r->everything = true;
+}
+
+size_t reads_bytes(const struct txn_reads *r) {
+  size_t n = r->bytes.cap + r->bounds.cap + r->keys_cap * sizeof *r->keys + r->ranges_cap * sizeof *r->ranges;
+  if (r->table) n += 2 * (size_t)r->keys_cap * sizeof *r->table;
+  for (const struct passage *s = r->passages; s; s = s->next) n += sizeof *s + s->from.cap + s->to.cap;
+  return n;
+}
+
+/* ---- keys ---------------------------------------------------------------------------------- */
+
+static bool is_key(const struct txn_reads *r, uint32_t i, uint64_t hash, const uint8_t *key, size_t klen) {
+  const struct key_read *k = &r->keys[i];
+  return k->hash == hash && k->klen == klen && memcmp(r->bytes.data + k->at, key, klen) == 0;
+}
+
+/* Where in the table it stands, or would. */
+static uint32_t *slot_of(const struct txn_reads *r, uint64_t hash, const uint8_t *key, size_t klen) {
+  const uint32_t mask = 2 * r->keys_cap - 1;
+  uint32_t at = (uint32_t)hash & mask;
+  while (r->table[at] && !is_key(r, r->table[at] - 1, hash, key, klen)) at = (at + 1) & mask;
+  return &r->table[at];
+}
+
+static bool has_key(const struct txn_reads *r, uint64_t hash, const uint8_t *key, size_t klen) {
+  if (r->table) return *slot_of(r, hash, key, klen);
+  for (uint32_t i = 0; i < r->keys_n; i++)
+    if (is_key(r, i, hash, key, klen)) return true;
+  return false;
+}
+
+static bool grow_keys(struct txn_reads *r) {
+  const uint32_t cap = r->keys_cap ? 2 * r->keys_cap : 4;
+  struct key_read *keys = cap < OPEN / 4 ? realloc(r->keys, cap * sizeof *keys) : NULL;
+  if (!keys) return false;
+  r->keys = keys;
+  uint32_t *table = cap > LISTED_KEYS ? calloc(2 * (size_t)cap, sizeof *table) : NULL;
+  if (cap > LISTED_KEYS && !table) return false;
+  free(r->table);
+  r->table = table;
+  r->keys_cap = cap;
+  for (uint32_t i = 0; table && i < r->keys_n; i++)
+    *slot_of(r, keys[i].hash, r->bytes.data + keys[i].at, keys[i].klen) = i + 1;
+  return true;
+}
+
+void reads_key(struct txn_reads *r, const uint8_t *key, size_t klen) {
+  const uint64_t hash = hash64(key, klen);
+  if (r->closed || r->everything || has_key(r, hash, key, klen)) return;
+  const size_t at = r->bytes.len;
+  if ((r->keys_n == r->keys_cap && !grow_keys(r)) || buf_append(&r->bytes, key, klen)) {
+    r->everything = true;
+    return;
+  }
+  r->keys[r->keys_n] = (struct key_read){hash, at, (uint32_t)klen};
+  if (r->table) *slot_of(r, hash, key, klen) = r->keys_n + 1;
+  r->keys_n++;
+}
+
+/* ---- ranges -------------------------------------------------------------------------------- */
+
+static const uint8_t *bound(const struct txn_reads *r, size_t at) {
+  return r->bounds.data ? r->bounds.data + at : (const uint8_t *)"";
+}
+
+/* Of the range's end against a key; an open one is behind all. */
+static int end_cmp(const struct txn_reads *r, const struct range_read *a, const uint8_t *key, size_t n) {
+  return a->to_n == OPEN ? 1 : key_cmp(bound(r, a->to), a->to_n, key, n);
+}
+
+/* Bottom up, by hand: qsort would not tell the comparison where the bounds stand. */
+static void sort_ranges(const struct txn_reads *r, struct range_read *from, struct range_read *room, size_t n) {
+  for (size_t width = 1; width < n; width *= 2) {
+    for (size_t low = 0; low < n; low += 2 * width) {
+      const size_t middle = low + width < n ? low + width : n, high = low + 2 * width < n ? low + 2 * width : n;
+      size_t a = low, b = middle;
+      for (size_t i = low; i < high; i++) {
+        const bool first = b == high || (a < middle && key_cmp(bound(r, from[a].from), from[a].from_n,
+                                                               bound(r, from[b].from), from[b].from_n) <= 0);
+        room[i] = from[first ? a++ : b++];
+      }
+    }
+    memcpy(from, room, n * sizeof *from);
+  }
+}
+
+/* Sorts them, and makes one of those that meet. Their bounds move together. */
+static void tidy_ranges(struct txn_reads *r) {
+  struct buf bounds = {0};
+  size_t n = 0;
+  if (r->tidy_n == r->ranges_n) return;
+  struct range_read *room = malloc(r->ranges_n * sizeof *room);
+  if (!room || buf_reserve(&bounds, r->bounds.len)) {
+    free(room);
+    r->everything = true;
+    return;
+  }
+  sort_ranges(r, r->ranges, room, r->ranges_n);
+  for (size_t i = 0; i < r->ranges_n; i++) {
+    const struct range_read next = r->ranges[i];
+    struct range_read *last = n ? &room[n - 1] : NULL;
+    if (!last || end_cmp(r, last, bound(r, next.from), next.from_n) < 0)
+      room[n++] = next;
+    else if (last->to_n != OPEN && (next.to_n == OPEN || end_cmp(r, last, bound(r, next.to), next.to_n) < 0))
+      last->to = next.to, last->to_n = next.to_n;
+  }
+  for (size_t i = 0; i < n; i++) { /* it has room for all */
+    struct range_read *a = &r->ranges[i];
+    *a = (struct range_read){.from = bounds.len, .from_n = room[i].from_n, .to_n = room[i].to_n};
+    (void)buf_append(&bounds, bound(r, room[i].from), a->from_n);
+    a->to = bounds.len;
+    if (a->to_n != OPEN) (void)buf_append(&bounds, bound(r, room[i].to), a->to_n);
+  }
+  free(room);
+  buf_free(&r->bounds);
+  r->bounds = bounds;
+  r->ranges_n = r->tidy_n = n;
+}
+
+static bool room_for_range(struct txn_reads *r) {
+  if (r->ranges_n < r->ranges_cap) return true;
+  tidy_ranges(r);
+  if (r->everything) return false;
+  if (r->ranges_n < r->ranges_cap / 2) return true; /* else they would be sorted for each that comes */
+  const size_t cap = r->ranges_cap ? 2 * r->ranges_cap : FIRST_RANGES;
+  struct range_read *ranges = realloc(r->ranges, cap * sizeof *ranges);
+  if (!ranges) return false;
+  r->ranges = ranges;
+  r->ranges_cap = cap;
+  return true;
+}
+
+void reads_range(struct txn_reads *r, const void *from, size_t from_n, const void *to, size_t to_n) {
+  if (r->closed || r->everything || (to && key_cmp(from, from_n, to, to_n) >= 0)) return;
+  if (!room_for_range(r) || buf_reserve(&r->bounds, from_n + (to ? to_n : 0))) {
+    r->everything = true;
+    return;
+  }
+  struct range_read *a = &r->ranges[r->ranges_n++];
+  *a = (struct range_read){.from = r->bounds.len, .from_n = (uint32_t)from_n, .to_n = to ? (uint32_t)to_n : OPEN};
+  (void)buf_append(&r->bounds, from, from_n);
+  a->to = r->bounds.len;
+  if (to) (void)buf_append(&r->bounds, to, to_n);
+}
+
+struct passage *reads_passage(struct txn_reads *r) {
+  struct passage *s = r->passages;
+  while (s && !atomic_load_explicit(&s->left, memory_order_acquire)) s = s->next;
+  if (s) {
+    reads_fold(r, s);
+    atomic_store_explicit(&s->left, false, memory_order_relaxed);
+    return s;
+  }
+  s = calloc(1, sizeof *s);
+  if (!s) return NULL;
+  s->next = r->passages;
+  r->passages = s;
+  return s;
+}
+
+void reads_fold(struct txn_reads *r, struct passage *s) {
+  const uint8_t *to = s->to.data ? s->to.data : (const uint8_t *)"";
+  if (s->begun) reads_range(r, s->from.data, s->from.len, s->open ? NULL : to, s->to.len);
+  s->begun = false;
+}
+
+void reads_close(struct txn_reads *r, bool closed) {
+  if (closed) {
+    for (struct passage *s = r->passages; s; s = s->next) { /* its iterator may go on if nothing comes of the write */
+      const bool begun = s->begun;
+      reads_fold(r, s);
+      s->begun = begun;
+    }
+    tidy_ranges(r);
+  }
+  r->closed = closed;
+}
+
+/* ---- asking -------------------------------------------------------------------------------- */
+
+/* Is there a range that has a key of [from, to)? to NULL: that has `from`. */
+static bool meets_range(const struct txn_reads *r, const uint8_t *from, size_t from_n, const uint8_t *to, size_t to_n) {
+  size_t low = 0, high = r->ranges_n;
+  while (low < high) { /* the first that ends behind `from` */
+    const size_t middle = low + (high - low) / 2;
+    if (end_cmp(r, &r->ranges[middle], from, from_n) > 0)
+      high = middle;
+    else
+      low = middle + 1;
+  }
+  if (low == r->ranges_n) return false;
+  const int c = key_cmp(bound(r, r->ranges[low].from), r->ranges[low].from_n, to ? to : from, to ? to_n : from_n);
+  return to ? c < 0 : c <= 0;
+}
+
+/* A range that was deleted; its end may be where the next namespace begins. */
+static bool deletes_read(const struct txn_reads *r, const uint8_t *from, size_t from_n, const uint8_t *to,
+                         size_t to_n) {
+  for (uint32_t i = 0; i < r->keys_n; i++) {
+    const uint8_t *key = r->bytes.data + r->keys[i].at;
+    if (key_cmp(from, from_n, key, r->keys[i].klen) <= 0 && key_cmp(key, r->keys[i].klen, to, to_n) < 0) return true;
+  }
+  if (*from != NS_USER || !r->ranges_n) return false;
+  if (*to != NS_USER) return end_cmp(r, &r->ranges[r->ranges_n - 1], from + 1, from_n - 1) > 0;
+  return meets_range(r, from + 1, from_n - 1, to + 1, to_n - 1);
+}
+
+static bool concerns(void *arg, const struct exact_change *c) {
+  const struct txn_reads *r = arg;
+  if (c->to) return deletes_read(r, c->key, c->klen, c->to, c->to_n);
+  if (r->keys_n && has_key(r, c->hash, c->key, c->klen)) return true;
+  return r->ranges_n && *c->key == NS_USER && meets_range(r, c->key + 1, c->klen - 1, NULL, 0);
+}
+
+static bool any(void *arg, const struct exact_change *c) {
+  (void)arg;
+  return *c->key == NS_USER;
+}
+
+int reads_hold(const struct txn_reads *r, struct exact_view *v) {
+  size_t behind;
+  int rc = exact_behind(v, &r->at, &behind);
+  if (rc || !behind) return rc;
+  if (r->everything) return exact_none_behind(v, &r->at, any, NULL);
+  if (r->ranges_n || behind < r->keys_n) return exact_none_behind(v, &r->at, concerns, (void *)(uintptr_t)r);
+  for (uint32_t i = 0; i < r->keys_n && rc == DW_OK; i++) {
+    const struct key_read *k = &r->keys[i];
+    const uint8_t *key = r->bytes.data + k->at;
+    rc = exact_unchanged(v, *key, key + 1, k->klen - 1, &r->at);
+  }
+  return rc;
+}

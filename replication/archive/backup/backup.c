@@ -1,0 +1,285 @@
+/* See backup.h. */
+#include "replication/archive/backup/backup.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/archive/backup/backup_due.h"
+#include "replication/archive/backup/backup_source.h"
+#include "replication/archive/backup/backup_list.h"
+
+#define MS 1000000ull
+#define TELL_NS (100 * MS)
+#define ROUNDS 3 /* of putting what a listing does not show */
+
+struct run {
+  struct env *env;
+  struct bucket *bucket;
+  const struct backup_source *source;
+  dw_backup_options opt;
+  struct base base;
+  struct bucket_outage outage; /* the caller's */
+  uint64_t began_ns, told_ns;  /* monotonic: of the first put, of the last progress */
+  uint64_t done, sent;         /* bytes of the base that are there; of these, by this run */
+};
+
+static uint64_t now_ns(const struct run *r) {
+  return r->env->ops->mono_ns(r->env);
+}
+
+static uint64_t left_ms(const struct run *r) {
+  const double left = (double)(r->base.copy.total_bytes - r->done);
+  if (!r->began_ns) return UINT64_MAX;
+  if (r->sent) return (uint64_t)(left / (double)r->sent * (double)(now_ns(r) - r->began_ns) / MS);
+  return r->opt.bytes_per_s ? (uint64_t)(left * 1000 / (double)r->opt.bytes_per_s) : UINT64_MAX;
+}
+
+static int goes_on(void *arg) {
+  struct run *r = arg;
+  const uint64_t now = now_ns(r);
+  if (r->opt.progress && now - r->told_ns >= TELL_NS) {
+    r->told_ns = now;
+    if (r->opt.progress(r->opt.progress_arg, r->done, r->base.copy.total_bytes, left_ms(r)))
+      return dw_fail(DW_CLOSED, "the backup was ended; the next one goes on with what has arrived");
+  }
+  const int rc = bucket_check_cancelled(r->bucket);
+  return rc || !r->source->goes_on ? rc : r->source->goes_on(r->source->ctx);
+}
+
+static int pause_until(struct run *r, uint64_t until_ns) {
+  int rc = goes_on(r);
+  for (uint64_t now; rc == DW_OK && (now = now_ns(r)) < until_ns; rc = goes_on(r))
+    nanosleep(&(struct timespec){.tv_nsec = (long)(until_ns - now < TELL_NS ? until_ns - now : TELL_NS)}, NULL);
+  return rc;
+}
+
+/* ---- is one due? ------------------------------------------------------------------------------ */
+
+/* The archiver is a few seconds behind the node, so where its log is near it is given these. */
+static int look_whether_due(struct run *r, dw_backup_result *out) {
+  struct hash128 cluster;
+  struct wal_pos pos;
+  struct backup_due due = {.due = true};
+  int rc = r->source->where(r->source->ctx, &cluster, &pos);
+  for (unsigned looks = 0; rc == DW_OK && r->opt.max_replay_ms; looks++) {
+    rc = backup_due(r->bucket, &cluster, &pos, r->opt.max_replay_ms, &due);
+    if (rc || !due.may_come || looks == BACKUP_DUE_LOOKS) break;
+    rc = pause_until(r, now_ns(r) + 1000 * MS);
+  }
+  *out = (dw_backup_result){.made = due.due, .lsn = due.lsn, .bytes = due.bytes, .replay_ms = due.replay_ms};
+  return rc;
+}
+
+/* ---- putting it there ------------------------------------------------------------------------- */
+
+struct resumption {
+  size_t prefix;
+  uint64_t now_ns;
+  struct base_set *set;
+};
+
+static int take_unfinished(void *arg, const struct bucket_entry *entry) {
+  const struct resumption *r = arg;
+  struct base_set set;
+  const char *rest = base_set_parse(entry->name + r->prefix, &set);
+  if (rest && !*rest && set.node_id == r->set->node_id && set.begun_ns <= r->now_ns &&
+      r->now_ns - set.begun_ns < BACKUP_RESUME_NS)
+    *r->set = set;
+  return DW_OK;
+}
+
+/* A write-once bucket keeps the "unfinished" marker of a finished backup. Reusing its chunks would give the new backup
+ * data whose locks expire early. If the manifests cannot be read, starting a new set is always safe. */
+static bool may_be_finished(const struct run *r, const struct base_set *set) {
+  struct bases bases = {0};
+  bool finished = bases_list(r->bucket, &r->base.cluster, NULL, NULL, &bases) != DW_OK;
+  for (size_t i = 0; i < bases.count; i++) finished |= base_set_eq(&bases.all[i].set, set);
+  bases_free(&bases);
+  return finished;
+}
+
+/* The newest that this node has left unfinished, or a new one. */
+static int take_set(struct run *r) {
+  const struct base_name folder = base_folder(&r->base.cluster, "unfinished");
+  struct base_set left = {.node_id = r->base.set.node_id};
+  struct resumption resumption = {strlen(folder.text), r->env->ops->wall_ns(r->env), &left};
+  const int rc = bucket_list(r->bucket, folder.text, NULL, take_unfinished, &resumption);
+  if (rc) return rc;
+  if (left.begun_ns && !may_be_finished(r, &left)) {
+    r->base.set = left;
+    return DW_OK;
+  }
+  r->base.set.begun_ns = resumption.now_ns;
+  return bucket_put(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text, "", 0);
+}
+
+static int put_piece(struct run *r, const struct base_piece *p, struct buf *bytes) {
+  const struct hash128 *hash = &r->base.hashes[p->number];
+  const double due_s = r->opt.bytes_per_s ? (double)(r->sent + p->bytes) / (double)r->opt.bytes_per_s : 0;
+  int rc = pause_until(r, r->began_ns + (uint64_t)((due_s < 1e9 ? due_s : 1e9) * 1e9));
+  if (rc == DW_OK) rc = r->source->read(r->source->ctx, p->number, bytes);
+  if (rc) return rc;
+  const struct hash128 got = hash128(bytes->data, bytes->len);
+  if (bytes->len != p->bytes || !hash128_eq(&got, hash))
+    return dw_fail(DW_CORRUPT, "file %s of the node's checkpoint reads otherwise the second time, from byte %llu on",
+                   r->base.copy.files[p->file].name, (unsigned long long)p->offset);
+  rc = bucket_put(r->bucket, base_piece_name(&r->base.cluster, &r->base.set, hash).text, bytes->data, bytes->len);
+  if (rc == DW_OK) r->done += p->bytes, r->sent += p->bytes;
+  return rc;
+}
+
+/* Until a listing shows all of them. */
+static int put_pieces(struct run *r) {
+  struct buf bytes = {0};
+  uint32_t missing = 0;
+  bool *has = calloc((size_t)r->base.pieces + 1, sizeof *has);
+  if (!has) return dw_fail_nomem(r->base.pieces);
+  int rc = DW_OK;
+  for (int round = 0; rc == DW_OK; round++) {
+    rc = bases_look_for_pieces(r->bucket, &r->base, has, &missing);
+    if (rc || !missing) break;
+    if (round == ROUNDS)
+      rc = dw_fail(DW_IO, "%s has lost %u pieces of the base as they were put", r->bucket->url, missing);
+    r->done = 0;
+    for (struct base_piece p = {0}; base_next_piece(&r->base, &p);) r->done += has[p.number] ? p.bytes : 0;
+    for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&r->base, &p);)
+      if (!has[p.number]) rc = put_piece(r, &p, &bytes);
+  }
+  free(has);
+  buf_free(&bytes);
+  return rc;
+}
+
+static int put_base(struct run *r) {
+  struct buf manifest = {0};
+  int rc = take_set(r);
+  r->began_ns = now_ns(r);
+  if (rc == DW_OK) rc = put_pieces(r);
+  if (rc == DW_OK) rc = base_encode(&r->base, &manifest);
+  if (rc == DW_OK) rc = bucket_put(r->bucket, base_manifest_name(&r->base).text, manifest.data, manifest.len);
+  /* A backup that takes weeks is taken for dead, and --keep may have removed its pieces just now. */
+  if (rc == DW_OK) rc = put_pieces(r);
+  /* The backup is complete even if its marker stays; --keep removes that later. */
+  if (rc == DW_OK) (void)bucket_delete(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text);
+  buf_free(&manifest);
+  return rc;
+}
+
+static int run_backup(struct run *r, dw_backup_result *out) {
+  dw_backup_result result;
+  int rc = look_whether_due(r, &result);
+  if (rc == DW_OK && result.made) {
+    rc = r->source->begin(r->source->ctx, goes_on, r, &r->base);
+    if (rc == DW_OK) rc = put_base(r);
+    result = (dw_backup_result){
+        .made = 1, .lsn = r->base.copy.pos.lsn, .bytes = r->base.copy.total_bytes, .sent_bytes = r->sent};
+  }
+  base_free(&r->base);
+  if (rc == DW_OK && out) *out = result;
+  return rc;
+}
+
+int backup_begin_archive(struct bucket *bucket, const char *nodes_url) {
+  const size_t n = strlen(bucket->url);
+  const bool same = nodes_url && strncmp(nodes_url, bucket->url, n) == 0 && !nodes_url[n + strspn(nodes_url + n, "/")];
+  return same ? DW_OK : bucket_begin(bucket);
+}
+
+/* The progress callback and the closing of the engine end a backup during an outage, too. */
+static int while_waiting(void *arg, const char *notice) {
+  struct run *r = arg;
+  const int rc = r->outage.waiting(r->outage.arg, notice);
+  return rc ? rc : goes_on(r);
+}
+
+int backup_from(struct env *env, struct bucket *bucket, const struct backup_source *source,
+                const dw_backup_options *opt, dw_backup_result *out) {
+  struct run r = {.env = env, .bucket = bucket, .source = source};
+  if (opt) r.opt = *opt;
+  r.outage = bucket->outage;
+  if (r.outage.waiting) bucket->outage = (struct bucket_outage){while_waiting, &r};
+  const int rc = run_backup(&r, out);
+  bucket->outage = r.outage;
+  return rc;
+}
+
+/* ---- a node in this process ------------------------------------------------------------------- */
+
+struct own {
+  dw_engine *e;
+  struct base_copy *copy;
+};
+
+static int own_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos) {
+  return base_copy_where(((struct own *)ctx)->e, cluster, pos);
+}
+
+static int own_begin(void *ctx, int (*go_on)(void *), void *arg, struct base *out) {
+  struct own *o = ctx;
+  const int rc = base_copy_make(o->e, go_on, arg, &o->copy);
+  return rc ? rc : base_decode(base_copy_manifest(o->copy)->data, base_copy_manifest(o->copy)->len, out);
+}
+
+static int own_read(void *ctx, uint32_t piece, struct buf *out) {
+  return base_copy_read(((struct own *)ctx)->copy, piece, out);
+}
+
+static int own_goes_on(void *ctx) {
+  return engine_goes_on(((struct own *)ctx)->e);
+}
+
+int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_options *opt, dw_backup_result *out) {
+  struct own own = {.e = e};
+  const struct backup_source source = {&own, own_where, own_begin, own_read, own_goes_on};
+  const int rc = backup_from(engine_env(e), bucket, &source, opt, out);
+  const struct dw_message why = dw_error_keep();
+  base_copy_drop(own.copy);
+  return dw_fail_again(rc, &why);
+}
+
+#define FIRST_OPTIONS_BYTES (offsetof(dw_backup_options, progress_arg) + sizeof(void *))
+#define FIRST_RESULT_BYTES (offsetof(dw_backup_result, replay_ms) + sizeof(uint64_t))
+
+static int take_options(dw_backup_options *whole, const dw_backup_options *given, size_t size) {
+  if (size < FIRST_OPTIONS_BYTES)
+    return dw_fail(DW_INVALID, "dw_backup_options have at least %zu bytes", FIRST_OPTIONS_BYTES);
+  for (size_t i = sizeof *whole; i < size; i++)
+    if (((const char *)given)[i])
+      return dw_fail(DW_UNSUPPORTED, "dw_backup: an option is set that this library (%s) does not have", dw_version());
+  memcpy(whole, given, size < sizeof *whole ? size : sizeof *whole);
+  return DW_OK;
+}
+
+static int log_outage(void *e, const char *notice) {
+  if (notice) engine_log(e, DW_LOG_WARN, "backup: %s", notice);
+  return engine_goes_on(e);
+}
+
+int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *given, size_t options_size,
+                    dw_backup_result *out, size_t result_size) {
+  VISIT;
+  struct bucket *bucket = NULL;
+  dw_backup_options opt = {0};
+  dw_backup_result result;
+  int rc = e && url ? engine_ours(e) : dw_fail_null("dw_backup", e ? "the URL" : "the engine");
+  if (rc == DW_OK && given) rc = take_options(&opt, given, options_size);
+  if (rc == DW_OK && out && result_size < FIRST_RESULT_BYTES)
+    rc = dw_fail(DW_INVALID, "a dw_backup_result has at least %zu bytes", FIRST_RESULT_BYTES);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = engine_refuse_read_only(e);
+  if (rc == DW_OK) rc = bucket_open(engine_env(e), url, &bucket);
+  if (rc == DW_OK) bucket->outage = (struct bucket_outage){log_outage, e};
+  if (rc == DW_OK) rc = backup_begin_archive(bucket, engine_options(e)->archive);
+  if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);
+  bucket_close(bucket);
+  engine_call_end(e, call);
+  if (rc || !out) return rc;
+  memset(out, 0, result_size);
+  memcpy(out, &result, result_size < sizeof result ? result_size : sizeof result);
+  return DW_OK;
+}
+
+int(dw_backup)(dw_engine *e, const char *url, const dw_backup_options *opt, dw_backup_result *out) {
+  return dw_backup_sized(e, url, opt, FIRST_OPTIONS_BYTES, out, FIRST_RESULT_BYTES);
+}

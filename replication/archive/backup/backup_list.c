@@ -1,0 +1,185 @@
+/* See backup_list.h. */
+#include "replication/archive/backup/backup_list.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/archive/log/unreadable.h"
+#include "replication/util/text.h"
+
+int bases_read(struct bucket *bucket, const char *name, struct base *out) {
+  struct buf bytes = {0};
+  int rc = bucket_get(bucket, name, BASE_MAX_BYTES, &bytes);
+  if (unreadable_explain(bucket, rc)) rc = dw_fail_prefix(DW_CORRUPT, "%s/%s" BASES_UNREADABLE, bucket->url, name);
+  if (rc == DW_OK && (rc = base_decode(bytes.data, bytes.len, out))) dw_fail_prefix(rc, "%s/%s", bucket->url, name);
+  buf_free(&bytes);
+  if (rc) return rc;
+  const struct base_name own = base_manifest_name(out);
+  if (strcmp(own.text, name) == 0) return DW_OK;
+  base_free(out);
+  return dw_fail(DW_CORRUPT, "%s/%s: it is foreign there: its contents belong at %s", bucket->url, name, own.text);
+}
+
+struct listing {
+  struct bucket *bucket;
+  bases_say_fn *say;
+  void *arg;
+  struct buf all;
+  size_t unread;
+  dw_lsn unread_lsn;
+};
+
+static int take_manifest(void *arg, const struct bucket_entry *entry) {
+  struct listing *l = arg;
+  struct base b = {0};
+  if (l->all.len / sizeof(struct base_info) + l->unread >= BASES_MAX)
+    return dw_fail(DW_UNSUPPORTED, "%s has more than %u bases of one cluster", l->bucket->url, BASES_MAX);
+  int rc = bucket_name_valid(entry->name)
+               ? bases_read(l->bucket, entry->name, &b)
+               : dw_fail(DW_CORRUPT, "%s/%.200s: it is no manifest of a base", l->bucket->url, entry->name);
+  if (rc == DW_NOT_FOUND) return DW_OK; /* removed since it was listed */
+  if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED) {
+    struct dw_message why = dw_error_keep();
+    text_printable(why.text);
+    if (l->say) l->say(l->arg, why.text);
+    const dw_lsn lsn = strtoull(strrchr(entry->name, '/') + 1, NULL, 10);
+    if (lsn > l->unread_lsn) l->unread_lsn = lsn;
+    l->unread++;
+    return DW_OK;
+  }
+  if (rc) return rc;
+  const struct base_info info = {base_manifest_name(&b), b.copy.pos, b.set, b.time_ns, b.copy.total_bytes, b.records};
+  base_free(&b);
+  return buf_append(&l->all, &info, sizeof info);
+}
+
+/* An idle cluster can have several base backups of one LSN. The newest must come last: it may replace a broken one. */
+static int by_lsn_and_age(const void *a, const void *b) {
+  const struct base_info *x = a, *y = b;
+  if (x->pos.lsn != y->pos.lsn) return x->pos.lsn < y->pos.lsn ? -1 : 1;
+  if (x->set.begun_ns != y->set.begun_ns) return x->set.begun_ns < y->set.begun_ns ? -1 : 1;
+  return strcmp(x->name.text, y->name.text);
+}
+
+int bases_list(struct bucket *bucket, const struct hash128 *cluster, bases_say_fn *say, void *arg, struct bases *out) {
+  struct listing l = {.bucket = bucket, .say = say, .arg = arg};
+  const int rc = bucket_list(bucket, base_folder(cluster, "base").text, NULL, take_manifest, &l);
+  if (l.all.len) qsort(l.all.data, l.all.len / sizeof *out->all, sizeof *out->all, by_lsn_and_age);
+  if (rc)
+    buf_free(&l.all);
+  else
+    *out = (struct bases){(struct base_info *)(void *)l.all.data, l.all.len / sizeof *out->all, l.unread, l.unread_lsn};
+  return rc;
+}
+
+void bases_free(struct bases *b) {
+  free(b->all);
+  *b = (struct bases){0};
+}
+
+/* ---- pieces ----------------------------------------------------------------------------------- */
+
+struct listed_piece {
+  struct hash128 hash;
+  uint64_t bytes;
+  bool cold;
+};
+
+struct piece_listing {
+  size_t prefix;
+  struct buf all; /* in the order of their names, which is that of their hashes */
+};
+
+static int take_piece(void *arg, const struct bucket_entry *entry) {
+  struct piece_listing *l = arg;
+  struct listed_piece piece = {.bytes = entry->bytes, .cold = entry->cold};
+  const char *rest = base_hash_parse(entry->name + l->prefix, &piece.hash);
+  return rest && !*rest ? buf_append(&l->all, &piece, sizeof piece) : DW_OK;
+}
+
+static int by_hash(const void *a, const void *b) {
+  return memcmp(a, b, sizeof(struct hash128));
+}
+
+static int probe_piece(struct bucket *bucket, const struct base *b, const struct hash128 *hash) {
+  const struct base_name name = base_piece_name(&b->cluster, &b->set, hash);
+  const int rc = unreadable_probe(bucket, name.text);
+  if (rc != DW_CORRUPT) return rc;
+  return dw_fail_prefix(rc, "the base backup of LSN %llu is unavailable: %s/%s" BASES_UNREADABLE,
+                        (unsigned long long)b->copy.pos.lsn, bucket->url, name.text);
+}
+
+/* `probes` NULL: a chunk that is listed as cold counts as missing. */
+static int look_for_pieces(struct bucket *bucket, const struct base *b, size_t *probes, bool *has, uint32_t *missing) {
+  const struct base_name prefix = base_piece_name(&b->cluster, &b->set, NULL);
+  struct piece_listing l = {.prefix = strlen(prefix.text)};
+  int rc = bucket_list(bucket, prefix.text, NULL, take_piece, &l);
+  const size_t n = l.all.len / sizeof(struct listed_piece);
+  *missing = 0;
+  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(b, &p);) {
+    const struct listed_piece *found = n ? bsearch(&b->hashes[p.number], l.all.data, n, sizeof *found, by_hash) : NULL;
+    has[p.number] = found && found->bytes == p.bytes && (probes || !found->cold);
+    *missing += !has[p.number];
+    if (!found || !found->cold || !probes || !*probes) continue;
+    --*probes;
+    rc = probe_piece(bucket, b, &found->hash);
+  }
+  buf_free(&l.all);
+  return rc;
+}
+
+int bases_look_for_pieces(struct bucket *bucket, const struct base *b, bool *has, uint32_t *missing) {
+  return look_for_pieces(bucket, b, NULL, has, missing);
+}
+
+int bases_check(struct bucket *bucket, const struct base_info *info) {
+  return bases_check_readable(bucket, info, 0);
+}
+
+int bases_check_readable(struct bucket *bucket, const struct base_info *info, size_t probes) {
+  struct base b = {0};
+  uint32_t missing = 0;
+  int rc = bases_read(bucket, info->name.text, &b);
+  bool *has = rc == DW_OK ? calloc((size_t)b.pieces + 1, sizeof *has) : NULL;
+  if (rc == DW_OK) rc = has ? look_for_pieces(bucket, &b, &probes, has, &missing) : dw_fail_nomem(b.pieces);
+  for (uint32_t i = 0; rc == DW_OK && has && i < b.pieces; i++)
+    if (!has[i])
+      rc = dw_fail(DW_CORRUPT, "%s/%s is missing, or of another size: the base of LSN %llu lacks %u of its %u pieces",
+                   bucket->url, base_piece_name(&b.cluster, &b.set, &b.hashes[i]).text,
+                   (unsigned long long)b.copy.pos.lsn, missing, b.pieces);
+  free(has);
+  base_free(&b);
+  return rc;
+}
+
+int bases_check_usable(struct bucket *bucket, const struct base_info *info) {
+  struct base b = {0};
+  struct base_piece largest = {0};
+  int rc = bases_check_readable(bucket, info, UNREADABLE_PROBE_ALL);
+  if (rc == DW_OK) rc = bases_read(bucket, info->name.text, &b);
+  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);)
+    if (p.bytes > largest.bytes) largest = p;
+  if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number]);
+  base_free(&b);
+  return rc;
+}
+
+int bases_verify(struct bucket *bucket, const char *manifest) {
+  struct base b = {0};
+  struct buf bytes = {0};
+  /* A manifest that the store refuses to send, such as a cold one, must give the store's error and not count as broken.
+   */
+  int rc = bucket_get_range(bucket, manifest, 0, 1, &bytes);
+  if (rc == DW_OK) rc = bases_read(bucket, manifest, &b);
+  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
+    const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
+    if ((rc = bucket_get(bucket, name.text, p.bytes, &bytes))) break;
+    const struct hash128 found = hash128(bytes.data, bytes.len);
+    if (!hash128_eq(&found, &b.hashes[p.number]))
+      rc = dw_fail(DW_CORRUPT, "%s/%s is damaged: its contents do not match its hash", bucket->url, name.text);
+  }
+  buf_free(&bytes);
+  base_free(&b);
+  return rc;
+}

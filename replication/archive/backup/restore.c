@@ -1,0 +1,313 @@
+/* See restore.h. */
+#include "replication/archive/backup/restore.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/engine.h"
+#include "engine/lifecycle/identity.h"
+#include "engine/lifecycle/restore_dir.h"
+#include "engine/read/store_checksum.h"
+#include "replication/archive/backup/restore_nearest.h"
+#include "replication/archive/backup/restore_range.h"
+#include "replication/archive/log/reader.h"
+#include "replication/archive/log/unreadable.h"
+#include "wal/base/rfc3339.h"
+
+#define MS 1000000ull
+#define TELL_NS (100 * MS)
+#define TELL_BLOCKS 1024u
+
+typedef unsigned long long ull;
+
+struct run {
+  struct env *env;
+  struct bucket *bucket;
+  const struct restore_options *opt;
+  struct restore_report *report;
+  struct catalogue catalogue;
+  struct bases bases;
+  struct restore_plan plan;
+  struct rebuild *rebuild;
+  size_t faults_said;
+  bool base_bad; /* the error is the base's: another one may do */
+  bool resumed;  /* it continues with the store of an earlier attempt, not with the base */
+  uint64_t began_ns, told_ns, done;
+  uint64_t reused; /* the bytes of `done` that an earlier attempt fetched */
+};
+
+__attribute__((format(printf, 2, 3))) static void say(const struct run *r, const char *fmt, ...) {
+  char line[1200];
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(line, sizeof line, fmt, ap);
+  va_end(ap);
+  if (r->opt->say) r->opt->say(r->opt->arg, line);
+}
+
+static void say_faults(struct run *r) {
+  for (; r->faults_said < r->catalogue.fault_count; r->faults_said++) {
+    const struct catalogue_fault *f = &r->catalogue.faults[r->faults_said];
+    say(r, "%s: %s/%s: %s", catalogue_fault_word(f), r->bucket->url, f->name, f->why);
+  }
+}
+
+static void say_histories(const struct run *r) {
+  const struct history *h = &r->plan.history;
+  for (const struct history_choice *c = h->choices; c && c < h->choices + h->choice_count; c++)
+    say(r, "--epoch %llu stops at LSN %llu of %s%s", (ull)c->epoch, (ull)c->lsn, moment_text(c->ns).text,
+        c == h->choices ? ": the newest epoch, which a cluster goes on with" : "");
+  for (const struct history_span *s = h->left; s && s < h->left + h->left_count; s++)
+    say(r, "left behind: LSN %llu to %llu of epoch %llu, which this history does not have; --epoch %llu restores them",
+        (ull)s->from.lsn + 1, (ull)s->last, (ull)s->epoch, (ull)s->epoch);
+}
+
+static int goes_on(void *arg) {
+  struct run *r = arg;
+  const uint64_t now = r->env->ops->mono_ns(r->env), all = r->report->base.bytes + r->report->log_bytes;
+  if (r->opt->progress && now - r->told_ns >= TELL_NS) {
+    const uint64_t done = r->done < all ? r->done : all;
+    const uint64_t left_ms =
+        done > r->reused
+            ? (uint64_t)((double)(all - done) / (double)(done - r->reused) * (double)(now - r->began_ns) / MS)
+            : UINT64_MAX;
+    r->told_ns = now;
+    if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was ended");
+  }
+  return bucket_check_cancelled(r->bucket);
+}
+
+/* ---- the base --------------------------------------------------------------------------------- */
+
+static int fetch_piece(struct run *r, const struct base *b, const struct base_piece *p, struct buf *bytes) {
+  const struct base_name name = base_piece_name(&b->cluster, &b->set, &b->hashes[p->number]);
+  int rc = goes_on(r);
+  if (rc == DW_OK) rc = bucket_get(r->bucket, name.text, p->bytes, bytes);
+  r->base_bad = unreadable_explain(r->bucket, rc);
+  if (r->base_bad) return dw_fail_prefix(DW_CORRUPT, "%s/%s" BASES_UNREADABLE, r->bucket->url, name.text);
+  if (rc && rc != DW_NOT_FOUND && rc != DW_CORRUPT) return rc;
+  const struct hash128 got = hash128(bytes->data, bytes->len);
+  r->done += p->bytes;
+  r->base_bad = rc || bytes->len != p->bytes || !hash128_eq(&got, &b->hashes[p->number]);
+  if (!r->base_bad) return DW_OK;
+  return dw_fail(DW_CORRUPT, "%s/%s is %s: it is a piece of file %s of the base of LSN %llu", r->bucket->url, name.text,
+                 rc == DW_NOT_FOUND ? "missing" : "damaged", b->copy.files[p->file].name, (ull)b->copy.pos.lsn);
+}
+
+/* Whether an earlier attempt has written this piece. If it cannot be read, it is fetched. */
+static bool has_piece(struct run *r, struct env_file *f, const struct base *b, const struct base_piece *p,
+                      struct buf *bytes) {
+  size_t n = 0;
+  bytes->len = 0;
+  if (buf_reserve(bytes, p->bytes) || r->env->ops->pread(f, p->offset, bytes->data, p->bytes, &n) || n != p->bytes)
+    return false;
+  const struct hash128 got = hash128(bytes->data, n);
+  return hash128_eq(&got, &b->hashes[p->number]);
+}
+
+/* *p is the piece before the file's first, and its last afterwards. */
+static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct base_piece *p, struct buf *bytes) {
+  struct env_file *f = NULL;
+  char *path = path_join(rebuild_store(r->rebuild), b->copy.files[file].name);
+  int rc = path ? r->env->ops->open(r->env, path, ENV_CREATE, &f) : DW_NO_MEMORY;
+  free(path);
+  if (rc) return rc;
+  for (uint64_t n = base_pieces_of(b->copy.files[file].bytes); rc == DW_OK && n; n--) {
+    base_next_piece(b, p);
+    if (has_piece(r, f, b, p, bytes)) {
+      r->done += p->bytes, r->reused += p->bytes;
+      rc = goes_on(r);
+    } else if ((rc = fetch_piece(r, b, p, bytes)) == DW_OK) {
+      rc = env_pwrite(r->env, f, p->offset, bytes->data, bytes->len);
+    }
+  }
+  if (rc == DW_OK) rc = r->env->ops->truncate(f, b->copy.files[file].bytes);
+  if (rc == DW_OK) rc = r->env->ops->fdatasync(f);
+  r->env->ops->close(f);
+  return rc;
+}
+
+static int prove_base(struct run *r, const struct base *b) {
+  struct store_sum sum;
+  char found[33], noted[33];
+  const int rc = store_sum_of(r->env, rebuild_store(r->rebuild), goes_on, r, &sum);
+  if (rc || (sum.records == b->records && hash128_eq(&sum.hash, &b->checksum))) return rc;
+  hash128_hex(&sum.hash, found);
+  hash128_hex(&b->checksum, noted);
+  return dw_fail(DW_CORRUPT, "%s/%s: restored, it has %llu records with checksum %s; the backup noted %llu with %s",
+                 r->bucket->url, r->plan.base->name.text, (ull)sum.records, found, (ull)b->records, noted);
+}
+
+/* `base` may be NULL. */
+static bool is_file_of(const void *base, const char *name) {
+  const struct base *b = base;
+  for (uint32_t i = 0; b && i < b->copy.count; i++)
+    if (strcmp(b->copy.files[i].name, name) == 0) return true;
+  return false;
+}
+
+static int fetch_base(struct run *r) {
+  struct base b = {0};
+  struct base_piece piece = {0};
+  struct buf bytes = {0};
+  int rc = bases_read(r->bucket, r->plan.base->name.text, &b);
+  r->base_bad = rc == DW_NOT_FOUND || rc == DW_CORRUPT;
+  if (rc == DW_OK && b.copy.format > ENGINE_READS)
+    rc = dw_fail(DW_UNSUPPORTED, "%s/%s is of format %u, this release reads up to %u", r->bucket->url,
+                 r->plan.base->name.text, b.copy.format, ENGINE_READS);
+  if (rc == DW_OK) rc = rebuild_keep_files(r->rebuild, is_file_of, &b);
+  for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &piece, &bytes);
+  if (rc == DW_OK && r->reused)
+    say(r, "reused %llu bytes of the base backup that an earlier run had downloaded", (ull)r->reused);
+  if (rc == DW_OK && r->opt->prove) rc = prove_base(r, &b);
+  r->report->checksum = b.checksum;
+  buf_free(&bytes);
+  base_free(&b);
+  return rc;
+}
+
+/* ---- the log ---------------------------------------------------------------------------------- */
+
+/* A follower can only stand where its primary's log has a boundary. */
+static int take_block(struct run *r, struct wal_block *b) {
+  const dw_lsn stop = r->plan.stop_lsn;
+  r->done += block_total_bytes(&b->h);
+  if (block_last_lsn(&b->h) <= stop) return rebuild_append(r->rebuild, b);
+  if (!r->opt->rejoin) return rebuild_append_part(r->rebuild, b, (uint32_t)(stop - b->h.first_lsn + 1));
+  return dw_fail(DW_INVALID,
+                 "LSN %llu was committed together with others, and a node that is to rejoin has all of them or none: "
+                 "take --to-lsn %llu or --to-lsn %llu",
+                 (ull)stop, (ull)b->h.first_lsn - 1, (ull)block_last_lsn(&b->h));
+}
+
+static int replay_log(struct run *r, const struct wal_pos *from) {
+  struct archive_reader *reader = NULL;
+  struct wal_block *b;
+  int rc = archive_reader_open(&r->catalogue, &r->plan.history, from, &reader);
+  for (unsigned n = 0; rc == DW_OK && archive_reader_pos(reader).lsn < r->plan.stop_lsn; n++) {
+    if (n % TELL_BLOCKS == 0 && (rc = goes_on(r))) break;
+    rc = archive_reader_next(reader, &b);
+    r->base_bad = rc == DW_DIVERGED && n == 0; /* of a copy that took the same epoch */
+    if (rc) break;
+    if (b->h.stored_bytes > 65536) n |= TELL_BLOCKS - 1;
+    rc = take_block(r, b);
+    wal_block_unref(b);
+  }
+  archive_reader_close(reader);
+  return rc;
+}
+
+/* ---- all of it -------------------------------------------------------------------------------- */
+
+static int finish(struct run *r) {
+  const struct history_target *t = &r->opt->target;
+  struct rebuild_end end = {.time_ns = t->kind == HISTORY_TO_TIME && !r->plan.open_end ? t->value : r->plan.stop_ns,
+                            .rejoin = r->opt->rejoin,
+                            .stands = !r->opt->go_on};
+  const int rc = rebuild_finish(r->rebuild, &end);
+  r->report->cluster = end.cluster;
+  r->report->node_id = end.node_id;
+  r->report->stands_ns = end.stands ? end.time_ns : 0;
+  return rc;
+}
+
+/* The position has to be before the target: only the next block's chain hash proves that it is of this history. */
+static bool can_resume(const struct run *r, struct wal_pos *from) {
+  const struct restore_plan *p = &r->plan;
+  return !r->opt->prove && rebuild_resumable(r->rebuild, from) && from->lsn > p->from.lsn && from->lsn < p->stop_lsn &&
+         history_has(&p->history, from);
+}
+
+/* Reads all records, which verifies the checksums of files that may have been on disk for a long time. */
+static int resume(struct run *r, const struct wal_pos *from) {
+  const struct restore_plan *p = &r->plan;
+  const double replayed = (double)(from->lsn - p->from.lsn) / (double)(p->stop_lsn - p->from.lsn);
+  struct store_sum sum;
+  r->done = r->reused = r->report->base.bytes + (uint64_t)(replayed * (double)p->log_bytes);
+  say(r, "continuing after LSN %llu, which an earlier run had restored", (ull)from->lsn);
+  const int rc = store_sum_of(r->env, rebuild_store(r->rebuild), goes_on, r, &sum);
+  return rc == DW_OK || rc == DW_CLOSED || rc == DW_NO_MEMORY ? rc : DW_CORRUPT;
+}
+
+/* Whether the error is about the data. Otherwise the cause is outside, such as an outage or Ctrl-C. */
+static bool is_bad_data(int rc) {
+  return rc == DW_CORRUPT || rc == DW_DIVERGED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
+}
+
+static int rebuild(struct run *r, const char *dir, bool may_resume) {
+  const struct restore_plan *p = &r->plan;
+  struct wal_pos from;
+  r->began_ns = r->env->ops->mono_ns(r->env);
+  r->done = r->reused = 0;
+  r->base_bad = r->resumed = false;
+  int rc = rebuild_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : REBUILD_ROUND_BYTES, &r->rebuild);
+  if (rc) return rc;
+  r->resumed = may_resume && can_resume(r, &from);
+  if (r->resumed) {
+    rc = resume(r, &from);
+  } else {
+    from = p->from;
+    rc = p->base ? fetch_base(r) : rebuild_keep_files(r->rebuild, is_file_of, NULL);
+  }
+  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, r->opt->node_id, &from);
+  if (rc == DW_OK && p->stop_lsn > from.lsn) rc = replay_log(r, &from);
+  if (rc == DW_OK) rc = finish(r);
+  rebuild_close(r->rebuild, !is_bad_data(rc) && rc != DW_NO_SPACE);
+  r->rebuild = NULL;
+  return rc;
+}
+
+static int carry_out(struct run *r, const char *dir) {
+  const struct restore_plan *p = &r->plan;
+  struct restore_report *report = r->report;
+  *report = (struct restore_report){.log_objects = p->log_objects,
+                                    .log_bytes = p->log_bytes,
+                                    .lsn = p->stop_lsn,
+                                    .epoch = p->stop_epoch,
+                                    .time_ns = p->stop_ns,
+                                    .open_end = p->open_end};
+  if (p->base) report->base = *p->base;
+  report->expected_ms = reach_fetch_ms(report->base.bytes) + reach_replay_ms(p->stop_lsn - p->from.lsn, p->log_bytes);
+  int rc = p->base ? bases_check_readable(r->bucket, p->base, UNREADABLE_PROBE_ALL) : DW_OK;
+  r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
+  if (rc || r->opt->dry_run) return rc;
+  rc = rebuild(r, dir, true);
+  if (!r->resumed || !is_bad_data(rc)) return rc;
+  say(r, "the restore starts over, because it cannot continue from the earlier run: %s", dw_error_keep().text);
+  return rebuild(r, dir, false);
+}
+
+/* Plans without the base that has failed. False: no other leads to the same commit; the message stays. */
+static bool take_another_base(struct run *r) {
+  const struct dw_message why = dw_error_keep();
+  const size_t bad = (size_t)(r->plan.base - r->bases.all);
+  memmove(r->bases.all + bad, r->bases.all + bad + 1, (--r->bases.count - bad) * sizeof *r->bases.all);
+  restore_plan_free(&r->plan);
+  const bool same = restore_plan_make(&r->catalogue, &r->bases, &r->opt->target, &r->plan) == DW_OK &&
+                    r->plan.stop_lsn == r->report->lsn && r->plan.stop_epoch == r->report->epoch;
+  if (same) say(r, "%s; the restore begins earlier instead", why.text);
+  (void)dw_fail_again(DW_CORRUPT, &why);
+  return same;
+}
+
+int restore_run(struct env *env, struct bucket *bucket, const char *dir, const struct restore_options *opt,
+                struct restore_report *report) {
+  struct run r = {.env = env, .bucket = bucket, .opt = opt, .report = report};
+  *report = (struct restore_report){0};
+  int rc = dir ? rebuild_check(env, dir) : DW_OK;
+  if (rc == DW_OK) rc = bases_list(bucket, &opt->cluster, opt->say, opt->arg, &r.bases);
+  if (rc == DW_OK) rc = catalogue_load(&r.catalogue, bucket, &opt->cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&r.catalogue, &r.bases);
+  if (rc == DW_OK) rc = restore_plan_make(&r.catalogue, &r.bases, &opt->target, &r.plan);
+  say_faults(&r);
+  say_histories(&r);
+  if (rc == DW_OK)
+    while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;
+  say_faults(&r);
+  if (!opt->prove) rc = nearest_add_to_error(&r.catalogue, &r.bases, &opt->target, rc);
+  restore_plan_free(&r.plan);
+  catalogue_free(&r.catalogue);
+  bases_free(&r.bases);
+  return rc;
+}

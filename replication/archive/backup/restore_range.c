@@ -1,0 +1,89 @@
+/* See restore_range.h. A run's parent stands before it, so one pass finds all that are entered. */
+#include "replication/archive/backup/restore_range.h"
+
+#include <stdlib.h>
+
+#define COMMITS_PER_MS 500u
+#define LOG_BYTES_PER_MS 50000u
+#define BASE_BYTES_PER_MS 200000u
+
+struct entered {
+  bool is;
+  dw_lsn from; /* its commits behind this one are reached, up to `end` */
+  struct reach end;
+};
+
+struct probing {
+  struct catalogue *catalogue;
+  size_t left;
+};
+
+static int walk(const struct catalogue *c, uint64_t until_ns, struct probing *probing, struct reach *r) {
+  for (size_t k; (k = catalogue_find(c, r->epoch, r->lsn + 1)) != CATALOGUE_NONE;) {
+    const struct object_header *h = &c->objects[k].h;
+    if (h->first_ns > until_ns) break;
+    const int rc = probing ? catalogue_probe(probing->catalogue, k, &probing->left) : DW_OK;
+    if (rc) return rc;
+    if (!c->objects[k].usable) continue;
+    r->lsn = h->to.lsn;
+    r->bytes += h->bytes;
+    if (h->last_ns > r->ns) r->ns = h->last_ns;
+  }
+  return DW_OK;
+}
+
+static struct entered enter(const struct catalogue *c, size_t i, const struct wal_pos *base,
+                            const struct entered *all) {
+  const struct catalogue_run *run = &c->runs[i];
+  struct entered e = {.from = run->from.lsn, .end = {.epoch = run->to.epoch}};
+  if (run->to.epoch == base->epoch && run->from.lsn <= base->lsn && base->lsn <= run->to.lsn) {
+    e.is = true;
+    e.from = base->lsn;
+  } else if (run->from.epoch == base->epoch && run->from.lsn == base->lsn) {
+    e.is = true;
+  } else if (run->parent < i) {
+    const struct entered *parent = &all[run->parent];
+    e.is = parent->is && parent->from <= run->from.lsn && run->from.lsn <= parent->end.lsn;
+    e.end.bytes = parent->end.bytes;
+  }
+  e.end.lsn = e.from;
+  return e;
+}
+
+static int follow(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct probing *probing,
+                  struct reach *out) {
+  struct entered *all = calloc(c->run_count + 1, sizeof *all);
+  if (!all) return dw_fail_nomem(c->run_count * sizeof *all);
+  *out = (struct reach){.epoch = from->epoch, .lsn = from->lsn};
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < c->run_count; i++) {
+    all[i] = enter(c, i, from, all);
+    if (all[i].is) rc = walk(c, until_ns, probing, &all[i].end);
+    if (all[i].end.lsn > all[i].from) *out = all[i].end;
+  }
+  free(all);
+  return rc;
+}
+
+int reach_from(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct reach *out) {
+  return follow(c, from, until_ns, NULL, out);
+}
+
+int reach_readable(struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, size_t probes,
+                   struct reach *out) {
+  return follow(c, from, until_ns, &(struct probing){c, probes}, out);
+}
+
+bool reach_has_genesis(const struct catalogue *c) {
+  for (size_t i = 0; i < c->run_count; i++)
+    if (c->runs[i].from.lsn == 0) return true;
+  return false;
+}
+
+uint64_t reach_replay_ms(uint64_t commits, uint64_t log_bytes) {
+  return commits ? 1 + commits / COMMITS_PER_MS + log_bytes / LOG_BYTES_PER_MS : 0;
+}
+
+uint64_t reach_fetch_ms(uint64_t base_bytes) {
+  return base_bytes / BASE_BYTES_PER_MS;
+}

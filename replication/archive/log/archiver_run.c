@@ -1,0 +1,169 @@
+/* Looks and puts for the archiver. */
+#include "replication/archive/log/archiver_run.h"
+
+#include <inttypes.h>
+
+#include "engine/core/engine.h"
+#include "replication/archive/log/catalog.h"
+
+static uint64_t now_ns(const struct archiver_drive *d) {
+  struct env *env = engine_env(d->engine);
+  return env->ops->mono_ns(env);
+}
+
+void archiver_drive_init(struct archiver_drive *d, dw_engine *e, struct bucket *bucket,
+                         const struct archiver_config *config) {
+  *d = (struct archiver_drive){.engine = e, .bucket = bucket};
+  archiver_init(&d->machine, config, now_ns(d));
+}
+
+void archiver_drive_free(struct archiver_drive *d) {
+  archiver_free(&d->machine);
+  buf_free(&d->log.epochs);
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+/* Only a node that has never been there makes the place an archive: later an empty folder is a disk that is not
+ * mounted. */
+static int meet(struct archiver_drive *d) {
+  int rc = d->met ? DW_OK : engine_archive_met(d->engine, &d->met);
+  if (rc || d->met) return rc;
+  rc = bucket_begin(d->bucket);
+  if (rc == DW_OK) rc = engine_note_archive_met(d->engine);
+  d->met = rc == DW_OK;
+  return rc;
+}
+
+/* What can't be read does not count: if it is the newest, and still in the log, it is written again. */
+static int look_at_all(struct archiver_drive *d) {
+  struct catalogue c = {0};
+  int rc = meet(d);
+  if (rc == DW_OK) rc = catalogue_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
+  if (rc) return rc;
+  archiver_forget(&d->machine);
+  for (size_t i = 0; rc == DW_OK && i < c.object_count; i++)
+    if (c.objects[i].usable) rc = archiver_found(&d->machine, &c.objects[i].h, now_ns(d));
+  catalogue_free(&c);
+  return rc;
+}
+
+/* Of each epoch only the object that reaches farthest is asked for its header. */
+struct glance {
+  struct archiver_drive *drive;
+  struct object_header best; /* as its name says; to.lsn 0: none */
+  const struct object_header *last;
+  bool reaches; /* the archive goes as far as `last` did */
+};
+
+static int take_best(struct glance *g) {
+  struct archiver_drive *d = g->drive;
+  const struct archive_name name = object_name(&g->best);
+  struct object_header h;
+  struct buf header = {0};
+  if (!g->best.to.lsn || archiver_knows(&d->machine, &g->best.to)) return DW_OK;
+  int rc = bucket_get_range(d->bucket, name.text, 0, OBJECT_HEADER_BYTES, &header);
+  const bool valid = rc == DW_OK && object_header_decode(header.data, header.len, &h) == DW_OK &&
+                     strcmp(object_name(&h).text, name.text) == 0;
+  buf_free(&header);
+  if (!valid) return rc == DW_NOT_FOUND ? DW_STALE : rc; /* merged: there is a newer one */
+  return archiver_found(&d->machine, &h, now_ns(d));
+}
+
+static int see_object(void *arg, const struct bucket_entry *entry) {
+  struct glance *g = arg;
+  struct object_header h;
+  if (!object_name_parse(entry->name, &h)) return DW_OK;
+  g->reaches |= h.to.epoch == g->last->to.epoch && h.to.lsn >= g->last->to.lsn;
+  const bool same_epoch = h.to.epoch == g->best.to.epoch;
+  int rc = same_epoch ? DW_OK : take_best(g);
+  if (!same_epoch || h.to.lsn > g->best.to.lsn) g->best = h;
+  return rc;
+}
+
+/* From all that begin where the last known object does. Merging leaves the last object of an epoch alone, so the
+ * listing shows that one, unless the archive has lost it. */
+static int look(struct archiver_drive *d, const struct object_header *last) {
+  struct glance g = {.drive = d, .last = last};
+  struct archive_name after = object_name(last);
+  *strchr(after.text, '-') = '\0';
+  int rc = last->to.lsn ? bucket_list(d->bucket, archive_name(&d->log.cluster, "log/").text, after.text, see_object, &g)
+                        : DW_OK;
+  if (rc == DW_OK) rc = g.reaches ? take_best(&g) : look_at_all(d);
+  if (rc == DW_OK) archiver_looked(&d->machine, now_ns(d));
+  return rc;
+}
+
+/* ---- putting --------------------------------------------------------------------------------- */
+
+struct filling {
+  struct object_builder object;
+  size_t close_bytes;
+  bool skip;
+};
+
+static int take_block(void *arg, const struct wal_block *b) {
+  struct filling *f = arg;
+  if (f->skip) {
+    f->skip = b->h.kind != BLOCK_COMMITS;
+    f->object.h.from = f->object.h.to = (struct wal_pos){block_last_lsn(&b->h), b->h.epoch, b->h.chain};
+    return DW_OK;
+  }
+  return object_takes(&f->object, &b->h, f->close_bytes) ? object_add(&f->object, &b->h, b->bytes) : DW_NOT_FOUND;
+}
+
+static int put_object(struct archiver_drive *d, struct object_builder *object, bool leaves_gap) {
+  const struct object_header *h = &object->h;
+  const bool took_over = !d->machine.archived.by_us, first = d->machine.tips.len == 0;
+  object_finish(object);
+  int rc = bucket_put(d->bucket, object_name(h).text, object->bytes.data, object->bytes.len);
+  if (rc) return rc;
+  if (took_over)
+    engine_log(d->engine, DW_LOG_INFO, "archives the log to %s, from LSN %" PRIu64 " on", d->bucket->url,
+               h->from.lsn + 1);
+  if (leaves_gap)
+    engine_log(d->engine, DW_LOG_ERROR,
+               "the archive %s has a gap: LSN %" PRIu64 " to %" PRIu64
+               " were gone from the log before they were archived",
+               d->bucket->url, d->machine.archived.lsn + 1, h->from.lsn);
+  d->beginnings += leaves_gap || first;
+  return archiver_put(&d->machine, h);
+}
+
+static int put(struct archiver_drive *d, const struct archiver_action *action) {
+  struct filling f = {.close_bytes = d->machine.config.object_bytes, .skip = action->skip_first};
+  int rc = object_begin(&f.object, &d->log.cluster, &action->from);
+  if (rc == DW_OK) rc = engine_read_committed(d->engine, &action->from, take_block, &f);
+  if (rc == DW_DIVERGED)
+    dw_fail_prefix(rc, "%s holds another history under this node's epoch %" PRIu64, d->bucket->url, action->from.epoch);
+  if (rc == DW_OK && object_has_commits(&f.object))
+    rc = put_object(d, &f.object, action->leaves_gap);
+  else if (rc == DW_OK && action->skip_first && !f.skip)
+    archiver_skipped(&d->machine, &f.object.h.from);
+  else if (rc == DW_OK)
+    rc = DW_STALE;
+  buf_free(&f.object.bytes);
+  return rc;
+}
+
+/* ---- a step ---------------------------------------------------------------------------------- */
+
+uint64_t archiver_drive_step(struct archiver_drive *d) {
+  struct archiver *a = &d->machine;
+  const uint64_t soon = now_ns(d) + a->config.interval_ns / ARCHIVER_TICKS;
+  if (engine_committed_log(d->engine, &d->log)) return soon;
+  const bool failed_before = a->archived.error[0];
+  const struct archiver_action action = archiver_next(a, &d->log, now_ns(d));
+  engine_archived(d->engine, &a->archived);
+  const int rc = action.kind == ARCHIVER_LOOK  ? look(d, &action.last)
+                 : action.kind == ARCHIVER_PUT ? put(d, &action)
+                                               : DW_OK;
+  if (rc == DW_STALE || rc == DW_CLOSED) return soon;
+  if (rc) archiver_failed(a, dw_error_keep().text, now_ns(d));
+  if (rc && !failed_before)
+    engine_log(d->engine, DW_LOG_WARN, "the log can't be archived, and is kept for the next attempts: %s",
+               a->archived.error);
+  if (failed_before && !a->archived.error[0])
+    engine_log(d->engine, DW_LOG_INFO, "the archive %s works again", d->bucket->url);
+  return action.kind == ARCHIVER_WAIT ? action.until_ns : 0;
+}

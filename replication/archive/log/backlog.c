@@ -1,0 +1,84 @@
+/* See backlog.h. */
+#include "replication/archive/log/backlog.h"
+
+#include <inttypes.h>
+
+#include "replication/archive/log/chain.h"
+
+static int prove_span(struct backlog *b, const struct history_span *span, struct buf *scratch) {
+  struct catalogue *c = &b->catalogue;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && b->end.lsn < span->last;) {
+    if ((rc = chain_goes_on(c, span->epoch, &b->end, &i, scratch))) break;
+    b->bytes += c->objects[i].h.bytes;
+    b->end = c->objects[i].h.to;
+    if (b->end.lsn > span->last)
+      rc = chain_end_inside(c, i, span->last, &b->end, scratch); /* the rest was left behind */
+    if (rc == DW_OK) rc = buf_append(&b->stops, &b->end, sizeof b->end);
+  }
+  return rc;
+}
+
+int backlog_open(struct backlog *b, struct bucket *bucket, const struct hash128 *cluster, const struct wal_pos *from,
+                 uint64_t epoch) {
+  struct catalogue *c = &b->catalogue;
+  struct buf scratch = {0};
+  *b = (struct backlog){.end = *from};
+  int rc = catalogue_load(c, bucket, cluster, from->lsn);
+  if (rc) return rc;
+  size_t runs = c->run_count;
+  if (runs) b->newest_ns = c->runs[runs - 1].last_ns;
+  while (runs && c->runs[runs - 1].to.epoch > epoch) runs--;
+  if (!runs || c->runs[runs - 1].to.lsn <= from->lsn)
+    return dw_fail(DW_NOT_FOUND, "%s has no log behind LSN %" PRIu64, bucket->url, from->lsn);
+  rc = history_find(c, &(struct history_target){.kind = HISTORY_TO_END, .epoch = c->runs[runs - 1].to.epoch},
+                    &b->history);
+  if (rc == DW_OK) rc = archive_reader_open(c, &b->history, from, &b->reader);
+  for (size_t i = 0; rc == DW_OK && i < b->history.span_count; i++) rc = prove_span(b, &b->history.spans[i], &scratch);
+  buf_free(&scratch);
+  return rc == DW_NOT_FOUND ? DW_STALE : rc;
+}
+
+static void drop_blocks(struct backlog *b) {
+  b->blocks = (struct wal_block **)b->held.data;
+  for (size_t i = 0; i < b->held.len / sizeof(struct wal_block *); i++) wal_block_unref(b->blocks[i]);
+  b->held.len = b->count = 0;
+}
+
+static int read_up_to(struct backlog *b, const struct wal_pos *stop) {
+  while (archive_reader_pos(b->reader).lsn < stop->lsn) {
+    struct wal_block *block;
+    int rc = buf_reserve(&b->held, sizeof(struct wal_block *));
+    if (rc == DW_OK) rc = archive_reader_next(b->reader, &block);
+    if (rc == DW_OK) rc = buf_append(&b->held, &block, sizeof(struct wal_block *));
+    if (rc) return rc;
+  }
+  const struct wal_pos at = archive_reader_pos(b->reader);
+  if (hash128_eq(&at.chain, &stop->chain)) return DW_OK;
+  return dw_fail(DW_DIVERGED, "%s has had another history put into it before LSN %" PRIu64, b->catalogue.bucket->url,
+                 stop->lsn);
+}
+
+int backlog_read(struct backlog *b) {
+  const struct wal_pos *stops = (const struct wal_pos *)b->stops.data;
+  drop_blocks(b);
+  if (b->next_stop == b->stops.len / sizeof *stops) return DW_OK;
+  const int rc = read_up_to(b, &stops[b->next_stop++]);
+  if (rc) {
+    drop_blocks(b);
+    b->next_stop = b->stops.len / sizeof *stops;
+  }
+  b->blocks = (struct wal_block **)b->held.data;
+  b->count = b->held.len / sizeof(struct wal_block *);
+  return rc;
+}
+
+void backlog_close(struct backlog *b) {
+  drop_blocks(b);
+  buf_free(&b->held);
+  buf_free(&b->stops);
+  archive_reader_close(b->reader);
+  history_free(&b->history);
+  catalogue_free(&b->catalogue);
+  *b = (struct backlog){0};
+}

@@ -1,0 +1,264 @@
+/* Fills a catalogue from indexes and a listing, while others archive and merge.
+ *
+ * A listing is no snapshot: it may pass the place where a merged object is about to appear, and come too late for the
+ * small ones that it replaces. Merging leaves the last object of an epoch alone, so that shows as a hole. An index may
+ * name what has been merged since. So holes, and objects that have gone, are believed only when a second look finds
+ * the same ones.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "replication/archive/log/catalog.h"
+#include "replication/archive/log/day_index.h"
+#include "replication/archive/log/unreadable.h"
+
+#define LOOKS 8
+
+/* One look. The arrays grow in buffers, and are the catalogue's in the end. */
+struct look {
+  struct catalogue c;
+  const struct catalogue *known; /* headers that need not be asked for */
+  struct buf days, removed, indexed, objects, bytes;
+  size_t next_indexed;
+  bool vanished; /* something was listed, and gone when it was asked for */
+};
+
+static int by_name(const void *a, const void *b) {
+  return object_compare(a, b); /* the header is a catalogue_object's first member */
+}
+
+static const struct object_header *indexed_next(const struct look *l) {
+  const struct object_header *all = (const struct object_header *)l->indexed.data;
+  return l->next_indexed < l->indexed.len / sizeof *all ? &all[l->next_indexed] : NULL;
+}
+
+static int foreign_name(struct look *l, const char *name) {
+  catalogue_add_fault(&l->c, CATALOGUE_FOREIGN, name, "no node gives such a name");
+  return DW_OK;
+}
+
+/* What can't be understood is a fault; every other error ends the look. */
+static int fault_or_error(struct look *l, int rc, const char *name) {
+  if (rc == DW_NOT_FOUND)
+    l->vanished = true;
+  else if (unreadable_explain(l->c.bucket, rc))
+    catalogue_add_unreadable(&l->c, name);
+  else if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED)
+    catalogue_add_fault(&l->c, rc == DW_CORRUPT ? CATALOGUE_DAMAGED : CATALOGUE_FOREIGN, name, dw_error_keep().text);
+  else
+    return rc;
+  return DW_OK;
+}
+
+static int see_removed(void *arg, const struct bucket_entry *entry) {
+  struct look *l = arg;
+  struct catalogue_mark mark;
+  const char *at = entry->name + strlen(archive_name(&l->c.cluster, "removed/").text);
+  if (!archive_name_number(&at, 20, 10, '-', &mark.first) || !archive_name_number(&at, 20, 10, '-', &mark.last) ||
+      !archive_name_number(&at, 16, 16, '\0', &mark.epoch) || mark.first > mark.last)
+    return foreign_name(l, entry->name);
+  return buf_append(&l->removed, &mark, sizeof mark);
+}
+
+static int see_index(void *arg, const struct bucket_entry *entry) {
+  struct look *l = arg;
+  uint32_t day;
+  if (!day_index_name_parse(entry->name, &day)) return foreign_name(l, entry->name);
+  return buf_append(&l->days, &day, sizeof day);
+}
+
+/* *lowest falls to the lowest LSN behind which an object of it begins. */
+static int read_index(struct look *l, uint32_t day, dw_lsn *lowest) {
+  const struct archive_name name = day_index_name(&l->c.cluster, day);
+  size_t entries = 0;
+  int rc = bucket_get(l->c.bucket, name.text, DAY_INDEX_MAX_BYTES, &l->bytes);
+  if (rc == DW_OK) rc = day_index_check(l->bytes.data, l->bytes.len, &l->c.cluster, day, &entries);
+  if (rc) return fault_or_error(l, rc, name.text);
+  for (size_t i = 0; rc == DW_OK && i < entries; i++) {
+    const struct object_header h = day_index_entry(l->bytes.data, i);
+    if (h.from.lsn < *lowest) *lowest = h.from.lsn;
+    rc = buf_append(&l->indexed, &h, sizeof h);
+  }
+  return rc;
+}
+
+/* From the newest on, as far back as is asked. */
+static int read_indexes(struct look *l) {
+  struct catalogue *c = &l->c;
+  dw_lsn lowest = UINT64_MAX;
+  size_t left = c->day_count;
+  for (; left > 0; left--) {
+    if (c->from_lsn > 0 && c->day_count - left >= 2 && lowest <= c->from_lsn && l->indexed.len > 0) break;
+    int rc = read_index(l, c->days[left - 1], &lowest);
+    if (rc) return rc;
+  }
+  c->from_day = left ? c->days[left] : 0;
+  if (l->indexed.len)
+    qsort(l->indexed.data, l->indexed.len / sizeof(struct object_header), sizeof(struct object_header), by_name);
+  return DW_OK;
+}
+
+static int add_object(struct look *l, const struct catalogue_object *o) {
+  if (catalogue_removed_in(&l->c, o->h.to.epoch, o->h.from.lsn + 1, o->h.to.lsn)) return DW_OK;
+  return buf_append(&l->objects, o, sizeof *o);
+}
+
+/* What indexes name before `listed` (NULL: before the end) is not there. */
+static int pass_unlisted(struct look *l, const struct object_header *listed) {
+  int rc = DW_OK;
+  for (const struct object_header *h; !rc && (h = indexed_next(l)) && (!listed || by_name(h, listed) < 0);) {
+    rc = add_object(l, &(struct catalogue_object){.h = *h, .indexed = true, .gone = true});
+    l->next_indexed++;
+  }
+  return rc;
+}
+
+/* *h is what its name says, and becomes all of its header. */
+static int read_header(struct look *l, const char *name, struct object_header *h) {
+  const struct catalogue_object *known =
+      l->known->object_count ? bsearch(h, l->known->objects, l->known->object_count, sizeof *known, by_name) : NULL;
+  if (known && hash128_eq(&known->h.cluster, &h->cluster)) {
+    *h = known->h;
+    return DW_OK;
+  }
+  const struct object_header named = *h;
+  int rc = bucket_get_range(l->c.bucket, name, 0, OBJECT_HEADER_BYTES, &l->bytes);
+  if (rc == DW_OK) rc = object_header_decode(l->bytes.data, l->bytes.len, h);
+  if (rc) return rc;
+  if (!hash128_eq(&h->cluster, &named.cluster)) return dw_fail(DW_UNSUPPORTED, "it is of another cluster");
+  return by_name(h, &named) ? dw_fail(DW_CORRUPT, "it holds what another name stands for") : DW_OK;
+}
+
+static int see_object(void *arg, const struct bucket_entry *entry) {
+  struct look *l = arg;
+  struct catalogue_object o = {.usable = true, .cold = entry->cold};
+  if (!object_name_parse(entry->name, &o.h)) return foreign_name(l, entry->name);
+  int rc = pass_unlisted(l, &o.h);
+  if (rc || catalogue_removed_in(&l->c, o.h.to.epoch, o.h.from.lsn + 1, o.h.to.lsn)) return rc;
+  for (const struct object_header *h; (h = indexed_next(l)) && by_name(h, &o.h) == 0; l->next_indexed++) {
+    o.h = *h;
+    o.indexed = true;
+  }
+  if (!o.indexed && (rc = read_header(l, entry->name, &o.h))) return fault_or_error(l, rc, entry->name);
+  if (entry->bytes != o.h.bytes) {
+    o.usable = false;
+    fault_or_error(l, dw_fail(DW_CORRUPT, "it has %" PRIu64 " bytes instead of %" PRIu64, entry->bytes, o.h.bytes),
+                   entry->name);
+  }
+  return add_object(l, &o);
+}
+
+static int list_objects(struct look *l) {
+  struct catalogue *c = &l->c;
+  struct archive_name after = {""};
+  if (c->from_day) { /* all that begin where the first one does: it may have been merged */
+    after = object_name(indexed_next(l));
+    *strchr(after.text, '-') = '\0';
+  }
+  int rc =
+      bucket_list(c->bucket, archive_name(&c->cluster, "log/").text, c->from_day ? after.text : NULL, see_object, l);
+  return rc ? rc : pass_unlisted(l, NULL);
+}
+
+static bool covered(const struct catalogue *c, const struct object_header *h) {
+  for (dw_lsn have = h->from.lsn; have < h->to.lsn;) {
+    const size_t i = catalogue_find(c, h->to.epoch, have + 1);
+    if (i == CATALOGUE_NONE) return false;
+    have = c->objects[i].h.to.lsn;
+  }
+  return true;
+}
+
+/* Names what is missing. Returns a number that stands for all that is not there, 0 if nothing is amiss. */
+static uint64_t name_missing(struct catalogue *c) {
+  uint64_t sum = 0;
+  for (size_t i = 0; i < c->object_count; i++) {
+    struct catalogue_object *o = &c->objects[i];
+    o->missing = o->gone && !covered(c, &o->h);
+    if (!o->missing) continue;
+    catalogue_add_fault(c, CATALOGUE_MISSING, object_name(&o->h).text, "the index of its day names it");
+    sum += hash64(&o->h, sizeof o->h);
+  }
+  for (size_t i = 0; i < c->run_count; i++) {
+    const struct catalogue_run *run = &c->runs[i];
+    if (run->parent != CATALOGUE_NONE || run->from.lsn == 0 ||
+        catalogue_removed_in(c, run->from.epoch, run->from.lsn, run->from.lsn))
+      continue;
+    if (i > 0 || !c->from_day) sum += hash64(&run->from, sizeof run->from);
+  }
+  return sum;
+}
+
+static int look(struct look *l, uint64_t *amiss) {
+  struct catalogue *c = &l->c;
+  int rc = bucket_list(c->bucket, archive_name(&c->cluster, "removed/").text, NULL, see_removed, l);
+  c->removed = (struct catalogue_mark *)l->removed.data;
+  c->removed_count = l->removed.len / sizeof *c->removed;
+  if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&c->cluster, "index/").text, NULL, see_index, l);
+  c->days = (uint32_t *)l->days.data;
+  c->day_count = l->days.len / sizeof *c->days;
+  if (rc == DW_OK) rc = read_indexes(l);
+  if (rc == DW_OK) rc = list_objects(l);
+  c->objects = (struct catalogue_object *)l->objects.data;
+  c->object_count = l->objects.len / sizeof *c->objects;
+  buf_free(&l->indexed);
+  buf_free(&l->bytes);
+  if (rc == DW_OK) rc = catalogue_make_runs(c);
+  if (rc == DW_OK) *amiss = name_missing(c);
+  return rc;
+}
+
+int catalogue_load(struct catalogue *c, struct bucket *bucket, const struct hash128 *cluster, dw_lsn from_lsn) {
+  struct catalogue last = {0};
+  uint64_t before = c->amiss, amiss = 0;
+  for (int i = 0; i < LOOKS; i++, before = amiss) {
+    struct look l = {.c = {.bucket = bucket, .cluster = *cluster, .from_lsn = from_lsn}, .known = i ? &last : c};
+    int rc = look(&l, &amiss);
+    catalogue_free(&last);
+    last = l.c;
+    if (rc) {
+      catalogue_free(&last);
+      return rc;
+    }
+    if (!l.vanished && (amiss == 0 || amiss == before)) break;
+  }
+  catalogue_free(c);
+  *c = last;
+  c->amiss = amiss;
+  return DW_OK;
+}
+
+/* ---- clusters -------------------------------------------------------------------------------- */
+
+struct clusters {
+  struct bucket *bucket;
+  struct hash128 *out;
+  size_t cap, count;
+};
+
+static int see_any(void *arg, const struct bucket_entry *entry) {
+  (void)entry;
+  *(bool *)arg = true;
+  return BUCKET_STOP;
+}
+
+static int see_cluster(void *arg, const struct bucket_entry *entry) {
+  struct clusters *found = arg;
+  struct hash128 cluster;
+  const char *at = entry->name;
+  if (!archive_name_hash(&at, '/', &cluster)) return DW_OK;
+  /* A versioned bucket may still list a prefix whose objects have all been deleted. */
+  bool has_objects = false;
+  const int rc = bucket_list(found->bucket, archive_name(&cluster, "").text, NULL, see_any, &has_objects);
+  if (rc || !has_objects) return rc;
+  if (found->count < found->cap) found->out[found->count] = cluster;
+  found->count++;
+  return DW_OK;
+}
+
+int catalogue_clusters(struct bucket *bucket, struct hash128 *out, size_t cap, size_t *count) {
+  struct clusters found = {bucket, out, cap, 0};
+  int rc = bucket_list_folders(bucket, "", see_cluster, &found);
+  *count = found.count;
+  return rc;
+}

@@ -1,0 +1,67 @@
+/* What is to be merged: merge_plan.h. */
+#include "replication/archive/log/merge_plan.h"
+
+static uint64_t bytes_of(const struct catalogue *c, size_t i) {
+  return c->objects[i].h.bytes;
+}
+
+/* Takes objects from s->lsn on, and moves that behind them. True: no more will ever join them. */
+static bool gather(const struct catalogue *c, const struct merge_limits *limits, struct merge_search *s,
+                   struct merge_job *job) {
+  const struct catalogue_run *run = &c->runs[s->run];
+  uint64_t bytes = 0;
+  job->count = 0;
+  for (size_t i = catalogue_find(c, run->to.epoch, s->lsn + 1); i != CATALOGUE_NONE;) {
+    const struct object_header *h = &c->objects[i].h;
+    if (job->count == MERGE_MOST || (job->count && bytes + h->bytes > limits->object_bytes)) return true;
+    s->lsn = h->to.lsn;
+    const size_t next = catalogue_find(c, run->to.epoch, s->lsn + 1);
+    if (next == CATALOGUE_NONE || object_day(&c->objects[next].h) != object_day(h))
+      return next != CATALOGUE_NONE || s->run + 1 < c->run_count || object_day(h) < limits->today;
+    job->objects[job->count++] = i;
+    bytes += h->bytes;
+    i = next;
+  }
+  /* It stands before an object that is not usable. */
+  dw_lsn behind = run->to.lsn;
+  for (size_t i = run->first; i < run->end; i++)
+    if (c->objects[i].h.from.lsn > s->lsn && c->objects[i].h.from.lsn < behind) behind = c->objects[i].h.from.lsn;
+  s->lsn = behind;
+  return true;
+}
+
+static void drop_large_head(const struct catalogue *c, struct merge_job *job) {
+  uint64_t rest = 0;
+  size_t head = 0;
+  for (size_t i = 0; i < job->count; i++) rest += bytes_of(c, job->objects[i]);
+  for (; head < job->count && 2 * bytes_of(c, job->objects[head]) > rest; head++)
+    rest -= bytes_of(c, job->objects[head]);
+  job->count -= head;
+  memmove(job->objects, job->objects + head, job->count * sizeof *job->objects);
+}
+
+bool merge_next(const struct catalogue *c, const struct merge_limits *limits, struct merge_search *s,
+                struct merge_job *job) {
+  for (; s->run < c->run_count; s->run++, s->lsn = 0) {
+    if (s->lsn < c->runs[s->run].from.lsn) s->lsn = c->runs[s->run].from.lsn;
+    while (s->lsn < c->runs[s->run].to.lsn) {
+      const bool closed = gather(c, limits, s, job);
+      if (!closed) drop_large_head(c, job);
+      if (job->count >= (closed ? 2 : limits->many) && object_day(&c->objects[job->objects[0]].h) >= c->from_day)
+        return true;
+    }
+  }
+  return false;
+}
+
+size_t merge_holder(const struct catalogue *c, size_t i) {
+  const struct object_header *h = &c->objects[i].h;
+  const size_t holder = catalogue_find(c, h->to.epoch, h->from.lsn + 1);
+  if (c->objects[i].gone || holder == CATALOGUE_NONE || holder == i) return CATALOGUE_NONE;
+  const bool last = catalogue_run_of(c, h->to.epoch, h->to.lsn + 1) == CATALOGUE_NONE;
+  return !last && c->objects[holder].h.to.lsn >= h->to.lsn ? holder : CATALOGUE_NONE;
+}
+
+bool merge_indexes(const struct catalogue *c, size_t i) {
+  return c->objects[i].gone ? c->objects[i].missing : merge_holder(c, i) == CATALOGUE_NONE;
+}

@@ -1,0 +1,109 @@
+/* Reads the archived log along one history. */
+#include "replication/archive/log/reader.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define RELOADS 8 /* for one commit: each means that it has been merged once more */
+
+struct archive_reader {
+  struct catalogue *catalogue;
+  const struct history *history;
+  size_t span;
+  struct wal_pos pos;
+  struct buf object;
+  size_t at; /* the block behind `pos`, in the object; its length: another one is needed */
+  uint64_t fetched_bytes;
+};
+
+int archive_fail_lacking(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) {
+  for (size_t i = 0; i < c->fault_count; i++) {
+    const struct catalogue_fault *fault = &c->faults[i];
+    struct object_header h;
+    if (object_name_parse(fault->name, &h) && h.to.epoch == epoch && h.from.lsn < lsn && lsn <= h.to.lsn)
+      return dw_fail(DW_CORRUPT, "%s/%s is %s: %s; no other object holds LSN %" PRIu64, c->bucket->url, fault->name,
+                     catalogue_fault_word(fault), fault->why, lsn);
+  }
+  return dw_fail(DW_CORRUPT, "%s: LSN %" PRIu64 " of epoch %" PRIu64 " %s", c->bucket->url, lsn, epoch,
+                 catalogue_removed_in(c, epoch, lsn, lsn) ? "has been removed meanwhile"
+                                                          : "is in no object that can be read");
+}
+
+int archive_fetch(struct catalogue *c, uint64_t epoch, dw_lsn lsn, struct buf *out) {
+  struct archive_name gone = {""};
+  for (int reloads = 0; reloads < RELOADS;) {
+    const size_t i = catalogue_find(c, epoch, lsn);
+    if (i == CATALOGUE_NONE) break;
+    int rc = catalogue_get(c, i, out);
+    if (rc == DW_CORRUPT) continue;
+    if (rc != DW_NOT_FOUND) return rc;
+    gone = object_name(&c->objects[i].h);
+    const struct hash128 cluster = c->cluster;
+    if ((rc = catalogue_load(c, c->bucket, &cluster, c->from_lsn < lsn ? c->from_lsn : lsn - 1))) return rc;
+    reloads++;
+  }
+  if (gone.text[0] && catalogue_run_of(c, epoch, lsn) == CATALOGUE_NONE && !catalogue_removed_in(c, epoch, lsn, lsn))
+    catalogue_add_fault(c, CATALOGUE_MISSING, gone.text, "it was there a moment ago");
+  return archive_fail_lacking(c, epoch, lsn);
+}
+
+int archive_reader_open(struct catalogue *c, const struct history *h, const struct wal_pos *from,
+                        struct archive_reader **out) {
+  if (!history_has(h, from))
+    return dw_fail(DW_DIVERGED,
+                   "%s: the log that leads to LSN %" PRIu64 " there does not go on from LSN %" PRIu64
+                   " of epoch %" PRIu64,
+                   c->bucket->url, h->stop_lsn, from->lsn, from->epoch);
+  if (!(*out = malloc(sizeof **out))) return dw_fail_nomem(sizeof **out);
+  **out = (struct archive_reader){.catalogue = c, .history = h, .pos = *from};
+  return DW_OK;
+}
+
+/* Finds the reader's boundary in the object that it has fetched. */
+static int seek(struct archive_reader *r) {
+  struct object_header h;
+  struct block_header b;
+  int rc = object_header_decode(r->object.data, r->object.len, &h);
+  if (rc) return rc;
+  struct hash128 chain = h.from.chain;
+  for (r->at = OBJECT_HEADER_BYTES; r->at < r->object.len; r->at += block_total_bytes(&b), chain = b.chain) {
+    if ((rc = block_header_decode(r->object.data + r->at, &b))) return rc;
+    if (b.first_lsn == r->pos.lsn + 1 && hash128_eq(&chain, &r->pos.chain)) return DW_OK;
+  }
+  return dw_fail(DW_DIVERGED, "%s/%s is of another history: it does not go on from the chain hash at LSN %" PRIu64,
+                 r->catalogue->bucket->url, object_name(&h).text, r->pos.lsn);
+}
+
+int archive_reader_next(struct archive_reader *r, struct wal_block **out) {
+  const struct history *h = r->history;
+  for (; r->span < h->span_count && r->pos.lsn >= h->spans[r->span].last; r->span++)
+    r->at = r->object.len; /* the rest of it is left behind */
+  if (r->span == h->span_count) return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is the last one to be read", h->stop_lsn);
+  int rc = DW_OK;
+  if (r->at == r->object.len) {
+    rc = archive_fetch(r->catalogue, h->spans[r->span].epoch, r->pos.lsn + 1, &r->object);
+    if (rc == DW_OK) rc = seek(r);
+    if (rc) r->at = r->object.len = 0;
+    r->fetched_bytes += r->object.len;
+  }
+  struct block_header b;
+  if (rc == DW_OK) rc = block_header_decode(r->object.data + r->at, &b);
+  if (rc == DW_OK) rc = wal_block_parse(r->object.data + r->at, block_total_bytes(&b), out);
+  if (rc) return rc;
+  r->at += block_total_bytes(&b);
+  r->pos = (struct wal_pos){block_last_lsn(&b), b.epoch, b.chain};
+  return DW_OK;
+}
+
+struct wal_pos archive_reader_pos(const struct archive_reader *r) {
+  return r->pos;
+}
+
+uint64_t archive_reader_bytes(const struct archive_reader *r) {
+  return r->fetched_bytes;
+}
+
+void archive_reader_close(struct archive_reader *r) {
+  if (r) buf_free(&r->object);
+  free(r);
+}

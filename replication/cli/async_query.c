@@ -1,0 +1,132 @@
+/* See async_query.h. The child writes to a pipe: a letter, the status or the error, a zero; perhaps the settings, a
+ * zero. */
+#include "replication/cli/async_query.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define ANSWERS_MAX (1u << 20) /* ten times the status of a node with all the followers that it shows */
+enum { BY_RESP = 'R', BY_HTTP = 'H', FAILED = 'E' };
+
+static double clock_ms(clockid_t clock) {
+  struct timespec t;
+  clock_gettime(clock, &t);
+  return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
+}
+
+uint64_t errand_now_ms(void) {
+  return (uint64_t)clock_ms(CLOCK_MONOTONIC);
+}
+
+static _Noreturn void run(int fd, const char *address, const struct dial_access *access, unsigned timeout_ms,
+                          bool config) {
+  struct buf text = {0};
+  bool by_http = false;
+  char kind;
+  if (ask_status(address, access, timeout_ms, &text, &by_http) != DW_OK) {
+    dprintf(fd, "%c%s%c", FAILED, dw_last_error(), 0);
+    _exit(0);
+  }
+  dprintf(fd, "%c%s%c", by_http ? BY_HTTP : BY_RESP, (const char *)text.data, 0);
+  if (config && !by_http && resp_call_as(address, access, timeout_ms, "DW.CONFIG SHOW", &kind, &text) == DW_OK)
+    dprintf(fd, "%s%c", (const char *)text.data, 0);
+  _exit(0);
+}
+
+static void fail(struct errand *e) {
+  text_clean(e->error, sizeof e->error, dw_last_error());
+}
+
+void errand_start(struct errand *e, const char *address, const struct dial_access *access, unsigned timeout_ms,
+                  bool config) {
+  const pid_t parent = getpid();
+  int fds[2];
+  *e = (struct errand){.fd = -1,
+                       .sent_ms = clock_ms(CLOCK_REALTIME),
+                       .until_ms = errand_now_ms() + timeout_ms,
+                       .timeout_ms = timeout_ms};
+  text_clean(e->address, sizeof e->address, address);
+  if (pipe2(fds, O_CLOEXEC)) {
+    dw_fail_errno(errno, "%s was not asked: pipe", address);
+    fail(e);
+    return;
+  }
+  e->child = fork();
+  if (e->child == 0) {
+    if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() != parent) _exit(0);
+    run(fds[1], address, access, timeout_ms + 1000, config); /* the parent says that time is over */
+  }
+  if (e->child < 0) {
+    dw_fail_errno(errno, "%s was not asked: fork", address);
+    fail(e);
+    close(fds[0]);
+  } else {
+    e->fd = fds[0];
+    (void)fcntl(e->fd, F_SETFL, O_NONBLOCK);
+  }
+  close(fds[1]);
+}
+
+int errand_wait_ms(const struct errand *e) {
+  const uint64_t now_ms = errand_now_ms();
+  return e->fd < 0 ? -1 : e->until_ms > now_ms ? (int)(e->until_ms - now_ms) : 0;
+}
+
+static void end_child(struct errand *e, bool ended) {
+  if (!ended) kill(e->child, SIGKILL);
+  while (waitpid(e->child, NULL, 0) < 0 && errno == EINTR) continue;
+  close(e->fd);
+  e->fd = -1;
+}
+
+/* What has come whole counts, however it ended. The last error says how, if nothing has. */
+static void finish(struct errand *e, bool ended) {
+  const char *text = (const char *)e->got.data, *zero = text ? memchr(text, 0, e->got.len) : NULL;
+  end_child(e, ended);
+  if (zero && text[0] == FAILED) {
+    dw_fail(DW_IO, "%s", text + 1);
+  } else if (zero && text[0]) {
+    const size_t more = e->got.len - (size_t)(zero + 1 - text);
+    e->by_http = text[0] == BY_HTTP;
+    e->status = ask_parse(e->address, text + 1);
+    if (e->status && memchr(zero + 1, 0, more)) e->config = ask_json(zero + 1);
+  }
+  if (!e->status) fail(e);
+  buf_free(&e->got);
+}
+
+void errand_pump(struct errand *e) {
+  char bytes[16384];
+  ssize_t n = -1;
+  int rc = DW_OK;
+  if (e->fd < 0) return;
+  while (rc == DW_OK && (n = read(e->fd, bytes, sizeof bytes)) > 0) {
+    rc = e->got.len < ANSWERS_MAX ? buf_append(&e->got, bytes, (size_t)n)
+                                  : dw_fail(DW_CORRUPT, "%s: the answer is too long for a status", e->address);
+    if (e->came_ms == 0) e->came_ms = clock_ms(CLOCK_REALTIME);
+  }
+  if (rc == DW_OK && n == 0)
+    rc = dw_fail(DW_IO, "%s was not asked: the process that was to do it has ended", e->address);
+  if (rc == DW_OK && errand_wait_ms(e) == 0)
+    rc = dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", e->address, e->timeout_ms / 1000.0);
+  if (rc) finish(e, n == 0);
+}
+
+void errand_free(struct errand *e) {
+  if (e->fd >= 0) end_child(e, false);
+  cJSON_Delete(e->status);
+  cJSON_Delete(e->config);
+  buf_free(&e->got);
+  e->status = e->config = NULL;
+}

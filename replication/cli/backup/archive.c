@@ -1,0 +1,91 @@
+/* dabbawal archive: verify, and dispatch to the other subcommands. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "replication/archive/backup/loss_detect.h"
+#include "replication/archive/backup/verify.h"
+#include "replication/cli/backup/archive_remove.h"
+#include "replication/cli/backup/archive_common.h"
+#include "replication/cli/cli.h"
+#include "replication/server/config/config.h"
+#include "replication/util/text.h"
+#include "replication/util/values.h"
+#include "wal/base/rfc3339.h"
+
+#define COMMAND "archive verify"
+
+/* Others may keep things beside the clusters' folders: that is said, and is no fault. */
+static int see_stranger(void *arg, const struct bucket_entry *entry) {
+  struct hash128 cluster;
+  char name[200];
+  const char *at = entry->name;
+  if (archive_name_hash(&at, '/', &cluster)) return DW_OK;
+  at = entry->name;
+  if (archive_name_hash(&at, '.', &cluster) && strcmp(entry->name, loss_record_name(&cluster).text) == 0) return DW_OK;
+  text_clean(name, sizeof name, entry->name);
+  printf("note: %s/%s is foreign: it is of no cluster, and is passed over\n", (const char *)arg, name);
+  return DW_OK;
+}
+
+static void show(const struct hash128 *cluster, const struct verify_options *o, const struct verify_report *r) {
+  printf("cluster %s\n", use_hash(cluster).text);
+  if (r->last_lsn)
+    printf("log: LSN %" PRIu64 " of %s to LSN %" PRIu64 " of %s, %" PRIu64 " objects, %s%s\n", r->first_lsn,
+           moment_text(r->first_ns).text, r->last_lsn, moment_text(r->last_ns).text, r->objects,
+           use_size(r->bytes).text, r->removed_ranges ? "; parts were removed by --keep" : "");
+  else
+    puts("log: none");
+  printf("bases: %" PRIu64 ", %s\n", r->bases, use_size(r->base_bytes).text);
+  if (r->lines.len) fwrite(r->lines.data, 1, r->lines.len, stdout);
+  if (r->problems) {
+    printf("NOT SOUND: %" PRIu64 " problem%s%s\n", r->problems, r->problems == 1 ? "" : "s",
+           r->problems > VERIFY_PROBLEMS_NAMED ? ", not all of them named" : "");
+    return;
+  }
+  printf("sound");
+  if (o->from_lsn) printf(" from LSN %" PRIu64 " on", o->from_lsn);
+  printf(": the chain has no hole; %s\n",
+         o->all_bytes ? "every byte was read" : "what objects hold is read by --all-bytes");
+}
+
+static int verify(int argc, char **argv) {
+  const char *only = NULL, *from = NULL, *url;
+  struct archive_use u;
+  struct verify_options o = {.progress = use_progress, .arg = &u};
+  const struct cli_option options[] = {
+      {"--cluster", &only, NULL}, {"--from-lsn", &from, NULL}, {"--all-bytes", NULL, &o.all_bytes}};
+  struct hash128 clusters[USE_MAX_CLUSTERS];
+  size_t n;
+  if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
+    return EXIT_CONFIG;
+  if (from && !parse_number(from, 0, UINT64_MAX, &o.from_lsn))
+    return cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn takes a number");
+  int code = use_open(&u, COMMAND, url), rc = DW_OK;
+  if (code == EXIT_OK && !only && (rc = bucket_list_folders(u.bucket, "", see_stranger, u.bucket->url)))
+    code = use_fail(&u, rc);
+  if (code == EXIT_OK) code = use_clusters(&u, only, clusters, &n);
+  if (code == EXIT_OK && from && n > 1)
+    code = cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn is about one cluster: name it with --cluster");
+  bool sound = true;
+  for (size_t i = 0; code == EXIT_OK && i < n; i++) {
+    struct verify_report report;
+    rc = verify_cluster(u.bucket, &clusters[i], &o, &report);
+    use_end_progress(&u);
+    if (rc)
+      code = use_fail(&u, rc);
+    else
+      show(&clusters[i], &o, &report);
+    sound &= report.problems == 0;
+    buf_free(&report.lines);
+  }
+  use_close(&u);
+  return code || sound ? code : EXIT_BAD_DATA;
+}
+
+int cli_archive(int argc, char **argv) {
+  if (argc > 1 && strcmp(argv[1], "verify") == 0) return verify(argc - 1, argv + 1);
+  if (argc > 1 && strcmp(argv[1], "drill") == 0) return cli_archive_drill(argc - 1, argv + 1);
+  if (argc > 1 && strcmp(argv[1], "remove-backup") == 0) return cli_archive_remove_backup(argc - 1, argv + 1);
+  if (argc > 1 && strcmp(argv[1], "retire") == 0) return cli_archive_retire(argc - 1, argv + 1);
+  return cli_fail("archive", EXIT_CONFIG, "give a subcommand: verify, drill, remove-backup or retire");
+}

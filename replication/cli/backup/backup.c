@@ -1,0 +1,154 @@
+/* dabbawal backup: fetches a checkpoint through a node's port (DW.BACKUP), and puts it into the archive. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/archive/backup/backup.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/backup/archive_common.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/interrupt.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+
+#define DEFAULT_NODE "6400"
+#define DEFAULT_MAX_REPLAY_MS 600000u
+#define LOOK_UP_MS 200u
+#define ANSWER_MS 60000u
+#define BEGIN_MS 43200000u /* the node reads all its data twice before it answers */
+
+typedef unsigned long long ull;
+
+struct remote {
+  const char *address;
+  struct resp_client *client;
+  struct hash128 cluster;
+  char url[BUCKET_URL_MAX + 1]; /* where it archives; "": nowhere */
+  struct buf *answer;
+  bool answered;
+};
+
+static int take_answer(void *arg, const struct resp_reader *reply) {
+  struct remote *r = arg;
+  const int n = reply->text.len < 300 ? (int)reply->text.len : 300;
+  if (!r->answer || r->answered) return dw_fail(DW_IO, "%s answers what it was not asked", r->address);
+  r->answered = true;
+  r->answer->len = 0;
+  if (reply->kind == '-') return dw_fail(DW_IO, "%s: %.*s", r->address, n, n ? (const char *)reply->text.data : "");
+  return buf_append(r->answer, reply->text.data, reply->text.len);
+}
+
+/* go_on may be NULL. */
+static int ask(struct remote *r, const char *step, const char *argument, uint64_t patience_ms, int (*go_on)(void *),
+               void *arg, struct buf *answer) {
+  const void *argv[] = {"DW.BACKUP", step, argument};
+  const size_t argl[] = {strlen("DW.BACKUP"), strlen(step), argument ? strlen(argument) : 0};
+  struct buf command = {0};
+  r->answer = answer;
+  r->answered = false;
+  int rc = resp_command_append(&command, argument ? 3 : 2, argv, argl);
+  if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
+  buf_free(&command);
+  resp_client_patience(r->client, go_on ? LOOK_UP_MS : (unsigned)patience_ms);
+  for (uint64_t silent_ms = 0; rc == DW_OK && !r->answered;) {
+    rc = resp_client_pump(r->client);
+    if (rc == DW_TIMEOUT && go_on)
+      rc = (silent_ms += LOOK_UP_MS) < patience_ms
+               ? go_on(arg)
+               : dw_fail(DW_TIMEOUT, "%s has not answered for %s", r->address, use_duration(silent_ms).text);
+  }
+  r->answer = NULL;
+  return rc;
+}
+
+static int remote_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos) {
+  struct remote *r = ctx;
+  struct buf answer = {0};
+  const size_t url_at = sizeof cluster->b + WAL_POS_BYTES;
+  int rc = ask(r, "WHERE", NULL, ANSWER_MS, NULL, NULL, &answer);
+  if (rc == DW_OK && (answer.len <= url_at || !memchr(answer.data + url_at, 0, answer.len - url_at)))
+    rc = dw_fail(DW_IO, "%s does not say where it stands", r->address);
+  if (rc == DW_OK) {
+    memcpy(cluster->b, answer.data, sizeof cluster->b);
+    *pos = wal_pos_get(answer.data + sizeof cluster->b);
+    r->cluster = *cluster;
+    snprintf(r->url, sizeof r->url, "%s", (const char *)answer.data + url_at);
+  }
+  buf_free(&answer);
+  return rc;
+}
+
+static int remote_begin(void *ctx, int (*go_on)(void *), void *arg, struct base *out) {
+  struct remote *r = ctx;
+  struct buf answer = {0};
+  int rc = ask(r, "BEGIN", NULL, BEGIN_MS, go_on, arg, &answer);
+  if (rc == DW_OK && (rc = base_decode(answer.data, answer.len, out)))
+    dw_fail_prefix(rc, "the manifest that %s has sent", r->address);
+  buf_free(&answer);
+  return rc;
+}
+
+static int remote_read(void *ctx, uint32_t piece, struct buf *out) {
+  char number[16];
+  snprintf(number, sizeof number, "%u", piece);
+  return ask(ctx, "READ", number, ANSWER_MS, NULL, NULL, out);
+}
+
+static void say_result(struct archive_use *u, const dw_backup_result *r) {
+  const uint64_t took_ms = use_end_progress(u);
+  if (!r->made) {
+    printf("no new base is needed: that of LSN %llu and the archived log restore this node, with about %s of replay\n",
+           (ull)r->lsn, use_duration(r->replay_ms).text);
+    return;
+  }
+  printf("base of LSN %llu, %s, is in %s after %s", (ull)r->lsn, use_size(r->bytes).text, u->bucket->url,
+         use_duration(took_ms).text);
+  if (r->sent_bytes < r->bytes) printf("; %s were there already", use_size(r->bytes - r->sent_bytes).text);
+  putchar('\n');
+}
+
+static int back_up(struct archive_use *u, const char *address, const dw_backup_options *opt,
+                   const struct keep_rule *rule) {
+  struct remote r = {.address = address};
+  const struct backup_source source = {&r, remote_where, remote_begin, remote_read, NULL};
+  struct buf answer = {0};
+  struct wal_pos pos;
+  dw_backup_result result;
+  int rc = resp_client_open(address, ANSWER_MS, BASE_MAX_BYTES, take_answer, &r, &r.client);
+  if (rc == DW_OK) rc = remote_where(&r, &r.cluster, &pos); /* before anything is made at the URL */
+  if (rc == DW_OK) rc = backup_begin_archive(u->bucket, r.url);
+  if (rc == DW_OK) rc = backup_from(env_posix(), u->bucket, &source, opt, &result);
+  if (rc == DW_OK && result.made) (void)ask(&r, "END", NULL, ANSWER_MS, NULL, NULL, &answer); /* or as it closes */
+  resp_client_close(r.client);
+  buf_free(&answer);
+  if (rc) return use_fail(u, rc);
+  say_result(u, &result);
+  return rule ? use_keep(u, &r.cluster, rule, false) : EXIT_OK;
+}
+
+int cli_backup(int argc, char **argv) {
+  const char *from = DEFAULT_NODE, *rate = NULL, *max_replay = NULL, *keep = NULL, *url;
+  const struct cli_option options[] = {
+      {"--from", &from, NULL}, {"--rate", &rate, NULL}, {"--max-replay", &max_replay, NULL}, {"--keep", &keep, NULL}};
+  struct archive_use u;
+  struct keep_rule rule;
+  dw_backup_options opt = {.max_replay_ms = DEFAULT_MAX_REPLAY_MS, .progress = use_progress, .progress_arg = &u};
+  size_t n;
+  if (!cli_arguments("backup", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
+    return EXIT_CONFIG;
+  if (rate && !parse_size(rate, &opt.bytes_per_s))
+    return cli_fail("backup", EXIT_CONFIG, "--rate '%.60s': it takes bytes for each second, as in 50MiB", rate);
+  if (max_replay && !parse_duration_ms(max_replay, &opt.max_replay_ms))
+    return cli_fail("backup", EXIT_CONFIG,
+                    "--max-replay '%.60s': it takes a time, as in 10m; 0 makes a base in any case", max_replay);
+  if (use_keep_rule("backup", keep, &rule)) return EXIT_CONFIG;
+  char *address = cli_node(from);
+  if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
+  (void)interrupt_take();
+  int code = use_open(&u, "backup", url);
+  if (code == EXIT_OK) use_wait_for_outages(&u);
+  if (code == EXIT_OK) code = use_for_writing(&u);
+  if (code == EXIT_OK) code = back_up(&u, address, &opt, keep ? &rule : NULL);
+  use_close(&u);
+  free(address);
+  return code;
+}

@@ -1,0 +1,126 @@
+/* dabbawal backups: the bases of an archive, the times that each allows, and those that none does. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/archive/backup/restore_range.h"
+#include "replication/archive/log/unreadable.h"
+#include "replication/cli/backup/archive_common.h"
+#include "replication/cli/cli.h"
+#include "replication/server/config/config.h"
+#include "wal/base/rfc3339.h"
+
+typedef unsigned long long ull;
+
+/* What one base allows. */
+struct window {
+  dw_lsn from, to;
+  uint64_t from_ns, to_ns;
+};
+
+struct shown {
+  struct archive_use *use;
+  struct catalogue catalogue;
+  struct bases bases;
+  struct window *windows;
+  size_t count;
+};
+
+static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_ns) {
+  struct reach reach;
+  const int rc = reach_readable(&s->catalogue, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
+  if (rc || (!reach.lsn && !s->count && reach_has_genesis(&s->catalogue))) return rc; /* its first object is unusable */
+  s->windows[s->count++] = (struct window){pos->lsn, reach.lsn, from_ns, reach.ns > from_ns ? reach.ns : from_ns};
+  if (reach.lsn == pos->lsn)
+    printf("    allows %s alone: no log goes on from it\n", moment_text(from_ns).text);
+  else
+    printf("    allows %s to %s, up to LSN %llu: %s of log, about %s of replay\n", moment_text(from_ns).text,
+           moment_text(s->windows[s->count - 1].to_ns).text, (ull)reach.lsn, use_size(reach.bytes).text,
+           use_duration(reach_replay_ms(reach.lsn - pos->lsn, reach.bytes)).text);
+  return DW_OK;
+}
+
+static int show_base(struct shown *s, const struct base_info *b) {
+  const int rc = bases_check_usable(s->use->bucket, b);
+  if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  printf("  base of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn, (ull)b->pos.epoch,
+         use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
+  if (rc) printf("    allows nothing: %s\n", dw_last_error());
+  return rc ? DW_OK : add_window(s, &b->pos, b->time_ns);
+}
+
+static int by_time(const void *a, const void *b) {
+  const uint64_t x = ((const struct window *)a)->from_ns, y = ((const struct window *)b)->from_ns;
+  return (x > y) - (x < y);
+}
+
+static void show_holes(struct shown *s) {
+  const struct catalogue *c = &s->catalogue;
+  if (!s->count) {
+    printf("  nothing can be restored: there is no base. `dabbawal backup` makes one\n");
+    return;
+  }
+  qsort(s->windows, s->count, sizeof *s->windows, by_time);
+  struct window had = s->windows[0];
+  printf("  can't be had: before %s\n", moment_text(had.from_ns).text);
+  for (const struct window *w = s->windows + 1; w < s->windows + s->count; w++) {
+    if (w->from_ns > had.to_ns && w->from > had.to)
+      printf("  can't be had: between %s and %s (LSN %llu and %llu)%s\n", moment_text(had.to_ns).text,
+             moment_text(w->from_ns).text, (ull)had.to, (ull)w->from,
+             catalogue_removed(c, had.to + 1, had.to + 1) ? ", removed by --keep" : "");
+    if (w->to_ns >= had.to_ns) had = *w;
+  }
+  const struct catalogue_run *newest = c->run_count ? &c->runs[c->run_count - 1] : NULL;
+  if (newest && newest->last_ns > had.to_ns && newest->to.lsn != had.to)
+    printf("  can't be had: after %s (LSN %llu), though the log reaches LSN %llu: it takes a new base\n",
+           moment_text(had.to_ns).text, (ull)had.to, (ull)newest->to.lsn);
+  else
+    printf("  newest: LSN %llu of %s\n", (ull)had.to, moment_text(had.to_ns).text);
+}
+
+static int show_all(struct shown *s) {
+  const struct catalogue *c = &s->catalogue;
+  int rc = DW_OK;
+  for (size_t i = 0; i < c->run_count && !s->count; i++) {
+    if (c->runs[i].from.lsn) continue;
+    printf("  the log begins with the cluster, and needs no base\n");
+    if ((rc = add_window(s, &c->runs[i].from, c->runs[i].first_ns))) return rc;
+  }
+  for (size_t i = 0; rc == DW_OK && i < s->bases.count; i++) rc = show_base(s, &s->bases.all[i]);
+  for (size_t i = 0; i < c->fault_count; i++) printf("  can't be used: %s: %s\n", c->faults[i].name, c->faults[i].why);
+  if (rc == DW_OK) show_holes(s);
+  return rc;
+}
+
+static int show_cluster(struct archive_use *u, const struct hash128 *cluster) {
+  struct shown s = {.use = u};
+  printf("cluster %s\n", use_hash(cluster).text);
+  int rc = bases_list(u->bucket, cluster, use_say, u, &s.bases);
+  if (rc == DW_OK) rc = catalogue_load(&s.catalogue, u->bucket, cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&s.catalogue, &s.bases);
+  if (rc == DW_OK) rc = (s.windows = calloc(s.bases.count + 1, sizeof *s.windows)) ? show_all(&s) : dw_fail_nomem(0);
+  free(s.windows);
+  catalogue_free(&s.catalogue);
+  bases_free(&s.bases);
+  return rc ? use_fail(u, rc) : EXIT_OK;
+}
+
+int cli_backups(int argc, char **argv) {
+  const char *cluster = NULL, *keep = NULL, *url;
+  bool dry_run = false;
+  const struct cli_option options[] = {
+      {"--cluster", &cluster, NULL}, {"--keep", &keep, NULL}, {"--dry-run", NULL, &dry_run}};
+  struct hash128 clusters[USE_MAX_CLUSTERS];
+  struct archive_use u;
+  struct keep_rule rule;
+  size_t n;
+  if (!cli_arguments("backups", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n) ||
+      use_keep_rule("backups", keep, &rule))
+    return EXIT_CONFIG;
+  int code = use_open(&u, "backups", url);
+  if (code == EXIT_OK && keep && !dry_run) code = use_for_writing(&u);
+  if (code == EXIT_OK) code = keep ? use_cluster(&u, cluster, clusters) : use_clusters(&u, cluster, clusters, &n);
+  if (code == EXIT_OK && keep) code = use_keep(&u, clusters, &rule, dry_run);
+  for (size_t i = 0; code == EXIT_OK && i < n; i++) code = show_cluster(&u, &clusters[i]);
+  use_close(&u);
+  return code;
+}

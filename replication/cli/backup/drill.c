@@ -1,0 +1,106 @@
+/* dabbawal archive drill: restores the newest state into a temporary directory, as on the day on which it is needed. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/lifecycle/identity.h"
+#include "replication/cli/backup/archive_common.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/interrupt.h"
+#include "replication/server/audit/audit_file.h"
+#include "replication/server/config/config.h"
+#include "replication/server/status/data_checksum.h"
+#include "wal/base/rfc3339.h"
+
+#define COMMAND "archive drill"
+
+typedef unsigned long long ull;
+
+struct drill {
+  struct restore_report report;
+  uint64_t took_ms, records;
+  struct hash128 checksum; /* of the result */
+};
+
+/* Through an engine, as a user would read it. */
+static int read_result(const char *dir, struct drill *d) {
+  const struct restore_report *r = &d->report;
+  dw_engine *e = NULL;
+  dw_lsn lsn = 0;
+  int rc = dw_open_read_only(dir, NULL, &e);
+  if (rc == DW_OK) rc = records_hash(e, NULL, NULL, &d->records, &lsn, &d->checksum);
+  const struct dw_message why = dw_error_keep();
+  (void)dw_close(e);
+  if (rc) return dw_fail_again(rc, &why);
+  if (lsn != r->lsn || (r->base.name.text[0] && lsn == r->base.pos.lsn && !hash128_eq(&d->checksum, &r->checksum)))
+    return dw_fail(DW_CORRUPT, "the restored directory shows LSN %llu with checksum %s, which is not what was restored",
+                   (ull)lsn, use_hash(&d->checksum).text);
+  return DW_OK;
+}
+
+static int rehearse(struct archive_use *u, const struct restore_options *opt, const char *parent, struct drill *d) {
+  char *dir = use_temporary(parent);
+  if (!dir) return DW_IO;
+  int rc = restore_run(env_posix(), u->bucket, dir, opt, &d->report);
+  d->took_ms = use_end_progress(u);
+  if (rc == DW_OK) rc = read_result(dir, d);
+  const struct dw_message why = dw_error_keep();
+  if (env_remove_tree(env_posix(), dir)) use_say(u, dw_last_error());
+  free(dir);
+  return dw_fail_again(rc, &why);
+}
+
+static void say_passed(const struct drill *d) {
+  const struct restore_report *r = &d->report;
+  if (r->base.name.text[0])
+    printf("base of LSN %llu: %llu records with checksum %s, as the backup noted\n", (ull)r->base.pos.lsn,
+           (ull)r->base.records, use_hash(&r->checksum).text);
+  else
+    printf("no base, so no checksum to compare with: the log was replayed from the cluster's beginning\n");
+  printf("drill passed: LSN %llu of %s, %llu records with checksum %s, restored in %s\n", (ull)r->lsn,
+         moment_text(r->time_ns).text, (ull)d->records, use_hash(&d->checksum).text, use_duration(d->took_ms).text);
+}
+
+/* `failure`: what has become of it, or NULL. */
+static int record(const char *data_dir, const char *url, const struct drill *d, const char *failure) {
+  char what[BUCKET_URL_MAX + 200];
+  if (failure)
+    snprintf(what, sizeof what, "failed: %s", url);
+  else
+    snprintf(what, sizeof what, "passed in %llu ms: LSN %llu, %llu records, checksum %s: %s", (ull)d->took_ms,
+             (ull)d->report.lsn, (ull)d->records, use_hash(&d->checksum).text, url);
+  const struct audit_event event = {.kind = AUDIT_ACTION, .event = "drill", .via = "cli", .what = what, .why = failure};
+  if (audit_append(data_dir, &event) == DW_OK) return EXIT_OK;
+  return cli_fail(COMMAND, EXIT_RUNTIME, "the drill is not in the audit log: %s", dw_last_error());
+}
+
+int cli_archive_drill(int argc, char **argv) {
+  const char *cluster = NULL, *temporary = NULL, *data_dir = NULL, *url;
+  const struct cli_option options[] = {
+      {"--cluster", &cluster, NULL}, {"--temp", &temporary, NULL}, {"--data", &data_dir, NULL}};
+  struct archive_use u;
+  struct restore_options opt = {.prove = true, .say = use_say, .progress = use_progress, .arg = &u};
+  struct drill d = {0};
+  struct node_file node = {0};
+  size_t n;
+  if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
+    return EXIT_CONFIG;
+  if (data_dir && node_file_load(env_posix(), data_dir, &node))
+    return cli_fail(COMMAND, EXIT_CONFIG, "--data: %s", dw_last_error());
+  (void)interrupt_take();
+  int code = use_open(&u, COMMAND, url);
+  if (code) return code;
+  use_wait_for_outages(&u);
+  const struct use_words own = use_hash(&node.cluster_id);
+  struct dw_message why = {"the archive can't be read, or holds not one cluster to try"};
+  code = use_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
+  if (code == EXIT_OK) {
+    const int rc = rehearse(&u, &opt, temporary, &d);
+    why = dw_error_keep();
+    if (rc) code = use_fail(&u, rc);
+  }
+  if (code == EXIT_OK) say_passed(&d);
+  if (code == EXIT_OK && !data_dir) printf("it is in no audit log: --data DIR names the node whose log gets it\n");
+  const int recorded = data_dir ? record(data_dir, u.bucket->url, &d, code ? why.text : NULL) : EXIT_OK;
+  use_close(&u);
+  return code ? code : recorded;
+}

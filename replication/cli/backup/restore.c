@@ -1,0 +1,127 @@
+/* dabbawal restore, and dabbawal go-on, which ends the standing of a restored cluster's time. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/cli/connect_options.h"
+#include "replication/cli/backup/archive_common.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/backup/restore_keys.h"
+#include "replication/server/config/config.h"
+#include "replication/server/process/dir_owner.h"
+#include "replication/server/resp/client/call.h"
+#include "wal/base/rfc3339.h"
+
+#define GO_ON_MS 30000u
+
+typedef unsigned long long ull;
+
+static int take_target(const char *to_time, const char *to_lsn, const char *epoch, struct history_target *t) {
+  t->kind = to_time ? HISTORY_TO_TIME : to_lsn ? HISTORY_TO_LSN : HISTORY_TO_END;
+  if (to_time && to_lsn) return cli_fail("restore", EXIT_CONFIG, "give --to-time or --to-lsn, not both");
+  if (to_time && moment_parse(to_time, &t->value))
+    return cli_fail("restore", EXIT_CONFIG, "--to-time: %s", dw_last_error());
+  if (to_lsn && !parse_number(to_lsn, 1, INT64_MAX, &t->value))
+    return cli_fail("restore", EXIT_CONFIG, "--to-lsn '%.60s': it takes the LSN of a commit, from 1 on", to_lsn);
+  if (epoch && !parse_number(epoch, 1, UINT64_MAX, &t->epoch))
+    return cli_fail("restore", EXIT_CONFIG, "--epoch '%.60s': it takes the number of an epoch", epoch);
+  return EXIT_OK;
+}
+
+static void say_read(const struct restore_options *opt, const struct restore_report *r) {
+  const char *verb = opt->dry_run ? "would read" : "read";
+  if (r->base.name.text[0])
+    printf("%s the base of LSN %llu, %s\n", verb, (ull)r->base.pos.lsn, use_size(r->base.bytes).text);
+  if (r->log_objects)
+    printf("%s the log from LSN %llu on, %s in %llu objects\n", verb, (ull)r->base.pos.lsn + 1,
+           use_size(r->log_bytes).text, (ull)r->log_objects);
+  printf("%s at LSN %llu of epoch %llu, %s\n", opt->dry_run ? "would stop" : "stopped", (ull)r->lsn, (ull)r->epoch,
+         moment_text(r->time_ns).text);
+  if (r->open_end && opt->target.kind == HISTORY_TO_TIME && r->time_ns < opt->target.value)
+    printf("the archive ends there: what was committed from then to %s, if anything, is missing\n",
+           moment_text(opt->target.value).text);
+  else if (r->open_end)
+    printf("the archive ends there: what was committed later, if anything, is missing\n");
+}
+
+static void say_result(const char *dir, const struct restore_options *opt, const struct restore_report *r,
+                       uint64_t ms) {
+  printf("%s is restored after %s: node %llu, ", dir, use_duration(ms).text, (ull)r->node_id);
+  if (opt->rejoin)
+    printf("a follower of cluster %s. Start dabbawal-follower there\n", use_hash(&r->cluster).text);
+  else
+    printf("the primary of a new cluster, %s. Start dabbawal-primary there, and followers with empty directories\n",
+           use_hash(&r->cluster).text);
+  if (r->stands_ns)
+    printf("its time stands at %s, and no key expires, until `dabbawal go-on HOST:PORT`\n",
+           moment_text(r->stands_ns).text);
+}
+
+static int restore(struct archive_use *u, const char *dir, const struct restore_options *opt) {
+  struct restore_report report;
+  const int rc = restore_run(env_posix(), u->bucket, dir, opt, &report);
+  if (rc) return use_fail(u, rc);
+  const uint64_t took_ms = use_end_progress(u);
+  say_read(opt, &report);
+  if (opt->dry_run)
+    printf("it would take about %s; nothing was written\n", use_duration(report.expected_ms + 100).text);
+  else
+    say_result(dir, opt, &report, took_ms);
+  return EXIT_OK;
+}
+
+int cli_restore(int argc, char **argv) {
+  const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *node_id = NULL, *rest[2] = {0};
+  struct archive_use u;
+  struct restore_keys keys = {0};
+  struct restore_options opt = {.say = use_say, .progress = use_progress, .arg = &u};
+  const struct cli_option options[] = {{"--to-time", &to_time, NULL},
+                                       {"--to-lsn", &to_lsn, NULL},
+                                       {"--epoch", &epoch, NULL},
+                                       {"--cluster", &cluster, NULL},
+                                       {"--node-id", &node_id, NULL},
+                                       {"--rejoin", NULL, &opt.rejoin},
+                                       {"--go-on", NULL, &opt.go_on},
+                                       {"--dry-run", NULL, &opt.dry_run},
+                                       {"--keys", &keys.prefix, NULL},
+                                       {"--into", &keys.into, NULL},
+                                       {"--db", &keys.database, NULL},
+                                       {"--temp", &keys.temporary, NULL},
+                                       {"--only-missing", NULL, &keys.only_missing},
+                                       {"--delete-newer", NULL, &keys.delete_newer}};
+  size_t n;
+  if (!cli_arguments("restore", argc, argv, options, sizeof options / sizeof *options, rest, 1, 2, &n) ||
+      take_target(to_time, to_lsn, epoch, &opt.target))
+    return EXIT_CONFIG;
+  if (node_id && !parse_number(node_id, 1, UINT64_MAX, &opt.node_id))
+    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': it takes a number from 1 on", node_id);
+  if (restore_keys_asked(&keys))
+    return n == 1 ? restore_keys_run(rest[0], &keys, cluster, &opt, &u)
+                  : cli_fail("restore", EXIT_CONFIG, "it restores into a directory or, with --keys, --into a cluster");
+  if (n < 2 && !opt.dry_run)
+    return cli_fail("restore", EXIT_CONFIG, "name the directory to restore into, behind the URL");
+  if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
+  (void)interrupt_take();
+  int code = use_open(&u, "restore", rest[0]);
+  if (code == EXIT_OK) use_wait_for_outages(&u);
+  if (code == EXIT_OK) code = use_cluster(&u, cluster, &opt.cluster);
+  if (code == EXIT_OK) code = restore(&u, rest[1], &opt);
+  use_close(&u);
+  return code;
+}
+
+int cli_go_on(int argc, char **argv) {
+  const char *node;
+  struct buf text = {0};
+  size_t n;
+  char kind;
+  if (!cli_arguments("go-on", argc, argv, NULL, 0, &node, 1, 1, &n)) return EXIT_CONFIG;
+  char *address = cli_node(node);
+  if (!address) return cli_fail("go-on", EXIT_CONFIG, "%s", dw_last_error());
+  const int rc = resp_call(address, GO_ON_MS, "DW.GOON", &kind, &text);
+  free(address);
+  buf_free(&text);
+  if (rc) return cli_fail("go-on", EXIT_RUNTIME, "%s", dw_last_error());
+  printf("time goes on from now\n");
+  return EXIT_OK;
+}

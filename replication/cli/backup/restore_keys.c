@@ -1,0 +1,153 @@
+/* See restore_keys.h. Where the keys of then come from; restore_keys_copy.c writes them. The cluster is asked first
+ * whether it will take them: a restore may take hours. */
+#include "replication/cli/backup/restore_keys.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "replication/cli/connect_options.h"
+#include "replication/cli/status_query.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/backup/restore_keys_copy.h"
+#include "replication/server/config/config.h"
+#include "replication/server/status/status_fields.h"
+#include "wal/base/rfc3339.h"
+#include "wal/base/status.h"
+
+bool restore_keys_asked(const struct restore_keys *k) {
+  return k->prefix || k->into || k->database || k->temporary || k->only_missing || k->delete_newer;
+}
+
+static int check(const struct restore_keys *k, bool archive, const char *cluster, const struct restore_options *opt,
+                 struct keys_back *back) {
+  uint64_t db = 0;
+  if (!k->prefix || !k->into)
+    return cli_fail("restore", EXIT_CONFIG, "to put keys back it takes both --keys PREFIX and --into HOST:PORT");
+  if (opt->rejoin || opt->go_on)
+    return cli_fail("restore", EXIT_CONFIG, "--rejoin and --go-on are for a directory, not for --keys");
+  if (!archive && (opt->target.kind != HISTORY_TO_END || opt->target.epoch || cluster))
+    return cli_fail("restore", EXIT_CONFIG,
+                    "a data directory has one point only: to choose it, hold a delayed follower there (dabbawal hold), "
+                    "or name an archive");
+  if (strlen(k->prefix) > DW_MAX_KEY_BYTES)
+    return cli_fail("restore", EXIT_CONFIG, "--keys is longer than a key can be");
+  if (k->database && !parse_number(k->database, 0, DATABASES - 1, &db))
+    return cli_fail("restore", EXIT_CONFIG, "--db '%.60s': databases are 0 to %u", k->database, DATABASES - 1);
+  *back = (struct keys_back){.prefix = k->prefix,
+                             .first_db = (unsigned)db,
+                             .last_db = k->database ? (unsigned)db : DATABASES - 1,
+                             .dry_run = opt->dry_run,
+                             .only_missing = k->only_missing,
+                             .delete_newer = k->delete_newer};
+  return EXIT_OK;
+}
+
+#define STATUS_MS 5000u
+#define LOOKS 30u /* a second apart */
+
+/* The last commit of the node; 0 if it is of another cluster, or does not say so to this user. */
+static int last_commit(const char *address, const struct hash128 *cluster, dw_lsn *last) {
+  struct buf json = {0};
+  bool by_http;
+  int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
+  cJSON *status = rc ? NULL : ask_parse(address, (const char *)json.data);
+  if (rc == DW_OK && !status) rc = DW_CORRUPT;
+  if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || strstr(dw_last_error(), "unknown command")))
+    rc = DW_OK; /* these last; after others it is worth trying again */
+  const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
+  cJSON_Delete(status);
+  buf_free(&json);
+  *last = lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
+  return rc;
+}
+
+/* What is wrong with the archive is told once, and not at each look. */
+static int fail_with_reasons(struct archive_use *u, const struct restore_options *opt, int rc) {
+  const struct dw_message why = dw_error_keep();
+  const struct restore_options look = {
+      .cluster = opt->cluster, .target = opt->target, .dry_run = true, .say = opt->say, .arg = opt->arg};
+  struct restore_report r;
+  (void)restore_run(env_posix(), u->bucket, NULL, &look, &r);
+  return use_fail(u, dw_fail_again(rc, &why));
+}
+
+/* Right after a mistake the archive is some seconds behind the cluster, and its last values may be older than those of
+ * the time that is asked for. Where either of the two gives no answer, that can't be ruled out. */
+static int await_the_time(struct archive_use *u, const struct restore_options *opt, const char *address) {
+  const struct restore_options look = {.cluster = opt->cluster, .target = opt->target, .dry_run = true};
+  dw_lsn last = 0;
+  for (unsigned looks = 0; opt->target.kind == HISTORY_TO_TIME; looks++) {
+    struct restore_report r;
+    const int rc = restore_run(env_posix(), u->bucket, NULL, &look, &r);
+    if (rc) return fail_with_reasons(u, opt, rc);
+    if (!r.open_end || r.time_ns >= opt->target.value) break;
+    if (!looks && last_commit(address, &opt->cluster, &last))
+      return cli_fail("restore", EXIT_RUNTIME,
+                      "the archive ends before --to-time, and whether the cluster has later commits is not known: %s; "
+                      "nothing was done",
+                      dw_last_error());
+    if (r.lsn >= last) break;
+    if (looks == LOOKS || interrupt_signal())
+      return cli_fail(
+          "restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
+          "the archive ends before --to-time, at LSN %llu, %s, and the cluster has commits up to LSN %llu; "
+          "nothing was done. dabbawal status says how far the archive is. For its last values: --to-lsn %llu",
+          (unsigned long long)r.lsn, moment_text(r.time_ns).text, (unsigned long long)last, (unsigned long long)r.lsn);
+    if (!looks) {
+      printf("waits up to %u s for the archive, which ends before --to-time\n", LOOKS);
+      fflush(stdout);
+    }
+    (void)sleep(1);
+  }
+  return EXIT_OK;
+}
+
+static int from_archive(struct archive_use *u, const char *parent, struct restore_options opt,
+                        const struct keys_back *back) {
+  struct restore_report report;
+  char *dir = use_temporary(parent);
+  if (!dir) return use_fail(u, DW_IO);
+  printf("restores all keys into %s, which is removed afterwards\n", dir);
+  fflush(stdout);
+  opt.dry_run = false; /* only what is written to the cluster is left out */
+  const int rc = restore_run(env_posix(), u->bucket, dir, &opt, &report);
+  int code = rc ? use_fail(u, rc) : EXIT_OK;
+  if (code == EXIT_OK) {
+    (void)use_end_progress(u);
+    if (report.open_end)
+      printf("the archive ends at LSN %llu: what was committed later, if anything, is not in it\n",
+             (unsigned long long)report.lsn);
+    code = keys_back_run(dir, back);
+  }
+  if (env_remove_tree(env_posix(), dir) != DW_OK) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());
+  free(dir);
+  return code;
+}
+
+int restore_keys_run(const char *source, const struct restore_keys *k, const char *cluster,
+                     const struct restore_options *given, struct archive_use *u) {
+  const bool archive = strstr(source, "://") != NULL;
+  struct restore_options opt = *given;
+  struct keys_back back;
+  int code = check(k, archive, cluster, &opt, &back);
+  if (code) return code;
+  char *address = cli_node(k->into);
+  if (!address) return cli_fail("restore", EXIT_CONFIG, "--into: %s", dw_last_error());
+  back.address = address;
+  (void)interrupt_take();
+  code = keys_back_may(&back);
+  if (code == EXIT_OK && archive) {
+    code = use_open(u, "restore", source);
+    if (code == EXIT_OK) use_wait_for_outages(u);
+    if (code == EXIT_OK) code = use_cluster(u, cluster, &opt.cluster);
+    if (code == EXIT_OK) code = await_the_time(u, &opt, address);
+    if (code == EXIT_OK) code = from_archive(u, k->temporary, opt, &back);
+    use_close(u);
+  } else if (code == EXIT_OK) {
+    code = keys_back_run(source, &back);
+  }
+  free(address);
+  return code;
+}

@@ -1,0 +1,354 @@
+/* See restore_keys_copy.h. For each database, in groups:
+ *
+ *   the keys of then   GET and PEXPIRETIME say what is there now; what differs is SET, with its deadline
+ *   the keys of now    SCAN finds those that were not there then; they are counted, or deleted
+ *
+ * Only differences are written, so whatever ends it early it can be run again. A value whose deadline has passed since,
+ * by the cluster's clock, is not written, and its key is left alone: it would be gone without the mistake, too. */
+#include "replication/cli/backup/restore_keys_copy.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/expiry/ttl.h"
+#include "engine/core/engine.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "wal/base/rfc3339.h"
+
+#define TIMEOUT_MS 60000u
+#define GROUP_KEYS 256u
+#define GROUP_BYTES (8u << 20)
+#define SCAN_COUNT "512" /* so many of the longest keys are less than the longest value */
+#define REPLY_BYTES (DW_MAX_VALUE_BYTES + 64u)
+
+typedef unsigned long long ull;
+
+/* FATE_UNCHANGED first: what is not known to differ is not written. */
+enum fate {
+  FATE_UNCHANGED,
+  FATE_MISSING,
+  FATE_DIFFERS,
+  FATE_DIFFERS_KEPT,
+  FATE_ENDED,
+  FATE_NEWER,
+  FATE_DELETED,
+  FATES
+};
+
+struct item {
+  size_t at, klen, vlen; /* key and value in `bytes` */
+  uint64_t deadline_ms;
+  enum fate fate;
+};
+
+struct run {
+  const struct keys_back *opt;
+  dw_engine *then;
+  struct resp_client *client;
+  unsigned db;
+  struct item items[GROUP_KEYS];
+  size_t n;
+  struct buf bytes, out;
+  int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* of the commands that are under way */
+  size_t asked, heard;
+  uint64_t now_ms;
+  char cursor[32];
+  uint64_t count[FATES];
+};
+
+/* ---- talking ---------------------------------------------------------------------------------- */
+
+static int on_reply(void *arg, const struct resp_reader *reply) {
+  struct run *r = arg;
+  const int shown = reply->text.len < 300 ? (int)reply->text.len : 300;
+  if (reply->has_error) return dw_fail(DW_INVALID, "%s answers: %.*s", r->opt->address, shown, reply->text.data);
+  if (reply->text_cut || r->heard == r->asked)
+    return dw_fail(DW_CORRUPT, "%s answers more than it was asked for", r->opt->address);
+  const size_t nth = r->heard++;
+  return r->hear ? r->hear(r, nth, reply) : DW_OK;
+}
+
+static int ask(struct run *r, size_t argc, const void *const *argv, const size_t *argl) {
+  r->asked++;
+  return resp_command_append(&r->out, argc, argv, argl);
+}
+
+static int ask_about(struct run *r, const char *command, const void *key, size_t klen) {
+  return ask(r, 2, (const void *[]){command, key}, (size_t[]){strlen(command), klen});
+}
+
+/* Sends what was asked, and hands each reply to `hear`, which may be NULL. */
+static int exchange(struct run *r, int (*hear)(struct run *, size_t, const struct resp_reader *)) {
+  int rc = r->out.len ? resp_client_queue(r->client, r->out.data, r->out.len) : DW_OK;
+  r->hear = hear;
+  while (rc == DW_OK && r->heard < r->asked) rc = resp_client_pump(r->client);
+  r->out.len = r->asked = r->heard = 0;
+  return rc == DW_OK && interrupt_signal() ? dw_fail(DW_CLOSED, "it was told to end") : rc;
+}
+
+static uint64_t number_in(const uint8_t *text, size_t n) { /* 0 if it is none, or negative */
+  uint64_t v = 0;
+  char digits[24] = "";
+  if (n && n < sizeof digits) memcpy(digits, text, n);
+  return parse_number(digits, 0, UINT64_MAX, &v) ? v : 0;
+}
+
+static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen) {
+  static const char *const would[FATES] = {
+      [FATE_MISSING] = "put back ", [FATE_DIFFERS] = "overwrite", [FATE_DIFFERS_KEPT] = "differs  ",
+      [FATE_ENDED] = "has ended",   [FATE_NEWER] = "is newer ",   [FATE_DELETED] = "delete   "};
+  r->count[fate]++;
+  if (!r->opt->dry_run || !would[fate]) return;
+  printf("%s ", would[fate]);
+  cli_print_database(database_ns(r->db));
+  cli_print_bytes(key, klen, true);
+  putchar('\n');
+}
+
+/* ---- the keys of then ------------------------------------------------------------------------- */
+
+static int hear_time(struct run *r, const struct resp_reader *reply) {
+  size_t n, m;
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s does not tell its time", r->opt->address);
+  const uint8_t *s = resp_reader_element(reply, 0, &n), *us = resp_reader_element(reply, 1, &m);
+  r->now_ms = number_in(s, n) * 1000 + number_in(us, m) / 1000;
+  return DW_OK;
+}
+
+/* TIME, then GET and PEXPIRETIME of each. */
+static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply) {
+  if (nth == 0) return hear_time(r, reply);
+  struct item *i = &r->items[(nth - 1) / 2];
+  const struct buf *text = &reply->text;
+  const bool same =
+      nth % 2 ? text->len == i->vlen && (!i->vlen || !memcmp(text->data, r->bytes.data + i->at + i->klen, i->vlen))
+              : number_in(text->data, text->len) == i->deadline_ms;
+  if (deadline_passed(i->deadline_ms, r->now_ms))
+    i->fate = FATE_ENDED;
+  else if (nth % 2 && reply->kind == '_')
+    i->fate = FATE_MISSING;
+  else if (!same && i->fate == FATE_UNCHANGED)
+    i->fate = r->opt->only_missing ? FATE_DIFFERS_KEPT : FATE_DIFFERS;
+  return DW_OK;
+}
+
+static bool is_written(const struct item *i) {
+  return i->fate == FATE_MISSING || i->fate == FATE_DIFFERS;
+}
+
+static int ask_set(struct run *r, const struct item *i) {
+  char deadline[24];
+  const uint8_t *key = r->bytes.data + i->at;
+  const void *argv[6] = {"SET", key, key + i->klen};
+  size_t argl[6] = {3, i->klen, i->vlen}, argc = 3;
+  if (r->opt->only_missing) argv[argc] = "NX", argl[argc++] = 2;
+  if (i->deadline_ms) {
+    argv[argc] = "PXAT", argl[argc++] = 4;
+    argv[argc] = deadline, argl[argc++] = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
+  }
+  return ask(r, argc, argv, argl);
+}
+
+/* The items that are written stand first by then. Nil: somebody was quicker. */
+static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
+  r->count[reply->kind == '_' ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
+  return DW_OK;
+}
+
+static int put_group(struct run *r) {
+  size_t writes = 0;
+  int rc = ask(r, 1, (const void *[]){"TIME"}, (size_t[]){4});
+  for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
+    rc = ask_about(r, "GET", r->bytes.data + r->items[k].at, r->items[k].klen);
+    if (rc == DW_OK) rc = ask_about(r, "PEXPIRETIME", r->bytes.data + r->items[k].at, r->items[k].klen);
+  }
+  if (rc == DW_OK) rc = exchange(r, hear_state);
+  for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
+    const struct item i = r->items[k];
+    if (r->opt->dry_run || !is_written(&i)) {
+      note(r, i.fate, r->bytes.data + i.at, i.klen);
+    } else {
+      r->items[writes++] = i;
+      rc = ask_set(r, &i);
+    }
+  }
+  if (rc == DW_OK) rc = exchange(r, hear_set);
+  r->n = r->bytes.len = 0;
+  return rc;
+}
+
+static int take_item(struct run *r, const dw_iter *it) {
+  struct item *i = &r->items[r->n++];
+  *i = (struct item){.at = r->bytes.len, .deadline_ms = dw_iter_deadline(it)};
+  const char *key = dw_iter_key(it, &i->klen), *val = dw_iter_value(it, &i->vlen);
+  int rc = buf_append(&r->bytes, key, i->klen);
+  if (rc == DW_OK && i->vlen) rc = buf_append(&r->bytes, val, i->vlen);
+  return rc == DW_OK && (r->n == GROUP_KEYS || r->bytes.len >= GROUP_BYTES) ? put_group(r) : rc;
+}
+
+static bool has_prefix(const struct run *r, const void *key, size_t klen) {
+  const size_t n = strlen(r->opt->prefix);
+  return klen >= n && memcmp(key, r->opt->prefix, n) == 0;
+}
+
+static int put_keys_of_then(struct run *r) {
+  dw_iter *it;
+  int rc = engine_iter(r->then, NULL, database_ns(r->db), NULL, false, &it);
+  if (rc) return rc;
+  for (dw_iter_seek(it, r->opt->prefix, strlen(r->opt->prefix)); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    size_t klen;
+    const char *key = dw_iter_key(it, &klen);
+    if (!has_prefix(r, key, klen)) break;
+    rc = take_item(r, it);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc == DW_OK && r->n ? put_group(r) : rc;
+}
+
+/* ---- the keys of now -------------------------------------------------------------------------- */
+
+static int see_nothing(void *arg, const char *val, size_t n) {
+  (void)arg, (void)val, (void)n;
+  return DW_OK;
+}
+
+/* The cursor, then keys. Those that are to go are kept, each behind its length, for the next exchange. */
+static int hear_scan(struct run *r, size_t nth, const struct resp_reader *reply) {
+  size_t n = sizeof r->cursor;
+  const uint8_t *cursor = resp_reader_elements(reply) ? resp_reader_element(reply, 0, &n) : NULL;
+  (void)nth;
+  if (!cursor || n >= sizeof r->cursor) return dw_fail(DW_CORRUPT, "%s answers SCAN without a cursor", r->opt->address);
+  snprintf(r->cursor, sizeof r->cursor, "%.*s", (int)n, cursor);
+  for (size_t k = 1; k < resp_reader_elements(reply); k++) {
+    const uint8_t *key = resp_reader_element(reply, k, &n);
+    int rc = has_prefix(r, key, n) ? engine_look(r->then, NULL, database_ns(r->db), key, n, see_nothing, NULL) : DW_OK;
+    if (rc == DW_NOT_FOUND && r->opt->delete_newer && !r->opt->dry_run) {
+      if ((rc = buf_append(&r->bytes, &n, sizeof n)) == DW_OK) rc = buf_append(&r->bytes, key, n);
+    } else if (rc == DW_NOT_FOUND) {
+      note(r, r->opt->delete_newer ? FATE_DELETED : FATE_NEWER, key, n);
+      rc = DW_OK;
+    }
+    if (rc) return rc;
+  }
+  return DW_OK;
+}
+
+static int hear_deleted(struct run *r, size_t nth, const struct resp_reader *reply) {
+  (void)nth;
+  r->count[FATE_DELETED] += number_in(reply->text.data, reply->text.len);
+  return DW_OK;
+}
+
+static int delete_found(struct run *r) {
+  int rc = DW_OK;
+  for (size_t at = 0, n; rc == DW_OK && at < r->bytes.len; at += sizeof n + n) {
+    memcpy(&n, r->bytes.data + at, sizeof n);
+    rc = ask_about(r, "DEL", r->bytes.data + at + sizeof n, n);
+  }
+  r->bytes.len = 0;
+  return rc ? rc : exchange(r, hear_deleted);
+}
+
+/* The prefix is taken as it stands, whatever a pattern would make of it. */
+static int make_pattern(const char *prefix, struct buf *pattern) {
+  int rc = DW_OK;
+  for (const char *c = prefix; rc == DW_OK && *c; c++) {
+    if (strchr("*?[]\\", *c)) rc = buf_append(pattern, "\\", 1);
+    if (rc == DW_OK) rc = buf_append(pattern, c, 1);
+  }
+  return rc ? rc : buf_append(pattern, "*", 1);
+}
+
+static int find_keys_of_now(struct run *r) {
+  struct buf pattern = {0};
+  int rc = make_pattern(r->opt->prefix, &pattern);
+  snprintf(r->cursor, sizeof r->cursor, "0");
+  while (rc == DW_OK) {
+    rc = ask(r, 6, (const void *[]){"SCAN", r->cursor, "MATCH", pattern.data, "COUNT", SCAN_COUNT},
+             (size_t[]){4, strlen(r->cursor), 5, pattern.len, 5, strlen(SCAN_COUNT)});
+    if (rc == DW_OK) rc = exchange(r, hear_scan);
+    if (rc == DW_OK) rc = delete_found(r);
+    if (strcmp(r->cursor, "0") == 0) break;
+  }
+  buf_free(&pattern);
+  return rc;
+}
+
+/* ---- all of it -------------------------------------------------------------------------------- */
+
+static int run_databases(struct run *r) {
+  int rc = resp_client_open(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
+  for (r->db = r->opt->first_db; rc == DW_OK && r->db <= r->opt->last_db; r->db++) {
+    char db[12];
+    rc = ask_about(r, "SELECT", db, (size_t)snprintf(db, sizeof db, "%u", r->db));
+    if (rc == DW_OK) rc = exchange(r, NULL);
+    if (rc == DW_OK) rc = put_keys_of_then(r);
+    if (rc == DW_OK) rc = find_keys_of_now(r);
+  }
+  return rc;
+}
+
+/* False: there was no key at all. */
+static bool say_counts(const struct run *r) {
+  static const char *const says[FATES][2] = {
+      [FATE_UNCHANGED] = {"are as they were then", "are as they were then"},
+      [FATE_MISSING] = {"were missing, and are put back", "are missing, and would be put back"},
+      [FATE_DIFFERS] = {"had another value or deadline, and are overwritten",
+                        "have another value or deadline, and would be overwritten"},
+      [FATE_DIFFERS_KEPT] = {"have another value or deadline, and keep it",
+                             "have another value or deadline, and would keep it"},
+      [FATE_ENDED] = {"have reached their deadline since, and are left alone",
+                      "have reached their deadline since, and would be left alone"},
+      [FATE_NEWER] = {"were not there then, and stay (--delete-newer deletes them)",
+                      "were not there then, and would stay (--delete-newer deletes them)"},
+      [FATE_DELETED] = {"were not there then, and are deleted", "were not there then, and would be deleted"}};
+  bool any = false;
+  for (unsigned f = 0; f < FATES; f++) {
+    if (r->count[f]) printf("%llu keys %s\n", (ull)r->count[f], says[f][r->opt->dry_run]);
+    any |= r->count[f] != 0;
+  }
+  return any;
+}
+
+int keys_back_may(const struct keys_back *opt) {
+  struct buf role = {0};
+  char kind;
+  const int rc = resp_call(opt->address, TIMEOUT_MS, "ROLE", &kind, &role);
+  const bool primary = rc == DW_OK && role.len >= 6 && memcmp(role.data, "master", 6) == 0;
+  buf_free(&role);
+  if (rc) return cli_fail("restore", EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
+  if (primary) return EXIT_OK;
+  return cli_fail("restore", EXIT_RUNTIME, "%s is not the primary (dabbawal status says who is); nothing was done",
+                  opt->address);
+}
+
+int keys_back_run(const char *dir, const struct keys_back *opt) {
+  struct run *r = calloc(1, sizeof *r);
+  if (!r || dw_open_read_only(dir, NULL, &r->then) != DW_OK) {
+    const int code = cli_fail("restore", EXIT_RUNTIME, "%s; nothing was done", r ? dw_last_error() : "no memory");
+    free(r);
+    return code;
+  }
+  r->opt = opt;
+  printf("takes the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
+         moment_text(dw_now_ms(r->then) * 1000000).text);
+  int code = EXIT_OK;
+  if (run_databases(r) != DW_OK)
+    code = cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
+                    "%s. It has not come to the end: the same command goes on", dw_last_error());
+  if (!say_counts(r) && code == EXIT_OK)
+    code = cli_fail("restore", EXIT_RUNTIME, "no key began with '%.200s' then, and none does now%s", opt->prefix,
+                    strchr(opt->prefix, '*') ? ": it is a prefix, not a pattern" : "");
+  resp_client_close(r->client);
+  (void)dw_close(r->then);
+  buf_free(&r->bytes);
+  buf_free(&r->out);
+  free(r);
+  return code;
+}

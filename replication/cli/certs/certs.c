@@ -1,0 +1,265 @@
+/* `dabbawal certs`: its arguments, and what it says. The work: ca.h. */
+#include <arpa/inet.h>
+#include <dirent.h>
+#include <errno.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/certs/ca.h"
+#include "replication/cli/certs/ca_files.h"
+#include "replication/cli/cli.h"
+#include "replication/tls/tls.h"
+#include "replication/server/config/config.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define AUTHORITY_DAYS 3650
+#define HOLDER_DAYS 730
+#define MOST_DAYS 36500
+#define MOST_HOSTS 100
+
+struct wish {
+  const char *dir, *cluster;
+  int days; /* 0: not given */
+  bool renew;
+  const char *const *args; /* behind the command's word */
+  size_t count;
+};
+
+/* ---- showing -------------------------------------------------------------------------------------------- */
+
+struct facts {
+  struct cert_name who; /* of no kind: not marked */
+  char serial[AUTHORITY_SERIAL_BYTES], hosts[1000], until[32];
+  int days_left;
+  bool ended;
+};
+
+static void note_name(struct facts *f, const GENERAL_NAME *name) {
+  char ip[INET6_ADDRSTRLEN];
+  int type;
+  const ASN1_STRING *value = GENERAL_NAME_get0_value(name, &type);
+  if (type != GEN_URI && type != GEN_DNS && type != GEN_IPADD) return;
+  const char *text = (const char *)ASN1_STRING_get0_data(value);
+  int n = ASN1_STRING_length(value);
+  if (type == GEN_URI) (void)cert_mark_parse(text, (size_t)n, &f->who);
+  if (type == GEN_URI || (type == GEN_IPADD && n != 4 && n != 16)) return;
+  if (type == GEN_IPADD) text = inet_ntop(n == 4 ? AF_INET : AF_INET6, text, ip, sizeof ip), n = (int)sizeof ip;
+  const size_t used = strlen(f->hosts);
+  snprintf(f->hosts + used, sizeof f->hosts - used, "%s%.*s", used ? " " : "", n, text);
+}
+
+static void facts_of(X509 *cert, struct facts *f) {
+  struct tm end = {0};
+  int seconds = 0;
+  memset(f, 0, sizeof *f);
+  GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+  for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) note_name(f, sk_GENERAL_NAME_value(names, i));
+  GENERAL_NAMES_free(names);
+  if (f->who.kind == CERT_NONE) {
+    X509_NAME_get_text_by_NID(X509_get_subject_name(cert), NID_commonName, f->who.name, sizeof f->who.name);
+    if (X509_check_ca(cert))
+      X509_NAME_get_text_by_NID(X509_get_subject_name(cert), NID_organizationName, f->who.cluster,
+                                sizeof f->who.cluster);
+  }
+  (void)authority_serial(cert, f->serial);
+  if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end)) strftime(f->until, sizeof f->until, "%Y-%m-%d", &end);
+  (void)ASN1_TIME_diff(&f->days_left, &seconds, NULL, X509_get0_notAfter(cert));
+  f->ended = f->days_left < 0 || seconds < 0;
+}
+
+static void show_cert(X509 *cert, bool revoked) {
+  struct facts f;
+  char state[40], line[1500];
+  facts_of(cert, &f);
+  snprintf(state, sizeof state, "%d days left", f.days_left);
+  const char *kind = f.who.kind == CERT_NODE     ? "node"
+                     : f.who.kind == CERT_CLIENT ? "client"
+                     : X509_check_ca(cert)       ? "authority"
+                                                 : "unmarked";
+  snprintf(line, sizeof line, "%s %s%s%s: %s, until %s, serial %s%s%s", kind, f.who.name,
+           f.who.cluster[0] ? " of cluster " : "", f.who.cluster,
+           revoked   ? "REVOKED"
+           : f.ended ? "EXPIRED"
+                     : state,
+           f.until, f.serial, f.hosts[0] ? ", for " : "", f.hosts);
+  text_printable(line);
+  puts(line);
+}
+
+/* A file, or a holder's directory, which also knows who is revoked. */
+static int show_path(const char *path) {
+  struct authority *a = NULL;
+  X509 *cert = NULL;
+  const bool holder = pem_exists(path, TLS_FILE_CERT);
+  int rc = holder ? pem_read_cert(path, TLS_FILE_CERT, &cert) : pem_read_cert(NULL, path, &cert);
+  if (rc == DW_OK && holder && pem_exists(path, TLS_FILE_AUTHORITY)) rc = authority_open(path, false, &a);
+  if (rc == DW_OK) show_cert(cert, a && authority_has_revoked(a, cert));
+  authority_close(a);
+  X509_free(cert);
+  return rc;
+}
+
+static int show(struct authority *a, const struct wish *w) {
+  (void)a;
+  return show_path(w->args[0]);
+}
+
+static int is_cert_file(const struct dirent *e) {
+  const char *dot = strrchr(e->d_name, '.');
+  return dot && strcmp(dot, ".crt") == 0;
+}
+
+static int each_issued(const char *dir, int (*each)(void *, X509 *), void *arg) {
+  char issued[PATH_MAX];
+  struct dirent **names = NULL;
+  int rc = pem_path(issued, dir, AUTHORITY_ISSUED);
+  const int n = rc ? 0 : scandir(issued, &names, is_cert_file, alphasort);
+  if (n < 0 && errno != ENOENT) rc = dw_fail_errno(errno, "list %s", issued);
+  for (int i = 0; i < n; i++) {
+    X509 *cert = NULL;
+    if (rc == DW_OK) rc = pem_read_cert(issued, names[i]->d_name, &cert);
+    if (rc == DW_OK) rc = each(arg, cert);
+    X509_free(cert);
+    free(names[i]);
+  }
+  free(names);
+  return rc;
+}
+
+static int list_one(void *a, X509 *cert) {
+  show_cert(cert, authority_has_revoked(a, cert));
+  return DW_OK;
+}
+
+static int list(struct authority *a, const struct wish *w) {
+  show_cert(authority_cert(a), false);
+  return each_issued(w->dir, list_one, a);
+}
+
+/* ---- signing -------------------------------------------------------------------------------------------- */
+
+static int init(struct authority *a, const struct wish *w) {
+  (void)a;
+  const char *cluster = w->cluster ? w->cluster : "dabbawal";
+  const int rc = authority_create(w->dir, cluster, w->days ? w->days : AUTHORITY_DAYS);
+  if (rc == DW_OK)
+    printf("%s: the authority of cluster %s. Who has %s/ca.key can sign for anybody: keep it off the nodes.\n", w->dir,
+           cluster, w->dir);
+  return rc;
+}
+
+static int issue(struct authority *a, const struct wish *w, enum cert_kind kind) {
+  char path[PATH_MAX];
+  const struct holder h = {.kind = kind,
+                           .name = w->args[0],
+                           .cluster = w->cluster,
+                           .hosts = w->args + 1,
+                           .host_count = w->count - 1,
+                           .days = w->days ? w->days : HOLDER_DAYS,
+                           .renew = w->renew};
+  if (X509_cmp_current_time(X509_get0_notAfter(authority_cert(a))) < 0)
+    return dw_fail(DW_INVALID, "nothing was signed: the CA has expired, so no node would accept the certificate. "
+                               "Create a new CA with dabbawal certs init --dir DIR");
+  const int rc = authority_issue(a, &h, path);
+  if (rc) return rc;
+  printf("%s: ", path);
+  return show_path(path);
+}
+
+static int node(struct authority *a, const struct wish *w) {
+  return issue(a, w, CERT_NODE);
+}
+
+static int client(struct authority *a, const struct wish *w) {
+  return issue(a, w, CERT_CLIENT);
+}
+
+struct revoking {
+  struct authority *authority;
+  enum cert_kind kind; /* none: `name` is a serial number */
+  const char *name;
+  unsigned found;
+};
+
+static int revoke_one(void *arg, X509 *cert) {
+  struct revoking *r = arg;
+  struct facts f;
+  facts_of(cert, &f);
+  if (r->kind == CERT_NONE ? strcasecmp(f.serial, r->name) != 0
+                           : f.who.kind != r->kind || strcmp(f.who.name, r->name) != 0)
+    return DW_OK;
+  r->found++;
+  return authority_has_revoked(r->authority, cert) ? DW_OK : authority_revoke(r->authority, cert);
+}
+
+static int revoke_named(struct authority *a, const struct wish *w) {
+  struct revoking r = {.authority = a, .name = w->args[w->count - 1]};
+  if (w->count == 2) {
+    r.kind = strcmp(w->args[0], "node") == 0 ? CERT_NODE : strcmp(w->args[0], "client") == 0 ? CERT_CLIENT : CERT_NONE;
+    if (r.kind == CERT_NONE) return dw_fail(DW_INVALID, "revoke takes node NAME, client USER or a serial number");
+  }
+  int rc = each_issued(w->dir, revoke_one, &r);
+  if (rc == DW_OK && !r.found)
+    rc =
+        dw_fail(DW_NOT_FOUND, "%s has signed no such certificate: see dabbawal certs list. Nothing is revoked", w->dir);
+  if (rc == DW_OK) rc = authority_publish(a);
+  if (rc == DW_OK)
+    printf("%u revoked. That holds at each node once %s/" TLS_FILE_REVOKED " is in its --tls-dir.\n", r.found, w->dir);
+  return rc;
+}
+
+/* ---- arguments ------------------------------------------------------------------------------------------ */
+
+enum needs { NOTHING, CERTIFICATE, KEY };
+
+static const struct action {
+  const char *word, *usage;
+  int (*run)(struct authority *, const struct wish *);
+  size_t least, most;
+  enum needs needs;
+  bool makes;
+} actions[] = {{"init", "", init, 0, 0, NOTHING, true},
+               {"node", " NAME HOST...", node, 2, 1 + MOST_HOSTS, KEY, true},
+               {"client", " USER", client, 1, 1, KEY, true},
+               {"revoke", " node NAME|client USER|SERIAL", revoke_named, 1, 2, KEY, false},
+               {"list", "", list, 0, 0, CERTIFICATE, false},
+               {"show", " FILE|DIR", show, 1, 1, NOTHING, false}};
+
+static bool take_days(const char *text, int *days) {
+  char *end;
+  const long n = strtol(text, &end, 10);
+  if (*end || !n || n > MOST_DAYS || n < -MOST_DAYS)
+    return cli_wrong("certs", "--days: a number from 1 to %d; below 0 for one that has expired", MOST_DAYS);
+  *days = (int)n;
+  return true;
+}
+
+int cli_certs(int argc, char **argv) {
+  const char *rest[2 + MOST_HOSTS], *days = NULL;
+  struct wish w = {.dir = "certs", .args = rest + 1};
+  const struct cli_option options[] = {{"--dir", &w.dir, NULL},
+                                       {"--cluster-name", &w.cluster, NULL},
+                                       {"--days", &days, NULL},
+                                       {"--renew", NULL, &w.renew}};
+  const struct action *act = actions, *const end = actions + sizeof actions / sizeof *actions;
+  if (!cli_arguments("certs", argc, argv, options, 4, rest, 1, 2 + MOST_HOSTS, &w.count) ||
+      (days && !take_days(days, &w.days)))
+    return EXIT_CONFIG;
+  while (act < end && strcmp(act->word, rest[0]) != 0) act++;
+  if (act == end)
+    return cli_fail("certs", EXIT_CONFIG, "unknown command '%.100s': init, node, client, revoke, list or show",
+                    rest[0]);
+  if (--w.count < act->least || w.count > act->most)
+    return cli_fail("certs", EXIT_CONFIG, "usage: dabbawal certs %s%s", act->word, act->usage);
+  if ((!act->makes && (days || w.cluster)) || (w.renew && !(act->makes && act->needs == KEY)))
+    return cli_fail("certs", EXIT_CONFIG, "%s does not take that option: see dabbawal certs --help", act->word);
+  struct authority *a = NULL;
+  int rc = act->needs == NOTHING ? DW_OK : authority_open(w.dir, act->needs == KEY, &a);
+  if (rc == DW_OK) rc = act->run(a, &w);
+  authority_close(a);
+  if (rc == DW_OK) return EXIT_OK;
+  return cli_fail("certs", rc == DW_INVALID || rc == DW_NOT_FOUND ? EXIT_CONFIG : EXIT_RUNTIME, "%s", dw_last_error());
+}

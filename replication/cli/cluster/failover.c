@@ -1,0 +1,86 @@
+/* `dabbawal pause`, `dabbawal resume` and `dabbawal release`. */
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/cli/cli.h"
+#include "replication/server/config/config.h"
+#include "replication/failover/keys.h"
+#include "wal/base/status.h"
+
+#define TIMEOUT_MS 5000u
+
+struct named {
+  const char *cluster;
+  char prefix[COORD_KEY_BYTES];
+  struct coordinator *c;
+};
+
+/* The cluster that the arguments name. EXIT_OK, or it was said why not. */
+static int find_cluster(const char *command, int argc, char **argv, struct named *n) {
+  const char *url = NULL, *rest[1];
+  const char *ca = NULL, *cert = NULL, *key = NULL, *user = NULL, *password_file = NULL;
+  const struct cli_option options[] = {
+      {"--coordinator", &url, NULL},       {"--cluster-name", &n->cluster, NULL},
+      {"--cluster", &n->cluster, NULL},    {"--coordinator-ca", &ca, NULL},
+      {"--coordinator-cert", &cert, NULL}, {"--coordinator-key", &key, NULL},
+      {"--coordinator-user", &user, NULL}, {"--coordinator-password-file", &password_file, NULL}};
+  size_t count;
+  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, rest, 0, 0, &count))
+    return EXIT_CONFIG;
+  if (!url || !n->cluster) return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are needed");
+  int rc = failover_prefix(n->cluster, n->prefix);
+  const struct coord_access access = {ca, cert, key, user, password_file};
+  if (rc == DW_OK) rc = coordinator_open_with(url, &access, &n->c);
+  return rc ? cli_fail(command, EXIT_CONFIG, "%s", dw_last_error()) : EXIT_OK;
+}
+
+/* Puts or deletes the pause key. */
+static int set_paused(const char *command, int argc, char **argv, bool on) {
+  struct named n = {0};
+  char key[COORD_KEY_BYTES + 8];
+  int code = find_cluster(command, argc, argv, &n);
+  if (code) return code;
+  snprintf(key, sizeof key, "%s" KEY_PAUSE, n.prefix);
+  bool done = false;
+  struct coord_change change = {.key = key, .value = on ? "\"dabbawal pause\"" : NULL};
+  int rc = n.c->ops->txn(n.c, NULL, 0, &change, 1, TIMEOUT_MS, &done);
+  if (rc || !done)
+    code = cli_fail(command, EXIT_RUNTIME, "%s", rc ? dw_last_error() : "the coordinator refused");
+  else
+    printf("failover of cluster %s is %s\n", n.cluster, on ? "paused" : "on");
+  n.c->ops->destroy(n.c);
+  return code;
+}
+
+/* Whose the name is, and who was its last primary, is forgotten: the next cluster that comes has it. Not while somebody
+ * leads, who would only put it there again. */
+int cli_release(int argc, char **argv) {
+  struct named n = {0};
+  char leader[COORD_KEY_BYTES + 8], record[COORD_KEY_BYTES + 8], owner[COORD_KEY_BYTES + 8];
+  int code = find_cluster("release", argc, argv, &n);
+  if (code) return code;
+  snprintf(leader, sizeof leader, "%s" KEY_LEADER, n.prefix);
+  snprintf(record, sizeof record, "%s" KEY_RECORD, n.prefix);
+  snprintf(owner, sizeof owner, "%s" KEY_CLUSTER, n.prefix);
+  bool done = false;
+  struct coord_compare nobody = {.key = leader};
+  struct coord_change forget[2] = {{.key = record}, {.key = owner}};
+  int rc = n.c->ops->txn(n.c, &nobody, 1, forget, 2, TIMEOUT_MS, &done);
+  if (rc)
+    code = cli_fail("release", EXIT_RUNTIME, "%s", dw_last_error());
+  else if (!done)
+    code = cli_fail("release", EXIT_RUNTIME,
+                    "nothing was changed: a node leads as cluster %s. Stop its nodes first, or give them another name",
+                    n.cluster);
+  else
+    printf("the name %s is free: the next cluster that starts under it has it\n", n.cluster);
+  n.c->ops->destroy(n.c);
+  return code;
+}
+
+int cli_pause(int argc, char **argv) {
+  return set_paused("pause", argc, argv, true);
+}
+int cli_resume(int argc, char **argv) {
+  return set_paused("resume", argc, argv, false);
+}

@@ -1,0 +1,166 @@
+/* dabbawal hold: stops a delayed follower before a mistake. A node that runs is asked; the directory of one that does
+ * not is opened here, so that it is held from its first moment on. */
+#include <cjson/cJSON.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "engine/apply/delay.h"
+#include "engine/apply/delay_file.h"
+#include "engine/apply/delay_run.h"
+#include "engine/core/engine.h"
+#include "engine/lifecycle/identity.h"
+#include "replication/cli/connect_options.h"
+#include "replication/health/delay_status.h"
+#include "replication/server/config/config.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/server/process/dir_owner.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
+#include "wal/base/rfc3339.h"
+
+#define TIMEOUT_MS 30000u
+#define LOOK_US 50000u
+
+static int parse_point(const char *text, bool before, dw_hold *hold) {
+  const bool lsn = *text && strspn(text, "0123456789") == strlen(text);
+  hold->kind = lsn ? DW_HOLD_LSN : DW_HOLD_TIME;
+  if (lsn && !parse_number(text, 0, UINT64_MAX, &hold->at)) return dw_fail(DW_INVALID, "%.40s is no LSN", text);
+  if (!lsn && moment_parse(text, &hold->at) != DW_OK) return DW_INVALID;
+  if (before && !hold->at) return dw_fail(DW_INVALID, "there is nothing before %s", text);
+  hold->at -= before;
+  return DW_OK;
+}
+
+/* ---- a node that runs --------------------------------------------------------------------------- */
+
+static int ask(const char *address, const dw_hold *hold) {
+  char words[100], kind;
+  struct buf reply = {0};
+  const char *now = hold->at_once ? " NOW" : "";
+  if (hold->kind == DW_HOLD_TIME)
+    snprintf(words, sizeof words, "DW.HOLD TIME %s%s", moment_text(hold->at).text, now);
+  else if (hold->kind == DW_HOLD_LSN)
+    snprintf(words, sizeof words, "DW.HOLD LSN %llu%s", (unsigned long long)hold->at, now);
+  else
+    snprintf(words, sizeof words, "DW.HOLD %s", hold->kind ? "HERE" : "RELEASE");
+  const int rc = resp_call(address, TIMEOUT_MS, words, &kind, &reply);
+  buf_free(&reply);
+  return rc == DW_TIMEOUT ? dw_fail_prefix(rc, "whether it was done is not known, see dabbawal status") : rc;
+}
+
+#define SHORT_OF_HOLD "the hold is set, but the node has not reached it: "
+
+static int fail_stopped(const char *error) {
+  return dw_fail(DW_IO, SHORT_OF_HOLD "its engine has stopped (%.300s). Fix the cause, and restart the node", error);
+}
+
+static int fail_uncommitted(void) {
+  return dw_fail(DW_IO, SHORT_OF_HOLD "it needs a primary to learn that the end of its log is committed");
+}
+
+/* For --now. DW_OK: the node is at its hold, or the hold lies in the future. DW_STALE: it is on its way. */
+static int check_arrival(const cJSON *status) {
+  const cJSON *delay = field_object(status, "delay");
+  const double applied = field_number(status, "applied_lsn");
+  if (field_true(delay, "hold_reached")) return DW_OK;
+  if (field_true(status, "failed")) return fail_stopped(field_text(status, "error"));
+  if (!field_true(delay, "hold_at_once"))
+    return dw_fail(DW_CONFLICT, "another command replaced the hold before the node reached it");
+  if (applied < field_number(status, "commit_lsn")) return DW_STALE;
+  const bool cut_off = applied < field_number(status, "written_lsn") && !field_gets_log(status, "primary_state");
+  return cut_off ? fail_uncommitted() : DW_OK;
+}
+
+/* Prints the node's position. waits: once the node has reached its hold, or cannot go further. */
+static int show(const char *address, bool waits) {
+  for (;; usleep(LOOK_US)) {
+    struct buf json = {0};
+    char kind, line[DELAY_STATUS_BYTES];
+    int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json);
+    cJSON *status = rc ? NULL : cJSON_ParseWithLength((const char *)json.data, json.len);
+    buf_free(&json);
+    if (rc) return dw_fail_prefix(rc, "it was done, but where the node stands is not known");
+    const char *text = field_text(field_object(status, "delay"), "text");
+    text_clean(line, sizeof line, *text ? text : "OK");
+    if (waits) rc = check_arrival(status);
+    cJSON_Delete(status);
+    if (rc == DW_STALE) continue;
+    printf("%s\n", line);
+    return rc;
+  }
+}
+
+static int hold_node(const char *where, const dw_hold *hold) {
+  char *address = cli_node(where);
+  if (!address) return cli_fail("hold", EXIT_CONFIG, "%s", dw_last_error());
+  int rc = ask(address, hold);
+  if (rc == DW_OK) rc = show(address, hold->at_once);
+  free(address);
+  return rc ? cli_fail("hold", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+/* ---- one that does not -------------------------------------------------------------------------- */
+
+static bool is_stopped_node(struct env *env, const char *where) {
+  char *lock = path_join(where, "LOCK");
+  bool there = false, locked = true;
+  if (lock && env->ops->exists(env, lock, &there) == DW_OK && there) (void)env->ops->locked(env, lock, &locked);
+  free(lock);
+  return !locked;
+}
+
+static void say_errors(void *arg, dw_log_level level, const char *line) {
+  (void)arg;
+  if (level == DW_LOG_ERROR) cli_wrong("hold", "%s", line);
+}
+
+/* Without threads and without a primary the engine applies no more than it had shown, or was about to, except for
+ * --now. */
+static int hold_directory(struct env *env, const char *dir, const dw_hold *hold) {
+  struct delay_note note;
+  dw_options options;
+  dw_engine *e;
+  int rc = delay_note_load(env, dir, &note);
+  if (rc == DW_NOT_FOUND) return dw_fail(DW_INVALID, "%s is not the directory of a follower with --apply-delay", dir);
+  if (rc || (rc = owner_check(dir, DELAY_NOTE_NAME))) return rc;
+  dw_options_init(&options);
+  options.role = DW_FOLLOWER;
+  options.apply_delay_ms = note.delay_ms;
+  options.log = say_errors;
+  if ((rc = engine_open(dir, &options, &(struct engine_config){.threads = false}, &e))) return rc;
+  dw_status *status = malloc(sizeof *status);
+  char line[DELAY_STATUS_BYTES];
+  rc = status ? dw_hold_at(e, hold) : dw_fail_nomem(sizeof *status);
+  if (rc == DW_OK && hold->at_once) delay_apply_due(e);
+  if (status && rc == DW_OK && (rc = dw_status_get(e, status)) == DW_OK) {
+    delay_status_say(status, line);
+    printf("%s\n", line);
+    if (hold->at_once && !status->hold_reached && status->applied_lsn < status->written_lsn)
+      rc = status->failed ? fail_stopped(status->error) : fail_uncommitted();
+  }
+  free(status);
+  const struct dw_message why = dw_error_keep();
+  const int closed = engine_close(e);
+  return rc ? dw_fail_again(rc, &why) : closed;
+}
+
+int cli_hold(int argc, char **argv) {
+  const char *where[1], *at = NULL, *before = NULL;
+  bool now = false, release = false;
+  const struct cli_option options[] = {
+      {"--at", &at, NULL}, {"--before", &before, NULL}, {"--now", NULL, &now}, {"--release", NULL, &release}};
+  size_t n;
+  if (!cli_arguments("hold", argc, argv, options, sizeof options / sizeof *options, where, 1, 1, &n))
+    return EXIT_CONFIG;
+  if ((at != NULL) + (before != NULL) + release > 1)
+    return cli_fail("hold", EXIT_CONFIG, "only one of --at, --before and --release can be given");
+  if (now && !at && !before) return cli_fail("hold", EXIT_CONFIG, "--now needs --at or --before");
+  dw_hold hold = {.kind = release ? DW_HOLD_NONE : DW_HOLD_HERE, .at_once = now};
+  if ((at || before) && parse_point(at ? at : before, !at, &hold) != DW_OK)
+    return cli_fail("hold", EXIT_CONFIG, "%s takes an LSN or a time: %s", at ? "--at" : "--before", dw_last_error());
+  if (!is_stopped_node(env_posix(), where[0])) return hold_node(where[0], &hold);
+  const int rc = hold_directory(env_posix(), where[0], &hold);
+  return rc ? cli_fail("hold", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}

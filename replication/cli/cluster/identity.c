@@ -1,0 +1,42 @@
+/* dabbawal new-identity: makes a copied data directory a node of its own. Copies share the node id and the incarnation
+ * by which others know whose acknowledgement they have, so only one of them may follow. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/lifecycle/identity.h"
+#include "replication/cli/cli.h"
+#include "replication/server/config/config.h"
+#include "replication/server/process/dir_owner.h"
+#include "wal/base/status.h"
+
+typedef unsigned long long ull;
+
+/* DIR is locked. */
+static int renew(struct env *env, const char *dir, struct node_file *node) {
+  int rc = node_file_load(env, dir, node);
+  const ull old = node->node_id;
+  if (rc == DW_OK) rc = node_file_renew(env, node, 0);
+  if (rc == DW_OK) rc = node_file_save(env, dir, node);
+  if (rc == DW_OK) printf("%s was node %llu, and is node %llu now\n", dir, old, (ull)node->node_id);
+  return rc;
+}
+
+int cli_new_identity(int argc, char **argv) {
+  const char *rest[1];
+  size_t n;
+  if (!cli_arguments("new-identity", argc, argv, NULL, 0, rest, 1, 1, &n)) return EXIT_CONFIG;
+  struct env *env = env_posix();
+  struct env_file *lock = NULL;
+  struct node_file node;
+  int rc = node_file_load(env, rest[0], &node);
+  if (rc == DW_NOT_FOUND) rc = dw_fail(DW_INVALID, "%s: not a data directory (no NODE file)", rest[0]);
+  if (rc == DW_OK) rc = owner_check(rest[0], "NODE");
+  char *path = rc == DW_OK ? path_join(rest[0], "LOCK") : NULL;
+  if (rc == DW_OK) rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
+  if (rc == DW_OK) rc = renew(env, rest[0], &node);
+  free(path);
+  if (lock) env->ops->unlock(lock);
+  if (rc == DW_OK) return EXIT_OK;
+  return cli_fail("new-identity", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error());
+}

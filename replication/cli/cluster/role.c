@@ -1,0 +1,227 @@
+/* `dabbawal promote`, `switchover` and `follow`: they ask a node through its RESP port; the nodes do the rest.
+ *
+ * A switchover asks the node that is to take over: it makes the primary pause, catches up, collects promises, begins
+ * its epoch and tells the others, the old primary among them, to follow. So this tool may die at any moment without
+ * harm. If a handover fails it looks what has become of the primary, and leaves no cluster without one.
+ *
+ * TIME. --timeout is for all that a command asks of anybody. A node is asked for its status first: one that hangs would
+ * carry out, when it wakes, what nobody waits for any more. What it is asked for then has a time of its own that ends
+ * before ours, so that it can say why it failed, and time is left for a look at the others.
+ */
+#include <cjson/cJSON.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/connect_options.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "wal/base/env.h"
+#include "wal/base/status.h"
+
+#define ALL_MS 30000u  /* without --timeout; a node gives up a change of roles after 10 s at most */
+#define LOOK_MS 5000u  /* for a status, at most */
+#define LEAST_MS 200u  /* for a question whose time is over already */
+#define SPARE_MS 1000u /* kept for a last look, at most */
+
+/* When all of a command is over. */
+struct deadline {
+  uint64_t until_ms;
+  unsigned all_ms;
+};
+
+static uint64_t mono_ms(void) {
+  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
+}
+
+static struct deadline deadline_in(unsigned given_ms) {
+  unsigned all = given_ms ? given_ms : ALL_MS;
+  return (struct deadline){mono_ms() + all, all};
+}
+
+static unsigned at_least(uint64_t ms) {
+  return ms > LEAST_MS ? (unsigned)ms : LEAST_MS;
+}
+
+static unsigned left_ms(const struct deadline *d) {
+  const uint64_t now = mono_ms();
+  return at_least(d->until_ms > now ? d->until_ms - now : 0);
+}
+
+static unsigned look_ms(const struct deadline *d) {
+  const unsigned part = d->all_ms / 3, left = left_ms(d), most = part < LOOK_MS ? part : LOOK_MS;
+  return at_least(most < left ? most : left);
+}
+
+/* For the answer to a change of roles. */
+static unsigned answer_ms(const struct deadline *d) {
+  const unsigned spare = d->all_ms / 4 < SPARE_MS ? d->all_ms / 4 : SPARE_MS, left = left_ms(d);
+  return at_least(left > spare ? left - spare : 0);
+}
+
+/* What a node says of itself. */
+struct seen {
+  char role[20];
+  bool writable, fenced, coordinated;
+};
+
+static int look(const char *address, const struct deadline *d, struct seen *out) {
+  struct buf json = {0};
+  char kind = 0;
+  int rc = resp_call(address, look_ms(d), "DW.STATUS", &kind, &json);
+  cJSON *o = rc == DW_OK ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
+  const char *role = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "role"));
+  if (rc == DW_OK && !role) rc = dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
+  if (role) {
+    snprintf(out->role, sizeof out->role, "%s", role);
+    out->writable = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "writable"));
+    out->fenced = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "fenced"));
+    out->coordinated = cJSON_IsObject(cJSON_GetObjectItemCaseSensitive(o, "coordinator"));
+  }
+  cJSON_Delete(o);
+  buf_free(&json);
+  return rc;
+}
+
+/* Sends words, with the time that the node has if the user gave one; prints the answer. */
+static int ask(const char *address, const char *words, bool timed, const struct deadline *d) {
+  struct buf text = {0};
+  char kind = 0, whole[240];
+  const unsigned wait = answer_ms(d);
+  if (timed)
+    snprintf(whole, sizeof whole, "%s TIMEOUT %u", words, wait - wait / 8);
+  else
+    snprintf(whole, sizeof whole, "%s", words);
+  int rc = resp_call(address, wait, whole, &kind, &text);
+  if (rc == DW_OK) printf("%.*s\n", (int)text.len, (const char *)text.data);
+  buf_free(&text);
+  return rc;
+}
+
+/* One node is all that matters. */
+static int call(const char *command, const char *address, const char *words, unsigned given_ms) {
+  const struct deadline d = deadline_in(given_ms);
+  struct seen s;
+  if (look(address, &d, &s) != DW_OK) return cli_fail(command, EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
+  int rc = ask(address, words, given_ms != 0, &d);
+  if (rc == DW_TIMEOUT)
+    return cli_fail(command, EXIT_RUNTIME, "%s; it may still do what it was asked for: see dabbawal status %s",
+                    dw_last_error(), address);
+  return rc ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+/* *ms stays 0 without the option. */
+static bool take_ms(const char *command, const char *option, const char *text, unsigned *ms) {
+  *ms = 0;
+  if (!text) return true;
+  uint64_t v;
+  if (!parse_duration_ms(text, &v) || v == 0 || v > 86400000)
+    return cli_wrong(command, "%s: '%.50s' is not a time in ms from 1 to 86400000", option, text);
+  if (strcmp(option, "--timeout") == 0) cli_doubt(command, option, text, ALL_MS);
+  *ms = (unsigned)v;
+  return true;
+}
+
+int cli_promote(int argc, char **argv) {
+  const char *rest[1], *lag = NULL, *timeout = NULL;
+  bool force = false;
+  const struct cli_option options[] = {
+      {"--force", NULL, &force}, {"--max-lag", &lag, NULL}, {"--timeout", &timeout, NULL}};
+  char words[200] = "DW.PROMOTE";
+  unsigned lag_ms, timeout_ms;
+  size_t n;
+  if (!cli_arguments("promote", argc, argv, options, 3, rest, 1, 1, &n)) return EXIT_CONFIG;
+  if (force) strcat(words, " FORCE");
+  if (!take_ms("promote", "--max-lag", lag, &lag_ms) || !take_ms("promote", "--timeout", timeout, &timeout_ms))
+    return EXIT_CONFIG;
+  if (lag_ms) snprintf(words + strlen(words), sizeof words - strlen(words), " MAXLAG %u", lag_ms);
+  char *address = cli_node(rest[0]);
+  if (!address) return cli_fail("promote", EXIT_CONFIG, "%s", dw_last_error());
+  int code = call("promote", address, words, timeout_ms);
+  free(address);
+  return code;
+}
+
+int cli_follow(int argc, char **argv) {
+  const char *rest[2];
+  char words[200];
+  size_t n;
+  if (!cli_arguments("follow", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
+  bool nobody = strcmp(rest[1], "nobody") == 0;
+  char *address = cli_node(rest[0]), *primary = nobody ? NULL : parse_address(rest[1]);
+  int code = EXIT_CONFIG;
+  if (!address || (!nobody && !primary)) {
+    cli_fail("follow", EXIT_CONFIG, "%s", dw_last_error());
+  } else {
+    snprintf(words, sizeof words, "DW.FOLLOW %.150s", nobody ? "NOBODY" : primary);
+    code = call("follow", address, words, 0);
+  }
+  free(address);
+  free(primary);
+  return code;
+}
+
+/* ---- switchover -------------------------------------------------------------------------------- */
+
+static bool says_ok(const char *address, const char *words, const struct deadline *d) {
+  struct buf text = {0};
+  char kind = 0;
+  int rc = resp_call(address, left_ms(d), words, &kind, &text);
+  buf_free(&text);
+  return rc == DW_OK;
+}
+
+/* The handover failed. Mostly nothing has changed; but a primary that had promised is fenced, and if nobody has begun
+ * an epoch the cluster has none: then it is this tool's business to get it one, without a write lost. */
+static int settle(const char *from, const char *to, bool silent, const struct deadline *d) {
+  struct seen s = {0};
+  char why[400];
+  dw_error_copy(why, sizeof why);
+  if (look(from, d, &s) != DW_OK)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s does not answer any more: if it is gone, dabbawal promote %s",
+                    why, from, to);
+  if (s.writable)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s goes on as the primary%s%s", why, from,
+                    silent ? ", until the other one takes over all the same: see dabbawal status " : "",
+                    silent ? to : "");
+  if (s.coordinated || !s.fenced)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s is the primary no more%s: see dabbawal status %s", why, from,
+                    s.coordinated ? ", the coordinator finds another one" : "", to);
+  cli_fail("switchover", EXIT_RUNTIME, "%s; %s is fenced already: %s is asked to take over all the same", why, from,
+           to);
+  if (ask(to, "DW.PROMOTE", false, d) == DW_OK) return EXIT_OK;
+  cli_fail("switchover", EXIT_RUNTIME, "%s", dw_last_error());
+  if (says_ok(from, "DW.FOLLOW NOBODY", d) && says_ok(from, "DW.PROMOTE", d))
+    return cli_fail("switchover", EXIT_RUNTIME, "%s is the primary again", from);
+  return cli_fail("switchover", EXIT_RUNTIME,
+                  "%s; NOBODY IS PRIMARY NOW: see docs/concepts/failover.md, dabbawal promote", dw_last_error());
+}
+
+static int hand_over(const char *from, const char *to, unsigned given_ms) {
+  const struct deadline d = deadline_in(given_ms);
+  struct seen s = {0}, other;
+  if (look(from, &d, &s) != DW_OK)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: if it is gone, dabbawal promote %s",
+                    dw_last_error(), to);
+  if (strcmp(s.role, "primary") != 0)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s is no primary, but a %s", from, s.role);
+  if (look(to, &d, &other) != DW_OK)
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: %s %s", dw_last_error(), from,
+                    s.writable ? "goes on as the primary" : "is a primary that takes no writes, as before");
+  int rc = ask(to, "DW.PROMOTE HANDOVER", given_ms != 0, &d);
+  return rc ? settle(from, to, rc == DW_TIMEOUT, &d) : EXIT_OK;
+}
+
+int cli_switchover(int argc, char **argv) {
+  const char *rest[2], *timeout = NULL;
+  const struct cli_option options[] = {{"--timeout", &timeout, NULL}};
+  unsigned timeout_ms;
+  size_t n;
+  if (!cli_arguments("switchover", argc, argv, options, 1, rest, 2, 2, &n)) return EXIT_CONFIG;
+  if (!take_ms("switchover", "--timeout", timeout, &timeout_ms)) return EXIT_CONFIG;
+  char *from = cli_node(rest[0]), *to = cli_node(rest[1]);
+  int code = from && to ? hand_over(from, to, timeout_ms) : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
+  free(from);
+  free(to);
+  return code;
+}

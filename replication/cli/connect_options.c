@@ -1,0 +1,105 @@
+/* See connect_options.h. */
+#include "replication/cli/connect_options.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "replication/failover/password_input.h"
+#include "replication/server/resp/client/dial.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+
+static struct {
+  struct tls_settings tls;
+  const char *user, *password_file;
+  bool ask;
+} given;
+
+const struct cli_option cli_access_options[] = {{"--tls-dir", &given.tls.dir, NULL},
+                                                {"--tls-ca", &given.tls.ca, NULL},
+                                                {"--tls-cert", &given.tls.cert, NULL},
+                                                {"--tls-key", &given.tls.key, NULL},
+                                                {"--tls-crl", &given.tls.crl, NULL},
+                                                {"--user", &given.user, NULL},
+                                                {"--tls-nodes", &given.tls.nodes, NULL},
+                                                {"--ask-password", NULL, &given.ask},
+                                                {"--password-file", &given.password_file, NULL}};
+const size_t cli_access_option_count = sizeof cli_access_options / sizeof *cli_access_options;
+
+static bool or_variable(const char **value, const char *variable) {
+  const char *text = getenv(variable);
+  if (!*value && text && *text) *value = text;
+  return *value != NULL;
+}
+
+struct tls_settings cli_access_tls(void) {
+  struct tls_settings s = given.tls;
+  or_variable(&s.dir, "DABBAWAL_TLS_DIR");
+  or_variable(&s.ca, "DABBAWAL_TLS_CA");
+  or_variable(&s.cert, "DABBAWAL_TLS_CERT");
+  or_variable(&s.key, "DABBAWAL_TLS_KEY");
+  or_variable(&s.crl, "DABBAWAL_TLS_CRL");
+  or_variable(&s.nodes, "DABBAWAL_TLS_NODES");
+  return s;
+}
+
+static int find_tls(struct tls_context **out) {
+  struct tls_settings s = cli_access_tls();
+  s.anonymous = true;
+  if (s.dir || s.ca) return tls_context_open(&s, out);
+  return s.cert || s.key || s.crl ? dw_fail(DW_INVALID, "TLS needs the node's authority: --tls-ca or --tls-dir")
+                                  : DW_OK;
+}
+
+/* DW_NOT_FOUND: there is to be no log-in. */
+static int find_password(const char *user, struct secret *s) {
+  char prompt[100];
+  const char *file = given.password_file;
+  int rc = DW_NOT_FOUND;
+  if (!given.ask && or_variable(&file, "DABBAWAL_PASSWORD_FILE")) return secret_from_file(file, s) ? DW_INVALID : DW_OK;
+  if (!given.ask) rc = secret_from_environment("DABBAWAL_PASSWORD", s);
+  if (rc != DW_NOT_FOUND || (!user && !given.ask)) return rc;
+  snprintf(prompt, sizeof prompt, "Password of %.64s: ", user ? user : "default");
+  rc = secret_from_terminal(prompt, s);
+  return rc == DW_IO ? dw_fail_prefix(DW_INVALID, "neither --password-file nor DABBAWAL_PASSWORD is given") : rc;
+}
+
+/* Found once, whatever comes of it: a command may make many connections. */
+int cli_access_get(struct dial_access *out) {
+  static struct dial_access access;
+  static struct secret password;
+  static struct dw_message why;
+  static bool found;
+  static int rc;
+  if (!found) {
+    found = true;
+    access.user = given.user;
+    or_variable(&access.user, "DABBAWAL_USER");
+    rc = find_tls(&access.tls);
+    const int has = rc ? DW_NOT_FOUND : find_password(access.user, &password);
+    if (has == DW_OK) access.password = password.text;
+    if (has != DW_NOT_FOUND) rc = has;
+    why = dw_error_keep();
+  }
+  *out = access;
+  return dw_fail_again(rc ? DW_INVALID : DW_OK, &why);
+}
+
+void cli_access_install(void) {
+  dial_set_usual(cli_access_get);
+}
+
+/* A name without a '/' is an address if it can be one, though a directory may be called 6400. */
+char *cli_node(const char *text) {
+  struct stat st;
+  const bool path = dial_is_local(text) && !strstr(text, "://");
+  char *node = path && stat(text, &st) == 0 ? NULL : parse_address(text);
+  if (node && !dial_is_local(node)) return node;
+  free(node);
+  if (!path && stat(text, &st)) return NULL;
+  if (asprintf(&node, "%s%s", path ? "" : "./", text) >= 0) return node;
+  dw_fail_nomem(strlen(text));
+  return NULL;
+}

@@ -1,0 +1,71 @@
+/* The formats of `dabbawal load`, parsed as a stream in bounded memory. No files, no sockets.
+ *
+ * LOAD_ANY becomes the format that the first line has: a tab between key and value, a command's "*3" or a dump's "REDIS"; else deb822. */
+#ifndef DW_LOAD_PARSE_H
+#define DW_LOAD_PARSE_H
+
+#include <stdbool.h>
+
+#include "replication/cli/load/load_rdb.h"
+#include "replication/server/text/line_reader.h"
+#include "replication/server/resp/protocol/codec.h"
+#include "wal/base/bytes.h"
+
+enum load_format { LOAD_DEB822, LOAD_TSV, LOAD_RESP, LOAD_ANY };
+
+/* What a parser finds. A non-zero return stops it with that code. */
+struct load_sink {
+  /* deb822 and tsv: a record that begins in this line. */
+  int (*record)(void *arg, uint64_t line, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
+  /* resp: one whole command; `line` counts commands. */
+  int (*command)(void *arg, uint64_t line, const uint8_t *bytes, size_t n);
+  /* A malformed record: skipped. (In a resp stream nothing can follow: load_parser_feed fails.) */
+  int (*malformed)(void *arg, uint64_t line, const char *why);
+  /* Something about a record that is taken all the same, once in an input. */
+  void (*odd)(void *arg, uint64_t line, const char *what);
+  /* resp: something in a dump that is no string, and is passed over. kind: "hash". */
+  void (*unsupported)(void *arg, const char *kind, const char *what);
+  void *arg;
+};
+
+struct load_parser {
+  enum load_format format;
+  struct load_sink sink;
+  struct lines lines;
+  bool foreign; /* text that is not UTF-8 was pointed out */
+  /* deb822 */
+  struct buf paragraph, field[3]; /* Package, Version, Architecture */
+  uint64_t paragraph_line;
+  bool inside, bad; /* bad: this paragraph has been reported */
+  struct buf key;
+  /* tsv */
+  struct buf value;
+  bool told_quotes, told_tabs;
+  struct buf pending; /* resp; any: what has come so far */
+  struct resp_parser resp;
+  uint64_t offset, commands;
+  uint64_t multi;    /* the command that began the open transaction; 0: none */
+  unsigned database; /* as of the command at hand */
+  unsigned before;   /* and as of the last MULTI */
+  bool aof;          /* it is Redis's append-only file: seen by its beginning, or set by the caller */
+  bool postponed;    /* a deadline was: load_ttl.h */
+  struct rdb rdb;
+};
+
+void load_parser_init(struct load_parser *, enum load_format, const struct load_sink *);
+void load_parser_free(struct load_parser *);
+/* DW_OK, DW_CORRUPT, DW_UNSUPPORTED (a resp stream that can't go on: the message names the byte), DW_NO_MEMORY, or the sink's. */
+int load_parser_feed(struct load_parser *, const uint8_t *, size_t);
+int load_parser_finish(struct load_parser *); /* the input has ended */
+
+/* load_deb822.c, load_tsv.c: one line, without its end. */
+int load_deb822_line(struct load_parser *, const uint8_t *, size_t);
+int load_deb822_end(struct load_parser *);
+int load_tsv_line(struct load_parser *, const uint8_t *, size_t);
+/* load_resp.c. A file has ended; unless it is the last one nothing may be cut off. */
+int load_resp_end(struct load_parser *, bool last);
+int load_resp_feed(struct load_parser *, const uint8_t *, size_t);
+/* load_detect.c: what the first line shows. LOAD_ANY: more is needed. */
+enum load_format load_guess(const uint8_t *, size_t, bool end);
+
+#endif

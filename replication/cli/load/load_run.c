@@ -1,0 +1,431 @@
+/* `dabbawal load`: reads, parses, sends with a bounded window, counts what comes back.
+ *
+ *   file --input.h--> parser --records--> queued bytes --socket--> server
+ *                                              <-------replies---- matched to records in order
+ *
+ * Memory is bounded by the input's chunks, one record, the window (--pipeline) and QUEUE_BYTES of unsent commands, that
+ * of the server by FLIGHT_BYTES of unanswered ones: whatever would exceed them first waits for replies. Nothing is sent
+ * twice: a failed record is reported and counted. Nothing is held back: before it waits for more input it sends what it
+ * has. Ctrl-C ends the reading; what is in flight gets STOP_MS.
+ *
+ * Redis's append-only directory comes through load_aof.h instead. Once --follow has caught up, Ctrl-C is the regular
+ * end: all that Redis has written by then is still loaded.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "replication/cli/connect_options.h"
+#include "replication/server/config/config.h"
+#include "replication/server/text/input.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/load/load_aof.h"
+#include "replication/cli/load/load_ttl.h"
+#include "replication/cli/load/load_parse.h"
+#include "replication/cli/load/load_progress.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define WINDOW 1024u
+#define QUEUE_BYTES (1u << 20)
+#define FLIGHT_BYTES (8u << 20) /* or one record */
+#define FLUSH_BYTES 65536u
+#define SHOWN_MAX 10 /* messages of one kind; the rest is counted */
+#define KINDS_MAX 64u
+#define FOLLOW_MS 20
+#define STOP_MS 5000u
+#define TIMEOUT_MS 60000u
+#define STOPPED (-1) /* by Ctrl-C; no error code */
+
+struct load {
+  const char *name; /* of the input, for messages */
+  struct load_parser parser;
+  bool guessed; /* the format, from the first line */
+  uint64_t window, timeout_ms;
+  const char *mode;
+  int stop;            /* can be read once Ctrl-C was pressed */
+  struct input *input; /* one of these two */
+  struct aof_dir *aof;
+  bool follow, caught_up;
+  bool has_databases;   /* the server has taken a SELECT of another one than 0 */
+  uint64_t input_bytes; /* size of the file, 0: unknown */
+  bool whole;           /* all of it was read */
+  struct resp_client *client;
+  bool connected;
+  struct buf command;
+  struct sent {
+    uint64_t line; /* where it began */
+    size_t bytes;
+  } * ring; /* the records in flight */
+  size_t flight_bytes;
+  uint64_t sent, answered, last_line;      /* last_line: where the last record that was answered began */
+  uint64_t loaded, refused, in_doubt, bad; /* answers by kind; malformed records */
+  struct kind {
+    char name[32];
+    uint64_t count;
+  } kinds[KINDS_MAX]; /* data types and commands that there are not here */
+  struct load_progress progress;
+};
+
+static const char *unit(const struct load *l) {
+  return l->parser.format == LOAD_RESP ? "command" : "line";
+}
+
+static uint64_t read_bytes(const struct load *l) {
+  return l->aof ? aof_dir_read_bytes(l->aof) : input_read_bytes(l->input);
+}
+
+static bool broken_off(const struct load *l) {
+  return interrupt_signal() && !l->caught_up;
+}
+
+/* How many of it there were by now; 0: there are too many kinds. */
+static uint64_t count_kind(struct load *l, const char *name) {
+  for (struct kind *k = l->kinds; k < l->kinds + KINDS_MAX; k++) {
+    if (!k->count) snprintf(k->name, sizeof k->name, "%s", name);
+    if (strcasecmp(k->name, name) == 0) return ++k->count;
+  }
+  return 0;
+}
+
+static void complain(struct load *l, uint64_t count, uint64_t line, const char *what) {
+  if (count > SHOWN_MAX) return;
+  load_progress_clear(&l->progress);
+  if (l->guessed && l->parser.format == LOAD_DEB822) {
+    cli_fail("load", 0, "%s: it is taken for a Debian index (deb822); other formats: --format tsv or resp", l->name);
+    l->guessed = false;
+  }
+  cli_fail("load", 0, "%s: %s %llu: %s", l->name, unit(l), (unsigned long long)line, what);
+  if (count == SHOWN_MAX) cli_fail("load", 0, "%s: more of these are only counted", l->name);
+}
+
+/* ---- replies ----------------------------------------------------------------------------------- */
+
+static int on_reply(void *arg, const struct resp_reader *r) {
+  struct load *l = arg;
+  if (l->answered == l->sent) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
+  const struct sent *sent = &l->ring[l->answered++ % l->window];
+  const uint64_t line = sent->line;
+  l->flight_bytes -= sent->bytes;
+  if (line) l->last_line = line;
+  if (!r->has_error) {
+    l->loaded++;
+    return DW_OK;
+  }
+  char text[300], name[sizeof l->kinds->name];
+  snprintf(text, sizeof text, "%.*s", (int)(r->text.len < 299 ? r->text.len : 299), (const char *)r->text.data);
+  if (strncmp(text, "READONLY", 8) == 0) {
+    l->refused++;
+    return dw_fail(DW_READ_ONLY, "%s (load at the primary)", text);
+  }
+  if (line == 0) { /* DW.MODE's */
+    l->refused++;
+    return dw_fail(DW_INVALID, "--mode '%s' is refused: %s", l->mode, text);
+  }
+  if (sscanf(text, "ERR unknown command '%31[^']", name) == 1) count_kind(l, name);
+  if (strstr(text, "INDOUBT lsn=")) /* also of a primary that was fenced */
+    complain(l, ++l->in_doubt, line, text);
+  else
+    complain(l, ++l->refused, line, text);
+  return DW_OK;
+}
+
+/* No more than so much in flight, and not sent. */
+static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t queued) {
+  int rc = DW_OK;
+  while (rc == DW_OK &&
+         (l->sent - l->answered > records || l->flight_bytes > bytes || resp_client_queued(l->client) > queued)) {
+    if (broken_off(l) && l->timeout_ms > STOP_MS) resp_client_patience(l->client, STOP_MS);
+    rc = resp_client_pump(l->client);
+    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
+  }
+  return rc;
+}
+
+/* ---- records ----------------------------------------------------------------------------------- */
+
+static int send_command(struct load *l, uint64_t line, const void *bytes, size_t n) {
+  int rc = broken_off(l) ? STOPPED : wait_until(l, l->window - 1, n < FLIGHT_BYTES ? FLIGHT_BYTES - n : 0, QUEUE_BYTES);
+  if (rc) return rc;
+  l->ring[l->sent++ % l->window] = (struct sent){line, n};
+  l->flight_bytes += n;
+  rc = resp_client_queue(l->client, bytes, n);
+  if (rc == DW_OK && resp_client_queued(l->client) >= FLUSH_BYTES) rc = resp_client_pump(l->client);
+  return rc;
+}
+
+static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
+  struct load *l = arg;
+  l->command.len = 0;
+  int rc = resp_command_append(&l->command, 3, (const void *const[]){"SET", key, val}, (const size_t[]){3, klen, vlen});
+  return rc ? rc : send_command(l, line, l->command.data, l->command.len);
+}
+
+/* A node of an older release has one database, and would take into that what is meant for the others. */
+static int send_first_select(struct load *l, uint64_t line, const uint8_t *bytes, size_t n) {
+  int rc = wait_until(l, 0, 0, 0);
+  const uint64_t refused = l->refused;
+  if (rc == DW_OK) rc = send_command(l, line, bytes, n);
+  if (rc == DW_OK) rc = wait_until(l, 0, 0, 0);
+  l->has_databases = l->refused == refused;
+  return rc || l->has_databases ? rc : dw_fail(DW_UNSUPPORTED, "the server has no database %u", l->parser.database);
+}
+
+static int on_command(void *arg, uint64_t line, const uint8_t *bytes, size_t n) {
+  struct load *l = arg;
+  return l->parser.database && !l->has_databases ? send_first_select(l, line, bytes, n)
+                                                 : send_command(l, line, bytes, n);
+}
+
+static void on_unsupported(void *arg, const char *kind, const char *what) {
+  struct load *l = arg;
+  l->refused++;
+  if (count_kind(l, kind) > SHOWN_MAX) return;
+  load_progress_clear(&l->progress);
+  cli_fail("load", 0, "%s: %s: not loaded", l->name, what);
+}
+
+static int on_malformed(void *arg, uint64_t line, const char *why) {
+  struct load *l = arg;
+  complain(l, ++l->bad, line, why);
+  return DW_OK;
+}
+
+static void on_odd(void *arg, uint64_t line, const char *what) {
+  struct load *l = arg;
+  load_progress_clear(&l->progress);
+  cli_fail("load", 0, "%s: %s %llu %s", l->name, unit(l), (unsigned long long)line, what);
+}
+
+/* ---- the run ----------------------------------------------------------------------------------- */
+
+/* "sync 2 applied" -> DW.MODE SYNC 2 APPLIED, and its answer awaited before anything else is sent. */
+static int send_mode(struct load *l) {
+  char words[200];
+  const void *argv[10] = {"DW.MODE"};
+  size_t argl[10] = {7}, argc = 1;
+  snprintf(words, sizeof words, "%s", l->mode);
+  for (char *save = NULL, *w = strtok_r(words, " ", &save); w && argc < 10; w = strtok_r(NULL, " ", &save), argc++) {
+    argv[argc] = strcasecmp(w, "semi-sync") == 0 ? "SEMISYNC" : w;
+    argl[argc] = strlen(argv[argc]);
+  }
+  l->command.len = 0;
+  int rc = resp_command_append(&l->command, argc, argv, argl);
+  if (rc == DW_OK) rc = send_command(l, 0, l->command.data, l->command.len);
+  if (rc == DW_OK) rc = wait_until(l, 0, 0, 0);
+  l->loaded = 0;
+  return rc;
+}
+
+/* Sends and receives until there is more input. */
+static int await_input(struct load *l) {
+  const int fds[2] = {input_waits_for(l->input), l->stop};
+  bool ready = fds[0] < 0 || poll(&(struct pollfd){.fd = fds[0], .events = POLLIN}, 1, 0) > 0;
+  int rc = DW_OK;
+  while (rc == DW_OK && !ready && !interrupt_signal())
+    rc = resp_client_pump_or(l->client, fds, l->sent == l->answered, &ready);
+  return rc == DW_OK && interrupt_signal() ? STOPPED : rc;
+}
+
+static int read_all(struct load *l) {
+  int rc = DW_OK;
+  for (bool end = false; rc == DW_OK && !end;) {
+    const uint8_t *bytes;
+    size_t n;
+    rc = await_input(l);
+    if (rc == DW_OK) rc = input_next(l->input, &bytes, &n, &end);
+    if (rc == DW_OK && n) rc = load_parser_feed(&l->parser, bytes, n);
+    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
+  }
+  if (rc == DW_OK) rc = load_parser_finish(&l->parser);
+  l->whole = rc == DW_OK;
+  return rc;
+}
+
+static int await_redis(struct load *l) {
+  int rc = wait_until(l, 0, 0, 0);
+  if (rc) return rc;
+  if (!l->caught_up) {
+    load_progress_clear(&l->progress);
+    cli_fail("load", 0, "%s: caught up; Ctrl-C loads what Redis has written by then, and ends", l->name);
+  }
+  l->caught_up = true;
+  (void)poll(&(struct pollfd){.fd = l->stop, .events = POLLIN}, 1, FOLLOW_MS);
+  return DW_OK;
+}
+
+static int read_directory(struct load *l) {
+  int rc = DW_OK;
+  l->parser.aof = true;
+  while (rc == DW_OK) {
+    const bool ends = !l->follow || interrupt_signal(); /* before the read */
+    const uint8_t *bytes;
+    size_t n;
+    enum aof_read what;
+    rc = aof_dir_next(l->aof, &bytes, &n, &what);
+    if (rc || (what == AOF_END && ends)) break;
+    switch (what) {
+    case AOF_BYTES: rc = load_parser_feed(&l->parser, bytes, n); break;
+    case AOF_FILE_END: rc = load_resp_end(&l->parser, false); break;
+    case AOF_END: rc = await_redis(l); break;
+    }
+  }
+  if (rc == DW_OK) rc = load_parser_finish(&l->parser);
+  l->whole = rc == DW_OK;
+  return rc;
+}
+
+/* Also after a failure: what was loaded is not to live for ever. */
+static bool restore_deadlines(const struct load *l, const char *address) {
+  uint64_t count;
+  if (load_restore_deadlines(address, (unsigned)l->timeout_ms, &count))
+    return cli_wrong(
+        "load", "deadlines could not be set, so keys that were loaded do not expire; empty the node and load anew: %s",
+        dw_last_error());
+  printf("set the deadlines of %llu keys\n", (unsigned long long)count);
+  return true;
+}
+
+static int run(struct load *l, const char *address) {
+  l->ring = calloc(l->window, sizeof *l->ring);
+  int rc = l->ring ? DW_OK : dw_fail_nomem(l->window * sizeof *l->ring);
+  if (rc == DW_OK) rc = resp_client_open(address, (unsigned)l->timeout_ms, 300, on_reply, l, &l->client);
+  l->connected = rc == DW_OK;
+  if (rc == DW_OK && l->mode) rc = send_mode(l);
+  l->progress.started_ns = load_progress_now();
+  if (rc == DW_OK) rc = l->aof ? read_directory(l) : read_all(l);
+  /* What was sent before the input went wrong, or ended, is still answered and counted. */
+  if (l->client && (rc == DW_OK || rc == STOPPED || rc == DW_CORRUPT || rc == DW_UNSUPPORTED)) {
+    char why[400];
+    dw_error_copy(why, sizeof why);
+    int last = wait_until(l, 0, 0, 0);
+    rc = last ? last : rc > 0 ? dw_fail(rc, "%s", why) : rc;
+  }
+  resp_client_close(l->client);
+  free(l->ring);
+  buf_free(&l->command);
+  return rc;
+}
+
+static void summary(struct load *l) {
+  double s = (double)(load_progress_now() - l->progress.started_ns) / 1e9;
+  char bytes[32], rate[32];
+  if (s < 1e-6) s = 1e-6;
+  const double read = (double)read_bytes(l);
+  text_bytes(bytes, sizeof bytes, read);
+  text_bytes(rate, sizeof rate, read / s);
+  printf("loaded %llu %s, %s in %.2f s: %.0f records/s, %s/s", (unsigned long long)l->loaded,
+         l->parser.format == LOAD_RESP ? "commands" : "records", bytes, s, (double)l->loaded / s, rate);
+  uint64_t lost = l->sent - l->answered;
+  if (l->refused) printf("; %llu refused", (unsigned long long)l->refused);
+  if (l->in_doubt) printf("; %llu in doubt", (unsigned long long)l->in_doubt);
+  if (l->bad) printf("; %llu malformed", (unsigned long long)l->bad);
+  if (lost) printf("; %llu unanswered", (unsigned long long)lost);
+  if (!l->whole && l->last_line) printf("; the last one is that of %s %llu", unit(l), (unsigned long long)l->last_line);
+  printf("\n");
+  for (const struct kind *k = l->kinds; k < l->kinds + KINDS_MAX && k->count; k++)
+    cli_fail("load", 0, "not supported: %s (%llu)", k->name, (unsigned long long)k->count);
+}
+
+/* By --format, else by the name, else by the first line. */
+static bool pick_format(const char *name, const char *format, enum load_format *out) {
+  static const struct {
+    const char *name;
+    enum load_format format;
+  } formats[] = {{"deb822", LOAD_DEB822}, {"tsv", LOAD_TSV}, {"resp", LOAD_RESP}}; /* the last two are endings, too */
+  for (size_t i = 0; format && i < 3; i++)
+    if (strcmp(format, formats[i].name) == 0) {
+      *out = formats[i].format;
+      return true;
+    }
+  if (format) return cli_wrong("load", "--format: '%.100s' is none of deb822, tsv or resp", format);
+  size_t n = strlen(name);
+  static const char *const packed[] = {".gz", ".xz", ".zst"};
+  for (size_t i = 0; i < 3; i++)
+    if (n > strlen(packed[i]) && strcasecmp(name + n - strlen(packed[i]), packed[i]) == 0) {
+      n -= strlen(packed[i]);
+      break;
+    }
+  *out = LOAD_ANY;
+  for (size_t i = 1; i < 3; i++) {
+    size_t len = strlen(formats[i].name);
+    if (n > len && name[n - len - 1] == '.' && strncasecmp(name + n - len, formats[i].name, len) == 0)
+      *out = formats[i].format;
+  }
+  return true;
+}
+
+static int open_input(struct load *l) {
+  struct stat st;
+  int rc = strcmp(l->name, "-") == 0 ? DW_NOT_FOUND : aof_dir_open(l->name, &l->aof);
+  if (rc != DW_NOT_FOUND) return rc ? cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+  if (l->follow) return cli_fail("load", EXIT_CONFIG, "--follow: %s is not Redis's appendonlydir", l->name);
+  int fd = strcmp(l->name, "-") == 0 ? dup(STDIN_FILENO) : open(l->name, O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return cli_fail("load", EXIT_RUNTIME, "can't open %s: %s", l->name, strerror(errno));
+  if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
+    close(fd);
+    return cli_fail("load", EXIT_RUNTIME, "%s is a directory, and not Redis's appendonlydir: it has no manifest",
+                    l->name);
+  }
+  l->input_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
+  return input_open(fd, l->name, &l->input) ? cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+static int load(struct load *l, const char *address, enum load_format format) {
+  const struct load_sink sink = {.record = on_record,
+                                 .command = on_command,
+                                 .malformed = on_malformed,
+                                 .odd = on_odd,
+                                 .unsupported = on_unsupported,
+                                 .arg = l};
+  int code = open_input(l);
+  if (code) return code;
+  l->guessed = format == LOAD_ANY;
+  l->stop = interrupt_take();
+  load_parser_init(&l->parser, l->aof ? LOAD_RESP : format, &sink);
+  load_progress_init(&l->progress);
+  int rc = run(l, address);
+  load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, true);
+  if (rc > 0) code = cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error());
+  if (l->connected) summary(l);
+  if (l->refused || l->in_doubt || l->bad) code = EXIT_RUNTIME;
+  if (l->parser.postponed && rc != DW_READ_ONLY && !restore_deadlines(l, address)) code = EXIT_RUNTIME;
+  if (broken_off(l)) code = 128 + interrupt_signal(); /* as shells say it */
+  load_parser_free(&l->parser);
+  input_close(l->input);
+  aof_dir_close(l->aof);
+  return code;
+}
+
+int cli_load(int argc, char **argv) {
+  const char *rest[2], *format = NULL, *pipeline = NULL, *timeout = NULL;
+  struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS};
+  enum load_format as = LOAD_ANY;
+  const struct cli_option options[] = {{"--format", &format, NULL},
+                                       {"--pipeline", &pipeline, NULL},
+                                       {"--mode", &l.mode, NULL},
+                                       {"--timeout", &timeout, NULL},
+                                       {"--follow", NULL, &l.follow}};
+  size_t n;
+  bool good = cli_arguments("load", argc, argv, options, 5, rest, 2, 2, &n);
+  l.name = n == 2 ? rest[1] : "";
+  good &= pick_format(l.name, format, &as);
+  if (pipeline && !parse_number(pipeline, 1, 65536, &l.window))
+    good = cli_wrong("load", "--pipeline: '%.100s' is not a number from 1 to 65536", pipeline);
+  if (timeout && (!parse_duration_ms(timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
+    good = cli_wrong("load", "--timeout: '%.100s' is not a time from 1ms to 24h", timeout);
+  if (good) cli_doubt("load", "--timeout", timeout, 10 * TIMEOUT_MS);
+  char *address = n ? cli_node(rest[0]) : NULL;
+  if (n && !address) good = cli_wrong("load", "%s", dw_last_error());
+  int code = good ? load(&l, address, as) : EXIT_CONFIG;
+  free(address);
+  return code;
+}

@@ -1,0 +1,80 @@
+/* One record a line: key TAB value, in which \t, \n, \r and \\ stand for a tab, a line feed, a carriage return and a
+ * backslash; every other byte for itself. Lines without anything but blanks are skipped.
+ *
+ * Spreadsheets put quotes around some cells, double those within, and write what stands in further columns. All that is
+ * taken for a part of key or value, as it always may be one, and pointed out. */
+#include <stdio.h>
+#include <string.h>
+
+#include "dabbawal.h"
+#include "replication/cli/load/load_parse.h"
+#include "wal/base/status.h"
+
+/* Into `out`; *why is set if the text is wrong. */
+static int unescape(struct buf *out, const uint8_t *s, size_t n, const char **why) {
+  out->len = 0;
+  while (n) {
+    const uint8_t *slash = memchr(s, '\\', n);
+    size_t plain = slash ? (size_t)(slash - s) : n;
+    int rc = buf_append(out, s, plain);
+    if (rc || !slash) return rc;
+    static const char escapes[] = "tnr\\", bytes[] = "\t\n\r\\";
+    const char *e = plain + 1 == n || !s[plain + 1] ? NULL : strchr(escapes, s[plain + 1]);
+    if (!e) {
+      *why = "a backslash that is not \\t, \\n, \\r or \\\\";
+      return DW_OK;
+    }
+    rc = buf_append(out, bytes + (e - escapes), 1);
+    if (rc) return rc;
+    s += plain + 2;
+    n -= plain + 2;
+  }
+  return DW_OK;
+}
+
+static void odd(struct load_parser *p, bool *told, const char *what) {
+  if (!*told) p->sink.odd(p->sink.arg, p->lines.number, what);
+  *told = true;
+}
+
+static bool in_quotes(const uint8_t *s, size_t n) {
+  return n >= 2 && s[0] == '"' && s[n - 1] == '"';
+}
+
+/* A key in quotes, or a value with doubled ones in between, which JSON has not. */
+static void look_for_spreadsheet(struct load_parser *p, const uint8_t *s, size_t key, size_t n) {
+  const uint8_t *value = s + key + 1;
+  size_t len = n - key - 1;
+  if (in_quotes(s, key) || (len > 4 && in_quotes(value, len) && memmem(value + 1, len - 2, "\"\"", 2)))
+    odd(p, &p->told_quotes, "has quotes as a spreadsheet puts them: they are stored as a part of it");
+  if (memchr(value, '\t', len)) odd(p, &p->told_tabs, "has more than one tab: all behind the first is the value");
+}
+
+static bool is_empty(const uint8_t *s, size_t n) {
+  size_t i = 0;
+  bool key = n && s[0] != '\t' && memchr(s, '\t', n);
+  while (i < n && (s[i] == ' ' || s[i] == '\t')) i++;
+  return i == n && !key;
+}
+
+int load_tsv_line(struct load_parser *p, const uint8_t *s, size_t n) {
+  if (!p->lines.cut && is_empty(s, n)) return DW_OK;
+  const char *why = NULL;
+  const uint8_t *tab = memchr(s, '\t', n);
+  size_t key = tab ? (size_t)(tab - s) : n;
+  int rc = DW_OK;
+  if (p->lines.cut)
+    why = "the line is longer than any record";
+  else if (!tab)
+    why = "no tab between key and value";
+  else
+    rc = unescape(&p->key, s, key, &why);
+  if (rc == DW_OK && !why) rc = unescape(&p->value, tab + 1, n - key - 1, &why);
+  if (rc) return rc;
+  if (!why && p->key.len == 0) why = "the key is empty";
+  if (!why && p->key.len > DW_MAX_KEY_BYTES) why = "the key is longer than 64 KiB";
+  if (!why && p->value.len > DW_MAX_VALUE_BYTES) why = "the value is larger than 64 MiB";
+  if (why) return p->sink.malformed(p->sink.arg, p->lines.number, why);
+  look_for_spreadsheet(p, s, key, n);
+  return p->sink.record(p->sink.arg, p->lines.number, p->key.data, p->key.len, p->value.data, p->value.len);
+}

@@ -1,0 +1,168 @@
+/* `dabbawal doctor HOST:PORT...`: asks those nodes side by side, then those that they know, and says what
+ * doctor_checks.h makes of it. It changes nothing.
+ *
+ * THE PASSWORD. Where nodes have no TLS, whoever connects as a follower can name any address as his own. So a password
+ * goes to addresses that a person has named, and to others only over TLS, once their certificate has been checked. An
+ * address that a node has told is never taken for the path of a socket.
+ */
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/connect_options.h"
+#include "replication/cli/status/doctor_print.h"
+#include "replication/cli/async_query.h"
+#include "replication/server/config/config.h"
+#include "replication/server/status/status_fields.h"
+#include "wal/base/status.h"
+
+#define TIMEOUT_MS 3000u
+#define TIMEOUT_MAX_MS 600000u
+#define ROUNDS 4u /* those named, their primary, its followers, and who follows one of them */
+
+enum { EXIT_WARNING = 5, EXIT_CRITICAL = 6, EXIT_NOT_KNOWN = 7 };
+
+struct round_trip {
+  struct dial_access named, told; /* for addresses from a person, and from a node */
+  unsigned timeout_ms;
+  size_t count;
+  struct errand errand[DOCTOR_NODES_MAX];
+  struct asked asked[DOCTOR_NODES_MAX];
+};
+
+static void ask(struct round_trip *r, const char *address, const char *expected) {
+  for (size_t i = 0; i < r->count; i++)
+    if (strcmp(r->errand[i].address, address) == 0) return;
+  if (r->count == DOCTOR_NODES_MAX) return;
+  r->asked[r->count].expected = expected;
+  errand_start(&r->errand[r->count++], address, *expected ? &r->told : &r->named, r->timeout_ms, true);
+}
+
+static void await_all(struct round_trip *r) {
+  for (;;) {
+    struct pollfd fds[DOCTOR_NODES_MAX];
+    int wait_ms = -1;
+    for (size_t i = 0; i < r->count; i++) {
+      errand_pump(&r->errand[i]);
+      const int its_ms = errand_wait_ms(&r->errand[i]);
+      fds[i] = (struct pollfd){.fd = r->errand[i].fd, .events = POLLIN};
+      if (its_ms >= 0 && (wait_ms < 0 || its_ms < wait_ms)) wait_ms = its_ms;
+    }
+    if (wait_ms < 0) return;
+    (void)poll(fds, r->count, wait_ms);
+  }
+}
+
+static void ask_if_new(struct round_trip *r, const char *id, const char *address) {
+  if (!*id || !field_is_address(address)) return;
+  for (size_t i = 0; i < r->count; i++)
+    if (field_is(r->errand[i].status, "node_id", id)) return;
+  ask(r, address, id);
+}
+
+static void ask_those_known_to(struct round_trip *r, const cJSON *status) {
+  const cJSON *one, *members = field_list(status, "members"), *coordinator = field_object(status, "coordinator");
+  ask_if_new(r, field_id(status, "primary_node"), field_text(status, "primary_client"));
+  ask_if_new(r, field_id(coordinator, "leader"), field_text(coordinator, "leader_client"));
+  cJSON_ArrayForEach(one, members) ask_if_new(r, field_id(one, "node_id"), field_text(one, "client_address"));
+}
+
+static void ask_all(struct round_trip *r) {
+  await_all(r);
+  for (size_t round = 1, from = 0; round < ROUNDS && from < r->count; round++) {
+    for (const size_t to = r->count; from < to; from++) ask_those_known_to(r, r->errand[from].status);
+    await_all(r);
+  }
+  for (size_t i = 0; i < r->count; i++) {
+    const struct errand *e = &r->errand[i];
+    const char *expected = r->asked[i].expected;
+    const bool kept = *expected && r->named.password && !r->told.password && strstr(e->error, "NOAUTH");
+    r->asked[i] = (struct asked){.address = e->address,
+                                 .expected = expected,
+                                 .status = e->status,
+                                 .config = e->config,
+                                 .error = kept ? "it wants a log-in, and was not named" : e->error,
+                                 .by_http = e->by_http,
+                                 .password_kept = kept,
+                                 .sent_ms = e->sent_ms,
+                                 .came_ms = e->came_ms};
+  }
+}
+
+struct wish {
+  const char *restart, *remove;
+  bool json;
+};
+
+static int exit_code(const struct diagnosis *d, const struct stop_question *q) {
+  if (!d->answering) return EXIT_RUNTIME;
+  if (q)
+    return q->answer.safety == SAFETY_YES ? EXIT_OK : q->answer.safety == SAFETY_NO ? EXIT_CRITICAL : EXIT_NOT_KNOWN;
+  return d->verdict.level == FINDING_CRITICAL  ? EXIT_CRITICAL
+         : d->verdict.level == FINDING_WARNING ? EXIT_WARNING
+                                               : EXIT_OK;
+}
+
+static int tell(const struct diagnosis *d, const struct wish *w) {
+  const struct style style = style_of(stdout);
+  const char *node = w->remove ? w->remove : w->restart;
+  struct stop_question question, *q = node ? &question : NULL;
+  if (q) {
+    char *address = cli_node(node);
+    doctor_answer(d, w->remove != NULL, node, address, q);
+    free(address);
+  }
+  if (w->json) {
+    char *json = doctor_json(d, q);
+    if (!json) return cli_fail("doctor", EXIT_RUNTIME, "no memory for the answer");
+    puts(json);
+    cJSON_free(json);
+  } else if (q) {
+    doctor_say_answer(stdout, &style, q);
+  } else {
+    doctor_say(stdout, &style, d);
+  }
+  return exit_code(d, q);
+}
+
+static int examine(char *const *addresses, size_t count, unsigned timeout_ms, const struct wish *w) {
+  struct dial_access access;
+  char options[COMMAND_BYTES];
+  if (cli_access_get(&access) != DW_OK) return cli_fail("doctor", EXIT_RUNTIME, "%s", dw_last_error());
+  struct round_trip *r = calloc(1, sizeof *r);
+  if (!r) return cli_fail("doctor", EXIT_RUNTIME, "no memory to ask the nodes");
+  r->named = r->told = access;
+  r->timeout_ms = timeout_ms;
+  if (!access.tls || access.tls_optional) r->told.password = NULL;
+  for (size_t i = 0; i < count; i++) ask(r, addresses[i], "");
+  ask_all(r);
+  ask_options(options);
+  struct diagnosis *d = doctor_judge(r->asked, r->count, options);
+  const int code = d ? tell(d, w) : cli_fail("doctor", EXIT_RUNTIME, "no memory to judge the answers");
+  diagnosis_free(d);
+  for (size_t i = 0; i < r->count; i++) errand_free(&r->errand[i]);
+  free(r);
+  return code;
+}
+
+int cli_doctor(int argc, char **argv) {
+  const char *rest[DOCTOR_NODES_MAX / 2], *timeout = NULL;
+  char *addresses[DOCTOR_NODES_MAX / 2];
+  struct wish w = {0};
+  const struct cli_option options[] = {{"--restart", &w.restart, NULL},
+                                       {"--remove", &w.remove, NULL},
+                                       {"--timeout", &timeout, NULL},
+                                       {"--json", NULL, &w.json}};
+  uint64_t timeout_ms = TIMEOUT_MS;
+  size_t count, parsed = 0;
+  if (!cli_arguments("doctor", argc, argv, options, 4, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
+  if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart or --remove: one question at a time");
+  if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
+    return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a time from 1ms to 10m", timeout);
+  cli_doubt("doctor", "--timeout", timeout, TIMEOUT_MS);
+  while (parsed < count && (addresses[parsed] = cli_node(rest[parsed]))) parsed++;
+  const int code = parsed == count ? examine(addresses, count, (unsigned)timeout_ms, &w)
+                                   : cli_fail("doctor", EXIT_CONFIG, "%s", dw_last_error());
+  while (parsed) free(addresses[--parsed]);
+  return code;
+}

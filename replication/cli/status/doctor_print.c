@@ -1,0 +1,176 @@
+/* See doctor_print.h. */
+#include "replication/cli/status/doctor_print.h"
+
+#include <string.h>
+
+#include "replication/cli/status/doctor_internal.h"
+#include "replication/util/text.h"
+
+#define JSON_VERSION 1
+#define TOPIC_INDENT 12u
+
+static const struct {
+  const char *title, *field;
+} topics[TOPICS] = {[TOPIC_IN_DOUBT] = {"In doubt", "in_doubt"},
+                    [TOPIC_FILLS_UP] = {"Fills up", "fills_up"},
+                    [TOPIC_CLOCKS] = {"Clocks", "clocks"},
+                    [TOPIC_VERSIONS] = {"Versions", "versions"},
+                    [TOPIC_SETTINGS] = {"Settings", "settings"}};
+
+static const struct {
+  const char *words, *loud, *field;
+  enum finding_level colour;
+} safeties[] = {[SAFETY_YES] = {"safe", "SAFE", "safe", FINDING_NOTE},
+                [SAFETY_UNKNOWN] = {"not known to be safe", "NOT KNOWN TO BE SAFE", "unknown", FINDING_WARNING},
+                [SAFETY_NO] = {"not safe", "NOT SAFE", "not-safe", FINDING_CRITICAL}};
+
+void doctor_answer(const struct diagnosis *d, bool removing, const char *text, const char *address,
+                   struct stop_question *q) {
+  const struct doctor_node *n = diagnosis_node(d, text, address);
+  *q = (struct stop_question){.removing = removing, .answer.safety = SAFETY_UNKNOWN};
+  text_clean(q->node, sizeof q->node, n && *n->id ? n->id : text);
+  if (!d->answering)
+    sentences_add(q->answer.why, "%s", d->findings->at[0].what);
+  else if (n)
+    q->answer = removing ? n->remove : n->restart;
+  else
+    sentences_add(q->answer.why, "No node of this cluster is known by that name, or two are: name it by its id");
+}
+
+static const char *role_of(const struct doctor_node *n) {
+  if (!n->status) return "unknown";
+  if (!field_is(n->status, "role", "primary")) return "follower";
+  return field_true(n->status, "fenced") ? "fenced" : "primary";
+}
+
+/* ---- for people ---------------------------------------------------------------------------------- */
+
+static void say_title(FILE *f, const struct style *s, const char *title) {
+  fprintf(f, "\n%s%s%s\n", s->colour ? COLOUR_BOLD : "", title, s->colour ? COLOUR_OFF : "");
+}
+
+static void say_stop(FILE *f, const struct style *s, const char *action, const struct stop_answer *a) {
+  const char *words = safeties[a->safety].words;
+  fprintf(f, "  %-*s%s%s%s. ", (int)TOPIC_INDENT - 2, action, s->colour ? level_colour(safeties[a->safety].colour) : "",
+          words, s->colour ? COLOUR_OFF : "");
+  print_wrapped(f, s, TOPIC_INDENT + (unsigned)strlen(words) + 2, TOPIC_INDENT, a->why);
+  print_commands(f, s, TOPIC_INDENT + 2, &a->commands);
+}
+
+static void say_node(FILE *f, const struct style *s, const struct doctor_node *n) {
+  char title[2 * DOCTOR_ADDRESS_BYTES], state[80];
+  if (n->status)
+    snprintf(state, sizeof state, "%s, log up to LSN %.0f", role_of(n), field_number(n->status, "written_lsn"));
+  else
+    snprintf(state, sizeof state, "%s",
+             n->asked ? "does not answer" : "not asked, for its address for clients is not known");
+  snprintf(title, sizeof title, "Node %s%s%s: %s", n->id,
+           *n->id && *n->address ? " at "
+           : *n->id              ? ""
+                                 : "at ",
+           n->address, state);
+  say_title(f, s, title);
+  if (!*n->id) return;
+  say_stop(f, s, "restart", &n->restart);
+  say_stop(f, s, "remove", &n->remove);
+}
+
+/* What to do stands last: that is what a terminal shows when all is printed. */
+void doctor_say(FILE *f, const struct style *s, const struct diagnosis *d) {
+  print_verdict(f, s, &d->verdict);
+  if (d->answering) {
+    EACH_NODE(n, d) say_node(f, s, n);
+    say_title(f, s, "The cluster");
+    for (size_t i = 0; i < TOPICS; i++) {
+      fprintf(f, "  %-*s", (int)TOPIC_INDENT - 2, topics[i].title);
+      print_wrapped(f, s, TOPIC_INDENT, TOPIC_INDENT, d->topic[i]);
+    }
+  }
+  say_title(f, s, "What to do next");
+  if (!d->findings->count) fputs("  Nothing.\n", f);
+  print_findings(f, s, d->findings);
+}
+
+void doctor_say_answer(FILE *f, const struct style *s, const struct stop_question *q) {
+  const enum safety safety = q->answer.safety;
+  fprintf(f, "%s%s%s to %s node %s.\n  ", s->colour ? level_colour(safeties[safety].colour) : "", safeties[safety].loud,
+          s->colour ? COLOUR_OFF : "", q->removing ? "remove" : "restart", q->node);
+  print_wrapped(f, s, 2, 2, q->answer.why);
+  print_commands(f, s, 4, &q->answer.commands);
+}
+
+/* ---- JSON: the add_ functions return false without memory ---------------------------------------- */
+
+static bool add_text(cJSON *o, const char *name, const char *text) {
+  char clean[SENTENCES_BYTES];
+  text_clean(clean, sizeof clean, text);
+  return cJSON_AddStringToObject(o, name, clean) != NULL;
+}
+
+static bool add_whole(cJSON *o, const char *name, double number) {
+  char text[32];
+  snprintf(text, sizeof text, "%.0f", number);
+  return cJSON_AddRawToObject(o, name, text) != NULL;
+}
+
+static bool add_stop(cJSON *o, const struct stop_answer *a) {
+  return o && add_text(o, "answer", safeties[a->safety].field) && add_text(o, "why", a->why) &&
+         commands_json(o, &a->commands);
+}
+
+static bool add_nodes(cJSON *all, const struct diagnosis *d) {
+  cJSON *list = cJSON_AddArrayToObject(all, "nodes");
+  if (!list) return false;
+  EACH_NODE(n, d) {
+    cJSON *o = cJSON_CreateObject();
+    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", n->id) || !add_text(o, "address", n->address) ||
+        !cJSON_AddBoolToObject(o, "answers", n->status != NULL) ||
+        !add_text(o, "error", !n->status && n->asked ? n->asked->error : "") || !add_text(o, "role", role_of(n)) ||
+        !add_text(o, "version", field_text(n->status, "version")) ||
+        !add_stop(cJSON_AddObjectToObject(o, "restart"), &n->restart) ||
+        !add_stop(cJSON_AddObjectToObject(o, "remove"), &n->remove))
+      return false;
+  }
+  return true;
+}
+
+static bool add_doubts(cJSON *all, const struct diagnosis *d) {
+  cJSON *list = cJSON_AddArrayToObject(all, "in_doubt");
+  for (size_t i = 0; list && i < d->doubts; i++) {
+    cJSON *o = cJSON_CreateObject();
+    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", d->doubt[i].node->id) ||
+        !add_whole(o, "first_lsn", d->doubt[i].first_lsn) || !add_whole(o, "last_lsn", d->doubt[i].last_lsn))
+      return false;
+  }
+  return list != NULL;
+}
+
+static bool add_filling(cJSON *all, const struct diagnosis *d) {
+  if (!d->fills_first.node) return cJSON_AddNullToObject(all, "fills_first") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(all, "fills_first");
+  return o && add_text(o, "node_id", d->fills_first.node->id) && add_text(o, "what", d->fills_first.what) &&
+         add_whole(o, "in_ms", d->fills_first.in_ms);
+}
+
+static bool add_topics(cJSON *all, const struct diagnosis *d) {
+  cJSON *o = cJSON_AddObjectToObject(all, "topics");
+  for (size_t i = 0; o && i < TOPICS; i++)
+    if (!add_text(o, topics[i].field, d->topic[i])) return false;
+  return o != NULL;
+}
+
+static bool add_question(cJSON *all, const struct stop_question *q) {
+  if (!q) return cJSON_AddNullToObject(all, "question") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(all, "question");
+  return o && add_text(o, "action", q->removing ? "remove" : "restart") && add_text(o, "node", q->node) &&
+         add_stop(o, &q->answer);
+}
+
+char *doctor_json(const struct diagnosis *d, const struct stop_question *q) {
+  cJSON *o = cJSON_CreateObject();
+  const bool whole = o && add_whole(o, "version", JSON_VERSION) && findings_json(o, d->findings, &d->verdict) &&
+                     add_nodes(o, d) && add_doubts(o, d) && add_filling(o, d) && add_topics(o, d) && add_question(o, q);
+  char *text = whole ? cJSON_PrintUnformatted(o) : NULL;
+  cJSON_Delete(o);
+  return text;
+}

@@ -1,0 +1,438 @@
+/* May this node be restarted, or removed for good? See doctor_checks.h.
+ *
+ * Safe to restart: while it is away writes go on, with as many copies as their mode promises, and nothing is known that
+ * would keep it from coming back. Safe to remove: besides, nothing is on this node alone, and the others can go on
+ * archiving and failing over.
+ *
+ * Each rule weighs in with a sentence. The gravest answer wins, and its sentences are the reason.
+ */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/cli/status/doctor_internal.h"
+
+#define KEEPS_UP_MS 1000.0 /* as a primary that stops asks of who is to take over */
+
+struct question {
+  const struct diagnosis *d;
+  const struct doctor_node *x;
+  const cJSON *primary; /* the leader's status */
+  const cJSON *entry;   /* what that says of x among its followers, or NULL */
+  bool removing;
+  struct stop_answer *answer;
+};
+
+static void weigh(const struct question *q, enum safety safety, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+static void weigh(const struct question *q, enum safety safety, const char *fmt, ...) {
+  char text[SENTENCES_BYTES];
+  va_list ap;
+  if (safety < q->answer->safety) return;
+  if (safety > q->answer->safety) q->answer->why[0] = '\0';
+  q->answer->safety = safety;
+  va_start(ap, fmt);
+  vsnprintf(text, sizeof text, fmt, ap);
+  va_end(ap);
+  sentences_add(q->answer->why, "%s", text);
+}
+
+/* ---- the other followers ------------------------------------------------------------------------- */
+
+static bool gets_log(const cJSON *entry) {
+  return field_gets_log(entry, "state");
+}
+
+static bool counts(const cJSON *entry) {
+  return gets_log(entry) && !field_false(entry, "counts");
+}
+
+static bool is_ailing(const struct doctor_node *n) {
+  static const char *const bad[] = {"log-stopped", "disk-hangs", "store-refuses",
+                                    "log-damaged", "disk-full",  "log-newer"};
+  for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
+    if (doctor_has_problem(n, bad[i])) return true;
+  return field_true(n->status, "failed") || !field_is(n->status, "primary_state", "streaming");
+}
+
+/* Would it acknowledge the next write in time? It has to answer itself: one that hangs streams, to its primary, until
+ * the peer time-out. */
+static enum safety keeps_up(const struct question *q, const cJSON *entry) {
+  const struct doctor_node *n = doctor_node_by_id(q->d, field_id(entry, "node_id"));
+  const double timeout_ms = field_number(field_object(q->primary, "quorum"), "ack_timeout_ms");
+  const double most_ms = timeout_ms > 0 && timeout_ms / 2 < KEEPS_UP_MS ? timeout_ms / 2 : KEEPS_UP_MS;
+  const char *mark =
+      field_is(q->primary, "ack", "applied") && !field_true(entry, "delayed") ? "applied_lsn" : "durable_lsn";
+  const double has = field_number(entry, mark), lag_ms = field_number(entry, "lag_ms");
+  const double commit = field_number(q->primary, "commit_lsn");
+  if (!field_is(entry, "state", "streaming") || (n && n->status && is_ailing(n))) return SAFETY_NO;
+  if (has < 0 || lag_ms < 0 || commit < 0) return SAFETY_UNKNOWN;
+  if (has < commit && lag_ms >= most_ms) /* the lag of a delayed one is that of applying */
+    return field_true(entry, "delayed") ? SAFETY_UNKNOWN : SAFETY_NO;
+  return n && n->status ? SAFETY_YES : SAFETY_UNKNOWN;
+}
+
+/* The primary's followers without x. */
+struct others {
+  double ready, unsure;         /* their acknowledgements count, and come in time; or nobody knows whether */
+  double prompt;                /* of the ready ones: not delayed */
+  double copies, unsure_copies; /* they keep up, counted or not */
+  double promisers, eligible;   /* they would be asked for a promise; and a coordinator could choose them */
+  char ready_ids[SENTENCES_BYTES], unsure_ids[SENTENCES_BYTES];
+};
+
+/* By its own word, if it answers: the primary has heard of no change since it connected. */
+static double priority_of(const struct question *q, const struct doctor_node *n) {
+  const cJSON *own = field_find(n->status, "members", "node_id", n->id);
+  return field_number(own ? own : field_find(q->primary, "members", "node_id", n->id), "priority");
+}
+
+static void count_others(const struct question *q, struct others *o) {
+  const cJSON *peers = field_object(q->primary, "quorum");
+  *o = (struct others){0};
+  EACH_NODE(n, q->d) {
+    const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
+    if (n == q->x || n == q->d->leader) continue;
+    if (field_find(peers, "peers", "node_id", n->id) && (gets_log(entry) || doctor_follows(n))) {
+      o->promisers++;
+      o->eligible += priority_of(q, n) != 0;
+    }
+    const enum safety keeps = keeps_up(q, entry);
+    o->copies += keeps == SAFETY_YES;
+    o->unsure_copies += keeps == SAFETY_UNKNOWN;
+    if (keeps == SAFETY_NO || !counts(entry) ||
+        (field_true(entry, "delayed") && field_is(q->primary, "ack", "applied")))
+      continue;
+    *(keeps == SAFETY_YES ? &o->ready : &o->unsure) += 1;
+    o->prompt += keeps == SAFETY_YES && !field_true(entry, "delayed");
+    doctor_list_add(keeps == SAFETY_YES ? o->ready_ids : o->unsure_ids, n->id);
+  }
+}
+
+/* By the primary's settings, or by what single writes have asked for of late. */
+static double acks_needed(const cJSON *primary) {
+  const double own = field_is(primary, "mode", "async") ? 0 : field_number(primary, "acks");
+  const double lately = field_number(field_object(primary, "quorum"), "sync_acks_lately");
+  return own < 0 || own > lately ? own : lately;
+}
+
+/* ---- rules for a follower ------------------------------------------------------------------------ */
+
+static void weigh_too_few(const struct question *q, const struct others *o, double need) {
+  const bool refused = field_is(q->primary, "mode", "sync") ||
+                       field_number(field_object(q->primary, "quorum"), "sync_acks_lately") > o->ready + o->unsure;
+  weigh(q, SAFETY_NO, "Writes wait for %.0f follower%s, and without it %.0f would keep up: %s", need,
+        need == 1 ? "" : "s", o->ready + o->unsure,
+        refused ? "they would fail" : "they would stall, and then be answered without their acknowledgements");
+}
+
+static void weigh_writes(const struct question *q, const struct others *o) {
+  const double need = acks_needed(q->primary);
+  const bool just_came = doctor_follows(q->x) && !doctor_relay_of(q->d, q->x); /* or its relay does not answer */
+  const bool away = (!q->entry || field_is(q->entry, "state", "disconnected")) && !just_came;
+  if (away && !q->removing) {
+    weigh(q, SAFETY_YES, "It is not connected to the primary, so no write gets its acknowledgement as it is");
+    if (o->ready + o->unsure < need) weigh(q, SAFETY_YES, "Writes lack followers: bring it back soon");
+  } else if (need < 0) {
+    weigh(q, SAFETY_UNKNOWN, "The primary does not say for how many followers writes wait");
+  } else if (o->ready + o->unsure < need) {
+    weigh_too_few(q, o, need);
+  } else if (doctor_has_problem(q->d->leader, "writes-in-doubt") || field_true(q->primary, "degraded")) {
+    weigh(q, SAFETY_NO, "Writes do not get their acknowledgements as it is");
+  } else if (o->ready < need) {
+    weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s: it can't be seen from here whether that works",
+          doctor_noun(o->unsure_ids), o->unsure_ids);
+  } else if (!field_object(q->primary, "quorum")) {
+    weigh(q, SAFETY_UNKNOWN,
+          "By the primary's settings writes would go on, but its release does not tell whether "
+          "single writes wait for more followers");
+  } else if (need == 0) {
+    weigh(q, SAFETY_YES, "No write waits for a follower");
+  } else {
+    weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s, and without it %s %s %s up", need, need == 1 ? "" : "s",
+          doctor_noun(o->ready_ids), o->ready_ids, o->ready == 1 ? "keeps" : "keep");
+    if (o->prompt < need) weigh(q, SAFETY_YES, "Those that ask for the level applied by themselves would time out");
+  }
+}
+
+static void weigh_its_followers(const struct question *q) {
+  char list[SENTENCES_BYTES] = "";
+  EACH_NODE(n, q->d) {
+    if (field_connected(field_find(q->x->status, "followers", "node_id", n->id))) doctor_list_add(list, n->id);
+  }
+  if (list[0] && q->removing)
+    weigh(q, SAFETY_NO, "It passes the log on to %s %s, which must follow another one first", doctor_noun(list), list);
+  else if (list[0])
+    weigh(q, SAFETY_YES, "It passes the log on to %s %s, which will fall behind meanwhile", doctor_noun(list), list);
+}
+
+/* Any other node with an archive takes over, if it can reach that and still has the log that is not there. */
+static void weigh_archive(const struct question *q) {
+  const cJSON *archive = field_object(q->x->status, "archive");
+  const double next_lsn = field_number(archive, "archived_lsn") + 1;
+  const char *url = doctor_setting(q->x, "archive");
+  const bool holds_next = field_number(q->x->status, "oldest_lsn") <= next_lsn;
+  bool another = false, silent = false;
+  if (!archive) return;
+  EACH_NODE(n, q->d) {
+    const cJSON *its = field_object(n->status, "archive");
+    const char *its_url = doctor_setting(n, "archive");
+    silent |= !n->status;
+    if (n == q->x || !its || *field_text(its, "last_error") || (*url && *its_url && strcmp(url, its_url) != 0))
+      continue;
+    const double its_next = field_number(its, "archived_lsn") + 1, oldest = field_number(n->status, "oldest_lsn");
+    another |= (n == q->d->leader || doctor_follows(n)) && (!holds_next || oldest <= next_lsn || oldest <= its_next);
+  }
+  if (another && field_is(archive, "state", "active"))
+    weigh(q, SAFETY_YES, "It archives; another node takes that over");
+  else if (!another && q->removing)
+    weigh(q, silent ? SAFETY_UNKNOWN : SAFETY_NO,
+          "No other node that answers reaches its archive and has the log that is not there yet");
+  else if (!another)
+    weigh(q, SAFETY_YES, "Nothing is archived until it is back");
+}
+
+static bool certificate_expired(const cJSON *status) {
+  double days;
+  return field_signed(field_object(status, "tls"), "days_left", &days) && days < 0;
+}
+
+static void weigh_coming_back(const struct question *q) {
+  const cJSON *one, *settings = field_list(q->x->config, "settings");
+  char list[SENTENCES_BYTES] = "";
+  if (certificate_expired(q->x->status) || certificate_expired(q->primary))
+    weigh(q, SAFETY_NO, "It could not connect again, for %s certificate has expired",
+          certificate_expired(q->primary) ? "the primary's" : "its");
+  if (field_number(q->x->status, "damage_now") > 0 || doctor_has_problem(q->x, "log-damaged"))
+    weigh(q, SAFETY_UNKNOWN, "Its log is damaged: it starts again only if another node can repair that");
+  if (*field_text(q->x->config, "reload_error"))
+    weigh(q, SAFETY_UNKNOWN, "It may not start again, for its last reload failed: %s",
+          field_text(q->x->config, "reload_error"));
+  if (field_false(field_object(q->x->status, "coordinator"), "reachable"))
+    weigh(q, SAFETY_UNKNOWN, "It can't reach etcd, and may not find the primary again before it does");
+  cJSON_ArrayForEach(one, settings) {
+    if (cJSON_IsObject(one) && cJSON_HasObjectItem(one, "after_restart"))
+      doctor_list_add(list, field_text(one, "name"));
+  }
+  if (list[0]) weigh(q, SAFETY_YES, "It comes back with other settings: %s", list);
+}
+
+static void weigh_meanwhile(const struct question *q, const struct others *o) {
+  const cJSON *quorum = field_object(q->primary, "quorum");
+  if (!gets_log(q->entry)) return;
+  if (o->copies + o->unsure_copies == 0)
+    weigh(q, SAFETY_YES, "Until it is back new writes are on the primary alone");
+  else if (field_find(quorum, "peers", "node_id", q->x->id) && o->promisers < field_number(quorum, "promises_needed"))
+    weigh(q, SAFETY_YES, "Until it is back no node could take over from the primary");
+}
+
+/* ---- rules for removing one ---------------------------------------------------------------------- */
+
+/* The last LSN that a log has of the epochs up to this one. FIELD_UNKNOWN: its status does not list that epoch. */
+static double end_of_epoch(const cJSON *status, double epoch) {
+  const cJSON *one, *list = field_list(status, "epochs");
+  cJSON_ArrayForEach(one, list) {
+    if (field_number(one, "epoch") == epoch)
+      return one->next ? field_number(one->next, "start_lsn") : field_number(status, "written_lsn");
+  }
+  return FIELD_UNKNOWN;
+}
+
+/* Two logs are alike up to where the first of them leaves the last epoch that both have. */
+static double shared_lsn(const cJSON *status, const cJSON *primary) {
+  const cJSON *list = field_list(status, "epochs");
+  double shared = FIELD_UNKNOWN;
+  size_t left = 64; /* twice as many as a status lists */
+  for (const cJSON *one = list ? list->child : NULL; one && left--; one = one->next) {
+    const double epoch = field_number(one, "epoch"), ours = end_of_epoch(status, epoch),
+                 theirs = end_of_epoch(primary, epoch);
+    if (epoch > 0 && theirs >= 0) shared = ours < theirs ? ours : theirs;
+  }
+  return shared;
+}
+
+static void weigh_only_copy(const struct question *q) {
+  const cJSON *s = q->x->status;
+  const double written = field_number(s, "written_lsn"), shared = shared_lsn(s, q->primary);
+  const bool same_history =
+      doctor_follows(q->x) && (gets_log(q->entry) || field_number(s, "epoch") == field_number(q->primary, "epoch"));
+  if (field_number(s, "diverged_files") > 0)
+    weigh(q, SAFETY_NO,
+          "Its directory has the only copy of commits that are not in the cluster's history, in diverged/");
+  if (*field_text(field_object(s, "delay"), "hold"))
+    weigh(q, SAFETY_NO, "Somebody holds it at %s, and may need the data of then",
+          field_text(field_object(s, "delay"), "hold"));
+  else if (field_object(s, "delay"))
+    weigh(q, SAFETY_YES, "It lags on purpose, and that guard against mistakes goes with it");
+  if (same_history || written == 0) return;
+  if (shared >= 0 && written > shared)
+    weigh(q, SAFETY_NO,
+          "Its log has LSNs %.0f to %.0f of a history that the primary has not: let it rejoin first, "
+          "which keeps them in files",
+          shared + 1, written);
+  else if (shared < 0 || written < 0 || field_is(s, "primary_state", "refused"))
+    weigh(q, SAFETY_UNKNOWN, "It does not follow, and its log may have commits that the primary has not");
+}
+
+/* A removal is for good, a mode that was set is not. */
+static void weigh_mode_to_come(const struct question *q, const struct others *o) {
+  const char *later = field_text(field_find(q->d->leader->config, "settings", "name", "mode"), "after_restart");
+  const double acks = field_number(q->primary, "acks");
+  if (field_is(q->primary, "mode", "async") && *later && o->ready + o->unsure < acks)
+    weigh(q, SAFETY_NO,
+          "The primary is in mode async only until its restart: in mode %s writes wait for %.0f, and %.0f followers "
+          "would keep up",
+          later, acks, o->ready + o->unsure);
+}
+
+static void weigh_those_left(const struct question *q, const struct others *o) {
+  const cJSON *quorum = field_object(q->primary, "quorum");
+  const bool peer = field_find(quorum, "peers", "node_id", q->x->id) != NULL;
+  const bool there = gets_log(q->entry) || doctor_follows(q->x);
+  const double need = field_number(quorum, "promises_needed"), need_then = need > 1 ? need - 1 : 1;
+  if (there && o->copies == 0)
+    weigh(q, o->unsure_copies > 0 ? SAFETY_UNKNOWN : SAFETY_NO,
+          "No other follower is seen to keep up: the primary would have the only copy of the newest writes");
+  else if (peer && there && o->promisers < need_then)
+    weigh(q, SAFETY_NO, "No node could take over any more: that would need %.0f promises, and %.0f could be given",
+          need_then, o->promisers);
+  else if (peer && there && field_object(q->primary, "coordinator") && o->eligible == 0 && priority_of(q, q->x) != 0)
+    weigh(q, SAFETY_NO, "No node would take over by itself any more: the other followers have the priority 0");
+  EACH_NODE(n, q->d) {
+    if (n != q->x && (field_number(n->status, "damage_now") > 0 || doctor_has_problem(n, "log-damaged")))
+      weigh(q, SAFETY_UNKNOWN, "The log of node %s is damaged, and this one may have the only good copy", n->id);
+  }
+  if (o->ready > 0 && o->ready == acks_needed(q->primary))
+    weigh(q, SAFETY_YES, "Afterwards no node can be restarted without holding writes up");
+}
+
+/* Not weighed: it is what to do with an answer that is no "no". */
+static void say_how_to_remove(const struct question *q) {
+  const cJSON *peer = field_find(field_object(q->primary, "quorum"), "peers", "node_id", q->x->id);
+  if (q->answer->safety == SAFETY_NO) return;
+  if (peer) {
+    sentences_add(
+        q->answer->why,
+        "To remove it: stop it, wait until the other followers have no lag, and take %s out of --peers on all nodes",
+        field_text(peer, "address"));
+  } else if (!field_object(q->primary, "quorum")) {
+    sentences_add(q->answer->why,
+                  "To remove it: stop it, wait until the other followers have no lag, and take it out of "
+                  "--peers wherever it stands");
+  } else if (q->entry) {
+    sentences_add(q->answer->why, "To remove it: stop it, and let the others forget it");
+    COMMANDS_ADD(&q->answer->commands, q->d->findings->options, "forget", q->d->leader->resp, q->x->id);
+  }
+}
+
+static void weigh_follower(const struct question *q) {
+  struct others o;
+  count_others(q, &o);
+  weigh_writes(q, &o);
+  if (!q->x->status && q->removing)
+    weigh(q, SAFETY_UNKNOWN,
+          "Writes do not need it, but it does not answer, so nobody can tell whether its directory "
+          "has commits that no other node has: keep that if you can");
+  else if (!q->x->status && !field_is(q->entry, "state", "disconnected"))
+    weigh(q, SAFETY_UNKNOWN, "It does not answer here, so nobody can tell what else depends on it");
+  weigh_its_followers(q);
+  weigh_archive(q);
+  if (q->removing) {
+    if (q->x->status) weigh_only_copy(q);
+    weigh_those_left(q, &o);
+    weigh_mode_to_come(q, &o);
+    say_how_to_remove(q);
+  } else {
+    weigh_coming_back(q);
+    weigh_meanwhile(q, &o);
+  }
+}
+
+/* ---- the primary --------------------------------------------------------------------------------- */
+
+static int promise_of(const cJSON *status) {
+  return field_is(status, "mode", "sync") ? 2 : field_is(status, "mode", "semi-sync");
+}
+
+static bool could_lead(const struct question *q, const struct doctor_node *n) {
+  const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
+  const cJSON *peers = field_list(field_object(n->status, "quorum"), "peers");
+  return n != q->x && counts(entry) && keeps_up(q, entry) == SAFETY_YES && !field_true(entry, "delayed") &&
+         priority_of(q, n) != 0 && *n->resp && field_number(n->status, "listen_port") > 0 && (!peers || peers->child) &&
+         promise_of(n->status) >= promise_of(q->primary);
+}
+
+/* With a coordinator SIGTERM hands over, too; whether that will work can't be seen from here. */
+static void weigh_primary(const struct question *q) {
+  const struct doctor_node *heir = NULL;
+  const char *options = q->d->findings->options;
+  struct others o;
+  count_others(q, &o);
+  EACH_NODE(n, q->d) {
+    if (could_lead(q, n) && (!heir || priority_of(q, n) > priority_of(q, heir))) heir = n;
+  }
+  weigh(q, SAFETY_NO, "It is the primary: writes would fail until %sanother node has taken over",
+        q->removing ? "" : "it is back or ");
+  if (!heir) {
+    weigh(q, SAFETY_NO,
+          "No follower is ready for that: one has to answer here, keep up, have --listen and --peers, and no weaker "
+          "--mode");
+  } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) || o.ready + o.unsure - 1 < acks_needed(heir->status)) {
+    weigh(q, SAFETY_NO, "To hand over does not help, for then the new primary would lack a follower");
+  } else {
+    weigh(q, SAFETY_NO, "Hand over to node %s first, then ask again", heir->id);
+    COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, heir->resp);
+    if (q->answer->commands.count)
+      COMMANDS_ADD(&q->answer->commands, options, "doctor", heir->resp, q->removing ? "--remove" : "--restart",
+                   q->x->id);
+  }
+}
+
+/* ---- the cluster as a whole ---------------------------------------------------------------------- */
+
+static void weigh_without_leader(const struct question *q) {
+  if (q->d->leaders)
+    weigh(q, SAFETY_UNKNOWN, "Several nodes are primaries");
+  else if (!q->x->status || doctor_hears_primary(q->d))
+    weigh(q, SAFETY_UNKNOWN, "No primary answers, and only that knows whom writes wait for");
+  else if (!q->removing && doctor_has_problem(q->x, "log-stopped"))
+    weigh(q, SAFETY_UNKNOWN, "Only a restart lets it go on, but see to its disk first: it may not start again");
+  else
+    weigh(q, SAFETY_NO, "There is no primary, and the next one may need this node's promise or its log");
+}
+
+static bool changes_primary(const struct diagnosis *d) {
+  const double epoch = field_number(d->leader->status, "epoch");
+  const cJSON *coordinator = field_object(d->leader->status, "coordinator");
+  EACH_NODE(n, d) {
+    if (field_number(n->status, "promised_epoch") > epoch || field_number(n->status, "epoch") > epoch) return true;
+  }
+  return coordinator && !field_is(coordinator, "state", "kept") &&
+         !(field_is(coordinator, "state", "leading") && field_true(coordinator, "reachable"));
+}
+
+static void answer(const struct diagnosis *d, const struct doctor_node *x, bool removing, struct stop_answer *out) {
+  const cJSON *primary = d->leader ? d->leader->status : NULL;
+  const struct question q = {d, x, primary, field_find(primary, "followers", "node_id", x->id), removing, out};
+  if (!*x->id)
+    weigh(&q, SAFETY_UNKNOWN, "No node that answers knows who is at this address: name the node by its id");
+  else if (d->twins)
+    weigh(&q, SAFETY_UNKNOWN, "Two nodes have one id");
+  else if (!d->leader)
+    weigh_without_leader(&q);
+  else if (x == d->leader)
+    weigh_primary(&q);
+  else if (changes_primary(d))
+    weigh(&q, SAFETY_UNKNOWN,
+          "The primary may be about to change: a node knows of a later epoch, or etcd has not "
+          "confirmed this one");
+  else
+    weigh_follower(&q);
+}
+
+void doctor_judge_stops(struct diagnosis *d) {
+  for (struct doctor_node *n = d->node; n < d->node + d->count; n++) {
+    answer(d, n, false, &n->restart);
+    answer(d, n, true, &n->remove);
+  }
+}

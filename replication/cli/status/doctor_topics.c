@@ -1,0 +1,277 @@
+/* Writes in doubt, what fills up, clocks, versions and settings, each in a few sentences. See doctor_checks.h. */
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/cli/status/doctor_internal.h"
+
+#define CLOCKS_APART_MS 1000.0
+#define SETTINGS_MAX 256u /* of one node that are compared */
+
+/* ---- writes in doubt ----------------------------------------------------------------------------- */
+
+static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double first, double last, const char *fate) {
+  char *text = d->topic[TOPIC_IN_DOUBT];
+  char dir[DOCTOR_ADDRESS_BYTES] = "";
+  const double for_ms = field_number(field_object(n->status, "in_doubt"), "for_ms");
+  d->doubt[d->doubts++] = (struct doubt){n, first, last};
+  if (first == last)
+    sentences_add(text, "Node %s has logged LSN %.0f, and does not know it as committed", n->id, first);
+  else
+    sentences_add(text, "Node %s has logged LSNs %.0f to %.0f, and does not know them as committed", n->id, first,
+                  last);
+  if (for_ms > 0) sentences_add(text, "That has been so for at least %s", words_time(for_ms).text);
+  sentences_add(text, "%s", fate);
+  if (d->doubts > 1) return;
+  if (!shell_word(dir, sizeof dir, doctor_setting(n, "data")) || dir[1] != '/') snprintf(dir, sizeof dir, " DIR");
+  sentences_add(text, "On its machine 'dabbawal wal dump%s --from %.0f' shows the keys", dir, first);
+}
+
+/* A follower's log is ahead of its commits all the time: that is a doubt only once its primary is gone. */
+static void judge_doubt(struct diagnosis *d) {
+  const bool no_primary = !d->leaders && !doctor_hears_primary(d);
+  char *text = d->topic[TOPIC_IN_DOUBT], silent[SENTENCES_BYTES] = "";
+  EACH_NODE(n, d) {
+    const cJSON *doubt = field_object(n->status, "in_doubt");
+    const double commit = field_number(n->status, "commit_lsn"), written = field_number(n->status, "written_lsn");
+    const bool ahead = commit >= 0 && written > commit, fenced = field_true(n->status, "fenced");
+    const char *fate = fenced && field_is(n->status, "role", "primary")
+                           ? "What the new primary has of that stands; the rest goes into files when this node rejoins"
+                       : field_is(n->status, "role", "primary") ? "Such writes commit when followers acknowledge them"
+                                                                : "Such writes stand if the next primary has them";
+    if (doubt)
+      add_doubt(d, n, field_number(doubt, "first_lsn"), field_number(doubt, "last_lsn"), fate);
+    else if (ahead && (no_primary || doctor_has_problem(n, "writes-in-doubt")))
+      add_doubt(d, n, commit + 1, written, fate);
+    else if (ahead && field_is(n->status, "role", "primary") && !field_list(n->status, "problems"))
+      sentences_add(text,
+                    "Node %s is of a release that does not tell: LSNs %.0f to %.0f are under way or in doubt there",
+                    n->id, commit + 1, written);
+    if (!n->status && *n->id) doctor_list_add(silent, n->id);
+  }
+  if (!text[0] && d->leader)
+    sentences_add(text, "No write is in doubt%s", silent[0] ? " at the nodes that answer" : "");
+  if (!d->leaders) sentences_add(text, "No primary answers, and it may have logged what no other node has");
+}
+
+/* ---- what fills up ------------------------------------------------------------------------------- */
+
+static void consider(struct diagnosis *d, const struct doctor_node *n, const char *what, double in_ms) {
+  if (in_ms < 0 || (d->fills_first.node && d->fills_first.in_ms <= in_ms)) return;
+  d->fills_first.node = n;
+  d->fills_first.what = what;
+  d->fills_first.in_ms = in_ms;
+}
+
+static double disk_number(const struct doctor_node *n, const char *name) {
+  return field_number(field_object(n->status, "disk"), name);
+}
+
+static void say_first(struct diagnosis *d, char *text) {
+  const struct doctor_node *n = d->fills_first.node;
+  const struct words when = words_time(d->fills_first.in_ms);
+  if (strcmp(d->fills_first.what, "disk") != 0)
+    sentences_add(text, "In about %s node %s has to let log go that is not archived, and the archive gets a gap",
+                  when.text, n->id);
+  else if (d->fills_first.in_ms == 0)
+    sentences_add(text, "The disk of node %s is full", n->id);
+  else
+    sentences_add(text, "The disk of node %s fills up first, in about %s: %s are left, and it gains %s an hour", n->id,
+                  when.text, words_bytes(disk_number(n, "left_bytes")).text,
+                  words_bytes(disk_number(n, "growth_bytes_per_hour")).text);
+}
+
+static void judge_filling(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_FILLS_UP], untold[SENTENCES_BYTES] = "";
+  const struct doctor_node *least = NULL;
+  EACH_NODE(n, d) {
+    const double left = disk_number(n, "left_bytes");
+    consider(d, n, "disk", doctor_has_problem(n, "disk-full") ? 0 : disk_number(n, "full_in_ms"));
+    if (doctor_has_problem(n, "archive-behind"))
+      consider(d, n, "archive-backlog", field_number(field_object(n->status, "archive"), "headroom_ms"));
+    if (left < 0 && *n->id) doctor_list_add(untold, n->id);
+    if (left >= 0 && (!least || left < disk_number(least, "left_bytes"))) least = n;
+  }
+  if (d->fills_first.node)
+    say_first(d, text);
+  else if (least)
+    sentences_add(text, "No disk is seen to grow steadily. Node %s has the least room, %s, and has watched it for %s",
+                  least->id, words_bytes(disk_number(least, "left_bytes")).text,
+                  words_time(disk_number(least, "watched_ms")).text);
+  if (untold[0]) sentences_add(text, "Nothing is known of the disk at %s %s", doctor_noun(untold), untold);
+}
+
+/* ---- clocks and versions ------------------------------------------------------------------------- */
+
+/* A node has read its clock at some moment while it was asked: so it is ahead of ours by so much at least, or most. */
+static double ahead_least_ms(const struct doctor_node *n) {
+  return field_number(n->status, "wall_ms") - n->asked->came_ms;
+}
+
+static double ahead_most_ms(const struct doctor_node *n) {
+  return field_number(n->status, "wall_ms") + 1 - n->asked->sent_ms;
+}
+
+static void judge_clocks(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_CLOCKS], untold[SENTENCES_BYTES] = "";
+  const struct doctor_node *fast = NULL, *slow = NULL;
+  double highest = 0, lowest = 0;
+  size_t told = 0;
+  EACH_NODE(n, d) {
+    if (field_number(n->status, "wall_ms") < 0) {
+      if (*n->id) doctor_list_add(untold, n->id);
+      continue;
+    }
+    if (!fast || ahead_least_ms(n) > ahead_least_ms(fast)) fast = n;
+    if (!slow || ahead_most_ms(n) < ahead_most_ms(slow)) slow = n;
+    if (!told || ahead_most_ms(n) > highest) highest = ahead_most_ms(n);
+    if (!told++ || ahead_least_ms(n) < lowest) lowest = ahead_least_ms(n);
+  }
+  const double apart_ms = fast && slow ? ahead_least_ms(fast) - ahead_most_ms(slow) : 0;
+  if (fast && slow && apart_ms >= CLOCKS_APART_MS) {
+    sentences_add(text, "The clock of node %s is at least %s ahead of that of node %s", fast->id,
+                  words_time(apart_ms).text, slow->id);
+    if (!findings_have(d->findings, "clock-differs", NULL))
+      sentences_add(findings_add(d->findings, "clock-differs", FINDING_WARNING, "", "%s", text)->advice,
+                    "Keep clocks together (timedatectl): after a failover deadlines go by the new primary's");
+  } else if (told > 1) {
+    sentences_add(text, "The clocks of %zu nodes are no more than %s apart", told, words_time(highest - lowest).text);
+  }
+  if (untold[0]) sentences_add(text, "Nothing is known of the clock at %s %s", doctor_noun(untold), untold);
+}
+
+/* Releases with one number differ in what they read, or in what their status has. */
+static void release_of(const struct doctor_node *n, char out[120]) {
+  const double reads = field_number(n->status, "format_reads");
+  const char *build = field_text(n->status, "build");
+  snprintf(out, 120, "%.60s (%sreads format %.0f)", *build ? build : field_text(n->status, "version"),
+           field_object(n->status, "verdict") ? "" : "an older release, ", reads > 0 ? reads : 1);
+}
+
+static void judge_versions(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_VERSIONS], its[120], other[120];
+  bool told[DOCTOR_NODES_MAX] = {0};
+  for (size_t i = 0; i < d->answering; i++) {
+    char list[SENTENCES_BYTES] = "";
+    size_t alike = 0;
+    if (told[i]) continue;
+    release_of(&d->node[i], its);
+    for (size_t k = i; k < d->answering; k++) {
+      release_of(&d->node[k], other);
+      if (strcmp(its, other) != 0) continue;
+      told[k] = true;
+      alike++;
+      doctor_list_add(list, d->node[k].id);
+    }
+    if (alike == d->answering) {
+      sentences_add(text, "All that answer run %s", its);
+      return;
+    }
+    sentences_add(text, "%s %s %s %s", alike == 1 ? "Node" : "Nodes", list, alike == 1 ? "runs" : "run", its);
+  }
+  if (!text[0]) return;
+  struct finding *f =
+      findings_add(d->findings, "versions-differ", FINDING_NOTE, "", "Nodes run different releases. %s", text);
+  sentences_add(f->advice, "They work together. Finish the upgrade with the followers first, and the primary last");
+}
+
+/* ---- settings ------------------------------------------------------------------------------------ */
+
+static bool among(const char *name, const char *names) {
+  const size_t n = strlen(name);
+  for (const char *at = names; n && (at = strstr(at, name)); at++)
+    if (at > names && at[-1] == ' ' && at[n] == ' ') return true;
+  return false;
+}
+
+static const char its_own[] =
+    " data primary listen node-id region priority apply-delay resp http client-address advertise "
+    "peers repair-from tls-dir tls-cert tls-key tls-ca tls-crl coordinator-ca coordinator-cert "
+    "coordinator-key coordinator-user coordinator-password-file log-file pid-file ";
+/* With these a failover changes what is promised, or kept. */
+static const char weighty[] = " mode acks ack durability archive cluster-name lease-ttl on-coordinator-loss max-bytes "
+                              "max-bytes-prefix token-retain ";
+
+/* NULL: it does not tell. Three of them stand in every status. */
+static const char *value_of(const struct doctor_node *n, const char *name, char number[32]) {
+  const cJSON *one = field_find(n->config, "settings", "name", name);
+  if (n->status && (strcmp(name, "mode") == 0 || strcmp(name, "ack") == 0)) return field_text(n->status, name);
+  if (n->status && strcmp(name, "acks") == 0) {
+    snprintf(number, 32, "%.0f", field_number(n->status, name));
+    return number;
+  }
+  return !one ? NULL : *field_text(one, "value") ? field_text(one, "value") : "not given";
+}
+
+static void compare(struct diagnosis *d, const char *name, char *serious) {
+  char values[SENTENCES_BYTES] = "", first[200] = "", one[240], number[32];
+  bool differs = false;
+  for (size_t i = 0; i < d->answering; i++) {
+    const char *value = value_of(&d->node[i], name, number);
+    if (!value) continue;
+    if (!values[0]) snprintf(first, sizeof first, "%s", value);
+    differs |= strncmp(first, value, sizeof first - 1) != 0;
+    snprintf(one, sizeof one, "%.100s on node %s", value, d->node[i].id);
+    doctor_list_add(values, one);
+  }
+  if (!differs) return;
+  sentences_add(d->topic[TOPIC_SETTINGS], "--%.40s is %s", name, values);
+  if (among(name, weighty)) sentences_add(serious, "--%s is %s", name, values);
+}
+
+static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
+  const cJSON *one, *settings = field_list(n->config, "settings");
+  char list[SENTENCES_BYTES] = "";
+  struct finding *f;
+  cJSON_ArrayForEach(one, settings) if (field_true(one, "waits_for_restart"))
+      doctor_list_add(list, field_text(one, "name"));
+  if (*field_text(n->config, "reload_error")) {
+    f = findings_add(d->findings, "reload-failed", FINDING_WARNING, n->id,
+                     "Node %s could not take its configuration file, and may not start with it. It says: %s", n->id,
+                     field_text(n->config, "reload_error"));
+    sentences_add(f->advice, "Mend the file, and let it read that again");
+    COMMANDS_ADD(&f->commands, d->findings->options, "config", n->resp, "--reload");
+  } else if (list[0]) {
+    f = findings_add(d->findings, "restart-pending", FINDING_NOTE, n->id,
+                     "Node %s has settings that wait for a restart: %s", n->id, list);
+    sentences_add(f->advice, "Restart it when that is safe");
+    COMMANDS_ADD(&f->commands, d->findings->options, "doctor", n->resp, "--restart", n->id);
+  }
+}
+
+static void judge_settings(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_SETTINGS], untold[SENTENCES_BYTES] = "", serious[SENTENCES_BYTES] = "";
+  const cJSON *names = NULL;
+  for (size_t i = 0; i < d->answering; i++) {
+    const cJSON *settings = field_list(d->node[i].config, "settings");
+    if (!settings) doctor_list_add(untold, d->node[i].id);
+    if (cJSON_GetArraySize(settings) > cJSON_GetArraySize(names)) names = settings;
+    look_at_reloads(d, &d->node[i]);
+  }
+  compare(d, "mode", serious);
+  compare(d, "acks", serious);
+  compare(d, "ack", serious);
+  size_t left = SETTINGS_MAX;
+  for (const cJSON *one = names ? names->child : NULL; one && left--; one = one->next) {
+    const char *name = field_text(one, "name");
+    if (!among(name, its_own) && !among(name, " mode acks ack ")) compare(d, name, serious);
+  }
+  if (!text[0] && d->answering > 1) sentences_add(text, "None differs but what is each node's own, such as addresses");
+  if (untold[0] && d->answering > 1)
+    sentences_add(text, "Of %s %s only --mode, --acks and --ack are known", doctor_noun(untold), untold);
+  if (!serious[0]) return;
+  struct finding *f =
+      findings_add(d->findings, "settings-differ", FINDING_WARNING, "",
+                   "Nodes have different settings, so a failover would change what is promised. %s", serious);
+  sentences_add(f->advice, "Set them alike in the configuration of all nodes");
+}
+
+void doctor_judge_topics(struct diagnosis *d) {
+  judge_doubt(d);
+  judge_filling(d);
+  judge_clocks(d);
+  judge_versions(d);
+  judge_settings(d);
+  for (size_t i = 0; i < TOPICS; i++)
+    if (!d->topic[i][0])
+      sentences_add(d->topic[i], d->answering ? "There is no other node to compare with" : "Not known");
+}

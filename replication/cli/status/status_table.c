@@ -1,0 +1,237 @@
+/*   primary 1 (mumbai)  epoch 3  semi-sync, 1 ack at durable  degraded
+ *   LSN written 64112  durable 64112  commit 64112  applied 64112  persisted 60000  oldest 1
+ *   ...
+ *   FOLLOWER  REGION  ADDRESS  STATE  RECEIVED  DURABLE  APPLIED  LAG  LAG BYTES  LAG TIME  STALENESS
+ *
+ * Fields that are missing (another version's node) show as '?'. Columns are as wide as their widest cell. */
+#include "replication/cli/status/status_table.h"
+
+#include <string.h>
+
+#include "replication/util/text.h"
+
+#define COLUMNS 11
+#define CELL 72
+#define ROWS_MAX 65
+
+static const char *text_of(const cJSON *o, const char *name) {
+  const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
+  if (!cJSON_IsString(v)) return "?";
+  text_printable(v->valuestring); /* it goes to a terminal */
+  return v->valuestring;
+}
+
+static const char *number_of(const cJSON *o, const char *name, char out[32]) {
+  const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
+  snprintf(out, 32, "?");
+  if (cJSON_IsNumber(v)) snprintf(out, 32, "%.0f", v->valuedouble);
+  return out;
+}
+
+static double double_of(const cJSON *o, const char *name) {
+  const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
+  return cJSON_IsNumber(v) ? v->valuedouble : 0;
+}
+
+static const char *bytes_of(const cJSON *o, const char *name, char out[32]) {
+  text_bytes(out, 32, double_of(o, name));
+  return out;
+}
+
+static const char *time_of(const cJSON *o, const char *name, char out[32]) {
+  const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
+  double ms = cJSON_IsNumber(v) ? v->valuedouble : -1;
+  if (ms < 0)
+    snprintf(out, 32, "unknown");
+  else if (ms < 10000)
+    snprintf(out, 32, "%.0f ms", ms);
+  else if (ms < 600000)
+    snprintf(out, 32, "%.1f s", ms / 1000);
+  else
+    snprintf(out, 32, "%.0f min", ms / 60000);
+  return out;
+}
+
+static bool is_true(const cJSON *o, const char *name) {
+  return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, name));
+}
+
+/* Of an epoch's number people want the term: how many promotions there were. */
+static void role_line(FILE *f, const cJSON *o) {
+  char a[32], b[32];
+  const char *client = text_of(o, "primary_client"), *node = text_of(o, "primary_node");
+  bool known = strcmp(node, "0") != 0 && strcmp(node, "?") != 0;
+  fprintf(f, "  primary  %s%s", known ? "node " : "", known ? node : "unknown");
+  if (known && *client && strcmp(client, "?") != 0) fprintf(f, " at %s", client);
+  fprintf(f, "; term %s", number_of(o, "term", a));
+  if (double_of(o, "promised_epoch") > double_of(o, "epoch"))
+    fprintf(f, "; epoch %s is promised to node %s", number_of(o, "promised_epoch", b), text_of(o, "promised_node"));
+  fputc('\n', f);
+}
+
+/* What the coordinator has to say, and why this node would be promoted or not. */
+static void failover_lines(FILE *f, const cJSON *o) {
+  const cJSON *c = cJSON_GetObjectItemCaseSensitive(o, "coordinator");
+  char left[32];
+  if (!cJSON_IsObject(c)) return;
+  bool leader = cJSON_IsString(cJSON_GetObjectItemCaseSensitive(c, "leader"));
+  fprintf(f, "  failover %s%s%s", text_of(c, "state"), leader ? "; the lease is of node " : "; nobody has the lease",
+          leader ? text_of(c, "leader") : "");
+  if (double_of(c, "lease_left_ms") > 0) fprintf(f, "; this node's own: %s left", time_of(c, "lease_left_ms", left));
+  bool no_writes = is_true(c, "reachable") && cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(c, "writable"));
+  fprintf(f, "%s%s%s%s%s\n", is_true(c, "reachable") ? "" : "  COORDINATOR OUT OF REACH",
+          is_true(c, "stranger") ? "  ANOTHER CLUSTER HAS THE NAME" : "",
+          no_writes ? "  COORDINATOR TAKES NO WRITES" : "", is_true(c, "paused") ? "  PAUSED" : "",
+          is_true(c, "restricted") ? "  RESTRICTED" : "");
+  if (*text_of(c, "decision")) fprintf(f, "           last decision: %s\n", text_of(c, "decision"));
+  if (*text_of(c, "score")) fprintf(f, "  score    %s\n", text_of(c, "score"));
+}
+
+static bool problem_lines(FILE *f, const cJSON *o) {
+  const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "problems"), *one;
+  cJSON_ArrayForEach(one, list) fprintf(f, "  PROBLEM  %s: %s\n", text_of(one, "problem"), text_of(one, "why"));
+  return cJSON_GetArraySize(list) > 0;
+}
+
+/* Below the table, which has no room for it. */
+static void reason_lines(FILE *f, const cJSON *followers) {
+  const cJSON *one;
+  cJSON_ArrayForEach(one, followers) {
+    const char *why = text_of(one, "error");
+    if (is_true(one, "delayed")) fprintf(f, "  follower %s lags on purpose\n", text_of(one, "node_id"));
+    if (*why && strcmp(why, "?") != 0) fprintf(f, "  follower %s: %s\n", text_of(one, "node_id"), why);
+  }
+}
+
+/* A node of an earlier release has none. */
+static void format_line(FILE *f, const cJSON *o) {
+  char a[32], b[32];
+  const char *who = text_of(o, "upgrade_waits_for");
+  if (double_of(o, "format") == 0) return;
+  fprintf(f, "  format   %s; this release reads up to %s", number_of(o, "format", a), number_of(o, "format_reads", b));
+  if (*who && strcmp(who, "?") != 0) fprintf(f, "; the next one waits for %s", who);
+  fputc('\n', f);
+}
+
+static void tls_line(FILE *f, const cJSON *o) {
+  const cJSON *tls = cJSON_GetObjectItemCaseSensitive(o, "tls");
+  char a[32], b[32], c[32];
+  if (!cJSON_IsObject(tls)) return;
+  fprintf(f, "  TLS      %s, as %s; %s days left; %s links without it, %s refused\n", text_of(tls, "mode"),
+          text_of(tls, "name"), number_of(tls, "days_left", a), number_of(tls, "plain_links", b),
+          number_of(tls, "refused", c));
+}
+
+static void archive_line(FILE *f, const cJSON *status) {
+  const cJSON *o = cJSON_GetObjectItemCaseSensitive(status, "archive");
+  char a[32], b[32], c[32];
+  if (!cJSON_IsObject(o)) return;
+  fprintf(f, "  archive  %s; up to LSN %s, age %s; headroom %s", text_of(o, "state"), number_of(o, "archived_lsn", a),
+          time_of(o, "age_ms", b), bytes_of(o, "headroom_bytes", c));
+  if (double_of(o, "headroom_ms") > 0) fprintf(f, " or %.0f min", double_of(o, "headroom_ms") / 60000);
+  if (double_of(o, "gaps") > 0) fprintf(f, "; GAPS %s: see dabbawal backups", number_of(o, "gaps", a));
+  fputc('\n', f);
+  if (*text_of(o, "last_error")) fprintf(f, "           %s\n", text_of(o, "last_error"));
+}
+
+static void node_lines(FILE *f, const cJSON *o) {
+  char a[32], b[32], c[32], d[32];
+  bool follower = strcmp(text_of(o, "role"), "follower") == 0;
+  const char *region = text_of(o, "region"), *mode = text_of(o, "mode");
+  fprintf(f, "%s %s%s%s%s  epoch %s", text_of(o, "role"), text_of(o, "node_id"), *region ? " (" : "", region,
+          *region ? ")" : "", number_of(o, "epoch", a));
+  if (follower)
+    fprintf(f, "  of %s: %s  staleness %s", text_of(o, "primary"), text_of(o, "primary_state"),
+            time_of(o, "staleness_ms", b));
+  else if (strcmp(mode, "async") == 0)
+    fprintf(f, "  mode async");
+  else
+    fprintf(f, "  mode %s, acks %s, level %s", mode, number_of(o, "acks", b), text_of(o, "ack"));
+  fprintf(f, "%s%s%s\n", is_true(o, "degraded") ? "  DEGRADED" : "", is_true(o, "failed") ? "  FAILED" : "",
+          is_true(o, "fenced") ? "  FENCED" : "");
+  role_line(f, o);
+  const char *differ = text_of(o, "settings_differ");
+  if (*differ && strcmp(differ, "?") != 0) fprintf(f, "  SETTINGS DIFFER  %s\n", differ);
+  const char *open = text_of(o, "security_warning"), *audit = text_of(o, "audit_problem");
+  if (*open && strcmp(open, "?") != 0) fprintf(f, "  INSECURE %s\n", open);
+  if (*audit && strcmp(audit, "?") != 0) fprintf(f, "  NO AUDIT %s\n", audit);
+  const char *takeover = text_of(o, "failover");
+  if (*takeover && strcmp(takeover, "?") != 0) fprintf(f, "  failover: %s\n", takeover);
+  failover_lines(f, o);
+  fprintf(f, "  LSN      written %s  durable %s", number_of(o, "written_lsn", a), number_of(o, "durable_lsn", b));
+  fprintf(f, "  commit %s  applied %s", number_of(o, "commit_lsn", a), number_of(o, "applied_lsn", b));
+  fprintf(f, "  persisted %s  oldest in log %s\n", number_of(o, "persisted_lsn", a), number_of(o, "oldest_lsn", b));
+  const cJSON *delay = cJSON_GetObjectItemCaseSensitive(o, "delay");
+  if (delay) fprintf(f, "  delay    %s\n", text_of(delay, "text"));
+  const char *copy_of = text_of(o, "copy_of");
+  if (*copy_of && strcmp(copy_of, "?") != 0) fprintf(f, "  COPY     of %s, with the same identity\n", copy_of);
+  format_line(f, o);
+  tls_line(f, o);
+  archive_line(f, o);
+  double raw = double_of(o, "raw_bytes");
+  fprintf(f, "  commits  %s, %s in %s of log (%.0f%%), %s syncs; about %s keys, log of %s\n",
+          number_of(o, "commits", a), bytes_of(o, "raw_bytes", b), bytes_of(o, "stored_bytes", c),
+          raw > 0 ? double_of(o, "stored_bytes") / raw * 100 : 100, number_of(o, "syncs", d),
+          number_of(o, "approximate_keys", (char[32]){0}), bytes_of(o, "log_bytes", (char[32]){0}));
+  if (double_of(o, "degraded_count") > 0)
+    fprintf(f, "  degraded %s times, %s commits without their acks\n", number_of(o, "degraded_count", a),
+            number_of(o, "degraded_commits", b));
+  if (double_of(o, "scrub_total_bytes") > 0 || double_of(o, "damage_found") > 0) {
+    fprintf(f, "  scrub    %s of %s, %s passes done", bytes_of(o, "scrub_done_bytes", a),
+            bytes_of(o, "scrub_total_bytes", b), number_of(o, "scrub_passes", c));
+    fprintf(f, "; damaged segments: %s found, %s repaired, %s now\n", number_of(o, "damage_found", a),
+            number_of(o, "damage_repaired", b), number_of(o, "damage_now", c));
+    const char *result = text_of(o, "scrub_result");
+    if (*result && strcmp(result, "?") != 0) fprintf(f, "           %s\n", result);
+  }
+  if (double_of(o, "diverged_files") > 0)
+    fprintf(f, "  DIVERGED %s commits in %s files are not in the cluster's history: see dabbawal diverged list\n",
+            number_of(o, "diverged_commits", a), number_of(o, "diverged_files", b));
+  if (follower && strcmp(text_of(o, "primary_state"), "refused") == 0 && strstr(text_of(o, "error"), "DW_DIVERGED"))
+    fprintf(
+        f,
+        "  DIVERGED it serves its own old data; dabbawal rejoin keeps what only it has in files, and lets it follow\n");
+  if (is_true(o, "write_stalled")) fprintf(f, "  the store holds writes back\n");
+  if (!problem_lines(f, o) && *text_of(o, "error") && strcmp(text_of(o, "error"), "?") != 0)
+    fprintf(f, "  error    %s\n", text_of(o, "error"));
+}
+
+static void fill_row(char row[COLUMNS][CELL], const cJSON *f) {
+  char n[32];
+  text_clean(row[0], CELL, text_of(f, "node_id")); /* which cuts between characters */
+  text_clean(row[1], CELL, *text_of(f, "region") ? text_of(f, "region") : "-");
+  text_clean(row[2], CELL, *text_of(f, "address") ? text_of(f, "address") : "-");
+  text_clean(row[3], CELL, text_of(f, "state"));
+  snprintf(row[4], CELL, "%s", number_of(f, "received_lsn", n));
+  snprintf(row[5], CELL, "%s", number_of(f, "durable_lsn", n));
+  snprintf(row[6], CELL, "%s", number_of(f, "applied_lsn", n));
+  snprintf(row[7], CELL, "%s", number_of(f, "lag_lsns", n));
+  snprintf(row[8], CELL, "%s", bytes_of(f, "lag_bytes", n));
+  snprintf(row[9], CELL, "%s", time_of(f, "lag_ms", n));
+  snprintf(row[10], CELL, "%s", time_of(f, "staleness_ms", n));
+}
+
+void status_table(FILE *f, const cJSON *o) {
+  static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED", "DURABLE",
+                                             "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS"};
+  char rows[ROWS_MAX][COLUMNS][CELL];
+  size_t n = 1, width[COLUMNS] = {0};
+  node_lines(f, o);
+  const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "followers"), *item;
+  if (!cJSON_IsArray(list) || cJSON_GetArraySize(list) == 0) {
+    if (strcmp(text_of(o, "role"), "primary") == 0) fprintf(f, "  no followers\n");
+    return;
+  }
+  for (size_t c = 0; c < COLUMNS; c++) snprintf(rows[0][c], CELL, "%s", heads[c]);
+  cJSON_ArrayForEach(item, list) if (n < ROWS_MAX) fill_row(rows[n++], item);
+  for (size_t r = 0; r < n; r++)
+    for (size_t c = 0; c < COLUMNS; c++)
+      if (strlen(rows[r][c]) > width[c]) width[c] = strlen(rows[r][c]);
+  cJSON_ArrayForEach(item, list) if (cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(item, "counts"))) fprintf(
+      f, "  NOT COUNTED acknowledgements of node %s: %s\n", text_of(item, "node_id"), text_of(item, "does_not_count"));
+  for (size_t r = 0; r < n; r++)
+    for (size_t c = 0; c < COLUMNS; c++)
+      fprintf(f, c < 4 ? "%s%-*s%s" : "%s%*s%s", c ? "  " : "  ", (int)width[c], rows[r][c],
+              c == COLUMNS - 1 ? "\n" : "");
+  reason_lines(f, list);
+}

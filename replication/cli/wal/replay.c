@@ -1,0 +1,628 @@
+/* `dabbawal diverged replay FILE --to HOST:PORT`: what only one node had, written again as ordinary writes.
+ *
+ *   pass 0: the names of writes (engine/txn/token_internal.h): what the new history has, or has given up, is not
+ * written again pass 1: all keys of the file, and which operation is the last one of each pass 2: those operations, in
+ * groups: GET what is there, say what it would become, then SET or DEL last:   the tokens of what was replayed are
+ * recorded, so that a client's retry does not write it a second time
+ *
+ * Of a range that was deleted those keys are that the file itself has put before: what else lies in it stays as it is.
+ *
+ * A counter has gone on at the new primary, so its value here is worth nothing there: to a key that was only added to,
+ * all that was added is added again, with INCRBY. Of reservations those count that were confirmed: the others have gone
+ * back, or will.
+ *
+ * Values keep their databases and deadlines. Nothing that only time has done is done again, since the key may have a
+ * newer value there: neither the old primary's deletes for expiry and eviction, nor a put whose deadline has passed by
+ * the new primary's clock.
+ *
+ * Between the GET and the write somebody else may write the key: these are ordinary writes of an ordinary client, later
+ * than all that is there. Whoever wants to be sure looks with --dry-run, and keeps other writers away.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/apply/apply_v2.h"
+#include "engine/txn/counter.h"
+#include "engine/role/diverged.h"
+#include "engine/format/format_key.h"
+#include "engine/txn/reservations.h"
+#include "engine/txn/token_internal.h"
+#include "engine/format/value_header.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/wal/diverged.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "wal/base/status.h"
+
+#define TIMEOUT_MS 60000u
+#define GROUP_OPS 128u
+#define GROUP_BYTES (16u << 20)
+
+typedef unsigned long long ull;
+
+/* ---- walking a file ------------------------------------------------------------------------------ */
+
+/* The value of a put came of adding so much. */
+struct sum {
+  const uint8_t *key; /* where the operation stands; NULL: nowhere, it is what a reservation means for its counter */
+  int64_t delta;
+};
+
+/* sum: NULL: it is a value by itself. */
+typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const struct sum *, uint64_t deadline_ms);
+
+/* Writes with a name, in the file's order. */
+struct named {
+  dw_lsn lsn;
+  uint8_t token[TOKEN_BYTES];
+  bool confirms; /* the token is the id of a reservation that this commit confirms */
+  bool known;    /* to the new history */
+};
+struct names {
+  struct named *list;
+  size_t n, cap;
+  bool whole; /* all are there */
+};
+
+struct walk {
+  struct names *names;
+  size_t name;
+  uint64_t tag, ordinal;  /* tag: what values with a header begin with */
+  struct newer_keys keys; /* the file's: what is there besides is not this program's to delete */
+  struct buf scratch;
+  struct buf sums; /* of one commit, in the order of its operations */
+  size_t sum;      /* the next one */
+  bool gave_back;  /* the last put of this commit was a sum */
+  op_fn fn;
+  void *arg;
+};
+
+static int find_sums(struct walk *w, const struct wal_commit *c) {
+  struct added_walk added;
+  struct wal_op op;
+  struct sum s;
+  size_t at = 0;
+  int rc = DW_OK;
+  w->sums.len = w->sum = 0;
+  w->gave_back = false;
+  added_walk_begin(&added, c);
+  for (uint32_t i = 0; rc == DW_OK && added.any && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK; i++) {
+    s.key = op.key;
+    if (op.type == OP_PUT && added_walk_has(&added, i, &s.delta)) rc = buf_append(&w->sums, &s, sizeof s);
+  }
+  return rc;
+}
+
+/* Is this the next sum? What else became of the commit's operations, they still stand where they stood. */
+static const struct sum *sum_of(struct walk *w, const struct wal_op *op) {
+  const struct sum *s = (const struct sum *)(void *)w->sums.data + w->sum;
+  if (w->sum * sizeof *s >= w->sums.len || s->key != op->key) return NULL;
+  w->sum++;
+  return s;
+}
+
+/* The counter had given it when it was reserved, and got it back unless it was confirmed: both are among the sums. What
+ * the new primary has of the reservation gives it back there. So it is given back here when it is reserved, and taken
+ * when that ends. */
+static int reservation_counts(struct walk *w, const struct wal_op *op) {
+  struct reservation r = {.state = 0};
+  const uint8_t ns = NS_USER;
+  struct buf key = {0};
+  if (op->type != OP_PUT || op->key[1] != 0) return DW_OK;
+  int rc = reservation_read((const char *)op->val, op->vlen, &r);
+  if (rc == DW_OK) rc = buf_append(&key, &ns, 1);
+  if (rc == DW_OK) rc = buf_append(&key, r.key.data, r.key.len);
+  const struct wal_op put = {.type = OP_PUT, .key = key.data, .klen = (uint32_t)key.len};
+  const struct sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
+  const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
+  w->gave_back = false;
+  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &put, &sum, 0);
+  buf_free(&r.key);
+  buf_free(&key);
+  return rc;
+}
+
+static int walk_body(struct walk *w, const struct store_body *b) {
+  size_t at = 0;
+  struct wal_op op;
+  int rc = DW_OK;
+  while (rc == DW_OK && (rc = body_next_op(b->data, b->n, &at, &op)) == DW_OK) {
+    if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &w->tag);
+    const struct sum *sum = sum_of(w, &op);
+    if (!ns_is_database(op.key[0]) && op.key[0] != NS_RESERVATIONS) continue;
+    struct value_head stored = {0};
+    const size_t head = op.type == OP_PUT ? value_head_get(w->tag, op.val, op.vlen, &stored) : 0;
+    if (ns_is_database(op.key[0])) w->gave_back = sum != NULL;
+    op.val += head;
+    op.vlen -= (uint32_t)head;
+    rc = ns_is_database(op.key[0]) ? w->fn(w->arg, w->ordinal++, &op, sum, stored.deadline_ms)
+                                   : reservation_counts(w, &op);
+  }
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* NULL: it has none. */
+static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
+  struct wal_op op;
+  size_t at = 0;
+  *confirms = false;
+  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
+    if (op.type != OP_PUT) continue;
+    if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
+      return op.vlen && op.val[0] == TOKEN_GIVEN_UP ? NULL : op.key + 1;
+    *confirms =
+        op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
+    if (*confirms) return op.key + 2;
+  }
+  return NULL;
+}
+
+static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token, bool confirms) {
+  if (x->n == x->cap) {
+    const size_t cap = x->cap ? 2 * x->cap : 256;
+    struct named *grown = realloc(x->list, cap * sizeof *grown);
+    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
+    x->list = grown;
+    x->cap = cap;
+  }
+  struct named *one = &x->list[x->n++];
+  *one = (struct named){.lsn = lsn, .confirms = confirms};
+  memcpy(one->token, token, TOKEN_BYTES);
+  return DW_OK;
+}
+
+/* Is this commit to be walked? */
+static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
+  bool confirms;
+  const uint8_t *token = token_of(c, &confirms);
+  *walked = w->names->whole;
+  if (!token) return DW_OK;
+  if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
+  *walked = !w->names->list[w->name++].known;
+  return DW_OK;
+}
+
+static void say_ranges(dw_lsn lsn, const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
+    printf("LSN %llu: ", (ull)lsn);
+    cli_print_database(op.key[0]);
+    printf("%s deleted; that is done again only to keys that this file has put\n",
+           newer_is_flush(&op) ? "all keys were" : "a range was");
+  }
+}
+
+static int walk_block(struct walk *w, const struct wal_block *b) {
+  dw_lsn lsn = b->h.first_lsn;
+  bool walked;
+  const uint8_t *raw;
+  size_t n, off = 0;
+  struct wal_commit c;
+  int rc = wal_block_raw(b, &w->scratch, &raw, &n);
+  if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
+  while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
+    if (!w->names->whole) say_ranges(lsn, &c);
+    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c)) continue;
+    const struct store_body body = {c.body, c.body_bytes, c.op_count};
+    struct newer_bodies made;
+    rc = find_sums(w, &c);
+    if (rc) break;
+    rc = newer_resolve(&w->keys, &body, 1, 1, &made);
+    for (size_t i = 0; rc == DW_OK && i < made.n; i++) rc = walk_body(w, &made.bodies[i]);
+    newer_bodies_free(&made);
+  }
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int walk(const char *path, struct names *names, op_fn fn, void *arg) {
+  struct diverged_file *f;
+  struct diverged_header h;
+  struct wal_block *b;
+  int rc = diverged_open(env_posix(), path, &h, &f);
+  if (rc) return rc;
+  struct walk w = {.names = names, .tag = h.value_tag, .fn = fn, .arg = arg};
+  while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
+    if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);
+    wal_block_unref(b);
+  }
+  newer_keys_free(&w.keys);
+  buf_free(&w.scratch);
+  buf_free(&w.sums);
+  diverged_close(f);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- pass 1 ------------------------------------------------------------------------------------ */
+
+struct entry {
+  size_t key; /* in keys */
+  uint32_t klen;
+  uint64_t ordinal;
+  bool value, stands; /* it is a value by itself; it is an operation of the file */
+  int64_t delta;
+};
+
+/* What is written of an operation: nothing, for a later one of its key counts; itself; or all that was added to the
+ * key. */
+enum outcome_kind { NOTHING, AS_IT_IS, ADDED };
+struct outcome {
+  enum outcome_kind what;
+  int64_t sum;
+};
+
+struct index {
+  struct buf keys;
+  struct entry *entry;
+  size_t n, cap;
+  struct outcome *outcome; /* per ordinal */
+  uint64_t now_ms;         /* the new primary's */
+};
+
+static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum, uint64_t deadline_ms) {
+  struct index *x = arg;
+  if (x->n == x->cap) {
+    size_t cap = x->cap ? 2 * x->cap : 1024;
+    struct entry *grown = realloc(x->entry, cap * sizeof *grown);
+    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
+    x->entry = grown;
+    x->cap = cap;
+  }
+  const bool counts = sum && !deadline_passed(deadline_ms, x->now_ms); /* else it has ended with its counter */
+  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, !sum || sum->key, counts ? sum->delta : 0};
+  return buf_append(&x->keys, op->key, op->klen);
+}
+
+static int by_key(const void *pa, const void *pb, void *keys) {
+  const struct entry *a = pa, *b = pb;
+  const uint8_t *k = keys;
+  int d = memcmp(k + a->key, k + b->key, a->klen < b->klen ? a->klen : b->klen);
+  if (d) return d;
+  if (a->klen != b->klen) return a->klen < b->klen ? -1 : 1;
+  return a->ordinal < b->ordinal ? -1 : 1;
+}
+
+static bool same_key(const struct index *x, const struct entry *a, const struct entry *b) {
+  return a->klen == b->klen && memcmp(x->keys.data + a->key, x->keys.data + b->key, a->klen) == 0;
+}
+
+/* Of n operations of one key. Sums that lead out of the range and back add up to what they do all the same. */
+static void decide(struct index *x, const struct entry *op, size_t n) {
+  uint64_t sum = 0;
+  bool value = false;
+  for (size_t i = 0; i < n; i++) {
+    value |= op[i].value;
+    sum += (uint64_t)op[i].delta;
+  }
+  while (value && !op[n - 1].stands) n--;
+  x->outcome[op[n - 1].ordinal] = value ? (struct outcome){.what = AS_IT_IS} : (struct outcome){ADDED, (int64_t)sum};
+}
+
+static int find_last(struct index *x) {
+  x->outcome = calloc(x->n + 1, sizeof *x->outcome);
+  if (!x->outcome) return dw_fail_nomem((x->n + 1) * sizeof *x->outcome);
+  if (x->n) qsort_r(x->entry, x->n, sizeof *x->entry, by_key, x->keys.data);
+  for (size_t i = 0, first = 0; i < x->n; i++) {
+    if (i + 1 < x->n && same_key(x, &x->entry[i], &x->entry[i + 1])) continue;
+    decide(x, x->entry + first, i + 1 - first);
+    first = i + 1;
+  }
+  return DW_OK;
+}
+
+/* ---- pass 2 ------------------------------------------------------------------------------------ */
+
+struct group_op {
+  uint8_t type, ns;
+  uint64_t deadline_ms, deadline_there_ms;
+  bool adds;       /* the value is how much */
+  size_t key, val; /* in bytes */
+  uint32_t klen, vlen;
+  bool there, write; /* the key; decided by what is there */
+};
+
+/* What a reply is to. */
+struct question {
+  enum asked {
+    ASKED_NAME,
+    ASKED_CONFIRMED,
+    ASKED_RECORD,
+    ASKED_TIME,
+    ASKED_DEADLINE,
+    ASKED_VALUE,
+    ASKED_WRITE,
+    ASKED_ELSE
+  } what;
+  struct group_op *op;
+};
+
+struct replay {
+  const struct index *index;
+  struct resp_client *client;
+  struct names *names;
+  bool dry_run, only_missing;
+  bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
+  uint8_t ns;         /* of the connection's database */
+  uint64_t now_ms;    /* there */
+  struct question questions[3 * GROUP_OPS + 1];
+  struct buf bytes;
+  struct group_op op[GROUP_OPS];
+  size_t n, answered, expected;
+  uint64_t written, same, left;
+  size_t named; /* so many have been asked for */
+};
+
+static void print_key(const struct replay *r, const struct group_op *op) {
+  cli_print_database(op->ns);
+  cli_print_bytes(r->bytes.data + op->key, op->klen, false);
+  cli_print_deadline(op->deadline_ms);
+}
+
+/* To what is no number, or has no room for it, nothing is added. */
+static void say_sum(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+  int64_t now = 0, delta = 0, sum = 0;
+  (void)counter_parse((const char *)r->bytes.data + op->val, op->vlen, &delta);
+  const bool number =
+                 !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
+             fits = number && !__builtin_add_overflow(now, delta, &sum);
+  op->write = delta && fits && !(there && r->only_missing);
+  r->same += !delta;
+  r->left += delta && !op->write;
+  r->written += op->write && r->dry_run;
+  printf("add %" PRId64 " to ", delta);
+  print_key(r, op);
+  if (!fits)
+    printf(": %s is there, left\n", number ? "too large a number" : "no number");
+  else if (op->write && r->dry_run)
+    printf(": %" PRId64 " would become %" PRId64 "\n", now, sum);
+  else
+    printf(": %" PRId64 " is there%s\n", now, op->write ? "" : ", left");
+}
+
+static void say_name(struct named *one, const struct resp_reader *reply) {
+  one->known = reply->kind == ':' || reply->kind == '+';
+  if (reply->kind == ':')
+    printf("LSN %llu: left, the new history has this write with LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
+           (const char *)reply->text.data);
+  else if (one->known)
+    printf("LSN %llu: left, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
+}
+
+static void say(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+  op->there = there;
+  if (deadline_passed(op->deadline_ms, r->now_ms)) {
+    r->left++;
+    printf("put ");
+    print_key(r, op);
+    printf(": it has expired, left\n");
+    return;
+  }
+  if (op->adds) {
+    say_sum(r, op, there, reply);
+    return;
+  }
+  bool put = op->type == OP_PUT;
+  const uint8_t *val = r->bytes.data + op->val;
+  bool same = put ? there && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
+                        !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
+                  : !there;
+  bool leave = !same && r->only_missing && (there || !put);
+  op->write = !same && !leave;
+  r->same += same;
+  r->left += leave;
+  r->written += op->write && r->dry_run; /* else once it is */
+  printf("%s ", put ? "put" : "delete");
+  print_key(r, op);
+  if (put) printf(" %u bytes", op->vlen);
+  if (same)
+    printf(": %s\n", put ? "the same is there" : "not there");
+  else if (!there)
+    printf(": not there%s\n", r->dry_run ? ", would be written" : "");
+  else
+    printf(": %zu bytes are there, %s%s\n", reply->text.len, leave || !r->dry_run ? "" : "would be ",
+           leave ? "left"
+           : put ? "replaced"
+                 : "deleted");
+}
+
+/* 0: none, or below that. */
+static uint64_t positive(const uint8_t *text, size_t n) {
+  int64_t v;
+  return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
+}
+
+static int take_time(struct replay *r, const struct resp_reader *reply) {
+  size_t s_n, us_n;
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "no reply of TIME");
+  const uint8_t *s = resp_reader_element(reply, 0, &s_n), *us = resp_reader_element(reply, 1, &us_n);
+  r->now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
+  return DW_OK;
+}
+
+static bool is_older_release(const struct resp_reader *reply) {
+  return memmem(reply->text.data, reply->text.len, "unknown command", 15) ||
+         memmem(reply->text.data, reply->text.len, "number of arguments", 19);
+}
+
+static int on_reply(void *arg, const struct resp_reader *reply) {
+  struct replay *r = arg;
+  if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
+  const struct question *q = &r->questions[r->answered++];
+  if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
+    return DW_OK; /* a release without deadlines */
+  if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
+    r->named += q->what == ASKED_CONFIRMED;
+    r->older_release = true;
+    return DW_OK;
+  }
+  if (reply->kind == '-')
+    return dw_fail(DW_INVALID, "the answer is: %.*s", (int)reply->text.len, (const char *)reply->text.data);
+  switch (q->what) {
+  case ASKED_CONFIRMED:
+  case ASKED_NAME: say_name(&r->names->list[r->named++], reply); break;
+  case ASKED_TIME: return take_time(r, reply);
+  case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
+  case ASKED_VALUE: say(r, q->op, reply->kind == '$', reply); break;
+  case ASKED_WRITE: r->written++; break;
+  case ASKED_RECORD:
+  case ASKED_ELSE: break;
+  }
+  return DW_OK;
+}
+
+static int ask(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
+  struct buf command = {0};
+  int rc = resp_command_append(&command, argc, argv, argl);
+  if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
+  buf_free(&command);
+  r->questions[r->expected++] = q;
+  return rc;
+}
+
+static int ask_time(struct replay *r) {
+  return ask(r, (struct question){.what = ASKED_TIME}, 1, (const void *[]){"TIME"}, (size_t[]){4});
+}
+
+static int select_database(struct replay *r, uint8_t ns) {
+  char db[8];
+  if (ns == r->ns) return DW_OK;
+  r->ns = ns;
+  snprintf(db, sizeof db, "%d", ns == NS_USER ? 0 : ns - NS_DATABASE_1 + 1);
+  return ask(r, (struct question){.what = ASKED_ELSE}, 2, (const void *[]){"SELECT", db}, (size_t[]){6, strlen(db)});
+}
+
+static int look(struct replay *r, struct group_op *op) {
+  const void *key = r->bytes.data + op->key;
+  int rc = select_database(r, op->ns);
+  if (rc == DW_OK)
+    rc = ask(r, (struct question){ASKED_DEADLINE, op}, 2, (const void *[]){"PEXPIRETIME", key},
+             (size_t[]){11, op->klen});
+  return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
+}
+
+/* A counter that is there keeps its own deadline. */
+static int write_again(struct replay *r, struct group_op *op) {
+  char until[24];
+  snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
+  const char *name = op->adds ? "INCRBY" : op->type == OP_PUT ? "SET" : "DEL";
+  const void *argv[] = {name, r->bytes.data + op->key, r->bytes.data + op->val, "PXAT", until};
+  const size_t argl[] = {strlen(name), op->klen, op->vlen, 4, strlen(until)};
+  const size_t argc = op->type != OP_PUT ? 2 : op->deadline_ms && !op->adds ? 5 : 3;
+  int rc = select_database(r, op->ns);
+  if (rc == DW_OK) rc = ask(r, (struct question){ASKED_WRITE, op}, argc, argv, argl);
+  if (rc || !op->adds || !op->deadline_ms || op->there) return rc;
+  return ask(r, (struct question){ASKED_ELSE, op}, 3, (const void *[]){"PEXPIREAT", argv[1], until},
+             (size_t[]){9, argl[1], argl[4]});
+}
+
+static int await(struct replay *r) {
+  int rc = DW_OK;
+  while (rc == DW_OK && r->answered < r->expected) rc = resp_client_pump(r->client);
+  r->answered = r->expected = 0;
+  return rc;
+}
+
+static int flush(struct replay *r) {
+  int rc = ask_time(r);
+  for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
+  if (rc == DW_OK) rc = await(r);
+  for (size_t i = 0; rc == DW_OK && i < r->n; i++)
+    if (r->op[i].write && !r->dry_run) rc = write_again(r, &r->op[i]);
+  if (rc == DW_OK) rc = await(r);
+  r->n = 0;
+  r->bytes.len = 0;
+  return rc;
+}
+
+static int ask_names(struct replay *r) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
+    const struct named *one = &r->names->list[i];
+    const void *argv[] = {"DW.BOOKED", one->token, "CONFIRMED"};
+    rc = ask(r, (struct question){.what = one->confirms ? ASKED_CONFIRMED : ASKED_NAME}, one->confirms ? 3 : 2, argv,
+             (const size_t[]){strlen(argv[0]), TOKEN_BYTES, strlen(argv[2])});
+    if (rc == DW_OK && (r->expected == GROUP_OPS || i + 1 == r->names->n)) rc = await(r);
+  }
+  r->names->whole = true;
+  return rc;
+}
+
+static int record_tokens(struct replay *r) {
+  const void *argv[1 + GROUP_OPS] = {"DW.REPLAYED"};
+  size_t argl[1 + GROUP_OPS] = {strlen(argv[0])}, argc = 1;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
+    const struct named *one = &r->names->list[i];
+    if (!one->known && !one->confirms) argv[argc] = one->token, argl[argc++] = TOKEN_BYTES;
+    if (argc == 1 || (argc <= GROUP_OPS && i + 1 < r->names->n)) continue;
+    rc = ask(r, (struct question){.what = ASKED_RECORD}, argc, argv, argl);
+    if (rc == DW_OK) rc = await(r);
+    argc = 1;
+  }
+  return rc;
+}
+
+static int replay_op(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum,
+                     uint64_t deadline_ms) {
+  struct replay *r = arg;
+  const struct outcome *o = &r->index->outcome[ordinal];
+  char text[COUNTER_TEXT_BYTES];
+  const void *val = op->val;
+  (void)sum;
+  if (o->what == NOTHING) return DW_OK;
+  struct group_op *g = &r->op[r->n];
+  *g = (struct group_op){.type = op->type,
+                         .ns = op->key[0],
+                         .deadline_ms = deadline_ms,
+                         .adds = o->what == ADDED,
+                         .key = r->bytes.len,
+                         .klen = op->klen - 1,
+                         .vlen = op->type == OP_PUT ? op->vlen : 0};
+  if (g->adds) {
+    g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, o->sum);
+    val = text;
+  }
+  int rc = buf_append(&r->bytes, op->key + 1, g->klen);
+  g->val = r->bytes.len;
+  if (rc == DW_OK && g->vlen) rc = buf_append(&r->bytes, val, g->vlen);
+  if (rc == DW_OK && (++r->n == GROUP_OPS || r->bytes.len >= GROUP_BYTES)) rc = flush(r);
+  return rc;
+}
+
+int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
+  struct index x = {0};
+  struct names names = {0};
+  struct replay *r = calloc(1, sizeof *r);
+  char *address = cli_node(to);
+  int rc = !address ? DW_INVALID : r ? walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
+  if (rc == DW_OK && r) {
+    *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
+    rc = resp_client_open(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
+    if (rc == DW_OK) rc = ask_names(r);
+    if (rc == DW_OK) rc = ask_time(r);
+    if (rc == DW_OK) rc = await(r);
+    x.now_ms = r->now_ms;
+    if (rc == DW_OK) rc = walk(file, &names, note, &x);
+    if (rc == DW_OK) rc = find_last(&x);
+    if (rc == DW_OK) rc = walk(file, &names, replay_op, r);
+    if (rc == DW_OK) rc = flush(r);
+    if (rc == DW_OK && !dry_run && !only_missing) rc = record_tokens(r);
+    if (r->older_release)
+      printf("warning: the primary runs an older release: a write or confirmation that a client retries may count "
+             "twice\n");
+    resp_client_close(r->client);
+    buf_free(&r->bytes);
+    printf("%llu keys %s, %llu the same already, %llu left as they are\n", (ull)r->written,
+           dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
+  }
+  free(r);
+  free(address);
+  free(names.list);
+  free(x.entry);
+  free(x.outcome);
+  buf_free(&x.keys);
+  return rc;
+}

@@ -1,0 +1,275 @@
+/* `dabbawal wal dump DIR`, and where all of `dabbawal wal ...` begins: which log is meant. Of a running node or of a
+ * dead one.
+ *
+ * DIR is a data directory (then the log of the generation that NODE names, or the newest one if NODE is gone) or a log
+ * directory itself. Nothing is written or locked. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "engine/apply/apply_v2.h"
+#include "engine/format/format_key.h"
+#include "engine/lifecycle/identity.h"
+#include "engine/format/value_header.h"
+#include "engine/commit/write_user.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/server/config/config.h"
+#include "replication/server/daemon.h"
+#include "replication/server/users/users.h"
+#include "wal/base/rfc3339.h"
+#include "wal/base/status.h"
+#include "wal/wal.h"
+
+#define SHOWN_BYTES 64u
+
+/* ---- which log --------------------------------------------------------------------------------- */
+
+struct listing {
+  bool node, segments;
+  unsigned newest; /* generation of a wal-%06u directory, 0: none */
+};
+
+static int on_entry(void *arg, const char *name, bool is_dir) {
+  struct listing *l = arg;
+  dw_lsn lsn;
+  uint64_t seq;
+  uint64_t g;
+  if (!is_dir && strcmp(name, "NODE") == 0) l->node = true;
+  if (!is_dir && segment_name_parse(name, &lsn, &seq)) l->segments = true;
+  if (is_dir && strncmp(name, "wal-", 4) == 0 && parse_number(name + 4, 1, UINT32_MAX, &g) && g > l->newest)
+    l->newest = (unsigned)g;
+  return 0;
+}
+
+static int find_log(const char *dir, char **out) {
+  struct env *env = env_posix();
+  struct listing l = {0};
+  struct node_file node;
+  int rc = env->ops->list(env, dir, on_entry, &l);
+  if (rc == DW_NOT_FOUND) return dw_fail(rc, "%s: no such directory", dir);
+  if (rc) return rc;
+  if (l.segments) {
+    *out = strdup(dir);
+    return *out ? DW_OK : dw_fail_nomem(strlen(dir));
+  }
+  if (l.node) {
+    rc = node_file_load(env, dir, &node);
+    if (rc) return rc;
+    l.newest = node.generation;
+  }
+  if (!l.newest) return dw_fail(DW_NOT_FOUND, "%s: neither a dabbawal data directory nor a log", dir);
+  *out = path_generation(dir, "wal", l.newest);
+  return *out ? DW_OK : DW_NO_MEMORY;
+}
+
+/* ---- dump -------------------------------------------------------------------------------------- */
+
+/* For --who. */
+struct writers {
+  dw_engine *e; /* NULL: there are ids alone */
+  uint32_t id;  /* the last one that was looked up */
+  char name[USER_NAME_BYTES];
+};
+
+struct dump {
+  struct writers *who; /* NULL: not asked for */
+  bool values;         /* keys and values whole */
+  dw_lsn from;
+  uint64_t tag; /* what values with a header begin with */
+  struct buf scratch;
+  int rc;
+};
+
+void cli_print_bytes(const uint8_t *p, size_t n, bool whole) {
+  size_t shown = !whole && n > SHOWN_BYTES ? SHOWN_BYTES : n;
+  putchar('"');
+  for (size_t i = 0; i < shown; i++) {
+    switch (p[i]) {
+    case '\n': fputs("\\n", stdout); break;
+    case '\t': fputs("\\t", stdout); break;
+    case '\r': fputs("\\r", stdout); break;
+    case '"': fputs("\\\"", stdout); break;
+    case '\\': fputs("\\\\", stdout); break;
+    default:
+      if (p[i] >= 0x20 && p[i] < 0x7f)
+        putchar(p[i]);
+      else
+        printf("\\%03o", p[i]);
+    }
+  }
+  putchar('"');
+  if (shown < n) printf("... (%zu bytes)", n);
+}
+
+void cli_print_database(uint8_t ns) {
+  if (ns != NS_USER) printf("(db %d) ", ns - NS_DATABASE_1 + 1);
+}
+
+static void print_time(uint64_t ms) {
+  const time_t s = (time_t)(ms / 1000);
+  struct tm tm = {0};
+  char when[40];
+  gmtime_r(&s, &tm);
+  strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%S", &tm);
+  printf(" %s.%03uZ", when, (unsigned)(ms % 1000));
+}
+
+void cli_print_deadline(uint64_t ms) {
+  if (!ms) return;
+  fputs(" until", stdout);
+  print_time(ms);
+}
+
+bool cli_swept(const struct wal_commit *c) {
+  struct wal_ext ext;
+  for (size_t at = 0; commit_next_ext(c, &at, &ext) == DW_OK;)
+    if (ext.type == EXT_SWEPT) return true;
+  return false;
+}
+
+/* Without the line's end. */
+static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t tag) {
+  static const char *const names[] = {[OP_DELETE] = "delete", [OP_PUT] = "put", [OP_DELETE_RANGE] = "delete-range"};
+  const bool user = ns_is_database(op->key[0]), range = op->type == OP_DELETE_RANGE,
+             ends = range && user && op->vlen > 1;
+  struct value_head stored = {0};
+  const size_t head = op->type == OP_PUT && user ? value_head_get(tag, op->val, op->vlen, &stored) : ends;
+  printf("  %llu %s ", (unsigned long long)lsn, names[op->type]);
+  if (user)
+    cli_print_database(op->key[0]);
+  else
+    fputs("(system) ", stdout);
+  cli_print_bytes(op->key + user, op->klen - user, whole);
+  if (op->type == OP_PUT || ends || (range && !user)) {
+    putchar(' ');
+    cli_print_bytes(op->val + head, op->vlen - head, whole);
+  }
+  cli_print_deadline(stored.deadline_ms);
+  if (newer_is_flush(op)) fputs(" (all keys)", stdout);
+}
+
+static void print_writer(struct writers *w, uint32_t id) {
+  if (id && id != w->id && (!w->e || users_name_of(w->e, id, w->name) != DW_OK)) w->name[0] = 0;
+  if (id) w->id = id;
+  if (!id)
+    fputs(" by nobody", stdout);
+  else
+    printf(" by user %u%s", id, w->name[0] ? " " : "");
+  if (id && w->name[0]) cli_print_bytes((const uint8_t *)w->name, strlen(w->name), true);
+}
+
+static int print_commits(struct dump *d, const struct block_header *h, const uint8_t *raw, size_t n) {
+  size_t off = 0;
+  struct wal_commit c;
+  int rc;
+  for (dw_lsn lsn = h->first_lsn; (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
+    size_t at = 0;
+    struct wal_op op;
+    struct added_walk sums;
+    int64_t added;
+    if (lsn < d->from) continue;
+    added_walk_begin(&sums, &c);
+    const bool swept = cli_swept(&c);
+    for (uint32_t i = 0; (rc = body_next_op(c.body, c.body_bytes, &at, &op)) == DW_OK; i++) {
+      if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &d->tag);
+      print_op(d->values, lsn, &op, d->tag);
+      if (added_walk_has(&sums, i, &added)) printf(" (%+lld)", (long long)added);
+      if (d->who) print_writer(d->who, writer_of_commit(&c));
+      puts(swept && ns_is_database(op.key[0]) ? " (expired or evicted)" : "");
+    }
+    if (rc != DW_NOT_FOUND) return rc;
+  }
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static void print_block(const char *path, uint64_t off, const struct wal_block *b) {
+  const struct block_header *h = &b->h;
+  char chain[33];
+  struct epoch_record began; /* by the clock of who began it; its block has the time of the one before */
+  const bool epoch = h->kind == BLOCK_EPOCH &&
+                     epoch_record_decode(b->bytes + WAL_BLOCK_HEADER_BYTES, h->stored_bytes, &began) == DW_OK;
+  const uint64_t wall_ns = epoch ? began.wall_ns : h->wall_ns;
+  hash128_hex(&h->chain, chain);
+  const char *name = path ? strrchr(path, '/') : NULL;
+  if (path) printf("%s:%llu ", name ? name + 1 : path, (unsigned long long)off);
+  if (h->kind == BLOCK_EPOCH)
+    printf("epoch %llu begins after LSN %llu", (unsigned long long)h->epoch, (unsigned long long)h->first_lsn - 1);
+  else
+    printf("block LSN %llu..%llu epoch %llu commit_lsn %llu", (unsigned long long)h->first_lsn,
+           (unsigned long long)block_last_lsn(h), (unsigned long long)h->epoch, (unsigned long long)h->commit_lsn);
+  printf(" %s", moment_text(wall_ns).text);
+  printf(" origin %llu %s %u/%u bytes chain %s\n", (unsigned long long)h->origin_id,
+         h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
+}
+
+static int dump_block(struct dump *d, const char *path, uint64_t off, const struct wal_block *b, struct buf *scratch) {
+  const uint8_t *raw;
+  size_t n;
+  print_block(path, off, b);
+  if (b->h.kind != BLOCK_COMMITS) return DW_OK;
+  int rc = wal_block_raw(b, scratch, &raw, &n);
+  return rc ? rc : print_commits(d, &b->h, raw, n);
+}
+
+int cli_dump_block(const char *path, uint64_t off, const struct wal_block *b, dw_lsn from, bool values,
+                   struct buf *scratch, uint64_t *tag) {
+  struct dump d = {.values = values, .from = from, .tag = *tag};
+  const int rc = dump_block(&d, path, off, b, scratch);
+  *tag = d.tag;
+  return rc;
+}
+
+static int on_block(void *arg, const char *path, uint64_t off, const struct wal_block *b) {
+  struct dump *d = arg;
+  d->rc = dump_block(d, path, off, b, &d->scratch);
+  return d->rc || ferror(stdout); /* a closed pipe ends the walk */
+}
+
+/* ---- commands ---------------------------------------------------------------------------------- */
+
+static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool who) {
+  struct writers writers = {0};
+  if (who && dw_open_read_only(dir, NULL, &writers.e) != DW_OK)
+    cli_wrong("wal dump", "writers are shown without their names, which are in the store: %s", dw_last_error());
+  struct dump d = {
+      .who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
+  struct wal_inspect how = {.on_block = on_block, .arg = &d, .from = from};
+  struct wal_inspect_report r = {0};
+  int rc = wal_inspect(env_posix(), log, &how, &r);
+  const struct dw_message why = dw_error_keep();
+  buf_free(&d.scratch);
+  if (writers.e) (void)dw_close(writers.e);
+  return dw_fail_again(d.rc ? d.rc : rc, &why);
+}
+
+int cli_wal(int argc, char **argv) {
+  static const char *const commands[] = {"verify", "dump", "repair"};
+  const char *rest[2], *from = NULL, *ask = NULL;
+  bool values = false, who = false;
+  const struct cli_option options[] = {
+      {"--from", &from, NULL}, {"--values", NULL, &values}, {"--who", NULL, &who}, {"--repair-from", &ask, NULL}};
+  size_t n, which = 0;
+  uint64_t lsn = 0;
+  if (!cli_arguments("wal", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
+  while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
+  bool is_verify = which == 0, is_dump = which == 1, is_repair = which == 2;
+  if (which == 3) return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': verify, dump or repair", rest[0]);
+  if (((values || who) && !is_dump) || (from && is_verify) || (ask && !is_verify))
+    return cli_fail("wal", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal wal --help", rest[0]);
+  if (is_dump && from && !parse_number(from, 1, UINT64_MAX, &lsn))
+    return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
+  if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");
+  char *log = NULL;
+  int rc = find_log(rest[1], &log);
+  if (rc == DW_OK && is_dump) rc = dump(rest[1], log, lsn, values, who);
+  if (rc == DW_OK && is_verify) rc = cli_wal_verify(log, ask);
+  if (rc == DW_OK && is_repair) rc = cli_wal_repair(rest[1], log, from);
+  free(log);
+  fflush(stdout);
+  if (rc == DW_OK) return EXIT_OK;
+  char name[32];
+  snprintf(name, sizeof name, "wal %s", commands[which]);
+  return cli_fail(name, daemon_exit_code(rc), "%s", dw_last_error());
+}

@@ -1,0 +1,71 @@
+/* See failover_readiness.h. */
+#include "replication/election/failover_readiness.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+static void add(struct takeover *t, size_t *at, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+static void add(struct takeover *t, size_t *at, const char *fmt, ...) {
+  va_list ap;
+  if (*at >= sizeof t->text) return;
+  va_start(ap, fmt);
+  int n = vsnprintf(t->text + *at, sizeof t->text - *at, fmt, ap);
+  va_end(ap);
+  *at += n > 0 ? (size_t)n : 0;
+}
+
+/* The last words matter most, so a long list of names is cut. */
+#define NAMED_MAX 3u
+
+static void name_missing(const struct takeover_in *in, struct takeover *t, size_t *at) {
+  unsigned named = 0, more = 0;
+  for (size_t i = 0; i < in->peers; i++) {
+    const struct takeover_peer *p = &in->peer[i];
+    if (p->there || p->primary) continue;
+    if (named == NAMED_MAX) {
+      more++;
+      continue;
+    }
+    const char *before = named++ ? ", " : "";
+    if (p->self)
+      add(t, at, "%s%.64s is this node itself and stands in its own --peers: give it as --advertise", before,
+          p->address);
+    else if (p->node_id)
+      add(t, at, "%snode %llu is away (%.64s)", before, (unsigned long long)p->node_id, p->address);
+    else
+      add(t, at, "%s%.64s has never answered", before, p->address);
+  }
+  if (more) add(t, at, ", and %u more", more);
+}
+
+/* The others are all nodes but one, and a write that so many of them have can't be missed by those who promise. */
+static void name_uncovered(const struct takeover_in *in, struct takeover *t, size_t *at) {
+  const size_t covered = in->peers + 1 > in->need ? in->peers + 1 - in->need : 0;
+  if (in->least_acks >= covered) return;
+  if (covered == 1)
+    add(t, at, "; writes that wait for no follower may be missing then");
+  else
+    add(t, at, "; writes that wait for fewer than %zu followers may be missing then", covered);
+}
+
+void takeover_judge(const struct takeover_in *in, struct takeover *t) {
+  size_t at = 0, givers = in->follower;
+  *t = (struct takeover){.state = TAKEOVER_READY};
+  for (size_t i = 0; i < in->peers; i++) givers += in->peer[i].there && !in->peer[i].primary && !in->peer[i].self;
+  if (!in->peers) {
+    t->state = TAKEOVER_UNNAMED;
+    add(t, &at, "no --peers are named: a promotion has nobody to ask, and needs --force");
+  } else if (in->blind) {
+    t->state = TAKEOVER_BLIND;
+    add(t, &at, "unknown: this node is not in touch with the primary");
+  } else if (givers < in->need) {
+    t->state = TAKEOVER_NO;
+    name_missing(in, t, &at);
+    add(t, &at, "; one more loss and nobody can take over: %zu promises are needed, %zu could be given", in->need,
+        givers);
+  } else {
+    add(t, &at, "ready");
+    if (givers <= in->sync_acks) add(t, &at, "; sync writes would then wait for another node to come back");
+    name_uncovered(in, t, &at);
+  }
+}

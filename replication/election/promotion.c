@@ -1,0 +1,508 @@
+/* See promotion.h. */
+#include "replication/election/promotion.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "engine/core/engine.h"
+#include "wal/base/status.h"
+
+#define TERMS_AHEAD (1u << 20)
+#define FOLLOWING_MS 2000u /* a follower whose data is older may be unable to follow */
+
+typedef unsigned long long ull;
+
+static void clock_to(struct promotion *p, uint64_t now_ns) {
+  if (now_ns > p->now_ns) p->now_ns = now_ns;
+}
+
+static void fail(struct promotion *p, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+static void fail(struct promotion *p, int code, const char *fmt, ...) {
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(p->text, sizeof p->text, fmt, ap);
+  va_end(ap);
+  p->code = code;
+  p->phase = PROMOTING_FAILED;
+}
+
+/* The next question goes to everybody who can be reached. */
+static void ask_all(struct promotion *p) {
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].asked = p->peer[i].answered = false;
+}
+
+void promotion_start(struct promotion *p, const struct promotion_config *cfg, const struct promotion_self *self,
+                     uint64_t now_ns) {
+  memset(p, 0, sizeof *p);
+  p->cfg = *cfg;
+  if (p->cfg.peers > PROMOTION_PEERS) p->cfg.peers = PROMOTION_PEERS;
+  p->self = *self;
+  p->start_ns = p->now_ns = now_ns;
+  promotion_tick(p, now_ns);
+}
+
+void promotion_name(struct promotion *p, size_t i, const char *address) {
+  if (i < p->cfg.peers) snprintf(p->peer[i].name, sizeof p->peer[i].name, "%.63s", address);
+}
+
+size_t promotion_need(const struct promotion_config *cfg) {
+  size_t nodes = cfg->peers + 1;
+  if (cfg->force || cfg->mode == DW_ASYNC) return 1; /* nobody's word protects what nobody waited for */
+  return cfg->acks < nodes ? nodes - cfg->acks : 1;
+}
+
+/* ---- who has what ---------------------------------------------------------------------------- */
+
+/* By the epoch of the last block, then by LSN: docs/internals/decisions/0007. */
+bool promotion_has_more(const struct wal_pos *a, const struct wal_pos *b) {
+  return a->epoch > b->epoch || (a->epoch == b->epoch && a->lsn > b->lsn);
+}
+
+static bool settled(const struct promotion *p) {
+  for (size_t i = 0; i < p->cfg.peers; i++)
+    if (!p->peer[i].answered && !p->peer[i].unreachable) return false;
+  return true;
+}
+
+/* Peers whose answers count: with data, and without more than we have. verdict -1: those who could promise, once we
+ * have what they have. */
+static size_t count(const struct promotion *p, int verdict) {
+  size_t n = 0;
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct promotion_peer *peer = &p->peer[i];
+    if (!peer->answered || !peer->last.has_data) continue;
+    if (verdict >= 0 && promotion_has_more(&peer->last.durable, &p->self.durable)) continue;
+    bool twice = peer->last.node_id == p->cfg.node_id; /* one node under two addresses */
+    for (size_t k = 0; k < i; k++) twice |= p->peer[k].answered && p->peer[k].last.node_id == peer->last.node_id;
+    if (!twice) n += verdict < 0 || peer->last.verdict == verdict;
+  }
+  return n;
+}
+
+/* A log that ends somewhere, and no data to speak of. */
+static bool lacks(const struct promotion_peer *peer) {
+  return peer->last.durable.epoch != 0;
+}
+
+static void describe_missing(const struct promotion *p, char *out, size_t cap) {
+  size_t at = 0;
+  out[0] = '\0';
+  for (size_t i = 0; i < p->cfg.peers && at < cap; i++) {
+    const struct promotion_peer *peer = &p->peer[i];
+    const char *why = peer->unreachable                     ? peer->why
+                      : !peer->answered                     ? "no answer yet"
+                      : !peer->last.has_data && lacks(peer) ? "lacks commits that it had before it rejoined"
+                      : !peer->last.has_data                ? "has no data"
+                      : peer->last.verdict == FENCE_REFUSED ? peer->last.text
+                                                            : NULL;
+    if (!why) continue;
+    int n = peer->name[0] ? snprintf(out + at, cap - at, "; %s: %.100s", peer->name, why)
+                          : snprintf(out + at, cap - at, "; peer %zu: %.100s", i + 1, why);
+    at += n > 0 ? (size_t)n : 0;
+  }
+}
+
+/* Without the other half of a pair nobody knows its last epoch, but the coordinator may. A claim that is absurd does
+ * not use up the terms. */
+static uint64_t above_claim(uint64_t last, uint32_t min_term) {
+  uint64_t next = epoch_term(last) + 1;
+  return min_term > next && min_term - next < TERMS_AHEAD ? (uint64_t)(min_term - 1) << 32 : last;
+}
+
+/* What a peer claims that can't be is no reason to use up the numbers. */
+static void choose_epoch(struct promotion *p) {
+  const uint64_t own = p->self.durable.epoch > p->self.promised_epoch ? p->self.durable.epoch : p->self.promised_epoch;
+  uint64_t last = own;
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct msg_fenced *m = &p->peer[i].last;
+    if (!p->peer[i].known) continue;
+    if (m->durable.epoch > last && epoch_plausible(m->durable.epoch, own)) last = m->durable.epoch;
+    if (m->promised_epoch > last && epoch_plausible(m->promised_epoch, own)) last = m->promised_epoch;
+  }
+  p->epoch = epoch_next_term(above_claim(last, p->cfg.min_term), p->cfg.draw);
+}
+
+/* ---- reasons to refuse -------------------------------------------------------------------------- */
+
+/* LSNs of different epochs do not count the same commits. */
+static void how_much_more(const struct wal_pos *theirs, const struct wal_pos *ours, char out[40]) {
+  ull n = (ull)(theirs->lsn - ours->lsn);
+  if (theirs->epoch == ours->epoch)
+    snprintf(out, 40, "%llu commit%s more", n, n == 1 ? "" : "s");
+  else
+    snprintf(out, 40, "more");
+}
+
+static bool somebody_has_more(struct promotion *p) {
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct promotion_peer *peer = &p->peer[i];
+    const struct msg_fenced *m = &peer->last;
+    char more[40];
+    if (!peer->answered || !promotion_has_more(&m->durable, &p->self.durable)) continue;
+    if (!m->has_data && p->cfg.mode != DW_ASYNC) continue; /* it lacks what it once had: it can't be promoted itself */
+    how_much_more(&m->durable, &p->self.durable, more);
+    fail(p, DW_STALE,
+         "node %llu (a %s%s%s) has %s: its log ends at LSN %llu of epoch %llu, this one at LSN %llu of epoch %llu%s",
+         (ull)m->node_id, m->role == DW_PRIMARY ? m->fenced ? "fenced primary" : "primary" : "follower",
+         peer->name[0] ? ", " : "", peer->name, more, (ull)m->durable.lsn, (ull)m->durable.epoch,
+         (ull)p->self.durable.lsn, (ull)p->self.durable.epoch,
+         m->role == DW_PRIMARY && !m->fenced ? ". To replace a running primary, use 'dabbawal switchover'" : "");
+    return true;
+  }
+  return false;
+}
+
+static bool too_stale(struct promotion *p) {
+  if (!p->cfg.max_lag_ms || p->self.staleness_ms <= p->cfg.max_lag_ms) return false;
+  if (p->self.staleness_ms == UINT64_MAX)
+    fail(p, DW_STALE, "this node's data is of unknown age, allowed are %llu ms", (ull)p->cfg.max_lag_ms);
+  else
+    fail(p, DW_STALE, "this node's data is %llu ms old, allowed are %llu ms", (ull)p->self.staleness_ms,
+         (ull)p->cfg.max_lag_ms);
+  return true;
+}
+
+/* ---- a primary that hands over ------------------------------------------------------------------ */
+
+/* Nobody can hand over what a newer primary has written: not an old one that has come back and knows of nothing. */
+static bool outdated(struct promotion *p, size_t primary, uint64_t newest) {
+  const struct msg_fenced *m = &p->peer[primary].last;
+  if (m->durable.epoch >= newest) return false;
+  fail(p, DW_NOT_FOUND, "node %llu is a primary of epoch %llu, but epoch %llu has begun since: it can't hand over",
+       (ull)m->node_id, (ull)m->durable.epoch, (ull)newest);
+  return true;
+}
+
+/* Who that is; false: there is none, and it has failed. */
+static bool find_primary(struct promotion *p) {
+  size_t found = p->cfg.peers;
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct msg_fenced *m = &p->peer[i].last;
+    if (!p->peer[i].answered || m->role != DW_PRIMARY || m->fenced) continue;
+    if (found == p->cfg.peers || m->durable.epoch > p->peer[found].last.durable.epoch) found = i;
+  }
+  if (found == p->cfg.peers) {
+    char missing[300];
+    describe_missing(p, missing, sizeof missing);
+    fail(p, DW_NOT_FOUND, "no primary answers that could hand over%s", missing);
+    return false;
+  }
+  uint64_t newest = p->self.durable.epoch;
+  for (size_t i = 0; i < p->cfg.peers; i++)
+    if (p->peer[i].answered && p->peer[i].last.durable.epoch > newest) newest = p->peer[i].last.durable.epoch;
+  if (outdated(p, found, newest)) return false;
+  p->primary = found;
+  return true;
+}
+
+/* A plain promotion fences a live primary, which then waits for an operator. That stops all writes if the remaining
+ * followers are too few for `acks`. It also does if the primary writes on, so that some of several required promises
+ * are given and the others are refused. A coordinator (min_term) repairs both by itself. True: p->primary is set. */
+static bool depends_on_primary(struct promotion *p) {
+  size_t found = p->cfg.peers, followers = 0;
+  if (p->cfg.mode == DW_ASYNC || p->cfg.min_term) return false;
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct msg_fenced *m = &p->peer[i].last;
+    if (!p->peer[i].answered || !m->has_data) continue;
+    if (m->durable.epoch > p->self.durable.epoch) return false;
+    if (m->durable.epoch < p->self.durable.epoch) continue;
+    if (m->role == DW_PRIMARY && !m->fenced) found = i;
+    followers += m->role == DW_FOLLOWER && m->staleness_ms <= FOLLOWING_MS;
+  }
+  if (found == p->cfg.peers || (followers >= p->cfg.acks && promotion_need(&p->cfg) <= 2)) return false;
+  p->primary = found;
+  return true;
+}
+
+static void lost_the_primary(struct promotion *p) {
+  const struct promotion_peer *peer = &p->peer[p->primary];
+  fail(p, DW_IO, "the primary that was to hand over%s%s is gone: %s", peer->name[0] ? ", " : "", peer->name, peer->why);
+}
+
+static void drained(struct promotion *p) {
+  struct promotion_peer *peer = &p->peer[p->primary];
+  const struct msg_fenced *m = &peer->last;
+  if (outdated(p, p->primary, p->self.durable.epoch)) return; /* this node still follows, perhaps another one */
+  if (peer->unreachable) {
+    lost_the_primary(p);
+  } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns && m->writing) {
+    fail(p, DW_TIMEOUT,
+         "the primary has not finished its writes in time: they wait for its disk or for acknowledgements. Check its "
+         "status and try again");
+  } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns) {
+    fail(p, DW_TIMEOUT, "the primary's log ends at LSN %llu, this one at LSN %llu: not caught up in time",
+         (ull)m->durable.lsn, (ull)p->self.durable.lsn);
+  } else if (peer->answered && m->verdict == FENCE_REFUSED) {
+    fail(p, DW_FENCED, "the primary does not hand over: %s", m->text);
+  } else if (peer->answered && !m->writing && !promotion_has_more(&m->durable, &p->self.durable)) {
+    choose_epoch(p);
+    p->phase = PROMOTING_HANDING;
+    peer->asked = peer->answered = false;
+  } else if (peer->answered && p->now_ns >= p->pause_ns) {
+    peer->asked = peer->answered = false;
+  }
+}
+
+/* The promise that hands over may be on its way to the primary's disk: who gave up now would leave it fenced, and
+ * nobody primary. So that one is waited for half as long again, and the others' have half of the time at least
+ * (promotion_promised): twice `timeout_ns` in all. */
+static uint64_t end_ns(const struct promotion *p) {
+  const struct promotion_peer *from = &p->peer[p->primary];
+  bool under_way = p->phase == PROMOTING_HANDING && from->asked && !from->answered;
+  return p->start_ns + p->cfg.timeout_ns + (under_way ? p->cfg.timeout_ns / 2 : 0);
+}
+
+/* Its promise fences it, and is the first one of all: who refuses it goes on as if nothing had been asked. */
+static void handed(struct promotion *p) {
+  struct promotion_peer *peer = &p->peer[p->primary];
+  const struct msg_fenced *m = &peer->last;
+  bool more = m->writing || promotion_has_more(&m->durable, &p->self.durable);
+  if (peer->unreachable) {
+    lost_the_primary(p);
+  } else if (peer->answered && m->verdict == FENCE_PROMISED) {
+    p->phase = PROMOTING_SELF;
+  } else if (p->now_ns >= end_ns(p)) {
+    fail(p, DW_TIMEOUT, "the primary has not promised epoch %llu in time", (ull)p->epoch);
+  } else if (peer->answered && more) {
+    p->phase = PROMOTING_DRAINING;
+    peer->asked = peer->answered = false;
+  } else if (peer->answered) {
+    fail(p, DW_FENCED, "the primary does not hand over: %s", m->text);
+  }
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void asked_around(struct promotion *p) {
+  char missing[300];
+  if (!settled(p) && p->now_ns - p->start_ns < p->cfg.timeout_ns / 2) return;
+  size_t need = promotion_need(&p->cfg);
+  if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
+  if (count(p, -1) + 1 < need) {
+    describe_missing(p, missing, sizeof missing);
+    fail(p, DW_NOT_ENOUGH_FOLLOWERS, "%zu promises are needed (%zu nodes, %u acks), %zu nodes can give one%s", need,
+         p->cfg.peers + 1, p->cfg.acks, count(p, -1) + 1, missing);
+    return;
+  }
+  if (!p->cfg.handover && depends_on_primary(p)) {
+    p->tries_handover = p->cfg.handover = true;
+    p->was_forced = p->cfg.force;
+    p->cfg.force = false; /* a forced promise does not wait for the primary's writes */
+  }
+  if (p->cfg.handover) {
+    p->phase = PROMOTING_DRAINING;
+    p->peer[p->primary].asked = p->peer[p->primary].answered = false;
+    return;
+  }
+  choose_epoch(p);
+  p->phase = PROMOTING_SELF;
+}
+
+static uint64_t try_end_ns(const struct promotion *p) {
+  return p->start_ns + p->cfg.timeout_ns / 4 * 3;
+}
+
+/* A plain promotion must still replace a primary that answers but is too broken to hand over. */
+static void end_handover_try(struct promotion *p) {
+  struct promotion_peer *from = &p->peer[p->primary];
+  if (p->phase == PROMOTING_SELF) { /* the primary has promised */
+    p->tries_handover = false;
+    p->cfg.force = p->was_forced;
+    return;
+  }
+  if (p->phase != PROMOTING_FAILED && p->now_ns < try_end_ns(p)) return;
+  p->tries_handover = p->cfg.handover = false;
+  p->cfg.force = p->was_forced;
+  from->answered = !from->unreachable; /* its last answer counts */
+  if (!p->cfg.force && somebody_has_more(p)) return;
+  choose_epoch(p);
+  p->phase = PROMOTING_SELF;
+}
+
+/* ---- promising ------------------------------------------------------------------------------- */
+
+static void collected(struct promotion *p) {
+  char missing[300];
+  size_t need = promotion_need(&p->cfg), have = count(p, FENCE_PROMISED) + 1;
+  const struct promotion_peer *from = &p->peer[p->primary];
+  /* Who hands over is fenced before we begin, and has no more than we then: its pause runs out, and what it
+   * acknowledged after that would be lost. */
+  bool fenced = !p->cfg.handover || (from->answered && from->last.verdict == FENCE_PROMISED);
+  if (p->cfg.handover && !p->cfg.force && fenced && promotion_has_more(&from->last.durable, &p->self.durable) &&
+      somebody_has_more(p))
+    return;
+  if (p->cfg.handover && !p->cfg.force && outdated(p, p->primary, p->self.durable.epoch)) return;
+  if (have >= need && fenced) {
+    p->phase = PROMOTING_BEGINNING;
+    return;
+  }
+  bool late = p->now_ns - p->start_ns >= p->cfg.timeout_ns;
+  if (!settled(p) && !late) return;
+  if (!p->cfg.force && somebody_has_more(p)) return;
+  describe_missing(p, missing, sizeof missing);
+  bool beaten = false;
+  for (size_t i = 0; i < p->cfg.peers; i++)
+    beaten |=
+        p->peer[i].answered && p->peer[i].last.verdict == FENCE_REFUSED && p->peer[i].last.promised_epoch >= p->epoch;
+  fail(p,
+       beaten ? DW_FENCED
+       : late ? DW_TIMEOUT
+              : DW_NOT_ENOUGH_FOLLOWERS,
+       "%zu of %zu promises for epoch %llu%s%s", have, need, (ull)p->epoch,
+       fenced ? "" : ", but not the primary's that was to hand over", missing);
+}
+
+/* The driver ends this node's stream first, which may be hashing a checkpoint. Nothing has changed anywhere yet, and
+ * once the time is over nothing shall: an epoch that is promised and not begun stands in the old primary's way. */
+static void ended_in_time(struct promotion *p) {
+  if (p->cfg.handover) return; /* the primary has promised and is fenced: only going on helps */
+  if (p->now_ns - p->start_ns >= p->cfg.timeout_ns)
+    fail(p, DW_TIMEOUT, "this node could not end its own stream in time: nobody was asked for a promise");
+}
+
+static void advance(struct promotion *p) {
+  if (p->phase == PROMOTING_ASKING) asked_around(p);
+  if (p->phase == PROMOTING_DRAINING) drained(p);
+  if (p->phase == PROMOTING_HANDING) handed(p);
+  if (p->tries_handover) end_handover_try(p);
+  if (p->phase == PROMOTING_SELF) ended_in_time(p);
+  if (p->phase == PROMOTING_PROMISING) collected(p);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+bool promotion_wants(const struct promotion *p, size_t i, enum fence_what *what) {
+  const struct promotion_peer *peer = &p->peer[i];
+  if (i >= p->cfg.peers || peer->asked || peer->unreachable) return false;
+  switch (p->phase) {
+  case PROMOTING_ASKING: *what = FENCE_ASK; return true;
+  case PROMOTING_DRAINING: *what = FENCE_PAUSE; return i == p->primary;
+  case PROMOTING_HANDING: *what = FENCE_PROMISE; return i == p->primary;
+  case PROMOTING_PROMISING: *what = FENCE_PROMISE; return true;
+  case PROMOTING_BEGUN: *what = FENCE_BEGUN; return true;
+  default: return false;
+  }
+}
+
+void promotion_asked(struct promotion *p, size_t i) {
+  p->pause_ns = p->now_ns + PROMOTION_PAUSE_NS;
+  p->peer[i].asked = true;
+}
+
+void promotion_answer(struct promotion *p, size_t i, const struct msg_fenced *m, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  struct promotion_peer *peer = &p->peer[i];
+  if (i >= p->cfg.peers || !peer->asked) return;
+  peer->answered = peer->known = true;
+  peer->last = *m;
+  advance(p);
+}
+
+/* What it has promised stays, whatever becomes of the connection. */
+static bool has_handed_over(const struct promotion *p, size_t i) {
+  return p->cfg.handover && i == p->primary && (p->phase == PROMOTING_SELF || p->phase == PROMOTING_PROMISING);
+}
+
+void promotion_unreachable(struct promotion *p, size_t i, const char *why, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (i >= p->cfg.peers) return;
+  struct promotion_peer *peer = &p->peer[i];
+  peer->unreachable = true;
+  if (!has_handed_over(p, i)) peer->answered = false;
+  snprintf(peer->why, sizeof peer->why, "%s", why);
+  advance(p);
+}
+
+void promotion_self_now(struct promotion *p, const struct promotion_self *self) {
+  if (p->phase <= PROMOTING_DRAINING) p->self = *self;
+}
+
+void promotion_count_with(struct promotion *p, dw_mode mode, uint32_t acks) {
+  p->cfg.mode = mode;
+  p->cfg.acks = acks;
+}
+
+void promotion_tick(struct promotion *p, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  advance(p);
+}
+
+void promotion_promised(struct promotion *p, int rc, const char *text, const struct promotion_self *self,
+                        uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (p->phase != PROMOTING_SELF) return;
+  if (rc) {
+    fail(p, rc, "%s", text);
+    return;
+  }
+  p->self = *self;
+  ask_all(p);
+  if (p->cfg.handover) {
+    p->peer[p->primary].asked = p->peer[p->primary].answered = true;
+    uint64_t half = p->cfg.timeout_ns / 2;
+    if (p->now_ns - p->start_ns > half) p->start_ns = p->now_ns - half;
+  }
+  p->phase = PROMOTING_PROMISING;
+  advance(p);
+}
+
+void promotion_begun(struct promotion *p, int rc, const char *text, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (p->phase != PROMOTING_BEGINNING) return;
+  if (rc) {
+    fail(p, rc, "%s", text);
+    return;
+  }
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = false; /* once more: it is worth knowing */
+  ask_all(p);
+  p->phase = PROMOTING_BEGUN;
+}
+
+void promotion_beaten(struct promotion *p, uint64_t epoch, uint64_t node_id) {
+  p->tries_handover = false;
+  if (!promotion_settled(p))
+    fail(p, DW_FENCED, "node %llu was faster: it was promised epoch %llu", (ull)node_id, (ull)epoch);
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+enum promotion_step promotion_next(const struct promotion *p) {
+  switch (p->phase) {
+  case PROMOTING_SELF: return PROMOTION_PROMISE_SELF;
+  case PROMOTING_BEGINNING: return PROMOTION_BEGIN;
+  case PROMOTING_BEGUN: return PROMOTION_BEGUN;
+  case PROMOTING_FAILED: return PROMOTION_FAILED;
+  default: return PROMOTION_WAIT;
+  }
+}
+
+bool promotion_settled(const struct promotion *p) {
+  return p->phase == PROMOTING_BEGUN || p->phase == PROMOTING_FAILED;
+}
+
+uint64_t promotion_epoch(const struct promotion *p) {
+  return p->epoch;
+}
+
+/* Of the last question: before the one for promises nobody else was asked for any, but the primary that hands over. */
+bool promotion_lonely(const struct promotion *p) {
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    const struct promotion_peer *peer = &p->peer[i];
+    if (peer->asked && !(peer->answered && peer->last.verdict == FENCE_REFUSED)) return false;
+  }
+  return true;
+}
+
+uint64_t promotion_next_tick(const struct promotion *p) {
+  if (p->phase == PROMOTING_ASKING) return p->start_ns + p->cfg.timeout_ns / 2;
+  uint64_t end = p->tries_handover ? try_end_ns(p) : end_ns(p);
+  if (p->phase == PROMOTING_DRAINING) return p->peer[p->primary].answered && p->pause_ns < end ? p->pause_ns : end;
+  if (p->phase == PROMOTING_SELF && p->cfg.handover) return UINT64_MAX;
+  return p->phase >= PROMOTING_HANDING && p->phase <= PROMOTING_PROMISING ? end : UINT64_MAX;
+}
+
+int promotion_error(const struct promotion *p, const char **text) {
+  *text = p->text;
+  return p->code;
+}

@@ -1,0 +1,134 @@
+/* See health.h. */
+#include "replication/health/health.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "replication/tls/cert_name.h"
+#include "replication/stream/follower_reasons.h"
+
+typedef unsigned long long ull;
+
+enum {
+  RESTART_HELPS = DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_DISK_HANGS,
+  BROKEN = RESTART_HELPS | DW_PROBLEM_STORE | DW_PROBLEM_LOG_DAMAGED,
+  REPLACED = DW_PROBLEM_FENCED | DW_PROBLEM_LEASE_OVER,
+  NO_WRITES = BROKEN | REPLACED | DW_PROBLEM_DISK_FULL | DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT
+};
+
+static void add(struct health *h, uint32_t problem, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+static void add(struct health *h, uint32_t problem, const char *fmt, ...) {
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(h->why[__builtin_ctz(problem)], HEALTH_WHY_BYTES, fmt, ap);
+  va_end(ap);
+  h->problems |= problem;
+}
+
+/* `failed` without a milder reason means the worst. */
+static void judge_disk(const dw_status *s, const struct engine_condition *c, struct health *h) {
+  const char *why = c->why[0] ? c->why : s->error;
+  bool mild = c->store_rc || c->damaged || c->newer;
+  if (c->hangs)
+    add(h, DW_PROBLEM_DISK_HANGS, "%s", why);
+  else if (c->stopped || (s->failed && !mild))
+    add(h, DW_PROBLEM_LOG_STOPPED, "%s", why[0] ? why : "the log or the store has stopped");
+  if (c->store_rc && c->store_rc != DW_NO_SPACE) add(h, DW_PROBLEM_STORE, "the store takes no writes: %s", why);
+  if (c->damaged) add(h, DW_PROBLEM_LOG_DAMAGED, "the log is damaged: %s", why);
+  if (c->newer)
+    add(h, DW_PROBLEM_LOG_NEWER, "it shows what it has, and waits for a newer release of dabbawal: %s", why);
+  if (c->no_space[0] || c->store_rc == DW_NO_SPACE)
+    add(h, DW_PROBLEM_DISK_FULL, "no write is taken: %s", c->no_space[0] ? c->no_space : why);
+}
+
+static void judge_primary(const dw_status *s, const struct engine_condition *c, struct health *h) {
+  if (s->fenced) {
+    add(h, DW_PROBLEM_FENCED, "node %llu is the primary now, or about to be: this one takes no writes any more",
+        (ull)s->promised_node);
+    return;
+  }
+  if (c->lease_over) add(h, DW_PROBLEM_LEASE_OVER, "its lease as primary has ended");
+  if (c->lacking)
+    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode asks for %u followers, %u connected%s", s->acks,
+        s->acks - c->lacking, c->unnamed);
+  if (c->doubt_lsn)
+    add(h, DW_PROBLEM_IN_DOUBT,
+        "writes wait for acknowledgements and end in doubt: commit_lsn is %llu, the log has had more since LSN %llu",
+        (ull)c->commit_lsn, (ull)c->commit_lsn + 1);
+  if (s->degraded)
+    add(h, DW_PROBLEM_DEGRADED, "semi-sync mode is degraded: writes are answered without acknowledgements");
+  if (c->clock[0]) add(h, DW_PROBLEM_CLOCK, "%s", c->clock);
+}
+
+static void judge_follower(const dw_status *s, const struct health_facts *f, struct health *h) {
+  const char *why = f->link[0] ? f->link : s->error;
+  if (s->primary_state == DW_PEER_REFUSED && strstr(why, FOLLOWER_GAVE_UP))
+    add(h, DW_PROBLEM_NOT_FOLLOWING, "%s", why);
+  else if (s->primary_state == DW_PEER_REFUSED)
+    add(h, DW_PROBLEM_REFUSED, "its primary %s refuses it: %s", s->primary, why);
+  else if (!s->primary[0])
+    add(h, DW_PROBLEM_NOT_FOLLOWING, "it follows nobody: no primary is known, or it was told so");
+  else if (f->link[0])
+    add(h, DW_PROBLEM_NOT_FOLLOWING, "it can't follow %s: %s", s->primary, f->link);
+}
+
+static void judge_certificate(const dw_status *s, struct health *h) {
+  if (s->tls_days_left < 0)
+    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has expired: no new connection accepts it");
+  else if (s->tls_problem[0])
+    add(h, DW_PROBLEM_CERTIFICATE, "%s", s->tls_problem);
+  else if (s->tls_days_left <= CERT_WARN_DAYS)
+    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has %lld days left: renew it", (long long)s->tls_days_left);
+}
+
+static void judge_archive(const dw_status *s, struct health *h) {
+  if (s->archive_gap[0]) add(h, DW_PROBLEM_ARCHIVE_GAP, "%s", s->archive_gap);
+  if (s->archive_behind)
+    add(h, DW_PROBLEM_ARCHIVE_BEHIND, "LSN %llu has been waiting to be archived for %llu s, %llu MB more can wait%s%s",
+        (ull)s->archived_lsn + 1, (ull)s->archive_lag_ms / 1000, (ull)s->archive_headroom_bytes / 1000000,
+        s->archive_error[0] ? ": " : "", s->archive_error);
+  if (s->archive_loss[0]) add(h, DW_PROBLEM_ARCHIVE_LOSS, "%s", s->archive_loss);
+  if (s->archive_maintenance_error[0])
+    add(h, DW_PROBLEM_ARCHIVE_MAINTENANCE, "archive maintenance keeps failing: %s", s->archive_maintenance_error);
+}
+
+void health_judge(const dw_status *s, const struct health_facts *f, struct health *h) {
+  *h = (struct health){0};
+  judge_disk(s, &f->engine, h);
+  if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
+  judge_archive(s, h);
+  if (s->role == DW_PRIMARY)
+    judge_primary(s, &f->engine, h);
+  else if (!f->engine.read_only)
+    judge_follower(s, f, h);
+}
+
+const char *health_name(unsigned bit) {
+  static const char *const names[HEALTH_PROBLEMS] = {
+      "log-stopped", "disk-hangs",     "store-refuses", "log-damaged",        "disk-full",
+      "fenced",      "lease-over",     "few-followers", "writes-in-doubt",    "degraded",
+      "refused",     "not-following",  "clock-wrong",   "log-newer",          "certificate",
+      "archive-gap", "archive-behind", "archive-loss",  "archive-maintenance"};
+  return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
+}
+
+const char *health_first(const struct health *h, uint32_t of) {
+  uint32_t these = h->problems & of;
+  return these ? h->why[__builtin_ctz(these)] : "";
+}
+
+bool health_restart_helps(const struct health *h) {
+  return (h->problems & RESTART_HELPS) != 0;
+}
+
+bool health_takes_writes(const dw_status *s, const struct health *h) {
+  return s->role == DW_PRIMARY && !s->stopping && !(h->problems & NO_WRITES);
+}
+
+bool health_reads(const struct health *h) {
+  return !(h->problems & (BROKEN | REPLACED));
+}
+
+bool health_leads(const dw_status *s, const struct health *h) {
+  return s->role == DW_PRIMARY && !s->stopping && health_reads(h);
+}

@@ -1,0 +1,255 @@
+/* The bytes of a link: see link.h. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/node/link/link_internal.h"
+
+/* ---- life ----------------------------------------------------------------------------------- */
+
+struct node_link *link_new(struct node *n, const char *address) {
+  struct node_link *l = calloc(1, sizeof *l);
+  if (!l) return NULL;
+  l->n = n;
+  snprintf(l->address, sizeof l->address, "%s", address);
+  if (!n->trust) return l;
+  l->phase = LINK_MEETING;
+  l->next = n->trust->links;
+  n->trust->links = l;
+  return l;
+}
+
+void link_accepted(void *node, struct tp_conn *conn, const char *peer) {
+  struct node *n = node;
+  struct node_link *l = n->stopping ? NULL : link_new(n, peer);
+  if (!l) {
+    if (!n->stopping) engine_log(n->e, DW_LOG_WARN, "%s: refused, no memory", peer);
+    conn_close(conn);
+    return;
+  }
+  l->conn = conn;
+  l->up = true;
+  conn_attach(conn, &link_events, l);
+  if (l->phase == LINK_MEETING)
+    meet_accepted(l);
+  else
+    serve_accepted(n, l, peer);
+}
+
+struct node_link *link_connect(struct node *n, const char *address, const struct conn_events *ev, void *owner) {
+  struct node_link *l = link_new(n, address);
+  if (!l) return NULL;
+  l->dialled = true;
+  link_attach(l, ev, owner);
+  l->conn = transport_connect(n->t, address, &link_events, l);
+  if (l->conn) return l;
+  link_close(l);
+  return NULL;
+}
+
+void link_attach(struct node_link *l, const struct conn_events *ev, void *owner) {
+  l->ev = ev;
+  l->owner = owner;
+}
+
+static void close_conn(struct node_link *l) {
+  conn_close(l->conn);
+  l->conn = NULL;
+}
+
+void link_close(struct node_link *l) {
+  if (!l) return;
+  close_conn(l);
+  if (!l->n->trust) free(l);
+}
+
+void link_sweep(struct trust *t) {
+  for (struct node_link **at = &t->links; *at;) {
+    struct node_link *l = *at;
+    if (l->conn || l->step.running) {
+      at = &l->next;
+      continue;
+    }
+    *at = l->next;
+    tls_free(l->tls);
+    struct buf *const buffers[] = {&l->step.in, &l->step.plain, &l->step.said, &l->wire, &l->later};
+    for (size_t i = 0; i < sizeof buffers / sizeof(struct buf *); i++) buf_free(buffers[i]);
+    free(l);
+  }
+}
+
+void link_end(struct node_link *l, const char *why) {
+  if (!l->conn || l->ended) return;
+  l->ended = true;
+  conn_read(l->conn, false);
+  if (!l->ev)
+    close_conn(l);
+  else if (l->phase == LINK_MEETING)
+    l->ev->connected(l->owner, why);
+  else
+    l->ev->eof(l->owner, why);
+}
+
+/* One attempt: it is short, and nothing else is on its way. Strangers are not told who we are. */
+static void say_refuse(struct node_link *l, int code, const char *why) {
+  struct msg_refuse m = {.code = (uint16_t)code};
+  struct buf frame = {0};
+  const char *failed;
+  size_t taken;
+  snprintf(m.text, sizeof m.text, "%.*s", (int)MSG_TEXT_BYTES, why);
+  if (msg_put_refuse(&frame, &(struct msg_sender){.node_id = l->tls ? l->n->members.self.node_id : 0}, &m) == DW_OK) {
+    const struct iovec iov = {frame.data, frame.len};
+    if (!l->tls)
+      (void)conn_send_now(l->conn, &iov, 1);
+    else if (tls_seal(l->tls, &iov, 1, frame.len, &l->later, &taken) == DW_OK)
+      (void)link_push(l, &failed);
+  }
+  buf_free(&frame);
+}
+
+void link_refuse(struct node_link *l, int code, bool tell) {
+  const struct dw_message why = dw_error_keep();
+  trust_refused(l, why.text);
+  if (tell) say_refuse(l, code, why.text);
+  link_end(l, why.text);
+}
+
+bool link_is_guest(const struct node_link *l) {
+  return l->phase == LINK_SEALED && tls_peer(l->tls)->who.kind != CERT_NODE;
+}
+
+/* ---- output --------------------------------------------------------------------------------- */
+
+int link_push(struct node_link *l, const char **why) {
+  while (!conn_writing(l->conn)) {
+    if (l->wire_sent == l->wire.len) {
+      l->wire.len = l->wire_sent = 0;
+      if (!l->later.len) break;
+      const struct buf empty = l->wire;
+      l->wire = l->later, l->later = empty;
+    }
+    const struct iovec rest = {l->wire.data + l->wire_sent, l->wire.len - l->wire_sent};
+    const ssize_t sent = conn_send(l->conn, &rest, 1, why);
+    if (sent < 0) return DW_IO;
+    if (sent == 0) break;
+    l->wire_sent += (size_t)sent;
+  }
+  return DW_OK;
+}
+
+static bool all_is_out(const struct node_link *l) {
+  return l->wire_sent == l->wire.len && !l->later.len;
+}
+
+static size_t settle(struct node_link *l) {
+  const size_t paid = all_is_out(l) ? l->owed : 0;
+  l->owed -= paid;
+  return paid;
+}
+
+static int seal_piece(struct node_link *l, const struct iovec *iov, int n) {
+  l->wire.len = l->wire_sent = 0;
+  return tls_seal(l->tls, iov, n, LINK_PIECE_BYTES, &l->wire, &l->owed);
+}
+
+ssize_t link_send(struct node_link *l, const struct iovec *iov, int n, const char **why) {
+  if (l->phase == LINK_PLAIN) return conn_send(l->conn, iov, n, why);
+  if (l->phase != LINK_SEALED || l->ended || conn_writing(l->conn)) return 0;
+  if (!l->owed && all_is_out(l) && seal_piece(l, iov, n)) {
+    l->step.why = dw_error_keep();
+    *why = l->step.why.text;
+    return -1;
+  }
+  return link_push(l, why) ? -1 : (ssize_t)settle(l);
+}
+
+size_t link_send_now(struct node_link *l, const struct iovec *iov, int n) {
+  if (l->phase == LINK_PLAIN) return conn_send_now(l->conn, iov, n);
+  if (l->phase != LINK_SEALED || l->ended || n <= 0 || l->owed || !all_is_out(l) || seal_piece(l, iov, n)) return 0;
+  l->wire_sent = conn_send_now(l->conn, &(struct iovec){l->wire.data, l->wire.len}, 1);
+  return settle(l);
+}
+
+bool link_writing(const struct node_link *l) {
+  return conn_writing(l->conn);
+}
+
+static void on_drained(void *link, size_t n) {
+  struct node_link *l = link;
+  const char *why = NULL;
+  if (l->phase != LINK_PLAIN) {
+    l->wire_sent += n;
+    if (link_push(l, &why)) link_end(l, why);
+    if (!l->conn || l->ended || l->phase == LINK_MEETING || !all_is_out(l)) return;
+    n = settle(l); /* also 0: the owner may have waited behind the end of the handshake */
+  }
+  l->ev->drained(l->owner, n);
+}
+
+/* ---- input ---------------------------------------------------------------------------------- */
+
+void link_read(struct node_link *l, bool on) {
+  if (l->phase != LINK_MEETING && !l->ended) conn_read(l->conn, on);
+}
+
+void link_deliver(struct node_link *l, const void *plain, size_t n) {
+  if (!n || !l->conn || l->ended) return;
+  const bool known = l->node_id != 0;
+  const int rc = l->phase == LINK_SEALED ? claims_scan(&l->claims, plain, n, trust_claim, l) : DW_OK;
+  if (rc)
+    link_refuse(l, rc, !known && !l->owed);
+  else
+    l->ev->input(l->owner, plain, n);
+}
+
+static void open_input(struct node_link *l, const void *bytes, size_t n) {
+  struct buf *plain = &l->n->trust->plain;
+  const char *failed = NULL;
+  plain->len = 0;
+  const int rc = tls_input(l->tls, bytes, n, plain, &l->later);
+  if (!rc) {
+    if (l->later.len && link_push(l, &failed)) link_end(l, failed);
+    link_deliver(l, plain->data, plain->len);
+    return;
+  }
+  const struct dw_message why = dw_error_keep();
+  (void)link_push(l, &failed);
+  link_deliver(l, plain->data, plain->len);
+  if (tls_failure(l->tls) != TLS_GOODBYE) trust_note(l, why.text);
+  link_end(l, why.text);
+}
+
+static void on_input(void *link, const void *bytes, size_t n) {
+  struct node_link *l = link;
+  if (l->ended) return;
+  if (l->phase == LINK_SEALED) {
+    open_input(l, bytes, n);
+  } else if (l->phase == LINK_MEETING) {
+    meet_input(l, bytes, n);
+  } else if (!l->heard && !l->dialled && tls_sniff(bytes, n) == TLS_IS_TLS) {
+    (void)conn_send_now(l->conn, &(struct iovec){TLS_NOT_HERE, TLS_NOT_HERE_BYTES}, 1);
+    link_end(l, "it speaks TLS, and this node has no certificates (--tls-dir)");
+  } else {
+    l->heard |= n;
+    l->ev->input(l->owner, bytes, n);
+  }
+}
+
+static void on_connected(void *link, const char *why) {
+  struct node_link *l = link;
+  l->up = !why;
+  if (l->up && l->phase == LINK_MEETING)
+    meet_connected(l);
+  else
+    l->ev->connected(l->owner, why);
+}
+
+static void on_eof(void *link, const char *why) {
+  struct node_link *l = link;
+  if (l->phase == LINK_MEETING)
+    meet_eof(l, why);
+  else
+    link_end(l, why);
+}
+
+const struct conn_events link_events = {
+    .connected = on_connected, .input = on_input, .drained = on_drained, .eof = on_eof};

@@ -1,0 +1,130 @@
+/* Whose acknowledgements count: the driver of peer_ids.h. The questions are look.c's, and promote.c's.
+ *
+ * Followers learn who their peers are as well, so that one that is promoted knows them at once.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/node/node.h"
+#include "replication/node/role/asker.h"
+#include "wal/base/status.h"
+
+typedef unsigned long long ull;
+
+int word_setup(struct node *n, const struct asker *peers, size_t count) {
+  const char *list = n->opt->peers ? n->opt->peers : "";
+  char name[ADDRESS_BYTES];
+  peer_ids_init(&n->ids, address_next(&list, name), n->opt->peer_timeout_ms * 1000000ull, node_now(n));
+  for (size_t i = 0; i < count; i++) peer_ids_add(&n->ids, peers[i].address);
+  struct known_nodes *known = malloc(sizeof *known);
+  if (!known) return dw_fail_nomem(sizeof *known);
+  engine_known_nodes(n->e, known);
+  for (uint32_t i = 0; i < known->count; i++) {
+    const struct known_node *k = &known->node[i];
+    if (!k->peer || peer_ids_remember(&n->ids, k->address, k->node_id, &k->incarnation)) continue;
+    engine_known_no_peer(n->e, k->node_id);
+    engine_log(n->e, DW_LOG_INFO, "%s (node %llu) is not among the peers any more", k->address, (ull)k->node_id);
+  }
+  free(known);
+  return DW_OK;
+}
+
+/* ---- what peers say ----------------------------------------------------------------------------- */
+
+static bool follows(const struct node *n, uint64_t node_id) {
+  for (const struct peer *p = n->peers; p; p = p->next)
+    if (p->conn && p->admitted && shipper_hello(p->ship)->node_id == node_id) return true;
+  return false;
+}
+
+/* An address stands for one node: who answered there before is no peer any more, unless another address leads to it.
+ * Nor is it expected to follow, unless it does. */
+static void replaced(struct node *n, const struct peer_id *old, ull by) {
+  if (!old->known || peer_ids_has(&n->ids, old->node_id)) return;
+  engine_known_no_peer(n->e, old->node_id);
+  if (!follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
+  engine_log(n->e, DW_LOG_WARN,
+             "%s is node %llu now, no longer node %llu, whose acknowledgements do not count any more", old->address, by,
+             (ull)old->node_id);
+}
+
+/* Somebody else than `old` answers there. */
+static void changed(struct node *n, const struct peer_id *old, uint64_t node_id, const struct hash128 *incarnation) {
+  struct engine_identity id;
+  engine_identity(n->e, &id);
+  if (node_id != id.node_id) engine_known_peer(n->e, node_id, incarnation, old->address);
+  replaced(n, old, (ull)node_id);
+  n->judge = n->settings_due = true;
+}
+
+void word_met(struct node *n, size_t i, const struct msg_fenced *m) {
+  struct peer_id old = n->ids.at[i];
+  if (peer_ids_met(&n->ids, i, m->node_id, &m->incarnation)) changed(n, &old, m->node_id, &m->incarnation);
+  formats_heard(n, m->node_id, &m->formats);
+}
+
+static void answered(struct node *n, size_t i, uint64_t node_id, const struct hash128 *incarnation) {
+  struct peer_id old = n->ids.at[i];
+  if (peer_ids_answered(&n->ids, i, node_id, incarnation, node_now(n))) changed(n, &old, node_id, incarnation);
+  n->judge = true; /* that nobody else is there says something, too */
+}
+
+void word_answered(struct node *n, size_t i, const struct msg_fenced *m) {
+  bool relayed = false;
+  for (size_t k = 0; m->role == DW_FOLLOWER && k < n->ids.count; k++)
+    relayed |= strcmp(n->ids.at[k].address, m->primary) == 0;
+  n->ids.at[i].relayed = relayed;
+  answered(n, i, m->node_id, &m->incarnation);
+  formats_heard(n, m->node_id, &m->formats);
+}
+
+void word_silent(struct node *n, size_t i, uint64_t refuser) {
+  struct engine_identity id;
+  struct peer_id old = n->ids.at[i];
+  engine_identity(n->e, &id);
+  if (refuser == id.node_id) { /* this node, under a name that is not `listen` */
+    answered(n, i, id.node_id, &id.incarnation);
+  } else if (peer_ids_silent(&n->ids, i, refuser, node_now(n))) {
+    replaced(n, &old, (ull)refuser);
+    n->judge = true;
+  }
+}
+
+/* ---- followers ---------------------------------------------------------------------------------- */
+
+void word_newcomer(struct node *n, const struct peer *p) {
+  uint64_t now = node_now(n);
+  if (!n->ids.named) return;
+  n->acks_changed |= quorum_judge(&n->quorum, &n->ids, now);
+  if (!quorum_open(&n->quorum, p)) return;
+  peer_ids_newcomer(&n->ids, now);
+  n->judge = true;
+}
+
+/* Whoever is not asked for a promise must not be the primary either: its log is one of those that an acknowledgement
+ * stands on. It can't know what others name, they can. */
+static void look_at_primary(struct node *n) {
+  const struct msg_member *p = n->role == DW_FOLLOWER ? members_primary(&n->members.list) : NULL;
+  if (!p || p->node_id == n->unnamed_primary) return;
+  bool unnamed = peer_ids_lacks(&n->ids, p->node_id);
+  n->unnamed_primary = unnamed ? p->node_id : 0;
+  if (unnamed)
+    engine_log(
+        n->e, DW_LOG_WARN,
+        "the primary (node %llu) has not been found behind any address in --peers: a promotion here would not ask "
+        "it for a promise, and may lose acknowledged writes; name it there, on all nodes",
+        (ull)p->node_id);
+}
+
+void word_pump(struct node *n, uint64_t now_ns, bool tick) {
+  if (!n->ids.named || (!tick && !n->judge)) return;
+  n->judge = false;
+  look_at_primary(n);
+  if (quorum_judge(&n->quorum, &n->ids, now_ns)) n->acks_changed = n->report_urgent = true;
+  const struct quorum_follower *f;
+  while (n->role == DW_PRIMARY && (f = quorum_untold(&n->quorum)))
+    engine_log(n->e, n->opt->mode == DW_ASYNC ? DW_LOG_INFO : DW_LOG_WARN,
+               "follower %s (node %llu): its acknowledgements do not count, because no address in --peers leads to it; "
+               "name it there, on all nodes",
+               f->address, (ull)f->node_id);
+}

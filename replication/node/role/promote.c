@@ -1,0 +1,289 @@
+/* A promotion's driver: connections to all peers (asker.h), and the machine of promotion.h between them.
+ *
+ * The stream from the old primary goes on while others are asked what they have, and ends before this node promises the
+ * new epoch to itself. If the promotion fails after that the stream is taken up again, and this node's own promise back
+ * unless others gave theirs; what is promised stands, so an old primary of a lower epoch is fenced as soon as one of
+ * them comes to it: the next promotion, or a newer primary, ends that.
+ *
+ * Once the epoch has begun the asker has his answer; the news goes to the peers for a moment longer, or until somebody
+ * wants another change of roles: a primary that has to stand down can't wait for peers that do not listen.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/util/address.h"
+#include "replication/node/node.h"
+#include "replication/node/role/asker.h"
+#include "replication/election/promotion.h"
+#include "wal/base/status.h"
+
+#define PROMOTE_TIMEOUT_MS 5000u
+#define PROMOTE_NEWS_NS 2000000000ull /* for telling the peers that the epoch has begun */
+#define FOLLOWERS_NS 2000000000ull    /* after a switchover, for the followers to connect to the new primary */
+
+struct candidate {
+  struct promotion p;
+  struct engine_identity id;
+  char own[MSG_ADDRESS_BYTES];
+  struct engine_promise before; /* what this node had promised when it promised itself the new epoch */
+  bool promised, beginning, answered;
+  uint64_t news_ns; /* until then peers are told */
+  size_t count;
+  struct asker peer[PROMOTION_PEERS];
+};
+
+void promote_own_address(const struct node *n, char out[MSG_ADDRESS_BYTES]) {
+  struct address a;
+  out[0] = '\0';
+  if (!n->opt->listen || address_parse(n->opt->listen, &a)) return;
+  bool any = !a.host[0] || strcmp(a.host, "0.0.0.0") == 0 || strcmp(a.host, "::") == 0;
+  if (any) a.host[0] = '\0';
+  snprintf(a.port, sizeof a.port, "%u", n->listen_port);
+  (void)address_join(&a, out, MSG_ADDRESS_BYTES);
+}
+
+/* ---- peers ------------------------------------------------------------------------------------ */
+
+static void unreachable(struct candidate *c, size_t i) {
+  struct asker *a = &c->peer[i];
+  char text[200];
+  snprintf(text, sizeof text, "%.190s", asker_why(a));
+  asker_drop(a);
+  promotion_unreachable(&c->p, i, text, node_now(a->n));
+  transport_pump_again(a->n->t);
+}
+
+static void peer_pump(struct node *n, struct candidate *c, size_t i) {
+  struct asker *a = &c->peer[i];
+  enum fence_what what;
+  enum asker_state state = asker_pump(a);
+  if (state == ASKER_FAILED) {
+    unreachable(c, i);
+    return;
+  }
+  if (state == ASKER_ANSWERED) {
+    const struct msg_fenced *m = asker_take(a);
+    word_met(n, i, m);
+    promotion_answer(&c->p, i, m, node_now(n));
+    state = ASKER_IDLE;
+  }
+  if (!promotion_wants(&c->p, i, &what)) return;
+  if (state == ASKER_NONE) asker_dial(a);
+  if (state != ASKER_IDLE) return;
+  promotion_asked(&c->p, i);
+  struct msg_fence ask = {.what = (uint8_t)what, .force = c->p.cfg.force, .durable = c->p.self.durable};
+  ask.epoch_hash = engine_epoch_hash(n->e, ask.durable.epoch);
+  if (what == FENCE_PROMISE || what == FENCE_BEGUN) ask.epoch = promotion_epoch(&c->p);
+  memcpy(ask.address, c->own, sizeof ask.address);
+  asker_ask(a, &ask);
+}
+
+/* ---- life ------------------------------------------------------------------------------------- */
+
+static void fill_self(struct node *n, struct promotion_self *self) {
+  struct engine_positions pos;
+  struct engine_promise promise;
+  engine_positions(n->e, &pos);
+  engine_promised(n->e, &promise);
+  *self =
+      (struct promotion_self){.durable = pos.tail, .staleness_ms = pos.staleness_ms, .promised_epoch = promise.epoch};
+}
+
+static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mode) {
+  struct engine_positions pos;
+  engine_positions(n->e, &pos);
+  if (n->role == DW_PRIMARY)
+    return dw_fail(DW_INVALID, pos.fenced ? "this node is a fenced primary: let it follow first"
+                                          : "this node is the primary already");
+  if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "this follower has no data yet");
+  if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
+    return dw_fail(DW_STALE, "this node lacks commits that it had before it rejoined, until they have come again");
+  if (!n->opt->peers && !opt->force)
+    return dw_fail(
+        DW_INVALID,
+        "no peers are named (option peers), so nobody can be asked for a promise: name the other nodes, or force it");
+  return engine_sound(n->e); /* else the old primary would be fenced for nothing */
+}
+
+static void finish(struct node *n) {
+  struct candidate *c = n->candidate;
+  for (size_t i = 0; i < c->count; i++) asker_drop(&c->peer[i]);
+  n->candidate = NULL;
+  free(c);
+  change_role_resume(n);
+}
+
+/* Whoever was faster has perhaps begun a lower epoch, and would be fenced by the one that comes to nothing here. But
+ * where another node may have promised that one, too, its number must be known to the next candidate, or he chooses one
+ * below. */
+static void unpromise(struct node *n) {
+  const struct candidate *c = n->candidate;
+  struct engine_promise now;
+  engine_promised(n->e, &now);
+  if (!c->promised || !promotion_lonely(&c->p) || now.epoch != promotion_epoch(&c->p) || now.node_id != c->id.node_id)
+    return;
+  if (engine_unpromise(n->e, now.epoch, &c->before))
+    engine_log(n->e, DW_LOG_WARN, "what this node promised itself stands: %s", dw_last_error());
+}
+
+static void failed(struct node *n, int code, const char *why) {
+  unpromise(n);
+  engine_log(n->e, DW_LOG_WARN, "not promoted (%s): %s", dw_rc_name(code), why);
+  change_role_answer(n, code, why);
+  finish(n);
+}
+
+void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns) {
+  const dw_promote_options *opt = &r->opt;
+  char why[300];
+  struct node_settings all; /* a primary with fewer acks than we ask for may have acknowledged what we lack */
+  members_careful(n, &all);
+  struct promotion_config cfg = {.mode = (dw_mode)all.mode,
+                                 .acks = all.acks,
+                                 .handover = opt->handover,
+                                 .force = opt->force,
+                                 .max_lag_ms = opt->max_lag_ms,
+                                 .min_term = opt->min_term,
+                                 .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
+  struct candidate *c = NULL;
+  int rc = check_start(n, opt, cfg.mode);
+  /* The lease that it was asked for under may be another's by now. */
+  if (rc == DW_OK && opt->min_term && now_ns > r->asked_ns + cfg.timeout_ns)
+    rc = dw_fail(DW_TIMEOUT, "its time was over before it could begin: nothing has changed");
+  if (rc == DW_OK) rc = n->env->ops->random(n->env, &cfg.draw, sizeof cfg.draw);
+  if (rc == DW_OK && !(c = calloc(1, sizeof *c))) rc = dw_fail_nomem(sizeof *c);
+  if (rc) {
+    dw_error_copy(why, sizeof why);
+    change_role_answer(n, rc, why);
+    return;
+  }
+  struct promotion_self self;
+  n->candidate = c;
+  engine_identity(n->e, &c->id);
+  promote_own_address(n, c->own);
+  c->count = asker_peers(n, c->peer, PROMOTION_PEERS);
+  fill_self(n, &self);
+  cfg.node_id = c->id.node_id;
+  cfg.peers = c->count;
+  promotion_start(&c->p, &cfg, &self, now_ns);
+  for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
+  engine_log(n->e, DW_LOG_WARN, "asks %zu peers to be promoted%s: %zu promises are needed", c->count,
+             opt->force ? ", forced" : "", promotion_need(&cfg));
+  transport_pump_again(n->t);
+}
+
+bool promote_yield(struct node *n, uint64_t epoch, uint64_t node_id) {
+  struct candidate *c = n->candidate;
+  if (!c || promotion_settled(&c->p)) return true;
+  if (promotion_next(&c->p) == PROMOTION_BEGIN) return false;
+  promotion_beaten(&c->p, epoch, node_id);
+  transport_pump_again(n->t);
+  return true;
+}
+
+void promote_stop(struct node *n) {
+  if (!n->candidate || n->role_change.job) return;
+  if (promotion_next(&n->candidate->p) != PROMOTION_BEGUN) {
+    failed(n, DW_CLOSED, "the engine is closing");
+    return;
+  }
+  if (!n->candidate->answered) change_role_answer(n, DW_OK, "");
+  finish(n); /* the news is all that is left of it */
+}
+
+void promote_begun(struct node *n, int rc, const char *why) {
+  if (!n->candidate) return;
+  promotion_begun(&n->candidate->p, rc, why, node_now(n));
+  if (n->stopping && rc == DW_OK) {
+    change_role_answer(n, DW_OK, "");
+    finish(n);
+  } else if (n->stopping) {
+    failed(n, rc, why);
+  }
+  transport_pump_again(n->t);
+}
+
+/* ---- driving ---------------------------------------------------------------------------------- */
+
+/* Promises the epoch to ourselves: durable before anybody else is asked for it. */
+static void promise_self(struct node *n) {
+  struct candidate *c = n->candidate;
+  struct promotion_self self;
+  char why[300] = "";
+  engine_promised(n->e, &c->before);
+  int rc = engine_replica_sync(n->e, NULL);
+  if (rc == DW_OK) rc = engine_promise(n->e, promotion_epoch(&c->p), c->id.node_id, c->own);
+  c->promised = rc == DW_OK;
+  if (rc) dw_error_copy(why, sizeof why);
+  fill_self(n, &self);
+  promotion_promised(&c->p, rc, why, &self, node_now(n));
+}
+
+static bool all_told(const struct candidate *c) {
+  for (size_t i = 0; i < c->count; i++)
+    if (!c->p.peer[i].answered && !c->p.peer[i].unreachable) return false;
+  return true;
+}
+
+void promote_end_news(struct node *n) {
+  if (n->candidate && n->candidate->answered && !n->role_change.job) finish(n);
+}
+
+static void begun(struct node *n, uint64_t now_ns) {
+  struct candidate *c = n->candidate;
+  if (!c->answered) {
+    c->answered = true;
+    c->news_ns = now_ns + PROMOTE_NEWS_NS;
+    change_role_answer(n, DW_OK, "");
+    transport_pump_again(n->t);
+  } else if (all_told(c) || now_ns >= c->news_ns) {
+    finish(n);
+  }
+}
+
+static uint64_t sooner(uint64_t a, uint64_t b) {
+  return a < b ? a : b;
+}
+
+uint64_t promote_pump(struct node *n, uint64_t now_ns) {
+  struct candidate *c = n->candidate;
+  const char *why;
+  if (!c) return UINT64_MAX;
+  if (n->follow) {
+    struct promotion_self self;
+    fill_self(n, &self);
+    promotion_self_now(&c->p, &self);
+  }
+  struct node_settings all; /* the primary may still tell who has others */
+  members_careful(n, &all);
+  promotion_count_with(&c->p, (dw_mode)all.mode, all.acks);
+  promotion_tick(&c->p, now_ns);
+  for (size_t i = 0; i < c->count; i++) peer_pump(n, c, i);
+  switch (promotion_next(&c->p)) {
+  case PROMOTION_WAIT: break;
+  case PROMOTION_PROMISE_SELF:
+    if (change_role_stream_ended(n)) {
+      promise_self(n);
+      transport_pump_again(n->t);
+    }
+    break;
+  case PROMOTION_BEGIN:
+    if (!c->beginning) {
+      c->beginning = true;
+      if (c->p.cfg.handover) engine_expect_followers(n->e, now_ns + FOLLOWERS_NS);
+      change_role_begin_epoch(n, promotion_epoch(&c->p));
+    }
+    break;
+  case PROMOTION_BEGUN: begun(n, now_ns); break;
+  case PROMOTION_FAILED: {
+    int code = promotion_error(&c->p, &why);
+    char text[400];
+    snprintf(text, sizeof text, "%s", why);
+    failed(n, code, text);
+    break;
+  }
+  }
+  if (!n->candidate) return UINT64_MAX;
+  return sooner(promotion_next_tick(&c->p), c->answered ? c->news_ns : UINT64_MAX);
+}

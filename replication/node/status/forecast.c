@@ -1,0 +1,51 @@
+/* Drives the watches of followers' lags (lag_diagnosis.h) whenever the report is renewed, so at least at every tick,
+ * and gathers what replication/health/forecast.h shows.
+ */
+#include "replication/node/node.h"
+
+static bool gets_log(dw_peer_state state) {
+  return state == DW_PEER_STREAMING || state == DW_PEER_CATCHING_UP;
+}
+
+void outlook_follower(struct peer *p, const dw_follower_status *f, const struct engine_positions *pos, bool delayed,
+                      struct follower_outlooks *to) {
+  if (!p) return;
+  if (gets_log(f->state)) {
+    const struct lag_look look = {.at_ns = p->n->reported_ns,
+                                  .tail = pos->tail.lsn,
+                                  .commit = pos->commit_lsn,
+                                  .durable = f->durable_lsn,
+                                  .applied = f->applied_lsn,
+                                  .heard = p->heard};
+    lag_watch_see(&p->lag, &look, f->lag_ms * 1000000);
+  } else if (p->lag.count) {
+    p->lag = (struct lag_watch){0}; /* a checkpoint moves its marks at no rate */
+  }
+  to->at[to->count++] =
+      (struct follower_outlook){.node_id = f->node_id, .lag = lag_watch_judge(&p->lag, f->state, delayed)};
+}
+
+void outlook_get(dw_engine *e, struct outlook *out) {
+  struct node *n = engine_replication(e);
+  engine_disk_outlook(e, &out->disk);
+  engine_doubt_outlook(e, &out->doubt);
+  out->followers.count = 0;
+  if (!n) return;
+  pthread_mutex_lock(&n->report_mu);
+  out->followers = n->report.outlooks;
+  pthread_mutex_unlock(&n->report_mu);
+  for (uint32_t i = 0; i < out->followers.count; i++) {
+    struct follower_outlook *f = &out->followers.at[i];
+    f->clock_heard = engine_clock_ahead(e, f->node_id, &f->clock_ahead_ms);
+  }
+}
+
+struct follower_outlook outlook_of(const struct outlook *o, const dw_follower_status *f) {
+  if (!gets_log(f->state))
+    return (struct follower_outlook){.node_id = f->node_id, .lag = lag_watch_judge(NULL, f->state, false)};
+  for (uint32_t i = 0; i < o->followers.count && i < DW_STATUS_MAX_FOLLOWERS; i++) {
+    const struct follower_outlook *one = &o->followers.at[i];
+    if (one->node_id == f->node_id && one->lag.cause != LAG_AWAY && one->lag.cause != LAG_BOOTSTRAP) return *one;
+  }
+  return (struct follower_outlook){.node_id = f->node_id, .lag = {.cause = LAG_UNKNOWN}};
+}

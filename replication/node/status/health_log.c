@@ -1,0 +1,165 @@
+/* What is wrong with a primary's writes, and whether another node could take over, in the log: once when it begins,
+ * once when it ends. What else health.h knows is said by whoever meets it.
+ *
+ * A node that has just been opened, or has another role, waits for the others for a moment: that is no news.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/health/health.h"
+#include "replication/node/node.h"
+#include "replication/election/promotion.h"
+
+#define SETTLE_NS 3000000000ull
+
+static const struct {
+  uint32_t problem;
+  const char *over;
+} told[] = {{DW_PROBLEM_FEW_FOLLOWERS, "writes are taken again: enough followers are connected"},
+            {DW_PROBLEM_IN_DOUBT, "writes are acknowledged again"}};
+
+static void look_at_writes(struct node *n, bool settled) {
+  struct health_facts facts = {0};
+  struct health h = {0};
+  const dw_status s = {.role = DW_PRIMARY, .acks = n->opt->acks};
+  if (n->role != DW_PRIMARY) return;
+  engine_condition(n->e, &facts.engine);
+  health_judge(&s, &facts, &h);
+  for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
+    const uint32_t p = told[i].problem;
+    if (!(h.problems & p)) {
+      if (n->problems & p) engine_log(n->e, DW_LOG_INFO, "%s", told[i].over);
+      n->problems &= ~p;
+      n->was_well |= p;
+    } else if (!(n->problems & p) && (settled || n->was_well & p)) {
+      engine_log(n->e, DW_LOG_WARN, "%s", health_first(&h, p));
+      n->problems |= p;
+    }
+  }
+}
+
+/* ---- could another node take over? --------------------------------------------------------------- */
+
+static const struct quorum_follower *as_follower(const struct node *n, uint64_t node_id) {
+  for (size_t i = 0; i < n->quorum.count; i++)
+    if (n->quorum.followers[i].node_id == node_id) return &n->quorum.followers[i];
+  return NULL;
+}
+
+/* The primary is not connected to a peer behind a relay: it has said so since it was last seen here. */
+bool health_elsewhere(const struct node *n, uint64_t node_id) {
+  if (n->role == DW_FOLLOWER) return members_find(&n->members.list, node_id) != NULL;
+  const struct quorum_follower *q = as_follower(n, node_id);
+  const uint64_t since_ns = q && q->last_seen_ns > n->role_since_ns ? q->last_seen_ns : n->role_since_ns;
+  for (size_t i = 0; i < n->ids.count; i++) {
+    const struct peer_id *id = &n->ids.at[i];
+    if (id->known && id->node_id == node_id && id->relayed && id->told_ns > since_ns)
+      return node_now(n) - id->told_ns < 2 * PEER_IDS_REST_NS;
+  }
+  return false;
+}
+
+static bool is_there(const struct node *n, uint64_t node_id) {
+  const struct quorum_follower *q = n->role == DW_PRIMARY ? as_follower(n, node_id) : NULL;
+  if (q && q->conn) return q->state == DW_PEER_CATCHING_UP || q->state == DW_PEER_STREAMING;
+  return health_elsewhere(n, node_id);
+}
+
+static void note_quorum(struct node *n, const struct takeover_in *in, uint32_t sync_acks) {
+  struct quorum_report *q = &n->quorum_report;
+  pthread_mutex_lock(&n->report_mu);
+  q->promises = (uint32_t)in->need;
+  q->sync_acks = sync_acks;
+  q->ack_timeout_ms = engine_tuning(n->e)->ack_timeout_ms;
+  q->count = (uint32_t)in->peers;
+  for (size_t i = 0; i < in->peers; i++) {
+    memcpy(q->peer[i].address, n->ids.at[i].address, sizeof q->peer[i].address);
+    q->peer[i].node_id = in->peer[i].node_id;
+  }
+  pthread_mutex_unlock(&n->report_mu);
+}
+
+void quorum_report_get(dw_engine *e, struct quorum_report *out) {
+  struct node *n = engine_replication(e);
+  out->promises = out->count = 0;
+  if (!n) return;
+  pthread_mutex_lock(&n->report_mu);
+  *out = n->quorum_report;
+  pthread_mutex_unlock(&n->report_mu);
+}
+
+static void look(struct node *n, struct takeover *out) {
+  struct takeover_peer peer[PEER_IDS_MAX];
+  const struct msg_member *primary = members_primary(&n->members.list);
+  const dw_peer_state state = n->report.primary_state; /* this thread alone writes it */
+  struct node_settings all;
+  members_careful(n, &all);
+  const struct acks_asked lately = engine_acks_asked(n->e);
+  struct acks_asked asked = lately;
+  const dw_mode mode = tuning_commits(engine_tuning(n->e)).mode;
+  acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)n->opt->acks});
+  const struct promotion_config cfg = {.mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count};
+  struct takeover_in in = {.peer = peer,
+                           .peers = n->ids.named ? n->ids.count : 0,
+                           .follower = n->role == DW_FOLLOWER,
+                           .need = promotion_need(&cfg),
+                           .sync_acks = asked.most_synced,
+                           .least_acks = asked.least};
+  in.blind = in.follower && state != DW_PEER_STREAMING && state != DW_PEER_CATCHING_UP;
+  for (size_t i = 0; i < in.peers; i++) {
+    const struct peer_id *id = &n->ids.at[i];
+    const uint64_t node_id = id->known ? id->node_id : 0;
+    peer[i] = (struct takeover_peer){.address = id->address,
+                                     .node_id = node_id,
+                                     .self = node_id && node_id == n->members.self.node_id,
+                                     .primary = in.follower && primary && node_id == primary->node_id,
+                                     .there = node_id && is_there(n, node_id)};
+  }
+  takeover_judge(&in, out);
+  note_quorum(n, &in, lately.most_synced);
+}
+
+/* A node that is only restarted is no news either. */
+static void look_at_takeover(struct node *n, uint64_t now_ns) {
+  struct takeover now;
+  look(n, &now);
+  const bool no = now.state == TAKEOVER_NO, ready = now.state == TAKEOVER_READY;
+  if (!no) n->alone_since_ns = 0;
+  if (no && !n->alone_since_ns) n->alone_since_ns = now_ns;
+  if (no && now_ns - n->alone_since_ns >= SETTLE_NS && strcmp(n->takeover_said, now.text) != 0) {
+    engine_log(n->e, DW_LOG_WARN, "failover: %s", now.text);
+    memcpy(n->takeover_said, now.text, sizeof now.text);
+  } else if (ready && n->takeover_said[0]) {
+    engine_log(n->e, DW_LOG_INFO, "failover: ready again");
+    n->takeover_said[0] = '\0';
+  }
+  pthread_mutex_lock(&n->report_mu);
+  n->takeover = now;
+  pthread_mutex_unlock(&n->report_mu);
+}
+
+void health_pump(struct node *n, uint64_t now_ns) {
+  if (!n->role_since_ns || n->judged_as != n->role) {
+    n->role_since_ns = now_ns;
+    n->judged_as = n->role;
+    n->problems = n->was_well = 0;
+    n->alone_since_ns = 0;
+    if (n->ids.named) peer_ids_newcomer(&n->ids, now_ns); /* who is there now? */
+  }
+  look_at_writes(n, now_ns - n->role_since_ns >= SETTLE_NS);
+  look_at_takeover(n, now_ns);
+}
+
+int dw_failover_ready(dw_engine *e, char *text, uint32_t cap) {
+  VISIT;
+  if (!e && text) snprintf(text, cap, "there is no engine: the pointer is NULL");
+  if (!e) return 0;
+  struct node *n = engine_ours(e) ? NULL : engine_replication(e);
+  if (text && cap) text[0] = '\0';
+  if (!n) return -1;
+  pthread_mutex_lock(&n->report_mu);
+  const int ready = n->takeover.state == TAKEOVER_UNNAMED ? -1 : n->takeover.state == TAKEOVER_READY;
+  if (text && cap) snprintf(text, cap, "%s", n->takeover.text);
+  pthread_mutex_unlock(&n->report_mu);
+  return ready;
+}

@@ -1,0 +1,564 @@
+/* Flags and file of a daemon.
+ *
+ *   argv  --\
+ *            > values: for each option the text that counts and where it stands --> checked, stored --> struct config
+ *   file  --/           (a flag beats the file)                                     cross checks
+ *
+ * Nothing stops at the first mistake: each one becomes a line of `errors` that names the flag, or the file and line,
+ * quotes the text and says what is allowed. A mistake is reported once: an option that was given wrongly is not also
+ * "missing".
+ */
+#include "replication/server/config/config.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "replication/failover/coordinator.h"
+#include "replication/failover/keys.h"
+#include "replication/server/text/input.h"
+#include "replication/server/text/line_reader.h"
+#include "replication/util/text.h"
+#include "replication/server/resp/server.h"
+#include "wal/base/status.h"
+
+#define FILE_LINE_MAX 4094
+#define FILE_LINES_MAX 10000
+#define ENOUGH (-1)
+
+struct given {
+  unsigned flag, line; /* times given as a flag; line in the file, 0: not there */
+  bool bad, in_ms;     /* in_ms: by a name that says so */
+};
+
+struct loading {
+  struct config *c, usual; /* usual: the defaults */
+  enum daemon_kind kind;
+  struct buf *errors;
+  bool failed, no_memory;
+  bool unread; /* the file, or its end: what is missing may stand there */
+  struct given given[OPTIONS_MAX];
+  const char *flag_value[OPTIONS_MAX];
+};
+
+/* Where a value stands, as the start of an error line. */
+struct place {
+  const char *file; /* NULL: a flag */
+  unsigned line;
+  const char *name;
+  bool alone; /* neither: by config_value */
+};
+
+static void add_line(struct loading *l, struct buf *to, const struct place *at, const char *fmt, va_list ap) {
+  char head[600] = "", text[900];
+  vsnprintf(text, sizeof text, fmt, ap);
+  if (at && at->file)
+    snprintf(head, sizeof head, "%.400s:%u: %.100s%s", at->file, at->line, at->name ? at->name : "",
+             at->name ? ": " : "");
+  else if (at)
+    snprintf(head, sizeof head, "%s%.100s: ", at->alone ? "" : "--", at->name);
+  text_printable(text);
+  text_printable(head);
+  if (buf_append(to, head, strlen(head)) || buf_append(to, text, strlen(text)) || buf_append(to, "\n", 1))
+    l->no_memory = true;
+}
+
+static void complain(struct loading *l, const struct place *at, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+static void complain(struct loading *l, const struct place *at, const char *fmt, ...) {
+  va_list ap;
+  va_start(ap, fmt);
+  add_line(l, l->errors, at, fmt, ap);
+  va_end(ap);
+  l->failed = true;
+}
+
+static void warn(struct loading *l, const struct place *at, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+static void warn(struct loading *l, const struct place *at, const char *fmt, ...) {
+  va_list ap;
+  va_start(ap, fmt);
+  add_line(l, &l->c->warnings, at, fmt, ap);
+  va_end(ap);
+}
+
+const char *config_program(enum daemon_kind kind) {
+  return kind == DAEMON_PRIMARY ? "dabbawal-primary" : "dabbawal-follower";
+}
+
+/* What to say about a name that is not in the table, or is the other program's. */
+static void unknown(struct loading *l, const struct place *at, const char *name, size_t i) {
+  const char *dashes = at ? "" : "--";
+  if (i < option_count) {
+    enum daemon_kind other = l->kind == DAEMON_PRIMARY ? DAEMON_FOLLOWER : DAEMON_PRIMARY;
+    complain(l, at, "%s%s is an option of %s, not of %s", dashes, name, config_program(other), config_program(l->kind));
+    return;
+  }
+  const char *meant = NULL;
+  for (size_t j = 0; j < option_count && !meant; j++)
+    if ((option_table[j].kinds & l->kind) && close_spelling(name, option_table[j].name)) meant = option_table[j].name;
+  if (meant)
+    complain(l, at, "unknown option %s%.80s: did you mean %s%s?", dashes, name, dashes, meant);
+  else
+    complain(l, at, "unknown option %s%.80s", dashes, name);
+}
+
+/* ---- one value --------------------------------------------------------------------------------- */
+
+static bool says_ms(const char *name, size_t n) {
+  return n > 3 && memcmp(name + n - 3, "-ms", 3) == 0;
+}
+
+static bool store_string(struct loading *l, const struct option *o, char *s) {
+  char **field = (char **)(void *)((char *)l->c + o->offset);
+  if (!s) {
+    l->no_memory = true;
+    return false;
+  }
+  free(*field);
+  *field = s;
+  return true;
+}
+
+static bool word_value(const struct option *o, const char *text, uint64_t *v, char *all, size_t cap) {
+  size_t n = 0;
+  all[0] = 0;
+  for (const struct option_word *w = o->words; w->word; w++) {
+    if (strcmp(w->word, text) == 0) {
+      *v = w->value;
+      return true;
+    }
+    n += (size_t)snprintf(all + n, cap - n, "%s%s", n == 0 ? "" : w[1].word ? ", " : " or ", w->word);
+  }
+  return false;
+}
+
+static bool take_amount(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  bool size = o->type == OPTION_SIZE;
+  uint64_t v, min = (uint64_t)o->min;
+  if (!(size ? parse_size(text, &v) : parse_duration_ms(text, &v))) {
+    complain(l, at, "'%.200s' is not a %s", text,
+             size ? "size like 4096, 512KiB, 64MiB or 1GiB" : "time like 500 (milliseconds), 10s, 5m or 24h");
+    return false;
+  }
+  if (v < min || v > o->max) {
+    char low[32], high[32];
+    option_show(o, min, low, sizeof low);
+    option_show(o, o->max, high, sizeof high);
+    complain(l, at, "'%.200s' is out of bounds: %s to %s allowed", text, low, high);
+    return false;
+  }
+  /* Options in "MS" are short times; in the others ten times the default is nothing unusual. */
+  uint64_t most = option_number(&l->usual, o) * (strcmp(o->arg, "MS") == 0 ? 1 : 10);
+  if (strcmp(o->name, "apply-delay") == 0) most = o->max; /* 3600 is meant to be an hour */
+  char words[200];
+  if (!size && !l->given[o - option_table].in_ms &&
+      doubtful_duration(text, most < o->max ? most : o->max, words, sizeof words))
+    warn(l, at, "%s", words);
+  option_store(l->c, o, v);
+  return true;
+}
+
+static bool take_number(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  bool minus = o->min < 0 && *text == '-';
+  uint64_t v, low = o->min < 0 ? 0 : (uint64_t)o->min;
+  if (!parse_number(text + minus, low, minus ? (uint64_t)-o->min : o->max, &v)) {
+    complain(l, at, "'%.200s' is not a number from %lld to %llu", text, (long long)o->min, (unsigned long long)o->max);
+    return false;
+  }
+  option_store(l->c, o, minus ? 0 - v : v);
+  return true;
+}
+
+static bool take_address(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  char *address = parse_address(text);
+  if (!address) {
+    complain(l, at, "%s", dw_last_error());
+    return false;
+  }
+  size_t n = strlen(address);
+  if (o->min > 0 &&
+      (strspn(strrchr(address, ':') + 1, "0") == strlen(strrchr(address, ':') + 1) || address[0] == '*')) {
+    complain(l, at, "'%.200s': a host and a port to connect to are needed", text);
+    free(address);
+    return false;
+  }
+  if (n >= DW_ADDRESS_BYTES) {
+    complain(l, at, "'%.200s' is longer than %d bytes", text, DW_ADDRESS_BYTES - 1);
+    free(address);
+    return false;
+  }
+  return store_string(l, o, address);
+}
+
+static bool take_addresses(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  char *list = parse_addresses(text);
+  if (list) return store_string(l, o, list);
+  complain(l, at, "%s", dw_last_error());
+  return false;
+}
+
+static bool take_coordinator(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  if (coordinator_check(text) == DW_OK) return store_string(l, o, strdup(text));
+  if (strchr(text, '@')) /* the message would have the password */
+    complain(l, at, "user and password are no part of it: --coordinator-user, --coordinator-password-file");
+  else
+    complain(l, at, "%s", dw_last_error());
+  return false;
+}
+
+static bool take_text(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  if (o->type == OPTION_PATH && !*text) {
+    complain(l, at, "the name is empty");
+    return false;
+  }
+  if (o->type == OPTION_TEXT && strlen(text) > o->max) {
+    complain(l, at, "'%.200s' is longer than %llu bytes", text, (unsigned long long)o->max);
+    return false;
+  }
+  if (o->type == OPTION_TEXT && !text_is_utf8(text, strlen(text))) {
+    complain(l, at, "'%.200s' is not UTF-8 text", text);
+    return false;
+  }
+  return store_string(l, o, strdup(text));
+}
+
+/* Checks and stores. False: a line was added. */
+static bool take(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  uint64_t v;
+  char all[200];
+  switch (o->type) {
+  case OPTION_PATH:
+  case OPTION_TEXT: return take_text(l, o, at, text);
+  case OPTION_COORDINATOR: return take_coordinator(l, o, at, text);
+  case OPTION_ADDRESSES: return take_addresses(l, o, at, text);
+  case OPTION_ADDRESS: return take_address(l, o, at, text);
+  case OPTION_NUMBER: return take_number(l, o, at, text);
+  case OPTION_SIZE:
+  case OPTION_TIME: return take_amount(l, o, at, text);
+  case OPTION_WORD:
+    if (word_value(o, text, &v, all, sizeof all)) {
+      option_store(l->c, o, v);
+      return true;
+    }
+    complain(l, at, "'%.200s' is none of %s", text, all);
+    return false;
+  case OPTION_FLAG:
+    if (*text && strcmp(text, "yes") != 0 && strcmp(text, "no") != 0) {
+      complain(l, at, "'%.200s' is neither yes nor no", text);
+      return false;
+    }
+    option_store(l->c, o, strcmp(text, "no") != 0);
+    return true;
+  }
+  return false;
+}
+
+/* ---- flags ------------------------------------------------------------------------------------- */
+
+static void take_flags(struct loading *l, int argc, char **argv) {
+  for (int i = 1; i < argc; i++) {
+    const char *arg = argv[i], *name = arg;
+    if (strcmp(arg, "-h") != 0 && strcmp(arg, "-V") != 0 && strncmp(arg, "--", 2) != 0) {
+      complain(l, NULL, "unexpected argument '%.200s': options begin with --", arg);
+      continue;
+    }
+    name += arg[1] == '-' ? 2 : 1;
+    size_t n = strcspn(name, "=");
+    const char *value = name[n] == '=' ? name + n + 1 : NULL;
+    size_t k = option_find(name, n);
+    char shown[81];
+    snprintf(shown, sizeof shown, "%.*s", (int)(n < 80 ? n : 80), name);
+    if (k == option_count || !(option_table[k].kinds & l->kind)) {
+      unknown(l, NULL, shown, k);
+      /* Its value is not one more mistake. */
+      if (!value && i + 1 < argc && strncmp(argv[i + 1], "--", 2) != 0) i++;
+      continue;
+    }
+    const struct option *o = &option_table[k];
+    struct place at = {.name = o->name};
+    if (o->type == OPTION_FLAG) {
+      if (value)
+        complain(l, &at, "takes no value, but got '%.200s'", value);
+      else
+        take(l, o, &at, "");
+      l->given[k].flag++;
+      continue;
+    }
+    if (!value && i + 1 < argc && strncmp(argv[i + 1], "--", 2) != 0) value = argv[++i];
+    l->given[k].flag++;
+    if (!value) complain(l, &at, "needs a value (%s)", o->arg);
+    l->given[k].bad |= !value;
+    l->given[k].in_ms = says_ms(name, n);
+    l->flag_value[k] = value;
+  }
+}
+
+/* The last of several counts, as everywhere. */
+static void store_flags(struct loading *l) {
+  for (size_t k = 0; k < option_count; k++) {
+    struct place at = {.name = option_table[k].name};
+    if (l->flag_value[k] && !take(l, &option_table[k], &at, l->flag_value[k])) l->given[k].bad = true;
+  }
+}
+
+/* ---- the file ---------------------------------------------------------------------------------- */
+
+/* The first release took quotes for a part of the name, and so its data may lie in a directory that is called "data".
+ */
+static const char *data_in_quotes(struct loading *l, const struct place *at, const char *value, char *old, size_t cap) {
+  const char quote = value[-1]; /* behind the name there is one at least, if only the end of that */
+  if (quote != '"' && quote != '\'') return value;
+  int n = snprintf(old, cap, "%c%s%c", quote, value, quote);
+  if (n >= (int)cap || access(old, F_OK) != 0 || access(value, F_OK) == 0) return value;
+  warn(l, at, "%.200s is taken, which has the quotes in its name: rename it to %.200s", old, value);
+  return old;
+}
+
+static void take_line(struct loading *l, struct place *at, char *text) {
+  char old[FILE_LINE_MAX + 1];
+  char *name, *value;
+  bool closed = config_line(text, &name, &value);
+  if (!*name && !value) return;
+  if (!value) {
+    const size_t n = strcspn(name, " "); /* what follows a word that is not ours may be Redis' password */
+    const bool hidden = name[n] && option_find(name, n) == option_count;
+    complain(l, at, "'%.*s%s': expected name = value", hidden && n < 200 ? (int)n : 200, name, hidden ? " ..." : "");
+    return;
+  }
+  size_t k = option_find(name, strlen(name));
+  if (k == option_count || !(option_table[k].kinds & l->kind)) {
+    unknown(l, at, name, k);
+    return;
+  }
+  const struct option *o = &option_table[k];
+  at->name = o->name;
+  if (strncmp(value, "\xe2\x80", 2) == 0 && value[2] && strchr("\x98\x99\x9c\x9d\x9e", value[2]))
+    warn(l, at, "the typographic quotes are taken for a part of %.200s: write \" or '", value);
+  if (!l->given[k].flag) l->given[k].in_ms = says_ms(name, strlen(name));
+  if (!option_is_setting(o))
+    complain(l, at, "is only for the command line");
+  else if (!closed)
+    complain(l, at, "%.200s: the quote is not closed; a value that begins with one stands between the other kind",
+             value);
+  else if (l->given[k].line)
+    complain(l, at, "set twice, first in line %u", l->given[k].line);
+  else if (o->type == OPTION_FLAG && !*value)
+    complain(l, at, "is yes or no");
+  else if (o->type == OPTION_FLAG && l->given[k].flag) /* the command line has said so */
+    ;
+  else if (!take(l, o, at, strcmp(o->name, "data") == 0 ? data_in_quotes(l, at, value, old, sizeof old) : value))
+    l->given[k].bad = true;
+  if (!l->given[k].line) l->given[k].line = at->line;
+}
+
+struct config_file {
+  struct loading *l;
+  const char *path;
+  struct lines lines;
+};
+
+/* ENOUGH: of a binary file the first line, rather than to find fault with each. */
+static int take_file_line(void *arg, const uint8_t *s, size_t n) {
+  struct config_file *f = arg;
+  struct place at = {.file = f->path, .line = (unsigned)f->lines.number};
+  char text[FILE_LINE_MAX + 1];
+  const char *wrong = f->lines.wrong;
+  memcpy(text, s, n);
+  text[n] = 0;
+  if (!wrong && !f->lines.cut && text_is_foreign(text, n)) wrong = "this is not UTF-8: convert it with iconv -t UTF-8";
+  for (char *p = text; (p = strchr(p, '\t'));) *p = ' ';
+  if (!wrong && !f->lines.cut && (at.line > FILE_LINES_MAX || !text_is_utf8(text, n)))
+    wrong = "this is no configuration file";
+  if (wrong)
+    complain(f->l, &at, "%s", wrong);
+  else if (f->lines.cut)
+    complain(f->l, &at, "the line is longer than %d bytes", FILE_LINE_MAX);
+  else
+    take_line(f->l, &at, text);
+  return wrong || f->lines.cut ? ENOUGH : DW_OK;
+}
+
+static void take_file(struct loading *l, const char *path) {
+  struct config_file f = {.l = l, .path = path, .lines = {.max = FILE_LINE_MAX}};
+  struct place at = {.name = "config"};
+  struct input *in = NULL;
+  const uint8_t *bytes;
+  size_t n;
+  int fd = open(path, O_RDONLY | O_CLOEXEC), stop = 0;
+  if (fd < 0) {
+    l->unread = true;
+    complain(l, &at, "can't open '%.300s': %s", path, strerror(errno));
+    return;
+  }
+  int rc = input_open(fd, path, &in);
+  for (bool end = false; rc == DW_OK && !stop && !end;) {
+    rc = input_next(in, &bytes, &n, &end);
+    if (rc == DW_OK) stop = lines_feed(&f.lines, bytes, n, take_file_line, &f);
+  }
+  if (rc) complain(l, &at, "%s", dw_last_error());
+  if (rc == DW_OK && !stop) stop = lines_finish(&f.lines, take_file_line, &f);
+  if (stop == DW_NO_MEMORY) l->no_memory = true;
+  l->unread = rc || stop;
+  lines_free(&f.lines);
+  input_close(in);
+}
+
+/* ---- all of it --------------------------------------------------------------------------------- */
+
+static bool ok(const struct loading *l, const char *name) {
+  return !l->given[option_find(name, strlen(name))].bad;
+}
+
+static void note_origins(struct loading *l) {
+  for (size_t k = 0; k < option_count; k++) {
+    const struct given *g = &l->given[k];
+    if (g->flag)
+      l->c->origin[k] = (struct config_origin){.source = FROM_FLAG};
+    else if (g->line)
+      l->c->origin[k] = (struct config_origin){FROM_FILE, g->line};
+  }
+}
+
+static void cross_checks(struct loading *l) {
+  const struct config *c = l->c;
+  for (size_t k = 0; k < option_count; k++) {
+    const struct option *o = &option_table[k];
+    bool told = c->coordinator && strcmp(o->name, "primary") == 0; /* by the coordinator */
+    if ((o->required & l->kind) && !told && !l->unread && !l->given[k].flag && !l->given[k].line)
+      complain(l, NULL, "--%s %s is missing: %s", o->name, o->arg, o->help);
+  }
+  if (ok(l, "heartbeat") && ok(l, "peer-timeout") && c->engine.peer_timeout_ms < 2 * c->engine.heartbeat_ms)
+    complain(l, &(struct place){.name = "peer-timeout"}, "%ums is less than two heartbeats of %ums",
+             c->engine.peer_timeout_ms, c->engine.heartbeat_ms);
+  const struct { const char *name, *address; } ports[] = {{"listen", c->listen}, {"resp", c->resp}, {"http", c->http}};
+  for (size_t i = 0; i < 3; i++)
+    for (size_t j = i + 1; j < 3; j++)
+      if (ports[i].address && ports[j].address && strcmp(ports[i].address, ports[j].address) == 0 &&
+          strcmp(strrchr(ports[i].address, ':'), ":0") != 0)
+        complain(l, &(struct place){.name = ports[j].name}, "%s is also the address of --%s", ports[j].address,
+                 ports[i].name);
+  if (c->cluster_name && ok(l, "cluster-name") &&
+      (!c->cluster_name[0] ||
+       c->cluster_name[strcspn(c->cluster_name, " \t")])) /* it stands between blanks in +switch-master */
+    complain(l, &(struct place){.name = "cluster-name"}, "'%.200s': a name without blanks is needed", c->cluster_name);
+}
+
+/* One list for all nodes will do: this one, by the address that it listens on or advertises, is none of its peers. How
+ * many there are decides how many promises a promotion needs. */
+static void forget_self(char **peers, const char *self) {
+  if (!*peers || !self) return;
+  size_t n = strlen(self);
+  for (char *at = *peers; *at;) {
+    size_t len = strcspn(at, ",");
+    char *next = at + len + (at[len] == ',');
+    if (len == n && memcmp(at, self, n) == 0)
+      memmove(at, next, strlen(next) + 1);
+    else
+      at = next;
+  }
+  size_t left = strlen(*peers);
+  if (left && (*peers)[left - 1] == ',') (*peers)[left - 1] = 0;
+  if (left) return;
+  free(*peers);
+  *peers = NULL;
+}
+
+/* What automatic failover can't do without. */
+static void failover_checks(struct loading *l) {
+  const struct config *c = l->c;
+  const struct config_failover *f = &c->failover;
+  char prefix[COORD_KEY_BYTES];
+  struct place at = {.name = "coordinator"};
+  if (!c->coordinator) return;
+  if (!c->cluster_name && ok(l, "cluster-name")) complain(l, &at, "needs --cluster-name");
+  if (!c->engine.node_id && ok(l, "node-id")) complain(l, &at, "needs --node-id");
+  if (!c->peers && ok(l, "peers")) complain(l, &at, "needs --peers");
+  if (!c->listen && ok(l, "listen")) complain(l, &at, "needs --listen");
+  if (c->listen && !c->advertise && (c->listen[0] == '*' || strcmp(strrchr(c->listen, ':'), ":0") == 0))
+    complain(l, &at, "needs --advertise: nobody can connect to %s", c->listen);
+  if (c->cluster_name && failover_prefix(c->cluster_name, prefix) != DW_OK)
+    complain(l, &(struct place){.name = "cluster-name"}, "%s", dw_last_error());
+  if (ok(l, "renew-interval") && ok(l, "lease-ttl") && f->renew_ms * 2 > f->lease_ttl_ms)
+    complain(l, &(struct place){.name = "renew-interval"}, "%llums is more than half of the lease's %llums",
+             (unsigned long long)f->renew_ms, (unsigned long long)f->lease_ttl_ms);
+}
+
+void config_init(struct config *c, enum daemon_kind kind) {
+  *c = (struct config){.log_level = DW_LOG_INFO,
+                       .max_clients = 10000,
+                       .login_ms = RESP_LOGIN_MS,
+                       .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
+                       .audit_keep_bytes = 1u << 30,
+                       .script_memory = RESP_SCRIPT_MEMORY};
+  c->failover = (struct config_failover){.lease_ttl_ms = 5000,
+                                         .renew_ms = 500,
+                                         .poll_ms = 250,
+                                         .candidate_wait_ms = 1000,
+                                         .cooldown_ms = 30000,
+                                         .missed_renewals = 3,
+                                         .max_per_hour = 10,
+                                         .early = 1};
+  dw_options_init(&c->engine);
+  c->engine.role = kind == DAEMON_PRIMARY ? DW_PRIMARY : DW_FOLLOWER;
+}
+
+int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, struct buf *errors) {
+  struct loading l = {.c = c, .kind = kind, .errors = errors};
+  config_init(c, kind);
+  l.usual = *c;
+  take_flags(&l, argc, argv);
+  if (c->help || c->version) {
+    errors->len = 0;
+    return DW_OK;
+  }
+  const char *file = l.flag_value[option_find("config", 6)];
+  if (file) take_file(&l, file);
+  store_flags(&l);
+  note_origins(&l);
+  forget_self(&c->peers, c->listen);
+  forget_self(&c->peers, c->advertise);
+  cross_checks(&l);
+  failover_checks(&l);
+  c->engine.listen = c->listen;
+  c->engine.primary = c->primary;
+  c->engine.repair_from = c->repair_from;
+  c->engine.peers = c->peers;
+  c->engine.auto_rejoin = c->auto_rejoin;
+  c->engine.region = c->region;
+  c->engine.max_bytes_prefix = c->max_bytes_prefix;
+  c->engine.client_address = c->client_address;
+  if (l.no_memory) return dw_fail_nomem(0);
+  return l.failed ? dw_fail(DW_INVALID, "wrong options") : DW_OK;
+}
+
+int config_value(enum daemon_kind kind, const char *name, const char *text, uint64_t *value, struct buf *warnings) {
+  struct buf errors = {0};
+  struct config c = {.warnings = *warnings};
+  struct loading l = {.c = &c, .kind = kind, .errors = &errors};
+  const size_t k = option_find(name, strlen(name));
+  const struct option *o = &option_table[k];
+  config_init(&l.usual, kind);
+  l.given[k].in_ms = says_ms(name, strlen(name));
+  int rc = take(&l, o, &(struct place){.name = o->name, .alone = true}, text) ? DW_OK : DW_INVALID;
+  *value = option_number(&c, o);
+  *warnings = c.warnings;
+  if (l.no_memory)
+    rc = dw_fail_nomem(0);
+  else if (rc)
+    dw_fail(rc, "%.*s", (int)errors.len - 1, (const char *)errors.data);
+  buf_free(&errors);
+  return rc;
+}
+
+void config_free(struct config *c) {
+  buf_free(&c->warnings);
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+    if (o->type > OPTION_ADDRESS) continue;
+    char **text = (char **)(void *)((char *)c + o->offset);
+    free(*text);
+    *text = NULL;
+  }
+}

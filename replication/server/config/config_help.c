@@ -1,0 +1,107 @@
+/* --help of the daemons, from the table and the defaults. */
+#include "replication/server/config/config_help.h"
+
+#include <string.h>
+
+#include "replication/server/text/text_wrap.h"
+
+#define HELP_COLUMN 27
+
+void option_show(const struct option *o, uint64_t v, char *out, size_t cap) {
+  static const struct {
+    const char *unit;
+    uint64_t factor;
+  } sizes[] = {{"GiB", 1u << 30}, {"MiB", 1u << 20}, {"KiB", 1u << 10}},
+    times[] = {{"d", 86400000}, {"h", 3600000}, {"m", 60000}, {"s", 1000}};
+  snprintf(out, cap, "%llu%s", (unsigned long long)v, o->type == OPTION_TIME ? "ms" : "");
+  for (size_t i = 0; o->type == OPTION_SIZE && v && i < 3; i++)
+    if (v % sizes[i].factor == 0) {
+      snprintf(out, cap, "%llu%s", (unsigned long long)(v / sizes[i].factor), sizes[i].unit);
+      return;
+    }
+  for (size_t i = 0; o->type == OPTION_TIME && v && i < 4; i++)
+    if (v % times[i].factor == 0) {
+      snprintf(out, cap, "%llu%s", (unsigned long long)(v / times[i].factor), times[i].unit);
+      return;
+    }
+}
+
+static void show_amount(const struct option *o, uint64_t v, char *out, size_t cap) {
+  if (o->type == OPTION_NUMBER || !v)
+    snprintf(out, cap, "%lld", o->min < 0 ? (long long)(int32_t)v : (long long)v);
+  else
+    option_show(o, v, out, cap);
+}
+
+static void amount_facts(const struct option *o, uint64_t usual, struct option_facts *facts) {
+  char low[32], high[32];
+  if (usual || o->min <= 0) show_amount(o, usual, facts->usual, sizeof facts->usual);
+  show_amount(o, (uint64_t)o->min, low, sizeof low);
+  show_amount(o, o->max, high, sizeof high);
+  if (o->max < (o->type == OPTION_SIZE ? 1ull << 40 : UINT64_MAX)) /* else it is no bound in practice */
+    snprintf(facts->range, sizeof facts->range, "%s to %s", low, high);
+  else
+    snprintf(facts->range, sizeof facts->range, "%s or more", low);
+}
+
+struct option_facts option_facts(const struct option *o) {
+  struct option_facts facts = {.setting = option_is_setting(o)};
+  struct config c;
+  config_init(&c, DAEMON_PRIMARY); /* a follower's are the same */
+  if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME)
+    amount_facts(o, option_number(&c, o), &facts);
+  if (o->type == OPTION_FLAG && facts.setting) snprintf(facts.usual, sizeof facts.usual, "no");
+  for (const struct option_word *w = o->words; w && w->word; w++) {
+    const size_t n = strlen(facts.words);
+    snprintf(facts.words + n, sizeof facts.words - n, "%s%s", n ? "|" : "", w->word);
+    if (w->value == option_number(&c, o)) snprintf(facts.usual, sizeof facts.usual, "%s", w->word);
+  }
+  return facts;
+}
+
+const char *config_exit_code(size_t i) {
+  static const char *const meanings[] = {
+      [EXIT_OK] = "stopped as asked",
+      [EXIT_RUNTIME] = "something failed while running",
+      [EXIT_CONFIG] = "a wrong option, configuration file or directory",
+      [EXIT_LOCKED] = "another process has the data directory open",
+      [EXIT_BAD_DATA] = "the data is corrupt, of a foreign or parted history, or of a newer format",
+      [EXIT_BIND] = "an address is in use or can't be bound"};
+  return i < sizeof meanings / sizeof *meanings ? meanings[i] : NULL;
+}
+
+static void help_option(FILE *f, const struct option *o) {
+  const struct option_facts facts = option_facts(o);
+  char name[64], words[sizeof facts.words + 3] = "", usual[sizeof facts.usual + 3] = "", text[800];
+  snprintf(name, sizeof name, "--%s", o->name);
+  if (facts.words[0]) snprintf(words, sizeof words, " (%s)", facts.words);
+  if (facts.usual[0] && o->arg) snprintf(usual, sizeof usual, " [%s]", facts.usual);
+  snprintf(text, sizeof text, "%s%s%s%s", o->help, words, usual, o->live ? " (live)" : "");
+  prose_entry(f, name, o->arg, HELP_COLUMN, text);
+}
+
+void config_help(FILE *f, enum daemon_kind kind) {
+  fprintf(f,
+          kind == DAEMON_PRIMARY
+              ? "usage: %s --data DIR --listen HOST:PORT [options]\n\nA dabbawal primary: takes writes, logs them, "
+                "ships the log to followers.\n"
+              : "usage: %s --data DIR --primary HOST:PORT [options]\n\nA dabbawal follower: receives the log of its "
+                "primary, applies it, serves reads.\n",
+          config_program(kind));
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+    if (o->group) fprintf(f, "\n%s\n", o->group);
+    if (o->kinds & kind) help_option(f, o);
+  }
+  fputc('\n', f);
+  prose_wrap(f, "", "",
+             "Defaults stand in []. What is (live) changes while the node runs, by `dabbawal config` or a reload; all "
+             "else takes a restart.\n"
+             "Addresses are HOST:PORT, :PORT or PORT; without a host they mean 127.0.0.1, *:PORT means every "
+             "interface, port 0 any free port. Sizes take kB, MB, GB, TB (or K, KiB and so on; all are powers of "
+             "1024), times us, ms, s, min (or m), h, d, in any letter case; a bare "
+             "time is milliseconds.\n"
+             "SIGTERM and SIGINT stop cleanly, another one some seconds later at once; SIGHUP reopens the log file "
+             "and reloads --config.");
+  fputs("\nExit codes\n", f);
+  for (size_t i = 0; config_exit_code(i); i++) fprintf(f, "  %zu  %s\n", i, config_exit_code(i));
+}

@@ -1,0 +1,292 @@
+/* See config_live.h. */
+#include "replication/server/config_live.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "engine/apply/delay.h"
+#include "engine/core/live_options.h"
+#include "replication/failover/run.h"
+#include "replication/server/config/config_json.h"
+#include "replication/server/http/http.h"
+#include "replication/server/process/log.h"
+#include "replication/server/resp/server.h"
+#include "wal/base/status.h"
+
+#define LOGGED_LINES 20 /* of mistakes in a file */
+
+struct running {
+  int argc;
+  char **argv;
+  const struct config *start;
+  enum daemon_kind kind;
+  struct logger *log;
+  pthread_mutex_t reload_mu; /* one reload at a time; held over reading the file, and taken before mu */
+
+  pthread_mutex_t mu; /* guards all below; never held over I/O */
+  pthread_cond_t begun;
+  enum { STARTING, RUNS, ENDED } state;
+  bool hung_up; /* while STARTING */
+  struct running_parts parts;
+  struct config_merge merge;
+  struct config *next;    /* merge.next, once that is not `start` */
+  char reload_error[512]; /* "": the last one went well */
+};
+
+int running_create(enum daemon_kind kind, int argc, char **argv, const struct config *start, struct logger *log,
+                   struct running **out) {
+  struct running *r = malloc(sizeof *r);
+  if (!r) return dw_fail_nomem(sizeof *r);
+  *r = (struct running){.argc = argc, .argv = argv, .start = start, .kind = kind, .log = log};
+  r->merge = (struct config_merge){.kind = kind, .start = start, .next = start};
+  pthread_mutex_init(&r->reload_mu, NULL);
+  pthread_mutex_init(&r->mu, NULL);
+  pthread_cond_init(&r->begun, NULL);
+  *out = r;
+  return DW_OK;
+}
+
+void running_begin(struct running *r, const struct running_parts *parts) {
+  pthread_mutex_lock(&r->mu);
+  r->parts = *parts;
+  r->merge.most_clients = parts->most_clients;
+  r->state = RUNS;
+  const bool hung_up = r->hung_up;
+  pthread_cond_broadcast(&r->begun);
+  pthread_mutex_unlock(&r->mu);
+  if (hung_up) (void)running_hang_up(r); /* the log says what came of it */
+}
+
+void running_end(struct running *r) {
+  pthread_mutex_lock(&r->mu);
+  r->state = ENDED;
+  pthread_cond_broadcast(&r->begun);
+  pthread_mutex_unlock(&r->mu);
+}
+
+static void drop(struct config *c) {
+  if (c) config_free(c);
+  free(c);
+}
+
+void running_free(struct running *r) {
+  if (!r) return;
+  drop(r->next);
+  pthread_mutex_destroy(&r->reload_mu);
+  pthread_mutex_destroy(&r->mu);
+  pthread_cond_destroy(&r->begun);
+  free(r);
+}
+
+enum daemon_kind running_now(struct running *r, struct config *now) {
+  pthread_mutex_lock(&r->mu);
+  merge_now(&r->merge, now);
+  pthread_mutex_unlock(&r->mu);
+  return r->kind;
+}
+
+char *running_json(struct running *r) {
+  pthread_mutex_lock(&r->mu);
+  char *json = config_json(&r->merge, r->reload_error[0] ? r->reload_error : NULL);
+  pthread_mutex_unlock(&r->mu);
+  return json;
+}
+
+/* ---- carrying a change out; mu held ------------------------------------------------------------------ */
+
+static int await_begin(struct running *r) {
+  while (r->state == STARTING) pthread_cond_wait(&r->begun, &r->mu);
+  return r->state == RUNS ? DW_OK : dw_fail(DW_CLOSED, "nothing was changed: the node stops");
+}
+
+/* Only the engine can refuse, so it comes first. */
+static int hand_to_parts(const struct running_parts *p, const struct config *c) {
+  const int rc = engine_tune(p->engine, &c->engine);
+  if (rc) return rc;
+  if (p->resp)
+    resp_server_tune(p->resp, &(struct resp_options){.login_ms = c->login_ms,
+                                                     .max_staleness_ms = c->max_staleness_ms,
+                                                     .max_clients = c->max_clients,
+                                                     .client_memory = c->client_memory,
+                                                     .script_timeout_ms = c->script_timeout_ms,
+                                                     .script_memory = c->script_memory});
+  if (p->http) http_server_tune(p->http, c->max_staleness_ms, c->open_metrics);
+  if (p->failover)
+    failover_run_tune(p->failover,
+                      &(struct failover_options){.priority = delay_priority(&c->engine),
+                                                 .early = c->failover.early != 0,
+                                                 .candidate_wait_ns = c->failover.candidate_wait_ms * 1000000,
+                                                 .cooldown_ns = c->failover.cooldown_ms * 1000000,
+                                                 .max_per_hour = c->failover.max_per_hour},
+                      c->failover.max_lag_ms);
+  return DW_OK;
+}
+
+static void record(const struct running *r, const struct running_asker *who, const char *event, const char *what,
+                   const char *why) {
+  audit_record(r->parts.audit, &(struct audit_event){.event = event,
+                                                     .via = who ? "resp" : "signal",
+                                                     .address = who && who->address[0] ? who->address : NULL,
+                                                     .user = who && who->user[0] ? who->user : NULL,
+                                                     .what = what,
+                                                     .why = why});
+}
+
+/* What an OK means is worth a warning. */
+static bool is_promise(const struct option *o) {
+  return strcmp(o->name, "mode") == 0 || strcmp(o->name, "ack") == 0 || strcmp(o->name, "durability") == 0;
+}
+
+static void say_change(const struct running *r, const struct running_asker *who, const char *how,
+                       const struct config *before, const struct config *now, const struct option *o) {
+  char room[OPTION_TEXT_BYTES], what[100], why[100];
+  snprintf(what, sizeof what, "%.40s=%.40s", o->name, option_text(now, o, room));
+  snprintf(why, sizeof why, "%s; it was %.40s", how, option_text(before, o, room));
+  record(r, who, "setting", what, why);
+  logger_line(r->log, is_promise(o) ? DW_LOG_WARN : DW_LOG_INFO, "setting %s: %s%s%s%s%s", what, why,
+              who && who->user[0] ? "; user " : "", who ? who->user : "", who && who->address[0] ? "; from " : "",
+              who ? who->address : "");
+}
+
+static int carry_out(struct running *r, const struct config_merge *after, const struct running_asker *who,
+                     const char *how, unsigned *changed) {
+  struct config before, now;
+  merge_now(&r->merge, &before);
+  merge_now(after, &now);
+  const int rc = hand_to_parts(&r->parts, &now);
+  if (rc) return rc;
+  r->merge = *after;
+  if (now.log_level < before.log_level) logger_level(r->log, (dw_log_level)now.log_level);
+  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+    if (option_same(&before, &now, o)) continue;
+    say_change(r, who, how, &before, &now, o);
+    ++*changed;
+  }
+  logger_level(r->log, (dw_log_level)now.log_level); /* a log that falls silent has said so */
+  return DW_OK;
+}
+
+static void log_lines(const struct running *r, dw_log_level level, const struct buf *lines) {
+  for (size_t at = 0, n, count = 0; at < lines->len && count < LOGGED_LINES; at += n + 1, count++) {
+    const char *line = (const char *)lines->data + at, *end = memchr(line, '\n', lines->len - at);
+    n = end ? (size_t)(end - line) : lines->len - at;
+    logger_line(r->log, level, "%.*s", (int)n, line);
+  }
+}
+
+int running_change(struct running *r, const struct config_change *changes, size_t count,
+                   const struct running_asker *who) {
+  struct buf warnings = {0};
+  unsigned changed = 0;
+  pthread_mutex_lock(&r->mu);
+  int rc = await_begin(r);
+  struct config_merge after = r->merge;
+  if (rc == DW_OK) rc = merge_change(&after, changes, count, &warnings);
+  const char *how = count && changes->value ? "set until the node stops" : "reset";
+  if (rc == DW_OK) rc = carry_out(r, &after, who, how, &changed);
+  if (rc == DW_OK) log_lines(r, DW_LOG_WARN, &warnings);
+  pthread_mutex_unlock(&r->mu);
+  buf_free(&warnings);
+  return rc;
+}
+
+/* ---- the file ---------------------------------------------------------------------------------------- */
+
+/* Without mu. The message has the first mistake, `errors` all. */
+static int read_again(const struct running *r, struct config *next, struct buf *errors) {
+  struct stat st;
+  /* A pipe has nothing the second time, which would be the defaults, or has us wait. */
+  if (stat(r->start->file, &st) == 0 && !S_ISREG(st.st_mode))
+    return dw_fail(DW_INVALID, "%.300s is no regular file, and can't be read again", r->start->file);
+  const int rc = config_load(next, r->kind, r->argc, r->argv, errors);
+  if (rc != DW_INVALID) return rc;
+  size_t first = 0, lines = 0;
+  for (size_t i = 0; i < errors->len; i++)
+    if (errors->data[i] == '\n' && !lines++) first = i;
+  char more[64] = "";
+  if (lines > 1) snprintf(more, sizeof more, " (the log has more: %zu mistakes in all)", lines);
+  if (lines == 1) errors->len = 0; /* all is said */
+  return dw_fail(rc, "%.*s%s", (int)(first < 380 ? first : 380), (const char *)errors->data, more);
+}
+
+/* What the file says, and the node does not go by. Returns how many wait for a restart. */
+static unsigned say_left_over(const struct running *r, const struct config *last) {
+  const struct config_merge *m = &r->merge;
+  unsigned waiting = 0;
+  for (size_t k = 0; k < option_count; k++) {
+    const struct option *o = &option_table[k];
+    char room[OPTION_TEXT_BYTES];
+    const char *text = option_text(m->next, o, room);
+    if (merge_waits(m, o)) {
+      logger_line(r->log, DW_LOG_WARN, "setting %s waits for a restart to become %.200s", o->name,
+                  text ? text : "what it is if not given");
+      waiting++;
+    } else if (m->is_set[k] && !option_same(last, m->next, o)) {
+      logger_line(r->log, DW_LOG_WARN, "setting %s keeps what it was set to, and is not %s: `dabbawal config --reset`",
+                  o->name, text);
+    }
+  }
+  return waiting;
+}
+
+/* mu held. *next is swapped for what is not needed any more. */
+static int take_file(struct running *r, struct config **next, const struct running_asker *who,
+                     char said[RUNNING_SAID_BYTES]) {
+  struct config_merge after = r->merge;
+  struct config *read = *next;
+  const struct config *last = r->merge.next;
+  unsigned changed = 0;
+  const bool too_many = read->resp && after.most_clients && read->max_clients > after.most_clients;
+  if (too_many) read->max_clients = after.most_clients;
+  int rc = merge_reload(&after, read);
+  if (rc == DW_OK) rc = carry_out(r, &after, who, "by a reload", &changed);
+  if (rc) return rc;
+  log_lines(r, DW_LOG_WARN, &read->warnings);
+  if (too_many)
+    logger_line(r->log, DW_LOG_WARN, "max-clients is %u at most, for the limit of open files", after.most_clients);
+  snprintf(said, RUNNING_SAID_BYTES, "settings that have changed: %u; that wait for a restart: %u", changed,
+           say_left_over(r, last));
+  logger_line(r->log, DW_LOG_INFO, "reloaded %s: %s", r->start->file, said);
+  record(r, who, "reload", r->start->file, said);
+  r->reload_error[0] = 0;
+  *next = r->next;
+  r->next = read;
+  return DW_OK;
+}
+
+/* mu held. The record does not quote the file. */
+static int refuse_file(struct running *r, int rc, const struct running_asker *who, const struct buf *errors) {
+  dw_error_copy(r->reload_error, sizeof r->reload_error);
+  log_lines(r, DW_LOG_ERROR, errors);
+  logger_line(r->log, DW_LOG_ERROR, "not reloaded, nothing was changed: %s", r->reload_error);
+  record(r, who, "reload", r->start->file, "it has failed, nothing was changed");
+  return dw_fail(rc, "nothing was changed: %s", r->reload_error);
+}
+
+int running_reload(struct running *r, const struct running_asker *who, char said[RUNNING_SAID_BYTES]) {
+  if (!r->start->file) return dw_fail(DW_INVALID, "nothing was changed: this node was started without --config");
+  struct buf errors = {0};
+  struct config *next = calloc(1, sizeof *next);
+  pthread_mutex_lock(&r->reload_mu);
+  int rc = next ? read_again(r, next, &errors) : dw_fail_nomem(sizeof *next);
+  pthread_mutex_lock(&r->mu);
+  if (await_begin(r) != DW_OK) rc = DW_CLOSED;
+  if (rc == DW_OK && next) rc = take_file(r, &next, who, said);
+  if (rc && r->state == RUNS) rc = refuse_file(r, rc, who, &errors);
+  pthread_mutex_unlock(&r->mu);
+  pthread_mutex_unlock(&r->reload_mu);
+  drop(next);
+  buf_free(&errors);
+  return rc;
+}
+
+int running_hang_up(struct running *r) {
+  char said[RUNNING_SAID_BYTES];
+  pthread_mutex_lock(&r->mu);
+  const bool runs = r->state == RUNS;
+  r->hung_up = !runs;
+  pthread_mutex_unlock(&r->mu);
+  return runs && r->start->file ? running_reload(r, NULL, said) : DW_OK;
+}

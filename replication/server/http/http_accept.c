@@ -1,0 +1,455 @@
+/* See http_accept.h. libmicrohttpd has no thread here: it runs when its epoll descriptor is ready, or it was given
+ * something. */
+#include "replication/server/http/http_accept.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "replication/net/listener.h"
+#include "replication/server/security/preauth.h"
+#include "wal/base/status.h"
+#include "wal/base/thread.h"
+
+#define CONNECTIONS_MAX 256u
+#define CONNECTIONS_MAX_TLS 128u /* three descriptors each */
+#define REQUEST_BYTES_MAX 16384u
+#define PIECE_BYTES 16384u
+
+struct visitor {
+  struct stranger s;
+  struct http_door *door;
+  struct visitor *prev, *next;
+  struct http_caller caller;
+  int given;                   /* the socket that libmicrohttpd has, and closes */
+  struct MHD_Connection *conn; /* NULL: not yet, or no more */
+  bool suspended, end_shown;
+  atomic_bool proved;
+  unsigned handles; /* that are not closed; of TLS, as all below */
+  struct tls *tls;
+  struct side {
+    int fd;
+    uv_poll_t poll;
+    struct buf unsent;
+    bool ended; /* it says no more */
+  } outer, inner;
+};
+
+struct http_door {
+  struct http_options opt;
+  struct MHD_Daemon *daemon;
+  uv_loop_t uv;
+  uv_poll_t events; /* libmicrohttpd's */
+  uv_idle_t soon;
+  uv_async_t wake;
+  struct listener listener;
+  struct lobby lobby;
+  struct visitor *visitors;
+  pthread_t thread;
+  atomic_bool stop;
+};
+
+/* ---- running libmicrohttpd ------------------------------------------------------------------------- */
+
+/* libmicrohttpd waits for edges, and misses an end that came together with the last bytes: it would keep the connection
+ * until its time is over. To shut what is at its end already changes nothing, and is an edge. */
+static void show_ends(struct http_door *d) {
+  struct pollfd fds[CONNECTIONS_MAX];
+  struct visitor *of[CONNECTIONS_MAX];
+  nfds_t n = 0;
+  char byte;
+  for (struct visitor *v = d->visitors; v && n < CONNECTIONS_MAX; v = v->next)
+    if (v->conn && !v->end_shown) of[n] = v, fds[n++] = (struct pollfd){.fd = v->given, .events = POLLRDHUP};
+  if (!n || poll(fds, n, 0) <= 0) return;
+  for (nfds_t i = 0; i < n; i++)
+    if (fds[i].revents && recv(fds[i].fd, &byte, 1, MSG_PEEK) == 0) {
+      of[i]->end_shown = true;
+      shutdown(fds[i].fd, SHUT_RD);
+    }
+}
+
+static void on_soon(uv_idle_t *h) {
+  struct http_door *d = h->data;
+  MHD_UNSIGNED_LONG_LONG ms;
+  uv_idle_stop(h);
+  MHD_run(d->daemon);
+  show_ends(d);
+  if (MHD_get_timeout(d->daemon, &ms) == MHD_YES && ms == 0) uv_idle_start(h, on_soon);
+}
+
+static void run_soon(struct http_door *d) {
+  if (!uv_is_closing((uv_handle_t *)&d->soon)) uv_idle_start(&d->soon, on_soon);
+}
+
+static void on_events(uv_poll_t *h, int status, int events) {
+  (void)status, (void)events;
+  on_soon(&((struct http_door *)h->data)->soon);
+}
+
+/* ---- a visitor's end ------------------------------------------------------------------------------- */
+
+static void free_if_over(struct visitor *v) {
+  if (v->conn || v->handles) return;
+  lobby_forget(&v->door->lobby, &v->s);
+  *(v->prev ? &v->prev->next : &v->door->visitors) = v->next;
+  if (v->next) v->next->prev = v->prev;
+  http_login_give_up(&v->caller);
+  tls_free(v->tls);
+  buf_free(&v->outer.unsent);
+  buf_free(&v->inner.unsent);
+  free(v);
+}
+
+static void on_closed(uv_handle_t *h) {
+  struct visitor *v = h->data;
+  v->handles--;
+  free_if_over(v);
+}
+
+static void close_side(struct side *s) {
+  if (s->fd < 0) return;
+  if (s->poll.data) uv_close((uv_handle_t *)&s->poll, on_closed);
+  close(s->fd);
+  s->fd = -1;
+}
+
+static void resume(struct visitor *v) {
+  if (!v->suspended) return;
+  v->suspended = false;
+  MHD_resume_connection(v->conn);
+  run_soon(v->door);
+}
+
+/* libmicrohttpd finds its socket ended, and says when it is done with it. */
+static void end(struct visitor *v) {
+  lobby_forget(&v->door->lobby, &v->s);
+  http_login_give_up(&v->caller);
+  close_side(&v->outer);
+  close_side(&v->inner);
+  if (v->conn) shutdown(v->given, SHUT_RDWR);
+  resume(v);
+  free_if_over(v);
+}
+
+static void expel(struct stranger *s, bool late) {
+  (void)late;
+  end((struct visitor *)s);
+}
+
+/* ---- TLS ------------------------------------------------------------------------------------------- */
+
+static bool would_block(void) {
+  return errno == EAGAIN || errno == EINTR;
+}
+
+static bool send_unsent(struct side *s) {
+  const ssize_t n = s->unsent.len ? send(s->fd, s->unsent.data, s->unsent.len, MSG_NOSIGNAL) : 0;
+  if (n > 0) buf_consume(&s->unsent, (size_t)n);
+  if (!s->unsent.len) buf_free(&s->unsent);
+  return n >= 0 || would_block();
+}
+
+/* A side is read only when all that came before has gone on. */
+static bool hears_outer(const struct visitor *v) {
+  return !v->outer.ended && !v->inner.unsent.len && !v->outer.unsent.len;
+}
+static bool hears_inner(const struct visitor *v) {
+  return !v->inner.ended && !v->outer.unsent.len;
+}
+
+static int inwards(struct visitor *v) {
+  uint8_t bytes[PIECE_BYTES];
+  int rc = DW_OK;
+  if (hears_outer(v)) {
+    const ssize_t n = recv(v->outer.fd, bytes, sizeof bytes, 0);
+    if (n > 0) rc = tls_input(v->tls, bytes, (size_t)n, &v->inner.unsent, &v->outer.unsent);
+    v->outer.ended = n == 0 || (n < 0 && !would_block()) || rc == DW_CLOSED;
+  }
+  if (rc && rc != DW_CLOSED) return rc;
+  if (!send_unsent(&v->inner)) buf_free(&v->inner.unsent); /* it has heard enough; its answer is still to be read */
+  if (v->outer.ended && !v->inner.unsent.len) shutdown(v->inner.fd, SHUT_WR);
+  return DW_OK;
+}
+
+static int outwards(struct visitor *v) {
+  uint8_t bytes[PIECE_BYTES];
+  size_t taken;
+  if (!hears_inner(v)) return DW_OK;
+  const ssize_t n = recv(v->inner.fd, bytes, sizeof bytes, 0);
+  if (n > 0) return tls_seal(v->tls, &(struct iovec){bytes, (size_t)n}, 1, sizeof bytes, &v->outer.unsent, &taken);
+  v->inner.ended = n == 0 || !would_block();
+  if (v->inner.ended) tls_goodbye(v->tls, &v->outer.unsent);
+  return DW_OK;
+}
+
+static void on_side(uv_poll_t *h, int status, int events);
+
+static void watch_side(struct side *s, bool hears) {
+  uv_poll_start(&s->poll, (hears ? UV_READABLE : 0) | (s->unsent.len ? UV_WRITABLE : 0), on_side);
+}
+
+static void on_leaving(uv_poll_t *h, int status, int events) {
+  struct visitor *v = h->data;
+  uint8_t dropped[PIECE_BYTES];
+  (void)status, (void)events;
+  const ssize_t n = recv(v->outer.fd, dropped, sizeof dropped, 0);
+  if (n == 0 || (n < 0 && !would_block())) end(v);
+}
+
+/* A closed socket answers the visitor's goodbye with a reset, and that takes along what the kernel has not sent yet. So
+ * the visitor hangs up first, or its time runs out. */
+static void see_off(struct visitor *v) {
+  if (v->outer.ended || shutdown(v->outer.fd, SHUT_WR)) {
+    end(v);
+    return;
+  }
+  close_side(&v->inner);
+  lobby_watch(&v->door->lobby, &v->s, LOBBY_LEAVING);
+  uv_poll_start(&v->outer.poll, UV_READABLE, on_leaving);
+}
+
+static void relay(struct visitor *v) {
+  int rc = tls_recheck(v->tls);
+  if (rc == DW_OK) rc = inwards(v);
+  if (rc == DW_OK) rc = outwards(v);
+  if (rc && tls_failure(v->tls) != TLS_GOODBYE) lobby_refused(&v->door->lobby, v->caller.peer, v->tls, dw_last_error());
+  if (!send_unsent(&v->outer) || rc) {
+    end(v);
+  } else if (v->inner.ended && !v->outer.unsent.len) {
+    see_off(v);
+  } else {
+    watch_side(&v->outer, hears_outer(v));
+    watch_side(&v->inner, hears_inner(v));
+  }
+}
+
+static void on_side(uv_poll_t *h, int status, int events) {
+  (void)status, (void)events; /* reading and writing will tell */
+  relay(h->data);
+}
+
+static bool open_side(struct visitor *v, struct side *s) {
+  if (uv_poll_init(&v->door->uv, &s->poll, s->fd)) return false;
+  s->poll.data = v;
+  v->handles++;
+  return true;
+}
+
+static bool open_relay(struct visitor *v, const struct entrance *e) {
+  int pair[2];
+  v->tls = e->tls;
+  v->caller.certificate = tls_peer(e->tls)->who;
+  v->outer.fd = e->fd;
+  v->inner.unsent = e->plain;
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair)) return false;
+  v->inner.fd = pair[0];
+  v->given = pair[1];
+  if (open_side(v, &v->outer) && open_side(v, &v->inner)) return true;
+  close(v->given);
+  return false;
+}
+
+/* ---- logging in ------------------------------------------------------------------------------------ */
+
+static struct visitor *visitor_of(struct MHD_Connection *c) {
+  const union MHD_ConnectionInfo *info = MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+  return info ? info->socket_context : NULL;
+}
+
+static void on_proved(void *arg) {
+  struct visitor *v = arg;
+  atomic_store(&v->proved, true);
+  uv_async_send(&v->door->wake);
+}
+
+enum http_verdict http_door_login(struct MHD_Connection *c, const char *url, const char **why) {
+  struct visitor *v = visitor_of(c);
+  *why = "the connection is being closed";
+  if (!v || v->s.line == LOBBY_NONE) return HTTP_UNAVAILABLE;
+  const enum http_verdict verdict =
+      http_login(&v->caller, MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION), url, why);
+  v->suspended = verdict == HTTP_PENDING;
+  if (v->suspended) MHD_suspend_connection(c);
+  lobby_watch(&v->door->lobby, &v->s, v->suspended ? LOBBY_PROOF : LOBBY_LOGIN);
+  return verdict;
+}
+
+/* ---- coming and going ------------------------------------------------------------------------------ */
+
+static void on_connection(void *arg, struct MHD_Connection *c, void **context,
+                          enum MHD_ConnectionNotificationCode what) {
+  struct visitor *v = *context;
+  if (what == MHD_CONNECTION_NOTIFY_CLOSED) {
+    if (!v) return;
+    v->conn = NULL;
+    v->given = -1;
+    free_if_over(v);
+    return;
+  }
+  const int fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+  for (v = ((struct http_door *)arg)->visitors; v && v->given != fd;) v = v->next;
+  if ((*context = v))
+    v->conn = c;
+  else
+    shutdown(fd, SHUT_RDWR); /* expelled meanwhile */
+}
+
+static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum MHD_RequestTerminationCode how) {
+  struct http_door *d = arg;
+  struct visitor *v = visitor_of(c);
+  (void)state, (void)how;
+  if (!v || v->s.line == LOBBY_NONE) return;
+  http_login_give_up(&v->caller); /* of a request that did not need it any more */
+  d->lobby.served = true;
+  lobby_forget(&d->lobby, &v->s);
+  v->s.since_ns = lobby_now_ns();
+  lobby_watch(&d->lobby, &v->s, LOBBY_LOGIN);
+}
+
+static void admitted(void *arg, struct entrance *e) {
+  struct http_door *d = arg;
+  struct sockaddr_storage from = {0};
+  socklen_t n = sizeof from;
+  struct visitor *v = calloc(1, sizeof *v);
+  if (!v || getpeername(e->fd, (struct sockaddr *)&from, &n)) {
+    free(v);
+    close(e->fd);
+    tls_free(e->tls);
+    buf_free(&e->plain);
+    return;
+  }
+  v->s = (struct stranger){.since_ns = e->since_ns, .expel = expel};
+  v->caller = (struct http_caller){.users = d->opt.users, .audit = d->opt.audit, .ready = on_proved, .arg = v};
+  address_format((struct sockaddr *)&from, v->caller.peer, sizeof v->caller.peer);
+  v->door = d;
+  v->given = e->fd;
+  v->outer.fd = v->inner.fd = -1;
+  if ((v->next = d->visitors)) v->next->prev = v;
+  d->visitors = v;
+  lobby_watch(&d->lobby, &v->s, LOBBY_LOGIN);
+  run_soon(d);
+  v->handles++; /* a connection that libmicrohttpd gives up at once must not take the visitor along */
+  const bool taken =
+      (!e->tls || open_relay(v, e)) && MHD_add_connection(d->daemon, v->given, (struct sockaddr *)&from, n) == MHD_YES;
+  v->handles--;
+  if (!taken)
+    end(v);
+  else if (v->tls)
+    relay(v);
+}
+
+static int on_taken(void *arg, int fd, const struct sockaddr *from) {
+  struct http_door *d = arg;
+  (void)from;
+  if (d->lobby.count >= (d->opt.tls ? CONNECTIONS_MAX_TLS : CONNECTIONS_MAX)) lobby_make_room(&d->lobby);
+  lobby_take(&d->lobby, fd);
+  return 0;
+}
+
+static void on_accept_failed(void *arg, const char *why) {
+  (void)arg, (void)why; /* who comes waits in the kernel's queue until it is tried again */
+}
+
+/* ---- the loop -------------------------------------------------------------------------------------- */
+
+static void close_handles(struct http_door *d) {
+  listener_close(&d->listener);
+  lobby_close(&d->lobby);
+  if (d->events.data) uv_close((uv_handle_t *)&d->events, NULL);
+  if (d->wake.data) uv_close((uv_handle_t *)&d->wake, NULL);
+  uv_close((uv_handle_t *)&d->soon, NULL);
+}
+
+static void on_wake(uv_async_t *h) {
+  struct http_door *d = h->data;
+  for (struct visitor *v = d->visitors; v; v = v->next)
+    if (atomic_exchange(&v->proved, false)) resume(v);
+  if (atomic_load(&d->stop)) close_handles(d);
+}
+
+static void *run(void *arg) {
+  struct http_door *d = arg;
+  uv_run(&d->uv, UV_RUN_DEFAULT);
+  if (!d->daemon) return NULL;
+  MHD_run(d->daemon); /* it takes back those that were suspended */
+  MHD_stop_daemon(d->daemon);
+  return NULL;
+}
+
+static void open_lobby(struct http_door *d) {
+  static const char wants_tls[] = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n"
+                                  "this port wants TLS, and was sent plain bytes: use https://\n";
+  const struct http_options *o = &d->opt;
+  lobby_open(&d->lobby, &d->uv,
+             &(struct lobby_options){.name = "HTTP",
+                                     .via = "http",
+                                     .tls = o->tls,
+                                     .tls_required = o->tls_required,
+                                     .wants_tls = wants_tls,
+                                     .patience_ms = o->patience_ms ? o->patience_ms : HTTP_PATIENCE_MS,
+                                     .audit = o->audit,
+                                     .log = o->log,
+                                     .log_arg = o->log_arg,
+                                     .ctx = d,
+                                     .admitted = admitted});
+}
+
+/* libmicrohttpd's own limit is beyond ours: those that were expelled count there until it has run. */
+static bool start_daemon(struct http_door *d, MHD_AccessHandlerCallback handler, void *arg) {
+  d->daemon = MHD_start_daemon(
+      MHD_USE_NO_LISTEN_SOCKET | MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handler, arg,
+      MHD_OPTION_CONNECTION_LIMIT, 4 * CONNECTIONS_MAX, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)REQUEST_BYTES_MAX,
+      MHD_OPTION_NOTIFY_CONNECTION, on_connection, d, MHD_OPTION_NOTIFY_COMPLETED, on_answered, d, MHD_OPTION_END);
+  if (!d->daemon ||
+      uv_poll_init(&d->uv, &d->events, MHD_get_daemon_info(d->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd))
+    return false;
+  d->events.data = d;
+  uv_poll_start(&d->events, UV_READABLE, on_events);
+  if (uv_async_init(&d->uv, &d->wake, on_wake)) return false;
+  d->wake.data = d;
+  return true;
+}
+
+static int start_listening(struct http_door *d, uint16_t *port) {
+  const struct listener_events ev = {.ctx = d, .taken = on_taken, .failed = on_accept_failed};
+  int fd, rc = listener_bind(d->opt.listen, &fd, port);
+  const int err = rc ? 0 : listener_open(&d->listener, &d->uv, fd, &ev);
+  if (!err) return rc;
+  close(fd);
+  return dw_fail_errno(-err, "can't listen on %s", d->opt.listen);
+}
+
+int http_door_open(const struct http_options *opt, MHD_AccessHandlerCallback handler, void *arg, struct http_door **out,
+                   uint16_t *port) {
+  struct http_door *d = calloc(1, sizeof *d);
+  const int err = d ? uv_loop_init(&d->uv) : UV_ENOMEM;
+  if (err) {
+    free(d);
+    return dw_fail_errno(-err, "HTTP: a loop");
+  }
+  d->opt = *opt;
+  uv_idle_init(&d->uv, &d->soon);
+  d->soon.data = d;
+  open_lobby(d);
+  int rc = start_listening(d, port);
+  if (rc == DW_OK && !start_daemon(d, handler, arg)) rc = dw_fail(DW_IO, "the server on %s didn't start", opt->listen);
+  if (rc == DW_OK) rc = thread_start(&d->thread, run, d, "dw-http");
+  if (rc == DW_OK) {
+    *out = d;
+    return DW_OK;
+  }
+  close_handles(d);
+  run(d);
+  uv_loop_close(&d->uv);
+  free(d);
+  return dw_fail_prefix(rc, "HTTP");
+}
+
+void http_door_close(struct http_door *d) {
+  atomic_store(&d->stop, true);
+  uv_async_send(&d->wake);
+  pthread_join(d->thread, NULL);
+  uv_loop_close(&d->uv);
+  free(d);
+}

@@ -1,0 +1,41 @@
+/* Prometheus text of one node, and what probes ask of it. Pure but for metrics_process. */
+#ifndef DW_CMD_METRICS_H
+#define DW_CMD_METRICS_H
+
+#include <stdbool.h>
+
+#include "dabbawal.h"
+#include "engine/core/latency_stats.h"
+#include "replication/node/status/ack_latency_stats.h"
+#include "replication/server/resp/server.h"
+#include "replication/server/status/status_json.h"
+#include "wal/base/bytes.h"
+
+struct node_view {
+  dw_status status;
+  struct uncounted uncounted; /* of its followers */
+  bool has_failover; /* there is a coordinator */
+  struct failover_report failover;
+  struct status_epochs epochs;
+  struct meter_readings meters;
+  struct ack_readings acks;
+  bool has_resp;
+  struct resp_metrics resp;
+  uint64_t http_requests;
+  double start_time_s; /* Unix time of the process */
+  uint64_t resident_bytes, virtual_bytes, open_fds, max_fds, threads; /* by metrics_process, as the next */
+  double cpu_s;
+};
+
+/* Fills the process' own figures from /proc; 0 where that fails. */
+void metrics_process(struct node_view *);
+/* Appends the exposition text. DW_OK or DW_NO_MEMORY. */
+int metrics_render(const struct node_view *, struct buf *out);
+
+/* What probes say; `why` gets a line in any case, with whatever is wrong. */
+/* False: it does not work, and a restart may help: orchestrators restart on that. */
+bool node_healthy(const struct health *, char *why, size_t cap);
+/* May it get reads? A follower within its bound (0: none given; then as soon as it is known how old its data is). */
+bool node_ready(const dw_status *, const struct health *, uint64_t max_staleness_ms, char *why, size_t cap);
+
+#endif

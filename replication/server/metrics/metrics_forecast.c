@@ -1,0 +1,64 @@
+/* The metrics of replication/health/forecast.h. What is not known has no sample; what never comes is +Inf. */
+#include <stdio.h>
+
+#include "replication/server/metrics/exposition.h"
+
+static void disk_metrics(struct exposition *x, const struct disk_outlook *d) {
+  if (!d->total_bytes) return;
+  expose_gauge(x, "disk_size_bytes", d->total_bytes, "Size of the file system that the data directory lies on.");
+  expose_gauge(x, "disk_free_bytes", d->free_bytes, "What is free there.");
+  expose_gauge(x, "disk_left_bytes", d->left_bytes,
+               "Until writes are refused: what is free, with the log that gives way, without the store's reserve.");
+  const uint64_t ms = d->full ? 0 : d->forecast.grows ? d->forecast.full_in_ms : UINT64_MAX;
+  if (d->full || d->forecast.watched_ms >= DISK_TREND_BLIND_NS / 1000000)
+    expose_seconds(x, "disk_full_in_seconds", ms, "Until nothing is left; +Inf if no steady growth is seen.");
+  expose_family(x, "log_held_bytes", "gauge", "The log's files, by who needs them most.");
+  const char *const names[] = {"replay", "connected", "absent"};
+  const uint64_t bytes[] = {d->replay_bytes, d->connected_bytes, d->absent_bytes};
+  for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+    expose_print(x, "dabbawal_log_held_bytes{%s,for=\"%s\"} %llu\n", x->base, names[i], (unsigned long long)bytes[i]);
+}
+
+enum figure { BEHIND, APPLIES, CATCH_UP, CLOCK, FIGURES };
+static const struct {
+  const char *name, *help;
+} figures[FIGURES] = {
+    [BEHIND] = {"follower_behind", "1 for the cause by which the follower is behind; all are 0 if it is not."},
+    [APPLIES] = {"follower_apply_lsns_per_second", "What the follower has applied in a second, of late."},
+    [CATCH_UP] = {"follower_catch_up_seconds", "Until the follower has caught up; +Inf: never at this rate."},
+    [CLOCK] = {"follower_clock_ahead_seconds", "The follower's wall clock less this node's."}};
+
+static void follower_sample(struct exposition *x, enum figure which, const dw_follower_status *f) {
+  const struct follower_outlook o = outlook_of(&x->v->epochs.outlook, f);
+  char region[2 * DW_REGION_BYTES + 4], begin[512], seconds[32];
+  expose_label(region, sizeof region, f->region);
+  snprintf(begin, sizeof begin, "dabbawal_%s{%s,follower=\"%llu\",follower_region=\"%s\"", figures[which].name, x->base,
+           (unsigned long long)f->node_id, region);
+  if (which == BEHIND) {
+    for (enum lag_cause c = LAG_NONE + 1; c < LAG_CAUSES; c++)
+      expose_print(x, "%s,cause=\"%s\"} %d\n", begin, lag_cause_name(c), o.lag.cause == c);
+  } else if (which == APPLIES && o.lag.has_rates) {
+    expose_print(x, "%s} %llu\n", begin, (unsigned long long)o.lag.applies_per_s);
+  } else if (which == CATCH_UP && o.lag.trend != LAG_TREND_UNKNOWN) {
+    expose_ms(seconds, sizeof seconds, o.lag.trend == LAG_CATCHES_UP ? o.lag.caught_up_in_ms : UINT64_MAX);
+    expose_print(x, "%s} %s\n", begin, seconds);
+  } else if (which == CLOCK && o.clock_heard) {
+    expose_ms(seconds, sizeof seconds, (uint64_t)(o.clock_ahead_ms < 0 ? -o.clock_ahead_ms : o.clock_ahead_ms));
+    expose_print(x, "%s} %s%s\n", begin, o.clock_ahead_ms < 0 ? "-" : "", seconds);
+  }
+}
+
+void outlook_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  const struct outlook *o = &x->v->epochs.outlook;
+  disk_metrics(x, &o->disk);
+  expose_gauge(x, "writes_in_doubt", doubt_writes(&o->doubt),
+               "Writes that are logged and not committed, up to the last one whose writer was not told how it ended.");
+  expose_seconds(x, "writes_in_doubt_age_seconds", o->doubt.for_ms,
+                 "For at least so long the oldest of them has been in doubt; 0 if there is none.");
+  for (enum figure which = BEHIND; s->follower_count && which < FIGURES; which++) {
+    expose_family(x, figures[which].name, "gauge", figures[which].help);
+    for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++)
+      follower_sample(x, which, &s->followers[i]);
+  }
+}

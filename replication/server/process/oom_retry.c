@@ -1,0 +1,43 @@
+#include "replication/server/process/oom_retry.h"
+
+#include <dlfcn.h>
+#include <stdint.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#define PAUSE_NS 10000000L
+#define WAIT_NS 60000000000ull
+#define APART_NS 1000000000ull /* calls that are further apart belong to different shortages */
+
+typedef void (*new_handler)(void);
+static new_handler (*set_new_handler)(new_handler);
+
+static uint64_t now_ns(void) {
+  struct timespec t;
+  clock_gettime(CLOCK_MONOTONIC, &t);
+  return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+}
+
+/* `new` calls it each time it finds no memory, and tries again when it returns. */
+static void wait_for_memory(void) {
+  static _Thread_local uint64_t since, last;
+  uint64_t now = now_ns();
+  if (!last || now - last > APART_NS) since = now;
+  last = now;
+  if (now - since < WAIT_NS) {
+    nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
+    return;
+  }
+  static const char why[] = "out of memory: the store has found none for a minute and ends the process\n";
+  (void)!write(STDERR_FILENO, why, sizeof why - 1);
+  set_new_handler(NULL);
+}
+
+/* By its name, std::set_new_handler(void (*)()): nothing here is C++. */
+void memory_wait_install(void) {
+  void *found = dlsym(RTLD_DEFAULT, "_ZSt15set_new_handlerPFvvE");
+  if (!found) return;
+  memcpy(&set_new_handler, &found, sizeof found);
+  set_new_handler(wait_for_memory);
+}

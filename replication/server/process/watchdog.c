@@ -1,0 +1,25 @@
+/* See watchdog.h. */
+#include "replication/server/process/watchdog.h"
+
+static bool has_not_woken(const struct watchdog *w, const struct thread_seen *t) {
+  for (size_t i = 0; i < w->count; i++)
+    if (w->suspects[i].id == t->id) return w->suspects[i].sleeps == t->sleeps;
+  return false;
+}
+
+uint64_t watchdog_look(struct watchdog *w, const struct thread_seen *threads, size_t n) {
+  struct watchdog next = {0};
+  uint64_t stuck = 0;
+  bool in_call = false;
+  for (const struct thread_seen *t = threads; t < threads + n; t++) {
+    in_call |= t->doing == THREAD_IN_CALL;
+    /* A loop that runs serves whoever does not need the mutex, and proves nothing: clients would hide any deadlock. */
+    next.busy |= t->doing == THREAD_IN_CALL || (t->doing == THREAD_RUNNING && !t->loop);
+    if (!t->loop || t->doing != THREAD_LOCKING) continue;
+    if (!stuck && has_not_woken(w, t)) stuck = t->id;
+    if (next.count < WATCHDOG_SUSPECTS) next.suspects[next.count++] = *t;
+  }
+  const bool hope = in_call || (next.busy && w->busy); /* who is met running just once has woken for a tick */
+  *w = next;
+  return hope ? 0 : stuck;
+}

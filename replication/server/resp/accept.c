@@ -1,0 +1,282 @@
+/* How a socket becomes a client.
+ *
+ *   accepted -> with TLS: the lobby (preauth.h) -> struct conn -> where a log-in is required: unknown -> listed
+ * (clients.c)
+ *
+ * A connection that is `unknown` is no client yet: it does not count in --max-clients, has little room for commands and
+ * replies, and stands in a line of the lobby, which ends it when its time is over. Such connections may have the places
+ * that clients leave free, for a whole fleet comes back at once after a failover, and SPARE more in each loop, so that
+ * there is always a way in.
+ *
+ * The local socket is there while the node has TLS or users, or asks for a log-in: a directory that has no use for it
+ * stays as it is for those who copy it.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "replication/util/address.h"
+#include "replication/server/security/admin_socket.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+#define SPARE 128u
+#define UNKNOWN_ARGS 16
+#define LOCAL_LOOK_MS 250u
+
+/* ---- who has not logged in ------------------------------------------------------------------------- */
+
+static void list(struct conn *c) {
+  if (clients_add(c)) return;
+  c->out.len = 0; /* in place of the OK to its log-in */
+  conn_error(c, "ERR max number of clients reached");
+  c->quit = true;
+}
+
+bool door_passes(struct conn *c) {
+  if (!access_granted(c)) return true;
+  c->unknown = false;
+  lobby_forget(&c->l->lobby, &c->stranger);
+  list(c);
+  return c->listed;
+}
+
+void door_watch(struct conn *c) {
+  lobby_watch(&c->l->lobby, &c->stranger, c->block == BLOCK_NONE || c->block == BLOCK_END ? LOBBY_LOGIN : LOBBY_PROOF);
+}
+
+bool door_refuses(struct conn *c, enum resp_result r) {
+  const struct resp_parser *p = &c->parser;
+  const bool large =
+      r == RESP_COMMAND ? c->parsed_bytes > UNKNOWN_BYTES || p->argc > UNKNOWN_ARGS
+      : r == RESP_MORE  ? c->in.len - c->in_used >= UNKNOWN_BYTES ||
+                             (p->expect > 0 && (p->expect + (int64_t)p->argc > UNKNOWN_ARGS || p->bulk > UNKNOWN_BYTES))
+                       : p->skippable;
+  if (!large) return false;
+  conn_error(c, "NOAUTH Authentication required: before it, a command may have %d bytes and %d words.", UNKNOWN_BYTES,
+             UNKNOWN_ARGS);
+  resp_parser_free(&c->parser);
+  c->quit = true;
+  return true;
+}
+
+static void expel(struct stranger *s, bool late) {
+  struct conn *c = (struct conn *)(void *)((char *)s - offsetof(struct conn, stranger));
+  if (late && c->block == BLOCK_NONE && !c->quit && !c->out_sending && access_granted(c)) { /* nobody has to any more */
+    conn_resume(c);
+    return;
+  }
+  if (!c->quit && !c->l->stopping) {
+    server_log(c->s, DW_LOG_DEBUG, "RESP: %s has not logged in: closed", c->peer);
+    if (late)
+      conn_error(c, "NOAUTH no log-in within %u ms: the connection is closed", c->s->opt.login_ms);
+    else
+      conn_error(c, "ERR too many connections have not logged in: this one is closed");
+    flush_out(c);
+  }
+  conn_drop(c);
+}
+
+bool door_hears_tls(struct conn *c) {
+  const enum tls_sniffed is = c->tls ? TLS_IS_PLAIN : tls_sniff(c->in.data + c->in_used, c->in.len - c->in_used);
+  c->heard = is != TLS_UNDECIDED;
+  if (is != TLS_IS_TLS) return false;
+  lobby_refused_tls(&c->l->lobby, c->peer);
+  resp_raw(&c->out, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
+  conn_said(c);
+  c->quit = true;
+  return true;
+}
+
+/* ---- arrival --------------------------------------------------------------------------------------- */
+
+static struct conn *conn_create(struct resp_loop *l) {
+  struct conn *c = calloc(1, sizeof *c);
+  if (!c || uv_tcp_init(&l->uv, &c->tcp)) {
+    free(c);
+    return NULL;
+  }
+  c->s = l->s;
+  c->l = l;
+  c->refs = 1;
+  c->proto = RESP2;
+  c->queue_tail = &c->queue_head;
+  resp_parser_init(&c->parser);
+  c->tcp.data = c;
+  c->next = l->conns;
+  if (c->next) c->next->prev = c;
+  l->conns = c;
+  return c;
+}
+
+/* What the transport knows of who it is. */
+static void introduce(struct conn *c) {
+  struct sockaddr_storage peer;
+  int len = sizeof peer;
+  if (c->local) {
+    snprintf(c->peer, sizeof c->peer, LOCAL_SOCKET_NAME ":0");
+    access_by_local_socket(c);
+    return;
+  }
+  uv_tcp_nodelay(&c->tcp, 1);
+  uv_tcp_keepalive(&c->tcp, 1, 300);
+  if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&peer, &len) == 0)
+    address_format((struct sockaddr *)&peer, c->peer, sizeof c->peer);
+  const struct cert_name *who = c->tls ? &tls_peer(c->tls)->who : NULL;
+  if (who && who->kind == CERT_CLIENT) access_by_certificate(c, who->name);
+  if (who && who->kind == CERT_NODE) access_by_node(c, who->name);
+}
+
+static void welcome(struct conn *c) {
+  c->id = clients_next_id(c->s);
+  c->read = conn_default_read(c->s);
+  c->was_master = server_role(c->s) == DW_PRIMARY;
+  c->stranger = (struct stranger){.since_ns = c->since_ns, .expel = expel};
+  introduce(c);
+  clients_show(c);
+  c->unknown = !access_granted(c);
+  if (!c->unknown) list(c);
+  conn_resume(c);
+}
+
+static void left(void *loop) {
+  atomic_fetch_sub(&((struct resp_loop *)loop)->load, 1);
+}
+
+static void enter(struct resp_loop *l, struct entrance *e, bool local) {
+  struct conn *c = conn_create(l);
+  if (!c) {
+    close(e->fd);
+    tls_free(e->tls);
+    buf_free(&e->plain);
+    left(l);
+    return;
+  }
+  c->since_ns = e->since_ns;
+  c->tls = e->tls;
+  c->in = e->plain;
+  c->local = local;
+  if (uv_tcp_open(&c->tcp, e->fd)) {
+    close(e->fd);
+    conn_drop(c);
+  } else {
+    welcome(c);
+  }
+}
+
+static void admitted(void *loop, struct entrance *e) {
+  enter(loop, e, false);
+}
+
+void conn_adopt(struct resp_loop *l, int fd) {
+  struct resp_server *s = l->s;
+  while (l->lobby.count >= SPARE && atomic_load(&s->strangers) + clients_count(s) >= s->opt.max_clients)
+    lobby_make_room(&l->lobby);
+  if (s->opt.tls)
+    lobby_take(&l->lobby, fd);
+  else
+    enter(l, &(struct entrance){.fd = fd, .since_ns = server_now_ns()}, false);
+}
+
+void door_open(struct resp_loop *l) {
+  const struct resp_options *o = &l->s->opt;
+  lobby_open(
+      &l->lobby, &l->uv,
+      &(struct lobby_options){.name = "RESP",
+                              .via = "resp",
+                              .tls = o->tls,
+                              .tls_required = o->tls_required,
+                              .wants_tls = "-ERR this port wants TLS, and was sent plain bytes: nothing was done\r\n",
+                              .patience_ms = o->login_ms,
+                              .total = &l->s->strangers,
+                              .audit = o->audit,
+                              .log = o->log,
+                              .log_arg = o->log_arg,
+                              .ctx = l,
+                              .admitted = admitted,
+                              .left = left});
+}
+
+/* ---- the local socket ------------------------------------------------------------------------------ */
+
+struct local_door {
+  struct resp_server *s;
+  uv_timer_t timer;
+  struct listener listener; /* once closed, it may be opened again at the timer's next tick */
+  int dir_fd;
+  bool complained;
+};
+
+static int on_local(void *ctx, int fd, const struct sockaddr *from) {
+  static const char refusal[] = "-NOPERM the local socket is for the user that the node runs as, and for root\r\n";
+  struct resp_loop *l = ((struct local_door *)ctx)->s->loops[0];
+  (void)from;
+  if (local_socket_trusts(fd)) {
+    atomic_fetch_add(&l->load, 1);
+    enter(l, &(struct entrance){.fd = fd, .since_ns = server_now_ns()}, true);
+  } else {
+    (void)send(fd, refusal, sizeof refusal - 1, MSG_NOSIGNAL);
+    close(fd);
+  }
+  return 0;
+}
+
+static void local_trouble(void *ctx, const char *why) {
+  struct local_door *d = ctx;
+  if (!d->complained) server_log(d->s, DW_LOG_WARN, "RESP: the local socket takes nobody just now: %s", why);
+  d->complained = true;
+}
+
+static void local_listen(struct local_door *d) {
+  const struct listener_events ev = {.ctx = d, .taken = on_local, .failed = local_trouble};
+  int fd, err;
+  if (local_socket_bind(d->dir_fd, d->s->opt.data, &fd)) {
+    local_trouble(d, dw_last_error());
+  } else if ((err = listener_open(&d->listener, d->timer.loop, fd, &ev))) {
+    close(fd);
+    local_trouble(d, uv_strerror(err));
+  }
+}
+
+static void local_shut(struct local_door *d) {
+  listener_close(&d->listener);
+  local_socket_remove(d->dir_fd);
+}
+
+static void on_local_timer(uv_timer_t *t) {
+  struct local_door *d = t->data;
+  const bool wanted = d->s->opt.tls || users_any(d->s->opt.users) || users_login_required(d->s->opt.users);
+  if (wanted && !d->listener.open) local_listen(d);
+  if (!wanted && d->listener.open) local_shut(d);
+}
+
+int door_local_start(struct resp_server *s) {
+  if (!s->opt.data) return DW_OK;
+  struct local_door *d = calloc(1, sizeof *d);
+  if (!d) return dw_fail_nomem(sizeof *d);
+  if ((d->dir_fd = open(s->opt.data, O_PATH | O_DIRECTORY | O_CLOEXEC)) < 0) {
+    const int rc = dw_fail_errno(errno, "RESP: can't open %s", s->opt.data);
+    free(d);
+    return rc;
+  }
+  d->s = s;
+  s->local = d;
+  local_socket_remove(d->dir_fd);
+  uv_timer_init(&s->loops[0]->uv, &d->timer);
+  d->timer.data = d;
+  uv_timer_start(&d->timer, on_local_timer, LOCAL_LOOK_MS, LOCAL_LOOK_MS);
+  on_local_timer(&d->timer);
+  return DW_OK;
+}
+
+void door_close(struct resp_loop *l) {
+  struct local_door *d = l->index == 0 ? l->s->local : NULL;
+  lobby_close(&l->lobby);
+  if (!d) return;
+  local_shut(d);
+  uv_close((uv_handle_t *)&d->timer, NULL);
+  close(d->dir_fd);
+}

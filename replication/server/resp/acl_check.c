@@ -1,0 +1,81 @@
+/* See acl_check.h. */
+#include "replication/server/resp/acl_check.h"
+
+#include <stdio.h>
+
+#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/pubsub/delivery.h"
+
+const struct subcommand *subcommand_of(const struct cmd *cmd, const struct cmd_spec *spec) {
+  for (size_t i = 0; spec->subs && cmd->argc > 1 && i < spec->subs->count; i++)
+    if (cmd_is(cmd, 1, spec->subs->at[i].name)) return &spec->subs->at[i];
+  return NULL;
+}
+
+void command_name(const struct cmd *cmd, const struct cmd_spec *spec, char out[COMMAND_NAME_BYTES]) {
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  snprintf(out, COMMAND_NAME_BYTES, "%s%s%s", spec->name, sub ? "|" : "", sub ? sub->name : "");
+}
+
+const char *lack_text(enum lack lack) {
+  return lack == LACKS_KEY       ? "the user's patterns do not allow one of its keys"
+         : lack == LACKS_CHANNEL ? "the user's patterns do not allow one of its channels"
+                                 : "the user does not have the right";
+}
+
+bool permit_listening(const struct user_record *u, const uint8_t *channel, size_t n, bool pattern) {
+  if (!pattern && post_is_sentinels(channel, n)) return true;
+  return user_has(u, RIGHT_READ) && user_may_channel(u, channel, n, pattern);
+}
+
+static enum lack of_subscriptions(const struct user_record *u, const struct cmd *cmd, bool patterns) {
+  for (size_t i = 1; i < cmd->argc; i++)
+    if (!permit_listening(u, cmd->argv[i], cmd->argl[i], patterns))
+      return user_has(u, RIGHT_READ) ? LACKS_CHANNEL : LACKS_RIGHT;
+  return LACKS_NOTHING;
+}
+
+static enum lack of_script(const struct user_record *u, const struct cmd *cmd) {
+  long long count;
+  if (!cmd_int(cmd, 2, &count) || count < 0 || (size_t)count > cmd->argc - 3) return LACKS_NOTHING; /* it won't run */
+  for (size_t i = 3; i < 3 + (size_t)count; i++)
+    if (!user_may_key(u, RIGHT_READ, cmd->argv[i], cmd->argl[i]) &&
+        !user_may_key(u, RIGHT_WRITE, cmd->argv[i], cmd->argl[i]))
+      return LACKS_KEY;
+  return LACKS_NOTHING;
+}
+
+static enum lack of_keys(const struct user_record *u, const struct cmd *cmd, const struct cmd_spec *spec) {
+  const size_t last = spec->last_key < 0 ? cmd->argc - 1 : (size_t)spec->last_key;
+  for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step) {
+    unsigned needs = spec->rights & READ_AND_WRITE;
+    if (spec->rights & SOURCE_READ && i == 1) needs = RIGHT_READ;
+    if (spec->rights & TARGET_WRITTEN && i == 2) needs = RIGHT_WRITE;
+    if (spec->rights & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= RIGHT_READ;
+    if (!user_may_key(u, needs, cmd->argv[i], cmd->argl[i])) return LACKS_KEY;
+  }
+  return LACKS_NOTHING;
+}
+
+/* What a primary that stops asks of its heir: server/handover.c. */
+static bool hands_over(const struct user_record *u, const struct cmd *cmd) {
+  return u->id == USER_ID_NODE && cmd->argc == 4 && cmd_is(cmd, 1, "HANDOVER") && cmd_is(cmd, 2, "TIMEOUT");
+}
+
+enum lack permit_command(const struct user_record *u, const struct cmd *cmd, const struct cmd_spec *spec) {
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  const unsigned asks = sub ? sub->rights : spec->rights, rights = asks & RIGHTS_ALL;
+  if (u->command_rules_n && command_denied(u, catalog_entry(spec, sub))) return LACKS_RIGHT;
+  if (asks & (ANYBODY | ANY_USER) || (asks & NODES_HAND_OVER && hands_over(u, cmd))) return LACKS_NOTHING;
+  if (asks & READ_OR_WRITE) return user_has(u, RIGHT_READ) || user_has(u, RIGHT_WRITE) ? LACKS_NOTHING : LACKS_RIGHT;
+  if (asks & (ON_CHANNELS | ON_PATTERNS)) return of_subscriptions(u, cmd, asks & ON_PATTERNS);
+  if (!rights || !user_has(u, rights)) return LACKS_RIGHT;
+  if (asks & EVERY_KEY) return user_may_every_key(u, rights) ? LACKS_NOTHING : LACKS_RIGHT;
+  if (asks & ON_CHANNEL) return user_may_channel(u, cmd->argv[1], cmd->argl[1], false) ? LACKS_NOTHING : LACKS_CHANNEL;
+  if (spec->flags & CMD_SCRIPT) return of_script(u, cmd);
+  if (!sub) return of_keys(u, cmd, spec);
+  const size_t key = (size_t)sub->key;
+  return !key || key >= cmd->argc || user_may_key(u, rights, cmd->argv[key], cmd->argl[key]) ? LACKS_NOTHING
+                                                                                             : LACKS_KEY;
+}

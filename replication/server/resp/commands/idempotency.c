@@ -1,0 +1,146 @@
+/* DW.OUTCOME, and the reservations DW.RESERVE, DW.CONFIRM and DW.CANCEL, as dabbawal.h has them.
+ *
+ * They wait for their commit in a worker, because the call may have to upgrade the cluster to format 2 first.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/txn/reservations.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+enum ask { OUTCOME, RESERVE, CONFIRM, CANCEL };
+
+struct asking {
+  struct work w;
+  enum ask ask;
+  dw_token id;
+  struct write_token token; /* from DW.ONCE or DW.TOKEN */
+  uint64_t fingerprint;
+  const struct user_record *user; /* CONFIRM, CANCEL: access_lend */
+  bool forbidden;
+  dw_write_options wo;
+  long long amount, hold_ms;
+  int64_t left;
+  int rc;
+  dw_lsn lsn;
+  char error[200];
+  size_t klen;
+  uint8_t key[];
+};
+
+/* The command does not name the counter that it changes. In the log's order: the reservation may be in doubt. */
+static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
+  struct asking *k = arg;
+  struct reservation r = {.state = 0};
+  (void)out;
+  const int rc = reservation_look(v, k->id.bytes, &r);
+  k->forbidden = rc == DW_OK && !user_may_key(k->user, RIGHT_WRITE, r.key.data, r.key.len);
+  buf_free(&r.key);
+  if (rc != DW_NOT_FOUND) return rc;
+  return dw_fail(rc, "nothing was done: there is no such reservation, or it has ended more than a day ago");
+}
+
+static int record_token(void *arg, struct exact_view *v, dw_batch *out) {
+  const struct asking *k = arg;
+  return token_record_use(&k->token, k->fingerprint, k->ask == RESERVE, v, out);
+}
+
+static void carry_out(struct work *w) {
+  struct asking *k = (struct asking *)w;
+  const struct exact_write record = {record_token, k}, *also = k->token.source ? &record : NULL;
+  switch (k->ask) {
+  case OUTCOME: k->rc = dw_outcome(w->e, &k->wo, &k->id, &k->lsn); break;
+  case RESERVE:
+    k->rc = reservation_take(w->e, &k->wo, &k->id, k->key, k->klen, k->amount, (uint64_t)k->hold_ms, also, &k->lsn);
+    (void)dw_added(&k->left, 1);
+    break;
+  case CONFIRM: k->rc = reservation_finish(w->e, &k->wo, &k->id, RESERVATION_CONFIRMED, also, &k->lsn); break;
+  case CANCEL: k->rc = reservation_finish(w->e, &k->wo, &k->id, RESERVATION_CANCELLED, also, &k->lsn); break;
+  }
+}
+
+static bool run(struct work *w) {
+  struct asking *k = (struct asking *)w;
+  if (k->user) k->rc = exact_write(w->e, &k->wo, NULL, &(struct exact_write){check_counter, k}, &k->lsn);
+  if (k->rc == DW_OK && !k->forbidden) carry_out(w);
+  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  return false;
+}
+
+static void after(struct work *w) {
+  struct asking *k = (struct asking *)w;
+  struct buf *out = &w->c->out;
+  if (k->lsn) w->c->last_lsn = k->lsn;
+  if (k->forbidden)
+    access_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
+  else if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)
+    resp_nil(out, w->c->proto);
+  else if (k->rc)
+    reply_rc(w->c, out, k->rc, k->lsn, k->error);
+  else if (k->ask == OUTCOME)
+    resp_int(out, (long long)k->lsn);
+  else if (k->ask == RESERVE)
+    resp_int(out, k->left);
+  else
+    resp_simple(out, "OK");
+  free(k);
+}
+
+static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
+  struct asking *k = calloc(1, sizeof *k + (what == RESERVE ? cmd->argl[2] : 0));
+  if (!k) {
+    conn_error(c, "OOM no memory");
+    return HANDLED;
+  }
+  const bool known = token_argument(c, cmd, 1, &k->id);
+  k->w = (struct work){.run = run, .after = after, .writes = true};
+  k->ask = what;
+  k->wo = c->write;
+  k->token = c->tokens.current;
+  if (k->token.source == FROM_DW_TOKEN && memcmp(&k->token.id, &k->id, sizeof k->id) == 0)
+    k->token.source = NO_TOKEN; /* the reservation is the record of its own id */
+  if (k->token.source) k->fingerprint = command_fingerprint(cmd, c->db);
+  if (what == CONFIRM || what == CANCEL) k->user = access_lend(c, RIGHT_WRITE);
+  if (!known ||
+      (what == RESERVE && (!cmd_int(cmd, 3, &k->amount) || !cmd_int(cmd, 4, &k->hold_ms) || k->hold_ms < 0))) {
+    free(k);
+    if (known) conn_error(c, "ERR value is not an integer or out of range");
+    return HANDLED;
+  }
+  if (what == RESERVE) {
+    k->klen = cmd->argl[2];
+    if (k->klen) memcpy(k->key, cmd->argv[2], k->klen);
+  }
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
+static enum handled cmd_dw_outcome(struct conn *c, const struct cmd *cmd) {
+  return ask(c, cmd, OUTCOME);
+}
+static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
+  if (!c->db) return ask(c, cmd, RESERVE);
+  conn_error(c, "ERR DW.RESERVE works in database 0 only");
+  return HANDLED;
+}
+static enum handled cmd_dw_confirm(struct conn *c, const struct cmd *cmd) {
+  return ask(c, cmd, CONFIRM);
+}
+static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
+  return ask(c, cmd, CANCEL);
+}
+
+/* clang-format off */
+#define WAITS (CMD_WRITE | CMD_BAD_MULTI)
+#define OURS "Not in Redis."
+static struct cmd_spec specs[] = {
+    COMMAND("dw.outcome", 2, WAITS, RIGHT_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
+            "Returns the LSN of the write or reservation with this token. Nil means that it did not happen and never will.", OURS),
+    COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
+            "Subtracts the amount from a counter and returns what is left. The amount goes back after ms milliseconds unless it is confirmed. In database 0 only.", OURS),
+    COMMAND("dw.confirm", 2, WAITS, RIGHT_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation, so that its amount does not go back.", OURS),
+    COMMAND("dw.cancel", 2, WAITS, RIGHT_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation and gives its amount back.", OURS),
+};
+/* clang-format on */
+COMMAND_LIST(exact_commands, specs);

@@ -1,0 +1,47 @@
+/* The first write that needs format 2: one with a deadline, one in another database than 0, FLUSHDB.
+ *
+ * It has the cluster take the step (engine/format/format_upgrade.c), and its connection waits until that shows. So it
+ * keeps its place in a pipeline, and whoever carries it out finds the value tag there. */
+#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+#define PEERS_NS 2000000000u /* so long after the start peers may not have said yet what they read */
+
+static bool names_other_database(const struct cmd *cmd, size_t from) {
+  unsigned db = 0;
+  for (size_t i = from; i < cmd->argc && !db; i++) (void)cmd_database(cmd, i, &db);
+  return db != 0;
+}
+
+/* rc: of engine_format_ahead. */
+static bool may_come(const struct conn *c, int rc) {
+  return rc == DW_OK || rc == DW_WOULD_BLOCK || (rc == DW_UNSUPPORTED && server_now_ns() - c->s->started_ns < PEERS_NS);
+}
+
+bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
+  if (engine_format(c->s->e) >= 2) return false;
+  if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_NEWER) return true;
+  /* Nobody knows what a script will need. Where the step can't be had it runs without. */
+  if (cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha")) return may_come(c, engine_format_ahead(c->s->e, false));
+  if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).when.at != 0;
+  if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).when.at != 0;
+  if (cmd_is(cmd, 0, "copy")) return names_other_database(cmd, 3);
+  return cmd_is(cmd, 0, "select") && names_other_database(cmd, 1);
+}
+
+/* Not wait_more: a client that has said all and closed its side still has its writes done. */
+enum handled newer_await(struct conn *c) {
+  const uint64_t now = server_now_ns();
+  const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms;
+  int rc = engine_format_ahead(c->s->e, false);
+  const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
+  if (!c->deadline_ns) c->deadline_ns = now + ms * 1000000u;
+  if (now < c->deadline_ns && may_come(c, rc)) {
+    poll_begin(c, BLOCK_READ);
+    return HANDLE_LATER;
+  }
+  if (comes) rc = dw_fail(DW_TIMEOUT, "it needs format 2, and the cluster's step there is not committed yet");
+  reply_rc(c, &c->out, rc, 0, dw_last_error());
+  return HANDLED;
+}

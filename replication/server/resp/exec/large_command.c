@@ -1,0 +1,286 @@
+/* Commands with large values that look before they write, and large transactions.
+ *
+ * To read 50 MB takes a tenth of a second, in which neither a loop nor the log leader should serve nobody else. So a
+ * worker runs the command at one point of what is applied, and writes what comes of it on condition that nothing it has
+ * looked at has changed since. If something has it begins anew, and after some tries has the log leader run it after
+ * all.
+ *
+ *   prepare_edit -> room for the reply -> worker: run, write -> the command runs again -> the reply
+ *
+ * Scripts that only read run here, too. Meanwhile the connection waits, so its replies keep their order. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch.h"
+#include "engine/expiry/ttl.h"
+#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+#define TRIES 4
+
+struct prepared {
+  struct work w;
+  struct job *job;
+  bool writes;
+  size_t keys;
+  dw_write_options wo;
+  dw_read_options ro;
+  enum resp_proto proto;
+  uint64_t begun_ns;
+
+  dw_point at;       /* what it saw has all up to here */
+  uint64_t holds_ms; /* and some of it ends then; 0: nothing does */
+  struct buf seen, reply;
+  dw_batch *batch;
+  size_t room, takes;
+  size_t bytes; /* of its arguments, which stand in the batch once more */
+  int rc;
+  dw_lsn lsn;
+  char error[200];
+};
+
+/* ---- the worker's ---------------------------------------------------------------------------------- */
+
+static int at_point(struct engine_point *point, void *arg) {
+  struct prepared *k = arg;
+  k->seen.len = 0;
+  dw_batch_clear(k->batch);
+  k->batch->tag = deadline_tag(k->w.e);
+  struct edit e = {.proto = k->proto,
+                   .reply = &k->reply,
+                   .out = k->batch,
+                   .point = point,
+                   .room = k->room,
+                   .seen = k->writes ? &k->seen : NULL};
+  int rc = job_run(k->job, &e);
+  k->takes = e.takes;
+  k->holds_ms = e.holds_ms;
+  edit_end(&e);
+  return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
+}
+
+static int announce_deadlines(const dw_batch *b, struct exact_view *v, dw_batch *out) {
+  struct wal_op op;
+  size_t at = b->ext_bytes;
+  int rc = DW_OK;
+  while (rc == DW_OK && b->tag && body_next_op(b->body.data, b->body.len, &at, &op) == DW_OK)
+    if (op.type == OP_PUT && value_tagged(b->tag, op.val, op.vlen))
+      rc = deadline_announce(v, out, op.key[0], op.key + 1);
+  return rc;
+}
+
+static int verify(void *arg, struct exact_view *v, dw_batch *out) {
+  struct prepared *k = arg;
+  int rc = job_watched(k->job, v);
+  if (rc == DW_OK && deadline_passed(k->holds_ms, exact_now_ms(v)))
+    rc = dw_fail(DW_CONFLICT, "nothing was done: it has expired since it was read");
+  for (size_t at = 0; rc == DW_OK && at < k->seen.len;) {
+    const uint32_t n = get_u32(k->seen.data + at);
+    rc = exact_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);
+    at += 5 + n;
+  }
+  return rc ? rc : announce_deadlines(k->batch, v, out);
+}
+
+static int in_order(void *arg, struct exact_view *v, dw_batch *out) {
+  struct prepared *k = arg;
+  struct edit e = {.proto = k->proto, .reply = &k->reply, .log = v, .out = out, .room = k->room};
+  int rc = job_run(k->job, &e);
+  k->takes = e.takes;
+  edit_end(&e);
+  if (k->takes > k->room) dw_batch_clear(out); /* it runs once more, with more room: only then is it done */
+  return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
+}
+
+static int gone(void) {
+  return dw_fail(DW_CLOSED, "nothing was done: the client is gone");
+}
+
+static int write_it(dw_engine *e, struct prepared *k) {
+  for (int i = 0; i < TRIES; i++) {
+    k->at = engine_read_point(e);
+    int rc = engine_at_point(e, NULL, k->keys, at_point, k);
+    if (rc || k->takes > k->room) return rc;
+    if (atomic_load(&k->w.cancel)) return gone();
+    rc = exact_write(e, &k->wo, k->batch, &(struct exact_write){verify, k}, &k->lsn);
+    if (rc != DW_CONFLICT || k->job->lost) return rc;
+  }
+  return exact_write(e, &k->wo, NULL, &(struct exact_write){in_order, k}, &k->lsn);
+}
+
+static bool run(struct work *w) {
+  struct prepared *k = (struct prepared *)w;
+  if (!k->batch && !(k->batch = dw_batch_create()))
+    k->rc = dw_fail_nomem(0);
+  else if (atomic_load(&w->cancel))
+    k->rc = gone();
+  else
+    k->rc = k->writes ? write_it(w->e, k) : engine_at_point(w->e, &k->ro, k->keys, at_point, k);
+  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  return false;
+}
+
+/* ---- the loop's ------------------------------------------------------------------------------------ */
+
+void prepare_forget(struct conn *c) {
+  struct prepared *k = c->prepared;
+  if (!k) return;
+  dw_batch_destroy(k->batch);
+  buf_free(&k->seen);
+  buf_free(&k->reply);
+  job_free(k->job);
+  free(k);
+  c->prepared = NULL;
+  c->room_elsewhere = 0;
+}
+
+static void after(struct work *w) {
+  const struct prepared *k = (struct prepared *)w;
+  if (k->rc == DW_OK && k->takes <= k->room) post_publish_all(w->c->s, &k->job->news);
+  w->c->in_pinned = false;
+  w->c->prepared = (struct prepared *)w; /* of one that is closing, too: freed with it */
+  w->c->room_elsewhere = w->c->prepared->reply.cap + w->c->prepared->bytes;
+}
+
+static enum handled begin(struct conn *c, struct prepared *k, size_t room) {
+  int rc = memory_room_elsewhere(c, room + k->bytes);
+  c->prepared = k;
+  if (rc) {
+    if (memory_later(c, rc)) {
+      prepare_forget(c);
+      return HANDLE_LATER;
+    }
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    prepare_forget(c);
+    return HANDLED;
+  }
+  c->prepared = NULL;
+  c->in_pinned = !k->job->array; /* a transaction's arguments stand elsewhere */
+  k->room = room;
+  buf_free(&k->reply);
+  work_start(c, &k->w);
+  return HANDLE_LATER;
+}
+
+/* Does it answer what it finds? */
+static bool answers(const struct cmd *cmd, const char *name) {
+  return strncmp(name, "get", 3) == 0 || strcmp(name, "mget") == 0 ||
+         (strcmp(name, "set") == 0 && value_options(cmd, true).get);
+}
+
+/* Of keys that are known to have some: how many bytes their values have; or only of those that are answered. */
+static size_t large_values(const struct conn *c, const struct job *j, bool answered) {
+  size_t bytes = 0;
+  unsigned db = c->db;
+  for (uint32_t k = 0; k < j->count && engine_any_large_value(c->s->e); k++) {
+    const struct cmd cmd = job_command(j, k);
+    const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
+    if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db);
+    if (answered && !answers(&cmd, spec->name)) continue;
+    const size_t last = spec->last_key < 0 ? cmd.argc - 1 : (size_t)spec->last_key;
+    for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step)
+      bytes += engine_large_value(c->s->e, database_ns(db), cmd.argv[i], cmd.argl[i]);
+  }
+  return bytes;
+}
+
+/* Of all its commands together. */
+static unsigned flags_of(const struct job *j) {
+  unsigned flags = 0;
+  for (uint32_t k = 0; k < j->count; k++) flags |= resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->flags;
+  return flags;
+}
+
+bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
+  if (c->tokens.current.source) return false; /* a token is looked for in the log's order */
+  const unsigned flags = flags_of(j);
+  /* No loop runs a script; and what a script writes does not outlive its call, as it would have to at a point. */
+  if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
+  if (c->prepared) return true;
+  return bytes >= LARGE_COMMAND || large_values(c, j, false);
+}
+
+bool prepares_edit(const struct conn *c, const struct cmd *cmd) {
+  size_t begin[2] = {0, cmd->argc};
+  return prepares_job(c, &(struct job){.count = 1, .argv = cmd->argv, .argl = cmd->argl, .begin = begin},
+                      cmd_bytes(cmd));
+}
+
+static enum handled ends(struct conn *c) {
+  struct prepared *k = c->prepared;
+  if (k->rc == DW_OK && k->takes > k->room) { /* once more, with as much room as it needs */
+    c->prepared = NULL;
+    return begin(c, k, k->takes + 4096 + 64 * k->job->begin[k->job->count]);
+  }
+  if (k->rc && !k->writes && read_later(c, k->rc)) {
+    prepare_forget(c);
+    return HANDLE_LATER;
+  }
+  if (k->rc == DW_OK && c->out.len) { /* it would have to be copied behind that */
+    c->stalled = true;
+    return HANDLE_LATER;
+  }
+  c->l->now_ns = k->begun_ns; /* the command has taken since then */
+  if (k->lsn) c->last_lsn = k->lsn;
+  if (k->job->lost) {
+    resp_nil_array(&c->out, c->proto);
+  } else if (k->rc) {
+    if (k->lsn) count_up(&c->l->counts.indoubt);
+    reply_rc(c, &c->out, k->rc, k->lsn, k->error);
+  } else {
+    if (k->job->selects) c->db = k->job->selected;
+    if (k->job->news.len) post_published(c);
+    if (k->reply.len && k->reply.data[0] == '-') {
+      count_up(&c->l->counts.errors);
+      stats_error(c->l, k->reply.data + 1, k->reply.len - 1);
+    }
+    buf_free(&c->out);
+    c->out = k->reply;
+    k->reply = (struct buf){0};
+  }
+  prepare_forget(c);
+  return HANDLED;
+}
+
+enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes) {
+  if (c->prepared) return ends(c);
+  struct prepared *k = c->inflight ? NULL : calloc(1, sizeof *k);
+  if (c->inflight) { /* it has to see the writes before it, and to answer behind them */
+    job_free(j);
+    set_block(c, BLOCK_WRITES);
+    return HANDLE_LATER;
+  }
+  if (!k) {
+    job_free(j);
+    conn_error(c, "OOM no memory for the command");
+    return HANDLED;
+  }
+  j->db = c->db;
+  j->scripts = c->s->scripts;
+  access_give(c, j);
+  j->channels = c->s->post.channels;
+  *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
+                         .job = j,
+                         .writes = writes,
+                         .keys = flags_of(j) & CMD_SCRIPT ? SIZE_MAX : keys,
+                         .wo = c->write,
+                         .ro = read_now(c),
+                         .proto = c->proto,
+                         .begun_ns = c->l->now_ns};
+  for (size_t i = 0; writes && i < j->begin[j->count]; i++) k->bytes += j->argl[i];
+  return begin(c, k, 4096 + 64 * j->begin[j->count] + large_values(c, j, true));
+}
+
+enum handled prepare_edit(struct conn *c, const struct cmd *cmd) {
+  struct job *j = c->prepared || c->inflight ? NULL : job_borrow(cmd);
+  if (c->prepared) /* the input may have moved since */
+    memcpy(c->prepared->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
+  if (!j && !c->prepared && !c->inflight) {
+    conn_error(c, "OOM no memory for the command");
+    return HANDLED;
+  }
+  return prepare_job(c, j, cmd->argc, c->spec->flags & CMD_WRITE);
+}

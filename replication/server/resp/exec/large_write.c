@@ -1,0 +1,110 @@
+/* Batches of keys and values.
+ *
+ * To copy 50 MB into memory that is new takes tens of milliseconds, in which a loop would serve nobody else. So of a
+ * large command a worker makes the batch, from the connection's input, which is neither read on nor moved meanwhile;
+ * then the command runs again, and the engine takes the batch over as it is.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+struct making {
+  struct work w;
+  dw_batch *batch;
+  uint64_t begun_ns;
+  int rc;
+  char error[200];
+  struct cmd cmd; /* the arguments' places, behind this struct */
+  size_t pairs;
+  unsigned db;
+  size_t room; /* what the command takes more than before, by having a batch */
+};
+
+static int put_all(dw_batch *b, unsigned db, const struct cmd *cmd, size_t pairs) {
+  int rc = b ? DW_OK : dw_fail_nomem(0);
+  for (size_t i = 1; rc == DW_OK && i < 1 + 2 * pairs; i += 2)
+    rc = db ? batch_put_in(b, database_ns(db), cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1])
+            : dw_batch_put(b, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
+  return rc;
+}
+
+static void making_free(struct making *m) {
+  if (!m) return;
+  dw_batch_destroy(m->batch);
+  free(m);
+}
+
+void make_forget(struct conn *c) {
+  if (c->making) c->room_elsewhere = 0;
+  making_free(c->making);
+  c->making = NULL;
+}
+
+static bool run(struct work *w) {
+  struct making *m = (struct making *)w;
+  m->batch = dw_batch_create();
+  m->rc = put_all(m->batch, m->db, &m->cmd, m->pairs);
+  if (m->rc) snprintf(m->error, sizeof m->error, "%s", dw_last_error());
+  if (m->rc == DW_OK) engine_write_ahead(w->e, m->batch);
+  /* Nobody needs the values again, and to let go of their memory takes long, too. */
+  for (size_t i = 2; m->rc == DW_OK && i < 1 + 2 * m->pairs; i += 2)
+    m->room -= memory_give_back(m->cmd.argv[i], m->cmd.argl[i]);
+  return false;
+}
+
+static void after(struct work *w) {
+  w->c->in_pinned = false;
+  make_forget(w->c);
+  w->c->making = (struct making *)w; /* of one that is closing, too: freed with it */
+  w->c->room_elsewhere = w->c->making->room;
+}
+
+static bool large_write_waits(struct conn *c, const dw_batch *b) {
+  const bool now = room_there(c->s) && engine_takes_now(c->s->e, b);
+  return !now && wait_more(c, c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms);
+}
+
+bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
+  size_t bytes = 0;
+  for (size_t i = 1; i < cmd->argc; i++) bytes += cmd->argl[i];
+  if (c->making) return !c->making->rc && large_write_waits(c, c->making->batch);
+  if (bytes < LARGE_COMMAND) return false;
+  struct making *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
+  /* It may wait long for its turn, beside many others. Without room for all of them it is made here, when it is sent.
+   */
+  if (!m || memory_room_elsewhere(c, bytes) != DW_OK) {
+    c->asks = 0;
+    free(m);
+    return false;
+  }
+  m->room = bytes;
+  m->cmd = (struct cmd){.argc = cmd->argc, .argv = (const uint8_t **)(m + 1)};
+  m->cmd.argl = (size_t *)(m->cmd.argv + cmd->argc);
+  memcpy(m->cmd.argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
+  memcpy(m->cmd.argl, cmd->argl, cmd->argc * sizeof *cmd->argl);
+  m->pairs = pairs;
+  m->db = c->db;
+  m->begun_ns = c->l->now_ns;
+  m->w.run = run;
+  m->w.after = after;
+  m->w.reads = true;
+  c->in_pinned = true;
+  work_start(c, &m->w);
+  return true;
+}
+
+dw_batch *make_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *rc) {
+  struct making *m = c->making;
+  if (!m) {
+    dw_batch *b = batch_take(c->l);
+    *rc = put_all(b, c->db, cmd, pairs);
+    return *rc ? NULL : b;
+  }
+  c->l->now_ns = m->begun_ns; /* it has taken since then */
+  *rc = m->rc ? dw_fail(m->rc, "%s", m->error) : DW_OK;
+  return *rc ? NULL : m->batch;
+}

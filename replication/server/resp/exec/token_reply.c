@@ -1,0 +1,183 @@
+/* What the Redis front end stores under an idempotency token, in the record of engine/txn/token_internal.h.
+ *
+ *   results  a short form of the reply, in the protocol of the first client. Release 3a33994 reads only this.
+ *   extra    strict:u8  fingerprint:u64  reply
+ *
+ * strict is 1 if a different command must be refused whichever way the token is given. The reply is in RESP3, which
+ * loses nothing when it is converted to RESP2. It is left out if it is +OK or an integer, or longer than
+ * TOKEN_REPLY_BYTES. Records written through the C API have no extra bytes, so their command cannot be compared. */
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "engine/txn/token_internal.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/script_cache.h"
+#include "replication/server/resp/exec/token.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+#define EXTRA_HEAD_BYTES 9u
+#define REPLAYED_MAX 1000u
+
+/* ---- fingerprints ---------------------------------------------------------------------------------- */
+
+static uint64_t mix(uint64_t hash, uint64_t more) {
+  uint8_t both[16];
+  put_u64(both, hash);
+  put_u64(both + 8, more);
+  return hash64(both, sizeof both);
+}
+
+static uint64_t mix_command(uint64_t hash, const struct cmd *cmd) {
+  const bool by_sha = cmd_is(cmd, 0, "evalsha"), script = by_sha || cmd_is(cmd, 0, "eval");
+  const char *name = script ? "eval" : resp_find(cmd->argv[0], cmd->argl[0])->name;
+  size_t i = 1;
+  hash = mix(mix(hash, cmd->argc), hash64(name, strlen(name)));
+  if (script && (by_sha ? cmd->argl[1] == SHA_DIGITS : cmd->argl[1] <= SCRIPT_MAX_BYTES)) {
+    char sha[SHA_DIGITS + 1];
+    if (!by_sha) vm_sha(cmd->argv[1], cmd->argl[1], sha);
+    for (size_t k = 0; by_sha && k < SHA_DIGITS; k++) sha[k] = (char)tolower(cmd->argv[1][k]);
+    hash = mix(hash, hash64(sha, SHA_DIGITS));
+    i++;
+  }
+  for (; i < cmd->argc; i++) hash = mix(hash, hash64(cmd->argv[i], cmd->argl[i]));
+  return hash;
+}
+
+uint64_t command_fingerprint(const struct cmd *cmd, unsigned db) {
+  return mix_command(mix(0, db), cmd);
+}
+
+uint64_t job_fingerprint(const struct job *j) {
+  uint64_t hash = j->array;
+  unsigned db = j->db;
+  for (uint32_t k = 0; k < j->count; k++) {
+    const struct cmd cmd = job_command(j, k);
+    if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db); /* a repeat may begin where the first try ended */
+    hash = mix_command(mix(hash, db), &cmd);
+  }
+  return hash;
+}
+
+/* ---- the short form of a reply ----------------------------------------------------------------------- */
+
+/* +OK is no result. An integer is one result, so that dw_added returns it. Any other reply is AS_TEXT, its length and
+ * its bytes; the length is 0 if it does not fit. A program may have added to counters under the same token, and one of
+ * them may equal AS_TEXT. */
+#define AS_TEXT INT64_MIN
+
+static void shorten(const struct buf *reply, struct plan_result *r) {
+  const size_t words = (reply->len + 7) / 8;
+  const bool ok = reply->len == 5 && memcmp(reply->data, "+OK", 3) == 0;
+  *r = (struct plan_result){.failed = UINT32_MAX};
+  if (reply->data[0] == ':') {
+    r->added[r->added_n++] = strtoll((const char *)reply->data + 1, NULL, 10); /* ends with \r\n */
+  } else if (!ok && words + 2 <= DW_MAX_ADDED) {
+    r->added[0] = AS_TEXT;
+    r->added[1] = (int64_t)reply->len;
+    memcpy(&r->added[2], reply->data, reply->len);
+    r->added_n = 2 + (uint32_t)words;
+  } else if (!ok) {
+    r->added[0] = AS_TEXT;
+    r->added_n = 2;
+  }
+}
+
+static bool is_text(const struct plan_result *r) {
+  if (r->added_n < 2 || r->added[0] != AS_TEXT) return false;
+  const uint64_t n = (uint64_t)r->added[1], room = 8 * (uint64_t)(r->added_n - 2);
+  if (n > room || n + 8 <= room) return false;
+  return !n || (n > 2 && memcmp((const char *)&r->added[2] + n - 2, "\r\n", 2) == 0);
+}
+
+static int reply_from_short_form(struct buf *reply, const struct plan_result *r) {
+  if (!r->added_n) return resp_simple(reply, "OK");
+  if (!is_text(r)) return resp_int(reply, r->added[0]);
+  if (!r->added[1]) return resp_error(reply, "DONE this write was done before, but its reply is not stored");
+  return resp_raw(reply, &r->added[2], (size_t)r->added[1]);
+}
+
+/* ---- first tries and repeats --------------------------------------------------------------------------- */
+
+static int begin_extra(struct buf *extra, bool strict, uint64_t fingerprint) {
+  uint8_t head[EXTRA_HEAD_BYTES] = {strict};
+  put_u64(head + 1, fingerprint);
+  return buf_append(extra, head, sizeof head);
+}
+
+static int check_same_command(const struct write_token *t, const struct buf *extra, uint64_t fingerprint) {
+  if (extra->len < EXTRA_HEAD_BYTES || get_u64(extra->data + 1) == fingerprint) return DW_OK;
+  /* Programs that use DW.TOKEN may compute the values of a retry again. */
+  if (t->source == FROM_DW_TOKEN && !extra->data[0]) return DW_OK;
+  return dw_fail(DW_INVALID, "nothing was done: this token was already used with a different command");
+}
+
+static int repeat(struct edit *e, const struct plan_result *result, const struct buf *extra) {
+  e->reply->len = 0;
+  const int rc = extra->len > EXTRA_HEAD_BYTES
+                     ? resp_raw(e->reply, extra->data + EXTRA_HEAD_BYTES, extra->len - EXTRA_HEAD_BYTES)
+                     : reply_from_short_form(e->reply, result);
+  return rc ? rc : resp_convert(e->reply, e->proto);
+}
+
+static int first_try(const struct write_token *t, struct job *j, struct edit *e, uint64_t fingerprint,
+                     struct buf *extra) {
+  const enum resp_proto proto = e->proto;
+  struct plan_result result;
+  e->proto = RESP3;
+  int rc = job_run(j, e);
+  if (rc) return rc;
+  const bool had_effect = dw_batch_count(e->out) || j->news.len;
+  if (!had_effect && (t->source == FROM_DW_TOKEN || j->lacks_script)) /* the token stays free */
+    return resp_convert(e->reply, proto);
+  shorten(e->reply, &result);
+  rc = begin_extra(extra, t->source == FROM_DW_ONCE, fingerprint);
+  if (rc == DW_OK && is_text(&result) && e->reply->len <= TOKEN_REPLY_BYTES)
+    rc = buf_append(extra, e->reply->data, e->reply->len);
+  if (rc == DW_OK) rc = resp_convert(e->reply, proto);
+  if (rc) return rc;
+  shorten(e->reply, &result);
+  return token_note(e->log, &t->id, &result, extra, e->out);
+}
+
+int token_run_job(const struct write_token *t, struct job *j, struct edit *e) {
+  const uint64_t fingerprint = job_fingerprint(j);
+  struct plan_result result;
+  struct buf extra = {0};
+  bool repeats;
+  int rc = token_ask(e->log, &t->id, &result, &extra, &repeats);
+  if (rc == DW_OK && repeats) rc = check_same_command(t, &extra, fingerprint);
+  if (rc == DW_OK) rc = repeats ? repeat(e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
+  buf_free(&extra);
+  return rc;
+}
+
+int token_record_use(const struct write_token *t, uint64_t fingerprint, bool reserves, struct exact_view *v,
+                     dw_batch *out) {
+  struct plan_result result = {.failed = UINT32_MAX};
+  struct buf extra = {0};
+  bool used;
+  int rc = token_ask(v, &t->id, &result, &extra, &used);
+  if (rc == DW_OK && used && (reserves || t->source == FROM_DW_ONCE)) rc = check_same_command(t, &extra, fingerprint);
+  if (rc == DW_OK && !used) rc = begin_extra(&extra, true, fingerprint);
+  if (rc == DW_OK && !used) rc = token_note(v, &t->id, &result, &extra, out);
+  if (rc == DW_OK && dw_batch_count(out)) exact_repeats(v, 0); /* the command or the token is new: there is a commit */
+  buf_free(&extra);
+  return rc;
+}
+
+int token_edit_replayed(struct edit *e, const struct cmd *cmd) {
+  const struct plan_result no_reply = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
+  long long count = 0;
+  dw_token id;
+  if (!e->log || cmd->argc > 1 + REPLAYED_MAX) return resp_error(e->reply, "ERR at most %u tokens", REPLAYED_MAX);
+  for (size_t i = 1; i < cmd->argc; i++)
+    if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
+  for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {
+    bool added;
+    const int rc = token_note_if_free(e->log, &id, &no_reply, e->out, &added);
+    if (rc) return rc;
+    count += added;
+  }
+  return resp_int(e->reply, count);
+}

@@ -1,0 +1,298 @@
+/* Writes in flight: a connection's queue of answers, and the way of a commit to the engine and back.
+ *
+ *   write_pairs  keys and values as they are
+ *   write_until  one, with a deadline
+ *   write_edit   what looks before it writes
+ *   write_job    a transaction
+ *     -> engine -> (its thread) on_commit -> stack of completions -> uv_async -> writes_completed
+ *
+ * A completion marks its queue entry as done, and the connection says what its queue's head has to say, as far as it is
+ * done. What an edit answers is made by the log leader, when it is decided.
+ */
+#include <stdlib.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/expiry/ttl.h"
+#include "engine/commit/write_user.h"
+#include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+/* ---- the queue ----------------------------------------------------------------------------------- */
+
+static void pending_free(struct pending_write *p) {
+  buf_free(&p->reply);
+  job_free(p->job);
+  free(p->error);
+  free(p);
+}
+
+void queue_append(struct conn *c, struct pending_write *p) {
+  *c->queue_tail = p;
+  c->queue_tail = &p->next;
+  c->refs++;
+  c->inflight++;
+  p->counted = p->job ? 0 : p->reply.len; /* that of an edit another thread is writing */
+  c->queue_bytes += p->counted;
+}
+
+void queue_reply(struct conn *c, struct buf *reply) {
+  struct pending_write *p = calloc(1, sizeof *p);
+  if (!p) {
+    buf_free(reply);
+    conn_drop(c);
+    return;
+  }
+  p->c = c;
+  p->done = true;
+  p->reply = *reply;
+  *reply = (struct buf){0};
+  queue_append(c, p);
+}
+
+int queue_message(struct conn *c, const struct news *m) {
+  struct pending_write *p = malloc(sizeof *p);
+  if (!p) return dw_fail_nomem(sizeof *p);
+  *p = (struct pending_write){.c = c, .done = true, .publishes = true};
+  int rc = news_put(&p->reply, m);
+  if (rc)
+    free(p);
+  else
+    queue_append(c, p);
+  return rc;
+}
+
+/* Also for a client that is gone: its writes were done, too. */
+static void publish(struct conn *c, struct pending_write *p) {
+  if (p->job && p->rc == DW_OK) post_publish_all(c->s, &p->job->news);
+  if (!p->publishes) return;
+  const size_t reached = post_publish_all(c->s, &p->reply);
+  p->reply.len = 0;
+  if (!c->closing) resp_int(&p->reply, (long long)reached);
+}
+
+static void say(struct conn *c, struct pending_write *p) {
+  if (p->job && p->job->lost) { /* WATCH */
+    resp_nil_array(&c->out, c->proto);
+    conn_said(c);
+    return;
+  }
+  if (p->rc) {
+    if (p->rc == DW_TIMEOUT && p->lsn) c->last_lsn = p->lsn;
+    if (p->lsn) count_up(&c->l->counts.indoubt); /* else it is certainly not done */
+    reply_rc(c, &c->out, p->rc, p->lsn, p->error ? p->error : "");
+    return;
+  }
+  if (p->lsn) c->last_lsn = p->lsn;
+  if (p->job && p->job->selects) c->db = p->job->selected;
+  if (p->token.source) tokens_job_answered(c, &p->token, p->job, &p->reply);
+  if (p->reply.len) {
+    if (p->reply.data[0] == '-') count_up(&c->l->counts.errors), stats_error(c->l, p->reply.data + 1, p->reply.len - 1);
+    resp_raw(&c->out, p->reply.data, p->reply.len);
+  } else
+    resp_raw(&c->out, "+OK\r\n", 5);
+  conn_said(c);
+}
+
+/* The queue's head speaks, as far as it is done. */
+void queue_drain(struct conn *c) {
+  c->refs++; /* the last entry of a connection that is gone would take it along */
+  for (struct pending_write *p; (p = c->queue_head) && p->done;) {
+    if (p->ordered.state && !ordered_finish(c, p)) break;
+    c->queue_head = p->next;
+    if (!p->next) c->queue_tail = &c->queue_head;
+    c->inflight--;
+    c->queue_bytes -= p->counted;
+    publish(c, p);
+    if (!c->closing) say(c, p);
+    pending_free(p);
+    conn_unref(c);
+  }
+  if (!c->inflight) c->announced = 0; /* by its next write this node may have another history */
+  if (!c->inflight) memset(&c->ordered, 0, sizeof c->ordered);
+  conn_dirty(c);
+  if (!c->closing && c->block == BLOCK_WRITES && !c->inflight) conn_resume(c);
+  conn_unref(c);
+}
+
+/* ---- from the engine and back -------------------------------------------------------------------- */
+
+/* An engine thread: hands the answer to the loop, one wake-up per burst. */
+static void on_commit(void *arg, int rc, dw_lsn lsn) {
+  struct pending_write *p = arg;
+  struct resp_loop *l = p->c->l;
+  atomic_fetch_add(&l->in_callback, 1);
+  p->rc = rc;
+  p->lsn = lsn;
+  if (rc) p->error = strdup(dw_last_error());
+  struct pending_write *top = atomic_load_explicit(&l->done, memory_order_relaxed);
+  do {
+    p->done_next = top;
+  } while (!atomic_compare_exchange_weak_explicit(&l->done, &top, p, memory_order_release, memory_order_relaxed));
+  if (!top) uv_async_send(&l->wake); /* whoever finds it empty wakes the loop for all that follow */
+  atomic_fetch_sub(&l->in_callback, 1);
+}
+
+void queue_committed(void *entry, int rc, dw_lsn lsn) {
+  on_commit(entry, rc, lsn);
+}
+
+/* Sends it, by `kind` of call. Whatever comes of it is said. */
+enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
+
+static int decide(void *arg, struct exact_view *view, dw_batch *out) {
+  struct pending_write *p = arg;
+  struct edit e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
+  int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
+  edit_end(&e);
+  return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
+}
+
+static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
+  dw_engine *e = c->s->e;
+  if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, on_commit, p);
+  if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, on_commit, p);
+  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, on_commit, p);
+}
+
+static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
+  int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
+  writer_act_for(access_user_id(c));
+  if (rc == DW_OK) rc = send_it(c, p, batch, kind);
+  writer_act_for(0);
+  if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
+    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    c->answers_later = false;
+    pending_free(p);
+    return;
+  }
+  count_up(&c->l->counts.writes);
+  c->was_master = true;
+  if (p->bytes > c->ordered.largest_write) c->ordered.largest_write = p->bytes;
+  queue_append(c, p);
+  c->l->inflight++;
+  room_begins(c->s, p);
+  if (p->job && p->job->selects) set_block(c, BLOCK_WRITES); /* whether it runs decides where the next command does */
+}
+
+/* What one needs to know of the write; NULL: no memory, which is said. */
+static struct pending_write *pending_create(struct conn *c, const struct cmd *cmd, size_t bytes) {
+  struct pending_write *p = calloc(1, sizeof *p);
+  if (!p) {
+    conn_error(c, "OOM no memory for the write");
+    return NULL;
+  }
+  p->c = c;
+  p->proto = c->proto;
+  p->bytes = bytes;
+  p->token = c->tokens.current;
+  stats_write_begins(p, cmd, 1);
+  return p;
+}
+
+enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
+  if (c->tokens.current.source) return write_edit(c, cmd);
+  if (c->db && newer_lacks(c, cmd)) return newer_await(c);
+  if (make_later(c, cmd, pairs) || !room_take(c)) return HANDLE_LATER;
+  const size_t bytes = cmd_bytes(cmd);
+  int rc;
+  dw_batch *b = make_batch(c, cmd, pairs, &rc);
+  struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
+  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (p) write_start(c, p, b, bytes < LARGE_COMMAND ? SEND_COPY : SEND_TAKING);
+  if (bytes > (1u << 20)) batch_done(c->l);
+  return HANDLED;
+}
+
+/* As a plain SET, without a turn in the log's order: one such turn has the engine note all writes for minutes. */
+enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint64_t deadline_ms) {
+  const size_t bytes = cmd->argl[1] + cmd->argl[val];
+  const uint64_t tag = deadline_tag(c->s->e);
+  const uint8_t ns = database_ns(c->db);
+  if (!tag || c->tokens.current.source || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
+    return write_edit(c, cmd);
+  if (!room_take(c)) return HANDLE_LATER;
+  const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
+  const struct value_head head = {.deadline_ms = deadline_ms};
+  dw_batch *b = batch_take(c->l);
+  if (!b) return write_edit(c, cmd);
+  b->tag = tag;
+  int rc = c->announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
+  const bool stored = rc == DW_OK && !b->ops;
+  if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
+  struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
+  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (p) write_start(c, p, b, SEND_COPY);
+  if (stored && c->inflight) c->announced = hint;
+  return HANDLED;
+}
+
+enum handled write_edit(struct conn *c, const struct cmd *cmd) {
+  if (newer_lacks(c, cmd)) return newer_await(c);
+  if (prepares_edit(c, cmd)) return prepare_edit(c, cmd);
+  if (!room_take(c)) return HANDLE_LATER;
+  struct job *j = job_copy(cmd);
+  if (j)
+    write_job(c, j, cmd, cmd_bytes(cmd));
+  else
+    conn_error(c, "OOM no memory for the write");
+  return HANDLED;
+}
+
+void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t bytes) {
+  struct pending_write *p = pending_create(c, cmd, bytes);
+  if (!p) {
+    job_free(j);
+    return;
+  }
+  p->job = j;
+  j->scripts = c->s->scripts;
+  access_give(c, j);
+  j->channels = c->s->post.channels;
+  j->db = c->db;
+  write_start(c, p, NULL, SEND_JOB);
+}
+
+static struct pending_write *take_done(struct resp_loop *l) {
+  struct pending_write *stack = atomic_exchange_explicit(&l->done, NULL, memory_order_acquire), *in_order = NULL;
+  while (stack) {
+    struct pending_write *next = stack->done_next;
+    stack->done_next = in_order;
+    in_order = stack;
+    stack = next;
+  }
+  return in_order;
+}
+
+void writes_completed(struct resp_loop *l) {
+  struct pending_write *first = take_done(l);
+  if (!first) return;
+  for (const struct pending_write *p = first; p; p = p->done_next) room_ends(l->s, p);
+  room_call(l->s);
+  const uint64_t now = server_now_ns();
+  for (struct pending_write *p = first, *next; p; p = next) {
+    next = p->done_next; /* queue_drain() frees it */
+    stats_write_ends(p, now);
+    l->inflight--;
+    p->done = true;
+    p->c->queue_bytes += p->reply.len - p->counted;
+    p->counted = p->reply.len;
+    if (p->c->queue_head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
+  }
+}
+
+/* ---- the batch ----------------------------------------------------------------------------------- */
+
+dw_batch *batch_take(struct resp_loop *l) {
+  if (!l->batch)
+    l->batch = dw_batch_create();
+  else
+    dw_batch_clear(l->batch);
+  return l->batch;
+}
+
+/* A large one is given back: its memory would stay for good. */
+void batch_done(struct resp_loop *l) {
+  dw_batch_destroy(l->batch);
+  l->batch = NULL;
+}

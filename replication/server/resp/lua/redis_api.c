@@ -1,0 +1,197 @@
+/* The table `redis`. Its errors are tables with the field `err`, and have Redis' words, which clients look for. */
+#include <math.h>
+#include <stdio.h>
+
+#include "replication/server/resp/lua/internal.h"
+#include "replication/util/text.h"
+
+#define FEW_WORDS 16u
+#define LOG_LINES 100u /* of one run */
+
+static int push_error(lua_State *L, const char *text) {
+  lua_pushfstring(L, "ERR %s", text);
+  convert_wrap(L, "err");
+  return 1;
+}
+
+static int raise_error(lua_State *L, const char *text) {
+  push_error(L, text);
+  return lua_error(L);
+}
+
+/* ---- commands -------------------------------------------------------------------------------------- */
+
+/* With all its digits: Lua's own way keeps 14. */
+static void number_to_word(lua_State *L, int at) {
+  char text[32];
+  const lua_Number x = lua_tonumber(L, at);
+  if (x != 0 && fabs(x) < 1e17 && x == (lua_Number)(long long)x) /* the same text, sooner */
+    snprintf(text, sizeof text, "%lld", (long long)x);
+  else
+    snprintf(text, sizeof text, "%.17g", x);
+  lua_pushstring(L, text);
+  lua_replace(L, at);
+}
+
+/* The arguments as a command, which has room for FEW_WORDS. False: they are none, and an error is pushed. */
+static bool take_words(lua_State *L, struct cmd *cmd) {
+  cmd->argc = (size_t)lua_gettop(L);
+  if (!cmd->argc) return !push_error(L, "Please specify at least one argument for this redis lib call");
+  if (cmd->argc > FEW_WORDS) {
+    cmd->argv = lua_newuserdata(L, cmd->argc * sizeof *cmd->argv);
+    cmd->argl = lua_newuserdata(L, cmd->argc * sizeof *cmd->argl);
+  }
+  for (size_t i = 0; i < cmd->argc; i++) {
+    const int at = (int)i + 1;
+    if (lua_type(L, at) == LUA_TNUMBER) number_to_word(L, at);
+    cmd->argv[i] = (const uint8_t *)lua_tolstring(L, at, &cmd->argl[i]);
+    if (!cmd->argv[i]) return !push_error(L, "Lua redis lib command arguments must be strings or integers");
+  }
+  return true;
+}
+
+/* Pushes the reply. False: it is an error. */
+static bool command(lua_State *L) {
+  struct vm *vm = vm_running();
+  const uint8_t *argv[FEW_WORDS];
+  size_t argl[FEW_WORDS];
+  struct cmd cmd = {0, argv, argl};
+  if (!take_words(L, &cmd)) return false;
+  vm->answer.len = 0;
+  const int rc = vm->task->call(vm->task, &cmd, vm->sees, bounds_room(cmd_bytes(&cmd)), &vm->answer);
+  bounds_room(0);
+  if (rc) bounds_stop(rc);
+  convert_to_lua(L, &vm->answer);
+  return vm->answer.data[0] != '-';
+}
+
+static int call(lua_State *L) {
+  return command(L) ? 1 : lua_error(L);
+}
+
+static int protected_call(lua_State *L) {
+  command(L);
+  return 1;
+}
+
+static int acl_check_cmd(lua_State *L) {
+  struct vm_task *task = vm_running()->task;
+  const uint8_t *argv[FEW_WORDS];
+  size_t argl[FEW_WORDS];
+  struct cmd cmd = {0, argv, argl};
+  if (task->permits && !take_words(L, &cmd)) return lua_error(L);
+  lua_pushboolean(L, !task->permits || task->permits(task, &cmd));
+  return 1;
+}
+
+/* ---- the rest -------------------------------------------------------------------------------------- */
+
+static bool one_string(lua_State *L) {
+  return lua_gettop(L) == 1 && lua_type(L, 1) == LUA_TSTRING;
+}
+
+static int status_reply(lua_State *L) {
+  if (!one_string(L)) return push_error(L, "wrong number or type of arguments");
+  convert_wrap(L, "ok");
+  return 1;
+}
+
+/* The first of several words is the error's name. */
+static int error_reply(lua_State *L) {
+  if (!one_string(L)) return push_error(L, "wrong number or type of arguments");
+  const char *text = lua_tostring(L, 1);
+  text += *text == '-';
+  if (!strchr(text, ' ')) return push_error(L, text);
+  lua_pushstring(L, text);
+  convert_wrap(L, "err");
+  return 1;
+}
+
+static int sha1hex(lua_State *L) {
+  char sha[SHA_DIGITS + 1];
+  size_t n;
+  if (lua_gettop(L) != 1) return raise_error(L, "wrong number of arguments");
+  const char *text = lua_tolstring(L, 1, &n);
+  vm_sha(text ? text : "", n, sha);
+  lua_pushstring(L, sha);
+  return 1;
+}
+
+static int setresp(lua_State *L) {
+  if (lua_gettop(L) != 1) return raise_error(L, "redis.setresp() requires one argument.");
+  const lua_Number version = lua_tonumber(L, 1);
+  if (version != 2 && version != 3) return raise_error(L, "RESP version must be 2 or 3.");
+  vm_running()->sees = version == 2 ? RESP2 : RESP3;
+  return 0;
+}
+
+static int log_line(lua_State *L) {
+  static const dw_log_level levels[] = {DW_LOG_DEBUG, DW_LOG_DEBUG, DW_LOG_INFO, DW_LOG_WARN};
+  struct vm *vm = vm_running();
+  char line[300] = "";
+  if (lua_gettop(L) < 2) return raise_error(L, "redis.log() requires two arguments or more.");
+  if (!lua_isnumber(L, 1)) return raise_error(L, "First argument must be a number (log level).");
+  const lua_Integer level = lua_tointeger(L, 1);
+  if (level < 0 || level > 3) return raise_error(L, "Invalid debug level.");
+  if (vm->logged > LOG_LINES) return 0;
+  size_t n = 0;
+  for (int i = 2; i <= lua_gettop(L) && n < sizeof line; i++)
+    if (lua_isstring(L, i)) n += (size_t)snprintf(line + n, sizeof line - n, "%s%s", n ? " " : "", lua_tostring(L, i));
+  text_printable(line);
+  vm->task->log(vm->task, levels[level], vm->logged++ < LOG_LINES ? line : "further lines of this run are left out");
+  return 0;
+}
+
+enum { REPL_NONE, REPL_AOF, REPL_REPLICA, REPL_ALL };
+
+static int set_repl(lua_State *L) {
+  return lua_tointeger(L, 1) == REPL_ALL ? 0
+                                         : raise_error(L, "every write is replicated: there is only redis.REPL_ALL");
+}
+
+static int yes(lua_State *L) {
+  lua_pushboolean(L, true);
+  return 1;
+}
+
+static int nothing(lua_State *L) {
+  (void)L;
+  return 0;
+}
+
+void redis_open(lua_State *L) {
+  static const luaL_Reg functions[] = {{"call", call},
+                                       {"pcall", protected_call},
+                                       {"status_reply", status_reply},
+                                       {"error_reply", error_reply},
+                                       {"sha1hex", sha1hex},
+                                       {"setresp", setresp},
+                                       {"log", log_line},
+                                       {"set_repl", set_repl},
+                                       {"replicate_commands", yes},
+                                       {"acl_check_cmd", acl_check_cmd},
+                                       {"breakpoint", nothing},
+                                       {"debug", nothing},
+                                       {NULL, NULL}};
+  static const struct {
+    const char *name;
+    int value;
+  } numbers[] = {{"LOG_DEBUG", 0},
+                 {"LOG_VERBOSE", 1},
+                 {"LOG_NOTICE", 2},
+                 {"LOG_WARNING", 3},
+                 {"REPL_NONE", REPL_NONE},
+                 {"REPL_AOF", REPL_AOF},
+                 {"REPL_SLAVE", REPL_REPLICA},
+                 {"REPL_REPLICA", REPL_REPLICA},
+                 {"REPL_ALL", REPL_ALL},
+                 {"REDIS_VERSION_NUM", 0x070000}};
+  lua_newtable(L);
+  luaL_register(L, NULL, functions);
+  for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+    lua_pushinteger(L, numbers[i].value);
+    lua_setfield(L, -2, numbers[i].name);
+  }
+  lua_pushliteral(L, "7.0.0");
+  lua_setfield(L, -2, "REDIS_VERSION");
+}

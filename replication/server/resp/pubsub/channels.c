@@ -1,0 +1,335 @@
+/* See channels.h. */
+#include "replication/server/resp/pubsub/channels.h"
+
+#include <pthread.h>
+#include <search.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/queue.h>
+
+#include "replication/server/resp/protocol/glob.h"
+#include "wal/base/status.h"
+
+#define SUBSCRIPTION_BYTES 256u /* besides its name: itself, its topic, two nodes of trees */
+
+struct subscription {
+  struct topic_name name; /* first, as in a topic: it is what trees hold. The bytes are the topic's */
+  struct topic *topic;
+  struct subscriber *who;
+  LIST_ENTRY(subscription) of_topic, of_subscriber;
+};
+LIST_HEAD(subscriptions, subscription);
+
+struct topic {
+  struct topic_name name;
+  struct subscriptions subscriptions;
+  size_t count;
+  LIST_ENTRY(topic) of_kind;
+  uint8_t bytes[];
+};
+
+struct message {
+  atomic_size_t refs;
+  struct news news; /* points behind itself */
+  uint8_t bytes[];
+};
+
+/* In an inbox; the pattern's bytes follow, since its subscription may end before it is collected. */
+struct letter {
+  struct message *message;
+  enum topic_kind kind;
+  uint32_t pattern_n;
+};
+
+struct inbox {
+  struct buf letters;
+  size_t bytes; /* with their messages */
+  bool lost;
+};
+
+struct subscriber {
+  struct channels *all;
+  void *owner;
+  unsigned loop;
+  void *tree; /* its loop's, as the next three */
+  struct subscriptions subscriptions[2];
+  size_t count[2], bytes;
+  struct inbox inbox; /* mu, as the next two */
+  bool woken;
+  TAILQ_ENTRY(subscriber) in_line;
+};
+
+struct line {
+  TAILQ_HEAD(, subscriber) woken;
+  atomic_size_t count; /* read without mu: a loop that is woken for something else takes no lock */
+};
+
+struct channels {
+  void (*wake)(void *arg, unsigned loop);
+  void *arg;
+  pthread_mutex_t mu; /* guards all below, and topics */
+  void *tree;
+  LIST_HEAD(, topic) topics[2];
+  size_t count[2];
+  struct line lines[];
+};
+
+struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg) {
+  struct channels *all = calloc(1, sizeof *all + loops * sizeof *all->lines);
+  if (!all) return NULL;
+  all->wake = wake;
+  all->arg = arg;
+  pthread_mutex_init(&all->mu, NULL);
+  for (unsigned i = 0; i < loops; i++) TAILQ_INIT(&all->lines[i].woken);
+  return all;
+}
+
+void channels_free(struct channels *all) {
+  if (all) pthread_mutex_destroy(&all->mu);
+  free(all);
+}
+
+/* ---- topics ---------------------------------------------------------------------------------------- */
+
+static int by_name(const void *left, const void *right) {
+  const struct topic_name *a = left, *b = right;
+  if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
+  if (a->n != b->n) return a->n < b->n ? -1 : 1;
+  return a->n ? memcmp(a->bytes, b->bytes, a->n) : 0;
+}
+
+static void *find(void *const *tree, const struct topic_name *name) {
+  void *const *node = tfind(name, tree, by_name);
+  return node ? *node : NULL;
+}
+
+static struct topic *topic_open(struct channels *all, const struct topic_name *name) {
+  struct topic *t = find(&all->tree, name);
+  if (t) return t;
+  t = calloc(1, sizeof *t + name->n);
+  if (!t) return NULL;
+  if (name->n) memcpy(t->bytes, name->bytes, name->n);
+  t->name = (struct topic_name){name->kind, t->bytes, name->n};
+  if (!tsearch(t, &all->tree, by_name)) {
+    free(t);
+    return NULL;
+  }
+  LIST_INSERT_HEAD(&all->topics[name->kind], t, of_kind);
+  all->count[name->kind]++;
+  return t;
+}
+
+static void topic_close(struct channels *all, struct topic *t) {
+  if (t->count) return;
+  tdelete(t, &all->tree, by_name);
+  LIST_REMOVE(t, of_kind);
+  all->count[t->name.kind]--;
+  free(t);
+}
+
+size_t channels_topics(struct channels *all, enum topic_kind kind) {
+  pthread_mutex_lock(&all->mu);
+  const size_t n = all->count[kind];
+  pthread_mutex_unlock(&all->mu);
+  return n;
+}
+
+size_t channels_subscribers(struct channels *all, const struct topic_name *name) {
+  pthread_mutex_lock(&all->mu);
+  const struct topic *t = find(&all->tree, name);
+  const size_t n = t ? t->count : 0;
+  pthread_mutex_unlock(&all->mu);
+  return n;
+}
+
+size_t channels_list(struct channels *all, const struct topic_name *pattern, struct buf *out) {
+  size_t n = 0;
+  pthread_mutex_lock(&all->mu);
+  for (const struct topic *t = LIST_FIRST(&all->topics[TOPIC_CHANNEL]); t; t = LIST_NEXT(t, of_kind)) {
+    if (pattern && !resp_glob(pattern->bytes, pattern->n, t->bytes, t->name.n)) continue;
+    resp_bulk(out, t->bytes, t->name.n);
+    n++;
+  }
+  pthread_mutex_unlock(&all->mu);
+  return n;
+}
+
+/* ---- messages -------------------------------------------------------------------------------------- */
+
+static struct message *message_create(const struct news *from) {
+  struct message *m = malloc(sizeof *m + from->channel_n + from->text_n);
+  if (!m) return NULL;
+  atomic_init(&m->refs, 1);
+  m->news = *from;
+  m->news.channel = m->bytes;
+  m->news.text = m->bytes + from->channel_n;
+  if (from->channel_n) memcpy(m->bytes, from->channel, from->channel_n);
+  if (from->text_n) memcpy(m->bytes + from->channel_n, from->text, from->text_n);
+  return m;
+}
+
+static void message_unref(struct message *m) {
+  if (m && atomic_fetch_sub(&m->refs, 1) == 1) free(m);
+}
+
+static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
+  const struct letter l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
+  in->bytes += sizeof l + l.pattern_n + m->news.channel_n + m->news.text_n;
+  if (in->bytes > UNREAD_MAX || buf_reserve(&in->letters, sizeof l + l.pattern_n)) return false;
+  memcpy(in->letters.data + in->letters.len, &l, sizeof l);
+  memcpy(in->letters.data + in->letters.len + sizeof l, t->bytes, l.pattern_n);
+  in->letters.len += sizeof l + l.pattern_n;
+  atomic_fetch_add(&m->refs, 1);
+  return true;
+}
+
+/* m: NULL if there was no memory for it. */
+static void post(struct channels *all, const struct topic *t, struct message *m) {
+  for (struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic)) {
+    struct subscriber *who = sub->who;
+    struct line *line = &all->lines[who->loop];
+    who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
+    if (who->woken) continue;
+    who->woken = true;
+    TAILQ_INSERT_TAIL(&line->woken, who, in_line);
+    atomic_fetch_add(&line->count, 1);
+    all->wake(all->arg, who->loop);
+  }
+}
+
+static size_t reach(struct channels *all, const struct news *news, bool posts) {
+  struct message *m = posts ? message_create(news) : NULL;
+  pthread_mutex_lock(&all->mu);
+  const struct topic *t = find(&all->tree, &(struct topic_name){TOPIC_CHANNEL, news->channel, news->channel_n});
+  size_t n = t ? t->count : 0;
+  if (t && posts) post(all, t, m);
+  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t; t = LIST_NEXT(t, of_kind)) {
+    if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
+    n += t->count;
+    if (posts) post(all, t, m);
+  }
+  pthread_mutex_unlock(&all->mu);
+  message_unref(m);
+  return n;
+}
+
+size_t channels_publish(struct channels *all, const struct news *news) {
+  return reach(all, news, true);
+}
+
+size_t channels_audience(struct channels *all, const struct news *news) {
+  return reach(all, news, false);
+}
+
+size_t channels_woken(struct channels *all, unsigned loop) {
+  return atomic_load(&all->lines[loop].count);
+}
+
+void *channels_next_woken(struct channels *all, unsigned loop) {
+  pthread_mutex_lock(&all->mu);
+  const struct subscriber *who = TAILQ_FIRST(&all->lines[loop].woken);
+  pthread_mutex_unlock(&all->mu);
+  return who ? who->owner : NULL;
+}
+
+bool subscriber_collect(struct subscriber *who, hear_fn hear) {
+  struct line *line = &who->all->lines[who->loop];
+  pthread_mutex_lock(&who->all->mu);
+  struct inbox in = who->inbox;
+  who->inbox = (struct inbox){0};
+  if (who->woken) {
+    TAILQ_REMOVE(&line->woken, who, in_line);
+    atomic_fetch_sub(&line->count, 1);
+  }
+  who->woken = false;
+  pthread_mutex_unlock(&who->all->mu);
+  bool hears = hear && !in.lost;
+  for (size_t at = 0; at < in.letters.len;) {
+    struct letter l;
+    memcpy(&l, in.letters.data + at, sizeof l);
+    const struct topic_name pattern = {l.kind, in.letters.data + at + sizeof l, l.pattern_n};
+    hears = hears && hear(who->owner, l.kind == TOPIC_PATTERN ? &pattern : NULL, &l.message->news);
+    message_unref(l.message);
+    at += sizeof l + l.pattern_n;
+  }
+  buf_free(&in.letters);
+  return hears;
+}
+
+/* ---- subscribers ----------------------------------------------------------------------------------- */
+
+struct subscriber *subscriber_create(struct channels *all, unsigned loop, void *owner) {
+  struct subscriber *who = malloc(sizeof *who);
+  if (who) *who = (struct subscriber){.all = all, .loop = loop, .owner = owner};
+  return who;
+}
+
+static bool join(struct subscription *sub, struct subscriber *who, const struct topic_name *name) {
+  struct topic *t = topic_open(who->all, name);
+  if (!t) return false;
+  *sub = (struct subscription){.name = t->name, .topic = t, .who = who};
+  if (!tsearch(sub, &who->tree, by_name)) {
+    topic_close(who->all, t);
+    return false;
+  }
+  LIST_INSERT_HEAD(&t->subscriptions, sub, of_topic);
+  t->count++;
+  return true;
+}
+
+int subscriber_add(struct subscriber *who, const struct topic_name *name) {
+  if (subscriber_has(who, name)) return DW_OK;
+  struct subscription *sub = malloc(sizeof *sub);
+  pthread_mutex_lock(&who->all->mu);
+  const bool joined = sub && join(sub, who, name);
+  pthread_mutex_unlock(&who->all->mu);
+  if (!joined) {
+    free(sub);
+    return dw_fail_nomem(SUBSCRIPTION_BYTES + name->n);
+  }
+  LIST_INSERT_HEAD(&who->subscriptions[name->kind], sub, of_subscriber);
+  who->count[name->kind]++;
+  who->bytes += SUBSCRIPTION_BYTES + name->n;
+  return DW_OK;
+}
+
+void subscriber_remove(struct subscriber *who, const struct topic_name *name) {
+  struct subscription *sub = find(&who->tree, name);
+  if (!sub) return;
+  tdelete(sub, &who->tree, by_name);
+  LIST_REMOVE(sub, of_subscriber);
+  who->count[name->kind]--;
+  who->bytes -= SUBSCRIPTION_BYTES + name->n;
+  pthread_mutex_lock(&who->all->mu);
+  LIST_REMOVE(sub, of_topic);
+  sub->topic->count--;
+  topic_close(who->all, sub->topic);
+  pthread_mutex_unlock(&who->all->mu);
+  free(sub);
+}
+
+void subscriber_free(struct subscriber *who) {
+  for (const struct topic_name *name; (name = subscriber_next(who, TOPIC_CHANNEL, NULL));) subscriber_remove(who, name);
+  for (const struct topic_name *name; (name = subscriber_next(who, TOPIC_PATTERN, NULL));) subscriber_remove(who, name);
+  (void)subscriber_collect(who, NULL);
+  free(who);
+}
+
+bool subscriber_has(const struct subscriber *who, const struct topic_name *name) {
+  return find(&who->tree, name) != NULL;
+}
+
+const struct topic_name *subscriber_next(const struct subscriber *who, enum topic_kind kind,
+                                         const struct topic_name *after) {
+  const struct subscription *sub =
+      after ? LIST_NEXT((const struct subscription *)after, of_subscriber) : LIST_FIRST(&who->subscriptions[kind]);
+  return sub ? &sub->name : NULL;
+}
+
+size_t subscriber_count(const struct subscriber *who, enum topic_kind kind) {
+  return who->count[kind];
+}
+
+size_t subscriber_bytes(const struct subscriber *who) {
+  return who->bytes;
+}

@@ -1,0 +1,245 @@
+/* See delivery.h. */
+#include "replication/server/resp/pubsub/delivery.h"
+
+#include <stdio.h>
+
+#include "replication/failover/machine.h"
+#include "replication/node/pubsub_relay.h"
+#include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/internal.h"
+#include "wal/base/status.h"
+
+#define UNREAD_LONG (UNREAD_MAX / 4)
+#define UNREAD_LONG_NS 60000000000ull
+#define BESIDE_MESSAGE 64u /* bytes of RESP around it */
+#define CUT_OFF_TICKS 30u  /* of watch_ms; a switchover or an automatic rejoin passes through the same states sooner */
+
+/* ---- the server ------------------------------------------------------------------------------------ */
+
+static void wake_loop(void *server, unsigned loop) {
+  struct resp_server *s = server;
+  uv_async_send(&s->loops[loop]->wake);
+}
+
+static void on_heard(void *server) {
+  struct resp_server *s = server;
+  atomic_store(&s->post.heard, true);
+  wake_loop(s, 0);
+}
+
+int post_start(struct resp_server *s) {
+  s->post.channels = channels_create(s->loop_count, wake_loop, s);
+  if (!s->post.channels) return dw_fail_nomem(0);
+  s->post.node = engine_replication(s->e);
+  herald_listen(s->post.node, on_heard, s);
+  return DW_OK;
+}
+
+void post_stop(struct resp_server *s) {
+  herald_listen(s->post.node, NULL, NULL);
+}
+
+void post_metrics(struct resp_server *s, struct resp_metrics *m) {
+  m->channels = channels_topics(s->post.channels, TOPIC_CHANNEL);
+  m->patterns = channels_topics(s->post.channels, TOPIC_PATTERN);
+  m->slow_subscribers_total = atomic_load(&s->post.let_go);
+  m->messages_dropped_total = herald_dropped(s->post.node);
+}
+
+size_t post_publish(struct resp_server *s, const struct news *m) {
+  herald_tell(s->post.node, m); /* first: what a subscriber here publishes in answer must not overtake it */
+  return channels_publish(s->post.channels, m);
+}
+
+size_t post_publish_all(struct resp_server *s, const struct buf *items) {
+  size_t reached = 0;
+  struct news m;
+  for (size_t at = 0; news_next(items, &at, &m) == DW_OK;) reached += post_publish(s, &m);
+  return reached;
+}
+
+/* Who only publishes hears no READONLY, and would stay at a former primary, from which nothing reaches the others. */
+void post_published(struct conn *c) {
+  if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
+}
+
+/* ---- to a connection ------------------------------------------------------------------------------- */
+
+static bool keeps_up(struct conn *c, size_t more) {
+  const size_t unread = c->out.len + c->out_sending;
+  if (unread + more > UNREAD_MAX) return false;
+  if (unread <= UNREAD_LONG) {
+    c->behind_since_ns = 0;
+    return true;
+  }
+  const uint64_t now = server_now_ns();
+  if (!c->behind_since_ns) c->behind_since_ns = now;
+  return now - c->behind_since_ns < UNREAD_LONG_NS;
+}
+
+static bool hear(void *conn, const struct topic_name *pattern, const struct news *m) {
+  struct conn *c = conn;
+  const size_t bytes = BESIDE_MESSAGE + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
+  const size_t asks = c->asks; /* of a command that may be waiting for room */
+  if (c->quit) return true;    /* its last word is said */
+  if (!keeps_up(c, bytes) || memory_room(c, &c->out, bytes)) return false;
+  c->asks = asks;
+  resp_push(&c->out, c->proto, pattern ? 4 : 3);
+  resp_bulk_str(&c->out, pattern ? "pmessage" : "message");
+  if (pattern) resp_bulk(&c->out, pattern->bytes, pattern->n);
+  resp_bulk(&c->out, m->channel, m->channel_n);
+  resp_bulk(&c->out, m->text, m->text_n);
+  conn_dirty(c);
+  return !resp_lost();
+}
+
+static void let_go(struct conn *c) {
+  atomic_fetch_add(&c->s->post.let_go, 1);
+  server_log(c->s, DW_LOG_WARN, "RESP: no room for more messages to subscriber %s, %zu bytes are unread: closed",
+             c->peer, c->out.len + c->out_sending);
+  conn_drop(c);
+}
+
+static void check_rights(struct conn *c) {
+  if (!c->subscriber || access_listens(c)) return;
+  access_record(c, (struct audit_event){.kind = AUDIT_REFUSAL,
+                                        .event = "refused",
+                                        .what = "subscribe",
+                                        .why = "he may not listen any more: closed"});
+  conn_drop(c);
+}
+
+bool post_collect(struct conn *c) {
+  check_rights(c);
+  if (c->subscriber && !subscriber_collect(c->subscriber, hear)) let_go(c);
+  return !c->closing;
+}
+
+static void from_the_primary(struct resp_server *s) {
+  struct buf items = herald_take(s->post.node);
+  struct news m;
+  for (size_t at = 0; news_next(&items, &at, &m) == DW_OK;) channels_publish(s->post.channels, &m);
+  buf_free(&items);
+}
+
+/* Those who wait now, once: who gets more meanwhile wakes the loop again. */
+void post_deliver(struct resp_loop *l) {
+  struct channels *all = l->s->post.channels;
+  if (!all) return; /* the server could not start */
+  if (l->index == 0 && atomic_exchange(&l->s->post.heard, false)) from_the_primary(l->s);
+  for (size_t n = channels_woken(all, l->index); n; n--) {
+    struct conn *c = channels_next_woken(all, l->index);
+    if (!c || !post_collect(c) || c->out.len < IN_CHUNK) continue;
+    flush_out(c); /* so that a large message is not held once for each subscriber */
+    if (!c->closing) memory_settle(c);
+  }
+}
+
+/* ---- a node that cannot follow ---------------------------------------------------------------------- */
+
+/* True if the primary's messages will not reach this node until an operator acts. */
+static bool cut_off(const struct resp_server *s, const dw_status *v) {
+  struct failover_report report;
+  if (v->role == DW_PRIMARY) return v->fenced;
+  if (v->primary_state == DW_PEER_REFUSED) return true;
+  if (dw_problems(s->e, NULL, 0) & (DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_LOG_NEWER | DW_PROBLEM_DISK_FULL)) return true;
+  if (v->primary[0]) return false;
+  if (!s->opt.failover) return true;
+  s->opt.failover(s->opt.failover_arg, &report); /* the coordinator names the next primary */
+  return report.stranger;
+}
+
+/* Sentinel clients also subscribe to patterns such as "[-+]sdown", "+s*" and "switch-master". Some use "*". */
+static bool is_sentinel_pattern(const struct conn *c, const struct topic_name *p) {
+  static const uint8_t event[] = "+switch-master";
+  uint8_t channel[40] = "+";
+  size_t sign = 0;
+  while (sign < p->n && p->bytes[sign] && strchr("[+-]", p->bytes[sign])) sign++;
+  if ((sign || c->asked_sentinel) && resp_glob(p->bytes, p->n, event, sizeof event - 1)) return true;
+  if (p->n - sign >= sizeof channel) return false;
+  memcpy(channel + 1, p->bytes + sign, p->n - sign);
+  return post_is_sentinels(channel, 1 + p->n - sign) || post_is_sentinels(p->bytes, p->n);
+}
+
+static bool hears_only_sentinel(const struct conn *c) {
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_CHANNEL, t));)
+    if (!post_is_sentinels(t->bytes, t->n)) return false;
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_PATTERN, t));)
+    if (!is_sentinel_pattern(c, t)) return false;
+  return true;
+}
+
+/* A subscriber cannot tell a quiet channel from a node that gets no messages. Disconnected, it looks for the primary.
+ */
+static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
+  unsigned dropped = 0;
+  l->cut_off_ticks = cut_off(l->s, v) ? l->cut_off_ticks + 1 : 0;
+  if (l->cut_off_ticks < CUT_OFF_TICKS) return;
+  l->cut_off_ticks = 0;
+  for (struct conn *c = l->conns; c; c = c->next) {
+    if (!c->subscriber || c->closing || hears_only_sentinel(c)) continue;
+    conn_drop(c);
+    dropped++;
+  }
+  if (dropped)
+    server_log(l->s, DW_LOG_WARN,
+               "RESP: disconnected %u subscribers because this node cannot follow a primary and would miss its "
+               "messages. 'dabbawal status' shows the cause",
+               dropped);
+}
+
+/* ---- +switch-master -------------------------------------------------------------------------------- */
+
+/* "<name> <old ip> <old port> <new ip> <new port>", as this client reaches them. False: as `hear`. */
+static bool tell_switch(struct conn *c, const char *before, const char *now) {
+  static const uint8_t channel[] = "+switch-master";
+  char old_at[DW_ADDRESS_BYTES], new_at[DW_ADDRESS_BYTES], old_host[DW_ADDRESS_BYTES], new_host[DW_ADDRESS_BYTES];
+  char text[2 * DW_ADDRESS_BYTES + CLUSTER_NAME_BYTES + 32];
+  int old_port, new_port;
+  conn_reach(c, before, old_at);
+  conn_reach(c, now, new_at);
+  if (!address_split(old_at, old_host, &old_port) || !address_split(new_at, new_host, &new_port)) return true;
+  snprintf(text, sizeof text, "%s %s %d %s %d", c->s->cluster_name, old_host, old_port, new_host, new_port);
+  const struct news m = {
+      .channel = channel, .channel_n = sizeof channel - 1, .text = (uint8_t *)text, .text_n = strlen(text)};
+  if (subscriber_has(c->subscriber, &(struct topic_name){TOPIC_CHANNEL, m.channel, m.channel_n}) && !hear(c, NULL, &m))
+    return false;
+  for (const struct topic_name *p = NULL; (p = subscriber_next(c->subscriber, TOPIC_PATTERN, p));)
+    if (resp_glob(p->bytes, p->n, m.channel, m.channel_n) && !hear(c, p, &m)) return false;
+  return true;
+}
+
+static void on_watch(uv_timer_t *t) {
+  struct resp_loop *l = t->data;
+  const uint64_t users = l->s->opt.users ? atomic_load(users_version(l->s->opt.users)) : 0;
+  for (struct conn *c = l->conns; users != l->users_watched && c; c = c->next) check_rights(c);
+  l->users_watched = users;
+  const dw_status *v = loop_view(l, true);
+  drop_cut_off_subscribers(l, v);
+  if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
+  char before[DW_ADDRESS_BYTES];
+  memcpy(before, l->watched, sizeof before);
+  memcpy(l->watched, v->primary_client, sizeof l->watched);
+  if (!before[0]) return;
+  for (struct conn *c = l->conns; c; c = c->next)
+    if (c->subscriber && !tell_switch(c, before, l->watched)) let_go(c);
+}
+
+int post_join(struct conn *c) {
+  struct resp_loop *l = c->l;
+  if (c->subscriber) return DW_OK;
+  c->subscriber = subscriber_create(c->s->post.channels, l->index, c);
+  if (!c->subscriber) return dw_fail_nomem(0);
+  if (l->subscribers++) return DW_OK;
+  l->cut_off_ticks = 0;
+  memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
+  uv_timer_start(&l->watch, on_watch, c->s->opt.watch_ms, c->s->opt.watch_ms);
+  return DW_OK;
+}
+
+void post_leave(struct conn *c) {
+  if (!c->subscriber) return;
+  subscriber_free(c->subscriber);
+  c->subscriber = NULL;
+  if (!--c->l->subscribers) uv_timer_stop(&c->l->watch);
+}

@@ -1,0 +1,384 @@
+/* See preauth.h. */
+#include "replication/server/security/preauth.h"
+
+#include <errno.h>
+#include <netinet/tcp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "replication/util/address.h"
+#include "wal/base/env.h"
+#include "wal/base/status.h"
+
+#define MS 1000000ull
+#define SLICE_NS MS
+#define SWEEP_MS 100u
+#define READ_BYTES 4096u
+#define RECORD_HEAD_BYTES 5 /* of TLS: type, version, length */
+#define SAID_MOST 20u       /* refusals in the log within... */
+#define SAID_NS (10000 * MS)
+
+/* A connection that is not the owner's yet. */
+struct guest {
+  struct stranger s;
+  struct lobby *lobby;
+  uv_poll_t poll;
+  int fd;
+  int awaited; /* bytes that the kernel is to have before it wakes us; 0: any */
+  uint64_t placed_ns;
+  struct tls *tls;
+  struct buf plain, wire;
+  char peer[ADDRESS_SOCKET_BYTES];
+};
+
+static void on_turn(uv_idle_t *);
+static void on_sweep(uv_timer_t *);
+static void on_ready(uv_poll_t *, int status, int events);
+
+uint64_t lobby_now_ns(void) {
+  return env_posix()->ops->mono_ns(env_posix());
+}
+
+/* ---- what people hear ------------------------------------------------------------------------------ */
+
+static void say(const struct lobby *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+static void say(const struct lobby *l, const char *fmt, ...) {
+  char line[700];
+  va_list ap;
+  const int n = snprintf(line, sizeof line, "%s: ", l->opt.name);
+  va_start(ap, fmt);
+  vsnprintf(line + n, sizeof line - (size_t)n, fmt, ap);
+  va_end(ap);
+  if (l->opt.log) l->opt.log(l->opt.log_arg, DW_LOG_WARN, line);
+}
+
+/* The port is another one each time. With it no two refusals would be alike (audit_rate_limit.h), and one client that
+ * tries again and again would leave no room on the record for those of others. */
+static void without_port(const char *why, const char *peer, char *out, size_t cap) {
+  const char *at = strstr(why, peer), *port = strrchr(peer, ':');
+  if (at && port)
+    snprintf(out, cap, "%.*s%s", (int)(at - why + (port - peer)), why, at + strlen(peer));
+  else
+    snprintf(out, cap, "%s", why);
+}
+
+void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, const char *why) {
+  const uint64_t now = lobby_now_ns();
+  char reason[500];
+  without_port(why, peer, reason, sizeof reason);
+  audit_record(l->opt.audit,
+               &(struct audit_event){.kind = AUDIT_REFUSAL,
+                                     .event = "tls-refused",
+                                     .via = l->opt.via,
+                                     .address = peer,
+                                     .certificate = tls && tls_peer(tls)->who.name[0] ? tls_peer(tls)->who.name : NULL,
+                                     .why = reason});
+  if (now - l->said_since_ns > SAID_NS) l->said_since_ns = now, l->said = 0;
+  if (l->said == SAID_MOST) {
+    l->unsaid++;
+    return;
+  }
+  if (l->unsaid) say(l, "%u more connections were refused for TLS, too many for a line each", l->unsaid);
+  l->said++, l->unsaid = 0;
+  say(l, "%s: closed", why);
+}
+
+void lobby_refused_tls(struct lobby *l, const char *peer) {
+  char why[160];
+  snprintf(why, sizeof why, "%s speaks TLS to a port that has none (--tls)", peer);
+  lobby_refused(l, peer, NULL, why);
+}
+
+/* ---- lines ----------------------------------------------------------------------------------------- */
+
+void lobby_forget(struct lobby *l, struct stranger *s) {
+  if (s->line == LOBBY_NONE) return;
+  *(s->prev ? &s->prev->next : &l->lines[s->line].head) = s->next;
+  *(s->next ? &s->next->prev : &l->lines[s->line].tail) = s->prev;
+  l->lines[s->line].count--;
+  l->count--;
+  if (l->opt.total) atomic_fetch_sub(l->opt.total, 1);
+  s->line = LOBBY_NONE;
+}
+
+void lobby_watch(struct lobby *l, struct stranger *s, enum lobby_line line) {
+  if (s->line == line) return;
+  lobby_forget(l, s);
+  s->line = line;
+  s->prev = l->lines[line].tail;
+  s->next = NULL;
+  *(s->prev ? &s->prev->next : &l->lines[line].head) = s;
+  l->lines[line].tail = s;
+  l->lines[line].count++;
+  l->count++;
+  if (l->opt.total) atomic_fetch_add(l->opt.total, 1);
+  if (!uv_is_active((uv_handle_t *)&l->sweep)) uv_timer_start(&l->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
+}
+
+static void expel(struct lobby *l, struct stranger *s, bool late) {
+  lobby_forget(l, s);
+  s->expel(s, late);
+}
+
+static void crowd_out(struct lobby *l, struct stranger *s) {
+  const uint64_t so_far = ++l->expelled; /* 1, 2, 4, 8... */
+  if (!(so_far & (so_far - 1)))
+    say(l, "%u connections have not said who they are; %llu such were closed so far, to make room for new ones",
+        l->count, (unsigned long long)so_far);
+  expel(l, s, false);
+}
+
+void lobby_make_room(struct lobby *l) {
+  unsigned longest = LOBBY_SILENT;
+  for (unsigned i = longest; i < LOBBY_LINES; i++)
+    if (l->lines[i].count > l->lines[longest].count) longest = i;
+  if (l->count) crowd_out(l, l->lines[longest].head);
+}
+
+/* ---- a guest's ends -------------------------------------------------------------------------------- */
+
+static void on_closed(uv_handle_t *h) {
+  free(h->data);
+}
+
+/* Its socket is no longer watched, and may be closed or given away. */
+static void release(struct guest *g) {
+  lobby_forget(g->lobby, &g->s);
+  buf_free(&g->wire);
+  uv_close((uv_handle_t *)&g->poll, on_closed);
+}
+
+static void leave(struct guest *g) {
+  const struct lobby_options *o = &g->lobby->opt;
+  release(g);
+  close(g->fd);
+  tls_free(g->tls);
+  buf_free(&g->plain);
+  if (o->left) o->left(o->ctx);
+}
+
+static void admit(struct guest *g) {
+  struct entrance e = {.fd = g->fd, .tls = g->tls, .plain = g->plain, .since_ns = g->s.since_ns};
+  release(g);
+  g->lobby->opt.admitted(g->lobby->opt.ctx, &e);
+}
+
+static void await(struct guest *g, enum lobby_line line, int events) {
+  lobby_watch(g->lobby, &g->s, line);
+  uv_poll_start(&g->poll, events, on_ready);
+}
+
+/* To close a socket with unread input would take back the last word: so the peer hangs up first. */
+static void send_away(struct guest *g, const void *word, size_t n) {
+  if (n) (void)send(g->fd, word, n, MSG_NOSIGNAL);
+  shutdown(g->fd, SHUT_WR);
+  tls_free(g->tls);
+  g->tls = NULL;
+  buf_free(&g->plain);
+  buf_free(&g->wire);
+  await(g, LOBBY_LEAVING, UV_READABLE);
+}
+
+static void expel_guest(struct stranger *s, bool late) {
+  struct guest *g = (struct guest *)s;
+  char why[160];
+  if (late && g->tls) {
+    snprintf(why, sizeof why, "%s has not finished its handshake within %u ms", g->peer, g->lobby->opt.patience_ms);
+    lobby_refused(g->lobby, g->peer, NULL, why);
+  }
+  leave(g);
+}
+
+/* ---- the first bytes ------------------------------------------------------------------------------- */
+
+static bool gone(ssize_t n) {
+  return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
+}
+
+static void wake_at(struct guest *g, int bytes) {
+  g->awaited = bytes;
+  setsockopt(g->fd, SOL_SOCKET, SO_RCVLOWAT, &(int){bytes ? bytes : 1}, sizeof(int));
+}
+
+/* Is its first record there? Who is woken for less than it waits for has hung up, and the handshake will find that out.
+ */
+static bool hello_is_whole(struct guest *g, const uint8_t *head, ssize_t n) {
+  int there = 0, need = RECORD_HEAD_BYTES + (n == RECORD_HEAD_BYTES ? head[3] << 8 | head[4] : 0);
+  const bool whole = ioctl(g->fd, FIONREAD, &there) || there >= need || need == g->awaited ||
+                     need > RECORD_HEAD_BYTES + (int)TLS_RECORD_BYTES;
+  if (!whole || g->awaited) wake_at(g, whole ? 0 : need);
+  return whole;
+}
+
+static void plain_has_come(struct guest *g) {
+  const struct lobby_options *o = &g->lobby->opt;
+  char why[160];
+  if (g->awaited) wake_at(g, 0);
+  if (!o->tls_required) {
+    admit(g);
+    return;
+  }
+  snprintf(why, sizeof why, "%s sent plain bytes to a port that wants TLS", g->peer);
+  lobby_refused(g->lobby, g->peer, NULL, why);
+  send_away(g, o->wants_tls, strlen(o->wants_tls));
+}
+
+static void look(struct guest *g) {
+  struct lobby *l = g->lobby;
+  uint8_t head[RECORD_HEAD_BYTES];
+  const ssize_t n = recv(g->fd, head, sizeof head, MSG_PEEK);
+  if (gone(n)) leave(g); /* as a load balancer's check does */
+  if (n <= 0) return;
+  if (tls_sniff(head, (size_t)n) == TLS_IS_PLAIN) {
+    plain_has_come(g);
+  } else if (!l->opt.tls) {
+    lobby_refused_tls(l, g->peer);
+    send_away(g, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
+  } else if (hello_is_whole(g, head, n)) {
+    await(g, LOBBY_HELLO, 0);
+    uv_idle_start(&l->turn, on_turn);
+  }
+}
+
+static void on_ready(uv_poll_t *h, int status, int events) {
+  struct guest *g = h->data;
+  uint8_t dropped[READ_BYTES];
+  (void)events;
+  if (status < 0) {
+    leave(g);
+  } else if (g->s.line == LOBBY_SILENT) {
+    look(g);
+  } else if (g->s.line == LOBBY_LEAVING) {
+    if (gone(recv(g->fd, dropped, sizeof dropped, 0))) leave(g);
+  } else {
+    await(g, LOBBY_DUE, 0);
+    uv_idle_start(&g->lobby->turn, on_turn);
+  }
+}
+
+void lobby_take(struct lobby *l, int fd) {
+  struct sockaddr_storage from = {0};
+  socklen_t n = sizeof from;
+  struct guest *g = calloc(1, sizeof *g);
+  if (!g || getpeername(fd, (struct sockaddr *)&from, &n) || uv_poll_init(l->turn.loop, &g->poll, fd)) {
+    free(g);
+    close(fd);
+    if (l->opt.left) l->opt.left(l->opt.ctx);
+    return;
+  }
+  g->s = (struct stranger){.since_ns = lobby_now_ns(), .expel = expel_guest};
+  g->lobby = l;
+  g->fd = fd;
+  g->poll.data = g;
+  address_format((struct sockaddr *)&from, g->peer, sizeof g->peer);
+  setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+  await(g, LOBBY_SILENT, UV_READABLE);
+}
+
+/* ---- handshakes ------------------------------------------------------------------------------------ */
+
+static int hear(struct guest *g) {
+  uint8_t bytes[READ_BYTES];
+  int rc = g->tls ? DW_OK : tls_new(g->lobby->opt.tls, TLS_FROM_CLIENT, g->peer, NULL, &g->tls);
+  if (rc || g->wire.len) return rc;
+  const ssize_t n = recv(g->fd, bytes, sizeof bytes, 0);
+  if (gone(n))
+    return dw_fail(DW_IO, "%s hung up during the handshake: perhaps it does not accept our certificate", g->peer);
+  rc = n > 0 ? tls_input(g->tls, bytes, (size_t)n, &g->plain, &g->wire) : DW_OK;
+  return rc == DW_CLOSED && tls_ready(g->tls) ? DW_OK : rc; /* it has said all in one breath */
+}
+
+static void step(struct guest *g) {
+  if (hear(g)) {
+    lobby_refused(g->lobby, g->peer, g->tls, dw_last_error());
+    send_away(g, g->wire.data, g->wire.len);
+    return;
+  }
+  const ssize_t sent = g->wire.len ? send(g->fd, g->wire.data, g->wire.len, MSG_NOSIGNAL) : 0;
+  if (sent > 0) buf_consume(&g->wire, (size_t)sent);
+  if (sent < 0 && gone(sent))
+    leave(g);
+  else if (!g->wire.len && tls_ready(g->tls))
+    admit(g);
+  else
+    await(g, LOBBY_HANDSHAKE, g->wire.len ? UV_WRITABLE : UV_READABLE);
+}
+
+static bool place_is_free(struct lobby *l, uint64_t now) {
+  if (l->lines[LOBBY_HANDSHAKE].count < LOBBY_HANDSHAKES) return true;
+  for (struct stranger *s = l->lines[LOBBY_HANDSHAKE].head; s; s = s->next)
+    if (now - ((struct guest *)s)->placed_ns > LOBBY_PLACE_MS * MS) {
+      crowd_out(l, s);
+      return true;
+    }
+  return false;
+}
+
+/* What is begun is finished first. */
+static struct guest *next_guest(struct lobby *l, uint64_t now) {
+  if (l->lines[LOBBY_DUE].head) return (struct guest *)l->lines[LOBBY_DUE].head;
+  struct guest *g = (struct guest *)l->lines[LOBBY_HELLO].tail;
+  if (!g || !place_is_free(l, now)) return NULL;
+  g->placed_ns = now;
+  return g;
+}
+
+static void on_turn(uv_idle_t *h) {
+  struct lobby *l = h->data;
+  const uint64_t began = lobby_now_ns();
+  const bool yields = l->served && began < l->yields_until_ns;
+  uint64_t now = began;
+  l->served = false;
+  if (yields) return;
+  for (struct guest *g; now - began < SLICE_NS; now = lobby_now_ns()) {
+    if (!(g = next_guest(l, now))) {
+      uv_idle_stop(h);
+      break;
+    }
+    step(g);
+  }
+  l->yields_until_ns = now + (now - began);
+}
+
+/* ---- time ------------------------------------------------------------------------------------------ */
+
+/* It may be a plain client that has nothing to say yet, as those of a pool: whether that is allowed is the owner's
+ * question. */
+static bool may_stay_silent(const struct lobby *l, const struct stranger *s) {
+  return s->line == LOBBY_SILENT && !l->opt.tls_required && !((const struct guest *)s)->awaited;
+}
+
+static void on_sweep(uv_timer_t *h) {
+  struct lobby *l = h->data;
+  const uint64_t now = lobby_now_ns();
+  for (unsigned i = LOBBY_SILENT; i < LOBBY_LINES; i++)
+    for (struct stranger *s = l->lines[i].head, *next; s; s = next) {
+      next = s->next;
+      if (now < s->since_ns + l->opt.patience_ms * MS) continue;
+      if (may_stay_silent(l, s))
+        admit((struct guest *)s);
+      else
+        expel(l, s, true);
+    }
+  if (l->lines[LOBBY_HELLO].count) uv_idle_start(&l->turn, on_turn); /* a place may have become free */
+  if (!l->count) uv_timer_stop(h);
+}
+
+void lobby_open(struct lobby *l, uv_loop_t *loop, const struct lobby_options *o) {
+  *l = (struct lobby){.opt = *o};
+  l->opt.tls_required &= o->tls != NULL;
+  uv_idle_init(loop, &l->turn);
+  uv_timer_init(loop, &l->sweep);
+  l->turn.data = l->sweep.data = l;
+}
+
+void lobby_close(struct lobby *l) {
+  for (unsigned i = LOBBY_SILENT; i < LOBBY_LINES; i++)
+    while (l->lines[i].head) expel(l, l->lines[i].head, false);
+  uv_close((uv_handle_t *)&l->turn, NULL);
+  uv_close((uv_handle_t *)&l->sweep, NULL);
+}

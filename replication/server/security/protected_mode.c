@@ -1,0 +1,108 @@
+/* See protected_mode.h. */
+#include "replication/server/security/protected_mode.h"
+
+#include <netdb.h>
+#include <netinet/in.h>
+#include <unistd.h>
+
+#include "engine/core/daemon_hooks.h"
+#include "replication/util/address.h"
+#include "replication/tls/tls.h"
+#include "wal/base/status.h"
+
+static bool is_loopback(const struct sockaddr *at) {
+  if (at->sa_family == AF_INET) return ntohl(((const struct sockaddr_in *)at)->sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+  const struct in6_addr *six = &((const struct sockaddr_in6 *)at)->sin6_addr;
+  return IN6_IS_ADDR_LOOPBACK(six) || (IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == IN_LOOPBACKNET);
+}
+
+/* Any of a name's addresses may be the one that is bound. */
+static int look_at(struct closed *c, const char *option, const char *address, bool *reached) {
+  struct address a;
+  struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE}, *found;
+  if (!address) return DW_OK;
+  const int rc = address_parse(address, &a);
+  if (rc) return rc;
+  const int err = getaddrinfo(a.host[0] ? a.host : NULL, a.port, &hints, &found);
+  if (err) return address_lookup_failed(err, "can't listen on", address);
+  for (const struct addrinfo *ai = found; ai; ai = ai->ai_next) {
+    if (is_loopback(ai->ai_addr)) continue;
+    *reached = true;
+    if (!c->option) c->option = option, c->address = address;
+  }
+  freeaddrinfo(found);
+  return DW_OK;
+}
+
+int closed_look(const struct config *config, struct closed *c) {
+  *c = (struct closed){.tls = tls_is_asked_for(&config->engine),
+                       .tls_optional = config->engine.tls == DW_TLS_OPTIONAL,
+                       .insecure = config->insecure};
+  int rc = look_at(c, "--listen", config->listen, &c->nodes);
+  if (rc == DW_OK) rc = look_at(c, "--resp", config->resp, &c->clients);
+  return rc ? rc : look_at(c, "--http", config->http, &c->clients);
+}
+
+bool closed_unguarded(const struct closed *c) {
+  return c->option && !c->tls && !c->insecure;
+}
+
+bool closed_needs_log_in(const struct closed *c) {
+  return c->clients && !c->insecure;
+}
+
+static int refuse_if(const struct closed *c, bool closed) {
+  if (!closed || !closed_unguarded(c)) return DW_OK;
+  return dw_fail(DW_INVALID, "the cluster is closed, and %s %s has neither --tls-dir nor --insecure", c->option,
+                 c->address);
+}
+
+/* Users guard the ports of clients, but not that of nodes. */
+int closed_before_open(const struct closed *c, const struct hash128 *cluster_id, bool begins) {
+  return refuse_if(c, hash128_zero(cluster_id) ? begins : c->nodes && cluster_id_closed(cluster_id));
+}
+
+int closed_may_join(const struct closed *c, const struct hash128 *cluster_id) {
+  return refuse_if(c, cluster_id_closed(cluster_id));
+}
+
+int closed_once_open(const struct closed *c, const struct hash128 *cluster_id, bool has_users) {
+  return refuse_if(c, cluster_id_closed(cluster_id) && !has_users);
+}
+
+/* As it can stand in a shell's command. */
+static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_BYTES]) {
+  static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:";
+  struct address a = {0};
+  (void)address_parse(c->address, &a);
+  if (!a.host[strspn(a.host, "0.:")] && gethostname(a.host, sizeof a.host - 1) != 0) a.host[0] = 0;
+  const bool fit = a.host[strspn(a.host, "0123456789")] && !a.host[strspn(a.host, plain)];
+  snprintf(host, ADDRESS_HOST_BYTES, "%s", fit ? a.host : "HOST");
+}
+
+void closed_refusal(const struct closed *c, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]) {
+  char host[ADDRESS_HOST_BYTES];
+  host_for_certificate(c, host);
+  snprintf(
+      lines[0], CLOSED_LINE_BYTES,
+      "%s %.300s would let other machines in, and %s serves this one only until it has security settings. Give "
+      "--insecure if anybody on the network may read and write everything; else (docs/operations/security/README.md):",
+      c->option, c->address, joins ? "the cluster that it is to join" : "a new cluster");
+  snprintf(lines[1], CLOSED_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
+  snprintf(lines[2], CLOSED_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
+           joins ? "all nodes, each with its own, this one" : "again", host);
+}
+
+void closed_warning(const struct closed *c, bool log_in_required, char *out, size_t cap) {
+  const bool plain = !c->tls || c->tls_optional, nodes = c->nodes && plain, clients = c->clients && !log_in_required;
+  const char *text = "";
+  if (nodes && clients)
+    text = "anybody who reaches this node reads and writes everything: it asks for neither TLS nor a log-in";
+  else if (nodes)
+    text = "anybody who reaches --listen can copy all data and fence the primary: it does not ask for TLS";
+  else if (clients)
+    text = "anybody who reaches --resp or --http is served: no log-in is asked for";
+  else if (c->clients && plain)
+    text = "passwords and data may cross the network in the clear: it does not ask for TLS";
+  snprintf(out, cap, "%s%s", text, text[0] ? ". See docs/operations/security/README.md" : "");
+}

@@ -1,0 +1,175 @@
+/* The list of findings.h, its sentences, commands and JSON. What is found: findings_node.c. */
+#include "replication/server/status/findings.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/util/text.h"
+
+/* ---- sentences and commands ---------------------------------------------------------------------- */
+
+static void sentences_add_list(char *text, const char *fmt, va_list ap) {
+  char raw[2 * SENTENCES_BYTES];
+  size_t at = strlen(text);
+  vsnprintf(raw, sizeof raw, fmt, ap);
+  if (!raw[0] || at + 8 >= SENTENCES_BYTES) return;
+  if (at) text[at++] = ' ';
+  text_clean(text + at, SENTENCES_BYTES - at - 1, raw);
+  at = strlen(text);
+  if (text[at - 1] != '.') memcpy(text + at, ".", 2);
+}
+
+void sentences_add(char *text, const char *fmt, ...) {
+  va_list ap;
+  va_start(ap, fmt);
+  sentences_add_list(text, fmt, ap);
+  va_end(ap);
+}
+
+/* Within single quotes fish reads a backslash as an escape and sh does not: so that stands outside of them, too. */
+bool shell_word(char *line, size_t cap, const char *word) {
+  static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.,:/@_-";
+  const size_t n = strlen(word);
+  const bool quoted = !n || strspn(word, plain) != n;
+  size_t at = strlen(line), need = 1 + n + (quoted ? 2 : 0);
+  for (size_t i = 0; i < n; i++) need += word[i] == '\'' || word[i] == '\\' ? 3 : 0;
+  if (at + need >= cap || !text_is_utf8(word, n)) return false;
+  line[at++] = ' ';
+  if (quoted) line[at++] = '\'';
+  for (size_t i = 0; i < n; i++) {
+    if (word[i] == '\'' || word[i] == '\\')
+      at += (size_t)snprintf(line + at, cap - at, "'\\%c'", word[i]);
+    else
+      line[at++] = word[i];
+  }
+  if (quoted) line[at++] = '\'';
+  line[at] = '\0';
+  return true;
+}
+
+void commands_add(struct commands *c, const char *options, const char *const *words) {
+  char line[COMMAND_BYTES] = "dabbawal";
+  for (; *words; words++)
+    if (!**words || !shell_word(line, sizeof line, *words)) return;
+  const size_t n = strlen(line), more = strlen(options);
+  if (c->count == COMMAND_LINES || n + more >= sizeof line) return;
+  memcpy(line + n, options, more + 1);
+  memcpy(c->line[c->count++], line, n + more + 1);
+}
+
+/* ---- the list ------------------------------------------------------------------------------------ */
+
+struct findings *findings_new(const char *options) {
+  struct findings *all = malloc(sizeof *all); /* large, and mostly never touched */
+  if (!all) return NULL;
+  all->options = options;
+  all->count = all->left_out = 0;
+  return all;
+}
+
+bool findings_have(const struct findings *all, const char *name, const char *about) {
+  for (size_t i = 0; i < all->count; i++)
+    if (strcmp(all->at[i].name, name) == 0 && (!about || strcmp(all->at[i].about, about) == 0)) return true;
+  return false;
+}
+
+static struct finding *make_room(struct findings *all, enum finding_level level) {
+  size_t at = all->count;
+  while (at && all->at[at - 1].level < level) at--;
+  if (all->count == FINDINGS_MAX) {
+    all->left_out++;
+    if (at == FINDINGS_MAX) return &all->nowhere;
+    all->count--;
+  }
+  memmove(&all->at[at + 1], &all->at[at], (all->count++ - at) * sizeof *all->at);
+  return &all->at[at];
+}
+
+struct finding *findings_add(struct findings *all, const char *name, enum finding_level level, const char *about,
+                             const char *what, ...) {
+  struct finding *f = findings_have(all, name, about) ? &all->nowhere : make_room(all, level);
+  va_list ap;
+  text_clean(f->name, sizeof f->name, name);
+  text_clean(f->about, sizeof f->about, about);
+  f->level = level;
+  f->what[0] = f->advice[0] = '\0';
+  f->commands.count = 0;
+  va_start(ap, what);
+  sentences_add_list(f->what, what, ap);
+  va_end(ap);
+  return f;
+}
+
+/* The first sentence of the worst finding. */
+void findings_verdict(const struct findings *all, const char *well, struct verdict *v) {
+  size_t serious = 0;
+  while (serious < all->count && all->at[serious].level > FINDING_NOTE) serious++;
+  if (serious == FINDINGS_MAX) serious += all->left_out;
+  v->level = serious ? all->at[0].level : FINDING_NOTE;
+  v->summary[0] = '\0';
+  const char *text = serious ? all->at[0].what : well, *end = serious ? strstr(text, ". ") : NULL;
+  sentences_add(v->summary, "%.*s", end ? (int)(end - text) : (int)strlen(text), text);
+  if (serious == 2) sentences_add(v->summary, "One more thing needs attention");
+  if (serious > 2) sentences_add(v->summary, "%zu more things need attention", serious - 1);
+}
+
+const char *finding_level_name(enum finding_level level) {
+  return level == FINDING_CRITICAL ? "critical" : level == FINDING_WARNING ? "warning" : "note";
+}
+
+const char *verdict_level_name(enum finding_level level) {
+  return level == FINDING_NOTE ? "ok" : finding_level_name(level);
+}
+
+/* ---- JSON ---------------------------------------------------------------------------------------- */
+
+/* Adding fails only where there is no item. */
+bool commands_json(cJSON *o, const struct commands *c) {
+  cJSON *list = cJSON_AddArrayToObject(o, "commands");
+  for (size_t i = 0; list && i < c->count; i++)
+    if (!cJSON_AddItemToArray(list, cJSON_CreateString(c->line[i]))) return false;
+  return list != NULL;
+}
+
+static bool finding_json(cJSON *list, const struct finding *f) {
+  cJSON *o = cJSON_CreateObject();
+  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "finding", f->name) &&
+         cJSON_AddStringToObject(o, "level", finding_level_name(f->level)) &&
+         cJSON_AddStringToObject(o, "about", f->about) && cJSON_AddStringToObject(o, "what", f->what) &&
+         cJSON_AddStringToObject(o, "advice", f->advice) && commands_json(o, &f->commands);
+}
+
+bool findings_json(cJSON *o, const struct findings *all, const struct verdict *v) {
+  cJSON *verdict = cJSON_AddObjectToObject(o, "verdict");
+  if (!verdict || !cJSON_AddStringToObject(verdict, "level", verdict_level_name(v->level)) ||
+      !cJSON_AddStringToObject(verdict, "summary", v->summary))
+    return false;
+  cJSON *list = cJSON_AddArrayToObject(o, "findings");
+  for (size_t i = 0; list && i < all->count; i++)
+    if (!finding_json(list, &all->at[i])) return false;
+  return list != NULL;
+}
+
+static char *judged(const char *text) {
+  struct findings *all = findings_new("");
+  cJSON *status = all ? cJSON_Parse(text) : NULL, *o = status ? cJSON_CreateObject() : NULL;
+  struct verdict v;
+  char *json = NULL;
+  if (o) {
+    findings_of_node(all, status, NULL);
+    findings_node_verdict(all, status, &v);
+    if (findings_json(o, all, &v)) json = cJSON_PrintUnformatted(o);
+  }
+  cJSON_Delete(o);
+  cJSON_Delete(status);
+  free(all);
+  return json;
+}
+
+char *findings_json_join(char *status, size_t *n) {
+  char *more = judged(status), *all = text_json_join(status, more, n);
+  cJSON_free(more);
+  return all;
+}

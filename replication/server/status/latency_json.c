@@ -1,0 +1,40 @@
+/* See latency_json.h. */
+#include "replication/server/status/latency_json.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static void put_counts(FILE *f, const char *name, const struct latency_counts *each, unsigned n) {
+  struct latency_counts all = {0};
+  for (unsigned i = 0; i < n; i++) latency_join(&each[i], &all);
+  fprintf(f, ",\"%s\":{\"count\":%llu,\"sum_us\":%.0f,\"buckets\":", name, (unsigned long long)all.upto[LATENCY_BOUNDS],
+          all.sum_ns / 1000);
+  for (unsigned i = 0; i < LATENCY_BOUNDS; i++) fprintf(f, "%c%llu", i ? ',' : '[', (unsigned long long)all.upto[i]);
+  fputs("]}", f);
+}
+
+char *latency_json_join(char *status, const struct meter_readings *m, const struct resp_metrics *clients, size_t *n) {
+  char *all = NULL;
+  size_t len = 0;
+  FILE *f = open_memstream(&all, &len);
+  if (f) fwrite(status, 1, strlen(status) - 1, f); /* the object's last brace moves behind */
+  free(status);
+  if (!f) return NULL;
+  fputs(",\"latency\":{\"bounds_us\":", f);
+  for (unsigned i = 0; i < LATENCY_BOUNDS; i++)
+    fprintf(f, "%c%llu", i ? ',' : '[', (unsigned long long)(latency_bounds_ns[i] / 1000));
+  fputc(']', f);
+  put_counts(f, "commit", m->commits, METER_MODES);
+  put_counts(f, "sync", &m->syncs, 1);
+  put_counts(f, "apply", &m->applies, 1);
+  put_counts(f, "read", clients ? clients->read_times : NULL, clients ? RESP_CONSISTENCIES : 0);
+  fputs("}}", f);
+  const bool failed = ferror(f);
+  if (fclose(f) != 0 || failed) {
+    free(all);
+    return NULL;
+  }
+  if (n) *n = len;
+  return all;
+}

@@ -1,0 +1,109 @@
+/* See status_fields.h. */
+#include "replication/server/status/status_fields.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/util/address.h"
+#include "replication/util/text.h"
+
+#define NUMBER_MAX 18446744073709551616.0
+#define DIGITS "0123456789"
+
+static const cJSON *field(const cJSON *o, const char *name) {
+  return cJSON_IsObject(o) ? cJSON_GetObjectItemCaseSensitive(o, name) : NULL;
+}
+
+const cJSON *field_object(const cJSON *o, const char *name) {
+  const cJSON *v = field(o, name);
+  return cJSON_IsObject(v) ? v : NULL;
+}
+
+const cJSON *field_list(const cJSON *o, const char *name) {
+  const cJSON *v = field(o, name);
+  return cJSON_IsArray(v) ? v : NULL;
+}
+
+const char *field_text(const cJSON *o, const char *name) {
+  const char *text = cJSON_GetStringValue(field(o, name));
+  return text ? text : "";
+}
+
+const char *field_id(const cJSON *o, const char *name) {
+  const char *text = field_text(o, name);
+  const size_t digits = strspn(text, DIGITS);
+  return digits <= 20 && !text[digits] && text[0] != '0' ? text : "";
+}
+
+bool field_signed(const cJSON *o, const char *name, double *out) {
+  const cJSON *v = field(o, name);
+  if (!cJSON_IsNumber(v) || !(v->valuedouble >= -NUMBER_MAX && v->valuedouble <= NUMBER_MAX)) return false;
+  *out = v->valuedouble;
+  return true;
+}
+
+double field_number(const cJSON *o, const char *name) {
+  double v;
+  return field_signed(o, name, &v) && v >= 0 ? v : FIELD_UNKNOWN;
+}
+
+bool field_true(const cJSON *o, const char *name) {
+  return cJSON_IsTrue(field(o, name));
+}
+
+bool field_false(const cJSON *o, const char *name) {
+  return cJSON_IsFalse(field(o, name));
+}
+
+bool field_is(const cJSON *o, const char *name, const char *text) {
+  return strcmp(field_text(o, name), text) == 0;
+}
+
+const cJSON *field_find(const cJSON *o, const char *list, const char *key, const char *text) {
+  const cJSON *all = field_list(o, list);
+  for (const cJSON *one = all && *text ? all->child : NULL; one; one = one->next)
+    if (field_is(one, key, text)) return one;
+  return NULL;
+}
+
+bool field_gets_log(const cJSON *o, const char *name) {
+  return field_is(o, name, "streaming") || field_is(o, name, "catching-up");
+}
+
+bool field_connected(const cJSON *follower) {
+  return field_gets_log(follower, "state") || field_is(follower, "state", "bootstrapping");
+}
+
+bool field_is_status(const cJSON *o) {
+  return cJSON_IsString(field(o, "role"));
+}
+
+bool field_is_address(const char *text) {
+  static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS ".:-_[]%";
+  struct address a;
+  const size_t n = strspn(text, allowed);
+  if (!n || text[n] || n >= ADDRESS_BYTES || text[0] == '-' || address_parse(text, &a)) return false;
+  return a.host[0] && strcmp(a.host, "0.0.0.0") != 0 && strcmp(a.host, "::") != 0 && strcmp(a.port, "0") != 0;
+}
+
+struct words words_time(double ms) {
+  struct words w = {"unknown"};
+  if (ms < 0) return w;
+  if (ms < 999.5)
+    snprintf(w.text, sizeof w.text, "%.0f ms", ms);
+  else if (ms < 120e3)
+    snprintf(w.text, sizeof w.text, "%.1f s", ms / 1e3);
+  else if (ms < 7200e3)
+    snprintf(w.text, sizeof w.text, "%.0f min", ms / 60e3);
+  else if (ms < 172800e3)
+    snprintf(w.text, sizeof w.text, "%.1f h", ms / 3600e3);
+  else
+    snprintf(w.text, sizeof w.text, "%.0f days", ms / 86400e3);
+  return w;
+}
+
+struct words words_bytes(double bytes) {
+  struct words w = {"unknown"};
+  if (bytes >= 0) text_bytes(w.text, sizeof w.text, bytes);
+  return w;
+}

@@ -1,0 +1,361 @@
+/* dw_status as JSON. LSNs and counters are numbers (written exactly, not through a double), ids are strings (64 bits do
+ * not survive JavaScript), what is unknown is null. Regions and error texts may come from other nodes: cleaned first.
+ */
+#include "replication/server/status/status_json.h"
+
+#include <cjson/cJSON.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/apply/delay.h"
+#include "replication/health/delay_status.h"
+#include "replication/server/process/build_info.h"
+#include "replication/server/status/quorum_json.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+#include "wal/base/hash.h"
+
+const char *status_role(dw_role r) {
+  return r == DW_FOLLOWER ? "follower" : "primary";
+}
+
+const char *status_mode(dw_mode m) {
+  return m == DW_SYNC ? "sync" : m == DW_SEMI_SYNC ? "semi-sync" : "async";
+}
+
+const char *status_ack(dw_ack a) {
+  return a == DW_ACK_RECEIVED ? "received" : a == DW_ACK_APPLIED ? "applied" : "durable";
+}
+
+const char *status_peer_state(dw_peer_state s) {
+  static const char *const names[] = {"disconnected", "connecting", "bootstrapping",
+                                      "catching-up",  "streaming",  "refused"};
+  return (unsigned)s < sizeof names / sizeof *names ? names[s] : "unknown";
+}
+
+/* The add_* functions return false without memory, so that one && chain checks everything. */
+static bool add_u64(cJSON *o, const char *name, uint64_t v) {
+  char text[24];
+  snprintf(text, sizeof text, "%llu", (unsigned long long)v);
+  return cJSON_AddRawToObject(o, name, text) != NULL;
+}
+
+static bool add_known(cJSON *o, const char *name, uint64_t v) {
+  return v == UINT64_MAX ? cJSON_AddNullToObject(o, name) != NULL : add_u64(o, name, v);
+}
+
+static bool add_id(cJSON *o, const char *name, uint64_t v) {
+  char text[24];
+  snprintf(text, sizeof text, "%llu", (unsigned long long)v);
+  return cJSON_AddStringToObject(o, name, text) != NULL;
+}
+
+static bool add_text(cJSON *o, const char *name, const char *s) {
+  char clean[512];
+  text_clean(clean, sizeof clean, s);
+  return cJSON_AddStringToObject(o, name, clean) != NULL;
+}
+
+static bool add_bool(cJSON *o, const char *name, int v) {
+  return cJSON_AddBoolToObject(o, name, v != 0) != NULL;
+}
+
+static bool add_if(cJSON *o, const char *name, bool known, uint64_t v) {
+  return known ? add_u64(o, name, v) : cJSON_AddNullToObject(o, name) != NULL;
+}
+
+static bool add_signed_if(cJSON *o, const char *name, bool known, int64_t v) {
+  char text[24];
+  snprintf(text, sizeof text, "%lld", (long long)v);
+  return (known ? cJSON_AddRawToObject(o, name, text) : cJSON_AddNullToObject(o, name)) != NULL;
+}
+
+static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
+  if (!e) return true;
+  const struct follower_outlook one = outlook_of(&e->outlook, f);
+  const struct lag_verdict *v = &one.lag;
+  char text[LAG_TEXT_BYTES];
+  lag_verdict_say(v, text);
+  return add_text(o, "behind", lag_cause_name(v->cause)) && add_text(o, "behind_text", text) &&
+         add_if(o, "applies_per_s", v->has_rates, v->applies_per_s) &&
+         add_signed_if(o, "gains_per_s", v->has_rates, v->gains_per_s) &&
+         (v->trend == LAG_TREND_UNKNOWN ? cJSON_AddNullToObject(o, "catches_up") != NULL
+                                        : add_bool(o, "catches_up", v->trend == LAG_CATCHES_UP)) &&
+         add_if(o, "caught_up_in_ms", v->trend == LAG_CATCHES_UP, v->caught_up_in_ms) &&
+         add_signed_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
+}
+
+/* Of a node that has not said it: null. */
+static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_id) {
+  uint32_t i = 0;
+  while (u && i < u->count && u->node[i].node_id != node_id) i++;
+  return add_known(o, "format_reads", u && i < u->count && u->node[i].reads ? u->node[i].reads : UINT64_MAX);
+}
+
+static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
+                         const struct status_epochs *e) {
+  const char *why = e ? follower_reason(&e->reasons, f->node_id) : "";
+  const struct upgrade_verdict *u = e ? &e->upgrade : NULL;
+  cJSON *o = cJSON_CreateObject();
+  if (!o || !cJSON_AddItemToArray(list, o)) {
+    cJSON_Delete(o);
+    return false;
+  }
+  return add_id(o, "node_id", f->node_id) && add_text(o, "region", f->region) && add_text(o, "address", f->address) &&
+         add_text(o, "state", status_peer_state(f->state)) && add_u64(o, "received_lsn", f->received_lsn) &&
+         add_u64(o, "durable_lsn", f->durable_lsn) && add_u64(o, "applied_lsn", f->applied_lsn) &&
+         add_u64(o, "lag_lsns", f->lag_lsns) && add_u64(o, "lag_bytes", f->lag_bytes) &&
+         add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
+         add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
+         add_bool(o, "delayed", delayed) && add_text(o, "error", why) && add_lag(o, f, e) &&
+         (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
+}
+
+/* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's. */
+static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *u, const struct status_epochs *e) {
+  cJSON *list = cJSON_AddArrayToObject(o, "followers");
+  if (!list) return false;
+  for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++) {
+    const uint64_t id = s->followers[i].node_id;
+    if (!add_follower(list, &s->followers[i], !uncounted_has(u, id), delay_status_has(s, id), e)) return false;
+  }
+  return true;
+}
+
+static bool add_member(cJSON *list, const dw_member *m) {
+  cJSON *o = cJSON_CreateObject();
+  if (!o || !cJSON_AddItemToArray(list, o)) {
+    cJSON_Delete(o);
+    return false;
+  }
+  return add_id(o, "node_id", m->node_id) && add_text(o, "role", status_role(m->role)) &&
+         add_text(o, "client_address", m->client_address) && add_text(o, "address", m->address) &&
+         add_text(o, "region", m->region) && add_u64(o, "priority", m->priority);
+}
+
+static bool add_members(cJSON *o, const dw_status *s) {
+  cJSON *list = cJSON_AddArrayToObject(o, "members");
+  for (uint32_t i = 0; list && i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
+    if (!add_member(list, &s->members[i])) return false;
+  return list != NULL;
+}
+
+/* Whoever holds the next format up, by name; what the others read stands in `followers`. */
+static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs *e) {
+  char who[UPGRADE_TEXT_BYTES] = "";
+  if (!add_u64(o, "format", s->format) || !add_u64(o, "format_reads", s->format_reads)) return false;
+  if (!e) return true;
+  cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
+  for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
+    const struct upgrade_node *n = &e->upgrade.node[i];
+    cJSON *one = cJSON_CreateObject();
+    if (!one || !cJSON_AddItemToArray(list, one)) {
+      cJSON_Delete(one);
+      return false;
+    }
+    if (!add_id(one, "node_id", n->node_id) || !add_text(one, "address", n->address) ||
+        !add_known(one, "format_reads", n->reads ? n->reads : UINT64_MAX) || !add_bool(one, "holds_up", n->holds))
+      return false;
+  }
+  return list && add_bool(o, "upgrade_done", s->format >= s->format_reads) &&
+         add_text(o, "upgrade_waits_for", upgrade_holders(&e->upgrade, who));
+}
+
+static const char *reason_of(uint32_t reason) {
+  static const char *const names[] = {
+      [EPOCH_CREATED] = "created", [EPOCH_OPENED] = "opened", [EPOCH_PROMOTED] = "promoted"};
+  return reason && reason < sizeof names / sizeof *names ? names[reason] : "unknown";
+}
+
+static bool add_epoch(cJSON *list, const struct epoch_record *r) {
+  cJSON *o = cJSON_CreateObject();
+  if (!o || !cJSON_AddItemToArray(list, o)) {
+    cJSON_Delete(o);
+    return false;
+  }
+  char chain[33];
+  hash128_hex(&r->start.chain, chain);
+  return add_u64(o, "epoch", r->epoch) && add_u64(o, "term", epoch_term(r->epoch)) &&
+         add_id(o, "node_id", r->node_id) && add_text(o, "reason", reason_of(r->reason)) &&
+         add_u64(o, "wall_ms", r->wall_ns / 1000000) && add_u64(o, "start_lsn", r->start.lsn) &&
+         add_text(o, "start_chain", chain);
+}
+
+/* The newest ones, oldest first. */
+static bool add_epochs(cJSON *o, const struct status_epochs *e) {
+  if (!e) return true;
+  cJSON *list = cJSON_AddArrayToObject(o, "epochs");
+  for (size_t i = 0; list && i < e->count; i++)
+    if (!add_epoch(list, &e->last[i])) return false;
+  return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
+         add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
+         add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover) &&
+         quorum_json_add(o, &e->quorum);
+}
+
+int status_epochs_get(dw_engine *e, struct status_epochs *out) {
+  size_t cap = engine_epochs(e, NULL, 0) + 4;
+  struct epoch_record *all = calloc(cap, sizeof *all);
+  if (!all) return dw_fail_nomem(cap * sizeof *all);
+  out->total = engine_epochs(e, all, cap);
+  out->log_lines_lost = engine_log_lost(e);
+  health_facts_get(e, &out->facts);
+  host_warnings_get(e, &out->warnings);
+  follower_reasons_get(e, &out->reasons);
+  outlook_get(e, &out->outlook);
+  process_facts_get(&out->process);
+  quorum_report_get(e, &out->quorum);
+  engine_upgrade_look(e, &out->upgrade);
+  out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
+  (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
+  size_t there = out->total < cap ? out->total : cap;
+  out->count = there < STATUS_EPOCHS ? there : STATUS_EPOCHS;
+  memcpy(out->last, all + there - out->count, out->count * sizeof *all);
+  free(all);
+  return DW_OK;
+}
+
+static bool add_identity(cJSON *o, const dw_status *s) {
+  struct hash128 cluster;
+  char hex[33];
+  memcpy(cluster.b, s->cluster_id, 16);
+  hash128_hex(&cluster, hex);
+  return add_text(o, "role", status_role(s->role)) && add_id(o, "node_id", s->node_id) &&
+         add_text(o, "cluster_id", hash128_zero(&cluster) ? "" : hex) && add_text(o, "region", s->region) &&
+         add_text(o, "version", dw_version()) && add_text(o, "build", build_name());
+}
+
+/* Only of a node that has it. */
+static bool add_tls(cJSON *o, const dw_status *s) {
+  if (s->tls == DW_TLS_DEFAULT) return true;
+  cJSON *tls = cJSON_AddObjectToObject(o, "tls");
+  return tls && add_text(tls, "mode", s->tls == DW_TLS_REQUIRED ? "required" : "optional") &&
+         add_text(tls, "name", s->tls_name) && cJSON_AddNumberToObject(tls, "days_left", (double)s->tls_days_left) &&
+         add_u64(tls, "plain_links", s->tls_plain_links) && add_u64(tls, "refused", s->tls_refused);
+}
+
+/* What is wrong, most serious first; `error` is the first one's reason, where the engine has none of its own. */
+static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
+  cJSON *list = cJSON_AddArrayToObject(o, "problems");
+  for (unsigned i = 0; list && i < HEALTH_PROBLEMS; i++) {
+    if (!(h->problems & 1u << i)) continue;
+    cJSON *one = cJSON_CreateObject();
+    if (!one || !cJSON_AddItemToArray(list, one)) {
+      cJSON_Delete(one);
+      return false;
+    }
+    if (!add_text(one, "problem", health_name(i)) || !add_text(one, "why", h->why[i])) return false;
+  }
+  return list && add_text(o, "error", s->error[0] ? s->error : health_first(h, HEALTH_SERIOUS));
+}
+
+static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
+  bool done = add_u64(o, "epoch", s->epoch) && add_u64(o, "term", epoch_term(s->epoch)) &&
+              add_u64(o, "promised_epoch", s->promised_epoch) && add_id(o, "promised_node", s->promised_node) &&
+              add_bool(o, "fenced", s->fenced) && add_bool(o, "writable", health_leads(s, h)) &&
+              add_bool(o, "takes_writes", health_takes_writes(s, h)) && add_id(o, "primary_node", s->primary_node) &&
+              add_text(o, "primary_client", s->primary_client) && add_text(o, "mode", status_mode(s->mode)) &&
+              add_text(o, "ack", status_ack(s->ack)) && add_u64(o, "acks", s->acks) &&
+              add_bool(o, "degraded", s->degraded) && add_u64(o, "degraded_commits", s->degraded_commits) &&
+              add_u64(o, "degraded_count", s->degraded_count) && add_u64(o, "written_lsn", s->written_lsn) &&
+              add_u64(o, "durable_lsn", s->durable_lsn) && add_u64(o, "commit_lsn", s->commit_lsn) &&
+              add_u64(o, "applied_lsn", s->applied_lsn) && add_u64(o, "persisted_lsn", s->persisted_lsn) &&
+              add_u64(o, "oldest_lsn", s->oldest_lsn) && add_known(o, "staleness_ms", s->staleness_ms) &&
+              add_u64(o, "commits", s->commits) && add_u64(o, "raw_bytes", s->raw_bytes) &&
+              add_u64(o, "stored_bytes", s->stored_bytes) && add_u64(o, "syncs", s->syncs) &&
+              add_u64(o, "log_bytes", s->log_bytes) && add_u64(o, "record_cache_hits", s->record_cache_hits) &&
+              add_u64(o, "record_cache_misses", s->record_cache_misses) &&
+              add_u64(o, "record_cache_bytes", s->record_cache_bytes) && add_u64(o, "tokens", s->tokens) &&
+              add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
+              add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
+              add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
+              add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
+              add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
+              add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
+              add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
+              add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
+              add_u64(o, "damage_repaired", s->damage_repaired) && add_u64(o, "damage_now", s->damage_now) &&
+              add_u64(o, "repaired_blocks", s->repaired_blocks) && add_u64(o, "diverged_files", s->diverged_files) &&
+              add_u64(o, "diverged_commits", s->diverged_commits) &&
+              add_u64(o, "bootstrap_bytes", s->bootstrap_bytes) &&
+              add_u64(o, "bootstrap_reused_bytes", s->bootstrap_reused_bytes);
+  if (done && s->role == DW_FOLLOWER)
+    done = add_text(o, "primary", s->primary) && add_text(o, "primary_state", status_peer_state(s->primary_state));
+  return done;
+}
+
+static bool add_delay(cJSON *status, const dw_status *s) {
+  char text[DELAY_STATUS_BYTES];
+  if (!s->apply_delay_ms) return true;
+  delay_status_say(s, text);
+  cJSON *o = cJSON_AddObjectToObject(status, "delay");
+  return o && add_u64(o, "apply_delay_ms", s->apply_delay_ms) && add_u64(o, "applied_time_ms", s->applied_time_ms) &&
+         add_u64(o, "short_ms", s->delay_short_ms) && add_known(o, "primary_heard_ms", s->primary_heard_ms) &&
+         add_text(o, "hold", s->hold.kind ? delay_hold_text(&s->hold).text : "") &&
+         add_bool(o, "hold_at_once", s->hold.at_once) && add_bool(o, "hold_reached", s->hold_reached) &&
+         add_text(o, "text", text);
+}
+
+void status_health(const dw_status *s, const struct status_epochs *e, struct health *out) {
+  static const struct health_facts none;
+  health_judge(s, e ? &e->facts : &none, out);
+}
+
+static bool add_archive(cJSON *status, const dw_status *s) {
+  if (s->archive_state == DW_ARCHIVE_NONE) return true;
+  cJSON *o = cJSON_AddObjectToObject(status, "archive");
+  return o && add_text(o, "state", s->archive_state == DW_ARCHIVE_ACTIVE ? "active" : "standby") &&
+         add_u64(o, "archived_lsn", s->archived_lsn) && add_known(o, "age_ms", s->archive_age_ms) &&
+         add_u64(o, "waiting_ms", s->archive_lag_ms) && add_u64(o, "headroom_bytes", s->archive_headroom_bytes) &&
+         add_known(o, "headroom_ms", s->archive_headroom_ms) && add_u64(o, "gaps", s->archive_gaps) &&
+         add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error) &&
+         add_text(o, "loss", s->archive_loss) && add_text(o, "maintenance_error", s->archive_maintenance_error);
+}
+
+static bool add_disk(cJSON *status, const struct disk_outlook *d) {
+  if (!d->total_bytes) return cJSON_AddNullToObject(status, "disk") != NULL;
+  const struct disk_forecast *f = &d->forecast;
+  cJSON *o = cJSON_AddObjectToObject(status, "disk");
+  return o && add_u64(o, "total_bytes", d->total_bytes) && add_u64(o, "free_bytes", d->free_bytes) &&
+         add_u64(o, "left_bytes", d->left_bytes) && add_u64(o, "store_bytes", d->store_bytes) &&
+         add_u64(o, "log_replay_bytes", d->replay_bytes) && add_u64(o, "log_connected_bytes", d->connected_bytes) &&
+         add_u64(o, "log_absent_bytes", d->absent_bytes) &&
+         add_if(o, "growth_bytes_per_hour", f->grows, f->bytes_per_hour) &&
+         add_if(o, "full_in_ms", d->full || f->grows, d->full ? 0 : f->full_in_ms) &&
+         add_u64(o, "watched_ms", f->watched_ms);
+}
+
+static bool add_doubt(cJSON *status, const struct doubt_outlook *d) {
+  if (!d->last_lsn) return cJSON_AddNullToObject(status, "in_doubt") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "in_doubt");
+  return o && add_u64(o, "writes", doubt_writes(d)) && add_u64(o, "first_lsn", d->first_lsn) &&
+         add_u64(o, "last_lsn", d->last_lsn) && add_u64(o, "for_ms", d->for_ms) &&
+         add_bool(o, "since_open", d->since_open);
+}
+
+static bool add_process(cJSON *status, const struct process_facts *p) {
+  cJSON *files = cJSON_AddObjectToObject(status, "files");
+  return files && add_if(files, "open", p->open_files, p->open_files) &&
+         add_if(files, "limit", p->file_limit, p->file_limit) && add_u64(status, "pid", p->pid) &&
+         add_u64(status, "wall_ms", p->wall_ms) && add_if(status, "uptime_ms", p->uptime_ms, p->uptime_ms) &&
+         add_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
+}
+
+static bool add_outlook(cJSON *o, const struct status_epochs *e) {
+  return !e || (add_disk(o, &e->outlook.disk) && add_doubt(o, &e->outlook.doubt) && add_process(o, &e->process));
+}
+
+char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {
+  cJSON *o = cJSON_CreateObject();
+  struct health health;
+  status_health(s, e, &health);
+  char *text = o && add_identity(o, s) && add_followers(o, s, u, e) && add_members(o, s) && add_upgrade(o, s, e) &&
+                       add_epochs(o, e) && add_archive(o, s) && add_delay(o, s) && add_text(o, "copy_of", s->copy_of) &&
+                       add_outlook(o, e) && add_state(o, s, &health)
+                   ? cJSON_PrintUnformatted(o)
+                   : NULL;
+  cJSON_Delete(o);
+  if (text && n) *n = strlen(text);
+  return text;
+}

@@ -1,0 +1,48 @@
+/* dw_status as JSON: DW.STATUS and HTTP /status. */
+#ifndef DW_STATUS_JSON_H
+#define DW_STATUS_JSON_H
+
+#include <stddef.h>
+
+#include <stdbool.h>
+
+#include "engine/core/engine.h"
+#include "replication/stream/follower_reasons.h"
+#include "replication/health/health.h"
+#include "replication/health/forecast.h"
+#include "replication/health/quorum_report.h"
+#include "replication/server/process/process_info.h"
+#include "replication/membership/uncounted_followers.h"
+
+/* What dw_status has no room for: the end of the history of epochs, and more. */
+#define STATUS_EPOCHS 32u
+struct status_epochs {
+  uint64_t log_lines_lost; /* that the log did not take */
+  struct health_facts facts;
+  struct follower_reasons reasons;
+  struct outlook outlook;
+  struct process_facts process;
+  struct upgrade_verdict upgrade; /* who reads which format, and who holds the next one up */
+  int failover_ready;  /* dw_failover_ready */
+  char failover[400];  /* "": nobody to tell */
+  char settings_differ[400]; /* dw_settings_differ */
+  struct host_warnings warnings;
+  struct quorum_report quorum;
+  size_t total, count;
+  struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
+};
+int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
+
+/* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
+char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);
+#define STATUS_UNCOUNTED "it has not been found behind any address in --peers: name it there, on all nodes"
+/* health_judge; epochs may be NULL. */
+void status_health(const dw_status *, const struct status_epochs *, struct health *);
+
+/* Names as they stand in JSON, metrics and tables. Static. */
+const char *status_role(dw_role);
+const char *status_mode(dw_mode);
+const char *status_ack(dw_ack);
+const char *status_peer_state(dw_peer_state);
+
+#endif

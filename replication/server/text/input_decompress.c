@@ -1,0 +1,175 @@
+#include "replication/server/text/input_decompress.h"
+
+#include <lzma.h>
+#include <stdlib.h>
+#include <string.h>
+#include <zlib.h>
+#include <zstd.h>
+
+#include "replication/server/text/input.h"
+#include "wal/base/status.h"
+
+struct packing;
+
+struct unpacker {
+  const struct packing *how;
+  bool between; /* a packed piece has ended, and another one may begin */
+  bool full;    /* the last call filled all the room it had */
+  z_stream gzip;
+  lzma_stream xz;
+  ZSTD_DStream *zstd;
+};
+
+/* What one call of a library may take and give, and what it took and gave. */
+struct span {
+  const uint8_t *in;
+  uint8_t *out;
+  size_t in_bytes, out_bytes;
+};
+
+struct packing {
+  const char *name, *magic; /* ? stands for any byte */
+  size_t magic_bytes;
+  int (*begin)(struct unpacker *); /* each piece; NULL: not unpacked here */
+  int (*step)(struct unpacker *, struct span *);
+  const char *instead;
+};
+
+static int damaged(const char *why) {
+  return dw_fail(DW_CORRUPT, "the packed data is damaged: %s", why);
+}
+
+/* ---- gzip --------------------------------------------------------------------------------------- */
+
+static int gzip_begin(struct unpacker *u) {
+  int r =
+      u->gzip.state ? inflateReset(&u->gzip) : inflateInit2(&u->gzip, 15 + 16); /* the largest window, gzip's header */
+  return r == Z_OK ? DW_OK : dw_fail_nomem(sizeof u->gzip);
+}
+
+static int gzip_step(struct unpacker *u, struct span *s) {
+  z_stream *z = &u->gzip;
+  z->next_in = (Bytef *)(uintptr_t)s->in; /* it only reads there */
+  z->avail_in = (uInt)s->in_bytes;
+  z->next_out = s->out;
+  z->avail_out = (uInt)s->out_bytes;
+  int r = inflate(z, Z_NO_FLUSH);
+  s->in_bytes -= z->avail_in;
+  s->out_bytes -= z->avail_out;
+  u->between = r == Z_STREAM_END;
+  if (r == Z_MEM_ERROR) return dw_fail_nomem(0);
+  return r == Z_OK || r == Z_STREAM_END || r == Z_BUF_ERROR ? DW_OK : damaged(z->msg ? z->msg : "gzip");
+}
+
+/* ---- xz ----------------------------------------------------------------------------------------- */
+
+static int xz_begin(struct unpacker *u) {
+  return lzma_stream_decoder(&u->xz, INPUT_XZ_BYTES, 0) == LZMA_OK ? DW_OK : dw_fail_nomem(sizeof u->xz);
+}
+
+static int xz_step(struct unpacker *u, struct span *s) {
+  lzma_stream *x = &u->xz;
+  x->next_in = s->in;
+  x->avail_in = s->in_bytes;
+  x->next_out = s->out;
+  x->avail_out = s->out_bytes;
+  lzma_ret r = lzma_code(x, LZMA_RUN);
+  s->in_bytes -= x->avail_in;
+  s->out_bytes -= x->avail_out;
+  u->between = r == LZMA_STREAM_END;
+  if (r == LZMA_MEM_ERROR) return dw_fail_nomem(0);
+  if (r == LZMA_MEMLIMIT_ERROR)
+    return dw_fail(DW_UNSUPPORTED, "unpacking it takes more than %u MiB of memory: use xz -dc FILE |",
+                   INPUT_XZ_BYTES >> 20);
+  return r == LZMA_OK || r == LZMA_STREAM_END || r == LZMA_BUF_ERROR ? DW_OK : damaged("xz");
+}
+
+/* ---- zstd --------------------------------------------------------------------------------------- */
+
+static int zstd_begin(struct unpacker *u) {
+  if (!u->zstd) u->zstd = ZSTD_createDStream();
+  return u->zstd ? DW_OK : dw_fail_nomem(0);
+}
+
+static int zstd_step(struct unpacker *u, struct span *s) {
+  ZSTD_inBuffer in = {s->in, s->in_bytes, 0};
+  ZSTD_outBuffer out = {s->out, s->out_bytes, 0};
+  size_t r = ZSTD_decompressStream(u->zstd, &out, &in);
+  s->in_bytes = in.pos;
+  s->out_bytes = out.pos;
+  u->between = r == 0;
+  return ZSTD_isError(r) ? damaged(ZSTD_getErrorName(r)) : DW_OK;
+}
+
+/* ---- all of them -------------------------------------------------------------------------------- */
+
+static const struct packing packings[] = {
+    {"gzip", "\x1f\x8b\x08", 3, gzip_begin, gzip_step, NULL},
+    {"xz",
+     "\xfd"
+     "7zXZ\0",
+     6, xz_begin, xz_step, NULL},
+    {"zstd", "\x28\xb5\x2f\xfd", 4, zstd_begin, zstd_step, NULL},
+    {"bzip2", "BZh?1AY&SY", 10, NULL, NULL, "unpack it with bzcat"},
+    {"zip", "PK\3\4", 4, NULL, NULL, "unpack it; a spreadsheet (.xlsx, .ods) has to be saved as text with tabs"},
+    {"Excel", "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", 8, NULL, NULL, "save it as text with tabs"},
+};
+
+static bool begins(const struct packing *p, const uint8_t *head, size_t n) {
+  for (size_t i = 0; i < n && i < p->magic_bytes; i++)
+    if (p->magic[i] != '?' && (uint8_t)p->magic[i] != head[i]) return false;
+  return true;
+}
+
+int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct unpacker **out) {
+  const struct packing *how = NULL;
+  *known = true;
+  for (size_t i = 0; !how && i < sizeof packings / sizeof *packings; i++)
+    if (begins(&packings[i], head, n)) how = &packings[i];
+  if (how && n < how->magic_bytes) {
+    *known = end;
+    return DW_OK;
+  }
+  if (!how) return DW_OK;
+  if (!how->begin) return dw_fail(DW_UNSUPPORTED, "this is in the format of %s: %s", how->name, how->instead);
+  struct unpacker *u = calloc(1, sizeof *u);
+  if (!u) return dw_fail_nomem(sizeof *u);
+  u->how = how;
+  u->between = true;
+  *out = u;
+  return DW_OK;
+}
+
+void unpacker_free(struct unpacker *u) {
+  if (!u) return;
+  if (u->gzip.state) inflateEnd(&u->gzip);
+  lzma_end(&u->xz);
+  ZSTD_freeDStream(u->zstd);
+  free(u);
+}
+
+bool unpacker_has_more(const struct unpacker *u) {
+  return u && u->full;
+}
+
+int unpacker_run(struct unpacker *u, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n,
+                 bool *end) {
+  struct span s = {in, out, *used, *n};
+  int rc = DW_OK;
+  if (u->between && s.in_bytes) {
+    rc = u->how->begin(u);
+    u->between = false;
+  }
+  if (rc == DW_OK && !u->between)
+    rc = u->how->step(u, &s);
+  else
+    s.in_bytes = s.out_bytes = 0;
+  bool over = file_end && s.in_bytes == *used && s.out_bytes < *n;
+  if (rc == DW_OK && !u->between && !s.out_bytes && (over || (!s.in_bytes && *used)))
+    rc = over ? dw_fail(DW_CORRUPT, "the file ends in the middle of its packed data") : damaged("it does not go on");
+  u->full = s.out_bytes == *n;
+  *end = over && u->between;
+  *used = s.in_bytes;
+  *n = s.out_bytes;
+  return rc;
+}

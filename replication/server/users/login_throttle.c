@@ -1,0 +1,124 @@
+/* See login_throttle.h. A host's next turn ranks behind its last one and behind all that have begun: so each host gets
+ * one in every round. */
+#include "replication/server/users/login_throttle.h"
+
+#include <string.h>
+
+#define FAILURES_MOST 16u
+
+/* ---- failures ---------------------------------------------------------------------------------------- */
+
+static unsigned failures_of(const struct debt *d, uint64_t now_ns) {
+  return now_ns - d->failed_ns < FORGIVEN_NS ? d->failures : 0;
+}
+
+/* Before it the lane begins no turn. */
+static uint64_t paused_until(const struct turns *t, uint64_t lane) {
+  for (unsigned i = 0; i < DEBT_WAYS; i++) {
+    const struct debt *d = &t->debts[lane % DEBT_SETS][i];
+    if (!d->failures || d->lane != lane) continue;
+    const uint64_t pause = PAUSE_FIRST_NS << (d->failures - 1);
+    return d->failed_ns + (pause < PAUSE_MOST_NS ? pause : PAUSE_MOST_NS);
+  }
+  return 0;
+}
+
+/* The smallest debt makes room: failures under other names do not pay off a large one. */
+static void count_failure(struct turns *t, uint64_t lane, uint64_t now_ns) {
+  struct debt *set = t->debts[lane % DEBT_SETS], *d = set;
+  for (unsigned i = 0; i < DEBT_WAYS; i++) {
+    if (set[i].failures && set[i].lane == lane) {
+      d = &set[i];
+      break;
+    }
+    if (failures_of(&set[i], now_ns) < failures_of(d, now_ns)) d = &set[i];
+  }
+  const unsigned before = d->lane == lane ? failures_of(d, now_ns) : 0;
+  *d = (struct debt){lane, now_ns, before + (before < FAILURES_MOST)};
+}
+
+/* ---- asking ------------------------------------------------------------------------------------------ */
+
+static bool same_secret(const struct attempt *a, const struct attempt *b) {
+  return memcmp(a->secret, b->secret, sizeof a->secret) == 0;
+}
+
+struct survey {
+  unsigned of_lane, of_host;
+  uint64_t rank;          /* that a new turn would have */
+  struct turn *own, *any; /* with the same secret: in this lane; prompt, in any */
+  struct turn *room;      /* a free place, else the last turn if that ranks behind a new one; NULL: neither */
+};
+
+static struct survey survey(struct turns *t, const struct attempt *a) {
+  struct survey s = {.rank = t->rank + 1, .room = t->end < TURNS_MAX ? &t->at[t->end] : NULL};
+  struct turn *last = NULL;
+  for (struct turn *k = t->at + t->end; k != t->at;) {
+    if (!(--k)->rank) {
+      s.room = k;
+      continue;
+    }
+    s.of_lane += k->of.lane == a->lane;
+    s.of_host += k->of.host == a->host;
+    if (k->of.host == a->host && k->rank >= s.rank) s.rank = k->rank + 1;
+    if (!k->running && (!last || k->rank > last->rank)) last = k;
+    if (!same_secret(&k->of, a)) continue;
+    if (k->of.lane == a->lane) s.own = k;
+    if (k->prompt) s.any = k;
+  }
+  if (!s.room && last && last->rank > s.rank) s.room = last;
+  return s;
+}
+
+enum turn_answer turns_ask(struct turns *t, const struct attempt *a, bool proven, uint64_t now_ns, unsigned *place) {
+  const struct survey s = survey(t, a);
+  const bool clear = !s.of_lane && now_ns >= paused_until(t, a->lane);
+  const bool full = !s.room || s.of_lane >= TURNS_OF_LANE || s.of_host >= TURNS_OF_HOST;
+  if (clear && proven) return TURN_PASSES;
+  struct turn *shared = clear ? s.any : full ? NULL : s.own;
+  if (shared) {
+    if (clear && s.rank < shared->rank) shared->rank = s.rank;
+    *place = (unsigned)(shared - t->at);
+    return TURN_SHARED;
+  }
+  if (full) {
+    if (clear) count_failure(t, a->lane, now_ns);
+    return TURN_NONE;
+  }
+  const bool displaces = s.room->rank != 0;
+  if (displaces) count_failure(t, s.room->of.lane, now_ns);
+  *s.room = (struct turn){.of = *a, .rank = s.rank, .prompt = clear};
+  *place = (unsigned)(s.room - t->at);
+  if (*place == t->end) t->end++;
+  return displaces ? TURN_DISPLACES : TURN_NEW;
+}
+
+/* ---- taking turns ------------------------------------------------------------------------------------ */
+
+static bool waits_for_another(const struct turns *t, const struct turn *k) {
+  for (const struct turn *o = t->at; o < t->at + t->end; o++)
+    if (o->running && (o->of.lane == k->of.lane || same_secret(&o->of, &k->of))) return true;
+  return false;
+}
+
+bool turns_begin(struct turns *t, uint64_t now_ns, unsigned *place, uint64_t *wake_ns) {
+  struct turn *first = NULL;
+  *wake_ns = UINT64_MAX;
+  for (struct turn *k = t->at; k < t->at + t->end; k++) {
+    if (!k->rank || k->running || (first && first->rank <= k->rank)) continue;
+    const uint64_t until = paused_until(t, k->of.lane);
+    if (until > now_ns && until < *wake_ns) *wake_ns = until;
+    if (until <= now_ns && !waits_for_another(t, k)) first = k;
+  }
+  if (!first) return false;
+  first->running = true;
+  if (first->rank > t->rank) t->rank = first->rank;
+  *place = (unsigned)(first - t->at);
+  return true;
+}
+
+void turns_end(struct turns *t, unsigned place, bool failed, uint64_t now_ns) {
+  if (failed) count_failure(t, t->at[place].of.lane, now_ns);
+  t->at[place] = (struct turn){0};
+  while (t->end && !t->at[t->end - 1].rank) t->end--;
+}

@@ -1,0 +1,290 @@
+/* Passwords are tried here, by two threads that begin with the first one; login_throttle.h says when.
+ *
+ *   users_prove -> a turn, own or shared -> a prover: scrypt, unless it was proven before -> `ready` of all who wait ->
+ * users_proof_end
+ *
+ * What is remembered of a proven password is its HMAC under a key that lives and dies with the process, beside the hash
+ * that it gave: it counts only while the user has that hash. A name that is unknown, or switched off, is tried against
+ * a user who has no password, at the same cost. */
+#include <arpa/inet.h>
+#include <errno.h>
+#include <semaphore.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "replication/server/users/internal.h"
+#include "wal/base/env.h"
+#include "wal/base/status.h"
+#include "wal/base/thread.h"
+
+#define PROVERS 2u /* 16 MiB each, while it works */
+#define PATIENCE_S 20
+
+struct proof {
+  struct proof *next, **from; /* in its turn's list, while it is pending */
+  void (*ready)(void *);
+  void *arg;
+  enum proof_verdict verdict;
+  struct user *user; /* held, if it is right */
+  uint8_t hash[PASSWORD_HASH_BYTES];
+};
+
+/* What belongs to a turn. */
+struct trial {
+  struct proof *waiting;
+  struct user *user; /* held; NULL: nobody */
+  size_t n;
+  uint8_t password[];
+};
+
+/* All of it: users.mu. */
+struct provers {
+  uint8_t key[DIGEST_KEY_BYTES];
+  struct turns turns;
+  struct trial *trials[TURNS_MAX];
+  pthread_cond_t moved;
+  pthread_t threads[PROVERS];
+  unsigned count;
+  bool stop;
+};
+
+static uint64_t now_ns(void) {
+  return env_posix()->ops->mono_ns(env_posix());
+}
+
+/* Of which of his passwords the secret was proven; -1: of none. */
+static int proven_place(const struct user *one, const uint8_t secret[SECRET_DIGEST_BYTES]) {
+  for (int i = 0; one && i < one->is.passwords; i++)
+    if (secrets_equal(one->proven[i], secret, SECRET_DIGEST_BYTES)) return i;
+  return -1;
+}
+
+/* ---- the provers ------------------------------------------------------------------------------------- */
+
+/* hash: with PROOF_RIGHT. */
+static void trial_end(struct trial *k, enum proof_verdict verdict, const uint8_t *hash) {
+  for (struct proof *p = k->waiting, *next; p; p = next) {
+    next = p->next;
+    p->verdict = verdict;
+    if (verdict == PROOF_RIGHT) {
+      p->user = user_hold(k->user);
+      memcpy(p->hash, hash, sizeof p->hash);
+    }
+    p->ready(p->arg);
+  }
+  user_release(k->user);
+  explicit_bzero(k->password, k->n);
+  free(k);
+}
+
+/* Lets go of mu meanwhile. */
+static void take_turn(struct users *u, unsigned place) {
+  static const struct user_record nobody = {.cost = SCRYPT_COST};
+  struct provers *all = u->provers;
+  struct trial *k = all->trials[place];
+  const struct user_record *is = k->user ? &k->user->is : &nobody;
+  const uint8_t *secret = all->turns.at[place].of.secret;
+  uint8_t hash[PASSWORD_HASH_BYTES];
+  int rc = DW_OK, at = proven_place(k->user, secret);
+  if (at < 0) {
+    pthread_mutex_unlock(&u->mu);
+    rc = scrypt_tools.hash(is, k->password, k->n, hash);
+    pthread_mutex_lock(&u->mu);
+    if (rc == DW_OK) at = user_password_place(is, hash);
+  }
+  if (at >= 0 && k->user) memcpy(k->user->proven[at], secret, SECRET_DIGEST_BYTES);
+  turns_end(&all->turns, place, at < 0, now_ns());
+  all->trials[place] = NULL;
+  trial_end(k, rc ? PROOF_BUSY : at < 0 ? PROOF_WRONG : PROOF_RIGHT, at < 0 ? NULL : is->hash[at]);
+  pthread_cond_broadcast(&all->moved);
+}
+
+static void *prover(void *arg) {
+  struct users *u = arg;
+  pthread_mutex_lock(&u->mu);
+  for (struct provers *all = u->provers; !all->stop;) {
+    unsigned place;
+    uint64_t wake_ns;
+    const uint64_t now = now_ns();
+    if (turns_begin(&all->turns, now, &place, &wake_ns)) {
+      take_turn(u, place);
+    } else if (wake_ns == UINT64_MAX) {
+      pthread_cond_wait(&all->moved, &u->mu);
+    } else {
+      struct timespec at;
+      clock_gettime(CLOCK_MONOTONIC, &at);
+      const uint64_t ns = (uint64_t)at.tv_nsec + (wake_ns - now);
+      at = (struct timespec){at.tv_sec + (time_t)(ns / 1000000000u), (long)(ns % 1000000000u)};
+      pthread_cond_clockwait(&all->moved, &u->mu, CLOCK_MONOTONIC, &at);
+    }
+  }
+  pthread_mutex_unlock(&u->mu);
+  return NULL;
+}
+
+/* False: there is no thread. */
+static bool provers_start(struct users *u) {
+  if (!u->provers) {
+    struct provers *made = calloc(1, sizeof *made);
+    if (!made || secret_random(made->key, sizeof made->key) != DW_OK) {
+      free(made);
+      return false;
+    }
+    pthread_cond_init(&made->moved, NULL);
+    u->provers = made;
+  }
+  struct provers *all = u->provers;
+  while (all->count < PROVERS && thread_start(&all->threads[all->count], prover, u, "dw-passwords") == DW_OK)
+    all->count++;
+  return all->count > 0;
+}
+
+void provers_free(struct users *u) {
+  struct provers *all = u->provers;
+  if (!all) return;
+  pthread_mutex_lock(&u->mu);
+  all->stop = true;
+  pthread_cond_broadcast(&all->moved);
+  pthread_mutex_unlock(&u->mu);
+  for (unsigned i = 0; i < all->count; i++) pthread_join(all->threads[i], NULL);
+  for (unsigned i = 0; i < TURNS_MAX; i++)
+    if (all->trials[i]) trial_end(all->trials[i], PROOF_BUSY, NULL);
+  pthread_cond_destroy(&all->moved);
+  explicit_bzero(all->key, sizeof all->key);
+  free(all);
+}
+
+/* ---- asking ------------------------------------------------------------------------------------------ */
+
+#define HOST_BYTES 64u
+
+/* Without the port. Of IPv6 the network: whoever has one of its addresses has them all. */
+static void host_of(const char *peer, uint8_t out[HOST_BYTES]) {
+  char text[HOST_BYTES] = "";
+  struct in6_addr six;
+  const char *colon = strrchr(peer, ':');
+  const size_t n = colon ? (size_t)(colon - peer) : strlen(peer), bracket = n > 2 && peer[0] == '[';
+  memcpy(text, peer + bracket, n < sizeof text ? n - 2 * bracket : sizeof text - 1);
+  memset(out, 0, HOST_BYTES);
+  if (inet_pton(AF_INET6, text, &six) == 1 && !IN6_IS_ADDR_V4MAPPED(&six))
+    memcpy(out, &six, 8);
+  else
+    memcpy(out, text, sizeof text);
+}
+
+static int attempt_of(const struct provers *all, const struct credentials *c, struct attempt *a) {
+  struct {
+    uint8_t host[HOST_BYTES], name_n, name[USER_NAME_BYTES], password[USER_PASSWORD_MAX];
+  } in = {.name_n = (uint8_t)c->name_n};
+  const size_t name_bytes = sizeof in.name_n + sizeof in.name;
+  uint8_t host[SECRET_DIGEST_BYTES] = {0}, lane[SECRET_DIGEST_BYTES] = {0};
+  host_of(c->peer ? c->peer : "", in.host);
+  memcpy(in.name, c->name, c->name_n);
+  if (c->password_n) memcpy(in.password, c->password, c->password_n);
+  int rc = keyed_digest(all->key, &in, HOST_BYTES, host);
+  if (rc == DW_OK) rc = keyed_digest(all->key, &in, HOST_BYTES + name_bytes, lane);
+  if (rc == DW_OK) rc = keyed_digest(all->key, (uint8_t *)&in + HOST_BYTES, name_bytes + c->password_n, a->secret);
+  explicit_bzero(in.password, c->password_n);
+  a->host = get_u64(host);
+  a->lane = get_u64(lane);
+  return rc;
+}
+
+/* mu held. one: NULL if nobody of that name may log in. */
+static enum proof_verdict ask(struct users *u, struct user *one, const struct credentials *c, struct login *l,
+                              struct proof *p) {
+  struct attempt a;
+  unsigned place;
+  if (!provers_start(u) || attempt_of(u->provers, c, &a) != DW_OK) return PROOF_BUSY;
+  struct provers *all = u->provers;
+  struct trial *k = malloc(sizeof *k + c->password_n);
+  if (!k) return PROOF_BUSY;
+  const int proven = proven_place(one, a.secret);
+  const enum turn_answer answer = turns_ask(&all->turns, &a, proven >= 0, now_ns(), &place);
+  if (answer == TURN_NEW || answer == TURN_DISPLACES) {
+    if (answer == TURN_DISPLACES) trial_end(all->trials[place], PROOF_BUSY, NULL);
+    *k = (struct trial){.user = user_hold(one), .n = c->password_n};
+    if (k->n) memcpy(k->password, c->password, k->n);
+    all->trials[place] = k;
+    pthread_cond_signal(&all->moved);
+  } else {
+    free(k);
+  }
+  if (answer == TURN_NONE) return PROOF_BUSY;
+  if (answer == TURN_PASSES) {
+    login_set(l, LOGIN_PASSWORD, one, user_is(one)->hash[proven]);
+    return PROOF_RIGHT;
+  }
+  k = all->trials[place];
+  if (k->user != one && !all->turns.at[place].running) { /* he has changed since the first one asked */
+    user_release(k->user);
+    k->user = user_hold(one);
+  }
+  p->from = &k->waiting;
+  if ((p->next = k->waiting)) p->next->from = &p->next;
+  k->waiting = p;
+  return PROOF_PENDING;
+}
+
+static enum proof_verdict prove(struct users *u, const struct credentials *c, struct login *l, struct proof *p) {
+  const struct user_table *t = table_now(u);
+  if (!t) return PROOF_UNKNOWN;
+  if (!user_name_valid(c->name, c->name_n) || c->password_n > USER_PASSWORD_MAX) return PROOF_WRONG;
+  struct user *one = table_find(t, c->name, c->name_n);
+  if (one && !(one->is.flags & USER_ON)) one = NULL;
+  if (!one || !(one->is.flags & USER_NOPASS)) return ask(u, one, c, l, p);
+  login_set(l, LOGIN_PASSWORD, one, NULL);
+  return PROOF_RIGHT;
+}
+
+enum proof_verdict users_prove(struct users *u, const struct credentials *c, struct login *l, void (*ready)(void *),
+                               void *arg, struct proof **out) {
+  if (!u) return PROOF_WRONG;
+  struct proof *p = malloc(sizeof *p);
+  if (!p) return PROOF_BUSY;
+  *p = (struct proof){.ready = ready, .arg = arg, .verdict = PROOF_PENDING};
+  pthread_mutex_lock(&u->mu);
+  const enum proof_verdict verdict = prove(u, c, l, p);
+  if (verdict == PROOF_PENDING) *out = p;
+  pthread_mutex_unlock(&u->mu);
+  if (verdict != PROOF_PENDING) free(p);
+  return verdict;
+}
+
+enum proof_verdict users_proof_end(struct users *u, struct proof *p, struct login *l) {
+  struct login made = {0};
+  pthread_mutex_lock(&u->mu);
+  enum proof_verdict verdict = p->verdict;
+  if (verdict == PROOF_PENDING && (*p->from = p->next)) p->next->from = p->from;
+  pthread_mutex_unlock(&u->mu);
+  if (verdict == PROOF_RIGHT && l) { /* he may have changed meanwhile */
+    login_set(&made, LOGIN_PASSWORD, p->user, p->hash);
+    const enum standing s = users_look(u, &made);
+    if (s != STANDS_IN || !made.user) verdict = s == STANDS_UNKNOWN ? PROOF_UNKNOWN : PROOF_WRONG;
+    if (verdict == PROOF_RIGHT) login_set(l, LOGIN_PASSWORD, made.user, made.hash);
+  }
+  login_end(&made);
+  user_release(p->user);
+  free(p);
+  return verdict;
+}
+
+static void post(void *done) {
+  sem_post(done);
+}
+
+enum proof_verdict users_prove_now(struct users *u, const struct credentials *c, struct login *l) {
+  struct timespec until;
+  struct proof *p = NULL;
+  sem_t done;
+  sem_init(&done, 0, 0);
+  enum proof_verdict verdict = users_prove(u, c, l, post, &done, &p);
+  if (verdict == PROOF_PENDING) {
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_sec += PATIENCE_S;
+    while (sem_clockwait(&done, CLOCK_MONOTONIC, &until) != 0 && errno == EINTR) continue;
+    verdict = users_proof_end(u, p, l);
+  }
+  sem_destroy(&done);
+  return verdict == PROOF_PENDING ? PROOF_BUSY : verdict;
+}

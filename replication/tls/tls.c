@@ -1,0 +1,333 @@
+/* One connection of TLS: see tls.h.
+ *
+ * OpenSSL reads and writes through a BIO of ours, which for the length of a call points to the caller's bytes and the
+ * caller's buffer: nothing waits in between. An accepted connection has no SSL until its first record is whole, so that
+ * whoever is silent or slow costs what it has sent.
+ */
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/tls/tls_internal.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define HEAD_BYTES 5u               /* of a record: type, version, length */
+#define HELLO_HEAD_BYTES 4u         /* of a message of the handshake: type, length */
+#define RECORDS_OF_A_KEY (1u << 23) /* RFC 8446, 5.5 allows AES-GCM 2^24.5, and OpenSSL does not count */
+
+struct tls {
+  struct tls_context *context;
+  SSL *ssl;
+  enum tls_role role;
+  enum tls_failure failure;
+  bool ready, no_memory;
+  uint8_t first[TLS_NOT_HERE_BYTES]; /* of the peer's bytes */
+  size_t heard;                      /* bytes before `ready` */
+  uint32_t records;                  /* sealed with this key */
+  uint64_t trust;                    /* by which the peer was judged */
+  struct buf hello;                  /* until there is an SSL */
+  struct tls_peer peer;
+  char cluster[CERT_CLUSTER_BYTES]; /* ours */
+  const char *nodes;
+  char name[80];
+  const uint8_t *in; /* these three during a call */
+  size_t in_left;
+  struct buf *wire;
+  char host[];
+};
+
+static bool dials(const struct tls *t) {
+  return t->role == TLS_TO_NODE || t->role == TLS_TO_SERVER;
+}
+
+enum tls_sniffed tls_sniff(const void *bytes, size_t n) {
+  const uint8_t *p = bytes;
+  if (n > 0 && p[0] != SSL3_RT_HANDSHAKE && p[0] != SSL3_RT_ALERT) return TLS_IS_PLAIN;
+  if (n > 1 && p[1] != SSL3_VERSION_MAJOR) return TLS_IS_PLAIN;
+  return n < 3 ? TLS_UNDECIDED : p[2] <= 4 ? TLS_IS_TLS : TLS_IS_PLAIN;
+}
+
+/* ---- what OpenSSL calls --------------------------------------------------------------------- */
+
+static BIO_METHOD *bio_method;
+
+static int bio_read(BIO *bio, char *to, size_t cap, size_t *got) {
+  struct tls *t = openssl.BIO_get_data(bio);
+  *got = t->in_left < cap ? t->in_left : cap;
+  if (!*got) {
+    openssl.BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY);
+    return 0;
+  }
+  openssl.BIO_clear_flags(bio, BIO_FLAGS_RWS | BIO_FLAGS_SHOULD_RETRY);
+  memcpy(to, t->in, *got);
+  t->in += *got, t->in_left -= *got;
+  return 1;
+}
+
+static int bio_write(BIO *bio, const char *from, size_t n, size_t *put) {
+  struct tls *t = openssl.BIO_get_data(bio);
+  openssl.BIO_clear_flags(bio, BIO_FLAGS_RWS | BIO_FLAGS_SHOULD_RETRY);
+  t->no_memory |= buf_append(t->wire, from, n) != DW_OK;
+  *put = t->no_memory ? 0 : n;
+  return !t->no_memory;
+}
+
+static long bio_ctrl(BIO *bio, int what, long number, void *pointer) {
+  (void)bio, (void)number, (void)pointer;
+  return what == BIO_CTRL_FLUSH;
+}
+
+int tls_begin(void) {
+  bio_method = openssl.BIO_meth_new(openssl.BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "dabbawal");
+  if (!bio_method) return dw_fail(DW_NO_MEMORY, "OpenSSL can't be set up: %s", openssl_reason());
+  openssl.BIO_meth_set_read_ex(bio_method, bio_read);
+  openssl.BIO_meth_set_write_ex(bio_method, bio_write);
+  openssl.BIO_meth_set_ctrl(bio_method, bio_ctrl);
+  return DW_OK;
+}
+
+int tls_on_certificate(X509_STORE_CTX *chain, void *none) {
+  const SSL *ssl = openssl.X509_STORE_CTX_get_ex_data(chain, openssl.SSL_get_ex_data_X509_STORE_CTX_idx());
+  struct tls *t = openssl.SSL_get_ex_data(ssl, 0);
+  const struct tls_question question = {
+      .role = t->role, .cluster = t->cluster, .nodes = t->nodes, .peer = t->name, .host = dials(t) ? t->host : NULL};
+  (void)none;
+  if (tls_verify(chain, &question, &t->peer) != DW_OK) t->failure = TLS_WE_REFUSE;
+  openssl.ERR_clear_error(); /* what was forgiven must not be taken for the outcome of the call under way */
+  return t->failure == TLS_FINE;
+}
+
+/* ---- sentences ------------------------------------------------------------------------------ */
+
+static int fail(struct tls *t, enum tls_failure how, const char *before, const char *after) {
+  t->failure = how;
+  return dw_fail(how == TLS_GOODBYE ? DW_CLOSED : DW_INVALID, "%s%s%s", before, t->name, after);
+}
+
+static int fail_plain(struct tls *t) {
+  return fail(t, TLS_PEER_IS_PLAIN, "",
+              dials(t) ? " does not speak TLS on this port" : " sent plain bytes to a port that wants TLS");
+}
+
+static int fail_memory(struct tls *t) {
+  t->failure = TLS_BROKEN;
+  openssl.ERR_clear_error();
+  return dw_fail(DW_NO_MEMORY, "no memory for TLS with %s", t->name);
+}
+
+static const char *alert_means(int alert) {
+  switch (alert) {
+  case SSL_AD_UNKNOWN_CA: return " refuses our certificate: it does not trust the authority that signed it";
+  case SSL_AD_CERTIFICATE_EXPIRED: return " refuses our certificate: it has expired";
+  case SSL_AD_CERTIFICATE_REVOKED: return " refuses our certificate: it is revoked";
+  case SSL_AD_UNSUPPORTED_CERTIFICATE: return " refuses our certificate: it is not made for this end of a connection";
+  case SSL_AD_CERTIFICATE_UNKNOWN:
+  case SSL_AD_BAD_CERTIFICATE:
+    return " refuses our certificate, as for another cluster, host or kind of holder: its log says why";
+  case SSL_AD_CERTIFICATE_REQUIRED: return " wants a certificate, and we have none";
+  case SSL_AD_PROTOCOL_VERSION: return " speaks no version of TLS that we do";
+  default: return NULL;
+  }
+}
+
+/* After a call of OpenSSL that did not succeed. DW_OK: it waits for more bytes. */
+static int explain(struct tls *t, int result) {
+  const int kind = openssl.SSL_get_error(t->ssl, result);
+  if (kind == SSL_ERROR_WANT_READ && t->failure == TLS_FINE) return DW_OK;
+  const unsigned long error = openssl.ERR_peek_error();
+  const int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
+  const bool alert = reason >= SSL_AD_REASON_OFFSET && reason < SSL_AD_REASON_OFFSET + 256;
+  char text[200];
+  snprintf(text, sizeof text, " %s: %s", alert ? "has broken off TLS" : "does not keep to TLS", openssl_reason());
+  if (t->failure == TLS_WE_REFUSE) return DW_INVALID; /* tls_verify has said why */
+  if (t->no_memory) return fail_memory(t);
+  if (kind == SSL_ERROR_ZERO_RETURN) return fail(t, TLS_GOODBYE, "", " closed the connection");
+  if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) return fail(t, TLS_WE_REFUSE, "", " shows no certificate");
+  if (reason == SSL_R_UNSUPPORTED_PROTOCOL) return fail(t, TLS_BROKEN, "", " speaks a version of TLS that is too old");
+  if (!alert) return fail(t, TLS_BROKEN, "", text);
+  if (dials(t) && memcmp(t->first, TLS_NOT_HERE, TLS_NOT_HERE_BYTES) == 0)
+    return fail(t, TLS_PEER_IS_PLAIN, "", " does not speak TLS on this port, or with none of our ciphers");
+  const char *meaning = alert_means(reason - SSL_AD_REASON_OFFSET);
+  return fail(t, TLS_PEER_REFUSES, "", meaning ? meaning : text);
+}
+
+/* ---- the handshake -------------------------------------------------------------------------- */
+
+int tls_new(struct tls_context *context, enum tls_role role, const char *peer, const char *host, struct tls **out) {
+  const size_t host_bytes = host ? strlen(host) + 1 : 1;
+  struct tls *t = calloc(1, sizeof *t + host_bytes);
+  if (!t) return dw_fail_nomem(sizeof *t);
+  t->context = context, t->role = role;
+  text_clean(t->name, sizeof t->name, peer);
+  if (host) text_clean(t->host, host_bytes, host);
+  *out = t;
+  return DW_OK;
+}
+
+void tls_free(struct tls *t) {
+  if (!t) return;
+  openssl.SSL_free(t->ssl);
+  buf_free(&t->hello);
+  free(t);
+}
+
+static bool is_address(const char *host) {
+  struct in_addr v4;
+  return strchr(host, ':') || inet_pton(AF_INET, host, &v4) == 1;
+}
+
+static int make_ssl(struct tls *t) {
+  struct tls_loaded now;
+  tls_context_now(t->context, &now);
+  t->ssl = openssl.SSL_new(now.ssl);
+  openssl.SSL_CTX_free(now.ssl);
+  t->trust = now.trust, t->nodes = now.nodes;
+  memcpy(t->cluster, now.own.cluster, sizeof t->cluster);
+  BIO *bio = t->ssl && openssl.SSL_set_ex_data(t->ssl, 0, t) ? openssl.BIO_new(bio_method) : NULL;
+  if (!bio) return fail_memory(t);
+  openssl.BIO_set_data(bio, t);
+  openssl.BIO_set_init(bio, 1);
+  openssl.SSL_set_bio(t->ssl, bio, bio);
+  const bool node_port = t->role != TLS_FROM_CLIENT && t->role != TLS_TO_SERVER;
+  openssl.SSL_set_verify(t->ssl, SSL_VERIFY_PEER | (node_port ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0), NULL);
+  if (node_port) openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_3_VERSION, NULL);
+  if (dials(t) && t->host[0] && !is_address(t->host))
+    openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, t->host);
+  (dials(t) ? openssl.SSL_set_connect_state : openssl.SSL_set_accept_state)(t->ssl);
+  return DW_OK;
+}
+
+/* Keeps an accepted peer's bytes until its first record is whole; then there is an SSL, and they are its input. OpenSSL
+ * would set aside whatever length the first message claims, up to 128 KiB. */
+static int await_hello(struct tls *t) {
+  if (t->in_left && buf_append(&t->hello, t->in, t->in_left)) return fail_memory(t);
+  const uint8_t *p = t->hello.data;
+  if (t->hello.len < HEAD_BYTES) return DW_OK;
+  const size_t record = (size_t)p[3] << 8 | p[4];
+  if (p[0] != SSL3_RT_HANDSHAKE || record < HELLO_HEAD_BYTES)
+    return fail(t, TLS_BROKEN, "", " does not keep to TLS: it does not begin with a hello");
+  if (t->hello.len < HEAD_BYTES + HELLO_HEAD_BYTES) return DW_OK;
+  if (record > TLS_RECORD_BYTES || ((size_t)p[6] << 16 | (size_t)p[7] << 8 | p[8]) > TLS_RECORD_BYTES)
+    return fail(t, TLS_BROKEN, "the first message of ", " is longer than 16 KiB");
+  if (t->hello.len < HEAD_BYTES + record) return DW_OK;
+  t->in = p, t->in_left = t->hello.len;
+  return make_ssl(t);
+}
+
+static int shake_hands(struct tls *t) {
+  for (size_t i = 0; i < t->in_left && t->heard + i < sizeof t->first; i++) t->first[t->heard + i] = t->in[i];
+  t->heard += t->in_left;
+  if (tls_sniff(t->first, t->heard) == TLS_IS_PLAIN) return fail_plain(t);
+  int rc = t->ssl ? DW_OK : dials(t) ? make_ssl(t) : await_hello(t);
+  if (rc || !t->ssl) return rc;
+  /* What lies beyond the limit may be data behind the handshake: OpenSSL gets it only if that is over. */
+  const size_t over = t->heard > TLS_HANDSHAKE_BYTES ? t->heard - TLS_HANDSHAKE_BYTES : 0;
+  t->in_left -= over;
+  const int result = openssl.SSL_do_handshake(t->ssl);
+  t->in_left += over;
+  t->ready = result == 1;
+  rc = t->ready ? DW_OK : explain(t, result);
+  return !rc && !t->ready && over ? fail(t, TLS_BROKEN, "the handshake of ", " is longer than 64 KiB") : rc;
+}
+
+/* ---- bytes ---------------------------------------------------------------------------------- */
+
+/* OpenSSL takes an error that somebody else has left in this thread for its own. */
+static int begin_call(struct tls *t, const void *in, size_t n, struct buf *wire) {
+  if (t->failure != TLS_FINE && (t->failure != TLS_GOODBYE || n))
+    return dw_fail(DW_INVALID, "TLS with %s has ended", t->name);
+  if (openssl.ERR_peek_error()) openssl.ERR_clear_error();
+  t->in = in, t->in_left = n, t->wire = wire;
+  return DW_OK;
+}
+
+/* OpenSSL reads no further than the record that it is at, so when our bytes are gone it holds nothing that is whole. It
+ * opens a record in a buffer of its own: room is asked for when the size is known, so that an idle owner's buffer stays
+ * small. */
+static int open_records(struct tls *t, struct buf *plain) {
+  while (t->in_left) {
+    size_t got;
+    uint8_t first;
+    if (!openssl.SSL_peek_ex(t->ssl, &first, 1, &got)) return explain(t, 0);
+    const size_t n = (size_t)openssl.SSL_pending(t->ssl);
+    if (buf_reserve(plain, n)) return fail_memory(t);
+    if (!openssl.SSL_read_ex(t->ssl, plain->data + plain->len, n, &got)) return explain(t, 0);
+    plain->len += got;
+  }
+  return DW_OK;
+}
+
+int tls_input(struct tls *t, const void *in, size_t n, struct buf *plain, struct buf *wire) {
+  int rc = begin_call(t, in, n, wire);
+  if (!rc && !t->ready) rc = shake_hands(t);
+  if (!rc && t->ready) rc = open_records(t, plain);
+  if (t->ssl && t->hello.data) buf_free(&t->hello);
+  t->in_left = 0;
+  return rc;
+}
+
+static int seal_record(struct tls *t, const void *bytes, size_t n) {
+  size_t put;
+  if (++t->records == RECORDS_OF_A_KEY && openssl.SSL_version(t->ssl) >= TLS1_3_VERSION) {
+    openssl.SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
+    t->records = 0;
+  }
+  if (openssl.SSL_write_ex(t->ssl, bytes, n, &put)) return DW_OK;
+  const int rc = explain(t, 0);
+  return rc ? rc : fail(t, TLS_BROKEN, "", " does not keep to TLS: it has begun another handshake");
+}
+
+int tls_seal(struct tls *t, const struct iovec *iov, int n, size_t most, struct buf *wire, size_t *taken) {
+  uint8_t gathered[TLS_RECORD_BYTES];
+  size_t held = 0, left = most;
+  int rc = t->ready ? begin_call(t, NULL, 0, wire) : dw_fail(DW_INVALID, "TLS with %s has not begun", t->name);
+  for (int i = 0; !rc && i < n && left; i++)
+    for (size_t at = 0; !rc && at < iov[i].iov_len && left;) {
+      const uint8_t *from = (const uint8_t *)iov[i].iov_base + at;
+      size_t len = iov[i].iov_len - at < left ? iov[i].iov_len - at : left;
+      if (len > sizeof gathered - held) len = sizeof gathered - held;
+      at += len, left -= len;
+      if (!held && (len == sizeof gathered || i == n - 1 || !left)) { /* a record by itself */
+        rc = seal_record(t, from, len);
+        continue;
+      }
+      memcpy(gathered + held, from, len);
+      if ((held += len) == sizeof gathered) rc = seal_record(t, gathered, held), held = 0;
+    }
+  if (!rc && held) rc = seal_record(t, gathered, held);
+  if (!rc) *taken = most - left;
+  return rc;
+}
+
+void tls_goodbye(struct tls *t, struct buf *wire) {
+  if (!t->ready || (t->failure != TLS_FINE && t->failure != TLS_GOODBYE)) return;
+  t->wire = wire;
+  openssl.SSL_shutdown(t->ssl);
+  openssl.ERR_clear_error();
+}
+
+int tls_recheck(struct tls *t) {
+  if (!t->ready || t->trust == tls_context_trust(t->context)) return DW_OK;
+  struct tls_loaded now;
+  tls_context_now(t->context, &now);
+  const int rc = tls_verify_again(now.ssl, t->ssl, t->name);
+  openssl.SSL_CTX_free(now.ssl);
+  if (rc)
+    t->failure = TLS_WE_REFUSE;
+  else
+    t->trust = now.trust;
+  return rc;
+}
+
+bool tls_ready(const struct tls *t) {
+  return t->ready;
+}
+
+const struct tls_peer *tls_peer(const struct tls *t) {
+  return &t->peer;
+}
+
+enum tls_failure tls_failure(const struct tls *t) {
+  return t->failure;
+}

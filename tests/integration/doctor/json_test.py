@@ -1,0 +1,109 @@
+"""Holds three things together: the fields that docs/reference/status.md and docs/monitoring/doctor.md list, those that --json prints, and those that
+have been released (fields.txt). A new field gets a row in the page and a line there; no line there is ever changed."""
+
+import json
+import os
+import re
+
+from common import HOST, SOURCE, await_, doctor, eventually, freeze, leave_in_doubt, play, pretender, with_status
+from nodes import dabbawal
+
+TYPES = {dict: "object", list: "array", str: "string", int: "number", bool: "boolean", type(None): "null"}
+STANDS_FOR = {"KIND": ("commit", "sync", "apply", "read"), "ACTION": ("restart", "remove")}
+PAGES = {"status": "docs/reference/status.md", "doctor": "docs/monitoring/doctor.md"}
+seen = {"status": set(), "doctor": set()}
+
+
+def documented(page):
+    with open(f"{SOURCE}/{PAGES[page]}") as f:
+        rows = re.findall(r"^\| `([^`]+)` \| ([a-z ]+) \|", f.read().split("\n## JSON\n")[1], re.MULTILINE)
+    fields = {}
+    for name, types in rows:
+        word = next((w for w in STANDS_FOR if w in name), None)
+        fields.update({name.replace(word, each): types for each in STANDS_FOR[word]} if word else {name: types})
+    if page == "doctor":
+        fields.update({n: t for n, t in documented("status").items() if n.startswith(("verdict", "findings"))})
+    return fields
+
+
+def fields_of(value, path=""):
+    if path:
+        yield path, TYPES[type(value)]
+    if isinstance(value, dict):
+        for name, inner in value.items():
+            yield from fields_of(inner, f"{path}.{name}".lstrip("."))
+    for inner in value if isinstance(value, list) else ():
+        yield from fields_of(inner, f"{path}[]")
+
+
+def status(node):
+    found = json.loads(dabbawal("status", node.resp, "--json"))
+    seen["status"].update(fields_of(found))
+    return found
+
+
+def report(*words):
+    found = doctor(*words)
+    seen["doctor"].update(f for f in fields_of(found) if f[0] != "code")
+    return found
+
+
+def a_cluster_with_all_that_there_is(n1, n2, reader):
+    folder = n1.processes.dir
+    os.mkdir(f"{folder}/archive")
+    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
+    common = ("--peers", f"{n1.listen},{n2.listen}", "--lease-ttl", "60s", "--archive", f"file://{folder}/archive", *etcd)
+    n1.start("--node-id", 1, *common)
+    n2.start("--node-id", 2, "--primary", n1.listen, *common)
+    reader.start("--node-id", 3, "--primary", n1.listen, "--apply-delay", "1h")
+    eventually("both followers", lambda: status(n1), lambda s: [f["state"] for f in s["followers"]] == ["streaming"] * 2)
+    eventually("all three", lambda: report(n1.resp), lambda r: sum(n["answers"] for n in r["nodes"]) == 3)
+    eventually("an heir", lambda: report(n1.resp, "--restart", 1), lambda r: r["question"]["commands"])
+    eventually("a way to remove it", lambda: report(n1.resp, "--remove", 3), lambda r: r["question"]["commands"])
+    status(reader)
+
+    dabbawal("pause", *etcd)
+    resume = eventually("the pause", lambda: [f for f in report(n1.resp)["findings"] if f["finding"] == "failover-paused"], bool)
+    dabbawal(*resume[0]["commands"][0].split()[1:])
+    eventually("its end", lambda: status(n1), lambda s: not s["coordinator"]["paused"])
+
+    freeze(n2)
+    leave_in_doubt(n1)
+    n2.end(kill=True)
+    eventually("a write in doubt", lambda: status(n1), lambda s: s["in_doubt"])
+    eventually("the doctor to see it", lambda: report(n1.resp), lambda r: r["in_doubt"])
+
+
+def a_fenced_node_with_a_certificate(n1, n2):
+    certs = f"{n1.processes.dir}/certs"
+    dabbawal("certs", "init", "--dir", certs)
+    dabbawal("certs", "node", "n1", HOST, "--dir", certs)
+    peers = ("--peers", f"{n1.listen},{n2.listen}")
+    n1.start(*peers, "--tls-dir", f"{certs}/node-n1", "--tls", "optional")
+    n2.start(*peers, "--primary", n1.listen)
+    n2.await_lsn("applied_lsn", n1.set("a", 1))
+    await_("each to know the other", lambda: all(n.status()["failover"].startswith("ready") for n in (n1, n2)))
+    n1.end()
+    dabbawal("promote", n2.resp)
+    n1.start()
+    eventually("a command", lambda: status(n1), lambda s: any(f["commands"] for f in s["findings"]))
+
+
+def a_disk_that_fills_up(node):
+    """A forecast takes a node a minute."""
+    with pretender(node.resp, with_status(b'{"role":"primary","node_id":"1","writable":true,"disk":{"full_in_ms":60000}}')):
+        eventually("the forecast", lambda: report(node.resp), lambda r: r["fills_first"] == {"node_id": "1", "what": "disk", "in_ms": 60000})
+
+
+play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_disk_that_fills_up)
+with open(f"{SOURCE}/tests/integration/doctor/fields.txt") as f:
+    released = {line.strip() for line in f if not line.startswith("#")}
+listed = {f"{page} {name} {types}" for page in seen for name, types in documented(page).items()}
+assert not released - listed, f"released, and not so in the docs: {sorted(released - listed)}"
+assert not listed - released, f"add to tests/integration/doctor/fields.txt: {sorted(listed - released)}"
+for page, printed in seen.items():
+    fields = documented(page)
+    strange = sorted(f for f in printed if f[1] not in fields.get(f[0], "").split(" or "))
+    assert not strange, f"printed, and not so in {PAGES[page]}: {strange}"
+    missing = sorted(fields.keys() - {name for name, _ in printed})
+    assert not missing, f"in {PAGES[page]}, and never printed: {missing}"

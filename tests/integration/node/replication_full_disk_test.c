@@ -1,0 +1,261 @@
+/* The ways out of a full disk, on a real file system: deletes, expiry, a flush, a restart, state files, followers.
+ *
+ * Each test mounts a small tmpfs in a mount namespace of its own, and is skipped where that is not permitted. */
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
+#include "engine/maintenance/forecast.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+#include "tests/support/cluster.h"
+#include "tests/support/faults/own_mounts.h"
+#include "wal/base/reserve_file.h"
+
+#define VALUE_BYTES 50000u
+#define MIB (1ull << 20)
+
+static struct cluster cluster;
+static struct cluster_node *const primary = &cluster.node[0], *const follower = &cluster.node[1];
+static char disk[400];
+static bool mounted;
+
+static void setup(void) {
+  mounted = own_mounts(); /* before there are threads */
+  cluster_init(&cluster);
+  snprintf(disk, sizeof disk, "%s/disk", cluster.root);
+  ck_assert_int_eq(mkdir(disk, 0755), 0);
+  mounted = mounted && mount("tmpfs", disk, "tmpfs", 0, "size=32m") == 0;
+  if (!mounted) fprintf(stderr, "skipped: mount is not permitted here\n");
+  for (struct cluster_node *n = primary; n <= follower; n++) {
+    n->opt.segment_bytes = n->opt.memtable_bytes = MIB;
+    n->opt.mode = DW_ASYNC;
+    n->opt.ack_timeout_ms = AWAIT_MS;
+  }
+}
+
+static void teardown(void) {
+  if (follower->e) node_close(follower);
+  if (primary->e) node_close(primary);
+  if (mounted) umount2(disk, MNT_DETACH);
+  cluster_free(&cluster);
+}
+
+static void open_on_disk(struct cluster_node *n) {
+  ck_assert_int_lt(snprintf(n->dir, sizeof n->dir, "%s/db", disk), sizeof n->dir);
+  node_open(n);
+}
+
+static uint64_t free_bytes(void) {
+  struct statvfs fs;
+  ck_assert_int_eq(statvfs(disk, &fs), 0);
+  return (uint64_t)fs.f_bavail * fs.f_frsize;
+}
+
+/* Takes all free space, as another program would. */
+static void fill_disk(void) {
+  static const char zeros[65536];
+  char path[500];
+  snprintf(path, sizeof path, "%s/other", disk);
+  const int fd = open(path, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
+  ck_assert_int_ge(fd, 0);
+  while (write(fd, zeros, sizeof zeros) > 0) continue;
+  close(fd);
+}
+
+static const char *random_value(void) {
+  static char value[VALUE_BYTES];
+  ck_assert_int_eq(env_posix()->ops->random(env_posix(), value, sizeof value), DW_OK);
+  return value;
+}
+
+static int put(unsigned key) {
+  return dw_put(primary->e, NULL, &key, sizeof key, random_value(), VALUE_BYTES, NULL);
+}
+
+static bool has(struct cluster_node *n, unsigned key) {
+  return dw_get_deadline(n->e, NULL, &key, sizeof key, NULL, &(uint64_t){0}) == DW_OK;
+}
+
+static int delete_keys(unsigned from, unsigned to) {
+  dw_batch *b = dw_batch_create();
+  for (unsigned key = from; key < to; key++) ck_assert_int_eq(dw_batch_delete(b, &key, sizeof key), DW_OK);
+  const int rc = dw_write(primary->e, NULL, b, NULL);
+  dw_batch_destroy(b);
+  return rc;
+}
+
+static int flush_all(void) {
+  dw_batch *b = dw_batch_create();
+  ck_assert_int_eq(batch_delete_range(b, NS_USER, NULL), DW_OK);
+  int rc = engine_format_ahead(primary->e, true);
+  if (rc == DW_OK) rc = dw_write(primary->e, NULL, b, NULL);
+  dw_batch_destroy(b);
+  return rc;
+}
+
+#define KEYS 160u
+
+/* Writes 8 MB, and waits until the node has a reserve for them. life_ms 0: the keys do not expire. */
+static void put_keys(struct cluster_node *on_disk, uint64_t life_ms) {
+  for (unsigned key = 0; key < KEYS; key++)
+    AWAIT("a put", (life_ms ? dw_put_for(primary->e, NULL, &key, sizeof key, random_value(), VALUE_BYTES, life_ms, NULL)
+                            : put(key)) == DW_OK);
+  AWAIT("the reserve", reserve_file_size(env_posix(), on_disk->dir) >= 3 * MIB);
+  /* No flush may be under way when the disk is filled. It would use a part of the reserve, which fill_disk then takes.
+   */
+  if (on_disk == follower) await_same(primary, follower);
+  node_reopen(on_disk);
+}
+
+/* Also uses up the log's open segment, so that the next write needs a new file however small it is. */
+static void fill_until_refused(void) {
+  for (size_t bytes = VALUE_BYTES; bytes; bytes /= 16) {
+    int rc;
+    do fill_disk();
+    while ((rc = dw_put(primary->e, NULL, "x", 1, random_value(), bytes, NULL)) == DW_OK);
+    ck_assert_msg(rc == DW_NO_SPACE, "%s: %s", dw_rc_name(rc), dw_last_error());
+  }
+}
+
+static void await_writable(void) {
+  AWAIT("the space to come back", free_bytes() > 3 * MIB && put(UINT32_MAX) == DW_OK);
+  AWAIT("the problem to end", !(dw_problems(primary->e, NULL, 0) & DW_PROBLEM_DISK_FULL));
+}
+
+enum { BY_DELETE, BY_FLUSH, BY_EXPIRY, AFTER_RESTART, WAYS };
+
+START_TEST(writes_resume_after_keys_are_removed_with_no_free_bytes) {
+  if (!mounted) return;
+  open_on_disk(primary);
+  put_keys(primary, _i == BY_EXPIRY ? 3000 : 0);
+  if (_i != BY_EXPIRY)
+    fill_until_refused();
+  else
+    fill_disk();
+  if (_i == AFTER_RESTART) {
+    (void)dw_close(primary->e); /* the closing mark may not fit */
+    primary->e = NULL;
+    fill_disk();
+    node_open(primary);
+  }
+  /* If a flush of the store has run out of space, even deletes are refused until the store is reopened. */
+  if (_i != BY_EXPIRY) AWAIT("the delete", (_i == BY_FLUSH ? flush_all() : delete_keys(1, KEYS)) == DW_OK);
+  AWAIT("the keys to be gone", !has(primary, KEYS - 1));
+  await_writable();
+  node_reopen(primary);
+  ck_assert_int_eq(has(primary, 0), _i == BY_DELETE || _i == AFTER_RESTART);
+  ck_assert(!has(primary, 1) && has(primary, UINT32_MAX));
+}
+END_TEST
+
+/* Here compactions fail, and RocksDB refuses further ones until the store is reopened. */
+START_TEST(a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes) {
+  if (!mounted) return;
+  open_on_disk(primary);
+  unsigned keys = 0;
+  for (double accepted = mono_s(); mono_s() < accepted + 2; poll(NULL, 0, 2)) {
+    const int rc = put(keys);
+    ck_assert_msg(rc == DW_OK || rc == DW_NO_SPACE, "%s: %s", dw_rc_name(rc), dw_last_error());
+    if (rc == DW_OK) keys++, accepted = mono_s();
+  }
+  AWAIT("the delete", delete_keys(keys / 8, keys) == DW_OK);
+  AWAIT("the space to come back", free_bytes() > 18 * MIB);
+  await_writable();
+  for (unsigned key = 0; key < keys; key++) ck_assert_int_eq(has(primary, key), key < keys / 8);
+}
+END_TEST
+
+/* The delete is larger than the last refused put, so it needs a new segment. Its keys do not exist: it frees nothing.
+ */
+static bool delete_borrows(void) {
+  fill_until_refused();
+  return delete_keys(KEYS, KEYS + 100) == DW_OK;
+}
+
+START_TEST(space_that_a_delete_has_borrowed_is_not_given_to_puts) {
+  if (!mounted) return;
+  open_on_disk(primary);
+  put_keys(primary, 0);
+  AWAIT("a put to be refused although it fits in the segment that a delete has opened",
+        delete_borrows() && dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_NO_SPACE);
+  ck_assert_msg(strstr(dw_last_error(), "No space left"), "%s", dw_last_error());
+  ck_assert(dw_problems(primary->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
+}
+END_TEST
+
+START_TEST(a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space) {
+  if (!mounted) return;
+  node_open(primary);
+  node_follow(follower, primary);
+  open_on_disk(follower);
+  put_keys(follower, 0);
+  await_same(primary, follower);
+  while (!(dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL)) {
+    fill_disk();
+    ck_assert_int_eq(put(0), DW_OK);
+    AWAIT("the follower", has(follower, 0));
+    await_same(primary, follower);
+  }
+  ck_assert_int_eq(put(1), DW_OK);
+  ck_assert_int_eq(delete_keys(2, KEYS), DW_OK);
+  await_same(primary, follower);
+  AWAIT("the follower to have space", !(dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL));
+  assert_equal_data(primary, follower);
+}
+END_TEST
+
+START_TEST(a_hold_can_be_set_and_released_with_no_free_bytes) {
+  if (!mounted) return;
+  node_open(primary);
+  node_follow(follower, primary);
+  follower->opt.apply_delay_ms = 1;
+  open_on_disk(follower);
+  put_keys(follower, 0);
+  await_same(primary, follower);
+  fill_disk();
+  int rc = dw_hold_at(follower->e, &(dw_hold){.kind = DW_HOLD_LSN, .at = 1000});
+  ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
+  fill_disk();
+  rc = dw_hold_at(follower->e, NULL);
+  ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
+}
+END_TEST
+
+static uint64_t store_bytes(void) {
+  struct disk_outlook outlook;
+  engine_disk_outlook(primary->e, &outlook);
+  return outlook.store_bytes;
+}
+
+START_TEST(an_idle_node_frees_the_space_of_deleted_keys) {
+  node_open(primary);
+  for (unsigned key = 0; key < 60; key++) ck_assert_int_eq(put(key), DW_OK);
+  node_reopen(primary); /* all values are in files */
+  AWAIT("the files to be counted", store_bytes() > 2 * MIB);
+  ck_assert_int_eq(delete_keys(1, 60), DW_OK);
+  AWAIT("the space to come back", store_bytes() < MIB / 4);
+  ck_assert(has(primary, 0));
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("ways out of a full disk");
+  TCase *t = tcase_create("full");
+  tcase_set_timeout(t, 120);
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_loop_test(t, writes_resume_after_keys_are_removed_with_no_free_bytes, 0, WAYS);
+  tcase_add_test(t, a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes);
+  tcase_add_test(t, space_that_a_delete_has_borrowed_is_not_given_to_puts);
+  tcase_add_test(t, a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space);
+  tcase_add_test(t, a_hold_can_be_set_and_released_with_no_free_bytes);
+  tcase_add_test(t, an_idle_node_frees_the_space_of_deleted_keys);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}

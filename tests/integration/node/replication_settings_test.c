@@ -1,0 +1,81 @@
+/* Nodes whose settings differ say so, and a promotion needs the promises that the fewest acks of all ask for: also of a
+ * node that was opened again and reaches nobody. */
+#include <string.h>
+#include <unistd.h>
+
+#include "engine/role/known_nodes.h"
+#include "tests/support/check_main.h"
+#include "tests/support/cluster.h"
+
+static struct cluster c;
+static struct cluster_node *const p = &c.node[0], *const f1 = &c.node[1], *const f2 = &c.node[2];
+
+static void setup(void) {
+  cluster_init(&c);
+  cluster_of_three(&c);
+}
+static void teardown(void) {
+  cluster_free(&c);
+}
+
+/* That the primary, node 1, waits for so many, by what f1 has on its disk. */
+static void await_noted(unsigned acks) {
+  static struct known_nodes list;
+  for (int i = 0; i < 30000; i++, usleep(1000)) {
+    const struct known_node *k = known_nodes_load(env_posix(), f1->dir, &list) == 0 ? known_nodes_find(&list, 1) : NULL;
+    if (k && k->peer && k->settings.acks == acks) return;
+  }
+  ck_abort_msg("acks %u of the primary are not noted", acks);
+}
+
+START_TEST(a_node_that_was_cut_off_counts_with_the_acks_of_its_primary) {
+  char text[400];
+  f1->opt.acks = f2->opt.acks = 2;
+  cluster_open_three(&c);
+  node_put(p, "a", "1");
+  for (int i = 0; i < 3; i++) await_log(&c.node[i], "--acks is 1 on node 1 ");
+  ck_assert_uint_eq(dw_settings_differ(f1->e, text, sizeof text), strlen(text));
+  ck_assert_msg(strstr(text, "2 on node 2 ") && !strstr(text, "--mode"), "%s", text);
+  await_noted(1);
+  node_close(f1);
+  node_close(f2);
+  node_close(p);
+  node_open(f1);
+  ck_assert_int_eq(dw_promote(f1->e, NULL), DW_NOT_ENOUGH_FOLLOWERS);
+  ck_assert_msg(strstr(dw_last_error(), "2 promises are needed"), "%s", dw_last_error());
+
+  p->opt.acks = 2; /* now they are alike, so one promise is enough again */
+  node_open(p);
+  node_open(f2);
+  await_streaming(p, 2);
+  await_noted(2);
+  node_put(p, "b", "2");
+  await_same(p, f1);
+  node_close(f2);
+  node_close(p);
+  ck_assert_msg(dw_promote(f1->e, NULL) == DW_OK, "%s", dw_last_error());
+}
+END_TEST
+
+START_TEST(a_node_in_mode_async_counts_with_the_acks_of_its_primary) {
+  f1->opt.mode = DW_ASYNC;
+  node_open(p);
+  node_open(f1);
+  await_streaming(p, 1);
+  await_log(f1, "--mode is sync on node 1 ");
+  await_noted(1);
+  node_close(p);
+  ck_assert_int_eq(dw_promote(f1->e, NULL), DW_NOT_ENOUGH_FOLLOWERS);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("replication_settings");
+  TCase *t = tcase_create("settings");
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_set_timeout(t, 60);
+  tcase_add_test(t, a_node_that_was_cut_off_counts_with_the_acks_of_its_primary);
+  tcase_add_test(t, a_node_in_mode_async_counts_with_the_acks_of_its_primary);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}

@@ -1,0 +1,370 @@
+"""The page at / in headless Chromium, against real daemons: docs/monitoring/status-page.md.
+
+usage: page_test.py SOURCE_DIR BUILD_DIR [--shots DIR]
+--shots: lets the plots fill, adds a cluster of 20 followers, and writes screenshots there. That takes some minutes.
+"""
+
+import argparse
+import base64
+import contextlib
+import hashlib
+import json
+import os
+import pathlib
+import random
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import urllib.error
+import urllib.request
+
+parser = argparse.ArgumentParser()
+for argument in "source", "build", "--shots":
+    parser.add_argument(argument, type=os.path.abspath)
+ARGS = parser.parse_args()
+sys.path.insert(0, f"{ARGS.source}/tests/support")
+from browser import Browser  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+TOOL = f"{ARGS.build}/dabbawal"
+PASSWORD = "open-sesame-please"
+REGION, CLUSTER = '<img src=x onerror="hit=1">', "</title><script>hit=1</script>" + "W" * 30
+SCREENS = {"light": (1200, "light"), "dark": (1200, "dark"), "phone": (360, "light")}
+AS_BROWSER = {"Accept": "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"}
+
+
+def run(*command, stdin=None):
+    return subprocess.run([str(c) for c in command], input=stdin, stdout=subprocess.PIPE, timeout=PATIENCE_S, check=True).stdout
+
+
+class Node:
+    def __init__(self, p, name, *flags, program="follower", listen=None, scheme="http"):
+        self.p, self.name, self.program = p, name, program
+        self.listen, self.resp, self.http = free_ports(3)
+        self.listen = listen or self.listen
+        self.flags = [f"--data={name}", f"--listen={HOST}:{self.listen}", f"--resp={HOST}:{self.resp}", f"--http={HOST}:{self.http}", *flags]
+        self.url = f"{scheme}://{HOST}:{self.http}/"
+        self.tls = ssl.create_default_context(cafile="certs/ca.crt") if scheme == "https" else None
+        self.start()
+
+    def start(self):
+        self.process = self.p.run(self.name, f"{ARGS.build}/dabbawal-{self.program}", *self.flags)
+        log = pathlib.Path(f"{self.name}.log")
+        await_(f"{self.name} to be ready", lambda: f" pid={self.process.pid} " in log.read_text() or self.process.poll() is not None)
+        assert self.process.poll() is None, log.read_text()
+
+    def status(self):
+        return json.loads(self.get("status")[2])
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def get(self, route, headers=None, user=None):
+        """Returns code, headers and text."""
+        login = {"Authorization": "Basic " + base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()} if user else {}
+        request = urllib.request.Request(self.url + route, headers={**(headers or {}), **login})
+        try:
+            answer = urllib.request.urlopen(request, timeout=PATIENCE_S, context=self.tls)
+        except urllib.error.HTTPError as refusal:
+            answer = refusal
+        with answer:
+            return answer.status, answer.headers, answer.read().decode()
+
+
+@contextlib.contextmanager
+def clients(node):
+    """Some writes and reads a second."""
+    over = threading.Event()
+
+    def work():
+        with socket.create_connection((HOST, node.resp), PATIENCE_S) as s:
+            while not over.wait(0.1):
+                s.sendall(b"SET k v\r\n" * random.randint(1, 40) + b"GET k\r\n")
+                s.recv(1 << 16)
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()
+
+
+class Page:
+    """What an operator does with the one tab."""
+
+    def __init__(self, browser):
+        self.b, self.node, self.text = browser, None, browser.text
+
+    def open(self, node, login=""):
+        self.leave()
+        self.node = node
+        self.b.screen(*SCREENS["light"])
+        assert "errorText" not in self.b.call("Page.navigate", url=node.url.replace("//", f"//{login}"))
+        self.shows("h1", "sees it")
+
+    def leave(self):
+        """All that the page has asked for it has asked of its node, and nothing went wrong in it."""
+        self.b.call("Page.navigate", url="about:blank")
+        await_("an empty tab", lambda: self.b.value("location.href") == "about:blank")
+        for url in self.b.requests:
+            assert url.startswith(("data:", "about:")) or url.split("/")[2].split("@")[-1] == f"{HOST}:{self.node.http}", url
+        assert not self.b.errors, self.b.errors
+        self.b.requests.clear()
+
+    def until(self, what, condition):
+        try:
+            await_(what, lambda: condition() or time.sleep(0.2))  # each look costs the browser a layout
+        except SystemExit:
+            print(self.text("body"), self.b.errors, sep="\n")
+            raise
+
+    def shows(self, selector, *words):
+        self.until(f"{words} in {selector}", lambda: (text := self.text(selector)) and all(w in text for w in words))
+
+    def shows_verdict(self, *expected):
+        """That of its node, which finds what is expected. The disk is shared with others, and may be found filling up besides."""
+        def alike():
+            status = self.node.status()
+            found = {f["finding"] for f in status["findings"] if f["level"] != "note"} - {"disk-soon-full"}
+            word = {"ok": "OK", "warning": "Warning", "critical": "Critical"}[status["verdict"]["level"]]
+            return (found == set(expected) and self.text("#verdict > div .mark") == word and self.b.value("document.title").startswith(word)
+                    and all(f["advice"] in self.text("#verdict") for f in status["findings"][:3]))
+
+        self.until(f"the verdict with {expected}", alike)
+
+    def figures(self, selector):
+        return self.text(f"{selector} figcaption b").replace("–", "").split()
+
+    def look(self, name):
+        """It fits each screen."""
+        for screen, (width, scheme) in SCREENS.items():
+            self.b.screen(width, scheme)
+            assert self.b.value("document.documentElement.scrollWidth") <= width, (name, screen)
+            if ARGS.shots:
+                self.b.screenshot(f"{ARGS.shots}/{name}-{screen}.png")
+        self.b.screen(*SCREENS["light"])
+
+    def fill_plots(self):
+        if ARGS.shots:
+            self.until("plots to fill", lambda: self.b.value("samples.length") > 20)
+
+
+def programs_get_what_they_got(node):
+    for accept in None, "*/*", "text/html, image/gif, image/jpeg, */*; q=0.2":
+        code, _, text = node.get("", accept and {"Accept": accept})
+        assert code == 200 and ", primary</h1>" in text and "<a href=/metrics>" in text and "<script" not in text, text
+    _, headers, text = node.get("", AS_BROWSER)
+    assert text == pathlib.Path(f"{ARGS.source}/replication/server/http/status_page.html").read_text()
+    policy = headers["Content-Security-Policy"]
+    assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy
+
+
+def a_healthy_cluster(page, nodes):
+    page.open(nodes[0])
+    page.shows("#followers h2", "2 of 2 followers")
+    page.shows_verdict()
+    page.shows("h1, #primary h2", "bank", "Node 1 is primary")
+    page.until("each plot to have a figure and a line", lambda: page.b.value("""
+        [...document.querySelectorAll('figure')].filter(f =>
+          /^[0-9.]+(k?\\/s|.(µs|ms|s))$/.test(f.querySelector('b').innerText) && f.querySelector('.line').getBBox().width > 0).length""") == 10)
+    page.fill_plots()
+    page.look("healthy")
+    grounds = set()
+    for scheme in "light", "dark":
+        page.b.screen(1200, scheme)
+        grounds.add(page.b.value("getComputedStyle(document.body).backgroundColor"))
+    assert len(grounds) == 2
+
+
+def figures_are_those_of_the_node(page):
+    """Two answers that are made up, 2 s apart: no real ones are known to the digit."""
+    got = page.b.value("""(() => {
+        const answer = (n, uptime_ms) => ({acks: new Map([['2', {sum: n * 0.003, count: n}]]), status: {
+          role: 'primary', uptime_ms, commit_lsn: n, followers: [{node_id: '2', state: 'streaming', lag_ms: 7, applied_lsn: n / 2}],
+          latency: {bounds_us: [100, 2500, 5000], commit: {count: n, sum_us: n * 400, buckets: [n * 0.9, n * 0.995, n]}}}});
+        const told = s => [s.rate, s.commit.mean, s.commit.p99, ...Object.values(s.followers.get('2'))];
+        return [told(sample(answer(3000, 9000), answer(1000, 7000))), told(sample(answer(3000, 500), answer(1000, 7000))),
+                [0.4, 2.5, 1500, 90e3].map(duration).join().replaceAll('\\u00a0', ' '), perSecond(12345)];
+      })()""")
+    assert got == [[1000, 0.4, 2.5, 7, 500, 3], [None, None, None, 7, None, None], "400 µs,2.5 ms,1.5 s,1.5 min", "12k/s"], got
+
+
+def a_follower_is_killed(page, nodes):
+    nodes[2].kill()
+    page.shows("#followers li:first-child", "Node 3", "away")
+    page.shows_verdict("follower-away", "no-failover")
+    assert not page.figures("#followers li:first-child") and "1 of 2 followers" in page.text("#followers h2")
+    page.b.value("document.querySelector('#events details').open = true")
+    page.shows("#events", "(node 3): disconnected", "ready role=primary")
+    selected = page.b.value("getSelection().selectAllChildren(document.querySelector('h1')); draw(); getSelection().toString()")
+    assert selected == "bank as node 1 sees it" and page.b.value("document.querySelector('#events details').open"), "drawing disturbs"
+    page.b.value("document.querySelector('#events details').open = false")
+    page.b.value("getSelection().empty()")
+    page.look("trouble")
+
+
+def a_follower_says_what_it_knows(page, nodes):
+    """Node 3 is still dead."""
+    page.open(nodes[1])
+    page.shows("#primary", "Node 1 is primary", "mumbai", f"{HOST}:{nodes[0].resp}")
+    page.shows("#members", "Node 3 away", "Only the primary knows")
+    page.look("follower-trouble")
+    nodes[2].start()
+    page.shows("#members", "Node 3 connected", "chennai")
+    page.shows("#self", "Node 2 is a follower", "streaming")
+    page.shows("#self figure:first-child b", "s")
+    page.fill_plots()
+    page.look("follower")
+
+
+def a_failover_shows_without_loading_again(page, nodes):
+    def ready():
+        statuses = [node.status() for node in nodes]
+        return all(s["failover"].startswith("ready") and not s["degraded"] and s["durable_lsn"] == statuses[0]["written_lsn"]
+                   for s in statuses)
+
+    await_("all to know each other, and to have the whole log", ready)
+    nodes[0].kill()
+    page.shows("#primary h2", "Node 2 is primary")
+    page.shows("#followers", "Node 1", "away", "Node 3", "streaming")
+    page.look("failover")
+
+
+def old_figures_are_never_shown_as_fresh(page, node):
+    def all_is_old(why):
+        page.shows("#verdict", "No answer", why, "All below is from")
+        assert not page.figures("") and "live" not in page.text("header") and "Node 2 was primary" in page.text(".old")
+        assert page.b.value("document.title").startswith("No answer")
+
+    node.process.send_signal(signal.SIGSTOP)
+    all_is_old("has not answered within")
+    node.kill()
+    all_is_old("No connection")
+    page.look("gone")
+
+
+def three_nodes_with_a_coordinator(p, page):
+    etcd, ports = p.start_etcd(), free_ports(3)
+    nodes = [Node(p, f"n{i + 1}", f"--node-id={i + 1}", f"--region={region}", f"--priority={priority}", "--mode=semi-sync", "--cluster-name=bank",
+                  f"--coordinator=etcd://{HOST}:{etcd}", "--lease-ttl=20s", "--peers=" + ",".join(f"{HOST}:{port}" for port in ports),
+                  program="follower" if i else "primary", listen=ports[i])
+             for i, (region, priority) in enumerate((("mumbai", 100), ("pune", 100), ("chennai", 0)))]
+    programs_get_what_they_got(nodes[0])
+    with clients(nodes[0]):
+        a_healthy_cluster(page, nodes)
+        figures_are_those_of_the_node(page)
+        a_follower_is_killed(page, nodes)
+        a_follower_says_what_it_knows(page, nodes)
+    a_failover_shows_without_loading_again(page, nodes)
+    old_figures_are_never_shown_as_fresh(page, nodes[1])
+    page.open(nodes[2])
+    page.shows_verdict("not-following")
+    page.shows("#primary", "not in touch with a primary")
+    page.look("alone")
+    nodes[2].kill()
+
+
+def a_primary_that_takes_no_writes(p, page):
+    ports = free_ports(2)
+    old = Node(p, "s1", "--node-id=1", "--mode=sync", f"--peers={HOST}:{ports[1]}", program="primary", listen=ports[0])
+    page.open(old)
+    page.shows("#verdict", "Critical", "too few followers")
+    page.shows("#primary", "Writes not taken")
+    page.look("critical")
+    new = Node(p, "s2", "--node-id=2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
+    page.shows("#followers", "streaming")
+    run("redis-cli", "-h", HOST, "-p", old.resp, "SET", "k", "v")
+    old.process.send_signal(signal.SIGSTOP)  # a primary that answers would hand over and follow
+    run(TOOL, "promote", f"{HOST}:{new.resp}")
+    old.process.send_signal(signal.SIGCONT)
+    page.shows("h2", "Node 2 is primary", "Node 1 is fenced")
+    page.shows("#verdict code", "dabbawal rejoin")
+    page.look("fenced")
+    old.kill()
+    new.kill()
+
+
+def markup_stays_text(p, page):
+    primary = Node(p, "m1", f"--region={REGION}", f"--cluster-name={CLUSTER}", program="primary")
+    follower = Node(p, "m2", f"--region={REGION}", f"--primary={HOST}:{primary.listen}")
+    page.open(primary)
+    page.shows("#followers h2", "1 of 1")
+    for selector, text in ("h1", CLUSTER), ("#primary", REGION), ("#followers", REGION), ("#events", REGION):
+        page.until(f"markup as text in {selector}", lambda s=selector, t=text: t in page.b.value(f"document.querySelector('{s}').textContent"))
+    assert page.b.value("[typeof hit, document.images.length, document.scripts.length]") == ["undefined", 0, 1]
+    assert CLUSTER in page.b.value("document.title")
+    page.look("markup")
+
+    primary.kill()  # and the page takes up again by itself
+    page.shows("#verdict", "No answer")
+    primary.start()
+    page.shows("header", "live")
+
+    page.b.value("const now = Date.now; Date.now = () => now() + 3600e3; document.dispatchEvent(new Event('visibilitychange'));"
+                 "window.woken = document.body.innerText; Date.now = now")
+    assert "was primary" in page.b.value("woken") and "1\u00a0h ago" in page.b.value("woken")
+
+    assert not page.b.errors, page.b.errors
+    asked = page.b.value(f"fetch('{follower.url}healthz', {{mode: 'no-cors'}}).then(() => 'answered', () => 'forbidden')")
+    assert asked == "forbidden", "the policy lets the page talk to another node"
+    page.until("the browser to name the policy", lambda: page.text("h1") and "connect-src" in str(page.b.errors))
+    page.b.errors[:] = [e for e in page.b.errors if follower.url not in str(e)]
+    page.leave()
+    primary.kill()
+    follower.kill()
+
+
+def with_tls_and_users(p, page):
+    node = Node(p, "t1", "--tls-dir=certs/node-t1", program="primary", scheme="https")
+    for user, rights in ("root", ["+@all", "~*"]), ("watch", ["+@monitor"]), ("shop", ["+@read", "~*"]):
+        assert run("redis-cli", "-s", "t1/admin.sock", "ACL", "SETUSER", user, "on", f">{PASSWORD}", *rights) == b"OK\n"
+    for route in "", "events":
+        assert [node.get(route, AS_BROWSER, user)[0] for user in (None, "shop", "watch")] == [401, 403, 200], route
+    events = node.get("events", user="watch")[2]
+    assert PASSWORD not in events and any(e["text"].startswith("ready ") for e in json.loads(events)["events"]), events
+    page.open(node, f"watch:{PASSWORD}@")
+    page.shows("#primary h2", "is primary")
+    assert run("redis-cli", "-s", "t1/admin.sock", "ACL", "SETUSER", "watch", "-@all") == b"OK\n"
+    page.shows("#verdict", "Refused", "lacks the right monitor")
+    page.leave()
+    node.kill()
+
+
+def twenty_followers(p, page):
+    primary = Node(p, "w", "--node-id=1", "--mode=semi-sync", "--region=mumbai", "--cluster-name=wide", program="primary")
+    followers = [Node(p, f"w{i}", f"--node-id={i}", f"--primary={HOST}:{primary.listen}", f"--region={('pune', 'delhi', 'chennai')[i % 3]}",
+                      "--mode=semi-sync", *(["--apply-delay=1h"] if i == 21 else [])) for i in range(2, 22)]
+    with clients(primary):
+        page.open(primary)
+        page.fill_plots()
+        followers[11].kill()
+        page.shows("#followers h2", "19 of 20")
+        page.look("twenty")
+
+
+def key_pin(certificate):
+    """How Chromium is told to trust one key."""
+    key = run("openssl", "pkey", "-pubin", "-outform", "der", stdin=run("openssl", "x509", "-in", certificate, "-pubkey", "-noout"))
+    return base64.b64encode(hashlib.sha256(key).digest()).decode()
+
+
+with Processes("page") as processes:
+    os.chdir(processes.dir)
+    if ARGS.shots:
+        os.makedirs(ARGS.shots, exist_ok=True)
+    run(TOOL, "certs", "init")
+    run(TOOL, "certs", "node", "t1", HOST)
+    with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
+        tab = Page(chromium)
+        tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, markup_stays_text, with_tls_and_users]
+        for test in [*tests, twenty_followers] if ARGS.shots else tests:
+            test(processes, tab)
+            tab.leave()
+            print("ok", test.__name__, flush=True)

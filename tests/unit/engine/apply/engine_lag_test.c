@@ -1,0 +1,53 @@
+/* How long ago was committed what a follower lacks? */
+#include "engine/core/internal.h"
+#include "tests/support/check_main.h"
+#include "tests/support/fixtures/engine_fixture.h"
+
+#define SEC 1000000000ull
+
+/* As if commit_lsn had been this, oldest first, 1,000 s apart. The last one is how it stands now. */
+static void sampled(const dw_lsn *commits, unsigned n) {
+  const uint64_t now = engine_now_ns(e);
+  pthread_mutex_lock(&e->mu);
+  ck_assert_uint_eq(e->gate.commit, commits[n - 1]);
+  for (unsigned i = 0; i < LAG_SAMPLES; i++)
+    e->lag[i] = i < n ? (struct lag_sample){now - 1000 * SEC * (n - i), commits[i]} : (struct lag_sample){0};
+  e->next_lag = n;
+  pthread_mutex_unlock(&e->mu);
+}
+
+static uint64_t samples_ago(dw_lsn applied) {
+  return engine_commit_age_ns(e, applied) / (1000 * SEC);
+}
+
+static void setup(void) {
+  engine_fixture_start();
+  open_engine();
+  for (int i = 0; i < 5; i++) put("k", "v");
+}
+
+START_TEST(a_follower_lags_since_the_first_commit_that_it_lacks) {
+  sampled((dw_lsn[]){1, 3, 5}, 3);
+  ck_assert_uint_eq(samples_ago(0), 3);
+  ck_assert_uint_eq(samples_ago(2), 2);
+  ck_assert_uint_eq(samples_ago(4), 1);
+  ck_assert_uint_eq(engine_commit_age_ns(e, 5), 0);
+}
+END_TEST
+
+START_TEST(commits_of_a_history_that_was_given_up_make_nobody_lag) {
+  sampled((dw_lsn[]){4, 9, 2, 5}, 4);
+  ck_assert_uint_eq(samples_ago(3), 1);
+  ck_assert_uint_eq(samples_ago(1), 2);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("lag");
+  TCase *c = tcase_create("lag");
+  tcase_add_checked_fixture(c, setup, engine_fixture_end);
+  tcase_add_test(c, a_follower_lags_since_the_first_commit_that_it_lacks);
+  tcase_add_test(c, commits_of_a_history_that_was_given_up_make_nobody_lag);
+  suite_add_tcase(s, c);
+  return check_main(s);
+}

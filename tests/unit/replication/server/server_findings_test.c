@@ -1,0 +1,190 @@
+/* What is found in a node's status, and that nothing in it becomes a control code or a command. */
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/stream/follower_reasons.h"
+#include "replication/health/health.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/server/status/findings.h"
+#include "replication/util/text.h"
+#include "tests/support/check_main.h"
+
+/* Statuses are written with ' for ". Of two fields with one name the first counts. */
+#define PRIMARY(more) "{" more "'role':'primary','node_id':'1','problems':[],'followers':[" FOLLOWS("") "]}"
+#define FOLLOWER(more) "{" more "'role':'follower','node_id':'2','problems':[],'primary_state':'streaming'}"
+#define FOLLOWS(more) "{" more "'node_id':'2','state':'streaming','lag_ms':0,'counts':true}"
+#define WITH(follower) PRIMARY("'followers':[" FOLLOWS(follower) "],")
+
+static struct findings *all;
+static struct verdict verdict;
+
+static void judge(const char *text, const struct findings_hints *hints) {
+  char *json = strdup(text);
+  for (char *p = json; (p = strchr(p, '\''));) *p = '"';
+  cJSON *status = cJSON_Parse(json);
+  ck_assert_msg(status, "%s", json);
+  free(all);
+  all = findings_new("");
+  findings_of_node(all, status, hints);
+  findings_node_verdict(all, status, &verdict);
+  cJSON_Delete(status);
+  free(json);
+}
+
+static const struct {
+  const char *status, *level, *first, *words; /* first: the name of the worst finding; words: of the summary */
+} cases[] = {
+    {PRIMARY(""), "ok", NULL, "Node 1 is the primary and takes writes, with 1 follower."},
+    {FOLLOWER("'primary_node':'1',"), "ok", NULL, "Node 2 follows node 1."},
+    {PRIMARY("'followers':[],"), "ok", "no-followers", "with 0 followers"},
+    {WITH("'state':'disconnected',"), "warning", "follower-away", "Node 2 is away."},
+    {WITH("'state':'connecting',"), "warning", "follower-away", "Node 2 is away."},
+    {WITH("'state':'refused',"), "warning", "follower-refused", "Node 2 is refused."},
+    {WITH("'state':'bootstrapping',"), "warning", "bootstrapping", "Node 2 is getting a copy"},
+    {WITH("'lag_ms':9000,"), "ok", NULL, ""},
+    {WITH("'lag_ms':12000,"), "warning", "follower-behind", "Node 2 is 12.0 s behind."},
+    {WITH("'lag_ms':4000,'catches_up':false,"), "warning", "follower-behind", ""},
+    {WITH("'lag_ms':3600000,'delayed':true,"), "ok", NULL, ""},
+    {WITH("'lag_ms':12000,'behind':'commit',"), "ok", NULL, ""},
+    {WITH("'counts':false,"), "ok", "follower-not-counted", ""},
+    {WITH("'clock_ahead_ms':-7000,"), "warning", "clock-differs", "7.0 s behind that of node 1"},
+    {FOLLOWER("'primary_state':'connecting',"), "critical", "not-following", "gets nothing"},
+    {FOLLOWER("'staleness_ms':30000,"), "warning", "follower-behind", ""},
+    {FOLLOWER("'staleness_ms':30000,'delay':{'hold':''},"), "ok", NULL, ""},
+    {FOLLOWER("'delay':{'hold':'LSN 7'},"), "warning", "held", "held at LSN 7"},
+    {PRIMARY("'failover':'ready; and so on',"), "ok", NULL, ""},
+    {PRIMARY("'failover':'node 3 is away (db3:7400); one more loss',"), "warning", "no-failover", "No node could"},
+    {PRIMARY("'failover':'no --peers are named',"), "ok", "no-peers", ""},
+    {PRIMARY("'coordinator':{'reachable':true,'writable':true},"), "ok", NULL, ""},
+    {PRIMARY("'coordinator':{'reachable':false,'writable':false},"), "warning", "coordinator-away", ""},
+    {PRIMARY("'coordinator':{'reachable':true,'writable':false},"), "warning", "coordinator-full", ""},
+    {PRIMARY("'coordinator':{'stranger':true},"), "critical", "coordinator-stranger", ""},
+    {PRIMARY("'coordinator':{'paused':true},"), "warning", "failover-paused", ""},
+    {PRIMARY("'disk':{'full_in_ms':null,'left_bytes':6e9,'total_bytes':1e12},"), "ok", NULL, ""},
+    {PRIMARY("'disk':{'full_in_ms':null,'left_bytes':1e9,'total_bytes':1e12},"), "warning", "disk-soon-full", "1.0 GB"},
+    {PRIMARY("'disk':{'full_in_ms':9e7},"), "ok", NULL, ""},
+    {PRIMARY("'disk':{'full_in_ms':18e6},"), "warning", "disk-soon-full", "in about 5.0 h."},
+    {PRIMARY("'disk':{'full_in_ms':6e5},"), "critical", "disk-soon-full", "in about 10 min."},
+    {PRIMARY("'files':{'open':1000,'limit':1024},"), "warning", "files-near-limit", "1000 of at most 1024"},
+    {PRIMARY("'files':{'open':1000,'limit':null},"), "ok", NULL, ""},
+    {PRIMARY("'clients':{'connected':10,'limit':10},"), "warning", "clients-near-limit", ""},
+    {PRIMARY("'diverged_files':1,'diverged_commits':3,"), "warning", "diverged", "history: 3."},
+    {PRIMARY("'damage_now':1,"), "warning", "damage", ""},
+    {PRIMARY("'write_stalled':true,"), "warning", "store-stalls", ""},
+    {PRIMARY("'settings_differ':'x','security_warning':'y','audit_problem':'z',"), "warning", "settings-differ",
+     "settings. 2 more things need attention."},
+    {PRIMARY("'write_stalled':true,'disk':{'full_in_ms':1},"), "critical", "disk-soon-full", "One more thing"},
+    {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':3},"), "warning", "certificate", ""},
+    {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':-1},"), "critical", "certificate", ""},
+    /* Of a newer release. */
+    {PRIMARY("'problems':[{'problem':'on-fire','why':'smoke'}],"), "warning", "on-fire", "has a problem"},
+    {PRIMARY("'findings':[{'finding':'wet','level':'critical','what':'It rains.'}],"), "critical", "wet", "It rains."},
+    /* Of the first one. */
+    {"{'role':'primary','node_id':'1','failed':true,'error':'EIO'}", "critical", "log-stopped", ""},
+    {"{'role':'primary','node_id':'1','fenced':true}", "critical", "fenced", ""},
+    {"{'role':'primary','node_id':'1','mode':'sync','acks':1,'followers':[]}", "critical", "few-followers", ""},
+    {"{'role':'primary','node_id':'1','degraded':true}", "warning", "degraded", ""},
+    {"{'role':'follower','node_id':'2','primary_state':'refused'}", "critical", "refused", ""},
+};
+
+START_TEST(each_state_has_its_finding_and_advice) {
+  for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    judge(cases[i].status, NULL);
+    const char *first = all->count ? all->at[0].name : "nothing";
+    ck_assert_msg(strcmp(first, cases[i].first ? cases[i].first : "nothing") == 0 &&
+                      strcmp(verdict_level_name(verdict.level), cases[i].level) == 0 &&
+                      strstr(verdict.summary, cases[i].words),
+                  "%s: %s, %s: %s", cases[i].status, first, verdict_level_name(verdict.level), verdict.summary);
+    if (all->count && strcmp(first, "wet") != 0) ck_assert_str_ne(all->at[0].advice, "");
+  }
+}
+END_TEST
+
+START_TEST(every_problem_of_health_has_words_of_its_own) {
+  for (unsigned bit = 0; bit < HEALTH_PROBLEMS; bit++) {
+    char status[300];
+    snprintf(status, sizeof status, PRIMARY("'problems':[{'problem':'%s','why':'because'}],"), health_name(bit));
+    judge(status, NULL);
+    ck_assert_str_eq(all->at[0].name, health_name(bit));
+    ck_assert_msg(!strstr(all->at[0].what, "has a problem"), "%s", health_name(bit));
+    ck_assert_ptr_nonnull(strstr(all->at[0].what, "because."));
+    ck_assert_int_ne(verdict.level, FINDING_NOTE);
+  }
+}
+END_TEST
+
+#define FENCED(self, other)                                                                                            \
+  PRIMARY("'fenced':true,'promised_node':'2','problems':[{'problem':'fenced'}],'members':[{'node_id':'1',"             \
+          "'client_address':'" self "'}],'quorum':{'peers':[{'node_id':'2','address':'" other "'}]},")
+
+START_TEST(commands_are_made_of_addresses_and_nothing_else) {
+  static const char *const no_addresses[] = {"a;reboot:1", "$(x):1", "/tmp/x", "--force:1", "*:6400", "0.0.0.0:1", ""};
+  judge(FENCED("[::1]:6400", "db2:7400"), NULL);
+  ck_assert_str_eq(all->at[0].commands.line[0], "dabbawal rejoin '[::1]:6400' --primary db2:7400");
+  judge(FENCED("db1:6400", "db2:7400"), &(struct findings_hints){.self = "./it's \\ mine", .others_write = true});
+  ck_assert_str_eq(all->at[0].commands.line[0], "dabbawal rejoin './it'\\''s '\\\\' mine' --primary db2:7400");
+  ck_assert_int_eq(verdict.level, FINDING_WARNING);
+  for (size_t i = 0; i < sizeof no_addresses / sizeof *no_addresses; i++) {
+    char status[600];
+    snprintf(status, sizeof status, FENCED("%s", "db2:7400"), no_addresses[i]);
+    judge(status, NULL);
+    ck_assert_msg(all->at[0].commands.count == 0, "%s", all->at[0].commands.line[0]);
+  }
+  judge(PRIMARY("'findings':[{'finding':'new','what':'a\\u001b[2J\\u009bb\\n','commands':['reboot']}],"), NULL);
+  ck_assert_str_eq(all->at[0].what, "a?[2J??b?.");
+  ck_assert_uint_eq(all->at[0].commands.count, 0);
+}
+END_TEST
+
+START_TEST(of_too_many_findings_the_least_serious_give_way) {
+  char about[8], long_text[3 * SENTENCES_BYTES] = "";
+  for (size_t i = 0; i + 3 < sizeof long_text; i += 3) memcpy(long_text + i, "\xe0\xa4\xae", 4);
+  judge(PRIMARY(""), NULL);
+  for (unsigned i = 0; i < FINDINGS_MAX + 5; i++) {
+    snprintf(about, sizeof about, "%u", i);
+    findings_add(all, "small", FINDING_WARNING, about, "Small");
+  }
+  findings_add(all, "large", FINDING_CRITICAL, "", "%s", long_text);
+  ck_assert_str_eq(all->at[0].name, "large");
+  ck_assert(text_is_utf8(all->at[0].what, strlen(all->at[0].what)));
+  ck_assert_uint_eq(all->count, FINDINGS_MAX);
+  ck_assert_uint_eq(all->left_out, 6);
+}
+END_TEST
+
+START_TEST(the_status_keeps_its_text_and_gains_both_fields) {
+  static const char was[] = "{\"role\":\"primary\",\"node_id\":\"1\",\"written_lsn\":9007199254740993}";
+  size_t n = 0;
+  char *json = findings_json_join(strdup(was), &n);
+  ck_assert_uint_eq(n, strlen(json));
+  ck_assert_mem_eq(json, was, sizeof was - 2);
+  cJSON *o = cJSON_Parse(json);
+  ck_assert_str_eq(field_text(field_object(o, "verdict"), "level"), "ok");
+  ck_assert_str_eq(field_text(field_find(o, "findings", "finding", "no-followers"), "about"), "1");
+  cJSON_Delete(o);
+  free(json);
+}
+END_TEST
+
+START_TEST(both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened) {
+#define GAVE_UP "stopped retrying: cannot open the primary\\u0027s checkpoint"
+  const char *const statuses[] = {WITH("'state':'disconnected','error':'" GAVE_UP "',"),
+                                  FOLLOWER("'problems':[{'problem':'not-following','why':'" GAVE_UP "'}],")};
+  judge(statuses[_i], &(struct findings_hints){.self = "", .primary = ""});
+  ck_assert_msg(strstr(all->at[0].advice, FOLLOWER_GAVE_UP_ADVICE), "%s", all->at[0].advice);
+  ck_assert_ptr_null(strstr(all->at[0].advice, "network"));
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("findings");
+  TCase *t = tcase_create("findings");
+  tcase_add_test(t, each_state_has_its_finding_and_advice);
+  tcase_add_test(t, every_problem_of_health_has_words_of_its_own);
+  tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);
+  tcase_add_test(t, of_too_many_findings_the_least_serious_give_way);
+  tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
+  tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 2);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}

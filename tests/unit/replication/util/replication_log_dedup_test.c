@@ -1,0 +1,40 @@
+/* The same of the same one is said once in a while; all else at once. */
+#include "replication/util/log_dedup.h"
+#include "tests/support/check_main.h"
+
+static struct repeats r;
+
+START_TEST(a_repetition_is_known_for_a_while) {
+  const uint64_t now = 5;
+  ck_assert(!repeats_again(&r, 7, "too many", now));
+  ck_assert(repeats_again(&r, 7, "too many", now + 1));
+  ck_assert(!repeats_again(&r, 8, "too many", now + 1));
+  ck_assert(!repeats_again(&r, 7, "diverged", now + 2));
+  ck_assert(!repeats_again(&r, 7, "too many", now + 3));
+  ck_assert(repeats_again(&r, 7, "too many", now + REPEATS_NS));
+  ck_assert(!repeats_again(&r, 7, "too many", now + 4 + REPEATS_NS));
+}
+END_TEST
+
+START_TEST(as_many_as_there_are_places_are_remembered) {
+  for (int round = 0; round < 3; round++)
+    for (uint64_t who = 1; who <= REPEATS_MAX; who++) ck_assert(repeats_again(&r, who, "no", 1) == (round > 0));
+  ck_assert(!repeats_again(&r, 1000, "no", 1)); /* in the place of the oldest */
+  ck_assert(repeats_again(&r, 2, "no", 1));
+  ck_assert(!repeats_again(&r, 1, "no", 1));
+}
+END_TEST
+
+static void setup(void) {
+  r = (struct repeats){0};
+}
+
+int main(void) {
+  Suite *s = suite_create("repeats");
+  TCase *t = tcase_create("repeats");
+  tcase_add_checked_fixture(t, setup, NULL);
+  tcase_add_test(t, a_repetition_is_known_for_a_while);
+  tcase_add_test(t, as_many_as_there_are_places_are_remembered);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}

@@ -1,0 +1,139 @@
+/* See dir_handle.h. */
+#include "wal/base/dir_handle.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "wal/base/fork_guard.h"
+#include "wal/base/standard_fds.h"
+#include "wal/base/status.h"
+
+#define LINKS "/proc/thread-self/fd/"
+
+struct held {
+  struct held *next;
+  int fd;
+  char *name, *path; /* for people, for calls */
+};
+
+/* Of the whole process, as descriptors are. */
+static struct held *all; /* forked_lock */
+
+/* The name as it was given, but that a change of the working directory does not change its meaning. */
+static char *absolute(const char *dir) {
+  char at[PATH_MAX], *name = NULL;
+  while (dir[0] == '.' && dir[1] == '/') dir += 2;
+  if (*dir == '/' || !getcwd(at, sizeof at)) return strdup(dir);
+  return asprintf(&name, strcmp(dir, ".") == 0 ? "%s" : "%s/%s", at, dir) < 0 ? NULL : name;
+}
+
+/* NULL: there is no such way to it. */
+static char *path_through(int fd) {
+  struct stat direct, there;
+  char *path = NULL;
+  if (asprintf(&path, LINKS "%d", fd) < 0) return NULL;
+  if (fstat(fd, &direct) == 0 && stat(path, &there) == 0 && direct.st_dev == there.st_dev &&
+      direct.st_ino == there.st_ino)
+    return path;
+  free(path);
+  return NULL;
+}
+
+/* One that is in no list. */
+static void forget(struct held *h) {
+  if (h->fd >= 0) close(h->fd);
+  free(h->name);
+  free(h->path);
+  free(h);
+  standard_fds_give_back();
+}
+
+static int lead_to(struct held *h, const char *dir) {
+  h->fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (h->fd < 0) return dw_fail_errno(errno, "open directory %s", dir);
+  h->path = path_through(h->fd);
+  if (!h->path) h->path = realpath(dir, NULL);
+  return h->path ? DW_OK : dw_fail_errno(errno, "the way to %s", dir);
+}
+
+int held_dir_open(const char *dir, char **path) {
+  struct held *h = calloc(1, sizeof *h);
+  if (!h || !(h->name = absolute(dir))) {
+    free(h);
+    return dw_fail_nomem(PATH_MAX);
+  }
+  h->fd = -1;
+  standard_fds_take();
+  int rc = lead_to(h, dir);
+  if (rc) {
+    forget(h);
+    return rc;
+  }
+  *path = h->path;
+  forked_lock();
+  h->next = all;
+  all = h;
+  forked_unlock();
+  return DW_OK;
+}
+
+void held_dir_close(const char *path) {
+  if (!path) return;
+  forked_lock();
+  struct held **at = &all, *h;
+  while ((h = *at) && h->path != path) at = &h->next;
+  if (h) *at = h->next;
+  forked_unlock();
+  if (h) forget(h);
+}
+
+/* How many bytes were put there. */
+static size_t put_name(char *at, size_t cap, int fd, const char *rest) {
+  char after[1024];
+  size_t n = 0;
+  forked_lock();
+  const struct held *h = all;
+  while (h && h->fd != fd) h = h->next;
+  if (h) {
+    snprintf(after, sizeof after, "%s", rest); /* it is in the same text */
+    snprintf(at, cap, "%s%s", h->name, after);
+    n = strlen(h->name);
+  }
+  forked_unlock();
+  return n;
+}
+
+void held_dir_names(char *text, size_t cap) {
+  for (char *at = text; (at = strstr(at, LINKS)) != NULL;) {
+    char *rest = at + sizeof LINKS - 1;
+    int fd = (int)strtol(rest, &rest, 10);
+    size_t room = cap - (size_t)(at - text), n = put_name(at, room, fd, rest);
+    if (n >= room) return;
+    at += n ? n : sizeof LINKS - 1;
+  }
+}
+
+static bool real_name(int fd, char name[PATH_MAX]) {
+  char link[sizeof LINKS + 12];
+  snprintf(link, sizeof link, LINKS "%d", fd);
+  ssize_t n = readlink(link, name, PATH_MAX - 1);
+  name[n > 0 ? n : 0] = 0;
+  return n > 0;
+}
+
+bool held_dir_has(int fd) {
+  char file[PATH_MAX], dir[PATH_MAX];
+  bool found = false;
+  if (!real_name(fd, file)) return false;
+  forked_lock();
+  for (const struct held *h = all; h && !found; h = h->next)
+    found = real_name(h->fd, dir) && strncmp(file, dir, strlen(dir)) == 0 && file[strlen(dir)] == '/';
+  forked_unlock();
+  return found;
+}
