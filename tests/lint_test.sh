@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
-# Lints what has come since the first release: clang-tidy (.clang-tidy), shellcheck, ruff, mypy. Files that stood then are left as they are.
+# Runs clang-tidy (.clang-tidy), shellcheck, ruff and mypy. The files of the first release, listed in lint/first_release.txt, are exempt.
 # usage: lint_test.sh SOURCE_DIR BUILD_DIR      BUILD_DIR: has compile_commands.json
 set -uo pipefail
 cd "$1" || exit 1
 build=$2
-first=54d37e1
 ruff=@astral-sh/ruff-wasm-nodejs@0.17.4
-if ! git cat-file -e "$first^{commit}" 2>/dev/null; then
-  echo "lint: skipped, this copy does not have the history that tells new files from old ones"
+if [ ! -e .git ]; then
+  echo "lint: skipped, this copy is not a git checkout"
   exit 0
 fi
-fresh() { # PATTERN...: moved files are not new
-  { git diff -M30% --diff-filter=A --name-only "$first" -- "$@" && git ls-files --others --exclude-standard -- "$@"; } | sort -u |
+fresh() { # PATTERN...: the files that match, except those of the first release
+  git ls-files --cached --others --exclude-standard -- "$@" | sort -u | grep -vxFf tests/lint/first_release.txt |
     while read -r file; do [ ! -f "$file" ] || printf '%s\n' "$file"; done
 }
 bad=0

@@ -9,8 +9,8 @@
 
 #include <stdio.h>
 
-#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/core/internal.h"
+#include "engine/lifecycle/applied_lsn_file.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
 

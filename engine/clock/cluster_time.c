@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "engine/core/internal.h"
 #include "engine/clock/time_freeze.h"
+#include "engine/core/internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"

@@ -7,8 +7,8 @@
  * every block behind a DISK block stands behind proof (a mark frame) that it was synced. Meanwhile the next
  * group collects, and the apply leader works.
  */
-#include "engine/txn/conditional_write_internal.h"
 #include "engine/core/internal.h"
+#include "engine/txn/conditional_write_internal.h"
 
 #include <assert.h>
 #include <stdlib.h>

@@ -11,9 +11,9 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/write_user.h"
 #include "engine/core/internal.h"
 #include "engine/txn/batch_plan.h"
-#include "engine/commit/write_user.h"
 #include "wal/base/status.h"
 
 /* Resolves defaults. */

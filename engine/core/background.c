@@ -20,10 +20,10 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/core/internal.h"
-#include "engine/txn/reservations.h"
 #include "engine/expiry/sweep.h"
+#include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/txn/reservations.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -408,7 +408,7 @@ static void maint_run(void *arg) {
 
 int background_start(dw_engine *e) {
   struct background *b = &e->background;
-  int rc = crew_join();
+  int rc = crew_join(store_thread_uncounted);
   if (rc) return rc;
   b->log.job = (struct crew_job){.run = log_run, .arg = e};
   b->apply.job = (struct crew_job){.run = apply_run, .arg = e};

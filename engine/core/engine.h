@@ -14,16 +14,16 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "engine/commit/recent_acks.h"
-#include "engine/commit/commit_gate.h"
 #include "dabbawal.h"
-#include "engine/role/diverged.h"
-#include "engine/core/daemon_hooks.h"
-#include "engine/role/known_nodes.h"
-#include "engine/maintenance/repair.h"
-#include "engine/store/store.h"
-#include "engine/format/format_upgrade_policy.h"
+#include "engine/commit/commit_gate.h"
+#include "engine/commit/recent_acks.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/core/daemon_hooks.h"
+#include "engine/format/format_upgrade_policy.h"
+#include "engine/maintenance/repair.h"
+#include "engine/role/diverged.h"
+#include "engine/role/known_nodes.h"
+#include "engine/store/store.h"
 #include "wal/base/env.h"
 #include "wal/wal.h"
 

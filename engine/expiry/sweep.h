@@ -10,9 +10,9 @@
 #ifndef DW_SWEEP_H
 #define DW_SWEEP_H
 
-#include "engine/expiry/expiry_map.h"
 #include "engine/core/internal.h"
 #include "engine/expiry/eviction_policy.h"
+#include "engine/expiry/expiry_map.h"
 
 int sweep_open(dw_engine *);   /* DW_NO_MEMORY */
 void sweep_close(dw_engine *); /* nothing is on its way any more */

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/expiry/ttl.h"
 #include "engine/expiry/sweep.h"
+#include "engine/expiry/ttl.h"
 
 #define WORTH 8u             /* records that may be passed for one that goes */
 #define VAIN_NS 20000u       /* of pause for each one more */

@@ -17,11 +17,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/format/format_key.h"
 #include "engine/core/internal.h"
+#include "engine/expiry/sweep.h"
+#include "engine/format/format_key.h"
 #include "engine/lifecycle/copy_detect.h"
 #include "engine/store/large_values.h"
-#include "engine/expiry/sweep.h"
 #include "wal/base/fork_guard.h"
 #include "wal/base/status.h"
 

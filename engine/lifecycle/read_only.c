@@ -14,9 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/lifecycle/applied_lsn_file.h"
-#include "engine/format/format_key.h"
 #include "engine/core/internal.h"
+#include "engine/format/format_key.h"
+#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/wal_overlay.h"
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"

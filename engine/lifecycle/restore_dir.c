@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/format/format_key.h"
-#include "engine/core/internal.h"
 #include "engine/clock/time_freeze.h"
+#include "engine/core/internal.h"
+#include "engine/format/format_key.h"
 #include "wal/base/status.h"
 
 #define PATH_BYTES 3100

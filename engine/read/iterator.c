@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/read/open_handles.h"
 #include "engine/core/internal.h"
 #include "engine/format/value_header.h"
+#include "engine/read/open_handles.h"
 #include "wal/base/status.h"
 
 struct dw_iter {

@@ -4,9 +4,9 @@
 
 #include "engine/commit/batch.h"
 #include "engine/core/internal.h"
-#include "engine/store/large_values.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/value_header.h"
+#include "engine/store/large_values.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

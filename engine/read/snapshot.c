@@ -2,12 +2,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/txn/recent_writes.h"
-#include "engine/txn/conditional_write_internal.h"
 #include "engine/core/internal.h"
-#include "engine/store/over.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/value_header.h"
+#include "engine/store/over.h"
+#include "engine/txn/conditional_write_internal.h"
+#include "engine/txn/recent_writes.h"
 #include "wal/base/status.h"
 
 struct dw_snapshot {

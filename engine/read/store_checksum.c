@@ -1,8 +1,8 @@
 /* See store_checksum.h. */
 #include "engine/read/store_checksum.h"
 
-#include "engine/format/format_key.h"
 #include "engine/clock/time_freeze.h"
+#include "engine/format/format_key.h"
 #include "engine/format/value_header.h"
 #include "wal/base/bytes.h"
 

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/role/diverged.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/role/diverged.h"
 #include "wal/base/status.h"
 
 #define NAMES_MAX 1000

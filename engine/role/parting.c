@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/role/diverged.h"
 #include "engine/core/internal.h"
+#include "engine/role/diverged.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;

@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/txn/recent_writes.h"
-#include "engine/txn/conditional_write_internal.h"
 #include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
+#include "engine/txn/conditional_write_internal.h"
+#include "engine/txn/recent_writes.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

@@ -13,8 +13,8 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
-#include "engine/txn/batch_plan.h"
 #include "engine/store/over.h"
+#include "engine/txn/batch_plan.h"
 #include "engine/txn/txn_read_set.h"
 #include "engine/txn/txn_write_set.h"
 #include "wal/base/status.h"

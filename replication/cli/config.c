@@ -6,8 +6,8 @@
 
 #include "replication/cli/connect_options.h"
 #include "replication/server/config/config.h"
-#include "replication/server/status/status_fields.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 

@@ -5,8 +5,8 @@
 #define DW_CLI_ACCESS_H
 
 #include "replication/cli/cli.h"
-#include "replication/tls/tls.h"
 #include "replication/server/resp/client/dial.h"
+#include "replication/tls/tls.h"
 
 extern const struct cli_option cli_access_options[];
 extern const size_t cli_access_option_count;

@@ -4,11 +4,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/cli/connect_options.h"
 #include "replication/cli/commands.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/help.h"
-#include "replication/server/process/build_info.h"
 #include "replication/server/config/config.h"
+#include "replication/server/process/build_info.h"
 #include "wal/base/standard_fds.h"
 
 /* What was asked for and could not be printed was not done: somebody may delete what he thinks he has a copy of. */

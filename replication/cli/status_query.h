@@ -4,8 +4,8 @@
 
 #include <cjson/cJSON.h>
 
-#include "replication/server/status/findings.h"
 #include "replication/server/resp/client/dial.h"
+#include "replication/server/status/findings.h"
 
 /* `json` gets the answer, terminated, as one line without control characters; it is the caller's to free. Access NULL:
  * the usual one. timeout_ms is for each step. Errors name the address. */

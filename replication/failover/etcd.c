@@ -27,10 +27,10 @@
 #include <unistd.h>
 
 #include "dabbawal.h"
-#include "replication/util/address.h"
 #include "replication/failover/etcd_json.h"
-#include "replication/failover/resolver.h"
 #include "replication/failover/password_input.h"
+#include "replication/failover/resolver.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define ENDPOINTS_MAX 16u

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/util/values.h"
 #include "replication/util/text.h"
+#include "replication/util/values.h"
 #include "wal/base/status.h"
 
 #define TTL_MAX_S 86400u

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/util/values.h"
 #include "replication/util/text.h"
+#include "replication/util/values.h"
 #include "wal/base/status.h"
 
 #define CLUSTER_NAME_MAX 64u

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/util/address.h"
 #include "replication/net/net.h"
+#include "replication/util/address.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"

@@ -12,9 +12,9 @@
 #define DW_CMD_FAILOVER_RUN_H
 
 #include "dabbawal.h"
-#include "replication/util/audit.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/machine.h"
+#include "replication/util/audit.h"
 
 struct failover_run_options {
   const char *url, *cluster; /* borrowed for the start only */

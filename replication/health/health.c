@@ -4,8 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "replication/tls/cert_name.h"
 #include "replication/stream/follower_reasons.h"
+#include "replication/tls/cert_name.h"
 
 typedef unsigned long long ull;
 

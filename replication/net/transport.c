@@ -17,9 +17,9 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "replication/util/address.h"
 #include "replication/net/listener.h"
 #include "replication/net/transport.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

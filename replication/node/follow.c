@@ -13,10 +13,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/stream/follower_reasons.h"
+#include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
-#include "replication/node/bootstrap/checkpoint_reuse.h"
 #include "replication/node/node.h"
+#include "replication/stream/follower_reasons.h"
 #include "replication/stream/position_on_reconnect.h"
 #include "wal/base/status.h"
 

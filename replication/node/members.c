@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/membership/settings_mismatch.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
-#include "replication/membership/settings_mismatch.h"
 
 /* As the node was opened, whatever mode its writes have by now: engine/core/live_options.h. */
 static void own_settings(const struct node *n, struct node_settings *s) {

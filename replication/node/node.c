@@ -9,12 +9,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/util/address.h"
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/service.h"
-#include "replication/node/node.h"
 #include "replication/node/audit_anchor_relay.h"
+#include "replication/node/node.h"
 #include "replication/node/repair_source.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define COLLECT_NS 1000000u

@@ -11,9 +11,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "replication/util/address.h"
 #include "replication/stream/fetcher.h"
 #include "replication/tls/tls.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define SLICE_MS 50

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/status/ack_latency_stats.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
+#include "replication/node/status/ack_latency_stats.h"
 #include "wal/base/status.h"
 
 #define READ_BLOCKS 512u

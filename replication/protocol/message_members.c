@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/util/address.h"
 #include "replication/protocol/message.h"
+#include "replication/util/address.h"
 
 static int bad(const char *what) {
   return dw_fail(DW_CORRUPT, "member: %s", what);

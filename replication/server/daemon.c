@@ -21,27 +21,28 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/lifecycle/identity.h"
-#include "replication/server/process/build_info.h"
-#include "replication/server/audit/audit_writer.h"
-#include "replication/server/data_dir.h"
 #include "engine/apply/delay.h"
+#include "engine/core/live_options.h"
+#include "engine/lifecycle/identity.h"
 #include "replication/failover/run.h"
-#include "replication/server/security_setup.h"
-#include "replication/server/handover.h"
-#include "replication/server/http/http.h"
-#include "replication/server/process/log.h"
-#include "replication/server/process/oom_retry.h"
-#include "replication/server/systemd_notify.h"
-#include "replication/server/process/dir_owner.h"
-#include "replication/server/resp/client/dial.h"
-#include "replication/server/resp/server.h"
-#include "replication/server/config_live.h"
-#include "replication/server/status/status_json.h"
-#include "replication/server/users/users.h"
-#include "replication/util/text.h"
 #include "replication/net/listener.h"
 #include "replication/node/node.h"
+#include "replication/server/audit/audit_writer.h"
+#include "replication/server/config/config_live.h"
+#include "replication/server/data_dir.h"
+#include "replication/server/handover.h"
+#include "replication/server/http/http.h"
+#include "replication/server/process/build_info.h"
+#include "replication/server/process/dir_owner.h"
+#include "replication/server/process/log.h"
+#include "replication/server/process/oom_retry.h"
+#include "replication/server/resp/client/dial.h"
+#include "replication/server/resp/server.h"
+#include "replication/server/security_setup.h"
+#include "replication/server/status/status_json.h"
+#include "replication/server/systemd_notify.h"
+#include "replication/server/users/users.h"
+#include "replication/util/text.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -473,13 +474,33 @@ static int open_front_ends(struct daemon *d) {
   return rc == DW_IO ? EXIT_BIND : daemon_exit_code(rc);
 }
 
+/* Only the engine can refuse, so it comes first. */
+static int apply_settings(void *arg, const struct config *c) {
+  const struct daemon *d = arg;
+  const int rc = engine_tune(d->engine, &c->engine);
+  if (rc) return rc;
+  if (d->resp)
+    resp_server_tune(d->resp, &(struct resp_options){.login_ms = c->login_ms,
+                                                     .max_staleness_ms = c->max_staleness_ms,
+                                                     .max_clients = c->max_clients,
+                                                     .client_memory = c->client_memory,
+                                                     .script_timeout_ms = c->script_timeout_ms,
+                                                     .script_memory = c->script_memory});
+  if (d->http) http_server_tune(d->http, c->max_staleness_ms, c->open_metrics);
+  if (d->failover)
+    failover_run_tune(d->failover,
+                      &(struct failover_options){.priority = delay_priority(&c->engine),
+                                                 .early = c->failover.early != 0,
+                                                 .candidate_wait_ns = c->failover.candidate_wait_ms * 1000000,
+                                                 .cooldown_ns = c->failover.cooldown_ms * 1000000,
+                                                 .max_per_hour = c->failover.max_per_hour},
+                      c->failover.max_lag_ms);
+  return DW_OK;
+}
+
 static void begin_running(struct daemon *d) {
-  running_begin(d->running, &(struct running_parts){.engine = d->engine,
-                                                    .resp = d->resp,
-                                                    .http = d->http,
-                                                    .failover = d->failover,
-                                                    .audit = d->audit,
-                                                    .most_clients = d->most_clients});
+  running_begin(d->running, &(struct running_parts){
+                                .apply = apply_settings, .arg = d, .audit = d->audit, .most_clients = d->most_clients});
 }
 
 static int write_pid(struct daemon *d) {

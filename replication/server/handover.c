@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "replication/failover/run.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/membership/uncounted_followers.h"
+#include "replication/server/resp/client/call.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

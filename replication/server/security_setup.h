@@ -9,9 +9,9 @@
 #include <stdatomic.h>
 
 #include "engine/core/daemon_hooks.h"
-#include "replication/util/audit.h"
-#include "replication/server/security/protected_mode.h"
 #include "replication/server/process/log.h"
+#include "replication/server/security/protected_mode.h"
+#include "replication/util/audit.h"
 
 struct users;
 struct anchorer;

@@ -13,8 +13,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "replication/server/status/status_json.h"
 #include "replication/server/process/watchdog_threads.h"
+#include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/env.h"

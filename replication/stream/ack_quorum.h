@@ -17,9 +17,9 @@
 #define DW_REPLICATION_ACK_QUORUM_H
 
 #include "engine/commit/commit_gate.h"
-#include "replication/stream/follower_reasons.h"
-#include "replication/protocol/message.h"
 #include "replication/membership/peer_ids.h"
+#include "replication/protocol/message.h"
+#include "replication/stream/follower_reasons.h"
 #include "replication/stream/position_on_reconnect.h"
 
 #define QUORUM_MAX 256u

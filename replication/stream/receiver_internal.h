@@ -12,8 +12,8 @@
 #define DW_REPLICATION_RECEIVER_INTERNAL_H
 
 #include "replication/stream/checkpoint_transfer.h"
-#include "replication/util/log_ring.h"
 #include "replication/stream/receiver.h"
+#include "replication/util/log_ring.h"
 
 #define RECV_BATCH_BYTES 4194304u /* gathered for one append */
 #define RECV_BUFFER_BYTES 1048576u /* whole frames waiting while storage is busy, then input stops */

@@ -10,8 +10,8 @@
 #define DW_REPLICATION_SHIPPER_INTERNAL_H
 
 #include "replication/stream/checkpoint_transfer.h"
-#include "replication/util/log_ring.h"
 #include "replication/stream/shipper.h"
+#include "replication/util/log_ring.h"
 
 #define SHIP_MAX_ROUNDS 16u            /* HELLOs on one connection that lead to another HELLO */
 #define SHIP_PROBES 64u                /* waiting for the driver; then input waits */

@@ -7,8 +7,8 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
-#include "replication/util/address.h"
 #include "replication/tls/tls.h"
+#include "replication/util/address.h"
 #include "wal/base/dynlib.h"
 
 /* clang-format off */

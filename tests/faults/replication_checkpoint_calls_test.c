@@ -11,8 +11,8 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
-#include "replication/node/bootstrap/checkpoint_recv.h"
-#include "replication/node/bootstrap/checkpoint_send.h"
+#include "replication/checkpoint/checkpoint_recv.h"
+#include "replication/checkpoint/checkpoint_send.h"
 #include "replication/stream/checkpoint_transfer.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"

@@ -5,7 +5,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "engine/store/store.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -28,7 +27,8 @@ static struct {
   pthread_mutex_t mu; /* all below; never held over a job */
   pthread_cond_t clock_cond, moved;
   unsigned members;
-  bool leaving; /* the last one ends the threads */
+  void (*on_thread_start)(void); /* changes only while the pool has no thread */
+  bool leaving;                  /* the last one ends the threads */
   pthread_t clock;
   uint64_t clock_ns;     /* it looks again by then; 0: it is about to */
   struct job_list timed; /* in the order of their times */
@@ -143,7 +143,7 @@ static struct crew_job *await_job(struct worker *w) {
 
 static void *worker_main(void *arg) {
   struct worker *w = arg;
-  store_thread_uncounted();
+  crew.on_thread_start();
   pthread_mutex_lock(&crew.mu);
   struct crew_job *j;
   while ((j = take_ready()) || (j = await_job(w))) run_job(j);
@@ -213,7 +213,7 @@ static uint64_t look_at_jobs(uint64_t now) {
 
 static void *clock_main(void *arg) {
   (void)arg;
-  store_thread_uncounted();
+  crew.on_thread_start();
   pthread_mutex_lock(&crew.mu);
   while (!crew.leaving || crew.workers) {
     crew.clock_ns = UINT64_MAX;
@@ -232,11 +232,14 @@ static void *clock_main(void *arg) {
 
 /* ---- for everybody -------------------------------------------------------------------------- */
 
-int crew_join(void) {
+int crew_join(void (*on_thread_start)(void)) {
   int rc = DW_OK;
   pthread_mutex_lock(&crew.mu);
   while (crew.leaving) pthread_cond_wait(&crew.moved, &crew.mu);
-  if (!crew.members) rc = thread_start(&crew.clock, clock_main, NULL, "dw-clock");
+  if (!crew.members) {
+    crew.on_thread_start = on_thread_start;
+    rc = thread_start(&crew.clock, clock_main, NULL, "dw-clock");
+  }
   if (rc == DW_OK) crew.members++;
   pthread_mutex_unlock(&crew.mu);
   return rc;

@@ -28,8 +28,8 @@ struct crew_job {
 };
 
 /* So that there is a clock; as often as crew_leave, which ends all threads with the last one. DW_NO_MEMORY: there is
- * none. */
-int crew_join(void);
+ * none. Each new thread of the pool first calls the function that the first member has passed. */
+int crew_join(void (*on_thread_start)(void));
 void crew_leave(void);
 
 /* Any thread, also with locks held: takes a lock that is never held for long. */

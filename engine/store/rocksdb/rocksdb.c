@@ -23,10 +23,10 @@
  *
  * Threads: one writer at a time owns `batch`; the option objects are read-only after open; RocksDB does the
  * rest. */
-#include "engine/store/rocksdb/cache_admission.h"
 #include "engine/store/rocksdb/bulk.h"
-#include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/rocksdb/cache_admission.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
 #include "engine/store/sort.h"
 
 #include <limits.h>

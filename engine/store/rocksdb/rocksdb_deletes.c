@@ -8,10 +8,10 @@
  */
 #include <stdlib.h>
 
-#include "engine/store/rocksdb/bulk.h"
 #include "engine/store/large_values.h"
-#include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
 #include "wal/base/hash.h"
 
 #define SAMPLES 32u /* deletes of one write whose old values are read */

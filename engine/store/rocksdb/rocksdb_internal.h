@@ -15,10 +15,10 @@
 #include <pthread.h>
 #include <rocksdb/c.h>
 
-#include "wal/base/thread_pool.h"
 #include "engine/store/rocksdb/deleted_ranges.h"
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
+#include "wal/base/thread_pool.h"
 
 /* rocksdb_reclaim.c's. */
 struct reclaim {

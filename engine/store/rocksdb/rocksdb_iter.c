@@ -3,8 +3,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "engine/store/rocksdb/rocksdb_process.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
 #include "wal/base/status.h"
 
 struct rocks_iter {

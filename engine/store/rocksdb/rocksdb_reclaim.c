@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "engine/store/rocksdb/bulk.h"
-#include "engine/store/rocksdb/rocksdb_process.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
 
 #define EMPTIED_KEY "\0store.emptied" /* -> spaces:u32. Releases that do not know it leave it alone */
 #define AGAIN_NS 250000000u
@@ -95,7 +95,7 @@ static bool call(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
   if (r->loading) return false;
   if (!k->joined) {
-    if (crew_join() != DW_OK) return false;
+    if (crew_join(store_thread_uncounted) != DW_OK) return false;
     if (atomic_exchange(&k->joined, true)) crew_leave(); /* another thread was faster */
   }
   crew_call(&k->job);

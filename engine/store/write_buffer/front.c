@@ -33,8 +33,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/store/write_buffer/front_internal.h"
 #include "engine/store/delegate.h"
+#include "engine/store/write_buffer/front_internal.h"
 #include "wal/base/env.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
@@ -566,7 +566,7 @@ static int front_open(const char *dir, const struct store_options *opt, struct s
     f->job = (struct crew_job){.run = front_run, .arg = f};
     f->flusher = (struct crew_job){.run = flusher_run, .arg = f};
     f->reclaimer = (struct crew_job){.run = reclaimer_run, .arg = f};
-    if (rc == DW_OK) rc = crew_join();
+    if (rc == DW_OK) rc = crew_join(store_thread_uncounted);
   }
   if (rc) {
     const struct dw_message why = dw_error_keep();

@@ -5,15 +5,15 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "wal/base/thread_pool.h"
+#include "engine/store/cache/range_cache_iter.h"
 #include "engine/store/cache/row_cache.h"
 #include "engine/store/large_values.h"
-#include "engine/store/write_buffer/memtable.h"
 #include "engine/store/readers.h"
-#include "engine/store/cache/range_cache_iter.h"
 #include "engine/store/store.h"
+#include "engine/store/write_buffer/memtable.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
+#include "wal/base/thread_pool.h"
 
 struct front {
   struct store base;

@@ -1,8 +1,8 @@
 /* Reading from what is in front of the store, its cache and the store itself: single records, looks at one point,
  * iterators and snapshots. front.c says how records move, and readers look in the same order. */
-#include "engine/store/write_buffer/front_internal.h"
 #include "engine/store/over.h"
 #include "engine/store/run.h"
+#include "engine/store/write_buffer/front_internal.h"
 #include "wal/base/status.h"
 
 /* Neither found nor deleted here: the files have to say. */

@@ -19,8 +19,8 @@
 #include <stdint.h>
 
 #include "engine/store/large_values.h"
-#include "engine/store/store.h"
 #include "engine/store/run.h"
+#include "engine/store/store.h"
 #include "wal/base/bytes.h"
 
 #define PART_MAX_BYTES (2ull << 30) /* entries have 32 bits for a place */

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "replication/archive/backup/backup_due.h"
-#include "replication/archive/backup/backup_source.h"
 #include "replication/archive/backup/backup_list.h"
+#include "replication/archive/backup/backup_source.h"
 
 #define MS 1000000ull
 #define TELL_NS (100 * MS)

@@ -5,7 +5,7 @@
 
 #include "engine/clock/time_freeze.h"
 #include "engine/read/store_checksum.h"
-#include "replication/node/bootstrap/checkpoint_send.h"
+#include "replication/checkpoint/checkpoint_send.h"
 
 struct base_copy {
   dw_engine *e;

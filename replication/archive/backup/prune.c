@@ -1,8 +1,8 @@
 /* See prune.h. */
 #include "replication/archive/backup/prune.h"
 
-#include "replication/archive/log/removal.h"
 #include "replication/archive/bucket/write_once.h"
+#include "replication/archive/log/removal.h"
 
 struct run {
   struct bucket *bucket;

@@ -12,9 +12,9 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/backup_list.h"
-#include "replication/archive/log/chain.h"
 #include "replication/archive/backup/loss_detect.h"
 #include "replication/archive/backup/restore_range.h"
+#include "replication/archive/log/chain.h"
 #include "replication/archive/log/unreadable.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"

@@ -3,8 +3,8 @@
 #ifndef DW_ARCHIVE_ARCHIVER_DRIVE_H
 #define DW_ARCHIVE_ARCHIVER_DRIVE_H
 
-#include "replication/archive/log/archiver.h"
 #include "replication/archive/bucket/bucket.h"
+#include "replication/archive/log/archiver.h"
 
 struct archiver_drive {
   dw_engine *engine;     /* borrowed */

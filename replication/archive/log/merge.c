@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "replication/archive/log/day_index.h"
 #include "replication/archive/bucket/write_once.h"
+#include "replication/archive/log/day_index.h"
 
 /* Somebody else has been faster, or an object is not sound: what depends on it is left out. */
 static int unless_unreadable(int rc) {

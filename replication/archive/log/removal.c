@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "replication/archive/log/day_index.h"
 #include "replication/archive/bucket/write_once.h"
+#include "replication/archive/log/day_index.h"
 
 struct sweep {
   struct catalogue *catalogue;

@@ -4,8 +4,8 @@
 
 #include "replication/archive/backup/loss_detect.h"
 #include "replication/archive/backup/verify.h"
-#include "replication/cli/backup/archive_remove.h"
 #include "replication/cli/backup/archive_common.h"
+#include "replication/cli/backup/archive_remove.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config/config.h"
 #include "replication/util/text.h"

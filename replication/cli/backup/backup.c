@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/backup.h"
-#include "replication/cli/connect_options.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"

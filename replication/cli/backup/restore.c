@@ -2,11 +2,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/cli/connect_options.h"
 #include "replication/cli/backup/archive_common.h"
-#include "replication/cli/cli.h"
-#include "replication/cli/interrupt.h"
 #include "replication/cli/backup/restore_keys.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
 #include "replication/server/resp/client/call.h"

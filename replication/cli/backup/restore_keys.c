@@ -7,10 +7,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/cli/connect_options.h"
-#include "replication/cli/status_query.h"
-#include "replication/cli/interrupt.h"
 #include "replication/cli/backup/restore_keys_copy.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/rfc3339.h"

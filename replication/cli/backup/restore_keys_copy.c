@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/expiry/ttl.h"
 #include "engine/core/engine.h"
+#include "engine/expiry/ttl.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/wal/wal.h"

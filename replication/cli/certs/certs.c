@@ -10,8 +10,8 @@
 #include "replication/cli/certs/ca.h"
 #include "replication/cli/certs/ca_files.h"
 #include "replication/cli/cli.h"
-#include "replication/tls/tls.h"
 #include "replication/server/config/config.h"
+#include "replication/tls/tls.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 

@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "replication/cli/cli.h"
-#include "replication/server/config/config.h"
 #include "replication/failover/keys.h"
+#include "replication/server/config/config.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u

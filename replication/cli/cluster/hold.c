@@ -14,9 +14,9 @@
 #include "replication/cli/connect_options.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/config/config.h"
-#include "replication/server/status/status_fields.h"
 #include "replication/server/process/dir_owner.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
 

@@ -9,8 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

@@ -7,8 +7,8 @@
 #include <stdbool.h>
 
 #include "replication/cli/load/load_rdb.h"
-#include "replication/server/text/line_reader.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/text/line_reader.h"
 #include "wal/base/bytes.h"
 
 enum load_format { LOAD_DEB822, LOAD_TSV, LOAD_RESP, LOAD_ANY };

@@ -7,8 +7,8 @@
 #include <stdio.h>
 
 #include "dabbawal.h"
-#include "replication/cli/load/load_ttl.h"
 #include "replication/cli/load/load_parse.h"
+#include "replication/cli/load/load_ttl.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command.h"
 #include "wal/base/status.h"

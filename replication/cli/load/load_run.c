@@ -23,14 +23,14 @@
 #include <unistd.h>
 
 #include "replication/cli/connect_options.h"
-#include "replication/server/config/config.h"
-#include "replication/server/text/input.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_aof.h"
-#include "replication/cli/load/load_ttl.h"
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_progress.h"
+#include "replication/cli/load/load_ttl.h"
+#include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/text/input.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 

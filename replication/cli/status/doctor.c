@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/cli/async_query.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/status/doctor_print.h"
-#include "replication/cli/async_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"

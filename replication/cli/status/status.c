@@ -7,14 +7,14 @@
 #include <unistd.h>
 
 #include "replication/cli/connect_options.h"
-#include "replication/cli/status_query.h"
 #include "replication/cli/status/status_table.h"
 #include "replication/cli/status/verdict.h"
+#include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
-#include "replication/server/status/status_fields.h"
-#include "replication/server/status/data_checksum.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/data_checksum.h"
+#include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 

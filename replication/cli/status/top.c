@@ -16,8 +16,8 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "replication/cli/connect_options.h"
 #include "replication/cli/async_query.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/status/top_screen.h"
 #include "replication/cli/status/verdict.h"
 #include "replication/server/config/config.h"

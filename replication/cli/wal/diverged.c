@@ -12,8 +12,8 @@
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
-#include "replication/server/status/status_fields.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
 #define ANSWER_MS 60000u

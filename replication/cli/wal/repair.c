@@ -11,9 +11,9 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/wal.h"
+#include "replication/node/repair_source.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
-#include "replication/node/repair_source.h"
 #include "wal/base/status.h"
 #include "wal/repair.h"
 

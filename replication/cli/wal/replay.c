@@ -24,12 +24,12 @@
 #include <string.h>
 
 #include "engine/apply/apply_v2.h"
-#include "engine/txn/counter.h"
-#include "engine/role/diverged.h"
 #include "engine/format/format_key.h"
+#include "engine/format/value_header.h"
+#include "engine/role/diverged.h"
+#include "engine/txn/counter.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
-#include "engine/format/value_header.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/wal.h"

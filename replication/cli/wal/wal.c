@@ -9,10 +9,10 @@
 #include <time.h>
 
 #include "engine/apply/apply_v2.h"
-#include "engine/format/format_key.h"
-#include "engine/lifecycle/identity.h"
-#include "engine/format/value_header.h"
 #include "engine/commit/write_user.h"
+#include "engine/format/format_key.h"
+#include "engine/format/value_header.h"
+#include "engine/lifecycle/identity.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"

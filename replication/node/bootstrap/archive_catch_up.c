@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "replication/archive/log/backlog.h"
-#include "replication/stream/fetcher.h"
 #include "replication/node/node.h"
+#include "replication/stream/fetcher.h"
 
 /* A checkpoint is quicker where there is more log than this, and than so many times the store. */
 #define WORTH_BYTES ((uint64_t)1 << 30)

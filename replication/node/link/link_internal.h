@@ -6,11 +6,11 @@
 #ifndef DW_REPLICATION_NODE_LINK_INTERNAL_H
 #define DW_REPLICATION_NODE_LINK_INTERNAL_H
 
-#include "replication/util/address.h"
-#include "replication/tls/cert_binding.h"
-#include "replication/protocol/claimed_id.h"
 #include "replication/node/node.h"
+#include "replication/protocol/claimed_id.h"
+#include "replication/tls/cert_binding.h"
 #include "replication/tls/tls.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 enum link_phase { LINK_PLAIN, LINK_MEETING, LINK_SEALED };

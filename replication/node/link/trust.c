@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "engine/lifecycle/identity.h"
-#include "replication/util/audit.h"
 #include "replication/node/link/link_internal.h"
+#include "replication/util/audit.h"
 
 #define FILE_NAME "BOUND"
 #define SECOND_NS 1000000000ull

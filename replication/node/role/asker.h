@@ -10,9 +10,9 @@
 #ifndef DW_REPLICATION_NODE_ASKER_H
 #define DW_REPLICATION_NODE_ASKER_H
 
-#include "replication/util/address.h"
 #include "replication/election/fencer.h"
 #include "replication/node/link/link.h"
+#include "replication/util/address.h"
 
 struct node;
 

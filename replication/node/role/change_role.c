@@ -11,8 +11,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/util/address.h"
 #include "replication/node/node.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define ROLE_RESUME_NS 1000000000ull /* between attempts to follow that fail here, not at the other end */

@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/util/address.h"
-#include "replication/node/node.h"
 #include "replication/election/promotion.h"
+#include "replication/node/node.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define FENCE_REST_NS 60000000000ull /* for one promise to become durable */

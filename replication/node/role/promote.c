@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/util/address.h"
+#include "replication/election/promotion.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
-#include "replication/election/promotion.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define PROMOTE_TIMEOUT_MS 5000u

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/election/promotion.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"
-#include "replication/election/promotion.h"
 
 #define SETTLE_NS 3000000000ull
 

@@ -8,8 +8,8 @@
 #ifndef DW_CMD_AUDIT_LINE_H
 #define DW_CMD_AUDIT_LINE_H
 
-#include "replication/util/audit.h"
 #include "replication/failover/machine.h"
+#include "replication/util/audit.h"
 #include "wal/base/hash.h"
 
 #define AUDIT_LINE_BYTES 4096u /* at most, with the line feed */

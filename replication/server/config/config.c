@@ -19,10 +19,10 @@
 
 #include "replication/failover/coordinator.h"
 #include "replication/failover/keys.h"
+#include "replication/server/config/client_defaults.h"
 #include "replication/server/text/input.h"
 #include "replication/server/text/line_reader.h"
 #include "replication/util/text.h"
-#include "replication/server/resp/server.h"
 #include "wal/base/status.h"
 
 #define FILE_LINE_MAX 4094

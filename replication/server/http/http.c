@@ -8,13 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/failover/status.h"
+#include "replication/server/http/http_accept.h"
+#include "replication/server/http/status_page.h"
+#include "replication/server/process/recent_events.h"
 #include "replication/server/status/clients_json.h"
 #include "replication/server/status/findings.h"
 #include "replication/server/status/latency_json.h"
-#include "replication/failover/status.h"
-#include "replication/server/process/recent_events.h"
-#include "replication/server/http/http_accept.h"
-#include "replication/server/http/status_page.h"
 #include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"

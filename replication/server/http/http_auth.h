@@ -3,10 +3,10 @@
 #ifndef DW_HTTP_LOGIN_H
 #define DW_HTTP_LOGIN_H
 
+#include "replication/server/users/users.h"
+#include "replication/tls/cert_name.h"
 #include "replication/util/address.h"
 #include "replication/util/audit.h"
-#include "replication/tls/cert_name.h"
-#include "replication/server/users/users.h"
 
 /* A connection's. */
 struct http_caller {

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/health/delay_status.h"
 #include "replication/server/metrics/exposition.h"
 #include "replication/server/status/status_json.h"
-#include "replication/health/delay_status.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

@@ -17,10 +17,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/util/address.h"
-#include "replication/server/security/admin_socket.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/security/admin_socket.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define SPARE 128u

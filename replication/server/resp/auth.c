@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/resp/acl_check.h"
 
 #define NOAUTH "NOAUTH Authentication required."
 #define UNKNOWN                                                                                                        \

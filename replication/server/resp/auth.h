@@ -3,9 +3,9 @@
 #ifndef DW_RESP_ACCESS_H
 #define DW_RESP_ACCESS_H
 
-#include "replication/util/audit.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/users/user_table.h"
+#include "replication/util/audit.h"
 
 struct conn;
 struct job;

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/txn/counter.h"
 #include "engine/core/engine.h"
+#include "engine/txn/counter.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 

@@ -45,19 +45,19 @@
 
 #include "engine/core/engine.h"
 #include "engine/core/live_options.h"
-#include "replication/server/security/preauth.h"
+#include "replication/net/listener.h"
 #include "replication/server/resp/auth.h"
+#include "replication/server/resp/command.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/exec/scan_cursors.h"
+#include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/protocol/codec.h"
-#include "replication/server/resp/command.h"
-#include "replication/server/resp/exec/scan_cursors.h"
+#include "replication/server/resp/protocol/discard.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/server.h"
-#include "replication/server/resp/protocol/discard.h"
-#include "replication/server/resp/exec/token.h"
-#include "replication/server/resp/commands/watch.h"
-#include "replication/net/listener.h"
+#include "replication/server/security/preauth.h"
 
 #define CONN_INFLIGHT_MAX 1024u    /* writes and replies behind them, of one connection */
 #define SERVER_INFLIGHT_MAX 16384u /* writes of all: below the engine's own limit, so that the loop never blocks in it */

@@ -3,8 +3,8 @@
 #ifndef DW_RESP_KEY_SPECS_H
 #define DW_RESP_KEY_SPECS_H
 
-#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/codec.h"
 
 void key_specs_reply(struct buf *out, enum resp_proto, const struct cmd_spec *, const struct subcommand *); /* the last may be NULL */
 /* The flags of the key that is argument `key` of this command. */

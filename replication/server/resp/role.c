@@ -12,9 +12,9 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
-#include "replication/util/address.h"
-#include "replication/server/resp/internal.h"
 #include "replication/membership/members.h"
+#include "replication/server/resp/internal.h"
+#include "replication/util/address.h"
 
 #define ROLE_VIEW_NS 50000000ull
 

@@ -6,11 +6,8 @@
 
 #include "dabbawal.h"
 #include "replication/failover/machine.h"
-#include "wal/base/histogram.h"
-
-#define RESP_LOGIN_MS 10000u
-#define RESP_SCRIPT_TIMEOUT_MS 500u
-#define RESP_SCRIPT_MEMORY (64u << 20)
+#include "replication/server/config/client_defaults.h"
+#include "replication/server/status/client_metrics.h"
 
 struct resp_options {
   const char *listen;        /* "host:port", port 0: any */
@@ -35,31 +32,7 @@ struct resp_options {
   void *failover_arg;
   struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
   struct audit *audit; /* replication/util/audit.h; may be NULL */
-  struct running *running; /* replication/server/config_live.h; NULL: CONFIG knows none of the daemon's settings */
-};
-
-#define RESP_METRICS_COMMANDS 192
-#define RESP_MAX_THREADS 64
-#define RESP_CONSISTENCIES (DW_SETTLED + 1u)
-struct resp_metrics {
-  uint32_t threads;
-  uint32_t thread_connections[RESP_MAX_THREADS]; /* open now, and those on their way there */
-  uint64_t connections;       /* open now */
-  uint64_t max_clients;
-  uint64_t connections_total; /* accepted since start */
-  uint64_t rejected_total;    /* over max_clients */
-  uint64_t memory, memory_limit; /* bytes: memory_budget.h */
-  uint64_t commands_total, errors_total;
-  uint64_t reads_total, hits_total, writes_total, stale_total, indoubt_total;
-  uint64_t channels, patterns;     /* that have subscribers */
-  uint64_t slow_subscribers_total; /* disconnected */
-  uint64_t messages_dropped_total; /* between nodes */
-  struct {
-    const char *name; /* static, lower case */
-    uint64_t calls, ns, rejected, failed; /* ns: until the answer was ready, a write's commit included */
-  } by_command[RESP_METRICS_COMMANDS]; /* those that were called */
-  unsigned command_count;
-  struct latency_counts read_times[RESP_CONSISTENCIES]; /* by dw_consistency; stats.c says of which commands */
+  struct running *running; /* replication/server/config/config_live.h; NULL: CONFIG knows none of the daemon's settings */
 };
 
 struct resp_server;

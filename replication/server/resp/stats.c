@@ -17,8 +17,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/env.h"
 
 #define SLOW_US 10000

@@ -23,8 +23,8 @@
 #include <uv.h>
 
 #include "dabbawal.h"
-#include "replication/util/audit.h"
 #include "replication/tls/tls.h"
+#include "replication/util/audit.h"
 
 #define LOBBY_HANDSHAKES 256u
 #define LOBBY_PLACE_MS 2000u

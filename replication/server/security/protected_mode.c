@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "engine/core/daemon_hooks.h"
-#include "replication/util/address.h"
 #include "replication/tls/tls.h"
+#include "replication/util/address.h"
 #include "wal/base/status.h"
 
 static bool is_loopback(const struct sockaddr *at) {

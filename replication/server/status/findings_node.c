@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/stream/follower_reasons.h"
-#include "replication/server/status/status_fields.h"
 #include "replication/server/status/findings.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/stream/follower_reasons.h"
 
 #define BEHIND_MS 10000.0        /* a follower's lag that is told of, ... */
 #define FALLING_BEHIND_MS 3000.0 /* ... and one that grows */

@@ -3,7 +3,7 @@
 #define DW_CMD_LATENCY_JSON_H
 
 #include "engine/core/latency_stats.h"
-#include "replication/server/resp/server.h"
+#include "replication/server/status/client_metrics.h"
 
 /* Takes `status`, a malloc'd JSON object, and returns it with "latency" as its last member; NULL: no memory. `clients` and n, which
  * gets the length, may be NULL. */

@@ -13,8 +13,8 @@
 #include "replication/server/process/build_info.h"
 #include "replication/server/status/quorum_json.h"
 #include "replication/util/text.h"
-#include "wal/base/status.h"
 #include "wal/base/hash.h"
+#include "wal/base/status.h"
 
 const char *status_role(dw_role r) {
   return r == DW_FOLLOWER ? "follower" : "primary";

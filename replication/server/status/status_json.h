@@ -7,12 +7,12 @@
 #include <stdbool.h>
 
 #include "engine/core/engine.h"
-#include "replication/stream/follower_reasons.h"
-#include "replication/health/health.h"
 #include "replication/health/forecast.h"
+#include "replication/health/health.h"
 #include "replication/health/quorum_report.h"
-#include "replication/server/process/process_info.h"
 #include "replication/membership/uncounted_followers.h"
+#include "replication/server/process/process_info.h"
+#include "replication/stream/follower_reasons.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
 #define STATUS_EPOCHS 32u

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/server/text/input_encoding.h"
 #include "replication/server/text/input_decompress.h"
+#include "replication/server/text/input_encoding.h"
 #include "wal/base/status.h"
 
 #define CHUNK_BYTES 262144u

@@ -10,8 +10,8 @@
 #include <pthread.h>
 
 #include "replication/server/users/acl_rules.h"
-#include "replication/server/users/user_table.h"
 #include "replication/server/users/login_throttle.h"
+#include "replication/server/users/user_table.h"
 
 struct user {
   atomic_uint refs; /* 0: built in, and never freed */

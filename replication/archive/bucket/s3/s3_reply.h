@@ -6,8 +6,8 @@
 #ifndef DW_ARCHIVE_S3_REPLY_H
 #define DW_ARCHIVE_S3_REPLY_H
 
-#include "replication/archive/bucket/s3/aws_source.h"
 #include "replication/archive/bucket/bucket.h"
+#include "replication/archive/bucket/s3/aws_source.h"
 #include "replication/archive/bucket/s3/s3_xml.h"
 
 #define S3_KEY_MAX 1024

@@ -9,9 +9,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "replication/util/address.h"
 #include "replication/net/net.h"
 #include "replication/server/security/admin_socket.h"
+#include "replication/util/address.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

@@ -6,8 +6,8 @@
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/users/user_update.h"
 #include "replication/server/users/acl_rules.h"
+#include "replication/server/users/user_update.h"
 #include "wal/base/status.h"
 
 /* ---- telling ----------------------------------------------------------------------------------------- */

@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/util/address.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/internal.h"
+#include "replication/util/address.h"
 
 /* ---- how a connection is told ------------------------------------------------------------------------ */
 

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/protocol/glob.h"
+#include "replication/server/config/config_live.h"
 #include "replication/server/resp/internal.h"
-#include "replication/server/config_live.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "wal/base/status.h"
 
 #define SLOW_MOST_LIMIT 10000

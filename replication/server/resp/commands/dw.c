@@ -4,12 +4,12 @@
 #include <string.h>
 
 #include "engine/txn/reservations.h"
+#include "replication/failover/status.h"
+#include "replication/server/resp/internal.h"
 #include "replication/server/status/clients_json.h"
+#include "replication/server/status/data_checksum.h"
 #include "replication/server/status/findings.h"
 #include "replication/server/status/latency_json.h"
-#include "replication/server/resp/internal.h"
-#include "replication/failover/status.h"
-#include "replication/server/status/data_checksum.h"
 #include "replication/server/status/status_json.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"

@@ -3,11 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
 #include "replication/server/resp/key_specs.h"
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/protocol/glob.h"
 
 enum handled reply_ok(struct conn *c, const struct cmd *cmd) {
   (void)cmd;

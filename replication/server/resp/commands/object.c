@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 /* ---- OBJECT ---------------------------------------------------------------------------------------- */

@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "wal/base/status.h"
 
 #define SUBSCRIPTIONS_MAX 262144u /* of a connection */

@@ -9,8 +9,8 @@
 
 #include "engine/core/engine.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t klen, int rc, const uint8_t *val,

@@ -16,12 +16,12 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
+#include "engine/format/value_header.h"
 #include "engine/read/key_count.h"
 #include "engine/store/store.h"
-#include "engine/format/value_header.h"
-#include "replication/server/resp/protocol/glob.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/internal.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

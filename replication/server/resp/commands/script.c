@@ -8,10 +8,10 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch.h"
-#include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 /* ---- what scripts call ----------------------------------------------------------------------------- */

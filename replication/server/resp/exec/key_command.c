@@ -5,11 +5,11 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/txn/counter.h"
 #include "engine/expiry/ttl.h"
-#include "replication/server/resp/internal.h"
+#include "engine/txn/counter.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 

@@ -9,9 +9,9 @@
 
 #include "engine/core/engine.h"
 #include "engine/txn/conditional_write.h"
-#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/exec/overlay.h"
+#include "replication/server/resp/protocol/codec.h"
 
 struct edit {
   struct job *job; /* that it is a part of; job_run sets it */

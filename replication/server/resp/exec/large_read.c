@@ -12,8 +12,8 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 struct elsewhere {

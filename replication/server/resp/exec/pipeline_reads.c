@@ -18,9 +18,9 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
 /* What a read returns to the log leader when it has its reply. DW_OK would count as a commit. */

@@ -4,8 +4,8 @@
 
 #include "dabbawal.h"
 #include "engine/core/engine.h"
-#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/protocol/codec.h"
 #include "wal/base/bytes.h"
 
 /* What the command (lower case) answers for a key that was read with this result; other errors are passed through. */

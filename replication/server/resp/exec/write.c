@@ -12,8 +12,8 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/expiry/ttl.h"
 #include "engine/commit/write_user.h"
+#include "engine/expiry/ttl.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"

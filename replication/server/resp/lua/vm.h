@@ -12,8 +12,8 @@
 #include <stdatomic.h>
 
 #include "dabbawal.h"
-#include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/codec.h"
 
 #define SHA_DIGITS 40u
 

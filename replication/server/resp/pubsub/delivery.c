@@ -5,8 +5,8 @@
 
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
-#include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/internal.h"
+#include "replication/server/resp/protocol/glob.h"
 #include "wal/base/status.h"
 
 #define UNREAD_LONG (UNREAD_MAX / 4)

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/bootstrap/checkpoint_recv.h"
-#include "replication/node/bootstrap/checkpoint_reuse.h"
-#include "replication/node/bootstrap/checkpoint_send.h"
+#include "replication/checkpoint/checkpoint_recv.h"
+#include "replication/checkpoint/checkpoint_reuse.h"
+#include "replication/checkpoint/checkpoint_send.h"
 #include "tests/support/faults/fault_env.h"
 #include "wal/base/env.h"
 

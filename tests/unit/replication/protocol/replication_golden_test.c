@@ -12,7 +12,7 @@
 
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
-#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/checkpoint/checkpoint_recv.h"
 #include "replication/protocol/message.h"
 #include "tests/support/check_main.h"
 #include "wal/base/bytes.h"

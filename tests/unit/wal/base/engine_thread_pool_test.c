@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "engine/store/store.h"
 #include "wal/base/thread_pool.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -42,7 +43,7 @@ static void setup(void) {
     work[i] = (struct work){.job = {.run = run, .arg = &work[i]}};
     pthread_mutex_init(&work[i].gate, NULL);
   }
-  ck_assert_int_eq(crew_join(), DW_OK);
+  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
 }
 
 static uint64_t in_ms(unsigned ms) {
@@ -115,7 +116,7 @@ START_TEST(a_dismissed_job_does_not_run_any_more) {
 END_TEST
 
 START_TEST(the_last_one_to_leave_ends_the_threads) {
-  ck_assert_int_eq(crew_join(), DW_OK);
+  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
   crew_call(&work[0].job);
   AWAIT("the job", atomic_load(&work[0].ended) == 1);
   crew_dismiss(&work[0].job);
@@ -123,7 +124,7 @@ START_TEST(the_last_one_to_leave_ends_the_threads) {
   ck_assert_uint_gt(threads(), before);
   crew_leave();
   AWAIT("their end", threads() == before); /* a thread that was joined may be listed for a moment */
-  ck_assert_int_eq(crew_join(), DW_OK);
+  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
   crew_call(&work[1].job);
   AWAIT("a new one", atomic_load(&work[1].ended) == 1);
   crew_dismiss(&work[1].job);

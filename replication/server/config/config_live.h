@@ -7,17 +7,16 @@
 #ifndef DW_CMD_RUNNING_H
 #define DW_CMD_RUNNING_H
 
-#include "replication/util/audit.h"
 #include "replication/server/config/config_merge.h"
+#include "replication/util/audit.h"
 
 struct running;
 struct logger;
 
 struct running_parts { /* all stay until running_end */
-  dw_engine *engine;
-  struct resp_server *resp; /* these three may be NULL */
-  struct http_server *http;
-  struct failover_run *failover;
+  /* Applies changed settings to the engine and the servers. If it returns an error, it has changed nothing. */
+  int (*apply)(void *arg, const struct config *);
+  void *arg;
   struct audit *audit;
   uint32_t most_clients; /* as struct config_merge's */
 };

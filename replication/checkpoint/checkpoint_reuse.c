@@ -1,5 +1,5 @@
 /* See checkpoint_reuse.h. */
-#include "replication/node/bootstrap/checkpoint_reuse.h"
+#include "replication/checkpoint/checkpoint_reuse.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,18 +1,13 @@
 /* See config_live.h. */
-#include "replication/server/config_live.h"
+#include "replication/server/config/config_live.h"
 
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
-#include "engine/apply/delay.h"
-#include "engine/core/live_options.h"
-#include "replication/failover/run.h"
 #include "replication/server/config/config_json.h"
-#include "replication/server/http/http.h"
 #include "replication/server/process/log.h"
-#include "replication/server/resp/server.h"
 #include "wal/base/status.h"
 
 #define LOGGED_LINES 20 /* of mistakes in a file */
@@ -101,29 +96,6 @@ static int await_begin(struct running *r) {
   return r->state == RUNS ? DW_OK : dw_fail(DW_CLOSED, "nothing was changed: the node stops");
 }
 
-/* Only the engine can refuse, so it comes first. */
-static int hand_to_parts(const struct running_parts *p, const struct config *c) {
-  const int rc = engine_tune(p->engine, &c->engine);
-  if (rc) return rc;
-  if (p->resp)
-    resp_server_tune(p->resp, &(struct resp_options){.login_ms = c->login_ms,
-                                                     .max_staleness_ms = c->max_staleness_ms,
-                                                     .max_clients = c->max_clients,
-                                                     .client_memory = c->client_memory,
-                                                     .script_timeout_ms = c->script_timeout_ms,
-                                                     .script_memory = c->script_memory});
-  if (p->http) http_server_tune(p->http, c->max_staleness_ms, c->open_metrics);
-  if (p->failover)
-    failover_run_tune(p->failover,
-                      &(struct failover_options){.priority = delay_priority(&c->engine),
-                                                 .early = c->failover.early != 0,
-                                                 .candidate_wait_ns = c->failover.candidate_wait_ms * 1000000,
-                                                 .cooldown_ns = c->failover.cooldown_ms * 1000000,
-                                                 .max_per_hour = c->failover.max_per_hour},
-                      c->failover.max_lag_ms);
-  return DW_OK;
-}
-
 static void record(const struct running *r, const struct running_asker *who, const char *event, const char *what,
                    const char *why) {
   audit_record(r->parts.audit, &(struct audit_event){.event = event,
@@ -155,7 +127,7 @@ static int carry_out(struct running *r, const struct config_merge *after, const 
   struct config before, now;
   merge_now(&r->merge, &before);
   merge_now(after, &now);
-  const int rc = hand_to_parts(&r->parts, &now);
+  const int rc = r->parts.apply(r->parts.arg, &now);
   if (rc) return rc;
   r->merge = *after;
   if (now.log_level < before.log_level) logger_level(r->log, (dw_log_level)now.log_level);

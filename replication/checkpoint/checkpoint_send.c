@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/bootstrap/checkpoint_send.h"
-#include "replication/node/bootstrap/checkpoint_reuse.h"
+#include "replication/checkpoint/checkpoint_reuse.h"
+#include "replication/checkpoint/checkpoint_send.h"
 #include "wal/base/status.h"
 
 struct ckpt_out {

@@ -9,7 +9,7 @@
 #ifndef DW_REPLICATION_CHECKPOINT_REUSE_H
 #define DW_REPLICATION_CHECKPOINT_REUSE_H
 
-#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/checkpoint/checkpoint_recv.h"
 
 /* Of the first `bytes` bytes. DW_CORRUPT if it is shorter; DW_CLOSED as soon as *stop is set (NULL: never). */
 int ckpt_hash_file(struct env *, const char *path, uint64_t bytes, const atomic_bool *stop, struct hash128 *out);

@@ -19,7 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/node/bootstrap/checkpoint_recv.h"
+#include "replication/checkpoint/checkpoint_recv.h"
 #include "wal/base/status.h"
 
 #define STATE_MAGIC "DWINCMG\n"
