@@ -313,7 +313,8 @@ endif()
 # Help, man pages, the sample file, and completion in the real shells: docs/reference/cli.md.
 if(TARGET dw_manual)
   add_test(NAME integration.manual COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/manual_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.manual PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.c_api COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/c_api_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.manual integration.c_api PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 include(package/tests.cmake)
