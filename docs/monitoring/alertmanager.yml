@@ -1,9 +1,9 @@
-# For /etc/prometheus/alertmanager.yml. Put your own pager and ticket queue in place of the two webhooks.
+# Install as /etc/prometheus/alertmanager.yml. Replace the two example webhooks with your pager and ticket queue.
 route:
   receiver: tickets
   group_by: [alertname]
   routes:
-    # One message for all that is wrong with a cluster: one cause fires several rules.
+    # Group alerts by cluster, because one failure often triggers several rules.
     - matchers: [alertname=~"Dabbawal.*", severity="critical"]
       receiver: pager
       group_by: [cluster]
@@ -25,7 +25,7 @@ receivers:
     webhook_configs:
       - url: http://127.0.0.1:5001/tickets
 
-# A cause silences what follows from it: in its own cluster, or at its own node.
+# While an alert for a root cause is firing, suppress the alerts for its symptoms in the same cluster or on the same node.
 inhibit_rules:
   - source_matchers: [alertname="DabbawalNoPrimary"]
     target_matchers: [alertname=~"DabbawalNotFollowing|DabbawalDelayedFollowerCutOff"]

@@ -1,8 +1,10 @@
-# Alerts for dabbawal. They need the job `dabbawal` and a label `cluster` on each target, as in prometheus.yml.
+# Alert rules for dabbawal. They require the job name `dabbawal` and a `cluster` label on each target; see prometheus.yml.
 #
-# critical wakes somebody: writes fail, or acknowledged ones are at risk. warning can wait for the morning.
-# What a switchover or a restart causes lasts for seconds, so no rule that they could meet has less than a minute of `for`.
-# Each rule has a situation that fires it, and one that must not, in rules_test.yml.
+# A critical alert should page the on-call engineer: writes are failing or will fail soon, or acknowledged writes are at risk.
+# A warning can wait until working hours.
+#
+# A switchover or restart disrupts a cluster for a few seconds, so every rule that it could trigger has a `for` of at least one minute.
+# For each rule, rules_test.yml has one case in which it must fire and one in which it must not.
 groups:
   - name: dabbawal-writes
     rules:
@@ -11,8 +13,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: no node that Prometheus reaches is the primary."
-          action: Run dabbawal doctor on all nodes. Start the primary again, or promote the follower with the longest log.
+          summary: "{{ $labels.cluster }}: none of the nodes that Prometheus can reach is the primary."
+          action: Run dabbawal doctor with the addresses of all nodes. Restart the primary, or promote the follower with the most up-to-date log.
           runbook: docs/operations/primary-is-dead.md
 
       - alert: DabbawalTwoPrimaries
@@ -20,8 +22,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value }} nodes take themselves for the primary."
-          action: Keep clients away from the one with the lower term, and let it rejoin the other.
+          summary: "{{ $labels.cluster }}: {{ $value }} nodes are acting as the primary at the same time."
+          action: Keep clients away from the node with the lower term in dabbawal status, and rejoin that node as a follower.
           runbook: docs/operations/primary-is-dead.md#two-primaries
 
       - alert: DabbawalTooFewFollowers
@@ -29,8 +31,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} refuses writes, since too few followers are connected."
-          action: Bring a follower back. Writes go on by themselves then.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is rejecting writes because too few followers are connected."
+          action: Start or reconnect a follower. Writes then resume automatically.
           runbook: docs/operations/restart.md#a-node-is-down
 
       - alert: DabbawalWritesInDoubt
@@ -38,8 +40,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has logged writes that no follower acknowledges."
-          action: Look at the followers' disks and at the network. Do not send those writes again without their tokens.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has logged writes that cannot commit because followers are not acknowledging them."
+          action: Check the followers' disks and the network. Do not retry these writes without their idempotency tokens.
           runbook: docs/operations/writes-in-doubt.md
 
       - alert: DabbawalDegraded
@@ -47,8 +49,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} answers semi-sync writes that no follower has."
-          action: Bring a follower back, or let it catch up. Until then the loss of the primary loses writes.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is committing semi-sync writes without follower acknowledgements."
+          action: Reconnect a follower, or let it catch up. Until then, these writes will be lost if the primary is lost.
           runbook: docs/operations/follower-behind.md
 
       - alert: DabbawalSlowCommits
@@ -56,8 +58,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: one in a hundred {{ $labels.mode }} commits at {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more."
-          action: Compare the times of syncs and of acknowledgements on the dashboard. The slower one is what commits wait for.
+          summary: "{{ $labels.cluster }}: the 99th percentile latency of {{ $labels.mode }} commits on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: Compare log sync latency with follower acknowledgement latency on the dashboard. Commits wait for the slower of the two.
           runbook: docs/operations/follower-behind.md#commits-are-slow
 
   - name: dabbawal-nodes
@@ -67,8 +69,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Prometheus has no target in the job dabbawal, so no other rule can fire.
-          action: Add the nodes to its scrape_configs.
+          summary: Prometheus has no targets in the dabbawal job, so no other dabbawal alert can fire.
+          action: Add the nodes to scrape_configs in the Prometheus configuration.
           runbook: docs/monitoring/README.md#prometheus
 
       - alert: DabbawalNodeDown
@@ -76,16 +78,16 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: Prometheus gets no metrics from {{ $labels.instance }}."
-          action: Start it. If it runs, Prometheus' page of targets says why it is not let in.
+          summary: "{{ $labels.cluster }}: Prometheus cannot scrape {{ $labels.instance }}."
+          action: Start the node. If it is already running, read the scrape error on the Targets page in Prometheus.
           runbook: docs/operations/restart.md#a-node-is-down
 
       - alert: DabbawalNodeRestarts
         expr: changes(dabbawal_process_start_time_seconds[30m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} was started {{ $value }} times in half an hour."
-          action: Its log says why it ends.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has restarted {{ $value }} times in the last 30 minutes."
+          action: Read the node's log to find out why it keeps stopping.
           runbook: docs/operations/logs.md
 
       - alert: DabbawalNodeFailed
@@ -93,8 +95,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} can't use its data ({{ $labels.problem }})."
-          action: If it is the primary let another node take over. See to its disk, then restart it.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has a storage failure ({{ $labels.problem }})."
+          action: If the node is the primary, promote another node. Fix the disk, and then restart the failed node.
           runbook: docs/operations/damage.md
 
       - alert: DabbawalLogDamaged
@@ -102,8 +104,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: no peer has repaired the damaged log of {{ $labels.instance }}."
-          action: Check its disk. Repair the log from a node that has those blocks, or replace the node.
+          summary: "{{ $labels.cluster }}: the write-ahead log on {{ $labels.instance }} is damaged and has not been repaired from a peer."
+          action: Check the node's disk. Repair the log from a node that has the damaged blocks intact, or replace the node.
           runbook: docs/operations/damage.md
 
       - alert: DabbawalOutOfFiles
@@ -111,35 +113,35 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has {{ $value | humanizePercentage }} of the files open that it may."
-          action: Look for clients that leak connections, or raise LimitNOFILE.
-          runbook: docs/operations/settings.md#limits
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its open file limit."
+          action: Look for clients that leak connections, or raise LimitNOFILE in the systemd unit.
+          runbook: docs/operations/settings.md#connection-and-open-file-limits
 
       - alert: DabbawalOutOfClients
         expr: dabbawal_resp_connections / dabbawal_resp_connections_limit > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has {{ $value | humanizePercentage }} of the clients that it takes."
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its client connection limit."
           action: Look for clients that leak connections, or raise max-clients.
-          runbook: docs/operations/settings.md#limits
+          runbook: docs/operations/settings.md#connection-and-open-file-limits
 
       - alert: DabbawalClockWrong
         expr: dabbawal_problem{problem="clock-wrong"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: commits at {{ $labels.instance }} do not go by its wall clock."
-          action: Set its clock right. If the cluster was restored from a backup, run dabbawal go-on.
-          runbook: docs/concepts/guarantees.md#time
+          summary: "{{ $labels.cluster }}: commit timestamps on {{ $labels.instance }} do not follow its system clock."
+          action: Correct the node's system clock. If the cluster was restored from a backup, run dabbawal go-on to resume key expiry.
+          runbook: docs/concepts/guarantees.md
 
       - alert: DabbawalSettingsDiffer
         expr: max by (cluster) (dabbawal_settings_differ) == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: its nodes differ in mode, acks or peers."
-          action: dabbawal status names them. Give all nodes the same.
+          summary: "{{ $labels.cluster }}: the nodes have different values for mode, acks or peers."
+          action: Run dabbawal status to see the differences, and use the same values on all nodes.
           runbook: docs/operations/settings.md
 
   - name: dabbawal-disks
@@ -149,8 +151,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the disk of {{ $labels.instance }} is full, and it takes no writes."
-          action: Make room, but remove no file of the log or the store. Writes go on by themselves then.
+          summary: "{{ $labels.cluster }}: the disk on {{ $labels.instance }} is full, and writes that add data are rejected."
+          action: Free disk space, but never remove files of the write-ahead log or the store. Writes then resume automatically.
           runbook: docs/operations/full-disk.md
 
       - alert: DabbawalDiskFullSoon
@@ -158,8 +160,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}."
-          action: Make room, or stop what writes so much.
+          summary: "{{ $labels.cluster }}: the disk on {{ $labels.instance }} is predicted to be full in {{ $value | humanizeDuration }}."
+          action: Free disk space, or stop the workload that is filling the disk.
           runbook: docs/operations/full-disk.md
 
       - alert: DabbawalDiskFills
@@ -167,8 +169,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has less than two days, or a tenth, of its disk left."
-          action: dabbawal doctor says what takes the room.
+          summary: "{{ $labels.cluster }}: the disk on {{ $labels.instance }} has less than 10% of its space left, or is predicted to be full within two days."
+          action: Run dabbawal doctor to see what is using the space.
           runbook: docs/operations/full-disk.md
 
   - name: dabbawal-followers
@@ -179,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: node {{ $labels.follower }} is not connected to the primary, {{ $labels.instance }}."
-          action: Start it, or remove it from the cluster if it is gone for good.
+          action: Start the follower. If it is permanently lost, remove it from the cluster.
           runbook: docs/operations/restart.md#a-node-is-down
 
       - alert: DabbawalNotFollowing
@@ -187,9 +189,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs, but gets no commits ({{ $labels.problem }})."
-          action: dabbawal status of that node has the reason, and the command that mends it.
-          runbook: docs/operations/follower-behind.md#it-does-not-follow-at-all
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is running but is not replicating ({{ $labels.problem }})."
+          action: Run dabbawal status against this node to see the reason and the command that fixes it.
+          runbook: docs/operations/follower-behind.md#a-follower-is-not-replicating
 
       - alert: DabbawalFollowerBehind
         expr: |
@@ -200,7 +202,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: node {{ $labels.follower }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}."
-          action: dabbawal doctor says whether the network, its disk or its processor is why, and when it will have caught up.
+          action: Run dabbawal doctor to see whether the cause is the network, the follower's disk or its CPU, and when the follower will catch up.
           runbook: docs/operations/follower-behind.md
 
       - alert: DabbawalDelayedFollowerCutOff
@@ -208,31 +210,31 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the delayed follower {{ $labels.instance }} hears no primary."
-          action: Give it peers, so that it finds a new primary, or tell it whom to follow.
-          runbook: docs/operations/follower-behind.md#it-does-not-follow-at-all
+          summary: "{{ $labels.cluster }}: the delayed follower {{ $labels.instance }} has lost contact with the primary."
+          action: Set peers on the follower so that it can discover a new primary, or point it at the primary with dabbawal follow.
+          runbook: docs/operations/follower-behind.md#a-follower-is-not-replicating
 
       - alert: DabbawalHoldForgotten
         expr: dabbawal_hold == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is held, and its log grows."
-          action: Once the keys are put back, run dabbawal hold --release.
-          runbook: docs/operations/backup/delayed-follower.md#after-a-mistake
+          summary: "{{ $labels.cluster }}: the delayed follower {{ $labels.instance }} has had an apply stop point (hold) for over an hour, and its log keeps growing."
+          action: When you have finished restoring keys, run dabbawal hold --release.
+          runbook: docs/operations/backup/delayed-follower.md
 
       - alert: DabbawalDiverged
         expr: dabbawal_diverged_commits > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} keeps {{ $value }} commits that the cluster's history has not."
-          action: Look at them, replay what is to be kept, and remove the files.
-          runbook: docs/operations/writes-in-doubt.md#after-a-failover
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has saved {{ $value }} commits that were left out of the cluster's log by a failover."
+          action: Review the commits with dabbawal diverged, replay the ones that you need, and remove the files.
+          runbook: docs/operations/writes-in-doubt.md#recover-writes-after-a-failover
 
   - name: dabbawal-failover
     rules:
-      # A node that is meant to be alone expects no follower.
+      # The last condition excludes standalone nodes, which have no dabbawal_follower_connected series.
       - alert: DabbawalNoFailover
         expr: |
           dabbawal_failover_ready == 0
@@ -241,20 +243,21 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: nobody could take over from {{ $labels.instance }}."
-          action: The line `failover:` of dabbawal status says what stands in the way. Do not restart the primary now.
+          summary: "{{ $labels.cluster }}: no follower could be promoted if the primary {{ $labels.instance }} failed."
+          action: Do not restart the primary now. The failover line of dabbawal status shows what prevents a promotion.
           runbook: docs/operations/nodes.md
 
       - alert: DabbawalFailedOver
-        # increase() needs a sample from before the takeover. A node that was just started, or was never scraped before, has none.
+        # increase() needs a sample from before the failover. The other two conditions cover nodes that have no such sample
+        # because they have just started or were never scraped before.
         expr: >-
           increase(dabbawal_failovers_total[15m]) > 0
           or (dabbawal_failovers_total > 0 and time() - dabbawal_process_start_time_seconds < 15 * 60)
           or (dabbawal_failovers_total > 0 unless last_over_time(dabbawal_failovers_total[1d] offset 15m))
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has taken over by itself."
-          action: Find out what became of the old primary, and bring it back.
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} became the primary in an automatic failover."
+          action: Find out why the old primary failed, and bring it back as a follower.
           runbook: docs/operations/automatic-failover.md#after-a-failover
 
       - alert: DabbawalFailoverPaused
@@ -262,18 +265,18 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: failover has been paused for an hour."
-          action: If the maintenance is over, run dabbawal resume.
-          runbook: docs/operations/automatic-failover.md#maintenance
+          summary: "{{ $labels.cluster }}: automatic failover has been paused for over an hour."
+          action: If the maintenance is finished, run dabbawal resume.
+          runbook: docs/operations/automatic-failover.md#pause-failover-for-maintenance
 
       - alert: DabbawalCoordinatorUnusable
         expr: dabbawal_coordinator_reachable == 0 or dabbawal_coordinator_writable == 0 or dabbawal_coordinator_stranger == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} can't take the lease in etcd."
-          action: dabbawal status says whether etcd is out of reach, is full, or knows another cluster by this name.
-          runbook: docs/operations/automatic-failover.md#when-it-does-not-work
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot use etcd for automatic failover."
+          action: Run dabbawal status to see whether etcd is unreachable, is full, or has another cluster registered under the same name.
+          runbook: docs/operations/automatic-failover.md#troubleshooting
 
   - name: dabbawal-archive
     rules:
@@ -282,36 +285,36 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: commits wait to be archived."
-          action: dabbawal status has the archive's last error. Mount it, or make room in it.
-          runbook: docs/operations/backup.md#when-the-archive-is-away
+          summary: "{{ $labels.cluster }}: log archiving is falling behind."
+          action: Run dabbawal status to see the last archive error. Check that the archive is mounted or reachable and has free space.
+          runbook: docs/operations/backup.md#if-the-archive-is-unavailable
 
       - alert: DabbawalArchiveGapSoon
         expr: max by (cluster) (dabbawal_archive_headroom_seconds and dabbawal_archive_waiting_seconds > 30) < 1800
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: in {{ $value | humanizeDuration }} the last node lets go of log that is not archived."
-          action: Bring the archive back, or raise retain-bytes.
-          runbook: docs/operations/backup.md#when-the-archive-is-away
+          summary: "{{ $labels.cluster }}: in {{ $value | humanizeDuration }}, the last copy of log that has not been archived will be discarded."
+          action: Make the archive available again, or raise retain-bytes.
+          runbook: docs/operations/backup.md#if-the-archive-is-unavailable
 
       - alert: DabbawalArchiveGap
         expr: max by (cluster) (dabbawal_problem{problem="archive-gap"}) == 1
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the newest commits could not be restored from the archive."
-          action: Bring the archive back, and make a base with dabbawal backup --max-replay 0.
-          runbook: docs/operations/backup.md#when-the-archive-is-away
+          summary: "{{ $labels.cluster }}: the archive has a gap, so the latest commits cannot be restored from it."
+          action: Make the archive available again, and create a base backup with dabbawal backup --max-replay 0.
+          runbook: docs/operations/backup.md#if-the-archive-is-unavailable
 
       - alert: DabbawalArchiveLoss
         expr: max by (cluster) (dabbawal_problem{problem="archive-loss"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: objects were deleted from the archive."
-          action: Check the bucket's lifecycle rules and who may delete. dabbawal backups shows what can still be restored.
-          runbook: docs/operations/backup/archive.md#deleted-objects
+          summary: "{{ $labels.cluster }}: objects were unexpectedly deleted from the archive."
+          action: Check the bucket's lifecycle rules and delete permissions. Run dabbawal backups to see what can still be restored.
+          runbook: docs/operations/backup/archive.md
 
       - alert: DabbawalArchiveMaintenance
         expr: max by (cluster) (dabbawal_problem{problem="archive-maintenance"}) == 1
@@ -319,8 +322,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: archive maintenance keeps failing."
-          action: dabbawal status shows the error. Nodes must be allowed to list, read, write and delete in the archive.
-          runbook: docs/operations/backup/archive.md#failing-maintenance
+          action: Run dabbawal status to see the error. The nodes need permission to list, read, write and delete objects in the archive.
+          runbook: docs/operations/backup/archive.md
 
   - name: dabbawal-security
     rules:
@@ -329,8 +332,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the certificate of {{ $labels.instance }} has 30 days left or fewer, or can't be used."
-          action: Renew it. No restart is needed.
+          summary: "{{ $labels.cluster }}: the TLS certificate of {{ $labels.instance }} expires within 30 days or is unusable."
+          action: Renew the certificate. The node does not need a restart.
           runbook: docs/operations/certificates.md
 
       - alert: DabbawalCertificateEnds
@@ -338,8 +341,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the certificate of {{ $labels.instance }} has less than three days left."
-          action: Renew it now. Once it has ended no client and no node can connect.
+          summary: "{{ $labels.cluster }}: the TLS certificate of {{ $labels.instance }} expires in less than three days, or has expired."
+          action: Renew the certificate now. After it expires, clients and other nodes cannot connect to this node.
           runbook: docs/operations/certificates.md
 
       - alert: DabbawalInsecure
@@ -347,15 +350,15 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: other machines reach {{ $labels.instance }} without TLS or without a log-in."
-          action: The line INSECURE of dabbawal status says who can do what. Change over to TLS and users.
-          runbook: docs/operations/security/tls.md#changing-over-without-a-stop
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} accepts connections from other machines without TLS or without authentication."
+          action: The INSECURE line of dabbawal status shows what is exposed. Enable TLS and create users.
+          runbook: docs/operations/security/tls.md
 
       - alert: DabbawalNoAudit
         expr: dabbawal_audit_problem == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.instance }} can't write its audit log."
-          action: The line NO AUDIT of dabbawal status says why.
-          runbook: docs/operations/logs.md#who-did-what
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot write its audit log."
+          action: The NO AUDIT line of dabbawal status shows the reason.
+          runbook: docs/operations/logs.md#audit-user-activity

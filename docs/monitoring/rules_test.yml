@@ -1,11 +1,11 @@
-# promtool test rules rules_test.yml
+# Unit tests for rules.yml. Run them with: promtool test rules rules_test.yml
 #
-# A value for each minute; `1x4` is five of them. `exp_alerts: []` says when a rule must be quiet. The query for ALERTS lists all that
-# fires at its time, so it also says that nothing else does.
+# Each series has one value per minute; `1x4` expands to five values of 1. `exp_alerts: []` asserts that a rule is not firing.
+# A query for ALERTS lists every alert that is firing at that time, so it also asserts that no other alert is firing.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
-  - name: a planned switchover, with a restart of the old primary behind it, fires nothing
+  - name: a planned switchover followed by a restart of the old primary fires no alert
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 1 1 1 0 1x10}
@@ -22,7 +22,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 15m, exp_samples: []}
 
-  - name: a follower that is an hour behind on purpose fires nothing
+  - name: a follower that is delayed by one hour fires no alert
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x20}
@@ -39,7 +39,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 20m, exp_samples: []}
 
-  - name: a node that is meant to be alone fires nothing
+  - name: a standalone node fires no alert
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x15}
@@ -50,7 +50,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 15m, exp_samples: []}
 
-  - name: the primary is killed; another cluster's primary does not stand in for it, and is no second one
+  - name: the primary is killed; another cluster's primary counts neither as a replacement nor as a second primary
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 1 0x3}
@@ -70,7 +70,7 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNoPrimary", alertstate="firing", severity="critical", cluster="shop"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeDown", alertstate="firing", severity="warning", cluster="shop", instance="db1", job="dabbawal"}'}
 
-  - name: all nodes are gone at once
+  - name: all nodes go down at once
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1 0 0}
@@ -83,7 +83,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNoPrimary", alertstate="firing", severity="critical", cluster="shop"}'}
 
-  - name: two nodes stay primary
+  - name: two nodes keep acting as the primary
     interval: 1m
     input_series:
       - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x3}
@@ -134,7 +134,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDegraded", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="degraded"}'}
 
-  - name: one commit in 200 is slow, and later all are
+  - name: one commit in 200 is slow, and later all commits are slow
     interval: 1m
     input_series:
       - {series: 'dabbawal_commit_duration_seconds_bucket{cluster="shop", instance="db1", mode="sync", le="0.5"}', values: 0+199x12 2388x12}
@@ -150,7 +150,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalSlowCommits", alertstate="firing", severity="warning", cluster="shop", instance="db1", mode="sync"}'}
 
-  - name: the job is taken out of the configuration
+  - name: the scrape job is removed from the configuration
     interval: 1m
     input_series:
       - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x5 stale}
@@ -163,7 +163,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNotScraped", alertstate="firing", severity="warning", job="dabbawal"}'}
 
-  - name: three restarts are maintenance, four are a loop
+  - name: three restarts are treated as maintenance, and four as a crash loop
     interval: 1m
     input_series:
       - {series: 'dabbawal_process_start_time_seconds{cluster="shop", instance="db1"}', values: 100+60x4}
@@ -175,7 +175,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeRestarts", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: a store that is opened anew at once is no failure, one that stays so is
+  - name: a store error fires only if it persists
     interval: 1m
     input_series:
       - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="store-refuses"}', values: 1 0 1 1}
@@ -187,7 +187,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeFailed", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="store-refuses"}'}
 
-  - name: damage is repaired by a peer the first time, and not the second
+  - name: log damage is repaired from a peer the first time, but not the second time
     interval: 1m
     input_series:
       - {series: 'dabbawal_log_damaged_segments{cluster="shop", instance="db1"}', values: 1x9 0 1x10}
@@ -201,7 +201,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalLogDamaged", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: open files come close to their limit
+  - name: the number of open files approaches the limit
     interval: 1m
     input_series:
       - {series: 'process_open_fds{cluster="shop", instance="db1", job="dabbawal"}', values: 800x5 801x5}
@@ -218,7 +218,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalOutOfFiles", alertstate="firing", severity="warning", cluster="shop", instance="db1", job="dabbawal"}'}
 
-  - name: clients come close to their limit
+  - name: the number of clients approaches the limit
     interval: 1m
     input_series:
       - {series: 'dabbawal_resp_connections{cluster="shop", instance="db1"}', values: 8000x5 8001x5}
@@ -247,7 +247,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalClockWrong", alertstate="firing", severity="warning", cluster="shop", instance="db1", problem="clock-wrong"}'}
 
-  - name: a change of settings reaches all nodes in half an hour, and the next one does not
+  - name: one settings change reaches all nodes within 30 minutes, and the next one does not
     interval: 1m
     input_series:
       - {series: 'dabbawal_settings_differ{cluster="shop", instance="db1"}', values: 1x29 0 1x30}
@@ -273,7 +273,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFull", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="disk-full"}'}
 
-  - name: a disk has two hours left, and then less
+  - name: a disk is predicted to be full in two hours, and then sooner
     interval: 1m
     input_series:
       - {series: 'dabbawal_disk_full_in_seconds{cluster="shop", instance="db1"}', values: 7200x10 7000x10}
@@ -287,7 +287,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFullSoon", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
 
-  - name: one disk comes to less than two days, another to less than a tenth
+  - name: one disk is predicted to be full within two days, and another has less than 10% left
     interval: 1m
     input_series:
       - {series: 'dabbawal_disk_full_in_seconds{cluster="shop", instance="db1"}', values: 172800x30 100000x30}
@@ -304,7 +304,7 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFills", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDiskFills", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
 
-  - name: a follower is restarted, and later stays away; only its primary tells
+  - name: a follower restarts and later stays down; only the metrics of its primary trigger the alert
     interval: 1m
     input_series:
       - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="3"}', values: 0 0 1 0x2}
@@ -321,7 +321,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerAway", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="3"}'}
 
-  - name: a follower stays refused
+  - name: the primary keeps rejecting a follower
     interval: 1m
     input_series:
       - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="refused"}', values: 1x4 0 1x5}
@@ -335,7 +335,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNotFollowing", alertstate="firing", severity="warning", cluster="shop", instance="db1", problem="refused"}'}
 
-  - name: a follower falls behind, while one with its id in another cluster is delayed
+  - name: a follower lags while a delayed follower in another cluster has the same ID
     interval: 1m
     input_series:
       - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="2"}', values: 30x5 31x5}
@@ -366,7 +366,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDelayedFollowerCutOff", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: a hold is not released
+  - name: the apply stop point of a delayed follower is not released
     interval: 1m
     input_series:
       - {series: 'dabbawal_hold{cluster="shop", instance="db1"}', values: 1x60}
@@ -380,7 +380,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalHoldForgotten", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: an old primary has kept commits
+  - name: a former primary has saved diverged commits
     interval: 1m
     input_series:
       - {series: 'dabbawal_diverged_commits{cluster="shop", instance="db1"}', values: 0x5 3x5}
@@ -394,7 +394,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalDiverged", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: nobody could take over for ten minutes
+  - name: no follower can be promoted for ten minutes
     interval: 1m
     input_series:
       - {series: 'dabbawal_failover_ready{cluster="shop", instance="db1"}', values: 0x9 1 0x10}
@@ -422,7 +422,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: a takeover before the first scrape, by a new target (db1) and by a restarted node whose counter was 1 before (db2)
+  - name: a failover happens before the first scrape, on a new target (db1) and on a restarted node whose counter was already 1 (db2)
     interval: 1m
     input_series:
       - {series: 'dabbawal_failovers_total{cluster="shop", instance="db1"}', values: _x30 1x30}
@@ -438,7 +438,7 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFailedOver", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
 
-  - name: a pause is not ended
+  - name: failover stays paused
     interval: 1m
     input_series:
       - {series: 'dabbawal_failover_paused{cluster="shop", instance="db1"}', values: 1x60}
@@ -452,7 +452,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFailoverPaused", alertstate="firing", severity="warning", cluster="shop"}'}
 
-  - name: etcd is away for a moment; then one node is cut off from it, one finds it full, and one is a stranger
+  - name: etcd is briefly unavailable; then one node cannot reach it, one finds it full, and one has a cluster name conflict
     interval: 1m
     input_series:
       - {series: 'dabbawal_coordinator_reachable{cluster="shop", instance="db1"}', values: 0 0 1 0x2}
@@ -470,7 +470,7 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalCoordinatorUnusable", alertstate="firing", severity="warning", cluster="shop", instance="db2"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalCoordinatorUnusable", alertstate="firing", severity="warning", cluster="shop", instance="db3"}'}
 
-  - name: the archive stays away
+  - name: the archive stays unavailable
     interval: 1m
     input_series:
       - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-behind"}', values: 1x4 0 1x5}
@@ -484,7 +484,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveBehind", alertstate="firing", severity="warning", cluster="shop"}'}
 
-  - name: little headroom matters once commits wait and no node has more
+  - name: low archive headroom fires only if commits are waiting and no node has more headroom
     interval: 1m
     input_series:
       - {series: 'dabbawal_archive_waiting_seconds{cluster="shop", instance="db1"}', values: 5 5 60x3}
@@ -501,7 +501,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalArchiveGapSoon", alertstate="firing", severity="critical", cluster="shop"}'}
 
-  - name: a new base mends the first gap, and not the second
+  - name: a new base backup resolves the first archive gap, but not the second
     interval: 1m
     input_series:
       - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="archive-gap"}', values: 1x14 0 1x15}
@@ -571,7 +571,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalCertificateEnds", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
 
-  - name: a change over to TLS is finished, and the next one is not
+  - name: one migration to TLS is completed, and the next one is not
     interval: 1m
     input_series:
       - {series: 'dabbawal_security_warning{cluster="shop", instance="db1"}', values: 1x29 0 1x30}
@@ -585,7 +585,7 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalInsecure", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
-  - name: the audit log stays unwritten
+  - name: the audit log stays unwritable
     interval: 1m
     input_series:
       - {series: 'dabbawal_audit_problem{cluster="shop", instance="db1"}', values: 1x4 0 1x5}

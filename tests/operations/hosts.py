@@ -1,11 +1,11 @@
-"""The machines of the operator's pages, on this one, and the running of what a page says there. Its users take SOURCE_DIR BUILD_DIR.
+"""Simulates the runbooks' hosts on this machine and runs a page's commands on them. Tests that import it take SOURCE_DIR BUILD_DIR.
 
-A host is a loopback address and a folder; stand_in.sh is its ssh, its systemctl and so on. Names, ports and paths in a command are replaced
-before it runs, and put back in what it prints.
+Each host is a loopback address and a directory. stand_in.sh provides ssh, systemctl and similar commands. Host names, ports and paths
+are replaced before a command runs, and the replacements are reversed in its output.
 
-In a block of `sh`, the lines `#> ...` behind a command are what it prints. Each has to be a line of the output, in that order; `...` stands
-for any text, and blanks for any number of them. `#> (exit code N)` is the code, which else is 0. A command that only looks is repeated
-until it prints that, as an operator would.
+In an `sh` block, the `#> ...` lines after a command are its expected output. Each must match a line of the output, in order. `...`
+matches any text, and a space matches any run of whitespace. `#> (exit code N)` sets the expected exit code, which defaults to 0.
+A read-only command is retried until its output matches.
 """
 
 import contextlib

@@ -1,6 +1,6 @@
-"""The files of docs/monitoring/, in a real Prometheus and Alertmanager that watch real daemons, set up as its README says.
+"""Tests the files in docs/monitoring/ with a real Prometheus, Alertmanager and cluster, set up by the commands in its README.
 
-usage: monitoring_test.py SOURCE_DIR BUILD_DIR [--real-time]      --real-time: with the files' own waits, four minutes
+usage: monitoring_test.py SOURCE_DIR BUILD_DIR [--real-time]      --real-time: keep the configured delays (takes four minutes)
 """
 
 import http.server
@@ -180,7 +180,7 @@ def a_follower_that_is_killed_reaches_the_tickets_and_pages_nobody(watch):
     began = time.monotonic()
     while REAL_TIME and not Webhook.got and time.monotonic() < began + 300:
         time.sleep(1)
-    await_("both alerts at the webhook", lambda: told() >= {"shop: Prometheus gets no metrics from db3:8400.",
+    await_("both alerts at the webhook", lambda: told() >= {"shop: Prometheus cannot scrape db3:8400.",
                                                             "shop: node 3 is not connected to the primary, db1:8400."})
     assert all(path == "/tickets" for path, _ in Webhook.got), Webhook.got
     print(f"after {time.monotonic() - began:.0f} s: {told()}")

@@ -1,8 +1,9 @@
-"""Runs the commands of docs/operations/README.md and docs/operations/, each page in the situation that it is for.
+"""Runs the commands in each runbook in docs/operations/, after setting up the situation that the runbook describes.
 
-usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: with all that they print
+usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: print each command and its output
 
-A scene is named as its page. It finds the cluster of three-nodes.md with db1 as the primary, and leaves it so, but for the last.
+Each scenario function is named after its page. It starts with the cluster from three-nodes.md, with db1 as the primary.
+Every scenario except the last must leave the cluster in that state.
 """
 
 import contextlib
@@ -57,11 +58,11 @@ def settings(site, page):
 
 
 def switch_over(site, page):
-    page.run("Switch over")
+    page.run("Switch over to another primary")
     site.do("ssh db3 systemctl restart dabbawal@shop")  # its file names db1
     site.await_followers("db2", 2)
     site.do("ssh db3 systemctl stop dabbawal@shop")  # it remembers db2, which by its next start only passes the log on
-    page.run("Afterwards")
+    page.run("After the switchover")
     site.do("ssh db3 systemctl start dabbawal@shop")
     site.await_followers("db1", 2)
     site.do("ssh db3 systemctl stop dabbawal@shop")  # back at the primary of its file, it still means whoever leads
@@ -86,12 +87,12 @@ def upgrade(site, page):
 def follower_behind(site, page):
     site.signal("db3", signal.SIGSTOP)
     site.do("cli db1 -r 20 INCR visits")
-    page.run("A follower is behind")
+    page.run("Find the cause of the lag")
     site.signal("db3", signal.SIGCONT)
-    page.run("A follower is behind")
+    page.run("Limit stale reads")
     site.do("dabbawal config db3:6400 --reset max-staleness")
     site.do("dabbawal follow db3:6400 nobody")
-    page.run("It does not follow at all")
+    page.run("A follower is not replicating")
 
 
 def writes_in_doubt(site, page):
@@ -106,14 +107,14 @@ def writes_in_doubt(site, page):
 
     site.do("dabbawal config db1:6400 ack-timeout=1s")  # until it is killed
     hang(signal.SIGSTOP)
-    page.run("Writes in doubt")
+    page.run("Resolve writes in doubt")
     lsn = site.status("db1")["written_lsn"]
     hang(signal.SIGCONT)
-    page.run("Settle them", {"4711": lsn})
+    page.run("Restore replication", {"4711": lsn})
     write_in_doubt("shop:order:18")
-    page.run("If no follower can come back soon")
+    page.run("Continue without followers")
     hang(signal.SIGCONT)
-    page.run("If no follower can come back soon")
+    page.run("Continue without followers")
     write_in_doubt("shop:order:19")
     for host in "db1", "db2", "db3":  # the followers die with it unread
         site.signal(host, signal.SIGKILL)
@@ -132,7 +133,7 @@ def primary_is_dead(site, page):
     site.signal("db1", signal.SIGKILL)
     site.do("ssh db3 systemctl start dabbawal@shop")
     page.run("Promote a follower")
-    page.run("The old primary comes back")
+    page.run("Bring back the old primary")
     back_to_db1(site)
     site.do(f"ssh db1 'systemctl stop dabbawal@shop && sed -i /^auto-rejoin/d {CONF}'")
     promote_db2(site)
@@ -177,10 +178,10 @@ def damage(site, page):
             if (at := segment.read().find(value[2000:2016])) >= 0:
                 segment.seek(at)
                 segment.write(b"damage")
-    page.run("Damage")
-    page.run("Damage")
+    page.run("Verify the log")
+    page.run("Repair the log")
     site.await_followers("db1", 2)
-    assert len({line.split()[-1] for line in page.run("Damage").splitlines()}) == 1
+    assert len({line.split()[-1] for line in page.run("Compare the data on all nodes").splitlines()}) == 1
 
 
 def full_disk(site, page):
@@ -202,7 +203,7 @@ def full_disk(site, page):
 
     site.do("cli db1 SET shop:old 1\n#> OK")
     await_("a write is refused", refuses)
-    page.run("A full disk")
+    page.run("Recover from a full disk")
     for heading in "Delete keys", "Switch over", "Restart":
         fill()
         page.run(heading)
@@ -211,13 +212,13 @@ def full_disk(site, page):
 
 
 def automatic_failover(site, page):
-    page.run("Switch it on", site.etcd)
+    page.run("Enable automatic failover", site.etcd)
     site.signal("db1", signal.SIGKILL)
     await_("another primary", lambda: site.status("db2")["primary_node"] in ("2", "3"))
     said = site.do("dabbawal doctor db1:6400 db2:6400 db3:6400\n#> Node 1 at db1:6400: does not answer")
     assert "Node at" not in said, said
     page.run("After a failover")
-    page.run("Maintenance", site.etcd)
+    page.run("Pause failover for maintenance", site.etcd)
     back_to_db1(site)
 
 
@@ -229,18 +230,18 @@ def backup(site, page):
         return said.split()[-1]
 
     site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 200ms >> {CONF}'; done")
-    page.run("Archive")
+    page.run("Enable archiving")
     back_to_db1(site)
     site.do("cli db1 SET shop:tea 3\n#> OK")
     before = {"2026-12-19T14:05:00+05:30": archive_all()}
-    page.run("Each night, each week")
+    page.run("Schedule backups and restore tests")
     site.do("cli db1 DEL shop:tea\n#> 1")
     archive_all()
-    page.run("Put keys back", before)
+    page.run("Restore selected keys", before)
     site.do("cli db1 SET shop:tea wrong\n#> OK")
-    page.run("Restore everything", before)
-    page.run("Restore everything", site.etcd)
-    page.run("Restore everything")
+    page.run("Restore the whole cluster", before)
+    page.run("Restore the whole cluster", site.etcd)
+    page.run("Restore the whole cluster")
 
 
 SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead, nodes,

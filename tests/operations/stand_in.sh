@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Stands in for the commands of a Debian server that the operator's pages use, by the name that it is called with (hosts.py links them).
-# A host is a folder $SITE/ADDRESS. In what a page says, hosts.py has put $SITE/here before /etc and /var; ssh makes that the host's folder.
+# Simulates the Debian commands that the runbooks use. hosts.py creates a symlink for each, and the link's name selects the command.
+# Each host is a directory $SITE/ADDRESS. hosts.py prefixes /etc and /var with $SITE/here, and ssh replaces that prefix with the host's directory.
 set -euo pipefail
 
 fail() {
