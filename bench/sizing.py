@@ -170,8 +170,8 @@ def space_row(o: argparse.Namespace, value_bytes: int, mode: str, count: int, at
 
 
 def space_table(o: argparse.Namespace) -> Iterator[Row]:
-    yield ("value, bytes", "writes", "measured", "store, MB", "log, MB", "syncs, thousands", "to each follower, MB",
-           "processor, s: primary / follower", "most memory, MB: primary / follower", "latency, ms: median / p99")
+    yield ("value size, bytes", "workload", "writes measured", "store, MB", "log, MB", "syncs, thousands", "sent per follower, MB",
+           "CPU time, s: primary / follower", "peak memory, MB: primary / follower", "latency, ms: median / p99")
     for value_bytes, many, few in SIZES:
         for mode, count, at_once in ("sync", many, PIPELINE), ("sync", few, 1), ("async", few, 1):
             yield space_row(o, value_bytes, mode, max(20, int(count * o.scale)), at_once)
@@ -188,7 +188,7 @@ def benchmark(pair: Pair, clients: int, count: int) -> tuple[float, str]:
 
 def time_table(o: argparse.Namespace) -> Iterator[Row]:
     yield ("follower", "mode", "1 client, ms: median / p99", f"{CLIENTS} clients, ms: median / p99",
-           f"{CLIENTS} clients, writes a second", "a million take, s")
+           f"{CLIENTS} clients, writes/s", "time per million writes, s")
     for round_trip_ms in 0, o.round_trip_ms:
         for mode in MODES:
             waits = round_trip_ms and mode != "async"
@@ -219,9 +219,9 @@ def main() -> None:
         p.error("--scale and --round-trip-ms are above 0")
     if not os.access(f"{o.bin}/dabbawal-primary", os.X_OK):
         p.error(f"there is no dabbawal-primary in {o.bin}: ./dw build release")
-    print(f"Measured with {len(os.sched_getaffinity(0))} processors ({platform.machine()}). Per million writes:\n")
+    print(f"Measured with {len(os.sched_getaffinity(0))} CPUs ({platform.machine()}). Per million writes:\n")
     show(space_table(o))
-    print("Values of 100 bytes, by where the follower is:\n")
+    print("Latency and throughput with 100-byte values, by follower location:\n")
     show(time_table(o))
 
 

@@ -1,20 +1,27 @@
-"""dabbawal from Python 3.9 and later: an example to copy and to change. It calls libdabbawal by ctypes, so nothing is compiled.
+"""An example binding of dabbawal for Python 3.9 or later, meant to be copied and adapted.
+
+It calls libdabbawal through ctypes, so there is nothing to compile.
 
     import dabbawal
 
     with dabbawal.Engine("/tmp/app") as db:
         db["city"] = "Mumbai"
         print(db["city"])                          # b'Mumbai'
-        with db.batch() as both:                   # or nothing
+        with db.batch() as both:                   # both keys are written atomically
             both["user:1"] = "Anna"
             both["user:2"] = "Ravi"
         for key, value in db.prefix("user:"):
             print(key, value)
 
-Keys and values are bytes; a str is taken as UTF-8. What engines, writes and reads can be told besides are the fields of dw_options,
-dw_write_options and dw_read_options, by their names: Engine(dir, listen="127.0.0.1:7400"), put(key, value, mode=SYNC, acks=1),
-get(key, consistency=BOUNDED, max_staleness_ms=500). dabbawal.h says what they do. Threads share an engine, processes can't: start those of multiprocessing with "spawn", not
-with "fork".
+Keys and values are bytes. A str is encoded as UTF-8.
+
+Options are keyword arguments, named after the fields of dw_options, dw_write_options and dw_read_options in dabbawal.h:
+
+    Engine(dir, listen="127.0.0.1:7400")
+    db.put(key, value, mode=SYNC, acks=1)
+    db.get(key, consistency=BOUNDED, max_staleness_ms=500)
+
+Threads can share an engine, but processes cannot. With multiprocessing, use the start method "spawn" instead of "fork".
 """
 
 from __future__ import annotations
@@ -37,10 +44,10 @@ EVENTUAL, BOUNDED, SESSION, STRONG, SETTLED = range(5)  # consistency
 
 
 class Error(Exception):
-    """What a call answered that is not DW_OK. Each code has a class below."""
+    """Raised when a call returns a code other than DW_OK. Each code has its own subclass below."""
 
     code: int
-    lsn = 0  # of a write that is in doubt: ask again with Engine.wait; 0: certainly not done
+    lsn = 0  # nonzero if the write is in doubt: pass it to Engine.wait. 0 if the write certainly did not happen
 
 
 def _kind(code: int, name: str, *bases: type) -> type[Error]:
@@ -215,7 +222,7 @@ def _check(rc: int, lsn: c_uint64 | None = None) -> None:
 
 
 def _bytes(text: Data) -> bytes:
-    return text.encode() if isinstance(text, str) else bytes(memoryview(text))  # bytes(3) would be three zeros
+    return text.encode() if isinstance(text, str) else bytes(memoryview(text))  # memoryview rejects an int, which bytes() would accept
 
 
 def _fill(options: Any, names: dict[str, Any]) -> Any:
@@ -232,7 +239,7 @@ def _bounds(least: int | None, most: int | None) -> Bounds:
 
 
 def make_token() -> bytes:
-    """A new name for a write, 16 bytes: see Engine.batch."""
+    """Returns a new 16-byte idempotency token for Engine.batch or Engine.reserve."""
     token = ctypes.create_string_buffer(16)
     _check(_lib.dw_token_make(token))
     return token.raw
@@ -246,10 +253,10 @@ def _token(token: Data) -> bytes:
 
 
 class Batch:
-    """Writes that happen together or not at all, in this order: see Engine.batch."""
+    """A list of writes that are applied atomically and in order. Create one with Engine.batch."""
 
-    lsn = 0  # once it is written
-    added: tuple[int, ...] = ()  # likewise, what the first 16 adds have come to
+    lsn = 0  # set after the batch has been written
+    added: tuple[int, ...] = ()  # set after the write: the counter values that the first 16 add() calls produced
 
     def __init__(self) -> None:
         self._operations: list[tuple[bytes, bytes | tuple[int, Bounds] | None]] = []
@@ -261,7 +268,7 @@ class Batch:
         self._operations.append((_bytes(key), None))
 
     def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None) -> None:
-        """To a counter, as Engine.add."""
+        """Adds delta to a counter, like Engine.add."""
         self._operations.append((_bytes(key), (delta, _bounds(least, most))))
 
 
@@ -283,7 +290,7 @@ def _read(get: Callable[..., int], key: Data, default: Any, *where: Any) -> Any:
 
 
 class Transaction:
-    """Reads at one point, and writes that its own reads see at once: see Engine.transact."""
+    """Reads from one snapshot and sees its own writes. Engine.transact passes one to your function."""
 
     def __init__(self, engine: Engine, raw: Any) -> None:
         self._engine, self._raw = engine, raw
@@ -315,12 +322,12 @@ class Transaction:
         _check(_lib.dw_txn_delete(self._handle, key, len(key)))
 
     def range(self, start: Data | None = None, end: Data | None = None) -> Records:
-        """As Engine.range."""
+        """Iterates over a key range within the transaction, like Engine.range."""
         return self._engine._walk(_lib.dw_txn_iter, self._handle, _range(start, end))
 
 
 class Engine:
-    """A node: its directory, open until close() or the end of a with statement."""
+    """A node with its data directory. It stays open until close() is called or the with statement ends."""
 
     def __init__(self, directory: str | os.PathLike[str], **options: Any) -> None:
         self._open: c_void_p | None = c_void_p()
@@ -337,7 +344,7 @@ class Engine:
         self.close()
 
     def close(self) -> None:
-        """No other thread may be in a call."""
+        """Closes the engine and its iterators. No other thread may be using the engine."""
         while self._iterators:
             _lib.dw_iter_destroy(self._iterators.pop())
         handle, self._open = self._open, None
@@ -351,35 +358,40 @@ class Engine:
         return self._open
 
     def put(self, key: Data, value: Data, **how: Any) -> int:
-        """Returns the LSN of the write."""
+        """Sets a key and returns the log sequence number (LSN) of the write."""
         key, value, lsn = _bytes(key), _bytes(value), c_uint64()
         options = _fill(WriteOptions(), how)
         _check(_lib.dw_put(self._handle, options, key, len(key), value, len(value), lsn), lsn)
         return lsn.value
 
     def put_for(self, key: Data, value: Data, life_ms: int, **how: Any) -> int:
-        """As put, of a value that ends after so many milliseconds."""
+        """Like put, but the key expires after life_ms milliseconds."""
         key, value, lsn = _bytes(key), _bytes(value), c_uint64()
         options = _fill(WriteOptions(), how)
         _check(_lib.dw_put_for(self._handle, options, key, len(key), value, len(value), life_ms, lsn), lsn)
         return lsn.value
 
     def deadline(self, key: Data, **how: Any) -> int | None:
-        """In ms since 1970, or None. Raises NotFound."""
+        """Returns the key's expiry time in Unix milliseconds, or None if the key does not expire.
+
+        Raises NotFound if the key does not exist.
+        """
         key, ms = _bytes(key), c_uint64()
         _check(_lib.dw_get_deadline(self._handle, _fill(ReadOptions(), how), key, len(key), None, ms))
         return ms.value or None
 
     def delete(self, key: Data, **how: Any) -> int:
-        """Returns the LSN. A key that is not there is no error."""
+        """Deletes a key and returns the LSN of the write. Deleting a missing key is not an error."""
         key, lsn = _bytes(key), c_uint64()
         _check(_lib.dw_delete(self._handle, _fill(WriteOptions(), how), key, len(key), lsn), lsn)
         return lsn.value
 
     @contextlib.contextmanager
     def batch(self, token: Data | None = None, **how: Any) -> Iterator[Batch]:
-        """Writes the Batch at the end of the with statement, unless an exception leaves it. However often a write with the same token is
-        sent, it happens once."""
+        """Yields a Batch and writes it when the with statement ends. If the body raises an exception, nothing is written.
+
+        With an idempotency token, the write takes effect only once, even if it is sent several times.
+        """
         batch, lsn = Batch(), c_uint64()
         yield batch
         raw = _lib.dw_batch_create()
@@ -404,15 +416,21 @@ class Engine:
             _lib.dw_batch_destroy(raw)
 
     def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None, **how: Any) -> int:
-        """Adds to a counter, which is decimal text, and returns what it has come to. Conflict: that would be below least or above most."""
+        """Adds delta to a counter, which is stored as decimal text, and returns the new value.
+
+        Raises Conflict if the new value would be less than `least` or greater than `most`.
+        """
         key, value, lsn = _bytes(key), c_int64(), c_uint64()
         options = _fill(WriteOptions(), how)
         _check(_lib.dw_add(self._handle, options, key, len(key), delta, _bounds(least, most), value, lsn), lsn)
         return value.value
 
     def reserve(self, reservation: Data, key: Data, amount: int, hold_ms: int, **how: Any) -> int:
-        """Takes so much of a counter for so long; then it goes back by itself, unless it is confirmed. reservation: a new token, its name. Each
-        call can be repeated, and returns the LSN."""
+        """Subtracts amount from a counter. The amount is returned after hold_ms milliseconds unless confirm is called first.
+
+        `reservation` is a new token that identifies the reservation. reserve, confirm and cancel are safe to retry, and
+        each returns the LSN of its write.
+        """
         key = _bytes(key)
         return self._reservation(_lib.dw_reserve, reservation, how, key, len(key), amount, hold_ms)
 
@@ -428,7 +446,7 @@ class Engine:
         return lsn.value
 
     def outcome(self, token: Data, **how: Any) -> int | None:
-        """The LSN of the write with this token. None: it never happened, and can't any more."""
+        """Returns the LSN of the write with this token, or None if that write did not happen and never will."""
         lsn = c_uint64()
         rc = _lib.dw_outcome(self._handle, _fill(WriteOptions(), how), _token(token), lsn)
         if rc == NotFound.code:
@@ -437,7 +455,7 @@ class Engine:
         return lsn.value
 
     def wait(self, lsn: int, **how: Any) -> None:
-        """Until this write is committed and applied here."""
+        """Waits until the write with this LSN is committed and has been applied on this node."""
         _check(_lib.dw_wait(self._handle, lsn, _fill(WriteOptions(), how)))
 
     def get(self, key: Data, default: Any = None, **how: Any) -> Any:
@@ -459,17 +477,20 @@ class Engine:
         return self.get(key) is not None
 
     def prefix(self, start: Data, **how: Any) -> Records:
-        """Yields (key, value) of the keys that begin so, in byte order, as they are when the iteration begins."""
+        """Yields (key, value) for each key with the prefix `start`, in byte order, from a snapshot taken when iteration begins."""
         start = _bytes(start)
         return self._walk(_lib.dw_iter_create_prefix, self._handle, _fill(ReadOptions(), how), start, len(start))
 
     def range(self, start: Data | None = None, end: Data | None = None, **how: Any) -> Records:
-        """The same from start on and before end; None: open on that side."""
+        """Like prefix, but for the keys from start (inclusive) to end (exclusive). None leaves that side unbounded."""
         return self._walk(_lib.dw_iter_create_range, self._handle, _fill(ReadOptions(), how), _range(start, end))
 
     def transact(self, function: Callable[[Transaction], Any], **how: Any) -> Any:
-        """Calls function(transaction) and commits what it has written, if nobody else has written what it read; else it is called
-        again. An exception that leaves it ends the transaction, and nothing is done. Returns what the function does."""
+        """Calls function(transaction), commits its writes, and returns the function's result.
+
+        If another writer has changed data that the function read, the function is called again. If the function raises
+        an exception, nothing is written.
+        """
         outcome: dict[str, Any] = {}
         lsn = c_uint64()
 
@@ -479,7 +500,7 @@ class Engine:
             try:
                 outcome["result"] = function(transaction)
                 return 0
-            except BaseException as e:  # it can't go through C
+            except BaseException as e:  # an exception cannot propagate through the C library
                 outcome["error"] = e
                 return e.code if isinstance(e, Error) else Invalid.code
             finally:
@@ -494,7 +515,7 @@ class Engine:
     def _walk(self, create: Callable[..., int], *where: Any) -> Records:
         created, size = c_void_p(), c_size_t()
         _check(create(*where, created))
-        raw = created.value  # can be in a set
+        raw = created.value  # an int is hashable, unlike c_void_p
         self._iterators.add(raw)
         try:
             _lib.dw_iter_seek_first(raw)
