@@ -104,9 +104,11 @@ int prepare_room(struct wal *w) {
 }
 
 bool reserve_release(struct wal *w) {
+  const struct dw_message why = dw_error_keep(); /* the caller reports the full disk, not a missing reserve */
   char *path = path_in(w->dir, WAL_RESERVE);
   bool there = path && w->env->ops->unlink(w->env, path) == DW_OK;
   free(path);
+  dw_fail_again(DW_NO_SPACE, &why);
   w->room = w->reserved = false;
   return there;
 }

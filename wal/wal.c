@@ -362,6 +362,11 @@ int wal_close(struct wal *w) {
   wal_room(w, UINT64_MAX); /* the closing mark may be the first in a new segment */
   int rc = wal_sync(w, NULL);
   if (rc == DW_OK) rc = wal_write_mark(w); /* a log that was closed has no ambiguous end */
+  if (rc == DW_NO_SPACE) { /* Every commit is synced. Without the marker, the next open recovers as after a crash. */
+    wal_say(w, LOG_LEVEL_WARN, "the log is complete, but the disk has no space for its closing marker: %s",
+            dw_error_keep().text);
+    rc = DW_OK;
+  }
   if (rc == DW_OK) rc = wal_sync(w, NULL);
   wal_free(w);
   return rc;

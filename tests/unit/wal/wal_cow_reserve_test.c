@@ -153,6 +153,21 @@ START_TEST(a_full_disk_opens_by_what_was_kept_for_it) {
 }
 END_TEST
 
+/* Others may take the space of the reserve as soon as it is released. */
+START_TEST(a_log_closes_without_its_marker_if_no_space_is_left) {
+  fault_env_copies(fx.faults, 8 * MIB, true);
+  open_wal();
+  append_many(10, 20000, false);
+  fault_env_fail(fx.faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
+  ck_assert_int_eq(append_epoch(2), DW_NO_SPACE);
+  ck_assert_ptr_null(strstr(dw_error_keep().text, "/reserve"));
+  close_wal();
+  fault_env_fail(fx.faults, FAULT_PWRITEV, 0, DW_OK, false);
+  open_wal();
+  ck_assert_uint_eq(read_all(), 10);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("space");
   TCase *t = tcase_create("space");
@@ -165,6 +180,7 @@ int main(void) {
   tcase_add_test(t, an_epoch_record_finds_room_where_no_segment_may_be_begun);
   tcase_add_test(t, a_segment_goes_by_what_was_kept_if_removing_it_finds_no_space);
   tcase_add_test(t, a_full_disk_opens_by_what_was_kept_for_it);
+  tcase_add_test(t, a_log_closes_without_its_marker_if_no_space_is_left);
   suite_add_tcase(s, t);
   return check_main(s);
 }
