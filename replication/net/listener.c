@@ -45,6 +45,7 @@ int listener_bind(const char *address, int *out, uint16_t *port) {
   int rc = address_parse(address, &a);
   if (rc) return rc;
   struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE}, *found;
+  errno = 0;
   int err = getaddrinfo(a.host[0] ? a.host : NULL, a.port, &hints, &found);
   if (err) return address_lookup_failed(err, "can't listen on", address);
   int fd = -1, last = EADDRNOTAVAIL;

@@ -19,6 +19,14 @@ int net_resolve(const char *text, struct addrinfo **out) {
   return err ? dw_fail(DW_INVALID, "%s: %s", text, gai_strerror(err)) : DW_OK;
 }
 
+/* A socket with a time limit is not restarted after a signal, or after the kernel has finished work for io_uring. The
+ * attempt goes on meanwhile, and another call waits for it. Returns 0 or an errno value. */
+static int connect_fully(int fd, const struct addrinfo *a) {
+  while (connect(fd, a->ai_addr, a->ai_addrlen) != 0 && errno != EISCONN)
+    if (errno != EINTR) return errno == EINPROGRESS || errno == EALREADY ? ETIMEDOUT : errno;
+  return 0;
+}
+
 int net_connect(const char *text, unsigned timeout_ms, int *out) {
   struct addrinfo *found = NULL;
   int rc = net_resolve(text, &found), err = 0;
@@ -35,12 +43,11 @@ int net_connect(const char *text, unsigned timeout_ms, int *out) {
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &tv, sizeof tv);
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &tv, sizeof tv);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-    if (connect(fd, a->ai_addr, a->ai_addrlen) == 0) {
-      *out = fd;
-    } else {
-      err = errno == EINPROGRESS ? ETIMEDOUT : errno; /* which is how a time-out of ours shows */
+    err = connect_fully(fd, a);
+    if (err)
       close(fd);
-    }
+    else
+      *out = fd;
   }
   freeaddrinfo(found);
   return *out >= 0 ? DW_OK : dw_fail_errno(err, "connect to %s", text);

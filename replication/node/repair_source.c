@@ -101,6 +101,7 @@ static int dial(struct repair_source *s, size_t peer, const struct block_ask *as
   struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_family = AF_UNSPEC}, *found = NULL;
   int rc = address_parse(s->peer[peer], &a);
   if (rc) return rc;
+  errno = 0;
   int err = getaddrinfo(a.host, a.port, &hints, &found);
   if (err) return address_lookup_failed(err, "can't find", s->peer[peer]);
   rc = dw_fail(DW_IO, "no address");

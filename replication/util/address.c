@@ -94,7 +94,8 @@ uint16_t address_port(const struct sockaddr *sa) {
 }
 
 int address_lookup_failed(int gai_error, const char *doing, const char *what) {
-  if (gai_error == EAI_SYSTEM) return dw_fail_errno(errno, "%s %s", doing, what);
+  /* Without a descriptor for /etc/hosts, glibc may report an unknown name. */
+  if (gai_error == EAI_SYSTEM || errno == EMFILE || errno == ENFILE) return dw_fail_errno(errno, "%s %s", doing, what);
   return dw_fail(gai_error == EAI_MEMORY ? DW_NO_MEMORY : DW_IO, "%s %s: %s", doing, what, gai_strerror(gai_error));
 }
 

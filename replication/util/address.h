@@ -29,7 +29,8 @@ int address_check_peer(const char *name);
 int address_check_peers(const char *list);
 #define PEERS_MAX 64u
 
-/* getaddrinfo(what) gave this error: DW_IO, or DW_NO_MEMORY, also where no file descriptor was left for it. Right after the call. */
+/* Reports an error of getaddrinfo(what): DW_IO, or DW_NO_MEMORY if memory or file descriptors ran out. Set errno to 0 before
+ * getaddrinfo, and call this right after it. */
 int address_lookup_failed(int gai_error, const char *doing, const char *what);
 
 #define ADDRESS_SOCKET_BYTES 64u

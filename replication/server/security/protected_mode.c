@@ -1,6 +1,7 @@
 /* See protected_mode.h. */
 #include "replication/server/security/protected_mode.h"
 
+#include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <unistd.h>
@@ -23,6 +24,7 @@ static int look_at(struct closed *c, const char *option, const char *address, bo
   if (!address) return DW_OK;
   const int rc = address_parse(address, &a);
   if (rc) return rc;
+  errno = 0;
   const int err = getaddrinfo(a.host[0] ? a.host : NULL, a.port, &hints, &found);
   if (err) return address_lookup_failed(err, "can't listen on", address);
   for (const struct addrinfo *ai = found; ai; ai = ai->ai_next) {
