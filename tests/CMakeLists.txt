@@ -56,7 +56,7 @@ function(dw_test source)
   if(group STREQUAL "faults")
     target_link_options(${name} PRIVATE ${FAULT_CALLS})
   endif()
-  if(NOT DW_UNITS AND NOT group STREQUAL "integration")
+  if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name STREQUAL "server_oom_retry_test")
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL TRUE)
     return()
   endif()
@@ -91,6 +91,7 @@ set(NEEDS_PROCESSES
 file(GLOB_RECURSE TEST_SOURCES CONFIGURE_DEPENDS unit/*_test.c contract/*_test.c integration/*_test.c faults/*_test.c)
 if(DW_SANITIZE) # they have a pthread_create of their own, too; and what their threads lock stays locked in a child
   list(FILTER TEST_SOURCES EXCLUDE REGEX "replication_(few_threads|fork)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "server_oom_retry_test") # sanitizers have their own `new`
 endif()
 if(DW_SANITIZE STREQUAL "thread")
   # The first: the engine's threads read what it arms while they run; others test the server's. The second has one thread,

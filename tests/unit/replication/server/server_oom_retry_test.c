@@ -10,7 +10,6 @@
 #include <time.h>
 
 #include "tests/support/check_main.h"
-#include "tests/support/patience.h"
 
 #define MB ((size_t)1 << 20)
 
@@ -47,8 +46,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("cmd_memory_wait");
   TCase *t = tcase_create("new");
-  if (PATIENCE == 1)
-    tcase_add_test(t, test_new_waits_for_memory_that_is_given_back); /* sanitizers have a `new` of their own */
+  tcase_add_test(t, test_new_waits_for_memory_that_is_given_back);
   suite_add_tcase(s, t);
   return check_main(s);
 }
