@@ -1,15 +1,15 @@
-/* Room in the log on a disk that copies on write (btrfs, zfs, bcachefs).
+/* Manages the WAL's disk space on copy-on-write file systems (btrfs, zfs, bcachefs).
  *
- * Elsewhere a segment's blocks are reserved when it is made, and whatever is written into it has room. Here even the
- * overwriting of a zero takes new space, so reserving and zeroing ahead would only cost: segments grow as they are
- * written, none is recycled, and a write that failed is taken back by cutting the file.
+ * On other file systems a segment is preallocated, so writes into it cannot run out of space. With copy-on-write,
+ * even an overwrite needs new space, so preallocating and zeroing would be wasted work. Segments therefore grow as
+ * they are written and are never recycled, and a failed write is undone by truncating the file.
  *
- * DIR/reserve keeps space for what must go on when the disk is full: taking back, marks, epoch records, trimming, the
- * next opening. Commits are refused before it is touched, and from then on without another try, until there is space
- * again:
+ * DIR/reserve holds space for the work that must continue on a full disk: undoing writes, sync markers, epoch
+ * records, deleting old segments, and the next open. Commits are refused before the reserve is used. After that they
+ * are refused without a write attempt until space is free again:
  *
- *   room ---little is left, or a commit finds no space---> no room ---a new reserve, and some is left---> room
- */
+ *   accepting -> refusing    little space is left, or a commit runs out of space
+ *   refusing -> accepting    a new reserve was written, and enough space is left */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +17,7 @@
 #include "wal/internal.h"
 
 #define RESERVE_BYTES (1u << 20)
-#define LEFT_BYTES (4u << 20) /* of no use to commits: the store needs some to make room in the log */
+#define LEFT_BYTES (4u << 20) /* commits may not use this: the store must flush before segments can be deleted */
 #define LOOK_NS 100000000u
 
 static char *path_in(const char *dir, const char *name) {
@@ -32,13 +32,13 @@ static char *path_in(const char *dir, const char *name) {
 
 void wal_free_reserve(struct env *env, const char *dir) {
   char *path = path_in(dir, WAL_RESERVE);
-  if (path) (void)env->ops->unlink(env, path); /* mostly there is none */
+  if (path) (void)env->ops->unlink(env, path); /* usually there is none */
   free(path);
 }
 
 void look_at_disk(struct wal *w) {
   struct env_space disk = {0};
-  if (w->env->ops->disk_space) (void)w->env->ops->disk_space(w->env, w->dir, &disk); /* else it may turn out */
+  if (w->env->ops->disk_space) (void)w->env->ops->disk_space(w->env, w->dir, &disk); /* a failed write can reveal it later */
   w->copies = disk.copies;
   w->room = true;
 }
@@ -47,10 +47,10 @@ static bool little_left(struct wal *w, uint64_t *left) {
   struct env_space disk;
   if (!w->env->ops->disk_space || w->env->ops->disk_space(w->env, w->dir, &disk)) return false;
   *left = disk.free_bytes;
-  return *left < LEFT_BYTES && *left < disk.total_bytes / 16; /* a small disk is used as well */
+  return *left < LEFT_BYTES && *left < disk.total_bytes / 16; /* keeps small disks usable */
 }
 
-/* Random bytes: others are compressed to nothing. */
+/* Writes random bytes, which the file system cannot compress. */
 static int fill(struct wal *w, const char *path) {
   uint8_t *bytes = malloc(RESERVE_BYTES);
   struct env_file *f = NULL;
@@ -63,11 +63,11 @@ static int fill(struct wal *w, const char *path) {
   return rc;
 }
 
-/* Of the time before this disk was known to copy. */
+/* Deletes the spare segments that were created before the file system was known to be copy-on-write. */
 static void drop_spares(struct wal *w) {
   pthread_mutex_lock(&w->mu);
   while (w->spare_count) {
-    (void)w->env->ops->unlink(w->env, w->spares[--w->spare_count]); /* or at the next open */
+    (void)w->env->ops->unlink(w->env, w->spares[--w->spare_count]); /* the next open retries */
     free(w->spares[w->spare_count]);
   }
   pthread_mutex_unlock(&w->mu);
@@ -76,7 +76,7 @@ static void drop_spares(struct wal *w) {
 static int reserve_renew(struct wal *w) {
   drop_spares(w);
   char *path = path_in(w->dir, WAL_RESERVE), *tmp = path_in(w->dir, WAL_RESERVE_TMP);
-  int rc = path && tmp ? fill(w, tmp) : DW_NO_MEMORY; /* beside the old one: that there is more than it */
+  int rc = path && tmp ? fill(w, tmp) : DW_NO_MEMORY; /* keeps the old reserve, to prove that more space is free */
   if (rc == DW_OK) rc = w->env->ops->rename(w->env, tmp, path);
   if (rc && tmp) {
     const struct dw_message why = dw_error_keep();
@@ -86,7 +86,7 @@ static int reserve_renew(struct wal *w) {
   uint64_t left;
   if (rc == DW_OK) w->reserved = true;
   if (rc == DW_OK && little_left(w, &left))
-    rc = dw_fail(DW_NO_SPACE, "%s: the disk has %llu bytes left", w->dir, (unsigned long long)left);
+    rc = dw_fail(DW_NO_SPACE, "%s: the disk is almost full: only %llu bytes are left", w->dir, (unsigned long long)left);
   w->room = rc == DW_OK;
   free(path);
   free(tmp);
@@ -100,7 +100,7 @@ int prepare_room(struct wal *w) {
   const uint64_t next = w->segment_bytes, room = w->for_files;
   pthread_mutex_unlock(&w->mu);
   if (room >= next) return DW_OK;
-  return dw_fail(DW_NO_SPACE, "%s: no space left for a file of %llu bytes", w->dir, (unsigned long long)next);
+  return dw_fail(DW_NO_SPACE, "%s: no space left for a new WAL file of %llu bytes", w->dir, (unsigned long long)next);
 }
 
 bool reserve_release(struct wal *w) {
@@ -119,7 +119,7 @@ int check_room(struct wal *w) {
     if (little_left(w, &left)) w->room = false;
   }
   if (w->room) return DW_OK;
-  return dw_fail(DW_NO_SPACE, "%s: the disk is full: nothing is logged until there is space again", w->dir);
+  return dw_fail(DW_NO_SPACE, "%s: the disk is full: the WAL refuses writes until space is freed", w->dir);
 }
 
 int cut_file(struct wal *w, struct env_file *file, uint64_t bytes) {

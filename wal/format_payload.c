@@ -1,20 +1,20 @@
-/* The payload grammar (wal/format.h): readers that believe nothing. */
+/* Parses and validates block payloads. wal/format.h defines the grammar. All input is treated as untrusted. */
 #include <string.h>
 
 #include "wal/base/bytes.h"
 #include "wal/format.h"
 
 static int bad(const char *what, size_t off) {
-  (void)dw_fail(DW_CORRUPT, "payload: %s at byte %zu", what, off);
+  (void)dw_fail(DW_CORRUPT, "corrupt WAL block payload: %s at byte %zu", what, off);
   return DW_CORRUPT;
 }
 
 static int newer(const char *what, unsigned value, size_t off) {
-  (void)dw_fail(DW_UNSUPPORTED, "payload: %s %u at byte %zu: written by a newer release", what, value, off);
+  (void)dw_fail(DW_UNSUPPORTED, "a WAL block uses unsupported %s %u at payload byte %zu: it was written by a newer release", what, value, off);
   return DW_UNSUPPORTED;
 }
 
-/* A length, and as many bytes behind it. */
+/* Reads a length, followed by that many bytes. */
 static inline bool take(const uint8_t *in, size_t n, size_t *at, uint32_t max, const uint8_t **out, uint32_t *bytes) {
   size_t used = varint32_get(in + *at, n - *at, bytes);
   if (!used || *bytes > max || *bytes > n - *at - used) return false;
@@ -66,7 +66,7 @@ int commit_next_ext(const struct wal_commit *c, size_t *off, struct wal_ext *x) 
   return DW_OK;
 }
 
-/* The difference is folded so that small ones are small, whatever their sign, and stands in two halves. */
+/* The delta is zigzag-encoded, so that small values of either sign are short, and stored as two 32-bit varints. */
 size_t added_put(uint8_t out[WAL_ADDED_BYTES], const struct wal_added *a) {
   const uint64_t folded = (uint64_t)a->delta << 1 ^ (a->delta < 0 ? UINT64_MAX : 0);
   size_t n = varint32_put(out, a->op);
@@ -80,7 +80,7 @@ int ext_next_added(const struct wal_ext *x, size_t *off, struct wal_added *a) {
   if (at == x->n) return DW_NOT_FOUND;
   for (int i = 0; i < 3; i++) {
     const size_t used = varint32_get(x->val + at, x->n - at, &part[i]);
-    if (!used) return bad("bad note of what was added", at);
+    if (!used) return bad("bad record of an increment", at);
     at += used;
   }
   const uint64_t folded = (uint64_t)part[2] << 32 | part[1];
@@ -121,7 +121,8 @@ static int extension_validate(const struct wal_commit *c) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* From a key to one behind it, in one namespace; its end is the next namespace. */
+/* A range must end after its start and within the same namespace. A one-byte end key that names the next namespace
+ * means "to the end of this namespace". */
 static bool range_ok(const struct wal_op *op) {
   const size_t n = op->klen < op->vlen ? op->klen : op->vlen;
   if (op->vlen == 0) return false;
@@ -131,11 +132,11 @@ static bool range_ok(const struct wal_op *op) {
 }
 
 static int op_validate(const struct wal_op *op, unsigned version, size_t off) {
-  if (op->key[0] == NS_SYSTEM) return bad("key of the store's own", off);
-  if (version == WAL_BLOCK_PLAIN && op->key[0] != NS_USER) return newer("key of namespace", op->key[0], off);
+  if (op->key[0] == NS_SYSTEM) return bad("key in the reserved system namespace", off);
+  if (version == WAL_BLOCK_PLAIN && op->key[0] != NS_USER) return newer("key namespace", op->key[0], off);
   if (op->type != OP_DELETE_RANGE) return DW_OK;
   if (version == WAL_BLOCK_PLAIN) return newer("operation", op->type, off);
-  return range_ok(op) ? DW_OK : bad("bad range", off);
+  return range_ok(op) ? DW_OK : bad("bad key range in a range delete", off);
 }
 
 static int body_validate(const struct wal_commit *c, unsigned version) {

@@ -84,13 +84,13 @@ static bool at_end(const struct wal_repair *r) {
 }
 
 static int misfit(const struct wal_repair *r, const char *why) {
-  return dw_fail(DW_DIVERGED, "%s: behind LSN %llu: %s", r->d.name, (unsigned long long)r->scan.pos.lsn, why);
+  return dw_fail(DW_DIVERGED, "%s: cannot repair the WAL segment after LSN %llu: %s", r->d.name, (unsigned long long)r->scan.pos.lsn, why);
 }
 
 static int next_survivor(struct wal_repair *r, uint64_t from) {
   int rc = survivor_find(&r->scan, from, &r->d, &r->next);
   if (rc == DW_OK && !r->next.found && !r->d.end_known)
-    return misfit(r, "the blocks given do not lead to what stands behind the hole");
+    return misfit(r, "the peer's blocks do not connect to the valid data after the damaged range");
   return rc;
 }
 
@@ -236,7 +236,7 @@ void wal_repair_counts(const struct wal_repair *r, uint64_t *blocks, uint64_t *b
 /* ---- filling ------------------------------------------------------------------------------------------- */
 
 int wal_repair_need(struct wal_repair *r, struct wal_pos *from, dw_lsn *upto) {
-  if (r->done) return dw_fail(DW_NOT_FOUND, "%s: nothing is missing", r->d.name);
+  if (r->done) return dw_fail(DW_NOT_FOUND, "%s: the WAL segment needs no more blocks for its repair", r->d.name);
   *from = r->scan.pos;
   *upto = r->open_end ? r->d.end.lsn : r->next.upto;
   return DW_OK;
@@ -246,10 +246,10 @@ static int give_one(struct wal_repair *r, const struct wal_block *b) {
   const struct block_header *h = &b->h;
   if (h->first_lsn != r->scan.pos.lsn + 1 || h->epoch < r->scan.pos.epoch ||
       !block_chain_ok(b->bytes, &r->scan.pos.chain))
-    return misfit(r, "the block given does not continue the log");
+    return misfit(r, "the peer's block does not continue the log");
   int rc = block_payload_check(h, b->bytes);
   if (rc == DW_OK && r->d.end_known && block_last_lsn(h) > r->d.end.lsn)
-    rc = misfit(r, "the block given reaches beyond what is missing");
+    rc = misfit(r, "the peer's block extends past the end of the segment");
   if (rc == DW_OK) rc = put(r, b->bytes, block_total_bytes(h));
   if (rc) return rc;
   r->scan.pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};
@@ -261,7 +261,7 @@ static int give_one(struct wal_repair *r, const struct wal_block *b) {
 int wal_repair_give(struct wal_repair *r, struct wal_block **blocks, size_t n) {
   int rc = DW_OK;
   if (n == 0 && r->hole) {
-    if (r->open_end) return misfit(r, "the peer has nothing that leads on");
+    if (r->open_end) return misfit(r, "the peer has no block that continues the log");
     rc = next_survivor(r, r->next.off + 8); /* this one was none of ours */
     return rc ? rc : try_join(r);
   }
@@ -281,13 +281,13 @@ static int check_result(struct wal_repair *r) {
   d.holes = d.kept_blocks = 0;
   int rc = r->env->ops->size(r->out, &s.limit);
   if (rc == DW_OK) rc = damage_walk(&s, &d);
-  if (rc == DW_OK && (d.holes || d.hopeless[0])) rc = misfit(r, "the rebuilt file is not whole");
+  if (rc == DW_OK && (d.holes || d.hopeless[0])) rc = misfit(r, "the rebuilt file is still damaged or incomplete");
   frame_scan_free(&s);
   return rc;
 }
 
 int wal_repair_finish(struct wal_repair *r) {
-  if (!r->done) return dw_fail(DW_INVALID, "%s: blocks are still missing", r->d.name);
+  if (!r->done) return dw_fail(DW_INVALID, "%s: cannot finish repairing the WAL segment: blocks are still missing", r->d.name);
   if (r->rehearse) return DW_OK;
   int rc = flush(r);
   if (rc == DW_OK) rc = r->env->ops->fdatasync(r->out);

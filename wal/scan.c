@@ -60,7 +60,7 @@ static int next_mark(struct frame_scan *s, enum frame_kind *kind) {
   if (rc) return rc;
   if (!p || !mark_decode(p, &s->mark) || s->mark.salt != s->salt || s->mark.lsn != s->pos.lsn ||
       !hash128_eq(&s->mark.chain, &s->pos.chain)) {
-    dw_fail(DW_CORRUPT, "mark frame does not belong here");
+    dw_fail(DW_CORRUPT, "a sync marker in the WAL is damaged or does not match its position");
     return none(s, kind);
   }
   s->frame_off = s->off;
@@ -74,7 +74,7 @@ static int next_block(struct frame_scan *s, enum frame_kind *kind) {
   const uint8_t *p = frame_peek(s, 0, WAL_BLOCK_HEADER_BYTES, &rc);
   if (rc) return rc;
   if (!p) {
-    dw_fail(DW_CORRUPT, "block header beyond the end of the file");
+    dw_fail(DW_CORRUPT, "the WAL file ends in the middle of a block header");
     return none(s, kind);
   }
   rc = block_header_decode(p, &s->h);
@@ -83,19 +83,19 @@ static int next_block(struct frame_scan *s, enum frame_kind *kind) {
                           (unsigned long long)s->pos.lsn + 1);
   if (rc) return none(s, kind);
   if (s->h.first_lsn != s->pos.lsn + 1 || s->h.epoch < s->pos.epoch) {
-    dw_fail(DW_CORRUPT, "block of LSN %llu, epoch %llu where LSN %llu is due", (unsigned long long)s->h.first_lsn,
+    dw_fail(DW_CORRUPT, "found a WAL block with LSN %llu, epoch %llu where LSN %llu was expected, in the current epoch or a later one", (unsigned long long)s->h.first_lsn,
             (unsigned long long)s->h.epoch, (unsigned long long)s->pos.lsn + 1);
     return none(s, kind);
   }
   if (!block_chain_ok(p, &s->pos.chain)) {
-    dw_fail(DW_CORRUPT, "block of LSN %llu: chain hash mismatch", (unsigned long long)s->h.first_lsn);
+    dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: chain hash mismatch", (unsigned long long)s->h.first_lsn);
     return none(s, kind);
   }
   size_t total = block_total_bytes(&s->h);
   p = frame_peek(s, 0, total, &rc);
   if (rc) return rc;
   if (!p) {
-    dw_fail(DW_CORRUPT, "block of LSN %llu: %zu bytes reach beyond the end of the file",
+    dw_fail(DW_CORRUPT, "the WAL block at LSN %llu is incomplete: its %zu bytes extend past the end of the file",
             (unsigned long long)s->h.first_lsn, total);
     return none(s, kind);
   }
@@ -113,7 +113,7 @@ int frame_next(struct frame_scan *s, enum frame_kind *kind) {
   const uint8_t *p = frame_peek(s, 0, 8, &rc);
   if (rc) return rc;
   if (!p) {
-    dw_fail(DW_CORRUPT, "end of the file");
+    dw_fail(DW_CORRUPT, "reached the end of the WAL file");
     return none(s, kind);
   }
   if (get_u32(p) == WAL_MARK_MAGIC) return next_mark(s, kind);

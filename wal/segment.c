@@ -104,7 +104,7 @@ int take_room(struct wal *w, uint64_t bytes) {
   if (room >= bytes && room != UINT64_MAX) w->for_files -= bytes;
   pthread_mutex_unlock(&w->mu);
   if (room >= bytes) return DW_OK;
-  return dw_fail(DW_NO_SPACE, "%s: no space left for a file of %llu bytes", w->dir, (unsigned long long)bytes);
+  return dw_fail(DW_NO_SPACE, "%s: no space left for a new WAL file of %llu bytes", w->dir, (unsigned long long)bytes);
 }
 
 /* A file to make a segment of: a spare, or a new one with its blocks reserved. *tmp is its present path; *zeroed:
@@ -144,7 +144,7 @@ static int sync_name(struct wal *w) {
 int segment_take_name(struct wal *w, struct segment *s) {
   int rc = w->env->ops->rename(w->env, s->tmp, s->path);
   if (rc == DW_OK) rc = sync_name(w);
-  if (rc) return dw_fail_prefix(rc, "the log's first segment");
+  if (rc) return dw_fail_prefix(rc, "cannot create the first WAL segment");
   free(s->tmp);
   s->tmp = NULL;
   return DW_OK;
@@ -204,7 +204,7 @@ int segment_create(struct wal *w, const struct wal_pos *pos, uint64_t seq, size_
     /* The name may be durable or not. Were the log to go on in the old segment, a crash could show a later one that
      * starts in the old one's middle: so this is never an error that the log survives. */
     if (named) rc = DW_IO;
-    dw_fail(rc, "new segment at LSN %llu: %s", (unsigned long long)pos->lsn + 1, why);
+    dw_fail(rc, "cannot create a new WAL segment at LSN %llu: %s", (unsigned long long)pos->lsn + 1, why);
   } else {
     s->file_bytes = bytes;
     s->last_append_ns = w->env->ops->mono_ns(w->env);

@@ -221,7 +221,7 @@ static int verify_head(struct wal *w, const struct segment *s, uint64_t end, str
     enum frame_kind kind;
     rc = frame_next(&scan, &kind);
     if (rc == DW_OK && kind == FRAME_NONE)
-      rc = dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: damaged, reopen to repair it", s->path,
+      rc = dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: the WAL segment is damaged; reopen the database to repair it", s->path,
                    (unsigned long long)scan.off, (unsigned long long)scan.pos.lsn + 1);
   }
   frame_scan_free(&scan);
@@ -314,7 +314,7 @@ static int cut_behind(struct wal *w, struct segment *s, uint64_t off, const stru
     dw_error_copy(why, sizeof why);
     (void)w->env->ops->unlink(w->env, tmp);
     if (touched) rc = DW_IO;
-    dw_fail(rc, "cutting the log behind LSN %llu: %s", (unsigned long long)pos->lsn, why);
+    dw_fail(rc, "cannot truncate the WAL after LSN %llu: %s", (unsigned long long)pos->lsn, why);
     if (touched || (rc != DW_NO_SPACE && rc != DW_NO_MEMORY)) wal_stop(w, rc);
   }
   free(tmp);
@@ -326,13 +326,13 @@ int wal_truncate(struct wal *w, const struct wal_pos *pos) {
   int rc = wal_check_running(w);
   if (rc) return rc;
   rc = wal_cursor_open(w, pos, &c);
-  if (rc) return rc == DW_DIVERGED ? dw_fail_prefix(DW_NOT_FOUND, "not a boundary of this log") : rc;
+  if (rc) return rc == DW_DIVERGED ? dw_fail_prefix(DW_NOT_FOUND, "cannot truncate the WAL: the position is not a block boundary in this log") : rc;
   struct segment *s;
   uint64_t off, epoch = wal_cursor_pos(c).epoch;
   cursor_place(c, &s, &off);
   /* The chain hash vouches for the place, not for what the caller says of its epoch. */
   if (epoch != pos->epoch)
-    rc = dw_fail(DW_NOT_FOUND, "not a boundary of this log: LSN %llu is of epoch %llu here, not %llu",
+    rc = dw_fail(DW_NOT_FOUND, "cannot truncate the WAL: LSN %llu belongs to epoch %llu in this log, not to epoch %llu",
                  (unsigned long long)pos->lsn, (unsigned long long)epoch, (unsigned long long)pos->epoch);
   else if (s != w->newest || off != s->end)
     rc = cut_behind(w, s, off, pos);

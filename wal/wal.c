@@ -45,7 +45,7 @@ int wal_stop(struct wal *w, int rc) {
 
 /* mu held. */
 static int stopped(const struct wal *w) {
-  return w->stop_rc ? dw_fail(DW_CLOSED, "the log stopped after an error: %s", w->stop_why) : DW_OK;
+  return w->stop_rc ? dw_fail(DW_CLOSED, "the WAL stopped accepting writes after an error: %s", w->stop_why) : DW_OK;
 }
 
 void segment_close_unused(struct wal *w, struct segment *s) {
@@ -75,7 +75,7 @@ static int sync_segment(struct wal *w, struct segment *s) {
   pthread_mutex_unlock(&w->mu);
   rc = w->env->ops->fdatasync(file);
   if (rc == DW_OK && s->tmp) rc = segment_take_name(w, s);
-  if (rc) rc = wal_stop(w, dw_fail_prefix(DW_IO, "the log can't be synced")); /* whatever the system called it */
+  if (rc) rc = wal_stop(w, dw_fail_prefix(DW_IO, "cannot sync the WAL to disk")); /* whatever the system called it */
   pthread_mutex_lock(&w->mu);
   s->syncing = false;
   pthread_cond_broadcast(&w->synced_cond);
@@ -129,7 +129,7 @@ static int roll(struct wal *w, size_t need) {
   pthread_mutex_unlock(&w->mu);
   if (rc) { /* the file is there, but can't be entered */
     segment_free(w, s);
-    rc = dw_fail_prefix(DW_IO, "new segment");
+    rc = dw_fail_prefix(DW_IO, "cannot switch to a new WAL segment");
   }
   return rc;
 }
@@ -168,7 +168,7 @@ static int undo_write(struct wal *w, struct segment *s, const struct iovec *fram
   if (undo == DW_NO_SPACE) w->copies = true; /* nobody said so, or a snapshot shares the file */
   if (w->copies && size > s->end) undo = cut_file(w, s->file, s->end);
   if (undo == DW_OK) undo = w->env->ops->fdatasync(s->file);
-  if (undo) return wal_stop(w, dw_fail_prefix(DW_IO, "%s; and taking it back failed", why.text));
+  if (undo) return wal_stop(w, dw_fail_prefix(DW_IO, "%s; undoing the partial WAL write also failed", why.text));
   return dw_fail_again(rc, &why);
 }
 
@@ -272,7 +272,7 @@ int wal_append(struct wal *w, struct wal_block **blocks, size_t n, uint64_t epoc
   if (rc || n == 0) return rc;
   struct wal_pos pos = w->newest->end_pos; /* only the appender, us, moves it */
   if (epoch < pos.epoch)
-    return dw_fail(DW_INVALID, "append in epoch %llu, the log is in epoch %llu", (unsigned long long)epoch,
+    return dw_fail(DW_INVALID, "cannot append to the WAL in epoch %llu: the log is already in epoch %llu", (unsigned long long)epoch,
                    (unsigned long long)pos.epoch);
   for (size_t i = 0; i < n; i++) {
     struct block_header *h = &blocks[i]->h;
@@ -292,11 +292,11 @@ int wal_append_sealed(struct wal *w, struct wal_block **blocks, size_t n) {
   for (size_t i = 0; i < n; i++) {
     const struct block_header *h = &blocks[i]->h;
     if (h->first_lsn != pos.lsn + 1 || h->epoch < pos.epoch)
-      return dw_fail(DW_DIVERGED, "block of LSN %llu, epoch %llu does not continue the log at LSN %llu, epoch %llu",
+      return dw_fail(DW_DIVERGED, "cannot append the block with LSN %llu, epoch %llu: it does not continue the log, which ends at LSN %llu, epoch %llu",
                      (unsigned long long)h->first_lsn, (unsigned long long)h->epoch, (unsigned long long)pos.lsn,
                      (unsigned long long)pos.epoch);
     if (!block_chain_ok(blocks[i]->bytes, &pos.chain))
-      return dw_fail(DW_DIVERGED, "block of LSN %llu: its chain hash does not continue the log at LSN %llu",
+      return dw_fail(DW_DIVERGED, "cannot append the block with LSN %llu: its chain hash does not continue the log, which ends at LSN %llu",
                      (unsigned long long)h->first_lsn, (unsigned long long)pos.lsn);
     pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};
   }

@@ -38,15 +38,15 @@ void store_marker_make(const struct store *s, const struct wal_pos *pos, uint8_t
 
 int store_marker_decode(const void *in, size_t n, struct wal_pos *pos) {
   const uint8_t *p = in;
-  if (n < 4) return dw_fail(DW_CORRUPT, "the store's marker has %zu bytes", n);
+  if (n < 4) return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: it has only %zu bytes", n);
   uint32_t version = get_u32(p);
   /* A newer version may have another length and checksum, so it is recognised first. */
   if (version > MARKER_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the store is of format %u, this release reads up to %u: it takes a newer one",
+    return dw_fail(DW_UNSUPPORTED, "the store has format %u, but this release reads only formats up to %u; use a newer release",
                    version, MARKER_VERSION);
-  if (n != STORE_MARKER_BYTES) return dw_fail(DW_CORRUPT, "the store's marker has %zu bytes", n);
+  if (n != STORE_MARKER_BYTES) return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: it has the wrong size, %zu bytes", n);
   if (version < MARKER_PLAIN || get_u32(p + 4) != 0 || get_u64(p + CHECKSUM_AT) != hash64(p, CHECKSUM_AT)) {
-    return dw_fail(DW_CORRUPT, "the store's marker fails its checksum");
+    return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: invalid header or checksum mismatch");
   }
   pos->lsn = get_u64(p + 8);
   pos->epoch = get_u64(p + 16);
@@ -58,13 +58,13 @@ int store_check_system_ops(const struct wal_op *ops, size_t n) {
   for (size_t i = 0; i < n; i++) {
     const struct wal_op *op = &ops[i];
     if (op->type != OP_PUT && op->type != OP_DELETE) {
-      return dw_fail(DW_INVALID, "system operation of unknown type %u", op->type);
+      return dw_fail(DW_INVALID, "cannot write internal metadata to the store: unknown operation type %u", op->type);
     }
     if (op->klen == 0 || op->key[0] != NS_SYSTEM) {
-      return dw_fail(DW_INVALID, "system operation outside the system namespace");
+      return dw_fail(DW_INVALID, "cannot write internal metadata to the store: the key is outside the system namespace");
     }
     if (op->klen == STORE_MARKER_KEY_BYTES && memcmp(op->key, STORE_MARKER_KEY, op->klen) == 0) {
-      return dw_fail(DW_INVALID, "system operation on the store's own marker");
+      return dw_fail(DW_INVALID, "cannot write internal metadata to the store: the key is reserved for the applied position");
     }
   }
   return DW_OK;

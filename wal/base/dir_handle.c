@@ -19,13 +19,13 @@
 struct held {
   struct held *next;
   int fd;
-  char *name, *path; /* for people, for calls */
+  char *name, *path; /* `name` is for messages, `path` for system calls */
 };
 
-/* Of the whole process, as descriptors are. */
-static struct held *all; /* forked_lock */
+/* The list is process-wide, like file descriptors. */
+static struct held *all; /* guarded by fork_guard_lock */
 
-/* The name as it was given, but that a change of the working directory does not change its meaning. */
+/* Makes `dir` absolute without resolving symbolic links. The caller frees the result. */
 static char *absolute(const char *dir) {
   char at[PATH_MAX], *name = NULL;
   while (dir[0] == '.' && dir[1] == '/') dir += 2;
@@ -33,7 +33,7 @@ static char *absolute(const char *dir) {
   return asprintf(&name, strcmp(dir, ".") == 0 ? "%s" : "%s/%s", at, dir) < 0 ? NULL : name;
 }
 
-/* NULL: there is no such way to it. */
+/* Returns the /proc path of `fd`, or NULL if that path does not lead to the directory. */
 static char *path_through(int fd) {
   struct stat direct, there;
   char *path = NULL;
@@ -45,7 +45,7 @@ static char *path_through(int fd) {
   return NULL;
 }
 
-/* One that is in no list. */
+/* Frees a handle that is not in the list. */
 static void forget(struct held *h) {
   if (h->fd >= 0) close(h->fd);
   free(h->name);
@@ -59,7 +59,7 @@ static int lead_to(struct held *h, const char *dir) {
   if (h->fd < 0) return dw_fail_errno(errno, "open directory %s", dir);
   h->path = path_through(h->fd);
   if (!h->path) h->path = realpath(dir, NULL);
-  return h->path ? DW_OK : dw_fail_errno(errno, "the way to %s", dir);
+  return h->path ? DW_OK : dw_fail_errno(errno, "cannot resolve the absolute path of %s", dir);
 }
 
 int held_dir_open(const char *dir, char **path) {
@@ -93,7 +93,8 @@ void held_dir_close(const char *path) {
   if (h) forget(h);
 }
 
-/* How many bytes were put there. */
+/* Writes the name of directory `fd` at `at`, followed by `rest`. Returns the length of the name, or 0 if `fd` is
+ * unknown. */
 static size_t put_name(char *at, size_t cap, int fd, const char *rest) {
   char after[1024];
   size_t n = 0;
@@ -101,7 +102,7 @@ static size_t put_name(char *at, size_t cap, int fd, const char *rest) {
   const struct held *h = all;
   while (h && h->fd != fd) h = h->next;
   if (h) {
-    snprintf(after, sizeof after, "%s", rest); /* it is in the same text */
+    snprintf(after, sizeof after, "%s", rest); /* `rest` points into the same buffer */
     snprintf(at, cap, "%s%s", h->name, after);
     n = strlen(h->name);
   }

@@ -1,27 +1,31 @@
-/* A directory that stays the same one, whatever becomes of its name.
+/* Keeps a path that refers to the same directory even if the directory is renamed.
  *
- * A program may change its working directory, or rename a directory and put another in its place, while an engine has it
- * open. Files that are made later by that name would land among somebody else's. So the directory itself is held open,
- * and reached through /proc/thread-self/fd/N, also by libraries that take nothing but paths. (Not /proc/self: that is empty
- * once the main thread has ended.) Where /proc is not mounted the path is the absolute one without symbolic links:
- * then a change of the working directory does no harm, a renaming does.
+ * While an engine is open, the application may change its working directory, or rename the data directory and put
+ * another in its place. Files created later under the original name would end up in the wrong directory. This module
+ * therefore keeps the directory open and refers to it as /proc/thread-self/fd/N, which also works for libraries that
+ * accept only paths. (/proc/self does not work: it is empty once the main thread has exited.)
  *
- * While a directory is held no file gets the number of a closed standard descriptor either: standard_fds.h.
- */
+ * If /proc is not mounted, the path is the absolute one with symbolic links resolved. That survives a change of the
+ * working directory, but not a rename.
+ *
+ * While a handle is open, descriptors 0 to 2 are also protected from reuse; see standard_fds.h. */
 #ifndef DW_BASE_HELD_DIR_H
 #define DW_BASE_HELD_DIR_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* *path leads to the directory until it is given to held_dir_close, which frees it. DW_IO, DW_NO_MEMORY. Any thread. */
+/* Opens `dir` and sets *path to a stable path for it. The path is valid until dir_handle_close frees it. Returns
+ * DW_IO or DW_NO_MEMORY on failure. Thread-safe. */
 int held_dir_open(const char *dir, char **path);
-void held_dir_close(const char *path); /* NULL is fine */
+void held_dir_close(const char *path); /* accepts NULL */
 
-/* For people: puts the names that the directories were opened by, made absolute, in place of such paths. */
+/* Rewrites a message for display: replaces each stable path in `text` with the absolute name under which its
+ * directory was opened. `cap` is the size of the buffer. */
 void held_dir_names(char *text, size_t cap);
 
-/* Is it a file below one of them? Any thread; false where /proc is not mounted. */
+/* Returns true if `fd` is a file inside one of the open directories. Always false if /proc is not mounted.
+ * Thread-safe. */
 bool held_dir_has(int fd);
 
 #endif

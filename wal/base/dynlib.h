@@ -1,40 +1,45 @@
-/* Libraries that are loaded at first use, so that a program which uses neither TLS nor a bucket links and runs without them.
+/* Loads shared libraries on first use, so that a program that uses neither TLS nor a bucket links and runs without
+ * them.
  *
- * Whoever needs one lists its functions once, and gets a table of pointers with the types of the library's own header:
+ * A module lists the functions that it needs once, and gets a table of pointers with the types from the library's
+ * header:
  *
  *   #define CURL_FUNCTIONS(F) F(curl_easy_init) F(curl_easy_perform)
- *   static struct { CURL_FUNCTIONS(LATE_POINTER) } curl;
- *   #define ROW(name) LATE_FUNCTION(curl, name)
- *   static const struct late_function functions[] = {CURL_FUNCTIONS(ROW){0}};
- *   static struct late_library library = {.file = "libcurl.so.4", .package = "libcurl4", .needed_by = "s3://", .functions = functions};
+ *   static struct { CURL_FUNCTIONS(DYNLIB_POINTER) } curl;
+ *   #define ROW(name) DYNLIB_FUNCTION(curl, name)
+ *   static const struct dynlib_function functions[] = {CURL_FUNCTIONS(ROW){0}};
+ *   static struct dynlib library = {
+ *       .file = "libcurl.so.4", .package = "libcurl4", .needed_by = "s3://", .functions = functions};
  *
- *   if (late_library_load(&library) == DW_OK) curl.curl_easy_init();
+ *   if (dynlib_load(&library) == DW_OK) curl.curl_easy_init();
  *
- * A library is never unloaded. One that the program has linked is that very one.
- */
+ * A library is never unloaded. If the program already links the library, that copy is used. */
 #ifndef DW_BASE_LATE_LIBRARY_H
 #define DW_BASE_LATE_LIBRARY_H
 
 #include <stdatomic.h>
 
 struct late_function {
-  const char *name; /* of the library, or of one that it depends on. NULL ends a list */
-  void *pointer;    /* where its address goes */
+  const char *name; /* a symbol of the library or of one of its dependencies; NULL ends the list */
+  void *pointer;    /* receives the symbol's address */
 };
 #define LATE_POINTER(name) __typeof__(name) *(name);
 #define LATE_FUNCTION(table, name) {#name, &(table).name},
 
 struct late_library {
-  const char *file;      /* with its version: "libssl.so.3" */
-  const char *package;   /* Debian's, for the message */
-  const char *needed_by; /* likewise: "TLS" */
+  const char *file;      /* includes the version: "libssl.so.3" */
+  const char *package;   /* the Debian package, for error messages */
+  const char *needed_by; /* the feature, for error messages: "TLS" */
   const struct late_function *functions;
-  int (*begin)(void); /* once, when the table is filled and before anybody uses it; a DW_* code. It loads nothing. May be NULL */
+  /* Optional initializer. It is called after the table is filled and before its first use, and returns a DW_* code.
+   * It must not call dynlib_load. */
+  int (*begin)(void);
   atomic_bool loaded;
 };
 
-/* DW_OK: the table may be used from now on. DW_UNSUPPORTED: the library or a function is missing; the message says which, and
- * what to install. What has failed is tried again by the next call. Any thread; one atomic load once it has succeeded. */
+/* Loads the library and fills the table, which may be used after DW_OK. Returns DW_UNSUPPORTED if the library or a
+ * function is missing; the message says which, and what to install. After a failure the next call tries again.
+ * Thread-safe; after success a call costs one atomic load. */
 int late_library_load(struct late_library *);
 
 #endif

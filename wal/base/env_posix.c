@@ -240,7 +240,7 @@ static int posix_locked(struct env *env, const char *path, bool *yes) {
   struct env_file *f;
   int rc = posix_open(env, path, ENV_READ, &f);
   if (rc) return rc;
-  if (fcntl(f->fd, F_OFD_GETLK, &all)) rc = dw_fail_errno(errno, "ask for the lock of %s", path);
+  if (fcntl(f->fd, F_OFD_GETLK, &all)) rc = dw_fail_errno(errno, "cannot check whether %s is locked", path);
   if (rc == DW_OK) *yes = all.l_type != F_UNLCK;
   posix_close(f);
   return rc;
@@ -254,7 +254,7 @@ static int posix_lock(struct env *env, const char *path, struct env_file **out) 
   if (flock(fd, LOCK_EX | LOCK_NB)) {
     int err = errno;
     close(fd);
-    return err == EWOULDBLOCK ? dw_fail(DW_LOCKED, "%s is held by another process or handle", path)
+    return err == EWOULDBLOCK ? dw_fail(DW_LOCKED, "%s is locked by another process, or by another open handle in this process", path)
                               : dw_fail_errno(err, "lock %s", path);
   }
   say_locked(fd, F_WRLCK);

@@ -1,8 +1,7 @@
 /* See file_perms.h.
  *
- * A default ACL of a directory takes the place of the umask for all that is made in it, and goes on to folders in it.
- * That it is there also says that everything below has been looked at: that is done once.
- */
+ * A directory's default ACL replaces the umask for everything created in it, and subdirectories inherit it. Its
+ * presence also shows that the tree below has been processed, so the tree is walked only once. */
 #include "wal/base/file_perms.h"
 
 #include <dirent.h>
@@ -20,10 +19,10 @@
 
 #define DEFAULT_ACL "system.posix_acl_default"
 #define ACCESS_ACL "system.posix_acl_access"
-#define DEPTH 8 /* of folders; ours have three */
+#define DEPTH 8 /* maximum directory depth; data directories have three levels */
 #define OTHERS 07u
 
-/* As the kernel takes it (linux/posix_acl_xattr.h). */
+/* The kernel's ACL format (linux/posix_acl_xattr.h). */
 struct acl {
   uint32_t version;
   struct {
@@ -40,7 +39,7 @@ static struct acl acl_for(bool group) {
                                 {htole16(0x20), 0, nobody}}};                    /* others */
 }
 
-/* False also where the file system knows none. One that somebody has set is theirs. */
+/* Returns false if the file system does not support ACLs. An existing ACL is never replaced. */
 static bool acl_is_missing(int dir) {
   return fgetxattr(dir, DEFAULT_ACL, NULL, 0) < 0 && errno == ENODATA;
 }
@@ -59,7 +58,7 @@ static bool shut_without_setting_setgid(int fd, mode_t mode) {
 static int shut(int fd, const struct stat *st, const char *name) {
   if (!(st->st_mode & OTHERS) || fchmod(fd, st->st_mode & 07770u) == 0) return DW_OK;
   if (errno == EPERM && st->st_mode & (S_ISUID | S_ISGID) && shut_without_setting_setgid(fd, st->st_mode)) return DW_OK;
-  return dw_fail_errno(errno, "%s can still be used by other users: chmod", name);
+  return dw_fail_errno(errno, "%s is still accessible to other users: chmod failed", name);
 }
 
 bool others_out_of_file(int fd) {
@@ -69,14 +68,14 @@ bool others_out_of_file(int fd) {
 
 static int shut_tree(int fd, const struct acl *acl, int depth);
 
-/* Links are left alone: what they lead to is not ours. */
+/* Skips symbolic links, because their targets do not belong to the engine. */
 static int shut_entry(int dir, const char *name, const struct acl *acl, int depth) {
   struct stat st;
-  if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW)) return DW_OK; /* gone */
+  if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW)) return DW_OK; /* deleted in the meantime */
   bool folder = S_ISDIR(st.st_mode);
   if (!folder && !(S_ISREG(st.st_mode) && st.st_mode & OTHERS)) return DW_OK;
   int fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = DW_OK;
-  if (fd < 0) return st.st_mode & OTHERS ? dw_fail_errno(errno, "%s can still be used by other users: open", name) : rc;
+  if (fd < 0) return st.st_mode & OTHERS ? dw_fail_errno(errno, "%s is still accessible to other users: cannot open it to change its permissions", name) : rc;
   if (fstat(fd, &st) == 0) rc = shut(fd, &st, name);
   if (!folder) {
     close(fd);
@@ -86,7 +85,7 @@ static int shut_entry(int dir, const char *name, const struct acl *acl, int dept
   return rc ? rc : inside;
 }
 
-/* Takes fd over. Goes on after an error, and returns the last one. */
+/* Takes ownership of `fd`. Continues after an error, and returns the last one. */
 static int shut_tree(int fd, const struct acl *acl, int depth) {
   int rc = DW_OK;
   DIR *d = depth < DEPTH ? fdopendir(fd) : NULL;
@@ -104,7 +103,7 @@ static int shut_tree(int fd, const struct acl *acl, int depth) {
   return rc;
 }
 
-/* The umask kept the group out of the files that are there: then out of new ones, too. */
+/* If the umask denied the group access to the existing files, new files must deny it too. */
 static bool group_reads(int dir, const struct stat *st) {
   struct stat lock;
   return st->st_mode & S_IRGRP && fstatat(dir, "LOCK", &lock, AT_SYMLINK_NOFOLLOW) == 0 && lock.st_mode & S_IRGRP;
@@ -115,13 +114,13 @@ int others_out_of_dir(const char *dir, bool made, bool *changed) {
   *changed = false;
   int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = DW_OK;
   if (fd < 0 || fstat(fd, &st)) {
-    rc = dw_fail_errno(errno, "%s: who may use it", dir);
+    rc = dw_fail_errno(errno, "cannot check the permissions of %s", dir);
     if (fd >= 0) close(fd);
     return rc;
   }
   if (made && fchmod(fd, 0700) == 0) st.st_mode = S_IFDIR | 0700;
   bool was_open = st.st_mode & OTHERS;
-  rc = shut(fd, &st, dir); /* first: then nobody else is about in it */
+  rc = shut(fd, &st, dir); /* first, so that other users cannot enter during the walk */
   *changed = was_open && rc == DW_OK;
   if (!was_open && !acl_is_missing(fd)) {
     close(fd);

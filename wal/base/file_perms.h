@@ -1,15 +1,19 @@
-/* What users other than the owner and the group may do with our files: nothing. */
+/* Removes all permissions of "other" users (neither owner nor group) from the engine's files. */
 #ifndef DW_BASE_OTHERS_H
 #define DW_BASE_OTHERS_H
 
 #include <stdbool.h>
 
-/* The directory, what is in it, and what anybody makes in it later, RocksDB for one, whatever the umask of the process, which is
- * the program's. made: it is new, so it is for the owner alone; else the group keeps what it may do. *changed: others could do
- * something. Files made later are left as RocksDB makes them where the file system knows no default ACLs: then the
- * directory alone keeps others out. DW_IO: something is still open to others; all the rest is not. */
+/* Removes the permissions of other users from `dir` and its contents. A default ACL does the same for files created
+ * later, for example by RocksDB, regardless of the application's umask. Without default ACLs in the file system,
+ * later files keep the mode that they are created with, and only the directory's mode protects them.
+ *
+ * If `made` is true the directory is new, and only its owner gets access. Otherwise the group keeps its permissions.
+ * Sets *changed if other users had access to the directory and lost it. Returns DW_IO if something is still
+ * accessible to them; everything else has then been restricted. */
 int others_out_of_dir(const char *dir, bool made, bool *changed);
-/* A regular file; anything else is left alone. True: others could do something. */
+/* Removes the permissions of other users from a regular file, and ignores other file types. Returns true if it
+ * removed any. */
 bool others_out_of_file(int fd);
 
 #endif

@@ -9,8 +9,8 @@
 atomic_uint forked_times;
 
 static pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER; /* held while the process forks */
-static int *fds;                                       /* mu */
-static size_t count, room;                             /* mu */
+static int *fds;                                       /* guarded by mu */
+static size_t count, room;                             /* guarded by mu */
 
 static void prepare(void) {
   pthread_mutex_lock(&mu);

@@ -1,24 +1,24 @@
-/* What a forked child has of its parent.
+/* Limits what a forked child inherits from its parent.
  *
- * Memory and descriptors, but no thread other than the one that forked: an engine that was open there can't be used, and
- * must not seem to be. And what the parent holds by a descriptor, a lock or a port, it holds until the last copy is
- * closed: a child that lives on would keep it from the parent's next start. So children close those.
- */
+ * A child inherits memory and descriptors, but only the thread that called fork. An engine that was open in the
+ * parent is therefore unusable in the child, and must be recognized as such. Also, a file lock or a port stays in
+ * use until the last copy of its descriptor is closed, so a long-lived child could prevent the parent from
+ * restarting. Children therefore close those descriptors. */
 #ifndef DW_BASE_FORKED_H
 #define DW_BASE_FORKED_H
 
 #include <stdatomic.h>
 
-/* How many forks lie between the process that first asked for anything here and this one. */
+/* The number of forks between the first process that used this module and the current process. */
 extern atomic_uint forked_times;
 
-/* Of a descriptor that children close; forked_keep when it is closed here. Where there is no memory for it, they keep it.
- * Any thread. */
+/* fork_guard_add_fd registers a descriptor that children must close. Call fork_guard_remove_fd when this process
+ * closes it. If there is no memory to register it, children keep the descriptor. Thread-safe. */
 void forked_close(int fd);
 void forked_keep(int fd);
 
-/* For what a process has once, as its descriptors: no other thread is inside while it forks, so a child finds that whole, and
- * the lock free. For moments, and not within itself. */
+/* A lock for process-wide state. It is held during fork, so a child finds the state consistent and the lock free.
+ * Hold it only briefly. It is not recursive. */
 void forked_lock(void);
 void forked_unlock(void);
 

@@ -1,8 +1,8 @@
-/* A histogram of durations, with the same bounds everywhere: 1, 2.5 and 5 times each power of ten, from 10 us to 10 s.
+/* A latency histogram with fixed bucket bounds: 1, 2.5 and 5 times each power of ten, from 10 us to 10 s.
  *
- * One thread at a time adds, by plain loads and stores; any thread reads, without a lock. A reader may see a duration in its bucket
- * a moment before it is in the sum. All zeros is an empty one. Pure.
- */
+ * Only one thread may add at a time, because updates are plain loads and stores. Any thread may read without a lock.
+ * A reader may see a duration in its bucket shortly before it appears in the sum. A zeroed struct is an empty
+ * histogram. No I/O. */
 #ifndef DW_LATENCY_H
 #define DW_LATENCY_H
 
@@ -13,17 +13,18 @@
 extern const uint64_t latency_bounds_ns[LATENCY_BOUNDS + 1]; /* the last one is UINT64_MAX */
 
 struct latency {
-  atomic_uint_fast64_t in[LATENCY_BOUNDS + 1]; /* above the bound before, and up to this one */
-  _Atomic double sum_ns;                       /* 64 bits would be full after days, with thousands that wait at once */
+  atomic_uint_fast64_t in[LATENCY_BOUNDS + 1]; /* counts of durations in (previous bound, this bound] */
+  _Atomic double sum_ns;                       /* a 64-bit integer would overflow within days if thousands wait at once */
 };
 
-/* As Prometheus has it. */
+/* Cumulative counts, as in Prometheus. */
 struct latency_counts {
-  uint64_t upto[LATENCY_BOUNDS + 1]; /* so many took no longer than the bound; the last one: all */
+  uint64_t upto[LATENCY_BOUNDS + 1]; /* counts of durations up to each bound; the last is the total */
   double sum_ns;
 };
 
-/* So many took from one reading of the monotonic clock to another; readings out of order count as no time. */
+/* Records `count` events that lasted from `from_ns` to `to_ns` on the monotonic clock. A negative duration counts as
+ * zero. */
 static inline void latency_add(struct latency *l, uint64_t from_ns, uint64_t to_ns, uint64_t count) {
   const uint64_t ns = to_ns > from_ns ? to_ns - from_ns : 0;
   unsigned i = 0;
@@ -33,7 +34,7 @@ static inline void latency_add(struct latency *l, uint64_t from_ns, uint64_t to_
   atomic_store_explicit(&l->sum_ns, sum + (double)ns * (double)count, memory_order_relaxed);
 }
 
-/* Both add to what `sum` has. */
+/* Both functions add their first argument to `sum`; they do not reset it. */
 void latency_read(const struct latency *, struct latency_counts *sum);
 void latency_join(const struct latency_counts *, struct latency_counts *sum);
 

@@ -6,7 +6,7 @@
 
 #include "wal/base/bytes.h"
 
-/* Who writes little is not to take large pages for it. */
+/* The first bytes use normal pages, so that a barely used table does not occupy a huge page. */
 #define SMALL_BYTES ((size_t)2 << 20)
 
 void *pages_new(size_t n) {
@@ -16,7 +16,7 @@ void *pages_new(size_t n) {
   return p;
 }
 
-/* From 6.7 on Linux lets a mapping of whole large pages begin with one, too. */
+/* Since Linux 6.7, a mapping whose size is a multiple of the huge page size is also aligned to a huge page. */
 size_t pages_all_used(size_t n) {
   return n < SMALL_BYTES + LARGE_PAGE ? n : (n + LARGE_PAGE - 1) & ~(LARGE_PAGE - 1);
 }
@@ -26,5 +26,5 @@ void pages_free(void *p, size_t n) {
 }
 
 void pages_clear(void *p, size_t n) {
-  if (madvise(p, n, MADV_DONTNEED)) memset(p, 0, n); /* locked into memory, maybe */
+  if (madvise(p, n, MADV_DONTNEED)) memset(p, 0, n); /* madvise fails for locked memory */
 }

@@ -1,16 +1,16 @@
-/* Memory straight from the kernel, for large tables that come and go.
+/* Allocates memory directly from the kernel, for large temporary tables.
  *
- * What malloc gives for them it takes as a measure: freed once, they have it keep as much for good, of everything that
- * the process frees. And what is not in use for a while can go back without being freed.
- */
+ * After malloc frees one large block, it raises its thresholds and permanently retains that much of whatever the
+ * process frees. Direct mappings avoid this. They also let idle memory return to the kernel without being freed. */
 #ifndef DW_BASE_PAGES_H
 #define DW_BASE_PAGES_H
 
 #include <stddef.h>
 
-void *pages_new(size_t n);          /* zeroed; takes memory as it is written to; NULL: there is none */
-size_t pages_all_used(size_t n);    /* what to ask for if all n are about to be written: many end with a large page */
-void pages_free(void *, size_t n);  /* NULL is fine */
-void pages_clear(void *, size_t n); /* all of them: zeroed again, and taking no memory */
+void *pages_new(size_t n);          /* Returns zeroed memory, or NULL on failure. Pages use RAM only after they are written. */
+/* Returns the size to request if all n bytes will be written soon. Large sizes are rounded up to whole huge pages. */
+size_t pages_all_used(size_t n);
+void pages_free(void *, size_t n);  /* accepts NULL */
+void pages_clear(void *, size_t n); /* zeroes a whole allocation and releases its RAM */
 
 #endif

@@ -13,7 +13,7 @@
 #define END_S 16725225600ll /* 2500-01-01 */
 #define EXAMPLE "2026-12-19T14:05:00+05:30"
 
-/* Each of these moves *p behind what it has taken, and leaves it where there is none. */
+/* The take functions advance *p past the text that they match. They return false if there is no match. */
 static bool take(const char **p, const char *one_of) {
   if (!**p || !strchr(one_of, **p)) return false;
   ++*p;
@@ -37,7 +37,7 @@ static bool take_fraction(const char **p, uint32_t *ns) {
   return worth < SECOND_NS;
 }
 
-/* All but the zone. */
+/* Parses the date and the time of day, but not the time zone. */
 static bool take_clock(const char **p, struct tm *tm, uint32_t *ns) {
   if (!(take_digits(p, 4, &tm->tm_year) && take(p, "-") && take_digits(p, 2, &tm->tm_mon) && take(p, "-") &&
         take_digits(p, 2, &tm->tm_mday) && take(p, "Tt ") && take_digits(p, 2, &tm->tm_hour) && take(p, ":") &&
@@ -49,7 +49,7 @@ static bool take_clock(const char **p, struct tm *tm, uint32_t *ns) {
   return take_digits(p, 2, &tm->tm_sec) && (!take(p, ".,") || take_fraction(p, ns));
 }
 
-/* The rest of the text. */
+/* Parses the time zone, which must be all of the remaining text. */
 static bool parse_zone(const char *p, int *ahead_s) {
   int hours = 0, minutes = 0;
   take(&p, " ");
@@ -62,7 +62,7 @@ static bool parse_zone(const char *p, int *ahead_s) {
   return !*p && hours < 24 && minutes < 60;
 }
 
-/* timegm takes 31 April for 1 May. */
+/* Rejects dates that timegm would normalize, such as 31 April to 1 May. */
 static bool in_calendar(const struct tm *tm, time_t *s) {
   struct tm again = *tm;
   *s = timegm(&again);
@@ -76,9 +76,9 @@ static int refuse_without_zone(const char *text, struct tm local) {
   if (!ahead)
     return dw_fail(
         DW_INVALID,
-        "the time %s has no zone: write %sZ for UTC, which is this machine's, or add your own, as in %s+05:30", text,
+        "the time %s has no time zone: write %sZ for UTC (this machine's zone), or add your own offset, as in %s+05:30", text,
         text, text);
-  return dw_fail(DW_INVALID, "the time %s has no zone: write %sZ for UTC, or %s%c%02ld:%02ld for this machine's zone",
+  return dw_fail(DW_INVALID, "the time %s has no time zone: write %sZ for UTC, or %s%c%02ld:%02ld for this machine's zone",
                  text, text, text, ahead < 0 ? '-' : '+', labs(ahead) / 60, labs(ahead) % 60);
 }
 
@@ -89,8 +89,8 @@ int moment_parse(const char *text, uint64_t *ns) {
   time_t s;
   const char *p = text;
   if (!take_clock(&p, &tm, &fraction) || (*p && !parse_zone(p, &ahead_s)))
-    return dw_fail(DW_INVALID, "a time has a date, a time of day and a zone, as in " EXAMPLE " or 2026-12-19T08:35Z");
-  if (!in_calendar(&tm, &s)) return dw_fail(DW_INVALID, "%s is no day or time of the calendar", text);
+    return dw_fail(DW_INVALID, "invalid timestamp: expected a date, a time of day and a time zone, as in " EXAMPLE " or 2026-12-19T08:35Z");
+  if (!in_calendar(&tm, &s)) return dw_fail(DW_INVALID, "%s is not a valid date or time", text);
   if (!*p) return refuse_without_zone(text, tm);
   s -= ahead_s;
   if (s < 0 || s >= END_S) return dw_fail(DW_INVALID, "%s is not within the years 1970 to 2499", text);

@@ -1,21 +1,24 @@
-/* Points in time as people write and read them: RFC 3339, in ns since 1970 as the log's blocks have them.
+/* Converts between RFC 3339 timestamps and nanoseconds since 1970, the unit that WAL blocks use.
  *
- * A text is a moment if and only if it is
+ * A timestamp is valid if and only if it has the form
  *
- *   YYYY-MM-DD ('T' | 't' | ' ') hh:mm [:ss [('.' | ',') 1 to 9 digits]] [' '] ('Z' | 'z' | "UTC" | ('+' | '-') hh [[':'] mm])
+ *   YYYY-MM-DD ('T' | 't' | ' ') hh:mm [:ss [('.' | ',') 1 to 9 digits]] [' ']
+ *   ('Z' | 'z' | "UTC" | ('+' | '-') hh [[':'] mm])
  *
- * with a day that the calendar has, no leap second, a zone within 23:59, and it lies in the years 1970 to 2499 of UTC. What is
- * left out is 0: 14:05 is the first instant of that minute. The zone is never guessed: who is an hour off restores the mistake. */
+ * and the date exists, the time is not a leap second, the offset is at most 23:59, and the UTC year is 1970 to 2499.
+ * Omitted fields are 0, so 14:05 is the start of that minute. The time zone is never guessed: a restore that is an
+ * hour off could bring back the very mistake that it should undo. */
 #ifndef DW_BASE_MOMENT_H
 #define DW_BASE_MOMENT_H
 
 #include <stdint.h>
 
-/* DW_INVALID, with a sentence for the user; for a time without a zone it has the choice, ready to be copied: UTC, and the zone
- * that this machine had then. Any thread. */
+/* Parses `text` into *ns. Returns DW_INVALID with a message for the user. If the time zone is missing, the message
+ * suggests the timestamp in UTC and in this machine's zone at that time. Thread-safe. */
 int moment_parse(const char *text, uint64_t *ns);
 
-/* "2026-12-19T08:35:00Z", with 3, 6 or 9 more digits where it takes them: moment_parse gives `ns` back. */
+/* A formatted timestamp such as "2026-12-19T08:35:00Z". It has 3, 6 or 9 fractional digits if they are needed for
+ * rfc3339_parse to return exactly `ns`. */
 struct moment {
   char text[40];
 };

@@ -9,9 +9,9 @@
 
 #define STANDARD 3
 
-/* Of the whole process, as descriptors are. */
-static bool taken[STANDARD]; /* forked_lock */
-static unsigned takers;      /* forked_lock */
+/* This state is process-wide, like file descriptors. */
+static bool taken[STANDARD]; /* guarded by fork_guard_lock */
+static unsigned takers;      /* guarded by fork_guard_lock */
 
 void standard_fds_take(void) {
   forked_lock();

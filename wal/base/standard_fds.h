@@ -1,13 +1,13 @@
-/* Descriptors 0 to 2 belong to what a program reads and prints.
+/* Prevents files and sockets from being opened as descriptors 0 to 2.
  *
- * Where one of them is closed the next file or connection gets its number, and what is printed goes into that. So they are taken
- * first, by descriptors that can neither be read nor written: to whoever uses them they are as closed as before. Those
- * that are open are left alone.
- */
+ * If a standard descriptor is closed, the next file or connection gets its number and receives whatever the program
+ * prints. This module fills closed standard descriptors with placeholders that cannot be read or written, so they
+ * still behave as closed. Open descriptors are not changed. */
 #ifndef DW_BASE_STANDARD_FDS_H
 #define DW_BASE_STANDARD_FDS_H
 
-/* Each call wants one of the other; any thread. What the program has put in their place meanwhile is its own. */
+/* Calls must be paired; the last standard_fds_release closes the placeholders, except any that the application has
+ * replaced. Thread-safe. */
 void standard_fds_take(void);
 void standard_fds_give_back(void);
 

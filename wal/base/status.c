@@ -65,7 +65,7 @@ int dw_fail_null(const char *call, const char *what) {
 }
 
 int dw_fail_nomem(size_t bytes) {
-  return dw_fail(DW_NO_MEMORY, "out of memory asking for %zu bytes", bytes);
+  return dw_fail(DW_NO_MEMORY, "out of memory: cannot allocate %zu bytes", bytes);
 }
 
 void dw_error_copy(char *dst, size_t cap) {

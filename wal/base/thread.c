@@ -49,14 +49,14 @@ int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char 
   char reason[128];
   return dw_fail(
       DW_NO_MEMORY,
-      "no thread for %s: the system has no more of them, or no memory for its stack (ulimit -u, pids.max): %s", name,
+      "cannot start thread %s: the thread limit was reached (ulimit -u, pids.max), or there is no memory for its stack: %s", name,
       strerror_r(err, reason, sizeof reason));
 }
 
-/* ---- a look beforehand --------------------------------------------------------------------------- */
+/* ---- checking that threads can be started ---------------------------------------------------- */
 
 #define CROWD_MAX 8
-#define YIELDS_MAX 10000 /* for the kernel to count an ended thread no more */
+#define YIELDS_MAX 10000 /* limits the wait for the kernel to stop counting a joined thread */
 
 struct crowd {
   pthread_mutex_t mu;

@@ -1,9 +1,9 @@
-/* The one place that starts threads.
+/* Starts threads. All of the library's threads are created here.
  *
- * They live in a program that others wrote. Its signals are for its own threads: one that landed on a thread of ours would
- * end a process that waits for it with sigwait or signalfd. So all are blocked, but for those that tell of a fault in the
- * very thread: whoever reports crashes is to hear of them. A thread that libraries start from ours inherits that.
- */
+ * The threads run inside an application whose signals are meant for its own threads. A signal delivered to a library
+ * thread would kill a process that waits for it with sigwait or signalfd. Library threads therefore block all
+ * signals, except those that report a fault in the thread itself, which crash handlers must receive. Threads that
+ * other libraries start from these threads inherit the mask. */
 #ifndef DW_BASE_THREAD_H
 #define DW_BASE_THREAD_H
 
@@ -12,15 +12,17 @@
 
 #define THREAD_NAME_BYTES 16
 
-/* As pthread_create. `name` is what top and debuggers show, at most 15 characters. DW_NO_MEMORY: the system gives no
- * thread; nothing was done. Any thread. */
+/* Works like pthread_create. `name` appears in top and in debuggers, and has at most 15 characters. Returns
+ * DW_NO_MEMORY if the thread cannot be created. Thread-safe. */
 int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char *name);
 
-/* Can so many threads be started now, at once? For who calls a library that does so and ends the process where it can't.
- * Somebody else may be faster in taking them. DW_NO_MEMORY. */
+/* Checks that `n` threads (at most 8) can run at once, by starting and joining them. Call it before a library that
+ * aborts the process if it cannot start a thread. Nothing is reserved, so a later start can still fail. Returns
+ * DW_NO_MEMORY if the check fails. */
 int threads_left(unsigned n);
 
-/* Around calls of libraries that may start threads in the caller's name. `before` is what signals_give_back wants. */
+/* Call these around a library call that may start threads, so that those threads inherit the mask described above.
+ * signals_block saves the previous mask in `before` for signals_restore. */
 void signals_take(sigset_t *before);
 void signals_give_back(const sigset_t *before);
 

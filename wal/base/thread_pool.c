@@ -8,15 +8,15 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-#define STAYS_NS 2000000000u /* an idle thread, for the next job */
-#define RETRY_NS 20000000u   /* where none could be started */
-#define PATIENCE_NS 5000000u /* of jobs whose time has come, with the thread that is at the ones before them */
+#define STAYS_NS 2000000000u /* how long an idle worker waits for a job before it exits */
+#define RETRY_NS 20000000u   /* delay after a worker could not be started */
+#define PATIENCE_NS 5000000u /* how long timed jobs wait for a busy worker before another is used */
 
 struct worker {
   struct worker *next; /* in `idle` or `ended` */
   pthread_t thread;
   pthread_cond_t cond;
-  struct crew_job *job; /* given to it while it was idle */
+  struct crew_job *job; /* assigned while the worker was idle */
 };
 
 struct job_list {
@@ -24,24 +24,24 @@ struct job_list {
 };
 
 static struct {
-  pthread_mutex_t mu; /* all below; never held over a job */
+  pthread_mutex_t mu; /* guards all fields; never held while a job runs */
   pthread_cond_t clock_cond, moved;
   unsigned members;
   void (*on_thread_start)(void); /* changes only while the pool has no thread */
-  bool leaving;                  /* the last one ends the threads */
+  bool leaving;                  /* the last user is stopping the threads */
   pthread_t clock;
-  uint64_t clock_ns;     /* it looks again by then; 0: it is about to */
-  struct job_list timed; /* in the order of their times */
-  struct job_list ready; /* for want of an idle thread */
+  uint64_t clock_ns;     /* when the timer thread wakes next; 0: immediately */
+  struct job_list timed; /* sorted by time */
+  struct job_list ready; /* waiting for a worker */
   unsigned workers;
-  unsigned wanted;     /* besides these */
-  struct worker *idle; /* the last one that became so first: the others get to end */
+  unsigned wanted;     /* additional workers to start */
+  struct worker *idle; /* a stack, so that the workers that are idle longest time out */
   struct worker *ended;
 } crew = {.mu = PTHREAD_MUTEX_INITIALIZER, .clock_cond = PTHREAD_COND_INITIALIZER, .moved = PTHREAD_COND_INITIALIZER};
 
 /* ---- lists; mu held ------------------------------------------------------------------------- */
 
-/* NULL: as the first. */
+/* Inserts `j` after `after`, or at the front if `after` is NULL. */
 static void list_add(struct job_list *l, struct crew_job *after, struct crew_job *j) {
   j->prev = after;
   j->next = after ? after->next : l->first;
@@ -67,14 +67,14 @@ static void wake_clock(void) {
   pthread_cond_signal(&crew.clock_cond);
 }
 
-/* Whoever was called is waited for; whose time has come can wait a little. */
+/* A job scheduled for now goes to the front, because a caller is waiting for it. Timed jobs can wait a little. */
 static void make_ready(struct crew_job *j, bool called) {
   j->at_ns = 0;
   j->state = JOB_READY;
   list_add(&crew.ready, called ? NULL : crew.ready.last, j);
 }
 
-/* False: all are at work. There is a job that is ready. */
+/* Gives the first ready job, which must exist, to an idle worker. Returns false if all workers are busy. */
 static bool wake_idle(void) {
   struct worker *w = crew.idle;
   if (!w) return false;
@@ -109,7 +109,7 @@ static void wait_until(pthread_cond_t *cond, uint64_t ns) {
   pthread_cond_clockwait(cond, &crew.mu, CLOCK_MONOTONIC, &t);
 }
 
-/* mu held; dropped and retaken. */
+/* Requires mu, and releases it temporarily. */
 static void run_job(struct crew_job *j) {
   do {
     j->again = false;
@@ -120,12 +120,12 @@ static void run_job(struct crew_job *j) {
   } while (j->again);
   j->state = JOB_RESTS;
   if (j->dismissed)
-    pthread_cond_broadcast(&crew.moved); /* its memory may be gone from here on */
+    pthread_cond_broadcast(&crew.moved); /* the owner may free the job from here on */
   else if (j->at_ns)
     set_time(j);
 }
 
-/* NULL: there has been none for long enough. mu held; dropped and retaken. */
+/* Returns NULL if the worker should exit. Requires mu, and releases it temporarily. */
 static struct crew_job *await_job(struct worker *w) {
   const uint64_t until = now_ns() + STAYS_NS;
   w->next = crew.idle;
@@ -154,9 +154,9 @@ static void *worker_main(void *arg) {
   return NULL;
 }
 
-/* ---- the clock ------------------------------------------------------------------------------ */
+/* ---- the timer thread ----------------------------------------------------------------------- */
 
-/* mu held; dropped and retaken. */
+/* Requires mu, and releases it temporarily. */
 static void join_ended(void) {
   struct worker *w;
   while ((w = crew.ended)) {
@@ -170,7 +170,7 @@ static void join_ended(void) {
   }
 }
 
-/* Likewise. */
+/* Requires mu, and releases it temporarily. */
 static bool start_worker(void) {
   struct worker *w = calloc(1, sizeof *w);
   if (!w) return false;
@@ -186,7 +186,7 @@ static bool start_worker(void) {
   return false;
 }
 
-/* The system has no more threads: better late than never. mu held; dropped and retaken. */
+/* Runs a job in the timer thread, because no worker could be started. Requires mu, and releases it temporarily. */
 static bool help(void) {
   struct crew_job *j = take_ready();
   if (!j) return false;
@@ -195,8 +195,9 @@ static bool help(void) {
   return true;
 }
 
-/* When to look again. Many engines at rest look at their disks at the same time: that is one after the other for one
- * thread, unless it takes long. mu held; dropped and retaken. */
+/* Dispatches the jobs that are due, and returns the time of the next check. Many idle engines check their disks at
+ * the same time; one worker runs those jobs in sequence unless they take long. Requires mu, and releases it
+ * temporarily. */
 static uint64_t look_at_jobs(uint64_t now) {
   for (struct crew_job *j; (j = crew.timed.first) && j->at_ns <= now;) {
     list_remove(&crew.timed, j);
@@ -230,7 +231,7 @@ static void *clock_main(void *arg) {
   return NULL;
 }
 
-/* ---- for everybody -------------------------------------------------------------------------- */
+/* ---- interface ------------------------------------------------------------------------------ */
 
 int crew_join(void (*on_thread_start)(void)) {
   int rc = DW_OK;
@@ -253,7 +254,7 @@ void crew_leave(void) {
     wake_clock();
     pthread_mutex_unlock(&crew.mu);
     pthread_join(crew.clock, NULL);
-    (void)malloc_trim(0); /* what engines have freed stands between what others have not: the system gets it only so */
+    (void)malloc_trim(0); /* freed memory lies between live allocations, so only a trim returns it to the system */
     pthread_mutex_lock(&crew.mu);
     crew.leaving = false;
     pthread_cond_broadcast(&crew.moved);
@@ -286,7 +287,7 @@ void crew_call_at(struct crew_job *j, struct env *env, uint64_t until_ns) {
   if (!j->dismissed && (!j->at_ns || at < j->at_ns)) {
     if (j->state == JOB_TIMED) list_remove(&crew.timed, j);
     j->at_ns = at;
-    if (j->state == JOB_TIMED || j->state == JOB_RESTS) set_time(j); /* running: when it returns */
+    if (j->state == JOB_TIMED || j->state == JOB_RESTS) set_time(j); /* a running job is queued when it returns */
   }
   pthread_mutex_unlock(&crew.mu);
 }

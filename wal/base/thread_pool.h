@@ -1,13 +1,12 @@
-/* Threads that all engines of a process share, and that are there only while there is work.
+/* A thread pool that all engines in a process share. Worker threads exist only while there is work.
  *
- * A job is a function that does what there is to do and returns; a thread of its own is not worth its memory and its
- * wake-ups to an engine at rest. Whoever has something for it calls it, at once or for a time to come. One thread, the
- * clock, waits for the next of those times; for a job that finds no idle thread it starts one, and runs it itself only
- * where the system has no more. So a disk that hangs holds up the jobs that asked it, and nobody else's.
+ * A job is a function that does its pending work and returns, so an idle engine does not pay for the memory and
+ * wake-ups of dedicated threads. A job can be scheduled to run now or at a later time. One timer thread waits for
+ * the earliest of those times. If a job finds no idle worker, the timer thread starts one; it runs the job itself
+ * only if no thread can be created. A hung disk therefore blocks only the jobs that use that disk.
  *
- *   crew_call ---------------------> job runs ---returns---> at rest
- *   crew_call_at ---time has come--->  ^ called meanwhile: runs again
- */
+ *   thread_pool_schedule ------------------> job runs ---returns---> idle
+ *   thread_pool_schedule_at ---time is due---> ^ scheduled while running: runs again */
 #ifndef DW_CREW_H
 #define DW_CREW_H
 
@@ -16,25 +15,29 @@
 
 #include "wal/base/env.h"
 
-/* Zeroed but for the first two. The caller's memory, until crew_dismiss has returned. */
+/* The caller sets `run` and `arg` and zeroes the rest. The caller owns the memory, which must stay valid until
+ * thread_pool_cancel returns. */
 struct crew_job {
-  void (*run)(void *arg); /* in one thread at a time */
+  void (*run)(void *arg); /* never runs in two threads at once */
   void *arg;
-  /* the crew's */
-  struct crew_job *next, *prev; /* in the list that `state` says */
+  /* The remaining fields are private to the pool. */
+  struct crew_job *next, *prev; /* links in the list that `state` selects */
   enum { JOB_RESTS, JOB_TIMED, JOB_READY, JOB_RUNS } state;
   bool again, dismissed;
   uint64_t at_ns; /* CLOCK_MONOTONIC; 0: never */
 };
 
-/* So that there is a clock; as often as crew_leave, which ends all threads with the last one. DW_NO_MEMORY: there is
- * none. Each new thread of the pool first calls the function that the first member has passed. */
+/* Registers a user of the pool; the first one starts the timer thread. Returns DW_NO_MEMORY if that fails. Pair each
+ * successful call with thread_pool_release; the last release stops all threads. Each new thread of the pool first
+ * calls the `on_thread_start` that the first user passed. */
 int crew_join(void (*on_thread_start)(void));
 void crew_leave(void);
 
-/* Any thread, also with locks held: takes a lock that is never held for long. */
+/* Runs the job as soon as possible. Any thread may schedule a job, even while holding locks: the pool's lock is only
+ * held briefly. */
 void crew_call(struct crew_job *);
-void crew_call_at(struct crew_job *, struct env *, uint64_t until_ns); /* no later than then; UINT64_MAX: nothing */
-void crew_dismiss(struct crew_job *); /* no call has an effect any more; waits until it does not run */
+/* Runs the job no later than `until_ns` on the env's monotonic clock. Does nothing for UINT64_MAX. */
+void crew_call_at(struct crew_job *, struct env *, uint64_t until_ns);
+void crew_dismiss(struct crew_job *); /* Waits until the job is not running. Later attempts to schedule it have no effect. */
 
 #endif

@@ -83,7 +83,7 @@ static const struct mem_iter *iter_of_const(const struct store_iter *it) {
 }
 
 static int fail_read_only(const struct mem *m, const char *what) {
-  return dw_fail(DW_READ_ONLY, "%s: %s on a store that is open read-only", m->dir, what);
+  return dw_fail(DW_READ_ONLY, "%s: %s refused: the store is open read-only", m->dir, what);
 }
 
 static struct treap_node *snapshot(struct mem *m) {
@@ -134,12 +134,12 @@ static int image_encode(const struct treap_node *root, struct buf *b) {
 
 static int image_decode(const char *path, const uint8_t *p, size_t n, struct treap_node **out) {
   if (n < IMAGE_HEADER_BYTES + IMAGE_HASH_BYTES || memcmp(p, IMAGE_MAGIC, 8) != 0) {
-    return dw_fail(DW_CORRUPT, "%s: not a store image", path);
+    return dw_fail(DW_CORRUPT, "%s: the file is not a saved image of an in-memory store", path);
   }
   size_t end = n - IMAGE_HASH_BYTES;
   struct hash128 h = hash128(p, end);
-  if (memcmp(h.b, p + end, IMAGE_HASH_BYTES) != 0) return dw_fail(DW_CORRUPT, "%s: checksum mismatch", path);
-  if (get_u32(p + 8) != IMAGE_VERSION) return dw_fail(DW_UNSUPPORTED, "%s: version %u", path, get_u32(p + 8));
+  if (memcmp(h.b, p + end, IMAGE_HASH_BYTES) != 0) return dw_fail(DW_CORRUPT, "%s: the store image is corrupt: checksum mismatch", path);
+  if (get_u32(p + 8) != IMAGE_VERSION) return dw_fail(DW_UNSUPPORTED, "%s: the store image has unsupported format version %u", path, get_u32(p + 8));
 
   struct treap_node *root = NULL;
   const uint8_t *last = NULL;
@@ -166,7 +166,7 @@ static int image_decode(const char *path, const uint8_t *p, size_t n, struct tre
   return DW_OK;
 corrupt:
   treap_unref(root);
-  return dw_fail(DW_CORRUPT, "%s: bad entry at offset %zu", path, off);
+  return dw_fail(DW_CORRUPT, "%s: the store image is corrupt: bad entry at offset %zu", path, off);
 }
 
 static int image_write(struct env *env, const char *dir, const struct treap_node *root, uint64_t *bytes) {
@@ -193,7 +193,7 @@ static int load(struct mem *m, bool may_create) {
   if (!rc) rc = m->env->ops->exists(m->env, path, &there);
   if (rc) return rc;
   if (!there) {
-    if (!may_create) return dw_fail(DW_NOT_FOUND, "%s: no store there", m->dir);
+    if (!may_create) return dw_fail(DW_NOT_FOUND, "%s: the directory contains no store", m->dir);
     return image_write(m->env, m->dir, NULL, &m->image_bytes);
   }
   /* A process that died between rename and sync left a name that a power cut would take back. */
@@ -234,7 +234,7 @@ static int mem_open(const char *dir, const struct store_options *opt, struct sto
   bool may_create = !opt->must_exist && !opt->read_only;
   bool there = false;
   int rc = m->env->ops->exists(m->env, dir, &there);
-  if (!rc && !there && !may_create) rc = dw_fail(DW_NOT_FOUND, "%s: no store there", dir);
+  if (!rc && !there && !may_create) rc = dw_fail(DW_NOT_FOUND, "%s: the directory contains no store", dir);
   if (!rc && !there) rc = m->env->ops->mkdir(m->env, dir);
   if (!rc && !opt->read_only) {
     char path[PATH_MAX + 16];
@@ -294,7 +294,7 @@ static int mem_checkpoint(struct store *s, const char *dir) {
   if (m->read_only) return fail_read_only(m, "checkpoint");
   bool there = false;
   int rc = m->env->ops->exists(m->env, dir, &there);
-  if (!rc && there) rc = dw_fail(DW_INVALID, "%s: there is something already", dir);
+  if (!rc && there) rc = dw_fail(DW_INVALID, "%s: the path already exists", dir);
   if (!rc) {
     rc = m->env->ops->mkdir(m->env, dir);
     if (!rc && (rc = flush_to(m, dir))) {
@@ -303,7 +303,7 @@ static int mem_checkpoint(struct store *s, const char *dir) {
       dw_fail_again(rc, &msg);
     }
   }
-  return rc ? dw_fail_prefix(rc, "%s: checkpoint to %s", m->dir, dir) : DW_OK;
+  return rc ? dw_fail_prefix(rc, "%s: cannot create a checkpoint in %s", m->dir, dir) : DW_OK;
 }
 
 static int mem_copy(struct store *s, const char *dir) {

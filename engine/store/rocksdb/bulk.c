@@ -213,9 +213,9 @@ int bulk_take(struct bulk *b, rocksdb_t *db, struct store_file *f) {
   const char *path = b->path;
   int rc = DW_OK;
   if (b->failed)
-    rc = dw_fail(DW_IO, "%s is left for the next open", path);
+    rc = dw_fail(DW_IO, "cannot ingest %s: an earlier RocksDB file ingestion failed, and the store must be reopened first", path);
   else if (had_error(db))
-    rc = dw_fail(DW_IO, "%s: RocksDB had a background error", path);
+    rc = dw_fail(DW_IO, "cannot ingest %s: RocksDB had a background error", path);
   else if (rename(f->path, path) != 0)
     rc = dw_fail_errno(errno, "rename %s to %s", f->path, path);
   bulk_drop(f);
