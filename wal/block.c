@@ -118,7 +118,9 @@ static size_t compress_payload(struct wal_block *b, const void *raw, size_t n, i
 }
 
 static int check_payload(size_t n) {
-  return n == 0 || n > WAL_MAX_RAW_BYTES ? dw_fail(DW_INVALID, "cannot create a WAL block: a payload of %zu bytes is empty or too large", n) : DW_OK;
+  return n == 0 || n > WAL_MAX_RAW_BYTES
+             ? dw_fail(DW_INVALID, "cannot create a WAL block: a payload of %zu bytes is empty or too large", n)
+             : DW_OK;
 }
 
 static void describe(struct wal_block *b, const struct block_header *like, size_t n) {
@@ -181,7 +183,8 @@ int wal_block_take(const struct block_header *like, uint8_t *memory, size_t n, i
 
 int wal_block_parse(const void *bytes, size_t n, struct wal_block **out) {
   struct block_header h;
-  if (n < WAL_BLOCK_HEADER_BYTES) return dw_fail(DW_CORRUPT, "corrupt WAL block: %zu bytes are too few for a block header", n);
+  if (n < WAL_BLOCK_HEADER_BYTES)
+    return dw_fail(DW_CORRUPT, "corrupt WAL block: %zu bytes are too few for a block header", n);
   int rc = block_header_decode(bytes, &h);
   if (rc) return rc;
   if (block_total_bytes(&h) != n)
@@ -222,7 +225,8 @@ int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t 
     return DW_OK;
   }
   if (b->h.flags & BLOCK_SEALED)
-    return dw_fail(DW_UNSUPPORTED, "the WAL block at LSN %llu is encrypted (key %llu), and this release cannot decrypt blocks",
+    return dw_fail(DW_UNSUPPORTED,
+                   "the WAL block at LSN %llu is encrypted (key %llu), and this release cannot decrypt blocks",
                    (unsigned long long)b->h.first_lsn, (unsigned long long)b->h.key_id);
   const uint8_t *stored = b->bytes + WAL_BLOCK_HEADER_BYTES;
   if (b->h.codec == BLOCK_RAW) {
@@ -233,8 +237,10 @@ int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t 
   /* A frame made by ZSTD_compressCCtx says how much it holds. Compared first, so that a lie costs no memory. */
   unsigned long long says = ZSTD_getFrameContentSize(stored, b->h.stored_bytes);
   if (says != b->h.raw_bytes)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: its zstd frame does not contain the %u bytes that the header specifies",
-                   (unsigned long long)b->h.first_lsn, b->h.raw_bytes);
+    return dw_fail(
+        DW_CORRUPT,
+        "corrupt WAL block at LSN %llu: its zstd frame does not contain the %u bytes that the header specifies",
+        (unsigned long long)b->h.first_lsn, b->h.raw_bytes);
   scratch->len = 0;
   int rc = buf_reserve(scratch, b->h.raw_bytes);
   if (rc) return rc;
@@ -244,10 +250,11 @@ int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t 
   if (ZSTD_isError(got) && ZSTD_getErrorCode(got) == ZSTD_error_memory_allocation)
     return dw_fail_nomem(b->h.raw_bytes); /* the block is as good as ever */
   if (ZSTD_isError(got))
-    return dw_fail(DW_CORRUPT, "cannot decompress the WAL block at LSN %llu: zstd: %s", (unsigned long long)b->h.first_lsn,
-                   ZSTD_getErrorName(got));
+    return dw_fail(DW_CORRUPT, "cannot decompress the WAL block at LSN %llu: zstd: %s",
+                   (unsigned long long)b->h.first_lsn, ZSTD_getErrorName(got));
   if (got != b->h.raw_bytes)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: it decompresses to %zu bytes, but the header specifies %u",
+    return dw_fail(DW_CORRUPT,
+                   "corrupt WAL block at LSN %llu: it decompresses to %zu bytes, but the header specifies %u",
                    (unsigned long long)b->h.first_lsn, got, b->h.raw_bytes);
   scratch->len = got;
   *out = scratch->data;

@@ -38,7 +38,8 @@ void wal_free_reserve(struct env *env, const char *dir) {
 
 void look_at_disk(struct wal *w) {
   struct env_space disk = {0};
-  if (w->env->ops->disk_space) (void)w->env->ops->disk_space(w->env, w->dir, &disk); /* a failed write can reveal it later */
+  if (w->env->ops->disk_space)
+    (void)w->env->ops->disk_space(w->env, w->dir, &disk); /* a failed write can reveal it later */
   w->copies = disk.copies;
   w->room = true;
 }
@@ -86,7 +87,8 @@ static int reserve_renew(struct wal *w) {
   uint64_t left;
   if (rc == DW_OK) w->reserved = true;
   if (rc == DW_OK && little_left(w, &left))
-    rc = dw_fail(DW_NO_SPACE, "%s: the disk is almost full: only %llu bytes are left", w->dir, (unsigned long long)left);
+    rc =
+        dw_fail(DW_NO_SPACE, "%s: the disk is almost full: only %llu bytes are left", w->dir, (unsigned long long)left);
   w->room = rc == DW_OK;
   free(path);
   free(tmp);

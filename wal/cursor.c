@@ -60,7 +60,8 @@ static bool beyond(const struct wal_cursor *c, const struct block_header *h, dw_
 /* From the tail cache. mu held. */
 static int take_cached(struct wal_cursor *c, const struct tail_entry *e, dw_lsn limit, struct wal_block **out) {
   struct wal_block *b = e->block;
-  if (beyond(c, &b->h, limit)) return dw_fail(DW_NOT_FOUND, "the next WAL block is after the last LSN that the reader requested");
+  if (beyond(c, &b->h, limit))
+    return dw_fail(DW_NOT_FOUND, "the next WAL block is after the last LSN that the reader requested");
   struct segment *s = segment_by_seq(c->w, e->seq);
   assert(s);
   struct wal_pos pos = {block_last_lsn(&b->h), b->h.epoch, b->h.chain};
@@ -141,8 +142,9 @@ static int read_file(struct wal_cursor *c, dw_lsn limit, struct wal_block **out,
     if (rc) return rc;
   } while (kind == FRAME_MARK);
   if (kind == FRAME_NONE) return corrupt_here(c);
-  int rc = beyond(c, &c->scan.h, limit) ? dw_fail(DW_NOT_FOUND, "the next WAL block is after the last LSN that the reader requested")
-                                        : wal_block_parse(c->scan.bytes, block_total_bytes(&c->scan.h), out);
+  int rc = beyond(c, &c->scan.h, limit)
+               ? dw_fail(DW_NOT_FOUND, "the next WAL block is after the last LSN that the reader requested")
+               : wal_block_parse(c->scan.bytes, block_total_bytes(&c->scan.h), out);
   if (rc) { /* stand before it again */
     c->scan.off = before.off;
     c->scan.pos = before.pos;
@@ -160,7 +162,9 @@ static int next_once(struct wal_cursor *c, dw_lsn limit, struct wal_block **out)
   switch (step) {
   case STEP_CACHED: return rc;
   case STEP_END: return DW_NOT_FOUND; /* no message: each commit meets it, and making one costs as much as a block */
-  case STEP_CUT: return dw_fail(DW_DIVERGED, "cannot continue reading the WAL: it was truncated to a position before LSN %llu", (unsigned long long)c->scan.pos.lsn);
+  case STEP_CUT:
+    return dw_fail(DW_DIVERGED, "cannot continue reading the WAL: it was truncated to a position before LSN %llu",
+                   (unsigned long long)c->scan.pos.lsn);
   case STEP_FILE: break;
   }
   uint64_t off = c->scan.off;
@@ -250,23 +254,28 @@ int wal_cursor_open(struct wal *w, const struct wal_pos *pos, struct wal_cursor 
     start_below(c, pos->lsn);
   pthread_mutex_unlock(&w->mu);
   if (pos->lsn < oldest.lsn) {
-    rc = dw_fail(DW_NOT_FOUND, "LSN %llu is no longer in the WAL: old segments were deleted, and the log starts at LSN %llu", (unsigned long long)pos->lsn + 1,
-                 (unsigned long long)oldest.lsn + 1);
+    rc = dw_fail(DW_NOT_FOUND,
+                 "LSN %llu is no longer in the WAL: old segments were deleted, and the log starts at LSN %llu",
+                 (unsigned long long)pos->lsn + 1, (unsigned long long)oldest.lsn + 1);
   } else if (pos->lsn > end.lsn) {
-    rc = dw_fail(DW_DIVERGED, "LSN %llu is beyond the end of the WAL, which is at LSN %llu", (unsigned long long)pos->lsn,
-                 (unsigned long long)end.lsn);
+    rc = dw_fail(DW_DIVERGED, "LSN %llu is beyond the end of the WAL, which is at LSN %llu",
+                 (unsigned long long)pos->lsn, (unsigned long long)end.lsn);
   }
   while (rc == DW_OK && !same_place(&c->scan.pos, pos)) {
     struct wal_block *b;
     rc = wal_cursor_next(c, pos->lsn, &b);
     if (rc == DW_OK) wal_block_unref(b);
     if (rc == DW_NOT_FOUND)
-      rc = dw_fail(DW_DIVERGED, "the logs have diverged: the local WAL contains LSN %llu, but with a different chain hash", (unsigned long long)pos->lsn);
+      rc = dw_fail(DW_DIVERGED,
+                   "the logs have diverged: the local WAL contains LSN %llu, but with a different chain hash",
+                   (unsigned long long)pos->lsn);
   }
   /* The boundary before an epoch record has the LSN of the one behind it, where the log may begin. */
   if (rc == DW_DIVERGED && pos->lsn == oldest.lsn && pos->epoch < oldest.epoch)
-    rc = dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is no longer in the WAL: old segments were deleted, and the log starts in epoch %llu",
-                 (unsigned long long)pos->lsn, (unsigned long long)pos->epoch, (unsigned long long)oldest.epoch);
+    rc = dw_fail(
+        DW_NOT_FOUND,
+        "LSN %llu of epoch %llu is no longer in the WAL: old segments were deleted, and the log starts in epoch %llu",
+        (unsigned long long)pos->lsn, (unsigned long long)pos->epoch, (unsigned long long)oldest.epoch);
   if (rc) {
     wal_cursor_close(c);
     return rc;
@@ -324,7 +333,8 @@ int wal_boundary_at_most(struct wal *w, uint64_t epoch, dw_lsn lsn, struct wal_p
   enter(c, w->segments[i], WAL_SEGMENT_HEADER_BYTES, &start);
   pthread_mutex_unlock(&w->mu);
   if (start.lsn > lsn || start.epoch > epoch) {
-    rc = dw_fail(DW_NOT_FOUND, "the WAL no longer contains a position in epoch %llu or earlier that is at or before LSN %llu",
+    rc = dw_fail(DW_NOT_FOUND,
+                 "the WAL no longer contains a position in epoch %llu or earlier that is at or before LSN %llu",
                  (unsigned long long)epoch, (unsigned long long)lsn);
   } else {
     *out = start;

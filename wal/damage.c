@@ -125,10 +125,12 @@ int damage_walk(struct frame_scan *s, struct wal_damage *d) {
   bool whole = d->end_known ? same_place(&s->pos, &d->end) : s->pos.lsn == d->end.lsn;
   if (!whole) add_hole(d, s->off, UINT64_MAX, &s->pos, d->end.lsn);
   if (!whole && !d->end_known)
-    snprintf(d->hopeless, sizeof d->hopeless,
-             "cannot repair this WAL segment: its last LSN is unknown because the next segment's header is also damaged");
+    snprintf(
+        d->hopeless, sizeof d->hopeless,
+        "cannot repair this WAL segment: its last LSN is unknown because the next segment's header is also damaged");
   if (s->pos.lsn > d->end.lsn)
-    snprintf(d->hopeless, sizeof d->hopeless, "cannot repair this WAL segment: its blocks continue past LSN %llu, where the next segment starts",
+    snprintf(d->hopeless, sizeof d->hopeless,
+             "cannot repair this WAL segment: its blocks continue past LSN %llu, where the next segment starts",
              (unsigned long long)d->end.lsn);
   return DW_OK;
 }
@@ -153,7 +155,8 @@ bool wal_damage_describe(const struct wal_damage *d, uint64_t i, char *out, size
     out += n, cap -= (size_t)n;
   }
   if (h->last == h->from.lsn)
-    snprintf(out, cap, "damaged after LSN %llu: no commit is missing, but a sync marker or an epoch record is", (ull)h->from.lsn);
+    snprintf(out, cap, "damaged after LSN %llu: no commit is missing, but a sync marker or an epoch record is",
+             (ull)h->from.lsn);
   else if (h->last == h->from.lsn + 1)
     snprintf(out, cap, "LSN %llu is damaged", (ull)h->last);
   else
@@ -260,9 +263,12 @@ static void make_header(const struct finder *x, size_t i, const struct wal_pos *
   else if (!before && s->first_lsn == 1 && !hash128_zero(&cluster))
     start = wal_genesis(&cluster);
   else if (before)
-    snprintf(d->hopeless, sizeof d->hopeless, "cannot rebuild the segment header: the start position is unknown because the previous segment is also damaged");
+    snprintf(d->hopeless, sizeof d->hopeless,
+             "cannot rebuild the segment header: the start position is unknown because the previous segment is also "
+             "damaged");
   else
-    snprintf(d->hopeless, sizeof d->hopeless, "cannot rebuild the segment header: the start position is unknown because there is no previous segment");
+    snprintf(d->hopeless, sizeof d->hopeless,
+             "cannot rebuild the segment header: the start position is unknown because there is no previous segment");
   d->h = (struct segment_header){.cluster_id = cluster,
                                  .epoch = start.epoch,
                                  .first_lsn = s->first_lsn,

@@ -39,8 +39,10 @@ int segment_header_decode(const uint8_t in[WAL_SEGMENT_HEADER_BYTES], struct seg
   if (get_u64(in + WAL_SEGMENT_HEADER_BYTES - 8) != hash64(in, WAL_SEGMENT_HEADER_BYTES - 8))
     return dw_fail(DW_CORRUPT, "corrupt WAL segment header: checksum mismatch");
   if (get_u32(in + 8) > WAL_FORMAT_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the WAL segment has format version %u, but this release reads only versions up to %u; use a newer release", get_u32(in + 8),
-                   WAL_FORMAT_VERSION);
+    return dw_fail(
+        DW_UNSUPPORTED,
+        "the WAL segment has format version %u, but this release reads only versions up to %u; use a newer release",
+        get_u32(in + 8), WAL_FORMAT_VERSION);
   if (get_u32(in + 8) != WAL_FORMAT_VERSION || get_u32(in + 12) != WAL_SEGMENT_HEADER_BYTES ||
       !all_zero(in + 120, WAL_SEGMENT_HEADER_BYTES - 8 - 120))
     return dw_fail(DW_CORRUPT, "corrupt WAL segment header: invalid version or size, or reserved bytes are set");
@@ -54,7 +56,8 @@ int segment_header_decode(const uint8_t in[WAL_SEGMENT_HEADER_BYTES], struct seg
   h->node_id = get_u64(in + 88);
   h->salt = get_u64(in + 96);
   memcpy(h->boot_id, in + 104, 16);
-  if (h->first_lsn == 0 || h->seq == 0) return dw_fail(DW_CORRUPT, "corrupt WAL segment header: the first LSN or the segment number is 0");
+  if (h->first_lsn == 0 || h->seq == 0)
+    return dw_fail(DW_CORRUPT, "corrupt WAL segment header: the first LSN or the segment number is 0");
   return DW_OK;
 }
 
@@ -122,18 +125,27 @@ bool block_chain_ok(const uint8_t header[WAL_BLOCK_HEADER_BYTES], const struct h
 static int block_header_bounds(const struct block_header *h) {
   const uint32_t seal = h->flags & BLOCK_SEALED ? WAL_SEAL_BYTES : 0;
   if (h->raw_bytes > WAL_MAX_RAW_BYTES || h->stored_bytes > WAL_MAX_RAW_BYTES + seal || h->stored_bytes <= seal)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid payload size (%u bytes stored, %u uncompressed)", h->stored_bytes, h->raw_bytes);
-  if ((seal != 0) != (h->key_id != 0)) return dw_fail(DW_CORRUPT, "corrupt WAL block header: the encryption flag and the key id must be set together");
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid payload size (%u bytes stored, %u uncompressed)",
+                   h->stored_bytes, h->raw_bytes);
+  if ((seal != 0) != (h->key_id != 0))
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: the encryption flag and the key id must be set together");
   if (h->codec == BLOCK_RAW && h->stored_bytes != h->raw_bytes + seal)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: the block is not compressed, but its stored size is %u bytes and its payload size is %u", h->stored_bytes, h->raw_bytes);
-  if (h->first_lsn == 0 || h->epoch == 0) return dw_fail(DW_CORRUPT, "corrupt WAL block header: the LSN or the epoch is 0");
+    return dw_fail(DW_CORRUPT,
+                   "corrupt WAL block header: the block is not compressed, but its stored size is %u bytes and its "
+                   "payload size is %u",
+                   h->stored_bytes, h->raw_bytes);
+  if (h->first_lsn == 0 || h->epoch == 0)
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: the LSN or the epoch is 0");
   if ((h->kind == BLOCK_EPOCH) != (h->commit_count == 0))
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: a block of kind %u cannot contain %u commits", h->kind, h->commit_count);
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: a block of kind %u cannot contain %u commits", h->kind,
+                   h->commit_count);
   if (h->commit_count > h->raw_bytes || h->first_lsn + h->commit_count < h->first_lsn)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid count of %u commits for a payload of %u bytes", h->commit_count, h->raw_bytes);
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid count of %u commits for a payload of %u bytes",
+                   h->commit_count, h->raw_bytes);
   const struct block_need *n = &h->need;
   if (n->mode < 1 || n->mode > 3 || n->ack < 1 || n->ack > 3 || n->durability < 1 || n->durability > 2)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid replication mode, acknowledgement level or durability");
+    return dw_fail(DW_CORRUPT,
+                   "corrupt WAL block header: invalid replication mode, acknowledgement level or durability");
   return DW_OK;
 }
 
@@ -142,20 +154,27 @@ int block_header_decode(const uint8_t in[WAL_BLOCK_HEADER_BYTES], struct block_h
   if (get_u64(in + 120) != hash64(in, 120)) return dw_fail(DW_CORRUPT, "corrupt WAL block header: checksum mismatch");
   const unsigned version = get_u16(in + 4);
   if (version > WAL_BLOCK_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the WAL block has format version %u, but this release reads only versions up to %u; use a newer release", version,
-                   WAL_BLOCK_VERSION);
+    return dw_fail(
+        DW_UNSUPPORTED,
+        "the WAL block has format version %u, but this release reads only versions up to %u; use a newer release",
+        version, WAL_BLOCK_VERSION);
   if (version == 0 || get_u16(in + 6) != WAL_BLOCK_HEADER_BYTES)
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid version (%u) or header size (%u bytes)", version, get_u16(in + 6));
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid version (%u) or header size (%u bytes)", version,
+                   get_u16(in + 6));
   h->version = (uint8_t)version;
   h->flags = get_u32(in + 8);
   h->codec = in[12];
   h->kind = in[13];
   const bool plain = version == WAL_BLOCK_PLAIN;
   if (h->flags & ~(plain ? 0 : BLOCK_SEALED) || h->codec > BLOCK_ZSTD || h->kind > BLOCK_EPOCH)
-    return dw_fail(DW_UNSUPPORTED, "the WAL block was written by a newer release: this release does not support its flags (%x), codec (%u) or kind (%u)", h->flags,
-                   h->codec, h->kind);
+    return dw_fail(DW_UNSUPPORTED,
+                   "the WAL block was written by a newer release: this release does not support its flags (%x), codec "
+                   "(%u) or kind (%u)",
+                   h->flags, h->codec, h->kind);
   if ((plain && (in[15] || !all_zero(in + 72, 8))) || !all_zero(in + 112, 8))
-    return dw_fail(DW_UNSUPPORTED, "the WAL block was written by a newer release: its header uses bytes that this release treats as reserved");
+    return dw_fail(
+        DW_UNSUPPORTED,
+        "the WAL block was written by a newer release: its header uses bytes that this release treats as reserved");
   h->need = (struct block_need){.mode = (uint8_t)(in[36] & ~NEED_FROM_DEFAULT),
                                 .ack = in[37],
                                 .durability = in[14],
@@ -182,7 +201,8 @@ int block_payload_check(const struct block_header *h, const uint8_t *block) {
     return dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: padding is not zero", (unsigned long long)h->first_lsn);
   struct hash128 hash = hash128(payload, h->stored_bytes);
   if (!hash128_eq(&hash, &h->payload_hash))
-    return dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: payload hash mismatch", (unsigned long long)h->first_lsn);
+    return dw_fail(DW_CORRUPT, "corrupt WAL block at LSN %llu: payload hash mismatch",
+                   (unsigned long long)h->first_lsn);
   return DW_OK;
 }
 
@@ -247,8 +267,13 @@ void epoch_record_encode(const struct epoch_record *r, uint8_t out[WAL_EPOCH_REC
 }
 
 int epoch_record_decode(const uint8_t *in, size_t n, struct epoch_record *r) {
-  if (n != WAL_EPOCH_RECORD_BYTES || get_u32(in) == 0) return dw_fail(DW_CORRUPT, "corrupt epoch record in the WAL: wrong size (%zu bytes) or version 0", n);
-  if (get_u32(in) > WAL_FORMAT_VERSION) return dw_fail(DW_UNSUPPORTED, "an epoch record in the WAL has format version %u, which this release cannot read; use a newer release", get_u32(in));
+  if (n != WAL_EPOCH_RECORD_BYTES || get_u32(in) == 0)
+    return dw_fail(DW_CORRUPT, "corrupt epoch record in the WAL: wrong size (%zu bytes) or version 0", n);
+  if (get_u32(in) > WAL_FORMAT_VERSION)
+    return dw_fail(
+        DW_UNSUPPORTED,
+        "an epoch record in the WAL has format version %u, which this release cannot read; use a newer release",
+        get_u32(in));
   r->reason = get_u32(in + 4);
   r->epoch = get_u64(in + 8);
   r->node_id = get_u64(in + 16);
@@ -257,8 +282,9 @@ int epoch_record_decode(const uint8_t *in, size_t n, struct epoch_record *r) {
   r->start.epoch = get_u64(in + 40);
   memcpy(r->start.chain.b, in + 48, 16);
   if (r->epoch == 0 || r->epoch <= r->start.epoch || !all_zero(in + 64, 16))
-    return dw_fail(DW_CORRUPT, "corrupt epoch record in the WAL: epoch %llu cannot follow epoch %llu, or reserved bytes are set", (unsigned long long)r->epoch,
-                   (unsigned long long)r->start.epoch);
+    return dw_fail(DW_CORRUPT,
+                   "corrupt epoch record in the WAL: epoch %llu cannot follow epoch %llu, or reserved bytes are set",
+                   (unsigned long long)r->epoch, (unsigned long long)r->start.epoch);
   return DW_OK;
 }
 

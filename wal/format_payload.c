@@ -10,7 +10,9 @@ static int bad(const char *what, size_t off) {
 }
 
 static int newer(const char *what, unsigned value, size_t off) {
-  (void)dw_fail(DW_UNSUPPORTED, "a WAL block uses unsupported %s %u at payload byte %zu: it was written by a newer release", what, value, off);
+  (void)dw_fail(DW_UNSUPPORTED,
+                "a WAL block uses unsupported %s %u at payload byte %zu: it was written by a newer release", what,
+                value, off);
   return DW_UNSUPPORTED;
 }
 

@@ -153,11 +153,15 @@ static int look_for_rest(struct inspection *in, struct frame_scan *s, const char
   if (rc || kind != FRAME_NONE) return rc;
   in->rep->power_cut = b.known_durable <= s->pos.lsn && !in->rep->same_boot;
   if (b.known_durable > s->pos.lsn)
-    problem(in, "%s: offset %llu, LSN %llu: corrupt: the block is invalid, although a later sync marker shows that the WAL was synced up to LSN %llu", s->path,
-            (unsigned long long)s->off, (unsigned long long)s->pos.lsn + 1, (unsigned long long)b.known_durable);
+    problem(in,
+            "%s: offset %llu, LSN %llu: corrupt: the block is invalid, although a later sync marker shows that the WAL "
+            "was synced up to LSN %llu",
+            s->path, (unsigned long long)s->off, (unsigned long long)s->pos.lsn + 1,
+            (unsigned long long)b.known_durable);
   else
     problem(in,
-            "%s: offset %llu, LSN %llu: %s; %llu valid blocks follow. Either the WAL is corrupt, or a power failure left a gap in unsynced data, which the next open truncates",
+            "%s: offset %llu, LSN %llu: %s; %llu valid blocks follow. Either the WAL is corrupt, or a power failure "
+            "left a gap in unsynced data, which the next open truncates",
             s->path, (unsigned long long)s->off, (unsigned long long)s->pos.lsn + 1, why,
             (unsigned long long)b.valid_blocks);
   return DW_OK;
@@ -230,7 +234,8 @@ static int inspect_segment(struct inspection *in, const struct next_segment *her
   if (rc == DW_OK) rc = env_pread_exact(in->env, s.file, path, 0, bytes, WAL_SEGMENT_HEADER_BYTES);
   if (rc == DW_OK) rc = segment_header_decode(bytes, &h);
   if (rc == DW_OK && h.seq != here->seq)
-    rc = dw_fail(DW_CORRUPT, "the file name does not match the segment header, which says segment %llu", (unsigned long long)h.seq);
+    rc = dw_fail(DW_CORRUPT, "the file name does not match the segment header, which says segment %llu",
+                 (unsigned long long)h.seq);
   if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED) {
     char why[300];
     dw_error_copy(why, sizeof why);
@@ -246,8 +251,10 @@ static int inspect_segment(struct inspection *in, const struct next_segment *her
     in->rep->last = s.pos;
   else if (s.pos.lsn != in->rep->last.lsn || s.pos.epoch != in->rep->last.epoch ||
            !hash128_eq(&s.pos.chain, &in->rep->last.chain))
-    problem(in, "%s: the segment does not continue the previous one: it starts after LSN %llu, epoch %llu, and the previous one ends at LSN %llu, epoch %llu (if these match, the chain hashes differ)", path,
-            (unsigned long long)s.pos.lsn, (unsigned long long)s.pos.epoch, (unsigned long long)in->rep->last.lsn,
+    problem(in,
+            "%s: the segment does not continue the previous one: it starts after LSN %llu, epoch %llu, and the "
+            "previous one ends at LSN %llu, epoch %llu (if these match, the chain hashes differ)",
+            path, (unsigned long long)s.pos.lsn, (unsigned long long)s.pos.epoch, (unsigned long long)in->rep->last.lsn,
             (unsigned long long)in->rep->last.epoch);
   in->joins = here->seq + 1;
   in->rep->segments++;

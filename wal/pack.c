@@ -103,7 +103,8 @@ static int put(struct wal_packer *p, const void *bytes, size_t n, bool flush, st
     if (rc) return rc;
     ZSTD_outBuffer o = {out->data, out->cap, out->len};
     left = ZSTD_compressStream2(p->z, &o, &in, flush ? ZSTD_e_flush : ZSTD_e_continue);
-    if (ZSTD_isError(left)) return dw_fail(DW_NO_MEMORY, "cannot compress WAL blocks for replication: zstd: %s", ZSTD_getErrorName(left));
+    if (ZSTD_isError(left))
+      return dw_fail(DW_NO_MEMORY, "cannot compress WAL blocks for replication: zstd: %s", ZSTD_getErrorName(left));
     out->len = o.pos;
   } while (in.pos < in.size || (flush && left));
   return DW_OK;
@@ -138,7 +139,9 @@ int wal_pack(struct wal_packer *p, const struct wal_pos *before, struct wal_bloc
     const struct wal_block *b = blocks[i];
     uint8_t head[RECORD_HEAD_BYTES];
     if (b->h.first_lsn != lsn + 1 || !wal_packs(b))
-      return dw_fail(DW_INVALID, "cannot add the WAL block at LSN %llu to a compressed batch: it does not follow LSN %llu, or is not eligible for batching",
+      return dw_fail(DW_INVALID,
+                     "cannot add the WAL block at LSN %llu to a compressed batch: it does not follow LSN %llu, or is "
+                     "not eligible for batching",
                      (unsigned long long)b->h.first_lsn, (unsigned long long)lsn);
     size_t head_bytes = record_head(&p->last, &b->h, head);
     int rc = put(p, head, head_bytes, false, out);
@@ -180,12 +183,16 @@ static int inflate(struct wal_unpacker *u, const void *pack, size_t bytes, uint3
   for (;;) {
     size_t before = in.pos + o.pos, left = ZSTD_decompressStream(u->z, &o, &in);
     if (ZSTD_isError(left) && ZSTD_getErrorCode(left) == ZSTD_error_memory_allocation) return dw_fail_nomem(plain);
-    if (ZSTD_isError(left)) return dw_fail(DW_CORRUPT, "cannot decompress a batch of WAL blocks: zstd: %s", ZSTD_getErrorName(left));
-    if (left == 0) return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the zstd stream ends unexpectedly");
+    if (ZSTD_isError(left))
+      return dw_fail(DW_CORRUPT, "cannot decompress a batch of WAL blocks: zstd: %s", ZSTD_getErrorName(left));
+    if (left == 0)
+      return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the zstd stream ends unexpectedly");
     if (in.pos + o.pos == before) break;
   }
   if (in.pos != bytes || o.pos != plain)
-    return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: %zu of its %zu bytes decompress to %zu bytes; expected %u", in.pos, bytes, o.pos, plain);
+    return dw_fail(DW_CORRUPT,
+                   "corrupt compressed batch of WAL blocks: %zu of its %zu bytes decompress to %zu bytes; expected %u",
+                   in.pos, bytes, o.pos, plain);
   u->plain.len = plain;
   return DW_OK;
 }
@@ -250,17 +257,23 @@ static int rebuild(struct wal_unpacker *u, const struct wal_pos *before, const s
     struct block_header h;
     const uint8_t *payload;
     if (!take_record(&r, &u->last, pos.lsn, &h, &payload))
-      return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the record after LSN %llu is malformed", (unsigned long long)pos.lsn);
+      return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the record after LSN %llu is malformed",
+                     (unsigned long long)pos.lsn);
     total += block_total_bytes(&h);
-    if (total > WAL_PACK_BYTES) return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the blocks exceed the limit of %u bytes", WAL_PACK_BYTES);
+    if (total > WAL_PACK_BYTES)
+      return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the blocks exceed the limit of %u bytes",
+                     WAL_PACK_BYTES);
     int rc = wal_block_rebuild(&h, &pos.chain, payload, &out[*made]);
     if (rc) return rc;
     const struct block_header *b = &out[*made]->h;
     pos = (struct wal_pos){block_last_lsn(b), b->epoch, b->chain};
   }
-  if (r.p != r.end) return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: %zu extra bytes follow the last block", (size_t)(r.end - r.p));
+  if (r.p != r.end)
+    return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: %zu extra bytes follow the last block",
+                   (size_t)(r.end - r.p));
   if (!hash128_eq(&pos.chain, chain))
-    return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: chain hash mismatch for the blocks up to LSN %llu",
+    return dw_fail(DW_CORRUPT,
+                   "corrupt compressed batch of WAL blocks: chain hash mismatch for the blocks up to LSN %llu",
                    (unsigned long long)pos.lsn);
   return DW_OK;
 }
@@ -269,7 +282,10 @@ int wal_unpack(struct wal_unpacker *u, const struct wal_pos *before, const void 
                const struct hash128 *chain, struct wal_block **out, size_t n) {
   size_t made = 0;
   if (n == 0 || n > WAL_PACK_BLOCKS || plain > WAL_PACK_BYTES)
-    return dw_fail(DW_CORRUPT, "corrupt compressed batch of WAL blocks: the block count (%zu) or the size (%u bytes) is out of range", n, plain);
+    return dw_fail(
+        DW_CORRUPT,
+        "corrupt compressed batch of WAL blocks: the block count (%zu) or the size (%u bytes) is out of range", n,
+        plain);
   int rc = inflate(u, pack, bytes, plain);
   if (rc == DW_OK) rc = rebuild(u, before, chain, out, n, &made);
   while (rc && made) wal_block_unref(out[--made]);

@@ -129,13 +129,15 @@ static int load_segment(struct wal *w, const struct found_segment *f, struct seg
   if (rc == DW_OK) rc = env_pread_exact(w->env, file, s->path, 0, bytes, WAL_SEGMENT_HEADER_BYTES);
   if (rc == DW_OK && (rc = segment_header_decode(bytes, &s->h))) dw_fail_prefix(rc, "%s", s->path);
   if (rc == DW_OK && (s->h.first_lsn != f->first_lsn || s->h.seq != f->seq))
-    rc = dw_fail(DW_CORRUPT, "%s: the file name does not match the segment header, which says first LSN %llu, segment %llu", s->path, (unsigned long long)s->h.first_lsn,
-                 (unsigned long long)s->h.seq);
+    rc = dw_fail(DW_CORRUPT,
+                 "%s: the file name does not match the segment header, which says first LSN %llu, segment %llu",
+                 s->path, (unsigned long long)s->h.first_lsn, (unsigned long long)s->h.seq);
   if (rc == DW_OK && !hash128_eq(&s->h.cluster_id, &w->opt.cluster_id)) {
     char theirs[33], ours[33];
     hash128_hex(&s->h.cluster_id, theirs);
     hash128_hex(&w->opt.cluster_id, ours);
-    rc = dw_fail(DW_DIVERGED, "%s: the WAL segment belongs to cluster %s, but the data directory belongs to cluster %s", s->path, theirs, ours);
+    rc = dw_fail(DW_DIVERGED, "%s: the WAL segment belongs to cluster %s, but the data directory belongs to cluster %s",
+                 s->path, theirs, ours);
   }
   if (file) w->env->ops->close(file);
   free(bytes);
@@ -367,11 +369,17 @@ static int classify(struct wal *w, struct segment *s, const struct frame_scan *s
   dw_lsn durable = walk->known_durable > b->known_durable ? walk->known_durable : b->known_durable;
   /* After a power cut what merely looks as if it followed is cut too: nothing there was ever known synced. */
   bool follows = b->follows || (!same_boot && b->valid_blocks);
-  if (durable > scan->pos.lsn) return refuse(s, scan, "corrupt WAL: this block is invalid although it was synced, so a torn write is not the cause");
+  if (durable > scan->pos.lsn)
+    return refuse(s, scan,
+                  "corrupt WAL: this block is invalid although it was synced, so a torn write is not the cause");
   if (follows && same_boot)
-    return refuse(s, scan, "corrupt WAL: this block is invalid but valid blocks follow; a power failure is not the cause, because the machine has not restarted since they were written");
+    return refuse(s, scan,
+                  "corrupt WAL: this block is invalid but valid blocks follow; a power failure is not the cause, "
+                  "because the machine has not restarted since they were written");
   if (same_boot && store_ahead(w, &scan->pos))
-    return refuse(s, scan, "corrupt WAL: the log ends here but the store has applied later commits; a power failure is not the cause, because the machine has not restarted");
+    return refuse(s, scan,
+                  "corrupt WAL: the log ends here but the store has applied later commits; a power failure is not the "
+                  "cause, because the machine has not restarted");
   rec->which = follows ? WAL_REC_TORN_POWER : b->torn_bytes ? WAL_REC_TORN : WAL_REC_CLEAN;
   rec->torn_blocks = follows ? b->valid_blocks : 0;
   rec->torn_bytes = b->torn_bytes;
@@ -445,15 +453,16 @@ static int settle_last(struct wal *w, struct segment *s, uint64_t cut_bytes, con
 static void say_recovered(struct wal *w, const struct segment *s, const struct wal_recovery *rec) {
   switch (rec->which) {
   case WAL_REC_TORN:
-    wal_say(w, LOG_LEVEL_WARN, "log recovery, case C: %s ends with a partly written block; truncated %llu bytes after LSN %llu",
-            s->path, (unsigned long long)rec->torn_bytes, (unsigned long long)rec->end.lsn);
+    wal_say(w, LOG_LEVEL_WARN,
+            "log recovery, case C: %s ends with a partly written block; truncated %llu bytes after LSN %llu", s->path,
+            (unsigned long long)rec->torn_bytes, (unsigned long long)rec->end.lsn);
     break;
   case WAL_REC_TORN_POWER:
-    wal_say(
-        w, LOG_LEVEL_WARN,
-        "log recovery, case D: a power failure left a gap in %s after LSN %llu; truncated %llu bytes, including %llu complete blocks. None of this data had been synced",
-        s->path, (unsigned long long)rec->end.lsn, (unsigned long long)rec->torn_bytes,
-        (unsigned long long)rec->torn_blocks);
+    wal_say(w, LOG_LEVEL_WARN,
+            "log recovery, case D: a power failure left a gap in %s after LSN %llu; truncated %llu bytes, including "
+            "%llu complete blocks. None of this data had been synced",
+            s->path, (unsigned long long)rec->end.lsn, (unsigned long long)rec->torn_bytes,
+            (unsigned long long)rec->torn_blocks);
     break;
   default: break;
   }
@@ -464,10 +473,10 @@ static void say_recovered(struct wal *w, const struct segment *s, const struct w
  * number leaves a gap, so that what is left of the old ones does not seem to continue in it. */
 static int restart_at_store(struct wal *w, struct wal_recovery *rec) {
   uint64_t seq = last_segment(w)->h.seq + 2;
-  wal_say(
-      w, LOG_LEVEL_WARN,
-      "log recovery, case E: after a power failure, the store is at LSN %llu but the WAL ends at LSN %llu. The WAL restarts at the store's position; followers that are behind it need a checkpoint (a full copy)",
-      (unsigned long long)w->opt.must_reach.lsn, (unsigned long long)rec->end.lsn);
+  wal_say(w, LOG_LEVEL_WARN,
+          "log recovery, case E: after a power failure, the store is at LSN %llu but the WAL ends at LSN %llu. The WAL "
+          "restarts at the store's position; followers that are behind it need a checkpoint (a full copy)",
+          (unsigned long long)w->opt.must_reach.lsn, (unsigned long long)rec->end.lsn);
   int rc = start_fresh(w, &w->opt.must_reach, seq);
   if (rc == DW_OK) rc = drop_segments(w, w->count - 1);
   rec->which = WAL_REC_STORE_AHEAD;
@@ -491,7 +500,8 @@ static int walk_log(struct wal *w, size_t first, struct wal_recovery *rec, struc
       const struct segment_header *next = &w->segments[i + 1]->h;
       if (scan.pos.lsn != next->first_lsn - 1 || scan.pos.epoch != next->epoch ||
           !hash128_eq(&scan.pos.chain, &next->prev_chain))
-        rc = refuse(s, &scan, "corrupt WAL: this block is invalid or missing although it was synced (a later segment exists)");
+        rc = refuse(s, &scan,
+                    "corrupt WAL: this block is invalid or missing although it was synced (a later segment exists)");
     } else if (rc == DW_OK) {
       struct behind b;
       rc = look_behind(&scan, &b);
@@ -519,8 +529,10 @@ static void count_bytes(struct wal *w, size_t first) {
 }
 
 static int other_history(const struct wal *w) {
-  return dw_fail(DW_DIVERGED, "%s: the store and the WAL have diverged: the store's applied position, LSN %llu, does not match this WAL", w->dir,
-                 (unsigned long long)w->opt.must_reach.lsn);
+  return dw_fail(
+      DW_DIVERGED,
+      "%s: the store and the WAL have diverged: the store's applied position, LSN %llu, does not match this WAL",
+      w->dir, (unsigned long long)w->opt.must_reach.lsn);
 }
 
 static int recover(struct wal *w, struct wal_recovery *rec) {
@@ -531,8 +543,10 @@ static int recover(struct wal *w, struct wal_recovery *rec) {
   bool nothing_yet = reach->lsn == 0 && hash128_zero(&reach->chain); /* a new store's marker */
   if (w->count == 0 && wal_pos_before(&w->opt.base, reach)) {
     rec->which = WAL_REC_CORRUPT;
-    return dw_fail(DW_CORRUPT, "%s: the WAL is missing: the directory contains no segments, but the store has applied commits up to LSN %llu", w->dir,
-                   (unsigned long long)reach->lsn);
+    return dw_fail(
+        DW_CORRUPT,
+        "%s: the WAL is missing: the directory contains no segments, but the store has applied commits up to LSN %llu",
+        w->dir, (unsigned long long)reach->lsn);
   }
   if (w->count == 0 && !nothing_yet && reach->lsn == w->opt.base.lsn && !hash128_eq(&reach->chain, &w->opt.base.chain))
     return other_history(w);

@@ -84,7 +84,8 @@ static bool at_end(const struct wal_repair *r) {
 }
 
 static int misfit(const struct wal_repair *r, const char *why) {
-  return dw_fail(DW_DIVERGED, "%s: cannot repair the WAL segment after LSN %llu: %s", r->d.name, (unsigned long long)r->scan.pos.lsn, why);
+  return dw_fail(DW_DIVERGED, "%s: cannot repair the WAL segment after LSN %llu: %s", r->d.name,
+                 (unsigned long long)r->scan.pos.lsn, why);
 }
 
 static int next_survivor(struct wal_repair *r, uint64_t from) {
@@ -287,7 +288,8 @@ static int check_result(struct wal_repair *r) {
 }
 
 int wal_repair_finish(struct wal_repair *r) {
-  if (!r->done) return dw_fail(DW_INVALID, "%s: cannot finish repairing the WAL segment: blocks are still missing", r->d.name);
+  if (!r->done)
+    return dw_fail(DW_INVALID, "%s: cannot finish repairing the WAL segment: blocks are still missing", r->d.name);
   if (r->rehearse) return DW_OK;
   int rc = flush(r);
   if (rc == DW_OK) rc = r->env->ops->fdatasync(r->out);

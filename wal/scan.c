@@ -83,8 +83,10 @@ static int next_block(struct frame_scan *s, enum frame_kind *kind) {
                           (unsigned long long)s->pos.lsn + 1);
   if (rc) return none(s, kind);
   if (s->h.first_lsn != s->pos.lsn + 1 || s->h.epoch < s->pos.epoch) {
-    dw_fail(DW_CORRUPT, "found a WAL block with LSN %llu, epoch %llu where LSN %llu was expected, in the current epoch or a later one", (unsigned long long)s->h.first_lsn,
-            (unsigned long long)s->h.epoch, (unsigned long long)s->pos.lsn + 1);
+    dw_fail(
+        DW_CORRUPT,
+        "found a WAL block with LSN %llu, epoch %llu where LSN %llu was expected, in the current epoch or a later one",
+        (unsigned long long)s->h.first_lsn, (unsigned long long)s->h.epoch, (unsigned long long)s->pos.lsn + 1);
     return none(s, kind);
   }
   if (!block_chain_ok(p, &s->pos.chain)) {

@@ -58,8 +58,10 @@ int wal_check_segment(struct wal *w, uint64_t seq, struct wal_damage *d) {
   const struct segment *s = segment_by_seq(w, seq);
   bool newest = s && s == last_segment(w), there = describe(w, s, d);
   pthread_mutex_unlock(&w->mu);
-  if (newest) return dw_fail(DW_STALE, "cannot check WAL segment %llu: it is still being written", (unsigned long long)seq);
-  if (!there) return dw_fail(DW_NOT_FOUND, "cannot check WAL segment %llu: it is no longer in the log", (unsigned long long)seq);
+  if (newest)
+    return dw_fail(DW_STALE, "cannot check WAL segment %llu: it is still being written", (unsigned long long)seq);
+  if (!there)
+    return dw_fail(DW_NOT_FOUND, "cannot check WAL segment %llu: it is no longer in the log", (unsigned long long)seq);
   struct frame_scan scan = {
       .lenient = true, .env = w->env, .off = WAL_SEGMENT_HEADER_BYTES, .pos = segment_start(&d->h), .salt = d->h.salt};
   char *path = NULL;
@@ -74,7 +76,8 @@ int wal_check_segment(struct wal *w, uint64_t seq, struct wal_damage *d) {
   frame_scan_free(&scan);
   free(path);
   d->header_bad = !good;
-  if (!still_there(w, d)) return dw_fail(DW_NOT_FOUND, "cannot check WAL segment %llu: it is no longer in the log", (unsigned long long)seq);
+  if (!still_there(w, d))
+    return dw_fail(DW_NOT_FOUND, "cannot check WAL segment %llu: it is no longer in the log", (unsigned long long)seq);
   if (rc || (good && !d->holes)) return rc;
   char text[300];
   wal_damage_describe(d, 0, text, sizeof text);
@@ -199,7 +202,10 @@ int segment_replace(struct wal *w, const struct wal_damage *d, const char *tmp, 
   struct segment *s = segment_by_seq(w, d->h.seq);
   int rc = DW_OK;
   if (!s || s == last_segment(w) || s->h.salt != d->h.salt || w->truncations != d->truncations)
-    rc = dw_fail(DW_STALE, "discarded the repaired copy of %s: the WAL segment was deleted, truncated or replaced during the repair", d->name);
+    rc = dw_fail(
+        DW_STALE,
+        "discarded the repaired copy of %s: the WAL segment was deleted, truncated or replaced during the repair",
+        d->name);
   if (rc == DW_OK) rc = w->env->ops->rename(w->env, tmp, s->path);
   if (rc == DW_OK) {
     s->end = s->synced = end;

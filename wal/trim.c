@@ -221,8 +221,9 @@ static int verify_head(struct wal *w, const struct segment *s, uint64_t end, str
     enum frame_kind kind;
     rc = frame_next(&scan, &kind);
     if (rc == DW_OK && kind == FRAME_NONE)
-      rc = dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: the WAL segment is damaged; reopen the database to repair it", s->path,
-                   (unsigned long long)scan.off, (unsigned long long)scan.pos.lsn + 1);
+      rc =
+          dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: the WAL segment is damaged; reopen the database to repair it",
+                  s->path, (unsigned long long)scan.off, (unsigned long long)scan.pos.lsn + 1);
   }
   frame_scan_free(&scan);
   return rc;
@@ -326,7 +327,11 @@ int wal_truncate(struct wal *w, const struct wal_pos *pos) {
   int rc = wal_check_running(w);
   if (rc) return rc;
   rc = wal_cursor_open(w, pos, &c);
-  if (rc) return rc == DW_DIVERGED ? dw_fail_prefix(DW_NOT_FOUND, "cannot truncate the WAL: the position is not a block boundary in this log") : rc;
+  if (rc)
+    return rc == DW_DIVERGED
+               ? dw_fail_prefix(DW_NOT_FOUND,
+                                "cannot truncate the WAL: the position is not a block boundary in this log")
+               : rc;
   struct segment *s;
   uint64_t off, epoch = wal_cursor_pos(c).epoch;
   cursor_place(c, &s, &off);

@@ -272,8 +272,8 @@ int wal_append(struct wal *w, struct wal_block **blocks, size_t n, uint64_t epoc
   if (rc || n == 0) return rc;
   struct wal_pos pos = w->newest->end_pos; /* only the appender, us, moves it */
   if (epoch < pos.epoch)
-    return dw_fail(DW_INVALID, "cannot append to the WAL in epoch %llu: the log is already in epoch %llu", (unsigned long long)epoch,
-                   (unsigned long long)pos.epoch);
+    return dw_fail(DW_INVALID, "cannot append to the WAL in epoch %llu: the log is already in epoch %llu",
+                   (unsigned long long)epoch, (unsigned long long)pos.epoch);
   for (size_t i = 0; i < n; i++) {
     struct block_header *h = &blocks[i]->h;
     h->epoch = epoch;
@@ -292,12 +292,16 @@ int wal_append_sealed(struct wal *w, struct wal_block **blocks, size_t n) {
   for (size_t i = 0; i < n; i++) {
     const struct block_header *h = &blocks[i]->h;
     if (h->first_lsn != pos.lsn + 1 || h->epoch < pos.epoch)
-      return dw_fail(DW_DIVERGED, "cannot append the block with LSN %llu, epoch %llu: it does not continue the log, which ends at LSN %llu, epoch %llu",
+      return dw_fail(DW_DIVERGED,
+                     "cannot append the block with LSN %llu, epoch %llu: it does not continue the log, which ends at "
+                     "LSN %llu, epoch %llu",
                      (unsigned long long)h->first_lsn, (unsigned long long)h->epoch, (unsigned long long)pos.lsn,
                      (unsigned long long)pos.epoch);
     if (!block_chain_ok(blocks[i]->bytes, &pos.chain))
-      return dw_fail(DW_DIVERGED, "cannot append the block with LSN %llu: its chain hash does not continue the log, which ends at LSN %llu",
-                     (unsigned long long)h->first_lsn, (unsigned long long)pos.lsn);
+      return dw_fail(
+          DW_DIVERGED,
+          "cannot append the block with LSN %llu: its chain hash does not continue the log, which ends at LSN %llu",
+          (unsigned long long)h->first_lsn, (unsigned long long)pos.lsn);
     pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};
   }
   return append_blocks(w, blocks, n);

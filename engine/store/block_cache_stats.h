@@ -1,5 +1,5 @@
-/* How often reads of single keys found a block of a table file in the cache, and how often they had to read it. Estimates, from a
- * sample of the reads (rocksdb_stats.c). Any thread adds. */
+/* Hit and miss counts of RocksDB's block cache for point reads. They are estimated from a sample of the reads
+ * (rocksdb_stats.c). Any thread may add to them. */
 #ifndef DW_STORE_BLOCK_COUNTS_H
 #define DW_STORE_BLOCK_COUNTS_H
 

@@ -1,4 +1,5 @@
-/* For a store whose iterators and snapshots are made by others: what they are asked goes on to whoever made them. */
+/* Implementations of store_ops for a wrapping store whose iterators and snapshots are created by other stores. Each
+ * function forwards the call to the object's own operations. */
 #ifndef DW_STORE_PASS_H
 #define DW_STORE_PASS_H
 

@@ -10,11 +10,12 @@
 #define UNIT 4096u
 #define DELETED 0x8000u /* in the size: the value is gone; the entry counts as empty and is not saved */
 
-/* 48 bits of a key's hash above its size in units, 16 bits: 64 MiB are 16384. 0: empty. */
+/* An entry has 48 bits of the key's hash, followed by the size in UNITs in 16 bits (64 MiB is 16384). An empty entry
+ * is 0. */
 struct large_values {
   atomic_uint_fast64_t at[SETS][WAYS];
   atomic_uint_fast64_t changes;
-  atomic_bool any; /* has ever been */
+  atomic_bool any; /* a large value was recorded at some time */
 };
 
 struct large_values *large_values_create(void) {
@@ -83,7 +84,7 @@ uint64_t large_values_changes(const struct large_values *l) {
   return l ? atomic_load_explicit(&l->changes, memory_order_relaxed) : 0;
 }
 
-/* number of the set u16, entry u64; as many as there are */
+/* The saved form is a sequence of pairs: set number (u16), entry (u64). */
 #define SAVED_BYTES 10u
 
 int large_values_save(const struct large_values *l, struct buf *out) {
@@ -103,7 +104,7 @@ int large_values_save(const struct large_values *l, struct buf *out) {
 void large_values_load(struct large_values *l, const void *from, size_t n) {
   for (const uint8_t *p = from; l && n >= SAVED_BYTES; p += SAVED_BYTES, n -= SAVED_BYTES) {
     const uint64_t entry = get_u64(p + 2);
-    /* the hash's low bits are the set's number; in between nothing is kept */
+    /* The hash's low bits are the set number. The rest of its low 16 bits are not stored. */
     large_values_note(l, entry >> 16 << 16 | get_u16(p) % SETS, (size_t)size_of(entry));
   }
 }

@@ -1,11 +1,14 @@
-/* Which keys have large values, as a hint.
+/* A table of hints about which keys have large values.
  *
- * How large a value is RocksDB says once all of it has been read and checked, a tenth of a second for the largest. Who serves others
- * meanwhile asks here first. What is written is noted as it comes, what was written before as soon as somebody has read it. The table
- * has a fixed size: where there are more such keys than it holds, the largest stay. So a key that is not here may still have a large
- * value, and, since only hashes are kept, one that is here a small one; both cost time and nothing else.
+ * RocksDB reports a value's size only after reading and verifying all of it, which takes about 100 ms for the
+ * largest values. A thread that also serves other clients checks this table first. A size is recorded when the value
+ * is written, or when an older value is first read.
  *
- * Any thread, no locks. NULL is an empty table that takes nothing. */
+ * The table has a fixed size and keeps the largest entries, so an unlisted key may still have a large value. It
+ * stores only hashes, so a listed key may have a small value. Either mistake costs only time.
+ *
+ * The functions are thread-safe and lock-free. Except in large_values_save, NULL acts as an empty table that ignores
+ * updates. */
 #ifndef DW_LARGE_VALUES_H
 #define DW_LARGE_VALUES_H
 
@@ -15,22 +18,23 @@
 
 #include "wal/base/bytes.h"
 
-#define LARGE_VALUE_BYTES ((size_t)256 << 10) /* to read less takes no longer than a small command's way here and back */
+#define LARGE_VALUE_BYTES ((size_t)256 << 10) /* a smaller value is read within the round trip of a small command */
 
 struct large_values;
 
-struct large_values *large_values_create(void); /* NULL: no memory */
+struct large_values *large_values_create(void); /* returns NULL if memory runs out */
 void large_values_free(struct large_values *);
-/* The key with this hash has a value of `size` bytes now; 0: or none. */
+/* Records that the key with this hash now has a value of `size` bytes. Pass 0 for a deleted key. */
 void large_values_note(struct large_values *, uint64_t hash, size_t size);
-/* About its size, rounded up; 0: it is not known to be large. */
+/* Returns the value's approximate size, rounded up, or 0 if it is not known to be large. */
 size_t large_values_size(const struct large_values *, uint64_t hash);
 /* If the key's large value was deleted or replaced by a small one, returns its size, once. Otherwise returns 0. */
 size_t large_values_take_deleted(struct large_values *, uint64_t hash);
-bool large_values_any(const struct large_values *); /* false: all are small, as far as is known */
+bool large_values_any(const struct large_values *); /* false if no large value has been recorded */
 
-/* As bytes to be kept beside the values. What `load` does not understand it leaves out. */
-uint64_t large_values_changes(const struct large_values *); /* another number: there is something new to save */
+/* Serialization, so that the table can be kept in the store. large_values_load ignores data that it does not
+ * understand. */
+uint64_t large_values_changes(const struct large_values *); /* a counter that changes when there is something new to save */
 int large_values_save(const struct large_values *, struct buf *out);
 void large_values_load(struct large_values *, const void *from, size_t n);
 

@@ -42,9 +42,11 @@ int store_marker_decode(const void *in, size_t n, struct wal_pos *pos) {
   uint32_t version = get_u32(p);
   /* A newer version may have another length and checksum, so it is recognised first. */
   if (version > MARKER_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the store has format %u, but this release reads only formats up to %u; use a newer release",
+    return dw_fail(DW_UNSUPPORTED,
+                   "the store has format %u, but this release reads only formats up to %u; use a newer release",
                    version, MARKER_VERSION);
-  if (n != STORE_MARKER_BYTES) return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: it has the wrong size, %zu bytes", n);
+  if (n != STORE_MARKER_BYTES)
+    return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: it has the wrong size, %zu bytes", n);
   if (version < MARKER_PLAIN || get_u32(p + 4) != 0 || get_u64(p + CHECKSUM_AT) != hash64(p, CHECKSUM_AT)) {
     return dw_fail(DW_CORRUPT, "the store's applied position record is corrupt: invalid header or checksum mismatch");
   }
@@ -61,10 +63,12 @@ int store_check_system_ops(const struct wal_op *ops, size_t n) {
       return dw_fail(DW_INVALID, "cannot write internal metadata to the store: unknown operation type %u", op->type);
     }
     if (op->klen == 0 || op->key[0] != NS_SYSTEM) {
-      return dw_fail(DW_INVALID, "cannot write internal metadata to the store: the key is outside the system namespace");
+      return dw_fail(DW_INVALID,
+                     "cannot write internal metadata to the store: the key is outside the system namespace");
     }
     if (op->klen == STORE_MARKER_KEY_BYTES && memcmp(op->key, STORE_MARKER_KEY, op->klen) == 0) {
-      return dw_fail(DW_INVALID, "cannot write internal metadata to the store: the key is reserved for the applied position");
+      return dw_fail(DW_INVALID,
+                     "cannot write internal metadata to the store: the key is reserved for the applied position");
     }
   }
   return DW_OK;

@@ -1,8 +1,7 @@
-/* A snapshot of the store, and what was to be written to it then: runs of operations (run.h).
+/* A snapshot of the store combined with the runs of operations (run.h) that were not yet written to it at that time.
  *
- * A get asks the runs, the newest first, then the snapshot below; an iterator is one over that, with the same runs laid
- * over it (over.c).
- */
+ * A get searches the runs, newest first, and then the underlying snapshot. An iterator overlays the same runs on an
+ * iterator of that snapshot (over.c). */
 #include <stdlib.h>
 
 #include "engine/store/over.h"

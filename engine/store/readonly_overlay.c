@@ -1,4 +1,4 @@
-/* See readonly_overlay.h. A get looks into the runs, the newest first, then into the store; iterators are over.c's. */
+/* See readonly_overlay.h. A get searches the runs, newest first, and then the store. over.c provides the iterators. */
 #include "engine/store/readonly_overlay.h"
 
 #include <stdlib.h>

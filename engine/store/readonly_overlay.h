@@ -1,11 +1,12 @@
-/* A store that nobody writes to, with what only the log holds laid over it. */
+/* A read-only store, overlaid with the commits that exist only in the WAL. */
 #ifndef DW_STORE_VIEW_H
 #define DW_STORE_VIEW_H
 
 #include "engine/store/run.h"
 
-/* `under`, open read-only, with n runs over it, later ones over earlier ones; `end`: where they stand. Takes over
- * `under` and the runs, also where it fails (DW_NO_MEMORY). What writes is not there: of store_ops the reading half. */
+/* Creates a store that overlays n runs on `under`, which is open read-only; later runs override earlier ones. `end`
+ * is the log position after the last run. Takes ownership of `under` and the runs, even on failure (DW_NO_MEMORY).
+ * The result implements only the read operations of store_ops. */
 int store_view_create(struct store *under, struct run *const *runs, unsigned n, const struct wal_pos *end,
                       struct store **out);
 

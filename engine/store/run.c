@@ -57,7 +57,7 @@ void run_unref(struct run *r) {
 struct wal_op run_op(const struct run *r, uint32_t i) {
   size_t off = r->at[i];
   struct wal_op op = {0};
-  (void)body_next_op(r->in->data, SIZE_MAX, &off, &op); /* valid */
+  (void)body_next_op(r->in->data, SIZE_MAX, &off, &op); /* already validated */
   return op;
 }
 
@@ -65,8 +65,8 @@ struct wal_op run_op(const struct run *r, uint32_t i) {
 
 #define HEAD_BYTES 8u
 
-/* Of what a key has behind the bytes that all have in common. What it lacks counts as zeros: so keys that are equal
- * here may differ, but never the other way round. */
+/* Returns a key's head: its first 8 bytes after the common prefix, padded with zeros. Different keys may have equal
+ * heads, but equal keys never have different heads. */
 static uint64_t head_of(const uint8_t *rest, size_t n) {
   uint8_t first[HEAD_BYTES] = {0};
   memcpy(first, rest, n < HEAD_BYTES ? n : HEAD_BYTES);
@@ -102,7 +102,7 @@ uint32_t runs_common(struct run *const *runs, unsigned n) {
 
 /* ---- searches ------------------------------------------------------------------------------ */
 
-/* How many of the operations from low to high have keys that are less? */
+/* Returns the index of the first operation in [low, high) whose key is not less than `key`, or `high`. */
 static uint32_t before_among(const struct run *r, uint32_t low, uint32_t high, uint8_t ns, const void *key,
                              size_t klen) {
   while (low < high) {
@@ -118,7 +118,7 @@ static uint32_t before_among(const struct run *r, uint32_t low, uint32_t high, u
 
 static uint32_t heads_less(const struct run *r, uint32_t from, uint64_t head) {
   const uint64_t *at = r->head + from;
-  for (uint32_t n = r->count - from; n;) { /* without a branch that nobody can foretell */
+  for (uint32_t n = r->count - from; n;) { /* avoids unpredictable branches */
     const uint32_t half = n / 2;
     const bool less = at[half] < head;
     at = less ? at + half + 1 : at;
@@ -129,20 +129,20 @@ static uint32_t heads_less(const struct run *r, uint32_t from, uint64_t head) {
 
 uint32_t run_before(const struct run *r, uint8_t ns, const void *key, size_t klen) {
   if (!r->count) return 0;
-  if (!r->common) return before_among(r, 0, r->count, ns, key, klen); /* of several namespaces */
+  if (!r->common) return before_among(r, 0, r->count, ns, key, klen); /* the run spans several namespaces */
   const struct wal_op first = run_op(r, 0);
-  const uint32_t common = r->common - 1; /* behind the namespace */
+  const uint32_t common = r->common - 1; /* excludes the namespace byte */
   if (*first.key != ns) return *first.key < ns ? r->count : 0;
   const int c = common ? memcmp(first.key + 1, key ? key : "", klen < common ? klen : common) : 0;
   if (c) return c < 0 ? r->count : 0;
-  if (klen <= common) return 0; /* all begin with it */
+  if (klen <= common) return 0; /* `key` is a prefix of every key in the run */
   const uint64_t head = head_of((const uint8_t *)key + common, klen - common);
   const uint32_t low = heads_less(r, 0, head);
   if (low == r->count || r->head[low] != head) return low;
   return before_among(r, low, head == UINT64_MAX ? r->count : heads_less(r, low, head + 1), ns, key, klen);
 }
 
-/* ---- making them --------------------------------------------------------------------------- */
+/* ---- creating and merging runs ------------------------------------------------------------- */
 
 int run_make(struct run_bytes *in, size_t from, size_t to, uint32_t ops, struct buf *scratch, struct run **out) {
   struct store_body body = {in->data + from, to - from, ops};
@@ -162,7 +162,7 @@ int run_make(struct run_bytes *in, size_t from, size_t to, uint32_t ops, struct 
   }
   for (size_t i = 0; i < count; i++) {
     if (i + 1 < count && sort_same_key(&items[i], &items[i + 1])) continue;
-    r->head[r->count] = items[i].prefix; /* head_of, without a look at the record, which is in no cache */
+    r->head[r->count] = items[i].prefix; /* equals head_of, but avoids a CPU cache miss on the record */
     r->at[r->count++] = (uint32_t)(items[i].op->record - in->data);
   }
   *out = r;
@@ -197,7 +197,7 @@ static bool too_alike(const struct run *longer, const struct run *r) {
   return longer->count / RUNS_RATIO < r->count;
 }
 
-/* The run, and those before it that are less than RUNS_RATIO times as long, become one. */
+/* Merges `r` with the preceding runs that are less than RUNS_RATIO times as long. */
 int runs_push(struct runs *s, struct run *r) {
   unsigned keep = s->count;
   for (; keep && s->run[keep - 1]->count < s->enough && too_alike(s->run[keep - 1], r); keep--) {

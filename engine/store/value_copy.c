@@ -1,4 +1,4 @@
-/* A value as a copy of the caller's own, which may outlive the store: engine/store/store.h. */
+/* Copies a value into memory that the caller owns and that may outlive the store. See engine/store/store.h. */
 #include <stdlib.h>
 #include <string.h>
 

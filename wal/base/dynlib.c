@@ -19,8 +19,9 @@ static int load(const struct late_library *l) {
     void *address = dlsym(handle, f->name);
     if (!address) {
       dlclose(handle);
-      return dw_fail(DW_UNSUPPORTED, "%s needs a newer %s (Debian's package %s): the installed version lacks the function %s", l->needed_by,
-                     l->file, l->package, f->name);
+      return dw_fail(DW_UNSUPPORTED,
+                     "%s needs a newer %s (Debian's package %s): the installed version lacks the function %s",
+                     l->needed_by, l->file, l->package, f->name);
     }
     memcpy(f->pointer, &address, sizeof address);
   }

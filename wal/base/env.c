@@ -14,7 +14,8 @@ int env_pread_exact(struct env *env, struct env_file *f, const char *path, uint6
   size_t got = 0;
   int rc = env->ops->pread(f, off, buf, n, &got);
   if (rc == DW_OK && got != n)
-    rc = dw_fail(DW_CORRUPT, "%s: the file is too short: it ends at offset %llu, but %zu bytes were expected at offset %llu", path,
+    rc = dw_fail(DW_CORRUPT,
+                 "%s: the file is too short: it ends at offset %llu, but %zu bytes were expected at offset %llu", path,
                  (unsigned long long)(off + got), n, (unsigned long long)off);
   return rc;
 }
@@ -32,7 +33,8 @@ int env_read_file(struct env *env, const char *path, size_t max, uint8_t **out, 
   if (rc) return rc;
   rc = env->ops->size(f, &size);
   if (rc == DW_OK && size > max)
-    rc = dw_fail(DW_CORRUPT, "%s: the file is too large: %llu bytes, at most %zu expected", path, (unsigned long long)size, max);
+    rc = dw_fail(DW_CORRUPT, "%s: the file is too large: %llu bytes, at most %zu expected", path,
+                 (unsigned long long)size, max);
   if (rc == DW_OK && !(data = malloc(size ? (size_t)size : 1))) rc = dw_fail_nomem((size_t)size);
   if (rc == DW_OK) rc = env_pread_exact(env, f, path, 0, data, (size_t)size);
   env->ops->close(f);

@@ -254,8 +254,9 @@ static int posix_lock(struct env *env, const char *path, struct env_file **out) 
   if (flock(fd, LOCK_EX | LOCK_NB)) {
     int err = errno;
     close(fd);
-    return err == EWOULDBLOCK ? dw_fail(DW_LOCKED, "%s is locked by another process, or by another open handle in this process", path)
-                              : dw_fail_errno(err, "lock %s", path);
+    return err == EWOULDBLOCK
+               ? dw_fail(DW_LOCKED, "%s is locked by another process, or by another open handle in this process", path)
+               : dw_fail_errno(err, "lock %s", path);
   }
   say_locked(fd, F_WRLCK);
   int rc = file_new(fd, path, out);

@@ -75,7 +75,11 @@ static int shut_entry(int dir, const char *name, const struct acl *acl, int dept
   bool folder = S_ISDIR(st.st_mode);
   if (!folder && !(S_ISREG(st.st_mode) && st.st_mode & OTHERS)) return DW_OK;
   int fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = DW_OK;
-  if (fd < 0) return st.st_mode & OTHERS ? dw_fail_errno(errno, "%s is still accessible to other users: cannot open it to change its permissions", name) : rc;
+  if (fd < 0)
+    return st.st_mode & OTHERS
+               ? dw_fail_errno(errno, "%s is still accessible to other users: cannot open it to change its permissions",
+                               name)
+               : rc;
   if (fstat(fd, &st) == 0) rc = shut(fd, &st, name);
   if (!folder) {
     close(fd);

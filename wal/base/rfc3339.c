@@ -76,10 +76,11 @@ static int refuse_without_zone(const char *text, struct tm local) {
   if (!ahead)
     return dw_fail(
         DW_INVALID,
-        "the time %s has no time zone: write %sZ for UTC (this machine's zone), or add your own offset, as in %s+05:30", text,
-        text, text);
-  return dw_fail(DW_INVALID, "the time %s has no time zone: write %sZ for UTC, or %s%c%02ld:%02ld for this machine's zone",
-                 text, text, text, ahead < 0 ? '-' : '+', labs(ahead) / 60, labs(ahead) % 60);
+        "the time %s has no time zone: write %sZ for UTC (this machine's zone), or add your own offset, as in %s+05:30",
+        text, text, text);
+  return dw_fail(DW_INVALID,
+                 "the time %s has no time zone: write %sZ for UTC, or %s%c%02ld:%02ld for this machine's zone", text,
+                 text, text, ahead < 0 ? '-' : '+', labs(ahead) / 60, labs(ahead) % 60);
 }
 
 int moment_parse(const char *text, uint64_t *ns) {
@@ -89,7 +90,8 @@ int moment_parse(const char *text, uint64_t *ns) {
   time_t s;
   const char *p = text;
   if (!take_clock(&p, &tm, &fraction) || (*p && !parse_zone(p, &ahead_s)))
-    return dw_fail(DW_INVALID, "invalid timestamp: expected a date, a time of day and a time zone, as in " EXAMPLE " or 2026-12-19T08:35Z");
+    return dw_fail(DW_INVALID, "invalid timestamp: expected a date, a time of day and a time zone, as in " EXAMPLE
+                               " or 2026-12-19T08:35Z");
   if (!in_calendar(&tm, &s)) return dw_fail(DW_INVALID, "%s is not a valid date or time", text);
   if (!*p) return refuse_without_zone(text, tm);
   s -= ahead_s;

@@ -47,10 +47,10 @@ int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char 
   if (!err) return DW_OK;
   free(s);
   char reason[128];
-  return dw_fail(
-      DW_NO_MEMORY,
-      "cannot start thread %s: the thread limit was reached (ulimit -u, pids.max), or there is no memory for its stack: %s", name,
-      strerror_r(err, reason, sizeof reason));
+  return dw_fail(DW_NO_MEMORY,
+                 "cannot start thread %s: the thread limit was reached (ulimit -u, pids.max), or there is no memory "
+                 "for its stack: %s",
+                 name, strerror_r(err, reason, sizeof reason));
 }
 
 /* ---- checking that threads can be started ---------------------------------------------------- */

@@ -5,21 +5,22 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define AT_ONCE 64u /* that are asked for while scans wait */
-/* To leave the files' iterator for; fewer are read from them once more, and joined to others. */
+#define AT_ONCE 64u /* ranges that are checked per lock acquisition */
+/* The minimum size for which a scan leaves the store's iterator. Smaller ranges are read again and merged with their
+ * neighbors. */
 #define WORTH_RECORDS 24u
-#define LOOKS 8u /* for one that is worth it */
+#define LOOKS 8u /* small ranges to skip in search of a larger one */
 #define SAY_SHARE 64u
 
 struct stretches {
   pthread_mutex_t mu; /* guards the rest */
   struct stretch *root, *oldest, *newest;
-  size_t bytes, limit, said; /* said: see stretches_add */
+  size_t bytes, limit, said; /* said: `bytes` when the caller was last notified; see range_cache_add */
   uint64_t state;
   uint32_t random;
 };
 
-/* ---- one ----------------------------------------------------------------------------------- */
+/* ---- a single range ------------------------------------------------------------------------ */
 
 static int compare(const struct stretch *s, const void *key, size_t klen) {
   return key_cmp(stretch_from(s), s->from_n, key, klen);
@@ -47,7 +48,7 @@ void stretch_unref(struct stretch *s) {
   if (s && atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) == 1) free(s);
 }
 
-/* Its edges and records are to come. */
+/* The caller fills in the bounds and records. */
 static struct stretch *stretch_new(uint32_t count, size_t bytes, uint64_t state) {
   const size_t size = sizeof(struct stretch) + (count + 1) * sizeof(uint32_t) + bytes;
   struct stretch *s = malloc(size);
@@ -57,7 +58,8 @@ static struct stretch *stretch_new(uint32_t count, size_t bytes, uint64_t state)
   return s;
 }
 
-/* Of two neighbours; NULL: they are too much for one. */
+/* Returns the concatenation of two ranges, or NULL if they are not adjacent, are too large together, or memory runs
+ * out. */
 static struct stretch *join(const struct stretch *a, const struct stretch *b) {
   const uint32_t a_head = a->from_n + a->to_n, b_head = b->from_n + b->to_n;
   const uint32_t a_n = a->at[a->count] - a_head, b_n = b->at[b->count] - b_head, head = a->from_n + b->to_n;
@@ -78,7 +80,7 @@ static struct stretch *join(const struct stretch *a, const struct stretch *b) {
   return s;
 }
 
-/* ---- making one ---------------------------------------------------------------------------- */
+/* ---- building a range ---------------------------------------------------------------------- */
 
 bool filling_begin(struct filling *f, const void *from, size_t n) {
   if (n > STRETCH_EDGE_BYTES) return false;
@@ -116,9 +118,9 @@ struct stretch *filling_end(const struct filling *f, const void *to, size_t n, u
   return s;
 }
 
-/* ---- a treap by where they begin; mu held, as in all that follows -------------------------------- */
+/* ---- a treap ordered by start key; the static functions below require mu -------------------- */
 
-/* Not treap.h's: that needs memory to take something out, and what is not true any more has to go. */
+/* treap.h is not used because its removal allocates memory, and removing a stale range must never fail. */
 
 static struct stretch *merge(struct stretch *a, struct stretch *b) {
   if (!a || !b) return a ? a : b;
@@ -142,7 +144,7 @@ static void split(struct stretch *t, const struct stretch *by, struct stretch **
   }
 }
 
-/* The last one that begins at the key or before. */
+/* Returns the last range that starts at or before `key`. */
 static struct stretch *at_or_before(const struct stretches *c, const void *key, size_t klen) {
   struct stretch *best = NULL;
   for (struct stretch *s = c->root; s;) {
@@ -153,7 +155,7 @@ static struct stretch *at_or_before(const struct stretches *c, const void *key, 
   return best;
 }
 
-/* The first one that begins behind it. */
+/* Returns the first range that starts after `key`. */
 static struct stretch *behind(const struct stretches *c, const void *key, size_t klen) {
   struct stretch *best = NULL;
   for (struct stretch *s = c->root; s;) {
@@ -164,7 +166,7 @@ static struct stretch *behind(const struct stretches *c, const void *key, size_t
   return best;
 }
 
-/* ---- in and out ---------------------------------------------------------------------------- */
+/* ---- insertion and eviction ---------------------------------------------------------------- */
 
 static void to_newest(struct stretches *c, struct stretch *s) {
   s->older = c->newest;
@@ -213,7 +215,8 @@ static bool make_room(struct stretches *c) {
   return lacks;
 }
 
-/* Many small ones would be a search for each. Returns the one that has b's records. */
+/* Merges two neighbors if possible, because each range costs a scan one lookup. Returns the range that holds b's
+ * records. */
 static struct stretch *joined(struct stretches *c, struct stretch *a, struct stretch *b) {
   struct stretch *both = a && b ? join(a, b) : NULL;
   if (!both) return b;
@@ -223,7 +226,7 @@ static struct stretch *joined(struct stretches *c, struct stretch *a, struct str
   return both;
 }
 
-/* In place of what it covers. */
+/* Inserts `s`, replacing the ranges that start inside it. */
 static bool add(struct stretches *c, struct stretch *s) {
   struct stretch *before = at_or_before(c, stretch_from(s), s->from_n), *next;
   const bool large = s->size > c->limit;
@@ -270,14 +273,14 @@ void stretches_next(struct stretches *c, uint64_t state, const void *key, size_t
   pthread_mutex_lock(&c->mu);
   const struct stretch *s = behind(c, key, klen);
   for (unsigned i = 0; s && (s->count < WORTH_RECORDS || s->state > state); i++)
-    s = i < LOOKS ? behind(c, stretch_from(s), s->from_n) : NULL; /* all that are passed go with what is brought */
+    s = i < LOOKS ? behind(c, stretch_from(s), s->from_n) : NULL; /* the new range will replace the skipped ones */
   next->there = s;
   next->n = s ? s->from_n : 0;
   if (next->n) memcpy(next->key, stretch_from(s), next->n);
   pthread_mutex_unlock(&c->mu);
 }
 
-/* ---- the files change ------------------------------------------------------------------------ */
+/* ---- invalidation -------------------------------------------------------------------------- */
 
 uint64_t stretches_state(struct stretches *c) {
   pthread_mutex_lock(&c->mu);
@@ -299,8 +302,9 @@ static bool has_key_of(const struct stretch *s, uint8_t ns, const struct run *r)
   return *op.key == ns && reaches(s, op.key + 1, op.klen - 1);
 }
 
-/* Between two rounds an older one may be joined with a new one before or behind it. So each round begins with the one
- * that has the place where the last one ended: what was not asked yet is in that, or behind it. */
+/* The lock is released between rounds, and an old range may then be merged with a new neighbor. Each round therefore
+ * starts with the range that covers the position where the last round ended. All unchecked records are in that range
+ * or after it. */
 void stretches_forget(struct stretches *c, uint8_t ns, struct run *const *runs, unsigned n) {
   struct stretch_edge last = {0};
   for (bool more = true; more;) {
@@ -329,7 +333,7 @@ void stretches_clear(struct stretches *c) {
   pthread_mutex_unlock(&c->mu);
 }
 
-/* ---- all ------------------------------------------------------------------------------------- */
+/* ---- lifecycle ----------------------------------------------------------------------------- */
 
 struct stretches *stretches_new(void) {
   struct stretches *c = calloc(1, sizeof *c);

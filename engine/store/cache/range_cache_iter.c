@@ -9,15 +9,15 @@
 #include "wal/base/status.h"
 
 #define WORTH_BYTES (256u << 10)
-#define PIECE 64u       /* of the cache: it is divided anew, and the store below hears of it, by so much at a time */
-#define LEAVES 8u       /* likewise: so much is always left to the store below */
-#define TRIAL 2u        /* judged when so many times what there is room for was brought */
-#define WORTH_HITS 4u   /* of so many iterators one should do without the files */
-#define REST 16u        /* else they are not asked for so many times as long */
-#define JUDGED 256u     /* at least */
-#define BRINGS_SHARE 8u /* of all there can be: a walk over all keys drives out no more */
+#define PIECE 64u       /* the budget is rebalanced in steps of 1/64 */
+#define LEAVES 8u       /* the block cache always keeps 1/8 of the budget */
+#define TRIAL 2u        /* evaluate the hit rate after inserting this multiple of the capacity */
+#define WORTH_HITS 4u   /* at least one in this many iterators should be served from the cache alone */
+#define REST 16u        /* otherwise the cache is bypassed for this multiple of the trial's length */
+#define JUDGED 256u     /* minimum number of iterators in a trial */
+#define BRINGS_SHARE 8u /* one iterator may fill 1/8 of the capacity, so a full scan evicts no more */
 
-/* The files as they are between two changes. */
+/* A shared snapshot of the files between two changes. */
 struct point {
   atomic_uint refs;
   struct store_snap *snap;
@@ -28,20 +28,20 @@ struct scans {
   struct stretches *all;
   uint64_t cache_bytes;
   atomic_uint_fast64_t told, limit;
-  _Atomic(struct bringing *) spare;     /* one that nobody uses: its pages are there already */
-  atomic_uint_fast64_t brought, opened; /* since the last judgement: bytes; iterators that needed the files */
+  _Atomic(struct bringing *) spare;     /* an unused buffer, kept to avoid page faults */
+  atomic_uint_fast64_t brought, opened; /* in this trial: bytes inserted; iterators that read the files */
   pthread_mutex_t mu;                   /* guards the rest */
-  uint64_t beside, wanted;              /* the cache of records has; stretches may have, if there is as much */
-  uint64_t made, rests;                 /* iterators since the last judgement; that are to be the store's own */
-  struct point *point;                  /* the present one; NULL: nobody has asked yet */
+  uint64_t beside, wanted; /* bytes that the row cache uses; bytes that the range cache may use if available */
+  uint64_t made, rests;    /* iterators in this trial; iterators that will still bypass the cache */
+  struct point *point;     /* the current snapshot; NULL until it is first needed */
   bool closed;
 };
 
-/* What the files' iterator passes. */
+/* Collects the records that the store's iterator passes, for insertion into the cache. */
 struct bringing {
   bool on;
   size_t bytes;
-  struct stretch_edge next; /* there it ends */
+  struct stretch_edge next; /* collection stops here, at the next cached range */
   struct filling filling;
 };
 
@@ -49,14 +49,14 @@ struct scan {
   struct store_iter base;
   struct scans *in;
   struct point *point;
-  uint64_t state;            /* of the stretches that are true for it */
-  struct store_iter *files;  /* NULL: was not needed yet */
-  struct stretch *at;        /* it stands here, at `which`; NULL: where `files` does */
-  uint32_t which, low, high; /* low to high: those in the range */
+  uint64_t state;            /* selects the cached ranges that are valid for this iterator */
+  struct store_iter *files;  /* the store's iterator; NULL until it is needed */
+  struct stretch *at;        /* the current range, at index `which`; NULL if `files` holds the position */
+  uint32_t which, low, high; /* indexes from low up to high are within `range` */
   bool valid;
-  int failed;                /* there was no memory for `files` */
-  struct bringing *bringing; /* NULL: likewise */
-  dw_range range;            /* in `bounds` */
+  int failed;                /* the error from creating `files` */
+  struct bringing *bringing; /* NULL until it is needed */
+  dw_range range;            /* its keys point into `bounds` */
   char bounds[];
 };
 
@@ -66,7 +66,7 @@ static struct scan *scan_of(struct store_iter *it) {
   return (struct scan *)it;
 }
 
-/* ---- points ---------------------------------------------------------------------------------- */
+/* ---- shared snapshots ------------------------------------------------------------------------ */
 
 static void point_unref(struct scans *a, struct point *p) {
   if (!p || atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel) > 1) return;
@@ -74,7 +74,7 @@ static void point_unref(struct scans *a, struct point *p) {
   free(p);
 }
 
-/* mu held. */
+/* Requires mu. */
 static int point_make(struct scans *a) {
   struct point *p = malloc(sizeof *p);
   if (!p) return dw_fail_nomem(sizeof *p);
@@ -87,14 +87,15 @@ static int point_make(struct scans *a) {
   return rc;
 }
 
-/* ---- bringing what is missing ---------------------------------------------------------------- */
+/* ---- filling the cache ----------------------------------------------------------------------- */
 
 static uint64_t part_of(const struct scans *a, unsigned share) {
   return a->cache_bytes / share;
 }
 
-/* Whoever brings more gets more: scans where there was no room for what they bring, gets with each piece that they
- * filled. */
+/* Divides the memory budget by demand. The range cache's share grows when an insert lacks capacity, and shrinks each
+ * time the row cache fills a chunk. `more` is the change of that share. `row_cache_bytes` is UINT64_MAX if it has
+ * not changed. */
 static void divide(struct scans *a, int64_t more, uint64_t beside) {
   pthread_mutex_lock(&a->mu);
   const uint64_t all = a->cache_bytes - part_of(a, LEAVES);
@@ -110,7 +111,7 @@ static void divide(struct scans *a, int64_t more, uint64_t beside) {
   if (tells) a->under->ops->cached_in_front(a->under, taken);
 }
 
-/* With all there is up to `to`. */
+/* Inserts the collected records, which are all records before `to`. */
 static void bring(struct scan *s, const void *to, size_t n) {
   struct bringing *b = s->bringing;
   b->bytes += b->filling.len;
@@ -118,7 +119,8 @@ static void bring(struct scan *s, const void *to, size_t n) {
   if (stretches_add(s->in->all, filling_end(&b->filling, to, n, s->state))) divide(s->in, b->filling.len, UINT64_MAX);
 }
 
-/* The last key that was passed is the last one that is known of. */
+/* Inserts what was collected so far. The range ends just after the last key, because nothing is known about later
+ * keys. */
 static void stop_bringing(struct scan *s) {
   struct bringing *b = s->bringing;
   if (!b || !b->on) return;
@@ -128,7 +130,7 @@ static void stop_bringing(struct scan *s) {
   const size_t n = get_u16(last);
   if (n >= sizeof b->next.key) return;
   memcpy(b->next.key, last + 2, n);
-  b->next.key[n] = 0; /* right behind it */
+  b->next.key[n] = 0; /* the smallest key after it */
   bring(s, b->next.key, n + 1);
 }
 
@@ -145,7 +147,8 @@ static void begin_bringing(struct scan *s, const void *key, size_t n) {
   if (b->on) stretches_next(s->in->all, s->state, b->filling.bytes, n, &b->next);
 }
 
-/* The files' iterator has gone on. True: a stretch begins here, or before. */
+/* Call this after the store's iterator has moved. Returns true if it has reached or passed the start of a cached
+ * range. */
 static bool arrive(struct scan *s) {
   const struct store_ops *ops = s->files->ops;
   struct bringing *b = s->bringing;
@@ -171,7 +174,7 @@ static bool arrive(struct scan *s) {
   return false;
 }
 
-/* ---- moves ----------------------------------------------------------------------------------- */
+/* ---- positioning ----------------------------------------------------------------------------- */
 
 static bool open_files(struct scan *s) {
   struct store_snap *snap = s->point->snap;
@@ -185,7 +188,8 @@ static bool in_range(const struct scan *s, const void *key, size_t n) {
   return !s->range.to || key_cmp(key, n, s->range.to, s->range.to_len) < 0;
 }
 
-/* True: there is nothing here, and it may go on behind the stretch. */
+/* Seeks to `key` within a cached range. Returns true if the range has no such record and the scan may continue after
+ * it. */
 static bool stand(struct scan *s, struct stretch *at, const void *key, size_t n) {
   const dw_range *r = &s->range;
   s->at = at;
@@ -196,7 +200,7 @@ static bool stand(struct scan *s, struct stretch *at, const void *key, size_t n)
   return !s->valid && s->high == at->count && !at->endless;
 }
 
-/* To the first key from here on. The bytes of `key` may be those of the stretch that is left. */
+/* Moves to the first key at or after `key`. `key` may point into the cached range that the iterator is leaving. */
 static void go_on(struct scan *s, const void *key, size_t n) {
   s->valid = false;
   for (bool again = true; again && in_range(s, key, n);) {
@@ -266,7 +270,8 @@ static void scan_prev(struct store_iter *it) {
     size_t n;
     const char *key = stretch_key(s->at, s->which, &n);
     s->files->ops->iter_seek(s->files, key, n);
-    /* Made during a change the files may lack this key, if something in front has it: and be at their end. */
+    /* If the iterator was created during a change, the files may lack this key (the write buffer has it), so the
+     * seek can reach their end. */
     if (!s->files->ops->iter_valid(s->files)) {
       s->files->ops->iter_last(s->files);
       return stand_in_files(s);
@@ -292,7 +297,7 @@ static const char *scan_value(const struct store_iter *it, size_t *n) {
 
 static int scan_status(const struct store_iter *it) {
   const struct scan *s = (const struct scan *)it;
-  if (s->failed) return dw_fail(s->failed, "the store's files could not be asked");
+  if (s->failed) return dw_fail(s->failed, "cannot create an iterator over the store's files");
   return s->files ? s->files->ops->iter_status(s->files) : DW_OK;
 }
 
@@ -311,7 +316,7 @@ static uint64_t scan_space(const struct store_iter *it, const void *from, size_t
   return s->files ? s->files->ops->iter_space(s->files, from, from_n, to, to_n) : 0;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- creating and destroying iterators ------------------------------------------------------- */
 
 static void scan_destroy(struct store_iter *it) {
   if (!it) return;
@@ -331,8 +336,8 @@ static const void *copy_end(char **to, const void *end, size_t n) {
   return *to - n;
 }
 
-/* Where scans meet next to nothing that others have brought, to bring it costs them a tenth, and memory. By how much
- * the stretches' share is to change now; mu held. */
+/* Suspends caching if the hit rate is low, because filling the cache costs memory and about 10% of a scan's time.
+ * Returns the change of the range cache's share in bytes. Requires mu. */
 static int64_t judge(struct scans *a) {
   const int64_t all = (int64_t)a->cache_bytes;
   if (a->rests) return --a->rests ? 0 : all;
@@ -379,9 +384,9 @@ int scans_iter(struct scans *a, const dw_range *range, struct store_iter **out) 
   return DW_OK;
 }
 
-/* ---- the files change ------------------------------------------------------------------------ */
+/* ---- invalidation ---------------------------------------------------------------------------- */
 
-/* From now on new iterators are of another point. */
+/* Makes later iterators use a new snapshot and generation. */
 static void turn(struct scans *a, bool closed) {
   pthread_mutex_lock(&a->mu);
   struct point *old = a->point;
@@ -413,7 +418,7 @@ void scans_open(struct scans *a) {
   turn(a, false);
 }
 
-/* ---- all ------------------------------------------------------------------------------------- */
+/* ---- shared state ---------------------------------------------------------------------------- */
 
 void scans_beside(struct scans *a, uint64_t bytes) {
   divide(a, -(int64_t)part_of(a, PIECE), bytes);

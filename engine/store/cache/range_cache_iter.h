@@ -1,16 +1,19 @@
-/* Iterators over the files of a store: by stretches (range_cache.h) where there are any, else by the store's own iterator, which
- * brings what is missing as it goes.
+/* Iterators over a store's files that use the range cache (range_cache.h). On a miss they fall back to the store's
+ * own iterator and fill the cache as they advance.
  *
- * To make one costs next to nothing: all that are made between two changes of the files share one point in time, a snapshot
- * of the store below, and its iterator is made only where a stretch is missing.
+ * Creating an iterator is cheap. All iterators created between two changes of the files share one snapshot of the
+ * underlying store, and the store's iterator is created only on a miss.
  *
- * Who changes the files calls
+ * A writer that changes the files must call:
  *
- *   scans_changed            behind the change, before what hides it from new iterators ceases to do so
- *   scans_close, scans_open  around it, where nothing hides it: in between iterators are the store's own
+ *   range_iters_changed                       after the change, while a memtable still shadows it for new
+ *                                             iterators
+ *   range_iters_suspend, range_iters_resume   around a change that no memtable shadows; in between, new
+ *                                             iterators bypass the cache
  *
- * An iterator that is made while the files change, behind something that hides it, may or may not have the change below; so may
- * what it brings, which nobody but its like sees before scans_changed. */
+ * An iterator created during a shadowed change may or may not see that change in the files, and the same holds for
+ * the ranges that it caches. This is safe, because until range_iters_changed only iterators with the same memtable
+ * on top can see those ranges. */
 #ifndef DW_STORE_SCAN_H
 #define DW_STORE_SCAN_H
 
@@ -19,18 +22,22 @@
 
 struct scans;
 
-/* Over `under`, of whose block cache of so many bytes they take a part as they fill. NULL: too few, or no memory. */
+/* Creates the shared state for iterators over `under`. As the range cache fills, it takes a share of the
+ * `cache_bytes` of that store's block cache. Returns NULL if `cache_bytes` is too small or memory runs out. */
 struct scans *scans_new(struct store *under, uint64_t cache_bytes);
-void scans_free(struct scans *); /* NULL is fine. Before `under` is closed; no iterator may be left */
-/* The cache of single records has so many of these bytes, and another piece of it is full. `under` hears of it from here. */
+void scans_free(struct scans *); /* Accepts NULL. Call it after destroying all iterators and before closing `under`. */
+/* Reports that the row cache has filled another chunk and now uses `bytes` of the shared budget. This function
+ * passes the total on to `under`. */
 void scans_beside(struct scans *, uint64_t bytes);
 
-/* In user keys, as iter_range. Nobody else changes whether the front hides what is written meanwhile. */
+/* Creates an iterator over user keys, like store_ops.iter_range. During the call, no other thread may change which
+ * writes the write buffer shadows. */
 int scans_iter(struct scans *, const dw_range *, struct store_iter **out);
 
-/* Also where it failed. The runs have all keys that were written; 0 of them: any key may have been. */
+/* Reports a write to the files, even a failed one. The runs hold all keys that were written. If n is 0, any key may
+ * have changed. */
 void scans_changed(struct scans *, struct run *const *, unsigned n);
-bool scans_any(struct scans *); /* is there anything that could be forgotten? */
+bool scans_any(struct scans *); /* returns true if any range is cached */
 void scans_close(struct scans *);
 void scans_open(struct scans *);
 

@@ -1,10 +1,9 @@
 /* See row_cache.h.
  *
- *   slots    8 to a cache line, which the key's hash chooses: 16 bits of the hash, and where the record begins
- *   records  klen, vlen, key, value; never changed while a slot leads to them, nor while a reader may have come by one.
- *            Also of keys that the files do not have: vlen is ABSENT
- *   voids    a counter for some of the hashes, and one for all: what a ticket is made of
- */
+ *   slots     8 per CPU cache line, which the key's hash selects. Each has 16 hash bits and a record's offset.
+ *   records   klen, vlen, key, value. Immutable while a slot or a reader refers to them. If the files lack the
+ *             key, vlen is ABSENT.
+ *   versions  invalidation counters, each for a group of hashes. A ticket combines one of them with `all`. */
 #include "engine/store/cache/row_cache.h"
 
 #include <pthread.h>
@@ -19,18 +18,18 @@
 #define WAYS 8u
 #define VOIDS 4096u
 #define CHUNKS_MIN 32u
-#define CHUNK_MAX_BYTES ((size_t)1 << 20) /* no write to the files waits for longer than it takes to clear one */
-#define SPARE 2u                          /* chunks that are ready, or there is time to clear one */
+#define CHUNK_MAX_BYTES ((size_t)1 << 20) /* limits how long an eviction can delay a write to the files */
+#define SPARE 2u                          /* evict when fewer chunks than this are empty */
 #define RECORD_MAX 16384u
-#define AT_ONCE 64u /* records that a writer forgets, or clears, while readers can keep nothing */
+#define AT_ONCE 64u /* records to invalidate or evict per lock acquisition */
 #define UNIT 8u
-#define PLACE_MASK 0xffffffffffffull /* of a slot: in UNITs, from 1 */
+#define PLACE_MASK 0xffffffffffffull /* a slot's record offset, in UNITs, starting at 1 */
 
 #define ABSENT UINT32_MAX
 
 struct record {
   uint16_t klen;
-  atomic_uchar found; /* since it stands here */
+  atomic_uchar found; /* had a hit since it was stored here */
   uint32_t vlen;
   uint8_t data[];
 };
@@ -43,20 +42,20 @@ struct store_cache {
   unsigned chunks;
 
   atomic_uint voids[VOIDS];
-  atomic_uint all; /* odd: closed */
+  atomic_uint all; /* invalidation counter for all keys; odd while suspended */
 
   pthread_mutex_t mu;
-  size_t *len;        /* mu, as all that follows; of each chunk */
-  uint64_t kept;      /* since all was forgotten */
-  unsigned at, ready; /* chunk that is being filled; empty ones behind it */
+  size_t *len;        /* bytes used in each chunk; mu guards this and the fields up to `seats` */
+  uint64_t kept;      /* records inserted since the cache was last cleared */
+  unsigned at, ready; /* the chunk being filled; the number of empty chunks after it */
   unsigned unused;    /* chunks that were never filled */
-  unsigned hand;      /* whose turn it is to leave a full bucket */
-  uint8_t *once;      /* a byte of bits for each slot: a hash was brought, and not kept */
+  unsigned hand;      /* selects the slot to replace in a full bucket */
+  uint8_t *once;      /* admission filter, 8 bits per slot: hashes that were offered once */
   size_t once_count;
 
   struct {
     atomic_uint_fast64_t hits, misses;
-    char pad[48]; /* no two in one cache line */
+    char pad[48]; /* avoids false sharing */
   } seats[READER_SEATS];
 };
 
@@ -84,7 +83,7 @@ static size_t record_bytes(size_t klen, size_t vlen) {
   return (sizeof(struct record) + klen + vlen + UNIT - 1) / UNIT * UNIT;
 }
 
-/* Without records. */
+/* Returns the cache's overhead, excluding records. */
 static size_t own_bytes(const struct store_cache *c) {
   return sizeof *c + c->buckets * WAYS * (sizeof *c->slots + 1) + c->chunks * sizeof *c->len;
 }
@@ -119,7 +118,7 @@ void store_cache_free(struct store_cache *c) {
 
 /* ---- readers ------------------------------------------------------------------------------- */
 
-/* Another thread of this seat may count at the same time: then one is lost, which is cheaper than to wait for it. */
+/* Threads that share a slot may lose an increment. That is cheaper than an atomic addition. */
 static void count(atomic_uint_fast64_t *n) {
   atomic_store_explicit(n, atomic_load_explicit(n, memory_order_relaxed) + 1, memory_order_relaxed);
 }
@@ -160,7 +159,7 @@ uint64_t store_cache_ask(struct store_cache *c, uint64_t hash) {
   return all << 32 | atomic_load_explicit(&c->voids[hash % VOIDS], memory_order_acquire);
 }
 
-/* A place for one more; NULL: none. mu held. */
+/* Allocates space for a record, or returns NULL if no chunk is free. Requires mu. */
 static struct record *reserve(struct store_cache *c, size_t bytes, bool *next) {
   if (c->len[c->at] + bytes > c->chunk_bytes) {
     if (!c->ready) return NULL;
@@ -174,19 +173,19 @@ static struct record *reserve(struct store_cache *c, size_t bytes, bool *next) {
   return r;
 }
 
-/* Has it been brought before? mu held. */
+/* Returns true if this hash was offered before, and remembers it otherwise. Requires mu. */
 static bool second_time(struct store_cache *c, uint64_t hash) {
   const size_t bits = 8 * c->buckets * WAYS, at = (hash >> 16) % bits;
   if (c->once[at / 8] >> at % 8 & 1) return true;
   c->once[at / 8] = (uint8_t)(c->once[at / 8] | 1u << at % 8);
-  if (++c->once_count > bits / 16) { /* or it knows those that never came */
+  if (++c->once_count > bits / 16) { /* reset before false positives become common */
     memset(c->once, 0, bits / 8);
     c->once_count = 0;
   }
   return false;
 }
 
-/* Its own if it is there, else an empty one, else one in turn. mu held. */
+/* Returns the key's existing slot, or else an empty one, or else one chosen round-robin. Requires mu. */
 static atomic_uint_fast64_t *slot_to_take(struct store_cache *c, uint64_t hash, const void *key, size_t klen) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash), *empty = NULL;
   for (unsigned i = 0; i < WAYS; i++) {
@@ -221,7 +220,7 @@ bool store_cache_keep(struct store_cache *c, uint64_t ticket, uint64_t hash, con
 
 /* ---- writers ------------------------------------------------------------------------------- */
 
-/* mu held. */
+/* Requires mu. */
 static void forget_one(struct store_cache *c, uint64_t hash) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   atomic_fetch_add_explicit(&c->voids[hash % VOIDS], 1, memory_order_release);
@@ -230,7 +229,7 @@ static void forget_one(struct store_cache *c, uint64_t hash) {
       atomic_store_explicit(&slots[i], 0, memory_order_release);
 }
 
-/* Their lines come from memory while the first is being looked at. */
+/* Prefetches all buckets first, so that their CPU cache misses overlap. */
 static void forget_some(struct store_cache *c, const uint64_t *hashes, size_t n) {
   for (size_t i = 0; i < n; i++) __builtin_prefetch(bucket_of(c, hashes[i]));
   pthread_mutex_lock(&c->mu);
@@ -238,11 +237,11 @@ static void forget_some(struct store_cache *c, const uint64_t *hashes, size_t n)
   pthread_mutex_unlock(&c->mu);
 }
 
-/* Who only writes pays nothing for it. */
+/* The fast path for write-only workloads. Returns true if the cache is empty. */
 static bool forget_nothing(struct store_cache *c) {
   pthread_mutex_lock(&c->mu);
   const bool nothing = !c->kept;
-  if (nothing) atomic_fetch_add(&c->all, 2); /* but for those who are about to bring something */
+  if (nothing) atomic_fetch_add(&c->all, 2); /* invalidates the tickets of readers that are about to insert */
   pthread_mutex_unlock(&c->mu);
   return nothing;
 }
@@ -276,7 +275,7 @@ void store_cache_open(struct store_cache *c) {
   atomic_fetch_add(&c->all, 1);
 }
 
-/* ---- room ---------------------------------------------------------------------------------- */
+/* ---- eviction ------------------------------------------------------------------------------ */
 
 bool store_cache_wants_room(struct store_cache *c) {
   pthread_mutex_lock(&c->mu);
@@ -285,14 +284,14 @@ bool store_cache_wants_room(struct store_cache *c) {
   return wants;
 }
 
-/* Its slot is emptied, or leads to a copy. mu held. */
+/* Clears the record's slot, or points it to a copy if the record had a hit. Requires mu. */
 static void leave(struct store_cache *c, struct record *r, size_t bytes, size_t *moved) {
   const uint64_t hash = hash64(r->data, r->klen), slot = slot_for(c, hash, r);
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   for (unsigned i = 0; i < WAYS; i++) {
     if (atomic_load_explicit(&slots[i], memory_order_relaxed) != slot) continue;
     bool next;
-    /* Not all of them: who is asked for now has to get in, too. */
+    /* Copy at most 3/4 of a chunk, to leave space for new records. */
     struct record *copy =
         atomic_load_explicit(&r->found, memory_order_relaxed) && *moved + bytes <= c->chunk_bytes / 4 * 3
             ? reserve(c, bytes, &next)

@@ -1,20 +1,18 @@
-/* Records that were read from the store's files lately, in memory in front of them: RocksDB needs microseconds for what one look
- * at two cache lines tells.
+/* An in-memory cache of records recently read from the store's files. A hit touches two CPU cache lines, whereas a
+ * RocksDB lookup takes microseconds.
  *
- * A cache must never give an old value. Whoever changes what the files hold says so, in one of two ways:
+ * The cache must never return a stale value. A writer that changes the files reports it in one of two ways:
  *
- *   forget   after the files have the new values, and before anything else ceases to hide the old ones (a part of the front)
- *   close    before, where nothing hides them: from then on nothing is kept, until `open`
+ *   invalidate   after the files have the new values, while a memtable still shadows the old ones
+ *   suspend      before a change that no memtable shadows; nothing is inserted until row_cache_resume
  *
- * A reader that misses asks the files and brings what they gave. It may have been overtaken meanwhile: so it takes a ticket
- * first, which is void once its key, or all, was forgotten. Finding takes no lock, and no reader waits for one: where another one is
- * bringing something just then, or there is no room, it keeps nothing, and the next one does.
+ * On a miss, the reader reads the files and inserts the result. A write may overtake it, so the reader first takes a
+ * ticket, which becomes invalid when its key or the whole cache is invalidated. Lookups take no lock, and inserts
+ * never wait: if another thread holds the lock or the cache is full, the insert is skipped.
  *
- * Room: records stand one behind the other in chunks, which are used in turn. Before a chunk is used again it is cleared, by a
- * thread that can wait until no reader is looking at it; records that were found since they came there move on. Once all
- * chunks have been in use only what is asked for a second time is kept: so what is read once, as by a walk over all keys, drives
- * out nothing.
- */
+ * Records are appended to chunks, which are reused in rotation. Before reuse, a chunk is evicted by a thread that
+ * can wait until no reader uses it. Records that had a hit since their insertion are copied forward. Once every
+ * chunk has been used, a key is admitted only on its second miss, so keys that are read once do not evict anything. */
 #ifndef DW_STORE_CACHE_H
 #define DW_STORE_CACHE_H
 
@@ -27,29 +25,38 @@
 
 struct store_cache;
 
-/* Takes at most so many bytes, its own needs included, as it fills. NULL: too few to be worth it, or no memory. */
+/* Creates a cache that grows to at most `bytes`, including its own overhead. Returns NULL if `bytes` is too small to
+ * be useful or memory runs out. */
 struct store_cache *store_cache_new(uint64_t bytes);
-void store_cache_free(struct store_cache *); /* NULL is fine */
+void store_cache_free(struct store_cache *); /* accepts NULL */
 
-/* By a reader that is counted in with `seat`: the value stays until it is counted out. *val NULL: the files do not have the key. */
+/* Looks up a key and returns true on a hit. *val is NULL if the key is known to be absent from the files. The caller
+ * must be registered as a reader in slot `seat` (readers.h); the value stays valid until the caller leaves. */
 bool store_cache_find(struct store_cache *, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
                       size_t *vlen);
-/* Likewise: its steps of a store's `ahead`, the bucket and the record. */
+/* Prefetches for store_ops.ahead: the buckets in step 0, and the records in step 1. The caller must be registered as
+ * a reader. */
 void store_cache_ahead(struct store_cache *, unsigned step, const uint64_t *hashes, size_t n);
-uint64_t store_cache_ask(struct store_cache *, uint64_t hash); /* the ticket */
-/* val NULL: there is none. True: a chunk is full. It may take more memory now, and want room. */
+/* Returns the ticket for row_cache_insert. Call it before reading the files. */
+uint64_t store_cache_ask(struct store_cache *, uint64_t hash);
+/* Tries to cache a record. A NULL `val` records that the key is absent. Returns true if a chunk became full: the
+ * cache may then use more memory and need eviction. */
 bool store_cache_keep(struct store_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
                       const char *val, size_t vlen);
 
-/* By one writer at a time. */
+/* Only one writer at a time may call the next three functions. row_cache_invalidate removes the keys that the bodies
+ * write. */
 void store_cache_forget(struct store_cache *, const struct store_body *, size_t n);
-void store_cache_close(struct store_cache *, const struct store_body *, size_t n); /* forgets these; NULL: everything */
+/* Stops inserts and removes the keys that the bodies write, or all keys if the bodies are NULL. */
+void store_cache_close(struct store_cache *, const struct store_body *, size_t n);
 void store_cache_open(struct store_cache *);
 
-/* Is it time to clear a chunk? The readers are those that find something here. */
+/* If row_cache_needs_eviction returns true, call row_cache_evict to free the oldest chunk. It waits for `readers`,
+ * in which all callers of row_cache_find must be registered. */
 bool store_cache_wants_room(struct store_cache *);
 void store_cache_make_room(struct store_cache *, struct readers *);
 
+/* Reports the hit and miss counts and the memory in use. */
 void store_cache_look(struct store_cache *, struct store_cache_state *);
 
 #endif

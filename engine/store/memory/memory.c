@@ -138,8 +138,10 @@ static int image_decode(const char *path, const uint8_t *p, size_t n, struct tre
   }
   size_t end = n - IMAGE_HASH_BYTES;
   struct hash128 h = hash128(p, end);
-  if (memcmp(h.b, p + end, IMAGE_HASH_BYTES) != 0) return dw_fail(DW_CORRUPT, "%s: the store image is corrupt: checksum mismatch", path);
-  if (get_u32(p + 8) != IMAGE_VERSION) return dw_fail(DW_UNSUPPORTED, "%s: the store image has unsupported format version %u", path, get_u32(p + 8));
+  if (memcmp(h.b, p + end, IMAGE_HASH_BYTES) != 0)
+    return dw_fail(DW_CORRUPT, "%s: the store image is corrupt: checksum mismatch", path);
+  if (get_u32(p + 8) != IMAGE_VERSION)
+    return dw_fail(DW_UNSUPPORTED, "%s: the store image has unsupported format version %u", path, get_u32(p + 8));
 
   struct treap_node *root = NULL;
   const uint8_t *last = NULL;

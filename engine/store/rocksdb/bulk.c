@@ -213,7 +213,9 @@ int bulk_take(struct bulk *b, rocksdb_t *db, struct store_file *f) {
   const char *path = b->path;
   int rc = DW_OK;
   if (b->failed)
-    rc = dw_fail(DW_IO, "cannot ingest %s: an earlier RocksDB file ingestion failed, and the store must be reopened first", path);
+    rc = dw_fail(DW_IO,
+                 "cannot ingest %s: an earlier RocksDB file ingestion failed, and the store must be reopened first",
+                 path);
   else if (had_error(db))
     rc = dw_fail(DW_IO, "cannot ingest %s: RocksDB had a background error", path);
   else if (rename(f->path, path) != 0)

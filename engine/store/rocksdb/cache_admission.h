@@ -1,19 +1,19 @@
-/* Which gets leave their block in RocksDB's cache once that is full.
+/* Decides which point reads add their block to RocksDB's block cache once it is full.
  *
- * A block that comes in drives another one out, and is unpacked into memory that the processor has long forgotten: a tenth of a
- * get, and in vain where keys are read at random. So one in eight does: what is asked for often still gets in. Keys that
- * rise share their blocks, and always do. Pure; all zero to begin with. */
+ * A new block evicts another and is decompressed into memory that is not in the CPU cache. That costs about 10% of a
+ * read, and is wasted if keys are read at random. Only one read in eight is therefore admitted, which still lets hot
+ * blocks in. Reads of ascending keys share blocks and are always admitted. No I/O; the state starts zeroed. */
 #ifndef DW_STORE_ADMIT_H
 #define DW_STORE_ADMIT_H
 
 #include "engine/store/store.h"
 
-#define ADMIT_RISING 4u /* in a row: of random keys once in 120 times */
+#define ADMIT_RISING 4u /* consecutive ascending keys; random keys do this once in 120 reads */
 
-struct admit { /* of one thread */
+struct admit { /* per thread */
   uint32_t draw, rising;
   size_t last_n;
-  uint8_t last[48]; /* how the last key began */
+  uint8_t last[48]; /* a prefix of the previous key */
 };
 
 static inline bool admit(struct admit *a, const void *key, size_t klen) {

@@ -17,10 +17,10 @@ struct garbage_key {
 
 struct garbage_span {
   struct garbage_key first, last; /* both inclusive */
-  uint64_t bytes;                 /* of deleted values */
+  uint64_t bytes;                 /* estimated size of the deleted values */
 };
 
-/* All zeros is an empty list. */
+/* A zeroed struct is an empty list. */
 struct garbage {
   size_t n;
   uint64_t bytes; /* sum over all spans */

@@ -1,4 +1,4 @@
-// See try.h.
+/* See exception_guard.h. */
 #include "engine/store/rocksdb/exception_guard.h"
 
 int store_try(void (*fn)(void *), void *arg) {

@@ -1,5 +1,6 @@
-/* RocksDB's C functions let C++ exceptions through: where it gets no thread, or no memory. C can't catch them, and one that
- * nobody catches ends the process. So there is one function in C++, which needs no header of RocksDB and calls back. */
+/* Catches C++ exceptions for C code. RocksDB's C API lets exceptions escape when it cannot start a thread or
+ * allocate memory, and an uncaught exception terminates the process. This is the library's only C++ function. It
+ * takes a callback, so it needs no RocksDB header. */
 #ifndef DW_STORE_TRY_H
 #define DW_STORE_TRY_H
 
@@ -7,7 +8,8 @@
 extern "C" {
 #endif
 
-/* Calls fn. 0: it returned; 1: an exception ended it, with whatever it had begun left as it was. */
+/* Calls fn(arg). Returns 0 if it returned, or 1 if it threw an exception. Work that was interrupted is not cleaned
+ * up. */
 int store_try(void (*fn)(void *), void *arg);
 
 #ifdef __cplusplus

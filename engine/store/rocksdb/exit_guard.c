@@ -12,8 +12,8 @@ _Thread_local struct seat seat_mine;
 atomic_bool seats_closed;
 
 static pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER; /* held while the process forks */
-static struct seat *seats;                             /* mu */
-static pthread_key_t key;                              /* tells of a thread's end */
+static struct seat *seats;                             /* guarded by mu */
+static pthread_key_t key;                              /* its destructor runs when a thread exits */
 
 static void give_up(void *seat) {
   pthread_mutex_lock(&mu);
@@ -21,7 +21,7 @@ static void give_up(void *seat) {
   while (*at && *at != seat) at = &(*at)->next;
   if (*at) *at = (*at)->next;
   pthread_mutex_unlock(&mu);
-  seat_mine.taken = false; /* another such destructor may read once more */
+  seat_mine.taken = false; /* another thread-exit destructor may enter again */
 }
 
 static void prepare(void) {
@@ -53,7 +53,7 @@ static const struct timespec pause_a_moment = {.tv_nsec = 200000};
 
 void seats_close(void) {
   atomic_store(&seats_closed, true);
-  /* Where the kernel has no such call this is long enough for a store to arrive. */
+  /* Without membarrier, this pause is long enough for other CPUs' stores to become visible. */
   if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0)) nanosleep(&pause_a_moment, NULL);
 }
 

@@ -155,7 +155,9 @@ static int fast_batch(struct rocks *r, const struct store_body *bodies, size_t n
     }
   }
   if ((rc = append_record(b, OP_PUT, STORE_MARKER_KEY, STORE_MARKER_KEY_BYTES, marker, STORE_MARKER_BYTES))) return rc;
-  if (count > UINT32_MAX) return dw_fail(DW_INVALID, "cannot write %llu records to the store: too many for one RocksDB write batch", (unsigned long long)count);
+  if (count > UINT32_MAX)
+    return dw_fail(DW_INVALID, "cannot write %llu records to the store: too many for one RocksDB write batch",
+                   (unsigned long long)count);
   put_u32(b->data + 8, (uint32_t)count);
   *out = rocksdb_writebatch_create_from((const char *)b->data, b->len);
   return DW_OK;
@@ -402,7 +404,9 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     bool missing = opt->read_only && strstr(err, "No such file or directory") && strstr(err, "/CURRENT");
     const bool too_many = opt->beside && strstr(err, "Too many open files");
     rc = rocks_fail(dir, err);
-    if (too_many) rc = dw_fail_prefix(DW_NO_MEMORY, "cannot keep all RocksDB table files open; raise the file descriptor limit (ulimit -n)");
+    if (too_many)
+      rc = dw_fail_prefix(DW_NO_MEMORY,
+                          "cannot keep all RocksDB table files open; raise the file descriptor limit (ulimit -n)");
     if (missing) rc = dw_fail(DW_NOT_FOUND, "%s: the directory contains no RocksDB store", dir);
     rocks_free(r);
     return rc;
@@ -439,7 +443,9 @@ static int rocks_flush(struct store *s, bool wait) {
   if (r->read_only) return fail_read_only(r, "flush");
   if (!r->reclaim.paused && rocks_property(r->db, "rocksdb.background-errors") &&
       bulk_level0_files(r->db) >= FLUSH_MAX_FILES)
-    return dw_fail(DW_NO_SPACE, "%s: cannot flush: compactions have failed, and too many level-0 files are waiting for compaction", r->dir);
+    return dw_fail(DW_NO_SPACE,
+                   "%s: cannot flush: compactions have failed, and too many level-0 files are waiting for compaction",
+                   r->dir);
   if (!process_enter()) return DW_CLOSED;
   char *err = NULL;
   rocksdb_flushoptions_t *o = rocksdb_flushoptions_create();

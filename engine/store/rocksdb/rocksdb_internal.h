@@ -1,13 +1,13 @@
-/* The inside of the store on RocksDB, for its files:
+/* Private declarations of the RocksDB store, which consists of these files:
  *
- *   rocksdb.c          open and close, writes, single reads
- *   rocksdb_options.c  how RocksDB is set up
- *   rocksdb_stats.c   how often the cache has a block
+ *   rocksdb.c          open, close, writes and point reads
+ *   rocksdb_options.c  RocksDB's configuration
+ *   rocksdb_stats.c    block cache hit counts
  *   rocksdb_iter.c     iterators and snapshots
- *   rocksdb_reclaim.c  the job that frees disk space; the space of namespaces that were emptied
- *   rocksdb_deletes.c  the space of deleted keys
+ *   rocksdb_reclaim.c  the job that frees disk space, and the cleanup of emptied namespaces
+ *   rocksdb_deletes.c  the cleanup of deleted keys
  *
- * They share one table of operations: an iterator is reached through its store's as well as through its own. */
+ * They share one store_ops table, so an iterator can be used through its store's operations or its own. */
 #ifndef DW_STORE_ROCKSDB_INSIDE_H
 #define DW_STORE_ROCKSDB_INSIDE_H
 
@@ -20,28 +20,28 @@
 #include "wal/base/bytes.h"
 #include "wal/base/thread_pool.h"
 
-/* rocksdb_reclaim.c's. */
+/* The state of rocksdb_reclaim.c. */
 struct reclaim {
-  pthread_mutex_t mu;       /* for changes to the next two, and to what the store notes of them */
-  _Atomic uint32_t spaces;  /* a bit for each namespace that is to be merged */
-  uint64_t sequence;        /* RocksDB's, when the last one was emptied */
-  atomic_bool joined;       /* the thread pool */
+  pthread_mutex_t mu;       /* guards changes to the next two fields and to their record in the store */
+  _Atomic uint32_t spaces;  /* a bit for each namespace that awaits compaction */
+  uint64_t sequence;        /* RocksDB's sequence number when a namespace was last emptied */
+  atomic_bool joined;       /* the thread pool has been acquired */
   atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
   atomic_bool paused;       /* automatic compactions are off */
   struct crew_job job;
 };
 
-/* rocksdb_deletes.c's. */
+/* The state of rocksdb_deletes.c. */
 struct deletes {
   struct large_values *large; /* NULL: deletes are not tracked */
   atomic_bool files_seen;     /* the tombstones that the files had at open are counted */
   atomic_bool writing;        /* `garbage` includes deletes that RocksDB does not have yet */
   pthread_mutex_t mu;         /* guards the rest; never held over I/O */
   struct garbage *garbage;    /* NULL: none */
-  bool planned;               /* nothing in it was worth a compaction, or that failed */
-  uint64_t sequence;          /* RocksDB's, after the last write with deletes */
-  uint64_t writes;            /* with deletes */
+  bool planned;               /* no range in `garbage` was worth a compaction, or the compaction failed */
+  uint64_t sequence;          /* RocksDB's sequence number after the last write with deletes */
+  uint64_t writes;            /* the number of writes with deletes */
 };
 #define DELETES_MIN_BYTES (64u << 10) /* less is not worth a compaction even on a full disk */
 
@@ -49,21 +49,21 @@ struct rocks {
   struct store base;
   rocksdb_t *db;
   rocksdb_readoptions_t *read, *read_persisted;
-  rocksdb_readoptions_t *read_passing; /* leaves nothing in the cache: cache_admission.h */
+  rocksdb_readoptions_t *read_passing; /* does not fill the block cache; see cache_admission.h */
   atomic_bool cache_full;
   rocksdb_writeoptions_t *write;
-  rocksdb_cache_t *cache; /* of blocks; NULL: none */
+  rocksdb_cache_t *cache; /* the block cache, or NULL */
   uint64_t cache_bytes;
-  struct block_counts *counts; /* NULL: none */
-  struct buf batch, sort; /* writer's; kept between writes */
+  struct block_counts *counts; /* may be NULL */
+  struct buf batch, sort; /* the writer's buffers, reused between writes */
   struct bulk *bulk;
   struct reclaim reclaim;
   struct deletes deletes;
   size_t file_bytes;
   bool read_only, loading, slow_batches;
   pthread_mutex_t seen_mu; /* guards the next two */
-  uint64_t seen_version;   /* of RocksDB's files; 0: none seen yet */
-  struct wal_pos seen;     /* the marker that they have */
+  uint64_t seen_version;   /* the version of RocksDB's file set; 0 if none was seen yet */
+  struct wal_pos seen;     /* the applied position in those files */
   char dir[PATH_MAX];
 };
 
@@ -72,34 +72,37 @@ static inline struct rocks *rocks_of(struct store *s) {
 }
 
 /* rocksdb.c */
-int rocks_fail(const char *dir, char *err); /* takes RocksDB's error text (and frees it); NULL is success */
+/* Converts RocksDB's error text to a DW_* code and message, and frees it. NULL means success. */
+int rocks_fail(const char *dir, char *err);
 int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);
 
-/* rocksdb_stats.c: rocks_look_with, of a read that counts for `counts`. */
+/* rocksdb_stats.c: like rocks_look_with, but samples block cache hits and misses into `counts`. */
 int rocks_look_counted(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
 
-/* rocksdb_options.c: the caller's to destroy */
+/* rocksdb_options.c. The caller must destroy the results. */
 rocksdb_cache_t *rocks_cache(uint64_t bytes);
 rocksdb_options_t *rocks_options(const struct store_options *, rocksdb_cache_t *);
-rocksdb_options_t *rocks_bulk_options(void); /* of files that are made for level 0 */
+rocksdb_options_t *rocks_bulk_options(void); /* for table files that are ingested into level 0 */
 
 /* rocksdb_reclaim.c */
-void reclaim_open(struct rocks *, const struct store_options *); /* goes on with what was left undone */
+void reclaim_open(struct rocks *, const struct store_options *); /* also resumes unfinished compactions */
 void reclaim_close(struct rocks *);
-/* rocksdb_write, of a batch that empties these namespaces, a bit for each. */
+/* Calls rocksdb_write for a batch that empties namespaces, and schedules their compaction. `spaces` has a bit for
+ * each. */
 void reclaim_write(struct rocks *, rocksdb_writebatch_t *, uint32_t spaces, char **err);
 void rocks_reclaim(struct store *, enum store_reclaim); /* store_ops */
 void reclaim_health(struct rocks *, struct store_health *);
 bool reclaim_snapshot_before(struct rocks *, uint64_t sequence);
-/* For the job: compacts the files that overlap the range, on all levels. False: it may have failed. */
+/* Compacts the files that overlap the range, on all levels. Called by the reclaim job. Returns false if the
+ * compaction may have failed. */
 bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char *last, size_t last_n);
 
 /* rocksdb_deletes.c. The writer calls the first two before and after each write. */
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);
 void deletes_end_write(struct rocks *, bool written);
-bool deletes_due(struct rocks *, enum store_reclaim); /* is deletes_compact worth calling? Any thread */
-bool deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks. False: a compaction failed */
+bool deletes_due(struct rocks *, enum store_reclaim); /* true if deletes_compact is worth calling; thread-safe */
+bool deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks; false if a compaction failed */
 void deletes_health(struct rocks *, struct store_health *);
 
 /* rocksdb_iter.c: store_ops */

@@ -1,5 +1,5 @@
-/* Iterators and snapshots of the store on RocksDB. An iterator stays within one namespace, whose byte it adds to what
- * it is given and takes off what it shows. */
+/* Iterators and snapshots of the RocksDB store. An iterator stays within one namespace. It prepends the namespace
+ * byte to the keys that it receives, and strips it from the keys that it returns. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -12,10 +12,10 @@ struct rocks_iter {
   struct rocks *db;
   rocksdb_iterator_t *it;
   rocksdb_readoptions_t *read;
-  bool valid;              /* noted after each move: it is asked for several times */
-  int failed;              /* of a seek that found no memory; cleared by the next seek */
+  bool valid;              /* cached after each move, because it is read several times */
+  int failed;              /* the error of a seek that ran out of memory; cleared by the next seek */
   struct buf seek;         /* namespace byte + key */
-  struct rocks_iter *next; /* among those that the process takes with it */
+  struct rocks_iter *next; /* links the iterators that are abandoned at process exit */
   char ns;
   char bounds[]; /* RocksDB keeps pointers to them */
 };
@@ -36,7 +36,7 @@ static const struct rocks_iter *iter_of_const(const struct store_iter *it) {
 
 /* ---- iterators ----------------------------------------------------------------------------- */
 
-/* RocksDB sees the bounds itself: what is deleted behind them it does not walk through. */
+/* Passes the bounds to RocksDB, so that it does not walk through tombstones outside them. */
 static void set_bounds(struct rocks_iter *it, const dw_range *r) {
   const size_t lower_n = 1 + (r && r->from ? r->from_len : 0);
   char *lower = it->bounds, *upper = it->bounds + lower_n;
@@ -68,7 +68,7 @@ static int iter_at(struct rocks *r, const rocksdb_snapshot_t *at, uint8_t ns, co
   it->ns = (char)ns;
   it->read = rocksdb_readoptions_create();
   if (store_thread_is_uncounted())
-    rocksdb_readoptions_set_fill_cache(it->read, 0); /* the cache is for what the embedder reads */
+    rocksdb_readoptions_set_fill_cache(it->read, 0); /* keep the cache for the application's reads */
   set_bounds(it, range);
   if (at) rocksdb_readoptions_set_snapshot(it->read, at);
   it->it = rocksdb_create_iterator(it->db->db, it->read); /* never NULL: an error shows in its status */
@@ -89,7 +89,7 @@ void rocks_iter_destroy(struct store_iter *base) {
   if (!base) return;
   struct rocks_iter *it = iter_of(base);
   if (!process_enter()) {
-    static _Atomic(struct rocks_iter *) left; /* a leak checker looks for who knows them */
+    static _Atomic(struct rocks_iter *) left; /* keeps them reachable for leak checkers */
     it->next = atomic_exchange(&left, it);
     return;
   }
@@ -157,7 +157,7 @@ const char *rocks_iter_key(const struct store_iter *base, size_t *n) {
   assert(rocks_iter_valid(base));
   size_t klen;
   const char *key = rocksdb_iter_key(iter_of_const(base)->it, &klen);
-  assert(klen >= 1); /* the lower bound sees to it */
+  assert(klen >= 1); /* guaranteed by the lower bound */
   *n = klen - 1;
   return key + 1;
 }
@@ -169,7 +169,7 @@ const char *rocks_iter_value(const struct store_iter *base, size_t *n) {
 
 int rocks_iter_status(const struct store_iter *base) {
   const struct rocks_iter *it = iter_of_const(base);
-  if (it->failed == DW_CLOSED) return dw_fail(DW_CLOSED, "the process exits");
+  if (it->failed == DW_CLOSED) return dw_fail(DW_CLOSED, "cannot read from the store: the process is exiting");
   if (it->failed) return dw_fail(it->failed, "%s: out of memory for a seek", it->db->dir);
   char *err = NULL;
   rocksdb_iter_get_error(it->it, &err);
@@ -183,7 +183,7 @@ struct store_iter *rocks_iter_settled(struct store_iter *it, int64_t *added) {
 
 uint64_t rocks_iter_space(const struct store_iter *base, const void *from, size_t from_n, const void *to, size_t to_n) {
   const struct rocks_iter *it = iter_of_const(base);
-  struct buf keys = {0}; /* both, each behind its namespace */
+  struct buf keys = {0}; /* both keys, each prefixed with the namespace */
   uint64_t space = 0;
   if (buf_append(&keys, &it->ns, 1) == DW_OK && buf_append(&keys, from, from_n) == DW_OK &&
       buf_append(&keys, &it->ns, 1) == DW_OK && buf_append(&keys, to, to_n) == DW_OK) {
@@ -226,7 +226,7 @@ int rocks_snap_create(struct store *s, struct store_snap **out) {
 void rocks_snap_destroy(struct store_snap *base) {
   if (!base) return;
   struct rocks_snap *snap = snap_of(base);
-  if (process_enter()) { /* else they go with the process */
+  if (process_enter()) { /* otherwise process exit releases them */
     rocksdb_readoptions_destroy(snap->read);
     rocksdb_release_snapshot(snap->db->db, snap->at);
     process_leave();
@@ -242,7 +242,7 @@ int rocks_snap_look(struct store_snap *base, const void *key, size_t klen, store
   return rocks_look_counted(snap_of(base)->db, snap_of(base)->read, key, klen, see, arg);
 }
 
-/* What the iterator sees it holds itself: the snapshot may go before it. */
+/* The iterator pins its own view, so the snapshot may be destroyed first. */
 int rocks_snap_iter(struct store_snap *base, uint8_t ns, const dw_range *range, struct store_iter **out) {
   return iter_at(snap_of(base)->db, snap_of(base)->at, ns, range, out);
 }

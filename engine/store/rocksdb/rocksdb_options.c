@@ -1,19 +1,18 @@
-/* How RocksDB is set up: each setting that is not its default, and why. Settings that decide the format of files are
- * pinned even where they equal the default, because defaults change between RocksDB releases. */
+/* RocksDB's configuration: each setting that differs from the default, with the reason. Settings that determine the
+ * file format are pinned even if they equal the default, because defaults change between RocksDB releases. */
 #include "engine/store/rocksdb/rocksdb_internal.h"
 
 #define DEFAULT_MEMTABLE_BYTES (64u << 20)
-/* Of a memtable. RocksDB's own 1 MiB, freed once, has malloc keep as much of whatever the process frees. */
+/* The allocation unit of RocksDB's memtable. After one block of the default 1 MiB is freed, malloc retains that much
+ * of whatever the process frees. */
 #define ARENA_BLOCK_BYTES (64u << 10)
-/* RocksDB ends a block before a record that would make it larger than a block is, if it is filled by more than a
- * hundredth: so a large value has one of its own, and who reads a small one beside it does not read both. 100 would
- * mean never. */
+/* RocksDB ends a block before a record that would overflow it, provided that the block is more than 1% full. A large
+ * value thus gets its own block, and reading a small neighbor does not load it. A value of 100 would disable this. */
 #define BLOCK_DEVIATION 99
 #define INFO_LOG_FATAL 4 /* rocksdb::InfoLogLevel::FATAL_LEVEL; the C API has no name for it */
 /* Two nodes in one process, each with sockets and log segments, fit under the usual limit of 1024. */
 #define MAX_OPEN_FILES 400
-/* Reserved on the disk for the list of files, again and again as it grows. RocksDB's own 4 MiB would be most of what an
- * empty store takes. */
+/* The preallocation step of the MANIFEST file. The default of 4 MiB would be most of an empty store's size. */
 #define MANIFEST_PIECE_BYTES (64u << 10)
 
 /* Nodes and backups exchange RocksDB's files, so every build must write what RocksDB 7.8, the oldest supported
@@ -38,7 +37,7 @@ static void pin_table_format(rocksdb_block_based_table_options_t *t) {
 static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
   rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
   pin_table_format(t);
-  rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes it over */
+  rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes ownership */
   rocksdb_block_based_options_set_block_size_deviation(t, BLOCK_DEVIATION);
   if (cache)
     rocksdb_block_based_options_set_block_cache(t, cache);
@@ -48,7 +47,8 @@ static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
   rocksdb_block_based_options_destroy(t);
 }
 
-/* What the C API knows as text alone. A RocksDB that does not know it does without. Takes the options over. */
+/* Sets options that the C API accepts only as text. They are ignored if this RocksDB does not know them. Takes
+ * ownership of `o` and returns the options to use. */
 static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   char *err = NULL;
   rocksdb_options_t *more = rocksdb_options_create();
@@ -59,8 +59,8 @@ static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   return o;
 }
 
-/* The format settings outside pin_table_format. Each text is applied separately, because a RocksDB that does not know
- * one option rejects the whole text. Takes the options over. */
+/* Pins the format settings that pin_table_format does not cover. Each text is applied separately, because RocksDB
+ * rejects the whole text if one option is unknown. Takes ownership of `o`. */
 static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
   static const char *const texts[] = {
       "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression",
@@ -77,20 +77,20 @@ static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
   return o;
 }
 
-/* A memtable is a skip list. An insertion goes by where the last one went only with this option: then a key near
- * the last one, as in a sorted batch, needs two or three comparisons in place of twenty, and the marker, which is
- * written with each batch, always lands beside its predecessor. One hint for each prefix, and the prefix is the
- * namespace and one byte more.
+/* RocksDB's memtable is a skip list. With this option an insert starts at the position of the previous one. A nearby
+ * key, as in a sorted batch, then needs two or three comparisons instead of twenty, and the applied position, which
+ * is written with each batch, always lands next to its predecessor. There is one hint per prefix, which is the
+ * namespace plus one byte.
  *
- * Ranges have a skip list of their own, but RocksDB 7.8 uses the same hints for both, and loses records by that. So a
- * range begins with the namespace alone, which is too short to get a hint. */
+ * Range deletes have their own skip list, but RocksDB 7.8 uses the same hints for both lists and loses records as a
+ * result. A range therefore starts with the namespace byte alone, which is too short to get a hint. */
 #define HINT_INSERTS "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2"
-/* rocks_close flushes; where the process exits nobody waits for that. */
+/* rocks_close flushes explicitly. Process exit must not wait for a flush. */
 #define FLUSH_NOT_AT_END "avoid_flush_during_shutdown=true"
 
-/* Where an iterator has read so many blocks of a file it asks the kernel for what comes next, also if RocksDB's own
- * cache has all of it. By default that is with the third: a call into the kernel for each file of a short scan. Long
- * ones need it, for the kernel is told not to read ahead by itself. */
+/* An iterator requests readahead after it has read this many blocks of a file, even if the block cache has them all.
+ * By default that happens at the third block, which costs a short scan one system call per file. Long scans need
+ * readahead, because the kernel's own is disabled. */
 #define LATE_READAHEAD "block_based_table_factory={num_file_reads_for_auto_readahead=8}"
 
 rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_t *cache) {
@@ -100,8 +100,8 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_max_open_files(o, opt->beside ? -1 : MAX_OPEN_FILES);
   /* Alongside a writer, open the files before it can delete them. RocksDB 11 no longer has this option. */
   if (opt->beside) o = set_text(o, "skip_checking_sst_file_sizes_on_db_open=true");
-  /* With a limit on open files it opens 16 at most before it is ready, and would start 15 threads for that, also for
-   * none; and the system may have few: rocksdb_process.h. */
+  /* With a limit on open files, RocksDB opens at most 16 files at startup, but would start 15 threads for that even
+   * if there are no files. Threads may be scarce; see rocksdb_process.h. */
   rocksdb_options_set_max_file_opening_threads(o, 1);
   rocksdb_options_set_manifest_preallocation_size(o, MANIFEST_PIECE_BYTES);
   rocksdb_options_set_write_buffer_size(o, opt->memtable_bytes ? opt->memtable_bytes : DEFAULT_MEMTABLE_BYTES);
@@ -112,22 +112,23 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_max_background_jobs(o, opt->read_only ? 1 : 3);
   rocksdb_options_set_disable_auto_compactions(o, opt->loading);
   rocksdb_options_set_level0_file_num_compaction_trigger(o, STORE_MERGE_FILES);
-  /* After loading dozens of files wait for one compaction: RocksDB's limits, 20 and 36, would slow down the writes that
-   * come then. */
+  /* After a bulk load, dozens of files await one compaction. RocksDB's default limits, 20 and 36, would throttle the
+   * writes that follow. */
   rocksdb_options_set_level0_slowdown_writes_trigger(o, 48);
   rocksdb_options_set_level0_stop_writes_trigger(o, 64);
-  rocksdb_options_set_bytes_per_sync(o, 1 << 20); /* no burst of dirty pages at a flush's end beside log syncs */
+  rocksdb_options_set_bytes_per_sync(o, 1 << 20); /* avoids a burst of dirty pages that would delay WAL syncs */
   rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
-  /* Level 0 is rewritten soon, everything below pays for compressing. The first level below, at most 256 MiB, which are
-   * all of a small store, is read as quickly as it can be: half-random records take 5% more space there than with zstd.
-   */
+  /* Level 0 is rewritten soon, so only lower levels are compressed. The first of them holds at most 256 MiB, which
+   * is all of a small store, and uses LZ4 for fast reads. Half-random records take 5% more space there than with
+   * zstd. */
   static const int compression[] = {rocksdb_no_compression,   rocksdb_lz4_compression,  rocksdb_zstd_compression,
                                     rocksdb_zstd_compression, rocksdb_zstd_compression, rocksdb_zstd_compression,
                                     rocksdb_zstd_compression};
   rocksdb_options_set_compression_per_level(o, compression, sizeof compression / sizeof *compression);
   rocksdb_options_set_compression_options(o, -14, 1, 0, 0); /* zstd level 1; the others are RocksDB's defaults */
-  /* RocksDB's own LOG stays empty. Built with assertions, as Debian builds it, RocksDB aborts the process at the
-   * second line that it can't write there: on a full disk. Errors reach us as statuses and through health(). */
+  /* Keep RocksDB's LOG file empty. When built with assertions, as on Debian, RocksDB aborts the process at the
+   * second line that it cannot write there, which happens on a full disk. Errors are reported through statuses and
+   * health() instead. */
   rocksdb_options_set_info_log_level(o, INFO_LOG_FATAL);
   rocksdb_options_set_keep_log_file_num(o, 1);
   rocksdb_options_set_stats_dump_period_sec(o, 0);
@@ -145,8 +146,9 @@ rocksdb_options_t *rocks_bulk_options(void) {
 #define SHARD_BYTES (8u << 20)
 #define SHARD_BITS_MAX 6 /* RocksDB's own limit */
 
-/* RocksDB by itself makes 64 shards of 64 MiB. A block that is larger than a shard, as one with a large value, is read
- * from its file each time, and drives out all others of the shard. */
+/* By default RocksDB splits a 64 MiB cache into 64 shards. A block that is larger than a shard, such as one with a
+ * large value, is read from its file every time and evicts the whole shard. This function therefore uses fewer,
+ * larger shards. */
 rocksdb_cache_t *rocks_cache(uint64_t bytes) {
   int bits = 0;
   while (bits < SHARD_BITS_MAX && bytes >> (bits + 1) >= SHARD_BYTES) bits++;

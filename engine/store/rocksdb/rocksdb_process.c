@@ -15,11 +15,9 @@
 #include "wal/base/thread.h"
 
 #define POOLS 3
-#define THREADS 4 /* what an open starts at most: two for merges, one for flushes, the timer */
-#define DRAIN_NS                                                                                                       \
-  50000000           /* idle threads take far less; one that merges for another user of RocksDB may take minutes       \
-                      */
-#define EXIT_MS 2000 /* exit() waits no longer for what is under way */
+#define THREADS 4         /* the most that an open starts: two for compactions, one for flushes, one timer */
+#define DRAIN_NS 50000000 /* idle threads exit far sooner; a compaction may take minutes */
+#define EXIT_MS 2000      /* the longest that exit() waits for calls in progress */
 
 struct open_store {
   struct open_store *next;
@@ -27,20 +25,20 @@ struct open_store {
 };
 
 static pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER; /* held while the process forks */
-/* All below: mu. */
+/* mu guards all variables below. */
 static struct open_store *stores;
-static unsigned busy; /* so many are being opened or closed */
+static unsigned busy; /* the number of stores being opened or closed */
 static bool watches_fork, watches_exit;
-static bool broken;          /* an open ended in the middle */
-static bool orphan;          /* a child whose parent had a store open: its pool and its timer are not here */
-static bool child_is_orphan; /* of the fork under way, and so is the next one */
+static bool broken;          /* an exception interrupted an open */
+static bool orphan;          /* this is a forked child that lacks RocksDB's pool and timer threads */
+static bool child_is_orphan; /* describes the fork in progress, as does `pool` */
 static int pool[POOLS];
 static int exit_status;
 
 /* ---- the pool; mu held --------------------------------------------------------------------------- */
 
 static rocksdb_env_t *env(void) {
-  static rocksdb_env_t *all; /* a handle for what is there anyway */
+  static rocksdb_env_t *all; /* a handle to RocksDB's process-wide default */
   if (!all) all = rocksdb_create_default_env();
   return all;
 }
@@ -70,13 +68,13 @@ static bool of_pool(const char *thread) {
 
 static bool pool_lives(void) {
   DIR *d = opendir("/proc/self/task");
-  bool lives = !d; /* nobody can tell */
+  bool lives = !d; /* without /proc, assume that they exist */
   for (const struct dirent *t; d && !lives && (t = readdir(d));) lives = t->d_name[0] != '.' && of_pool(t->d_name);
   if (d) closedir(d);
   return lives;
 }
 
-/* False: not in time. */
+/* Stops the pool's threads. Returns false on timeout. */
 static bool empty_pool(void) {
   const struct timespec pause = {.tv_nsec = 50000};
   int none[POOLS] = {0};
@@ -108,7 +106,7 @@ static void prepare_fork(void) {
   seats_before_fork();
 }
 
-/* Another user of RocksDB in this process may count on the threads. */
+/* Restores the pool in the parent, because other RocksDB users in this process may rely on it. */
 static void after_fork(void) {
   int none[POOLS] = {0};
   sigset_t before;
@@ -129,7 +127,7 @@ static void note_status(int status, void *arg) {
 static void in_child(void) {
   seats_after_fork(true);
   orphan = child_is_orphan;
-  stores = NULL; /* the parent's */
+  stores = NULL; /* they belong to the parent */
   busy = 0;
   if (orphan) on_exit(note_status, NULL);
   pthread_mutex_unlock(&mu);
@@ -154,7 +152,7 @@ static void before_destructors(void) {
 
 bool process_enter(void) {
   if (seat_enter()) return true;
-  dw_fail(DW_CLOSED, "the process exits");
+  dw_fail(DW_CLOSED, "cannot use the store: the process is exiting");
   return false;
 }
 
@@ -190,12 +188,13 @@ static int begin_open(void) {
   int rc = DW_OK;
   if (is_orphan)
     rc = dw_fail(DW_UNSUPPORTED,
-                 "this process was forked while its parent had an engine open, and has not the threads that "
-                 "the store needs: fork before an engine is opened, or exec");
+                 "cannot open the store: this process was forked while its parent had an engine open, so it lacks "
+                 "RocksDB's background threads. Fork before opening an engine, or call exec");
   else if (is_broken)
-    rc = dw_fail(DW_NO_MEMORY, "an open got no thread, or no memory, half way: start this process anew");
+    rc = dw_fail(DW_NO_MEMORY, "cannot open the store: an earlier open ran out of threads or memory and left RocksDB "
+                               "unusable; restart this process");
   else
-    rc = threads_left(THREADS); /* an exception leaves behind what nobody can close: so a look beforehand */
+    rc = threads_left(THREADS); /* check first, because an exception leaks state that cannot be closed */
   if (rc) end_busy();
   return rc;
 }
@@ -226,14 +225,15 @@ int process_open(const rocksdb_options_t *options, const char *dir, bool read_on
   }
   pthread_mutex_unlock(&mu);
   end_busy();
-  if (thrown) return dw_fail(DW_NO_MEMORY, "%s: no thread, or no memory, for the store", dir);
+  if (thrown)
+    return dw_fail(DW_NO_MEMORY, "%s: cannot open the store: RocksDB could not start a thread or allocate memory", dir);
   *db = call.db;
   *err = call.err;
   return DW_OK;
 }
 
 void process_close(rocksdb_t *db) {
-  if (!process_enter()) return; /* as a crash would leave it: the log has everything */
+  if (!process_enter()) return; /* equivalent to a crash: the WAL has all the data */
   pthread_mutex_lock(&mu);
   struct open_store **at = &stores, *s;
   while ((s = *at) && s->db != db) at = &s->next;

@@ -1,15 +1,15 @@
-/* RocksDB in a process that is somebody else's.
+/* Makes RocksDB safe to embed in an application that is unaware of it.
  *
- * It has threads that all its handles share: a pool, made at the first open, and a timer. They outlive the handles, and end
- * in destructors that exit() runs. A program that knows nothing of that
+ * All RocksDB handles share a thread pool, which the first open creates, and a timer thread. These threads outlive
+ * the handles and are stopped by destructors that exit() runs. This module handles four consequences:
  *
- *   takes signals      the threads inherit a mask that blocks them
- *   has few threads    the open that gets none fails, and nothing else does
- *   forks              the child has the pool's records, but not its threads: a flush there would wait for ever. So the pool is
- *                      emptied before a fork if no store is open, and a child can make its own; a child of a process
- *                      with an open store opens none
- *   exits              while other threads write: they would use what is destructed already. So stores stop before that
- */
+ *   signals        The threads inherit a mask that blocks the application's signals.
+ *   thread limits  If threads cannot be started, the open fails and nothing else is affected.
+ *   fork           A child inherits the pool's state but not its threads, so a flush would wait forever. If no
+ *                  store is open, the pool is emptied before the fork, and the child can start its own. The
+ *                  child of a process with an open store cannot open a store.
+ *   exit           Threads that are still writing would use destroyed objects, so the stores are stopped before
+ *                  the destructors run. */
 #ifndef DW_STORE_PROCESS_H
 #define DW_STORE_PROCESS_H
 
@@ -18,13 +18,14 @@
 
 #include "engine/store/rocksdb/exit_guard.h"
 
-/* rocksdb_open or rocksdb_open_for_read_only. Other codes than DW_OK come with this thread's message and no *err:
- * DW_NO_MEMORY, DW_UNSUPPORTED (a forked child), DW_CLOSED (the process exits). */
+/* Calls rocksdb_open or rocksdb_open_for_read_only. DW_OK means that the call was made, and *err has RocksDB's
+ * result. Otherwise *err is not set, and the thread's error message explains the code: DW_NO_MEMORY, DW_UNSUPPORTED
+ * (in a forked child) or DW_CLOSED (the process is exiting). */
 int process_open(const rocksdb_options_t *, const char *dir, bool read_only, rocksdb_t **, char **err);
 void process_close(rocksdb_t *);
 
-/* Around whatever is done with RocksDB, calls within calls too. False, with this thread's message: the process exits, and nothing
- * may be begun. */
+/* Call these around every use of RocksDB; they may be nested. If the process is exiting, process_enter sets the
+ * thread's error message and returns false, and the caller must not call RocksDB. */
 bool process_enter(void);
 static inline void process_leave(void) { seat_leave(); }
 

@@ -1,15 +1,15 @@
-/* The job that frees disk space: of namespaces that were emptied, and of deleted keys (rocksdb_deletes.c).
+/* The job that frees the disk space of emptied namespaces and of deleted keys (rocksdb_deletes.c).
  *
- * A range only hides records. They leave the disk when RocksDB merges their files with it, which in a store that
- * nobody writes to is never. So a job of the crew has them merged, as soon as no snapshot from before would keep them.
- * What is still to be done is written together with the range, so it outlasts a close or a crash. */
+ * A range delete only hides records. They leave the disk when RocksDB compacts their files, which never happens in a
+ * store without writes. A thread pool job therefore compacts them as soon as no older snapshot needs them. The
+ * pending work is written in the same batch as the range delete, so it survives a close or a crash. */
 #include <stdlib.h>
 
 #include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 #include "engine/store/rocksdb/rocksdb_process.h"
 
-#define EMPTIED_KEY "\0store.emptied" /* -> spaces:u32. Releases that do not know it leave it alone */
+#define EMPTIED_KEY "\0store.emptied" /* value: spaces:u32. Older releases ignore this key */
 #define AGAIN_NS 250000000u
 #define LAST_LEVEL_TOO 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized; the C API has no name for it */
 
@@ -40,9 +40,9 @@ static bool merge(struct rocks *r, uint32_t spaces) {
   return true;
 }
 
-/* Unless another one was emptied meanwhile, and the job runs again. */
+/* Clears the pending work, unless another namespace was emptied in the meantime; the job then runs again. */
 static void note_done(struct rocks *r, uint64_t sequence) {
-  char *err = NULL; /* it is done once more after the next open, then */
+  char *err = NULL; /* after an error, the next open repeats the compaction */
   pthread_mutex_lock(&r->reclaim.mu);
   if (r->reclaim.sequence == sequence) {
     r->reclaim.spaces = 0;
@@ -52,7 +52,7 @@ static void note_done(struct rocks *r, uint64_t sequence) {
   rocksdb_free(err);
 }
 
-/* False: a compaction failed. */
+/* Returns false if a compaction failed. */
 static bool free_emptied(struct rocks *r) {
   pthread_mutex_lock(&r->reclaim.mu);
   const uint32_t spaces = r->reclaim.spaces;
@@ -90,7 +90,8 @@ static void run(void *arg) {
   process_leave();
 }
 
-/* Any thread. A store that is being loaded is reopened soon. False: the job will not run. */
+/* Schedules the job, from any thread. Returns false if it will not run. A store in bulk-load mode is skipped,
+ * because it is reopened soon. */
 static bool call(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
   if (r->loading) return false;
@@ -151,7 +152,8 @@ void reclaim_open(struct rocks *r, const struct store_options *opt) {
   k->job = (struct crew_job){.run = run, .arg = r};
   if (r->read_only) return;
   pthread_mutex_lock(&k->mu);
-  (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces, k); /* only space depends on it */
+  (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces,
+                        k); /* an error costs only disk space */
   if (k->spaces) (void)call(r);
   pthread_mutex_unlock(&k->mu);
 }

@@ -1,11 +1,11 @@
-/* Hits and misses of the block cache (block_cache_stats.h).
+/* Counts block cache hits and misses (block_cache_stats.h).
  *
- * RocksDB's statistics have them, but through the C API they come only together with clock readings in each read and
- * write. What a thread's own context counts costs next to nothing, and is looked at around some of its reads. */
+ * RocksDB's statistics include these counts, but the C API enables them only together with clock reads in every read
+ * and write. The per-thread perf context is almost free, so this file samples it around some reads. */
 #include "engine/store/block_cache_stats.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 
-#define EVERY 31u /* a prime, so that it does not fall in step with what clients repeat */
+#define EVERY 31u /* a prime, so that sampling does not align with clients' access patterns */
 
 static __attribute__((noinline)) int look_and_count(struct rocks *r, const rocksdb_readoptions_t *o, const void *key,
                                                     size_t klen, store_see_fn see, void *arg) {

@@ -1,4 +1,5 @@
-/* The inside of struct front, for front.c, which takes writes and moves them on, and front_read.c. */
+/* The private state of the write buffer (struct front). front.c accepts writes and flushes them to the store;
+ * front_read.c serves reads. */
 #ifndef DW_STORE_FRONT_INSIDE_H
 #define DW_STORE_FRONT_INSIDE_H
 
@@ -18,40 +19,40 @@
 struct front {
   struct store base;
   struct store *under;
-  struct store_cache *cache; /* of what is there; NULL: none */
-  atomic_bool chunk_full;    /* of the cache, and nobody has seen to it */
-  struct scans *scans;       /* iterators over what is there; NULL: they are its own */
+  struct store_cache *cache; /* caches records of `under`; may be NULL */
+  atomic_bool chunk_full;    /* the row cache has filled a chunk, and this is not handled yet */
+  struct scans *scans;       /* cached iterators over `under`; if NULL, its own are used */
   struct large_values *large;
-  uint64_t large_saved; /* busy's; large_values_changes when they were put into the store */
+  uint64_t large_saved; /* large_values_changes at the last save; guarded by `busy` */
   bool read_only;
   struct part_size size;
   struct readers readers;
-  struct part parts[2];                       /* under mu, but for readers; their runs: runs_mu */
-  struct part *_Atomic active, *_Atomic full; /* full: NULL if its content is in the store */
+  struct part parts[2];                       /* guarded by mu, except for lock-free reads; runs_mu guards their runs */
+  struct part *_Atomic active, *_Atomic full; /* `full` is NULL once its content is in the store */
 
   pthread_mutex_t runs_mu; /* taken before mu */
-  struct buf scratch;      /* runs_mu */
+  struct buf scratch;      /* guarded by runs_mu */
 
   pthread_mutex_t mu;
   pthread_cond_t moved;
-  bool busy; /* somebody writes to the store, or empties the part that is not active */
+  bool busy; /* a thread is writing to the store, clearing the inactive memtable or evicting */
   bool closing;
   struct wal_pos end, full_end;
   uint64_t written, full_written, settled,
-      asked; /* counts of writes: at all, up to full_end, in the store, wanted there */
+      asked; /* write counts: total; up to full_end; in the store; requested to be there */
   atomic_uint_fast64_t
-      sent;           /* moves before each write to the store; odd while one is under way that was not in front */
-  uint32_t sort_from; /* from so many entries of the active part on the thread sorts them */
-  bool many_runs;     /* an iterator met more of them than need be */
-  int rc;             /* the store has refused the last write */
-  bool there;         /* a thread looks for what front_run does, or is about to */
+      sent;           /* changes before each store write; odd during one that bypasses the buffer */
+  uint32_t sort_from; /* the job sorts the active memtable once it has this many entries */
+  bool many_runs;     /* an iterator found runs that should be merged */
+  int rc;             /* the error if the store refused the last write */
+  bool there;         /* `job` is running or scheduled */
   struct crew_job job;
-  struct crew_job flusher; /* for flushes that nobody waits for */
+  struct crew_job flusher; /* runs asynchronous flushes */
   bool flushing;
-  struct crew_job reclaimer; /* passes a request to reclaim on, after the deletes that came before it */
+  struct crew_job reclaimer; /* forwards a reclaim request after the deletes that preceded it */
   bool reclaiming;
   enum store_reclaim reclaim_how; /* the most urgent request while `reclaiming` */
-  int flush_rc; /* of the last flush */
+  int flush_rc; /* the result of the last flush */
   char flush_why[300];
 };
 
@@ -59,12 +60,12 @@ static inline struct front *front_of(struct store *s) {
   return (struct front *)s;
 }
 
-/* Of a value that is written or seen: which are large is known (large_values.h). */
+/* Records the size of a value that was written or read (large_values.h). */
 static inline void front_note_size(struct front *f, const void *key, size_t klen, size_t size) {
   if (size >= LARGE_VALUE_BYTES || large_values_any(f->large)) large_values_note(f->large, hash64(key, klen), size);
 }
 
-void front_moved(struct front *); /* mu held: wakes who waits, and has the thread look for work */
+void front_moved(struct front *); /* Wakes the waiting threads, and schedules the job if there is work. Requires mu. */
 
 /* front_read.c: store_ops */
 int front_look(struct store *, const void *key, size_t klen, store_see_fn, void *arg);

@@ -1,21 +1,22 @@
-/* Reading from what is in front of the store, its cache and the store itself: single records, looks at one point,
- * iterators and snapshots. front.c says how records move, and readers look in the same order. */
+/* Reads through the write buffer, the caches and the store: point reads, consistent multi-key reads, iterators and
+ * snapshots. Readers search these places in the order in which records move through them; front.c describes that
+ * order. */
 #include "engine/store/over.h"
 #include "engine/store/run.h"
 #include "engine/store/write_buffer/front_internal.h"
 #include "wal/base/status.h"
 
-/* Neither found nor deleted here: the files have to say. */
+/* The key is not in memory, so the store's files must be read. */
 #define ASK_FILES (-1)
 
-/* What the engine keeps there for itself it reads once, but for the hints of ttl.h. */
+/* The engine reads its own metadata only once, so it is not cached. The expiry hints of ttl.h are the exception. */
 static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
   const uint8_t *ns = key;
   return f->cache && klen && (ns_is_database(*ns) || *ns == NS_DEADLINES);
 }
 
-/* In what is in front, then in the cache: DW_NOT_FOUND (deleted), what `see` returns, or ASK_FILES. In this order: a
- * record is in the files, and the old one out of the cache, before it leaves the front. */
+/* Searches the memtables and then the row cache. Returns the result of `see`, DW_NOT_FOUND, or ASK_FILES. The order
+ * matters: a record leaves the memtable only after it is in the files and its old value has left the cache. */
 static int look_in_memory(struct front *f, const struct store_point *p, uint64_t hash, const void *key, size_t klen,
                           store_see_fn see, void *arg) {
   struct wal_op op;
@@ -29,7 +30,8 @@ static int look_in_memory(struct front *f, const struct store_point *p, uint64_t
   return ASK_FILES;
 }
 
-/* A part that was turned in between is both: then what is visible of it holds. */
+/* If the memtables are switched between the loads, `active` and `full` can be the same one. Only its first `visible`
+ * entries count then. */
 static void look_begins(struct front *f, struct store_point *p) {
   p->ticket = readers_enter(&f->readers);
   p->sent = atomic_load(&f->sent);
@@ -39,18 +41,18 @@ static void look_begins(struct front *f, struct store_point *p) {
   if (p->full == p->active) p->full = NULL;
 }
 
-/* Looks in the order in which records move, as look_in_memory does. */
+/* Checks in the order in which records move, as look_in_memory does. */
 static bool front_empty(struct front *f) {
   return !f->cache && !atomic_load(&f->active->visible) && !f->full;
 }
 
-/* What the files have: for the cache, and for who asked. */
+/* Passes a value from the files to both the row cache and the caller. */
 struct seen {
   store_see_fn see;
   void *arg;
   bool there;
   size_t n;
-  struct front *front; /* NULL: it is not for the cache */
+  struct front *front; /* NULL if the key is not cached */
   uint64_t ticket, hash;
   const void *key;
   size_t klen;
@@ -59,7 +61,7 @@ struct seen {
 static void keep(const struct seen *seen, const char *val) {
   if (seen->front &&
       store_cache_keep(seen->front->cache, seen->ticket, seen->hash, seen->key, seen->klen, val, seen->n))
-    atomic_store(&seen->front->chunk_full, true); /* who is counted in here must not wait: it is seen to afterwards */
+    atomic_store(&seen->front->chunk_full, true); /* handled later: a registered reader must not block */
 }
 
 static int see_file(void *arg, const char *val, size_t n) {
@@ -70,7 +72,8 @@ static int see_file(void *arg, const char *val, size_t n) {
   return seen->see(seen->arg, val, n);
 }
 
-/* The cache may be larger now, at the cost of the store's own, or want room. */
+/* Handles a newly filled chunk: the row cache may have grown at the expense of the block cache, or may need
+ * eviction. */
 static void chunk_full(struct front *f) {
   struct store_cache_state state;
   if (!atomic_exchange(&f->chunk_full, false)) return;
@@ -84,7 +87,7 @@ static void chunk_full(struct front *f) {
   pthread_mutex_unlock(&f->mu);
 }
 
-/* What is not in memory. */
+/* Reads a key from the underlying store. */
 static int look_under(struct front *f, uint64_t hash, const void *key, size_t klen, store_see_fn see, void *arg) {
   struct seen seen = {.see = see, .arg = arg, .hash = hash, .key = key, .klen = klen};
   if (is_for_cache(f, key, klen)) {
@@ -93,8 +96,7 @@ static int look_under(struct front *f, uint64_t hash, const void *key, size_t kl
   }
   int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
-  front_note_size(f, key, klen,
-                  seen.n); /* it may be older than what is known, or have come another way: with a checkpoint */
+  front_note_size(f, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */
   return rc;
 }
 
@@ -112,8 +114,8 @@ int front_look(struct store *s, const void *key, size_t klen, store_see_fn see, 
   return rc;
 }
 
-/* Memory is asked for what all of these looks need first, then for what they need next, and so on: that takes as long
- * as for one of them. */
+/* Prefetches one step for all keys before the next step, so that the CPU cache misses overlap and take about as long
+ * as those of one lookup. */
 void front_ahead(struct store *s, const uint64_t *hashes, size_t n) {
   struct front *f = front_of(s);
   struct store_point p;
@@ -127,12 +129,12 @@ void front_ahead(struct store *s, const uint64_t *hashes, size_t n) {
   readers_leave(&f->readers, p.ticket);
 }
 
-/* ---- looks at one point ---------------------------------------------------------------------
+/* ---- consistent multi-key reads -------------------------------------------------------------
  *
- * What was visible in front stays where it is until we leave, and what comes later stands behind it. The store below is
- * as it was then unless something has been sent there since: that happens once for each part that is filled, and
- * with writes that go straight through. So is the cache: what it has and the files do not is hidden by what is in
- * front. */
+ * Visible memtable entries stay in place until the reader leaves, and later entries are appended after them. The
+ * underlying store is unchanged unless `sent` has changed, which happens once per filled memtable and for each write
+ * that bypasses the buffer. The row cache is consistent too: wherever it differs from the files, a memtable shadows
+ * the key. */
 
 bool front_point_begin(struct store *s, struct store_point *p) {
   struct front *f = front_of(s);
@@ -158,14 +160,14 @@ bool front_point_end(struct store *s, const struct store_point *p) {
   return still;
 }
 
-/* ---- iterators: the store's own, and over it what is in front ------------------------------ */
+/* ---- iterators: the write buffer overlaid on the store ------------------------------------- */
 
-/* What is made of the store at one point: an iterator or a snapshot. */
+/* An iterator or a snapshot that is being created. */
 struct made {
   uint8_t ns;
   const dw_range *range;
   struct store_iter *it;
-  struct store_snap *snap; /* it is NULL */
+  struct store_snap *snap; /* used if `it` is NULL */
 };
 
 static int make_under(struct front *f, bool snap, struct made *m) {
@@ -181,15 +183,16 @@ static void drop_under(const struct front *f, struct made *m) {
     f->under->ops->snap_destroy(m->snap);
 }
 
-/* Lays over it what is in front at that point. */
+/* Creates the iterator or snapshot, and overlays the write buffer's current content on it. */
 static int make_over(struct front *f, bool snap, struct made *m) {
   struct run *all[2 * RUNS_MAX];
   unsigned n = 0;
-  pthread_mutex_lock(&f->runs_mu); /* no part that we see is emptied before we let go of it */
+  pthread_mutex_lock(&f->runs_mu); /* prevents the memtables from being cleared */
   pthread_mutex_lock(&f->mu);
-  /* What of this reaches the store before the iterator is made is the same in both. Nothing later does: that would have
-   * to turn first, or to begin a write. RocksDB takes the files and the number of the last write one after the other:
-   * with two writes in between, the first one a file, it would see the second alone. */
+  /* Entries that reach the store before the iterator is created are identical in both layers. No later write can
+   * reach the store, because it would need mu to switch memtables or to start. This matters because RocksDB reads
+   * its file set and its last sequence number in two steps: if a file ingestion and another write came between them,
+   * it would see only the second. */
   struct part *full = f->full, *active = f->active;
   const size_t len = active->len;
   const uint32_t count = active->count;

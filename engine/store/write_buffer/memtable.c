@@ -7,15 +7,15 @@
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
-#define OP_BYTES 64u /* so many of a part for each of its entries */
+#define OP_BYTES 64u /* one entry is allocated per this many bytes of capacity */
 #define OPS_MIN 256u
 #define SCRATCH_KEEP_BYTES (4u << 20)
 
 struct part_entry {
-  uint32_t next;  /* older, same head: its number, 0: none */
-  uint32_t other; /* likewise, the first one of another tag: past a key that is written again and again */
-  uint32_t tag;   /* the other half of the key's hash */
-  uint32_t at;    /* where the operation begins in the part's bytes */
+  uint32_t next;  /* the number of the next older entry in the bucket, or 0 */
+  uint32_t other; /* the next older entry with a different tag; skips repeated writes of a key */
+  uint32_t tag;   /* the upper half of the key's hash */
+  uint32_t at;    /* the operation's offset in the memtable's bytes */
 };
 
 struct part_size part_size_for(uint64_t bytes) {
@@ -46,9 +46,9 @@ void part_clear_runs(struct part *p) {
 }
 
 void part_clear(struct part *p) {
-  /* It was wanted in the store long before it was full: little is written, so its memory goes back. */
+  /* A memtable that is flushed while mostly empty indicates a low write rate, so its memory is released. */
   const bool little = p->len < p->size.bytes / 4 && p->count < p->size.ops / 4;
-  /* Iterators have them, and nobody else can get them any more; or it was a large one's. */
+  /* Replace the bytes if iterators still use them (no new reference can appear), or if they were enlarged. */
   if (atomic_load(&p->in->refs) > 1 || p->cap > p->size.bytes) {
     run_bytes_unref(p->in);
     p->in = run_bytes_new(p->cap = p->size.bytes);
@@ -86,8 +86,8 @@ int part_grow(struct part *p, size_t bytes) {
 #define HEAD_AHEAD 16u
 #define ENTRY_AHEAD 8u
 
-/* Puts the entries from `first` on into their chains; until then `next` says which head is theirs. A head and the entry
- * that it names are seldom in the processor's cache, so those of later entries are fetched meanwhile. */
+/* Links the entries from `first` onward into their buckets. Until then, `next` holds the bucket index. Heads and
+ * their entries are rarely in the CPU cache, so those for later entries are prefetched. */
 static void link_entries(struct part *p, uint32_t first) {
   for (uint32_t i = first; i < p->count; i++) {
     struct part_entry *e = &p->entries[i];

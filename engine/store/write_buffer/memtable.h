@@ -1,15 +1,14 @@
-/* A table of operations in memory, in the order in which they were written, that readers find without a lock: one of the two
- * parts in which front.c has what was written last.
+/* An in-memory table of operations in write order, with lock-free lookups. The write buffer (front.c) keeps the most
+ * recent writes in two of these.
  *
- *   bytes     the operations as they came, one behind the other
- *   entries   one for each, numbered from 1; those whose hashes end alike are a list, the newest first
- *   heads     where each list begins
+ *   bytes     the encoded operations, in arrival order
+ *   entries   one per operation, numbered from 1, chained by hash bucket with the newest first
+ *   heads     the first entry of each bucket
  *
- * A write becomes visible as a whole, when `visible` moves past its operations. What a head leads to stays as it is until the
- * part is cleared, for which its owner waits until nobody is left who may be looking at it.
+ * A write becomes visible atomically when `visible` advances past its operations. Linked entries do not change until
+ * the memtable is cleared. Before clearing it, the owner waits until no reader can be using it.
  *
- * For iterators its operations are put in key order as well, in runs (run.h).
- */
+ * For iterators, the operations are also sorted by key into runs (run.h). */
 #ifndef DW_STORE_PART_H
 #define DW_STORE_PART_H
 
@@ -23,8 +22,8 @@
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
 
-#define PART_MAX_BYTES (2ull << 30) /* entries have 32 bits for a place */
-#define SORT_OPS 32768u             /* so many new ones are put in order while a part fills */
+#define PART_MAX_BYTES (2ull << 30) /* entries use 32-bit offsets */
+#define SORT_OPS 32768u             /* new operations are sorted in batches of this size */
 
 struct part_entry;
 
@@ -33,46 +32,51 @@ struct part_size {
   uint32_t ops, heads; /* heads: a power of two */
 };
 
-/* Written to by its owner alone, one thread at a time, as are `runs` and sorted_*, which have a lock of their own. */
+/* Only the owner modifies a memtable, from one thread at a time. `runs` and sorted_* are guarded by a separate lock. */
 struct part {
   struct part_size size;
-  struct run_bytes *in; /* NULL: there was no memory for them when it was cleared */
-  size_t len, cap;      /* cap: more than its size for a large write */
+  struct run_bytes *in; /* the bytes; NULL if allocation failed when the memtable was cleared */
+  size_t len, cap;      /* `cap` exceeds size.bytes after memtable_grow */
   struct part_entry *entries;
   uint32_t count;
-  atomic_uint visible; /* as many entries are */
+  atomic_uint visible; /* the number of entries that readers may see */
   atomic_uint *heads;
-  struct runs runs; /* in key order, the first sorted_* of bytes and entries */
+  struct runs runs; /* covers the first sorted_len bytes and sorted_count entries */
   size_t sorted_len;
   uint32_t sorted_count;
 };
 
-struct part_size part_size_for(uint64_t bytes); /* not more than PART_MAX_BYTES */
+struct part_size part_size_for(uint64_t bytes); /* limits `bytes` to MEMTABLE_MAX_BYTES */
 
-int part_init(struct part *, const struct part_size *); /* of a zeroed one; DW_NO_MEMORY: it wants part_free all the same */
-void part_free(struct part *);                           /* a zeroed one is fine */
+/* Initializes a zeroed memtable. Call memtable_free even if this returns DW_NO_MEMORY. */
+int part_init(struct part *, const struct part_size *);
+void part_free(struct part *);                           /* accepts a zeroed memtable */
 
-/* Empties it, and gives memory back where little of it was in use. The runs first; iterators keep those that they have, and the
- * bytes with them. */
+/* To empty a memtable, call memtable_clear_runs and then memtable_clear. If little of its memory was used, the
+ * memory is returned to the system. Open iterators keep their runs and the bytes that those refer to. */
 void part_clear_runs(struct part *);
 void part_clear(struct part *);
-int part_ready(struct part *); /* has bytes, or gets them: DW_NO_MEMORY */
+int part_ready(struct part *); /* allocates `in` if it is NULL; may return DW_NO_MEMORY */
 
 bool part_fits(const struct part *, size_t bytes, uint64_t ops);
-/* Makes an empty one larger, for a write that none has room for, and as much as usual besides. DW_NO_MEMORY. */
+/* Enlarges an empty memtable to hold an oversized write of `bytes` in addition to its usual size. May return
+ * DW_NO_MEMORY. */
 int part_grow(struct part *, size_t bytes);
-/* Valid bodies that fit. Notes in `large` (or NULL) which values are. */
+/* Appends the bodies, which must be valid and must fit, and makes them visible. Records value sizes in `large`,
+ * which may be NULL. */
 void part_add(struct part *, const struct store_body *, size_t n, struct large_values *large);
 
-/* The last visible operation on the key. Any thread. */
+/* Finds the latest visible operation on the key. Returns false if there is none. Any thread may call it. */
 bool part_find(const struct part *, uint64_t hash, const void *key, size_t klen, struct wal_op *);
-/* Likewise among the first `visible`, which were visible once. */
+/* Like memtable_find, but considers only the first `visible` entries, which must already be visible. */
 bool part_find_in(const struct part *, uint32_t visible, uint64_t hash, const void *key, size_t klen, struct wal_op *);
 
-/* Its steps of a store's `ahead`: where a key's list begins, its first entry, the operation. Any thread. */
+/* Prefetches for store_ops.ahead: the bucket head in step 0, its first entry in step 1, and the operation in step 2.
+ * Any thread may call it. */
 void part_ahead(const struct part *, unsigned step, const uint64_t *hashes, size_t n);
 
-/* Puts in key order what it has up to `len` and `count`, as far as it is not. DW_NO_MEMORY. */
+/* Adds the unsorted operations among the first `len` bytes and `count` entries to the sorted runs. May return
+ * DW_NO_MEMORY. */
 int part_sort(struct part *, size_t len, uint32_t count, struct buf *scratch);
 
 #endif
