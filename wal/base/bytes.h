@@ -44,11 +44,6 @@ static inline size_t varint32_put(uint8_t *dst, uint32_t v) {
   dst[n++] = (uint8_t)v;
   return n;
 }
-static inline size_t varint32_len(uint32_t v) {
-  size_t n = 1;
-  while (v >= 0x80) n++, v >>= 7;
-  return n;
-}
 size_t varint32_get_long(const uint8_t *p, size_t avail, uint32_t *v); /* of any length; the next one asks it */
 static inline size_t varint32_get(const uint8_t *p, size_t avail, uint32_t *v) {
   if (avail == 0 || *p >= 0x80) return varint32_get_long(p, avail, v);
