@@ -260,7 +260,7 @@ static void close_current(struct ckpt_in *c) {
 static int open_file(struct ckpt_in *c, uint32_t file) {
   char path[4400];
   if (c->file && c->file_no == file) return DW_OK;
-  if (file >= c->m.count) return dw_fail(DW_INVALID, "no checkpoint file %u", file);
+  if (file >= c->m.count) return dw_fail(DW_INVALID, "the checkpoint has no file number %u", file);
   if (c->file) c->env->ops->close(c->file);
   c->file = NULL;
   int rc = file_path(c, file, path, sizeof path);
@@ -282,9 +282,10 @@ static int hash_file(struct ckpt_in *c, uint64_t bytes, struct hash128 *out) {
     size_t got = 0, want = bytes - off < HASH_BYTES ? (size_t)(bytes - off) : HASH_BYTES;
     rc = c->env->ops->pread(c->file, off, buf, want, &got);
     if (rc == DW_OK && got < want)
-      rc = dw_fail(DW_CORRUPT, "it is %llu bytes short", (unsigned long long)(bytes - off));
+      rc = dw_fail(DW_CORRUPT, "the file is %llu bytes too short", (unsigned long long)(bytes - off));
     if (rc == DW_OK) hash_stream_update(h, buf, got);
-    if (rc == DW_OK && c->stop && atomic_load(c->stop)) rc = dw_fail(DW_CLOSED, "its transfer was ended");
+    if (rc == DW_OK && c->stop && atomic_load(c->stop))
+      rc = dw_fail(DW_CLOSED, "the checkpoint transfer was cancelled");
     off += got;
   }
   if (rc == DW_OK) *out = hash_stream_digest(h);
@@ -302,7 +303,8 @@ int ckpt_in_file_end(struct ckpt_in *c, uint32_t file, const struct hash128 *wan
   rc = c->env->ops->fdatasync(c->file);
   bool useless = rc != DW_OK; /* the kernel may have dropped its pages: a sync that succeeds later proves nothing */
   if (rc == DW_OK) rc = hash_file(c, c->m.files[file].bytes, &got);
-  if (rc == DW_OK && !hash128_eq(&got, want)) rc = dw_fail(DW_CORRUPT, "its hash is not the one that was announced");
+  if (rc == DW_OK && !hash128_eq(&got, want))
+    rc = dw_fail(DW_CORRUPT, "the file's hash differs from the one that the sender announced");
   c->env->ops->close(c->file);
   c->file = NULL;
   if (rc) {
@@ -355,7 +357,7 @@ int ckpt_in_take(struct ckpt_in *c, uint32_t file, const char *from, const struc
   if (rc == DW_OK && hash128_eq(&got, want)) return state_record(c, file, want);
   if (rc && rc != DW_CORRUPT) return rc;
   rc = c->env->ops->unlink(c->env, path);
-  return rc ? rc : dw_fail(DW_NOT_FOUND, "%s has changed", from);
+  return rc ? rc : dw_fail(DW_NOT_FOUND, "cannot reuse %s for the checkpoint: the file has changed", from);
 }
 
 int ckpt_in_finish(struct ckpt_in *c) {

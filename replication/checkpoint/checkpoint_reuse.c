@@ -19,7 +19,7 @@ static int hash_open_file(struct env *env, struct env_file *f, const char *path,
     size_t n = bytes - off < HASH_BYTES ? (size_t)(bytes - off) : HASH_BYTES;
     rc = env_pread_exact(env, f, path, off, buf, n);
     if (rc == DW_OK) hash_stream_update(h, buf, n);
-    if (rc == DW_OK && stop && atomic_load(stop)) rc = dw_fail(DW_CLOSED, "nobody needs its hash any more");
+    if (rc == DW_OK && stop && atomic_load(stop)) rc = dw_fail(DW_CLOSED, "hashing a checkpoint file was cancelled");
     off += n;
   }
   if (rc == DW_OK) *out = hash_stream_digest(h);

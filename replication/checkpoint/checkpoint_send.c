@@ -42,7 +42,7 @@ static int list_file(void *arg, const char *name, bool is_dir) {
   uint64_t bytes = 0;
   if (strcmp(name, "LOCK") == 0) return 0; /* whoever opens the copy makes its own */
   if (is_dir)
-    l->rc = dw_fail(DW_UNSUPPORTED, "%s/%s: a checkpoint with a folder in it", l->dir, name);
+    l->rc = dw_fail(DW_UNSUPPORTED, "%s/%s: a checkpoint must not contain a directory", l->dir, name);
   else
     l->rc = file_bytes(l->env, l->dir, name, &bytes);
   if (l->rc == DW_OK) l->rc = ckpt_manifest_add(l->m, name, bytes);
@@ -69,7 +69,7 @@ static int describe(struct ckpt_out *c, bool hashes, const atomic_bool *stop) {
   m.format = engine_format(c->engine); /* it never falls, so it is not below that of the copy */
   int rc = c->env->ops->list(c->env, c->made.path, list_file, &l);
   if (rc == DW_OK) rc = l.rc;
-  if (rc == DW_OK && m.count == 0) rc = dw_fail(DW_IO, "%s: no files in it", c->made.path);
+  if (rc == DW_OK && m.count == 0) rc = dw_fail(DW_IO, "%s: the checkpoint contains no files", c->made.path);
   if (rc == DW_OK && hashes) rc = hash_files(c, &m, stop);
   if (rc == DW_OK) {
     qsort(m.files, m.count, sizeof *m.files, by_name);

@@ -14,7 +14,7 @@ static void add(struct takeover *t, size_t *at, const char *fmt, ...) {
   *at += n > 0 ? (size_t)n : 0;
 }
 
-/* The last words matter most, so a long list of names is cut. */
+/* Limits the list of names, so that the conclusion at the end of the text fits. */
 #define NAMED_MAX 3u
 
 static void name_missing(const struct takeover_in *in, struct takeover *t, size_t *at) {
@@ -28,24 +28,23 @@ static void name_missing(const struct takeover_in *in, struct takeover *t, size_
     }
     const char *before = named++ ? ", " : "";
     if (p->self)
-      add(t, at, "%s%.64s is this node itself and stands in its own --peers: give it as --advertise", before,
-          p->address);
+      add(t, at, "%s%.64s in --peers is this node itself: set --advertise to that address", before, p->address);
     else if (p->node_id)
-      add(t, at, "%snode %llu is away (%.64s)", before, (unsigned long long)p->node_id, p->address);
+      add(t, at, "%snode %llu is unavailable (%.64s)", before, (unsigned long long)p->node_id, p->address);
     else
       add(t, at, "%s%.64s has never answered", before, p->address);
   }
   if (more) add(t, at, ", and %u more", more);
 }
 
-/* The others are all nodes but one, and a write that so many of them have can't be missed by those who promise. */
+/* A write is certain to survive a promotion only if it is on enough followers to overlap every set of voters. */
 static void name_uncovered(const struct takeover_in *in, struct takeover *t, size_t *at) {
   const size_t covered = in->peers + 1 > in->need ? in->peers + 1 - in->need : 0;
   if (in->least_acks >= covered) return;
   if (covered == 1)
-    add(t, at, "; writes that wait for no follower may be missing then");
+    add(t, at, "; a failover may lose writes that wait for no follower");
   else
-    add(t, at, "; writes that wait for fewer than %zu followers may be missing then", covered);
+    add(t, at, "; a failover may lose writes that wait for fewer than %zu followers", covered);
 }
 
 void takeover_judge(const struct takeover_in *in, struct takeover *t) {
@@ -54,18 +53,19 @@ void takeover_judge(const struct takeover_in *in, struct takeover *t) {
   for (size_t i = 0; i < in->peers; i++) givers += in->peer[i].there && !in->peer[i].primary && !in->peer[i].self;
   if (!in->peers) {
     t->state = TAKEOVER_UNNAMED;
-    add(t, &at, "no --peers are named: a promotion has nobody to ask, and needs --force");
+    add(t, &at, "no --peers are configured: a promotion cannot collect votes, so it needs --force");
   } else if (in->blind) {
     t->state = TAKEOVER_BLIND;
-    add(t, &at, "unknown: this node is not in touch with the primary");
+    add(t, &at, "unknown: this node is not connected to the primary");
   } else if (givers < in->need) {
     t->state = TAKEOVER_NO;
     name_missing(in, t, &at);
-    add(t, &at, "; one more loss and nobody can take over: %zu promises are needed, %zu could be given", in->need,
-        givers);
+    add(t, &at,
+        "; one more loss and nobody can take over: a promotion needs %zu promises (votes), and only %zu are available",
+        in->need, givers);
   } else {
     add(t, &at, "ready");
-    if (givers <= in->sync_acks) add(t, &at, "; sync writes would then wait for another node to come back");
+    if (givers <= in->sync_acks) add(t, &at, "; after a failover, sync writes would wait until another node returns");
     name_uncovered(in, t, &at);
   }
 }

@@ -1,9 +1,9 @@
-/* If the primary is lost now, can another node be promoted? Asked all the time, so that people hear of it before it is needed.
+/* Determines whether another node could be promoted if the primary failed now. It is evaluated continuously, so that
+ * operators are warned in advance. No I/O.
  *
- * A promotion needs so many promises (promotion_need), and those who are away give none, nor does the primary that is lost.
- * Whoever is promoted has what so many followers acknowledged that one of them is among those who promise. A single write may
- * have waited for fewer, whatever the nodes' settings are: the answer says so.
- * Pure.
+ * A promotion needs promotion_need() promises. Neither an unavailable node nor the failed primary gives one. The new
+ * primary has every write that was acknowledged by enough followers to include one of the nodes that promise. An
+ * individual write may wait for fewer followers, whatever the nodes' settings are; the result mentions this.
  */
 #ifndef DW_REPLICATION_TAKEOVER_H
 #define DW_REPLICATION_TAKEOVER_H
@@ -19,8 +19,8 @@
 /* One for each address in `peers`. */
 struct takeover_peer {
   const char *address;
-  uint64_t node_id; /* who answers there; 0: nobody ever has */
-  bool self;        /* this node does, under a name that it does not know */
+  uint64_t node_id; /* the node at this address; 0 if none has ever answered */
+  bool self;        /* the address leads to this node, which does not know it as its own */
   bool primary;
   bool there; /* connected, and has data */
 };
@@ -29,15 +29,15 @@ struct takeover_in {
   const struct takeover_peer *peer;
   size_t peers;
   bool follower;      /* this node gives a promise itself */
-  bool blind;         /* ... but hears from no primary who else is there */
-  size_t need;        /* promises */
-  uint32_t sync_acks; /* the most that writes wait for in mode sync, by the node's settings or by their own; 0: none does */
-  uint32_t least_acks; /* that writes wait for, likewise; 0: some wait for nobody */
+  bool blind;         /* no primary is telling this follower which nodes are available */
+  size_t need;        /* promises needed */
+  uint32_t sync_acks; /* most acknowledgements that a sync write waits for, by node or per-write settings; 0 if none waits */
+  uint32_t least_acks; /* fewest acknowledgements that a write waits for; 0 if some do not wait */
 };
 
 struct takeover {
   enum { TAKEOVER_UNNAMED, TAKEOVER_BLIND, TAKEOVER_NO, TAKEOVER_READY } state; /* UNNAMED: `peers` is not set */
-  char text[TAKEOVER_TEXT_BYTES]; /* begins with "ready", or says what stands in the way */
+  char text[TAKEOVER_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
 };
 
 void takeover_judge(const struct takeover_in *, struct takeover *);

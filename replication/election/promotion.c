@@ -129,7 +129,7 @@ static void choose_epoch(struct promotion *p) {
 static void how_much_more(const struct wal_pos *theirs, const struct wal_pos *ours, char out[40]) {
   ull n = (ull)(theirs->lsn - ours->lsn);
   if (theirs->epoch == ours->epoch)
-    snprintf(out, 40, "%llu commit%s more", n, n == 1 ? "" : "s");
+    snprintf(out, 40, "%llu more commit%s", n, n == 1 ? "" : "s");
   else
     snprintf(out, 40, "more");
 }
@@ -143,7 +143,8 @@ static bool somebody_has_more(struct promotion *p) {
     if (!m->has_data && p->cfg.mode != DW_ASYNC) continue; /* it lacks what it once had: it can't be promoted itself */
     how_much_more(&m->durable, &p->self.durable, more);
     fail(p, DW_STALE,
-         "node %llu (a %s%s%s) has %s: its log ends at LSN %llu of epoch %llu, this one at LSN %llu of epoch %llu%s",
+         "node %llu (a %s%s%s) has %s than this node: its log ends at LSN %llu of epoch %llu, this node's at LSN %llu "
+         "of epoch %llu%s",
          (ull)m->node_id, m->role == DW_PRIMARY ? m->fenced ? "fenced primary" : "primary" : "follower",
          peer->name[0] ? ", " : "", peer->name, more, (ull)m->durable.lsn, (ull)m->durable.epoch,
          (ull)p->self.durable.lsn, (ull)p->self.durable.epoch,
@@ -156,10 +157,11 @@ static bool somebody_has_more(struct promotion *p) {
 static bool too_stale(struct promotion *p) {
   if (!p->cfg.max_lag_ms || p->self.staleness_ms <= p->cfg.max_lag_ms) return false;
   if (p->self.staleness_ms == UINT64_MAX)
-    fail(p, DW_STALE, "this node's data is of unknown age, allowed are %llu ms", (ull)p->cfg.max_lag_ms);
-  else
-    fail(p, DW_STALE, "this node's data is %llu ms old, allowed are %llu ms", (ull)p->self.staleness_ms,
+    fail(p, DW_STALE, "the age of this node's data is unknown, and the limit for a promotion is %llu ms",
          (ull)p->cfg.max_lag_ms);
+  else
+    fail(p, DW_STALE, "this node's data is %llu ms old, and the limit for a promotion is %llu ms",
+         (ull)p->self.staleness_ms, (ull)p->cfg.max_lag_ms);
   return true;
 }
 
@@ -169,7 +171,8 @@ static bool too_stale(struct promotion *p) {
 static bool outdated(struct promotion *p, size_t primary, uint64_t newest) {
   const struct msg_fenced *m = &p->peer[primary].last;
   if (m->durable.epoch >= newest) return false;
-  fail(p, DW_NOT_FOUND, "node %llu is a primary of epoch %llu, but epoch %llu has begun since: it can't hand over",
+  fail(p, DW_NOT_FOUND,
+       "node %llu cannot hand over: it is a primary of epoch %llu, but the newer epoch %llu has started",
        (ull)m->node_id, (ull)m->durable.epoch, (ull)newest);
   return true;
 }
@@ -185,7 +188,7 @@ static bool find_primary(struct promotion *p) {
   if (found == p->cfg.peers) {
     char missing[300];
     describe_missing(p, missing, sizeof missing);
-    fail(p, DW_NOT_FOUND, "no primary answers that could hand over%s", missing);
+    fail(p, DW_NOT_FOUND, "cannot switch over: no primary is reachable%s", missing);
     return false;
   }
   uint64_t newest = p->self.durable.epoch;
@@ -217,7 +220,8 @@ static bool depends_on_primary(struct promotion *p) {
 
 static void lost_the_primary(struct promotion *p) {
   const struct promotion_peer *peer = &p->peer[p->primary];
-  fail(p, DW_IO, "the primary that was to hand over%s%s is gone: %s", peer->name[0] ? ", " : "", peer->name, peer->why);
+  fail(p, DW_IO, "lost the connection to the primary%s%s during the switchover: %s", peer->name[0] ? ", " : "",
+       peer->name, peer->why);
 }
 
 static void drained(struct promotion *p) {
@@ -231,10 +235,11 @@ static void drained(struct promotion *p) {
          "the primary has not finished its writes in time: they wait for its disk or for acknowledgements. Check its "
          "status and try again");
   } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns) {
-    fail(p, DW_TIMEOUT, "the primary's log ends at LSN %llu, this one at LSN %llu: not caught up in time",
+    fail(p, DW_TIMEOUT,
+         "this node did not catch up in time: the primary's log ends at LSN %llu, this node's at LSN %llu",
          (ull)m->durable.lsn, (ull)p->self.durable.lsn);
   } else if (peer->answered && m->verdict == FENCE_REFUSED) {
-    fail(p, DW_FENCED, "the primary does not hand over: %s", m->text);
+    fail(p, DW_FENCED, "the primary refused the switchover: %s", m->text);
   } else if (peer->answered && !m->writing && !promotion_has_more(&m->durable, &p->self.durable)) {
     choose_epoch(p);
     p->phase = PROMOTING_HANDING;
@@ -263,12 +268,12 @@ static void handed(struct promotion *p) {
   } else if (peer->answered && m->verdict == FENCE_PROMISED) {
     p->phase = PROMOTING_SELF;
   } else if (p->now_ns >= end_ns(p)) {
-    fail(p, DW_TIMEOUT, "the primary has not promised epoch %llu in time", (ull)p->epoch);
+    fail(p, DW_TIMEOUT, "the primary did not promise (vote for) epoch %llu in time", (ull)p->epoch);
   } else if (peer->answered && more) {
     p->phase = PROMOTING_DRAINING;
     peer->asked = peer->answered = false;
   } else if (peer->answered) {
-    fail(p, DW_FENCED, "the primary does not hand over: %s", m->text);
+    fail(p, DW_FENCED, "the primary refused the switchover: %s", m->text);
   }
 }
 
@@ -281,7 +286,8 @@ static void asked_around(struct promotion *p) {
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
   if (count(p, -1) + 1 < need) {
     describe_missing(p, missing, sizeof missing);
-    fail(p, DW_NOT_ENOUGH_FOLLOWERS, "%zu promises are needed (%zu nodes, %u acks), %zu nodes can give one%s", need,
+    fail(p, DW_NOT_ENOUGH_FOLLOWERS,
+         "the promotion needs %zu promises (votes) with %zu nodes and %u acks, but only %zu nodes can give one%s", need,
          p->cfg.peers + 1, p->cfg.acks, count(p, -1) + 1, missing);
     return;
   }
@@ -349,8 +355,8 @@ static void collected(struct promotion *p) {
        beaten ? DW_FENCED
        : late ? DW_TIMEOUT
               : DW_NOT_ENOUGH_FOLLOWERS,
-       "%zu of %zu promises for epoch %llu%s%s", have, need, (ull)p->epoch,
-       fenced ? "" : ", but not the primary's that was to hand over", missing);
+       "the promotion got %zu of the %zu required promises (votes) for epoch %llu%s%s", have, need, (ull)p->epoch,
+       fenced ? "" : ", but none from the primary that was to hand over", missing);
 }
 
 /* The driver ends this node's stream first, which may be hashing a checkpoint. Nothing has changed anywhere yet, and
@@ -358,7 +364,8 @@ static void collected(struct promotion *p) {
 static void ended_in_time(struct promotion *p) {
   if (p->cfg.handover) return; /* the primary has promised and is fenced: only going on helps */
   if (p->now_ns - p->start_ns >= p->cfg.timeout_ns)
-    fail(p, DW_TIMEOUT, "this node could not end its own stream in time: nobody was asked for a promise");
+    fail(p, DW_TIMEOUT,
+         "the promotion timed out while this node was stopping its replication stream; no node was asked to vote");
 }
 
 static void advance(struct promotion *p) {
@@ -462,7 +469,7 @@ void promotion_begun(struct promotion *p, int rc, const char *text, uint64_t now
 void promotion_beaten(struct promotion *p, uint64_t epoch, uint64_t node_id) {
   p->tries_handover = false;
   if (!promotion_settled(p))
-    fail(p, DW_FENCED, "node %llu was faster: it was promised epoch %llu", (ull)node_id, (ull)epoch);
+    fail(p, DW_FENCED, "node %llu was elected first: it was promised epoch %llu", (ull)node_id, (ull)epoch);
 }
 
 /* ---- looking --------------------------------------------------------------------------------- */

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #define MB 1000000u
-#define DEFAULT_QUOTA (2048ull << 20) /* of etcd, whose older versions don't tell */
+#define DEFAULT_QUOTA (2048ull << 20) /* etcd's default; older versions do not report the quota */
 
 static void say(const struct failover_health *h, dw_log_level level, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
@@ -23,17 +23,16 @@ static void no_writes(struct failover_health *h, int rc, const char *why) {
   h->no_write = rc;
   if (rc == DW_NO_SPACE)
     say(h, DW_LOG_ERROR,
-        "coordinator: it takes no writes, and no failover is possible until it has room again: %s. Make some: "
+        "coordinator: etcd is out of space and rejects writes, so failover is not possible: %s. To free space, run "
         "'etcdctl compact REVISION', 'etcdctl defrag --cluster', 'etcdctl alarm disarm'",
         why);
   else
-    say(h, DW_LOG_ERROR, "coordinator: it answers, but takes no writes, and no failover is possible meanwhile: %s",
-        why);
+    say(h, DW_LOG_ERROR, "coordinator: etcd is reachable but rejects writes, so failover is not possible: %s", why);
 }
 
 static void failed(struct failover_health *h, bool adds, int rc, const char *why) {
   if (h->silent) return;
-  if (adds) { /* it may be gone altogether */
+  if (adds) { /* the coordinator may be down altogether; the next answer tells */
     h->doubt = rc;
     snprintf(h->doubt_why, sizeof h->doubt_why, "%s", why);
     return;
@@ -51,47 +50,46 @@ void failover_health_heard(struct failover_health *h, enum failover_action_kind 
     return;
   }
   h->heard = true;
-  if (h->silent) say(h, DW_LOG_INFO, "coordinator: answers again");
+  if (h->silent) say(h, DW_LOG_INFO, "coordinator: etcd is reachable again");
   h->silent = false;
   if (rc == DW_NO_SPACE) {
     no_writes(h, rc, why);
   } else if (adds) {
-    if (h->no_write) say(h, DW_LOG_INFO, "coordinator: takes writes again");
+    if (h->no_write) say(h, DW_LOG_INFO, "coordinator: etcd accepts writes again");
     h->no_write = h->doubt = DW_OK;
   } else if (h->doubt) {
     no_writes(h, h->doubt, h->doubt_why);
   }
 }
 
-/* Nothing tells a client whether auto-compaction is on; but whether anything was ever compacted, and how much is there.
- */
+/* etcd does not tell clients whether auto-compaction is on. It does tell its size, and whether it was ever
+ * compacted. */
 void failover_health_surveyed(struct failover_health *h, const struct coord_survey *s) {
   uint64_t quota = s->quota_bytes ? s->quota_bytes : DEFAULT_QUOTA;
   h->survey = *s;
   if (s->full) no_writes(h, DW_NO_SPACE, "its database is full");
   if (!s->full && h->no_write == DW_NO_SPACE) {
-    say(h, DW_LOG_INFO, "coordinator: takes writes again");
+    say(h, DW_LOG_INFO, "coordinator: etcd accepts writes again");
     h->no_write = DW_OK;
   }
   if (s->never_compacted && !h->said_history)
     say(h, DW_LOG_WARN,
-        "coordinator: nothing of its history was ever compacted. If auto-compaction is off it fills up in time, and "
-        "then no "
-        "failover is possible: start each etcd with --auto-compaction-mode=periodic --auto-compaction-retention=1h");
+        "coordinator: etcd's history has never been compacted. If auto-compaction is off, etcd will fill up and "
+        "failover will stop working: start each etcd with --auto-compaction-mode=periodic "
+        "--auto-compaction-retention=1h");
   h->said_history = s->never_compacted;
   if (s->drops_leases && !h->said_version)
     say(h, DW_LOG_WARN,
-        "coordinator: etcd %s may drop a lease that was just renewed, which costs a change of primary: take 3.4.38, "
-        "3.5.23, 3.6.5 or later",
+        "coordinator: etcd %s may drop a lease that was just renewed, which causes a needless failover: upgrade to "
+        "3.4.38, 3.5.23, 3.6.5 or later",
         s->version);
   h->said_version |= s->drops_leases;
   bool much = s->used_bytes >= quota / 10 * 8;
   if (much && !h->said_size && !s->full)
     say(h, DW_LOG_WARN,
-        "coordinator: its database holds %llu MB, and %s %llu MB: compact it (docs/concepts/failover.md) before it "
-        "takes no "
-        "writes any more",
-        (unsigned long long)(s->used_bytes / MB), s->quota_bytes ? "may hold" : "holds by default no more than",
+        "coordinator: etcd's database uses %llu MB of %s %llu MB. Compact it before it starts to reject writes "
+        "(docs/concepts/failover.md)",
+        (unsigned long long)(s->used_bytes / MB), s->quota_bytes ? "its quota of" : "the default quota of",
         (unsigned long long)(quota / MB));
   h->said_size = much;
 }

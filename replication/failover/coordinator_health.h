@@ -1,7 +1,6 @@
-/* How the coordinator does, from what it answers: one line of log at each end of a trouble, and a state that stays
- * while it lasts. Two troubles are told apart: it does not answer, and it answers but takes no writes - then renewals
- * go on and a primary keeps its lease, but nobody can take over. Pure.
- */
+/* Tracks the coordinator's health from its answers, and logs one line when a problem starts and one when it ends. It
+ * distinguishes two problems: the coordinator is unreachable, or it answers but rejects writes. In the second case
+ * the primary can still renew its lease, but no node can take over. No I/O and no locking. */
 #ifndef DW_CMD_FAILOVER_HEALTH_H
 #define DW_CMD_FAILOVER_HEALTH_H
 
@@ -10,21 +9,21 @@
 #include "replication/failover/machine.h"
 
 struct failover_health {
-  dw_log_fn log; /* NULL: nobody */
+  dw_log_fn log; /* may be NULL */
   void *log_arg;
-  bool heard;   /* it has answered once */
-  bool silent;  /* it does not answer */
-  int no_write; /* it takes no writes, for this reason; DW_OK: it does */
-  int doubt;    /* a write failed for this reason: the next answer tells whether only writes do */
+  bool heard;   /* the coordinator has answered at least once */
+  bool silent;  /* the coordinator is unreachable */
+  int no_write; /* the error with which writes are rejected; DW_OK if they are accepted */
+  int doubt;    /* error of the last write; the next answer shows whether only writes fail */
   char doubt_why[300];
   bool said_history, said_size, said_version;
   struct coord_survey survey;
 };
 
-/* A request of this kind was answered, or has failed: as in struct failover_answer. */
+/* Records the result of a request. `rc` and `why` are as in struct failover_answer. */
 void failover_health_heard(struct failover_health *, enum failover_action_kind, int rc, const char *why);
 void failover_health_surveyed(struct failover_health *, const struct coord_survey *);
-/* Puts it in place of the machine's own view, which changes with each answer. */
+/* Overwrites the report's health fields. The failover machine's own values change with every answer. */
 void failover_health_report(const struct failover_health *, struct failover_report *);
 
 #endif

@@ -101,10 +101,11 @@ static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
 
 /* What libcurl's words for it leave open. */
 static const char *advice(const struct etcd *c, CURLcode rc) {
-  if (rc == CURLE_PEER_FAILED_VERIFICATION) return " (its certificate must be of --coordinator-ca, and for that host)";
-  if (c->tls && rc == CURLE_SSL_CONNECT_ERROR) return " (if it speaks no TLS, write " SCHEME ")";
+  if (rc == CURLE_PEER_FAILED_VERIFICATION)
+    return " (etcd's certificate must be signed by --coordinator-ca and name that host)";
+  if (c->tls && rc == CURLE_SSL_CONNECT_ERROR) return " (if etcd does not use TLS, write " SCHEME ")";
   if (!c->tls && (rc == CURLE_GOT_NOTHING || rc == CURLE_UNSUPPORTED_PROTOCOL || rc == CURLE_RECV_ERROR))
-    return " (if it speaks TLS, write " SCHEME_TLS ")";
+    return " (if etcd uses TLS, write " SCHEME_TLS ")";
   return "";
 }
 
@@ -183,7 +184,7 @@ static int log_in(struct etcd *c, unsigned timeout_ms) {
   }
   c->logged_in = rc == DW_OK;
   if (rc == DW_OK) return rc;
-  dw_fail_prefix(rc, "etcd at %s does not let user %.100s in", c->endpoint[c->current], c->user);
+  dw_fail_prefix(rc, "etcd at %s refused the login of user %.100s", c->endpoint[c->current], c->user);
   c->refusal = dw_error_keep();
   if (status == 400) c->refused_until_ms = now_ms() + LOGIN_PAUSE_MS; /* else another endpoint may do better */
   return rc;
@@ -216,7 +217,8 @@ static int call_endpoint(struct etcd *c, const char *path, unsigned timeout_ms, 
     if (rc == DW_TIMEOUT && blames_token(path)) c->logged_in = false;
     if (rc || !wants_login(c, *status)) return rc;
     if (!c->user)
-      return dw_fail(DW_IO, "etcd at %s wants a user and a password: --coordinator-user", c->endpoint[c->current]);
+      return dw_fail(DW_IO, "etcd at %s requires a user and a password: set --coordinator-user",
+                     c->endpoint[c->current]);
     c->logged_in = false;
     if (again) return rc;
   }
@@ -357,7 +359,8 @@ static const struct coordinator_ops etcd_ops = {.grant = etcd_grant,
 /* ---- opening -------------------------------------------------------------------------------------------- */
 
 static int take_endpoint(struct etcd *c, const char *name) {
-  if (c->endpoints == ENDPOINTS_MAX) return dw_fail(DW_INVALID, "more than %u endpoints", ENDPOINTS_MAX);
+  if (c->endpoints == ENDPOINTS_MAX)
+    return dw_fail(DW_INVALID, "too many etcd endpoints: the limit is %u", ENDPOINTS_MAX);
   int rc = address_check_peer(name);
   if (rc) return rc;
   char *one = strdup(name);
@@ -399,13 +402,14 @@ static int start_curl(struct etcd *c) {
 
 static int take_file(struct etcd *c, CURLoption as, const char *option, const char *path) {
   if (!path) return DW_OK;
-  if (!c->tls) return dw_fail(DW_INVALID, "%s is for TLS: write " SCHEME_TLS " in --coordinator", option);
+  if (!c->tls) return dw_fail(DW_INVALID, "%s requires TLS: write " SCHEME_TLS " in --coordinator", option);
   if (access(path, R_OK)) return dw_fail(DW_INVALID, "%s: can't read %s: %s", option, path, strerror(errno));
   return curl_easy_setopt(c->curl, as, path) == CURLE_OK ? DW_OK : dw_fail_nomem(strlen(path));
 }
 
 static int take_certificates(struct etcd *c, const struct coord_access *a) {
-  if (!a->cert != !a->key) return dw_fail(DW_INVALID, "--coordinator-cert and --coordinator-key go together");
+  if (!a->cert != !a->key)
+    return dw_fail(DW_INVALID, "--coordinator-cert and --coordinator-key must be given together");
   curl_easy_setopt(c->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
   if (a->ca) { /* that one alone, and as the file is when a connection is made */
     curl_easy_setopt(c->curl, CURLOPT_CAPATH, NULL);

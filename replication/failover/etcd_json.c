@@ -34,11 +34,11 @@ int base64_encode(struct buf *out, const void *bytes, size_t n) {
 int base64_decode(const char *text, size_t max, uint8_t *out, size_t *n) {
   size_t len = strlen(text), pad = 0, got = 0;
   while (pad < len && pad < 2 && text[len - 1 - pad] == '=') pad++;
-  if (len % 4 || len / 4 * 3 - pad > max) return dw_fail(DW_CORRUPT, "bad base64");
+  if (len % 4 || len / 4 * 3 - pad > max) return dw_fail(DW_CORRUPT, "etcd's response contains invalid base64");
   uint32_t v = 0;
   for (size_t i = 0; i < len - pad; i++) {
     const char *at = strchr(letters, text[i]);
-    if (!at) return dw_fail(DW_CORRUPT, "bad base64");
+    if (!at) return dw_fail(DW_CORRUPT, "etcd's response contains invalid base64");
     v = v << 6 | (uint32_t)(at - letters);
     if (i % 4 == 3) {
       out[got++] = (uint8_t)(v >> 16), out[got++] = (uint8_t)(v >> 8), out[got++] = (uint8_t)v;
@@ -47,7 +47,8 @@ int base64_decode(const char *text, size_t max, uint8_t *out, size_t *n) {
   }
   if (pad == 1) out[got++] = (uint8_t)(v >> 10), out[got++] = (uint8_t)(v >> 2);
   if (pad == 2) out[got++] = (uint8_t)(v >> 4);
-  if ((pad == 1 && (v & 3)) || (pad == 2 && (v & 15))) return dw_fail(DW_CORRUPT, "bad base64");
+  if ((pad == 1 && (v & 3)) || (pad == 2 && (v & 15)))
+    return dw_fail(DW_CORRUPT, "etcd's response contains invalid base64");
   *n = got;
   return DW_OK;
 }
@@ -138,7 +139,7 @@ int etcd_put_txn(struct buf *out, const struct coord_compare *c, size_t compares
 /* ---- answers -------------------------------------------------------------------------------------------- */
 
 static int no_answer(void) {
-  return dw_fail(DW_CORRUPT, "this is no answer of etcd's v3 JSON gateway");
+  return dw_fail(DW_CORRUPT, "the response is not valid for etcd's v3 JSON gateway");
 }
 
 static int parse(const uint8_t *p, size_t n, cJSON **out) {
@@ -233,7 +234,7 @@ static int bytes(const cJSON *o, const char *name, size_t max, char **out) {
   char *text = malloc(max + 4);
   if (!text) return dw_fail_nomem(max);
   int rc = v ? base64_decode(v->valuestring, max, (uint8_t *)text, &n) : DW_OK;
-  if (rc == DW_OK && memchr(text, 0, n)) rc = dw_fail(DW_CORRUPT, "a %s with a zero byte", name);
+  if (rc == DW_OK && memchr(text, 0, n)) rc = dw_fail(DW_CORRUPT, "a %s in etcd's response contains a zero byte", name);
   if (rc) {
     free(text);
     return rc;
@@ -265,7 +266,7 @@ int etcd_get_range(const uint8_t *p, size_t n, size_t prefix_len, struct coord_e
   const cJSON *kvs = cJSON_GetObjectItemCaseSensitive(o, "kvs"), *kv;
   if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "more")) || (kvs && !cJSON_IsArray(kvs)) ||
       cJSON_GetArraySize(kvs) > (int)COORD_ENTRIES)
-    rc = dw_fail(DW_CORRUPT, "more than %u keys of this cluster", COORD_ENTRIES);
+    rc = dw_fail(DW_CORRUPT, "etcd holds more than %u keys for this cluster", COORD_ENTRIES);
   if (rc == DW_OK && !cJSON_IsObject(cJSON_GetObjectItemCaseSensitive(o, "header"))) rc = no_answer();
   if (rc == DW_OK && kvs && cJSON_GetArraySize(kvs)) {
     out->e = calloc((size_t)cJSON_GetArraySize(kvs), sizeof *out->e);
@@ -320,7 +321,7 @@ static int error_of(const uint8_t *p, size_t n, char reason[REASON_BYTES]) {
   if (cJSON_IsString(text)) text_clean(reason, REASON_BYTES, text->valuestring);
   if (!o && n && memmem(p, n, "CommonName", 10))
     snprintf(reason, REASON_BYTES,
-             "with users, etcd's gateway takes no client certificate that has a common name (CN)");
+             "with authentication on, etcd's gateway rejects client certificates that have a common name (CN)");
   const int grpc = cJSON_IsNumber(code) ? code->valueint : 0;
   cJSON_Delete(o);
   return grpc;

@@ -14,8 +14,8 @@ int failover_prefix(const char *cluster, char out[COORD_KEY_BYTES]) {
   static const char allowed[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.";
   size_t n = strlen(cluster);
   if (n == 0 || n > CLUSTER_NAME_MAX || strspn(cluster, allowed) != n)
-    return dw_fail(DW_INVALID, "'%.80s' is no name of a cluster: 1 to %u letters, digits, - _ .", cluster,
-                   CLUSTER_NAME_MAX);
+    return dw_fail(DW_INVALID, "'%.80s' is not a valid cluster name: use 1 to %u letters, digits, '-', '_' or '.'",
+                   cluster, CLUSTER_NAME_MAX);
   snprintf(out, COORD_KEY_BYTES, "/dabbawal/%s/", cluster);
   return DW_OK;
 }
@@ -178,7 +178,7 @@ int failover_view_parse(const struct coord_entries *l, struct failover_view *v, 
       good = true;
     }
     cJSON_Delete(o);
-    if (!good) return dw_fail(DW_CORRUPT, "the coordinator's key '%.100s' can't be read", e->key);
+    if (!good) return dw_fail(DW_CORRUPT, "cannot parse the value of the coordinator's key '%.100s'", e->key);
   }
   return DW_OK;
 }

@@ -70,7 +70,7 @@ static void held_back(struct failover *f, const char *why) {
   if (strcmp(f->held, why) == 0) return;
   snprintf(f->held, sizeof f->held, "%s", why);
   if (why[0] && f->view.has_record)
-    audit(f, "held-back", f->lost_ns, "there is no primary, and this node does not stand: %s", why);
+    audit(f, "held-back", f->lost_ns, "there is no primary, and this node is not a candidate: %s", why);
 }
 
 /* ---- stepping down ------------------------------------------------------------------------------------ */
@@ -102,8 +102,8 @@ static void lose_lease(struct failover *f, const char *why) {
     return;
   }
   if (f->state == FO_KEPT) return;
-  audit(f, "kept", 0, "%s; %u followers confirm what is written, %u are needed", why, f->st.sync_followers,
-        f->opt.acks);
+  audit(f, "kept", 0, "%s; this node stays primary because %u followers acknowledge its writes (%u needed)", why,
+        f->st.sync_followers, f->opt.acks);
   f->state = FO_KEPT;
   f->want_restricted = true;
   f->look_at = f->now;
@@ -119,8 +119,8 @@ static void lease_gone(struct failover *f) {
 }
 
 static const char *trouble(const struct failover *f) {
-  if (f->yield.active) return "its disk is full, and a follower has space";
-  return f->st.hangs ? "its disk does not answer" : "the log or the store has failed";
+  if (f->yield.active) return "this node's disk is full, and a follower has space";
+  return f->st.hangs ? "this node's disk does not respond" : "this node's WAL or store has failed";
 }
 
 /* A node that is opened with the lease, or asks for promises, and whose disk hangs meanwhile. What becomes of it
@@ -145,15 +145,15 @@ static void watch_leading(struct failover *f) {
   else if (!f->st.primary)
     make_way(f);
   else if (!kept && f->now >= f->valid_until_ns)
-    lose_lease(f, "the lease could not be renewed, and may end soon");
+    lose_lease(f, "the lease could not be renewed, and may expire soon");
   else if (kept && !may_keep(f))
-    step_down(f, false, "the coordinator is out of reach, and too few followers confirm");
+    step_down(f, false, "the coordinator is unreachable, and too few followers acknowledge writes");
 }
 
 static void give_way(struct failover *f, const struct failover_member *newer) {
   char why[FAILOVER_WHY];
-  snprintf(why, sizeof why, "node %llu has followed epoch %llu, this one is of epoch %llu", (ull)newer->node_id,
-           (ull)newer->epoch, (ull)f->st.epoch);
+  snprintf(why, sizeof why, "node %llu has followed the newer epoch %llu, and this node is at epoch %llu",
+           (ull)newer->node_id, (ull)newer->epoch, (ull)f->st.epoch);
   step_down(f, true, why);
 }
 
@@ -174,7 +174,7 @@ static void check_leading(struct failover *f) {
   } else if (newer) {
     give_way(f, newer);
   } else if (f->state == FO_LEADING && (!v->has_leader || v->leader.lease != f->lease)) {
-    lose_lease(f, "the leader key is gone");
+    lose_lease(f, "the leader key no longer exists in the coordinator");
   } else if (f->state == FO_KEPT) {
     if (v->has_record && v->record.node_id != f->opt.node_id) {
       snprintf(why, sizeof why, "node %llu was promoted meanwhile", (ull)v->record.node_id);
@@ -183,7 +183,7 @@ static void check_leading(struct failover *f) {
       f->state = FO_LEADING;
       f->want_restricted = false;
       f->unpublished = true;
-      audit(f, "back", 0, "the coordinator answers again, the lease was renewed in time");
+      audit(f, "back", 0, "the coordinator is reachable again, and the lease was renewed in time");
     }
   }
   /* A request that had been given up, and was carried out, took the key once more. */
@@ -198,7 +198,7 @@ static void note_stranger(struct failover *f) {
   f->stranger = failover_stranger(f);
   if (!f->stranger) return;
   if (f->state != FO_WAITING && f->state != FO_STANDING)
-    step_down(f, false, "the cluster's name at the coordinator is another cluster's");
+    step_down(f, false, "another cluster owns this --cluster-name in the coordinator");
   f->state = FO_WAITING;
   f->lost = false;
   f->grant_at = f->look_at = f->now + f->opt.poll_ns;
@@ -206,8 +206,8 @@ static void note_stranger(struct failover *f) {
   hash128_hex(&f->view.cluster, theirs);
   hash128_hex(&f->st.cluster, ours);
   audit(f, "stranger", 0,
-        "this --cluster-name is cluster %s's, and this node is of %s: it takes no part. Give its cluster another name, "
-        "or the node the right --data",
+        "this --cluster-name belongs to cluster %s, but this node is in %s, so failover is off. Change --cluster-name "
+        "or correct --data",
         theirs, ours);
 }
 
@@ -222,7 +222,7 @@ static void primary_without_lease(struct failover *f) {
   if (l->epoch < f->st.epoch && f->now < f->odd_since_ns + grace) return;
   f->odd_since_ns = 0;
   char why[FAILOVER_WHY];
-  snprintf(why, sizeof why, "primary without the lease: node %llu has it", (ull)l->node_id);
+  snprintf(why, sizeof why, "this node is primary, but node %llu has the lease", (ull)l->node_id);
   step_down(f, false, why);
 }
 
@@ -232,7 +232,7 @@ static void notice_loss(struct failover *f, bool dead) {
   f->lost_ns = f->publish_at = f->look_at = f->now;
   f->held[0] = 0;
   if (dead)
-    audit(f, "suspects", 0, "node %llu has missed %u renewals, and its host says that nobody is there",
+    audit(f, "suspects", 0, "node %llu has missed %u lease renewals, and its host refuses connections",
           (ull)f->before.node_id, f->opt.missed_renewals);
 }
 
@@ -242,7 +242,8 @@ static void note_unleased(struct failover *f) {
   bool unleased =
       f->st.primary && !f->reachable && !f->want_demote && (f->state == FO_WAITING || f->state == FO_STANDING);
   if (unleased && !f->unleased)
-    audit(f, "unleased", 0, "primary by an operator's word: it goes on without a lease until the coordinator answers");
+    audit(f, "unleased", 0,
+          "an operator promoted this node: it stays primary without a lease until the coordinator is reachable");
   f->unleased = unleased;
   if (unleased) f->odd_since_ns = 0; /* whoever else has the key can't have been told either */
 }
@@ -277,9 +278,10 @@ static void decide(struct failover *f) {
   if (!v->has_leader || !f->st.primary) f->odd_since_ns = 0;
   if (!f->lost) remember_leader(f);
   if (f->st.primary && v->has_record && v->record.epoch > f->st.epoch) {
-    snprintf(why, sizeof why,
-             "epoch %llu of node %llu is on record, this primary's is older: it has to be promoted anew",
-             (ull)v->record.epoch, (ull)v->record.node_id);
+    snprintf(
+        why, sizeof why,
+        "the coordinator records epoch %llu of node %llu, and this primary's epoch is older: it must be promoted again",
+        (ull)v->record.epoch, (ull)v->record.node_id);
     step_down(f, false, why);
     return;
   }
@@ -346,14 +348,14 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
   note_unleased(f);
   if (overtaken(f)) {
     f->want_promote = false;
-    failover_promoted(f, now_ns, DW_STALE, "a newer epoch has come since this node asked for the lease");
+    failover_promoted(f, now_ns, DW_STALE, "a newer epoch has started since this node asked for the lease");
   }
   /* By hand, while it asked for the lease: nothing is left to be promoted. */
   if (f->want_promote && st->primary && !(f->view.has_record && f->view.record.epoch > st->epoch))
     f->want_promote = false;
   if (f->say_promoted && f->state == FO_LEADING)
     audit(f, "promoted", f->lost_ns, "%s; %.150s",
-          f->stamp ? "failover" : "return of the last primary, or the first one", f->score);
+          f->stamp ? "failover" : "this node is the previous or the first primary", f->score);
   f->say_promoted = false;
   if (f->state == FO_PROMOTING && !f->promoting && !f->want_promote) { /* primary already: it only lacked the lease */
     f->state = FO_LEADING;
@@ -411,14 +413,14 @@ static void took(struct failover *f) {
     f->state = FO_LEADING;
     f->want_restricted = f->stamp = false;
     f->want_record = true;
-    audit(f, "back", 0, "the coordinator answers again, and nobody had taken the lease");
+    audit(f, "back", 0, "the coordinator is reachable again, and no other node took the lease");
     return;
   }
   f->state = FO_PROMOTING;
   f->want_promote = !f->st.primary;
   audit(f, "lease-taken", f->lost_ns, "%s; %.150s",
-        f->stamp ? "the primary is gone, this node is the best one"
-                 : "nobody leads, and this node was the last primary",
+        f->stamp ? "the primary is gone, and this node is the best candidate"
+                 : "there is no primary, and this node was the last one",
         f->score);
 }
 
@@ -444,7 +446,7 @@ static void publish_answer(struct failover *f, const struct failover_answer *a) 
     f->published_ns = f->asked_ns;
     f->publish_at = f->asked_ns + f->opt.renew_ns;
   } else if (a->rc == DW_OK && f->state == FO_LEADING) {
-    lose_lease(f, "the leader key is not this node's any more");
+    lose_lease(f, "this node no longer owns the leader key in the coordinator");
   }
 }
 
@@ -456,7 +458,7 @@ static void record_answer(struct failover *f, const struct failover_answer *a) {
     if (f->anew) f->valid_until_ns = f->anew_until_ns; /* who would take the lease compares the leader key, too */
     f->anew = false;
   } else if (f->state == FO_LEADING) {
-    lose_lease(f, "the leader key is not this node's any more");
+    lose_lease(f, "this node no longer owns the leader key in the coordinator");
   }
 }
 
@@ -549,7 +551,7 @@ void failover_promoted(struct failover *f, uint64_t now_ns, int rc, const char *
       return;
     }
     if (f->state != FO_PROMOTING || now_ns >= f->valid_until_ns) {
-      step_down(f, false, "the promotion took longer than the lease");
+      step_down(f, false, "the lease expired before the promotion finished");
       return;
     }
     f->state = FO_LEADING;

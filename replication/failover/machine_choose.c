@@ -183,10 +183,10 @@ static bool limited(const struct failover *f, char why[FAILOVER_WHY]) {
   uint64_t last = stamp_age_ms(f, r->stamps_ms[r->count - 1]);
   if (last < f->opt.cooldown_ns / MS && last_may_return(f))
     snprintf(why, FAILOVER_WHY,
-             "the last failover is not older than the cool-down of %llu ms, and its primary, node %llu, may return",
+             "the last failover was within the cool-down of %llu ms, and its primary, node %llu, may return",
              (ull)(f->opt.cooldown_ns / MS), (ull)r->node_id);
   else if (f->opt.max_per_hour && recent >= f->opt.max_per_hour)
-    snprintf(why, FAILOVER_WHY, "%u failovers within an hour: no more than %u are allowed", recent,
+    snprintf(why, FAILOVER_WHY, "there were %u failovers in the last hour, and the limit is %u", recent,
              f->opt.max_per_hour);
   else
     return false;
@@ -242,27 +242,27 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   if (f->yield.active)
     text = "its disk is full, and it has stepped down for a follower that has space";
   else if (!f->st.healthy)
-    text = f->st.hangs ? "its disk does not answer" : "its log or store has failed";
+    text = f->st.hangs ? "its disk does not respond" : "its WAL or store has failed";
   else if (f->full)
-    text = "the coordinator takes no writes, its database is full: nobody can take the lease";
+    text = "the coordinator's database is full and rejects writes, so no node can take the lease";
   else if (f->opening)
-    text = "it is being opened as a follower";
+    text = "it is still starting as a follower";
   else if (!f->st.has_data && f->opt.first && !virgin(f))
-    text =
-        "it has no data, and there has been a primary under this --cluster-name. If this is a new cluster: 'dabbawal "
-        "release', then start this node again";
+    text = "it has no data, and this --cluster-name has had a primary before. For a new cluster, run 'dabbawal "
+           "release' and restart this node";
   else if (!f->st.has_data && !(f->opt.first && virgin(f) && !f->st.open))
-    text = f->st.open ? "it has no data" : "it is not open yet, and was never a primary";
+    text = f->st.open ? "it has no data" : "it is still starting, and was never a primary";
   else if (f->opt.priority == 0 && !failover_returns(f))
     text = "its priority is 0";
   else if (virgin(f) && !failover_returns(f) && !record_lost(f))
-    text = "the coordinator has no record of a primary yet: the first one is a dabbawal-primary's";
+    text =
+        "the coordinator has no record of a primary yet, and the first primary must be started with dabbawal-primary";
   else if (f->view.paused && !failover_returns(f))
     text = "failover is paused";
   else if (f->now < f->unsure_until_ns && !f->refused && !failover_returns(f))
-    text = "the last lease ended before its time, and its holder, which is out of reach, may not know yet";
+    text = "the last lease ended early, and its holder is unreachable and may still act as primary";
   else if (f->opt.keep && primary_talks(f) && !failover_returns(f))
-    text = "its primary still talks to it, and may go on without the coordinator";
+    text = "it is still connected to its primary, which may continue without the coordinator";
   if (text) snprintf(why, FAILOVER_WHY, "%s", text);
   return text || (!failover_returns(f) && limited(f, why));
 }

@@ -1,13 +1,12 @@
-/* Whose is the cluster's name? Everything that the coordinator knows stands under a name that people choose, and two
- * clusters can be given the same one. So the id that a cluster's data carries stands there, too, put by
- * compare-and-swap:
+/* Detects two clusters that were given the same name. The coordinator keeps all state under a name that the operator
+ * chooses, so the id of the cluster that owns the name is stored there too. It is written by compare-and-swap:
  *
- *   - with the lease, by a node that has data: of two clusters that begin at the same moment one wins;
- *   - later, by whoever leads or streams from who leads: the first primary of all, which had no id before it led, and
- *     clusters whose nodes were older versions until now.
+ *   - together with the lease, by a node that has data, so that one of two clusters that start together wins;
+ *   - later, by the leader or a node that streams from it. This covers the very first primary, which had no id before
+ *     it led, and clusters that were upgraded from an older release.
  *
- * It stays until an operator takes it away (dabbawal release). A node without an id may become anybody's: it takes part
- * as ever, and has the leader's id once it follows.
+ * The id stays until an operator removes it (dabbawal release). A node without an id can join any cluster: it takes
+ * part as usual, and adopts the leader's id when it follows.
  */
 #include <string.h>
 
@@ -18,7 +17,7 @@ bool failover_stranger(const struct failover *f) {
   return !hash128_zero(owner) && !hash128_zero(own) && !hash128_eq(owner, own);
 }
 
-/* Once for each view: an answer that was lost may have been done. */
+/* At most one claim per view, because a request whose answer was lost may have succeeded. */
 bool failover_may_claim(const struct failover *f) {
   const struct failover_view *v = &f->view;
   if (!f->seen || f->full || f->view_sent_ns <= f->last_ns[FO_CLAIM]) return false;

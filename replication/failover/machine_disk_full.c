@@ -1,8 +1,8 @@
-/* A primary whose disk is full steps down for a follower that has space. Pure.
+/* Makes a primary whose disk is full step down for a follower that has space. No I/O.
  *
- * It uses the path of a failed disk: for a limited time the node counts as unhealthy, so it gives the lease back, does
- * not stand, and is not waited for. It never does so for a follower that is low on space, which keeps the role from
- * going back and forth. If all disks are full, the primary stays and accepts deletes.
+ * For a limited time the node is treated as if its disk had failed: it releases the lease, is not a candidate, and
+ * is not waited for. It never steps down for a follower that is low on space, which keeps the role from going back
+ * and forth. If all disks are full, the primary stays and accepts deletes.
  */
 #include "replication/failover/machine_internal.h"
 

@@ -55,6 +55,8 @@ bool failover_opening_hangs(struct failover_opening *o, uint64_t now_ns, uint64_
 
 int failover_still_last(uint64_t epoch, uint64_t own_epoch) {
   if (epoch <= own_epoch) return DW_OK;
-  return dw_fail(DW_STALE, "this node is not the last primary: its log is of epoch %llu, it has begun %llu",
-                 (unsigned long long)epoch, (unsigned long long)own_epoch);
+  return dw_fail(
+      DW_STALE,
+      "this node is not the last primary: its WAL is at epoch %llu, but the last epoch that it started is %llu",
+      (unsigned long long)epoch, (unsigned long long)own_epoch);
 }

@@ -11,7 +11,7 @@
 
 #include "wal/base/status.h"
 
-#define READ_BYTES (SECRET_BYTES + 2) /* the longest one, CR LF, and a byte that shows that there is more */
+#define READ_BYTES (SECRET_BYTES + 2) /* the longest password, CR LF, and one byte to detect excess */
 
 void secret_wipe(struct secret *s) {
   explicit_bzero(s, sizeof *s);
@@ -30,7 +30,7 @@ static int take(const char *text, size_t n, const char *from, struct secret *s) 
   return DW_OK;
 }
 
-/* Up to the end of the file; `typed`: of the line. */
+/* Reads to the end of the file, or to the end of the line if `typed`. */
 static int read_from(int fd, bool typed, const char *from, struct secret *s) {
   char text[READ_BYTES];
   size_t n = 0;
@@ -61,13 +61,13 @@ static void on_interrupt(int sig) {
   (void)sig;
 }
 
-/* Ctrl-C ends the read and not the process, which would leave a terminal that shows nothing. */
+/* Ctrl-C interrupts the read instead of killing the process, which would leave the terminal's echo off. */
 int secret_from_terminal(const char *prompt, struct secret *s) {
   struct termios before;
   int fd = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
   if (fd < 0 || tcgetattr(fd, &before)) {
     if (fd >= 0) close(fd);
-    return dw_fail(DW_IO, "there is no terminal to ask for the password");
+    return dw_fail(DW_IO, "cannot prompt for the password: there is no terminal");
   }
   struct termios hidden = before;
   struct sigaction usual;

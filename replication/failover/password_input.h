@@ -1,20 +1,23 @@
-/* Passwords as programs come by them: from a file, the environment or the terminal, never from an argument, which `ps` shows. */
+/* Reads a password from a file, the environment or the terminal. Arguments are not supported, because `ps` shows
+ * them. */
 #ifndef DW_CMD_SECRET_H
 #define DW_CMD_SECRET_H
 
 #define SECRET_BYTES 1025u
 
 struct secret {
-  char text[SECRET_BYTES]; /* terminated; "": none */
+  char text[SECRET_BYTES]; /* NUL-terminated; "" if there is no password */
 };
 
-/* All of them: DW_OK, or DW_INVALID if it is empty, has more than 1,024 bytes or more than one line. No message quotes it. */
+/* Each function returns DW_OK, or DW_INVALID if the password is empty, longer than 1,024 bytes or more than one
+ * line. No error message contains the password. */
 
-/* The file's one line, without its end. Also DW_IO. */
+/* Reads the file's only line, without the line ending. May also return DW_IO. */
 int secret_from_file(const char *path, struct secret *);
-/* DW_NOT_FOUND, and no message: the variable is not set, or empty. */
+/* Returns DW_NOT_FOUND, without a message, if the variable is unset or empty. */
 int secret_from_environment(const char *variable, struct secret *);
-/* Asks at the process' terminal, which does not show what is typed. DW_IO: there is none. For programs with one thread. */
+/* Prompts on the controlling terminal with echo off. Returns DW_IO if there is no terminal. Only for single-threaded
+ * programs. */
 int secret_from_terminal(const char *prompt, struct secret *);
 
 void secret_wipe(struct secret *);

@@ -18,7 +18,7 @@
 
 struct name {
   char text[ADDRESS_BYTES]; /* "": free */
-  bool busy;                /* a lookup is out, and the entry is its own */
+  bool busy;                /* a lookup is running, so the entry must not be reused */
   uint64_t ask_at, used_ns;
   struct name_addresses known; /* the last good answer */
   int rc;                      /* of the last lookup */
@@ -63,7 +63,7 @@ static void *lookup_main(void *arg) {
   struct lookup l = *(struct lookup *)arg;
   struct addrinfo *found = NULL;
   free(arg);
-  int rc = net_resolve(l.name->text, &found); /* stays while it is busy */
+  int rc = net_resolve(l.name->text, &found); /* `text` does not change while the entry is busy */
   pthread_mutex_lock(&l.n->mu);
   l.name->rc = rc;
   if (rc)
@@ -85,17 +85,17 @@ static void look_up(struct names *n, struct name *name) { /* mu */
   name->busy = true;
   n->refs++;
   if (l && thread_start(&t, lookup_main, l, "dw-lookup") == DW_OK) {
-    pthread_detach(t); /* nobody can end a lookup */
+    pthread_detach(t); /* a lookup cannot be cancelled */
     return;
   }
   free(l);
   n->refs--;
   name->busy = false;
   name->rc = DW_NO_MEMORY;
-  snprintf(name->why, sizeof name->why, "%.300s: no thread to look it up", name->text);
+  snprintf(name->why, sizeof name->why, "%.300s: cannot start a thread for the DNS lookup", name->text);
 }
 
-/* Its entry, or the one that was not asked for the longest; NULL: lookups are out for all others. */
+/* Returns the entry for `address`, reusing the least recently used one if needed. NULL if all entries are busy. */
 static struct name *entry(struct names *n, const char *address) { /* mu */
   struct name *old = NULL;
   for (unsigned i = 0; i < NAMES_MAX; i++) {
@@ -129,9 +129,9 @@ int names_find(struct names *n, const char *address, unsigned wait_ms, struct na
   if (e && e->known.count)
     *out = e->known;
   else if (!e || e->busy)
-    rc = dw_fail(DW_TIMEOUT, "%.300s: no name server has answered yet", address);
+    rc = dw_fail(DW_TIMEOUT, "%.300s: the DNS lookup has not finished yet", address);
   else
-    rc = dw_fail(e->rc ? e->rc : DW_INVALID, "%s", e->rc ? e->why : "a name without an address");
+    rc = dw_fail(e->rc ? e->rc : DW_INVALID, "%s", e->rc ? e->why : "the host name resolves to no address");
   pthread_mutex_unlock(&n->mu);
   return rc;
 }

@@ -1,6 +1,6 @@
-/* Addresses of named hosts, for a thread that must not wait for a name server: the one that keeps the lease. Each name
- * is looked up in a thread of its own, again every `again_ms` while it is asked for, and its last good answer is given
- * meanwhile, whatever the name server does. At most one lookup of a name is out; one that never comes back costs a
+/* A DNS cache for the thread that renews the lease, which must not wait for a name server. Each name is looked up on
+ * its own thread, and refreshed every `again_ms` while it is in use. The last good answer is returned in the
+ * meantime, even if the name server fails. At most one lookup per name runs at a time; one that hangs costs a
  * thread. */
 #ifndef DW_CMD_NAMES_H
 #define DW_CMD_NAMES_H
@@ -8,7 +8,7 @@
 #include <sys/socket.h>
 
 #define NAMES_ADDRESSES 8u
-#define NAMES_AGAIN_MS 10000u /* a good choice */
+#define NAMES_AGAIN_MS 10000u /* recommended value for again_ms */
 
 struct name_addresses {
   unsigned count;
@@ -17,12 +17,12 @@ struct name_addresses {
 };
 
 struct names;
-struct names *names_create(unsigned again_ms); /* NULL: no memory */
-void names_destroy(struct names *);            /* waits for no lookup; NULL is fine */
+struct names *names_create(unsigned again_ms); /* NULL if out of memory */
+void names_destroy(struct names *);            /* does not wait for running lookups; accepts NULL */
 
-/* Of "host:port". Waits, at most for wait_ms, only for a name that was never resolved yet; 0 lets it be looked up for
- * the next time. DW_OK, or with a message that quotes the name: DW_TIMEOUT, DW_INVALID (there is none of this name),
- * DW_NO_MEMORY. One thread at a time. */
+/* Resolves "host:port". Waits up to wait_ms, and only if the name has never been resolved; with 0 it just starts the
+ * lookup. Returns DW_OK, or DW_TIMEOUT, DW_INVALID (unknown host) or DW_NO_MEMORY with a message that quotes the
+ * name. Call from one thread at a time. */
 int names_find(struct names *, const char *address, unsigned wait_ms, struct name_addresses *out);
 
 #endif

@@ -157,7 +157,7 @@ static void open_as(struct failover_run *r, dw_role role, const char *primary) {
       r->promotion = PROMOTION_RUNS; /* ended by failover_run_attach */
     pthread_cond_broadcast(&r->decided);
   } else if (role == DW_PRIMARY && r->promotion == PROMOTION_NONE) {
-    promotion_ended(r, DW_LOCKED, "this node is being opened as a follower");
+    promotion_ended(r, DW_LOCKED, "this node is still starting as a follower");
   }
   pthread_mutex_unlock(&r->mu);
 }
@@ -179,7 +179,7 @@ static void *promote_main(void *arg) {
 static void start_promoter(struct failover_run *r) {
   r->promotion = PROMOTION_RUNS;
   if (thread_start(&r->promoter, promote_main, r, "dw-promote"))
-    promotion_ended(r, DW_NO_MEMORY, "no thread for the promotion");
+    promotion_ended(r, DW_NO_MEMORY, "cannot start a thread for the promotion");
   else
     pthread_detach(r->promoter); /* joined by its result: nobody frees the run before that */
 }
@@ -233,9 +233,9 @@ static int follow_soon(struct failover_run *r, const char *whom, char why[300]) 
   bool done = ours && !r->following;
   int rc = err ? DW_NO_MEMORY : done ? r->follow_rc : DW_TIMEOUT;
   snprintf(why, 300, "%s",
-           err    ? "no thread for it"
+           err    ? "cannot start a thread for the role change"
            : done ? r->follow_why
-                  : "the disk, or a change of role that is under way, takes its time");
+                  : "timed out waiting for the disk or for another role change");
   pthread_mutex_unlock(&r->mu);
   return rc;
 }
@@ -259,7 +259,9 @@ static void demote(struct failover_run *r) {
   if (rc) engine_cease(e);
   if (rc && !r->said_not_demoted)
     say(r, DW_LOG_ERROR,
-        "coordinator: can't note that this node steps down, it acknowledges nothing and tries again: %s", why);
+        "coordinator: cannot record on disk that this node steps down. The node acknowledges no writes and will retry: "
+        "%s",
+        why);
   r->said_not_demoted = rc != DW_OK;
   if (rc) failover_not_demoted(r->machine, now_ns());
 }
@@ -270,8 +272,8 @@ static void restrict_writes(struct failover_run *r, bool on) {
   if (r->engine) engine_restrict(r->engine, on ? r->opt.machine.acks : 0);
   pthread_mutex_unlock(&r->mu);
   say(r, DW_LOG_WARN,
-      on ? "coordinator: only writes that wait for %u followers are taken from now on"
-         : "coordinator: all writes are taken again",
+      on ? "coordinator: this node now accepts only writes that wait for %u followers"
+         : "coordinator: this node accepts all writes again",
       r->opt.machine.acks);
 }
 
@@ -501,7 +503,7 @@ static void *run_main(void *arg) {
     else
       rest(r);
   }
-  if (!a) say(r, DW_LOG_ERROR, "coordinator: no memory, this node takes no part in failover");
+  if (!a) say(r, DW_LOG_ERROR, "coordinator: out of memory, so this node does not take part in failover");
   free(a);
   return NULL;
 }

@@ -43,5 +43,5 @@ int net_connect(const char *text, unsigned timeout_ms, int *out) {
     }
   }
   freeaddrinfo(found);
-  return *out >= 0 ? DW_OK : dw_fail_errno(err, "connect to %s", text);
+  return *out >= 0 ? DW_OK : dw_fail_errno(err, "cannot connect to %s", text);
 }

@@ -154,7 +154,7 @@ int transport_create(const struct transport_events *ev, struct transport **out) 
   if (err) {
     free(t->read_buf);
     free(t);
-    return fail_uv(err, "starting the network loop");
+    return fail_uv(err, "cannot start the network event loop");
   }
   t->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   err = t->wake_fd < 0 ? -errno : uv_poll_init(&t->loop, &t->wake, t->wake_fd);
@@ -163,7 +163,7 @@ int transport_create(const struct transport_events *ev, struct transport **out) 
     uv_loop_close(&t->loop);
     free(t->read_buf);
     free(t);
-    return fail_uv(err, "starting the network loop");
+    return fail_uv(err, "cannot start the network event loop");
   }
   uv_prepare_init(&t->loop, &t->prepare);
   uv_check_init(&t->loop, &t->check);
@@ -260,7 +260,7 @@ int transport_work(struct transport *t, void (*run)(void *), void (*done)(void *
   int err = uv_queue_work(&t->loop, &j->req, job_run, job_done);
   if (err) {
     free(j);
-    return fail_uv(err, "queueing work");
+    return fail_uv(err, "cannot queue a background job");
   }
   return DW_OK;
 }
@@ -548,7 +548,7 @@ static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *foun
     conn_release(c);
     return;
   }
-  snprintf(c->why, sizeof c->why, "%s", status ? uv_strerror(status) : "no address");
+  snprintf(c->why, sizeof c->why, "%s", status ? uv_strerror(status) : "the host name resolves to no address");
   dial_next(c);
 }
 

@@ -47,7 +47,7 @@ static bool same_holder(const struct bound_id *a, const struct bound_id *b) {
   return a->kind == b->kind && strcmp(a->name, b->name) == 0;
 }
 
-/* The id that this holder has to give up for another one; 0: none. */
+/* Returns the oldest id of a holder that has reached its limit of ids, otherwise 0. */
 static uint64_t one_too_many(const struct bound_ids *b, const struct bound_id *holder) {
   uint64_t oldest = 0;
   size_t held = 0;
@@ -58,23 +58,25 @@ static uint64_t one_too_many(const struct bound_ids *b, const struct bound_id *h
 
 int bound_ids_claim(struct bound_ids *b, const struct bound_id *self, const struct bound_id *claim) {
   const ull id = claim->node_id;
-  if (!id || !claim->name[0]) return dw_fail(DW_INVALID, "a node needs an id, and its certificate a name");
+  if (!id || !claim->name[0])
+    return dw_fail(DW_INVALID, "the node id must not be 0, and the node's certificate must contain a name");
   if (id == self->node_id) {
     if (claim->kind == CERT_NODE && same_holder(self, claim)) return DW_OK;
-    return dw_fail(DW_LOCKED, "the certificate of \"%s\" claims node id %llu, which is that of \"%s\" itself",
+    return dw_fail(DW_LOCKED, "the certificate of \"%s\" claims node id %llu, but that is the id of this node, \"%s\"",
                    claim->name, id, self->name);
   }
   const struct bound_id *had = find(b, id);
   if (had && same_holder(had, claim)) return DW_OK;
   if (had && (had->kind == CERT_NODE || claim->kind != CERT_NODE))
     return dw_fail(DW_LOCKED,
-                   "node id %llu is bound to the certificate of \"%s\", and is claimed by that of \"%s\"; if the node "
-                   "was replaced: "
-                   "dabbawal forget HOST:PORT %llu",
+                   "node id %llu is bound to the certificate of \"%s\", but the certificate of \"%s\" claims it. If "
+                   "the node was replaced, run: dabbawal forget HOST:PORT %llu",
                    id, had->name, claim->name, id);
   const uint64_t gives_up = one_too_many(b, claim);
   if (!had && !gives_up && count_of(b) >= (claim->kind == CERT_NODE ? BOUND_IDS_MAX : BOUND_IDS_MAX / 2))
-    return dw_fail(DW_NO_SPACE, "%zu node ids are bound to certificates: make room with dabbawal forget", count_of(b));
+    return dw_fail(DW_NO_SPACE,
+                   "too many node ids (%zu) are bound to certificates: remove unused ones with dabbawal forget",
+                   count_of(b));
   const int rc = buf_reserve(&b->entries, sizeof *claim);
   if (rc) return rc;
   bound_ids_forget(b, id);
@@ -120,10 +122,10 @@ static int decode_entry(const uint8_t *p, struct bound_ids *b) {
 int bound_ids_decode(const uint8_t *in, size_t n, struct bound_ids *out) {
   if (n < HEAD_BYTES + 8 || memcmp(in, magic, sizeof magic) != 0 || get_u64(in + n - 8) != hash64(in, n - 8))
     return dw_fail(DW_CORRUPT, "not a BOUND file, or its checksum is wrong");
-  if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "format version %u", get_u32(in + 8));
+  if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "unsupported format version %u", get_u32(in + 8));
   const size_t count = get_u32(in + 12);
   if (count > BOUND_IDS_MAX || n != HEAD_BYTES + count * ENTRY_BYTES + 8)
-    return dw_fail(DW_CORRUPT, "%zu entries do not fit its size", count);
+    return dw_fail(DW_CORRUPT, "the entry count (%zu) does not match the file size", count);
   struct bound_ids b = {0};
   int rc = DW_OK;
   for (size_t i = 0; !rc && i < count; i++) rc = decode_entry(in + HEAD_BYTES + i * ENTRY_BYTES, &b);

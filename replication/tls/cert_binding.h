@@ -1,18 +1,20 @@
-/* Which certificate may speak for which node id. Pure; replication/node/link/trust.c keeps it in DIR/BOUND.
+/* Records which certificate may use which node id. No I/O and no locking; replication/node/link/trust.c stores the
+ * bindings in DIR/BOUND.
  *
- * Node ids are drawn after certificates are made, so a certificate has a name, and the first one that claims an id has it from then on:
+ * Node ids are generated after certificates are issued, so a certificate contains only a name. The first certificate
+ * that claims an id is bound to it:
  *
- *   the id is          claimed by a node's certificate                claimed by a client's
- *   our own            only by our own name                           refused
- *   free               bound                                          bound, unless half of the places are taken
- *   a node's           only by that name                              refused
- *   a client's         bound anew: no client keeps a node out         only by that name
+ *   the id is       claimed by a node certificate              claimed by a client certificate
+ *   this node's     accepted only from this node's name        refused
+ *   unbound         bound                                      bound, unless the table is half full
+ *   a node's        accepted only from the same name           refused
+ *   a client's      rebound: a client cannot lock a node out   accepted only from the same name
  *
- * A name may have several ids: a node that was wiped draws another. Beyond BOUND_IDS_OF_A_NAME it loses its own oldest, so nobody can
- * push out what is bound to another name. Only bound_ids_forget does that.
+ * A name may have several ids, because a wiped node generates a new one. A name that exceeds CERT_BINDINGS_PER_NAME
+ * loses its own oldest id, so it cannot evict the bindings of another name. Only cert_bindings_forget removes those.
  *
- * The file is valid if and only if it is as docs/operations/security/tls.md has it: magic, version, count, entries of which each has an id that is not 0
- * and stands once, a kind, and a name of UTF-8 text with zeros behind it; and the checksum.
+ * The file is valid if and only if it matches docs/operations/security/tls.md: magic, version, count, entries and
+ * checksum. Each entry has a unique nonzero id, a kind, and a UTF-8 name padded with zeros.
  */
 #ifndef DW_REPLICATION_BOUND_IDS_H
 #define DW_REPLICATION_BOUND_IDS_H
@@ -24,7 +26,7 @@
 
 #define BOUND_IDS_MAX 4096u
 #define BOUND_IDS_OF_A_NAME 128u
-#define BOUND_IDS_FILE_BYTES (24u + 80u * BOUND_IDS_MAX) /* at most */
+#define BOUND_IDS_FILE_BYTES (24u + 80u * BOUND_IDS_MAX) /* maximum file size */
 
 struct bound_id {
   uint64_t node_id;
@@ -33,17 +35,17 @@ struct bound_id {
 };
 
 struct bound_ids {    /* zero-initialise */
-  struct buf entries; /* the oldest first */
+  struct buf entries; /* oldest first */
   uint64_t changes;
 };
 
 void bound_ids_free(struct bound_ids *);
-/* DW_OK: the claim stands; `changes` has grown if it is new. DW_LOCKED, DW_NO_SPACE, DW_INVALID, with a sentence that says what to do;
- * DW_NO_MEMORY. Then nothing has changed. */
+/* Returns DW_OK if the claim is accepted, and increments `changes` if the binding is new. Otherwise changes nothing
+ * and returns DW_LOCKED, DW_NO_SPACE or DW_INVALID, with advice in the message, or DW_NO_MEMORY. */
 int bound_ids_claim(struct bound_ids *, const struct bound_id *self, const struct bound_id *claim);
-bool bound_ids_forget(struct bound_ids *, uint64_t node_id); /* false: it was free */
+bool bound_ids_forget(struct bound_ids *, uint64_t node_id); /* false if the id was not bound */
 
-int bound_ids_encode(const struct bound_ids *, struct buf *);          /* appends. DW_NO_MEMORY */
+int bound_ids_encode(const struct bound_ids *, struct buf *);          /* appends; may return DW_NO_MEMORY */
 int bound_ids_decode(const uint8_t *, size_t n, struct bound_ids *out); /* DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY */
 
 #endif

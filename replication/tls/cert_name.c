@@ -27,9 +27,9 @@ static char *encode(char *to, const char *text) {
 
 int cert_mark_format(const char *cluster, enum cert_kind kind, const char *name, char mark[CERT_MARK_BYTES]) {
   if (!is_name(cluster, strlen(cluster), CERT_CLUSTER_BYTES))
-    return dw_fail(DW_INVALID, "a cluster's name has 1 to %d bytes of UTF-8 text", CERT_CLUSTER_BYTES - 1);
+    return dw_fail(DW_INVALID, "a cluster name must be 1 to %d bytes of UTF-8 text", CERT_CLUSTER_BYTES - 1);
   if (!is_name(name, strlen(name), CERT_NAME_BYTES))
-    return dw_fail(DW_INVALID, "a name in a certificate has 1 to %d bytes of UTF-8 text", CERT_NAME_BYTES - 1);
+    return dw_fail(DW_INVALID, "a name in a certificate must be 1 to %d bytes of UTF-8 text", CERT_NAME_BYTES - 1);
   char *at = encode(stpcpy(mark, CERT_MARK_SCHEME), cluster);
   encode(stpcpy(at, kind == CERT_NODE ? "/node/" : "/client/"), name);
   return DW_OK;

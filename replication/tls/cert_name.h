@@ -1,16 +1,17 @@
-/* Who a certificate says that its holder is. Pure: no OpenSSL here.
+/* The identity of a certificate's holder. No I/O and no OpenSSL.
  *
- * A certificate is *marked* if one of its subject alternative names is a URI that begins with "dabbawal:":
+ * An *identity URI* is a subject alternative name that begins with "dabbawal:":
  *
  *   dabbawal:CLUSTER/node/NAME        dabbawal:CLUSTER/client/USER
  *
- * A mark is valid if and only if it has one of these two forms, CLUSTER has 1 to 63 bytes and NAME or USER 1 to 64 when decoded,
- * both are UTF-8 without control characters, and every byte other than A-Z a-z 0-9 - . _ ~ @ stands as %XX. A certificate with a
- * mark that is not valid, or with two, is refused. Nothing else in a marked certificate says who it is.
+ * It is valid if and only if it has one of these two forms; after decoding, CLUSTER has 1 to 63 bytes and NAME or
+ * USER 1 to 64; both are UTF-8 without control characters; and every byte other than A-Z a-z 0-9 - . _ ~ @ is
+ * written as %XX. A certificate with an invalid identity URI, or with two, is refused. If a certificate has one, its
+ * other fields do not affect its identity.
  *
- * One that is not marked, as those of an existing authority may be, is of no cluster. Its name is its common name (CN). It is a
- * client's, unless that name is in the list of nodes (--tls-nodes) and it is good for servers as well as for clients: so a
- * company's authority may sign for anybody without making them nodes.
+ * A certificate without an identity URI, such as one from an existing company CA, belongs to no cluster and is
+ * identified by its common name (CN). It is a node certificate only if that name is listed in --tls-nodes and the
+ * certificate allows both server and client use. So a company CA can sign for anyone without making them a node.
  */
 #ifndef DW_REPLICATION_CERT_NAME_H
 #define DW_REPLICATION_CERT_NAME_H
@@ -18,25 +19,25 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define CERT_CLUSTER_BYTES 64 /* all three with the terminator */
+#define CERT_CLUSTER_BYTES 64 /* all three sizes include the terminator */
 #define CERT_NAME_BYTES 65
 #define CERT_MARK_BYTES 400
-#define CERT_WARN_DAYS 30 /* from so few days left on people are warned */
+#define CERT_WARN_DAYS 30 /* warn when this many days of validity remain */
 #define CERT_MARK_SCHEME "dabbawal:"
 
 enum cert_kind { CERT_NONE, CERT_CLIENT, CERT_NODE };
 
 struct cert_name {
   enum cert_kind kind;              /* CERT_NONE: there is no certificate */
-  char cluster[CERT_CLUSTER_BYTES]; /* "": it is not marked */
-  char name[CERT_NAME_BYTES];       /* of the node or the user; "": it has none that is valid */
+  char cluster[CERT_CLUSTER_BYTES]; /* "" if the certificate has no identity URI */
+  char name[CERT_NAME_BYTES];       /* node or user name; "" if the certificate has no valid one */
 };
 
-/* Writes the mark. DW_INVALID, with a sentence: these names make no valid one. */
+/* Formats an identity URI. Returns DW_INVALID if the cluster name or the holder's name is not valid. */
 int cert_mark_format(const char *cluster, enum cert_kind, const char *name, char mark[CERT_MARK_BYTES]);
-bool cert_mark_parse(const char *mark, size_t n, struct cert_name *); /* false: it is not valid */
+bool cert_mark_parse(const char *mark, size_t n, struct cert_name *); /* false if the URI is not valid */
 
-/* Is `name` one of "NAME[,NAME...]"? NULL is the empty list. */
+/* Returns true if `name` is in the comma-separated list. NULL is the empty list. */
 bool cert_name_listed(const char *list, const char *name);
 
 #endif

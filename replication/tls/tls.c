@@ -1,8 +1,8 @@
-/* One connection of TLS: see tls.h.
+/* One TLS connection: see tls.h.
  *
- * OpenSSL reads and writes through a BIO of ours, which for the length of a call points to the caller's bytes and the
- * caller's buffer: nothing waits in between. An accepted connection has no SSL until its first record is whole, so that
- * whoever is silent or slow costs what it has sent.
+ * OpenSSL reads and writes through a custom BIO. During a call the BIO points directly at the caller's input and
+ * output buffers, so nothing is buffered in between. An accepted connection gets its SSL object only once its first
+ * record is complete, so a silent or slow client uses no more memory than it has sent.
  */
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -12,8 +12,8 @@
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
-#define HEAD_BYTES 5u               /* of a record: type, version, length */
-#define HELLO_HEAD_BYTES 4u         /* of a message of the handshake: type, length */
+#define HEAD_BYTES 5u               /* record header: type, version, length */
+#define HELLO_HEAD_BYTES 4u         /* handshake message header: type, length */
 #define RECORDS_OF_A_KEY (1u << 23) /* RFC 8446, 5.5 allows AES-GCM 2^24.5, and OpenSSL does not count */
 
 struct tls {
@@ -22,16 +22,16 @@ struct tls {
   enum tls_role role;
   enum tls_failure failure;
   bool ready, no_memory;
-  uint8_t first[TLS_NOT_HERE_BYTES]; /* of the peer's bytes */
-  size_t heard;                      /* bytes before `ready` */
-  uint32_t records;                  /* sealed with this key */
-  uint64_t trust;                    /* by which the peer was judged */
-  struct buf hello;                  /* until there is an SSL */
+  uint8_t first[TLS_NOT_HERE_BYTES]; /* the peer's first bytes */
+  size_t heard;                      /* bytes received before `ready` */
+  uint32_t records;                  /* encrypted with the current key */
+  uint64_t trust;                    /* tls_context_trust when the peer was verified */
+  struct buf hello;                  /* buffered input until `ssl` exists */
   struct tls_peer peer;
   char cluster[CERT_CLUSTER_BYTES]; /* ours */
   const char *nodes;
   char name[80];
-  const uint8_t *in; /* these three during a call */
+  const uint8_t *in; /* these three are valid only during a call */
   size_t in_left;
   struct buf *wire;
   char host[];
@@ -80,7 +80,7 @@ static long bio_ctrl(BIO *bio, int what, long number, void *pointer) {
 
 int tls_begin(void) {
   bio_method = openssl.BIO_meth_new(openssl.BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "dabbawal");
-  if (!bio_method) return dw_fail(DW_NO_MEMORY, "OpenSSL can't be set up: %s", openssl_reason());
+  if (!bio_method) return dw_fail(DW_NO_MEMORY, "cannot initialize OpenSSL: %s", openssl_reason());
   openssl.BIO_meth_set_read_ex(bio_method, bio_read);
   openssl.BIO_meth_set_write_ex(bio_method, bio_write);
   openssl.BIO_meth_set_ctrl(bio_method, bio_ctrl);
@@ -94,11 +94,11 @@ int tls_on_certificate(X509_STORE_CTX *chain, void *none) {
       .role = t->role, .cluster = t->cluster, .nodes = t->nodes, .peer = t->name, .host = dials(t) ? t->host : NULL};
   (void)none;
   if (tls_verify(chain, &question, &t->peer) != DW_OK) t->failure = TLS_WE_REFUSE;
-  openssl.ERR_clear_error(); /* what was forgiven must not be taken for the outcome of the call under way */
+  openssl.ERR_clear_error(); /* a tolerated error must not become the result of the current call */
   return t->failure == TLS_FINE;
 }
 
-/* ---- sentences ------------------------------------------------------------------------------ */
+/* ---- error messages ------------------------------------------------------------------------- */
 
 static int fail(struct tls *t, enum tls_failure how, const char *before, const char *after) {
   t->failure = how;
@@ -107,31 +107,33 @@ static int fail(struct tls *t, enum tls_failure how, const char *before, const c
 
 static int fail_plain(struct tls *t) {
   return fail(t, TLS_PEER_IS_PLAIN, "",
-              dials(t) ? " does not speak TLS on this port" : " sent plain bytes to a port that wants TLS");
+              dials(t) ? " does not use TLS on this port" : " sent unencrypted data to a port that requires TLS");
 }
 
 static int fail_memory(struct tls *t) {
   t->failure = TLS_BROKEN;
   openssl.ERR_clear_error();
-  return dw_fail(DW_NO_MEMORY, "no memory for TLS with %s", t->name);
+  return dw_fail(DW_NO_MEMORY, "out of memory for the TLS connection with %s", t->name);
 }
 
 static const char *alert_means(int alert) {
   switch (alert) {
-  case SSL_AD_UNKNOWN_CA: return " refuses our certificate: it does not trust the authority that signed it";
+  case SSL_AD_UNKNOWN_CA: return " refuses our certificate: it does not trust the CA that signed it";
   case SSL_AD_CERTIFICATE_EXPIRED: return " refuses our certificate: it has expired";
   case SSL_AD_CERTIFICATE_REVOKED: return " refuses our certificate: it is revoked";
-  case SSL_AD_UNSUPPORTED_CERTIFICATE: return " refuses our certificate: it is not made for this end of a connection";
+  case SSL_AD_UNSUPPORTED_CERTIFICATE:
+    return " refuses our certificate: its key usage does not allow this TLS role (client or server)";
   case SSL_AD_CERTIFICATE_UNKNOWN:
   case SSL_AD_BAD_CERTIFICATE:
-    return " refuses our certificate, as for another cluster, host or kind of holder: its log says why";
-  case SSL_AD_CERTIFICATE_REQUIRED: return " wants a certificate, and we have none";
-  case SSL_AD_PROTOCOL_VERSION: return " speaks no version of TLS that we do";
+    return " refuses our certificate, which may be for another cluster, host or role (node or client). The peer's log "
+           "has the reason";
+  case SSL_AD_CERTIFICATE_REQUIRED: return " requires a TLS certificate, but none is configured here";
+  case SSL_AD_PROTOCOL_VERSION: return " supports none of our TLS versions";
   default: return NULL;
   }
 }
 
-/* After a call of OpenSSL that did not succeed. DW_OK: it waits for more bytes. */
+/* Turns a failed OpenSSL call into an error. Returns DW_OK if OpenSSL only needs more input. */
 static int explain(struct tls *t, int result) {
   const int kind = openssl.SSL_get_error(t->ssl, result);
   if (kind == SSL_ERROR_WANT_READ && t->failure == TLS_FINE) return DW_OK;
@@ -139,15 +141,17 @@ static int explain(struct tls *t, int result) {
   const int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
   const bool alert = reason >= SSL_AD_REASON_OFFSET && reason < SSL_AD_REASON_OFFSET + 256;
   char text[200];
-  snprintf(text, sizeof text, " %s: %s", alert ? "has broken off TLS" : "does not keep to TLS", openssl_reason());
-  if (t->failure == TLS_WE_REFUSE) return DW_INVALID; /* tls_verify has said why */
+  snprintf(text, sizeof text, " %s: %s", alert ? "aborted the TLS connection" : "violated the TLS protocol",
+           openssl_reason());
+  if (t->failure == TLS_WE_REFUSE) return DW_INVALID; /* tls_verify has set the message */
   if (t->no_memory) return fail_memory(t);
   if (kind == SSL_ERROR_ZERO_RETURN) return fail(t, TLS_GOODBYE, "", " closed the connection");
-  if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) return fail(t, TLS_WE_REFUSE, "", " shows no certificate");
-  if (reason == SSL_R_UNSUPPORTED_PROTOCOL) return fail(t, TLS_BROKEN, "", " speaks a version of TLS that is too old");
+  if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
+    return fail(t, TLS_WE_REFUSE, "", " presented no TLS certificate");
+  if (reason == SSL_R_UNSUPPORTED_PROTOCOL) return fail(t, TLS_BROKEN, "", " uses a TLS version that is too old");
   if (!alert) return fail(t, TLS_BROKEN, "", text);
   if (dials(t) && memcmp(t->first, TLS_NOT_HERE, TLS_NOT_HERE_BYTES) == 0)
-    return fail(t, TLS_PEER_IS_PLAIN, "", " does not speak TLS on this port, or with none of our ciphers");
+    return fail(t, TLS_PEER_IS_PLAIN, "", " does not use TLS on this port, or supports none of our ciphers");
   const char *meaning = alert_means(reason - SSL_AD_REASON_OFFSET);
   return fail(t, TLS_PEER_REFUSES, "", meaning ? meaning : text);
 }
@@ -198,18 +202,18 @@ static int make_ssl(struct tls *t) {
   return DW_OK;
 }
 
-/* Keeps an accepted peer's bytes until its first record is whole; then there is an SSL, and they are its input. OpenSSL
- * would set aside whatever length the first message claims, up to 128 KiB. */
+/* Buffers an accepted peer's input until its first record is complete, then creates the SSL object with that input.
+ * OpenSSL itself would allocate whatever length the first message claims, up to 128 KiB. */
 static int await_hello(struct tls *t) {
   if (t->in_left && buf_append(&t->hello, t->in, t->in_left)) return fail_memory(t);
   const uint8_t *p = t->hello.data;
   if (t->hello.len < HEAD_BYTES) return DW_OK;
   const size_t record = (size_t)p[3] << 8 | p[4];
   if (p[0] != SSL3_RT_HANDSHAKE || record < HELLO_HEAD_BYTES)
-    return fail(t, TLS_BROKEN, "", " does not keep to TLS: it does not begin with a hello");
+    return fail(t, TLS_BROKEN, "", " violated the TLS protocol: its first message is not a ClientHello");
   if (t->hello.len < HEAD_BYTES + HELLO_HEAD_BYTES) return DW_OK;
   if (record > TLS_RECORD_BYTES || ((size_t)p[6] << 16 | (size_t)p[7] << 8 | p[8]) > TLS_RECORD_BYTES)
-    return fail(t, TLS_BROKEN, "the first message of ", " is longer than 16 KiB");
+    return fail(t, TLS_BROKEN, "the first TLS message from ", " is longer than 16 KiB");
   if (t->hello.len < HEAD_BYTES + record) return DW_OK;
   t->in = p, t->in_left = t->hello.len;
   return make_ssl(t);
@@ -221,29 +225,29 @@ static int shake_hands(struct tls *t) {
   if (tls_sniff(t->first, t->heard) == TLS_IS_PLAIN) return fail_plain(t);
   int rc = t->ssl ? DW_OK : dials(t) ? make_ssl(t) : await_hello(t);
   if (rc || !t->ssl) return rc;
-  /* What lies beyond the limit may be data behind the handshake: OpenSSL gets it only if that is over. */
+  /* Input beyond the limit may be application data. OpenSSL gets it only after the handshake has finished. */
   const size_t over = t->heard > TLS_HANDSHAKE_BYTES ? t->heard - TLS_HANDSHAKE_BYTES : 0;
   t->in_left -= over;
   const int result = openssl.SSL_do_handshake(t->ssl);
   t->in_left += over;
   t->ready = result == 1;
   rc = t->ready ? DW_OK : explain(t, result);
-  return !rc && !t->ready && over ? fail(t, TLS_BROKEN, "the handshake of ", " is longer than 64 KiB") : rc;
+  return !rc && !t->ready && over ? fail(t, TLS_BROKEN, "the TLS handshake of ", " is longer than 64 KiB") : rc;
 }
 
 /* ---- bytes ---------------------------------------------------------------------------------- */
 
-/* OpenSSL takes an error that somebody else has left in this thread for its own. */
+/* Clears this thread's error queue, because OpenSSL would report a leftover error as the result of this call. */
 static int begin_call(struct tls *t, const void *in, size_t n, struct buf *wire) {
   if (t->failure != TLS_FINE && (t->failure != TLS_GOODBYE || n))
-    return dw_fail(DW_INVALID, "TLS with %s has ended", t->name);
+    return dw_fail(DW_INVALID, "the TLS connection with %s has already ended", t->name);
   if (openssl.ERR_peek_error()) openssl.ERR_clear_error();
   t->in = in, t->in_left = n, t->wire = wire;
   return DW_OK;
 }
 
-/* OpenSSL reads no further than the record that it is at, so when our bytes are gone it holds nothing that is whole. It
- * opens a record in a buffer of its own: room is asked for when the size is known, so that an idle owner's buffer stays
+/* OpenSSL does not read beyond the current record, so it holds no complete record once the input is consumed. It
+ * decrypts into its own buffer. `plain` grows only when the size is known, so an idle connection's buffer stays
  * small. */
 static int open_records(struct tls *t, struct buf *plain) {
   while (t->in_left) {
@@ -275,13 +279,14 @@ static int seal_record(struct tls *t, const void *bytes, size_t n) {
   }
   if (openssl.SSL_write_ex(t->ssl, bytes, n, &put)) return DW_OK;
   const int rc = explain(t, 0);
-  return rc ? rc : fail(t, TLS_BROKEN, "", " does not keep to TLS: it has begun another handshake");
+  return rc ? rc : fail(t, TLS_BROKEN, "", " violated the TLS protocol: it started a second handshake");
 }
 
 int tls_seal(struct tls *t, const struct iovec *iov, int n, size_t most, struct buf *wire, size_t *taken) {
   uint8_t gathered[TLS_RECORD_BYTES];
   size_t held = 0, left = most;
-  int rc = t->ready ? begin_call(t, NULL, 0, wire) : dw_fail(DW_INVALID, "TLS with %s has not begun", t->name);
+  int rc = t->ready ? begin_call(t, NULL, 0, wire)
+                    : dw_fail(DW_INVALID, "the TLS handshake with %s has not finished", t->name);
   for (int i = 0; !rc && i < n && left; i++)
     for (size_t at = 0; !rc && at < iov[i].iov_len && left;) {
       const uint8_t *from = (const uint8_t *)iov[i].iov_base + at;

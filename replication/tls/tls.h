@@ -1,33 +1,37 @@
-/* TLS without sockets: bytes in, bytes out. For links between nodes, Redis clients, HTTP and the command line. OpenSSL 3 does the
- * work, and is loaded by the first tls_context_open.
+/* TLS on byte buffers, without sockets. Used for links between nodes, Redis clients, HTTP and the CLI. The first
+ * tls_context_open loads OpenSSL 3.
  *
- *   socket --bytes--> tls_input --+--> plain: for the owner
+ *   socket --bytes--> tls_input --+--> plain: for the caller
  *                                 +--> wire: for the socket (handshake, alerts)
- *   owner ---bytes--> tls_seal ------> wire
+ *   caller --bytes--> tls_encrypt ---> wire
  *
- * What is appended to `wire` has to reach the socket whole and in that order, whichever call made it.
+ * The caller must send everything that any call appends to `wire`, in order.
  *
- * CERTIFICATES. Who holds one is said by its mark, or else its common name: replication/tls/cert_name.h. `dabbawal certs` makes them so:
+ * CERTIFICATES. The identity URI, or else the common name, identifies the holder: see replication/tls/cert_name.h.
+ * `dabbawal certs` issues these certificates:
  *
- *                 subject                             alternative names                             extended key usage
- *   authority     O=CLUSTER, CN=(unique)              -                                             - (CA:TRUE; keyCertSign, cRLSign)
- *   node          O=CLUSTER, OU=node, CN=NAME         URI dabbawal:CLUSTER/node/NAME, each HOST     serverAuth, clientAuth
- *   client        O=CLUSTER, OU=client, CN=USER       URI dabbawal:CLUSTER/client/USER              clientAuth
+ *           subject                         alternative names                          extended key usage
+ *   CA      O=CLUSTER, CN=(unique)          -                                          - (CA:TRUE;
+ *                                                                                         keyCertSign, cRLSign)
+ *   node    O=CLUSTER, OU=node, CN=NAME     URI dabbawal:CLUSTER/node/NAME, each HOST  serverAuth, clientAuth
+ *   client  O=CLUSTER, OU=client, CN=USER   URI dabbawal:CLUSTER/client/USER           clientAuth
  *
- * with keys of P-256, and key identifiers in certificates and revocation lists. A holder's directory has, all PEM,
+ * Keys are P-256, and certificates and revocation lists (CRLs) carry key identifiers. A holder's directory contains
+ * these PEM files, like a Kubernetes secret:
  *
- *   ca.crt   the authorities that are trusted, one or more     tls.crt  its own certificate, then any that lead to an authority
- *   ca.crl   their revocation lists; need not be there         tls.key  its key, without a password
+ *   ca.crt   one or more trusted CAs     tls.crt  the holder's certificate, then any intermediates
+ *   ca.crl   their CRLs; optional        tls.key  the holder's key, without a password
  *
- * as a secret of Kubernetes has. The authority's own directory has ca.crt, ca.key, ca.crl, and one such for each holder: node-NAME/,
- * client-USER/.
+ * The CA's directory contains ca.crt, ca.key, ca.crl, and a directory for each holder: node-NAME/ or client-USER/.
  *
- * A peer is accepted if and only if its chain leads to an authority, with no certificate in it expired or revoked (tls_chain.c has
- * the rules), and its certificate is of the cluster that our own is of (see tls_role), and names the host that was dialled, if one was.
+ * A peer is accepted if and only if its chain leads to a trusted CA, no certificate in the chain is expired or
+ * revoked (tls_chain.c has the rules), its certificate belongs to the same cluster as ours (see tls_role), and, on
+ * an outgoing connection, its certificate names the host that was dialled.
  *
- * Errors of a connection are DW_INVALID with a sentence that names the peer, DW_CLOSED if the peer has said goodbye, or DW_NO_MEMORY.
- * After one the connection is good for tls_peer, tls_failure and tls_free alone; `wire` may have got an alert that tells the peer why.
- * After a goodbye it can still seal: the peer may wait for answers.
+ * ERRORS. A connection fails with DW_INVALID and a message that names the peer, DW_CLOSED if the peer sent
+ * close_notify, or DW_NO_MEMORY. `wire` may then hold an alert that tells the peer why. After an error only
+ * tls_peer, tls_failure and tls_free may be called. After DW_CLOSED tls_encrypt still works, because the peer may
+ * await replies.
  */
 #ifndef DW_REPLICATION_NODE_TLS_H
 #define DW_REPLICATION_NODE_TLS_H
@@ -46,76 +50,80 @@
 #define TLS_FILE_CERT "tls.crt"
 #define TLS_FILE_KEY "tls.key"
 
-#define TLS_RECORD_BYTES 16384u    /* of plain bytes in one record; also the most that a first message may have */
-#define TLS_HANDSHAKE_BYTES 65536u /* that a peer may send before it is known; its certificates: half of that */
+#define TLS_RECORD_BYTES 16384u    /* maximum plaintext per record; also the limit for the first message */
+#define TLS_HANDSHAKE_BYTES 65536u /* maximum input before the peer is verified; half of it for certificates */
 
-/* ---- what all connections share. Any thread. ------------------------------------------------ */
+/* ---- state shared by all connections; any thread ------------------------------------------- */
 
 struct tls_context;
 
 struct tls_settings {                 /* strings are copied; NULL and "" are the same */
-  const char *dir;                    /* where the files lie that are not named */
-  const char *cert, *key, *ca, *crl;  /* `ca` is needed; `cert` and `key`, too, unless `anonymous` */
-  const char *nodes;                  /* "NAME[,NAME...]": only these are nodes. NULL: all that are marked so */
+  const char *dir;                    /* directory of the files that are not named below */
+  const char *cert, *key, *ca, *crl;  /* `ca` is required; so are `cert` and `key` unless `anonymous` */
+  const char *nodes;                  /* "NAME[,NAME...]": the only nodes. NULL: all with a node identity URI */
   const char *listen;                 /* "host:port" on which other nodes connect to this one; NULL: none do */
   bool dials;                         /* this node connects to other nodes */
   bool has_peers;                     /* this node votes in promotions, so it needs a node's certificate */
-  bool anonymous;                     /* a client: it may have no certificate */
-  bool watch;                         /* a thread calls tls_context_refresh for files that have changed and rested for 0.25 s */
-  void (*told)(void *arg, bool trouble, const char *line); /* from that thread: files were taken, or could not be. May be NULL */
+  bool anonymous;                     /* a client, which may run without a certificate */
+  bool watch;                         /* start a thread that reloads changed files once they are stable for 0.25 s */
+  void (*told)(void *arg, bool trouble, const char *line); /* that thread reports each reload here; may be NULL */
   void *arg;
 };
 
 struct tls_facts {
   struct cert_name own;
-  int64_t days_left; /* whole days until our certificate, or one that it rests on, ends; negative: it has. INT64_MAX: we have none */
+  int64_t days_left; /* whole days until our chain expires; negative if it has; INT64_MAX without a certificate */
   uint64_t reloads;
-  char problem[256]; /* files that can't be taken, or why others will refuse our certificate; "": none */
+  char problem[256]; /* why the files cannot be loaded, or why peers will refuse our certificate; "" if all is well */
 };
 
-/* DW_INVALID, DW_NOT_FOUND, DW_IO: with the file's name. DW_UNSUPPORTED: there is no OpenSSL 3. */
+/* Loads the files. Returns DW_INVALID, DW_NOT_FOUND or DW_IO with the file name, or DW_UNSUPPORTED if OpenSSL 3 is
+ * not installed. */
 int tls_context_open(const struct tls_settings *, struct tls_context **);
-/* That of a node with these options, which watches its files; NULL if they ask for no TLS. It is then required unless `tls` is
- * DW_TLS_OPTIONAL. `told` as above. */
+/* Opens the context of a node, which watches its files. Sets the result to NULL if the options do not enable TLS.
+ * Once enabled, TLS is required unless `tls` is DW_TLS_OPTIONAL. `told` is as in tls_settings. */
 int tls_context_of(const dw_options *, void (*told)(void *arg, bool trouble, const char *line), void *arg, struct tls_context **);
 bool tls_is_asked_for(const dw_options *);
-struct tls_settings tls_settings_of(const dw_options *); /* borrows its strings */
-void tls_context_close(struct tls_context *); /* after its last connection; NULL is fine */
-/* Reads the files again if one has changed. Connections that stand go on; new ones get what is new. An error: the old ones stay
- * in use, all four. One exception: if only the new certificate is rejected, because peers would refuse it, the new CAs and CRLs
- * still apply, provided that they trust or revoke the old certificate. Reads files: not for event loops. */
+struct tls_settings tls_settings_of(const dw_options *); /* borrows the options' strings */
+void tls_context_close(struct tls_context *); /* call after its last connection is freed; accepts NULL */
+/* Reloads the files if one has changed. Existing connections continue, and new ones use the new files. After an
+ * error all four old files stay in use, with one exception: if only the new certificate is rejected, because peers
+ * would refuse it, the new CAs and CRLs still apply, provided that they trust or revoke the old certificate. Reads
+ * files, so do not call it from an event loop. */
 int tls_context_refresh(struct tls_context *);
 void tls_context_facts(struct tls_context *, struct tls_facts *);
-/* Grows when authorities or revocation lists have changed: time for tls_recheck. One atomic load. */
+/* Returns a counter that increases when the CAs or CRLs change; call tls_recheck then. Costs one atomic load. */
 uint64_t tls_context_trust(const struct tls_context *);
 
 /* ---- the first bytes ------------------------------------------------------------------------ */
 
 enum tls_sniffed { TLS_UNDECIDED, TLS_IS_TLS, TLS_IS_PLAIN };
-/* What a peer speaks that began with these bytes. Three decide; for RESP and HTTP one does. */
+/* Detects TLS from a peer's first bytes. Three bytes always suffice; for RESP and HTTP one does. */
 enum tls_sniffed tls_sniff(const void *, size_t n);
-/* For a port without TLS that has sniffed TLS: the alert that makes a client say that its handshake failed. */
+/* A port without TLS sends this alert to a TLS client, so that the client reports a failed handshake. */
 #define TLS_NOT_HERE "\x15\x03\x03\x00\x02\x02\x28"
 #define TLS_NOT_HERE_BYTES 7u
 
-/* ---- one connection. One thread at a time, any. --------------------------------------------- */
+/* ---- one connection; any thread, but one at a time ------------------------------------------ */
 
 struct tls;
 
 enum tls_role {
-  TLS_FROM_NODE,   /* accepted; TLS 1.3; the peer must be a node of our cluster */
-  TLS_TO_NODE,     /* dialled; likewise */
-  TLS_FROM_FOLLOWER, /* as TLS_FROM_NODE, but a client's certificate passes as that: the caller looks at the kind */
-  TLS_FROM_CLIENT, /* accepted; TLS 1.2 or 1.3; no certificate, or one that is not marked for another cluster; a node's as above */
-  TLS_TO_SERVER    /* dialled; likewise; clusters are compared if both certificates are marked */
+  TLS_FROM_NODE,   /* incoming; TLS 1.3; the peer must be a node of our cluster */
+  TLS_TO_NODE,     /* outgoing; same rules */
+  TLS_FROM_FOLLOWER, /* like TLS_FROM_NODE, but also accepts a client certificate; the caller checks the kind */
+  /* incoming; TLS 1.2 or 1.3; a certificate is optional, but must not be for another cluster; node certificates are
+   * checked as above */
+  TLS_FROM_CLIENT,
+  TLS_TO_SERVER    /* outgoing; TLS 1.2 or 1.3; clusters are compared if both certificates have an identity URI */
 };
 
 enum tls_failure {
   TLS_FINE,
-  TLS_PEER_IS_PLAIN, /* its first bytes were no TLS, or it answered TLS_NOT_HERE */
-  TLS_WE_REFUSE,     /* its certificate, or that it has none */
-  TLS_PEER_REFUSES,  /* it sent an alert */
-  TLS_BROKEN,        /* anything else that is wrong */
+  TLS_PEER_IS_PLAIN, /* the peer's first bytes were not TLS, or it answered TLS_NOT_HERE */
+  TLS_WE_REFUSE,     /* the peer's certificate is missing or was refused */
+  TLS_PEER_REFUSES,  /* the peer sent an alert */
+  TLS_BROKEN,        /* any other error */
   TLS_GOODBYE
 };
 
@@ -124,27 +132,29 @@ struct tls_peer {
   char serial[44]; /* hexadecimal, as `openssl x509 -serial` shows it */
 };
 
-/* `peer`: what sentences call it. `host`: name or address that was dialled, without port and brackets; NULL for one that was
- * accepted. Both are copied. An accepted one takes 600 bytes and what it was sent until the first record is whole, then about
- * 60 KiB until the handshake is over, then about 20 KiB. DW_NO_MEMORY. */
+/* Creates a connection. `peer` names the peer in messages. `host` is the name or address that was dialled, without
+ * port and brackets, or NULL for an incoming connection. Both are copied. An incoming connection uses 600 bytes plus
+ * its input until the first record is complete, about 60 KiB during the handshake, and about 20 KiB after it. May
+ * return DW_NO_MEMORY. */
 int tls_new(struct tls_context *, enum tls_role, const char *peer, const char *host, struct tls **);
-void tls_free(struct tls *); /* NULL is fine */
+void tls_free(struct tls *); /* accepts NULL */
 
-/* Takes all n bytes. Appends what they complete to `plain` (at most n + TLS_RECORD_BYTES; nothing before tls_ready; also where it
- * ends with an error), and what has to be sent to `wire`. Who has dialled begins with n = 0. Until tls_ready a call may compute
- * for a millisecond, with large RSA keys for several: a loop that must not wait makes it on another thread. */
+/* Consumes all n bytes. Appends decrypted data to `plain`, even if the call then fails: at most n +
+ * TLS_RECORD_BYTES, and nothing before tls_ready. Appends bytes to send to `wire`. Start an outgoing connection with
+ * n = 0. During the handshake a call may use a millisecond of CPU time, or several with large RSA keys, so a
+ * latency-sensitive loop should make it on another thread. */
 int tls_input(struct tls *, const void *, size_t n, struct buf *plain, struct buf *wire);
-bool tls_ready(const struct tls *); /* the handshake is over, and the peer accepted */
-/* After tls_ready. Seals the first `most` bytes of iov, or all if there are fewer, in records as large as may be, and appends them
- * to `wire`: 22 to 29 bytes more for each. *taken: how many that were. */
+bool tls_ready(const struct tls *); /* true once the handshake has finished and the peer is accepted */
+/* Encrypts up to `most` bytes of iov into records that are as large as possible, and appends them to `wire`. Each
+ * record adds 22 to 29 bytes. Sets *taken to the number of bytes consumed. Requires tls_ready. */
 int tls_seal(struct tls *, const struct iovec *, int n, size_t most, struct buf *wire, size_t *taken);
-void tls_goodbye(struct tls *, struct buf *wire); /* close_notify, if that can still be said */
+void tls_goodbye(struct tls *, struct buf *wire); /* appends close_notify if the connection still allows it */
 
-/* After tls_ready: is the peer's certificate revoked by now, or its authority no longer trusted? That it has expired since ends
- * no connection. One atomic load unless tls_context_trust has grown; then a tenth of a millisecond. */
+/* Fails if the peer's certificate has been revoked, or its CA is no longer trusted. Expiry after the handshake does
+ * not end a connection. Costs one atomic load, or about 0.1 ms if tls_context_trust has changed. */
 int tls_recheck(struct tls *);
 
-/* After tls_ready: who it is. After TLS_WE_REFUSE: who it claimed to be. Lives as long as the connection. */
+/* Returns the verified identity after tls_ready, or the claimed one after TLS_WE_REFUSE. The connection owns it. */
 const struct tls_peer *tls_peer(const struct tls *);
 enum tls_failure tls_failure(const struct tls *);
 

@@ -21,7 +21,7 @@ static int64_t seconds_of(const ASN1_TIME *t) {
 const char *tls_date_text(int64_t seconds, char text[TLS_DATE_BYTES]) {
   struct tm tm;
   const time_t t = seconds;
-  return gmtime_r(&t, &tm) && strftime(text, TLS_DATE_BYTES, "%Y-%m-%d %H:%M UTC", &tm) ? text : "an unknown day";
+  return gmtime_r(&t, &tm) && strftime(text, TLS_DATE_BYTES, "%Y-%m-%d %H:%M UTC", &tm) ? text : "an unknown date";
 }
 
 static int chain_length(X509_STORE_CTX *chain) {
@@ -123,7 +123,7 @@ static int explain_error(X509_STORE_CTX *chain, const char *peer) {
   const int error = openssl.X509_STORE_CTX_get_error(chain);
   X509 *leaf = openssl.X509_STORE_CTX_get0_cert(chain), *at = openssl.X509_STORE_CTX_get_current_cert(chain);
   const char *whose =
-      openssl.X509_STORE_CTX_get_error_depth(chain) ? "the authority behind the certificate" : "the certificate";
+      openssl.X509_STORE_CTX_get_error_depth(chain) ? "a CA in the certificate chain" : "the certificate";
   char text[CERT_NAME_BYTES];
   if (!at) at = leaf;
   switch (error) {
@@ -131,11 +131,12 @@ static int explain_error(X509_STORE_CTX *chain, const char *peer) {
     return dw_fail(DW_INVALID, "%s of %s expired on %s", whose, peer,
                    tls_date_text(seconds_of(openssl.X509_get0_notAfter(at)), text));
   case X509_V_ERR_CERT_NOT_YET_VALID:
-    return dw_fail(DW_INVALID, "%s of %s is not valid before %s: is a clock wrong?", whose, peer,
+    return dw_fail(DW_INVALID, "%s of %s is not valid before %s: check the system clocks", whose, peer,
                    tls_date_text(seconds_of(openssl.X509_get0_notBefore(at)), text));
   case X509_V_ERR_CERT_REVOKED: return dw_fail(DW_INVALID, "%s of %s is revoked", whose, peer);
   case X509_V_ERR_INVALID_PURPOSE:
-    return dw_fail(DW_INVALID, "%s of %s is not made for this end of a connection: see its key usage", whose, peer);
+    return dw_fail(DW_INVALID, "the key usage of %s of %s does not allow this TLS role (client or server)", whose,
+                   peer);
   case X509_V_ERR_CRL_SIGNATURE_FAILURE:
     tls_common_name(openssl.X509_get_issuer_name(at), text);
     return dw_fail(DW_INVALID,
@@ -149,8 +150,7 @@ static int explain_error(X509_STORE_CTX *chain, const char *peer) {
   case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
   case X509_V_ERR_CERT_SIGNATURE_FAILURE:
     tls_common_name(openssl.X509_get_issuer_name(leaf), text);
-    return dw_fail(DW_INVALID, "the certificate of %s is signed by an authority that is not trusted here (\"%s\")",
-                   peer, text);
+    return dw_fail(DW_INVALID, "the certificate of %s is signed by a CA that is not trusted here (\"%s\")", peer, text);
   default:
     return dw_fail(DW_INVALID, "%s of %s is refused: %s", whose, peer, openssl.X509_verify_cert_error_string(error));
   }
@@ -186,7 +186,7 @@ int tls_chain_check(const struct tls_chain_query *q, struct tls_chain_result *re
     result->revoked = openssl.X509_STORE_CTX_get_error(chain) == X509_V_ERR_CERT_REVOKED;
     for (int depth = 1; !rc && depth < chain_length(chain); depth++) narrow_validity(result, chain_at(chain, depth));
   } else {
-    rc = dw_fail(DW_NO_MEMORY, "no memory to check the certificate of %s", q->holder);
+    rc = dw_fail(DW_NO_MEMORY, "out of memory while checking the certificate of %s", q->holder);
   }
   openssl.X509_STORE_CTX_free(chain);
   openssl.ERR_clear_error();

@@ -1,7 +1,7 @@
-/* The files of TLS, and what is made of them: see tls.h.
+/* Loads and reloads the TLS files: see tls.h.
  *
- * Each reading makes a whole new SSL_CTX, which takes the place of the old one only if nothing was wrong with any file.
- * A connection holds a reference to the one that it began with.
+ * Each load builds a new SSL_CTX, which replaces the old one only if every file is valid. A connection keeps a
+ * reference to the SSL_CTX that it started with.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -21,7 +21,7 @@
 
 enum file { AUTHORITY, REVOKED, CERT, KEY, FILES };
 
-/* Enough of a file to see that it has changed. All 0: it is not there. */
+/* File metadata that reveals a change. All zero if the file does not exist. */
 struct stamp {
   int64_t inode, bytes, changed_s, changed_ns;
 };
@@ -35,7 +35,7 @@ struct tls_context {
   void *arg;
 
   pthread_mutex_t reading; /* held while files are read; before `lock` */
-  bool needed[FILES];      /* reading: it was named, or has been there */
+  bool needed[FILES];      /* reading: the file was named explicitly, or has existed before */
   struct stamp tried[FILES], taken[FILES];
   int64_t
       reread_s; /* reading: when a certificate becomes valid or expires, so that unchanged files are checked again */
@@ -46,20 +46,20 @@ struct tls_context {
   SSL_CTX *ssl;           /* lock */
   struct tls_own own;     /* lock */
   uint64_t reloads;       /* lock */
-  char unreadable[256];   /* lock: why all files of before stay in use */
-  char rejected[256];     /* lock: why the certificate of before stays in use */
+  char unreadable[256];   /* lock: why all previous files stay in use */
+  char rejected[256];     /* lock: why the previous certificate stays in use */
   _Atomic uint64_t trust; /* written under lock */
 };
 
 /* ---- one reading ---------------------------------------------------------------------------- */
 
-/* Else OpenSSL would ask at the terminal. */
+/* Without this callback OpenSSL would prompt on the terminal. */
 static int no_password(char *buf, int size, int writing, void *arg) {
   (void)buf, (void)size, (void)writing, (void)arg;
   return -1;
 }
 
-/* Takes the next item of a file. 1: done; 0: there is none; -1: it is refused. */
+/* Loads the next PEM item. Returns 1 on success, 0 at the end of the file, and -1 if the item is refused. */
 static int take_item(SSL_CTX *ssl, enum file which, BIO *pem, bool first) {
   X509_STORE *store = openssl.SSL_CTX_get_cert_store(ssl);
   bool ok;
@@ -93,11 +93,11 @@ static int take_items(const struct tls_context *c, SSL_CTX *ssl, enum file which
     count++;
   }
   if (took < 0 && which == KEY)
-    return dw_fail(DW_INVALID, "%s is not the key of %s: %s", path, c->path[CERT], openssl_reason());
-  if (took < 0) return dw_fail(DW_INVALID, "%s can't be used: %s", path, openssl_reason());
-  if (!count) return dw_fail(DW_INVALID, "%s holds no %s in PEM form", path, holds[which]);
+    return dw_fail(DW_INVALID, "%s is not the private key for %s: %s", path, c->path[CERT], openssl_reason());
+  if (took < 0) return dw_fail(DW_INVALID, "cannot use %s: %s", path, openssl_reason());
+  if (!count) return dw_fail(DW_INVALID, "%s contains no %s in PEM format", path, holds[which]);
   if (ERR_GET_REASON(openssl.ERR_peek_last_error()) == PEM_R_NO_START_LINE) return DW_OK;
-  return dw_fail(DW_INVALID, "%s is damaged behind its first %d: %s", path, count, openssl_reason());
+  return dw_fail(DW_INVALID, "%s is damaged after PEM item %d: %s", path, count, openssl_reason());
 }
 
 /* `openssl verify -CAfile` applies CRLs that are in the same file as the CAs. */
@@ -107,7 +107,7 @@ static int take_crls_of_ca_file(const struct tls_context *c, SSL_CTX *ssl, const
   while (took == 1) took = take_item(ssl, REVOKED, pem, false);
   openssl.BIO_free(pem);
   if (!took && ERR_GET_REASON(openssl.ERR_peek_last_error()) == PEM_R_NO_START_LINE) return DW_OK;
-  return dw_fail(DW_INVALID, "%s holds a CRL that can't be used: %s", c->path[AUTHORITY], openssl_reason());
+  return dw_fail(DW_INVALID, "%s contains a CRL that cannot be used: %s", c->path[AUTHORITY], openssl_reason());
 }
 
 static int take_file(const struct tls_context *c, SSL_CTX *ssl, enum file which) {
@@ -127,8 +127,8 @@ static int take_file(const struct tls_context *c, SSL_CTX *ssl, enum file which)
   return rc;
 }
 
-/* No session is resumed and none renegotiated: every connection shows its certificate once, to the lists of that
- * moment. */
+/* Resumption and renegotiation are off, so every connection presents its certificate exactly once and is checked
+ * against the current CRLs. */
 static SSL_CTX *new_ssl(void) {
   SSL_CTX *ssl = openssl.SSL_CTX_new(openssl.TLS_method());
   if (!ssl) return NULL;
@@ -140,8 +140,7 @@ static SSL_CTX *new_ssl(void) {
   openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN, NULL);
   openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_SET_MAX_CERT_LIST, TLS_HANDSHAKE_BYTES / 2, NULL);
   openssl.SSL_CTX_set_cert_verify_callback(ssl, tls_on_certificate, NULL);
-  /* The groups leave out those of finite fields, with which a stranger could ask for a tenth of a second of computing.
-   */
+  /* Finite-field groups are left out: they would let an unauthenticated client use 0.1 s of CPU time. */
   if (openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL) &&
       (openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_SET_GROUPS_LIST, 0, "X25519:P-256:P-384:P-521") ||
        openssl.SSL_CTX_ctrl(ssl, SSL_CTRL_SET_GROUPS_LIST, 0, "P-256:P-384:P-521")) &&
@@ -158,7 +157,7 @@ static void stamp_files(const struct tls_context *c, struct stamp stamps[FILES])
   for (int i = 0; i < FILES; i++)
     if (c->path[i] && stat(c->path[i], &s) == 0)
       stamps[i] = (struct stamp){(int64_t)s.st_ino, s.st_size, s.st_ctim.tv_sec, s.st_ctim.tv_nsec};
-    else /* one that can't be looked at is not missing: reading it says what is wrong */
+    else /* an inaccessible file is not missing; reading it reports the error */
       stamps[i] = (struct stamp){.bytes = c->path[i] && errno != ENOENT ? -1 : 0};
 }
 
@@ -171,7 +170,7 @@ static int64_t now_seconds(void) {
   return (int64_t)(env->ops->wall_ns(env) / 1000000000u);
 }
 
-/* Takes over `ssl`. */
+/* Takes ownership of `ssl`. */
 static void put_in_use(struct tls_context *c, SSL_CTX *ssl, const struct tls_own *own, const char *rejected,
                        const struct stamp stamps[FILES]) {
   pthread_mutex_lock(&c->lock);
@@ -184,7 +183,8 @@ static void put_in_use(struct tls_context *c, SSL_CTX *ssl, const struct tls_own
   pthread_mutex_unlock(&c->lock);
   openssl.SSL_CTX_free(old);
   memcpy(c->taken, stamps, sizeof c->taken);
-  for (int i = 0; i < FILES; i++) c->needed[i] |= is_there(&stamps[i]); /* a list that vanishes pardons nobody */
+  for (int i = 0; i < FILES; i++)
+    c->needed[i] |= is_there(&stamps[i]); /* deleting a CRL must not undo its revocations */
   if (own->changes_s < c->reread_s) c->reread_s = own->changes_s;
 }
 
@@ -215,7 +215,7 @@ static bool keep_certificate(struct tls_context *c, SSL_CTX *renewed, int64_t no
 
 static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
   SSL_CTX *ssl = new_ssl();
-  int rc = ssl ? DW_OK : dw_fail(DW_NO_MEMORY, "OpenSSL can't be set up: %s", openssl_reason());
+  int rc = ssl ? DW_OK : dw_fail(DW_NO_MEMORY, "cannot initialize OpenSSL: %s", openssl_reason());
   for (enum file i = 0; !rc && i < FILES; i++)
     if (c->needed[i] || is_there(&stamps[i == KEY ? CERT : i])) rc = take_file(c, ssl, i);
   if (!rc) {
@@ -234,15 +234,15 @@ static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
     }
   }
   openssl.SSL_CTX_free(ssl);
-  if (c->ssl) dw_fail_prefix(rc, "the files of TLS that were read before stay in use");
+  if (c->ssl) dw_fail_prefix(rc, "cannot reload the TLS files, so the previous ones stay in use");
   pthread_mutex_lock(&c->lock);
   dw_error_copy(c->unreadable, sizeof c->unreadable);
   pthread_mutex_unlock(&c->lock);
   return rc;
 }
 
-/* What has failed is read again each time: the cause may have been a lack of descriptors. *news: the outcome is worth a
- * line. */
+/* A failed load is always retried, because the cause may have been a lack of file descriptors. Sets *news if the
+ * result should be logged. */
 static int refresh(struct tls_context *c, const struct stamp stamps[FILES], bool *news) {
   pthread_mutex_lock(&c->reading);
   const bool due =
@@ -267,8 +267,8 @@ static void tell(struct tls_context *c) {
   struct tls_facts facts;
   char line[400];
   tls_context_facts(c, &facts);
-  snprintf(line, sizeof line, "the files of TLS were read again: the certificate of \"%s\" has %lld days left",
-           facts.own.name, (long long)facts.days_left);
+  snprintf(line, sizeof line, "reloaded the TLS files: the certificate of \"%s\" has %lld days left", facts.own.name,
+           (long long)facts.days_left);
   c->told(c->arg, facts.problem[0], facts.problem[0] ? facts.problem : line);
 }
 
@@ -282,7 +282,7 @@ static bool rest(struct tls_context *c) {
   return go_on;
 }
 
-/* Files are taken when two looks find them the same: whoever copies four of them is not caught half way. */
+/* Reloads only when two polls see the same files, so that a copy in progress is not loaded. */
 static void *watch(void *arg) {
   struct tls_context *c = arg;
   struct stamp before[FILES] = {0}, now[FILES];
@@ -302,10 +302,11 @@ static bool given(const char *text) {
   return text && *text;
 }
 
-/* From the root, since the program may change its working directory; links stay, since renewals turn them. */
+/* Makes the path absolute, because the program may change its working directory. Symbolic links are not resolved,
+ * because renewals retarget them. */
 static int place(const char *path, const char *name, char **out) {
   char *here = path[0] == '/' ? NULL : getcwd(NULL, 0);
-  if (path[0] != '/' && !here) return dw_fail_errno(errno, "can't tell where %s is", path);
+  if (path[0] != '/' && !here) return dw_fail_errno(errno, "cannot determine the absolute path of %s", path);
   const int n = asprintf(out, "%s%s%s%s%s", here ? here : "", here ? "/" : "", path, *name ? "/" : "", name);
   free(here);
   if (n >= 0) return DW_OK;
@@ -315,7 +316,7 @@ static int place(const char *path, const char *name, char **out) {
 
 static int place_files(struct tls_context *c, const struct tls_settings *s) {
   static const char *const names[FILES] = {TLS_FILE_AUTHORITY, TLS_FILE_REVOKED, TLS_FILE_CERT, TLS_FILE_KEY};
-  static const char *const options[FILES] = {"the authority's certificate (--tls-ca)", "", "a certificate (--tls-cert)",
+  static const char *const options[FILES] = {"a CA certificate (--tls-ca)", "", "a certificate (--tls-cert)",
                                              "the certificate's key (--tls-key)"};
   const char *const named[FILES] = {s->ca, s->crl, s->cert, s->key};
   const bool shows = !s->anonymous || given(s->cert) || given(s->key);

@@ -1,5 +1,6 @@
-/* What the files of the TLS layer share: tls_openssl.c loads OpenSSL, tls_context.c reads the files, tls_chain.c verifies
- * chains, tls_verify.c checks peers, tls_self_check.c checks this node's certificate, tls.c moves bytes. */
+/* Internal declarations of the TLS layer. tls_openssl.c loads OpenSSL, tls_context.c reads the files, tls_chain.c
+ * verifies chains, tls_verify.c checks peers, tls_self_check.c checks this node's certificate, and tls.c runs
+ * connections. */
 #ifndef DW_REPLICATION_NODE_TLS_INTERNAL_H
 #define DW_REPLICATION_NODE_TLS_INTERNAL_H
 
@@ -45,20 +46,20 @@ extern struct openssl {
 } openssl;
 
 int openssl_load(void);
-const char *openssl_reason(void); /* of this thread's first error, which it forgets with all others. Static */
+const char *openssl_reason(void); /* static text of this thread's first error; clears the error queue */
 
 /* ---- tls.c ---------------------------------------------------------------------------------- */
 
-int tls_begin(void);                                  /* once, when OpenSSL is loaded */
-int tls_on_certificate(X509_STORE_CTX *, void *none); /* OpenSSL asks whether a peer's will do */
+int tls_begin(void);                                  /* called once, after OpenSSL is loaded */
+int tls_on_certificate(X509_STORE_CTX *, void *none); /* OpenSSL's certificate verification callback */
 
 /* ---- tls_context.c -------------------------------------------------------------------------- */
 
-/* What the files held at one time. */
+/* A snapshot of the loaded files. */
 struct tls_loaded {
   SSL_CTX *ssl;
   struct cert_name own;
-  const char *nodes; /* the context's */
+  const char *nodes; /* owned by the context */
   uint64_t trust;
 };
 void tls_context_now(struct tls_context *, struct tls_loaded *); /* the caller frees `ssl` */
@@ -92,18 +93,18 @@ const char *tls_date_text(int64_t seconds, char text[TLS_DATE_BYTES]);
 
 struct tls_question {
   enum tls_role role;
-  const char *cluster, *nodes; /* ours */
+  const char *cluster, *nodes; /* this side's settings */
   const char *peer, *host;
 };
 
-/* Judges the certificate that `chain` was set up with. DW_INVALID with the sentence, and the error in `chain` that chooses the alert.
- * *who is filled in either case. */
+/* Verifies the certificate in `chain`. On failure returns DW_INVALID and sets the error in `chain`, which selects
+ * the alert. Fills *who in either case. */
 int tls_verify(X509_STORE_CTX *chain, const struct tls_question *, struct tls_peer *who);
-/* A peer that was accepted, by other authorities and revocation lists. */
+/* Verifies an accepted peer again, against new CAs and CRLs. */
 int tls_verify_again(SSL_CTX *, SSL *, const char *peer);
-/* "" unless the name has exactly one CN, and that is text that fits. */
+/* Sets `name` to the CN, or to "" unless there is exactly one CN and it is valid text that fits. */
 void tls_common_name(const X509_NAME *, char name[CERT_NAME_BYTES]);
-bool tls_read_holder(X509 *, const char *nodes, struct tls_peer *);        /* false: its "dabbawal:" name is not valid */
+bool tls_read_holder(X509 *, const char *nodes, struct tls_peer *);        /* false if the identity URI is not valid */
 int tls_check_node(const struct tls_question *, const struct cert_name *); /* DW_INVALID: the holder is not a node */
 bool tls_names_host(X509 *, const char *host);
 
@@ -114,7 +115,7 @@ struct tls_duties {
   char *nodes;                   /* as in tls_settings */
   bool listens, dials;           /* for other nodes; to other nodes */
   bool has_peers;                /* as in tls_settings */
-  char host[ADDRESS_HOST_BYTES]; /* on which it listens; "": any */
+  char host[ADDRESS_HOST_BYTES]; /* the host in --listen; "" for any */
 };
 
 /* Times are seconds since the Unix epoch; INT64_MAX means never. */

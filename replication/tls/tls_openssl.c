@@ -1,13 +1,13 @@
-/* OpenSSL as a table of functions: see tls_internal.h. */
+/* Loads OpenSSL at run time into the function table of tls_internal.h. */
 #include "replication/tls/tls_internal.h"
 #include "wal/base/status.h"
 
 struct openssl openssl;
 
 static int begin(void) {
-  /* OpenSSL's clean-up at exit would pull its tables from under threads that still run. */
+  /* OpenSSL's exit handler would free tables that running threads still use. */
   if (!openssl.OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT | OPENSSL_INIT_LOAD_SSL_STRINGS, NULL))
-    return dw_fail(DW_UNSUPPORTED, "OpenSSL does not start: %s", openssl_reason());
+    return dw_fail(DW_UNSUPPORTED, "cannot initialize OpenSSL: %s", openssl_reason());
   return tls_begin();
 }
 

@@ -48,7 +48,7 @@ static int check_own(SSL_CTX *ssl, const struct tls_duties *d, int64_t now_s, st
   own->ends_s = rc ? chain.ends_s : last_valid_second(query, chain.ends_s);
   if (chain.ends_s >= now_s) own->changes_s = chain.starts_s > now_s ? chain.starts_s : chain.ends_s + 1;
   if (!tls_read_holder(query.cert, d->nodes, &self))
-    return dw_fail(DW_INVALID, "the certificate of this node has a \"dabbawal:\" name that is not valid, or two");
+    return dw_fail(DW_INVALID, "the certificate of this node has an invalid \"dabbawal:\" URI, or more than one");
   own->who = self.who;
   const bool node = must_be_a_node(d, &own->who);
   if (!rc && (node || d->dials)) rc = check_purpose(query, X509_PURPOSE_SSL_CLIENT);
@@ -108,7 +108,8 @@ int tls_own_check_renewal(SSL_CTX *in_use, const struct tls_own *before, SSL_CTX
   if (after->problem[0] || !(dialled || d->dials)) return DW_OK;
   const int rc = check_same_identity(&before->who, &after->who);
   if (rc || !dialled || !tls_names_host(old_cert, d->host) || tls_names_host(new_cert, d->host)) return rc;
-  return dw_fail(DW_INVALID, "it does not name the host %s (--listen). If no peer dials that host, restart the node",
+  return dw_fail(DW_INVALID,
+                 "it does not name the host %s (--listen). If no peer connects to that host, restart the node",
                  d->host);
 }
 

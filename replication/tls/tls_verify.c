@@ -1,5 +1,5 @@
-/* Whether a certificate will do, and the sentence if not. tls_chain.c verifies the chain; who the holder is, and
- * whether that is whom we want, is decided here. The rules stand in tls.h and replication/tls/cert_name.h. */
+/* Decides whether to accept a peer's certificate. tls_chain.c verifies the chain; this file identifies the holder
+ * and checks its cluster, kind and host. The rules are in tls.h and replication/tls/cert_name.h. */
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -22,7 +22,7 @@ void tls_common_name(const X509_NAME *of, char name[CERT_NAME_BYTES]) {
   openssl.CRYPTO_free(text, __FILE__, __LINE__);
 }
 
-/* False: it has a mark that is not valid, or two. */
+/* Returns false if the certificate has an invalid identity URI, or more than one. */
 static bool read_mark(X509 *cert, struct cert_name *who) {
   GENERAL_NAMES *names = openssl.X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
   const size_t scheme = strlen(CERT_MARK_SCHEME);
@@ -57,9 +57,9 @@ bool tls_read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
   return true;
 }
 
-/* ---- whom we want --------------------------------------------------------------------------- */
+/* ---- identity checks ------------------------------------------------------------------------ */
 
-/* Also at the ports of clients: there a node may ask another one to take over. */
+/* Node certificates are also checked on client ports, where a node may ask another one to take over. */
 static bool has_to_be_a_node(const struct tls_question *q, const struct cert_name *who) {
   return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE || (q->role != TLS_TO_SERVER && who->kind == CERT_NODE);
 }
@@ -70,34 +70,38 @@ static int check_cluster(const struct tls_question *q, const struct cert_name *w
     return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, not for %s", q->peer, who->cluster,
                    q->cluster);
   if (q->role == TLS_TO_SERVER || (who->kind == CERT_NODE && cert_name_listed(q->nodes, who->name))) return DW_OK;
-  return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, and ours names none", q->peer, who->cluster);
+  return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, but our certificate names no cluster", q->peer,
+                 who->cluster);
 }
 
 int tls_check_node(const struct tls_question *q, const struct cert_name *who) {
   const bool listed = cert_name_listed(q->nodes, who->name);
   if (who->kind == CERT_NODE && (listed || !q->nodes)) return DW_OK;
   if (who->kind == CERT_CLIENT && who->cluster[0])
-    return dw_fail(DW_INVALID, "the certificate of %s is that of the client \"%s\", not of a node", q->peer, who->name);
+    return dw_fail(DW_INVALID,
+                   "the certificate of %s is a client certificate (\"%s\"), but a node certificate is required",
+                   q->peer, who->name);
   if (listed)
-    return dw_fail(DW_INVALID, "the certificate of %s is not a node's: that has to be good for servers and for clients",
-                   q->peer);
-  return dw_fail(DW_INVALID, "the certificate of %s is for \"%s\", which is not among the nodes (--tls-nodes)", q->peer,
+    return dw_fail(
+        DW_INVALID,
+        "the certificate of %s cannot be used by a node: its key usage must allow both serverAuth and clientAuth",
+        q->peer);
+  return dw_fail(DW_INVALID, "the certificate of %s is for \"%s\", which is not listed in --tls-nodes", q->peer,
                  who->name);
 }
 
 bool tls_names_host(X509 *cert, const char *host) {
   const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
   int found = openssl.X509_check_ip_asc(cert, host, 0);
-  /* -2: it is no address. To OpenSSL a name that begins with a dot stands for all below it. */
+  /* -2 means that `host` is not an IP address. OpenSSL treats a name with a leading dot as a wildcard. */
   if (found == -2 && host[0] != '.') found = openssl.X509_check_host(cert, host, 0, flags, NULL);
   return found == 1;
 }
 
 static int check_host(const struct tls_question *q, X509 *cert, const struct cert_name *who) {
   if (tls_names_host(cert, q->host)) return DW_OK;
-  return dw_fail(DW_INVALID,
-                 "the certificate of %s is for another name: it is that of \"%s\", and %s is not among its hosts",
-                 q->peer, who->name, q->host);
+  return dw_fail(DW_INVALID, "the certificate of %s (issued to \"%s\") is not valid for the host %s", q->peer,
+                 who->name, q->host);
 }
 
 int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_peer *peer) {
@@ -105,13 +109,13 @@ int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_p
   const struct cert_name *who = &peer->who;
   const bool readable = tls_read_holder(cert, q->nodes, peer);
   int rc = tls_chain_verify(chain, q->peer);
-  if (rc) { /* another cluster has another authority as a rule, and its name says more */
+  if (rc) { /* another cluster usually has another CA, and its name is the more useful hint */
     const struct dw_message why = dw_error_keep();
     if (!readable || !q->cluster[0] || check_cluster(q, who) == DW_OK) return dw_fail_again(rc, &why);
     return dw_fail(rc, "%s; it is for cluster %s, not for %s", why.text, who->cluster, q->cluster);
   }
   if (!readable)
-    rc = dw_fail(DW_INVALID, "the certificate of %s has a \"dabbawal:\" name that is not valid, or two", q->peer);
+    rc = dw_fail(DW_INVALID, "the certificate of %s has an invalid \"dabbawal:\" URI, or more than one", q->peer);
   if (!rc) rc = check_cluster(q, who);
   if (!rc && has_to_be_a_node(q, who)) rc = tls_check_node(q, who);
   if (!rc && q->host) rc = check_host(q, cert, who);

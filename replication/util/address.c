@@ -73,7 +73,7 @@ int address_check_peer(const char *name) {
   int rc = address_parse(name, &a);
   if (rc) return rc;
   if (!a.host[0] || strtoul(a.port, NULL, 10) == 0)
-    return dw_fail(DW_INVALID, "'%s': a host and a port are needed to connect to", name);
+    return dw_fail(DW_INVALID, "'%s': an address to connect to needs a host and a nonzero port", name);
   return DW_OK;
 }
 
@@ -83,7 +83,7 @@ int address_check_peers(const char *list) {
   int rc = DW_OK;
   while (rc == DW_OK && list && address_next(&list, name)) {
     rc = address_check_peer(name);
-    if (rc == DW_OK && ++n > PEERS_MAX - 1) rc = dw_fail(DW_INVALID, "more than %u peers", PEERS_MAX - 1);
+    if (rc == DW_OK && ++n > PEERS_MAX - 1) rc = dw_fail(DW_INVALID, "too many peers: the limit is %u", PEERS_MAX - 1);
   }
   return rc;
 }

@@ -1,5 +1,6 @@
-/* Who did what: how any part of a node puts an event on record. The daemons write it to DATA/audit.log
- * (replication/server/audit/audit_writer.h, docs/operations/security/audit.md); a program that embeds the library has no record, and passes NULL.
+/* The interface through which any part of a node records an audit event. The daemons write events to DATA/audit.log
+ * (replication/server/audit/audit_writer.h, docs/operations/security/audit.md). A program that embeds the library
+ * has no audit log and passes NULL.
  *
  *   audit_record(audit, &(struct audit_event){.kind = AUDIT_REFUSAL, .event = "log-in-refused", .address = peer,
  *                                             .user = name, .via = "resp", .why = "wrong password"});
@@ -9,36 +10,36 @@
 
 #include <stddef.h>
 
-/* Strangers choose how often they are refused, and clients how often they log in: of these two kinds, what comes too
- * often is counted, and summed up in a line of its own. Neither takes room from the other, or from actions. */
+/* Clients control how many logins and refusals occur, so these two kinds are rate limited: excess events are counted
+ * and written as a summary line. Each kind has its own queue capacity. */
 enum audit_kind {
-  AUDIT_ACTION, /* a change of users or settings, an administrative command, a decision: each gets its line */
+  AUDIT_ACTION, /* a user or setting change, an administrative command or a failover decision; not rate limited */
   AUDIT_LOG_IN,
   AUDIT_REFUSAL
 };
 
 struct failover_audit;
 
-/* Texts may be NULL, and hostile: they are cut, and stay text. Never hand over a value, a password or its hash, a
- * script, or the arguments of a command that may hold one. */
+/* Strings may be NULL or untrusted; they are truncated and sanitized. Never pass a value, a password or its hash, a
+ * script, or command arguments that may contain one. */
 struct audit_event {
   enum audit_kind kind;
   const char *event;       /* "log-in", "log-in-refused", "refused", "tls-refused", "user", "setting", "command" */
   const char *via;         /* "resp", "http", "node", "cli" */
-  const char *address;     /* of the other side, "HOST:PORT" */
-  const char *user;        /* who did it, or claimed to be */
-  const char *certificate; /* the name in the one that was shown */
+  const char *address;     /* the peer's "HOST:PORT" */
+  const char *user;        /* the authenticated or claimed user name */
+  const char *certificate; /* the name in the peer's certificate */
   const char *what;        /* "CONFIG SET ack", "ACL SETUSER alice +write ~pay:*", "GET /status" */
-  const char *why;         /* of a refusal or a failure: a sentence */
-  const struct failover_audit *decision; /* failover's alone */
+  const char *why;         /* the reason for a refusal or failure */
+  const struct failover_audit *decision; /* set only for failover events */
 };
 
 struct audit {
   void (*record)(struct audit *, const struct audit_event *);
 };
 
-/* Any thread. Copies what it needs, never waits for a disk, can't fail, and leaves dw_last_error() as it is. `audit`
- * may be NULL. */
+/* Records an event from any thread. Copies what it needs, never waits for the disk, cannot fail, and preserves
+ * dw_last_error(). `audit` may be NULL. */
 static inline void audit_record(struct audit *audit, const struct audit_event *event) {
   if (audit) audit->record(audit, event);
 }

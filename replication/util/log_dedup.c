@@ -15,6 +15,6 @@ bool repeats_again(struct repeats *r, uint64_t who, const char *what, uint64_t n
   if (at == r->next) r->next = (r->next + 1) % REPEATS_MAX;
   r->said[at].who = who;
   r->said[at].what = hash;
-  r->said[at].at_ns = now_ns | 1; /* 0: nothing there */
+  r->said[at].at_ns = now_ns | 1; /* 0 marks an unused entry */
   return false;
 }

@@ -1,12 +1,12 @@
-/* What was said of whom a while ago. A peer that is refused comes again every second or two for the same reason, perhaps for weeks: the
- * log says it once, and again now and then. Pure. */
+/* Suppresses repeated log messages. A refused peer retries every second or two, perhaps for weeks, and should be
+ * logged only once per LOG_DEDUP_NS. No I/O and no locking. */
 #ifndef DW_REPLICATION_REPEATS_H
 #define DW_REPLICATION_REPEATS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define REPEATS_MAX 128u /* of the last ones */
+#define REPEATS_MAX 128u /* number of peers remembered */
 #define REPEATS_NS (600 * 1000000000ull)
 
 struct repeats { /* zero-initialise */
@@ -16,7 +16,8 @@ struct repeats { /* zero-initialise */
   unsigned next;
 };
 
-/* Was the same said of the same one less than REPEATS_NS ago? If not it counts as said now. */
+/* Returns true if message `what` was logged for peer `who` less than LOG_DEDUP_NS ago. Otherwise records it as
+ * logged now. */
 bool repeats_again(struct repeats *, uint64_t who, const char *what, uint64_t now_ns);
 
 #endif

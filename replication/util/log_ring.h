@@ -1,4 +1,4 @@
-/* What a state machine has to say to the log, until its driver takes it: the last eight lines. */
+/* Holds the last eight log lines of a state machine until its driver collects them. No I/O and no locking. */
 #ifndef DW_REPLICATION_LOG_RING_H
 #define DW_REPLICATION_LOG_RING_H
 
@@ -13,10 +13,11 @@ struct log_ring {
   unsigned head, count;
 };
 
-/* "follower 10.0.0.1:7000: ...", with `what` and `peer` in front. Where there is no room the oldest line gives way. */
+/* Adds a line prefixed with `what` and `peer`, as in "follower 10.0.0.1:7000: ...". A full ring drops its oldest
+ * line. */
 void log_ring_add(struct log_ring *, int level, const char *what, const char *peer, const char *fmt, va_list)
     __attribute__((format(printf, 5, 0)));
-/* The oldest line; its text stays until the next one is added. False: there is none. */
+/* Removes the oldest line, or returns false if the ring is empty. *text is valid until the next log_ring_add. */
 bool log_ring_take(struct log_ring *, int *level, const char **text);
 
 #endif

@@ -84,15 +84,15 @@ struct anchorer {
   struct audit *audit;
   struct users *users;
   uint64_t run;
-  dw_status status; /* the thread's */
+  dw_status status; /* used only by the thread */
   pthread_t thread;
   pthread_mutex_t mu;
   pthread_cond_t wake;
   bool over; /* mu */
 };
 
-/* A primary that none of its followers is with may have been replaced: what it wrote now would part their histories,
- * and anchor nothing. */
+/* A primary without a streaming follower may have been replaced. A write would then make the logs diverge, and the
+ * anchor would be lost anyway. */
 static bool may_write(struct anchorer *k) {
   uint32_t followers, peers;
   if (engine_settled(k->e, NULL) != DW_OK || dw_status_get(k->e, &k->status) != DW_OK) return false;
@@ -102,7 +102,7 @@ static bool may_write(struct anchorer *k) {
   return !followers && !engine_options(k->e)->peers;
 }
 
-/* What fails is not told: whatever refuses this write refuses all, and says so. It is tried again. */
+/* Errors are not logged: whatever fails this write fails all writes and is reported there. The next round retries. */
 static void write_anchors(struct anchorer *k, struct node *node) {
   struct env *env = engine_env(k->e);
   struct anchors all;

@@ -1,12 +1,13 @@
-/* The anchors of all nodes' audit logs in the replicated store, and the thread of a daemon that puts them there.
+/* Stores anchors in the replicated store, from a thread of the daemon. An anchor is a checkpoint of a node's audit
+ * log: a position and the hash at that position.
  *
  *   NS_AUDIT:  node id 8, run 8, hour 4 (big-endian)  ->  version 4 (1), hour 4, the anchor 64
  *
- * The hour, since the Unix epoch, is the primary's. Each anchor is written under its hour, and under hour 0, where the
- * furthest of its run stands: one that is no further is not written, so a cluster at rest writes nothing. What stands
- * under an hour that is over, or a run that is, no node can have replaced.
+ * The hour counts from the Unix epoch, by the primary's clock. Each anchor is written under its hour and under hour
+ * 0, which holds the latest anchor of the run. An anchor that has not advanced is not written, so an idle cluster
+ * writes nothing. No node can replace the entry of a past hour or a finished run.
  *
- * Only a cluster that has users has anchors: it is of format 2 by its own wish.
+ * Only a cluster with users has anchors, because such a cluster has already chosen to upgrade to format 2.
  */
 #ifndef DW_CMD_AUDIT_ANCHORS_H
 #define DW_CMD_AUDIT_ANCHORS_H
@@ -20,17 +21,18 @@
 #define ANCHOR_ROW_BYTES (8u + ANCHOR_BYTES)
 #define ANCHOR_PAGE 1000u
 
-/* Appends the next ANCHOR_PAGE values, or as many as there are, of a node's keys from `cursor` on (zero: from the first).
- * *more: `cursor` is that of the next page. Reads the disk. Errors as dw_iter's. */
+/* Appends up to ANCHOR_PAGE of a node's values, starting at `cursor` (all zero for the first page). If more remain,
+ * sets *more and advances `cursor`. Reads from disk, and returns the errors of dw_iter. */
 int anchor_rows(dw_engine *, uint64_t node_id, uint8_t cursor[ANCHOR_CURSOR_BYTES], struct buf *rows, bool *more);
-/* False: it is not of version 1, or no valid anchor. */
+/* Returns false if the row is not version 1 or its anchor is not valid. */
 bool anchor_row_decode(const uint8_t row[ANCHOR_ROW_BYTES], struct anchor *, uint32_t *hour);
 
 struct users;
 struct anchorer;
 
-/* `audit`: of audit_writer_start. All three outlive it. DW_NO_MEMORY, DW_IO. */
+/* Starts the thread. `audit` must come from audit_writer_start. The engine, `audit` and the users must outlive the
+ * thread. May return DW_NO_MEMORY or DW_IO. */
 int anchorer_start(dw_engine *, struct audit *audit, struct users *, struct anchorer **);
-void anchorer_stop(struct anchorer *); /* after dw_stop, which ends its waiting. NULL is fine */
+void anchorer_stop(struct anchorer *); /* call after dw_stop, which unblocks the thread; accepts NULL */
 
 #endif

@@ -21,11 +21,11 @@
 #define NEXT_NAME AUDIT_NAME ".new"
 
 struct audit_file {
-  int dir, fd; /* fd: -1, or the file that `chain` and `size` are of */
+  int dir, fd; /* fd is -1, or the file that `chain` and `size` describe */
   uint64_t node_id, keep_bytes, size;
   struct audit_chain chain;
   char trouble[300];
-  bool troubled, trouble_new; /* the next file is to say so; nobody has asked yet */
+  bool troubled, trouble_new; /* the next file must record `trouble`; the caller has not fetched it yet */
 };
 
 int audit_file_open(const char *dir, uint64_t node_id, uint64_t keep_bytes, struct audit_file **out) {
@@ -34,7 +34,7 @@ int audit_file_open(const char *dir, uint64_t node_id, uint64_t keep_bytes, stru
   *f = (struct audit_file){.fd = -1, .node_id = node_id, .keep_bytes = keep_bytes, .chain = AUDIT_CHAIN_INIT};
   f->dir = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (f->dir < 0) {
-    const int rc = dw_fail_errno(errno, "open %s", dir);
+    const int rc = dw_fail_errno(errno, "cannot open %s", dir);
     free(f);
     return rc;
   }
@@ -64,21 +64,21 @@ static void troubled(struct audit_file *f, const char *what) {
   f->troubled = f->trouble_new = true;
 }
 
-/* What root makes from the command line the daemon has to be able to write. Below 0: errno. */
+/* A file that root creates from the CLI must be writable by the daemon. Returns -1 and sets errno on failure. */
 static int create(const struct audit_file *f, const char *name) {
   struct stat st;
   const int fd = openat(f->dir, name, O_RDWR | O_APPEND | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
   if (fd < 0 || geteuid() != 0 || fstat(f->dir, &st) != 0 || st.st_uid == 0) return fd;
-  const int given = fchown(fd, st.st_uid, st.st_gid); /* where root may not, the file is not root's either */
+  const int given = fchown(fd, st.st_uid, st.st_gid); /* if root cannot chown, the file is not owned by root anyway */
   (void)given;
   return fd;
 }
 
-/* After a short write the file ends in a piece: it is cut off again, or, if even that fails, ended by the next line. */
+/* A short write leaves a partial line. It is truncated, or, if that fails too, terminated by the next write. */
 static int put(int fd, uint64_t size, const void *text, size_t n) {
   const ssize_t done = write(fd, text, n);
   if (done == (ssize_t)n && fdatasync(fd) == 0) return DW_OK;
-  const int rc = dw_fail_errno(done >= 0 && done < (ssize_t)n ? ENOSPC : errno, "write " AUDIT_NAME);
+  const int rc = dw_fail_errno(done >= 0 && done < (ssize_t)n ? ENOSPC : errno, "cannot write " AUDIT_NAME);
   const int cut = ftruncate(fd, (off_t)size);
   (void)cut;
   return rc;
@@ -86,7 +86,7 @@ static int put(int fd, uint64_t size, const void *text, size_t n) {
 
 /* ---- from one file to the next -------------------------------------------------------------------------- */
 
-/* The oldest of these files that is kept, with room for one that is full. The newest always is. */
+/* Returns the number of the oldest file to keep so that `room` more bytes fit. The newest file is always kept. */
 static uint64_t first_kept(const struct audit_file *f, const uint64_t *older, size_t n, uint64_t room) {
   for (size_t i = n; f->keep_bytes && i-- > 0;) {
     char name[AUDIT_NAME_BYTES];
@@ -102,7 +102,7 @@ static uint64_t full_bytes(const struct audit_file *f) {
   return f->keep_bytes && f->keep_bytes / 8 < AUDIT_FILE_BYTES ? f->keep_bytes / 8 : AUDIT_FILE_BYTES;
 }
 
-/* audit.log comes into being with its first line in it, which says what is removed before that is. */
+/* Creates audit.log atomically with its first line, which records the files to be removed before they are removed. */
 static int begin_file(struct audit_file *f, const uint64_t *older, size_t n) {
   struct audit_chain next = AUDIT_CHAIN_INIT;
   struct audit_entry first;
@@ -117,10 +117,10 @@ static int begin_file(struct audit_file *f, const uint64_t *older, size_t n) {
   if (rc) return rc;
   (void)unlinkat(f->dir, NEXT_NAME, 0);
   const int fd = create(f, NEXT_NAME);
-  if (fd < 0) return dw_fail_errno(errno, "create " NEXT_NAME);
+  if (fd < 0) return dw_fail_errno(errno, "cannot create " NEXT_NAME);
   rc = put(fd, 0, line, length);
   if (rc == DW_OK && (renameat(f->dir, NEXT_NAME, f->dir, AUDIT_NAME) != 0 || fsync(f->dir) != 0))
-    rc = dw_fail_errno(errno, "rename " NEXT_NAME);
+    rc = dw_fail_errno(errno, "cannot rename " NEXT_NAME);
   if (rc) {
     close(fd);
     return rc;
@@ -129,12 +129,12 @@ static int begin_file(struct audit_file *f, const uint64_t *older, size_t n) {
   f->fd = fd, f->size = length, f->chain = next, f->troubled = false;
   for (size_t i = 0; i < n && older[i] < next.head.kept_from; i++) {
     audit_older_name(older[i], name);
-    (void)unlinkat(f->dir, name, 0); /* else with the next file */
+    (void)unlinkat(f->dir, name, 0); /* retried at the next rotation */
   }
   return DW_OK;
 }
 
-/* audit.log, if there is one, becomes an older file, and takes the place of none. */
+/* Renames audit.log, if it exists, to an unused numbered name, and starts a new file. */
 static int rotate(struct audit_file *f) {
   char name[AUDIT_NAME_BYTES];
   uint64_t *older;
@@ -144,18 +144,18 @@ static int rotate(struct audit_file *f) {
   audit_older_name(n && older[n - 1] >= f->chain.head.file ? older[n - 1] + 1 : f->chain.head.file, name);
   free(older);
   if (renameat(f->dir, AUDIT_NAME, f->dir, name) != 0 && errno != ENOENT)
-    return dw_fail_errno(errno, "rename " AUDIT_NAME);
+    return dw_fail_errno(errno, "cannot rename " AUDIT_NAME);
   if ((rc = audit_older_files(f->dir, &older, &n))) return rc;
   rc = begin_file(f, older, n);
   free(older);
-  if (rc && !f->troubled) f->troubled = true, f->trouble[0] = 0; /* nobody else has taken it away */
+  if (rc && !f->troubled) f->troubled = true, f->trouble[0] = 0; /* so that the rename is not reported as a removal */
   return rc;
 }
 
 /* ---- finding the end ------------------------------------------------------------------------------------ */
 
 static int read_on(struct audit_file *f, const char *name) {
-  if (f->chain.open_end || !f->size) { /* a line that was taken without its end can't be taken again */
+  if (f->chain.open_end || !f->size) { /* a line that was read without its line feed cannot be resumed */
     f->chain = AUDIT_CHAIN_INIT, f->size = 0;
     (void)lseek(f->fd, 0, SEEK_SET);
   }
@@ -166,13 +166,13 @@ static int read_on(struct audit_file *f, const char *name) {
 
 static int take_up(struct audit_file *f, const char *name) {
   const int fd = openat(f->dir, name, O_RDWR | O_APPEND | O_CLOEXEC);
-  if (fd < 0) return dw_fail_errno(errno, "open %s", name);
+  if (fd < 0) return dw_fail_errno(errno, "cannot open %s", name);
   if (f->fd >= 0) close(f->fd);
   f->fd = fd, f->size = 0;
   return read_on(f, name);
 }
 
-/* There is no audit.log, and nothing is known: the very first, or a crash came between two files. */
+/* No file is open and audit.log does not exist: the log is new, or a crash interrupted a rotation. */
 static int begin_anew(struct audit_file *f) {
   char name[AUDIT_NAME_BYTES];
   uint64_t *older;
@@ -186,11 +186,11 @@ static int begin_anew(struct audit_file *f) {
     if (!f->troubled) troubled(f, "there was no " AUDIT_NAME);
     return DW_OK;
   }
-  if ((f->fd = create(f, AUDIT_NAME)) < 0) return dw_fail_errno(errno, "create " AUDIT_NAME);
-  return fsync(f->dir) == 0 ? DW_OK : dw_fail_errno(errno, "sync the directory of " AUDIT_NAME);
+  if ((f->fd = create(f, AUDIT_NAME)) < 0) return dw_fail_errno(errno, "cannot create " AUDIT_NAME);
+  return fsync(f->dir) == 0 ? DW_OK : dw_fail_errno(errno, "cannot sync the directory of " AUDIT_NAME);
 }
 
-/* Another file has the name. It is the next one if another writer made it so; else ours was replaced. */
+/* audit.log is now a different file. Either another writer rotated the log, or the file was replaced. */
 static int take_up_other(struct audit_file *f) {
   const struct audit_chain was = f->chain;
   const int rc = take_up(f, AUDIT_NAME);
@@ -200,7 +200,7 @@ static int take_up_other(struct audit_file *f) {
   return DW_OK;
 }
 
-/* Afterwards the chain is that of audit.log to its end, or the file is troubled. */
+/* Reads the chain up to the end of audit.log, or marks the file as damaged. */
 static int find_end(struct audit_file *f) {
   struct stat named, ours;
   if (f->troubled) return DW_OK;
@@ -209,11 +209,11 @@ static int find_end(struct audit_file *f) {
   if (f->fd < 0) return there ? take_up(f, AUDIT_NAME) : begin_anew(f);
   if (fstat(f->fd, &ours) != 0) return dw_fail_errno(errno, AUDIT_NAME);
   if (!there)
-    troubled(f, AUDIT_NAME " was taken away");
+    troubled(f, AUDIT_NAME " was removed or renamed");
   else if (named.st_ino != ours.st_ino)
     return take_up_other(f);
   else if ((uint64_t)ours.st_size < f->size)
-    troubled(f, AUDIT_NAME " was cut short");
+    troubled(f, AUDIT_NAME " was truncated");
   else if ((uint64_t)ours.st_size > f->size)
     return read_on(f, AUDIT_NAME);
   return DW_OK;
@@ -237,7 +237,7 @@ static int add_lines(struct audit_file *f, const struct audit_entry *const *entr
 }
 
 int audit_file_write(struct audit_file *f, const struct audit_entry *const *entries, size_t count) {
-  /* A file system that locks no directories has one writer as a rule, and is not refused. */
+  /* If the file system cannot lock directories, write anyway: there is usually only one writer. */
   for (int tries = 0; flock(f->dir, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; poll(NULL, 0, 10))
     if (++tries == LOCK_TRIES) return dw_fail(DW_LOCKED, "another process holds the lock on " AUDIT_NAME);
   int rc = find_end(f);

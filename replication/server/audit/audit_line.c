@@ -32,18 +32,18 @@ bool audit_unhex(const char *text, size_t have, uint8_t *out, size_t n) {
   return true;
 }
 
-/* Over the digits of the one before and the line's text, so that sha256sum can do the same. */
+/* Hashes the previous hash in hexadecimal and the line's text, so that sha256sum can reproduce the result. */
 static int next_sha(const uint8_t before[AUDIT_SHA_BYTES], const char *body, size_t n, uint8_t out[AUDIT_SHA_BYTES]) {
   char both[AUDIT_SHA_HEX + AUDIT_LINE_BYTES];
   audit_hex(before, AUDIT_SHA_BYTES, both);
   memcpy(both + AUDIT_SHA_HEX - 1, body, n);
   if (EVP_Digest(both, AUDIT_SHA_HEX - 1 + n, out, NULL, EVP_sha256(), NULL)) return DW_OK;
-  return dw_fail(DW_NO_MEMORY, "OpenSSL does not compute SHA-256");
+  return dw_fail(DW_NO_MEMORY, "OpenSSL failed to compute a SHA-256 hash");
 }
 
 /* ---- making --------------------------------------------------------------------------------------------- */
 
-/* What is cut ends in "...". */
+/* Truncated text ends in "...". */
 static void keep(char *dst, size_t cap, const char *src) {
   if (!src) return;
   const bool cut = strnlen(src, cap) == cap;
@@ -148,7 +148,7 @@ int audit_line_make(struct audit_chain *c, uint64_t node_id, const struct audit_
 struct parsed {
   uint64_t seq;
   struct hash128 prev, hash;
-  size_t body; /* what sha256 is of */
+  size_t body; /* length of the text that sha256 covers */
   bool has_sha, has_head;
   uint8_t sha[AUDIT_SHA_BYTES];
   struct audit_head head;
@@ -166,7 +166,7 @@ static bool number_field(const cJSON *o, const char *name, uint64_t *out) {
   return true;
 }
 
-/* Is this line whole, by its own hash? */
+/* Returns true if the line is complete and matches its own hash. */
 static bool parse(const char *line, size_t n, struct parsed *p) {
   if (n <= HASH_TAIL || memcmp(line + n - HASH_TAIL, HASH_KEY, sizeof HASH_KEY - 1) != 0) return false;
   p->body = n - HASH_TAIL;
@@ -187,7 +187,7 @@ static bool parse(const char *line, size_t n, struct parsed *p) {
   return good;
 }
 
-/* Would a reader of JSON take it for an event? A crash leaves the beginning of a line, or one with zeros in it. */
+/* Returns true if a JSON reader would accept the line as an event. A crash leaves only a prefix, or zero bytes. */
 static bool looks_whole(const char *line, size_t n) {
   const char *end = NULL;
   cJSON *o = memchr(line, 0, n) ? NULL : cJSON_ParseWithLengthOpts(line, n, &end, false);
@@ -201,22 +201,22 @@ int audit_line_take(struct audit_chain *c, const char *line, size_t n) {
   const ull number = c->seq + c->torn + 1;
   struct parsed p;
   uint8_t sha[AUDIT_SHA_BYTES];
-  if (n > AUDIT_LINE_BYTES) /* neither ours nor a piece of one */
-    return dw_fail(DW_CORRUPT, "line %llu is longer than any of an audit log", number);
+  if (n > AUDIT_LINE_BYTES) /* too long even for a torn line */
+    return dw_fail(DW_CORRUPT, "line %llu is too long for an audit log", number);
   c->open_end = line[n - 1] != '\n';
   if (!parse(line, n - !c->open_end, &p)) {
     if (c->after_piece) return dw_fail(DW_CORRUPT, "lines %llu and %llu are damaged", number - 1, number);
     if (looks_whole(line, n))
-      return dw_fail(DW_CORRUPT, "line %llu does not fit its hash: it was changed or put in", number);
-    c->after_piece = true; /* a torn one, if the next goes on from the last whole one and there is no gap */
+      return dw_fail(DW_CORRUPT, "line %llu does not match its hash: it was changed or inserted", number);
+    c->after_piece = true; /* a torn line, provided that the next one continues the chain without a gap */
     c->torn++;
     return DW_OK;
   }
   const int rc = next_sha(c->sha, line, p.body, sha);
   if (rc) return rc;
   if (!hash128_eq(&p.prev, &c->hash) || p.seq != c->seq + 1 || (p.has_sha && memcmp(sha, p.sha, sizeof sha) != 0))
-    return dw_fail(DW_CORRUPT, "line %llu does not follow the one before: %s", number,
-                   c->after_piece ? "that one was changed" : "something was changed, removed or put in");
+    return dw_fail(DW_CORRUPT, "line %llu breaks the hash chain: %s", number,
+                   c->after_piece ? "the previous line was changed" : "a line was changed, removed or inserted");
   if (p.has_head) c->head = p.head;
   c->after_piece = false;
   c->hash = p.hash;
@@ -226,6 +226,6 @@ int audit_line_take(struct audit_chain *c, const char *line, size_t n) {
 }
 
 int audit_chain_ends(const struct audit_chain *c) {
-  /* Only a piece without an end can be the trace of a crash when nothing follows it. */
+  /* A damaged last line can result from a crash only if it has no line feed. */
   return c->after_piece && !c->open_end ? dw_fail(DW_CORRUPT, "the last line is damaged") : DW_OK;
 }

@@ -42,8 +42,8 @@ bool audit_tally_admit(struct audit_tally *t, const struct audit_entry *e, uint6
   if (s) return false;
   t->others.kind = e->kind;
   snprintf(t->others.event, sizeof t->others.event, "%s", t->others_event);
-  snprintf(t->others.why, sizeof t->others.why, "more than %u sorts in a minute; the last one came from %s", t->most,
-           e->address[0] ? e->address : "this machine");
+  snprintf(t->others.why, sizeof t->others.why, "more than %u distinct events in one minute; the last one came from %s",
+           t->most, e->address[0] ? e->address : "this machine");
   return false;
 }
 

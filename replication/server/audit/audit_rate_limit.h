@@ -1,8 +1,9 @@
-/* Which events of a kind get a line of their own, and which are counted; no I/O, no clock.
+/* Limits how many audit events of one kind get their own line. No I/O, clock or locking.
  *
- * Events are alike if only time and port differ. In each minute, from its first event on, the first few of a sort get
- * their lines, and the others one line together when the minute is over. Sorts beyond the limit are all counted as one.
- * So a minute has at most (AUDIT_ALIKE + 1) * sorts + 1 lines, and lines and counts add up to what happened.
+ * Events that differ only in time and port form a group. A one-minute window starts with the first event. In it, the
+ * first AUDIT_LINES_PER_GROUP events of each group are written, and the rest become one summary line when the window
+ * ends. Groups beyond the limit share a single summary. So a window has at most (AUDIT_LINES_PER_GROUP + 1) * groups
+ * + 1 lines, and the lines and counts add up to the number of events.
  */
 #ifndef DW_CMD_AUDIT_TALLY_H
 #define DW_CMD_AUDIT_TALLY_H
@@ -14,19 +15,19 @@
 
 struct audit_sort;
 
-/* Set `most` and `others_event`; zero for the rest. */
+/* Set `most` and `others_event`, and zero the rest. */
 struct audit_tally {
-  uint32_t most; /* sorts */
+  uint32_t most; /* maximum number of groups */
   const char *others_event;
-  uint64_t ends_ns; /* of the minute; 0: none has begun */
+  uint64_t ends_ns; /* end of the window; 0 if none has started */
   uint32_t count;
   struct audit_sort *first;
   struct audit_entry others;
 };
 
-/* True: it gets a line. False: it was counted. */
+/* Returns true if the event should be written, or false if it was counted for a summary. */
 bool audit_tally_admit(struct audit_tally *, const struct audit_entry *, uint64_t now_ns);
-/* Ends the minute: `sum` gets a line for each count. The tally holds no memory afterwards. */
+/* Ends the window, calls `sum` for each summary line, and frees all memory. */
 void audit_tally_end(struct audit_tally *, void (*sum)(void *arg, const struct audit_entry *), void *arg);
 
 #endif

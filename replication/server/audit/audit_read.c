@@ -15,7 +15,7 @@ void audit_older_name(uint64_t file, char name[AUDIT_NAME_BYTES]) {
   snprintf(name, AUDIT_NAME_BYTES, AUDIT_NAME ".%06llu", (unsigned long long)file);
 }
 
-/* 0: the name is none of ours. */
+/* Returns 0 if the name is not that of a rotated audit log file. */
 static uint64_t number_in(const char *name) {
   char ours[AUDIT_NAME_BYTES];
   if (strncmp(name, AUDIT_NAME ".", sizeof AUDIT_NAME) != 0) return 0;
@@ -33,7 +33,7 @@ int audit_older_files(int dir_fd, uint64_t **numbers, size_t *count) {
   struct buf found = {0};
   const int fd = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   DIR *dir = fd < 0 ? NULL : fdopendir(fd);
-  int rc = dir ? DW_OK : dw_fail_errno(errno, "list the files of the audit log");
+  int rc = dir ? DW_OK : dw_fail_errno(errno, "cannot list the files of the audit log");
   if (!dir && fd >= 0) close(fd);
   for (const struct dirent *e; dir && rc == DW_OK && (e = readdir(dir));) {
     const uint64_t file = number_in(e->d_name);
@@ -51,10 +51,10 @@ int audit_walk(int fd, const char *name, uint64_t *offset, struct audit_chain *c
   char text[4 * AUDIT_LINE_BYTES];
   size_t have = 0;
   int rc = DW_OK;
-  if (*offset) (void)lseek(fd, (off_t)*offset, SEEK_SET); /* from its beginning it may be a pipe */
+  if (*offset) (void)lseek(fd, (off_t)*offset, SEEK_SET); /* no seek at offset 0, because the file may be a pipe */
   for (bool end = false; rc == DW_OK && !end;) {
     const ssize_t got = read(fd, text + have, sizeof text - have);
-    if (got < 0) return dw_fail_errno(errno, "read %s", name);
+    if (got < 0) return dw_fail_errno(errno, "cannot read %s", name);
     end = got == 0;
     have += (size_t)got;
     size_t at = 0;
@@ -76,7 +76,8 @@ int audit_verify(const char *path, struct audit_chain *c) {
   uint64_t offset = 0;
   const int fd = open(path, O_RDONLY | O_CLOEXEC);
   if (fd < 0)
-    return errno == ENOENT ? dw_fail(DW_NOT_FOUND, "%s: there is none", path) : dw_fail_errno(errno, "open %s", path);
+    return errno == ENOENT ? dw_fail(DW_NOT_FOUND, "%s does not exist", path)
+                           : dw_fail_errno(errno, "cannot open %s", path);
   *c = AUDIT_CHAIN_INIT;
   const int rc = audit_walk(fd, path, &offset, c, NULL, NULL);
   close(fd);

@@ -19,9 +19,9 @@ struct checking {
   struct audit_check *c;
   const struct anchor *next, *end; /* not yet compared */
   const char *name;                /* of the file that is being read */
-  bool differs;                    /* said so of this one */
-  uint64_t due;                    /* the number that the next file has to have */
-  bool linked;                     /* the one before it was read to its end */
+  bool differs;                    /* a mismatch was already reported for this file */
+  uint64_t due;                    /* the expected number of the next file */
+  bool linked;                     /* the previous file was read to its end */
 };
 
 static void found(struct checking *k, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -50,12 +50,12 @@ static void sort_anchors(struct audit_check *c) {
 
 static void begins(struct checking *k, const struct audit_head *h) {
   if (h->file > k->due)
-    found(k, "files %llu to %llu are missing; --from %llu begins behind them", (ull)k->due, (ull)h->file - 1,
-          (ull)h->file);
+    found(k, "audit log files %llu to %llu are missing; use --from %llu to verify only the later files", (ull)k->due,
+          (ull)h->file - 1, (ull)h->file);
   else if (h->file < k->due)
-    found(k, "%s begins as file %llu, where file %llu is due", k->name, (ull)h->file, (ull)k->due);
+    found(k, "%s says that it is file %llu, but file %llu was expected", k->name, (ull)h->file, (ull)k->due);
   else if (k->linked && memcmp(h->after, k->c->sha, sizeof h->after) != 0)
-    found(k, "%s does not go on where the file before it ends: that one was cut short or changed", k->name);
+    found(k, "%s does not continue the hash chain of the previous file, which was truncated or changed", k->name);
   if (h->file > k->due) k->due = h->file;
   while (k->next < k->end && k->next->file < k->due) k->next++;
 }
@@ -70,8 +70,8 @@ static int on_line(void *arg, const struct audit_chain *chain) {
       k->c->unanchored = 0;
     } else if (!k->differs) {
       k->differs = true;
-      found(k, "%s: the cluster has another hash of line %llu: that line or one before was replaced", k->name,
-            (ull)chain->seq);
+      found(k, "%s: line %llu does not match the hash stored in the cluster: that line or an earlier one was replaced",
+            k->name, (ull)chain->seq);
     }
   }
   return DW_OK;
@@ -86,10 +86,10 @@ static int check_file(struct checking *k, int fd, const char *name) {
   if (rc == DW_CORRUPT) found(k, "%s", dw_last_error());
   for (; k->next < k->end && k->next->file == k->due; k->next++) had = k->next->line;
   if (rc == DW_OK && had)
-    found(k, "%s ends with line %llu, but the cluster has a hash of line %llu: it was cut short", name, (ull)chain.seq,
+    found(k, "%s was truncated: it ends at line %llu, but the cluster has a hash of line %llu", name, (ull)chain.seq,
           (ull)had);
-  else if (rc == DW_OK && !chain.seq && k->due > 1) /* every file but the first comes into being with a line */
-    found(k, "%s lacks even its first line: it was cut short", name);
+  else if (rc == DW_OK && !chain.seq && k->due > 1) /* every file except the first is created with one line */
+    found(k, "%s was truncated: even its first line is missing", name);
   k->c->files++, k->c->lines += chain.seq, k->c->torn += chain.torn;
   memcpy(k->c->sha, chain.sha, sizeof chain.sha);
   k->linked = rc == DW_OK;
@@ -102,7 +102,7 @@ static int stop_at_once(void *arg, const struct audit_chain *chain) {
   return DW_CLOSED;
 }
 
-/* Without an audit.log nothing says what the node has removed. */
+/* Without audit.log there is no record of which files the node removed. */
 static struct audit_head head_of(int fd) {
   struct audit_chain chain = AUDIT_CHAIN_INIT;
   uint64_t offset = 0;
@@ -125,13 +125,14 @@ static int check_files(struct audit_check *c, int dir, int last, const uint64_t 
     if (older[i] < c->first_file) continue;
     audit_older_name(older[i], name);
     const int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
-    rc = fd < 0 ? dw_fail_errno(errno, "open %s", name) : check_file(&k, fd, name);
+    rc = fd < 0 ? dw_fail_errno(errno, "cannot open %s", name) : check_file(&k, fd, name);
     if (fd >= 0) close(fd);
   }
   if (rc == DW_OK && last >= 0) rc = check_file(&k, last, AUDIT_NAME);
   if (rc == DW_OK && last < 0) found(&k, AUDIT_NAME " is missing");
   if (rc == DW_OK && k.next < k.end)
-    found(&k, "the cluster has a hash of line %u of file %u, which is missing", k.end[-1].line, k.end[-1].file);
+    found(&k, "the cluster has a hash of line %u of audit log file %u, but that file is missing", k.end[-1].line,
+          k.end[-1].file);
   return rc;
 }
 
@@ -139,10 +140,11 @@ int audit_check_dir(const char *path, struct audit_check *c) {
   uint64_t *older = NULL;
   size_t n = 0;
   const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (dir < 0) return dw_fail_errno(errno, "open %s", path);
-  (void)flock(dir, LOCK_SH); /* no writer is between two files */
+  if (dir < 0) return dw_fail_errno(errno, "cannot open %s", path);
+  (void)flock(dir, LOCK_SH); /* waits for a rotation in progress */
   const int last = openat(dir, AUDIT_NAME, O_RDONLY | O_CLOEXEC);
-  int rc = last < 0 && errno != ENOENT ? dw_fail_errno(errno, "open " AUDIT_NAME) : audit_older_files(dir, &older, &n);
+  int rc = last < 0 && errno != ENOENT ? dw_fail_errno(errno, "cannot open " AUDIT_NAME)
+                                       : audit_older_files(dir, &older, &n);
   (void)flock(dir, LOCK_UN);
   sort_anchors(c);
   if (rc == DW_OK && last < 0 && !n && !c->anchor_count) rc = dw_fail(DW_NOT_FOUND, "%s has no audit log", path);

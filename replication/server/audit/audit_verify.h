@@ -1,4 +1,4 @@
-/* All files of a directory's audit log, checked against one another and against anchors. */
+/* Verifies all files of a directory's audit log against each other and against anchors (audit_anchors.h). */
 #ifndef DW_CMD_AUDIT_CHECK_H
 #define DW_CMD_AUDIT_CHECK_H
 
@@ -6,22 +6,23 @@
 #include "replication/server/audit/audit_line.h"
 
 struct audit_check {
-  /* Taken before the files are read, since a running node adds to both. They are sorted here. */
+  /* Fetch the anchors before the call, because a running node adds to both them and the files. The call sorts them. */
   struct anchor *anchors;
   size_t anchor_count;
-  uint64_t from; /* files before this one are not asked for */
-  void (*found)(void *arg, const char *sentence); /* something is wrong */
+  uint64_t from; /* files before this number are not required */
+  void (*found)(void *arg, const char *sentence); /* called for each problem */
   void *arg;
 
-  /* What comes of it. */
+  /* Results. */
   uint64_t findings, files, lines, torn;
-  uint64_t first_file;        /* that had to be there */
-  uint64_t agreed, too_old;   /* anchors, the same counted once: borne out; of files before the first */
-  uint64_t unanchored;        /* lines behind the last of those that are borne out */
+  uint64_t first_file;        /* the first file that had to exist */
+  uint64_t agreed, too_old;   /* distinct anchors that matched; that refer to files before first_file */
+  uint64_t unanchored;        /* lines after the last matching anchor */
   uint8_t sha[AUDIT_SHA_BYTES]; /* of the last line */
 };
 
-/* DW_OK also with findings. DW_NOT_FOUND: there is neither a file nor an anchor. DW_IO, DW_NO_MEMORY. */
+/* Returns DW_OK even if it found problems, DW_NOT_FOUND if there are neither files nor anchors, DW_IO or
+ * DW_NO_MEMORY. */
 int audit_check_dir(const char *dir, struct audit_check *);
 
 #endif

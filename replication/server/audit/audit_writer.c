@@ -13,8 +13,8 @@
 #include "wal/base/thread.h"
 
 #define KINDS (AUDIT_REFUSAL + 1)
-#define GROUP 1024u            /* lines for one sync */
-#define AGAIN_NS 1000000000ull /* after the disk has refused */
+#define GROUP 1024u            /* maximum lines per sync */
+#define AGAIN_NS 1000000000ull /* retry delay after a write error */
 #define REST_NS 200000000ull   /* between two syncs */
 #define END_NS 5000000000ull
 
@@ -24,16 +24,16 @@ struct waiting {
 };
 
 struct writer {
-  struct audit audit; /* first */
+  struct audit audit; /* must be the first field */
   pthread_t thread;
   pthread_mutex_t mu;
   pthread_cond_t wake, ended;
   /* all below: mu */
   dw_log_fn log;
   void *log_arg;
-  struct audit_file *file; /* set once; then the thread's */
+  struct audit_file *file; /* set once, then used only by the thread */
   bool over, done;
-  uint64_t again_ns; /* nothing is written before that */
+  uint64_t again_ns; /* earliest time of the next write */
   char problem[300];
   struct anchor reached;
   struct waiting *first, **end;
@@ -86,7 +86,7 @@ static void record(struct audit *audit, const struct audit_event *event) {
   pthread_mutex_unlock(&w->mu);
 }
 
-/* Counts whose time has come become lines. Returns when the next one's comes. */
+/* Queues the summary lines that are due. Returns when the next one is due. */
 static uint64_t sum_up(struct writer *w) {
   static const char *const kinds[KINDS] = {"actions", "log-ins", "refusals"};
   uint64_t next_ns = UINT64_MAX;
@@ -100,7 +100,7 @@ static uint64_t sum_up(struct writer *w) {
                    &(struct audit_event){.kind = (enum audit_kind)k,
                                          .event = "lost",
                                          .what = kinds[k],
-                                         .why = "they came faster than the disk took them"},
+                                         .why = "events arrived faster than they could be written to disk"},
                    wall_ms());
     e.count = w->of[k].lost, e.since_ms = w->of[k].lost_since_ms;
     w->of[k].lost = 0;
@@ -116,7 +116,7 @@ static void drop_first(struct writer *w) {
   free(item);
 }
 
-/* mu is dropped while the disk has the lines. They leave the queue once they are on it. */
+/* Releases mu during the write. Lines leave the queue only once they are on disk. */
 static bool write_group(struct writer *w) {
   const struct audit_entry *group[GROUP];
   size_t n = 0;
@@ -125,9 +125,10 @@ static bool write_group(struct writer *w) {
   const int rc = audit_file_write(w->file, group, n);
   const char *trouble = audit_file_trouble(w->file);
   pthread_mutex_lock(&w->mu);
-  if (trouble) say(w, DW_LOG_ERROR, "the audit log goes on in a new file: %s", trouble);
-  if (rc && !w->problem[0]) say(w, DW_LOG_ERROR, "lines of the audit log wait in memory: %s", dw_last_error());
-  if (!rc && w->problem[0]) say(w, DW_LOG_INFO, "the audit log is written again");
+  if (trouble) say(w, DW_LOG_ERROR, "the audit log continues in a new file: %s", trouble);
+  if (rc && !w->problem[0])
+    say(w, DW_LOG_ERROR, "audit events are queued in memory until the audit log can be written: %s", dw_last_error());
+  if (!rc && w->problem[0]) say(w, DW_LOG_INFO, "writing to the audit log works again");
   snprintf(w->problem, sizeof w->problem, "%.290s", rc ? dw_last_error() : "");
   w->again_ns = rc ? now_ns() + AGAIN_NS : n < GROUP ? now_ns() + REST_NS : 0;
   if (rc == DW_OK) {
@@ -179,8 +180,8 @@ int audit_writer_start(dw_log_fn log, void *log_arg, struct audit **out) {
   pthread_mutex_init(&w->mu, NULL);
   pthread_cond_init(&w->wake, NULL);
   pthread_cond_init(&w->ended, NULL);
-  /* Else the thread's first hash opens OpenSSL's settings amid the start, under a descriptor that libuv may just have
-   * closed where ThreadSanitizer does not see it. A failure shows at that hash. */
+  /* Load OpenSSL's configuration now. Otherwise the thread's first hash opens it during startup, with a descriptor
+   * number that libuv may just have closed unseen by ThreadSanitizer. A failure is reported by that first hash. */
   (void)OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL);
   const int rc = thread_start(&w->thread, run, w, "dw-audit");
   if (rc)
@@ -232,7 +233,7 @@ void audit_writer_end(struct audit *audit) {
   const bool done = w->done;
   w->log = NULL;
   pthread_mutex_unlock(&w->mu);
-  if (!done) { /* the process ends around it */
+  if (!done) { /* the thread is stuck, and ends with the process */
     pthread_detach(w->thread);
     return;
   }

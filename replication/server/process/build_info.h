@@ -1,8 +1,8 @@
-/* Which build a program is: builds of one release number differ, and during an upgrade it matters which node runs which. */
+/* Identifies the build. Builds with the same release number can differ, which matters during an upgrade. */
 #ifndef DW_CMD_BUILD_NAME_H
 #define DW_CMD_BUILD_NAME_H
 
-const char *build_name(void);                  /* static; the version of its package, else dw_version() */
-void build_print_version(const char *program); /* the line of --version, on stdout */
+const char *build_name(void);                  /* static string: the package version, or else dw_version() */
+void build_print_version(const char *program); /* prints the --version line to stdout */
 
 #endif

@@ -22,8 +22,8 @@ struct logger {
   struct events *events;
   _Atomic dw_log_level least;
   char *path; /* NULL: stderr */
-  int fd;     /* the queue's thread's */
-  bool torn;  /* likewise: the last line is a piece, as on a full disk */
+  int fd;     /* used only by the queue's thread */
+  bool torn;  /* same thread; the last line is incomplete, as on a full disk */
   atomic_bool reopen;
 };
 
@@ -33,7 +33,7 @@ static int open_file(const char *path) {
   return open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640);
 }
 
-/* All of it, also where somebody has made the reader's pipe one that does not block. */
+/* Writes everything, even if another process has made the pipe non-blocking. */
 static bool write_all(struct logger *l, const char *text, size_t n) {
   while (n) {
     ssize_t put = write(l->fd, text, n);
@@ -83,11 +83,11 @@ static void open_anew(struct logger *l) {
 static bool take_line(void *arg, const struct log_line *line) {
   struct logger *l = arg;
   if (atomic_exchange(&l->reopen, false)) open_anew(l);
-  if (line->text) events_add(l->events, line); /* also what a full disk does not take */
+  if (line->text) events_add(l->events, line); /* kept even if the disk is full */
   return !line->text || write_line(l, line);
 }
 
-/* ---- for everybody ---------------------------------------------------------------------------------- */
+/* ---- any thread ------------------------------------------------------------------------------------- */
 
 static void dispose(void *arg) {
   struct logger *l = arg;
@@ -116,7 +116,9 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
     dispose(l);
     return rc;
   }
-  if (was_open) logger_line(l, DW_LOG_WARN, "%s was open to other users of this machine: it is not any more", path);
+  if (was_open)
+    logger_line(l, DW_LOG_WARN, "%s was accessible to other users of this machine; their permissions have been removed",
+                path);
   *out = l;
   return DW_OK;
 }

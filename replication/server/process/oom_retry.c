@@ -19,7 +19,7 @@ static uint64_t now_ns(void) {
   return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* `new` calls it each time it finds no memory, and tries again when it returns. */
+/* `new` calls this whenever an allocation fails, and retries when it returns. */
 static void wait_for_memory(void) {
   static _Thread_local uint64_t since, last;
   uint64_t now = now_ns();
@@ -29,12 +29,13 @@ static void wait_for_memory(void) {
     nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
     return;
   }
-  static const char why[] = "out of memory: the store has found none for a minute and ends the process\n";
+  static const char why[] =
+      "out of memory: the store could not allocate memory for one minute, so the process is aborting\n";
   (void)!write(STDERR_FILENO, why, sizeof why - 1);
   set_new_handler(NULL);
 }
 
-/* By its name, std::set_new_handler(void (*)()): nothing here is C++. */
+/* Looks up std::set_new_handler(void (*)()) by its mangled name, because this file is C. */
 void memory_wait_install(void) {
   void *found = dlsym(RTLD_DEFAULT, "_ZSt15set_new_handlerPFvvE");
   if (!found) return;

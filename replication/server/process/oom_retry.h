@@ -1,10 +1,10 @@
-/* What RocksDB does without memory. */
+/* Makes RocksDB retry failed allocations. */
 #ifndef DW_CMD_MEMORY_WAIT_H
 #define DW_CMD_MEMORY_WAIT_H
 
-/* RocksDB, which is C++, knows no other answer to a lack of memory than an exception that ends the process. From here on its threads
- * wait for a minute before that, for what others give back, and the end says why on stderr. It holds for the whole process: for
- * programs, at their start. */
+/* RocksDB reacts to a failed allocation with a C++ exception that ends the process. After this call, its threads
+ * first retry for one minute in case memory is freed, and then print the reason to stderr. This affects the whole
+ * process, so only programs should call it, at startup. */
 void memory_wait_install(void);
 
 #endif

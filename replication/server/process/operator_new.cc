@@ -1,9 +1,8 @@
-// Memory for RocksDB's large values.
+// Replaces operator new so that RocksDB's large values use huge pages.
 //
-// A block of a table file has at least one value, up to 64 MiB, and is made and read in memory that comes from `new` and goes again
-// at once. In small pages most of the time goes into the kernel's finding them, one after the other; see large_pages(). RocksDB
-// can't be told, but whoever makes a program may say what `new` is, and a server is a program of ours. new[] and the others call
-// these.
+// A block of a table file holds at least one value of up to 64 MiB. RocksDB builds and reads it in a short-lived
+// allocation from `new`, and with small pages most of the time goes into page faults. RocksDB has no option for this,
+// but a program may replace `new`, so the daemons do. new[] and the other forms call these functions.
 #include <cstdlib>
 #include <new>
 

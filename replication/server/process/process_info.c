@@ -19,7 +19,8 @@ static uint64_t clock_ms(clockid_t clock) {
   return clock_gettime(clock, &t) == 0 ? (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000 : 0;
 }
 
-/* Linux says their number as the folder's size from 6.2 on. Before that they are counted, which takes one. */
+/* Since Linux 6.2 the directory's size is the number of open files. On older kernels they are counted, which itself
+ * needs a descriptor. */
 static uint64_t open_files(uint64_t limit) {
   struct stat folder;
   if (stat("/proc/self/fd", &folder) == 0 && folder.st_size > 0) return (uint64_t)folder.st_size;
@@ -31,7 +32,7 @@ static uint64_t open_files(uint64_t limit) {
   return n ? n - 1 : 0;
 }
 
-/* The name may have spaces and brackets in it. */
+/* The process name may contain spaces and parentheses. */
 static uint64_t stat_field(const char *line, int number) {
   const char *at = strrchr(line, ')');
   for (int i = STAT_NAME; at && i < number; i++) at = strchr(at + 1, ' ');

@@ -1,16 +1,16 @@
-/* What the system says of this process, for its status. */
+/* Operating system statistics of this process, for the status output. */
 #ifndef DW_CMD_PROCESS_FACTS_H
 #define DW_CMD_PROCESS_FACTS_H
 
 #include <stdint.h>
 
-/* 0: not known. */
+/* A field is 0 if its value is unknown. */
 struct process_facts {
   uint64_t pid, wall_ms, uptime_ms;
   uint64_t open_files, file_limit, resident_bytes;
 };
 
-/* Any thread; touches no disk. */
+/* Safe in any thread. Does no disk I/O. */
 void process_facts_get(struct process_facts *);
 
 #endif

@@ -27,8 +27,8 @@ static uint64_t read_limit(const char *dir, const char *group, const char *name)
   return errno ? UINT64_MAX : v;
 }
 
-/* The group and all above it. In a container its path may be one of the host's, that is not to be found here: then what
- * stands at the top is the container's own. */
+/* Returns the lowest limit of the group and its ancestors. In a container the path may be the host's and not exist;
+ * the root then holds the container's limit. */
 static uint64_t of_group(const char *dir, char *group, const char *name) {
   uint64_t limit = UINT64_MAX;
   for (char *end = group + strlen(group);; end = strrchr(group, '/')) {

@@ -4,9 +4,11 @@
 
 #include <stdint.h>
 
-/* The least of: the machine's memory, the limits of address space and data (ulimit -v, -d), and those of its control groups. */
+/* Returns the smallest of physical memory, the address space and data limits (ulimit -v, -d), and the cgroup limits,
+ * in bytes. */
 uint64_t memory_limit(void);
-/* Of the control groups alone, version 1 or 2: `self` is /proc/self/cgroup, `mounts` is /sys/fs/cgroup. UINT64_MAX: none. */
+/* Returns the cgroup limit (version 1 or 2), or UINT64_MAX if there is none. `self` is normally /proc/self/cgroup,
+ * and `mounts` /sys/fs/cgroup. */
 uint64_t memory_limit_cgroup(const char *self, const char *mounts);
 
 #endif

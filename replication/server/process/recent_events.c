@@ -19,7 +19,7 @@ struct event {
 struct events {
   pthread_mutex_t mu;
   uint64_t count;                 /* mu; since the start */
-  struct event ring[EVENTS_KEPT]; /* mu; event n, from 0, stands at n % EVENTS_KEPT */
+  struct event ring[EVENTS_KEPT]; /* mu; event n, counted from 0, is at n % EVENTS_KEPT */
 };
 
 struct events *events_create(void) {

@@ -1,23 +1,24 @@
-/* The log's last notable lines, kept in memory for /events (docs/monitoring/status-page.md): all but those of level debug. A line that repeats the one
- * before it is counted there, so that one complaint does not push out what led to it. Nothing is kept that the log does not have,
- * and the log has no passwords, keys or values. */
+/* Keeps the most recent log lines above debug level in memory, for /events (docs/monitoring/status-page.md).
+ * Consecutive identical lines are counted instead of stored, so that a repeated error does not evict its cause. Only
+ * log lines are kept, and they contain no passwords, keys or values. */
 #ifndef DW_SERVER_EVENTS_H
 #define DW_SERVER_EVENTS_H
 
 #include "engine/core/logger_queue.h"
 
 #define EVENTS_KEPT 100u
-#define EVENT_TEXT_BYTES 512u /* a longer line is cut, and ends in "..." */
+#define EVENT_TEXT_BYTES 512u /* a longer line is truncated and ends in "..." */
 
 struct events;
 
-struct events *events_create(void); /* NULL: no memory */
-void events_free(struct events *);  /* NULL is fine */
+struct events *events_create(void); /* NULL if out of memory */
+void events_free(struct events *);  /* accepts NULL */
 
-/* Any thread. The line has a text, which is copied. */
+/* Copies the line, whose text must not be NULL. Safe in any thread. */
 void events_add(struct events *, const struct log_line *);
 
-/* Any thread. The answer of /events, for free(); NULL: no memory. events NULL: there are none. cluster_name may be NULL. */
+/* Returns the body of /events, which the caller frees, or NULL if out of memory. Both arguments may be NULL. Safe in
+ * any thread. */
 char *events_json(struct events *, const char *cluster_name);
 
 #endif

@@ -13,13 +13,15 @@ uint64_t watchdog_look(struct watchdog *w, const struct thread_seen *threads, si
   bool in_call = false;
   for (const struct thread_seen *t = threads; t < threads + n; t++) {
     in_call |= t->doing == THREAD_IN_CALL;
-    /* A loop that runs serves whoever does not need the mutex, and proves nothing: clients would hide any deadlock. */
+    /* A running event loop proves nothing: it may be serving clients that do not need the mutex, which would hide a
+     * deadlock. */
     next.busy |= t->doing == THREAD_IN_CALL || (t->doing == THREAD_RUNNING && !t->loop);
     if (!t->loop || t->doing != THREAD_LOCKING) continue;
     if (!stuck && has_not_woken(w, t)) stuck = t->id;
     if (next.count < WATCHDOG_SUSPECTS) next.suspects[next.count++] = *t;
   }
-  const bool hope = in_call || (next.busy && w->busy); /* who is met running just once has woken for a tick */
+  const bool hope =
+      in_call || (next.busy && w->busy); /* a thread seen running only once may just have woken for a timer */
   *w = next;
   return hope ? 0 : stuck;
 }

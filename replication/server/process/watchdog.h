@@ -1,11 +1,11 @@
-/* Whether a daemon tells its service manager that it lives. Pure: looks at its threads in, a verdict out.
+/* Decides from samples of a daemon's threads whether to send the service manager's watchdog notification. No I/O.
  *
- * A restart cures a deadlock and nothing else: not a slow disk, which the next start would meet with a log to replay. So the
- * word is held back only while BOTH hold:
- *   1. a thread of an event loop has slept on one mutex since the last look, without waking once. Replication's loop takes the
- *      engine's locks at each tick, so whatever blocks those shows here within a second;
- *   2. no thread is at anything that would end by itself and might then give the mutex back: a call to the disk, a pause, work.
- * What can't be told counts as alive. How long the word may be missing is the service manager's to count.
+ * A restart fixes a deadlock, but not a slow disk, where it would only add a WAL replay. So the notification is
+ * withheld only while BOTH conditions hold:
+ *   1. An event loop thread has slept on a mutex since the last sample without waking. The replication loop takes the
+ *      engine's locks on every tick, so a deadlock on those shows within a second.
+ *   2. No thread is doing anything that could finish and release the mutex: disk I/O, a sleep or computation.
+ * In case of doubt the daemon counts as alive. The service manager decides how long the notification may be missing.
  */
 #ifndef DW_CMD_WATCHDOG_H
 #define DW_CMD_WATCHDOG_H
@@ -18,25 +18,26 @@ enum thread_doing {
   THREAD_IDLE,    /* waits for events, a signal or a condition */
   THREAD_LOCKING, /* waits for a mutex */
   THREAD_RUNNING,
-  THREAD_IN_CALL /* sits in any other call of the kernel, or nobody can tell */
+  THREAD_IN_CALL /* in any other system call, or in an unknown state */
 };
 
 struct thread_seen {
   uint64_t id;
-  uint64_t sleeps; /* how often it has gone to sleep */
+  uint64_t sleeps; /* number of voluntary context switches */
   enum thread_doing doing;
-  bool loop; /* others may wait for it, it should wait for nobody */
+  bool loop; /* an event loop thread, which should never block */
 };
 
-#define WATCHDOG_SUSPECTS 8u /* remembered; one that stays is enough */
+#define WATCHDOG_SUSPECTS 8u /* blocked threads remembered; one is enough to detect a deadlock */
 
-struct watchdog { /* begins as zero */
+struct watchdog { /* zero-initialise */
   struct thread_seen suspects[WATCHDOG_SUSPECTS];
   size_t count;
-  bool busy; /* somebody was, at the last look */
+  bool busy; /* a thread was busy in the last sample */
 };
 
-/* One look at all threads but the one that looks. The id of a thread that is deadlocked; 0: the daemon lives. */
+/* Evaluates one sample of all threads except the caller. Returns the id of a deadlocked thread, or 0 if the daemon
+ * is alive. */
 uint64_t watchdog_look(struct watchdog *, const struct thread_seen *, size_t n);
 
 #endif

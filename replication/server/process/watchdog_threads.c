@@ -35,7 +35,7 @@ static enum thread_doing in_call(long number, const unsigned long long arg[4]) {
 #ifdef SYS_poll
   case SYS_poll:
 #endif
-  case SYS_ppoll: return (uint32_t)arg[1] ? THREAD_IDLE : THREAD_IN_CALL; /* for no descriptor: a pause */
+  case SYS_ppoll: return (uint32_t)arg[1] ? THREAD_IDLE : THREAD_IN_CALL; /* a poll without descriptors is a sleep */
 #ifdef SYS_epoll_wait
   case SYS_epoll_wait:
 #endif

@@ -1,5 +1,5 @@
-/* What the threads of this process are doing, as the kernel tells it in /proc: nobody has to report, so nobody pays, and RocksDB's
- * threads are seen like ours. It takes none of the daemon's locks and touches no disk. */
+/* Samples the state of this process's threads from /proc. The threads do not report anything themselves, so it costs
+ * them nothing and covers RocksDB's threads too. It takes none of the daemon's locks and does no disk I/O. */
 #ifndef DW_CMD_WATCHDOG_THREADS_H
 #define DW_CMD_WATCHDOG_THREADS_H
 
@@ -7,7 +7,8 @@
 
 #define WATCHDOG_THREADS 1024u
 
-/* Fills `out` with all threads but the caller, and returns how many. 0: they can't be listed, or are too many. */
+/* Fills `out` with all threads except the caller and returns their number. Returns 0 if they cannot be listed or are
+ * too many. */
 size_t watchdog_threads(struct thread_seen out[WATCHDOG_THREADS]);
 
 #endif

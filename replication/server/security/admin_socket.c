@@ -11,7 +11,8 @@
 
 #include "wal/base/status.h"
 
-/* `fd` is open at `path`; `below` is what follows. False: /proc is not mounted, and the path is too long. */
+/* Builds the address of `below` under `path`, which `fd` refers to. Returns false if /proc is not mounted and the
+ * path is too long. */
 static bool name_of(int fd, const char *path, const char *below, struct sockaddr_un *at) {
   char held[40];
   snprintf(held, sizeof held, "/proc/thread-self/fd/%d", fd);
@@ -31,7 +32,7 @@ int local_socket_bind(int dir_fd, const char *dir, int *out) {
   struct sockaddr_un at;
   local_socket_remove(dir_fd);
   int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd >= 0 && fchmod(fd, 0600) == 0 && /* the name gets this mode */
+  if (fd >= 0 && fchmod(fd, 0600) == 0 && /* bind() gives the file this mode */
       name_of(dir_fd, dir, "/" LOCAL_SOCKET_NAME, &at) && bind(fd, (struct sockaddr *)&at, sizeof at) == 0) {
     *out = fd;
     return DW_OK;
@@ -56,10 +57,12 @@ int local_socket_connect(const char *path, int *out) {
   if (fd >= 0 && name_of(held, path, below, &at) && connect(fd, (struct sockaddr *)&at, sizeof at) == 0)
     *out = fd;
   else if (held >= 0 && (errno == ENOENT || errno == ECONNREFUSED))
-    rc = dw_fail(DW_IO, "nobody listens at %s%s: a node does while it runs with --resp, and has TLS or users", path,
-                 below);
+    rc = dw_fail(
+        DW_IO,
+        "no node is listening at %s%s. The socket exists only while a node runs with --resp and has TLS or users", path,
+        below);
   else
-    rc = dw_fail_errno(errno, "connect to %s%s", path, below);
+    rc = dw_fail_errno(errno, "cannot connect to %s%s", path, below);
   if (rc && fd >= 0) close(fd);
   if (held >= 0) close(held);
   return rc;

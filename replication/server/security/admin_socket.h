@@ -1,7 +1,8 @@
-/* DIR/admin.sock: the way into a node for who owns its data directory, whatever has become of users and certificates.
+/* DIR/admin.sock gives the owner of the data directory access to a node, even if users or certificates are broken.
  *
- * It is reached through a descriptor of the directory, so DIR may be longer than the 107 bytes that the address of a Unix socket
- * takes, and may be renamed. One that a crash or a copy has left is a name that nobody listens at; it is replaced. */
+ * The socket is addressed through a file descriptor of the directory, so DIR may be renamed, and may be longer than
+ * the 107 bytes of a Unix socket address. A stale socket file from a crash or a copy is replaced.
+ */
 #ifndef DW_CMD_LOCAL_SOCKET_H
 #define DW_CMD_LOCAL_SOCKET_H
 
@@ -9,13 +10,14 @@
 
 #define LOCAL_SOCKET_NAME "admin.sock"
 
-/* For who has the directory's lock. `dir_fd` is of the directory, `dir` its name. A socket that does not listen yet, mode 0600. DW_IO. */
+/* Binds the socket with mode 0600, but does not listen yet. The caller must hold the directory's lock. `dir_fd` and
+ * `dir` are the directory's descriptor and path. May return DW_IO. */
 int local_socket_bind(int dir_fd, const char *dir, int *fd);
-void local_socket_remove(int dir_fd); /* if a socket has that name */
-/* Is the other side this process' user, or root? Who may merely read the directory, as a group may, is not. */
+void local_socket_remove(int dir_fd); /* removes the file only if it is a socket */
+/* Returns true if the peer runs as this process's user or as root. Read access to the directory is not enough. */
 bool local_socket_trusts(int fd);
 
-/* `path`: a data directory, or the socket in it. DW_IO with a message that names it. */
+/* `path` is a data directory or the socket in it. Returns DW_IO with a message that names the path. */
 int local_socket_connect(const char *path, int *fd);
 
 #endif

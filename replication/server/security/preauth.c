@@ -18,17 +18,17 @@
 #define SLICE_NS MS
 #define SWEEP_MS 100u
 #define READ_BYTES 4096u
-#define RECORD_HEAD_BYTES 5 /* of TLS: type, version, length */
-#define SAID_MOST 20u       /* refusals in the log within... */
+#define RECORD_HEAD_BYTES 5 /* TLS record header: type, version, length */
+#define SAID_MOST 20u       /* maximum refusals logged per LOG_WINDOW_NS */
 #define SAID_NS (10000 * MS)
 
-/* A connection that is not the owner's yet. */
+/* A connection that has not been handed to the owner yet. */
 struct guest {
   struct stranger s;
   struct lobby *lobby;
   uv_poll_t poll;
   int fd;
-  int awaited; /* bytes that the kernel is to have before it wakes us; 0: any */
+  int awaited; /* the socket's SO_RCVLOWAT in bytes; 0 for the default */
   uint64_t placed_ns;
   struct tls *tls;
   struct buf plain, wire;
@@ -43,7 +43,7 @@ uint64_t lobby_now_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
 }
 
-/* ---- what people hear ------------------------------------------------------------------------------ */
+/* ---- logging --------------------------------------------------------------------------------------- */
 
 static void say(const struct lobby *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 static void say(const struct lobby *l, const char *fmt, ...) {
@@ -56,8 +56,8 @@ static void say(const struct lobby *l, const char *fmt, ...) {
   if (l->opt.log) l->opt.log(l->opt.log_arg, DW_LOG_WARN, line);
 }
 
-/* The port is another one each time. With it no two refusals would be alike (audit_rate_limit.h), and one client that
- * tries again and again would leave no room on the record for those of others. */
+/* Removes the client's port, which differs for each connection. Otherwise the audit rate limiter could not group the
+ * refusals (audit_rate_limit.h), and one retrying client would crowd out all others. */
 static void without_port(const char *why, const char *peer, char *out, size_t cap) {
   const char *at = strstr(why, peer), *port = strrchr(peer, ':');
   if (at && port)
@@ -82,18 +82,19 @@ void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, con
     l->unsaid++;
     return;
   }
-  if (l->unsaid) say(l, "%u more connections were refused for TLS, too many for a line each", l->unsaid);
+  if (l->unsaid)
+    say(l, "%u more connections were refused because of TLS errors; they were not logged individually", l->unsaid);
   l->said++, l->unsaid = 0;
-  say(l, "%s: closed", why);
+  say(l, "%s; connection closed", why);
 }
 
 void lobby_refused_tls(struct lobby *l, const char *peer) {
   char why[160];
-  snprintf(why, sizeof why, "%s speaks TLS to a port that has none (--tls)", peer);
+  snprintf(why, sizeof why, "%s tried to use TLS, but TLS is not enabled on this port (--tls)", peer);
   lobby_refused(l, peer, NULL, why);
 }
 
-/* ---- lines ----------------------------------------------------------------------------------------- */
+/* ---- queues ---------------------------------------------------------------------------------------- */
 
 void lobby_forget(struct lobby *l, struct stranger *s) {
   if (s->line == LOBBY_NONE) return;
@@ -125,10 +126,10 @@ static void expel(struct lobby *l, struct stranger *s, bool late) {
 }
 
 static void crowd_out(struct lobby *l, struct stranger *s) {
-  const uint64_t so_far = ++l->expelled; /* 1, 2, 4, 8... */
+  const uint64_t so_far = ++l->expelled; /* logged at 1, 2, 4, 8... */
   if (!(so_far & (so_far - 1)))
-    say(l, "%u connections have not said who they are; %llu such were closed so far, to make room for new ones",
-        l->count, (unsigned long long)so_far);
+    say(l, "%u connections are not authenticated yet; closed %llu such connections so far to admit new ones", l->count,
+        (unsigned long long)so_far);
   expel(l, s, false);
 }
 
@@ -139,13 +140,13 @@ void lobby_make_room(struct lobby *l) {
   if (l->count) crowd_out(l, l->lines[longest].head);
 }
 
-/* ---- a guest's ends -------------------------------------------------------------------------------- */
+/* ---- admitting and closing ------------------------------------------------------------------------- */
 
 static void on_closed(uv_handle_t *h) {
   free(h->data);
 }
 
-/* Its socket is no longer watched, and may be closed or given away. */
+/* Stops polling the socket, which may then be closed or handed over. */
 static void release(struct guest *g) {
   lobby_forget(g->lobby, &g->s);
   buf_free(&g->wire);
@@ -172,7 +173,7 @@ static void await(struct guest *g, enum lobby_line line, int events) {
   uv_poll_start(&g->poll, events, on_ready);
 }
 
-/* To close a socket with unread input would take back the last word: so the peer hangs up first. */
+/* Closing a socket with unread input would discard the last message, so this waits for the peer to disconnect. */
 static void send_away(struct guest *g, const void *word, size_t n) {
   if (n) (void)send(g->fd, word, n, MSG_NOSIGNAL);
   shutdown(g->fd, SHUT_WR);
@@ -187,7 +188,7 @@ static void expel_guest(struct stranger *s, bool late) {
   struct guest *g = (struct guest *)s;
   char why[160];
   if (late && g->tls) {
-    snprintf(why, sizeof why, "%s has not finished its handshake within %u ms", g->peer, g->lobby->opt.patience_ms);
+    snprintf(why, sizeof why, "%s did not finish the TLS handshake within %u ms", g->peer, g->lobby->opt.patience_ms);
     lobby_refused(g->lobby, g->peer, NULL, why);
   }
   leave(g);
@@ -204,8 +205,8 @@ static void wake_at(struct guest *g, int bytes) {
   setsockopt(g->fd, SOL_SOCKET, SO_RCVLOWAT, &(int){bytes ? bytes : 1}, sizeof(int));
 }
 
-/* Is its first record there? Who is woken for less than it waits for has hung up, and the handshake will find that out.
- */
+/* Returns true if the first record has arrived. A wake-up with fewer bytes than awaited means that the peer has
+ * disconnected, which the handshake will detect. */
 static bool hello_is_whole(struct guest *g, const uint8_t *head, ssize_t n) {
   int there = 0, need = RECORD_HEAD_BYTES + (n == RECORD_HEAD_BYTES ? head[3] << 8 | head[4] : 0);
   const bool whole = ioctl(g->fd, FIONREAD, &there) || there >= need || need == g->awaited ||
@@ -222,7 +223,7 @@ static void plain_has_come(struct guest *g) {
     admit(g);
     return;
   }
-  snprintf(why, sizeof why, "%s sent plain bytes to a port that wants TLS", g->peer);
+  snprintf(why, sizeof why, "%s sent unencrypted data to a port that requires TLS", g->peer);
   lobby_refused(g->lobby, g->peer, NULL, why);
   send_away(g, o->wants_tls, strlen(o->wants_tls));
 }
@@ -231,7 +232,7 @@ static void look(struct guest *g) {
   struct lobby *l = g->lobby;
   uint8_t head[RECORD_HEAD_BYTES];
   const ssize_t n = recv(g->fd, head, sizeof head, MSG_PEEK);
-  if (gone(n)) leave(g); /* as a load balancer's check does */
+  if (gone(n)) leave(g); /* typical of a load balancer's health check */
   if (n <= 0) return;
   if (tls_sniff(head, (size_t)n) == TLS_IS_PLAIN) {
     plain_has_come(g);
@@ -287,9 +288,11 @@ static int hear(struct guest *g) {
   if (rc || g->wire.len) return rc;
   const ssize_t n = recv(g->fd, bytes, sizeof bytes, 0);
   if (gone(n))
-    return dw_fail(DW_IO, "%s hung up during the handshake: perhaps it does not accept our certificate", g->peer);
+    return dw_fail(
+        DW_IO, "%s disconnected during the TLS handshake, perhaps because it does not accept this node's certificate",
+        g->peer);
   rc = n > 0 ? tls_input(g->tls, bytes, (size_t)n, &g->plain, &g->wire) : DW_OK;
-  return rc == DW_CLOSED && tls_ready(g->tls) ? DW_OK : rc; /* it has said all in one breath */
+  return rc == DW_CLOSED && tls_ready(g->tls) ? DW_OK : rc; /* the client sent its data and closed at once */
 }
 
 static void step(struct guest *g) {
@@ -318,7 +321,7 @@ static bool place_is_free(struct lobby *l, uint64_t now) {
   return false;
 }
 
-/* What is begun is finished first. */
+/* Handshakes in progress come before new ones. */
 static struct guest *next_guest(struct lobby *l, uint64_t now) {
   if (l->lines[LOBBY_DUE].head) return (struct guest *)l->lines[LOBBY_DUE].head;
   struct guest *g = (struct guest *)l->lines[LOBBY_HELLO].tail;
@@ -346,8 +349,7 @@ static void on_turn(uv_idle_t *h) {
 
 /* ---- time ------------------------------------------------------------------------------------------ */
 
-/* It may be a plain client that has nothing to say yet, as those of a pool: whether that is allowed is the owner's
- * question. */
+/* This may be an idle client without TLS, such as a pooled connection. The owner decides whether that is allowed. */
 static bool may_stay_silent(const struct lobby *l, const struct stranger *s) {
   return s->line == LOBBY_SILENT && !l->opt.tls_required && !((const struct guest *)s)->awaited;
 }
@@ -364,7 +366,7 @@ static void on_sweep(uv_timer_t *h) {
       else
         expel(l, s, true);
     }
-  if (l->lines[LOBBY_HELLO].count) uv_idle_start(&l->turn, on_turn); /* a place may have become free */
+  if (l->lines[LOBBY_HELLO].count) uv_idle_start(&l->turn, on_turn); /* a handshake slot may have become free */
   if (!l->count) uv_timer_stop(h);
 }
 

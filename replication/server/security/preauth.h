@@ -1,20 +1,22 @@
-/* Where connections of clients are until it is known who they are: one for each loop of the RESP server, and one for HTTP.
+/* Holds client connections until they have finished the TLS handshake and authenticated. Each RESP event loop has
+ * one instance, and the HTTP server has one. That server is called the owner below.
  *
- *   lobby_take -> SILENT -> HELLO -> HANDSHAKE <-> DUE -> admitted: the owner's -> LOGIN <-> PROOF -> lobby_forget
- *                   |  \------------- plain bytes -------------^
- *                   \--> LEAVING: told why it is refused
+ *   preauth_accept -> SILENT -> HELLO -> HANDSHAKE <-> DUE -> admitted -> LOGIN <-> PASSWORD -> preauth_forget
+ *                       |  \------------- no TLS -----------------^
+ *                       \--> LEAVING: has been told why it is refused
  *
- * MEMORY. Until the first message of TLS is whole it stays with the kernel, and a connection takes some hundred bytes. A handshake
- * takes 60 KiB, so there are LOBBY_HANDSHAKES places for them. The newest hello gets the next place: who came long ago may have given
- * up, and a crowd that came first keeps nobody waiting. While others wait, a place is lost after LOBBY_PLACE_MS.
+ * MEMORY. The first TLS message stays in the kernel until it is complete, so a connection uses a few hundred bytes.
+ * A handshake uses 60 KiB, so only PREAUTH_HANDSHAKES run at once. The newest ClientHello gets the next slot: an old
+ * client may have given up, and an earlier flood delays no one. While others wait, a slot is lost after
+ * PREAUTH_SLOT_MS.
  *
- * PROCESSOR. Handshakes compute in the owner's loop, a millisecond at a time. After that, connections that are served have as long
- * for themselves, if they use it.
+ * CPU. Handshakes run in the owner's loop for one millisecond at a time. Established connections then get the same
+ * amount of time, if they need it.
  *
- * NUMBER. The owner says when there are too many. Then the oldest of the longest line goes: a crowd that is silent, or one that stops
- * half way, pushes out its own kind.
+ * CONNECTIONS. The owner decides when there are too many. The oldest connection of the longest queue is then closed,
+ * so a flood of silent or stalled connections evicts only its own kind.
  *
- * All is for the loop's thread.
+ * Call all functions from the loop's thread.
  */
 #ifndef DW_CMD_LOBBY_H
 #define DW_CMD_LOBBY_H
@@ -31,44 +33,45 @@
 
 enum lobby_line {
   LOBBY_NONE,
-  LOBBY_SILENT,    /* has said nothing, or a part of its hello */
-  LOBBY_HELLO,     /* waits for a place */
-  LOBBY_HANDSHAKE, /* has one, and we wait for it */
-  LOBBY_DUE,       /* has one, and waits for the processor */
+  LOBBY_SILENT,    /* has sent nothing, or part of its ClientHello */
+  LOBBY_HELLO,     /* waits for a handshake slot */
+  LOBBY_HANDSHAKE, /* has a slot, and waits for the client */
+  LOBBY_DUE,       /* has a slot, and waits for CPU time */
   LOBBY_LEAVING,
-  LOBBY_LOGIN, /* the owner's: we wait for it */
-  LOBBY_PROOF, /* the owner's: it waits for us */
+  LOBBY_LOGIN, /* admitted; waits for the client to log in */
+  LOBBY_PROOF, /* admitted; waits for the password check */
   LOBBY_LINES
 };
 
 struct stranger {
   struct stranger *prev, *next;
   enum lobby_line line;
-  uint64_t since_ns; /* its time runs from here (lobby_now_ns) */
-  /* Closes it; it is in no line any more. late: its time is over; else room is needed. */
+  uint64_t since_ns; /* start of the timeout, by preauth_now_ns */
+  /* Closes the connection, which has already left its queue. `late` means that it timed out; otherwise it is
+   * evicted. */
   void (*expel)(struct stranger *, bool late);
 };
 
-struct entrance { /* all of it is the callee's */
+struct entrance { /* the callee takes ownership of all fields */
   int fd;
-  struct tls *tls;  /* NULL: plain. Else the handshake is over */
-  struct buf plain; /* what came with its end */
+  struct tls *tls;  /* NULL without TLS; otherwise the handshake has finished */
+  struct buf plain; /* data that arrived with the end of the handshake */
   uint64_t since_ns;
 };
 
 struct lobby_options {
-  const char *name, *via; /* "RESP" for the log, "resp" for the record */
-  struct tls_context *tls; /* NULL: who speaks TLS is refused */
-  bool tls_required;       /* who does not is refused... */
-  const char *wants_tls;   /* ... with these bytes */
-  _Atomic uint32_t patience_ms; /* from arrival to lobby_forget */
-  atomic_uint *total;      /* counts who is in a line, of several lobbies; may be NULL */
+  const char *name, *via; /* "RESP" for the log, "resp" for the audit log */
+  struct tls_context *tls; /* if NULL, TLS clients are refused */
+  bool tls_required;       /* refuse clients without TLS */
+  const char *wants_tls;   /* the reply to such clients */
+  _Atomic uint32_t patience_ms; /* timeout from accept to preauth_forget */
+  atomic_uint *total;      /* counts queued connections across instances; may be NULL */
   struct audit *audit;
   dw_log_fn log; /* may be NULL */
   void *log_arg;
   void *ctx;
   void (*admitted)(void *ctx, struct entrance *);
-  void (*left)(void *ctx); /* one of lobby_take is gone without that; may be NULL */
+  void (*left)(void *ctx); /* a connection was closed without being admitted; may be NULL */
 };
 
 struct lobby {
@@ -80,26 +83,26 @@ struct lobby {
   unsigned count;
   uv_idle_t turn;
   uv_timer_t sweep;
-  bool served; /* the owner sets it whenever it serves somebody */
+  bool served; /* the owner sets this whenever it serves a client */
   uint64_t yields_until_ns;
   uint64_t expelled;
-  uint64_t said_since_ns; /* refusals in the log since then... */
-  unsigned said, unsaid;  /* ... and those that were one too many */
+  uint64_t said_since_ns; /* start of the current log rate limit window */
+  unsigned said, unsaid;  /* refusals logged in this window, and refusals suppressed */
 };
 
 void lobby_open(struct lobby *, uv_loop_t *, const struct lobby_options *);
-void lobby_close(struct lobby *); /* expels everybody. It stays in place until the loop has ended */
+void lobby_close(struct lobby *); /* closes all connections; the struct must stay valid until the loop ends */
 uint64_t lobby_now_ns(void);
 
-/* A socket that was just accepted, and does not block: `admitted` or `left` follows, perhaps at once. */
+/* Takes ownership of a newly accepted non-blocking socket. Calls `admitted` or `left`, possibly before it returns. */
 void lobby_take(struct lobby *, int fd);
-/* The owner's connections: into a line, or another one; out of any. */
+/* For admitted connections: preauth_watch moves one into a queue, and preauth_forget removes it from its queue. */
 void lobby_watch(struct lobby *, struct stranger *, enum lobby_line);
 void lobby_forget(struct lobby *, struct stranger *);
-void lobby_make_room(struct lobby *); /* somebody is expelled, if there is anybody */
+void lobby_make_room(struct lobby *); /* closes one queued connection, if there is any */
 
-/* Into the log and on record: TLS with `peer` has failed, or is not spoken by both. `tls` may be NULL. */
+/* Logs and audits a TLS failure or mismatch with `peer`. `tls` may be NULL. */
 void lobby_refused(struct lobby *, const char *peer, const struct tls *, const char *why);
-void lobby_refused_tls(struct lobby *, const char *peer); /* likewise: it speaks TLS, and this port does not */
+void lobby_refused_tls(struct lobby *, const char *peer); /* the same, for a TLS client on a port without TLS */
 
 #endif

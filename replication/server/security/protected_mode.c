@@ -53,11 +53,11 @@ bool closed_needs_log_in(const struct closed *c) {
 
 static int refuse_if(const struct closed *c, bool closed) {
   if (!closed || !closed_unguarded(c)) return DW_OK;
-  return dw_fail(DW_INVALID, "the cluster is closed, and %s %s has neither --tls-dir nor --insecure", c->option,
+  return dw_fail(DW_INVALID, "the cluster is in protected mode, so %s %s requires --tls-dir or --insecure", c->option,
                  c->address);
 }
 
-/* Users guard the ports of clients, but not that of nodes. */
+/* Users protect the client ports, but not the replication port. */
 int closed_before_open(const struct closed *c, const struct hash128 *cluster_id, bool begins) {
   return refuse_if(c, hash128_zero(cluster_id) ? begins : c->nodes && cluster_id_closed(cluster_id));
 }
@@ -70,7 +70,7 @@ int closed_once_open(const struct closed *c, const struct hash128 *cluster_id, b
   return refuse_if(c, cluster_id_closed(cluster_id) && !has_users);
 }
 
-/* As it can stand in a shell's command. */
+/* The result is safe to paste into a shell command. */
 static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_BYTES]) {
   static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:";
   struct address a = {0};
@@ -83,26 +83,26 @@ static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_
 void closed_refusal(const struct closed *c, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]) {
   char host[ADDRESS_HOST_BYTES];
   host_for_certificate(c, host);
-  snprintf(
-      lines[0], CLOSED_LINE_BYTES,
-      "%s %.300s would let other machines in, and %s serves this one only until it has security settings. Give "
-      "--insecure if anybody on the network may read and write everything; else (docs/operations/security/README.md):",
-      c->option, c->address, joins ? "the cluster that it is to join" : "a new cluster");
+  snprintf(lines[0], CLOSED_LINE_BYTES,
+           "%s %.300s is reachable from other machines, but %s accepts only local connections until security is "
+           "configured. Use --insecure to let anyone on the network read and write all data, or set up TLS "
+           "(docs/operations/security/README.md):",
+           c->option, c->address, joins ? "the cluster that this node is joining" : "a new cluster");
   snprintf(lines[1], CLOSED_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
   snprintf(lines[2], CLOSED_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
-           joins ? "all nodes, each with its own, this one" : "again", host);
+           joins ? "every node with its own certificate, and this one" : "again", host);
 }
 
 void closed_warning(const struct closed *c, bool log_in_required, char *out, size_t cap) {
   const bool plain = !c->tls || c->tls_optional, nodes = c->nodes && plain, clients = c->clients && !log_in_required;
   const char *text = "";
   if (nodes && clients)
-    text = "anybody who reaches this node reads and writes everything: it asks for neither TLS nor a log-in";
+    text = "anyone who can reach this node can read and write all data: neither TLS nor a login is required";
   else if (nodes)
-    text = "anybody who reaches --listen can copy all data and fence the primary: it does not ask for TLS";
+    text = "anyone who can reach --listen can copy all data and fence the primary: TLS is not required";
   else if (clients)
-    text = "anybody who reaches --resp or --http is served: no log-in is asked for";
+    text = "anyone who can reach --resp or --http has access: no login is required";
   else if (c->clients && plain)
-    text = "passwords and data may cross the network in the clear: it does not ask for TLS";
+    text = "passwords and data may cross the network unencrypted: TLS is not required";
   snprintf(out, cap, "%s%s", text, text[0] ? ". See docs/operations/security/README.md" : "");
 }

@@ -6,7 +6,7 @@
 
 #include "wal/base/status.h"
 
-/* +@all leaves out the one right that reaches past all patterns. */
+/* +@all leaves out `replicate`, the only permission that ignores key patterns. */
 #define RIGHTS_OF_COMMANDS (RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE)
 
 struct word {
@@ -44,11 +44,12 @@ static bool has_salt(const struct user_record *u) {
 
 static int add_password(struct user_record *u, struct word w, const struct password_tools *tools) {
   uint8_t hash[PASSWORD_HASH_BYTES];
-  if (!w.n || w.n > USER_PASSWORD_MAX) return dw_fail(DW_INVALID, "A password has 1 to %u bytes", USER_PASSWORD_MAX);
+  if (!w.n || w.n > USER_PASSWORD_MAX)
+    return dw_fail(DW_INVALID, "A password must be 1 to %u bytes long", USER_PASSWORD_MAX);
   int rc = has_salt(u) ? DW_OK : tools->salt(u->salt);
   if (rc == DW_OK) rc = tools->hash(u, w.p, w.n, hash);
   if (rc || user_password_place(u, hash) >= 0) return rc;
-  if (u->passwords == PASSWORDS_MAX) return dw_fail(DW_INVALID, "A user has %u passwords at most", PASSWORDS_MAX);
+  if (u->passwords == PASSWORDS_MAX) return dw_fail(DW_INVALID, "A user can have at most %u passwords", PASSWORDS_MAX);
   memcpy(u->hash[u->passwords++], hash, sizeof hash);
   u->flags &= (uint8_t)~USER_NOPASS;
   return DW_OK;
@@ -76,7 +77,7 @@ static bool has_text(const struct pattern *p, struct word w) {
   return p->n == w.n && memcmp(p->text, w.p, w.n) == 0;
 }
 
-/* Where the pattern stands that has this text and any of these kinds; -1: nowhere. */
+/* Returns the offset of the pattern with this text and any of these kinds, or -1. */
 static int find_pattern(const struct user_record *u, unsigned kinds, struct word w) {
   struct pattern p;
   for (size_t from = 0, at = 0; pattern_next(u, &at, &p); from = at)
@@ -84,7 +85,8 @@ static int find_pattern(const struct user_record *u, unsigned kinds, struct word
   return -1;
 }
 
-/* From the pattern with this text; NULL: from all. One that is left without a kind goes. */
+/* Removes `kinds` from the pattern with this text, or from all patterns if `text` is NULL. A pattern with no kind
+ * left is deleted. */
 static void take_kinds(struct user_record *u, unsigned kinds, const struct word *text) {
   struct pattern p;
   size_t kept = 0;
@@ -103,7 +105,7 @@ static int add_pattern(struct user_record *u, unsigned kind, struct word w) {
   const unsigned family = channel ? PATTERN_CHANNEL : READ_AND_WRITE;
   const char *what = channel ? "channels" : "keys";
   const int all = find_pattern(u, family, star);
-  if (w.n > PATTERN_MAX) return dw_fail(DW_INVALID, "A pattern has %u bytes at most", PATTERN_MAX);
+  if (w.n > PATTERN_MAX) return dw_fail(DW_INVALID, "A pattern can be at most %u bytes long", PATTERN_MAX);
   if (!pattern_valid(w.p, w.n)) return syntax_error();
   if (all >= 0 && u->patterns[all] == family && !is(w, "*"))
     return dw_fail(DW_INVALID,
@@ -117,7 +119,8 @@ static int add_pattern(struct user_record *u, unsigned kind, struct word w) {
     return DW_OK;
   }
   if (u->patterns_n + 2 + w.n > PATTERNS_BYTES)
-    return dw_fail(DW_INVALID, "A user's patterns have %u bytes at most, with 2 beside each", PATTERNS_BYTES);
+    return dw_fail(DW_INVALID, "A user's patterns are limited to %u bytes in total, counting 2 extra bytes per pattern",
+                   PATTERNS_BYTES);
   u->patterns[u->patterns_n++] = (uint8_t)kind;
   u->patterns[u->patterns_n++] = (uint8_t)w.n;
   memcpy(u->patterns + u->patterns_n, w.p, w.n);
@@ -127,12 +130,13 @@ static int add_pattern(struct user_record *u, unsigned kind, struct word w) {
 
 static int remove_pattern(struct user_record *u, unsigned kind, struct word w) {
   if (find_pattern(u, kind, w) < 0)
-    return dw_fail(DW_INVALID, "The user has no such pattern; a part of one can't be taken away");
+    return dw_fail(DW_INVALID,
+                   "The user has no such pattern. Only a whole pattern can be removed, exactly as it was added");
   take_kinds(u, kind, &w);
   return DW_OK;
 }
 
-/* ~key, %R~key, %W~key, %RW~key, &channel: leaves the text. 0: it is none of these. */
+/* Parses the prefix of ~key, %R~key, %W~key, %RW~key or &channel and strips it from *w. Returns 0 for anything else. */
 static unsigned pattern_kind(struct word *w) {
   unsigned kind = w->p[0] == '&' ? PATTERN_CHANNEL : w->p[0] == '~' ? READ_AND_WRITE : 0;
   size_t i = 0;
@@ -145,7 +149,7 @@ static unsigned pattern_kind(struct word *w) {
   return kind;
 }
 
-/* ---- rights ------------------------------------------------------------------------------------------ */
+/* ---- permissions ------------------------------------------------------------------------------------- */
 
 const char *category_at(size_t i, unsigned *right) {
   static const char *const names[] = {"read", "write", "admin", "monitor", "replicate"};
@@ -164,7 +168,7 @@ static int change_rights(struct user_record *u, bool adds, struct word w, const 
     while (category_at(i, &rights) && !(w.n && w.p[0] == '@' && is(behind(w, 1), category_at(i, NULL)))) i++;
     if (!category_at(i, NULL)) return command_rule_add(u, commands, adds, w.p, w.n);
     if (!adds && rights == RIGHT_MONITOR && u->rights & RIGHT_ADMIN)
-      return dw_fail(DW_INVALID, "An administrator may always monitor: take @admin away first");
+      return dw_fail(DW_INVALID, "@admin includes @monitor: remove @admin first");
     const int rc = command_rules_follow_right(u, commands, adds, category_at(i, NULL));
     if (rc) return rc;
   }
@@ -222,7 +226,7 @@ static int apply_word(struct user_record *u, struct word w) {
     u->flags = u->rights = u->passwords = 0;
     u->patterns_n = u->command_rules_n = 0;
   } else if (!is(w, "clearselectors") && !is(w, "sanitize-payload") && !is(w, "skip-sanitize-payload")) {
-    return syntax_error(); /* those three hold as it is: there are no selectors, and no RESTORE */
+    return syntax_error(); /* those three are no-ops, because selectors and RESTORE are not supported */
   }
   return DW_OK;
 }
@@ -245,21 +249,23 @@ int rule_apply(struct user_record *u, const void *rule, size_t n, const struct p
   case '>': return add_password(u, behind(w, 1), tools);
   case '<': return remove_password(u, behind(w, 1), tools);
   case '#':
-  case '!': return dw_fail(DW_INVALID, "Passwords are kept as scrypt, which can't be made of their SHA-256");
-  case '(': return dw_fail(DW_INVALID, "There are no selectors");
+  case '!':
+    return dw_fail(DW_INVALID, "SHA-256 password hashes are not supported, because passwords are stored with scrypt. "
+                               "Use >password or <password");
+  case '(': return dw_fail(DW_INVALID, "ACL selectors are not supported");
   case '+':
   case '-': return change_rights(u, w.p[0] == '+', behind(w, 1), commands);
   default: return apply_word(u, w);
   }
 }
 
-/* ---- telling ----------------------------------------------------------------------------------------- */
+/* ---- formatting -------------------------------------------------------------------------------------- */
 
 static int say(struct buf *out, const char *text) {
   return buf_append(out, text, strlen(text));
 }
 
-/* first: what stands before the first one. */
+/* `first` is written before the first pattern. */
 static int tell_patterns(const struct user_record *u, unsigned kinds, const char *first, struct buf *out) {
   static const char *const signs[] = {"", "%R~", "%W~", "~", "&"};
   struct pattern p;

@@ -24,7 +24,7 @@ enum command_needs {
 struct acl_command {
   char name[ACL_COMMAND_NAME_BYTES]; /* "get", "config", "config|set" */
   enum command_needs needs;
-  unsigned rights; /* enum right */
+  unsigned rights; /* enum permission */
   bool dangerous;
 };
 struct acl_catalog {

@@ -1,5 +1,5 @@
-/* See login_throttle.h. A host's next turn ranks behind its last one and behind all that have begun: so each host gets
- * one in every round. */
+/* See login_throttle.h. A host's next turn ranks after its previous one and after all that have started, so each
+ * host gets one turn per round. */
 #include "replication/server/users/login_throttle.h"
 
 #include <string.h>
@@ -12,7 +12,7 @@ static unsigned failures_of(const struct debt *d, uint64_t now_ns) {
   return now_ns - d->failed_ns < FORGIVEN_NS ? d->failures : 0;
 }
 
-/* Before it the lane begins no turn. */
+/* Returns the time before which the lane may not start a turn. */
 static uint64_t paused_until(const struct turns *t, uint64_t lane) {
   for (unsigned i = 0; i < DEBT_WAYS; i++) {
     const struct debt *d = &t->debts[lane % DEBT_SETS][i];
@@ -23,7 +23,7 @@ static uint64_t paused_until(const struct turns *t, uint64_t lane) {
   return 0;
 }
 
-/* The smallest debt makes room: failures under other names do not pay off a large one. */
+/* Evicts the entry with the fewest failures, so that failing under other names cannot erase a large count. */
 static void count_failure(struct turns *t, uint64_t lane, uint64_t now_ns) {
   struct debt *set = t->debts[lane % DEBT_SETS], *d = set;
   for (unsigned i = 0; i < DEBT_WAYS; i++) {
@@ -45,9 +45,9 @@ static bool same_secret(const struct attempt *a, const struct attempt *b) {
 
 struct survey {
   unsigned of_lane, of_host;
-  uint64_t rank;          /* that a new turn would have */
-  struct turn *own, *any; /* with the same secret: in this lane; prompt, in any */
-  struct turn *room;      /* a free place, else the last turn if that ranks behind a new one; NULL: neither */
+  uint64_t rank;          /* the rank that a new turn would get */
+  struct turn *own, *any; /* turns with the same secret: one in this lane, and a prompt one in any lane */
+  struct turn *room;      /* a free slot, else the last turn if it ranks after a new one, else NULL */
 };
 
 static struct survey survey(struct turns *t, const struct attempt *a) {

@@ -1,14 +1,15 @@
-/* Whose password is tried when. Pure: attempts and the time in, turns out.
+/* Schedules password checks so that guessing is slow. No I/O and no locking; the caller supplies the time.
  *
- * A *lane* is one name, known or not, from one host. Its attempts take turns, and after each failure it pauses: 25 ms, then twice
- * as long each time, up to a second; a minute without a failure forgives all. Nothing is counted against a name alone or a host
- * alone, so whoever guesses slows down only what can't be told from him. Hosts share the provers evenly.
+ * A *lane* is one user name, existing or not, from one host. A *turn* is one queued password check. A lane runs one
+ * turn at a time and pauses after each failure: 25 ms at first, doubling up to one second. A minute without a
+ * failure resets the pause. Failures never count against a name alone or a host alone, so an attacker slows down
+ * only the logins that cannot be distinguished from the attack. Hosts share the worker threads evenly.
  *
- * A password that was proven before passes at once, but only in a lane where nobody waits and that does not pause. Else a guesser
- * could tell wrong from right by the silence, hang up, and guess as fast as he can connect. For the same reason every guess that
- * was compared with anything keeps its turn, or counts as a failure.
+ * A password that was verified before passes at once, but only if its lane has no queue and no pause. Otherwise an
+ * attacker could recognize a wrong guess by the delay, disconnect, and guess as fast as connections can be opened.
+ * For the same reason, every guess that was compared with anything either keeps its turn or counts as a failure.
  *
- * Attempts with the same name and password share one turn, and are never tried twice at a time.
+ * Attempts with the same name and password share one turn, and are never checked concurrently.
  */
 #ifndef DW_USERS_TURNS_H
 #define DW_USERS_TURNS_H
@@ -26,7 +27,7 @@
 #define DEBT_WAYS 4u
 #define SECRET_DIGEST_BYTES 32u
 
-/* All three are hashes with a key that no client knows. */
+/* All three fields are hashes under a key that no client knows. */
 struct attempt {
   uint64_t host, lane;
   uint8_t secret[SECRET_DIGEST_BYTES]; /* of name and password */
@@ -34,34 +35,35 @@ struct attempt {
 
 struct turn {
   struct attempt of;
-  uint64_t rank; /* the lowest comes first; 0: the place is free */
-  bool prompt;   /* its lane was clear: other clear lanes may share it */
+  uint64_t rank; /* the lowest runs first; 0 marks a free slot */
+  bool prompt;   /* its lane had no queue or pause, so other such lanes may share this turn */
   bool running;
 };
 
 struct debt {
   uint64_t lane, failed_ns;
-  unsigned failures; /* 0: the place is free */
+  unsigned failures; /* 0 marks a free slot */
 };
 
 /* Zero-initialise. */
 struct turns {
   struct turn at[TURNS_MAX];
-  unsigned end;  /* no place from here on is in use */
-  uint64_t rank; /* the highest that has begun */
+  unsigned end;  /* slots from this index on are free */
+  uint64_t rank; /* the highest rank that has started */
   struct debt debts[DEBT_SETS][DEBT_WAYS];
 };
 
 enum turn_answer {
   TURN_PASSES,
-  TURN_SHARED,    /* it gets the verdict of *place */
-  TURN_NEW,       /* *place is its own */
-  TURN_DISPLACES, /* likewise, and who waited there gets no turn */
-  TURN_NONE       /* too many wait */
+  TURN_SHARED,    /* the attempt shares the result of the turn in slot *place */
+  TURN_NEW,       /* the attempt has its own turn in slot *place */
+  TURN_DISPLACES, /* the same, and the turn that waited in that slot is dropped */
+  TURN_NONE       /* too many attempts are waiting */
 };
-/* proven: name and password are known to be right. */
+/* Submits an attempt. `proven` means that the name and password are already known to be correct. */
 enum turn_answer turns_ask(struct turns *, const struct attempt *, bool proven, uint64_t now_ns, unsigned *place);
-/* The turn that begins now. False: none does before *wake_ns (UINT64_MAX: before something else happens). */
+/* Starts the next turn and sets *place. Returns false if none can start before *wake_ns, which is UINT64_MAX if only
+ * another call can change that. */
 bool turns_begin(struct turns *, uint64_t now_ns, unsigned *place, uint64_t *wake_ns);
 void turns_end(struct turns *, unsigned place, bool failed, uint64_t now_ns);
 

@@ -1,11 +1,12 @@
-/* Passwords are tried here, by two threads that begin with the first one; login_throttle.h says when.
+/* Checks passwords on two worker threads, which start with the first check. login_throttle.h decides the order.
  *
- *   users_prove -> a turn, own or shared -> a prover: scrypt, unless it was proven before -> `ready` of all who wait ->
- * users_proof_end
+ *   users_check_password -> a turn, own or shared -> a worker runs scrypt, unless the password is cached
+ *                        -> `ready` of every waiter -> users_check_password_end
  *
- * What is remembered of a proven password is its HMAC under a key that lives and dies with the process, beside the hash
- * that it gave: it counts only while the user has that hash. A name that is unknown, or switched off, is tried against
- * a user who has no password, at the same cost. */
+ * A verified password is cached as its HMAC under a random per-process key, next to the hash that it matched. The
+ * entry is valid only while the user has that hash. An unknown or disabled name is checked against a dummy user
+ * without a password, which takes the same time.
+ */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <semaphore.h>
@@ -17,7 +18,7 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-#define PROVERS 2u /* 16 MiB each, while it works */
+#define PROVERS 2u /* each uses 16 MiB while it runs scrypt */
 #define PATIENCE_S 20
 
 struct proof {
@@ -25,19 +26,19 @@ struct proof {
   void (*ready)(void *);
   void *arg;
   enum proof_verdict verdict;
-  struct user *user; /* held, if it is right */
+  struct user *user; /* a reference, if the password is correct */
   uint8_t hash[PASSWORD_HASH_BYTES];
 };
 
-/* What belongs to a turn. */
+/* The data of one turn. */
 struct trial {
   struct proof *waiting;
-  struct user *user; /* held; NULL: nobody */
+  struct user *user; /* a reference; NULL for an unknown or disabled name */
   size_t n;
   uint8_t password[];
 };
 
-/* All of it: users.mu. */
+/* users.mu protects all fields. */
 struct provers {
   uint8_t key[DIGEST_KEY_BYTES];
   struct turns turns;
@@ -52,16 +53,16 @@ static uint64_t now_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
 }
 
-/* Of which of his passwords the secret was proven; -1: of none. */
+/* Returns the index of the user's password that is cached with this digest, or -1. */
 static int proven_place(const struct user *one, const uint8_t secret[SECRET_DIGEST_BYTES]) {
   for (int i = 0; one && i < one->is.passwords; i++)
     if (secrets_equal(one->proven[i], secret, SECRET_DIGEST_BYTES)) return i;
   return -1;
 }
 
-/* ---- the provers ------------------------------------------------------------------------------------- */
+/* ---- worker threads ---------------------------------------------------------------------------------- */
 
-/* hash: with PROOF_RIGHT. */
+/* `hash` is used only with AUTH_OK. */
 static void trial_end(struct trial *k, enum proof_verdict verdict, const uint8_t *hash) {
   for (struct proof *p = k->waiting, *next; p; p = next) {
     next = p->next;
@@ -77,7 +78,7 @@ static void trial_end(struct trial *k, enum proof_verdict verdict, const uint8_t
   free(k);
 }
 
-/* Lets go of mu meanwhile. */
+/* Releases mu while scrypt runs. */
 static void take_turn(struct users *u, unsigned place) {
   static const struct user_record nobody = {.cost = SCRYPT_COST};
   struct provers *all = u->provers;
@@ -122,7 +123,7 @@ static void *prover(void *arg) {
   return NULL;
 }
 
-/* False: there is no thread. */
+/* Returns false if no worker thread could be started. */
 static bool provers_start(struct users *u) {
   if (!u->provers) {
     struct provers *made = calloc(1, sizeof *made);
@@ -158,7 +159,7 @@ void provers_free(struct users *u) {
 
 #define HOST_BYTES 64u
 
-/* Without the port. Of IPv6 the network: whoever has one of its addresses has them all. */
+/* Strips the port. An IPv6 address is reduced to its /64 network, because one client controls all of its addresses. */
 static void host_of(const char *peer, uint8_t out[HOST_BYTES]) {
   char text[HOST_BYTES] = "";
   struct in6_addr six;
@@ -190,7 +191,7 @@ static int attempt_of(const struct provers *all, const struct credentials *c, st
   return rc;
 }
 
-/* mu held. one: NULL if nobody of that name may log in. */
+/* Needs mu. `one` is NULL if the name is unknown or disabled. */
 static enum proof_verdict ask(struct users *u, struct user *one, const struct credentials *c, struct login *l,
                               struct proof *p) {
   struct attempt a;
@@ -216,7 +217,7 @@ static enum proof_verdict ask(struct users *u, struct user *one, const struct cr
     return PROOF_RIGHT;
   }
   k = all->trials[place];
-  if (k->user != one && !all->turns.at[place].running) { /* he has changed since the first one asked */
+  if (k->user != one && !all->turns.at[place].running) { /* the user has changed since the turn was queued */
     user_release(k->user);
     k->user = user_hold(one);
   }
@@ -257,7 +258,7 @@ enum proof_verdict users_proof_end(struct users *u, struct proof *p, struct logi
   enum proof_verdict verdict = p->verdict;
   if (verdict == PROOF_PENDING && (*p->from = p->next)) p->next->from = p->from;
   pthread_mutex_unlock(&u->mu);
-  if (verdict == PROOF_RIGHT && l) { /* he may have changed meanwhile */
+  if (verdict == PROOF_RIGHT && l) { /* the user may have changed during the check */
     login_set(&made, LOGIN_PASSWORD, p->user, p->hash);
     const enum standing s = users_look(u, &made);
     if (s != STANDS_IN || !made.user) verdict = s == STANDS_UNKNOWN ? PROOF_UNKNOWN : PROOF_WRONG;

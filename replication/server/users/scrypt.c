@@ -1,4 +1,4 @@
-/* What OpenSSL does for passwords. */
+/* Password hashing and digests, using OpenSSL. */
 #include <openssl/crypto.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
@@ -11,7 +11,7 @@
 #define SCRYPT_R 8u
 #define SCRYPT_P 1u
 
-/* What is left in a thread's queue of errors its next TLS connection would take for its own. */
+/* Clears the error queue, or this thread's next TLS call would report the error as its own. */
 static int failed(size_t bytes) {
   ERR_clear_error();
   return dw_fail_nomem(bytes);

@@ -32,7 +32,7 @@ bool pattern_next(const struct user_record *u, size_t *at, struct pattern *p) {
   return true;
 }
 
-/* ---- what he may ------------------------------------------------------------------------------------- */
+/* ---- permission checks ------------------------------------------------------------------------------- */
 
 static bool is_star(const struct pattern *p) {
   return p->n == 1 && p->text[0] == '*';
@@ -84,7 +84,7 @@ int user_skip_keys(const struct user_record *u, const void *key, size_t n, uint8
   return nearest;
 }
 
-/* Nobody chooses the bytes of a hash whose salt he does not know: the time of this comparison tells nothing. */
+/* The comparison need not be constant-time: a client that does not know the salt cannot choose the hash's bytes. */
 int user_password_place(const struct user_record *u, const uint8_t hash[PASSWORD_HASH_BYTES]) {
   for (int i = 0; i < u->passwords; i++)
     if (memcmp(u->hash[i], hash, PASSWORD_HASH_BYTES) == 0) return i;
@@ -137,10 +137,10 @@ static bool decode(const uint8_t *p, size_t n, struct user_record *u) {
 int user_decode(const void *name, size_t name_n, const void *val, size_t n, struct user_record *u) {
   memset(u, 0, sizeof *u);
   if (!user_name_valid(name, name_n))
-    return dw_fail(DW_UNSUPPORTED, "the store has a user whose name this release does not take");
+    return dw_fail(DW_UNSUPPORTED, "the store contains a user name that this release does not accept");
   memcpy(u->name, name, name_n);
   if (decode(val, n, u)) return DW_OK;
-  return dw_fail(DW_UNSUPPORTED, "what the store has of user %s only a newer release can read", u->name);
+  return dw_fail(DW_UNSUPPORTED, "only a newer release can read the stored record of user %s", u->name);
 }
 
 static uint64_t fingerprint(const struct user_record *u) {
@@ -204,7 +204,7 @@ void stamp_encode(const struct users_stamp *s, uint8_t out[STAMP_BYTES]) {
 int stamp_decode(const void *val, size_t n, struct users_stamp *s) {
   const uint8_t *p = val;
   if (n != STAMP_BYTES || p[0] != VERSION || get_u32(p + 1) < USER_ID_FIRST)
-    return dw_fail(DW_UNSUPPORTED, "the users in the store only a newer release can read");
+    return dw_fail(DW_UNSUPPORTED, "only a newer release can read the stored users");
   *s = (struct users_stamp){get_u32(p + 1), get_u64(p + 5)};
   return DW_OK;
 }

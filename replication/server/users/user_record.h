@@ -1,20 +1,23 @@
-/* A user as he is stored, and what his patterns allow. Pure.
+/* The stored form of a user, and permission checks against it. No I/O.
  *
- *   NS_USERS  "s"                    -> version:u8 next_id:u32 changes:u64       there from the first user on, for ever
- *             "n" id:u32 (big end first) -> name                                 likewise
- *             "u" name               -> version:u8 id:u32 flags:u8 rights:u8 cost:u8 salt:16 count:u8 count * hash:32 pattern*
- *             "v" name               -> version:u8 fingerprint:u64 on:u8 rights:u8 n:u16 n bytes of command rules pattern*
+ *   NS_USERS  "s"                     -> version:u8 next_id:u32 changes:u64   never deleted once a user exists
+ *             "n" id:u32 (big-endian) -> name                                 never deleted
+ *             "u" name -> version:u8 id:u32 flags:u8 rights:u8 cost:u8 salt:16 count:u8 count * hash:32 pattern*
+ *             "v" name -> version:u8 fingerprint:u64 on:u8 rights:u8 n:u16 n bytes of command rules pattern*
  *             pattern := kind:u8 n:u8 n bytes
  *
- * Only a user with command rules (command_rules.h) has a "v" record. Releases without command rules do not read it, so that user's "u"
- * record holds reduced permissions (user_fallback), and "v" holds the real ones. The fingerprint covers the id, the on flag, the rights and
- * the patterns in "u". If such a release has changed any of these, "v" is out of date and is ignored.
+ * Only a user with command rules (command_rules.h) has a "v" record. Releases without command rules do not read it,
+ * so that user's "u" record holds reduced permissions (user_fallback), and "v" holds the real ones. The fingerprint
+ * covers the id, the on flag, the permissions and the patterns in "u". If such a release has changed any of these,
+ * "v" is out of date and is ignored.
  *
- * A user's record is valid if and only if: version is 1; the name is one (user_name_valid); id >= USER_ID_FIRST; flags and rights
- * have no unknown bit; cost is SCRYPT_COST to SCRYPT_COST_MAX; count <= PASSWORDS_MAX, and 0 with USER_NOPASS; the patterns fill the
- * rest exactly, in PATTERNS_BYTES at most; each has a kind of 1 to 4 and a text that is one (pattern_valid).
+ * A "u" record is valid if and only if: version is 1; the name passes user_name_valid; id >= USER_ID_FIRST; flags
+ * and rights have no unknown bit; cost is SCRYPT_COST to SCRYPT_COST_MAX; count <= PASSWORDS_MAX, and 0 with
+ * USER_NOPASS; the patterns fill the rest exactly, in at most PATTERNS_BYTES; and each has a kind of 1 to 4 and
+ * passes pattern_valid.
  *
- * A hash is scrypt(password, salt, N = 2^cost, r = 8, p = 1). A user's passwords share the salt, so a proof costs the same however many he has.
+ * A hash is scrypt(password, salt, N = 2^cost, r = 8, p = 1). A user's passwords share one salt, so a check costs
+ * the same for any number of passwords.
  */
 #ifndef DW_USERS_RECORD_H
 #define DW_USERS_RECORD_H
@@ -32,7 +35,7 @@
 #define COMMAND_RULES_BYTES 1024u
 
 enum user_flags { USER_ON = 1, USER_NOPASS = 2 };
-#define PATTERN_CHANNEL 4u /* a kind; those of keys are RIGHT_READ, RIGHT_WRITE or both */
+#define PATTERN_CHANNEL 4u /* a pattern kind; key patterns have PERM_READ, PERM_WRITE or both */
 
 struct user_record {
   char name[USER_NAME_BYTES];
@@ -40,7 +43,7 @@ struct user_record {
   uint8_t flags, rights, cost, passwords;
   uint8_t salt[SALT_BYTES], hash[PASSWORDS_MAX][PASSWORD_HASH_BYTES];
   size_t patterns_n;
-  uint8_t patterns[PATTERNS_BYTES]; /* as they are stored */
+  uint8_t patterns[PATTERNS_BYTES]; /* in stored form */
   size_t command_rules_n;
   char command_rules[COMMAND_RULES_BYTES]; /* such as "-@dangerous +keys ": lower case, each followed by a space */
 };
@@ -50,30 +53,32 @@ struct pattern {
   const uint8_t *text;
   size_t n;
 };
-/* The one at *at, from 0 on, which is moved behind it. False: there are no more. */
+/* Reads the pattern at offset *at, starting from 0, and advances *at. Returns false at the end. */
 bool pattern_next(const struct user_record *, size_t *at, struct pattern *);
-bool pattern_valid(const void *, size_t n);   /* 1 to PATTERN_MAX bytes, without white space and zeros */
-bool user_name_valid(const void *, size_t n); /* 1 to 64 of ASCII's visible characters, not "(" first */
+bool pattern_valid(const void *, size_t n);   /* 1 to PATTERN_MAX bytes, without white space or zero bytes */
+bool user_name_valid(const void *, size_t n); /* 1 to 64 visible ASCII characters, not starting with "(" */
 
-/* Has he all of these rights, and those that are about keys on this one? */
+/* Returns true if the user has all these permissions, and the user's patterns grant the read and write ones on this
+ * key. */
 bool user_may_key(const struct user_record *, unsigned rights, const void *key, size_t n);
 bool user_may_every_key(const struct user_record *, unsigned rights);
-bool user_has(const struct user_record *, unsigned rights); /* whatever the patterns are */
-/* By his patterns alone. literally: it is a pattern itself, and has to be one of his, unless he has all channels. */
+bool user_has(const struct user_record *, unsigned rights); /* ignores patterns */
+/* Checks only the channel patterns. With `literally`, `channel` is itself a pattern and must equal one of the
+ * user's, unless the user has all channels. */
 bool user_may_channel(const struct user_record *, const void *channel, size_t n, bool literally);
-/* For walks, at a key that he may not read. 0: the next key may be his. -1: no later one is. Else none is before `out`, which has so
- * many bytes. */
+/* Lets a scan skip ahead from a key that the user may not read. Returns 0 if the next key may be readable, and -1 if
+ * no later key is. Otherwise returns the length of `out`, the next key that may be readable. */
 int user_skip_keys(const struct user_record *, const void *key, size_t n, uint8_t out[PATTERN_MAX]);
-int user_password_place(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* -1: it is none of his */
+int user_password_place(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* the index of the hash, or -1 */
 
 /* ---- as stored --------------------------------------------------------------------------------------- */
 
-enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u', KEY_RULES = 'v' }; /* first bytes */
+enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u', KEY_RULES = 'v' }; /* first byte of each key */
 #define NAME_KEY_BYTES 5u
 void name_key(uint32_t id, uint8_t key[NAME_KEY_BYTES]);
 
-int user_encode(const struct user_record *, struct buf *out); /* appends. DW_NO_MEMORY */
-/* DW_UNSUPPORTED: it is not valid. Bytes of *out that mean nothing are 0. */
+int user_encode(const struct user_record *, struct buf *out); /* appends; may return DW_NO_MEMORY */
+/* Returns DW_UNSUPPORTED if the record is not valid. Unused bytes of *out are zeroed. */
 int user_decode(const void *name, size_t name_n, const void *val, size_t n, struct user_record *out);
 
 /* Appends the "v" record of a user whose "u" record is `fallback`. Returns DW_OK or DW_NO_MEMORY. */
@@ -82,10 +87,10 @@ int user_rules_encode(const struct user_record *, const struct user_record *fall
  * valid. After an error the user is unchanged. */
 int user_rules_decode(const void *val, size_t n, struct user_record *);
 
-/* Valid if and only if it has its 13 bytes, version is 1 and next_id >= USER_ID_FIRST. */
+/* The "s" record. It is valid if and only if it has 13 bytes, version is 1 and next_id >= USER_ID_FIRST. */
 struct users_stamp {
   uint32_t next_id;
-  uint64_t changes; /* commits that have changed users */
+  uint64_t changes; /* number of commits that have changed users */
 };
 #define STAMP_BYTES 13u
 void stamp_encode(const struct users_stamp *, uint8_t out[STAMP_BYTES]);

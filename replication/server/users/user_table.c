@@ -1,5 +1,5 @@
-/* See user_table.h. A user who has not changed is shared with the table before; of one who has, what was proven is
- * carried over. */
+/* See user_table.h. An unchanged user is shared with the previous table. A changed user keeps its cache of verified
+ * passwords. */
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
@@ -45,12 +45,12 @@ struct user *table_find(const struct user_table *t, const void *name, size_t n) 
 
 /* ---- reading ----------------------------------------------------------------------------------------- */
 
-/* Takes `fresh` over. */
+/* Takes ownership of `fresh`. */
 static struct user *with_memory(struct user *fresh, const struct user_table *before) {
   struct user *old = before ? table_find(before, fresh->is.name, strlen(fresh->is.name)) : NULL;
   if (!old) return fresh;
   if (memcmp((const uint8_t *)&old->is, (const uint8_t *)&fresh->is, sizeof old->is) ==
-      0) { /* user_decode clears all */
+      0) { /* user_decode zeroes unused bytes */
     free(fresh);
     return user_hold(old);
   }
@@ -95,7 +95,7 @@ static int read_all(struct users *u, struct user_table *t) {
     if (key[0] == KEY_USER) rc = read_user(t, key + 1, klen - 1, val, n);
     if (key[0] == KEY_RULES) rc = read_rules(t, key + 1, klen - 1, val, n);
     if (rc != DW_UNSUPPORTED) continue;
-    if (!t->partial) engine_log(u->e, DW_LOG_WARN, "%s; the others log in as usual", dw_last_error());
+    if (!t->partial) engine_log(u->e, DW_LOG_WARN, "%s; other users can still log in", dw_last_error());
     t->partial = true;
     rc = DW_OK;
   }
@@ -105,12 +105,13 @@ static int read_all(struct users *u, struct user_table *t) {
   return rc;
 }
 
-/* A new follower gets its cluster together with the users, by a checkpoint, or from a node that has none. */
+/* A new follower does not know the users until it has a cluster id. The id arrives with a checkpoint that contains
+ * the users, or from a node that has no users. */
 static int check_knows(struct users *u) {
   struct engine_identity id;
   if (!u->opt.guarded && !u->opt.closed) return DW_OK;
   engine_identity(u->e, &id);
-  return id.has_cluster ? DW_OK : dw_fail(DW_STALE, "this node has not got its cluster's data yet");
+  return id.has_cluster ? DW_OK : dw_fail(DW_STALE, "this node has not received its cluster's data yet");
 }
 
 static bool is_closed(struct users *u) {
@@ -134,7 +135,8 @@ struct user_table *table_now(struct users *u) {
   t->open = !is_closed(u);
   if (read_all(u, t) != DW_OK) {
     if (u->complained != version)
-      engine_log(u->e, DW_LOG_ERROR, "users can't be read, so none is served: %s", dw_last_error());
+      engine_log(u->e, DW_LOG_ERROR, "cannot read the stored users, so their logins and commands are refused: %s",
+                 dw_last_error());
     u->complained = version;
     table_release(t);
     return NULL;

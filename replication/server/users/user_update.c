@@ -1,6 +1,5 @@
-/* See user_update.h. A change is worked out on the table as it is applied, and is written on condition that the stamp
- * is still that table's; else it begins anew. So two administrators can't remove each other, and no id is given twice.
- */
+/* See user_update.h. A change is computed from the applied table, and is written only if the stamp is still that
+ * table's; otherwise it is retried. So two administrators cannot remove each other, and no id is assigned twice. */
 #include "replication/server/users/user_update.h"
 
 #include <stdlib.h>
@@ -11,13 +10,14 @@
 #include "wal/base/status.h"
 
 #define TRIES 4
-#define NOT_RESTRICTED ". One administrator must have no command denied other than read and write commands"
+#define NOT_RESTRICTED                                                                                                 \
+  ". At least one administrator must have no denied commands other than read and write commands. Nothing was changed"
 #define PASSWORD_RULES_MAX (2 * PASSWORDS_MAX) /* each costs a scrypt */
 
 struct draft {
   struct user_change *c;
   const struct user_table *t;
-  struct users_stamp stamp; /* as it will be */
+  struct users_stamp stamp; /* after the change */
   dw_batch *batch;
 };
 
@@ -29,7 +29,7 @@ static bool administers(const struct draft *d, const struct user_record *user) {
   return u->flags & USER_ON && u->rights & RIGHT_ADMIN && (u->passwords || u->flags & USER_NOPASS || needs_none);
 }
 
-/* Among those who are not named by the first so many words. */
+/* Ignores the users named by the first `names` arguments. */
 static bool another_administers(const struct draft *d, size_t names) {
   for (size_t i = 0; i < d->t->count; i++) {
     bool counts = administers(d, &d->t->at[i]->is);
@@ -42,10 +42,9 @@ static bool another_administers(const struct draft *d, size_t names) {
 
 static int refuse_lock_out(const struct draft *d) {
   if (!d->t->count)
-    return dw_fail(DW_INVALID, "nothing was done: from the first user on everybody has to log in, so he has to be an "
-                               "administrator who can: on >password +@admin" NOT_RESTRICTED);
-  return dw_fail(DW_INVALID,
-                 "nothing was done: no administrator would be left who is on and has a password" NOT_RESTRICTED);
+    return dw_fail(DW_INVALID, "the first user turns on authentication, so it must be an enabled administrator with a "
+                               "password. Use the rules 'on >password +@admin'" NOT_RESTRICTED);
+  return dw_fail(DW_INVALID, "this change would leave no enabled administrator with a password" NOT_RESTRICTED);
 }
 
 /* A NULL value deletes the record. */
@@ -87,19 +86,19 @@ static int apply_rules(const struct user_change *c, struct user_record *u) {
   for (size_t i = 1; i < c->count; i++) {
     passwords += c->bytes[i] && (c->word[i][0] == '>' || c->word[i][0] == '<');
     if (passwords > PASSWORD_RULES_MAX)
-      return dw_fail(DW_INVALID, "ACL SETUSER takes %u passwords at a time", PASSWORD_RULES_MAX);
+      return dw_fail(DW_INVALID, "one ACL SETUSER command can add or remove at most %u passwords", PASSWORD_RULES_MAX);
     const int rc = rule_apply(u, c->word[i], c->bytes[i], &scrypt_tools, c->commands);
     if (rc) return rc == DW_INVALID ? refuse_rule(c->word[i], c->bytes[i]) : rc;
   }
   return DW_OK;
 }
 
-/* Where everybody is served `default` is there already, as in Redis, and may do everything. */
+/* While no login is required, `default` implicitly exists with all permissions, as in Redis. */
 static int begin_user(struct draft *d, struct user_record *u) {
   static const char *const everything[] = {"on", "nopass", "~*", "&*", "+@all"};
   uint8_t key[NAME_KEY_BYTES];
-  if (d->t->count == USERS_MAX) return dw_fail(DW_INVALID, "a cluster has %u users at most", USERS_MAX);
-  if (d->stamp.next_id == UINT32_MAX) return dw_fail(DW_INVALID, "all ids of users have been given out");
+  if (d->t->count == USERS_MAX) return dw_fail(DW_INVALID, "a cluster can have at most %u users", USERS_MAX);
+  if (d->stamp.next_id == UINT32_MAX) return dw_fail(DW_INVALID, "cannot create the user: all user ids have been used");
   user_begin(u, d->c->word[0], d->c->bytes[0], d->stamp.next_id++);
   for (size_t i = 0; d->t->open && strcmp(u->name, USER_DEFAULT) == 0 && i < sizeof everything / sizeof *everything;
        i++)
@@ -114,7 +113,7 @@ static int draft_set(struct draft *d) {
   if (memchr(name, ' ', n) || memchr(name, 0, n))
     return dw_fail(DW_INVALID, "Usernames can't contain spaces or null characters");
   if (!user_name_valid(name, n))
-    return dw_fail(DW_INVALID, "a user's name has 1 to %u visible characters of ASCII, and does not begin with '('",
+    return dw_fail(DW_INVALID, "a user name must be 1 to %u visible ASCII characters, and must not begin with '('",
                    USER_NAME_BYTES - 1);
   const struct user *before = table_find(d->t, name, n);
   struct user_record u = {0};
@@ -167,11 +166,11 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
   const int rc = exact_look(v, NS_USERS, stamp_key, sizeof stamp_key, see_stamp, &logged);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (logged.changes == d->t->stamp.changes) return DW_OK;
-  return dw_fail(DW_CONFLICT, "nothing was done: another change of users is under way");
+  return dw_fail(DW_CONFLICT, "another change to the users is in progress. Nothing was changed; try again");
 }
 
-/* A change that comes to nothing takes its turn in the log, too: "there is no such user" must hold for all that is
- * logged. */
+/* A change without effect is also checked against the WAL, because "no such user" must hold for commits that are
+ * logged but not yet applied. */
 static int write_draft(struct users *u, struct draft *d) {
   uint8_t stamp[STAMP_BYTES];
   const struct exact_write write = {decide, d};
@@ -185,12 +184,13 @@ static int write_draft(struct users *u, struct draft *d) {
 
 static int try_once(struct users *u, struct user_change *c, int (*make)(struct draft *)) {
   struct user_table *t = users_table(u);
-  if (!t) return dw_fail_prefix(DW_STALE, "nothing was done");
+  if (!t) return dw_fail_prefix(DW_STALE, "cannot read the users, so nothing was changed");
   struct draft d = {c, t, t->stamp, dw_batch_create()};
   c->told.len = c->deleted = 0;
   int rc = d.batch ? DW_OK : dw_fail_nomem(0);
   if (rc == DW_OK && t->partial)
-    rc = dw_fail(DW_UNSUPPORTED, "nothing was done: a newer release has changed users, and this one can't");
+    rc = dw_fail(DW_UNSUPPORTED,
+                 "this release cannot change users, because a newer release has modified them. Nothing was changed");
   if (rc == DW_OK) rc = make(&d);
   if (rc == DW_OK) rc = write_draft(u, &d);
   dw_batch_destroy(d.batch);
@@ -200,7 +200,7 @@ static int try_once(struct users *u, struct user_change *c, int (*make)(struct d
 
 static int change(struct users *u, struct user_change *c, int (*make)(struct draft *)) {
   if (c->count > CHANGE_WORDS_MAX)
-    return dw_fail(DW_INVALID, "a change of users has %u words at most", CHANGE_WORDS_MAX);
+    return dw_fail(DW_INVALID, "a command that changes users can have at most %u arguments", CHANGE_WORDS_MAX);
   int rc = DW_CONFLICT;
   pthread_mutex_lock(&u->change_mu);
   for (int i = 0; rc == DW_CONFLICT && i < TRIES; i++) rc = try_once(u, c, make);

@@ -1,12 +1,14 @@
-/* Changes of users, at the primary. Each is one commit, which waits for followers as the engine's settings ask; the first takes the
- * cluster to format 2. They block, for scrypt too, and one at a time runs.
+/* Creates, changes and deletes users on the primary. Each change is one commit, which waits for followers as the
+ * engine's settings require. The first one upgrades the cluster to format 2. Calls block, also for scrypt, and run
+ * one at a time.
  *
- * None may leave the cluster without an administrator who is switched on and can log in: one with a password or `nopass`, or, if who
- * makes the change has himself come by a certificate or the local socket, any. That administrator must also remain one on a release that
- * does not know command rules (user_fallback).
+ * A change must leave an enabled administrator who can log in. That administrator needs a password or `nopass`,
+ * unless the caller authenticated with a certificate or through the admin socket. It must also remain an
+ * administrator on a release that does not know command rules (user_fallback).
  *
- * Errors: DW_INVALID (nothing was done; the message is for the client, and has no password), DW_STALE, and those of engine_upgrade
- * and dw_write, with `lsn` where it is in doubt. */
+ * Errors: DW_INVALID (nothing was changed; the message is for the client and contains no password), DW_STALE, and
+ * those of engine_upgrade and dw_write. `lsn` is set if the commit is in doubt.
+ */
 #ifndef DW_USERS_CHANGE_H
 #define DW_USERS_CHANGE_H
 
@@ -19,12 +21,12 @@ struct user_change {
   size_t count;
   const uint8_t **word; /* users_set: the name, then rules (acl_rules.h). users_delete: names */
   size_t *bytes;
-  enum login_by by; /* of who makes it */
+  enum login_by by; /* how the caller authenticated */
   const struct acl_catalog *commands;
 
   dw_lsn lsn;
   size_t deleted;
-  struct buf told; /* for the record: the user as he is now, or the names of those deleted. The caller frees it, also after an error */
+  struct buf told; /* for the audit log: the resulting user, or the deleted names. The caller frees it, even after an error */
 };
 int users_set(struct users *, struct user_change *);
 int users_delete(struct users *, struct user_change *);

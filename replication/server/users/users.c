@@ -1,4 +1,4 @@
-/* Log-ins, and what becomes of them when users change. See users.h. */
+/* Logins, and how changes to users affect them. See users.h. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -22,7 +22,7 @@ int users_open(dw_engine *e, const struct users_options *opt, struct users **out
   u->complained = UINT64_MAX;
   pthread_mutex_init(&u->mu, NULL);
   pthread_mutex_init(&u->change_mu, NULL);
-  table_release(users_table(u)); /* now, while there is memory: a node without users never has to read them again */
+  table_release(users_table(u)); /* read now, while memory is available: a node without users never reads again */
   *out = u;
   return DW_OK;
 }
@@ -55,7 +55,7 @@ bool users_any(struct users *u) {
   return any;
 }
 
-/* ---- who somebody is --------------------------------------------------------------------------------- */
+/* ---- logins ------------------------------------------------------------------------------------------ */
 
 void login_end(struct login *l) {
   user_release(l->user);
@@ -82,7 +82,7 @@ void users_login_node(struct login *l) {
   login_set(l, LOGIN_NODE, &node, NULL);
 }
 
-/* t: NULL if this node can't tell. */
+/* `t` is NULL if this node cannot read its users. */
 static struct user *user_of_certificate(const struct user_table *t, const char *name) {
   if (!t || !(t->count || t->partial)) return strcmp(name, USER_FIRST_ADMIN) == 0 ? &first_admin : NULL;
   struct user *one = table_find(t, name, strlen(name));
@@ -106,7 +106,7 @@ bool users_may_replicate(struct users *u, const char *name) {
   return may;
 }
 
-/* Who he is now; NULL: what he has logged in with is good no more. */
+/* Returns the current version of the login's user, or NULL if its credentials are no longer valid. */
 static struct user *user_now(const struct user_table *t, const struct login *l) {
   if (l->user == &first_admin) return user_of_certificate(t, USER_FIRST_ADMIN);
   struct user *one = table_find(t, l->user->is.name, strlen(l->user->is.name));

@@ -1,16 +1,20 @@
-/* Users and their rights, for all front ends of a node: RESP, HTTP, the local socket, followers with a client's certificate.
+/* Users and their permissions, for every front end of a node: RESP, HTTP, the admin socket, and followers with a
+ * client certificate.
  *
- * They stand in the replicated store (user_record.h). This is a copy in memory, which whoever asks first reads anew once the engine has
- * applied a change: so a change holds for the next command of every connection, on each node from the moment that it is applied there.
+ * Users are kept in the replicated store (user_record.h). This module caches them, and the first call after the
+ * engine has applied a change reloads the cache. So a change takes effect on each node as soon as it is applied
+ * there, with the next command of every connection.
  *
- *   the node                                          who is served
- *   has users                                         who has logged in, as far as his rights go; the local socket; and as
- *                                                     USER_DEFAULT everybody else, if that one is on and takes any password
- *   has none                                          everybody, with all rights; unless it is `closed`, then as in the next line
- *   can't tell (no data yet; its store fails)         the local socket, and the certificate named USER_FIRST_ADMIN
+ *   the node                     serves
+ *   has users                    logged-in clients, within their permissions; the admin socket; and all other clients
+ *                                as USER_DEFAULT, if that user is enabled and has `nopass`
+ *   has no users                 every client, with all permissions; in protected mode, only those of the next row
+ *   cannot read its users (no    the admin socket, and the certificate named USER_FIRST_ADMIN
+ *   data yet, or a store error)
  *
- * All functions are for any thread, and none waits for a password's proof but users_prove_now. A `struct login` belongs to one
- * thread at a time. Wherever a `struct users *` is NULL there are no users and everybody is served.
+ * All functions are safe in any thread, and only users_check_password_sync waits for a password check. A `struct
+ * login` belongs to one thread at a time. A NULL `struct users *` means that there are no users and every client is
+ * served.
  */
 #ifndef DW_USERS_H
 #define DW_USERS_H
@@ -22,98 +26,102 @@
 #include "dabbawal.h"
 #include "replication/server/users/permissions.h"
 
-#define USER_NAME_BYTES 65u     /* with the 0 at its end */
+#define USER_NAME_BYTES 65u     /* including the terminator */
 #define USER_PASSWORD_MAX 1024u /* bytes */
 #define USER_FIRST_ADMIN "admin"
 #define USER_DEFAULT "default"
 #define PASSWORD_HASH_BYTES 32u
 
-/* Ids, as commits carry them. None is ever used again. */
-#define USER_ID_NOBODY 0u      /* no log-in: a cluster without users, a call in the process */
+/* User ids, as recorded in commits. An id is never reused. */
+#define USER_ID_NOBODY 0u      /* no login: a cluster without users, or an in-process call */
 #define USER_ID_LOCAL 1u       /* "(local socket)" */
-#define USER_ID_FIRST_ADMIN 2u /* "(admin certificate)", where there were no users to look it up in */
-#define USER_ID_NODE 3u        /* "(node certificate)": it has no right */
-#define USER_ID_FIRST 16u      /* of those who are stored */
+#define USER_ID_FIRST_ADMIN 2u /* "(admin certificate)", used while there are no users */
+#define USER_ID_NODE 3u        /* "(node certificate)"; has no permissions */
+#define USER_ID_FIRST 16u      /* the first id of a stored user */
 
 struct users;
 struct user;
 
 struct users_options {
-  bool closed;  /* having no users does not open the node */
-  bool exposed; /* other machines reach it: it is `closed` if its cluster is (engine/core/daemon_hooks.h) */
-  bool guarded; /* it has certificates: as a new follower it does not take its empty store for a cluster without users */
+  bool closed;  /* protected mode: require a login even if there are no users */
+  bool exposed; /* reachable from other machines; implies `closed` in a protected cluster (engine/core/daemon_hooks.h) */
+  bool guarded; /* has certificates: a new follower does not treat its empty store as a cluster without users */
 };
-/* The engine must outlive every call but users_close. DW_OK or DW_NO_MEMORY. */
+/* The engine must outlive every call except users_close. Returns DW_OK or DW_NO_MEMORY. */
 int users_open(dw_engine *, const struct users_options *, struct users **);
-void users_close(struct users *); /* once no front end runs any more. NULL is fine */
+void users_close(struct users *); /* call after all front ends have stopped; accepts NULL */
 
 bool users_login_required(struct users *);
-bool users_any(struct users *); /* does the store hold users? */
+bool users_any(struct users *); /* true if the store contains users */
 
-/* ---- who somebody is ------------------------------------------------------------------------------- */
+/* ---- logins ---------------------------------------------------------------------------------------- */
 
 enum login_by { LOGIN_NONE, LOGIN_PASSWORD, LOGIN_CERTIFICATE, LOGIN_LOCAL, LOGIN_NODE, LOGIN_DEFAULT };
 
-/* All zero: nobody. Its fields are users.c's to write. */
+/* All zero means not logged in. Only users.c writes the fields. */
 struct login {
   enum login_by by;
   uint32_t id;
-  struct user *user; /* held */
-  bool served;       /* as of the users' version... */
-  uint64_t seen;     /* ... that this is */
-  uint8_t hash[PASSWORD_HASH_BYTES]; /* of the password that he came with: the log-in ends with it */
+  struct user *user; /* a reference */
+  bool served;       /* the client may be served, as of version `seen` */
+  uint64_t seen;     /* the users_version of the last check */
+  uint8_t hash[PASSWORD_HASH_BYTES]; /* hash of the password used; removing that password ends the login */
 };
-void login_end(struct login *); /* it is nobody again */
-const char *login_name(const struct login *); /* until it changes. Of nobody: "" */
+void login_end(struct login *); /* logs out */
+const char *login_name(const struct login *); /* valid until the login changes; "" if not logged in */
 
-/* Whoever can open the local socket can read the directory: he has all rights, always. */
+/* Logs in a client of the admin socket. It always has all permissions, because it can read the data directory
+ * anyway. */
 void users_login_local(struct users *, struct login *);
-void users_login_node(struct login *); /* with a node's certificate */
-/* name: of a client's certificate that has been verified, never of a node's. False: there is no such user, or he is switched off; the
- * log-in is as it was. */
+void users_login_node(struct login *); /* for a peer with a node certificate */
+/* Logs in the user named in a verified client certificate; never pass a node's name. Returns false and leaves the
+ * login unchanged if the user does not exist or is disabled. */
 bool users_login_certificate(struct users *, const char *name, struct login *);
 
 enum standing {
-  STANDS_IN,     /* he is served: as login.user, or, if that is NULL, with all rights */
-  STANDS_OUT,    /* he has to log in */
-  STANDS_ENDED,  /* likewise, from now on: his user is deleted or switched off, or his password taken away */
-  STANDS_UNKNOWN /* this node can't read its users */
+  STANDS_IN,     /* served as login.user, or with all permissions if that is NULL */
+  STANDS_OUT,    /* the client must log in */
+  STANDS_ENDED,  /* the same, because its user was just deleted or disabled, or its password removed */
+  STANDS_UNKNOWN /* this node cannot read its users */
 };
-enum standing users_look(struct users *, struct login *); /* brings the log-in up to date */
-/* Is he served, after users_look, and has all of these (enum right; may be 0)? Patterns are not looked at. */
+enum standing users_look(struct users *, struct login *); /* applies changes of users to the login */
+/* Refreshes the login, and returns true if it is served and has all these permissions (enum permission; may be 0).
+ * Ignores patterns. */
 bool users_allow(struct users *, struct login *, unsigned rights);
-/* For a follower that shows a client's certificate. Node certificates need no user. */
+/* Returns true if a follower with this client certificate may replicate. Node certificates need no user. */
 bool users_may_replicate(struct users *, const char *name);
 
 /* ---- passwords ------------------------------------------------------------------------------------- */
 
 enum proof_verdict {
   PROOF_RIGHT,
-  PROOF_WRONG,   /* or no such user, or switched off: nobody is told which, also not by the time that it takes */
-  PROOF_BUSY,    /* too many wait, or no memory: nothing was tried */
-  PROOF_UNKNOWN, /* this node can't read its users */
+  PROOF_WRONG,   /* also for an unknown or disabled user; neither the reply nor its timing reveals which */
+  PROOF_BUSY,    /* not checked: too many checks are waiting, or out of memory */
+  PROOF_UNKNOWN, /* this node cannot read its users */
   PROOF_PENDING
 };
 struct credentials { /* borrowed for the call */
   const void *name, *password;
   size_t name_n, password_n;
-  const char *peer; /* "host:port": failures slow down the host that they come from */
+  const char *peer; /* "host:port"; failures throttle this host */
 };
 struct proof;
 
-/* PROOF_RIGHT sets *login; else it stays. PROOF_PENDING: *proof is set, and `ready` is called once, from another thread, with a lock
- * held: it must do no more than wake somebody, who then calls users_proof_end. */
+/* Checks a password without blocking. Only AUTH_OK changes *login. With AUTH_PENDING, *proof is set and `ready` is
+ * called once, from another thread and with a lock held. `ready` must only wake a thread, which then calls
+ * users_check_password_end. */
 enum proof_verdict users_prove(struct users *, const struct credentials *, struct login *, void (*ready)(void *arg), void *arg,
                                struct proof **proof);
-/* Frees the proof, and returns its verdict as users_prove does. It may be called before `ready`, to give up: then it returns
- * PROOF_PENDING, and `ready` is not called any more. login may be NULL. */
+/* Frees the check and returns its result, like users_check_password. Calling it before `ready` cancels the check: it
+ * returns AUTH_PENDING, and `ready` is never called. `login` may be NULL. */
 enum proof_verdict users_proof_end(struct users *, struct proof *, struct login *);
-/* Both, for a thread that may wait: 20 s at most, then PROOF_BUSY. */
+/* Checks a password and waits for the result. Returns AUTH_BUSY after 20 s. */
 enum proof_verdict users_prove_now(struct users *, const struct credentials *, struct login *);
 
-/* ---- names, years later ---------------------------------------------------------------------------- */
+/* ---- names of user ids ----------------------------------------------------------------------------- */
 
-/* Of any id above, deleted users' too. The engine may be one of dw_open_read_only. DW_OK, DW_NOT_FOUND, or the store's error. */
+/* Looks up the name for an id, including built-in and deleted users. The engine may come from dw_open_read_only.
+ * Returns DW_OK, DW_NOT_FOUND or the store's error. */
 int users_name_of(dw_engine *, uint32_t id, char name[USER_NAME_BYTES]);
 
 #endif
