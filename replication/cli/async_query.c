@@ -1,5 +1,5 @@
-/* See async_query.h. The child writes to a pipe: a letter, the status or the error, a zero; perhaps the settings, a
- * zero. */
+/* See async_query.h. The child writes to a pipe: one letter (BY_RESP, BY_HTTP or FAILED), the status or the error
+ * text, and a NUL byte. The settings and another NUL byte may follow. */
 #include "replication/cli/async_query.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
-#define ANSWERS_MAX (1u << 20) /* ten times the status of a node with all the followers that it shows */
+#define ANSWERS_MAX (1u << 20) /* ten times the size of the largest status */
 enum { BY_RESP = 'R', BY_HTTP = 'H', FAILED = 'E' };
 
 static double clock_ms(clockid_t clock) {
@@ -58,17 +58,18 @@ void errand_start(struct errand *e, const char *address, const struct dial_acces
                        .timeout_ms = timeout_ms};
   text_clean(e->address, sizeof e->address, address);
   if (pipe2(fds, O_CLOEXEC)) {
-    dw_fail_errno(errno, "%s was not asked: pipe", address);
+    dw_fail_errno(errno, "cannot query %s: pipe", address);
     fail(e);
     return;
   }
   e->child = fork();
   if (e->child == 0) {
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() != parent) _exit(0);
-    run(fds[1], address, access, timeout_ms + 1000, config); /* the parent says that time is over */
+    run(fds[1], address, access, timeout_ms + 1000,
+        config); /* longer than the parent's timeout, so that the parent reports it */
   }
   if (e->child < 0) {
-    dw_fail_errno(errno, "%s was not asked: fork", address);
+    dw_fail_errno(errno, "cannot query %s: fork", address);
     fail(e);
     close(fds[0]);
   } else {
@@ -90,7 +91,8 @@ static void end_child(struct errand *e, bool ended) {
   e->fd = -1;
 }
 
-/* What has come whole counts, however it ended. The last error says how, if nothing has. */
+/* Ends the query and keeps every answer that arrived complete. If none did, dw_last_error() must already hold the
+ * reason. */
 static void finish(struct errand *e, bool ended) {
   const char *text = (const char *)e->got.data, *zero = text ? memchr(text, 0, e->got.len) : NULL;
   end_child(e, ended);
@@ -113,13 +115,13 @@ void errand_pump(struct errand *e) {
   if (e->fd < 0) return;
   while (rc == DW_OK && (n = read(e->fd, bytes, sizeof bytes)) > 0) {
     rc = e->got.len < ANSWERS_MAX ? buf_append(&e->got, bytes, (size_t)n)
-                                  : dw_fail(DW_CORRUPT, "%s: the answer is too long for a status", e->address);
+                                  : dw_fail(DW_CORRUPT, "%s: the reply is too large to be a node status", e->address);
     if (e->came_ms == 0) e->came_ms = clock_ms(CLOCK_REALTIME);
   }
   if (rc == DW_OK && n == 0)
-    rc = dw_fail(DW_IO, "%s was not asked: the process that was to do it has ended", e->address);
+    rc = dw_fail(DW_IO, "cannot query %s: the child process exited without a result", e->address);
   if (rc == DW_OK && errand_wait_ms(e) == 0)
-    rc = dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", e->address, e->timeout_ms / 1000.0);
+    rc = dw_fail(DW_TIMEOUT, "%s did not answer within %.1f s", e->address, e->timeout_ms / 1000.0);
   if (rc) finish(e, n == 0);
 }
 

@@ -1,8 +1,7 @@
-/* One question to one node, beside whatever else goes on, and over when its time is.
+/* A non-blocking status query to one node, with a hard timeout.
  *
- * It is put by a child process: a name server that does not answer, or a node that sends a byte now and then, can't be
- * interrupted in a thread. So the program must have no threads of its own.
- */
+ * The query runs in a child process, because a thread cannot be interrupted while it waits for a name server or for
+ * a node that replies very slowly. Since the module forks, the calling program must be single-threaded. */
 #ifndef DW_CLI_ERRAND_H
 #define DW_CLI_ERRAND_H
 
@@ -14,12 +13,12 @@
 
 struct errand {
   char address[300];
-  int fd; /* to poll while it is under way; -1: it is over, and the results are there */
+  int fd; /* poll it while the query runs; -1 once the results below are final */
 
-  cJSON *status, *config; /* NULL: none came */
+  cJSON *status, *config; /* owned by the query; NULL if not received */
   bool by_http;
-  char error[ERRAND_ERROR_BYTES]; /* why there is no status; it names the address */
-  double sent_ms, came_ms;        /* by this machine's wall clock: the status was made between them */
+  char error[ERRAND_ERROR_BYTES]; /* why status is NULL; includes the address */
+  double sent_ms, came_ms;        /* local wall clock; the node built its status in this interval */
 
   pid_t child;
   uint64_t until_ms;
@@ -27,12 +26,13 @@ struct errand {
   struct buf got;
 };
 
-/* Asks for the status and, if wanted, for the settings. What fails is over at once, with an error. errand_free it. */
+/* Starts to query the node's status and, if `config` is true, its settings. If the query cannot be started, it is
+ * finished on return and `error` is set. Always call async_query_free afterwards. */
 void errand_start(struct errand *, const char *address, const struct dial_access *, unsigned timeout_ms, bool config);
-int errand_wait_ms(const struct errand *); /* for poll: until its time is over; -1 if it is over */
-void errand_pump(struct errand *);         /* takes what has come, without waiting */
-void errand_free(struct errand *);         /* ends it, if need be */
+int errand_wait_ms(const struct errand *); /* timeout for poll(); -1 if the query has finished */
+void errand_pump(struct errand *);         /* reads available data; does not block */
+void errand_free(struct errand *);         /* kills the child if it still runs, and frees the results */
 
-uint64_t errand_now_ms(void); /* monotonic */
+uint64_t errand_now_ms(void); /* monotonic clock */
 
 #endif

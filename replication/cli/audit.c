@@ -1,4 +1,5 @@
-/* `dabbawal audit verify`: one file by itself, or a data directory's files against the anchors that the nodes have. */
+/* `dabbawal audit verify`: checks the hash chain of one audit file, or checks a data directory's audit files against
+ * the audit log checkpoints ("anchors") that the nodes store. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,16 +18,16 @@
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 10000u
-#define MOST_PAGES 2000u /* of one node: two centuries of hours */
+#define MOST_PAGES 2000u /* per node; enough for two centuries of hourly checkpoints */
 
 typedef unsigned long long ull;
 
 struct gathered {
   struct node_file node;
-  struct buf anchors;        /* struct anchor */
-  uint64_t foreign;          /* of another directory that had this node's id */
-  unsigned answered, silent; /* other nodes */
-  size_t from_others;        /* anchors */
+  struct buf anchors;        /* array of struct anchor */
+  uint64_t foreign;          /* checkpoints of another directory with the same node id */
+  unsigned answered, silent; /* counts of other nodes */
+  size_t from_others;        /* checkpoints received from other nodes */
 };
 
 /* ---- anchors -------------------------------------------------------------------------------------------- */
@@ -35,7 +36,7 @@ static int take_row(struct gathered *g, const uint8_t row[ANCHOR_ROW_BYTES]) {
   struct anchor a;
   uint32_t hour;
   if (!anchor_row_decode(row, &a, &hour) || a.node_id != g->node.node_id)
-    return dw_fail(DW_UNSUPPORTED, "an anchor can't be read: a newer release has written it");
+    return dw_fail(DW_UNSUPPORTED, "cannot read an audit log checkpoint: it was written by a newer release");
   if (a.directory == get_u64(g->node.incarnation.b)) return buf_append(&g->anchors, &a, sizeof a);
   g->foreign++;
   return DW_OK;
@@ -54,7 +55,7 @@ static int ask_own_store(struct gathered *g, const char *dir) {
   return dw_fail_again(rc, &why);
 }
 
-/* `cursor` gets the first line. */
+/* Parses one DW.ANCHORS reply. Its first line is the next cursor, which is copied to `cursor`. */
 static int take_page(struct gathered *g, const struct buf *text, char cursor[2 * ANCHOR_CURSOR_BYTES + 1]) {
   uint8_t row[ANCHOR_ROW_BYTES];
   const char *at = (const char *)text->data, *feed = text->len ? memchr(at, '\n', text->len) : NULL;
@@ -65,7 +66,7 @@ static int take_page(struct gathered *g, const struct buf *text, char cursor[2 *
     good = text->len - i > 2 * sizeof row && audit_unhex(at + i, 2 * sizeof row, row, sizeof row);
     if (good) rc = take_row(g, row);
   }
-  return good ? rc : dw_fail(DW_CORRUPT, "its answer is none to DW.ANCHORS");
+  return good ? rc : dw_fail(DW_CORRUPT, "the reply to DW.ANCHORS is malformed");
 }
 
 static void ask_node(struct gathered *g, const char *address) {
@@ -78,10 +79,11 @@ static void ask_node(struct gathered *g, const char *address) {
     snprintf(words, sizeof words, "DW.ANCHORS %llu%s%s", (ull)g->node.node_id, cursor[0] ? " " : "", cursor);
     rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
     if (rc == DW_OK) rc = take_page(g, &text, cursor);
-    if (rc == DW_OK && ++pages > MOST_PAGES) rc = dw_fail(DW_CORRUPT, "its anchors have no end");
+    if (rc == DW_OK && ++pages > MOST_PAGES)
+      rc = dw_fail(DW_CORRUPT, "the node's list of audit log checkpoints does not end");
     buf_free(&text);
   } while (rc == DW_OK && cursor[0]);
-  if (rc) cli_wrong("audit", "not checked against %s: %s", address, dw_last_error());
+  if (rc) cli_wrong("audit", "could not check the audit log against node %s: %s", address, dw_last_error());
   ++*(rc ? &g->silent : &g->answered);
   g->from_others += (g->anchors.len - before) / sizeof(struct anchor);
 }
@@ -102,7 +104,7 @@ static const char *text_of(const cJSON *o, const char *name) {
   return s ? s : "";
 }
 
-/* Those that the directory's daemon knows, if it runs. */
+/* Queries all members that the directory's daemon knows. Does nothing if the daemon is not running. */
 static void ask_members(struct gathered *g, const char *dir) {
   struct buf json = {0};
   char kind, *local = cli_node(dir);
@@ -130,25 +132,29 @@ static void say_sound(const struct audit_check *c, const struct gathered *g) {
   printf("sound: %llu lines in %llu files, %llu torn by crashes, last sha256 %s\n", (ull)c->lines, (ull)c->files,
          (ull)c->torn, sha);
   if (c->first_file > 1)
-    printf("it begins with file %llu; %llu anchors are of files before that, and were not checked\n",
+    printf("the audit log starts at file %llu; %llu checkpoints refer to earlier files and were not checked\n",
            (ull)c->first_file, (ull)c->too_old);
-  if (g->foreign) printf("the cluster also has anchors of another directory that had this node's id\n");
+  if (g->foreign)
+    printf("the cluster also has audit log checkpoints of another data directory that used this node id\n");
   if (!c->agreed)
-    printf("NOT ANCHORED: a tail that was cut would not show. Only a cluster that has users has anchors\n");
+    printf("NOT ANCHORED: no audit log checkpoint was matched, so a truncated log would go unnoticed. Only a cluster "
+           "with users stores checkpoints\n");
   else
-    printf("%llu anchors agree, from its own store and %u other nodes; the last %llu lines have none yet\n",
+    printf("%llu audit log checkpoints match, from the local store and %u other nodes; the last %llu lines have no "
+           "checkpoint yet\n",
            (ull)c->agreed, g->from_others ? g->answered : 0, (ull)c->unanchored);
-  if (c->agreed && !g->answered && !g->silent) printf("no other node was asked: --with names them\n");
+  if (c->agreed && !g->answered && !g->silent)
+    printf("no other node was queried; use --with HOST:PORT,... to check against other nodes\n");
 }
 
 static int verify_dir(const char *dir, const char *with, uint64_t from) {
   struct gathered g = {0};
   if (node_file_load(env_posix(), dir, &g.node) != DW_OK)
-    return cli_fail("audit", EXIT_CONFIG, "%s is no data directory: %s", dir, dw_last_error());
+    return cli_fail("audit", EXIT_CONFIG, "%s is not a data directory: %s", dir, dw_last_error());
   if (with && !ask_named(&g, with)) return buf_free(&g.anchors), EXIT_CONFIG;
   if (!with) ask_members(&g, dir);
   if (ask_own_store(&g, dir) != DW_OK) {
-    cli_wrong("audit", "not checked against its own store: %s", dw_last_error());
+    cli_wrong("audit", "could not check the audit log against the node's own store: %s", dw_last_error());
     g.silent += !g.answered;
   }
   struct audit_check c = {.anchors = (struct anchor *)g.anchors.data,
@@ -181,9 +187,9 @@ int cli_audit(int argc, char **argv) {
   struct stat st;
   if (!cli_arguments("audit", argc, argv, options, 2, rest, 2, 2, &n)) return EXIT_CONFIG;
   if (strcmp(rest[0], "verify") != 0)
-    return cli_fail("audit", EXIT_CONFIG, "unknown command '%.100s': verify", rest[0]);
+    return cli_fail("audit", EXIT_CONFIG, "unknown command '%.100s': expected verify", rest[0]);
   if (from && !parse_number(from, 1, UINT32_MAX, &file))
-    return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not the number of a file", from);
+    return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not an audit file number", from);
   if (stat(rest[1], &st) == 0 && S_ISDIR(st.st_mode)) return verify_dir(rest[1], with, file);
   if (with || from) return cli_fail("audit", EXIT_CONFIG, "--with and --from take a data directory, not a file");
   return verify_file(rest[1]);

@@ -62,9 +62,8 @@ static bool take_option(const char *command, int argc, char **argv, int *i, cons
   const struct cli_option *f = find(o, n, arg, eq ? (size_t)(eq - arg) : strlen(arg));
   if (!f) f = find(cli_access_options, cli_access_option_count, arg, eq ? (size_t)(eq - arg) : strlen(arg));
   if (!f && strncmp(arg, "--password", 10) == 0)
-    return cli_wrong(
-        command,
-        "a password is no argument, which others can see: --password-file, --ask-password or DABBAWAL_PASSWORD");
+    return cli_wrong(command, "a password cannot be given as an argument, because other users could see it; use "
+                              "--password-file, --ask-password or DABBAWAL_PASSWORD");
   if (!f) return unknown_option(command, arg, o, n);
   if (f->given) *f->given = true;
   if (!f->value) return eq ? cli_wrong(command, "%.200s: takes no value", f->name) : true;

@@ -10,312 +10,368 @@
 #define NO_FLAGS ((const struct cli_flag[]){{0}})
 
 /* clang-format off */
-#define CLUSTER {"--cluster", "ID", "which one, if the archive has several clusters"}
-#define KEEP {"--keep", "7d,4w,12m,7y", "remove all but what is needed for each moment of 7 days, and for the beginnings of 4 weeks, 12 months and 7 years"}
+#define CLUSTER {"--cluster", "ID", "the cluster to use, if the archive holds several"}
+#define KEEP {"--keep", "7d,4w,12m,7y", "retention policy; this example keeps every point in time of the last 7 " \
+                                        "days and the start of the last 4 weeks, 12 months and 7 years, and deletes " \
+                                        "the rest"}
 
 static const struct cli_command watching[] = {
-  {"status", NULL, "HOST:PORT", cli_status, CLI_DIALS, "show a node and its followers",
-   "Shows a node and its followers, from its --resp or --http port. The first line is the verdict: OK, WARNING or "
-   "CRITICAL; what is wrong follows, with what to do. The exit code is 0 whenever the node answers.",
-   FLAGS({"--watch", NULL, "anew each second"},
-         {"--json", NULL, "as JSON, for programs"})},
+  {"status", NULL, "HOST:PORT", cli_status, CLI_DIALS, "show the health of a node and its followers",
+   "Shows the state of a node and its followers. HOST:PORT is the node's --resp or --http port. The first line gives "
+   "the overall health: OK, WARNING or CRITICAL. Any problems follow, each with advice. The exit code is 0 whenever "
+   "the node answers.",
+   FLAGS({"--watch", NULL, "refresh the status every second"},
+         {"--json", NULL, "print the status as JSON"})},
 
   {"top", NULL, "HOST:PORT", cli_top, CLI_DIALS, "watch rates, latency and followers live",
-   "Shows a node's verdict, rates and latency, and how far its followers are behind and why, anew each second, from its "
-   "--resp or --http port. q or Ctrl-C ends it. A node that goes away is waited for.",
-   FLAGS({"--interval", "TIME", "between two looks [1s]"})},
+   "Shows a node's health, request rates and latency, and each follower's lag with its cause. The display refreshes "
+   "every second. HOST:PORT is the node's --resp or --http port. Press q or Ctrl-C to quit. If the node becomes "
+   "unreachable, top keeps retrying.",
+   FLAGS({"--interval", "TIME", "time between refreshes [1s]"})},
 
-  {"doctor", NULL, "HOST:PORT...", cli_doctor, CLI_DIALS, "ask all nodes what is wrong, and what is safe",
-   "Asks these nodes, and all that they know, and says whether each may be restarted or removed, which writes are in "
-   "doubt, what fills up first, whether clocks, versions or settings differ, and what to do next. It changes nothing; "
-   "the right monitor is enough. Without TLS a password goes only to the addresses that are named.\n"
-   "The exit code is 0 if all is well, or safe; 5 with warnings; 6 if something is critical, or not safe; 7 if it is "
-   "not known to be safe; 1 if no node answers.",
-   FLAGS({"--restart", "NODE", "only say whether this node, by its id or address, may be restarted now"},
-         {"--remove", "NODE", "likewise, whether it may be removed for good"},
-         {"--timeout", "TIME", "for each node's answer [3s]"},
-         {"--json", NULL, "as JSON, for programs"})},
+  {"doctor", NULL, "HOST:PORT...", cli_doctor, CLI_DIALS, "check the whole cluster and suggest what to do",
+   "Queries the given nodes and all nodes that they know. Reports whether each node can safely be restarted or "
+   "removed, which writes are in doubt, which resource will run out first, whether clocks, versions or settings "
+   "differ, and what to do next. It changes nothing and needs only the monitor permission. Without TLS, the password "
+   "is sent only to the addresses on the command line.\n"
+   "The exit code is 0 if the cluster is healthy or the action is safe, 5 if there are warnings, 6 if a problem is "
+   "critical or the action is unsafe, 7 if safety cannot be determined, and 1 if no node answers.",
+   FLAGS({"--restart", "NODE", "only report whether this node (id or address) can safely be restarted now"},
+         {"--remove", "NODE", "only report whether this node (id or address) can safely be removed permanently"},
+         {"--timeout", "TIME", "how long to wait for each node to answer [3s]"},
+         {"--json", NULL, "print the report as JSON"})},
 
   {"config", NULL, "HOST:PORT [NAME...]\nHOST:PORT NAME=VALUE...\nHOST:PORT --reset NAME...\nHOST:PORT --reload", cli_config,
-   CLI_DIALS, "show a node's settings, or change them while it runs",
-   "Shows each setting, where its value comes from, and what needs a restart. NAME=VALUE changes live ones, all of them "
-   "or none, at this node alone and until it stops. See docs/reference/configuration.md.",
-   FLAGS({"--reset", NULL, "take back what the NAMEs were set to: flags and file hold again"},
-         {"--reload", NULL, "have the node read its file again, as SIGHUP does, and say what came of it"},
-         {"--changed", NULL, "leave out what has its default"},
-         {"--json", NULL, "for programs"})},
+   CLI_DIALS, "show or change the settings of a running node",
+   "Shows each setting, the source of its value, and whether changing it requires a restart. NAME=VALUE changes "
+   "settings that can be changed at run time. Either all of the given changes are applied or none is. They affect "
+   "only this node and last until it stops. See docs/reference/configuration.md.",
+   FLAGS({"--reset", NULL, "undo run-time changes to the named settings, restoring the values from the flags and the "
+                           "configuration file"},
+         {"--reload", NULL, "make the node reload its configuration file, as SIGHUP does, and report the result"},
+         {"--changed", NULL, "omit settings that are left at their default"},
+         {"--json", NULL, "print the settings as JSON"})},
 
   {"checksum", NULL, "HOST:PORT|DIR", cli_checksum, CLI_DIALS, "count and hash all records, to compare nodes",
-   "Prints the number of records, the applied LSN, and a hash over all records; equal data gives equal hashes. DIR is a "
-   "data directory, in use or not, or a copy of one; nothing in it is changed.",
+   "Prints the number of records, the applied LSN, and a hash of all records. Nodes with the same data have the same "
+   "hash. DIR is a data directory or a copy of one. It may be in use and is not modified.",
    NO_FLAGS},
   {0}};
 
 #define COORDINATOR_USAGE "--coordinator etcd://HOST:PORT,... --cluster-name NAME"
 static const struct cli_flag coordinator_flags[] = {
-  {"--coordinator", "etcd://HOST:PORT,...", "as the nodes have it; etcds://: over TLS"},
-  {"--cluster-name", "NAME", "as the nodes have it"},
-  {"--cluster", "NAME", "the same as --cluster-name"},
-  {"--coordinator-ca", "FILE", "the authority of etcd's certificates; the system's if not given"},
-  {"--coordinator-cert", "FILE", "the certificate that is shown to etcd"},
-  {"--coordinator-key", "FILE", "its key"},
-  {"--coordinator-user", "NAME", "a user of etcd's"},
-  {"--coordinator-password-file", "FILE", "has that user's password; DABBAWAL_COORDINATOR_PASSWORD if not given"},
+  {"--coordinator", "etcd://HOST:PORT,...", "the etcd endpoints that the nodes use; write etcds:// for TLS"},
+  {"--cluster-name", "NAME", "the cluster name that the nodes use"},
+  {"--cluster", "NAME", "alias for --cluster-name"},
+  {"--coordinator-ca", "FILE", "CA certificates for verifying etcd; the system's CAs by default"},
+  {"--coordinator-cert", "FILE", "client certificate to present to etcd"},
+  {"--coordinator-key", "FILE", "private key for --coordinator-cert"},
+  {"--coordinator-user", "NAME", "user name for logging in to etcd"},
+  {"--coordinator-password-file", "FILE", "file with the etcd user's password; DABBAWAL_COORDINATOR_PASSWORD is used "
+                                          "by default"},
   {0}};
 
 static const struct cli_command roles[] = {
-  {"switchover", NULL, "FROM TO", cli_switchover, CLI_ACTS | CLI_DIALS, "hand over from the primary to a follower",
-   "FROM, the primary, pauses its writes, TO takes over when it has everything, and the others follow it. Both are "
-   "named by their --resp ports.",
-   FLAGS({"--timeout", "MS", "for all of it; then it says who is primary [30000]"})},
+  {"switchover", NULL, "FROM TO", cli_switchover, CLI_ACTS | CLI_DIALS, "move the primary role to a follower without "
+          "data loss",
+   "Moves the primary role from FROM to the follower TO. FROM pauses writes, TO becomes the primary once it has "
+   "caught up, and the other nodes then follow TO. Give both nodes as the HOST:PORT of their --resp ports.",
+   FLAGS({"--timeout", "MS", "time limit for the whole switchover; on timeout, the command reports which node is the "
+                             "primary [30000]"})},
 
-  {"promote", NULL, "HOST:PORT", cli_promote, CLI_ACTS | CLI_DIALS, "make a follower the primary, when that is lost",
-   "Makes a follower (its --resp port) the primary, once enough nodes have promised to follow no older one, and none of "
-   "them has more.",
-   FLAGS({"--force", NULL, "without either; acknowledged writes may be lost"},
-         {"--max-lag", "MS", "refuse if its data is older than that"},
-         {"--timeout", "MS", "for all of it; then it says who is primary [30000]"})},
+  {"promote", NULL, "HOST:PORT", cli_promote, CLI_ACTS | CLI_DIALS, "make a follower the primary after the primary is "
+          "lost",
+   "Makes a follower the primary. HOST:PORT is the follower's --resp port. Promotion succeeds only if enough nodes "
+   "promise to reject the old primary and none of them has a more recent log than this follower.",
+   FLAGS({"--force", NULL, "promote even if too few nodes agree or another node has a more recent log; acknowledged "
+                           "writes may be lost"},
+         {"--max-lag", "MS", "refuse to promote if the follower's data is more than MS milliseconds old"},
+         {"--timeout", "MS", "time limit for the whole promotion; on timeout, the command reports which node is the "
+                             "primary [30000]"})},
 
-  {"follow", NULL, "HOST:PORT PRIMARY|nobody", cli_follow, CLI_ACTS | CLI_DIALS, "let a node follow another one",
-   "Lets a node (its --resp port) follow another one (PRIMARY: that one's --listen port). A primary becomes a follower.",
+  {"follow", NULL, "HOST:PORT PRIMARY|nobody", cli_follow, CLI_ACTS | CLI_DIALS, "change which node a node replicates "
+          "from",
+   "Makes the node at HOST:PORT (its --resp port) replicate from PRIMARY (that node's --listen port). With `nobody`, "
+   "the node stops replicating. If the node is a primary, it becomes a follower.",
    NO_FLAGS},
 
-  {"rejoin", NULL, "HOST:PORT", cli_rejoin, CLI_ACTS | CLI_DIALS, "bring back a node that has what the primary lacks",
-   "Lets a node follow that has applied what the primary lacks: its data gives way to the primary's, once what only it "
-   "has is in DIR/diverged. Waits until it follows.",
-   FLAGS({"--primary", "HOST:PORT", "that one's --listen port; if not given, whom it follows already"},
-         {"--timeout", "TIME", "how long to wait [10m]"})},
+  {"rejoin", NULL, "HOST:PORT", cli_rejoin, CLI_ACTS | CLI_DIALS, "make a diverged node a follower again",
+   "Makes a node follow the primary again after it has applied writes that the primary does not have. The node saves "
+   "those writes in DIR/diverged and then replaces its data with the primary's. The command waits until the node is "
+   "replicating.",
+   FLAGS({"--primary", "HOST:PORT", "the primary's --listen port; by default, the node's current upstream"},
+         {"--timeout", "TIME", "how long to wait for the node to start replicating [10m]"})},
 
-  {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "take a follower that is gone out of status and metrics",
-   "Takes a follower that is gone for good (NODE: its node id) out of status and metrics, at that node and all that it "
-   "knows. Who stands in --peers stays until he is taken out there.",
+  {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "drop a removed follower from status and "
+          "metrics",
+   "Drops a permanently removed follower from the status and metrics of the node at HOST:PORT and of all nodes that "
+   "it knows. NODE is the follower's node id. A follower that is listed in --peers remains until you remove it from "
+   "that setting.",
    NO_FLAGS},
 
-  {"new-identity", NULL, "DIR", cli_new_identity, CLI_ACTS, "make a copied data directory a node of its own",
-   "Makes a copied data directory that is not in use a node of its own: another node id, the same data.",
+  {"new-identity", NULL, "DIR", cli_new_identity, CLI_ACTS, "give a copied data directory a new node id",
+   "Gives a copied data directory a new node id, so that it can run as a separate node. The data is kept. The "
+   "directory must not be in use.",
    NO_FLAGS},
 
   {"pause", NULL, COORDINATOR_USAGE, cli_pause, CLI_ACTS, "turn automatic failover off",
-   "While paused no node takes over from another by itself. All nodes obey. See docs/concepts/failover.md.",
+   "Turns automatic failover off for the whole cluster until you run `dabbawal resume`. See docs/concepts/failover.md.",
    coordinator_flags},
-  {"resume", NULL, COORDINATOR_USAGE, cli_resume, CLI_ACTS, "turn it on again",
-   "Ends a pause: nodes take over from a lost primary by themselves again. See docs/concepts/failover.md.",
+  {"resume", NULL, COORDINATOR_USAGE, cli_resume, CLI_ACTS, "turn automatic failover back on",
+   "Turns automatic failover back on after `dabbawal pause`. See docs/concepts/failover.md.",
    coordinator_flags},
-  {"release", NULL, COORDINATOR_USAGE, cli_release, CLI_ACTS, "free a cluster's name at the coordinator",
-   "Lets another cluster have the name, once the nodes that had it are stopped or have another one.",
+  {"release", NULL, COORDINATOR_USAGE, cli_release, CLI_ACTS, "release a cluster name in etcd for reuse",
+   "Releases a cluster name in etcd so that another cluster can use it. First stop the nodes that used the name, or "
+   "give them a different one.",
    coordinator_flags},
 
-  {"upgrade", NULL, "HOST:PORT", cli_upgrade, CLI_DIALS, "show formats, and who holds the next one up",
-   "Says which format log and store have, what each node reads, and who holds the next one up. See docs/operations/deploy/upgrading.md.",
+  {"upgrade", NULL, "HOST:PORT", cli_upgrade, CLI_DIALS, "show the data format and what blocks an upgrade",
+   "Shows the format version of the log and the store, the newest format that each node can read, and which nodes "
+   "block the format upgrade. See docs/operations/deploy/upgrading.md.",
    NO_FLAGS},
-  {"upgrade", "finish", "HOST:PORT", cli_upgrade, CLI_DIALS, "go over to the next format now",
-   "Lets the primary go over to the next format now, without asking; nodes that do not read it stop until they are "
-   "upgraded. There is no way back.",
+  {"upgrade", "finish", "HOST:PORT", cli_upgrade, CLI_DIALS, "force the upgrade to the next data format",
+   "Makes the primary upgrade to the next data format now, without waiting for all nodes to support it. Nodes that "
+   "cannot read the new format stop replicating until their software is upgraded. This cannot be undone.",
    NO_FLAGS},
   {0}};
 
 static const struct cli_command data[] = {
-  {"load", NULL, "HOST:PORT FILE|DIR|-", cli_load, CLI_ACTS | CLI_DIALS, "write records from a file, or what Redis has stored",
-   "Writes records through the --resp port of a primary. Malformed and refused records are reported, counted and "
-   "skipped; the exit code is 1 if there were any. Ctrl-C ends it and says how far it came.\n"
-   "Format deb822 is paragraphs of a Debian index: the key is Package/Version/Architecture, the value the paragraph.\n"
-   "Format tsv has key TAB value in each line; \\t, \\n, \\r and \\\\ stand for tab, line feed, carriage return and "
-   "backslash.\n"
-   "Format resp is Redis commands as redis-cli --pipe takes them, or what Redis has stored: dump.rdb, an append-only "
-   "file, or DIR, its appendonlydir.\n"
-   "What was packed with gzip, xz or zstd, or saved as UTF-16, with a byte-order mark or CR LF, is taken as it was "
-   "before. - is standard input; what comes slowly is written at once.",
-   FLAGS({"--format", "deb822|tsv|resp", "if not given, tsv for *.tsv, resp for *.resp, else as the first line shows"},
-         {"--pipeline", "N", "records in flight, and no more than 8 MiB of them [1024]"},
-         {"--mode", "MODE", "as DW.MODE, such as 'async', 'semisync 1' or 'sync 2 applied'"},
-         {"--timeout", "TIME", "give up after so long without any answer [60s]"},
-         {"--follow", NULL, "read DIR as it grows, until Ctrl-C"})},
+  {"load", NULL, "HOST:PORT FILE|DIR|-", cli_load, CLI_ACTS | CLI_DIALS, "import records from a file or from Redis "
+          "data",
+   "Imports records through the --resp port of a primary. Malformed and rejected records are reported, counted and "
+   "skipped; if there were any, the exit code is 1. Ctrl-C stops the import and reports its progress.\n"
+   "The deb822 format is a Debian package index. Each paragraph becomes a value, with Package/Version/Architecture as "
+   "its key.\n"
+   "The tsv format has a key, a tab and a value on each line. The escapes \\t, \\n"
+   ", \\r and \\\\ stand for tab, line feed, carriage return and backslash.\n"
+   "The resp format is either Redis commands, as for redis-cli --pipe, or data saved by Redis: dump.rdb, an "
+   "append-only file, or an appendonlydir given as DIR.\n"
+   "Compression (gzip, xz or zstd), UTF-16, byte-order marks and CR LF line endings are detected and converted "
+   "automatically. Use - to read standard input; records are sent as they arrive.",
+   FLAGS({"--format", "deb822|tsv|resp", "input format; by default tsv for *.tsv, resp for *.resp, and otherwise "
+                                         "detected from the first line"},
+         {"--pipeline", "N", "maximum number of records awaiting a reply; they are also limited to 8 MiB in total "
+                             "[1024]"},
+         {"--mode", "MODE", "acknowledgement mode for the writes, as for DW.MODE: for example 'async', 'semisync 1' "
+                            "or 'sync 2 applied'"},
+         {"--timeout", "TIME", "give up if the node sends no reply for this long [60s]"},
+         {"--follow", NULL, "keep importing new writes from the Redis appendonlydir DIR until Ctrl-C"})},
 
-  {"wal", "verify", "DIR", cli_wal, CLI_DIALS, "check the log of a data directory",
-   "Checks the log of a data directory, in use or not. Nothing is changed. The exit code is 0 if it is sound.",
-   FLAGS({"--repair-from", "HOST:PORT,...", "ask these nodes (their --listen ports) whether damage could be repaired from there"})},
-  {"wal", "dump", "DIR", cli_wal, 0, "show its commits",
-   "Shows the log of a data directory, in use or not.",
-   FLAGS({"--from", "LSN", "begin there"},
-         {"--values", NULL, "do not cut keys and values at 64 bytes"},
-         {"--who", NULL, "with the user who wrote"})},
-  {"wal", "repair", "DIR --from HOST:PORT,...", cli_wal, CLI_DIALS, "put damaged blocks back from other nodes",
-   "Puts damaged blocks of a data directory that is not in use back from nodes with the same history. Nodes do this by "
-   "themselves: a follower from its primary, any node from --repair-from.\n"
-   "With TLS give the --tls-dir of a node, or of a user who may replicate, and --tls-nodes as the nodes have it.",
-   FLAGS({"--from", "HOST:PORT,...", "the nodes to ask, by their --listen ports"})},
+  {"wal", "verify", "DIR", cli_wal, CLI_DIALS, "check a data directory's log for damage",
+   "Checks the write-ahead log of a data directory for damage. The directory may be in use and is not modified. The "
+   "exit code is 0 if the log is intact.",
+   FLAGS({"--repair-from", "HOST:PORT,...", "also check whether these nodes (their --listen ports) have the blocks "
+                                            "needed to repair any damage"})},
+  {"wal", "dump", "DIR", cli_wal, 0, "print the commits in a data directory's log",
+   "Prints the write-ahead log of a data directory. The directory may be in use.",
+   FLAGS({"--from", "LSN", "start printing at this LSN"},
+         {"--values", NULL, "print keys and values in full, not just their first 64 bytes"},
+         {"--who", NULL, "show which user made each write"})},
+  {"wal", "repair", "DIR --from HOST:PORT,...", cli_wal, CLI_DIALS, "repair a damaged log with blocks from other nodes",
+   "Replaces damaged blocks in the write-ahead log with copies from nodes that have the same log. The data directory "
+   "must not be in use. Running nodes repair their logs automatically: a follower uses its primary, and any node uses "
+   "the nodes in --repair-from.\n"
+   "With TLS, give the --tls-dir of a node or of a user with the replicate permission, and the same --tls-nodes as "
+   "the nodes use.",
+   FLAGS({"--from", "HOST:PORT,...", "the nodes to fetch blocks from (their --listen ports)"})},
 
-  {"diverged", "list", "DIR|HOST:PORT", cli_diverged, CLI_DIALS, "list what a node kept when histories parted",
-   "Lists the files in which a node kept what only it had when histories parted.",
+  {"diverged", "list", "DIR|HOST:PORT", cli_diverged, CLI_DIALS, "list the files of writes saved when logs diverged",
+   "Lists the files in DIR/diverged. When a node's log diverges from the primary's, the node saves the writes that "
+   "the primary does not have in such a file.",
    NO_FLAGS},
-  {"diverged", "show", "FILE", cli_diverged, 0, "show what is in such a file",
-   "Shows what is in a file of DIR/diverged.",
-   FLAGS({"--values", NULL, "do not cut keys and values short"})},
-  {"diverged", "replay", "FILE --to HOST:PORT", cli_diverged, CLI_DIALS, "write it to the primary",
-   "Writes what is in a file of DIR/diverged to a primary, the last operation of each key, and says what each meets there.",
+  {"diverged", "show", "FILE", cli_diverged, 0, "print the writes in a DIR/diverged file",
+   "Prints the writes that are saved in a file in DIR/diverged.",
+   FLAGS({"--values", NULL, "print keys and values in full, not just their first 64 bytes"})},
+  {"diverged", "replay", "FILE --to HOST:PORT", cli_diverged, CLI_DIALS, "apply a DIR/diverged file to the primary",
+   "Applies the writes that are saved in a file in DIR/diverged to a primary. Only the last operation on each key is "
+   "applied. For each key, the command reports what the primary had.",
    FLAGS({"--to", "HOST:PORT", "the primary's --resp port"},
-         {"--dry-run", NULL, "write nothing"},
-         {"--only-missing", NULL, "only keys that are not there"})},
+         {"--dry-run", NULL, "report what would be written, but write nothing"},
+         {"--only-missing", NULL, "write only keys that do not exist on the primary"})},
   {0}};
 
 static const struct cli_command backups[] = {
-  {"backup", NULL, "URL", cli_backup, CLI_ACTS | CLI_DIALS, "put a checkpoint of a running node into an archive",
-   "Puts a checkpoint of a running node into file:///DIR or s3://BUCKET/PREFIX, unless the archive restores that node "
-   "with less replay than --max-replay. Run again, it goes on where it was ended. See docs/operations/backup/backups.md.",
-   FLAGS({"--from", "HOST:PORT", "the node's --resp port [6400]"},
-         {"--rate", "SIZE", "bytes a second, at most"},
-         {"--max-replay", "TIME", "make none if a restore replays for less; 0: make one in any case [10m]"},
+  {"backup", NULL, "URL", cli_backup, CLI_ACTS | CLI_DIALS, "store a base backup of a running node in an archive",
+   "Stores a base backup of a running node in the archive at URL, which is file:///DIR or s3://BUCKET/PREFIX. The "
+   "backup is skipped if the archive can already restore the node with less log replay than --max-replay. If the "
+   "command is interrupted, run it again to resume. See docs/operations/backup/backups.md.",
+   FLAGS({"--from", "HOST:PORT", "the --resp port of the node to back up [6400]"},
+         {"--rate", "SIZE", "limit the backup to SIZE bytes per second"},
+         {"--max-replay", "TIME", "skip the backup if a restore would replay the log for less than TIME; 0 always "
+                                  "makes a backup [10m]"},
          KEEP)},
 
-  {"backups", NULL, "URL", cli_backups, 0, "list the backups, and remove old ones",
-   "Lists the bases in an archive, the times that each allows, and those that can't be had.",
+  {"backups", NULL, "URL", cli_backups, 0, "list the backups in an archive, or delete old ones",
+   "Lists the base backups in an archive, the time range that each can restore, and the ranges that cannot be "
+   "restored.",
    FLAGS(CLUSTER, KEEP,
-         {"--dry-run", NULL, "only say what --keep would remove"})},
+         {"--dry-run", NULL, "report what --keep would delete, but delete nothing"})},
 
   {"restore", NULL, "URL DIR\nURL|DIR --keys PREFIX --into HOST:PORT", cli_restore, CLI_ACTS | CLI_DIALS,
-   "bring back a node or some keys, as of a moment",
-   "The first form makes DIR the primary of a new cluster with the data of a moment, the newest if none is given. Its "
-   "keys do not expire before --go-on or `dabbawal go-on`. See docs/operations/backup/backups.md.\n"
-   "The second puts keys back into a running primary: as of a moment in an archive, or as a data directory has them, "
-   "such as a held follower's. See docs/operations/backup/restoring-keys.md.",
-   FLAGS({"--to-time", "TIME", "the moment, with a zone: 2026-12-19T14:05:00+05:30"},
-         {"--to-lsn", "N", "the moment, as the last commit"},
-         {"--epoch", "N", "the history to take, where it asks"},
+   "restore a node or some keys to a point in time",
+   "The first form restores the data as of a point in time, by default the latest, into DIR. DIR becomes the primary "
+   "of a new cluster. Key expiry stays frozen until you run `dabbawal go-on`, unless you pass --go-on. See "
+   "docs/operations/backup/backups.md.\n"
+   "The second form restores keys into a running primary. The keys come from an archive, as of a point in time, or "
+   "from a data directory, such as that of a paused delayed follower. See docs/operations/backup/restoring-keys.md.",
+   FLAGS({"--to-time", "TIME", "restore to this time, which must include a time zone: 2026-12-19T14:05:00+05:30"},
+         {"--to-lsn", "N", "restore up to and including the commit with this LSN"},
+         {"--epoch", "N", "the epoch of the timeline to restore, if several timelines match"},
          CLUSTER,
-         {"--dry-run", NULL, "only say what it would do"},
-         {"--node-id", "N", "the id of the node in DIR; drawn at random if not given"},
-         {"--rejoin", NULL, "make DIR a follower of the old cluster"},
-         {"--go-on", NULL, "let keys expire from the start"},
-         {"--keys", "PREFIX", "put back the keys that begin so"},
-         {"--into", "HOST:PORT", "with --keys: the primary's --resp port"},
-         {"--db", "N", "with --keys: only in that database"},
-         {"--only-missing", NULL, "with --keys: only those that are not there"},
-         {"--delete-newer", NULL, "with --keys: delete those that were not there then"},
-         {"--temp", "DIR", "with --keys: an archive is restored below it first [/var/tmp]"})},
+         {"--dry-run", NULL, "report what would be restored, but change nothing"},
+         {"--node-id", "N", "node id for the restored directory; random by default"},
+         {"--rejoin", NULL, "make DIR a follower of the original cluster instead of a new primary"},
+         {"--go-on", NULL, "resume key expiry as soon as the restored node starts"},
+         {"--keys", "PREFIX", "restore only the keys that start with PREFIX, into a running primary"},
+         {"--into", "HOST:PORT", "with --keys: the --resp port of the primary to write to"},
+         {"--db", "N", "with --keys: restore only keys of database N"},
+         {"--only-missing", NULL, "with --keys: restore only keys that do not exist on the primary"},
+         {"--delete-newer", NULL, "with --keys: also delete matching keys that did not exist at the restore point"},
+         {"--temp", "DIR", "with --keys: where to put the temporary copy restored from the archive [/var/tmp]"})},
 
-  {"go-on", NULL, "HOST:PORT", cli_go_on, CLI_ACTS | CLI_DIALS, "let the time of a restored cluster go on",
-   "Lets the time of a restored cluster go on from now, so that its keys expire again.",
+  {"go-on", NULL, "HOST:PORT", cli_go_on, CLI_ACTS | CLI_DIALS, "resume key expiry after a restore",
+   "Resumes key expiry in a restored cluster. Expiry is frozen after a restore so that keys do not disappear before "
+   "you can inspect them.",
    NO_FLAGS},
 
-  {"hold", NULL, "HOST:PORT|DIR", cli_hold, CLI_ACTS | CLI_DIALS, "stop a delayed follower before a mistake reaches it",
-   "Stops a follower that has --apply-delay, also over restarts: where it stands, or at a commit or time. TIME has a "
-   "zone: 2026-12-19T14:05:00+05:30. See docs/operations/backup/delayed-follower.md.",
-   FLAGS({"--at", "LSN|TIME", "behind that commit or time"},
-         {"--before", "LSN|TIME", "just before it"},
-         {"--now", NULL, "go there at once"},
-         {"--release", NULL, "let it go on"})},
+  {"hold", NULL, "HOST:PORT|DIR", cli_hold, CLI_ACTS | CLI_DIALS, "pause a delayed follower before it applies a "
+          "mistake",
+   "Stops a follower that has --apply-delay from applying commits, either at its current position or at a given LSN "
+   "or time. The stop point survives restarts. TIME must include a time zone: 2026-12-19T14:05:00+05:30. See "
+   "docs/operations/backup/delayed-follower.md.",
+   FLAGS({"--at", "LSN|TIME", "stop applying just after this commit or time"},
+         {"--before", "LSN|TIME", "stop applying just before this commit or time"},
+         {"--now", NULL, "apply up to the stop point immediately, ignoring --apply-delay"},
+         {"--release", NULL, "remove the stop point and resume applying"})},
 
-  {"archive", "verify", "URL", cli_archive, 0, "prove that the archived log has no hole",
-   "Proves by the chain that the log has no hole; names what is damaged, missing or foreign. See docs/operations/backup/archive-verify.md.",
-   FLAGS({"--all-bytes", NULL, "read every object, too"},
-         {"--from-lsn", "N", "begin there"},
+  {"archive", "verify", "URL", cli_archive, 0, "check that the archived log has no gaps",
+   "Follows the hash chain of the archived log to check that it has no gaps. Reports objects that are damaged, "
+   "missing or do not belong to the log. See docs/operations/backup/archive-verify.md.",
+   FLAGS({"--all-bytes", NULL, "also download and verify the contents of every object"},
+         {"--from-lsn", "N", "start the check at this LSN"},
          CLUSTER)},
-  {"archive", "drill", "URL", cli_archive, 0, "try a restore, and time it",
-   "Restores into a temporary directory, compares checksums, and says how long it took.",
-   FLAGS({"--data", "DIR", "of the node whose cluster is tried, and whose audit log gets the result"},
-         {"--temp", "DIR", "restore below it [/var/tmp]"},
+  {"archive", "drill", "URL", cli_archive, 0, "test a restore and measure how long it takes",
+   "Tests a restore: restores the archive into a temporary directory, compares checksums, and reports how long it "
+   "took.",
+   FLAGS({"--data", "DIR", "data directory of a node; the test restores that node's cluster and records the result in "
+                           "its audit log"},
+         {"--temp", "DIR", "where to create the temporary directory [/var/tmp]"},
          CLUSTER)},
   {"archive", "remove-backup", "URL LSN", cli_archive, 0, "delete one broken base backup",
    "Deletes the base backup with that LSN, after checking that it is broken and that another one is intact. If several "
    "have that LSN, give the name LSN-ID instead. See docs/operations/backup/backups.md.",
    FLAGS({"--dry-run", NULL, "check and report, but delete nothing"},
-         {"--allow-intact", NULL, "delete it even if it is not broken"},
-         {"--allow-last", NULL, "delete it even if no other intact backup restores as far"},
+         {"--allow-intact", NULL, "delete the backup even if it is not broken"},
+         {"--allow-last", NULL, "delete the backup even if no other intact backup restores as far"},
          CLUSTER)},
   {"archive", "retire", "URL --cluster ID", cli_archive, 0, "delete all backups and log of an old cluster",
    "Deletes all objects of a cluster that no longer runs, such as the one that a restore has replaced. See "
    "docs/operations/backup/backups.md.",
    FLAGS({"--cluster", "ID", "the cluster to delete; all 32 digits"},
          {"--dry-run", NULL, "check and report, but delete nothing"},
-         {"--allow-live", NULL, "delete it even if it was active in the last 7 days"},
-         {"--allow-last", NULL, "delete it even if no more recently active cluster has an intact backup there"})},
+         {"--allow-live", NULL, "delete the cluster even if it was active in the last 7 days"},
+         {"--allow-last", NULL, "delete the cluster even if no more recently active cluster has an intact backup in "
+                                "the archive"})},
   {0}};
 
 #define USER_NODE " NODE is the primary's --resp port or data directory."
-#define USER_RIGHTS " RIGHTS are some of read,write,admin,monitor,replicate, or all."
-#define USER_PASSWORD " The password comes from a file, DABBAWAL_NEW_PASSWORD or the terminal."
-#define USER_PATTERNS {"--keys", "PATTERN", "the keys that read and write are about"}, \
-                      {"--channels", "PATTERN", "the channels that they are about"}
-#define NEW_PASSWORD {"--new-password-file", "FILE", "has the new password"}
-#define CERTS_DIR {"--dir", "DIR", "of the authority [./certs]"}
-#define CERTS_SIGNS CERTS_DIR, {"--days", "N", "how long it holds [730]"}, \
-                    {"--renew", NULL, "in place of the one that is there"}, \
-                    {"--cluster-name", "NAME", "the cluster that it is for; the authority's if not given"}
+#define USER_RIGHTS " RIGHTS is a comma-separated list of the permissions read, write, admin, monitor and " \
+                    "replicate, or the word all."
+#define USER_PASSWORD " The password is read from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal."
+#define USER_PATTERNS {"--keys", "PATTERN", "the keys that the read and write permissions apply to"}, \
+                      {"--channels", "PATTERN", "the Pub/Sub channels that the read and write permissions apply to"}
+#define NEW_PASSWORD {"--new-password-file", "FILE", "read the new password from this file"}
+#define CERTS_DIR {"--dir", "DIR", "directory of the certificate authority (CA) [./certs]"}
+#define CERTS_SIGNS CERTS_DIR, {"--days", "N", "number of days for which the certificate is valid [730]"}, \
+                    {"--renew", NULL, "replace the existing key and certificate"}, \
+                    {"--cluster-name", "NAME", "cluster name to put in the certificate; by default, the CA's " \
+                                               "cluster name"}
 
 static const struct cli_command security[] = {
-  {"user", "add", "NODE NAME [RIGHTS]", cli_user, CLI_ACTS | CLI_DIALS, "make a user",
-   "Makes a user. From the first one on, an administrator, everybody has to log in." USER_NODE USER_RIGHTS USER_PASSWORD
+  {"user", "add", "NODE NAME [RIGHTS]", cli_user, CLI_ACTS | CLI_DIALS, "create a user",
+   "Creates a user. The first user must be an administrator; creating it turns on authentication for all clients." USER_NODE USER_RIGHTS USER_PASSWORD
    " See docs/operations/security/users.md.",
    FLAGS(USER_PATTERNS, NEW_PASSWORD,
-         {"--no-password", NULL, "the user logs in by certificate alone"})},
-  {"user", "grant", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "give rights",
-   "Gives a user rights." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS)},
-  {"user", "revoke", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "take rights away",
-   "Takes rights away from a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS)},
-  {"user", "deny", "NODE NAME COMMANDS", cli_user, CLI_ACTS | CLI_DIALS, "deny single commands",
+         {"--no-password", NULL, "set no password; the user logs in with a client certificate only"})},
+  {"user", "grant", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "grant permissions to a user",
+   "Grants permissions to a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS)},
+  {"user", "revoke", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "revoke permissions from a user",
+   "Revokes permissions from a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS)},
+  {"user", "deny", "NODE NAME COMMANDS", cli_user, CLI_ACTS | CLI_DIALS, "deny individual commands to a user",
    "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE, NO_FLAGS},
   {"user", "allow", "NODE NAME COMMANDS", cli_user, CLI_ACTS | CLI_DIALS, "allow denied commands again",
    "Undoes `user deny` for these commands. The user still needs their permissions." USER_NODE, NO_FLAGS},
-  {"user", "password", "NODE NAME", cli_user, CLI_ACTS | CLI_DIALS, "set a password",
+  {"user", "password", "NODE NAME", cli_user, CLI_ACTS | CLI_DIALS, "set a user's password",
    "Gives a user a new password." USER_NODE USER_PASSWORD,
    FLAGS(NEW_PASSWORD,
-         {"--keep", NULL, "the old ones stay good"})},
-  {"user", "delete", "NODE NAME", cli_user, CLI_ACTS | CLI_DIALS, "remove a user", "Removes a user." USER_NODE, NO_FLAGS},
-  {"user", "list", "NODE", cli_user, CLI_ACTS | CLI_DIALS, "list users and their rights",
-   "Lists the users and their rights. NODE is a node's --resp port or data directory.", NO_FLAGS},
+         {"--keep", NULL, "keep the user's existing passwords valid as well"})},
+  {"user", "delete", "NODE NAME", cli_user, CLI_ACTS | CLI_DIALS, "delete a user", "Deletes a user." USER_NODE, NO_FLAGS},
+  {"user", "list", "NODE", cli_user, CLI_ACTS | CLI_DIALS, "list users and their permissions",
+   "Lists the users and their permissions. NODE is a node's --resp port or data directory.", NO_FLAGS},
 
-  {"certs", "init", "", cli_certs, 0, "make an authority of the cluster's own",
-   "Makes an authority of the cluster's own, which signs for its nodes and clients. See docs/operations/security/README.md.",
+  {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
+   "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "
+   "docs/operations/security/README.md.",
    FLAGS(CERTS_DIR,
-         {"--cluster-name", "NAME", "the cluster that it is for"},
-         {"--days", "N", "how long it holds [3650]"})},
-  {"certs", "node", "NAME HOST...", cli_certs, 0, "sign a certificate for a node",
-   "Makes certs/node-NAME, a --tls-dir. HOST: the names and addresses by which others reach the node.",
+         {"--cluster-name", "NAME", "name of the cluster that the CA is for"},
+         {"--days", "N", "number of days for which the CA is valid [3650]"})},
+  {"certs", "node", "NAME HOST...", cli_certs, 0, "issue a certificate for a node",
+   "Issues a key and certificate for a node in certs/node-NAME, for use as --tls-dir. Each HOST is a host name or IP "
+   "address by which clients and other nodes reach the node.",
    FLAGS(CERTS_SIGNS)},
-  {"certs", "client", "USER", cli_certs, 0, "sign one for a user", "Makes certs/client-USER, a --tls-dir.",
+  {"certs", "client", "USER", cli_certs, 0, "issue a client certificate for a user", "Issues a key and client "
+          "certificate for a user in certs/client-USER, for use as --tls-dir.",
    FLAGS(CERTS_SIGNS)},
-  {"certs", "revoke", "node NAME\nclient USER\nSERIAL", cli_certs, 0, "revoke one",
-   "Adds a certificate to certs/ca.crl, which the nodes need then.", FLAGS(CERTS_DIR)},
-  {"certs", "list", "", cli_certs, 0, "list all that was signed", "Lists all that the authority has signed.", FLAGS(CERTS_DIR)},
-  {"certs", "show", "FILE|DIR", cli_certs, 0, "show a certificate", "Shows one certificate, or that of a --tls-dir.", NO_FLAGS},
+  {"certs", "revoke", "node NAME\nclient USER\nSERIAL", cli_certs, 0, "revoke a certificate",
+   "Adds a certificate to the revocation list certs/ca.crl. Copy that file to each node's --tls-dir for the "
+   "revocation to take effect.", FLAGS(CERTS_DIR)},
+  {"certs", "list", "", cli_certs, 0, "list all issued certificates", "Lists all certificates that the CA has "
+          "issued.", FLAGS(CERTS_DIR)},
+  {"certs", "show", "FILE|DIR", cli_certs, 0, "show a certificate", "Shows the certificate in FILE, or the "
+          "certificate in the --tls-dir directory DIR.", NO_FLAGS},
 
-  {"audit", "verify", "DIR\nFILE", cli_audit, CLI_DIALS, "check that the audit log was not changed",
-   "Checks the audit log of a data directory against the hashes that other nodes have of it, or the chain of one FILE "
-   "alone. See docs/operations/security/audit.md.",
-   FLAGS({"--with", "HOST:PORT,...", "the nodes to ask, by their --resp ports; if not given, those that its daemon knows"},
-         {"--from", "N", "begin with the file of that number"})},
+  {"audit", "verify", "DIR\nFILE", cli_audit, CLI_DIALS, "check the audit log for tampering",
+   "With DIR, checks the audit log of a data directory against the hashes of it that other nodes store. With FILE, "
+   "checks only the hash chain of that one file. See docs/operations/security/audit.md.",
+   FLAGS({"--with", "HOST:PORT,...", "the nodes to get hashes from (their --resp ports); by default, all nodes known "
+                                     "to the daemon running in DIR"},
+         {"--from", "N", "start the check at the audit file with this number"})},
   {0}};
 
 const struct cli_group cli_groups[] = {
-  {"Watching and setting", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Backups", backups},
+  {"Monitoring and settings", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Backups", backups},
   {"Users and certificates", security}, {0}};
 
 const char cli_access_text[] =
-  "Every command takes these options to get into a node. Those with a value may be variables instead: DABBAWAL_TLS_DIR, "
-  "DABBAWAL_USER and so on. A data directory in place of HOST:PORT is its node's local socket: its owner needs none of them.";
+  "Every command accepts these options for connecting to a node. An option that takes a value can also be set with an "
+  "environment variable: DABBAWAL_TLS_DIR, DABBAWAL_USER and so on. If you give a data directory instead of "
+  "HOST:PORT, the command connects through that node's local socket, and the directory's owner needs none of these "
+  "options.";
 
 const struct cli_flag cli_access_flags[] = {
-  {"--tls-dir", "DIR", "speak TLS, with ca.crt, and with tls.crt, tls.key and ca.crl if they are there"},
-  {"--tls-ca", "FILE", "the authorities that are trusted, in place of ca.crt"},
-  {"--tls-cert", "FILE", "the certificate to show, in place of tls.crt"},
-  {"--tls-key", "FILE", "its key, in place of tls.key"},
-  {"--tls-crl", "FILE", "revocation lists, in place of ca.crl"},
-  {"--tls-nodes", "NAME,...", "as the nodes have it, for commands that ask a --listen port"},
-  {"--user", "NAME", "log in; the password is asked for, unless it is in DABBAWAL_PASSWORD or a file"},
-  {"--password-file", "FILE", "has the password"},
-  {"--ask-password", NULL, "ask for it in any case"},
+  {"--tls-dir", "DIR", "connect with TLS, using ca.crt from DIR, and also tls.crt, tls.key and ca.crl if they exist"},
+  {"--tls-ca", "FILE", "trusted CA certificates; overrides ca.crt in --tls-dir"},
+  {"--tls-cert", "FILE", "client certificate to present; overrides tls.crt in --tls-dir"},
+  {"--tls-key", "FILE", "private key of the client certificate; overrides tls.key in --tls-dir"},
+  {"--tls-crl", "FILE", "certificate revocation lists; overrides ca.crl in --tls-dir"},
+  {"--tls-nodes", "NAME,...", "the nodes' --tls-nodes setting; needed by commands that connect to a --listen port"},
+  {"--user", "NAME", "log in as this user; prompts for the password unless DABBAWAL_PASSWORD or --password-file "
+                     "supplies it"},
+  {"--password-file", "FILE", "read the password from this file"},
+  {"--ask-password", NULL, "always prompt for the password"},
   {0}};
 
 const struct cli_flag cli_exit_codes[] = {
-  {"0", NULL, "done"},
-  {"1", NULL, "something failed, or some records were not loaded"},
-  {"2", NULL, "wrong usage"},
-  {"3", NULL, "another process has the data directory open (wal repair), or the bucket has locked an object (archive)"},
-  {"4", NULL, "the log (or audit log, or archive) is corrupt, or of a newer format"},
-  {"5", NULL, "doctor has warnings"},
-  {"6", NULL, "doctor finds something critical, or not safe"},
-  {"7", NULL, "doctor does not know whether it is safe"},
-  {"130", NULL, "load was ended by Ctrl-C"},
+  {"0", NULL, "success"},
+  {"1", NULL, "the command failed, or load skipped some records"},
+  {"2", NULL, "invalid arguments"},
+  {"3", NULL, "another process has the data directory open (wal repair), or an object in the bucket is locked "
+              "(archive)"},
+  {"4", NULL, "the log, audit log or archive is corrupt, or has a newer format than this release can read"},
+  {"5", NULL, "doctor found warnings"},
+  {"6", NULL, "doctor found a critical problem, or the restart or removal is unsafe"},
+  {"7", NULL, "doctor cannot determine whether the restart or removal is safe"},
+  {"130", NULL, "load was interrupted by Ctrl-C"},
   {0}};
 /* clang-format on */
 

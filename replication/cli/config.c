@@ -1,4 +1,4 @@
-/* dabbawal config: the settings of a node that runs, and where each comes from; changes to them. */
+/* `dabbawal config`: shows the settings of a running node with the source of each value, and changes them. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 10000u
-#define VALUE_WIDTH 24 /* a longer one pushes the rest of its line aside */
+#define VALUE_WIDTH 24 /* a longer value shifts the rest of its line to the right */
 
 struct wish {
   const char *rest[1 + OPTIONS_MAX]; /* the node, then NAME or NAME=VALUE */
@@ -34,7 +34,8 @@ static int ask(const char *address, size_t argc, const void *const *argv, const 
   const int rc = resp_call_argv(address, TIMEOUT_MS, argc, argv, argl, &kind, text);
   if (rc == DW_OK) return EXIT_OK;
   if (rc == DW_INVALID && strstr(dw_last_error(), "unknown command"))
-    return cli_fail("config", EXIT_RUNTIME, "%s is of a release that reads its settings at the start alone", address);
+    return cli_fail("config", EXIT_RUNTIME,
+                    "%s runs an older release that cannot show or change its settings while running", address);
   return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());
 }
 
@@ -63,7 +64,8 @@ static int change(const char *address, const struct wish *w) {
 
 /* ---- choosing -------------------------------------------------------------------------------------- */
 
-/* By the node's own list, for it may be of a newer release; by ours only for a second name. */
+/* Returns whether `arg` names this setting. The local option table only resolves aliases, because the node may run a
+ * newer release with more settings. */
 static bool names(const char *arg, const cJSON *setting) {
   const char *name = text_of(setting, "name", "");
   const size_t n = strcspn(arg, "="), k = option_find(arg, n);
@@ -98,7 +100,7 @@ static bool wanted(const struct wish *w, const cJSON *setting) {
 /* ---- showing --------------------------------------------------------------------------------------- */
 
 static void show_one(const cJSON *s, int name_width) {
-  const char *source = text_of(s, "source", "?"), *later = text_of(s, "after_restart", "not given");
+  const char *source = text_of(s, "source", "?"), *later = text_of(s, "after_restart", "unset");
   const cJSON *line = cJSON_GetObjectItemCaseSensitive(s, "line");
   char from[40];
   if (cJSON_IsNumber(line))
@@ -107,11 +109,11 @@ static void show_one(const cJSON *s, int name_width) {
     snprintf(from, sizeof from, "%s", strcmp(source, "set") == 0 ? "set while running" : source);
   printf("%-*s  %-*s  %-17s  ", name_width, text_of(s, "name", "?"), VALUE_WIDTH, text_of(s, "value", "-"), from);
   if (field_true(s, "waits_for_restart"))
-    printf("WAITS FOR A RESTART: then %s\n", later);
+    printf("RESTART NEEDED to change to %s\n", later);
   else if (cJSON_HasObjectItem(s, "after_restart"))
-    printf("live; after a restart %s\n", later);
+    printf("live; after a restart: %s\n", later);
   else
-    printf("%s\n", field_true(s, "live") ? "live" : "by a restart");
+    printf("%s\n", field_true(s, "live") ? "live" : "on restart");
 }
 
 static void show_table(const cJSON *top, const cJSON *settings) {
@@ -129,11 +131,11 @@ static void show_table(const cJSON *top, const cJSON *settings) {
   cJSON_ArrayForEach(one, settings) show_one(one, width);
   if (any_set || error || (any_file && file)) printf("\n");
   if (any_set)
-    printf("What is set while running is gone at a restart: to keep it, write it into %s.\n",
+    printf("Settings changed while running are lost on restart. To keep them, add them to %s.\n",
            file ? file : "the node's flags");
   else if (any_file && file)
-    printf("The file is %s.\n", file);
-  if (error) printf("THE LAST RELOAD HAS FAILED, and changed nothing: %s\n", error);
+    printf("The configuration file is %s.\n", file);
+  if (error) printf("THE LAST RELOAD FAILED and changed nothing: %s\n", error);
 }
 
 static int show_chosen(const struct wish *w, cJSON *top, cJSON *settings) {
@@ -144,7 +146,7 @@ static int show_chosen(const struct wish *w, cJSON *top, cJSON *settings) {
   }
   if (!w->json) return show_table(top, settings), EXIT_OK;
   char *json = cJSON_PrintUnformatted(top);
-  if (!json) return cli_fail("config", EXIT_RUNTIME, "no memory");
+  if (!json) return cli_fail("config", EXIT_RUNTIME, "out of memory");
   puts(json);
   free(json);
   return EXIT_OK;
@@ -156,8 +158,9 @@ static int show(const char *address, const struct wish *w) {
   cJSON *top = code ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
   cJSON *settings = cJSON_GetObjectItemCaseSensitive(top, "settings");
   if (code == EXIT_OK)
-    code = cJSON_IsArray(settings) ? show_chosen(w, top, settings)
-                                   : cli_fail("config", EXIT_RUNTIME, "%s has answered with no settings", address);
+    code = cJSON_IsArray(settings)
+               ? show_chosen(w, top, settings)
+               : cli_fail("config", EXIT_RUNTIME, "the reply from %s contains no list of settings", address);
   cJSON_Delete(top);
   buf_free(&text);
   return code;
@@ -173,9 +176,11 @@ static bool take_wish(int argc, char **argv, struct wish *w) {
     return false;
   for (size_t i = 1; i < w->count; i++) w->values += strchr(w->rest[i], '=') != NULL;
   if ((w->values > 0) + w->reset + w->reload > 1)
-    return cli_wrong("config", "NAME=VALUE, --reset and --reload: one of them at a time");
+    return cli_wrong("config", "use only one of NAME=VALUE, --reset and --reload at a time");
   if (w->values && w->values != w->count - 1)
-    return cli_wrong("config", "either each NAME has its =VALUE, to change them, or none, to show them");
+    return cli_wrong(
+        "config",
+        "cannot mix NAME and NAME=VALUE: give a value for every name to change settings, or for none to show them");
   return !w->reset || w->count > 1 || cli_wrong("config", "--reset needs the NAME of a setting");
 }
 

@@ -49,11 +49,12 @@ static int find_tls(struct tls_context **out) {
   struct tls_settings s = cli_access_tls();
   s.anonymous = true;
   if (s.dir || s.ca) return tls_context_open(&s, out);
-  return s.cert || s.key || s.crl ? dw_fail(DW_INVALID, "TLS needs the node's authority: --tls-ca or --tls-dir")
-                                  : DW_OK;
+  return s.cert || s.key || s.crl
+             ? dw_fail(DW_INVALID, "TLS needs a CA certificate to verify the node: give --tls-ca or --tls-dir")
+             : DW_OK;
 }
 
-/* DW_NOT_FOUND: there is to be no log-in. */
+/* Returns DW_NOT_FOUND if no login was requested. */
 static int find_password(const char *user, struct secret *s) {
   char prompt[100];
   const char *file = given.password_file;
@@ -61,12 +62,15 @@ static int find_password(const char *user, struct secret *s) {
   if (!given.ask && or_variable(&file, "DABBAWAL_PASSWORD_FILE")) return secret_from_file(file, s) ? DW_INVALID : DW_OK;
   if (!given.ask) rc = secret_from_environment("DABBAWAL_PASSWORD", s);
   if (rc != DW_NOT_FOUND || (!user && !given.ask)) return rc;
-  snprintf(prompt, sizeof prompt, "Password of %.64s: ", user ? user : "default");
+  snprintf(prompt, sizeof prompt, "Password for %.64s: ", user ? user : "default");
   rc = secret_from_terminal(prompt, s);
-  return rc == DW_IO ? dw_fail_prefix(DW_INVALID, "neither --password-file nor DABBAWAL_PASSWORD is given") : rc;
+  return rc == DW_IO ? dw_fail_prefix(
+                           DW_INVALID,
+                           "cannot prompt for the password, and neither --password-file nor DABBAWAL_PASSWORD is set")
+                     : rc;
 }
 
-/* Found once, whatever comes of it: a command may make many connections. */
+/* The result, even a failure, is cached, because a command may open many connections and must prompt only once. */
 int cli_access_get(struct dial_access *out) {
   static struct dial_access access;
   static struct secret password;
@@ -91,7 +95,8 @@ void cli_access_install(void) {
   dial_set_usual(cli_access_get);
 }
 
-/* A name without a '/' is an address if it can be one, though a directory may be called 6400. */
+/* Text without a '/' is treated as an address if it parses as one, even if a directory of that name (say, 6400)
+ * exists. */
 char *cli_node(const char *text) {
   struct stat st;
   const bool path = dial_is_local(text) && !strstr(text, "://");

@@ -1,6 +1,7 @@
-/* How the command line gets into a node: options and variables that all commands have. cli_arguments takes them,
- * and replication/server/resp/client/dial.h asks for them when a connection is made: so no file is read and nobody is asked for a password by a command that
- * talks to no node. */
+/* The TLS and login options, and their environment variables, that all CLI commands share.
+ *
+ * cli_arguments parses the options. They are evaluated only when replication/server/resp/client/dial.h opens a
+ * connection, so a command that contacts no node reads no TLS files and prompts for no password. Not thread-safe. */
 #ifndef DW_CLI_ACCESS_H
 #define DW_CLI_ACCESS_H
 
@@ -11,13 +12,14 @@
 extern const struct cli_option cli_access_options[];
 extern const size_t cli_access_option_count;
 
-void cli_access_install(void); /* once, in main */
-/* What connections get that name no access, for who makes his own of it. The first call may ask for a password. DW_INVALID. */
+void cli_access_install(void); /* makes these options dial.h's default; call once, in main */
+/* Returns the default TLS context and credentials, for callers that need a modified copy. They stay valid until the
+ * process exits. The first call may prompt for a password. Fails with DW_INVALID. */
 int cli_access_get(struct dial_access *);
-struct tls_settings cli_access_tls(void); /* for who dials the port for nodes: all NULL, or what is given */
+struct tls_settings cli_access_tls(void); /* for connections to a --listen port; unset fields are NULL */
 
-/* A node as somebody has named it: as parse_address, or the path of a data directory or of its local socket. The caller frees it.
- * NULL: dw_last_error() says why. */
+/* Parses a node argument: an address (see parse_address), or the path of a data directory or of its local socket.
+ * The caller frees the result. Returns NULL on error and sets dw_last_error(). */
 char *cli_node(const char *text);
 
 #endif

@@ -11,7 +11,8 @@
 #define SUMMARY_COLUMN 21
 #define FLAG_COLUMN 26
 
-/* One that has many subcommands gets one line for them all. Returns the next row. */
+/* Prints one line of the overview and returns the next row. A command with more than three subcommands gets a single
+ * line. */
 static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
   const struct cli_command *end = c;
   while (end->name && strcmp(end->name, c->name) == 0) end++;
@@ -30,13 +31,13 @@ void help_overview(FILE *f) {
     for (const struct cli_command *c = g->commands; c->name;) c = overview_line(f, c);
   }
   fputs("\nMore\n", f);
-  prose_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "that command and its options; also COMMAND --help");
-  prose_entry(f, "help", "access", SUMMARY_COLUMN, "TLS and log-in, for all commands");
-  prose_entry(f, "help", "all", SUMMARY_COLUMN, "everything, with the exit codes; also man dabbawal");
-  prose_entry(f, "-V,", "--version", SUMMARY_COLUMN, "which version this is");
+  prose_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");
+  prose_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS and login options of all commands");
+  prose_entry(f, "help", "all", SUMMARY_COLUMN, "show all commands and exit codes, like man dabbawal");
+  prose_entry(f, "-V,", "--version", SUMMARY_COLUMN, "print the version");
 }
 
-/* Some are not in the usage already. */
+/* Returns whether the command has options that its usage line does not already show. */
 static bool has_options(const struct cli_command *c) {
   for (const struct cli_flag *o = c->flags; o->name; o++)
     if (!strstr(c->usage, o->name)) return true;
@@ -63,7 +64,7 @@ static void about_access(void) {
   list(cli_access_flags, FLAG_COLUMN);
 }
 
-/* NULL: any. Returns the traits of those that were shown. */
+/* Prints the help of the matching commands; a NULL name or sub matches all. Returns the union of their traits. */
 static unsigned about_commands(const char *name, const char *sub) {
   const struct cli_command *c;
   unsigned traits = 0, shown = 0;
@@ -93,7 +94,7 @@ int help_about(const char *name, const char *sub) {
   } else if (!cli_command_find(name, NULL)) {
     return help_unknown(name);
   } else if (about_commands(name, cli_command_find(name, sub) ? sub : NULL) & CLI_DIALS) {
-    puts("\nFor TLS and log-in (--tls-dir, --user) see dabbawal help access.");
+    puts("\nFor TLS and login options (--tls-dir, --user), see dabbawal help access.");
   }
   return EXIT_OK;
 }

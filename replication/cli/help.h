@@ -1,4 +1,4 @@
-/* What the tool says about itself, from the table of commands.h. */
+/* The CLI's help output, generated from the table in commands.h. */
 #ifndef DW_CLI_HELP_H
 #define DW_CLI_HELP_H
 
@@ -6,17 +6,18 @@
 
 #include "replication/cli/commands.h"
 
-/* A line for each command. */
+/* Prints a one-line summary of each command. */
 void help_overview(FILE *);
 
-/* On stdout: the command, or only its `sub` if it has such a one (else any word, or NULL); "access"; or "all". Returns
- * the exit code. */
+/* Prints help to stdout and returns the exit code. `name` is a command, "access" or "all". If `sub` is a subcommand
+ * of that command, only it is shown; otherwise `sub`, which may be NULL, is ignored. */
 int help_about(const char *name, const char *sub);
 
-/* Says on stderr that there is no such command, and which may be meant. Returns the exit code. */
+/* Reports an unknown command on stderr and suggests similar ones. Returns the exit code. */
 int help_unknown(const char *name);
 
-/* The ways to call it, each in a line: "dabbawal wal dump DIR [options]". `first` and `others` as in text_wrap.h. */
+/* Prints one line for each form of the command, such as "dabbawal wal dump DIR [options]". `first` is the prefix of
+ * the first line and `others` that of the remaining lines. */
 void help_usage(FILE *, const struct cli_command *, const char *first, const char *others);
 
 #endif

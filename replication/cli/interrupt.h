@@ -1,10 +1,12 @@
-/* Ctrl-C, or SIGTERM, as a wish to stop: what runs ends in good order and says how far it came. The same signal again ends the
- * process at once. Who was started to ignore it goes on ignoring it. Programs only. */
+/* Turns SIGINT and SIGTERM into a stop request, so that a command can finish cleanly and report its progress. A
+ * second signal of the same kind kills the process. A signal that was ignored at startup stays ignored. For programs
+ * only; libraries must not install signal handlers. */
 #ifndef DW_CMD_INTERRUPT_H
 #define DW_CMD_INTERRUPT_H
 
-/* From now on. A descriptor that can be read once the wish has come; -1: none could be made. */
+/* Installs the handlers. Returns a descriptor that becomes readable when a signal arrives, or -1 if it could not be
+ * created. */
 int interrupt_take(void);
-int interrupt_signal(void); /* 0: not yet */
+int interrupt_signal(void); /* the signal that arrived, or 0 if none has */
 
 #endif

@@ -1,4 +1,4 @@
-/* dabbawal: the operator's tool. commands.c lists the commands; each has its own file. */
+/* The entry point of the `dabbawal` CLI. commands.c lists the commands, and each command has its own file. */
 #include <errno.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -11,10 +11,11 @@
 #include "replication/server/process/build_info.h"
 #include "wal/base/standard_fds.h"
 
-/* What was asked for and could not be printed was not done: somebody may delete what he thinks he has a copy of. */
+/* Turns a failed write to stdout into a failing exit code. Otherwise a user might delete data in the belief that the
+ * redirected output is a complete copy. */
 static int said(int code) {
   if (!ferror(stdout) && fflush(stdout) == 0) return code;
-  fprintf(stderr, "dabbawal: what it prints could not be written: %s\n", strerror(errno));
+  fprintf(stderr, "dabbawal: cannot write to standard output: %s\n", strerror(errno));
   return code ? code : EXIT_RUNTIME;
 }
 
@@ -22,7 +23,8 @@ static bool asks_for_help(const char *arg) {
   return strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0;
 }
 
-/* Wherever it is asked for, it is about the first two words, and nothing is run. -1: it is not. */
+/* If help is requested anywhere on the command line, prints help for the first two words and returns the exit code.
+ * Returns -1 otherwise. */
 static int help(int argc, char **argv) {
   const char *words[2] = {NULL, NULL};
   bool asked = strcmp(argv[1], "help") == 0;
@@ -36,7 +38,7 @@ static int help(int argc, char **argv) {
 }
 
 int main(int argc, char **argv) {
-  standard_fds_take(); /* for good */
+  standard_fds_take(); /* never released */
   cli_access_install();
   if (argc < 2) {
     help_overview(stderr);

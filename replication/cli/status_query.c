@@ -29,11 +29,13 @@ static int make_request(const struct dial_access *a, struct buf *out) {
   return rc ? rc : buf_append(out, "\r\n", 2);
 }
 
-/* Leaves the body of the answer. */
+/* Checks the HTTP status and strips the header from `answer`, leaving the body. */
 static int take_answer(const struct dial *d, struct buf *answer) {
   char said[300];
   if (answer->len < 12 || memcmp(answer->data, "HTTP/1.", 7) != 0)
-    return dw_fail(DW_CORRUPT, "%s speaks neither RESP nor HTTP: is it the --resp or --http port?", d->address);
+    return dw_fail(DW_CORRUPT,
+                   "%s answered with neither RESP nor HTTP; check that this is the node's --resp or --http port",
+                   d->address);
   const char *text = (const char *)answer->data, *split = memmem(text, answer->len, "\r\n\r\n", 4);
   const size_t head = split ? (size_t)(split + 4 - text) : answer->len;
   if (split && memcmp(text + 8, " 200", 4) == 0) {
@@ -42,8 +44,7 @@ static int take_answer(const struct dial *d, struct buf *answer) {
   }
   snprintf(said, sizeof said, "%.3s %.*s", text + 9, (int)(answer->len - head), text + head);
   said[strcspn(said, "\r\n")] = 0;
-  return dw_fail(DW_CORRUPT, "%s: GET /status is answered with '%.9s%s'%s", d->address, text, said,
-                 dial_advice(d, said));
+  return dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->address, text, said, dial_advice(d, said));
 }
 
 static int ask_http(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *body) {
@@ -53,7 +54,7 @@ static int ask_http(const char *address, const struct dial_access *access, unsig
   if (rc == DW_OK) rc = make_request(&d.access, &request);
   body->len = 0;
   for (size_t n = request.len; rc == DW_OK; n = 0)
-    rc = body->len > ANSWER_MAX ? dw_fail(DW_CORRUPT, "%s: the answer does not end", address)
+    rc = body->len > ANSWER_MAX ? dw_fail(DW_CORRUPT, "%s: the HTTP reply is too large to be a node status", address)
                                 : dial_exchange(&d, request.data, n, body, timeout_ms);
   if (rc == DW_CLOSED) rc = take_answer(&d, body);
   dial_close(&d);
@@ -61,7 +62,8 @@ static int ask_http(const char *address, const struct dial_access *access, unsig
   return rc;
 }
 
-/* JSON has tabs and line ends only between its tokens, where a blank does as well. */
+/* Turns the JSON into one printable line. Valid JSON has tabs and newlines only between tokens, so spaces can
+ * replace them. */
 static int make_line(struct buf *json) {
   for (size_t i = 0; i < json->len; i++)
     if (json->data[i] < ' ') json->data[i] = json->data[i] && strchr("\t\n\r", json->data[i]) ? ' ' : '?';
@@ -73,7 +75,7 @@ static int make_line(struct buf *json) {
   return DW_OK;
 }
 
-/* RESP first; what does not understand it, or closes on it, is asked by HTTP. */
+/* Tries RESP first, and falls back to HTTP if the reply is not RESP or the connection is closed. */
 int ask_status(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *json,
                bool *by_http) {
   char kind = 0;
@@ -84,7 +86,7 @@ int ask_status(const char *address, const struct dial_access *access, unsigned t
   return rc ? rc : make_line(json);
 }
 
-/* Lists are searched for each element of others. cJSON bounds the depth. */
+/* Limits the size of arrays and objects, because callers compare lists in quadratic time. cJSON limits the depth. */
 static bool is_modest(const cJSON *o) {
   size_t count = 0;
   for (const cJSON *one = o->child; one; one = one->next)
@@ -103,7 +105,7 @@ cJSON *ask_parse(const char *address, const char *json) {
   cJSON *o = ask_json(json);
   if (field_is_status(o)) return o;
   cJSON_Delete(o);
-  dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
+  dw_fail(DW_CORRUPT, "%s: the reply is not a dabbawal node status", address);
   return NULL;
 }
 

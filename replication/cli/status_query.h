@@ -1,4 +1,4 @@
-/* Asking a node for its status at its RESP or HTTP port, whichever it is. */
+/* Fetches a node's status from its RESP or HTTP port, detecting the protocol automatically. */
 #ifndef DW_CLI_ASK_H
 #define DW_CLI_ASK_H
 
@@ -7,17 +7,20 @@
 #include "replication/server/resp/client/dial.h"
 #include "replication/server/status/findings.h"
 
-/* `json` gets the answer, terminated, as one line without control characters; it is the caller's to free. Access NULL:
- * the usual one. timeout_ms is for each step. Errors name the address. */
+/* Fetches the status, blocking until it arrives. Stores it in `json` as one NUL-terminated line without control
+ * characters; the caller frees the buffer. A NULL access means the default (dial.h). timeout_ms applies to each step
+ * separately. Error messages include the address. */
 int ask_status(const char *address, const struct dial_access *, unsigned timeout_ms, struct buf *json, bool *by_http);
 
-/* NULL: it is no JSON, or has an array or object of more than 1024 elements, as no node has. cJSON_Delete it. */
+/* Parses JSON; free the result with cJSON_Delete. Returns NULL if the text is not JSON or has an array or object
+ * with more than 1024 elements, which no real node sends. */
 cJSON *ask_json(const char *json);
-/* NULL, with a message that names the address: it is no status of dabbawal. cJSON_Delete it. */
+/* Like status_query_parse_json, but also checks that the JSON is a node status. On failure, returns NULL and sets an
+ * error message that includes the address. */
 cJSON *ask_parse(const char *address, const char *json);
 
-/* The options for getting into nodes that this command was given, as findings_new wants them: so commands that it
- * prints get in, too. No password is among them. */
+/* Formats this command's connection options as shell words for findings_new, so that the commands it suggests can
+ * connect too. Never includes a password. */
 void ask_options(char out[COMMAND_BYTES]);
 
 #endif

@@ -1,4 +1,4 @@
-/* dabbawal upgrade: which formats the nodes of a cluster read, and the last word on the step to the next one. */
+/* `dabbawal upgrade`: shows which data formats the nodes of a cluster can read, and forces the format upgrade. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
-#define STEP_MS 120000u /* it may wait for followers, twice */
+#define STEP_MS 120000u /* the primary may have to wait for its followers twice */
 
 static const char *text_of(const cJSON *o, const char *name) {
   char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
@@ -33,9 +33,9 @@ static void show_node(const cJSON *n, int newest) {
   if (reads)
     printf("reads up to format %d", reads);
   else
-    printf(met ? "has not said what it reads" : "has never answered");
+    printf(met ? "has not reported which formats it can read" : "has never answered");
   if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(n, "holds_up")))
-    printf(reads < newest ? "  HOLDS IT UP" : ", a follower of it less, which HOLDS IT UP");
+    printf(reads < newest ? "  BLOCKS THE UPGRADE" : ", but one of its followers does not, which BLOCKS THE UPGRADE");
   printf("\n");
 }
 
@@ -48,19 +48,19 @@ static int show(const char *address) {
   const int format = number_of(o, "format"), reads = number_of(o, "format_reads");
   int code = EXIT_OK;
   if (!format) {
-    code = cli_fail("upgrade", EXIT_RUNTIME, "%s is of a release that knows format 1 only", address);
+    code = cli_fail("upgrade", EXIT_RUNTIME, "%s runs an older release that supports only format 1", address);
   } else {
     const cJSON *one;
     const char *who = text_of(o, "upgrade_waits_for");
-    printf("%s %s: log and store are of format %d, it reads up to %d\n", text_of(o, "role"), text_of(o, "node_id"),
-           format, reads);
+    printf("%s %s: the log and the store use format %d; this node reads up to format %d\n", text_of(o, "role"),
+           text_of(o, "node_id"), format, reads);
     cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(o, "upgrade_nodes")) show_node(one, reads);
     if (format >= reads)
-      printf("The step to format %d is done.\n", reads);
+      printf("The upgrade to format %d is complete.\n", reads);
     else if (*who)
-      printf("Format %d waits for %s.\n", reads, who);
+      printf("The upgrade to format %d is waiting for %s.\n", reads, who);
     else
-      printf("Format %d begins when something needs it.\n", reads);
+      printf("The upgrade to format %d will happen when a feature first needs it.\n", reads);
   }
   cJSON_Delete(o);
   buf_free(&json);
@@ -75,7 +75,7 @@ static int finish(const char *address) {
     code = cli_fail("upgrade finish", EXIT_RUNTIME, "%s", dw_last_error());
   else
     printf(
-        "%.*s\nThere is no way back: nodes and programs of older releases can't read this cluster's data any more.\n",
+        "%.*s\nThis cannot be undone: nodes and programs of older releases can no longer read this cluster's data.\n",
         (int)text.len, (const char *)text.data);
   buf_free(&text);
   return code;
@@ -86,7 +86,8 @@ int cli_upgrade(int argc, char **argv) {
   size_t n;
   if (!cli_arguments("upgrade", argc, argv, NULL, 0, rest, 1, 2, &n)) return EXIT_CONFIG;
   if (n == 2 && strcmp(rest[0], "finish") != 0) {
-    cli_wrong("upgrade", "unknown command '%.50s': finish HOST:PORT, or HOST:PORT alone", rest[0]);
+    cli_wrong("upgrade", "unknown command '%.50s': expected 'upgrade HOST:PORT' or 'upgrade finish HOST:PORT'",
+              rest[0]);
     return EXIT_CONFIG;
   }
   char *address = cli_node(rest[n - 1]);

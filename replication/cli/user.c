@@ -1,5 +1,5 @@
-/* dabbawal user: the rules of ACL SETUSER for people who do not want to learn them, and passwords that `ps` does not
- * show. docs/operations/security/users.md. */
+/* `dabbawal user`: a simpler front end to ACL SETUSER that also keeps passwords out of `ps`. See
+ * docs/operations/security/users.md. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +23,7 @@ struct asked {
   bool no_password, keep;
 };
 
-/* A command in the making. */
+/* The arguments of the ACL command that is being built. */
 struct words {
   size_t count;
   char at[WORDS_MAX][SECRET_BYTES + 8];
@@ -40,7 +40,7 @@ static void begin(struct words *w, const char *subcommand, const char *name) {
   if (name) add(w, "", name);
 }
 
-/* text may be NULL. */
+/* Sends the command and wipes it, since it may contain a password. `text` receives the reply and may be NULL. */
 static int send_words(const struct asked *a, struct words *w, char *kind, struct buf *text) {
   const void *argv[WORDS_MAX];
   size_t argl[WORDS_MAX];
@@ -59,14 +59,15 @@ static int change(const struct asked *a, struct words *w) {
   return code;
 }
 
-/* ACL SETUSER makes whom it does not find: a slip of the finger would be a new user, or would change an old one. */
+/* Fails unless the user's existence matches `there`. ACL SETUSER both creates and updates, so without this check a
+ * typo could create a new user or change an existing one. */
 static int expect(const struct asked *a, bool there) {
   struct words w;
   char kind = 0;
   begin(&w, "GETUSER", a->name);
   const int code = send_words(a, &w, &kind, NULL);
   if (code || (kind != '_') == there) return code;
-  return cli_fail("user", EXIT_RUNTIME, "there is %s user %s%s; nothing was done", there ? "no" : "a", a->name,
+  return cli_fail("user", EXIT_RUNTIME, "there is %s user %s%s; nothing was changed", there ? "no" : "a", a->name,
                   there ? "" : " already");
 }
 
@@ -76,15 +77,16 @@ static int add_password(const struct asked *a, struct words *w) {
                             : secret_from_environment("DABBAWAL_NEW_PASSWORD", &password);
   if (rc == DW_NOT_FOUND && !a->password_file) {
     rc = secret_from_terminal("New password: ", &password);
-    if (rc == DW_OK) rc = secret_from_terminal("Once more: ", &again);
-    if (rc == DW_OK && strcmp(password.text, again.text) != 0) rc = dw_fail(DW_INVALID, "the two differ");
+    if (rc == DW_OK) rc = secret_from_terminal("Repeat the password: ", &again);
+    if (rc == DW_OK && strcmp(password.text, again.text) != 0) rc = dw_fail(DW_INVALID, "the passwords do not match");
   }
   if (rc == DW_OK) add(w, ">", password.text);
   secret_wipe(&password);
   secret_wipe(&again);
   if (rc == DW_OK) return EXIT_OK;
   return cli_fail("user", EXIT_CONFIG,
-                  "no new password (--new-password-file, DABBAWAL_NEW_PASSWORD or the terminal): %s", dw_last_error());
+                  "cannot read the new password from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal: %s",
+                  dw_last_error());
 }
 
 static void add_rights(struct words *w, const char *sign, unsigned rights) {
@@ -143,7 +145,7 @@ static int user_grant(const struct asked *a) {
   return code ? code : change(a, &w);
 }
 
-/* A right goes with its patterns: else they would come back with it. */
+/* Revoking a permission also removes its patterns; otherwise a later grant would bring them back. */
 static int user_revoke(const struct asked *a) {
   static const char *const signs[] = {"", "-%R~", "-%W~", "-~"};
   const bool whole = !a->keys && !a->channels;
@@ -165,7 +167,8 @@ static int change_commands(const struct asked *a, const char *sign) {
   begin(&w, "SETUSER", a->name);
   for (const char *at = a->commands;; at++) {
     const size_t n = strcspn(at, ",");
-    if (w.count == WORDS_MAX) return cli_fail("user", EXIT_CONFIG, "too many commands; nothing was done");
+    if (w.count == WORDS_MAX)
+      return cli_fail("user", EXIT_CONFIG, "too many commands in the list; nothing was changed");
     snprintf(name, sizeof name, "%.*s", (int)n, at);
     if (!isalpha((unsigned char)name[0]) && strcmp(name, "@" DANGEROUS_CATEGORY) != 0)
       return cli_fail("user", EXIT_CONFIG, "'%s' is not a command or @dangerous; use grant or revoke for permissions",
@@ -214,13 +217,14 @@ static int user_list(const struct asked *a) {
     puts(line);
   }
   buf_free(&text);
-  if (code == EXIT_OK && fflush(stdout) != 0) code = cli_fail("user", EXIT_RUNTIME, "the list could not be written");
+  if (code == EXIT_OK && fflush(stdout) != 0)
+    code = cli_fail("user", EXIT_RUNTIME, "cannot write the user list to standard output");
   return code;
 }
 
 /* ---- arguments --------------------------------------------------------------------------------------- */
 
-/* all: what that word stands for. */
+/* `all` is the set of permissions that the word "all" stands for. */
 static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
   for (const char *at = text;; at++) {
     const size_t n = strcspn(at, ",");
@@ -228,7 +232,7 @@ static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
     for (size_t i = 0; category_at(i, &right); i++)
       if (strlen(category_at(i, NULL)) == n && strncmp(at, category_at(i, NULL), n) == 0) found = right;
     if (!found)
-      return cli_wrong("user", "'%.*s' is no right: there are read, write, admin, monitor, replicate and all",
+      return cli_wrong("user", "'%.*s' is not a permission: expected read, write, admin, monitor, replicate or all",
                        (int)(n < 50 ? n : 50), at);
     *rights |= found;
     if (!*(at += n)) return true;
@@ -238,15 +242,16 @@ static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
 static bool check_words(const struct asked *a) {
   const char *const patterns[] = {a->keys, a->channels};
   if (a->name && !user_name_valid(a->name, strlen(a->name)))
-    return cli_wrong("user", "a name has 1 to %u visible characters of ASCII, and does not begin with '('",
+    return cli_wrong("user", "a user name must have 1 to %u visible ASCII characters and must not start with '('",
                      USER_NAME_BYTES - 1);
   for (size_t i = 0; i < 2; i++) {
     if (patterns[i] && !pattern_valid(patterns[i], strlen(patterns[i])))
-      return cli_wrong("user", "a pattern has 1 to %u bytes, and no white space", PATTERN_MAX);
+      return cli_wrong("user", "a key or channel pattern must have 1 to %u bytes and no white space", PATTERN_MAX);
     if (patterns[i] && !(a->rights & READ_AND_WRITE))
-      return cli_wrong("user", "--keys and --channels go with the rights read and write");
+      return cli_wrong("user", "--keys and --channels require the read or write permission in RIGHTS");
   }
-  return !(a->no_password && a->password_file) || cli_wrong("user", "either --no-password or --new-password-file");
+  return !(a->no_password && a->password_file) ||
+         cli_wrong("user", "--no-password and --new-password-file cannot be used together");
 }
 
 int cli_user(int argc, char **argv) {
@@ -269,7 +274,7 @@ int cli_user(int argc, char **argv) {
   while (v < sizeof verbs / sizeof *verbs && (argc < 2 || strcmp(argv[1], verbs[v].name) != 0)) v++;
   if (v == sizeof verbs / sizeof *verbs)
     return cli_fail("user", EXIT_CONFIG,
-                    "add, grant, revoke, deny, allow, password, delete or list: see dabbawal user --help");
+                    "expected add, grant, revoke, deny, allow, password, delete or list: see dabbawal user --help");
   if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
                      verbs[v].least, verbs[v].most, &n))
     return EXIT_CONFIG;

@@ -1,15 +1,14 @@
-/* The tables for the shells' completion. The templates have the logic; here is what may be typed where.
+/* Generates the data for shell completion: what may be typed where. The logic is in the templates.
  *
- * What a value or the arguments of a command may be is read off the placeholders of its usage, and given to the shells
- * as a list of words, in which @file and @dir stand for the names of files and of directories.
- */
+ * The candidates for an option's value or a command's arguments are derived from the placeholders in its usage. They
+ * are passed to the shell as a list of words, in which @file and @dir stand for file and directory names. */
 #include <string.h>
 
 #include "replication/cli/commands.h"
 #include "replication/manual/parts.h"
 
 struct offer {
-  char words[4000]; /* a blank before each */
+  char words[4000]; /* each word is preceded by a space */
 };
 
 static void add(struct offer *o, const char *word, size_t n) {
@@ -21,7 +20,7 @@ static bool is(const char *s, size_t n, const char *word) {
   return strlen(word) == n && memcmp(s, word, n) == 0;
 }
 
-/* `node`: HOST:PORT may be a data directory. */
+/* If `node` is true, a data directory may be given instead of HOST:PORT. */
 static struct offer offer_for(const char *usage, bool node) {
   struct offer o = {""};
   bool files = false, dirs = false;
@@ -42,7 +41,7 @@ static struct offer arguments_of(const struct cli_command *c) {
   return offer_for(c->usage, c->traits & CLI_DIALS);
 }
 
-/* How a shell is told things. `where` is a daemon's name, "dabbawal", or that and a command's words. */
+/* The output syntax of one shell. `where` is a daemon's name, "dabbawal", or "dabbawal" followed by a command. */
 struct shell {
   void (*begin)(FILE *, const char *where);
   void (*command)(FILE *, const char *where, const char *word, const char *summary);
@@ -51,7 +50,8 @@ struct shell {
   const char *end;
 };
 
-/* Between single quotes, up to where the details begin; a backslash before each of `special`. */
+/* Writes `text` up to its first ';' for use inside single quotes, with a backslash before each character in
+ * `special`. */
 static void describe(FILE *f, const char *text, const char *quote, const char *special) {
   for (; *text && *text != ';'; text++)
     if (*text == '\'')
@@ -174,7 +174,7 @@ static void daemon_options(FILE *f, const struct shell *s, enum daemon_kind kind
   fputs(s->end, f);
 }
 
-/* What follows the command's name, or the name and its sub. `c` NULL: only a sub can. */
+/* Writes the completions that follow a command or subcommand. If `c` is NULL, only a subcommand can follow. */
 static void place(FILE *f, const struct shell *s, const char *title, const struct cli_command *c) {
   const struct cli_command *sub;
   char where[80];
@@ -188,7 +188,7 @@ static void place(FILE *f, const struct shell *s, const char *title, const struc
     for (const struct cli_flag *o = cli_access_flags; o->name && (c->traits & CLI_DIALS); o++) s->option(f, where, o);
     s->arguments(f, where, &arguments);
   }
-  s->option(f, where, &(struct cli_flag){"--help", NULL, "show what it does and takes"});
+  s->option(f, where, &(struct cli_flag){"--help", NULL, "show the help for this command"});
   fputs(s->end, f);
 }
 
@@ -198,9 +198,9 @@ static void tool(FILE *f, const struct shell *s) {
   for (size_t i = 0; (c = cli_command_at(i)); i++)
     if (c == cli_command_find(c->name, NULL))
       s->command(f, "dabbawal", c->name, c->sub ? cli_command_subs(c).text : c->summary);
-  s->command(f, "dabbawal", "help", "show what a command does and takes");
+  s->command(f, "dabbawal", "help", "show the help for a command");
   s->option(f, "dabbawal", &(struct cli_flag){"--help", NULL, "list the commands"});
-  s->option(f, "dabbawal", &(struct cli_flag){"--version", NULL, "say which version this is"});
+  s->option(f, "dabbawal", &(struct cli_flag){"--version", NULL, "print the version"});
   fputs(s->end, f);
   for (size_t i = 0; (c = cli_command_at(i)); i++) {
     if (c->sub && c == cli_command_find(c->name, NULL)) place(f, s, c->name, NULL);

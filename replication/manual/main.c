@@ -1,5 +1,5 @@
-/* make-manual TEMPLATE FILE DATE: runs while dabbawal is built, and is not installed. It copies a template: a line that
- * is @PART@ becomes that part (parts.h), @version@ and @date@ become what they say. */
+/* make-manual TEMPLATE FILE DATE: a build tool that is not installed. It copies a template, replacing each line of
+ * the form @PART@ with that generated part (parts.h), and @version@ and @date@ with their values. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +30,7 @@ static bool skip(const char **text, const char *word) {
   return there;
 }
 
-/* False: it names a part that there is not. */
+/* Returns false if the line names an unknown part. */
 static bool write_line(FILE *out, const char *line, const char *date) {
   for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
     if (strcmp(line, parts[i].line) == 0) {
@@ -58,7 +58,7 @@ static int copy(FILE *in, FILE *out, const char *template, const char *date) {
   size_t cap = 0;
   int code = EXIT_OK;
   while (code == EXIT_OK && getline(&line, &cap, in) > 0)
-    if (!write_line(out, line, date)) code = fail(line, "there is no such part");
+    if (!write_line(out, line, date)) code = fail(line, "the template names an unknown part");
   free(line);
   return ferror(in) ? fail(template, strerror(errno)) : code;
 }
@@ -73,6 +73,6 @@ int main(int argc, char **argv) {
   if (!out) return code;
   const bool lost = ferror(out);
   if (fclose(out) || lost) code = fail(argv[2], strerror(errno));
-  if (code) remove(argv[2]); /* else make would take half of it for up to date */
+  if (code) remove(argv[2]); /* otherwise make would treat the partial file as up to date */
   return code;
 }

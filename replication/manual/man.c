@@ -1,11 +1,11 @@
-/* The tables in roff, with the macros of man(7). */
+/* Formats the command and option tables as roff, with the man(7) macros. */
 #include <ctype.h>
 #include <string.h>
 
 #include "replication/cli/commands.h"
 #include "replication/manual/parts.h"
 
-/* n bytes in which nothing means anything to roff, and that can be copied from the page into a shell. */
+/* Writes n bytes, escaped so that roff prints them literally and they can be pasted into a shell. */
 static void literal(FILE *f, const char *s, size_t n) {
   if (n && *s == '.') fputs("\\&", f);
   for (; n; n--, s++) switch (*s) {
@@ -23,7 +23,7 @@ static void in_font(FILE *f, char font, const char *s, size_t n) {
   fputs("\\fR", f);
 }
 
-/* n bytes, with options and `commands` in bold. */
+/* Writes n bytes, with options and `commands` in bold. */
 static void marked(FILE *f, const char *s, size_t n) {
   for (const char *end = s + n, *tick; s < end; s += n) {
     if (*s == '`' && (tick = memchr(s + 1, '`', (size_t)(end - s - 1)))) {
@@ -39,9 +39,9 @@ static void marked(FILE *f, const char *s, size_t n) {
   }
 }
 
-/* Running text, a few words in each line; `next` is the macro between two paragraphs. */
+/* Writes running text, a few words per line. `next` is the macro that separates paragraphs. */
 static void text(FILE *f, const char *s, const char *next) {
-  enum { WORDS_UP_TO = 30 }; /* with the last word and its escapes a line stays below the 80 bytes that mandoc likes */
+  enum { WORDS_UP_TO = 30 }; /* keeps lines, with the last word and its escapes, below mandoc's limit of 80 bytes */
   while (*s) {
     size_t n = 0;
     for (bool quoted = false; s[n] && s[n] != '\n' && (s[n] != ' ' || quoted || n < WORDS_UP_TO); n++)

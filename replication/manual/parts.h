@@ -1,5 +1,6 @@
-/* The parts of man pages, completion and sample file that are made of the two tables: the daemons' options
- * (replication/server/config/config_table.c) and the tool's commands (cli/commands.c). main.c puts them into the templates. */
+/* The generated parts of the man pages, shell completions and sample configuration file. They come from two tables:
+ * the daemons' options (replication/server/config/config_table.c) and the CLI's commands
+ * (replication/cli/commands.c). main.c inserts them into the templates and checks the stream for write errors. */
 #ifndef DW_MANUAL_PARTS_H
 #define DW_MANUAL_PARTS_H
 
@@ -19,7 +20,8 @@ void man_settings(FILE *);
 
 /* sample.c */
 void sample_settings(FILE *);
-/* Sentences: what it takes, who needs it, and whether it changes while running. */
+/* Writes sentences about an option into `out`: the values it accepts (if `what_it_takes`), which daemon needs it,
+ * and whether it can be changed at run time. */
 void sample_terms(const struct option *, bool what_it_takes, char *out, size_t cap);
 
 /* completion.c */

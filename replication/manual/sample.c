@@ -1,4 +1,5 @@
-/* The settings of the sample file: for each a comment, and `#name = default`, or `#name =` where it has none. */
+/* Writes the settings of the sample configuration file: a comment for each, then `#name = default`, or `#name =` if
+ * there is no default. */
 #include <string.h>
 
 #include "replication/manual/parts.h"
@@ -8,12 +9,12 @@ void sample_terms(const struct option *o, bool what_it_takes, char *out, size_t 
   const struct option_facts facts = option_facts(o);
   const char *takes = facts.words[0] ? facts.words : facts.range[0] ? facts.range : o->arg ? o->arg : "yes|no";
   const char *who = o->kinds == DAEMON_FOLLOWER     ? "For dabbawal-follower only. "
-                    : o->required == DAEMON_PRIMARY ? "A primary needs it. "
+                    : o->required == DAEMON_PRIMARY ? "Required on a primary. "
                     : o->required                   ? "Required. "
                                                     : "";
   char first[sizeof facts.words + 10] = "";
   if (what_it_takes) snprintf(first, sizeof first, "Takes %s%s ", takes, takes[strlen(takes) - 1] == '.' ? "" : ".");
-  snprintf(out, cap, "%s%s%s", first, who, o->live ? "Changes while running." : "A change needs a restart.");
+  snprintf(out, cap, "%s%s%s", first, who, o->live ? "Can be changed while running." : "A change needs a restart.");
 }
 
 void sample_settings(FILE *f) {

@@ -18,15 +18,15 @@
 #include "wal/base/status.h"
 
 #define KEY_FILE "ca.key"
-#define EARLY_S 3600 /* for clocks that are behind this one */
+#define EARLY_S 3600 /* certificates are backdated by this much to tolerate clock skew */
 
 struct authority {
   const char *dir;
   int lock;
   X509 *cert;
   EVP_PKEY *key;
-  X509_CRL *revoked; /* NULL: there is no list yet */
-  BIO *other_lists;  /* those of other authorities in ca.crl, as PEM */
+  X509_CRL *revoked; /* NULL if there is no revocation list yet */
+  BIO *other_lists;  /* the lists of other CAs in ca.crl, as PEM */
 };
 
 X509 *authority_cert(const struct authority *a) {
@@ -35,7 +35,7 @@ X509 *authority_cert(const struct authority *a) {
 
 /* ---- certificates --------------------------------------------------------------------------------------- */
 
-/* NULL for keys that bring their own. */
+/* Returns NULL for key types that have a built-in digest. */
 static const EVP_MD *digest_for(const EVP_PKEY *key) {
   return EVP_PKEY_is_a(key, "ED25519") || EVP_PKEY_is_a(key, "ED448") ? NULL : EVP_sha256();
 }
@@ -45,7 +45,7 @@ static bool add_name(X509 *cert, int nid, const char *text) {
                                     -1, 0);
 }
 
-/* `value` is in the language of OpenSSL's configuration, so never a user's. */
+/* `value` uses OpenSSL's configuration syntax, so it must never come from user input. */
 static bool add_extension(X509 *cert, X509 *issuer, int nid, const char *value) {
   X509V3_CTX context;
   X509V3_set_ctx(&context, issuer, cert, NULL, NULL, 0);
@@ -55,7 +55,8 @@ static bool add_extension(X509 *cert, X509 *issuer, int nid, const char *value) 
   return added;
 }
 
-/* With a serial number drawn at random, its days, the key and the cluster. NULL: OpenSSL says why. */
+/* Creates an unsigned certificate with a random serial number, the validity period, the key and the cluster name.
+ * Returns NULL on failure, with the reason in OpenSSL's error queue. */
 static X509 *begin_cert(EVP_PKEY *key, const char *cluster, int days) {
   X509 *cert = key ? X509_new() : NULL;
   BIGNUM *serial = BN_new();
@@ -109,12 +110,13 @@ static int add_host(GENERAL_NAMES *names, const char *host) {
   const size_t n = strlen(host), bracket = n > 2 && host[0] == '[' && host[n - 1] == ']';
   snprintf(bare, sizeof bare, "%.*s", (int)(n - 2 * bracket), host + bracket);
   if (inet_pton(AF_INET, bare, ip) == 1 || inet_pton(AF_INET6, bare, ip) == 1)
-    return memcmp(ip, any, sizeof ip) != 0
-               ? add_alternative(names, GEN_IPADD, bare)
-               : dw_fail(DW_INVALID, "nobody dials %s: give the names and addresses by which others reach the node",
-                         host);
+    return memcmp(ip, any, sizeof ip) != 0 ? add_alternative(names, GEN_IPADD, bare)
+                                           : dw_fail(DW_INVALID,
+                                                     "%s is a wildcard address that clients cannot connect to; give "
+                                                     "the host names and addresses by which others reach the node",
+                                                     host);
   if (is_host_name(host)) return add_alternative(names, GEN_DNS, host);
-  return dw_fail(DW_INVALID, "'%.100s' is neither the name of a host nor an address; it has no port here", host);
+  return dw_fail(DW_INVALID, "'%.100s' is not a host name or IP address; give it without a port", host);
 }
 
 static int add_alternatives(X509 *cert, const char *mark, const struct holder *h) {
@@ -122,7 +124,7 @@ static int add_alternatives(X509 *cert, const char *mark, const struct holder *h
   int rc = names ? add_alternative(names, GEN_URI, mark) : dw_fail_nomem(0);
   for (size_t i = 0; rc == DW_OK && i < h->host_count; i++) rc = add_host(names, h->hosts[i]);
   if (rc == DW_OK && X509_add1_ext_i2d(cert, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) != 1)
-    rc = pem_fail(DW_IO, "the names of the certificate");
+    rc = pem_fail(DW_IO, "cannot add the host names to the certificate");
   GENERAL_NAMES_free(names);
   return rc;
 }
@@ -139,7 +141,8 @@ static int cluster_of(const struct authority *a, char out[CERT_CLUSTER_BYTES]) {
   const bool fits = n > 0 && n < CERT_CLUSTER_BYTES;
   if (fits) snprintf(out, CERT_CLUSTER_BYTES, "%.*s", n, text);
   OPENSSL_free(text);
-  return fits ? DW_OK : dw_fail(DW_INVALID, "the authority in %s names no cluster: give --cluster-name", a->dir);
+  return fits ? DW_OK
+              : dw_fail(DW_INVALID, "the CA certificate in %s has no cluster name; give --cluster-name", a->dir);
 }
 
 static int make_holder(const struct authority *a, const struct holder *h, EVP_PKEY *key, X509 **out) {
@@ -150,7 +153,7 @@ static int make_holder(const struct authority *a, const struct holder *h, EVP_PK
   if (rc) return rc;
   X509 *cert = *out = begin_cert(key, cluster, h->days);
   const ASN1_TIME *end = X509_get0_notAfter(a->cert);
-  if (!cert) return pem_fail(DW_IO, "a new certificate");
+  if (!cert) return pem_fail(DW_IO, "cannot create the certificate");
   if ((rc = add_alternatives(cert, mark, h))) return rc;
   const bool made =
       (ASN1_TIME_compare(X509_get0_notAfter(cert), end) <= 0 || X509_cmp_current_time(end) < 0 ||
@@ -160,16 +163,17 @@ static int make_holder(const struct authority *a, const struct holder *h, EVP_PK
       add_extension(cert, a->cert, NID_key_usage, "critical,digitalSignature") &&
       add_extension(cert, a->cert, NID_ext_key_usage, h->kind == CERT_NODE ? "serverAuth,clientAuth" : "clientAuth") &&
       sign_cert(cert, a->cert, a->key);
-  return made ? DW_OK : pem_fail(DW_IO, "a new certificate");
+  return made ? DW_OK : pem_fail(DW_IO, "cannot sign the certificate");
 }
 
 static int make_dir(const char *path, bool inherits_owner) {
-  if (mkdir(path, 0700) != 0) return errno == EEXIST ? DW_OK : dw_fail_errno(errno, "make %s", path);
+  if (mkdir(path, 0700) != 0) return errno == EEXIST ? DW_OK : dw_fail_errno(errno, "create directory %s", path);
   const int rc = inherits_owner ? pem_adopt_directory(path) : DW_OK;
   return rc ? rc : env_sync_parent(env_posix(), path);
 }
 
-/* On record first: nobody holds a certificate that can't be revoked. */
+/* Writes the subject's files. The certificate is recorded in issued/ first, so that every certificate in use can be
+ * revoked. */
 static int hand_out(const struct authority *a, X509 *cert, EVP_PKEY *key, const char *path) {
   char issued[PATH_MAX], serial[AUTHORITY_SERIAL_BYTES], name[80];
   int rc = pem_path(issued, a->dir, AUTHORITY_ISSUED);
@@ -188,12 +192,13 @@ static int hand_out(const struct authority *a, X509 *cert, EVP_PKEY *key, const 
 int authority_issue(struct authority *a, const struct holder *h, char path[PATH_MAX]) {
   char name[CERT_NAME_BYTES + 8];
   X509 *cert = NULL;
-  if (strchr(h->name, '/')) return dw_fail(DW_INVALID, "the name is that of a directory, too, and can have no '/'");
+  if (strchr(h->name, '/'))
+    return dw_fail(DW_INVALID, "the name must not contain '/', because it becomes part of a directory name");
   snprintf(name, sizeof name, "%s-%s", kind_word(h->kind), h->name);
   int rc = pem_path(path, a->dir, name);
   if (rc) return rc;
   if (!h->renew && (pem_exists(path, TLS_FILE_KEY) || pem_exists(path, TLS_FILE_CERT)))
-    return dw_fail(DW_INVALID, "%s is there already, and stays as it is; --renew replaces its key and certificate",
+    return dw_fail(DW_INVALID, "%s already exists and was not changed; use --renew to replace its key and certificate",
                    path);
   EVP_PKEY *key = EVP_EC_gen("P-256");
   rc = make_holder(a, h, key, &cert);
@@ -216,7 +221,8 @@ static bool have_list(struct authority *a) {
 }
 
 int authority_revoke(struct authority *a, X509 *cert) {
-  if (X509_verify(cert, a->key) != 1) return dw_fail(DW_INVALID, "another authority than that in %s signed it", a->dir);
+  if (X509_verify(cert, a->key) != 1)
+    return dw_fail(DW_INVALID, "the certificate was not signed by the CA in %s", a->dir);
   X509_REVOKED *entry = X509_REVOKED_new();
   ASN1_TIME *now = X509_time_adj_ex(NULL, 0, 0, NULL);
   const bool added = entry && now && have_list(a) &&
@@ -224,7 +230,7 @@ int authority_revoke(struct authority *a, X509 *cert) {
                      X509_REVOKED_set_revocationDate(entry, now) && X509_CRL_add0_revoked(a->revoked, entry);
   ASN1_TIME_free(now);
   if (!added) X509_REVOKED_free(entry);
-  return added ? DW_OK : pem_fail(DW_IO, "the revocation list");
+  return added ? DW_OK : pem_fail(DW_IO, "cannot add the certificate to the revocation list");
 }
 
 static bool name_signer(X509_CRL *list, X509 *signer) {
@@ -236,7 +242,7 @@ static bool name_signer(X509_CRL *list, X509 *signer) {
   return added;
 }
 
-/* It holds as long as the authority: nobody has to come back to keep a cluster running. */
+/* The list is valid as long as the CA, so that a cluster keeps running without periodic re-signing. */
 static bool sign_list(struct authority *a) {
   X509_CRL *list = a->revoked;
   ASN1_TIME *from = X509_time_adj_ex(NULL, 0, -EARLY_S, NULL);
@@ -258,7 +264,7 @@ static bool sign_list(struct authority *a) {
 int authority_publish(struct authority *a) {
   char path[PATH_MAX];
   if (!have_list(a) || !sign_list(a) || !PEM_write_bio_X509_CRL(a->other_lists, a->revoked))
-    return pem_fail(DW_IO, "the revocation list");
+    return pem_fail(DW_IO, "cannot sign the revocation list");
   int rc = pem_write(a->dir, TLS_FILE_REVOKED, a->other_lists, 0644);
   DIR *dir = rc ? NULL : opendir(a->dir);
   if (!dir) return rc ? rc : dw_fail_errno(errno, "list %s", a->dir);
@@ -282,7 +288,7 @@ void authority_close(struct authority *a) {
   free(a);
 }
 
-/* NULL: the message says why. */
+/* Opens the CA's directory and, if `signs`, locks it. Returns NULL on failure and sets dw_last_error(). */
 static struct authority *enter(const char *dir, bool signs) {
   struct authority *a = calloc(1, sizeof *a);
   if (!a) return dw_fail_nomem(sizeof *a), NULL;
@@ -305,7 +311,7 @@ static int make_authority(struct authority *a, const char *cluster, int days) {
       cert && authority_serial(cert, name + strlen(name)) == DW_OK && add_name(cert, NID_commonName, name) &&
       add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
       add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign_cert(cert, cert, a->key);
-  int rc = made ? pem_write_key(a->dir, KEY_FILE, a->key) : pem_fail(DW_IO, "a new authority");
+  int rc = made ? pem_write_key(a->dir, KEY_FILE, a->key) : pem_fail(DW_IO, "cannot create the CA certificate");
   if (rc == DW_OK) rc = pem_write_cert(a->dir, TLS_FILE_AUTHORITY, cert);
   return rc ? rc : authority_publish(a);
 }
@@ -318,7 +324,7 @@ int authority_create(const char *dir, const char *cluster, int days) {
   struct authority *a = enter(dir, true);
   if (!a) return DW_IO;
   if (pem_exists(dir, KEY_FILE) || pem_exists(dir, TLS_FILE_AUTHORITY) || pem_exists(dir, TLS_FILE_REVOKED))
-    rc = dw_fail(DW_INVALID, "%s has an authority already, which stays as it is; for another one give another --dir",
+    rc = dw_fail(DW_INVALID, "%s already contains a CA and was not changed; use a different --dir to create another CA",
                  dir);
   else
     rc = make_authority(a, cluster, days);
@@ -326,23 +332,23 @@ int authority_create(const char *dir, const char *cluster, int days) {
   return rc;
 }
 
-/* While one authority takes over from another, ca.crt has both. Ours is the one whose key is here. */
+/* During CA rotation, ca.crt holds both certificates. Selects the one that matches ca.key. */
 static int read_key_and_cert(struct authority *a) {
   BIO *in = NULL;
   int rc = pem_read(a->dir, KEY_FILE, &in);
   if (rc) return rc;
   a->key = PEM_read_bio_PrivateKey(in, NULL, NULL, NULL);
   BIO_free(in);
-  if (!a->key) return pem_fail(DW_INVALID, KEY_FILE " can't be read");
+  if (!a->key) return pem_fail(DW_INVALID, KEY_FILE " cannot be read");
   if ((rc = pem_read(a->dir, TLS_FILE_AUTHORITY, &in))) return rc;
   while ((a->cert = PEM_read_bio_X509(in, NULL, NULL, NULL)) && X509_check_private_key(a->cert, a->key) != 1)
     X509_free(a->cert);
   BIO_free(in);
   if (a->cert && X509_check_ca(a->cert)) return DW_OK;
-  return dw_fail(DW_INVALID, "%s/" TLS_FILE_AUTHORITY " holds no authority whose key is " KEY_FILE, a->dir);
+  return dw_fail(DW_INVALID, "%s/" TLS_FILE_AUTHORITY " contains no CA certificate that matches " KEY_FILE, a->dir);
 }
 
-/* A list that can't be read is not begun anew: that would let in again whom it keeps out. */
+/* A damaged revocation list is an error. Starting a new list would make revoked certificates valid again. */
 static int read_lists(struct authority *a) {
   BIO *in = NULL;
   int rc = pem_read(a->dir, TLS_FILE_REVOKED, &in), lists = 0;
@@ -358,13 +364,14 @@ static int read_lists(struct authority *a) {
   }
   BIO_free(in);
   if (rc || (lists && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE)) return rc;
-  return dw_fail(DW_INVALID, "%s/" TLS_FILE_REVOKED " is damaged: put a copy from a node in its place", a->dir);
+  return dw_fail(DW_INVALID, "%s/" TLS_FILE_REVOKED " is damaged; replace it with the copy from a node's --tls-dir",
+                 a->dir);
 }
 
 int authority_open(const char *dir, bool signs, struct authority **out) {
   if (!pem_exists(dir, TLS_FILE_AUTHORITY))
     return dw_fail(DW_NOT_FOUND,
-                   "there is no authority in %s: dabbawal certs init makes one, --dir names another place", dir);
+                   "there is no CA in %s; create one with dabbawal certs init, or give its directory with --dir", dir);
   struct authority *a = enter(dir, signs);
   if (!a) return DW_IO;
   int rc = signs ? read_key_and_cert(a) : pem_read_cert(dir, TLS_FILE_AUTHORITY, &a->cert);

@@ -1,11 +1,12 @@
-/* A cluster's own certificate authority: a directory. What its certificates hold: replication/tls/tls.h.
+/* A cluster's private certificate authority (CA), stored in a directory. replication/tls/tls.h describes the
+ * contents of its certificates.
  *
- *   ca.crt, ca.key, ca.crl      the authority, and whom it has revoked
- *   issued/SERIAL.crt           all that it has signed, so that those can be revoked which were replaced
- *   node-NAME/, client-USER/    what a holder needs: ca.crt, ca.crl, tls.crt, tls.key
+ *  ca.crt, ca.key, ca.crl      the CA's certificate, key and revocation list
+ *  issued/SERIAL.crt           every issued certificate, so that replaced ones can still be revoked
+ *  node-NAME/, client-USER/    the files for one node or user: ca.crt, ca.crl, tls.crt, tls.key
  *
- * Errors: DW_INVALID and DW_NOT_FOUND for what the user can mend, DW_IO, DW_NO_SPACE, DW_NO_MEMORY.
- */
+ * Functions return DW_INVALID or DW_NOT_FOUND for mistakes that the user can fix, and otherwise DW_IO, DW_NO_SPACE
+ * or DW_NO_MEMORY. Not thread-safe. */
 #ifndef DW_CMD_AUTHORITY_H
 #define DW_CMD_AUTHORITY_H
 
@@ -19,30 +20,31 @@
 
 struct authority;
 
-/* Makes the directory if need be. Refused where there is an authority. */
+/* Creates a CA in `dir`, creating the directory if needed. Fails if it already contains a CA. */
 int authority_create(const char *dir, const char *cluster, int days);
-/* `dir` is borrowed. One that `signs` reads the key, and waits for others that do. */
+/* Opens a CA. `dir` must outlive it. If `signs` is true, also reads the private key and locks the directory, waiting
+ * for other signers. */
 int authority_open(const char *dir, bool signs, struct authority **);
-void authority_close(struct authority *); /* NULL is fine */
-X509 *authority_cert(const struct authority *); /* the authority's own */
-/* Of any certificate, as `openssl x509 -serial` shows it. */
+void authority_close(struct authority *); /* accepts NULL */
+X509 *authority_cert(const struct authority *); /* the CA's certificate; owned by the CA */
+/* Formats the serial number of any certificate as `openssl x509 -serial` does. */
 int authority_serial(X509 *, char out[AUTHORITY_SERIAL_BYTES]);
 
 struct holder {
   enum cert_kind kind;
   const char *name;
-  const char *cluster; /* NULL: the authority's organization (O) */
+  const char *cluster; /* NULL: use the CA's organization (O) */
   const char *const *hosts;
   size_t host_count;
-  int days;   /* from now, but no longer than the authority; negative: it has ended so long ago */
-  bool renew; /* the holder's directory may be there already */
+  int days;   /* validity from now, capped at the CA's; negative: expired that many days ago */
+  bool renew; /* replace an existing key and certificate */
 };
-/* A new key and its certificate, in `path`. */
+/* Issues a new key and certificate, and stores the name of their directory in `path`. */
 int authority_issue(struct authority *, const struct holder *, char path[PATH_MAX]);
 
 bool authority_has_revoked(const struct authority *, X509 *);
-int authority_revoke(struct authority *, X509 *); /* in memory, until: */
-/* Signs the list, and writes it to the authority's directory and all holders' in it. */
+int authority_revoke(struct authority *, X509 *); /* in memory only; call ca_publish to save it */
+/* Signs the revocation list and writes it to the CA's directory and to each node and client directory in it. */
 int authority_publish(struct authority *);
 
 #endif

@@ -17,7 +17,7 @@
 int pem_fail(int rc, const char *what) {
   const char *why = ERR_reason_error_string(ERR_peek_last_error());
   ERR_clear_error();
-  return dw_fail(rc, "%s: %s", what, why ? why : "OpenSSL does not say why");
+  return dw_fail(rc, "%s: %s", what, why ? why : "OpenSSL gave no reason");
 }
 
 int pem_path(char out[PATH_MAX], const char *dir, const char *name) {
@@ -37,8 +37,8 @@ int pem_read(const char *dir, const char *name, BIO **out) {
   const int rc = pem_path(path, dir, name);
   if (rc) return rc;
   if (stat(path, &st) != 0)
-    return errno == ENOENT ? dw_fail(DW_NOT_FOUND, "there is no %s", path) : dw_fail_errno(errno, "%s", path);
-  if (!S_ISREG(st.st_mode) || st.st_size > FILE_BYTES) return dw_fail(DW_INVALID, "%s is no PEM file", path);
+    return errno == ENOENT ? dw_fail(DW_NOT_FOUND, "%s does not exist", path) : dw_fail_errno(errno, "%s", path);
+  if (!S_ISREG(st.st_mode) || st.st_size > FILE_BYTES) return dw_fail(DW_INVALID, "%s is not a PEM file", path);
   *out = BIO_new_file(path, "re");
   return *out ? DW_OK : dw_fail_errno(errno, "open %s", path);
 }
@@ -49,7 +49,7 @@ int pem_read_cert(const char *dir, const char *name, X509 **out) {
   if (rc) return rc;
   *out = PEM_read_bio_X509(in, NULL, NULL, NULL);
   BIO_free(in);
-  return *out ? DW_OK : dw_fail(DW_INVALID, "%s%s%s holds no certificate", dir ? dir : "", dir ? "/" : "", name);
+  return *out ? DW_OK : dw_fail(DW_INVALID, "%s%s%s contains no certificate", dir ? dir : "", dir ? "/" : "", name);
 }
 
 /* Refusing root would not help here: the node's user usually cannot read the CA's key, so only root can renew. */
@@ -81,7 +81,7 @@ int pem_write(const char *dir, const char *name, BIO *text, mode_t mode) {
   const int fd = open(next, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
   if (fd < 0) return dw_fail_errno(errno, "create %s", next);
   const long n = BIO_get_mem_data(text, &bytes);
-  errno = ENOSPC; /* a short write sets none */
+  errno = ENOSPC; /* a short write does not set errno */
   if (!inherit_owner(fd, path, mode) || write(fd, bytes, (size_t)n) != n || fsync(fd) != 0 || rename(next, path) != 0) {
     rc = dw_fail_errno(errno, "write %s", path);
     (void)unlink(next);

@@ -1,4 +1,4 @@
-/* The PEM files of `dabbawal certs`, read and written. */
+/* Reads and writes the PEM files of `dabbawal certs`. */
 #ifndef DW_CMD_AUTHORITY_FILES_H
 #define DW_CMD_AUTHORITY_FILES_H
 
@@ -7,21 +7,23 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* `rc`, with OpenSSL's reason behind the text. */
+/* Sets the error message to `what` followed by OpenSSL's reason, and returns `rc`. */
 int pem_fail(int rc, const char *what);
 
-int pem_path(char out[PATH_MAX], const char *dir, const char *name); /* DW_INVALID: too long */
+int pem_path(char out[PATH_MAX], const char *dir, const char *name); /* joins the two; DW_INVALID if too long */
 bool pem_exists(const char *dir, const char *name);
 
-/* Opens a file; the caller frees the BIO. `dir` may be NULL. DW_NOT_FOUND, DW_INVALID, DW_IO. */
+/* Opens a file for reading; the caller frees the BIO. `dir` may be NULL. Fails with DW_NOT_FOUND, DW_INVALID or
+ * DW_IO. */
 int pem_read(const char *dir, const char *name, BIO **);
-/* The first certificate in it. */
+/* Reads the first certificate of a file; the caller frees it. */
 int pem_read_cert(const char *dir, const char *name, X509 **);
 
-/* Puts what is in a memory BIO in the file's place, atomically and durably. It never has more than `mode`. */
+/* Replaces the file with the contents of a memory BIO, atomically and durably. The file is created with `mode`. */
 int pem_write(const char *dir, const char *name, BIO *, mode_t mode);
-/* For a process that is root, a file keeps the owner, group and group read permission of the file that it replaces, and a new
- * file gets the owner of its directory. This does the latter for a directory that was just made. DW_IO. */
+/* When the process runs as root, a file keeps the owner, group and group read permission of the file that it
+ * replaces, and a new file gets the owner of its directory. This function applies the second rule to a newly created
+ * directory. Fails with DW_IO. */
 int pem_adopt_directory(const char *path);
 int pem_write_cert(const char *dir, const char *name, X509 *);
 int pem_write_key(const char *dir, const char *name, EVP_PKEY *); /* mode 0600 */

@@ -1,4 +1,4 @@
-/* `dabbawal certs`: its arguments, and what it says. The work: ca.h. */
+/* `dabbawal certs`: argument parsing and output. ca.h implements the certificate authority. */
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
@@ -24,14 +24,14 @@ struct wish {
   const char *dir, *cluster;
   int days; /* 0: not given */
   bool renew;
-  const char *const *args; /* behind the command's word */
+  const char *const *args; /* the arguments after the subcommand */
   size_t count;
 };
 
 /* ---- showing -------------------------------------------------------------------------------------------- */
 
 struct facts {
-  struct cert_name who; /* of no kind: not marked */
+  struct cert_name who; /* kind is CERT_NONE if the certificate has no dabbawal URI */
   char serial[AUTHORITY_SERIAL_BYTES], hosts[1000], until[32];
   int days_left;
   bool ended;
@@ -89,7 +89,7 @@ static void show_cert(X509 *cert, bool revoked) {
   puts(line);
 }
 
-/* A file, or a holder's directory, which also knows who is revoked. */
+/* `path` is a certificate file, or a node or client directory. For a directory, its revocation list is checked too. */
 static int show_path(const char *path) {
   struct authority *a = NULL;
   X509 *cert = NULL;
@@ -146,8 +146,9 @@ static int init(struct authority *a, const struct wish *w) {
   const char *cluster = w->cluster ? w->cluster : "dabbawal";
   const int rc = authority_create(w->dir, cluster, w->days ? w->days : AUTHORITY_DAYS);
   if (rc == DW_OK)
-    printf("%s: the authority of cluster %s. Who has %s/ca.key can sign for anybody: keep it off the nodes.\n", w->dir,
-           cluster, w->dir);
+    printf("%s: created the CA for cluster %s. Anyone who has %s/ca.key can issue certificates, so keep it off the "
+           "nodes.\n",
+           w->dir, cluster, w->dir);
   return rc;
 }
 
@@ -179,7 +180,7 @@ static int client(struct authority *a, const struct wish *w) {
 
 struct revoking {
   struct authority *authority;
-  enum cert_kind kind; /* none: `name` is a serial number */
+  enum cert_kind kind; /* CERT_NONE: `name` is a serial number */
   const char *name;
   unsigned found;
 };
@@ -204,10 +205,12 @@ static int revoke_named(struct authority *a, const struct wish *w) {
   int rc = each_issued(w->dir, revoke_one, &r);
   if (rc == DW_OK && !r.found)
     rc =
-        dw_fail(DW_NOT_FOUND, "%s has signed no such certificate: see dabbawal certs list. Nothing is revoked", w->dir);
+        dw_fail(DW_NOT_FOUND,
+                "the CA in %s has issued no such certificate, so nothing was revoked; see dabbawal certs list", w->dir);
   if (rc == DW_OK) rc = authority_publish(a);
   if (rc == DW_OK)
-    printf("%u revoked. That holds at each node once %s/" TLS_FILE_REVOKED " is in its --tls-dir.\n", r.found, w->dir);
+    printf("%u revoked. To apply the revocation, copy %s/" TLS_FILE_REVOKED " to each node's --tls-dir.\n", r.found,
+           w->dir);
   return rc;
 }
 
@@ -232,7 +235,9 @@ static bool take_days(const char *text, int *days) {
   char *end;
   const long n = strtol(text, &end, 10);
   if (*end || !n || n > MOST_DAYS || n < -MOST_DAYS)
-    return cli_wrong("certs", "--days: a number from 1 to %d; below 0 for one that has expired", MOST_DAYS);
+    return cli_wrong("certs",
+                     "--days must be a number from 1 to %d, or negative to create an already expired certificate",
+                     MOST_DAYS);
   *days = (int)n;
   return true;
 }
@@ -250,7 +255,7 @@ int cli_certs(int argc, char **argv) {
     return EXIT_CONFIG;
   while (act < end && strcmp(act->word, rest[0]) != 0) act++;
   if (act == end)
-    return cli_fail("certs", EXIT_CONFIG, "unknown command '%.100s': init, node, client, revoke, list or show",
+    return cli_fail("certs", EXIT_CONFIG, "unknown command '%.100s': expected init, node, client, revoke, list or show",
                     rest[0]);
   if (--w.count < act->least || w.count > act->most)
     return cli_fail("certs", EXIT_CONFIG, "usage: dabbawal certs %s%s", act->word, act->usage);

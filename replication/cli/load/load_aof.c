@@ -14,14 +14,14 @@
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
-#define FILES_MAX 512u /* open and not yet read */
+#define FILES_MAX 512u /* limit on files that are open but not fully read */
 #define MANIFEST_BYTES (1u << 20)
 
 struct aof_dir {
   char dir[PATH_MAX], manifest[PATH_MAX + 256];
-  int fds[FILES_MAX]; /* in order */
+  int fds[FILES_MAX]; /* in reading order */
   size_t count;
-  uint64_t last_seq; /* of the increments opened; 0: none */
+  uint64_t last_seq; /* of the last incremental file opened; 0 if none */
   uint64_t read_bytes;
   uint8_t chunk[262144];
 };
@@ -40,11 +40,11 @@ static void take_pair(const struct cmd *pair, struct aof_entry *e) {
   }
 }
 
-/* Its words are quoted as those of an inline command. */
+/* Manifest words are quoted like the arguments of an inline RESP command. */
 int aof_manifest_line(const uint8_t *text, size_t n, size_t *at, struct aof_entry *e) {
   const uint8_t *line = text + *at, *end = memchr(line, '\n', n - *at);
   *e = (struct aof_entry){0};
-  if (!end) return dw_fail(DW_CORRUPT, "its last line is cut off");
+  if (!end) return dw_fail(DW_CORRUPT, "the manifest's last line is truncated");
   const size_t len = (size_t)(end - line) + 1;
   *at += len;
   if (len == 1 || line[0] == '#') return DW_OK;
@@ -59,18 +59,21 @@ int aof_manifest_line(const uint8_t *text, size_t n, size_t *at, struct aof_entr
     take_pair(&(struct cmd){2, argv, argl}, e);
   }
   resp_parser_free(&words);
-  return e->name[0] && e->seq && e->type ? DW_OK
-                                         : dw_fail(DW_CORRUPT, "a line is not 'file NAME seq NUMBER type b|h|i'");
+  return e->name[0] && e->seq && e->type
+             ? DW_OK
+             : dw_fail(DW_CORRUPT, "a manifest line does not have the form 'file NAME seq NUMBER type b|h|i'");
 }
 
 static int open_listed(struct aof_dir *d, const struct aof_entry *e, bool first_look) {
   char path[sizeof d->manifest];
   if (e->type == 'b' ? !first_look : e->type != 'i' || e->seq <= d->last_seq) return DW_OK;
-  if (e->type == 'b' && d->count) return dw_fail(DW_CORRUPT, "the base is not its first file");
+  if (e->type == 'b' && d->count) return dw_fail(DW_CORRUPT, "the manifest does not list the base file first");
   if (!first_look && e->seq != d->last_seq + 1)
-    return dw_fail(DW_CORRUPT, "increment %llu was rewritten away before it was read: begin anew",
+    return dw_fail(DW_CORRUPT,
+                   "a Redis AOF rewrite deleted incremental file %llu before it was read; start the load again",
                    (unsigned long long)d->last_seq + 1);
-  if (d->count == FILES_MAX) return dw_fail(DW_UNSUPPORTED, "more than %u files", FILES_MAX);
+  if (d->count == FILES_MAX)
+    return dw_fail(DW_UNSUPPORTED, "the manifest lists more than %u files, which is not supported", FILES_MAX);
   snprintf(path, sizeof path, "%s/%s", d->dir, e->name);
   const int fd = open(path, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return dw_fail(DW_IO, "can't open %s: %s", e->name, strerror(errno));
@@ -91,7 +94,7 @@ static int open_new_files(struct aof_dir *d) {
     if (rc == DW_OK) rc = open_listed(d, &e, first_look);
   }
   free(text);
-  if (rc == DW_OK && !d->count) rc = dw_fail(DW_CORRUPT, "it names no file");
+  if (rc == DW_OK && !d->count) rc = dw_fail(DW_CORRUPT, "the manifest lists no files");
   return rc ? dw_fail_prefix(rc, "%s", d->manifest) : DW_OK;
 }
 
@@ -102,7 +105,7 @@ static bool is_manifest(const char *name) {
   return dot && strcmp(dot, ".manifest") == 0;
 }
 
-/* Files of other formats may have such a name. */
+/* Checks the contents, because a file in another format may also be named *.manifest. */
 static bool reads_as_manifest(const char *path) {
   char head[5] = "";
   const int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -114,7 +117,8 @@ static bool reads_as_manifest(const char *path) {
 static int on_name(void *arg, const char *name, bool is_dir) {
   struct aof_dir *d = arg;
   if (is_dir || !is_manifest(name) || strncmp(name, "temp-", 5) == 0) return DW_OK;
-  if (d->manifest[0]) return dw_fail(DW_INVALID, "%s has several manifests: name one", d->dir);
+  if (d->manifest[0])
+    return dw_fail(DW_INVALID, "%s contains several manifests; give the path of the one to load", d->dir);
   snprintf(d->manifest, sizeof d->manifest, "%s/%s", d->dir, name);
   return DW_OK;
 }
@@ -155,7 +159,7 @@ int aof_dir_next(struct aof_dir *d, const uint8_t **bytes, size_t *n, enum aof_r
   int rc = open_new_files(d);
   if (rc) return rc;
   const ssize_t got = read(d->fds[0], d->chunk, sizeof d->chunk);
-  if (got < 0) return dw_fail_errno(errno, "read a file of %s", d->dir);
+  if (got < 0) return dw_fail_errno(errno, "read an append-only file in %s", d->dir);
   *bytes = d->chunk;
   *n = (size_t)got;
   d->read_bytes += *n;

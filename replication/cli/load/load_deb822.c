@@ -37,7 +37,8 @@ static int take_field(struct load_parser *p, const uint8_t *s, size_t n) {
     while (v < end && (*v == ' ' || *v == '\t')) v++;
     while (end > v && (end[-1] == ' ' || end[-1] == '\t' || end[-1] == '\r')) end--;
     if (p->field[i].len || v == end) {
-      snprintf(why, sizeof why, p->field[i].len ? "a second %s field" : "the %s field is empty", names[i]);
+      snprintf(why, sizeof why, p->field[i].len ? "the paragraph has a second %s field" : "the %s field is empty",
+               names[i]);
       return malformed(p, p->lines.number, why);
     }
     return buf_append(&p->field[i], v, (size_t)(end - v));
@@ -53,7 +54,7 @@ int load_deb822_line(struct load_parser *p, const uint8_t *s, size_t n) {
   }
   if (p->bad) return DW_OK;
   if (p->lines.cut || p->paragraph.len + n + 1 > DW_MAX_VALUE_BYTES)
-    return malformed(p, p->lines.number, "the paragraph is larger than a value may be (64 MiB)");
+    return malformed(p, p->lines.number, "the paragraph exceeds the maximum value size (64 MiB)");
   int rc = s[0] == ' ' || s[0] == '\t' || s[0] == '#' ? DW_OK : take_field(p, s, n);
   if (rc == DW_OK) rc = buf_append(&p->paragraph, s, n);
   if (rc == DW_OK) rc = buf_append(&p->paragraph, "\n", 1);
@@ -75,7 +76,7 @@ static int emit(struct load_parser *p) {
   }
   if (rc) return rc;
   if (p->key.len > DW_MAX_KEY_BYTES)
-    return malformed(p, p->paragraph_line, "Package/Version/Architecture is longer than a key may be (64 KiB)");
+    return malformed(p, p->paragraph_line, "Package/Version/Architecture exceeds the maximum key size (64 KiB)");
   return p->sink.record(p->sink.arg, p->paragraph_line, p->key.data, p->key.len, p->paragraph.data, p->paragraph.len);
 }
 

@@ -1,24 +1,24 @@
-/* Which format a file has that does not say so. */
+/* Detects the input format from the first line, when neither --format nor the file name gives it. */
 #include "replication/cli/load/load_parse.h"
 
 #include <string.h>
 
-#define LOOK_BYTES 65536u /* then it is decided */
+#define LOOK_BYTES 65536u /* decide after this many bytes at the latest */
 
 static bool is_blank(const uint8_t *s, size_t n) {
   while (n && (s[n - 1] == ' ' || s[n - 1] == '\t' || s[n - 1] == '\r')) n--;
   return n == 0;
 }
 
-/* "*3": the first line of a command. */
+/* Matches the first line of a RESP command, such as "*3". */
 static bool is_command(const uint8_t *s, size_t n) {
   size_t i = 1;
   while (i < n && s[i] >= '0' && s[i] <= '9') i++;
   return s[0] == '*' && i > 1 && is_blank(s + i, n - i);
 }
 
-/* A key may have a colon ("user:1"); a field's name is followed by one and, as a rule, a blank. It may begin with a #,
- * but with a blank behind that it is a comment. */
+/* Returns whether the line looks like TSV. A key may contain a colon ("user:1"), but a deb822 field name is usually
+ * followed by a colon and a space. A key may start with '#', but '#' followed by a space starts a comment. */
 static bool has_key(const uint8_t *s, size_t n) {
   const uint8_t *tab = memchr(s, '\t', n), *colon = memchr(s, ':', n);
   if (!tab || tab == s || s[0] == ' ' || (s[0] == '#' && (s[1] == ' ' || s[1] == '\t'))) return false;

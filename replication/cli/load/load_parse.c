@@ -1,5 +1,5 @@
-/* Chunks to lines (line_reader.h) or commands (load_resp.c); the formats of lines are in load_deb822.c and load_tsv.c.
- */
+/* Splits the input into lines (line_reader.h) or commands (load_resp.c). load_deb822.c and load_tsv.c parse the
+ * lines. */
 #include "replication/cli/load/load_parse.h"
 
 #include <string.h>
@@ -8,7 +8,7 @@
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
-/* The longest line that can be part of a record: a key and a value, all of it escaped. */
+/* The longest valid line: a key and a value of maximum size, with every byte escaped. */
 #define LINE_MAX_BYTES (2u * (DW_MAX_VALUE_BYTES + DW_MAX_KEY_BYTES) + 16u)
 
 static void begin(struct load_parser *p, enum load_format format) {
@@ -40,7 +40,8 @@ static int line(void *arg, const uint8_t *s, size_t n) {
   if (!p->foreign && text_is_foreign((const char *)s, n)) {
     p->foreign = true;
     p->sink.odd(p->sink.arg, p->lines.number,
-                "is not UTF-8 and is stored as it stands; text of an old code page: iconv -f WINDOWS-1252 -t UTF-8");
+                "is not valid UTF-8 and is stored unchanged; if the file uses a legacy code page, convert it first, "
+                "for example with iconv -f WINDOWS-1252 -t UTF-8");
   }
   return p->format == LOAD_DEB822 ? load_deb822_line(p, s, n) : load_tsv_line(p, s, n);
 }
@@ -49,7 +50,7 @@ static int feed(struct load_parser *p, const uint8_t *data, size_t n) {
   return p->format == LOAD_RESP ? load_resp_feed(p, data, n) : lines_feed(&p->lines, data, n, line, p);
 }
 
-/* What came before the format was known. */
+/* Tries to detect the format. Once it is known, parses the input that was buffered until then. */
 static int feed_first(struct load_parser *p, bool end) {
   enum load_format format = load_guess(p->pending.data, p->pending.len, end);
   if (format == LOAD_ANY) return DW_OK;

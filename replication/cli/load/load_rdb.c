@@ -1,4 +1,4 @@
-/* See load_rdb.h. Each step reads one small thing whole, or says MORE and has changed nothing. */
+/* See load_rdb.h. Each step either reads one complete item, or returns MORE and leaves the state unchanged. */
 #include "replication/cli/load/load_rdb.h"
 
 #include <lzf.h>
@@ -10,13 +10,14 @@
 #define MORE DW_WOULD_BLOCK
 #define HEADER_BYTES 9u
 #define NEWEST_VERSION 12u
-#define LZF_GAIN 88u                    /* three bytes stand for 264 at most */
+#define LZF_GAIN 88u                    /* maximum compression ratio: 3 bytes expand to at most 264 */
 #define CRC_JONES 0x95ac9329ac4bc9b5ull /* reflected */
 
 enum { TYPE_STRING = 0, FIRST_OPCODE = 240, AUX = 250, DEADLINE_MS = 252, DEADLINE_S = 253, DATABASE = 254, END = 255 };
 
-/* Shapes of what is passed over. s: a string; l: a length; d: a number as text; m: a module's fields; a digit: so many
- * bytes; (...): a length, and so many times that. Without a kind it is a hint that nobody misses. */
+/* The layouts ("shapes") of the entries that are skipped. s: a string; l: a length; d: a number as text; m: a
+ * module's fields; a digit: that many bytes; (...): a count, then that many repetitions. An entry without a kind is
+ * only a hint and is skipped silently. */
 /* clang-format off */
 static const struct {
   const char *kind, *shape;
@@ -25,13 +26,13 @@ static const struct {
     [2] = {"set", "(s)"}, [11] = {"set", "s"}, [20] = {"set", "s"},
     [3] = {"sorted set", "(sd)"}, [5] = {"sorted set", "(s8)"}, [12] = {"sorted set", "s"}, [17] = {"sorted set", "s"},
     [4] = {"hash", "(ss)"}, [9] = {"hash", "s"}, [13] = {"hash", "s"}, [16] = {"hash", "s"},
-    [24] = {"hash", "8(lss)"}, [25] = {"hash", "8s"}, /* whose fields have deadlines */
-    /* nodes, ids and counts, groups with what is pending and with their consumers */
+    [24] = {"hash", "8(lss)"}, [25] = {"hash", "8s"}, /* with per-field expiry */
+    /* nodes, ids and counts, then the groups with their pending entries and consumers */
     [15] = {"stream", "(ss)lll(sll(888l)(s8(88)))"},
     [19] = {"stream", "(ss)llllllll(slll(888l)(s8(88)))"},
     [21] = {"stream", "(ss)llllllll(slll(888l)(s88(88)))"},
     [7] = {"module value", "lm"}, [247] = {"module state", "lllm"}, [245] = {"function library", "s"},
-    /* sizes of a cluster's slot, idle time, frequency of use, sizes of a database */
+    /* cluster slot sizes, idle time, access frequency, database sizes */
     [244] = {NULL, "lll"}, [248] = {NULL, "l"}, [249] = {NULL, "1"}, [251] = {NULL, "ll"},
 };
 /* clang-format on */
@@ -43,7 +44,7 @@ struct bytes {
   size_t n;
 };
 
-/* NULL: they are not all there. */
+/* Consumes n bytes. Returns NULL if fewer are available. */
 static const uint8_t *take(struct bytes *in, uint64_t n) {
   if (n > in->n) return NULL;
   in->p += n;
@@ -51,11 +52,11 @@ static const uint8_t *take(struct bytes *in, uint64_t n) {
   return in->p - n;
 }
 
-/* Big-endian, of 6, 14, 32 or 64 bits. */
+/* Reads a big-endian length of 6, 14, 32 or 64 bits. */
 static int length(struct bytes *in, uint64_t *v) {
   const uint8_t *first = take(in, 1);
   if (!first) return MORE;
-  if (*first > 0x81) return dw_fail(DW_CORRUPT, "no length begins with %#x", *first);
+  if (*first > 0x81) return dw_fail(DW_CORRUPT, "invalid length prefix %#x", *first);
   const size_t more = *first == 0x81 ? 8 : *first == 0x80 ? 4 : *first >> 6;
   if (!take(in, more)) return MORE;
   *v = *first < 0x80 ? *first & 0x3f : 0;
@@ -91,7 +92,7 @@ static int string_body(struct bytes *in, const struct string_head *h, struct buf
   const uint8_t *p = take(in, h->stored);
   if (!p) return MORE;
   if (h->form == LZF && (!h->unpacked || h->unpacked > h->stored * LZF_GAIN))
-    return dw_fail(DW_CORRUPT, "a compressed string of an impossible size");
+    return dw_fail(DW_CORRUPT, "a compressed string has an impossible size");
   out->len = 0;
   int rc = buf_reserve(out, h->unpacked + 16);
   if (rc) return rc;
@@ -105,7 +106,7 @@ static int string_body(struct bytes *in, const struct string_head *h, struct buf
   return out->len == h->unpacked ? DW_OK : dw_fail(DW_CORRUPT, "a compressed string is damaged");
 }
 
-/* ---- passing over -------------------------------------------------------------------------------- */
+/* ---- skipping ------------------------------------------------------------------------------------ */
 
 static int pass_string(struct rdb *r, struct bytes *in) {
   struct string_head h;
@@ -126,7 +127,7 @@ static int pass_module_field(struct rdb *r, struct bytes *in) {
   case FLOAT: r->skip = 4; return DW_OK;
   case DOUBLE: r->skip = 8; return DW_OK;
   case STRING: return pass_string(r, in);
-  default: return dw_fail(DW_CORRUPT, "a module's field of no known kind");
+  default: return dw_fail(DW_CORRUPT, "a module value has a field of unknown type");
   }
 }
 
@@ -151,7 +152,7 @@ static int pass_next(struct rdb *r, struct bytes *in) {
   case 'l': rc = length(in, &n); break;
   case 'd':
     if (!in->n) return MORE;
-    r->skip = 1u + (in->p[0] < 253 ? in->p[0] : 0u); /* the others are NaN and the infinities */
+    r->skip = 1u + (in->p[0] < 253 ? in->p[0] : 0u); /* 253 and above mean NaN or infinity */
     break;
   case '(':
     rc = length(in, &n);
@@ -175,7 +176,7 @@ bool rdb_begins(const uint8_t *p, size_t n) {
   if (n <= HEADER_BYTES || (memcmp(p, "REDIS0", 6) != 0 && memcmp(p, "VALKEY", 6) != 0)) return false;
   for (size_t i = 6; i < HEADER_BYTES; i++)
     if (p[i] < '0' || p[i] > '9') return false;
-  return p[HEADER_BYTES] >= AUX; /* no text goes on so */
+  return p[HEADER_BYTES] >= AUX; /* a text file would not continue with such a byte */
 }
 
 static int header(struct rdb *r, struct bytes *in) {
@@ -183,10 +184,10 @@ static int header(struct rdb *r, struct bytes *in) {
   if (!p) return MORE;
   for (size_t i = 6; i < HEADER_BYTES; i++) r->version = 10 * r->version + (p[i] & 15u);
   if (r->version > NEWEST_VERSION)
-    return dw_fail(
-        DW_UNSUPPORTED,
-        "a dump of version %u, read are those up to %u: have an append-only file written with aof-use-rdb-preamble no",
-        r->version, NEWEST_VERSION);
+    return dw_fail(DW_UNSUPPORTED,
+                   "RDB version %u is not supported (the newest supported is %u); load an append-only file written "
+                   "with aof-use-rdb-preamble no instead",
+                   r->version, NEWEST_VERSION);
   for (unsigned i = 0; i < 256; i++) {
     uint64_t c = i;
     for (int bit = 0; bit < 8; bit++) c = c >> 1 ^ (c & 1 ? CRC_JONES : 0);
@@ -219,7 +220,7 @@ static int entry(struct rdb *r, struct bytes *in) {
     return DW_OK;
   }
   if (*type != TYPE_STRING && *type != AUX && !entries[*type].shape)
-    return dw_fail(DW_UNSUPPORTED, "an entry of the unknown type %u: nothing behind it can be read", *type);
+    return dw_fail(DW_UNSUPPORTED, "unknown RDB entry type %u; the rest of the dump cannot be read", *type);
   if (*type < FIRST_OPCODE || *type == AUX) {
     r->state = RDB_KEY;
     return DW_OK;
@@ -232,7 +233,7 @@ static int key(struct rdb *r, struct bytes *in) {
   struct string_head h;
   int rc = string_head(in, &h);
   if (rc == DW_OK)
-    rc = too_large(&h) ? dw_fail(DW_UNSUPPORTED, "a key of more than 64 MiB") : string_body(in, &h, &r->key);
+    rc = too_large(&h) ? dw_fail(DW_UNSUPPORTED, "a key is larger than 64 MiB") : string_body(in, &h, &r->key);
   if (rc == DW_OK) r->state = RDB_VALUE;
   return rc;
 }
@@ -269,7 +270,7 @@ static int checksum(struct rdb *r, struct bytes *in) {
   const uint8_t *p = take(in, 8);
   if (!p) return MORE;
   if (get_u64(p) && get_u64(p) != r->crc)
-    return dw_fail(DW_CORRUPT, "the checksum does not match: what was loaded may be damaged");
+    return dw_fail(DW_CORRUPT, "the RDB checksum does not match, so the data that was loaded may be damaged");
   r->state = RDB_DONE;
   return DW_OK;
 }

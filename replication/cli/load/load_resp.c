@@ -1,8 +1,9 @@
-/* The format `resp`: commands, a Redis dump (load_rdb.h), or the one behind the other, as in an append-only file.
+/* The `resp` input format: RESP commands, a Redis dump (load_rdb.h), or a dump followed by commands, as in an
+ * append-only file.
  *
- * Commands are handed on as they stand, a dump's strings as SELECT and SET. An append-only file is known by how Redis
- * begins one: with a dump that says so, a timestamp, or SELECT as an array. Its deadlines are postponed
- * (load_ttl.h), and it may end in the middle of a command, as after a crash. */
+ * Commands are forwarded unchanged, and a dump's strings become SELECT and SET commands. An append-only file is
+ * recognized by how Redis starts one: with a dump that declares it, a timestamp, or SELECT as an array. Its expiry
+ * times are postponed (load_ttl.h), and it may end in the middle of a command, as it does after a crash. */
 #include <ctype.h>
 #include <stdio.h>
 
@@ -14,12 +15,12 @@
 #include "wal/base/status.h"
 #include "wal/format.h"
 
-#define WORDS 8u       /* no command that is looked into has more */
-#define MARK_BYTES 40u /* hexadecimal, behind a dump that `redis-cli --rdb -` prints */
+#define WORDS 8u       /* the commands that are inspected have at most this many arguments */
+#define MARK_BYTES 40u /* the hexadecimal end marker that `redis-cli --rdb -` prints after a dump */
 
 typedef unsigned long long ull;
 
-/* The command with this number as its argument `at`; 0: as it is. */
+/* Forwards the command with argument `at` replaced by `number`. If `at` is 0, forwards it unchanged. */
 static int hand_on(struct load_parser *p, const struct cmd *cmd, size_t at, uint64_t number) {
   const void *argv[WORDS];
   size_t argl[WORDS];
@@ -37,11 +38,12 @@ static uint64_t postpone(struct load_parser *p, uint64_t ms) {
   return ms + POSTPONED_MS;
 }
 
-/* Were it only refused, what follows would go into the database before. */
+/* An unknown database is fatal. If the SELECT were merely rejected, later commands would go to the previous
+ * database. */
 static int select_database(struct load_parser *p, uint64_t db) {
   if (db >= DATABASES)
-    return dw_fail(DW_UNSUPPORTED, "command %llu selects none of the databases 0 to %u", (ull)p->commands + 1,
-                   DATABASES - 1);
+    return dw_fail(DW_UNSUPPORTED, "command %llu selects an unsupported database; only databases 0 to %u exist",
+                   (ull)p->commands + 1, DATABASES - 1);
   p->database = (unsigned)db;
   return DW_OK;
 }
@@ -88,7 +90,7 @@ static int feed_dump(struct load_parser *p, size_t *used) {
 
 /* ---- commands ------------------------------------------------------------------------------------ */
 
-/* Which argument is a deadline, in the two forms that Redis logs; 0: none. */
+/* Returns the index of the expiry time in the two command forms that Redis logs, or 0 if there is none. */
 static size_t deadline_at(const struct cmd *cmd) {
   if (cmd_is(cmd, 0, "PEXPIREAT")) return cmd->argc > 2 ? 2 : 0;
   for (size_t i = 3; i + 1 < cmd->argc && cmd_is(cmd, 0, "SET"); i++)
@@ -96,7 +98,8 @@ static size_t deadline_at(const struct cmd *cmd) {
   return 0;
 }
 
-/* A transaction that is refused takes its SELECT along, and what follows would go into the database before. */
+/* Repeats a transaction's SELECT after it. If the server rejected the transaction, later commands would otherwise go
+ * to the previous database. */
 static int end_transaction(struct load_parser *p, bool done, const uint8_t *bytes, size_t n) {
   if (!done) p->database = p->before;
   p->multi = 0;
@@ -159,9 +162,11 @@ int load_resp_end(struct load_parser *p, bool last) {
   if (p->rdb.state == RDB_DONE && is_mark(&p->pending)) p->pending.len = 0;
   if (!p->pending.len && !p->multi) return DW_OK;
   if (!last || (p->pending.len && !p->aof))
-    return dw_fail(DW_CORRUPT, "command %llu, byte %llu: the input ends in the middle of it", (ull)p->commands + 1,
-                   (ull)p->offset);
-  /* Redis passes over it, but a copy that broke off looks the same. */
-  if (p->multi) return p->sink.malformed(p->sink.arg, p->multi, "its transaction has no EXEC, and is left out");
-  return p->sink.malformed(p->sink.arg, p->commands + 1, "it is cut off by the end of the file, and left out");
+    return dw_fail(DW_CORRUPT, "command %llu, byte %llu: the input ends in the middle of this command",
+                   (ull)p->commands + 1, (ull)p->offset);
+  /* Redis ignores an incomplete tail. It is reported here because a truncated copy looks the same. */
+  if (p->multi)
+    return p->sink.malformed(p->sink.arg, p->multi, "this MULTI has no EXEC, so the transaction was skipped");
+  return p->sink.malformed(p->sink.arg, p->commands + 1,
+                           "the file ends in the middle of this command, so it was skipped");
 }

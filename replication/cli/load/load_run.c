@@ -100,18 +100,21 @@ static void complain(struct load *l, uint64_t count, uint64_t line, const char *
   if (count > SHOWN_MAX) return;
   load_progress_clear(&l->progress);
   if (l->guessed && l->parser.format == LOAD_DEB822) {
-    cli_fail("load", 0, "%s: it is taken for a Debian index (deb822); other formats: --format tsv or resp", l->name);
+    cli_fail("load", 0,
+             "%s: the input is being read as a Debian package index (deb822); if that is wrong, use --format tsv or "
+             "--format resp",
+             l->name);
     l->guessed = false;
   }
   cli_fail("load", 0, "%s: %s %llu: %s", l->name, unit(l), (unsigned long long)line, what);
-  if (count == SHOWN_MAX) cli_fail("load", 0, "%s: more of these are only counted", l->name);
+  if (count == SHOWN_MAX) cli_fail("load", 0, "%s: further errors of this kind are counted but not shown", l->name);
 }
 
 /* ---- replies ----------------------------------------------------------------------------------- */
 
 static int on_reply(void *arg, const struct resp_reader *r) {
   struct load *l = arg;
-  if (l->answered == l->sent) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
+  if (l->answered == l->sent) return dw_fail(DW_CORRUPT, "the server sent more replies than there were commands");
   const struct sent *sent = &l->ring[l->answered++ % l->window];
   const uint64_t line = sent->line;
   l->flight_bytes -= sent->bytes;
@@ -124,11 +127,11 @@ static int on_reply(void *arg, const struct resp_reader *r) {
   snprintf(text, sizeof text, "%.*s", (int)(r->text.len < 299 ? r->text.len : 299), (const char *)r->text.data);
   if (strncmp(text, "READONLY", 8) == 0) {
     l->refused++;
-    return dw_fail(DW_READ_ONLY, "%s (load at the primary)", text);
+    return dw_fail(DW_READ_ONLY, "%s (run load against the primary)", text);
   }
   if (line == 0) { /* DW.MODE's */
     l->refused++;
-    return dw_fail(DW_INVALID, "--mode '%s' is refused: %s", l->mode, text);
+    return dw_fail(DW_INVALID, "the server rejected --mode '%s': %s", l->mode, text);
   }
   if (sscanf(text, "ERR unknown command '%31[^']", name) == 1) count_kind(l, name);
   if (strstr(text, "INDOUBT lsn=")) /* also of a primary that was fenced */
@@ -190,7 +193,7 @@ static void on_unsupported(void *arg, const char *kind, const char *what) {
   l->refused++;
   if (count_kind(l, kind) > SHOWN_MAX) return;
   load_progress_clear(&l->progress);
-  cli_fail("load", 0, "%s: %s: not loaded", l->name, what);
+  cli_fail("load", 0, "%s: %s, which is not supported and was not loaded", l->name, what);
 }
 
 static int on_malformed(void *arg, uint64_t line, const char *why) {
@@ -255,7 +258,9 @@ static int await_redis(struct load *l) {
   if (rc) return rc;
   if (!l->caught_up) {
     load_progress_clear(&l->progress);
-    cli_fail("load", 0, "%s: caught up; Ctrl-C loads what Redis has written by then, and ends", l->name);
+    cli_fail("load", 0,
+             "%s: caught up with Redis and following new writes; press Ctrl-C to load the remaining writes and exit",
+             l->name);
   }
   l->caught_up = true;
   (void)poll(&(struct pollfd){.fd = l->stop, .events = POLLIN}, 1, FOLLOW_MS);
@@ -288,9 +293,9 @@ static bool restore_deadlines(const struct load *l, const char *address) {
   uint64_t count;
   if (load_restore_deadlines(address, (unsigned)l->timeout_ms, &count))
     return cli_wrong(
-        "load", "deadlines could not be set, so keys that were loaded do not expire; empty the node and load anew: %s",
+        "load", "could not set the expiry times, so the loaded keys will not expire; empty the node and load again: %s",
         dw_last_error());
-  printf("set the deadlines of %llu keys\n", (unsigned long long)count);
+  printf("set the expiry times of %llu keys\n", (unsigned long long)count);
   return true;
 }
 
@@ -329,7 +334,7 @@ static void summary(struct load *l) {
   if (l->in_doubt) printf("; %llu in doubt", (unsigned long long)l->in_doubt);
   if (l->bad) printf("; %llu malformed", (unsigned long long)l->bad);
   if (lost) printf("; %llu unanswered", (unsigned long long)lost);
-  if (!l->whole && l->last_line) printf("; the last one is that of %s %llu", unit(l), (unsigned long long)l->last_line);
+  if (!l->whole && l->last_line) printf("; the last reply was for %s %llu", unit(l), (unsigned long long)l->last_line);
   printf("\n");
   for (const struct kind *k = l->kinds; k < l->kinds + KINDS_MAX && k->count; k++)
     cli_fail("load", 0, "not supported: %s (%llu)", k->name, (unsigned long long)k->count);
@@ -346,7 +351,7 @@ static bool pick_format(const char *name, const char *format, enum load_format *
       *out = formats[i].format;
       return true;
     }
-  if (format) return cli_wrong("load", "--format: '%.100s' is none of deb822, tsv or resp", format);
+  if (format) return cli_wrong("load", "--format: '%.100s' is not deb822, tsv or resp", format);
   size_t n = strlen(name);
   static const char *const packed[] = {".gz", ".xz", ".zst"};
   for (size_t i = 0; i < 3; i++)
@@ -372,7 +377,7 @@ static int open_input(struct load *l) {
   if (fd < 0) return cli_fail("load", EXIT_RUNTIME, "can't open %s: %s", l->name, strerror(errno));
   if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode)) {
     close(fd);
-    return cli_fail("load", EXIT_RUNTIME, "%s is a directory, and not Redis's appendonlydir: it has no manifest",
+    return cli_fail("load", EXIT_RUNTIME, "%s is a directory, but not a Redis appendonlydir: it has no manifest",
                     l->name);
   }
   l->input_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
@@ -421,7 +426,7 @@ int cli_load(int argc, char **argv) {
   if (pipeline && !parse_number(pipeline, 1, 65536, &l.window))
     good = cli_wrong("load", "--pipeline: '%.100s' is not a number from 1 to 65536", pipeline);
   if (timeout && (!parse_duration_ms(timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
-    good = cli_wrong("load", "--timeout: '%.100s' is not a time from 1ms to 24h", timeout);
+    good = cli_wrong("load", "--timeout: '%.100s' is not a duration from 1ms to 24h", timeout);
   if (good) cli_doubt("load", "--timeout", timeout, 10 * TIMEOUT_MS);
   char *address = n ? cli_node(rest[0]) : NULL;
   if (n && !address) good = cli_wrong("load", "%s", dw_last_error());

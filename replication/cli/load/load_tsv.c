@@ -21,7 +21,7 @@ static int unescape(struct buf *out, const uint8_t *s, size_t n, const char **wh
     static const char escapes[] = "tnr\\", bytes[] = "\t\n\r\\";
     const char *e = plain + 1 == n || !s[plain + 1] ? NULL : strchr(escapes, s[plain + 1]);
     if (!e) {
-      *why = "a backslash that is not \\t, \\n, \\r or \\\\";
+      *why = "invalid backslash escape: only \\t, \\n, \\r and \\\\ are allowed";
       return DW_OK;
     }
     rc = buf_append(out, bytes + (e - escapes), 1);
@@ -46,8 +46,9 @@ static void look_for_spreadsheet(struct load_parser *p, const uint8_t *s, size_t
   const uint8_t *value = s + key + 1;
   size_t len = n - key - 1;
   if (in_quotes(s, key) || (len > 4 && in_quotes(value, len) && memmem(value + 1, len - 2, "\"\"", 2)))
-    odd(p, &p->told_quotes, "has quotes as a spreadsheet puts them: they are stored as a part of it");
-  if (memchr(value, '\t', len)) odd(p, &p->told_tabs, "has more than one tab: all behind the first is the value");
+    odd(p, &p->told_quotes, "has spreadsheet-style quotes; they are stored as part of the key or value");
+  if (memchr(value, '\t', len))
+    odd(p, &p->told_tabs, "has more than one tab; everything after the first tab is stored as the value");
 }
 
 static bool is_empty(const uint8_t *s, size_t n) {
@@ -64,7 +65,7 @@ int load_tsv_line(struct load_parser *p, const uint8_t *s, size_t n) {
   size_t key = tab ? (size_t)(tab - s) : n;
   int rc = DW_OK;
   if (p->lines.cut)
-    why = "the line is longer than any record";
+    why = "the line exceeds the maximum record size";
   else if (!tab)
     why = "no tab between key and value";
   else

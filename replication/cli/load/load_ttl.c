@@ -1,5 +1,5 @@
-/* See load_ttl.h. For each database, page by page: SCAN, PEXPIRETIME of each key, PEXPIREAT of those postponed.
- */
+/* See load_ttl.h. For each database, one page at a time: SCAN, PEXPIRETIME for each key, then PEXPIREAT for each
+ * postponed key. */
 #include "replication/cli/load/load_ttl.h"
 
 #include <stdio.h>
@@ -24,7 +24,7 @@ struct walk {
   uint64_t restored;
 };
 
-/* number: NULL if it has none. */
+/* Appends a command for one key of the page. `number` is an optional last argument and may be NULL. */
 static int ask_about(struct walk *w, const char *command, size_t element, const char *number) {
   size_t n;
   const uint8_t *key = resp_reader_element(&w->page, element, &n);
@@ -35,7 +35,7 @@ static int ask_about(struct walk *w, const char *command, size_t element, const 
 
 static int keep_page(struct walk *w, const struct resp_reader *reply) {
   if (reply->kind != '*' || reply->text_cut || !resp_reader_elements(reply))
-    return dw_fail(DW_CORRUPT, "no reply of SCAN");
+    return dw_fail(DW_CORRUPT, "the server's reply to SCAN is malformed");
   w->page.text.len = w->page.ends.len = 0;
   int rc = buf_append(&w->page.text, reply->text.data, reply->text.len);
   return rc ? rc : buf_append(&w->page.ends, reply->ends.data, reply->ends.len);
@@ -45,7 +45,7 @@ static int restore_one(struct walk *w, const struct resp_reader *reply) {
   long long ms;
   char number[24];
   if (w->answered >= resp_reader_elements(&w->page) || !whole_number(reply->text.data, reply->text.len, &ms))
-    return dw_fail(DW_CORRUPT, "no reply of PEXPIRETIME");
+    return dw_fail(DW_CORRUPT, "the server's reply to PEXPIRETIME is malformed");
   const unsigned long long meant = (unsigned long long)ms - POSTPONED_MS;
   if (meant >= POSTPONED_BELOW_MS) return DW_OK;
   snprintf(number, sizeof number, "%llu", meant);
@@ -60,7 +60,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   return w->awaits == PAGE ? keep_page(w, reply) : w->awaits == DEADLINES ? restore_one(w, reply) : DW_OK;
 }
 
-/* Sends the commands and takes their replies, which may make the next ones. */
+/* Sends the pending commands and handles their replies, which may append the next commands. */
 static int exchange(struct walk *w, enum awaited awaits) {
   const size_t replies = w->asked;
   int rc = resp_client_queue(w->client, w->commands.data, w->commands.len);

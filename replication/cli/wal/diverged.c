@@ -58,7 +58,7 @@ static int list(const char *what) {
   if (rc) return rc;
   if (!there) return list_node(what);
   rc = diverged_list(env_posix(), what, list_one, &worst);
-  return rc ? rc : worst ? dw_fail(worst, "%s: not all files are sound", what) : DW_OK;
+  return rc ? rc : worst ? dw_fail(worst, "%s: some files of diverged writes are damaged", what) : DW_OK;
 }
 
 /* ---- show -------------------------------------------------------------------------------------- */
@@ -71,8 +71,8 @@ static int show(const char *path, bool values) {
   int rc = diverged_open(env_posix(), path, &h, &f);
   if (rc) return rc;
   print_header(path, &h);
-  printf("parted after LSN %llu of epoch %llu; %s\n", (ull)h.parted.lsn, (ull)h.parted.epoch,
-         h.complete ? "complete" : "NOT complete: the log had been trimmed behind that");
+  printf("diverged after LSN %llu of epoch %llu; %s\n", (ull)h.parted.lsn, (ull)h.parted.epoch,
+         h.complete ? "complete" : "NOT complete: the log after that LSN had already been partly trimmed");
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     rc = cli_dump_block(NULL, 0, b, 0, values, &scratch, &h.value_tag);
     wal_block_unref(b);
@@ -91,10 +91,11 @@ int cli_diverged(int argc, char **argv) {
   size_t n, which = 0;
   if (!cli_arguments("diverged", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
   while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
-  if (which == 3) return cli_fail("diverged", EXIT_CONFIG, "unknown command '%.100s': list, show or replay", rest[0]);
+  if (which == 3)
+    return cli_fail("diverged", EXIT_CONFIG, "unknown command '%.100s': expected list, show or replay", rest[0]);
   if ((values && which != 1) || ((to || dry || missing) && which != 2))
-    return cli_fail("diverged", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal diverged --help",
-                    rest[0]);
+    return cli_fail("diverged", EXIT_CONFIG,
+                    "%s: one of the options belongs to a different subcommand: see dabbawal diverged --help", rest[0]);
   if (which == 2 && !to) return cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
   int rc = which == 0 ? list(rest[1]) : which == 1 ? show(rest[1], values) : cli_replay(rest[1], to, dry, missing);
   fflush(stdout);
@@ -114,15 +115,16 @@ static int look(const char *address, char state[200]) {
   cJSON *o = rc == DW_OK ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
   const char *link = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "primary_state"));
   const char *error = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "error"));
-  if (rc == DW_OK && !o) rc = dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
-  snprintf(state, 200, "%.50s%s%.140s", link ? link : "no follower", error && *error ? ": " : "", error ? error : "");
+  if (rc == DW_OK && !o) rc = dw_fail(DW_CORRUPT, "%s: the reply is not a dabbawal node status", address);
+  snprintf(state, 200, "%.50s%s%.140s", link ? link : "not a follower", error && *error ? ": " : "",
+           error ? error : "");
   if (rc == DW_OK && !field_gets_log(o, "primary_state")) rc = DW_STALE;
   if (rc == DW_OK) {
     const cJSON *moved = cJSON_GetObjectItemCaseSensitive(o, "bootstrap_bytes");
     const cJSON *reused = cJSON_GetObjectItemCaseSensitive(o, "bootstrap_reused_bytes");
     const cJSON *commits = cJSON_GetObjectItemCaseSensitive(o, "diverged_commits");
-    printf("OK %s; last checkpoint: %.0f bytes came, %.0f were there already; %.0f commits in DIR/diverged\n", state,
-           cJSON_IsNumber(moved) ? moved->valuedouble : 0, cJSON_IsNumber(reused) ? reused->valuedouble : 0,
+    printf("OK %s; last checkpoint: %.0f bytes transferred, %.0f bytes reused; %.0f commits saved in DIR/diverged\n",
+           state, cJSON_IsNumber(moved) ? moved->valuedouble : 0, cJSON_IsNumber(reused) ? reused->valuedouble : 0,
            cJSON_IsNumber(commits) ? commits->valuedouble : 0);
   }
   cJSON_Delete(o);
@@ -140,7 +142,8 @@ static int rejoin(const char *address, const char *primary, uint64_t ms) {
   struct env *env = env_posix();
   uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;
   while ((rc = look(address, state)) == DW_STALE) {
-    if (env->ops->mono_ns(env) >= end) return dw_fail(DW_TIMEOUT, "%s does not follow yet: %s", address, state);
+    if (env->ops->mono_ns(env) >= end)
+      return dw_fail(DW_TIMEOUT, "timed out waiting for %s to start replicating; its state is: %s", address, state);
     nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
   }
   return rc;
@@ -153,7 +156,7 @@ int cli_rejoin(int argc, char **argv) {
   size_t n;
   if (!cli_arguments("rejoin", argc, argv, options, 2, rest, 1, 1, &n)) return EXIT_CONFIG;
   if (timeout && !parse_duration_ms(timeout, &ms))
-    return cli_fail("rejoin", EXIT_CONFIG, "--timeout: '%.100s' is not a time", timeout);
+    return cli_fail("rejoin", EXIT_CONFIG, "--timeout: '%.100s' is not a duration, such as 30s or 10m", timeout);
   cli_doubt("rejoin", "--timeout", timeout, REJOIN_MS);
   char *address = cli_node(rest[0]), *primary = to ? parse_address(to) : NULL;
   int code = EXIT_OK;

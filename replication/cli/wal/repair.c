@@ -40,7 +40,8 @@ static int find(const char *log, const struct node_file *node, struct damages *a
 static void describe(const struct wal_damage *d) {
   char line[400];
   for (uint64_t i = 0; wal_damage_describe(d, i, line, sizeof line); i++) printf("damage: %s\n", line);
-  if (d->holes > WAL_HOLES_SHOWN) printf("damage: %s: %llu more places\n", d->name, (ull)(d->holes - WAL_HOLES_SHOWN));
+  if (d->holes > WAL_HOLES_SHOWN)
+    printf("damage: %s: %llu more damaged ranges\n", d->name, (ull)(d->holes - WAL_HOLES_SHOWN));
 }
 
 static int mend(const char *log, const struct wal_damage *d, const struct block_source *source, bool rehearse) {
@@ -88,16 +89,16 @@ static void print_report(const char *log, const struct wal_inspect_report *r) {
     printf("  LSN %llu to %llu, epoch %llu\n", (unsigned long long)r->first.lsn + 1, (unsigned long long)r->last.lsn,
            (unsigned long long)r->last.epoch);
   else
-    printf("  no commits behind LSN %llu, epoch %llu\n", (unsigned long long)r->last.lsn,
+    printf("  no commits after LSN %llu, epoch %llu\n", (unsigned long long)r->last.lsn,
            (unsigned long long)r->last.epoch);
   if (r->leftovers)
-    printf(
-        "  %llu older segments do not join the first one: left over from a trim that a crash cut short, and removed at "
-        "the next open, which refuses if the store needs them\n",
-        (unsigned long long)r->leftovers);
+    printf("  %llu older segments are not contiguous with the log: a crash interrupted their deletion. The next open "
+           "deletes them, or fails if the store still needs them\n",
+           (unsigned long long)r->leftovers);
   if (r->torn_bytes)
-    printf("  torn tail: %llu bytes behind the last whole block (being written just now, or cut off by a crash)\n",
-           (unsigned long long)r->torn_bytes);
+    printf(
+        "  torn tail: %llu bytes after the last complete block (a write is in progress, or a crash interrupted one)\n",
+        (unsigned long long)r->torn_bytes);
 }
 
 /* In the newest segment of a log in use a block may be half written while we look: only what stays is damage. */
@@ -133,7 +134,8 @@ int cli_wal_verify(const char *log, const char *ask) {
     if (ask && mend(log, &all.d[i], &source, true) == DW_OK) mendable++;
   }
   if (rc == DW_OK && (corrupt || all.n)) {
-    if (!ask && all.n) printf("  --repair-from HOST:PORT asks a node whether it could be repaired from there\n");
+    if (!ask && all.n)
+      printf("  add --repair-from HOST:PORT to check whether another node has the blocks needed for a repair\n");
     if (ask) printf("%zu of %zu damaged segments could be repaired\n", mendable, all.n);
     if (!problem[0]) wal_damage_describe(&all.d[0], 0, problem, sizeof problem);
     rc = dw_fail(DW_CORRUPT, "%s", problem);
@@ -172,7 +174,7 @@ static int repair_locked(const char *log, const struct node_file *node, const st
   free(all.d);
   if (rc) return rc;
   printf("%zu damaged segments repaired, %zu left\n", mended, left);
-  return left ? dw_fail(DW_CORRUPT, "%s: %zu damaged segments are left", log, left) : DW_OK;
+  return left ? dw_fail(DW_CORRUPT, "%s: %zu segments are still damaged", log, left) : DW_OK;
 }
 
 int cli_wal_repair(const char *dir, const char *log, const char *from) {

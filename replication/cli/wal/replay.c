@@ -1,23 +1,24 @@
-/* `dabbawal diverged replay FILE --to HOST:PORT`: what only one node had, written again as ordinary writes.
+/* `dabbawal diverged replay FILE --to HOST:PORT`: applies the writes that only a diverged node had to the new
+ * primary, as ordinary client writes.
  *
- *   pass 0: the names of writes (engine/txn/token_internal.h): what the new history has, or has given up, is not
- * written again pass 1: all keys of the file, and which operation is the last one of each pass 2: those operations, in
- * groups: GET what is there, say what it would become, then SET or DEL last:   the tokens of what was replayed are
- * recorded, so that a client's retry does not write it a second time
+ *  pass 0  Collect the idempotency tokens (engine/txn/token_internal.h). A write whose token the new primary
+ *          has already recorded or given up is skipped.
+ *  pass 1  Collect all keys in the file and find the last operation on each.
+ *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
+ *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
  *
- * Of a range that was deleted those keys are that the file itself has put before: what else lies in it stays as it is.
+ * A range delete removes only the keys that the file itself put earlier. Other keys in the range are left alone.
  *
- * A counter has gone on at the new primary, so its value here is worth nothing there: to a key that was only added to,
- * all that was added is added again, with INCRBY. Of reservations those count that were confirmed: the others have gone
- * back, or will.
+ * A counter may have changed on the new primary, so its old value is useless. If a key was only incremented, the sum
+ * of the increments is applied with INCRBY. Only confirmed reservations count; the others have been or will be
+ * returned.
  *
- * Values keep their databases and deadlines. Nothing that only time has done is done again, since the key may have a
- * newer value there: neither the old primary's deletes for expiry and eviction, nor a put whose deadline has passed by
- * the new primary's clock.
+ * Values keep their database and expiry time. The effects of time are not replayed, because the key may have a newer
+ * value: the old primary's expiry and eviction deletes are skipped, and so is a put that has expired by the new
+ * primary's clock.
  *
- * Between the GET and the write somebody else may write the key: these are ordinary writes of an ordinary client, later
- * than all that is there. Whoever wants to be sure looks with --dry-run, and keeps other writers away.
- */
+ * The GET and the write are not atomic, so another client's write between them is overwritten. To be safe, check
+ * with --dry-run first and stop other writers. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,37 +46,37 @@ typedef unsigned long long ull;
 
 /* ---- walking a file ------------------------------------------------------------------------------ */
 
-/* The value of a put came of adding so much. */
+/* The increment that produced a put's value. */
 struct sum {
-  const uint8_t *key; /* where the operation stands; NULL: nowhere, it is what a reservation means for its counter */
+  const uint8_t *key; /* the operation's key in the commit; NULL if the increment is derived from a reservation */
   int64_t delta;
 };
 
-/* sum: NULL: it is a value by itself. */
+/* `sum` is NULL if the operation sets an absolute value. */
 typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const struct sum *, uint64_t deadline_ms);
 
-/* Writes with a name, in the file's order. */
+/* A write that has an idempotency token. They are listed in file order. */
 struct named {
   dw_lsn lsn;
   uint8_t token[TOKEN_BYTES];
   bool confirms; /* the token is the id of a reservation that this commit confirms */
-  bool known;    /* to the new history */
+  bool known;    /* the new primary already has the token */
 };
 struct names {
   struct named *list;
   size_t n, cap;
-  bool whole; /* all are there */
+  bool whole; /* pass 0 has finished */
 };
 
 struct walk {
   struct names *names;
   size_t name;
-  uint64_t tag, ordinal;  /* tag: what values with a header begin with */
-  struct newer_keys keys; /* the file's: what is there besides is not this program's to delete */
+  uint64_t tag, ordinal;  /* tag: the prefix of values that have a header */
+  struct newer_keys keys; /* the keys in the file; range deletes affect only these */
   struct buf scratch;
-  struct buf sums; /* of one commit, in the order of its operations */
-  size_t sum;      /* the next one */
-  bool gave_back;  /* the last put of this commit was a sum */
+  struct buf sums; /* the increments of one commit, in operation order */
+  size_t sum;      /* index of the next increment */
+  bool gave_back;  /* the last put of this commit was an increment */
   op_fn fn;
   void *arg;
 };
@@ -96,7 +97,8 @@ static int find_sums(struct walk *w, const struct wal_commit *c) {
   return rc;
 }
 
-/* Is this the next sum? What else became of the commit's operations, they still stand where they stood. */
+/* Returns the increment that produced this operation, or NULL. Key pointers can be compared because resolving a
+ * commit does not move its operations. */
 static const struct sum *sum_of(struct walk *w, const struct wal_op *op) {
   const struct sum *s = (const struct sum *)(void *)w->sums.data + w->sum;
   if (w->sum * sizeof *s >= w->sums.len || s->key != op->key) return NULL;
@@ -104,9 +106,9 @@ static const struct sum *sum_of(struct walk *w, const struct wal_op *op) {
   return s;
 }
 
-/* The counter had given it when it was reserved, and got it back unless it was confirmed: both are among the sums. What
- * the new primary has of the reservation gives it back there. So it is given back here when it is reserved, and taken
- * when that ends. */
+/* Cancels the effect of unconfirmed reservations. The file's increments include the amount taken by a reservation
+ * and, unless it was confirmed, its return. The new primary returns the amount itself if it knows the reservation.
+ * So the amount is added back here when it is reserved, and subtracted when the reservation ends. */
 static int reservation_counts(struct walk *w, const struct wal_op *op) {
   struct reservation r = {.state = 0};
   const uint8_t ns = NS_USER;
@@ -144,7 +146,7 @@ static int walk_body(struct walk *w, const struct store_body *b) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* NULL: it has none. */
+/* Returns the commit's idempotency token, or NULL if it has none. */
 static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
   struct wal_op op;
   size_t at = 0;
@@ -174,7 +176,8 @@ static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token, bool conf
   return DW_OK;
 }
 
-/* Is this commit to be walked? */
+/* In pass 0, collects the commit's token. In later passes, sets *walked unless the new primary already has the
+ * token. */
 static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
   bool confirms;
   const uint8_t *token = token_of(c, &confirms);
@@ -191,7 +194,7 @@ static void say_ranges(dw_lsn lsn, const struct wal_commit *c) {
     if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
     printf("LSN %llu: ", (ull)lsn);
     cli_print_database(op.key[0]);
-    printf("%s deleted; that is done again only to keys that this file has put\n",
+    printf("%s deleted; the replay deletes only those keys that this file itself wrote\n",
            newer_is_flush(&op) ? "all keys were" : "a range was");
   }
 }
@@ -239,15 +242,15 @@ static int walk(const char *path, struct names *names, op_fn fn, void *arg) {
 /* ---- pass 1 ------------------------------------------------------------------------------------ */
 
 struct entry {
-  size_t key; /* in keys */
+  size_t key; /* offset in index.keys */
   uint32_t klen;
   uint64_t ordinal;
-  bool value, stands; /* it is a value by itself; it is an operation of the file */
+  bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
   int64_t delta;
 };
 
-/* What is written of an operation: nothing, for a later one of its key counts; itself; or all that was added to the
- * key. */
+/* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself; or
+ * the sum of all increments of the key. */
 enum outcome_kind { NOTHING, AS_IT_IS, ADDED };
 struct outcome {
   enum outcome_kind what;
@@ -259,7 +262,7 @@ struct index {
   struct entry *entry;
   size_t n, cap;
   struct outcome *outcome; /* per ordinal */
-  uint64_t now_ms;         /* the new primary's */
+  uint64_t now_ms;         /* by the new primary's clock */
 };
 
 static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum, uint64_t deadline_ms) {
@@ -271,7 +274,7 @@ static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const stru
     x->entry = grown;
     x->cap = cap;
   }
-  const bool counts = sum && !deadline_passed(deadline_ms, x->now_ms); /* else it has ended with its counter */
+  const bool counts = sum && !deadline_passed(deadline_ms, x->now_ms); /* otherwise it expired with its counter */
   x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, !sum || sum->key, counts ? sum->delta : 0};
   return buf_append(&x->keys, op->key, op->klen);
 }
@@ -289,7 +292,7 @@ static bool same_key(const struct index *x, const struct entry *a, const struct 
   return a->klen == b->klen && memcmp(x->keys.data + a->key, x->keys.data + b->key, a->klen) == 0;
 }
 
-/* Of n operations of one key. Sums that lead out of the range and back add up to what they do all the same. */
+/* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
 static void decide(struct index *x, const struct entry *op, size_t n) {
   uint64_t sum = 0;
   bool value = false;
@@ -318,13 +321,13 @@ static int find_last(struct index *x) {
 struct group_op {
   uint8_t type, ns;
   uint64_t deadline_ms, deadline_there_ms;
-  bool adds;       /* the value is how much */
-  size_t key, val; /* in bytes */
+  bool adds;       /* the value is an increment */
+  size_t key, val; /* offsets in replay.bytes */
   uint32_t klen, vlen;
-  bool there, write; /* the key; decided by what is there */
+  bool there, write; /* the key exists on the primary; the operation is to be written */
 };
 
-/* What a reply is to. */
+/* A command that awaits its reply. */
 struct question {
   enum asked {
     ASKED_NAME,
@@ -345,14 +348,14 @@ struct replay {
   struct names *names;
   bool dry_run, only_missing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
-  uint8_t ns;         /* of the connection's database */
-  uint64_t now_ms;    /* there */
+  uint8_t ns;         /* namespace of the selected database */
+  uint64_t now_ms;    /* by the primary's clock */
   struct question questions[3 * GROUP_OPS + 1];
   struct buf bytes;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
   uint64_t written, same, left;
-  size_t named; /* so many have been asked for */
+  size_t named; /* number of tokens looked up so far */
 };
 
 static void print_key(const struct replay *r, const struct group_op *op) {
@@ -361,7 +364,7 @@ static void print_key(const struct replay *r, const struct group_op *op) {
   cli_print_deadline(op->deadline_ms);
 }
 
-/* To what is no number, or has no room for it, nothing is added. */
+/* Decides on an increment and reports it. It is skipped if the current value is not an integer or would overflow. */
 static void say_sum(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
   int64_t now = 0, delta = 0, sum = 0;
   (void)counter_parse((const char *)r->bytes.data + op->val, op->vlen, &delta);
@@ -375,20 +378,21 @@ static void say_sum(struct replay *r, struct group_op *op, bool there, const str
   printf("add %" PRId64 " to ", delta);
   print_key(r, op);
   if (!fits)
-    printf(": %s is there, left\n", number ? "too large a number" : "no number");
+    printf(": skipped, the current value is %s\n",
+           number ? "so large that the result would overflow" : "not an integer");
   else if (op->write && r->dry_run)
     printf(": %" PRId64 " would become %" PRId64 "\n", now, sum);
   else
-    printf(": %" PRId64 " is there%s\n", now, op->write ? "" : ", left");
+    printf(": the current value is %" PRId64 "%s\n", now, op->write ? "" : ", skipped");
 }
 
 static void say_name(struct named *one, const struct resp_reader *reply) {
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
-    printf("LSN %llu: left, the new history has this write with LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
+    printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
            (const char *)reply->text.data);
   else if (one->known)
-    printf("LSN %llu: left, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
+    printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
 }
 
 static void say(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
@@ -397,7 +401,7 @@ static void say(struct replay *r, struct group_op *op, bool there, const struct 
     r->left++;
     printf("put ");
     print_key(r, op);
-    printf(": it has expired, left\n");
+    printf(": skipped, the key has expired\n");
     return;
   }
   if (op->adds) {
@@ -413,22 +417,22 @@ static void say(struct replay *r, struct group_op *op, bool there, const struct 
   op->write = !same && !leave;
   r->same += same;
   r->left += leave;
-  r->written += op->write && r->dry_run; /* else once it is */
+  r->written += op->write && r->dry_run; /* a real write is counted when its reply arrives */
   printf("%s ", put ? "put" : "delete");
   print_key(r, op);
   if (put) printf(" %u bytes", op->vlen);
   if (same)
-    printf(": %s\n", put ? "the same is there" : "not there");
+    printf(": %s\n", put ? "the primary already has this value" : "not on the primary");
   else if (!there)
-    printf(": not there%s\n", r->dry_run ? ", would be written" : "");
+    printf(": not on the primary%s\n", r->dry_run ? ", would be written" : "");
   else
-    printf(": %zu bytes are there, %s%s\n", reply->text.len, leave || !r->dry_run ? "" : "would be ",
-           leave ? "left"
+    printf(": the primary has a value of %zu bytes, %s%s\n", reply->text.len, leave || !r->dry_run ? "" : "would be ",
+           leave ? "skipped"
            : put ? "replaced"
                  : "deleted");
 }
 
-/* 0: none, or below that. */
+/* Returns the number, or 0 if the text is not a positive integer. */
 static uint64_t positive(const uint8_t *text, size_t n) {
   int64_t v;
   return counter_parse((const char *)text, n, &v) && v > 0 ? (uint64_t)v : 0;
@@ -436,7 +440,7 @@ static uint64_t positive(const uint8_t *text, size_t n) {
 
 static int take_time(struct replay *r, const struct resp_reader *reply) {
   size_t s_n, us_n;
-  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "no reply of TIME");
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "the primary's reply to TIME is malformed");
   const uint8_t *s = resp_reader_element(reply, 0, &s_n), *us = resp_reader_element(reply, 1, &us_n);
   r->now_ms = positive(s, s_n) * 1000 + positive(us, us_n) / 1000;
   return DW_OK;
@@ -449,17 +453,18 @@ static bool is_older_release(const struct resp_reader *reply) {
 
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct replay *r = arg;
-  if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "a reply that nobody asked for");
+  if (r->answered == r->expected) return dw_fail(DW_CORRUPT, "the primary sent more replies than there were commands");
   const struct question *q = &r->questions[r->answered++];
   if (reply->kind == '-' && (q->what == ASKED_TIME || q->what == ASKED_DEADLINE))
-    return DW_OK; /* a release without deadlines */
+    return DW_OK; /* an older release without key expiry */
   if (reply->kind == '-' && (q->what == ASKED_CONFIRMED || q->what == ASKED_RECORD) && is_older_release(reply)) {
     r->named += q->what == ASKED_CONFIRMED;
     r->older_release = true;
     return DW_OK;
   }
   if (reply->kind == '-')
-    return dw_fail(DW_INVALID, "the answer is: %.*s", (int)reply->text.len, (const char *)reply->text.data);
+    return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
+                   (const char *)reply->text.data);
   switch (q->what) {
   case ASKED_CONFIRMED:
   case ASKED_NAME: say_name(&r->names->list[r->named++], reply); break;
@@ -503,7 +508,7 @@ static int look(struct replay *r, struct group_op *op) {
   return rc ? rc : ask(r, (struct question){ASKED_VALUE, op}, 2, (const void *[]){"GET", key}, (size_t[]){3, op->klen});
 }
 
-/* A counter that is there keeps its own deadline. */
+/* An existing counter keeps its own expiry time. */
 static int write_again(struct replay *r, struct group_op *op) {
   char until[24];
   snprintf(until, sizeof until, "%" PRIu64, op->deadline_ms);
@@ -615,7 +620,7 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
              "twice\n");
     resp_client_close(r->client);
     buf_free(&r->bytes);
-    printf("%llu keys %s, %llu the same already, %llu left as they are\n", (ull)r->written,
+    printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
            dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
   }
   free(r);

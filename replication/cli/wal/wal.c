@@ -59,7 +59,7 @@ static int find_log(const char *dir, char **out) {
     if (rc) return rc;
     l.newest = node.generation;
   }
-  if (!l.newest) return dw_fail(DW_NOT_FOUND, "%s: neither a dabbawal data directory nor a log", dir);
+  if (!l.newest) return dw_fail(DW_NOT_FOUND, "%s: not a dabbawal data directory or log directory", dir);
   *out = path_generation(dir, "wal", l.newest);
   return *out ? DW_OK : DW_NO_MEMORY;
 }
@@ -232,7 +232,8 @@ static int on_block(void *arg, const char *path, uint64_t off, const struct wal_
 static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool who) {
   struct writers writers = {0};
   if (who && dw_open_read_only(dir, NULL, &writers.e) != DW_OK)
-    cli_wrong("wal dump", "writers are shown without their names, which are in the store: %s", dw_last_error());
+    cli_wrong("wal dump", "showing user ids without names, because the store that holds the names cannot be opened: %s",
+              dw_last_error());
   struct dump d = {
       .who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
   struct wal_inspect how = {.on_block = on_block, .arg = &d, .from = from};
@@ -255,9 +256,11 @@ int cli_wal(int argc, char **argv) {
   if (!cli_arguments("wal", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
   while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
   bool is_verify = which == 0, is_dump = which == 1, is_repair = which == 2;
-  if (which == 3) return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': verify, dump or repair", rest[0]);
+  if (which == 3)
+    return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': expected verify, dump or repair", rest[0]);
   if (((values || who) && !is_dump) || (from && is_verify) || (ask && !is_verify))
-    return cli_fail("wal", EXIT_CONFIG, "%s: an option of another command was given: see dabbawal wal --help", rest[0]);
+    return cli_fail("wal", EXIT_CONFIG,
+                    "%s: one of the options belongs to a different subcommand: see dabbawal wal --help", rest[0]);
   if (is_dump && from && !parse_number(from, 1, UINT64_MAX, &lsn))
     return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
   if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");

@@ -16,11 +16,11 @@ struct input {
   int fd;
   char name[300];
   uint64_t read_bytes;
-  uint8_t *raw; /* of the file: [at, len) is still to be looked at */
+  uint8_t *raw; /* bytes read from the file; [at, len) is not processed yet */
   size_t at, len;
-  bool file_end, known;    /* known: how it is packed */
-  struct unpacker *packed; /* NULL: it is not */
-  uint8_t *plain;          /* what came out of it */
+  bool file_end, known;    /* known: the compression format has been detected */
+  struct unpacker *packed; /* NULL if the file is not compressed */
+  uint8_t *plain;          /* the decompressor's output */
   struct decoder text;
 };
 
@@ -62,7 +62,7 @@ uint64_t input_read_bytes(const struct input *in) {
   return in->read_bytes;
 }
 
-/* Behind what is there while the beginning is still too short to tell anything. */
+/* Appends to the unprocessed bytes. There are some only while the file is still too short to detect its format. */
 static int read_file(struct input *in) {
   if (in->at == in->len) in->at = in->len = 0;
   ssize_t n = read(in->fd, in->raw + in->len, CHUNK_BYTES - in->len);
@@ -80,7 +80,7 @@ static int find_packing(struct input *in) {
   return in->plain ? DW_OK : dw_fail_nomem(CHUNK_BYTES);
 }
 
-/* The next bytes as they were before somebody packed them. */
+/* Returns the next bytes, decompressed if necessary. */
 static int next_plain(struct input *in, const uint8_t **bytes, size_t *n, bool *end) {
   size_t used = in->len - in->at;
   *bytes = in->raw + in->at;

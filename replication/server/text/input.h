@@ -1,10 +1,11 @@
-/* A file that a person gives us, as the clean file would read: unpacked, without a byte-order mark, in UTF-8.
+/* Reads a user-supplied file as a stream of uncompressed UTF-8 without a byte-order mark.
  *
- * gzip, xz and zstd are unpacked, UTF-16 is converted, all by content, whatever the name; every other byte stays as it is. What
- * would need more (zip, bzip2, UTF-32) is refused with its name and the command that converts it. Lines are for line_reader.h.
+ * gzip, xz and zstd are decompressed and UTF-16 is converted. Detection uses the contents, not the file name. All
+ * other bytes pass through unchanged. Unsupported formats (zip, bzip2, UTF-32) are rejected with a message that
+ * names the format and how to convert it. Use line_reader.h to split the result into lines.
  *
- * Memory is bounded whatever comes: two chunks, and what a decoder needs (zstd up to 128 MiB, xz up to INPUT_XZ_BYTES).
- */
+ * Memory use is bounded for any input: two chunks, plus what the decompressor needs (up to 128 MiB for zstd and
+ * INPUT_XZ_BYTES for xz). Not thread-safe. */
 #ifndef DW_CMD_INPUT_H
 #define DW_CMD_INPUT_H
 
@@ -16,17 +17,18 @@
 
 struct input;
 
-/* The descriptor is the input's from here on, also after an error; the name is for messages and copied. DW_NO_MEMORY. */
+/* Takes ownership of `fd`, even on failure. `name` is copied and used in error messages. Fails with DW_NO_MEMORY. */
 int input_open(int fd, const char *name, struct input **);
 void input_close(struct input *);
 
-/* The next bytes, good until the next call: perhaps none yet. *end: there are no more. Reads the file at most once.
- * DW_IO, DW_CORRUPT (not what it began as), DW_UNSUPPORTED (see above), DW_NO_MEMORY; the message names the file. */
+/* Returns the next bytes, which are valid until the next call. *n may be 0 before the end; *end is set at the end of
+ * the input. Calls read() at most once. Fails with DW_IO, DW_CORRUPT (invalid in the detected format),
+ * DW_UNSUPPORTED or DW_NO_MEMORY; the message names the file. */
 int input_next(struct input *, const uint8_t **bytes, size_t *n, bool *end);
 
-/* What the next call will read from, and may be held up by; -1: nothing, it has more to unpack. */
+/* Returns the descriptor that the next input_next may block on, or -1 if it will not read. */
 int input_waits_for(const struct input *);
 
-uint64_t input_read_bytes(const struct input *); /* of the file, so far */
+uint64_t input_read_bytes(const struct input *); /* bytes read from the file so far */
 
 #endif

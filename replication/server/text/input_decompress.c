@@ -13,14 +13,14 @@ struct packing;
 
 struct unpacker {
   const struct packing *how;
-  bool between; /* a packed piece has ended, and another one may begin */
-  bool full;    /* the last call filled all the room it had */
+  bool between; /* one compressed stream has ended, and another may follow */
+  bool full;    /* the last call filled its output buffer */
   z_stream gzip;
   lzma_stream xz;
   ZSTD_DStream *zstd;
 };
 
-/* What one call of a library may take and give, and what it took and gave. */
+/* The buffers for one library call. The sizes are capacities before the call and the amounts used after it. */
 struct span {
   const uint8_t *in;
   uint8_t *out;
@@ -30,13 +30,13 @@ struct span {
 struct packing {
   const char *name, *magic; /* ? stands for any byte */
   size_t magic_bytes;
-  int (*begin)(struct unpacker *); /* each piece; NULL: not unpacked here */
+  int (*begin)(struct unpacker *); /* called for each stream; NULL if the format is not supported */
   int (*step)(struct unpacker *, struct span *);
   const char *instead;
 };
 
 static int damaged(const char *why) {
-  return dw_fail(DW_CORRUPT, "the packed data is damaged: %s", why);
+  return dw_fail(DW_CORRUPT, "the compressed data is damaged: %s", why);
 }
 
 /* ---- gzip --------------------------------------------------------------------------------------- */
@@ -49,7 +49,7 @@ static int gzip_begin(struct unpacker *u) {
 
 static int gzip_step(struct unpacker *u, struct span *s) {
   z_stream *z = &u->gzip;
-  z->next_in = (Bytef *)(uintptr_t)s->in; /* it only reads there */
+  z->next_in = (Bytef *)(uintptr_t)s->in; /* zlib does not write to it */
   z->avail_in = (uInt)s->in_bytes;
   z->next_out = s->out;
   z->avail_out = (uInt)s->out_bytes;
@@ -79,7 +79,8 @@ static int xz_step(struct unpacker *u, struct span *s) {
   u->between = r == LZMA_STREAM_END;
   if (r == LZMA_MEM_ERROR) return dw_fail_nomem(0);
   if (r == LZMA_MEMLIMIT_ERROR)
-    return dw_fail(DW_UNSUPPORTED, "unpacking it takes more than %u MiB of memory: use xz -dc FILE |",
+    return dw_fail(DW_UNSUPPORTED,
+                   "decompressing this file needs more than %u MiB of memory; pipe it through xz -dc instead",
                    INPUT_XZ_BYTES >> 20);
   return r == LZMA_OK || r == LZMA_STREAM_END || r == LZMA_BUF_ERROR ? DW_OK : damaged("xz");
 }
@@ -110,9 +111,10 @@ static const struct packing packings[] = {
      "7zXZ\0",
      6, xz_begin, xz_step, NULL},
     {"zstd", "\x28\xb5\x2f\xfd", 4, zstd_begin, zstd_step, NULL},
-    {"bzip2", "BZh?1AY&SY", 10, NULL, NULL, "unpack it with bzcat"},
-    {"zip", "PK\3\4", 4, NULL, NULL, "unpack it; a spreadsheet (.xlsx, .ods) has to be saved as text with tabs"},
-    {"Excel", "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", 8, NULL, NULL, "save it as text with tabs"},
+    {"bzip2", "BZh?1AY&SY", 10, NULL, NULL, "decompress it with bzcat first"},
+    {"zip", "PK\3\4", 4, NULL, NULL,
+     "extract it first, or if it is a spreadsheet (.xlsx, .ods), save it as tab-separated text"},
+    {"Excel", "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", 8, NULL, NULL, "save it as tab-separated text"},
 };
 
 static bool begins(const struct packing *p, const uint8_t *head, size_t n) {
@@ -131,7 +133,8 @@ int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct u
     return DW_OK;
   }
   if (!how) return DW_OK;
-  if (!how->begin) return dw_fail(DW_UNSUPPORTED, "this is in the format of %s: %s", how->name, how->instead);
+  if (!how->begin)
+    return dw_fail(DW_UNSUPPORTED, "the file is in %s format, which is not supported; %s", how->name, how->instead);
   struct unpacker *u = calloc(1, sizeof *u);
   if (!u) return dw_fail_nomem(sizeof *u);
   u->how = how;
@@ -166,7 +169,8 @@ int unpacker_run(struct unpacker *u, const uint8_t *in, size_t *used, bool file_
     s.in_bytes = s.out_bytes = 0;
   bool over = file_end && s.in_bytes == *used && s.out_bytes < *n;
   if (rc == DW_OK && !u->between && !s.out_bytes && (over || (!s.in_bytes && *used)))
-    rc = over ? dw_fail(DW_CORRUPT, "the file ends in the middle of its packed data") : damaged("it does not go on");
+    rc = over ? dw_fail(DW_CORRUPT, "the file ends in the middle of its compressed data")
+              : damaged("the decompressor makes no progress");
   u->full = s.out_bytes == *n;
   *end = over && u->between;
   *used = s.in_bytes;

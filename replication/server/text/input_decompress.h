@@ -1,4 +1,4 @@
-/* What was packed with gzip, xz or zstd, one or several after another, as a stream. Part of input.h. */
+/* Streaming decompression of gzip, xz and zstd, including concatenated streams. Internal to input.h. */
 #ifndef DW_CMD_INPUT_UNPACK_H
 #define DW_CMD_INPUT_UNPACK_H
 
@@ -8,15 +8,17 @@
 
 struct unpacker;
 
-/* Looks at a file's first bytes. *known stays false while they may still become a mark; else *out is NULL for a file that is not
- * packed. DW_UNSUPPORTED (packed otherwise: the message says how, and what unpacks it), DW_NO_MEMORY. */
+/* Detects the compression from a file's first bytes. Sets *known to false if more bytes are needed. For a compressed
+ * file, sets *out to a new decompressor, which the caller frees; otherwise leaves *out unchanged. Fails with
+ * DW_UNSUPPORTED (the message names the format and how to convert it) or DW_NO_MEMORY. */
 int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct unpacker **out);
 void unpacker_free(struct unpacker *);
 
-/* *used and *n: what there is to read and room to write, then what was read and written. file_end: nothing comes behind `in`.
- * *end: that was all. DW_CORRUPT (damaged, or cut), DW_UNSUPPORTED (needs more memory than it gets), DW_NO_MEMORY. */
+/* Decompresses one step. On entry, *used and *n are the sizes of `in` and `out`; on return, the bytes consumed and
+ * produced. `file_end` says that no input follows `in`. Sets *end when all output has been produced. Fails with
+ * DW_CORRUPT (damaged or truncated), DW_UNSUPPORTED (exceeds the memory limit) or DW_NO_MEMORY. */
 int unpacker_run(struct unpacker *, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n, bool *end);
-/* Is there perhaps more to write without more to read? False for NULL. */
+/* Returns whether more output may be available without more input. Returns false for NULL. */
 bool unpacker_has_more(const struct unpacker *);
 
 #endif

@@ -8,7 +8,7 @@ static bool is_ascii_text(uint8_t c) {
   return (c >= 0x20 && c < 0x7f) || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* Is every second byte a zero, and every other one text? `zero`: which of each pair. */
+/* Returns whether the bytes look like ASCII text in UTF-16. `zero` is the index of the zero byte in each pair. */
 static bool ascii_pairs(const uint8_t *p, size_t n, size_t zero) {
   for (size_t i = 0; i < n; i++)
     if (i % 2 == zero ? p[i] != 0 : !is_ascii_text(p[i])) return false;
@@ -20,12 +20,12 @@ static const struct {
   size_t n;
   enum encoding encoding;
 } marks[] = {
-    {"\xff\xfe\0\0", 4, ENCODING_UTF32}, /* before UTF-16's, which it begins with */
+    {"\xff\xfe\0\0", 4, ENCODING_UTF32}, /* first, because it starts with the UTF-16LE mark */
     {"\0\0\xfe\xff", 4, ENCODING_UTF32}, {"\xef\xbb\xbf", 3, ENCODING_BYTES},
     {"\xff\xfe", 2, ENCODING_UTF16_LE},  {"\xfe\xff", 2, ENCODING_UTF16_BE},
 };
 
-/* UNKNOWN: more bytes may tell. */
+/* Sets *mark to the length of the byte-order mark. Returns ENCODING_UNKNOWN if more bytes are needed. */
 static enum encoding find_encoding(const uint8_t *p, size_t n, bool end, size_t *mark) {
   *mark = 0;
   for (size_t i = 0; i < sizeof marks / sizeof *marks; i++) {
@@ -100,7 +100,8 @@ int decoder_run(struct decoder *d, const uint8_t **bytes, size_t *n, bool end) {
     d->at = mark;
   }
   if (d->encoding == ENCODING_UTF32)
-    return dw_fail(DW_UNSUPPORTED, "it is in UTF-32: convert it with iconv -f UTF-32 -t UTF-8");
+    return dw_fail(DW_UNSUPPORTED,
+                   "the file is in UTF-32, which is not supported; convert it with iconv -f UTF-32 -t UTF-8");
   if (d->encoding == ENCODING_UNKNOWN || d->encoding == ENCODING_BYTES) return DW_OK;
   int rc = from_utf16(d, *bytes, *n, end);
   *bytes = d->out.data;

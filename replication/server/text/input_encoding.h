@@ -1,7 +1,8 @@
-/* Text as it was saved, to UTF-8 without a byte-order mark. Part of input.h.
+/* Converts text to UTF-8 without a byte-order mark. Internal to input.h.
  *
- * UTF-16 is known by its mark, or where the first 8 characters, or all if there are fewer, are ASCII in it. What has neither mark
- * passes byte for byte. */
+ * UTF-16 is detected by its byte-order mark, or if the first 8 characters (all of them, if there are fewer) are
+ * ASCII in UTF-16. It is converted with iconv(3). Other input passes through unchanged, except for a UTF-8
+ * byte-order mark. */
 #ifndef DW_CMD_INPUT_ENCODING_H
 #define DW_CMD_INPUT_ENCODING_H
 
@@ -20,7 +21,9 @@ struct decoder { /* zero-initialise */
   struct buf held, out;
 };
 
-/* From *bytes to *bytes: good until the next call. DW_CORRUPT, DW_UNSUPPORTED (UTF-32), DW_NO_MEMORY. */
+/* Converts the next chunk, which may end anywhere, and points *bytes and *n at the result. The result is valid until
+ * the next call. `end` marks the last chunk. Fails with DW_CORRUPT, DW_UNSUPPORTED (UTF-32, or iconv lacks UTF-16)
+ * or DW_NO_MEMORY. */
 int decoder_run(struct decoder *, const uint8_t **bytes, size_t *n, bool end);
 void decoder_free(struct decoder *);
 

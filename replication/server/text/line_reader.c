@@ -2,22 +2,23 @@
 
 #include "wal/base/status.h"
 
-/* Is the CR before the LF part of the line's end? Empty lines have nothing else that it could be part of, and tell
- * nothing. */
+/* Returns whether the CR before the LF is part of the line ending. In an empty line it always is, so empty lines do
+ * not decide the file's line ending. */
 static bool takes_cr(struct lines *l, bool cr, bool empty) {
   if (!l->binary || empty) return cr;
   if (!l->decided) l->crlf = cr;
   l->decided = true;
   if (cr != l->crlf && !l->told) {
-    l->odd = cr ? "ends in CR LF, lines before it in LF alone: the CR is taken for a part of the value"
-                : "ends in LF alone, lines before it in CR LF: there, a CR before the LF is no part of the value";
+    l->odd = cr ? "ends in CR LF, but earlier lines end in LF; the CR is stored as part of the value"
+                : "ends in LF, but earlier lines end in CR LF; in this file, a CR before the LF is not stored as part "
+                  "of the value";
     l->told = true;
   }
   return cr && l->crlf;
 }
 
-/* A file without LF: are there lines in it that CRs end? Where a CR may be part of a value, only if a tab behind it
- * makes a record of the rest. */
+/* For a file without LF, returns whether it uses CR as its line ending. In binary mode a CR may be part of a value,
+ * so it counts only if a tab follows, which suggests another record. */
 static bool has_cr_lines(const struct lines *l, const uint8_t *s, size_t n) {
   const uint8_t *cr = memchr(s, '\r', l->binary ? n : n - 1);
   return cr && (!l->binary || memchr(cr, '\t', n - (size_t)(cr - s)));

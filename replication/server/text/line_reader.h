@@ -1,7 +1,7 @@
-/* Lines of text put together from pieces, as people save them: ended by LF or CR LF, the last one perhaps by nothing.
+/* Splits a stream of chunks into lines. Lines end in LF or CR LF, and the last line may have no ending.
  *
- * In text a CR before the LF belongs to the line's end. Where a line may be any bytes (`binary`) a value may end in a CR of its own:
- * there the first line tells which ends the file has, and a line that ends otherwise is pointed out. */
+ * In text mode, a CR before the LF is always part of the line ending. In `binary` mode a value may itself end in CR,
+ * so the first non-empty line decides which ending the file uses, and a line with the other ending causes a warning. */
 #ifndef DW_CMD_LINES_H
 #define DW_CMD_LINES_H
 
@@ -9,25 +9,25 @@
 
 #include "wal/base/bytes.h"
 
-struct lines { /* zero-initialise; set the first two */
-  size_t max;  /* bytes of a line, its CR included */
+struct lines { /* zero-initialize, then set max and binary */
+  size_t max;  /* maximum bytes per line, including a CR */
   bool binary;
-  /* of the line that is given */
+  /* These describe the line that is passed to the callback. */
   uint64_t number; /* from 1 */
-  bool cut;        /* it was longer than max */
-  const char *wrong; /* NULL, or why it can't be taken: ends that are not known here */
-  const char *odd;   /* NULL, or what is to be said of its end, once in a file */
-  /* line_reader.c only */
+  bool cut;        /* the line was truncated to max */
+  const char *wrong; /* NULL, or an error: the line ending is not supported */
+  const char *odd;   /* NULL, or a warning about the line ending; at most once per file */
+  /* Private to line_reader.c. */
   struct buf part;
-  bool decided, crlf, told; /* crlf: as the first line with anything in it ends */
+  bool decided, crlf, told; /* crlf: the first non-empty line ends in CR LF */
 };
 
-/* A line without its end. Non-zero stops with that code. */
+/* Receives a line without its ending. A non-zero return stops the reader with that code. */
 typedef int (*line_fn)(void *arg, const uint8_t *, size_t);
 
-/* DW_OK, DW_NO_MEMORY, or the function's. */
+/* Calls the callback for each complete line. Returns DW_OK, DW_NO_MEMORY or the callback's error. */
 int lines_feed(struct lines *, const uint8_t *, size_t, line_fn, void *arg);
-int lines_finish(struct lines *, line_fn, void *arg); /* there is no more */
+int lines_finish(struct lines *, line_fn, void *arg); /* call at the end of the input */
 void lines_free(struct lines *);
 
 #endif

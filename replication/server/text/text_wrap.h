@@ -1,4 +1,4 @@
-/* Running text for a terminal or a comment, broken into lines. ASCII. */
+/* Wraps ASCII text for a terminal or for comments in a configuration file. */
 #ifndef DW_SERVER_PROSE_H
 #define DW_SERVER_PROSE_H
 
@@ -6,11 +6,12 @@
 
 #define PROSE_COLUMNS 80
 
-/* Writes `text` and a line feed. `first` stands before the first line, `others` before each other one; a '\n' in the
- * text is an empty line. */
+/* Writes `text`, wrapped, and a newline. `first` is the prefix of the first line and `others` that of the remaining
+ * lines. A '\n' in the text starts a new paragraph after an empty line. */
 void prose_wrap(FILE *, const char *first, const char *others, const char *text);
 
-/* An entry of a list: "  name arg" (arg may be NULL), and `text` from `column` on, below it if there is no room. */
+/* Writes a list entry: "  name arg" (arg may be NULL), then `text` starting at `column`. If the name is too long,
+ * the text starts on the next line. */
 void prose_entry(FILE *, const char *name, const char *arg, int column, const char *text);
 
 #endif

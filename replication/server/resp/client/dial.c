@@ -30,7 +30,8 @@ bool dial_is_local(const char *address) {
 
 const char *dial_advice(const struct dial *d, const char *refusal) {
   if (!get_usual) return "";
-  if (strstr(refusal, "this port wants TLS")) return " (name the node's authority: --tls-dir or --tls-ca)";
+  if (strstr(refusal, "this port wants TLS"))
+    return " (to use TLS, give the node's CA certificate with --tls-dir or --tls-ca)";
   if (d->access.password || !(strncmp(refusal, "NOAUTH", 6) == 0 || strncmp(refusal, "401", 3) == 0)) return "";
   return " (log in: --user and a password, or --tls-dir with a user's certificate)";
 }
@@ -61,7 +62,7 @@ int dial_receive(struct dial *d, struct buf *into) {
   return d->tls ? tls_input(d->tls, bytes, (size_t)n, into, &d->wire) : buf_append(into, bytes, (size_t)n);
 }
 
-/* One turn: what can be received is, and what can be sent. */
+/* Polls once, then receives and sends as much as possible without blocking. */
 static int move(struct dial *d, const void *bytes, size_t n, size_t *taken, struct buf *into, unsigned timeout_ms) {
   struct pollfd p = {.fd = d->fd, .events = (short)(POLLIN | (n || d->wire.len ? POLLOUT : 0))};
   const int ready = poll(&p, 1, (int)timeout_ms);
@@ -93,7 +94,7 @@ static int connect_plain(struct dial *d, unsigned timeout_ms) {
   return rc;
 }
 
-/* A node says nothing before it is asked, so no plain byte comes with the handshake. */
+/* A node sends nothing before the first request, so no application data arrives during the handshake. */
 static int shake_hands(struct dial *d, unsigned timeout_ms) {
   const uint64_t until_ms = mono_ms() + timeout_ms;
   struct buf early = {0};
@@ -106,9 +107,10 @@ static int shake_hands(struct dial *d, unsigned timeout_ms) {
     rc = (now = mono_ms()) < until_ms ? move(d, NULL, 0, &none, &early, (unsigned)(until_ms - now)) : DW_TIMEOUT;
   buf_free(&early);
   if (rc == DW_TIMEOUT)
-    return dw_fail(rc, "%s has not finished the handshake of TLS within %.1f s", d->address, timeout_ms / 1000.0);
+    return dw_fail(rc, "%s did not complete the TLS handshake within %.1f s", d->address, timeout_ms / 1000.0);
   if (rc == DW_CLOSED)
-    return dw_fail(DW_IO, "%s closed the connection during the handshake: does it speak TLS?", d->address);
+    return dw_fail(DW_IO, "%s closed the connection during the TLS handshake; check that this port uses TLS",
+                   d->address);
   return rc;
 }
 
@@ -129,7 +131,8 @@ int dial_open(struct dial *d, const char *address, const struct dial_access *acc
 
 void dial_close(struct dial *d) {
   if (d->tls) tls_goodbye(d->tls, &d->wire);
-  if (d->wire.len) (void)send(d->fd, d->wire.data, d->wire.len, MSG_NOSIGNAL); /* or the alert that says why */
+  if (d->wire.len)
+    (void)send(d->fd, d->wire.data, d->wire.len, MSG_NOSIGNAL); /* best effort: close_notify or a pending alert */
   if (d->fd >= 0) close(d->fd);
   tls_free(d->tls);
   buf_free(&d->wire);

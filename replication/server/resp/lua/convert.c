@@ -1,11 +1,11 @@
-/* Replies as Lua's values, and Lua's values as replies, by the rules that Redis documents. */
+/* Converts RESP replies to Lua values and back, following the rules that Redis documents. */
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/server/resp/lua/internal.h"
 
-#define DEPTH_MAX 1000 /* of tables in a reply */
+#define DEPTH_MAX 1000 /* maximum nesting of tables in a reply */
 
 void convert_wrap(lua_State *L, const char *field) {
   lua_createtable(L, 0, 1);
@@ -23,7 +23,7 @@ bool convert_field(lua_State *L, const char *field, int type) {
 
 /* ---- what commands answer -------------------------------------------------------------------------- */
 
-/* Returns where the reply ends. These are all the kinds that commands about keys have. */
+/* Pushes one reply and returns a pointer past it. Handles all reply types that key commands produce. */
 static const char *push_reply(lua_State *L, const char *at, const char *end) {
   const char *text = at + 1, *next = (const char *)memchr(at, '\r', (size_t)(end - at)) + 2;
   if (*at == '+' || *at == '-') {
@@ -50,7 +50,7 @@ static const char *push_reply(lua_State *L, const char *at, const char *end) {
       lua_rawseti(L, -2, i);
     }
   } else {
-    luaL_error(L, "a reply of kind '%c' has no form in Lua", *at);
+    luaL_error(L, "cannot convert a reply of RESP type '%c' to a Lua value", *at);
   }
   return next;
 }
@@ -65,7 +65,8 @@ static void must(int rc) {
   if (rc) bounds_stop(rc);
 }
 
-/* The reply, for n more bytes. They count as the script's memory, since a small table may stand in it many times. */
+/* Returns the reply buffer after charging n bytes to the script's memory limit. The reply is charged because one
+ * small table may appear in it many times. */
 static struct buf *reply_for(size_t n) {
   struct vm_task *t = vm_running()->task;
   bounds_room(n);
@@ -91,7 +92,7 @@ static void reply_string(lua_State *L) {
   must(resp_bulk(reply_for(n), text, n));
 }
 
-/* False: the table on top is not {format = ..., string = ...}. */
+/* Returns false if the table on top of the stack is not {format = ..., string = ...}. */
 static bool reply_verbatim(lua_State *L, const struct vm_task *t) {
   char format[5];
   if (!convert_field(L, "format", LUA_TSTRING)) return false;
@@ -107,7 +108,7 @@ static bool reply_verbatim(lua_State *L, const struct vm_task *t) {
 
 static void reply_pairs(lua_State *L, const struct vm_task *t, bool map, int depth) {
   size_t count = 0;
-  if (luaL_getmetafield(L, -1, "__mode")) { /* a weak table must lose nothing once it is counted */
+  if (luaL_getmetafield(L, -1, "__mode")) { /* a weak table must not lose entries after they are counted */
     lua_pop(L, 1);
     lua_gc(L, LUA_GCSTOP, 0);
     vm_running()->spoiled = true;
@@ -160,7 +161,7 @@ static void reply_table(lua_State *L, const struct vm_task *t, int depth) {
   }
 }
 
-/* What does not fit is the least number, as with Redis on x86. */
+/* Out-of-range values become LLONG_MIN, as in Redis on x86. */
 static long long whole(lua_Number x) {
   return x >= -0x1p63 && x < 0x1p63 ? (long long)x : LLONG_MIN;
 }

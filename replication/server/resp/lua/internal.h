@@ -1,4 +1,5 @@
-/* What the files of the interpreter share. Any call of Lua's may end in a longjmp: nobody holds memory or a lock across one. */
+/* Declarations shared by the files of the Lua interpreter. Any Lua call may longjmp, so never hold a lock or
+ * unmanaged memory across one. */
 #ifndef DW_RESP_LUA_INSIDE_H
 #define DW_RESP_LUA_INSIDE_H
 
@@ -9,37 +10,37 @@
 
 #include "replication/server/resp/lua/vm.h"
 
-/* What stays at the bottom of the main thread's stack. */
+/* Fixed slots at the bottom of the main Lua thread's stack. */
 enum { AT_GLOBALS = 1, AT_COMPILED, AT_HANDLER };
 
 struct vm {
   lua_State *L;
-  LIST_HEAD(, vm_block) blocks; /* all memory of Lua and cjson */
+  LIST_HEAD(, vm_block) blocks; /* all memory allocated by Lua and cjson */
   size_t used;
-  bool spoiled;  /* a script has changed a setting, which the next one must not find */
-  uint64_t seed; /* goes on from run to run, whatever scripts do */
-  struct buf answer; /* of the command at hand */
+  bool spoiled;  /* a script changed a setting, so the interpreter must not be reused */
+  uint64_t seed; /* advances with each run; scripts cannot influence it */
+  struct buf answer; /* the reply of the current command */
 
-  /* of one run */
+  /* State of the current run. */
   struct vm_task *task;
   jmp_buf stop;
-  int rc; /* why it was stopped */
-  size_t most; /* of `used` */
+  int rc; /* why the script was stopped */
+  size_t most; /* limit for `used` */
   uintptr_t stack_floor;
   unsigned short random[3];
-  enum resp_proto sees; /* redis.setresp */
-  unsigned logged;      /* lines */
+  enum resp_proto sees; /* the protocol chosen with redis.setresp */
+  unsigned logged;      /* lines logged so far */
 };
 
 /* ---- limits.c ---- */
 
-struct vm *vm_running(void); /* in this thread */
+struct vm *vm_running(void); /* the interpreter running on this thread */
 void bounds_begin(struct vm *);
 lua_State *bounds_new_state(struct vm *);
 void bounds_free_all(struct vm *);
-void bounds_check(void);             /* stops the script if it is killed, or out of time or stack */
-size_t bounds_room(size_t needed);   /* the memory that is left; stops the script if that is less */
-_Noreturn void bounds_stop(int rc);  /* vm_run returns rc */
+void bounds_check(void);             /* stops the script if it was killed, or is out of time or stack */
+size_t bounds_room(size_t needed);   /* returns the free memory; stops the script if it is below `needed` */
+_Noreturn void bounds_stop(int rc);  /* stops the script; vm_run returns rc */
 
 /* ---- strings.c ---- */
 
@@ -47,21 +48,21 @@ void strings_check_layout(lua_State *); /* stops the script if Lua's internal st
 
 /* ---- sandbox.c ---- */
 
-void sandbox_open(lua_State *); /* pushes the table behind the globals */
-int sandbox_load(lua_State *, const char *text, size_t n, const char *name); /* as luaL_loadbuffer, of source text only */
+void sandbox_open(lua_State *); /* pushes the real globals table */
+int sandbox_load(lua_State *, const char *text, size_t n, const char *name); /* like luaL_loadbuffer, but rejects bytecode */
 
 /* ---- pattern.c, redis_api.c ---- */
 
 extern const luaL_Reg pattern_functions[];
-void redis_open(lua_State *); /* pushes the table */
+void redis_open(lua_State *); /* pushes the `redis` table */
 
 /* ---- convert.c ---- */
 
-void convert_to_lua(lua_State *, const struct buf *reply); /* pushes one reply of our own making */
-void convert_to_reply(lua_State *);                        /* pops a value into the task's reply */
-void convert_line(char kind, const char *text);            /* a status or an error into it */
-void convert_wrap(lua_State *, const char *field);         /* the value on top becomes {field = value} */
-/* Pushes that field of the table on top if it has this type; asks no metatable. */
+void convert_to_lua(lua_State *, const struct buf *reply); /* pushes one reply, which must be valid RESP */
+void convert_to_reply(lua_State *);                        /* pops a value and appends it to the task's reply */
+void convert_line(char kind, const char *text);            /* appends a status or error line to the task's reply */
+void convert_wrap(lua_State *, const char *field);         /* replaces the top value with {field = value} */
+/* If the table on top of the stack has this field with this type, pushes it and returns true. Ignores metatables. */
 bool convert_field(lua_State *, const char *field, int type);
 
 #endif

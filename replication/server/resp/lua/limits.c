@@ -1,20 +1,21 @@
-/* Time, memory and stack of a script.
+/* Enforces a script's time, memory and stack limits.
  *
- * A script is stopped by a longjmp past Lua, straight back to vm_run, so no pcall, error handler or coroutine gets a
- * say. The interpreter is never entered again, not even to be closed: all its memory is in one list, and is freed from
- * there. So it can be stopped anywhere, also in the parser or the collector.
+ * A script is stopped by a longjmp straight back to vm_run, so no pcall, error handler or coroutine can intercept
+ * it. The interpreter is never entered again, not even to close it: all its memory is in one list and is freed from
+ * there. A script can therefore be stopped anywhere, even in the parser or the garbage collector.
  *
- * Lua's hook sees instructions and calls, but not what happens within one. Whatever can take long there calls one of a
- * few functions again and again, and lua.cmake leads these calls to bounded_* below:
+ * Lua's hook sees instructions and calls, but not the work inside one of them. Every such operation that can take
+ * long calls one of a few functions repeatedly, and lua.cmake redirects those calls to the bounded_* functions
+ * below:
  *
  *   lua_rawgeti, lua_next   table.sort, insert, remove, concat; cjson.encode
  *   luaL_addlstring         string.rep
- *   strcoll, strtod         comparing long strings, taking them for numbers
- *   memcmp, luaS_newlstr    making a string that is there already, or whose hash is (strings.c)
+ *   strcoll, strtod         comparing long strings, converting them to numbers
+ *   memcmp, luaS_newlstr    creating a string that already exists, or whose hash collides (strings.c)
  *   strchr                  the collector, for each table with a __mode
- *   malloc, realloc, free   cjson, which would take any amount, and exit if it gets none
+ *   malloc, realloc, free   cjson, which would allocate without limit and exit on failure
  *
- * Only Lua's pattern matcher calls nothing; pattern.c stands in for it. */
+ * Only Lua's pattern matcher makes no such calls, so pattern.c replaces it. */
 #include <pthread.h>
 #include <stdalign.h>
 #include <stdlib.h>
@@ -24,7 +25,7 @@
 #include "wal/base/status.h"
 
 #define HOOK_INSTRUCTIONS 200
-#define STACK_SPARE ((size_t)128 << 10) /* for a command, and for what recurses between two checks */
+#define STACK_SPARE ((size_t)128 << 10) /* reserved for a command, and for recursion between two checks */
 
 /* Of one allocation, whatever --script-memory allows. This keeps CVE-2022-24834 out of reach: cjson 2.1.0 reserves six
  * bytes for each byte of a string that it encodes, adds what its buffer holds, and doubles the buffer's size from 1023
@@ -45,7 +46,7 @@ void bounds_stop(int rc) {
 
 /* ---- time and stack -------------------------------------------------------------------------------- */
 
-/* Right to a few milliseconds, and cheap enough for every call. */
+/* Accurate to a few milliseconds, and cheap enough to read on every call. */
 static uint64_t coarse_ns(void) {
   struct timespec t = {0};
   clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
@@ -96,7 +97,7 @@ static void hook(lua_State *L, lua_Debug *where) {
 
 struct vm_block {
   alignas(max_align_t) LIST_ENTRY(vm_block) link;
-  size_t bytes; /* with this head */
+  size_t bytes; /* including this header */
 };
 
 size_t bounds_room(size_t needed) {
@@ -155,7 +156,7 @@ void bounds_free_all(struct vm *vm) {
   }
 }
 
-/* An error outside any pcall, after which Lua would exit. */
+/* Handles an error outside any pcall, after which Lua would exit the process. */
 static int panic(lua_State *L) {
   bounds_stop(dw_fail(DW_INVALID, "nothing was done: %s", lua_isstring(L, -1) ? lua_tostring(L, -1) : "Lua failed"));
 }
@@ -196,7 +197,7 @@ double bounded_strtod(const char *text, char **end) {
 }
 
 int bounded_memcmp(const void *a, const void *b, size_t n) {
-  if (n > 16) bounds_check(); /* not for each name of a field */
+  if (n > 16) bounds_check(); /* skip the check for short strings such as field names */
   return memcmp(a, b, n);
 }
 
@@ -205,7 +206,7 @@ const char *bounded_strchr(const char *text, int c) {
   return strchr(text, c);
 }
 
-/* math.random: each run has a generator of its own, of the kind that Redis has. */
+/* math.random: each run has its own generator, of the same kind as in Redis. */
 int bounded_rand(void) {
   return (int)nrand48(running->random);
 }

@@ -1,9 +1,10 @@
-/* string.find, match, gmatch and gsub, with the patterns of Lua 5.1's manual.
+/* string.find, match, gmatch and gsub, with the patterns of the Lua 5.1 manual.
  *
- * Lua's own matcher can backtrack for years, and recurses without a limit; nothing interrupts it. This one counts its
- * steps and looks at the clock between them. It reads the pattern item by item. Where an item could take more or fewer
- * bytes it notes a choice and goes on; where one fails it returns to the last choice. Patterns have no loops or
- * alternatives, so captures are simply made again on the way forward. As in 5.1, a pattern ends at a zero byte. */
+ * Lua's own matcher can backtrack almost forever, recurses without limit and cannot be interrupted. This one counts
+ * its steps and checks the script's limits regularly. It reads the pattern item by item. If an item could match more
+ * or fewer bytes, it records a choice point and continues. If an item fails, it backtracks to the last choice point.
+ * Patterns have no loops or alternatives, so captures are simply recorded again after backtracking. As in Lua 5.1, a
+ * pattern ends at a zero byte. */
 #include <ctype.h>
 
 #include "replication/server/resp/lua/internal.h"
@@ -11,17 +12,17 @@
 #define CHOICES_MAX 200u
 #define CHECK_STEPS 4096u
 
-/* Where matching stands. */
+/* The matcher's position in the text and the pattern. */
 struct place {
   const char *text, *pattern;
-  unsigned captures; /* begun */
-  uint32_t open;     /* a bit for each that has not ended */
+  unsigned captures; /* number of captures started */
+  uint32_t open;     /* one bit for each unfinished capture */
 };
 
 struct choice {
-  struct place behind; /* the item, as it was tried last */
-  const char *lazy;    /* the item, if it takes one more byte each time; NULL: it gives one back, */
-  const char *least;   /* down to here */
+  struct place behind; /* the position after the item, as last tried */
+  const char *lazy;    /* a lazy item, which takes one more byte per retry; NULL for a greedy one, which returns one */
+  const char *least;   /* the shortest match of a greedy item ends here */
 };
 
 struct matcher {
@@ -29,10 +30,10 @@ struct matcher {
   const char *begin, *end; /* of the text */
   const char *pattern;
   bool anchored;
-  const char *from; /* of the match; at.text is its end */
+  const char *from; /* start of the match; at.text is its end */
   struct place at;
   struct {
-    const char *from, *to; /* to: NULL for a position */
+    const char *from, *to; /* to is NULL for a position capture */
   } captured[LUA_MAXCAPTURES];
   struct choice choices[CHOICES_MAX];
   unsigned choice_count;
@@ -61,7 +62,7 @@ static bool in_class(uint8_t c, uint8_t letter) {
   return classes[lower] ? (classes[lower](c) != 0) == (letter == lower) : c == letter;
 }
 
-/* What stands between [ and ]. */
+/* Tests c against the set between [ and ]. */
 static bool in_set(uint8_t c, const uint8_t *p, const uint8_t *end) {
   const bool negated = *p == '^';
   bool found = false;
@@ -93,7 +94,7 @@ static const char *item_end(struct matcher *m, const char *item) {
   return p + 1;
 }
 
-/* ---- items: each moves m->at behind itself, or returns false ---------------------------------------- */
+/* ---- items: each advances m->at past itself, or returns false ------------------------------------- */
 
 static bool note_choice(struct matcher *m, const char *lazy, const char *least) {
   if (m->choice_count == CHOICES_MAX) return luaL_error(m->L, "pattern too complex");
@@ -148,7 +149,7 @@ static bool take_again(struct matcher *m) {
 static bool take_balanced(struct matcher *m) {
   const char *pair = m->at.pattern + 2;
   if (!pair[0] || !pair[1]) return luaL_error(m->L, "unbalanced pattern");
-  if (*m->at.text++ != pair[0]) return false; /* Lua's strings have a zero behind them */
+  if (*m->at.text++ != pair[0]) return false; /* safe at the end: Lua strings are NUL-terminated */
   long depth = 1;
   for (; depth && m->at.text < m->end; m->at.text++) {
     spend(m, 1);
@@ -181,7 +182,7 @@ static bool take_item(struct matcher *m) {
 
 /* ---- matching -------------------------------------------------------------------------------------- */
 
-/* False: all choices are used up. */
+/* Retries the last choice point that has an alternative left. Returns false if there is none. */
 static bool choose_anew(struct matcher *m) {
   for (; m->choice_count; m->choice_count--) {
     struct choice *c = &m->choices[m->choice_count - 1];
@@ -194,7 +195,7 @@ static bool choose_anew(struct matcher *m) {
   return false;
 }
 
-/* The first match that begins here or later. */
+/* Finds the first match that starts at or after `from`. */
 static bool search(struct matcher *m, const char *from) {
   for (m->from = from; m->from <= m->end; m->from++) {
     bool alive = true;
@@ -207,7 +208,7 @@ static bool search(struct matcher *m, const char *from) {
   return false;
 }
 
-/* Where the next search begins: an empty match is not found twice. */
+/* Returns where the next search starts, so that an empty match is not found twice. */
 static const char *behind_match(const struct matcher *m) {
   return m->at.text + (m->at.text == m->from);
 }
@@ -227,7 +228,7 @@ static void push_match(const struct matcher *m) {
   lua_pushlstring(m->L, m->from, (size_t)(m->at.text - m->from));
 }
 
-/* Of a pattern without any, the first is the whole match. */
+/* If the pattern has no captures, capture 0 is the whole match. */
 static void push_capture(const struct matcher *m, unsigned i) {
   if (i == 0 && !m->at.captures)
     push_match(m);
@@ -250,7 +251,7 @@ static int push_captures(const struct matcher *m, unsigned at_least) {
 
 /* ---- the functions --------------------------------------------------------------------------------- */
 
-/* Their third argument. */
+/* Returns the start position given by the third argument of find and match. */
 static const char *start_of(const struct matcher *m) {
   const lua_Integer n = m->end - m->begin, given = luaL_optinteger(m->L, 3, 1), i = given < 0 ? n + given : given - 1;
   return m->begin + (i < 0 ? 0 : i > n ? n : i);
@@ -283,7 +284,7 @@ static int match(lua_State *L) {
   return search(&m, start_of(&m)) ? push_captures(&m, 1) : no_match(L);
 }
 
-/* Upvalues: text, pattern, and how many bytes are done. */
+/* Upvalues: the text, the pattern, and the offset of the next search. */
 static int next_match(lua_State *L) {
   struct matcher m;
   prepare(&m, L, lua_upvalueindex(1), lua_upvalueindex(2), false);
@@ -320,7 +321,7 @@ static void replace_by_text(struct matcher *m, luaL_Buffer *out) {
   }
 }
 
-/* By what a table has, or a function returns; false or nil keeps the match. */
+/* Takes the replacement from a table or a function. false or nil keeps the matched text. */
 static void replace_by_asking(struct matcher *m, luaL_Buffer *out) {
   lua_State *L = m->L;
   if (lua_istable(L, 3)) {

@@ -1,4 +1,5 @@
-/* The table `redis`. Its errors are tables with the field `err`, and have Redis' words, which clients look for. */
+/* The Lua table `redis`. Its errors are tables with an `err` field. They use Redis's exact wording, because clients
+ * match on it. */
 #include <math.h>
 #include <stdio.h>
 
@@ -6,7 +7,7 @@
 #include "replication/util/text.h"
 
 #define FEW_WORDS 16u
-#define LOG_LINES 100u /* of one run */
+#define LOG_LINES 100u /* limit per run */
 
 static int push_error(lua_State *L, const char *text) {
   lua_pushfstring(L, "ERR %s", text);
@@ -21,11 +22,11 @@ static int raise_error(lua_State *L, const char *text) {
 
 /* ---- commands -------------------------------------------------------------------------------------- */
 
-/* With all its digits: Lua's own way keeps 14. */
+/* Converts a number argument to a string at full precision; Lua's own conversion keeps only 14 digits. */
 static void number_to_word(lua_State *L, int at) {
   char text[32];
   const lua_Number x = lua_tonumber(L, at);
-  if (x != 0 && fabs(x) < 1e17 && x == (lua_Number)(long long)x) /* the same text, sooner */
+  if (x != 0 && fabs(x) < 1e17 && x == (lua_Number)(long long)x) /* fast path with the same result */
     snprintf(text, sizeof text, "%lld", (long long)x);
   else
     snprintf(text, sizeof text, "%.17g", x);
@@ -33,7 +34,8 @@ static void number_to_word(lua_State *L, int at) {
   lua_replace(L, at);
 }
 
-/* The arguments as a command, which has room for FEW_WORDS. False: they are none, and an error is pushed. */
+/* Fills `cmd`, whose arrays hold FEW_WORDS entries, from the Lua arguments. If they are invalid, pushes an error and
+ * returns false. */
 static bool take_words(lua_State *L, struct cmd *cmd) {
   cmd->argc = (size_t)lua_gettop(L);
   if (!cmd->argc) return !push_error(L, "Please specify at least one argument for this redis lib call");
@@ -50,7 +52,7 @@ static bool take_words(lua_State *L, struct cmd *cmd) {
   return true;
 }
 
-/* Pushes the reply. False: it is an error. */
+/* Runs the command and pushes its reply. Returns false if the reply is an error. */
 static bool command(lua_State *L) {
   struct vm *vm = vm_running();
   const uint8_t *argv[FEW_WORDS];
@@ -96,7 +98,7 @@ static int status_reply(lua_State *L) {
   return 1;
 }
 
-/* The first of several words is the error's name. */
+/* If the text has several words, the first is the error code. Otherwise ERR is prepended. */
 static int error_reply(lua_State *L) {
   if (!one_string(L)) return push_error(L, "wrong number or type of arguments");
   const char *text = lua_tostring(L, 1);
@@ -138,15 +140,17 @@ static int log_line(lua_State *L) {
   for (int i = 2; i <= lua_gettop(L) && n < sizeof line; i++)
     if (lua_isstring(L, i)) n += (size_t)snprintf(line + n, sizeof line - n, "%s%s", n ? " " : "", lua_tostring(L, i));
   text_printable(line);
-  vm->task->log(vm->task, levels[level], vm->logged++ < LOG_LINES ? line : "further lines of this run are left out");
+  vm->task->log(vm->task, levels[level],
+                vm->logged++ < LOG_LINES ? line : "the script logged too many lines; the rest are dropped");
   return 0;
 }
 
 enum { REPL_NONE, REPL_AOF, REPL_REPLICA, REPL_ALL };
 
 static int set_repl(lua_State *L) {
-  return lua_tointeger(L, 1) == REPL_ALL ? 0
-                                         : raise_error(L, "every write is replicated: there is only redis.REPL_ALL");
+  return lua_tointeger(L, 1) == REPL_ALL
+             ? 0
+             : raise_error(L, "redis.set_repl accepts only redis.REPL_ALL, because every write is replicated");
 }
 
 static int yes(lua_State *L) {

@@ -1,18 +1,19 @@
-/* What a script can reach, and that it can change none of it.
+/* Restricts what a script can access and prevents it from modifying shared state.
  *
- * Lua 5.1 has no read-only tables. So scripts never get hold of the globals, of a library or of the strings' metatable,
- * only of a front for each: an empty table that reads through to the real one and refuses writes. The few functions
- * that pass metatables by know of fronts. Without getfenv, setfenv and newproxy there is no other way to what outlives
- * a run, and no __gc. Settings that live in C may be changed, but then the interpreter serves no other script. */
+ * Lua 5.1 has no read-only tables. Scripts therefore never get the real globals, libraries or string metatable, only
+ * a proxy for each: an empty table that forwards reads and rejects writes. The few functions that bypass metatables
+ * are wrapped to recognize proxies. With getfenv, setfenv and newproxy removed, a script has no other way to reach
+ * state that outlives its run, and cannot install a __gc. A script may change settings that are stored in C, but the
+ * interpreter is then not reused. */
 #include "replication/server/resp/lua/internal.h"
 
 #include <lua-bitop.h>
 #include <lua-cjson.h>
 #include <lualib.h>
 
-#define PIECE_BYTES 256u /* of source text between two looks at the clock: the parser is quadratic in places */
+#define PIECE_BYTES 256u /* source bytes between two limit checks; the parser is quadratic in places */
 
-/* ---- fronts ---------------------------------------------------------------------------------------- */
+/* ---- read-only proxies ------------------------------------------------------------------------------ */
 
 static int refuse_write(lua_State *L) {
   return luaL_error(L, "Attempt to modify a readonly table");
@@ -22,7 +23,7 @@ static int refuse_global(lua_State *L) {
   return luaL_error(L, "Script attempted to access nonexistent global variable '%s'", luaL_checkstring(L, 2));
 }
 
-/* In place of the table on top. */
+/* Replaces the table on top of the stack with a proxy for it. */
 static void make_front(lua_State *L) {
   lua_newtable(L);
   lua_createtable(L, 0, 3);
@@ -43,9 +44,9 @@ static bool first_is_front(lua_State *L) {
   return front;
 }
 
-/* ---- guards: each stands before a function of Lua's, which is its upvalue --------------------------- */
+/* ---- guards: each wraps a Lua function, which is its upvalue --------------------------------------- */
 
-/* In this frame, so that its errors have its name. For those without upvalues. */
+/* Calls the wrapped function in this frame, so that its errors carry its name. It must have no upvalues. */
 static int go_on(lua_State *L) {
   return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
@@ -69,14 +70,14 @@ static int changes_setting(lua_State *L) {
   return lua_gettop(L);
 }
 
-/* Lua's own count of the results overflows. */
+/* Lua's own unpack overflows when it counts the results. */
 static int guard_unpack(lua_State *L) {
   luaL_checktype(L, 1, LUA_TTABLE);
   const long long from = luaL_optint(L, 2, 1), to = luaL_optint(L, 3, (int)lua_objlen(L, 1));
   return to - from >= LUAI_MAXCSTACK ? luaL_error(L, "too many results to unpack") : go_on(L);
 }
 
-/* It negates the number of digits, which is not always possible, and writes so many. */
+/* bit.tohex negates the digit count, which can overflow, and then writes that many digits. */
 static int guard_tohex(lua_State *L) {
   const lua_Number digits = luaL_optnumber(L, 2, 8);
   if (!(digits >= -8 && digits <= 8)) {
@@ -86,7 +87,7 @@ static int guard_tohex(lua_State *L) {
   return go_on(L);
 }
 
-/* As in Redis, who catches the error of redis.call gets its text. */
+/* As in Redis, pcall returns the error of redis.call as a string. */
 static int guard_pcall(lua_State *L) {
   const int results = go_on(L);
   if (!lua_toboolean(L, 1) && lua_istable(L, -1) && convert_field(L, "err", LUA_TSTRING)) lua_replace(L, -2);
@@ -101,7 +102,7 @@ struct source {
   bool begun;
 };
 
-/* Lua knows bytecode by its first byte. That is always a blank here, so all goes to the parser. */
+/* Lua detects bytecode by its first byte. Always supplying a space first forces the input to be parsed as source. */
 static const char *next_piece(lua_State *L, void *arg, size_t *n) {
   struct source *s = arg;
   (void)L;
@@ -119,7 +120,7 @@ static const char *next_piece(lua_State *L, void *arg, size_t *n) {
 
 int sandbox_load(lua_State *L, const char *text, size_t n, const char *name) {
   struct source source = {text, n, false};
-  lua_pushstring(L, name); /* the parser does not keep it from the collector */
+  lua_pushstring(L, name); /* the parser does not protect it from the collector */
   const int status = lua_load(L, next_piece, &source, name);
   lua_remove(L, -2);
   return status;
@@ -138,7 +139,7 @@ static int load_string(lua_State *L) {
 
 static const struct change {
   const char *library, *name;
-  lua_CFunction guard; /* NULL: the function is taken away */
+  lua_CFunction guard; /* NULL: remove the function */
 } changes[] = {
     {"_G", "dofile", NULL},
     {"_G", "loadfile", NULL},
@@ -192,7 +193,7 @@ static void open_libraries(lua_State *L) {
   lua_setglobal(L, "redis");
   luaL_register(L, "string", pattern_functions);
   for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) apply(L, &changes[i]);
-  lua_getglobal(L, "pairs"); /* has a `next` of its own */
+  lua_getglobal(L, "pairs"); /* holds its own reference to `next` */
   lua_getglobal(L, "next");
   lua_setupvalue(L, -2, 1);
   lua_settop(L, 0);

@@ -7,14 +7,14 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-/* An interpreter that holds more after a run, be it garbage or compiled scripts, makes way for a new one. */
+/* An interpreter that holds more than this after a run, as garbage or compiled scripts, is discarded. */
 #define KEPT_BYTES ((size_t)8 << 20)
 
 void vm_sha(const void *text, size_t n, char sha[SHA_DIGITS + 1]) {
   SHA1Data(text, n, sha);
 }
 
-/* Turns what a script has raised into Redis' text, while the stack still tells where that was. */
+/* Formats a script's error as Redis does, while the stack still shows where it was raised. */
 static int describe_error(lua_State *L) {
   lua_Debug at;
   if (lua_istable(L, 1)) {
@@ -41,7 +41,7 @@ static void open_state(struct vm *vm) {
   lua_pushcfunction(vm->L, describe_error);
 }
 
-/* False: it is no Lua, and the reply says so. */
+/* Pushes the compiled script. If it does not compile, writes an error reply and returns false. */
 static bool push_script(lua_State *L, const struct vm_task *t) {
   lua_getfield(L, AT_COMPILED, t->sha);
   if (!lua_isnil(L, -1)) return true;

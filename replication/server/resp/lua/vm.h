@@ -1,11 +1,11 @@
-/* A Lua interpreter for clients' scripts. It knows nothing of keys or connections: commands go out through `call`, and come back as
- * replies. It keeps what it has compiled, and nothing else that a later script could see. One thread at a time.
+/* A Lua interpreter for client scripts. It knows nothing about keys or connections: it sends commands through `call`
+ * and receives RESP replies. It caches compiled scripts, and keeps no other state that a later script could see.
+ * Only one thread at a time may use an interpreter.
  *
- *   vm.c       compiling and running            limits.c   time, memory and stack
- *   sandbox.c  what a script can reach          pattern.c  string.find and its kin, in steps that are counted
- *   redis_api.c    the table `redis`                convert.c  replies to Lua's values, and back
- *   vm_stub.c     in place of all these, in a build without Lua
- */
+ *   vm.c         compiling and running         limits.c   time, memory and stack limits
+ *   sandbox.c    what a script can access      pattern.c  interruptible pattern matching
+ *   redis_api.c  the `redis` table             convert.c  replies to Lua values and back
+ *   strings.c    hashing of long strings       vm_stub.c  replaces all of these in a build without Lua */
 #ifndef DW_RESP_LUA_VM_H
 #define DW_RESP_LUA_VM_H
 
@@ -21,34 +21,36 @@ struct vm;
 
 struct vm_task {
   char sha[SHA_DIGITS + 1]; /* of the script */
-  const uint8_t *body;      /* compiled, unless the interpreter knows `sha` */
+  const uint8_t *body;      /* the source; compiled only if `sha` is not cached */
   size_t body_n;
   bool compiles_only;
   struct cmd keys, args;
   enum resp_proto proto;
-  struct buf *reply; /* appended to */
+  struct buf *reply; /* the script's reply is appended here */
 
   uint32_t timeout_ms;
-  uint64_t *began_ns; /* from when that counts; set if 0. Scripts that share it share the time */
-  size_t memory;      /* bytes that it may take */
-  size_t outside;     /* of them, what `call` has taken: it adds to this */
-  atomic_bool killed; /* any thread sets it */
+  uint64_t *began_ns; /* start of the timeout; set if 0. Scripts that share it share one time budget */
+  size_t memory;      /* memory limit in bytes */
+  size_t outside;     /* bytes of that limit used outside Lua; `call` adds to it */
+  atomic_bool killed; /* any thread may set it */
 
-  /* Appends one reply of about `room` bytes at most. Whatever it returns but DW_OK ends the script, and no pcall sees it. */
+  /* Runs a command and appends one reply of at most about `room` bytes. Any result other than DW_OK stops the
+   * script, and pcall cannot catch it. */
   int (*call)(struct vm_task *, const struct cmd *, enum resp_proto, size_t room, struct buf *reply);
-  bool (*permits)(struct vm_task *, const struct cmd *); /* would its user be allowed to? NULL: he may do everything */
+  bool (*permits)(struct vm_task *, const struct cmd *); /* ACL check; NULL allows everything */
   void (*log)(struct vm_task *, dw_log_level, const char *line);
 
-  bool compiled; /* afterwards: it is a valid script */
+  bool compiled; /* output: the script compiled successfully */
 };
 
 void vm_sha(const void *, size_t n, char sha[SHA_DIGITS + 1]);
 
-/* DW_OK: the reply is there, which may be the script's error; of a valid one that is only compiled there is none. Else it was stopped,
- * and what it has done is to be dropped: DW_INVALID (a limit, or killed), DW_NO_MEMORY, or what `call` has returned.
- * *vm is made if it is NULL, and is NULL afterwards if it can't serve again. */
+/* Compiles and runs a script. On DW_OK the reply, which may be the script's error, has been appended; a valid script
+ * with compiles_only produces no reply. Any other result means that the script was stopped and the caller must
+ * discard its writes: DW_INVALID (a limit was exceeded, or it was killed), DW_NO_MEMORY, or the error from `call`.
+ * Creates *vm if it is NULL. Frees it and sets it to NULL if it cannot be reused. */
 int vm_run(struct vm **, struct vm_task *);
-int vm_may_go_on(const struct vm_task *); /* for a `call` that takes long: DW_OK, or what it is to return */
-void vm_free(struct vm *); /* NULL is fine */
+int vm_may_go_on(const struct vm_task *); /* for a slow `call`: DW_OK, or the error that it must return */
+void vm_free(struct vm *); /* accepts NULL */
 
 #endif

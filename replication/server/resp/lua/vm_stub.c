@@ -8,7 +8,7 @@ void vm_sha(const void *text, size_t n, char sha[SHA_DIGITS + 1]) {
 
 int vm_run(struct vm **vm, struct vm_task *task) {
   (void)vm;
-  return resp_error(task->reply, "ERR this server was built without Lua: it runs no scripts");
+  return resp_error(task->reply, "ERR this server was built without Lua and cannot run scripts");
 }
 
 int vm_may_go_on(const struct vm_task *task) {

@@ -1,5 +1,5 @@
-/* resp_convert (codec.h): a finished reply in the other protocol version. Every element begins with a line, so one flat
- * pass is enough, however deeply the reply is nested. */
+/* resp_convert (codec.h): converts a finished reply between RESP2 and RESP3. Every element starts with a header
+ * line, so one flat pass is enough at any nesting depth. */
 #include <string.h>
 
 #include "engine/txn/counter.h"

@@ -7,7 +7,7 @@ size_t resp_skip_begin(struct resp_skip *s, const struct resp_parser *p) {
   return p->pos;
 }
 
-/* "$", digits, "\r\n": whole in `line`. */
+/* Parses the complete bulk header in `line`: "$", digits, "\r\n". */
 static bool take_length(struct resp_skip *s) {
   const char *from = s->line + 1;
   char *end;
