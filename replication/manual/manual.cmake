@@ -1,9 +1,9 @@
-# Man pages, completion and the sample file: templates/NAME.in, filled in from the tables by make-manual, is BUILD/manual/NAME.
-if(DW_SANITIZE OR DW_FUZZ OR DW_COVERAGE) # nobody installs these
+# Man pages, shell completions and the sample configuration: make-manual turns each templates/NAME.in into BUILD/manual/NAME.
+if(DW_SANITIZE OR DW_FUZZ OR DW_COVERAGE) # these builds are never installed
   return()
 endif()
 if(CMAKE_CROSSCOMPILING AND NOT CMAKE_CROSSCOMPILING_EMULATOR)
-  message(WARNING "Man pages, completion and the sample file are left out: making them needs CMAKE_CROSSCOMPILING_EMULATOR")
+  message(WARNING "Man pages, completion and the sample file are not built: generating them needs CMAKE_CROSSCOMPILING_EMULATOR")
   return()
 endif()
 set(DW_ZSH_COMPLETIONS ${CMAKE_INSTALL_DATADIR}/zsh/site-functions CACHE STRING "where zsh's completion is installed")
@@ -24,7 +24,7 @@ foreach(template ${manual_templates})
   list(APPEND manual_files ${manual}/${name})
 endforeach()
 add_custom_target(dw_manual ALL DEPENDS ${manual_files})
-add_dependencies(dabbawal dw_manual) # who has built the programs alone can install
+add_dependencies(dabbawal dw_manual) # so that installing works after building only the programs
 
 if(DW_INSTALL)
   install(FILES ${manual}/dabbawal.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # ./dw package: the Debian packages of this checkout, into build/package/ (docs/operations/deploy/install.md).
 #
-# dpkg-buildpackage wants debian/ at the top of a source tree, so the sources are staged beside a copy of ours. The stage stays, with
-# its objects: a second run compiles what has changed.
+# dpkg-buildpackage needs debian/ at the top of the source tree, so the sources and debian/ are copied to a staging directory. That
+# directory is kept with its objects, so a second run compiles only what changed.
 set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/../.."
 
@@ -11,10 +11,10 @@ usage() {
 usage: ./dw package [--out DIR] [--version VERSION] [--like release|debug]
 
 Builds dabbawal, libdabbawal0 and libdabbawal-dev, and their debugging symbols.
-  --out DIR          where the .deb files go, in place of those of an earlier run [build/package]
-  --version VERSION  in place of RELEASE+COMMITS.gHASH, which rises with each commit
-  --like VARIANT     for tests: compiled as ./dw build VARIANT does, so that ccache has the objects, and without Debian's hardening flags
-The maintainer is DEBFULLNAME <DEBEMAIL>, else the author of the last commit.
+  --out DIR          output directory; replaces the .deb files of an earlier run [build/package]
+  --version VERSION  package version; the default, RELEASE+COMMITS.gHASH, increases with each commit
+  --like VARIANT     for tests: compile like ./dw build VARIANT to reuse ccache's objects, without Debian's hardening flags
+The maintainer is DEBFULLNAME <DEBEMAIL> or, if DEBEMAIL is unset, the author of the last commit.
 TEXT
 }
 
@@ -47,9 +47,9 @@ if [ -e .git ]; then
   if git diff --quiet HEAD; then seconds=$(git log -1 --format=%ct); else commit+=$(date -u +.%Y%m%d%H%M%S); fi
 fi
 [ -z "${DEBEMAIL:-}" ] || maintainer="${DEBFULLNAME:-dabbawal} <$DEBEMAIL>"
-[ -n "$maintainer" ] || die "this copy has no history to name a maintainer: set DEBFULLNAME and DEBEMAIL"
+[ -n "$maintainer" ] || die "cannot determine the maintainer without git history: set DEBFULLNAME and DEBEMAIL"
 version=${version:-$release+$commit}
-dpkg --validate-version "$version" || die "'$version' is no version of a Debian package"
+dpkg --validate-version "$version" || die "'$version' is not a valid Debian package version"
 
 mkdir -p "$out"
 out=$(readlink -f "$out")
@@ -57,7 +57,7 @@ stage=$out/stage${like:+-$like}/dabbawal
 mkdir -p "$stage"
 exec 9>"$stage/../lock"
 flock 9
-# By content, and with the time of the copy: what a checkout of an older commit brings back is compiled again.
+# Compare by content and do not preserve times, so that files reverted by checking out an older commit are recompiled.
 rsync -rlpc --delete CMakeLists.txt LICENSE README.md docs engine replication wal "$stage/"
 rm -rf "$stage/debian" "$stage"/../*.{deb,buildinfo,changes}
 cp -R replication/package/debian "$stage/"
@@ -66,12 +66,12 @@ sed -i '1r /dev/stdin' "$stage/debian/control" <<<"Maintainer: $maintainer"
 cat >"$stage/debian/changelog" <<TEXT
 dabbawal ($version) unstable; urgency=medium
 
-  * Built from the sources of release $release; their history has the changes.
+  * Built from the sources of release $release; see the git history for changes.
 
  -- $maintainer  $(date -u -R -d "@$seconds")
 TEXT
 
-# debhelper builds in a home of its own, where ccache would begin with nothing.
+# debhelper uses its own HOME, where ccache would start with an empty cache.
 if command -v ccache >/dev/null; then
   CCACHE_MAXSIZE=$(ccache --get-config max_size) CCACHE_DIR=$(ccache --get-config cache_dir)
   export CCACHE_MAXSIZE CCACHE_DIR

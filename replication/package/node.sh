@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# What the scripts in /usr/libexec/dabbawal know of a node's file. The daemon alone judges it: they only look for single lines.
+# Lets the scripts in /usr/libexec/dabbawal read single settings from a node's configuration file. Only the daemon validates the file.
 
 # setting NAME OPTION: prints the value without quotes or comment; fails if no line of the node's file gives one.
 setting() {

@@ -17,7 +17,7 @@ while [ $# -gt 0 ]; do
   shift
 done
 for exe in dabbawal dabbawal-primary dabbawal-follower; do
-  [ -x "$bin/$exe" ] || { printf 'demo: %s/%s is missing: ./dw build\n' "$bin" "$exe" >&2; exit 1; }
+  [ -x "$bin/$exe" ] || { printf 'demo: %s/%s is missing: run ./dw build\n' "$bin" "$exe" >&2; exit 1; }
 done
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/dabbawal-demo.XXXXXX")
@@ -53,7 +53,7 @@ await() {
   local deadline=$((SECONDS + $1)) what=$2
   shift 2
   until "$@" >/dev/null 2>&1; do
-    [ $SECONDS -lt $deadline ] || fail "waited in vain for: $what"
+    [ $SECONDS -lt $deadline ] || fail "timed out waiting for $what"
     sleep 0.05
   done
 }
@@ -121,7 +121,7 @@ while kill -0 $loader 2>/dev/null; do
     "$(field follower1 staleness_ms)" "$(field follower2 staleness_ms)"
   sleep 0.2
 done
-wait $loader || fail 'the load'
+wait $loader || fail 'dabbawal load returned an error'
 await 60 'follower1 to catch up' caught_up 1
 await 60 'follower2 to catch up' caught_up 2
 raw=$(field primary raw_bytes) stored=$(field primary stored_bytes)
@@ -129,7 +129,7 @@ printf '  log: %s bytes of commits in %s bytes on disk and wire (%s%%), %s syncs
   "$((stored * 100 / (raw > 0 ? raw : 1)))" "$(field primary syncs)"
 "$bin/dabbawal" status "127.0.0.1:${port[primary.resp]}"
 
-step '4. Reads with a promise, on the followers'
+step '4. Read from the followers with consistency guarantees'
 key=$(redis primary --raw SCAN 0 COUNT 1 | sed -n 2p)
 token=$(printf 'SET demo:token written\nDW.LSN\n' | redis primary | tail -n 1 | tr -dc 0-9)
 printf '  written at the primary as LSN %s; follower1, SESSION %s: %s\n' "$token" "$token" \
@@ -137,14 +137,14 @@ printf '  written at the primary as LSN %s; follower1, SESSION %s: %s\n' "$token
 printf '  follower2, at most 500 ms old: %s -> %s bytes\n' "$key" \
   "$(printf 'DW.READ BOUNDED 500 WAIT 1000\nSTRLEN %s\n' "$key" | redis follower2 | tail -n 1 | tr -dc 0-9)"
 
-step '5. kill -9 follower1, write on, bring it back'
+step '5. kill -9 follower1, keep writing, then restart it'
 kill9 follower1
 redis primary SET demo:while-follower1-was-away yes >/dev/null
 start_follower 1
 await 60 'follower1 to catch up' caught_up 1
-printf '  follower1 has it: %s\n' "$(redis follower1 GET demo:while-follower1-was-away)"
+printf '  follower1 has the write that it missed: %s\n' "$(redis follower1 GET demo:while-follower1-was-away)"
 
-step '6. kill -9 the primary: the followers still serve; bring it back'
+step '6. kill -9 the primary: the followers still serve reads; then restart it'
 kill9 primary
 printf '  follower2 without a primary: demo:token = %s\n' "$(redis follower2 GET demo:token)"
 start_primary

@@ -24,11 +24,11 @@ if(NOT DW_LUA)
   return()
 endif()
 
-# The archives become one object, in which the calls of these functions lead to bounded_NAME: limits.c says why.
+# Link the archives into one object, redirecting calls of these functions to bounded_NAME. limits.c explains why.
 set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring luaS_newlstr)
 list(TRANSFORM lua_bounded PREPEND "-Wl,--wrap=" OUTPUT_VARIABLE lua_wraps)
 list(TRANSFORM lua_bounded REPLACE ".+" "--redefine-sym=__wrap_\\0=bounded_\\0" OUTPUT_VARIABLE lua_names) # tests have __wrap_malloc
-if(DW_SANITIZE STREQUAL "thread") # which follows only this one
+if(DW_SANITIZE STREQUAL "thread") # ThreadSanitizer intercepts only _longjmp
   list(APPEND lua_names --redefine-sym=__longjmp_chk=_longjmp)
 endif()
 set(lua_parts base table string math cjson bit) # so io, os, package and debug are not even linked
