@@ -289,8 +289,8 @@ static const struct cli_command backups[] = {
 
 static const struct cli_command security[] = {
   {"user", "add", "NODE NAME [RIGHTS]", cli_user, CLI_ACTS | CLI_DIALS, "create a user",
-   "Creates a user. The first user must be an administrator; creating it turns on authentication for all clients." USER_NODE USER_RIGHTS USER_PASSWORD
-   " See docs/operations/security/users.md.",
+   "Creates a user. The first user must be an administrator; creating it turns on authentication for all clients."
+   USER_NODE USER_RIGHTS USER_PASSWORD " See docs/operations/security/users.md.",
    FLAGS(USER_PATTERNS, NEW_PASSWORD,
          {"--no-password", NULL, "set no password; the user logs in with a client certificate only"})},
   {"user", "grant", "NODE NAME RIGHTS", cli_user, CLI_ACTS | CLI_DIALS, "grant permissions to a user",

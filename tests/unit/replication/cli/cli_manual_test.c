@@ -44,7 +44,7 @@ START_TEST(the_page_has_every_command_as_the_tool_has_it) {
       write_flags(f, "option", c->flags);
     }
   }
-  fputs("\n## TLS and log-in\n\n", f);
+  fputs("\n## TLS and login\n\n", f);
   write_text(f, cli_access_text);
   write_flags(f, "option", cli_access_flags);
   fputs("\n## Exit codes\n", f);
