@@ -187,6 +187,10 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
+  find_library(ICONV_LIBRARY iconv) # part of glibc, but conda's <iconv.h> belongs to a separate library
+  if(ICONV_LIBRARY)
+    target_link_libraries(dw_programs PUBLIC ${ICONV_LIBRARY})
+  endif()
   set_source_files_properties(replication/server/process/build_info.c PROPERTIES
     COMPILE_DEFINITIONS "DW_PACKAGE_VERSION=\"${DW_PACKAGE_VERSION}\";DW_ROCKSDB_VERSION=\"${DW_ROCKSDB_VERSION}\"")
   set(commit_source ${CMAKE_CURRENT_BINARY_DIR}/build_commit.c)

@@ -1,5 +1,7 @@
 #include "replication/server/text/input_encoding.h"
 
+#include <errno.h>
+
 #include "wal/base/status.h"
 
 #define HEAD_BYTES 16u
@@ -45,71 +47,56 @@ static enum encoding find_encoding(const uint8_t *p, size_t n, bool end, size_t 
   return little ? ENCODING_UTF16_LE : ENCODING_UTF16_BE;
 }
 
-static size_t put_utf8(uint8_t *p, uint32_t c) {
-  if (c < 0x80) {
-    p[0] = (uint8_t)c;
-    return 1;
-  }
-  size_t n = c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-  for (size_t i = n - 1; i > 0; i--, c >>= 6) p[i] = (uint8_t)(0x80 | (c & 0x3f));
-  p[0] = (uint8_t)(c | (n == 2 ? 0xc0 : n == 3 ? 0xe0 : 0xf0));
-  return n;
-}
-
-static int not_utf16(const struct decoder *d) {
-  return dw_fail(DW_CORRUPT, "it begins as UTF-16, but is not at byte %llu", (unsigned long long)d->at);
-}
-
-static int take_unit(struct decoder *d, uint32_t unit) {
-  bool low = unit >= 0xdc00 && unit < 0xe000;
-  if (low != (d->high != 0)) return not_utf16(d);
-  if (unit >= 0xd800 && unit < 0xdc00) {
-    d->high = unit;
-  } else {
-    uint32_t c = low ? 0x10000 + ((d->high - 0xd800) << 10) + (unit - 0xdc00) : unit;
-    d->out.len += put_utf8(d->out.data + d->out.len, c); /* room was made */
-    d->high = 0;
-  }
-  d->at += 2;
+static int open_converter(struct decoder *d) {
+  const iconv_t converter = iconv_open("UTF-8", d->encoding == ENCODING_UTF16_LE ? "UTF-16LE" : "UTF-16BE");
+  if ((intptr_t)converter == -1)
+    return errno == EINVAL
+               ? dw_fail(DW_UNSUPPORTED, "this system's iconv cannot convert UTF-16; save the file as UTF-8")
+               : dw_fail_errno(errno, "iconv_open");
+  d->converter = converter;
   return DW_OK;
 }
 
-static int from_utf16(struct decoder *d, const uint8_t *p, size_t n, bool end) {
+/* Converts d->pending into d->out. An incomplete last character stays pending. */
+static int from_utf16(struct decoder *d, bool end) {
   d->out.len = 0;
-  int rc = buf_reserve(&d->out, 2 * n + 4); /* 3 bytes of two, 4 of four, and what was begun before */
-  for (size_t i = 0; rc == DW_OK && i < n; i++) {
-    if (d->has_odd)
-      rc = take_unit(d, d->encoding == ENCODING_UTF16_LE ? (uint32_t)(p[i] << 8 | d->odd)
-                                                         : (uint32_t)(d->odd << 8 | p[i]));
-    else
-      d->odd = p[i];
-    d->has_odd = !d->has_odd;
-  }
-  return rc == DW_OK && end && (d->has_odd || d->high) ? not_utf16(d) : rc;
+  if (!d->pending.len) return DW_OK;
+  size_t in_left = d->pending.len, out_left = 2 * in_left; /* two bytes become at most three */
+  int rc = d->converter ? DW_OK : open_converter(d);
+  if (rc == DW_OK) rc = buf_reserve(&d->out, out_left);
+  if (rc) return rc;
+  char *in = (char *)d->pending.data, *out = (char *)d->out.data;
+  const bool invalid = iconv(d->converter, &in, &in_left, &out, &out_left) == (size_t)-1 && (errno != EINVAL || end);
+  d->out.len = (size_t)(out - (char *)d->out.data);
+  d->offset += d->pending.len - in_left;
+  buf_consume(&d->pending, d->pending.len - in_left);
+  if (!invalid) return DW_OK;
+  return dw_fail(DW_CORRUPT, "the file starts as UTF-16, but has an invalid or incomplete character at byte %llu",
+                 (unsigned long long)d->offset);
 }
 
 int decoder_run(struct decoder *d, const uint8_t **bytes, size_t *n, bool end) {
-  size_t mark = 0;
-  if (d->encoding == ENCODING_UNKNOWN) {
-    int rc = buf_append(&d->held, *bytes, *n);
-    if (rc) return rc;
-    if (d->held.len) d->encoding = find_encoding(d->held.data, d->held.len, end, &mark);
-    bool known = d->encoding != ENCODING_UNKNOWN;
-    *bytes = known ? d->held.data + mark : d->held.data;
-    *n = known ? d->held.len - mark : 0;
-    d->at = mark;
+  if (d->encoding == ENCODING_BYTES) return DW_OK;
+  int rc = buf_append(&d->pending, *bytes, *n);
+  if (rc) return rc;
+  if (d->encoding == ENCODING_UNKNOWN && d->pending.len) {
+    size_t mark;
+    d->encoding = find_encoding(d->pending.data, d->pending.len, end, &mark);
+    buf_consume(&d->pending, mark);
+    d->offset = mark;
   }
   if (d->encoding == ENCODING_UTF32)
     return dw_fail(DW_UNSUPPORTED,
                    "the file is in UTF-32, which is not supported; convert it with iconv -f UTF-32 -t UTF-8");
-  if (d->encoding == ENCODING_UNKNOWN || d->encoding == ENCODING_BYTES) return DW_OK;
-  int rc = from_utf16(d, *bytes, *n, end);
-  *bytes = d->out.data;
-  *n = d->out.len;
+  if (d->encoding == ENCODING_UTF16_LE || d->encoding == ENCODING_UTF16_BE) rc = from_utf16(d, end);
+  const struct buf *result = d->encoding == ENCODING_BYTES ? &d->pending : &d->out;
+  *bytes = result->data;
+  *n = result->len;
   return rc;
 }
 
 void decoder_free(struct decoder *d) {
-  buf_free(&d->held);
+  if (d->converter) iconv_close(d->converter);
+  buf_free(&d->pending);
   buf_free(&d->out);
 }

@@ -6,23 +6,24 @@
 #ifndef DW_CMD_INPUT_ENCODING_H
 #define DW_CMD_INPUT_ENCODING_H
 
+#include <iconv.h>
 #include <stdbool.h>
 
 #include "wal/base/bytes.h"
 
 enum encoding { ENCODING_UNKNOWN, ENCODING_BYTES, ENCODING_UTF16_LE, ENCODING_UTF16_BE, ENCODING_UTF32 };
 
-struct decoder { /* zero-initialise */
+/* Zero-initialize before use. */
+struct decoder {
   enum encoding encoding;
-  uint64_t at; /* bytes converted */
-  uint8_t odd; /* the first byte of a pair */
-  bool has_odd;
-  uint32_t high; /* the first half of a character; 0: none */
-  struct buf held, out;
+  iconv_t converter;  /* NULL until UTF-16 is converted */
+  struct buf pending; /* input that is too short to detect its encoding, or an incomplete character */
+  uint64_t offset;    /* of `pending` in the input, for error messages */
+  struct buf out;
 };
 
 /* Converts the next chunk, which may end anywhere, and points *bytes and *n at the result. The result is valid until
- * the next call. `end` marks the last chunk. Fails with DW_CORRUPT, DW_UNSUPPORTED (UTF-32, or iconv lacks UTF-16)
+ * the next call. `end` marks the last chunk. Fails with DW_IO, DW_CORRUPT, DW_UNSUPPORTED (UTF-32, or iconv lacks UTF-16)
  * or DW_NO_MEMORY. */
 int decoder_run(struct decoder *, const uint8_t **bytes, size_t *n, bool end);
 void decoder_free(struct decoder *);

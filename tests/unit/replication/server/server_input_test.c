@@ -128,7 +128,7 @@ START_TEST(what_breaks_off_as_utf16_is_refused_with_its_place) {
   expect_refused("\xff\xfe"
                  "a\0\x3d\xd8"
                  "b\0",
-                 8, DW_CORRUPT, "at byte 6");
+                 8, DW_CORRUPT, "at byte 4");
   expect_refused("\xff\xfe"
                  "a\0\0\xde",
                  6, DW_CORRUPT, "at byte 4");
@@ -197,7 +197,7 @@ END_TEST
 START_TEST(other_packings_are_refused_by_name) {
   expect_refused("BZh91AY&SY....", 14, DW_UNSUPPORTED, "bzcat");
   expect_refused("PK\3\4........", 12, DW_UNSUPPORTED, "spreadsheet");
-  expect_refused("\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1....", 12, DW_UNSUPPORTED, "text with tabs");
+  expect_refused("\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1....", 12, DW_UNSUPPORTED, "tab-separated text");
   struct buf got = {0};
   ck_assert_int_eq(take("BZh9 is a key\tv\n", 16, &got), DW_OK);
   ck_assert_uint_eq(got.len, 16);
