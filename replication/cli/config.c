@@ -33,7 +33,7 @@ static int ask(const char *address, size_t argc, const void *const *argv, const 
   char kind = 0;
   const int rc = resp_call_argv(address, TIMEOUT_MS, argc, argv, argl, &kind, text);
   if (rc == DW_OK) return EXIT_OK;
-  if (rc == DW_INVALID && strstr(dw_last_error(), "unknown command"))
+  if (rc == DW_INVALID && resp_is_unknown_command(dw_last_error()))
     return cli_fail("config", EXIT_RUNTIME,
                     "%s runs an older release that cannot show or change its settings while running", address);
   return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());

@@ -447,8 +447,9 @@ static int take_time(struct replay *r, const struct resp_reader *reply) {
 }
 
 static bool is_older_release(const struct resp_reader *reply) {
-  return memmem(reply->text.data, reply->text.len, "unknown command", 15) ||
-         memmem(reply->text.data, reply->text.len, "number of arguments", 19);
+  char error[200];
+  snprintf(error, sizeof error, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
+  return resp_is_unknown_command(error) || strstr(error, "number of arguments");
 }
 
 static int on_reply(void *arg, const struct resp_reader *reply) {

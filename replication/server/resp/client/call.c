@@ -238,3 +238,7 @@ int resp_call_as(const char *address, const struct dial_access *access, unsigned
 int resp_call(const char *address, unsigned timeout_ms, const char *words, char *kind, struct buf *text) {
   return resp_call_as(address, NULL, timeout_ms, words, kind, text);
 }
+
+bool resp_is_unknown_command(const char *error) {
+  return strstr(error, "unknown command") != NULL;
+}

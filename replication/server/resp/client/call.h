@@ -39,4 +39,8 @@ int resp_call_as(const char *address, const struct dial_access *, unsigned timeo
 int resp_call_argv(const char *address, unsigned timeout_ms, size_t argc, const void *const *argv, const size_t *argl, char *kind,
                    struct buf *text);
 
+/* Returns whether an error reply, or a message that quotes one, says that the node does not know the command. This usually means
+ * that the node runs an older release. */
+bool resp_is_unknown_command(const char *error);
+
 #endif
