@@ -12,6 +12,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
@@ -54,7 +55,7 @@ static int last_commit(const char *address, const struct hash128 *cluster, dw_ls
   int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
   cJSON *status = rc ? NULL : ask_parse(address, (const char *)json.data);
   if (rc == DW_OK && !status) rc = DW_CORRUPT;
-  if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || strstr(dw_last_error(), "unknown command")))
+  if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || resp_is_unknown_command(dw_last_error())))
     rc = DW_OK; /* these last; after others it is worth trying again */
   const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
   cJSON_Delete(status);

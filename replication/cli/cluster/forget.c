@@ -34,7 +34,7 @@ static int forget_elsewhere(const cJSON *status, const char *node) {
     const char *at = text_of(one, "client_address");
     if (!*at || strcmp(text_of(one, "node_id"), text_of(status, "node_id")) == 0) continue;
     int rc = forget_at(at, node);
-    if (rc && !strstr(dw_last_error(), "is known here") && !strstr(dw_last_error(), "unknown command"))
+    if (rc && !strstr(dw_last_error(), "is known here") && !resp_is_unknown_command(dw_last_error()))
       code = cli_fail("forget", EXIT_RUNTIME, "%s still expects it: %s", at, dw_last_error());
   }
   return code;
