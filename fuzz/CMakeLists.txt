@@ -1,6 +1,6 @@
 # Fuzz targets. With DW_FUZZ (clang, ./dw fuzz) each fuzz_NAME.c becomes a libFuzzer program. In every other build it is a
 # plain program that replays its seeds and its corpus, and a test: fuzz.NAME, label fuzz.
-add_library(dw_fuzz_support STATIC fuzz.c logs.c ../tests/support/faults/mem_env.c ../tests/support/models/memlog.c
+add_library(dw_fuzz_support STATIC support/fuzz.c support/logs.c ../tests/support/faults/mem_env.c ../tests/support/models/memlog.c
   ../tests/support/models/repl_sim.c ../tests/support/certs.c)
 target_link_libraries(dw_fuzz_support PRIVATE dw_flags dw_programs)
 
@@ -11,7 +11,7 @@ function(dw_fuzz_program name)
 endfunction()
 
 # Writes what the production encoders make: fuzz_seeds DIR fills DIR/NAME for each target.
-dw_fuzz_program(fuzz_seeds seeds.c seeds_log.c seeds_talk.c)
+dw_fuzz_program(fuzz_seeds support/seeds.c support/seeds_log.c support/seeds_talk.c)
 
 set(seeds ${CMAKE_CURRENT_BINARY_DIR}/seeds)
 if(NOT DW_FUZZ)
@@ -27,7 +27,7 @@ foreach(source ${FUZZ_TARGETS})
     dw_fuzz_program(${name} ${source})
     target_link_options(${name} PRIVATE -fsanitize=fuzzer)
   else()
-    dw_fuzz_program(${name} ${source} replay.c)
+    dw_fuzz_program(${name} ${source} support/replay.c)
     add_test(NAME fuzz.${target} COMMAND ${name} ${seeds}/${target} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${target})
     set_tests_properties(fuzz.${target} PROPERTIES FIXTURES_REQUIRED fuzz_seeds LABELS fuzz TIMEOUT 300)
   endif()

@@ -3,7 +3,7 @@
  *   0  an object, 1  an index, 2  a name: what is taken, the writer reproduces
  *   3  objects of any LSNs, epochs and times, some of them indexed, lost or cut short. Catalogue, search, reading and
  *      merging come to an end; what is read is a chain up to the stop; merging loses no commit that could be read */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/archive/log/day_index.h"
 #include "replication/archive/log/merge.h"
 #include "replication/archive/log/reader.h"

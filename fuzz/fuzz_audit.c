@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "dabbawal.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/server/audit/audit_line.h"
 #include "replication/util/text.h"
 

@@ -1,7 +1,7 @@
 /* The manifest of a base, as it is and with a right checksum; and the same bytes as names in an archive and as a rule
  * of
  * --keep. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/archive/backup/backup_manifest.h"
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/backup/retention_policy.h"

@@ -2,7 +2,7 @@
  * reproduces; what a header announces costs no memory before it is known to be true. */
 #include <zstd.h>
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "wal/wal.h"
 
 /* The header again, from what was decoded. */

@@ -4,7 +4,7 @@
  * Checked: nothing outside the directory is touched; files are no longer than the manifest says; what this process saw
  * complete is complete after reopening; finish succeeds only if every file has the hash that was announced.
  * Input: 1 byte of choices; with bit 0 a STATE file (2 bytes of length, bytes; its checksum is repaired); steps. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/checkpoint/checkpoint_recv.h"
 #include "replication/stream/checkpoint_transfer.h"
 #include "tests/support/faults/mem_env.h"

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/tls/tls.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/server.h"

@@ -1,6 +1,6 @@
 /* Answers of etcd, and the keys of a cluster in them. What is accepted as a view of the cluster is, written again, read
  * as the same; no name or address in it is longer than it may be or spoils a line of log. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/keys.h"
 #include "replication/util/text.h"

@@ -2,7 +2,7 @@
  * blocks that follow from each other; a file that is read to its end then holds exactly what its header says, and the
  * header is encoded to the same bytes. Input: the file. */
 #include "engine/role/diverged.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "tests/support/faults/mem_env.h"
 
 #define PATH "d/diverged/1-1.blocks"

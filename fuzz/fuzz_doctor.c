@@ -1,7 +1,7 @@
 /* What `dabbawal doctor`, `top` and `status` make of whatever nodes answer. The input has two lines for each node: its
  * status and its settings. All that is printed is text without control characters, the JSON can be read, commands begin
  * with the tool's name, and nothing is called safe without a primary that answers. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/cli/status/doctor_print.h"
 #include "replication/cli/status/top_screen.h"
 #include "replication/server/status/status_fields.h"

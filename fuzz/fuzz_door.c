@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/server/http/http.h"
 #include "replication/server/http/http_auth.h"
 #include "replication/server/resp/client/dial.h"

@@ -2,7 +2,7 @@
  *
  * Checked: its questions decode; an answer is handed out only to the question that is open, and of our cluster; once
  * failed it stays so; nothing is asked while it is asked. Input: steps of 1 byte and what they need. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/election/fencer.h"
 #include "tests/support/models/repl_sim.h"
 

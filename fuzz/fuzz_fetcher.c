@@ -3,7 +3,7 @@
  * Checked: what is handed out follows the place asked about by LSN, epoch and chain, whole by its own checksums, and
  * ends where it was asked to; its questions decode; once failed it stays so; nothing is asked while it is asked. Input:
  * 1 byte of choices; steps. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/stream/fetcher.h"
 #include "tests/support/models/repl_sim.h"
 

@@ -15,7 +15,7 @@
 
 #include <cjson/cJSON.h>
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/cli/status/status_table.h"
 
 /* ---- cJSON's nodes and strings ---------------------------------------------------------------------------- */

@@ -2,7 +2,7 @@
  * written again is the same record; keys and values within the engine's limits.
  * Input: 1 byte: format (modulo 4; 3: the first line tells), the rest the size of pieces; the text. */
 #include "dabbawal.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/cli/load/load_aof.h"
 #include "replication/cli/load/load_parse.h"
 

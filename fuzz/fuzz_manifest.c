@@ -1,5 +1,5 @@
 /* The manifest of a checkpoint: what is accepted is encoded to the same bytes, and no name in it leaves a directory. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/protocol/checkpoint_manifest.h"
 
 static void check_files(const struct ckpt_manifest *m, size_t size) {

@@ -2,7 +2,7 @@
  * same frame; the reader's memory follows what has arrived, not what a length announces.
  * Input: 1 byte of choices (bit 0: leave checksums as they are, bit 1: version 0 is negotiated, rest: size of pieces);
  * the stream. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/protocol/checkpoint_manifest.h"
 #include "replication/protocol/message.h"
 

@@ -1,6 +1,6 @@
 /* A time as a user writes it. What is taken is, written as we write it, the same instant; a refusal is one line. */
 #include "dabbawal.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
 

@@ -1,6 +1,6 @@
 /* The stream of news as a follower gets it: a piece's size, what is applied, then the stream. What is handed out is
  * valid items whose turn has come, and written again they are the stream's beginning. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/protocol/pubsub_item.h"
 
 static void write_again(const struct buf *items, dw_lsn applied, struct buf *again) {

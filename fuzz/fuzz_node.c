@@ -3,7 +3,7 @@
  * Input: 1 byte: which (modulo 3); the bytes. As they are, then with the checksum repaired. */
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 static void node(const uint8_t *p, size_t n) {
   struct node_file f;

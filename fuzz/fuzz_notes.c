@@ -2,7 +2,7 @@
  * again as the same bytes. */
 #include "engine/apply/delay_file.h"
 #include "engine/lifecycle/copy_detect.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 static void look(const uint8_t *data, size_t size) {
   uint8_t again[PLACE_MAX_BYTES];

@@ -6,7 +6,7 @@
  * reset to what a new one is. */
 #include <zstd.h>
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 static ZSTD_CCtx *spare_c;
 static ZSTD_DCtx *spare_d;

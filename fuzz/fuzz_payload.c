@@ -3,7 +3,7 @@
  * Input: the commit count that the header would say, 1 byte; the payload. */
 #include "engine/commit/batch.h"
 #include "engine/store/store.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 static void put_op(struct buf *out, const struct wal_op *op) {
   uint8_t head[16];

@@ -5,7 +5,7 @@
  * older checkpoint; an ack never says more than is true; checkpoint files are written from front to back within the
  * sizes of the manifest and installed only when all are complete; storage is asked one question at a time; everything
  * it sends decodes. Input: 1 byte of choices; steps: 1 byte says which, arguments follow. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "tests/support/models/repl_sim.h"
 
 #define NODE 2u

@@ -2,8 +2,8 @@
  *
  * What recovery accepts: all of it can be read, inspect agrees about where it ends, a second opening finds nothing more
  * to do and the same end, and the log takes an append. What it refuses: nothing of it was changed, and it is refused
- * again. Input: variant 1 byte (fuzz/logs.h), then steps: 1 byte says which, arguments follow. */
-#include "fuzz/logs.h"
+ * again. Input: variant 1 byte (fuzz/support/logs.h), then steps: 1 byte says which, arguments follow. */
+#include "fuzz/support/logs.h"
 
 struct damage {
   struct mem_env *m;

@@ -1,7 +1,7 @@
 /* Replies, as the command line tools read them from any server. Whole or in pieces: the same replies and the same end;
  * never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/protocol/reply.h"
 

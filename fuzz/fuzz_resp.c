@@ -1,6 +1,6 @@
 /* RESP commands: whole or in pieces (short ones byte by byte) the parser sees the same; what it sees, written as a
  * multibulk command, is seen again; a length that is announced costs nothing. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/server/resp/protocol/codec.h"
 
 /* What was seen: argc and arguments of each command, then how it ended. */

@@ -1,6 +1,6 @@
 /* What an S3 store answers, and AWS's files of settings. A page that is taken is in order and within its bounds; an
  * error is printable; nothing in settings can end a header or lead a URL elsewhere. Nothing is dialled. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/archive/bucket/s3/aws_json.h"
 #include "replication/archive/bucket/s3/s3_reply.h"
 #include "replication/archive/bucket/s3/s3_settings.h"

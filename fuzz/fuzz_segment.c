@@ -2,7 +2,7 @@
  * written again to the same bytes, and inspect finds the same ones.
  * Input: 1 byte of choices (bit 0: header fields from the input, bit 1: LSNs, bit 2: marks and epochs are made to fit,
  * bit 3: no checksum is repaired); with bit 0 the first 120 bytes of a header; frames. */
-#include "fuzz/logs.h"
+#include "fuzz/support/logs.h"
 #include "wal/internal.h"
 
 enum { HEADER_FROM_INPUT = 1, FIT_LSN = 2, FIT_MARKS = 4, NO_REPAIR = 8 };

@@ -5,7 +5,7 @@
  * are never above what was sent on this connection and never fall; no more than the promised output piles up; a probe
  * is answered with what it asked; a checkpoint is sent exactly as wanted; after CLOSE nothing happens any more. Input:
  * 1 byte of choices; steps: 1 byte says which, arguments follow. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "tests/support/models/repl_sim.h"
 
 #define OUTPUT_MAX 65536u

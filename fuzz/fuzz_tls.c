@@ -3,7 +3,7 @@
  * changes to a true handshake between two nodes, three bytes each: where in all that is sent, and what to add. */
 #include <unistd.h>
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/tls/tls.h"
 #include "tests/support/certs.h"
 #include "wal/base/env.h"

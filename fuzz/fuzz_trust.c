@@ -1,6 +1,6 @@
 /* What decides whom a node believes, behind TLS: marks of certificates, DIR/BOUND, and the ids that frames claim.
  * Input: a byte that says which, then that. */
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/tls/cert_binding.h"
 #include "replication/protocol/claimed_id.h"
 #include "wal/base/status.h"

@@ -5,7 +5,7 @@
  * walk skips no key that he may read; the fallback for older releases allows no denied command. Input: tried as a
  * record, then as words with blanks between, each of which is a rule and a key. */
 #include "engine/store/store.h"
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/users/acl_rules.h"
 #include "wal/base/hash.h"

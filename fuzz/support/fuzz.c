@@ -1,4 +1,4 @@
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 #include "replication/protocol/message.h"
 

@@ -2,7 +2,7 @@
 #ifndef DW_FUZZ_LOGS_H
 #define DW_FUZZ_LOGS_H
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 #include "tests/support/faults/mem_env.h"
 #include "wal/wal.h"
 

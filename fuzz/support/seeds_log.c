@@ -1,6 +1,6 @@
 /* Seeds of the log's targets: the frames of real segments, and directories damaged as power cuts and bad disks do. */
-#include "fuzz/logs.h"
-#include "fuzz/seeds.h"
+#include "fuzz/support/logs.h"
+#include "fuzz/support/seeds.h"
 
 static void segments(void) {
   for (unsigned v = 0; v < LOG_VARIANTS; v++) {

@@ -1,4 +1,4 @@
-#include "fuzz/logs.h"
+#include "fuzz/support/logs.h"
 
 #include "engine/commit/batch.h"
 

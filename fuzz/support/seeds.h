@@ -3,7 +3,7 @@
 #ifndef DW_FUZZ_SEEDS_H
 #define DW_FUZZ_SEEDS_H
 
-#include "fuzz/logs.h"
+#include "fuzz/support/logs.h"
 
 /* One input: DIR/TARGET/NAME. */
 void seed_bytes(const char *target, const char *name, const void *p, size_t n);

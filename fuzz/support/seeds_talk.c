@@ -1,6 +1,6 @@
 /* Seeds of the conversations: a follower that streams, one that bootstraps, one that is refused, and the same from a
  * primary. Steps as fuzz_shipper.c and fuzz_receiver.c read them. */
-#include "fuzz/seeds.h"
+#include "fuzz/support/seeds.h"
 #include "replication/protocol/checkpoint_manifest.h"
 
 struct row {

@@ -9,7 +9,7 @@
 #include "engine/role/diverged.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
-#include "fuzz/seeds.h"
+#include "fuzz/support/seeds.h"
 #include "replication/protocol/checkpoint_manifest.h"
 #include "wal/pack.h"
 #include "replication/protocol/message.h"

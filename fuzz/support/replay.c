@@ -3,7 +3,7 @@
 #include <dirent.h>
 #include <sys/stat.h>
 
-#include "fuzz/fuzz.h"
+#include "fuzz/support/fuzz.h"
 
 static size_t inputs, bytes;
 
