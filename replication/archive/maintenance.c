@@ -1,4 +1,4 @@
-/* Gaps, merging and bases: maintenance.h. */
+/* See maintenance.h. */
 #include "replication/archive/maintenance.h"
 
 #include <inttypes.h>
@@ -14,7 +14,7 @@
 #define CHECK_ROUNDS 4u      /* between checks for losses */
 #define LISTING_PAGE 1000u   /* objects that one listing request returns */
 #define COLD_PROBES 4u       /* for each base backup and its log */
-#define FAILURES_REPORTED 3u /* rounds in a row: a short outage is not a problem */
+#define FAILURES_REPORTED 3u /* failed rounds in a row before the status shows an error, so that a short outage is not reported */
 
 void keeper_free(struct keeper *k) {
   catalogue_free(&k->recent);
@@ -29,7 +29,8 @@ static void note_loss(struct keeper *k, const char *what) {
 
 /* ---- could the newest commits be restored? --------------------------------------------------- */
 
-/* Changes with all that can change the answer in the recent log, and once a day. check_inventory covers the rest. */
+/* Returns a hash that changes when the recent log changes in a way that affects restorability, and also once a day.
+ * check_inventory covers the older log. */
 static uint64_t looks_like(const struct keeper *k) {
   const struct catalogue *c = &k->recent;
   const struct catalogue_run *newest = c->run_count ? &c->runs[c->run_count - 1] : &(struct catalogue_run){0};
@@ -37,7 +38,8 @@ static uint64_t looks_like(const struct keeper *k) {
   return hash64(parts, sizeof parts);
 }
 
-/* A base that is ahead of the archived log will be reached by it, or there will be a new gap. */
+/* Whether usable log leads from `pos` to the end of the timeline. A base backup that is ahead of the archived log
+ * counts too: either the log will reach it, or a new gap will be found. */
 static bool leads_on(const struct catalogue *c, const struct history *h, const struct wal_pos *pos) {
   uint64_t objects, bytes;
   if (pos->lsn > h->stop_lsn && pos->epoch >= h->stop_epoch) return true;
@@ -50,20 +52,20 @@ static void say_unrestorable(struct keeper *k, const struct catalogue *c, const 
   const struct wal_pos *begin = &h->spans[0].from;
   const struct catalogue_gap *gap = c->gap_count ? &c->gaps[c->gap_count - 1] : NULL;
   uint64_t objects, bytes;
-  char why[190] = "no base stands on the newest log";
+  char why[190] = "no base backup matches the newest archived log";
   const int rc = history_cost(c, h, begin, &objects, &bytes);
-  if (rc == DW_OK && begin->lsn == 0) return; /* the log is all there */
+  if (rc == DW_OK && begin->lsn == 0) return; /* the log is complete from the first commit */
   if (base_fault[0])
     snprintf(why, sizeof why, "%s", base_fault);
   else if (rc)
     dw_error_copy(why, sizeof why);
   else if (gap && gap->last == begin->lsn)
     snprintf(why, sizeof why, "LSN %" PRIu64 " to %" PRIu64 " are not archived", gap->after + 1, gap->last);
-  snprintf(k->gaps.open, sizeof k->gaps.open, "the newest commits can be restored only from a new base: %s", why);
+  snprintf(k->gaps.open, sizeof k->gaps.open, "the newest commits need a new base backup to be restorable: %s", why);
 }
 
-/* Sets k->based and k->base if the backup is whole and readable, and so is the log after it. `h` is NULL without log.
- */
+/* Sets k->based and k->base if the backup and the log after it are complete and readable. `h` is NULL if no log is
+ * archived. */
 static int try_base(struct keeper *k, struct catalogue *c, const struct history *h, const struct base_info *base,
                     char fault[static 160]) {
   if (h && !leads_on(c, h, &base->pos)) return DW_OK;
@@ -78,7 +80,7 @@ static int try_base(struct keeper *k, struct catalogue *c, const struct history 
   return rc == DW_CORRUPT || rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* Stops at the first broken base backup, which bounds the requests: a new one is wanted then. */
+/* Stops at the first broken base backup, because a new one is needed then. This limits the number of requests. */
 static int choose_base(struct keeper *k, struct catalogue *c, const struct history *h, const struct bases *bases) {
   char fault[160] = "";
   int rc = DW_OK;
@@ -141,7 +143,7 @@ static int judge(struct keeper *k) {
   engine_archive_gaps(k->engine, &k->gaps);
   if (k->gaps.open[0] && !before.open[0]) engine_log(k->engine, DW_LOG_WARN, "archive: %s", k->gaps.open);
   if (!k->gaps.open[0] && before.open[0])
-    engine_log(k->engine, DW_LOG_INFO, "archive: the newest commits can be restored");
+    engine_log(k->engine, DW_LOG_INFO, "archive: the newest commits can be restored again");
   return DW_OK;
 }
 
@@ -188,7 +190,7 @@ static int sync_loss_record(struct keeper *k) {
   if (k->unrecorded[0]) {
     rc = loss_record_write(k->bucket, &k->turn.cluster, env->ops->wall_ns(env), k->unrecorded);
     if (rc == DW_OK && k->marker_missing) rc = bucket_begin(k->bucket);
-    if (rc) return dw_fail_prefix(rc, "recording a loss");
+    if (rc) return dw_fail_prefix(rc, "cannot record the data loss in the archive");
     k->unrecorded[0] = '\0';
     k->marker_missing = false;
   } else if (k->rounds < k->next_marker_round) {
@@ -202,21 +204,21 @@ static int sync_loss_record(struct keeper *k) {
 
 /* ---- a round --------------------------------------------------------------------------------- */
 
-/* Also one that has been made is not made again soon: whatever is wrong, the archive does not fill with bases. */
+/* Backs off after a success too, so that a persistent fault cannot fill the archive with base backups. */
 static int make_base(struct keeper *k) {
   struct env *env = engine_env(k->engine);
   struct engine_positions at;
   dw_backup_result result;
   engine_positions(k->engine, &at);
   if (at.applied.lsn == 0 || at.applied.lsn < k->base_from || env->ops->mono_ns(env) < k->next_base_ns) return DW_OK;
-  engine_log(k->engine, DW_LOG_INFO, "archive: a base is being made");
+  engine_log(k->engine, DW_LOG_INFO, "archive: starting a base backup");
   int rc = backup_of_engine(k->engine, k->bucket, NULL, &result);
   const uint64_t least_ns = BASE_BACK_OFF_INTERVALS * engine_options(k->engine)->archive_ms * 1000000;
   k->base_back_off_ns = k->base_back_off_ns ? 2 * k->base_back_off_ns : least_ns;
   if (k->base_back_off_ns > BASE_BACK_OFF_MOST_NS) k->base_back_off_ns = BASE_BACK_OFF_MOST_NS;
   k->next_base_ns = env->ops->mono_ns(env) + k->base_back_off_ns;
   if (rc) {
-    dw_fail_prefix(rc, "making a base");
+    dw_fail_prefix(rc, "cannot make a base backup");
     if (k->base_back_off_ns > least_ns && rc != DW_CLOSED) dw_error_copy(k->base_error, sizeof k->base_error);
     return rc;
   }

@@ -1,6 +1,14 @@
-/* What is done for an archive besides putting log into it, in rounds: every node looks for gaps and losses (loss_detect.h) and tells its engine, and
- * the one whose turn it is merges (merge.h) and makes a base where the newest commits could not be restored: in a new
- * archive, behind a gap or an object that is lost, or because the last base was left behind by a failover. For one thread. */
+/* Archive maintenance: everything that a node does for an archive except uploading log. It runs in rounds.
+ *
+ * In each round, every node looks for gaps and deleted objects (loss_detect.h) and reports them to its engine. The
+ * node that is
+ * responsible for the archive also merges log objects (merge.h), and makes a base backup if the newest commits
+ * cannot be
+ * restored. That is the case in a new archive, after a gap or a lost object, and when a failover has abandoned the
+ * timeline
+ * of the last base backup.
+ *
+ * Not thread-safe. */
 #ifndef DW_ARCHIVE_KEEPER_H
 #define DW_ARCHIVE_KEEPER_H
 
@@ -8,38 +16,38 @@
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/loss_detect.h"
 
-/* What the node's archiver knows. */
+/* The state of the node's archiver at the start of a round. */
 struct keeper_turn {
   struct hash128 cluster;
-  uint64_t epoch; /* in which the archive ends on this node's history; 0: it has nothing of it */
-  bool tends;     /* archiver_tends */
-  struct object_header tip; /* archiver_tip */
+  uint64_t epoch; /* the epoch in which the archived log of this node's timeline ends; 0 if there is none */
+  bool tends;     /* this node merges objects and makes base backups */
+  struct object_header tip; /* the result of archiver_tip */
 };
 
-/* Zero-initialise but for the first two. */
+/* Zero-initialize, then set `engine` and `bucket`. */
 struct keeper {
   dw_engine *engine;     /* borrowed */
   struct bucket *bucket; /* borrowed */
   struct catalogue recent;
   struct keeper_turn turn;
   struct archive_gaps gaps;
-  bool based;         /* a base stands on the newest history, ... */
-  uint64_t judged_as; /* ... as was found when the archive looked like this */
-  dw_lsn base_from;   /* else one has to stand here or behind */
+  bool based;         /* a usable base backup exists on the newest timeline */
+  uint64_t judged_as; /* a hash of the archive's state when `based` was computed */
+  dw_lsn base_from;   /* the lowest LSN at which a new base backup is useful */
   uint64_t next_base_ns, base_back_off_ns;
-  struct base_info base; /* the one that `based` relies on; without a name: none */
+  struct base_info base; /* the backup that `based` refers to; its name is empty if there is none */
   struct loss_watch watch;
   char unrecorded[LOSS_TEXT_BYTES]; /* a loss that is not yet recorded in the archive */
   bool marker_missing;
   dw_lsn unread_lsn;                /* as in struct bases */
-  bool log_lost;                    /* found in this round */
+  bool log_lost;                    /* this round found that archived log was deleted */
   uint64_t rounds, next_marker_round, next_inventory_round;
-  unsigned failures;     /* rounds in a row */
-  char base_error[512];  /* of the last attempt to make a base backup that is still needed */
+  unsigned failures;     /* failed rounds in a row */
+  char base_error[512];  /* the error of the last attempt to make a base backup, while one is still needed */
 };
 
-/* Blocks, for as long as a base takes; bucket_cancel ends that. What fails is logged, and tried again in the next round.
- * Returns true if it has found that archived log was deleted. */
+/* Runs one round. It may block for as long as a base backup takes; bucket_cancel interrupts it. Failures are logged
+ * and retried in the next round. Returns true if it found that archived log was deleted. */
 bool keeper_round(struct keeper *, const struct keeper_turn *);
 void keeper_free(struct keeper *);
 

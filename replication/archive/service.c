@@ -1,4 +1,4 @@
-/* The archive's threads in a node. */
+/* See service.h. */
 #include "replication/archive/service.h"
 
 #include <stdlib.h>
@@ -14,25 +14,25 @@
 
 struct service {
   struct env *env;
-  struct archiver_drive drive; /* the archiver thread's */
-  struct keeper keeper;        /* the keeper thread's */
+  struct archiver_drive drive; /* used only by the archiver thread */
+  struct keeper keeper;        /* used only by the maintenance thread */
   pthread_t archiver_thread, keeper_thread;
   uint64_t round_ns;
 
   pthread_mutex_t mu;
   pthread_cond_t changed;
-  bool stopping, archiver_ended; /* mu */
-  /* mu; what the keeper has to know of the archiver. */
+  bool stopping, archiver_ended; /* guarded by mu */
+  /* Guarded by mu. What the archiver thread passes to the maintenance thread. */
   struct keeper_turn turn;
   bool met, round_wanted;
-  bool log_lost; /* mu; the keeper has found a loss, so the archiver must find out again where the archive ends */
+  bool log_lost; /* guarded by mu; maintenance found a loss, so the archiver must find the end of the archive again */
 };
 
 static uint64_t now_ns(const struct service *s) {
   return s->env->ops->mono_ns(s->env);
 }
 
-/* mu held. */
+/* The caller holds mu. */
 static void tell_keeper(struct service *s, uint64_t *beginnings) {
   struct archiver_drive *d = &s->drive;
   if (s->log_lost) archiver_forget(&d->machine);
@@ -131,7 +131,7 @@ int archive_service_start(dw_engine *e) {
   if (rc == DW_OK) rc = start_threads(s);
   if (rc) {
     service_free(s);
-    return dw_fail_prefix(rc, "option archive");
+    return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
   }
   engine_set_archiver(e, s);
   return DW_OK;

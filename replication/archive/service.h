@@ -1,14 +1,16 @@
-/* A node's two threads for dw_options.archive: one runs the archiver (archiver_run.h), one the keeper (maintenance.h), so
- * that neither a merge nor a base holds the log up. Nothing else in the node ever waits for the archive. */
+/* The two threads that a node runs when dw_options.archive is set. One uploads the log (archiver_run.h) and the
+ * other does maintenance (maintenance.h), so that a merge or a base backup never delays uploads. No other thread of
+ * the node waits for the archive. */
 #ifndef DW_ARCHIVE_SERVICE_H
 #define DW_ARCHIVE_SERVICE_H
 
 #include "dabbawal.h"
 
-/* Nothing happens without the option. Does not touch the archive. DW_INVALID (the URL, or the store's settings),
- * DW_UNSUPPORTED (a library is missing), DW_NO_MEMORY. */
+/* Starts the threads, or does nothing if the option is not set. Does not access the archive. Returns DW_INVALID for
+ * a bad URL or store setting, DW_UNSUPPORTED if a library is missing, or DW_NO_MEMORY. */
 int archive_service_start(dw_engine *);
-/* Before the engine closes. What is committed and not archived yet gets two seconds. */
+/* Stops the threads. Call it before the engine closes. Allows two seconds for uploading commits that are not yet
+ * archived. */
 void archive_service_stop(dw_engine *);
 
 #endif

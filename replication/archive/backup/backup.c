@@ -10,7 +10,7 @@
 
 #define MS 1000000ull
 #define TELL_NS (100 * MS)
-#define ROUNDS 3 /* of putting what a listing does not show */
+#define ROUNDS 3 /* attempts to upload the chunks that a listing does not show */
 
 struct run {
   struct env *env;
@@ -18,9 +18,9 @@ struct run {
   const struct backup_source *source;
   dw_backup_options opt;
   struct base base;
-  struct bucket_outage outage; /* the caller's */
-  uint64_t began_ns, told_ns;  /* monotonic: of the first put, of the last progress */
-  uint64_t done, sent;         /* bytes of the base that are there; of these, by this run */
+  struct bucket_outage outage; /* the caller's callback */
+  uint64_t began_ns, told_ns;  /* monotonic times of the first upload and of the last progress report */
+  uint64_t done, sent;         /* bytes of the backup that are in the archive, and how many of them this run uploaded */
 };
 
 static uint64_t now_ns(const struct run *r) {
@@ -40,7 +40,7 @@ static int goes_on(void *arg) {
   if (r->opt.progress && now - r->told_ns >= TELL_NS) {
     r->told_ns = now;
     if (r->opt.progress(r->opt.progress_arg, r->done, r->base.copy.total_bytes, left_ms(r)))
-      return dw_fail(DW_CLOSED, "the backup was ended; the next one goes on with what has arrived");
+      return dw_fail(DW_CLOSED, "the backup was interrupted; the next backup reuses the chunks that were already uploaded");
   }
   const int rc = bucket_check_cancelled(r->bucket);
   return rc || !r->source->goes_on ? rc : r->source->goes_on(r->source->ctx);
@@ -53,9 +53,10 @@ static int pause_until(struct run *r, uint64_t until_ns) {
   return rc;
 }
 
-/* ---- is one due? ------------------------------------------------------------------------------ */
+/* ---- is a backup due? ---- */
 
-/* The archiver is a few seconds behind the node, so where its log is near it is given these. */
+/* The archiver is normally a few seconds behind the node, so this waits briefly if the archived log may still catch
+ * up. */
 static int look_whether_due(struct run *r, dw_backup_result *out) {
   struct hash128 cluster;
   struct wal_pos pos;
@@ -70,7 +71,7 @@ static int look_whether_due(struct run *r, dw_backup_result *out) {
   return rc;
 }
 
-/* ---- putting it there ------------------------------------------------------------------------- */
+/* ---- uploading ---- */
 
 struct resumption {
   size_t prefix;
@@ -98,7 +99,7 @@ static bool may_be_finished(const struct run *r, const struct base_set *set) {
   return finished;
 }
 
-/* The newest that this node has left unfinished, or a new one. */
+/* Resumes the newest chunk set that this node left unfinished, or starts a new one. */
 static int take_set(struct run *r) {
   const struct base_name folder = base_folder(&r->base.cluster, "unfinished");
   struct base_set left = {.node_id = r->base.set.node_id};
@@ -121,14 +122,14 @@ static int put_piece(struct run *r, const struct base_piece *p, struct buf *byte
   if (rc) return rc;
   const struct hash128 got = hash128(bytes->data, bytes->len);
   if (bytes->len != p->bytes || !hash128_eq(&got, hash))
-    return dw_fail(DW_CORRUPT, "file %s of the node's checkpoint reads otherwise the second time, from byte %llu on",
+    return dw_fail(DW_CORRUPT, "file %s of the node's checkpoint changed between two reads, in the chunk at byte %llu; check the node's disk",
                    r->base.copy.files[p->file].name, (unsigned long long)p->offset);
   rc = bucket_put(r->bucket, base_piece_name(&r->base.cluster, &r->base.set, hash).text, bytes->data, bytes->len);
   if (rc == DW_OK) r->done += p->bytes, r->sent += p->bytes;
   return rc;
 }
 
-/* Until a listing shows all of them. */
+/* Uploads missing chunks until a listing shows all of them. */
 static int put_pieces(struct run *r) {
   struct buf bytes = {0};
   uint32_t missing = 0;
@@ -139,7 +140,7 @@ static int put_pieces(struct run *r) {
     rc = bases_look_for_pieces(r->bucket, &r->base, has, &missing);
     if (rc || !missing) break;
     if (round == ROUNDS)
-      rc = dw_fail(DW_IO, "%s has lost %u pieces of the base as they were put", r->bucket->url, missing);
+      rc = dw_fail(DW_IO, "%s is still missing %u chunks of the base backup after they were uploaded several times", r->bucket->url, missing);
     r->done = 0;
     for (struct base_piece p = {0}; base_next_piece(&r->base, &p);) r->done += has[p.number] ? p.bytes : 0;
     for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&r->base, &p);)
@@ -157,7 +158,7 @@ static int put_base(struct run *r) {
   if (rc == DW_OK) rc = put_pieces(r);
   if (rc == DW_OK) rc = base_encode(&r->base, &manifest);
   if (rc == DW_OK) rc = bucket_put(r->bucket, base_manifest_name(&r->base).text, manifest.data, manifest.len);
-  /* A backup that takes weeks is taken for dead, and --keep may have removed its pieces just now. */
+  /* Retention treats a backup that runs for weeks as abandoned, and may just have deleted its chunks. */
   if (rc == DW_OK) rc = put_pieces(r);
   /* The backup is complete even if its marker stays; --keep removes that later. */
   if (rc == DW_OK) (void)bucket_delete(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text);
@@ -242,10 +243,10 @@ int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_option
 
 static int take_options(dw_backup_options *whole, const dw_backup_options *given, size_t size) {
   if (size < FIRST_OPTIONS_BYTES)
-    return dw_fail(DW_INVALID, "dw_backup_options have at least %zu bytes", FIRST_OPTIONS_BYTES);
+    return dw_fail(DW_INVALID, "dw_backup: the size of dw_backup_options must be at least %zu bytes", FIRST_OPTIONS_BYTES);
   for (size_t i = sizeof *whole; i < size; i++)
     if (((const char *)given)[i])
-      return dw_fail(DW_UNSUPPORTED, "dw_backup: an option is set that this library (%s) does not have", dw_version());
+      return dw_fail(DW_UNSUPPORTED, "dw_backup: an option is set that this version of the library (%s) does not support", dw_version());
   memcpy(whole, given, size < sizeof *whole ? size : sizeof *whole);
   return DW_OK;
 }
@@ -264,7 +265,7 @@ int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *give
   int rc = e && url ? engine_ours(e) : dw_fail_null("dw_backup", e ? "the URL" : "the engine");
   if (rc == DW_OK && given) rc = take_options(&opt, given, options_size);
   if (rc == DW_OK && out && result_size < FIRST_RESULT_BYTES)
-    rc = dw_fail(DW_INVALID, "a dw_backup_result has at least %zu bytes", FIRST_RESULT_BYTES);
+    rc = dw_fail(DW_INVALID, "dw_backup: the size of dw_backup_result must be at least %zu bytes", FIRST_RESULT_BYTES);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   rc = engine_refuse_read_only(e);

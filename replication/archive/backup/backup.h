@@ -1,10 +1,14 @@
-/* Making a base: a checkpoint of a running node, put into an archive. docs/operations/backup/backups.md.
+/* Makes a base backup: uploads a checkpoint of a running node to an archive. See docs/operations/backup/backups.md.
  *
- *   is one due? -> checkpoint, described (backup_source.h) -> note "unfinished" -> the pieces that are not there -> manifest
+ *   1. Check whether a backup is due (backup_due.h).
+ *   2. Make a checkpoint and its manifest (backup_source.h).
+ *   3. Write the "unfinished" marker.
+ *   4. Upload the chunks that the archive does not have.
+ *   5. Write the manifest.
  *
- * Only the manifest makes it a base, so whatever ends a backup before that leaves nothing that a restore would take, and
- * the node's next backup goes on with the pieces that are there.
- */
+ * A backup exists only once its manifest does. An interrupted backup therefore leaves nothing that a restore would
+ * use, and
+ * the node's next backup reuses the uploaded chunks. */
 #ifndef DW_ARCHIVE_BACKUP_H
 #define DW_ARCHIVE_BACKUP_H
 
@@ -12,30 +16,31 @@
 #include "replication/archive/backup/backup_manifest.h"
 #include "replication/archive/bucket/bucket.h"
 
-#define BACKUP_RESUME_NS (3 * 86400000000000ull) /* after its beginning, an unfinished one is gone on with */
+#define BACKUP_RESUME_NS (3 * 86400000000000ull) /* how long after its start an unfinished backup can be resumed */
 
-/* A node, in this process or behind a port. */
+/* The node to back up. It is either in this process or reached over the network. */
 struct backup_source {
   void *ctx;
-  /* Its cluster, and the boundary that it has applied. */
+  /* Returns the node's cluster id and applied log position. */
   int (*where)(void *ctx, struct hash128 *cluster, struct wal_pos *);
-  /* Makes a checkpoint, which the source holds until its owner ends it. The description is the caller's with DW_OK.
-   * Asks `go_on` a few times a second, and ends with what that returns other than DW_OK. */
+  /* Makes a checkpoint, which the source keeps until its owner releases it. On DW_OK the caller owns the manifest.
+   * Calls `go_on` a few times a second; a result other than DW_OK stops the call and is returned. */
   int (*begin)(void *ctx, int (*go_on)(void *arg), void *arg, struct base *);
-  /* Replaces what `out` holds by that piece of it. */
+  /* Replaces the contents of `out` with that chunk of the checkpoint. */
   int (*read)(void *ctx, uint32_t piece, struct buf *out);
-  int (*goes_on)(void *ctx); /* DW_CLOSED: the node wants it to end. NULL: it never does */
+  int (*goes_on)(void *ctx); /* returns DW_CLOSED if the node wants the backup to stop; may be NULL */
 };
 
-/* Makes the place an archive, unless the node archives there itself (nodes_url, or NULL): an empty folder there is a disk
- * that is not mounted. */
+/* Initializes the location as an archive, unless it is the node's own archive (`nodes_url`, may be NULL). There, an
+ * empty directory means that the disk is not mounted. */
 int backup_begin_archive(struct bucket *, const char *nodes_url);
 
-/* Both block until it is done, and end with DW_CLOSED soon after bucket_cancel. Options and result as dw_backup's; NULL:
- * a base in any case, as fast as it goes, and nothing is told. */
+/* Makes a backup and blocks until it is complete. Returns DW_CLOSED soon after bucket_cancel. The options and the
+ * result are those of dw_backup. With NULL options, it always makes a backup, without rate limit or progress
+ * reports. */
 int backup_from(struct env *, struct bucket *, const struct backup_source *, const dw_backup_options *,
                 dw_backup_result *);
-/* The engine has to stay open until it returns. */
+/* Like backup_from, for an engine in this process. The engine must stay open until the call returns. */
 int backup_of_engine(dw_engine *, struct bucket *, const dw_backup_options *, dw_backup_result *);
 
 #endif

@@ -18,7 +18,7 @@ int bases_read(struct bucket *bucket, const char *name, struct base *out) {
   const struct base_name own = base_manifest_name(out);
   if (strcmp(own.text, name) == 0) return DW_OK;
   base_free(out);
-  return dw_fail(DW_CORRUPT, "%s/%s: it is foreign there: its contents belong at %s", bucket->url, name, own.text);
+  return dw_fail(DW_CORRUPT, "%s/%s is foreign: the manifest in it belongs under the name %s", bucket->url, name, own.text);
 }
 
 struct listing {
@@ -34,10 +34,10 @@ static int take_manifest(void *arg, const struct bucket_entry *entry) {
   struct listing *l = arg;
   struct base b = {0};
   if (l->all.len / sizeof(struct base_info) + l->unread >= BASES_MAX)
-    return dw_fail(DW_UNSUPPORTED, "%s has more than %u bases of one cluster", l->bucket->url, BASES_MAX);
+    return dw_fail(DW_UNSUPPORTED, "%s has more than %u base backups of one cluster, which is not supported", l->bucket->url, BASES_MAX);
   int rc = bucket_name_valid(entry->name)
                ? bases_read(l->bucket, entry->name, &b)
-               : dw_fail(DW_CORRUPT, "%s/%.200s: it is no manifest of a base", l->bucket->url, entry->name);
+               : dw_fail(DW_CORRUPT, "%s/%.200s: the object is not a base backup manifest", l->bucket->url, entry->name);
   if (rc == DW_NOT_FOUND) return DW_OK; /* removed since it was listed */
   if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED) {
     struct dw_message why = dw_error_keep();
@@ -78,7 +78,7 @@ void bases_free(struct bases *b) {
   *b = (struct bases){0};
 }
 
-/* ---- pieces ----------------------------------------------------------------------------------- */
+/* ---- chunks ---- */
 
 struct listed_piece {
   struct hash128 hash;
@@ -88,7 +88,7 @@ struct listed_piece {
 
 struct piece_listing {
   size_t prefix;
-  struct buf all; /* in the order of their names, which is that of their hashes */
+  struct buf all; /* sorted by name, and therefore by hash */
 };
 
 static int take_piece(void *arg, const struct bucket_entry *entry) {
@@ -145,7 +145,7 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
   if (rc == DW_OK) rc = has ? look_for_pieces(bucket, &b, &probes, has, &missing) : dw_fail_nomem(b.pieces);
   for (uint32_t i = 0; rc == DW_OK && has && i < b.pieces; i++)
     if (!has[i])
-      rc = dw_fail(DW_CORRUPT, "%s/%s is missing, or of another size: the base of LSN %llu lacks %u of its %u pieces",
+      rc = dw_fail(DW_CORRUPT, "%s/%s is missing or has the wrong size: the base backup of LSN %llu lacks %u of its %u chunks",
                    bucket->url, base_piece_name(&b.cluster, &b.set, &b.hashes[i]).text,
                    (unsigned long long)b.copy.pos.lsn, missing, b.pieces);
   free(has);

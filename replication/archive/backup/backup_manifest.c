@@ -1,5 +1,5 @@
-/* See backup_manifest.h. The files are listed as in a checkpoint's manifest on the wire, which sees to it that no name
- * leaves a directory. */
+/* See backup_manifest.h. The file list has the wire format of a checkpoint manifest, whose decoder rejects names
+ * that lead outside the directory. */
 #include "replication/archive/backup/backup_manifest.h"
 
 #include <stdio.h>
@@ -53,14 +53,14 @@ int base_encode(const struct base *b, struct buf *out) {
 }
 
 static int check_frame(const uint8_t *p, size_t n) {
-  if (n < 12 + SUM_BYTES || memcmp(p, MAGIC, 8) != 0) return dw_fail(DW_CORRUPT, "it is no manifest of a base");
-  if (get_u64(p + n - SUM_BYTES) != hash64(p, n - SUM_BYTES)) return dw_fail(DW_CORRUPT, "it fails its checksum");
+  if (n < 12 + SUM_BYTES || memcmp(p, MAGIC, 8) != 0) return dw_fail(DW_CORRUPT, "the data is not a base backup manifest");
+  if (get_u64(p + n - SUM_BYTES) != hash64(p, n - SUM_BYTES)) return dw_fail(DW_CORRUPT, "the manifest's checksum does not match");
   if (get_u32(p + 8) > VERSION)
-    return dw_fail(DW_UNSUPPORTED, "it is of version %u, this release reads up to %u", get_u32(p + 8), VERSION);
+    return dw_fail(DW_UNSUPPORTED, "the manifest has format version %u, but this release reads only up to version %u", get_u32(p + 8), VERSION);
   if (n < HEAD_BYTES + SUM_BYTES || get_u32(p + 8) != VERSION || get_u32(p + 80) != BASE_PIECE_BYTES ||
       get_u32(p + 84) > BASE_MAX_PIECES ||
       n != (uint64_t)HEAD_BYTES + get_u32(p + 12) + 16ull * get_u32(p + 84) + SUM_BYTES)
-    return dw_fail(DW_CORRUPT, "its sizes do not add up");
+    return dw_fail(DW_CORRUPT, "the sizes in the manifest are inconsistent");
   return DW_OK;
 }
 
@@ -79,7 +79,7 @@ int base_decode(const void *bytes, size_t n, struct base *out) {
   for (uint32_t i = 0; i < b.copy.count; i++) pieces += base_pieces_of(b.copy.files[i].bytes);
   const size_t hash_bytes = b.pieces * sizeof *b.hashes;
   if (pieces != b.pieces)
-    rc = dw_fail(DW_CORRUPT, "its files make %llu pieces, it names %u", (ull)pieces, b.pieces);
+    rc = dw_fail(DW_CORRUPT, "the files in the manifest need %llu chunks, but it lists %u", (ull)pieces, b.pieces);
   else if ((b.hashes = malloc(hash_bytes + 1)))
     memcpy(b.hashes, p + n - SUM_BYTES - hash_bytes, hash_bytes);
   else

@@ -1,13 +1,13 @@
-/* A base as an archive holds it: the files of a checkpoint, cut into pieces, and a manifest. Pure; docs/operations/backup/backups.md has the
- * bytes.
+/* The manifest and object names of a base backup. A base backup consists of the files of a checkpoint, split into
+ * chunks, and a manifest. No I/O. See docs/internals/archive-format.md for the byte layout.
  *
  *   CLUSTER/base/LSN-ID          the manifest, written last
- *   CLUSTER/pieces/SET/HASH      a piece, named by its XXH3-128
- *   CLUSTER/unfinished/SET       empty: a backup is filling that set, or was when it ended
+ *   CLUSTER/pieces/SET/HASH      a chunk, named by its XXH3-128 hash
+ *   CLUSTER/unfinished/SET       an empty marker: a backup is uploading this chunk set, or was interrupted
  *
- * A set belongs to one backup and to those that resume it. Bases share no pieces otherwise, so removing one never has to
- * ask what a backup that runs beside it counts on.
- */
+ * A chunk set belongs to one backup and to the runs that resume it. Backups share no other chunks, so removing one
+ * cannot
+ * affect a backup that is in progress. */
 #ifndef DW_ARCHIVE_BASE_H
 #define DW_ARCHIVE_BASE_H
 
@@ -15,11 +15,11 @@
 
 #define BASE_PIECE_BYTES (8u << 20)
 #define BASE_MAX_PIECES (1u << 22)
-#define BASE_MAX_BYTES (80u << 20) /* of a manifest */
+#define BASE_MAX_BYTES (80u << 20) /* maximum size of a manifest */
 
 struct base_set {
-  uint64_t begun_ns; /* by the wall clock of who began it */
-  uint64_t node_id;  /* whose checkpoint it is */
+  uint64_t begun_ns; /* wall-clock time of the process that started the set */
+  uint64_t node_id;  /* the node that made the checkpoint */
 };
 static inline bool base_set_eq(const struct base_set *a, const struct base_set *b) {
   return a->begun_ns == b->begun_ns && a->node_id == b->node_id;
@@ -28,19 +28,20 @@ static inline bool base_set_eq(const struct base_set *a, const struct base_set *
 struct base {
   struct hash128 cluster;
   struct base_set set;
-  uint64_t time_ns;          /* of the log: no commit in it is later */
-  uint64_t records;          /* in the checkpoint itself, and their hash: as `dabbawal checksum` says them */
+  uint64_t time_ns;          /* upper bound on the times of the commits in the backup */
+  uint64_t records;          /* the checkpoint's record count and checksum, as `dabbawal checksum` prints them */
   struct hash128 checksum;
-  struct ckpt_manifest copy; /* its id, its boundary in the log, its files; owned */
+  struct ckpt_manifest copy; /* owned; the checkpoint's id, log position and files */
   uint32_t pieces;
-  struct hash128 *hashes; /* owned; of the pieces, file after file */
+  struct hash128 *hashes; /* owned; one for each chunk, in file order */
 };
 void base_free(struct base *); /* leaves it zeroed */
 
 static inline uint64_t base_pieces_of(uint64_t file_bytes) {
   return file_bytes / BASE_PIECE_BYTES + (file_bytes % BASE_PIECE_BYTES != 0);
 }
-/* A walk over the pieces: begin with all zero, and call until it says false. Empty files have none. */
+/* An iterator over the chunks. Zero-initialize it, and call base_next_chunk until it returns false. An empty file
+ * has no chunks. */
 struct base_piece {
   uint32_t number, file;
   uint64_t offset;
@@ -48,8 +49,9 @@ struct base_piece {
 };
 bool base_next_piece(const struct base *, struct base_piece *);
 
-int base_encode(const struct base *, struct buf *out); /* appends */
-/* DW_CORRUPT, DW_UNSUPPORTED (of a newer release), DW_NO_MEMORY. The result is the caller's with DW_OK. */
+int base_encode(const struct base *, struct buf *out); /* appends to `out` */
+/* On DW_OK the caller frees the result. Returns DW_CORRUPT, DW_UNSUPPORTED (written by a newer release) or
+ * DW_NO_MEMORY. */
 int base_decode(const void *, size_t n, struct base *);
 
 struct base_name {
@@ -58,11 +60,12 @@ struct base_name {
 struct base_name base_folder(const struct hash128 *cluster, const char *folder); /* "CLUSTER/folder/" */
 struct base_name base_manifest_name(const struct base *);
 struct base_name base_unfinished_name(const struct hash128 *cluster, const struct base_set *);
-/* hash NULL: what the names of all pieces of the set begin with. */
+/* If `hash` is NULL, returns the prefix that all chunks of the set share. */
 struct base_name base_piece_name(const struct hash128 *cluster, const struct base_set *, const struct hash128 *hash);
-/* Of the text behind "unfinished/" or "pieces/": what follows the set's name, or NULL if it begins with none. */
+/* Parses the set name at the start of `text`, which follows "unfinished/" or "pieces/". Returns the rest of the
+ * text, or NULL if it does not start with a set name. */
 const char *base_set_parse(const char *text, struct base_set *);
-/* Likewise of 32 lower-case hex digits. */
+/* Like base_set_parse, for 32 lower-case hex digits. */
 const char *base_hash_parse(const char *text, struct hash128 *);
 
 #endif

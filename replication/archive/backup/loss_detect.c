@@ -89,8 +89,8 @@ static void sort_and_join(struct buf *set) {
   set->len = kept * sizeof *all;
 }
 
-/* Returns a hash of what `known` has from `floor` on that neither `present` has nor retention has removed; 0: nothing.
- * *first: the first such range. */
+/* Finds the ranges of `known`, from `floor` on, that are not in `present` and were not removed by retention. Returns
+ * a hash of them, or 0 if there are none. Sets *first to the first one. */
 static uint64_t find_missing(const struct buf *known, const struct buf *present, const struct catalogue *c,
                              const struct range *floor, struct range *first) {
   size_t known_count, count, at = 0;

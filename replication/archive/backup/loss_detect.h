@@ -18,20 +18,21 @@ struct loss_name {
   char text[40];
 };
 struct loss_name loss_record_name(const struct hash128 *cluster);
-/* `text` is "" if there is no record. */
+/* Reads the loss record. `text` is "" if there is none. */
 int loss_record_read(struct bucket *, const struct hash128 *cluster, char text[LOSS_TEXT_BYTES]);
-/* Keeps an earlier record, which has the time of the first loss. */
+/* Writes the loss record. An existing record is kept, because it has the time of the first loss. */
 int loss_record_write(struct bucket *, const struct hash128 *cluster, uint64_t wall_ns, const char *what);
-/* One request. A directory without the marker is an error instead: its disk may not be mounted. */
+/* Checks for the marker object with one request. In a directory, a missing marker is an error instead, because the
+ * disk may not be mounted. */
 int loss_marker_missing(struct bucket *, bool *missing);
 
-/* Zero-initialise. */
+/* Zero-initialize. */
 struct loss_watch {
   struct buf known;   /* the ranges that were seen archived, sorted and disjoint */
-  uint64_t explained; /* hash of what the recent catalogue lacked when a listing showed no loss */
+  uint64_t explained; /* hash of what the recent catalog lacked when a listing showed no loss */
   uint64_t suspected; /* hash of what the last listing lacked; 0: nothing */
   uint64_t listed;    /* objects in the last listing */
-  dw_lsn cold_lsn;    /* the last LSN that it showed in a cold storage class; 0: none */
+  dw_lsn cold_lsn;    /* the highest LSN that the last listing showed in a cold storage class; 0: none */
 };
 
 /* `recent` has just been loaded, and `tip` was archived before that (to.lsn 0: nothing was). Lists the whole log if `list`

@@ -9,8 +9,8 @@ struct run {
   const struct hash128 *cluster;
   bool dry_run;
   struct keep_report *report;
-  size_t prefix;               /* of the names that are being listed */
-  struct buf sets, unfinished; /* base_sets: that have pieces; that have a note */
+  size_t prefix;               /* length of the prefix that is being listed */
+  struct buf sets, unfinished; /* arrays of base_set: those with chunks, and those with an "unfinished" marker */
   struct bases bases;
   struct catalogue catalogue;
   struct keep_plan plan;
@@ -38,12 +38,12 @@ static int take_unfinished(void *arg, const struct bucket_entry *entry) {
   return rest && !*rest ? buf_append(&r->unfinished, &set, sizeof set) : DW_OK;
 }
 
-/* In the catalogue such an object is a hole, behind which the log seems of no use. */
+/* The catalog treats a foreign object as a hole, so the log after it would look useless and be deleted. */
 static int refuse_foreign_log(const struct catalogue *c) {
   struct object_header h;
   for (size_t i = 0; i < c->fault_count; i++)
     if (c->faults[i].kind == CATALOGUE_FOREIGN && object_name_parse(c->faults[i].name, &h))
-      return dw_fail(DW_UNSUPPORTED, "nothing is removed beside %s/%s: %s", c->bucket->url, c->faults[i].name,
+      return dw_fail(DW_UNSUPPORTED, "nothing was removed, because the log object %s/%s cannot be used: %s", c->bucket->url, c->faults[i].name,
                      c->faults[i].why);
   return DW_OK;
 }
@@ -57,8 +57,7 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
   if (rc == DW_OK) rc = bases_list(r->bucket, r->cluster, say, arg, &r->bases);
   if (rc == DW_OK && r->bases.unread)
     rc = dw_fail(DW_CORRUPT,
-                 "nothing is removed while %zu manifests cannot be read. Repair them, or delete each with "
-                 "`dabbawal archive remove-backup URL LSN-ID`",
+                 "nothing was removed, because %zu base backup manifests cannot be read. Repair them, or delete each with `dabbawal archive remove-backup URL LSN-ID`",
                  r->bases.unread);
   if (rc == DW_OK) rc = catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
   return rc ? rc : refuse_foreign_log(&r->catalogue);
@@ -68,7 +67,7 @@ static int remove_piece(void *arg, const struct bucket_entry *entry) {
   struct run *r = arg;
   struct hash128 hash;
   const char *rest = base_hash_parse(entry->name + r->prefix, &hash);
-  if (!rest || *rest) return DW_OK; /* somebody else's */
+  if (!rest || *rest) return DW_OK; /* another program put it there */
   bool deleted = true;
   const int rc = r->dry_run ? DW_OK : write_once_try_delete(r->bucket, entry->name, &deleted);
   if (deleted) r->report->base_bytes += entry->bytes;
@@ -121,8 +120,8 @@ static struct wal_pos newest(const struct catalogue *c) {
   return c->run_count ? c->runs[c->run_count - 1].to : (struct wal_pos){0};
 }
 
-/* Each removal loads the catalogue anew, and the plan knows nothing of what has arrived since it was made. The object
- * that had the newest commit then stays, too. */
+/* Each removal reloads the catalog, but the plan does not cover log that has arrived since it was made. So the
+ * object that held the newest commit at that time is kept too. */
 static int remove_log(struct run *r) {
   const struct wal_pos end = newest(&r->catalogue);
   int rc = !r->dry_run && r->plan.drop_count && end.lsn ? write_once_probe(r->bucket) : DW_OK;
@@ -135,7 +134,7 @@ static int remove_log(struct run *r) {
     if (r->dry_run) {
       r->report->log_objects += objects;
       r->report->log_bytes += bytes;
-    } else if (objects || (i == 0 && r->catalogue.removed_count)) { /* each call finishes what an earlier one began */
+    } else if (objects || (i == 0 && r->catalogue.removed_count)) { /* the call also finishes an interrupted removal */
       rc = archive_remove_log(&r->catalogue, range->first, range->last, &r->report->log_objects, &r->report->log_bytes);
     }
   }
@@ -147,10 +146,9 @@ static int check_kept_base(struct bucket *bucket, const struct base_info *base, 
   int rc = bases_check_usable(bucket, base);
   if (rc == DW_OK && replaces_another) rc = bases_verify(bucket, base->name.text); /* no listing shows a flipped bit */
   if (rc != DW_CORRUPT || strstr(dw_error_keep().text, BASES_UNREADABLE))
-    return rc ? dw_fail_prefix(rc, "nothing is removed") : DW_OK;
+    return rc ? dw_fail_prefix(rc, "nothing was removed") : DW_OK;
   return dw_fail_prefix(rc,
-                        "nothing is removed while a backup to be kept is broken. Repair it, or delete it with "
-                        "`dabbawal archive remove-backup URL %s`",
+                        "nothing was removed, because a backup that must be kept is broken. Repair it, or delete it with `dabbawal archive remove-backup URL %s`",
                         strrchr(base->name.text, '/') + 1);
 }
 

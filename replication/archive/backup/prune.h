@@ -1,26 +1,30 @@
-/* Removes from an archive what a rule does not keep (retention_policy.h).
+/* Deletes from an archive what a retention policy does not keep (retention_policy.h).
  *
- *   look -> are the bases whole that stay? -> manifests -> pieces that no manifest names -> log
+ *   list -> check the backups that stay -> delete manifests -> delete unreferenced chunks -> delete log
  *
- * In that order every base that is still listed can be restored at any moment, so it may be killed and repeated. Beside it
- * backups and archivers go on: pieces are listed before the notes of unfinished backups, and these before the manifests,
- * the reverse of how they come and go; and log behind the newest base is never touched.
- */
+ * With this order every listed backup is restorable at all times, so a run can be killed and repeated.
+ *
+ * Backups and archivers may run concurrently. Chunks are listed before the "unfinished" markers, and the markers
+ * before the
+ * manifests, so a backup that finishes during the listings is seen in one of them. Log after the newest base backup
+ * is never
+ * deleted. */
 #ifndef DW_ARCHIVE_KEEP_RUN_H
 #define DW_ARCHIVE_KEEP_RUN_H
 
 #include "replication/archive/backup/retention_policy.h"
 
-#define KEEP_UNFINISHED_NS (14 * ARCHIVE_DAY_NS) /* after its beginning an unfinished backup is taken for dead */
+#define KEEP_UNFINISHED_NS (14 * ARCHIVE_DAY_NS) /* an unfinished backup of this age is treated as abandoned */
 
 struct keep_report {
-  uint64_t bases, base_bytes; /* removed; with the pieces of dead backups */
+  uint64_t bases, base_bytes; /* removed; the bytes include the chunks of abandoned backups */
   uint64_t log_objects, log_bytes;
   uint64_t locked; /* objects that the bucket refused to delete; not counted above */
 };
 
-/* dry_run: counts, and removes nothing. DW_CORRUPT: a manifest can't be read, or a base that is to stay lacks a piece.
- * DW_UNSUPPORTED: an object of the log is foreign. Nothing is removed then. Errors of the bucket. `say` as bases_list's. */
+/* Applies the policy. A dry run only counts. `say` is passed to bases_list. Blocks, and returns the bucket's errors.
+ * Removes nothing and returns DW_CORRUPT if a manifest cannot be read or a backup that must stay lacks a chunk, and
+ * DW_UNSUPPORTED if a log object is foreign. */
 int keep_run(struct bucket *, const struct hash128 *cluster, const struct keep_rule *, uint64_t now_ns, bool dry_run,
              bases_say_fn *say, void *arg, struct keep_report *);
 

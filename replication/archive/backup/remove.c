@@ -21,7 +21,7 @@ static int check_intact(struct bucket *bucket, const char *manifest, const struc
   const int rc = bases_verify(bucket, manifest);
   *intact = rc == DW_OK;
   if (rc != DW_CORRUPT && rc != DW_NOT_FOUND) return rc;
-  snprintf(line, sizeof line, "it is broken: %s", dw_error_keep().text);
+  snprintf(line, sizeof line, "the base backup is broken: %s", dw_error_keep().text);
   o->say(o->arg, line);
   return DW_OK;
 }
@@ -57,7 +57,7 @@ struct search {
   size_t count;
 };
 
-/* Goes by the name alone, so that a manifest that cannot be read can be chosen too. */
+/* Compares only the name, so that an unreadable manifest can be selected too. */
 static int match_manifest(void *arg, const struct bucket_entry *entry) {
   struct search *s = arg;
   if (!bucket_name_valid(entry->name) || strlen(entry->name) >= sizeof s->found.text) return DW_OK;

@@ -31,8 +31,8 @@ struct run {
   struct restore_plan plan;
   struct rebuild *rebuild;
   size_t faults_said;
-  bool base_bad; /* the error is the base's: another one may do */
-  bool resumed;  /* it continues with the store of an earlier attempt, not with the base */
+  bool base_bad; /* the base backup caused the error, so another one may work */
+  bool resumed;  /* this run continues with the store of an earlier attempt instead of the base backup */
   uint64_t began_ns, told_ns, done;
   uint64_t reused; /* the bytes of `done` that an earlier attempt fetched */
 };
@@ -56,10 +56,10 @@ static void say_faults(struct run *r) {
 static void say_histories(const struct run *r) {
   const struct history *h = &r->plan.history;
   for (const struct history_choice *c = h->choices; c && c < h->choices + h->choice_count; c++)
-    say(r, "--epoch %llu stops at LSN %llu of %s%s", (ull)c->epoch, (ull)c->lsn, moment_text(c->ns).text,
-        c == h->choices ? ": the newest epoch, which a cluster goes on with" : "");
+    say(r, "--epoch %llu stops at LSN %llu (%s)%s", (ull)c->epoch, (ull)c->lsn, moment_text(c->ns).text,
+        c == h->choices ? "; this is the newest epoch, the one that the cluster continues with" : "");
   for (const struct history_span *s = h->left; s && s < h->left + h->left_count; s++)
-    say(r, "left behind: LSN %llu to %llu of epoch %llu, which this history does not have; --epoch %llu restores them",
+    say(r, "not restored: LSN %llu to %llu of epoch %llu are on another timeline; --epoch %llu restores them",
         (ull)s->from.lsn + 1, (ull)s->last, (ull)s->epoch, (ull)s->epoch);
 }
 
@@ -73,12 +73,12 @@ static int goes_on(void *arg) {
             ? (uint64_t)((double)(all - done) / (double)(done - r->reused) * (double)(now - r->began_ns) / MS)
             : UINT64_MAX;
     r->told_ns = now;
-    if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was ended");
+    if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was interrupted");
   }
   return bucket_check_cancelled(r->bucket);
 }
 
-/* ---- the base --------------------------------------------------------------------------------- */
+/* ---- the base backup ---- */
 
 static int fetch_piece(struct run *r, const struct base *b, const struct base_piece *p, struct buf *bytes) {
   const struct base_name name = base_piece_name(&b->cluster, &b->set, &b->hashes[p->number]);
@@ -91,11 +91,11 @@ static int fetch_piece(struct run *r, const struct base *b, const struct base_pi
   r->done += p->bytes;
   r->base_bad = rc || bytes->len != p->bytes || !hash128_eq(&got, &b->hashes[p->number]);
   if (!r->base_bad) return DW_OK;
-  return dw_fail(DW_CORRUPT, "%s/%s is %s: it is a piece of file %s of the base of LSN %llu", r->bucket->url, name.text,
+  return dw_fail(DW_CORRUPT, "%s/%s is %s: it is a chunk of file %s in the base backup of LSN %llu", r->bucket->url, name.text,
                  rc == DW_NOT_FOUND ? "missing" : "damaged", b->copy.files[p->file].name, (ull)b->copy.pos.lsn);
 }
 
-/* Whether an earlier attempt has written this piece. If it cannot be read, it is fetched. */
+/* Whether an earlier attempt has written this chunk. A chunk that cannot be read from disk is downloaded again. */
 static bool has_piece(struct run *r, struct env_file *f, const struct base *b, const struct base_piece *p,
                       struct buf *bytes) {
   size_t n = 0;
@@ -106,7 +106,7 @@ static bool has_piece(struct run *r, struct env_file *f, const struct base *b, c
   return hash128_eq(&got, &b->hashes[p->number]);
 }
 
-/* *p is the piece before the file's first, and its last afterwards. */
+/* On entry *p is the chunk before the file's first one. On return it is the file's last chunk. */
 static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct base_piece *p, struct buf *bytes) {
   struct env_file *f = NULL;
   char *path = path_join(rebuild_store(r->rebuild), b->copy.files[file].name);
@@ -135,7 +135,7 @@ static int prove_base(struct run *r, const struct base *b) {
   if (rc || (sum.records == b->records && hash128_eq(&sum.hash, &b->checksum))) return rc;
   hash128_hex(&sum.hash, found);
   hash128_hex(&b->checksum, noted);
-  return dw_fail(DW_CORRUPT, "%s/%s: restored, it has %llu records with checksum %s; the backup noted %llu with %s",
+  return dw_fail(DW_CORRUPT, "%s/%s: the restored data has %llu records with checksum %s, but the manifest says %llu records with checksum %s",
                  r->bucket->url, r->plan.base->name.text, (ull)sum.records, found, (ull)b->records, noted);
 }
 
@@ -154,7 +154,7 @@ static int fetch_base(struct run *r) {
   int rc = bases_read(r->bucket, r->plan.base->name.text, &b);
   r->base_bad = rc == DW_NOT_FOUND || rc == DW_CORRUPT;
   if (rc == DW_OK && b.copy.format > ENGINE_READS)
-    rc = dw_fail(DW_UNSUPPORTED, "%s/%s is of format %u, this release reads up to %u", r->bucket->url,
+    rc = dw_fail(DW_UNSUPPORTED, "%s/%s has data format %u, but this release reads only up to format %u", r->bucket->url,
                  r->plan.base->name.text, b.copy.format, ENGINE_READS);
   if (rc == DW_OK) rc = rebuild_keep_files(r->rebuild, is_file_of, &b);
   for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &piece, &bytes);
@@ -169,15 +169,14 @@ static int fetch_base(struct run *r) {
 
 /* ---- the log ---------------------------------------------------------------------------------- */
 
-/* A follower can only stand where its primary's log has a boundary. */
+/* The log of a follower must end between two blocks of its primary's log. */
 static int take_block(struct run *r, struct wal_block *b) {
   const dw_lsn stop = r->plan.stop_lsn;
   r->done += block_total_bytes(&b->h);
   if (block_last_lsn(&b->h) <= stop) return rebuild_append(r->rebuild, b);
   if (!r->opt->rejoin) return rebuild_append_part(r->rebuild, b, (uint32_t)(stop - b->h.first_lsn + 1));
   return dw_fail(DW_INVALID,
-                 "LSN %llu was committed together with others, and a node that is to rejoin has all of them or none: "
-                 "take --to-lsn %llu or --to-lsn %llu",
+                 "LSN %llu is in the middle of a group commit, and --rejoin cannot restore part of a group: use --to-lsn %llu or --to-lsn %llu",
                  (ull)stop, (ull)b->h.first_lsn - 1, (ull)block_last_lsn(&b->h));
 }
 
@@ -188,7 +187,7 @@ static int replay_log(struct run *r, const struct wal_pos *from) {
   for (unsigned n = 0; rc == DW_OK && archive_reader_pos(reader).lsn < r->plan.stop_lsn; n++) {
     if (n % TELL_BLOCKS == 0 && (rc = goes_on(r))) break;
     rc = archive_reader_next(reader, &b);
-    r->base_bad = rc == DW_DIVERGED && n == 0; /* of a copy that took the same epoch */
+    r->base_bad = rc == DW_DIVERGED && n == 0; /* the backup is from a copied node that used the same epoch */
     if (rc) break;
     if (b->h.stored_bytes > 65536) n |= TELL_BLOCKS - 1;
     rc = take_block(r, b);
@@ -198,7 +197,7 @@ static int replay_log(struct run *r, const struct wal_pos *from) {
   return rc;
 }
 
-/* ---- all of it -------------------------------------------------------------------------------- */
+/* ---- the whole restore ---- */
 
 static int finish(struct run *r) {
   const struct history_target *t = &r->opt->target;
@@ -212,7 +211,8 @@ static int finish(struct run *r) {
   return rc;
 }
 
-/* The position has to be before the target: only the next block's chain hash proves that it is of this history. */
+/* The position must be before the target, because only the next block's chain hash proves that it is on this
+ * timeline. */
 static bool can_resume(const struct run *r, struct wal_pos *from) {
   const struct restore_plan *p = &r->plan;
   return !r->opt->prove && rebuild_resumable(r->rebuild, from) && from->lsn > p->from.lsn && from->lsn < p->stop_lsn &&
@@ -278,7 +278,8 @@ static int carry_out(struct run *r, const char *dir) {
   return rebuild(r, dir, false);
 }
 
-/* Plans without the base that has failed. False: no other leads to the same commit; the message stays. */
+/* Plans again without the base backup that failed. Returns false if no other backup leads to the same commit.
+ * Preserves the error message. */
 static bool take_another_base(struct run *r) {
   const struct dw_message why = dw_error_keep();
   const size_t bad = (size_t)(r->plan.base - r->bases.all);
@@ -286,7 +287,7 @@ static bool take_another_base(struct run *r) {
   restore_plan_free(&r->plan);
   const bool same = restore_plan_make(&r->catalogue, &r->bases, &r->opt->target, &r->plan) == DW_OK &&
                     r->plan.stop_lsn == r->report->lsn && r->plan.stop_epoch == r->report->epoch;
-  if (same) say(r, "%s; the restore begins earlier instead", why.text);
+  if (same) say(r, "%s; restoring from an earlier starting point instead", why.text);
   (void)dw_fail_again(DW_CORRUPT, &why);
   return same;
 }

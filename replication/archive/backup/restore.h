@@ -1,11 +1,12 @@
-/* Makes a data directory of what an archive holds: docs/operations/backup/backups.md.
+/* Restores a data directory from an archive. See docs/operations/backup/backups.md.
  *
- *   plan (restore_plan.h) -> the base's pieces, each checked -> the log, block by block -> a node (engine/lifecycle/restore_dir.h)
+ *   plan (restore_plan.h) -> download and check chunks -> replay the log -> finish (engine/lifecycle/restore_dir.h)
  *
- * Whatever ends it early leaves a directory that nothing opens, and the same call continues there: after the last
- * round of log that was replayed, or else with the pieces of the base that are on disk and have the right hash. Where a base
- * turns out to be damaged an earlier one is taken, if the log leads from there to the same commit.
- */
+ * An interrupted restore leaves a directory that cannot be opened. The same call resumes it: after the last replayed
+ * round of
+ * log, or else with the chunks on disk that have the right hash. If a base backup turns out to be damaged, an
+ * earlier one is
+ * used, provided that the log leads from it to the same commit. */
 #ifndef DW_ARCHIVE_RESTORE_H
 #define DW_ARCHIVE_RESTORE_H
 
@@ -14,35 +15,37 @@
 struct restore_options {
   struct hash128 cluster;
   struct history_target target;
-  uint64_t node_id; /* 0: one is drawn */
-  bool rejoin;  /* a follower of that cluster; else the primary of a new one */
-  bool go_on;   /* deadlines go by the present time at once; else time stands (engine/clock/time_freeze.h) */
-  bool dry_run; /* plans, and looks whether the base's pieces are there. `dir` may be NULL */
-  bool prove;   /* compares the base's records with the checksum in its manifest, and takes no other base if that fails */
-  uint64_t round_bytes; /* of log on the disk at a time; 0: REBUILD_ROUND_BYTES */
-  /* Both may be NULL. `say` is told what is damaged, missing or foreign, what is left behind, and the histories to
-   * choose from. `progress` as dw_backup_options'; it counts the bytes of base and log. */
+  uint64_t node_id; /* 0 generates a random id */
+  bool rejoin;  /* restore a follower of that cluster instead of the primary of a new cluster */
+  bool go_on;   /* resume key expiry at once; otherwise it is frozen (engine/clock/time_freeze.h) */
+  bool dry_run; /* only plan, and check that the chunks exist; `dir` may be NULL */
+  bool prove;   /* check the restored base backup against the checksum in its manifest, and do not fall back to another backup */
+  uint64_t round_bytes; /* how much log is on disk at a time; 0 means REBUILD_ROUND_BYTES */
+  /* Both callbacks may be NULL. `say` receives damaged, missing and foreign objects, commits on other timelines, and
+   * the timelines to choose from. `progress` works as in dw_backup_options, and counts the bytes of the base backup
+   * and the log. */
   bases_say_fn *say;
   int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
   void *arg;
 };
 
 struct restore_report {
-  struct base_info base; /* without a name: none, the log begins with the cluster */
+  struct base_info base; /* the name is empty if the log was replayed from the cluster's first commit */
   uint64_t log_objects, log_bytes;
   uint64_t expected_ms;
-  dw_lsn lsn; /* the last commit, its epoch and its time */
+  dw_lsn lsn; /* the last restored commit, its epoch and its time */
   uint64_t epoch, time_ns;
-  bool open_end; /* the archive has nothing behind it */
-  /* Not of a dry run: */
-  struct hash128 checksum; /* that the base's manifest notes */
+  bool open_end; /* the archive has no later commit */
+  /* A dry run does not set the remaining fields. */
+  struct hash128 checksum; /* from the base backup's manifest */
   struct hash128 cluster;
   uint64_t node_id;
-  uint64_t stands_ns; /* where its time stands; 0: it does not */
+  uint64_t stands_ns; /* the time at which expiry is frozen; 0 if it is not frozen */
 };
 
-/* Blocks. `dir` is missing, empty, or left by a restore that did not finish; else DW_INVALID, DW_LOCKED. Errors of
- * restore_plan_make; DW_CORRUPT, DW_DIVERGED and DW_UNSUPPORTED name the object; DW_CLOSED: it was told to end. */
+/* Runs a restore, and blocks. `dir` must be missing, empty, or left by an unfinished restore; otherwise it returns
+ * DW_INVALID or DW_LOCKED. It also returns the errors of restore_plan_make, and DW_CLOSED if it was interrupted.
+ * With DW_CORRUPT, DW_DIVERGED and DW_UNSUPPORTED, the message names the object. */
 int restore_run(struct env *, struct bucket *, const char *dir, const struct restore_options *, struct restore_report *);
 
 #endif

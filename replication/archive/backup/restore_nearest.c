@@ -60,7 +60,8 @@ static int list_ranges(struct search *s) {
   return rc;
 }
 
-/* NULL: no range is left on that side. Of equal ends the one with the latest base wins, which needs the least log. */
+/* Returns NULL if no range is left on that side. If several ranges end at the same point, the one with the latest
+ * base backup wins, because it needs the least log. */
 static struct range *nearest_range(const struct search *s, bool after) {
   struct range *best = NULL;
   for (struct range *r = s->ranges; r < s->ranges + s->count; r++) {
@@ -105,7 +106,7 @@ static int describe(const struct search *s, const struct reach *point, bool by_t
   return DW_OK;
 }
 
-/* Leaves the text alone if there is no such point. Each turn probes or rejects one range. */
+/* Leaves the text unchanged if there is no such point. Each iteration probes or rejects one range. */
 static int find_point(const struct search *s, bool after, struct point_text *out) {
   for (struct range *r; (r = nearest_range(s, after));) {
     int rc;

@@ -32,7 +32,7 @@ void restore_tighten_base_times(const struct catalogue *c, struct bases *bases) 
   }
 }
 
-/* The order in which histories count: by epoch, then by LSN. */
+/* Positions on different timelines are ordered by epoch, then by LSN. */
 static bool later(uint64_t epoch, dw_lsn lsn, uint64_t than_epoch, dw_lsn than_lsn) {
   return epoch > than_epoch || (epoch == than_epoch && lsn > than_lsn);
 }
@@ -42,7 +42,7 @@ static bool base_fits(const struct history_target *t, const struct base_info *b)
   return t->kind == HISTORY_TO_LSN ? b->pos.lsn == t->value : t->kind == HISTORY_TO_END || b->time_ns <= t->value;
 }
 
-/* The latest that could be the result by itself, of an epoch below that one. */
+/* Returns the latest base backup below that epoch that satisfies the target without any log. */
 static const struct base_info *latest_fitting(const struct planning *p, uint64_t below_epoch) {
   const struct base_info *best = NULL;
   for (const struct base_info *b = p->bases->all; b && b < p->bases->all + p->bases->count; b++)
@@ -62,14 +62,14 @@ static int two_fit(const struct planning *p, struct history_choice a, struct his
   if (!(h->choices = calloc(2, sizeof *h->choices))) return dw_fail_nomem(2 * sizeof *h->choices);
   h->choices[h->choice_count++] = a.epoch > b.epoch ? a : b;
   h->choices[h->choice_count++] = a.epoch > b.epoch ? b : a;
-  return dw_fail(DW_CONFLICT, "2 histories fit: that of epoch %llu, and that of epoch %llu", (ull)h->choices[0].epoch,
+  return dw_fail(DW_CONFLICT, "2 timelines match the recovery target: epoch %llu and epoch %llu", (ull)h->choices[0].epoch,
                  (ull)h->choices[1].epoch);
 }
 
-/* ---- a base alone ----------------------------------------------------------------------------- */
+/* ---- a base backup without log ---- */
 
-/* The earliest time behind the base that the archive knows anything of; UINT64_MAX: none. *joins: what is there shows
- * that nothing was committed until then. */
+/* Returns the earliest time after the target for which the archive has data, or UINT64_MAX. Sets *joins if that data
+ * shows that nothing was committed between the base backup and that time. */
 static uint64_t next_known(const struct planning *p, const struct base_info *base, bool *joins) {
   uint64_t next = UINT64_MAX;
   for (size_t i = 0; i < p->c->run_count; i++) {
@@ -108,9 +108,9 @@ static int base_alone(const struct planning *p, const struct base_info *base) {
   return DW_OK;
 }
 
-/* ---- a base and the log ----------------------------------------------------------------------- */
+/* ---- a base backup and log ---- */
 
-/* Would the history that is asked for go on to there, behind the plan's stop? */
+/* Whether `pos` is after the plan's stop and could be on the requested timeline. */
 static bool behind_stop(const struct planning *p, const struct wal_pos *pos) {
   return (!p->target->epoch || pos->epoch == p->target->epoch) &&
          later(pos->epoch, pos->lsn, p->plan->stop_epoch, p->plan->stop_lsn);
@@ -120,8 +120,7 @@ static int no_base(const struct planning *p) {
   const struct history *h = &p->plan->history;
   return dw_fail(
       DW_NOT_FOUND,
-      "LSN %llu of %s cannot be restored: the log that leads there begins after LSN %llu, and no base stands in "
-      "between",
+      "LSN %llu (%s) cannot be restored: the archived log that leads to it starts after LSN %llu, and there is no base backup between the two",
       (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
 }
 
@@ -140,24 +139,24 @@ static int base_and_log(const struct planning *p) {
     for (const struct base_info *b = p->bases->all; b && b < p->bases->all + p->bases->count; b++)
       if (behind_stop(p, &b->pos))
         return dw_fail(DW_NOT_FOUND,
-                       "%s cannot be restored: no log is archived between LSN %llu of %s and the base of %s (LSN %llu)",
+                       "%s cannot be restored: no log is archived between LSN %llu (%s) and the base backup of %s (LSN %llu)",
                        moment_text(p->target->value).text, (ull)h->stop_lsn, moment_text(h->stop_ns).text,
                        moment_text(b->time_ns).text, (ull)b->pos.lsn);
   const int rc = history_probe(p->c, h, &plan->from, UNREADABLE_PROBE_ALL);
   return rc ? rc : history_cost(p->c, h, &plan->from, &plan->log_objects, &plan->log_bytes);
 }
 
-/* What can't be read is in no history, so the archive seems to end before it. */
+/* An unreadable object is on no timeline, so the archive only appears to end before it. */
 static int check_end(const struct planning *p) {
   const struct restore_plan *plan = p->plan;
   struct object_header h;
   for (size_t i = 0; i < p->c->fault_count; i++) {
     const struct catalogue_fault *f = &p->c->faults[i];
     if (object_name_parse(f->name, &h) && behind_stop(p, &h.to))
-      return dw_fail(DW_CORRUPT, "%s/%s can't be used: %.150s", p->c->bucket->url, f->name, f->why);
+      return dw_fail(DW_CORRUPT, "%s/%s cannot be used: %.150s", p->c->bucket->url, f->name, f->why);
   }
   if (!p->target->epoch && p->bases->unread_lsn > plan->stop_lsn)
-    return dw_fail(DW_CORRUPT, "the base of LSN %llu can't be read", (ull)p->bases->unread_lsn);
+    return dw_fail(DW_CORRUPT, "the base backup of LSN %llu cannot be read", (ull)p->bases->unread_lsn);
   return DW_OK;
 }
 
@@ -165,15 +164,15 @@ static int choose(const struct planning *p) {
   const struct history *h = &p->plan->history;
   const struct base_info *base = latest_fitting(p, UINT64_MAX);
   const int rc = history_find(p->c, p->target, &p->plan->history);
-  /* A base of that very LSN needs none of the log that ends there. */
+  /* A base backup of exactly that LSN needs no log. */
   if (base && (rc == DW_NOT_FOUND || (rc == DW_CORRUPT && p->target->kind == HISTORY_TO_LSN)))
     return base_alone(p, base);
   if (rc == DW_NOT_FOUND && !p->c->run_count)
     return dw_fail(rc, "%s holds no log, and %s", p->c->bucket->url,
-                   p->bases->count ? "no base of that moment: `dabbawal backups` shows which there are" : "no base");
+                   p->bases->count ? "no base backup of that point in time; `dabbawal backups` lists what can be restored" : "no base backup");
   if (rc || !base || history_has(h, &base->pos)) return rc ? rc : base_and_log(p);
 
-  /* The base is of another history, or behind the log's end. */
+  /* The base backup is on another timeline, or after the end of the log. */
   const struct history_choice logged = {h->stop_epoch, h->stop_lsn, h->stop_ns};
   const bool ahead = later(base->pos.epoch, base->pos.lsn, h->stop_epoch, h->stop_lsn);
   if (base->pos.epoch != h->stop_epoch && !p->target->epoch &&

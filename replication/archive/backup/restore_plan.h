@@ -1,9 +1,10 @@
-/* Which base, and which log behind it, give the moment that is asked for?
+/* Chooses the base backup and the log that restore a recovery target.
  *
- * The history is found first (timeline.h), then the latest base that stands on it. A base may also lie where no log is: in
- * a gap, or behind the log's end. It is restored alone then, and only if it is that very moment or the archive has nothing
- * later. Nothing earlier is ever given in place of what was asked for.
- */
+ * The timeline is found first (timeline.h), then the latest base backup on it. A base backup may also lie in a gap
+ * or after the
+ * end of the log. Such a backup is restored without log, and only if it is exactly the target or the archive has
+ * nothing later.
+ * An earlier state is never substituted for the target. */
 #ifndef DW_ARCHIVE_RESTORE_PLAN_H
 #define DW_ARCHIVE_RESTORE_PLAN_H
 
@@ -11,12 +12,12 @@
 #include "replication/archive/log/timeline.h"
 
 struct restore_plan {
-  const struct base_info *base; /* in the list; NULL: the log begins with the cluster, and so does the restore */
-  struct wal_pos from;          /* where that stands */
-  struct history history;       /* owned. Its spans are read if the stop is behind `from`; `left` and `choices` as there */
-  dw_lsn stop_lsn;              /* the last commit, its epoch, and its time (of a base: a little later perhaps) */
+  const struct base_info *base; /* points into the list; NULL if the log is replayed from the cluster's first commit */
+  struct wal_pos from;          /* the position at which replay starts */
+  struct history history;       /* owned; its spans are replayed if the stop is after `from` */
+  dw_lsn stop_lsn;              /* the last commit, its epoch and its time (an upper bound if it comes from a base backup) */
   uint64_t stop_epoch, stop_ns;
-  bool open_end; /* the archive has nothing behind it */
+  bool open_end; /* the archive has no later commit */
   uint64_t log_objects, log_bytes;
 };
 
@@ -24,8 +25,10 @@ struct restore_plan {
  * log begins right after a base backup, this moves its time to just before that log, so that the time selects the backup. */
 void restore_tighten_base_times(const struct catalogue *, struct bases *);
 
-/* Free the plan whatever is returned. DW_NOT_FOUND: the archive can't give that; restore_nearest.h finds what it can.
- * DW_CONFLICT: several histories fit, see history.choices. DW_CORRUPT: names an object that it takes. The bucket's. */
+/* Makes a plan, which the caller frees even after an error. Returns the bucket's errors, or:
+ *   DW_NOT_FOUND  the target cannot be restored; restore_nearest.h finds the points that can
+ *   DW_CONFLICT   several timelines match; see timeline.choices
+ *   DW_CORRUPT    a required object is unusable; the message names it */
 int restore_plan_make(struct catalogue *, const struct bases *, const struct history_target *, struct restore_plan *);
 void restore_plan_free(struct restore_plan *);
 

@@ -1,4 +1,4 @@
-/* See restore_range.h. A run's parent stands before it, so one pass finds all that are entered. */
+/* See restore_range.h. A run's parent precedes it in the catalog, so one pass finds all reachable runs. */
 #include "replication/archive/backup/restore_range.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 
 struct entered {
   bool is;
-  dw_lsn from; /* its commits behind this one are reached, up to `end` */
+  dw_lsn from; /* the run's commits after this LSN are reachable, up to `end` */
   struct reach end;
 };
 

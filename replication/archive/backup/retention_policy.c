@@ -22,10 +22,10 @@ int keep_parse(const char *text, struct keep_rule *out) {
     const unsigned long n = digits && digits <= 6 ? strtoul(at, NULL, 10) : KEEP_MAX + 1;
     const char *unit = at[digits] ? strchr(units, tolower((unsigned char)at[digits])) : NULL;
     if (!unit || n > KEEP_MAX || (at[digits + 1] && at[digits + 1] != ','))
-      return dw_fail(DW_INVALID, "it takes hours, days, weeks, months and years, up to %u of each, as in 7d,4w,12m,7y",
+      return dw_fail(DW_INVALID, "expected a list of hours, days, weeks, months and years, at most %u of each, such as 7d,4w,12m,7y",
                      KEEP_MAX);
     const unsigned bit = *unit == 'h' ? 2u : 1u << (unit - units);
-    if (given & bit) return dw_fail(DW_INVALID, "it names a unit twice, or both hours and days");
+    if (given & bit) return dw_fail(DW_INVALID, "each unit may appear only once, and hours cannot be combined with days");
     given |= bit;
     *fields[unit - units] = (uint32_t)(*unit == 'd' ? 24 * n : n);
     at += digits + 1;
@@ -43,7 +43,7 @@ struct keeping {
   const struct catalogue *c;
   const struct bases *bases;
   struct keep_plan *plan;
-  struct buf needed; /* catalogue_ranges */
+  struct buf needed; /* array of catalog_range */
   uint64_t oldest_ns;
 };
 
@@ -51,8 +51,8 @@ static int need(struct keeping *k, dw_lsn first, dw_lsn last) {
   return buf_append(&k->needed, &(struct catalogue_range){first, last}, sizeof(struct catalogue_range));
 }
 
-/* Of the bases from before that time the one that gets farthest, and the latest of those. onward: with all log behind
- * it. */
+/* Keeps what is needed to restore time `ns`: of the earlier base backups, the one whose log leads farthest (the
+ * latest one in a tie), and that log. If `onward` is set, also keeps all later log. */
 static int keep_moment(struct keeping *k, uint64_t ns, bool onward) {
   struct reach best = {0}, reach;
   size_t chosen = SIZE_MAX;
@@ -64,7 +64,7 @@ static int keep_moment(struct keeping *k, uint64_t ns, bool onward) {
   }
   if (rc) return rc;
   if (chosen != SIZE_MAX) k->plan->bases[chosen] = true;
-  if (chosen == SIZE_MAX && !best.lsn && !onward) return DW_OK; /* it is before all that can be had */
+  if (chosen == SIZE_MAX && !best.lsn && !onward) return DW_OK; /* `ns` is before every restorable point */
   const dw_lsn from = chosen != SIZE_MAX ? k->bases->all[chosen].pos.lsn : 0;
   return need(k, from + 1, onward ? UINT64_MAX : best.lsn + 1);
 }
@@ -77,7 +77,7 @@ static int keep_since(struct keeping *k, uint64_t ns) {
     k->plan->bases[i] = true;
     if (b->pos.lsn < first) first = b->pos.lsn + 1;
   }
-  /* A history that begins in that time may go on from an earlier commit, which an earlier base leads to. */
+  /* A timeline that starts in this period may branch from an earlier commit, which needs an earlier base backup. */
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < k->c->run_count; i++)
     if (k->c->runs[i].first_ns >= ns) rc = keep_moment(k, k->c->runs[i].first_ns, true);
@@ -85,7 +85,8 @@ static int keep_since(struct keeping *k, uint64_t ns) {
   return rc ? rc : keep_moment(k, ns, true);
 }
 
-/* The beginning of the month so many before that of now_ns; 0: before 1970. */
+/* Returns the start of the month (or year) `back` months (or years) before that of now_ns, or 0 if that is before
+ * 1970. */
 static uint64_t month_begins(uint64_t now_ns, uint32_t back, bool of_year) {
   const time_t now = (time_t)(now_ns / SECOND_NS);
   struct tm tm = {0};
@@ -116,7 +117,7 @@ static int by_first(const void *a, const void *b) {
   return (x > y) - (x < y);
 }
 
-/* One of the ranges has no end. */
+/* Drops the gaps between the needed ranges. One of those ranges is unbounded, so there is no tail to drop. */
 static int drop_the_rest(struct keeping *k) {
   struct catalogue_range *needed = (struct catalogue_range *)(void *)k->needed.data;
   const size_t n = k->needed.len / sizeof *needed;

@@ -1,36 +1,38 @@
-/* What `--keep 7d,4w,12m,7y` keeps. Pure; prune.h removes the rest.
+/* Computes what a retention policy such as `--keep 7d,4w,12m,7y` keeps. No I/O; prune.h deletes the rest.
  *
- *   36h, 7d   every moment of that time
- *   4w        the beginning of this week and of the 4 before: Monday 00:00 UTC
- *   12m, 7y   likewise of months and of years
+ *   36h, 7d   every point in time in that period
+ *   4w        the start of this week and of the 4 weeks before it (Monday 00:00 UTC)
+ *   12m, 7y   likewise for months and years
  *
- * A moment takes the latest base before it, and the log from there to the first commit behind it, which shows that none is
- * missing. In place of a moment that can't be had the last one before it is kept that can. The newest state is kept always,
- * with all log behind its base.
- */
+ * A point in time needs the latest base backup before it, and the log from there to the first commit after it, which
+ * proves
+ * that no commit is missing. If a selected point cannot be restored, the latest restorable point before it is kept
+ * instead.
+ * The newest state is always kept, with all log after its base backup. */
 #ifndef DW_ARCHIVE_KEEP_H
 #define DW_ARCHIVE_KEEP_H
 
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/log/catalog.h"
 
-#define KEEP_MAX 100000u /* of each unit */
+#define KEEP_MAX 100000u /* the maximum for each unit */
 
 struct keep_rule {
-  uint32_t hours, weeks, months, years; /* 0: none of these */
+  uint32_t hours, weeks, months, years; /* 0 if the policy does not use that unit */
 };
-/* Valid if and only if it is numbers up to KEEP_MAX, each followed by h, d, w, m or y, with commas between; no unit twice,
- * nor h with d. DW_INVALID. */
+/* Parses a policy. It is valid if and only if it is a comma-separated list of numbers up to RETENTION_MAX, each
+ * followed by h, d, w, m or y, with no unit twice and not both h and d. Otherwise returns DW_INVALID. */
 int keep_parse(const char *text, struct keep_rule *);
 
 struct keep_plan {
-  bool *bases;                  /* owned; for each in the list: it stays */
-  struct catalogue_range *drop; /* owned; rising: no kept moment needs these commits, of whatever epoch */
+  bool *bases;                  /* owned; for each listed base backup, whether it is kept */
+  struct catalogue_range *drop; /* owned; ascending LSN ranges that no kept point needs, in any epoch */
   size_t drop_count;
 };
 
-/* Time is counted back from now_ns, or from the newest that the archive holds if that is earlier: neither a clock that is
- * wrong nor an archiver that has stopped makes everything old. DW_NO_MEMORY. Free the plan whatever is returned. */
+/* Counts back from now_ns, or from the newest time in the archive if that is earlier, so that neither a wrong clock
+ * nor a stopped archiver makes everything look old. May return DW_NO_MEMORY. The caller frees the plan even after an
+ * error. */
 int keep_plan_make(const struct keep_rule *, uint64_t now_ns, const struct catalogue *, const struct bases *,
                    struct keep_plan *);
 void keep_plan_free(struct keep_plan *);

@@ -1,9 +1,8 @@
 /* See verify.h.
  *
- * An object that is gone when it is asked for has been merged or removed, and what was found so far may be about an
- * archive that no longer exists. Then the log is judged anew; objects that were read and found sound are not read
- * again.
- */
+ * If a listed object no longer exists, it has been merged or removed, and the findings so far may be out of date.
+ * The log is
+ * then checked again. Objects that were already found intact are not read a second time. */
 #include "replication/archive/backup/verify.h"
 
 #include <inttypes.h>
@@ -26,11 +25,11 @@ struct verifier {
   const struct verify_options *options;
   struct verify_report *report;
   struct catalogue catalogue;
-  struct bases bases; /* those that are whole */
-  struct buf sound;   /* struct object_header: read in earlier rounds, sorted */
+  struct bases bases; /* only the complete ones */
+  struct buf sound;   /* sorted array of object_header: found intact in earlier rounds */
   struct buf scratch;
   uint64_t done_bytes, total_bytes;
-  int rc; /* of noting a problem */
+  int rc; /* the error from recording a problem */
 };
 
 __attribute__((format(printf, 2, 3))) static void problem(struct verifier *v, const char *format, ...) {
@@ -51,21 +50,21 @@ static int progress(struct verifier *v, uint64_t bytes) {
   v->done_bytes += bytes;
   if (v->total_bytes < v->done_bytes) v->total_bytes = v->done_bytes;
   if (!o->progress || !o->progress(o->arg, v->done_bytes, v->total_bytes, UINT64_MAX)) return DW_OK;
-  return dw_fail(DW_CLOSED, "%s was not verified to its end", v->bucket->url);
+  return dw_fail(DW_CLOSED, "the verification of %s was interrupted", v->bucket->url);
 }
 
 static bool judged(const struct verifier *v, dw_lsn last) {
   return last >= v->options->from_lsn;
 }
 
-/* ---- names that nobody gives ---- */
+/* ---- unknown names ---- */
 
 static int see_folder(void *arg, const struct bucket_entry *entry) {
   static const char *const ours[] = {"log/", "index/", "removed/", "base/", "pieces/", "unfinished/"};
   struct verifier *v = arg;
   for (size_t i = 0; i < sizeof ours / sizeof *ours; i++)
     if (strcmp(strchr(entry->name, '/') + 1, ours[i]) == 0) return DW_OK;
-  problem(v, "foreign: %s/%s: no node of this release gives such a name", v->bucket->url, entry->name);
+  problem(v, "foreign: %s/%s: this release of dabbawal does not create such a name", v->bucket->url, entry->name);
   return DW_OK;
 }
 
@@ -78,7 +77,7 @@ static int check_loss_record(struct verifier *v, const struct hash128 *cluster) 
   return rc;
 }
 
-/* ---- bases ---- */
+/* ---- base backups ---- */
 
 static void base_problem(struct verifier *v, const char *word, const char *sentence) {
   problem(v, "%s: %s", strstr(sentence, BASES_UNREADABLE) ? "unreadable" : word, sentence);
@@ -88,7 +87,7 @@ static void unread_base(void *arg, const char *sentence) {
   base_problem(arg, "damaged", sentence);
 }
 
-/* DW_CORRUPT: some are damaged, and have been named. */
+/* Returns DW_CORRUPT if it has reported damaged chunks. */
 static int read_pieces(struct verifier *v, const struct base_info *info) {
   struct base b = {0};
   bool damaged = false;
@@ -114,7 +113,8 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
   return rc || !damaged ? rc : DW_CORRUPT;
 }
 
-/* A base counts as removed if a piece goes while it is read and its manifest has gone, too. */
+/* If a chunk disappears during the read and the manifest is gone too, the backup was removed, which is not a
+ * problem. */
 static int check_base(struct verifier *v, const struct base_info *b) {
   int rc = bases_check_usable(v->bucket, b);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
@@ -194,7 +194,7 @@ static int probe_cold_objects(struct verifier *v) {
   return DW_OK;
 }
 
-/* Names what no usable object has behind *pos, and moves it to where they go on. */
+/* Reports the hole that follows *pos, and moves *pos to where usable objects continue. */
 static void pass_hole(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
   const struct catalogue_object *objects = v->catalogue.objects;
   size_t low = run->first, high = run->end;
@@ -213,7 +213,7 @@ static void pass_hole(struct verifier *v, const struct catalogue_run *run, struc
   *pos = next;
 }
 
-/* What has to stand before a run: the cluster's beginning, or the commit of the run that it continues. */
+/* Finds the position that must precede a run: the start of the cluster, or the commit in its parent run. */
 static int boundary_before(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
   struct catalogue *c = &v->catalogue;
   *pos = run->from.lsn ? run->from : wal_genesis(&c->cluster);
@@ -259,7 +259,7 @@ static void name_faults(struct verifier *v) {
   v->report->problems += c->faults_unnamed;
 }
 
-/* *leads: the log goes on from it up to the newest commit, or it is newer itself. */
+/* Sets *leads if the log leads from `pos` to the newest commit, or if `pos` is newer than that commit. */
 static int judge_base(struct verifier *v, const struct wal_pos *pos, const char *name, bool *leads) {
   struct catalogue *c = &v->catalogue;
   const struct wal_pos *end = &c->runs[c->run_count - 1].to;
@@ -267,7 +267,7 @@ static int judge_base(struct verifier *v, const struct wal_pos *pos, const char 
   size_t i;
   int rc = name && judged(v, pos->lsn) ? chain_goes_on(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
   if (rc == DW_DIVERGED)
-    problem(v, "foreign: %s/%s: the archived log does not go on from its chain hash", v->bucket->url, name);
+    problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)", v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
   rc = reach_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
@@ -285,8 +285,7 @@ static int judge_bases(struct verifier *v) {
   if (rc == DW_OK) rc = judge_base(v, &genesis, NULL, &leads);
   if (rc == DW_OK && !leads)
     problem(v,
-            "no base: LSN %" PRIu64
-            ", the newest, can't be restored: no whole base has log that leads there. `dabbawal backup` makes one",
+            "no base: the newest commit, LSN %" PRIu64 ", cannot be restored, because no complete base backup has log that leads to it. Run `dabbawal backup`",
             c->runs[c->run_count - 1].to.lsn);
   return rc;
 }
@@ -302,7 +301,7 @@ static int check_log(struct verifier *v, const struct hash128 *cluster) {
   if (c->run_count)
     rc = judge_bases(v);
   else if (!v->bases.count)
-    problem(v, "no base: there is neither log nor a whole base, so nothing can be restored");
+    problem(v, "no base: the archive has neither log nor a complete base backup, so nothing can be restored");
   name_faults(v);
   return rc;
 }
@@ -329,7 +328,7 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
   for (int round = 1; rc == DW_NOT_FOUND; round++) {
     report->lines.len = said, report->problems = problems;
     rc = round < ROUNDS ? check_log(&v, cluster)
-                        : dw_fail(DW_STALE, "%s has changed %d times while it was verified", bucket->url, ROUNDS);
+                        : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
   }
   if (rc == DW_OK) sum_up(&v.catalogue, report);
   catalogue_free(&v.catalogue);
