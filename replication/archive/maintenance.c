@@ -11,10 +11,11 @@
 
 #define BASE_BACK_OFF_INTERVALS 6u
 #define BASE_BACK_OFF_MOST_NS 3600000000000ull
-#define CHECK_ROUNDS 4u      /* between checks for losses */
-#define LISTING_PAGE 1000u   /* objects that one listing request returns */
-#define COLD_PROBES 4u       /* for each base backup and its log */
-#define FAILURES_REPORTED 3u /* failed rounds in a row before the status shows an error, so that a short outage is not reported */
+#define CHECK_ROUNDS 4u    /* between checks for losses */
+#define LISTING_PAGE 1000u /* objects that one listing request returns */
+#define COLD_PROBES 4u     /* for each base backup and its log */
+#define FAILURES_REPORTED                                                                                              \
+  3u /* failed rounds in a row before the status shows an error, so that a short outage is not reported */
 
 void keeper_free(struct keeper *k) {
   catalogue_free(&k->recent);
@@ -71,12 +72,13 @@ static int try_base(struct keeper *k, struct catalogue *c, const struct history 
   if (h && !leads_on(c, h, &base->pos)) return DW_OK;
   int rc = h ? history_probe(c, h, &base->pos, COLD_PROBES) : DW_OK;
   if (rc || (h && !leads_on(c, h, &base->pos))) return rc;
-  rc = bases_check_readable(k->bucket, base, COLD_PROBES);
+  bool unreadable;
+  rc = bases_check_readable(k->bucket, base, COLD_PROBES, &unreadable);
   k->based = rc == DW_OK;
   if (k->based) k->base = *base;
   if (rc == DW_CORRUPT && !fault[0])
     snprintf(fault, 160, "the base backup of LSN %" PRIu64 " is %s: see dabbawal archive verify", base->pos.lsn,
-             strstr(dw_error_keep().text, BASES_UNREADABLE) ? "in cold storage or unreadable" : "incomplete");
+             unreadable ? "in cold storage or unreadable" : "incomplete");
   return rc == DW_CORRUPT || rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -116,10 +118,11 @@ static int check_relied_base(struct keeper *k, const struct bases *bases) {
   for (size_t i = 0; i < bases->count; i++)
     if (wal_pos_before(&k->base.pos, &bases->all[i].pos)) k->base = (struct base_info){0};
   if (!k->base.name.text[0]) return DW_OK;
-  const int rc = bases_check(k->bucket, &k->base);
+  bool unreadable;
+  const int rc = bases_check_readable(k->bucket, &k->base, 0, &unreadable);
   if (rc && rc != DW_NOT_FOUND && rc != DW_CORRUPT) return rc;
   snprintf(what, sizeof what, "the base backup of LSN %" PRIu64 " was deleted or damaged", k->base.pos.lsn);
-  if (rc == DW_NOT_FOUND || (rc && !strstr(dw_error_keep().text, BASES_UNREADABLE))) note_loss(k, what);
+  if (rc == DW_NOT_FOUND || (rc && !unreadable)) note_loss(k, what);
   k->base = (struct base_info){0};
   return DW_OK;
 }
@@ -162,7 +165,7 @@ static int check_inventory(struct keeper *k) {
   const uint64_t pages = (k->watch.listed + k->base.bytes / BASE_PIECE_BYTES) / LISTING_PAGE;
   k->next_inventory_round = k->rounds + CHECK_ROUNDS * (1 + pages);
   if (!k->based) return DW_OK;
-  rc = bases_check_readable(k->bucket, &k->base, COLD_PROBES);
+  rc = bases_check_readable(k->bucket, &k->base, COLD_PROBES, NULL);
   k->based = rc == DW_OK && k->watch.cold_lsn <= k->base.pos.lsn;
   return rc == DW_CORRUPT || rc == DW_NOT_FOUND ? DW_OK : rc;
 }

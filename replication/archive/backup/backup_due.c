@@ -33,7 +33,7 @@ int backup_due(struct bucket *bucket, const struct hash128 *cluster, const struc
   const struct base_info *newest = NULL;
   for (size_t i = 0; i < bases.count; i++)
     if (!newest || !wal_pos_before(&bases.all[i].pos, &newest->pos)) newest = &bases.all[i];
-  if (newest) rc = bases_check_usable(bucket, newest);
+  if (newest) rc = bases_check_usable(bucket, newest, NULL);
   if (newest && rc == DW_OK) {
     rc = catalogue_load(&c, bucket, cluster, newest->pos.lsn);
     if (rc == DW_OK) rc = judge(&c, newest, node, max_replay_ms, out);

@@ -8,22 +8,28 @@
 #include "replication/archive/log/unreadable.h"
 #include "replication/util/text.h"
 
-int bases_read(struct bucket *bucket, const char *name, struct base *out) {
+static int read_manifest(struct bucket *bucket, const char *name, struct base *out, bool *unreadable) {
   struct buf bytes = {0};
   int rc = bucket_get(bucket, name, BASE_MAX_BYTES, &bytes);
-  if (unreadable_explain(bucket, rc)) rc = dw_fail_prefix(DW_CORRUPT, "%s/%s" BASES_UNREADABLE, bucket->url, name);
+  *unreadable = unreadable_explain(bucket, rc);
+  if (*unreadable) rc = dw_fail_prefix(DW_CORRUPT, "%s/%s is unreadable", bucket->url, name);
   if (rc == DW_OK && (rc = base_decode(bytes.data, bytes.len, out))) dw_fail_prefix(rc, "%s/%s", bucket->url, name);
   buf_free(&bytes);
   if (rc) return rc;
   const struct base_name own = base_manifest_name(out);
   if (strcmp(own.text, name) == 0) return DW_OK;
   base_free(out);
-  return dw_fail(DW_CORRUPT, "%s/%s is foreign: the manifest in it belongs under the name %s", bucket->url, name, own.text);
+  return dw_fail(DW_CORRUPT, "%s/%s is foreign: the manifest in it belongs under the name %s", bucket->url, name,
+                 own.text);
+}
+
+int bases_read(struct bucket *bucket, const char *name, struct base *out) {
+  return read_manifest(bucket, name, out, &(bool){false});
 }
 
 struct listing {
   struct bucket *bucket;
-  bases_say_fn *say;
+  bases_say_fn *say, *say_unreadable;
   void *arg;
   struct buf all;
   size_t unread;
@@ -33,16 +39,19 @@ struct listing {
 static int take_manifest(void *arg, const struct bucket_entry *entry) {
   struct listing *l = arg;
   struct base b = {0};
+  bool unreadable = false;
   if (l->all.len / sizeof(struct base_info) + l->unread >= BASES_MAX)
-    return dw_fail(DW_UNSUPPORTED, "%s has more than %u base backups of one cluster, which is not supported", l->bucket->url, BASES_MAX);
-  int rc = bucket_name_valid(entry->name)
-               ? bases_read(l->bucket, entry->name, &b)
-               : dw_fail(DW_CORRUPT, "%s/%.200s: the object is not a base backup manifest", l->bucket->url, entry->name);
+    return dw_fail(DW_UNSUPPORTED, "%s has more than %u base backups of one cluster, which is not supported",
+                   l->bucket->url, BASES_MAX);
+  int rc = bucket_name_valid(entry->name) ? read_manifest(l->bucket, entry->name, &b, &unreadable)
+                                          : dw_fail(DW_CORRUPT, "%s/%.200s: the object is not a base backup manifest",
+                                                    l->bucket->url, entry->name);
   if (rc == DW_NOT_FOUND) return DW_OK; /* removed since it was listed */
   if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED) {
     struct dw_message why = dw_error_keep();
     text_printable(why.text);
-    if (l->say) l->say(l->arg, why.text);
+    bases_say_fn *say = unreadable ? l->say_unreadable : l->say;
+    if (say) say(l->arg, why.text);
     const dw_lsn lsn = strtoull(strrchr(entry->name, '/') + 1, NULL, 10);
     if (lsn > l->unread_lsn) l->unread_lsn = lsn;
     l->unread++;
@@ -63,7 +72,12 @@ static int by_lsn_and_age(const void *a, const void *b) {
 }
 
 int bases_list(struct bucket *bucket, const struct hash128 *cluster, bases_say_fn *say, void *arg, struct bases *out) {
-  struct listing l = {.bucket = bucket, .say = say, .arg = arg};
+  return bases_list_by_cause(bucket, cluster, say, say, arg, out);
+}
+
+int bases_list_by_cause(struct bucket *bucket, const struct hash128 *cluster, bases_say_fn *say,
+                        bases_say_fn *say_unreadable, void *arg, struct bases *out) {
+  struct listing l = {.bucket = bucket, .say = say, .say_unreadable = say_unreadable, .arg = arg};
   const int rc = bucket_list(bucket, base_folder(cluster, "base").text, NULL, take_manifest, &l);
   if (l.all.len) qsort(l.all.data, l.all.len / sizeof *out->all, sizeof *out->all, by_lsn_and_age);
   if (rc)
@@ -102,16 +116,18 @@ static int by_hash(const void *a, const void *b) {
   return memcmp(a, b, sizeof(struct hash128));
 }
 
-static int probe_piece(struct bucket *bucket, const struct base *b, const struct hash128 *hash) {
+static int probe_piece(struct bucket *bucket, const struct base *b, const struct hash128 *hash, bool *unreadable) {
   const struct base_name name = base_piece_name(&b->cluster, &b->set, hash);
   const int rc = unreadable_probe(bucket, name.text);
   if (rc != DW_CORRUPT) return rc;
-  return dw_fail_prefix(rc, "the base backup of LSN %llu is unavailable: %s/%s" BASES_UNREADABLE,
+  *unreadable = true;
+  return dw_fail_prefix(rc, "the base backup of LSN %llu is unavailable: %s/%s is unreadable",
                         (unsigned long long)b->copy.pos.lsn, bucket->url, name.text);
 }
 
 /* `probes` NULL: a chunk that is listed as cold counts as missing. */
-static int look_for_pieces(struct bucket *bucket, const struct base *b, size_t *probes, bool *has, uint32_t *missing) {
+static int look_for_pieces(struct bucket *bucket, const struct base *b, size_t *probes, bool *has, uint32_t *missing,
+                           bool *unreadable) {
   const struct base_name prefix = base_piece_name(&b->cluster, &b->set, NULL);
   struct piece_listing l = {.prefix = strlen(prefix.text)};
   int rc = bucket_list(bucket, prefix.text, NULL, take_piece, &l);
@@ -123,29 +139,32 @@ static int look_for_pieces(struct bucket *bucket, const struct base *b, size_t *
     *missing += !has[p.number];
     if (!found || !found->cold || !probes || !*probes) continue;
     --*probes;
-    rc = probe_piece(bucket, b, &found->hash);
+    rc = probe_piece(bucket, b, &found->hash, unreadable);
   }
   buf_free(&l.all);
   return rc;
 }
 
 int bases_look_for_pieces(struct bucket *bucket, const struct base *b, bool *has, uint32_t *missing) {
-  return look_for_pieces(bucket, b, NULL, has, missing);
+  return look_for_pieces(bucket, b, NULL, has, missing, &(bool){false});
 }
 
 int bases_check(struct bucket *bucket, const struct base_info *info) {
-  return bases_check_readable(bucket, info, 0);
+  return bases_check_readable(bucket, info, 0, NULL);
 }
 
-int bases_check_readable(struct bucket *bucket, const struct base_info *info, size_t probes) {
+int bases_check_readable(struct bucket *bucket, const struct base_info *info, size_t probes, bool *unreadable) {
   struct base b = {0};
   uint32_t missing = 0;
-  int rc = bases_read(bucket, info->name.text, &b);
+  bool ignored;
+  if (!unreadable) unreadable = &ignored;
+  int rc = read_manifest(bucket, info->name.text, &b, unreadable);
   bool *has = rc == DW_OK ? calloc((size_t)b.pieces + 1, sizeof *has) : NULL;
-  if (rc == DW_OK) rc = has ? look_for_pieces(bucket, &b, &probes, has, &missing) : dw_fail_nomem(b.pieces);
+  if (rc == DW_OK) rc = has ? look_for_pieces(bucket, &b, &probes, has, &missing, unreadable) : dw_fail_nomem(b.pieces);
   for (uint32_t i = 0; rc == DW_OK && has && i < b.pieces; i++)
     if (!has[i])
-      rc = dw_fail(DW_CORRUPT, "%s/%s is missing or has the wrong size: the base backup of LSN %llu lacks %u of its %u chunks",
+      rc = dw_fail(DW_CORRUPT,
+                   "%s/%s is missing or has the wrong size: the base backup of LSN %llu lacks %u of its %u chunks",
                    bucket->url, base_piece_name(&b.cluster, &b.set, &b.hashes[i]).text,
                    (unsigned long long)b.copy.pos.lsn, missing, b.pieces);
   free(has);
@@ -153,14 +172,16 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
   return rc;
 }
 
-int bases_check_usable(struct bucket *bucket, const struct base_info *info) {
+int bases_check_usable(struct bucket *bucket, const struct base_info *info, bool *unreadable) {
   struct base b = {0};
   struct base_piece largest = {0};
-  int rc = bases_check_readable(bucket, info, UNREADABLE_PROBE_ALL);
-  if (rc == DW_OK) rc = bases_read(bucket, info->name.text, &b);
+  bool ignored;
+  if (!unreadable) unreadable = &ignored;
+  int rc = bases_check_readable(bucket, info, UNREADABLE_PROBE_ALL, unreadable);
+  if (rc == DW_OK) rc = read_manifest(bucket, info->name.text, &b, unreadable);
   for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);)
     if (p.bytes > largest.bytes) largest = p;
-  if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number]);
+  if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number], unreadable);
   base_free(&b);
   return rc;
 }

@@ -6,7 +6,6 @@
 #include "replication/archive/bucket/bucket.h"
 
 #define BASES_MAX 100000u
-#define BASES_UNREADABLE " is unreadable" /* follows the name in messages about such objects (unreadable.h) */
 
 /* A summary of a manifest. */
 struct base_info {
@@ -29,6 +28,9 @@ typedef void bases_say_fn(void *arg, const char *sentence);
 /* Reads every manifest, and calls `say` (may be NULL) for each one that it skips. On DW_OK the caller frees the
  * list. */
 int bases_list(struct bucket *, const struct hash128 *cluster, bases_say_fn *say, void *arg, struct bases *);
+/* The same, but calls `say_unreadable` instead for a manifest that cannot be read but may be intact (unreadable.h). */
+int bases_list_by_cause(struct bucket *, const struct hash128 *cluster, bases_say_fn *say, bases_say_fn *say_unreadable,
+                        void *arg, struct bases *);
 void bases_free(struct bases *);
 /* Reads one manifest. On DW_OK the caller frees it. Returns DW_CORRUPT if it is damaged, is unreadable, or does not
  * match its name. */
@@ -43,10 +45,10 @@ int bases_check(struct bucket *, const struct base_info *);
 /* Like bases_check, but also returns DW_CORRUPT if a chunk is in a cold storage class without a readable copy. Reads
  * one byte of at most `probes` cold chunks, and stops at the first unreadable one. Sets *unreadable (may be NULL) to
  * whether the cause of DW_CORRUPT is an object that cannot be read but may be intact (unreadable.h). */
-int bases_check_readable(struct bucket *, const struct base_info *, size_t probes);
+int bases_check_readable(struct bucket *, const struct base_info *, size_t probes, bool *unreadable);
 /* Like bases_check_readable for all cold chunks. It also reads one byte of the largest chunk, because listings show
  * neither denied access nor the archive tiers of Intelligent-Tiering, which take no small objects. */
-int bases_check_usable(struct bucket *, const struct base_info *);
+int bases_check_usable(struct bucket *, const struct base_info *, bool *unreadable);
 /* Reads a whole backup and checks the hash of every chunk. DW_CORRUPT, DW_NOT_FOUND, or the bucket's errors. */
 int bases_verify(struct bucket *, const char *manifest);
 

@@ -43,8 +43,8 @@ static int refuse_foreign_log(const struct catalogue *c) {
   struct object_header h;
   for (size_t i = 0; i < c->fault_count; i++)
     if (c->faults[i].kind == CATALOGUE_FOREIGN && object_name_parse(c->faults[i].name, &h))
-      return dw_fail(DW_UNSUPPORTED, "nothing was removed, because the log object %s/%s cannot be used: %s", c->bucket->url, c->faults[i].name,
-                     c->faults[i].why);
+      return dw_fail(DW_UNSUPPORTED, "nothing was removed, because the log object %s/%s cannot be used: %s",
+                     c->bucket->url, c->faults[i].name, c->faults[i].why);
   return DW_OK;
 }
 
@@ -57,7 +57,8 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
   if (rc == DW_OK) rc = bases_list(r->bucket, r->cluster, say, arg, &r->bases);
   if (rc == DW_OK && r->bases.unread)
     rc = dw_fail(DW_CORRUPT,
-                 "nothing was removed, because %zu base backup manifests cannot be read. Repair them, or delete each with `dabbawal archive remove-backup URL LSN-ID`",
+                 "nothing was removed, because %zu base backup manifests cannot be read. Repair them, or delete each "
+                 "with `dabbawal archive remove-backup URL LSN-ID`",
                  r->bases.unread);
   if (rc == DW_OK) rc = catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
   return rc ? rc : refuse_foreign_log(&r->catalogue);
@@ -143,12 +144,13 @@ static int remove_log(struct run *r) {
 
 /* The plan relies on this backup in place of older ones and their log, so it must be readable. */
 static int check_kept_base(struct bucket *bucket, const struct base_info *base, bool replaces_another) {
-  int rc = bases_check_usable(bucket, base);
+  bool unreadable;
+  int rc = bases_check_usable(bucket, base, &unreadable);
   if (rc == DW_OK && replaces_another) rc = bases_verify(bucket, base->name.text); /* no listing shows a flipped bit */
-  if (rc != DW_CORRUPT || strstr(dw_error_keep().text, BASES_UNREADABLE))
-    return rc ? dw_fail_prefix(rc, "nothing was removed") : DW_OK;
+  if (rc != DW_CORRUPT || unreadable) return rc ? dw_fail_prefix(rc, "nothing was removed") : DW_OK;
   return dw_fail_prefix(rc,
-                        "nothing was removed, because a backup that must be kept is broken. Repair it, or delete it with `dabbawal archive remove-backup URL %s`",
+                        "nothing was removed, because a backup that must be kept is broken. Repair it, or delete it "
+                        "with `dabbawal archive remove-backup URL %s`",
                         strrchr(base->name.text, '/') + 1);
 }
 

@@ -85,14 +85,15 @@ static int fetch_piece(struct run *r, const struct base *b, const struct base_pi
   int rc = goes_on(r);
   if (rc == DW_OK) rc = bucket_get(r->bucket, name.text, p->bytes, bytes);
   r->base_bad = unreadable_explain(r->bucket, rc);
-  if (r->base_bad) return dw_fail_prefix(DW_CORRUPT, "%s/%s" BASES_UNREADABLE, r->bucket->url, name.text);
+  if (r->base_bad) return dw_fail_prefix(DW_CORRUPT, "%s/%s is unreadable", r->bucket->url, name.text);
   if (rc && rc != DW_NOT_FOUND && rc != DW_CORRUPT) return rc;
   const struct hash128 got = hash128(bytes->data, bytes->len);
   r->done += p->bytes;
   r->base_bad = rc || bytes->len != p->bytes || !hash128_eq(&got, &b->hashes[p->number]);
   if (!r->base_bad) return DW_OK;
-  return dw_fail(DW_CORRUPT, "%s/%s is %s: it is a chunk of file %s in the base backup of LSN %llu", r->bucket->url, name.text,
-                 rc == DW_NOT_FOUND ? "missing" : "damaged", b->copy.files[p->file].name, (ull)b->copy.pos.lsn);
+  return dw_fail(DW_CORRUPT, "%s/%s is %s: it is a chunk of file %s in the base backup of LSN %llu", r->bucket->url,
+                 name.text, rc == DW_NOT_FOUND ? "missing" : "damaged", b->copy.files[p->file].name,
+                 (ull)b->copy.pos.lsn);
 }
 
 /* Whether an earlier attempt has written this chunk. A chunk that cannot be read from disk is downloaded again. */
@@ -135,8 +136,10 @@ static int prove_base(struct run *r, const struct base *b) {
   if (rc || (sum.records == b->records && hash128_eq(&sum.hash, &b->checksum))) return rc;
   hash128_hex(&sum.hash, found);
   hash128_hex(&b->checksum, noted);
-  return dw_fail(DW_CORRUPT, "%s/%s: the restored data has %llu records with checksum %s, but the manifest says %llu records with checksum %s",
-                 r->bucket->url, r->plan.base->name.text, (ull)sum.records, found, (ull)b->records, noted);
+  return dw_fail(
+      DW_CORRUPT,
+      "%s/%s: the restored data has %llu records with checksum %s, but the manifest says %llu records with checksum %s",
+      r->bucket->url, r->plan.base->name.text, (ull)sum.records, found, (ull)b->records, noted);
 }
 
 /* `base` may be NULL. */
@@ -154,8 +157,8 @@ static int fetch_base(struct run *r) {
   int rc = bases_read(r->bucket, r->plan.base->name.text, &b);
   r->base_bad = rc == DW_NOT_FOUND || rc == DW_CORRUPT;
   if (rc == DW_OK && b.copy.format > ENGINE_READS)
-    rc = dw_fail(DW_UNSUPPORTED, "%s/%s has data format %u, but this release reads only up to format %u", r->bucket->url,
-                 r->plan.base->name.text, b.copy.format, ENGINE_READS);
+    rc = dw_fail(DW_UNSUPPORTED, "%s/%s has data format %u, but this release reads only up to format %u",
+                 r->bucket->url, r->plan.base->name.text, b.copy.format, ENGINE_READS);
   if (rc == DW_OK) rc = rebuild_keep_files(r->rebuild, is_file_of, &b);
   for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &piece, &bytes);
   if (rc == DW_OK && r->reused)
@@ -176,7 +179,8 @@ static int take_block(struct run *r, struct wal_block *b) {
   if (block_last_lsn(&b->h) <= stop) return rebuild_append(r->rebuild, b);
   if (!r->opt->rejoin) return rebuild_append_part(r->rebuild, b, (uint32_t)(stop - b->h.first_lsn + 1));
   return dw_fail(DW_INVALID,
-                 "LSN %llu is in the middle of a group commit, and --rejoin cannot restore part of a group: use --to-lsn %llu or --to-lsn %llu",
+                 "LSN %llu is in the middle of a group commit, and --rejoin cannot restore part of a group: use "
+                 "--to-lsn %llu or --to-lsn %llu",
                  (ull)stop, (ull)b->h.first_lsn - 1, (ull)block_last_lsn(&b->h));
 }
 
@@ -269,7 +273,7 @@ static int carry_out(struct run *r, const char *dir) {
                                     .open_end = p->open_end};
   if (p->base) report->base = *p->base;
   report->expected_ms = reach_fetch_ms(report->base.bytes) + reach_replay_ms(p->stop_lsn - p->from.lsn, p->log_bytes);
-  int rc = p->base ? bases_check_readable(r->bucket, p->base, UNREADABLE_PROBE_ALL) : DW_OK;
+  int rc = p->base ? bases_check_readable(r->bucket, p->base, UNREADABLE_PROBE_ALL, NULL) : DW_OK;
   r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
   if (rc || r->opt->dry_run) return rc;
   rc = rebuild(r, dir, true);

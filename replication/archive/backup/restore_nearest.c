@@ -116,7 +116,7 @@ static int find_point(const struct search *s, bool after, struct point_text *out
       if (rc == DW_OK) return DW_OK;
     } else {
       r->probed = true;
-      rc = r->base ? bases_check_readable(s->catalogue->bucket, r->base, UNREADABLE_PROBE_ALL) : DW_OK;
+      rc = r->base ? bases_check_readable(s->catalogue->bucket, r->base, UNREADABLE_PROBE_ALL, NULL) : DW_OK;
       if (rc == DW_OK && !after) rc = find_end(s, r, UNREADABLE_PROBE_ALL);
     }
     r->rejected = rc == DW_CORRUPT || rc == DW_NOT_FOUND || rc == DW_CONFLICT || rc == DW_UNSUPPORTED;

@@ -79,12 +79,12 @@ static int check_loss_record(struct verifier *v, const struct hash128 *cluster) 
 
 /* ---- base backups ---- */
 
-static void base_problem(struct verifier *v, const char *word, const char *sentence) {
-  problem(v, "%s: %s", strstr(sentence, BASES_UNREADABLE) ? "unreadable" : word, sentence);
+static void damaged_manifest(void *arg, const char *sentence) {
+  problem(arg, "damaged: %s", sentence);
 }
 
-static void unread_base(void *arg, const char *sentence) {
-  base_problem(arg, "damaged", sentence);
+static void unreadable_manifest(void *arg, const char *sentence) {
+  problem(arg, "unreadable: %s", sentence);
 }
 
 /* Returns DW_CORRUPT if it has reported damaged chunks. */
@@ -116,19 +116,21 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
 /* If a chunk disappears during the read and the manifest is gone too, the backup was removed, which is not a
  * problem. */
 static int check_base(struct verifier *v, const struct base_info *b) {
-  int rc = bases_check_usable(v->bucket, b);
+  bool unreadable;
+  int rc = bases_check_usable(v->bucket, b, &unreadable);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
     rc = read_pieces(v, b);
     if (rc != DW_NOT_FOUND) return rc;
-    rc = bases_check(v->bucket, b);
+    rc = bases_check_readable(v->bucket, b, 0, &unreadable);
   }
-  if (rc == DW_CORRUPT && judged(v, b->pos.lsn)) base_problem(v, "missing", dw_error_keep().text);
+  if (rc == DW_CORRUPT && judged(v, b->pos.lsn))
+    problem(v, "%s: %s", unreadable ? "unreadable" : "missing", dw_error_keep().text);
   return rc;
 }
 
 static int check_bases(struct verifier *v, const struct hash128 *cluster) {
   size_t whole = 0;
-  int rc = bases_list(v->bucket, cluster, unread_base, v, &v->bases);
+  int rc = bases_list_by_cause(v->bucket, cluster, damaged_manifest, unreadable_manifest, v, &v->bases);
   for (size_t i = 0; i < v->bases.count; i++)
     v->total_bytes += judged(v, v->bases.all[i].pos.lsn) ? v->bases.all[i].bytes : 0;
   for (size_t i = 0; rc == DW_OK && i < v->bases.count; i++) {
@@ -267,7 +269,8 @@ static int judge_base(struct verifier *v, const struct wal_pos *pos, const char 
   size_t i;
   int rc = name && judged(v, pos->lsn) ? chain_goes_on(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
   if (rc == DW_DIVERGED)
-    problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)", v->bucket->url, name);
+    problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)",
+            v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
   rc = reach_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
@@ -285,7 +288,8 @@ static int judge_bases(struct verifier *v) {
   if (rc == DW_OK) rc = judge_base(v, &genesis, NULL, &leads);
   if (rc == DW_OK && !leads)
     problem(v,
-            "no base: the newest commit, LSN %" PRIu64 ", cannot be restored, because no complete base backup has log that leads to it. Run `dabbawal backup`",
+            "no base: the newest commit, LSN %" PRIu64
+            ", cannot be restored, because no complete base backup has log that leads to it. Run `dabbawal backup`",
             c->runs[c->run_count - 1].to.lsn);
   return rc;
 }
@@ -327,8 +331,9 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
   if (rc == DW_OK) rc = check_log(&v, cluster);
   for (int round = 1; rc == DW_NOT_FOUND; round++) {
     report->lines.len = said, report->problems = problems;
-    rc = round < ROUNDS ? check_log(&v, cluster)
-                        : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
+    rc = round < ROUNDS
+             ? check_log(&v, cluster)
+             : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
   }
   if (rc == DW_OK) sum_up(&v.catalogue, report);
   catalogue_free(&v.catalogue);

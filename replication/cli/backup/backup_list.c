@@ -40,7 +40,7 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
 }
 
 static int show_base(struct shown *s, const struct base_info *b) {
-  const int rc = bases_check_usable(s->use->bucket, b);
+  const int rc = bases_check_usable(s->use->bucket, b, NULL);
   if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
   printf("  base of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn, (ull)b->pos.epoch,
          use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
