@@ -226,7 +226,7 @@ static int make_base(struct keeper *k) {
     return rc;
   }
   k->base_error[0] = '\0';
-  engine_log(k->engine, DW_LOG_INFO, "archive: the base of LSN %" PRIu64 " is there", result.lsn);
+  engine_log(k->engine, DW_LOG_INFO, "archive: the base backup of LSN %" PRIu64 " is complete", result.lsn);
   rc = judge(k);
   if (rc || k->based || k->unread_lsn < result.lsn) return rc;
   /* Another base backup would be just as unreadable. */

@@ -40,7 +40,8 @@ static int goes_on(void *arg) {
   if (r->opt.progress && now - r->told_ns >= TELL_NS) {
     r->told_ns = now;
     if (r->opt.progress(r->opt.progress_arg, r->done, r->base.copy.total_bytes, left_ms(r)))
-      return dw_fail(DW_CLOSED, "the backup was interrupted; the next backup reuses the chunks that were already uploaded");
+      return dw_fail(DW_CLOSED,
+                     "the backup was interrupted; the next backup reuses the chunks that were already uploaded");
   }
   const int rc = bucket_check_cancelled(r->bucket);
   return rc || !r->source->goes_on ? rc : r->source->goes_on(r->source->ctx);
@@ -122,8 +123,10 @@ static int put_piece(struct run *r, const struct base_piece *p, struct buf *byte
   if (rc) return rc;
   const struct hash128 got = hash128(bytes->data, bytes->len);
   if (bytes->len != p->bytes || !hash128_eq(&got, hash))
-    return dw_fail(DW_CORRUPT, "file %s of the node's checkpoint changed between two reads, in the chunk at byte %llu; check the node's disk",
-                   r->base.copy.files[p->file].name, (unsigned long long)p->offset);
+    return dw_fail(
+        DW_CORRUPT,
+        "file %s of the node's checkpoint changed between two reads, in the chunk at byte %llu; check the node's disk",
+        r->base.copy.files[p->file].name, (unsigned long long)p->offset);
   rc = bucket_put(r->bucket, base_piece_name(&r->base.cluster, &r->base.set, hash).text, bytes->data, bytes->len);
   if (rc == DW_OK) r->done += p->bytes, r->sent += p->bytes;
   return rc;
@@ -140,7 +143,8 @@ static int put_pieces(struct run *r) {
     rc = bases_look_for_pieces(r->bucket, &r->base, has, &missing);
     if (rc || !missing) break;
     if (round == ROUNDS)
-      rc = dw_fail(DW_IO, "%s is still missing %u chunks of the base backup after they were uploaded several times", r->bucket->url, missing);
+      rc = dw_fail(DW_IO, "%s is still missing %u chunks of the base backup after they were uploaded several times",
+                   r->bucket->url, missing);
     r->done = 0;
     for (struct base_piece p = {0}; base_next_piece(&r->base, &p);) r->done += has[p.number] ? p.bytes : 0;
     for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&r->base, &p);)
@@ -243,10 +247,13 @@ int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_option
 
 static int take_options(dw_backup_options *whole, const dw_backup_options *given, size_t size) {
   if (size < FIRST_OPTIONS_BYTES)
-    return dw_fail(DW_INVALID, "dw_backup: the size of dw_backup_options must be at least %zu bytes", FIRST_OPTIONS_BYTES);
+    return dw_fail(DW_INVALID, "dw_backup: the size of dw_backup_options must be at least %zu bytes",
+                   FIRST_OPTIONS_BYTES);
   for (size_t i = sizeof *whole; i < size; i++)
     if (((const char *)given)[i])
-      return dw_fail(DW_UNSUPPORTED, "dw_backup: an option is set that this version of the library (%s) does not support", dw_version());
+      return dw_fail(DW_UNSUPPORTED,
+                     "dw_backup: an option is set that this version of the library (%s) does not support",
+                     dw_version());
   memcpy(whole, given, size < sizeof *whole ? size : sizeof *whole);
   return DW_OK;
 }

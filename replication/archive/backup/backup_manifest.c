@@ -53,10 +53,13 @@ int base_encode(const struct base *b, struct buf *out) {
 }
 
 static int check_frame(const uint8_t *p, size_t n) {
-  if (n < 12 + SUM_BYTES || memcmp(p, MAGIC, 8) != 0) return dw_fail(DW_CORRUPT, "the data is not a base backup manifest");
-  if (get_u64(p + n - SUM_BYTES) != hash64(p, n - SUM_BYTES)) return dw_fail(DW_CORRUPT, "the manifest's checksum does not match");
+  if (n < 12 + SUM_BYTES || memcmp(p, MAGIC, 8) != 0)
+    return dw_fail(DW_CORRUPT, "the data is not a base backup manifest");
+  if (get_u64(p + n - SUM_BYTES) != hash64(p, n - SUM_BYTES))
+    return dw_fail(DW_CORRUPT, "the manifest's checksum does not match");
   if (get_u32(p + 8) > VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the manifest has format version %u, but this release reads only up to version %u", get_u32(p + 8), VERSION);
+    return dw_fail(DW_UNSUPPORTED, "the manifest has format version %u, but this release reads only up to version %u",
+                   get_u32(p + 8), VERSION);
   if (n < HEAD_BYTES + SUM_BYTES || get_u32(p + 8) != VERSION || get_u32(p + 80) != BASE_PIECE_BYTES ||
       get_u32(p + 84) > BASE_MAX_PIECES ||
       n != (uint64_t)HEAD_BYTES + get_u32(p + 12) + 16ull * get_u32(p + 84) + SUM_BYTES)

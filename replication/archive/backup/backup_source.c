@@ -23,7 +23,8 @@ int base_copy_where(dw_engine *e, struct hash128 *cluster, struct wal_pos *pos) 
   const int rc = engine_refuse_read_only(e);
   if (rc) return rc;
   engine_identity(e, &id);
-  if (!id.has_cluster) return dw_fail(DW_INVALID, "this node has nothing to back up, because it has not connected to its primary yet");
+  if (!id.has_cluster)
+    return dw_fail(DW_INVALID, "this node has nothing to back up, because it has not connected to its primary yet");
   engine_positions(e, &positions);
   *cluster = id.cluster_id;
   *pos = positions.applied;
@@ -38,7 +39,8 @@ static int goes_on(void *arg) {
 
 int base_copy_read(struct base_copy *c, uint32_t piece, struct buf *out) {
   out->len = 0;
-  if (piece >= c->base.pieces) return dw_fail(DW_INVALID, "chunk %u does not exist: the checkpoint has %u chunks", piece, c->base.pieces);
+  if (piece >= c->base.pieces)
+    return dw_fail(DW_INVALID, "chunk %u does not exist: the checkpoint has %u chunks", piece, c->base.pieces);
   if (piece < c->at.number) c->at = (struct base_piece){0};
   while (!c->at.bytes || c->at.number < piece) base_next_piece(&c->base, &c->at);
   int rc = buf_reserve(out, c->at.bytes);
@@ -53,7 +55,8 @@ static int hash_pieces(struct base_copy *c) {
   struct buf piece = {0};
   uint64_t count = 0;
   for (uint32_t i = 0; i < b->copy.count; i++) count += base_pieces_of(b->copy.files[i].bytes);
-  if (count > BASE_MAX_PIECES) return dw_fail(DW_UNSUPPORTED, "the checkpoint is too large: a base backup can hold at most 32 TiB");
+  if (count > BASE_MAX_PIECES)
+    return dw_fail(DW_UNSUPPORTED, "the checkpoint is too large: a base backup can hold at most 32 TiB");
   b->pieces = (uint32_t)count;
   if (!(b->hashes = calloc(count + 1, sizeof *b->hashes))) return dw_fail_nomem(count * sizeof *b->hashes);
   int rc = DW_OK;

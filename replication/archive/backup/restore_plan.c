@@ -62,8 +62,8 @@ static int two_fit(const struct planning *p, struct history_choice a, struct his
   if (!(h->choices = calloc(2, sizeof *h->choices))) return dw_fail_nomem(2 * sizeof *h->choices);
   h->choices[h->choice_count++] = a.epoch > b.epoch ? a : b;
   h->choices[h->choice_count++] = a.epoch > b.epoch ? b : a;
-  return dw_fail(DW_CONFLICT, "2 timelines match the recovery target: epoch %llu and epoch %llu", (ull)h->choices[0].epoch,
-                 (ull)h->choices[1].epoch);
+  return dw_fail(DW_CONFLICT, "2 timelines match the recovery target: epoch %llu and epoch %llu",
+                 (ull)h->choices[0].epoch, (ull)h->choices[1].epoch);
 }
 
 /* ---- a base backup without log ---- */
@@ -118,10 +118,10 @@ static bool behind_stop(const struct planning *p, const struct wal_pos *pos) {
 
 static int no_base(const struct planning *p) {
   const struct history *h = &p->plan->history;
-  return dw_fail(
-      DW_NOT_FOUND,
-      "LSN %llu (%s) cannot be restored: the archived log that leads to it starts after LSN %llu, and there is no base backup between the two",
-      (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
+  return dw_fail(DW_NOT_FOUND,
+                 "LSN %llu (%s) cannot be restored: the archived log that leads to it starts after LSN %llu, and there "
+                 "is no base backup between the two",
+                 (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
 }
 
 static int base_and_log(const struct planning *p) {
@@ -138,10 +138,11 @@ static int base_and_log(const struct planning *p) {
   if (plan->open_end && p->target->kind == HISTORY_TO_TIME && h->stop_ns < p->target->value)
     for (const struct base_info *b = p->bases->all; b && b < p->bases->all + p->bases->count; b++)
       if (behind_stop(p, &b->pos))
-        return dw_fail(DW_NOT_FOUND,
-                       "%s cannot be restored: no log is archived between LSN %llu (%s) and the base backup of %s (LSN %llu)",
-                       moment_text(p->target->value).text, (ull)h->stop_lsn, moment_text(h->stop_ns).text,
-                       moment_text(b->time_ns).text, (ull)b->pos.lsn);
+        return dw_fail(
+            DW_NOT_FOUND,
+            "%s cannot be restored: no log is archived between LSN %llu (%s) and the base backup of %s (LSN %llu)",
+            moment_text(p->target->value).text, (ull)h->stop_lsn, moment_text(h->stop_ns).text,
+            moment_text(b->time_ns).text, (ull)b->pos.lsn);
   const int rc = history_probe(p->c, h, &plan->from, UNREADABLE_PROBE_ALL);
   return rc ? rc : history_cost(p->c, h, &plan->from, &plan->log_objects, &plan->log_bytes);
 }
@@ -169,7 +170,9 @@ static int choose(const struct planning *p) {
     return base_alone(p, base);
   if (rc == DW_NOT_FOUND && !p->c->run_count)
     return dw_fail(rc, "%s holds no log, and %s", p->c->bucket->url,
-                   p->bases->count ? "no base backup of that point in time; `dabbawal backups` lists what can be restored" : "no base backup");
+                   p->bases->count
+                       ? "no base backup of that point in time; `dabbawal backups` lists what can be restored"
+                       : "no base backup");
   if (rc || !base || history_has(h, &base->pos)) return rc ? rc : base_and_log(p);
 
   /* The base backup is on another timeline, or after the end of the log. */

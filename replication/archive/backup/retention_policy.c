@@ -22,10 +22,13 @@ int keep_parse(const char *text, struct keep_rule *out) {
     const unsigned long n = digits && digits <= 6 ? strtoul(at, NULL, 10) : KEEP_MAX + 1;
     const char *unit = at[digits] ? strchr(units, tolower((unsigned char)at[digits])) : NULL;
     if (!unit || n > KEEP_MAX || (at[digits + 1] && at[digits + 1] != ','))
-      return dw_fail(DW_INVALID, "expected a list of hours, days, weeks, months and years, at most %u of each, such as 7d,4w,12m,7y",
-                     KEEP_MAX);
+      return dw_fail(
+          DW_INVALID,
+          "expected a list of hours, days, weeks, months and years, at most %u of each, such as 7d,4w,12m,7y",
+          KEEP_MAX);
     const unsigned bit = *unit == 'h' ? 2u : 1u << (unit - units);
-    if (given & bit) return dw_fail(DW_INVALID, "each unit may appear only once, and hours cannot be combined with days");
+    if (given & bit)
+      return dw_fail(DW_INVALID, "each unit may appear only once, and hours cannot be combined with days");
     given |= bit;
     *fields[unit - units] = (uint32_t)(*unit == 'd' ? 24 * n : n);
     at += digits + 1;

@@ -103,8 +103,10 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
     if (rc) break;
     const struct hash128 found = hash128(v->scratch.data, v->scratch.len);
     if (!hash128_eq(&found, &b.hashes[p.number])) {
-      problem(v, "damaged: %s/%s: its hash is not its name; it is of the base of LSN %" PRIu64, v->bucket->url,
-              name.text, info->pos.lsn);
+      problem(v,
+              "damaged: %s/%s: the chunk does not match the hash in its name; it belongs to the base backup of LSN "
+              "%" PRIu64,
+              v->bucket->url, name.text, info->pos.lsn);
       damaged = true;
     }
     rc = progress(v, p.bytes);
@@ -210,7 +212,7 @@ static void pass_hole(struct verifier *v, const struct catalogue_run *run, struc
   while (low < run->end && !objects[low].usable) low++;
   const struct wal_pos next = low < run->end ? objects[low].h.from : run->to;
   if (judged(v, next.lsn))
-    problem(v, "hole: LSN %" PRIu64 " to %" PRIu64 " of epoch %" PRIu64 " are in no object that can be read",
+    problem(v, "hole: LSN %" PRIu64 " to %" PRIu64 " of epoch %" PRIu64 " are not in any readable log object",
             pos->lsn + 1, next.lsn, run->to.epoch);
   *pos = next;
 }

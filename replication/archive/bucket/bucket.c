@@ -1,4 +1,4 @@
-/* What all kinds of store share: URLs, names, and the checks before a call; see bucket.h. */
+/* See bucket.h. This file has what all store types share: URLs, names, and argument checks. */
 #include "replication/archive/bucket/bucket.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@ static bool begins(const char *text, const char *start) {
   return strncmp(text, start, strlen(start)) == 0;
 }
 
-/* A valid name, or the beginning of one. */
+/* Whether this is a valid name or the start of one. */
 static bool prefix_valid(const char *prefix) {
   size_t n = strspn(prefix, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.=/");
   if (prefix[n] || n > BUCKET_NAME_MAX) return false;
@@ -27,17 +27,18 @@ bool bucket_name_valid(const char *name) {
   return name[0] && prefix_valid(name) && name[strlen(name) - 1] != '/';
 }
 
-/* A URL that is refused is not repeated: people put passwords into them. */
+/* The messages do not repeat the URL, because it may contain a password. */
 int bucket_check_url(const char *url) {
   size_t n = strlen(url);
-  if (n > BUCKET_URL_MAX) return dw_fail(DW_INVALID, "the URL of an archive has at most %d bytes", BUCKET_URL_MAX);
-  if (!text_is_utf8(url, n)) return dw_fail(DW_INVALID, "the URL of an archive is UTF-8 without control characters");
+  if (n > BUCKET_URL_MAX) return dw_fail(DW_INVALID, "the archive URL must be at most %d bytes long", BUCKET_URL_MAX);
+  if (!text_is_utf8(url, n)) return dw_fail(DW_INVALID, "the archive URL must be UTF-8 without control characters");
   if (begins(url, S3_SCHEME)) return bucket_s3_check(url + strlen(S3_SCHEME));
   if (!begins(url, FILE_SCHEME))
-    return dw_fail(DW_INVALID, "the URL of an archive is file:///DIR or s3://BUCKET/PREFIX");
+    return dw_fail(DW_INVALID, "the archive URL must have the form file:///DIR or s3://BUCKET/PREFIX");
   const char *path = url + strlen(FILE_SCHEME);
   if (path[0] != '/' || !path[strspn(path, "/")])
-    return dw_fail(DW_INVALID, "file:// is followed by the absolute path of a folder, as in file:///mnt/archive");
+    return dw_fail(DW_INVALID,
+                   "file:// must be followed by the absolute path of a directory, as in file:///mnt/archive");
   return DW_OK;
 }
 
@@ -62,13 +63,14 @@ void bucket_cancel(struct bucket *b) {
 }
 
 int bucket_check_cancelled(const struct bucket *b) {
-  return atomic_load(&b->cancelled) ? dw_fail(DW_CLOSED, "the work on %s was cancelled", b->url) : DW_OK;
+  return atomic_load(&b->cancelled) ? dw_fail(DW_CLOSED, "the operation on the archive %s was cancelled", b->url)
+                                    : DW_OK;
 }
 
 static int refuse_name(const struct bucket *b, const char *name) {
   char shown[128];
   text_clean(shown, sizeof shown, name);
-  return dw_fail(DW_INVALID, "%s: \"%s\" is no name that an object of an archive can have", b->url, shown);
+  return dw_fail(DW_INVALID, "%s: \"%s\" is not a valid name for an archive object", b->url, shown);
 }
 
 static int admit(const struct bucket *b, const char *name) {
@@ -84,7 +86,8 @@ int bucket_put(struct bucket *b, const char *name, const void *data, size_t n) {
   int rc = admit(b, name);
   if (rc) return rc;
   if (n > BUCKET_OBJECT_MAX)
-    return dw_fail(DW_INVALID, "%s/%s: an object has at most %zu bytes, not %zu", b->url, name, BUCKET_OBJECT_MAX, n);
+    return dw_fail(DW_INVALID, "%s/%s: an object can have at most %zu bytes, but this one has %zu", b->url, name,
+                   BUCKET_OBJECT_MAX, n);
   rc = b->ops->put(b, name, n ? data : "", n);
   return rc == DW_LOCKED ? write_once_accept_same(b, name, data, n) : rc;
 }
@@ -94,7 +97,7 @@ int bucket_get_range(struct bucket *b, const char *name, uint64_t offset, size_t
   int rc = admit(b, name);
   if (rc) return rc;
   if (n == 0 || n > BUCKET_OBJECT_MAX + 1 || offset > INT64_MAX - n)
-    return dw_fail(DW_INVALID, "%s/%s: %zu bytes at offset %llu are no range of an object", b->url, name, n,
+    return dw_fail(DW_INVALID, "%s/%s: %zu bytes at offset %llu is not a valid byte range", b->url, name, n,
                    (unsigned long long)offset);
   rc = b->ops->get(b, name, offset, n, out);
   if (rc) out->len = 0;
@@ -106,7 +109,7 @@ int bucket_get(struct bucket *b, const char *name, size_t max, struct buf *out) 
   int rc = bucket_get_range(b, name, 0, max + 1, out);
   if (rc || out->len <= max) return rc;
   out->len = 0;
-  return dw_fail(DW_CORRUPT, "%s/%s has more than the %zu bytes that it can have", b->url, name, max);
+  return dw_fail(DW_CORRUPT, "%s/%s is larger than the expected maximum of %zu bytes", b->url, name, max);
 }
 
 struct listing {

@@ -1,23 +1,30 @@
-/* Where an archive lies: named objects in a folder (file:///DIR) or in an S3 store (s3://BUCKET/PREFIX).
+/* The storage of an archive: named objects in a directory (file:///DIR) or in an S3 store (s3://BUCKET/PREFIX).
  *
- * It promises what both can keep. An object is there whole or not at all, and when a put has returned DW_OK it outlives
- * a power cut and shows in each later get and listing. Of two puts under one name one wins, whole. A put or a delete
- * that has failed may still have happened, and can be repeated. There is no rename, no append and no lock.
+ * Puts are atomic. After a put returns DW_OK, the object survives a power failure and is visible to every later get
+ * and listing.
+ * If two puts use the same name, one of them wins completely. A failed put or delete may still have taken effect,
+ * and can be
+ * repeated. There is no rename, append or lock.
  *
  * A name is valid if and only if it has 1 to BUCKET_NAME_MAX bytes of A-Z a-z 0-9 - _ . = and /, and no part between
- * slashes is empty or begins with a dot. Names are relative to the URL.
+ * slashes is
+ * empty or begins with a dot. Names are relative to the URL.
  *
- * A place becomes an archive by bucket_begin alone, which leaves a mark there. In a folder without the mark every other
- * call fails with DW_IO: the empty folder that an unmounted disk leaves is neither written to nor taken for an archive
- * that is empty.
+ * Only bucket_begin initializes an archive, by writing a marker object. In a directory without the marker, every
+ * other call
+ * fails with DW_IO. So the empty mount point of an unmounted disk is neither written to nor mistaken for an empty
+ * archive.
  *
- * Calls block, and a handle is for one thread at a time, but for bucket_cancel. Handles cost little: one for each thread.
+ * Calls block. Use a handle from one thread at a time, except for bucket_cancel. Handles are cheap, so open one per
+ * thread.
  *
- * Errors, each with a message that names the object: DW_NOT_FOUND: the archive answers, and has no such object; never
- * anything else. DW_IO, DW_TIMEOUT, DW_NO_SPACE: it is away, refuses or is full; an S3 store has been asked several times
- * by then. DW_CLOSED: cancelled. DW_INVALID: a name, a URL or a setting. DW_UNSUPPORTED: a library is missing.
- * DW_LOCKED: a write-once bucket refuses to delete the object, or to replace it with different bytes.
- */
+ * Error messages name the object. The errors are:
+ *   DW_NOT_FOUND                    the archive responds and has no such object; it has no other meaning
+ *   DW_IO, DW_TIMEOUT, DW_NO_SPACE  the archive is unreachable, refuses or is full; S3 requests were already retried
+ *   DW_CLOSED                       the handle was cancelled
+ *   DW_INVALID                      a name, a URL or a setting is invalid
+ *   DW_UNSUPPORTED                  a library is missing
+ *   DW_LOCKED                       a write-once bucket refuses to delete the object or to change its contents */
 #ifndef DW_ARCHIVE_BUCKET_H
 #define DW_ARCHIVE_BUCKET_H
 
@@ -31,34 +38,35 @@
 
 #define BUCKET_NAME_MAX 400
 #define BUCKET_URL_MAX 512
-#define BUCKET_OBJECT_MAX ((size_t)1 << 30) /* objects pass through memory: what is larger is cut up by its owner */
-#define BUCKET_MARK "dabbawal-archive"      /* the object that bucket_begin leaves; no listing shows it */
+#define BUCKET_OBJECT_MAX ((size_t)1 << 30) /* objects are held in memory, so callers must split larger data */
+#define BUCKET_MARK "dabbawal-archive"      /* the marker object that bucket_begin writes; listings omit it */
 
 struct bucket;
 
 struct bucket_entry {
-  const char *name; /* whole, not only what follows the prefix; a folder's ends with '/'. Others may have put things
-                       there, so it need not be valid, nor printable. Lives until the visitor returns */
-  uint64_t bytes;   /* 0 of a folder */
+  /* The full name, valid until the visitor returns. A directory's name ends with '/'. Other programs may have
+   * created the object, so the name may be invalid or unprintable. */
+  const char *name;
+  uint64_t bytes;   /* 0 for a directory */
   bool folder;
   bool cold; /* its storage class allows reads only while a temporary copy exists (unreadable.h) */
 };
 
-/* DW_OK: go on. BUCKET_STOP: enough, the listing returns DW_OK. Anything else ends it and is returned. It may use the
- * handle. */
+/* Return DW_OK to continue, or BUCKET_STOP to end the listing with DW_OK. Any other result ends the listing and is
+ * returned. The visitor may use the handle. */
 typedef int bucket_visitor(void *arg, const struct bucket_entry *);
 #define BUCKET_STOP (-1)
 
-/* A kind of store. Arguments have been checked, and none is NULL. */
+/* The implementation of a store type. The arguments have been checked, and none is NULL. */
 struct bucket_ops {
-  int (*begin)(struct bucket *); /* NULL: there is nothing to prepare */
+  int (*begin)(struct bucket *); /* NULL if there is nothing to prepare */
   int (*put)(struct bucket *, const char *name, const void *data, size_t n);
-  /* Puts into `out`, which is empty, what the object has of [offset, offset + n); n > 0. */
+  /* Reads the part of [offset, offset + n) that exists into `out`, which is empty. n > 0. */
   int (*get)(struct bucket *, const char *name, uint64_t offset, size_t n, struct buf *out);
   /* Returns the first result of `visit` that is not DW_OK, BUCKET_STOP included. */
   int (*list)(struct bucket *, const char *prefix, const char *after, bool folders, bucket_visitor *visit, void *arg);
   int (*remove)(struct bucket *, const char *name);
-  void (*close)(struct bucket *); /* frees it */
+  void (*close)(struct bucket *); /* frees the handle */
 };
 
 /* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts; docs/operations/backup/s3.md
@@ -69,10 +77,10 @@ struct bucket_outage {
   void *arg;
 };
 
-/* The first member of each kind's own struct. */
+/* The first member of each store type's own struct. */
 struct bucket {
   const struct bucket_ops *ops;
-  char url[BUCKET_URL_MAX + 1]; /* without a slash at its end, and without secrets: for messages */
+  char url[BUCKET_URL_MAX + 1]; /* for messages; has no trailing slash and no secrets */
   atomic_bool cancelled;
   struct bucket_outage outage; /* the owner may set it between calls */
   char refusal[64]; /* the store's error code for the last request, or "" (unreadable.h) */
@@ -82,41 +90,42 @@ struct bucket {
   uint64_t locked_deletes; /* counted by write_once_try_delete */
 };
 
-/* Is it a URL of an archive? Looks at the text alone. DW_INVALID says what is wrong with it. */
+/* Checks the syntax of an archive URL. Returns DW_INVALID with the reason. */
 int bucket_check_url(const char *url);
 bool bucket_name_valid(const char *name);
 
-/* Touches neither folder nor store, so it succeeds while the archive is away. `env` has to outlive the handle. */
+/* Opens a handle without accessing the archive, so it succeeds while the archive is unreachable. `env` must outlive
+ * the handle. */
 int bucket_open(struct env *, const char *url, struct bucket **out);
 void bucket_close(struct bucket *); /* NULL is allowed */
 
-/* Makes the place an archive, unless it is one. Of a folder the last part is made if it is missing; an S3 bucket has to
- * exist. Only for who has no reason to think that an archive has been there before. */
+/* Initializes the archive if necessary. Creates the last component of a directory path; an S3 bucket must exist. Do
+ * not call it if an archive is known to have existed at this location. */
 int bucket_begin(struct bucket *);
 
 int bucket_put(struct bucket *, const char *name, const void *data, size_t n);
 
-/* Both replace what `out` held; it stays the caller's, and is empty after an error.
- * The whole object. DW_CORRUPT: it has more than `max` bytes. */
+/* Reads a whole object, and returns DW_CORRUPT if it has more than `max` bytes. Replaces the contents of `out`,
+ * which the caller owns and which is empty after an error. */
 int bucket_get(struct bucket *, const char *name, size_t max, struct buf *out);
-/* n > 0 bytes from `offset` on; fewer, or none, where the object ends before. */
+/* Like bucket_get, for n > 0 bytes at `offset`. Returns fewer bytes, or none, if the object ends earlier. */
 int bucket_get_range(struct bucket *, const char *name, uint64_t offset, size_t n, struct buf *out);
 
-/* The objects whose names begin with `prefix` ("": all) and sort behind `after` (NULL: from the first on), in the order
- * of strcmp. What is put or deleted meanwhile may show or not. */
+/* Visits, in strcmp order, the objects whose names begin with `prefix` ("" for all) and sort after `after` (NULL for
+ * all). Objects that are put or deleted during the listing may or may not appear. */
 int bucket_list(struct bucket *, const char *prefix, const char *after, bucket_visitor *, void *arg);
-/* One level: the objects with no further '/' behind `prefix`, and one folder for all that are the same up to the next
- * '/', in the same order. After a crash a folder may show that holds nothing. */
+/* Lists one level, in the same order: the objects with no further '/' after `prefix`, and one entry for each
+ * subdirectory. After a crash, an empty subdirectory may appear. */
 int bucket_list_folders(struct bucket *, const char *prefix, bucket_visitor *, void *arg);
 
-int bucket_delete(struct bucket *, const char *name); /* DW_OK if it is not there */
+int bucket_delete(struct bucket *, const char *name); /* returns DW_OK if the object does not exist */
 
-/* From any thread or a signal handler, until bucket_close: the call under way ends soon with DW_CLOSED, as all later
- * ones do. A system call that hangs on a mounted folder is not interrupted. */
+/* Makes the current call end soon with DW_CLOSED, and all later calls too. Safe from any thread or a signal handler
+ * until bucket_close. It does not interrupt a system call that hangs on a mounted directory. */
 void bucket_cancel(struct bucket *);
-/* For the kinds, between their steps: DW_CLOSED with its message, or DW_OK. */
+/* Store types call this between steps. Returns DW_CLOSED with a message if the handle was cancelled. */
 int bucket_check_cancelled(const struct bucket *);
-/* The same while they wait; it also asks the outage callback. */
+/* Store types call this while they wait. It also calls the outage callback. */
 static inline int bucket_keep_waiting(const struct bucket *b) {
   const int rc = bucket_check_cancelled(b);
   return rc || !b->outage.waiting ? rc : b->outage.waiting(b->outage.arg, NULL);

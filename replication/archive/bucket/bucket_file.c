@@ -1,13 +1,16 @@
-/* An archive in a folder: an object is the file of its name.
+/* An archive in a directory. Each object is a file with the object's name.
  *
- * A put writes a file of a random name in .incoming/, syncs it, renames it and syncs the folders above it, so any
- * number of processes and machines can share the folder. What a crash leaves in .incoming/ the first put of a handle
- * removes once it is a day old. Names that begin with a dot (that folder, .nfs*, .snapshot) are not listed.
+ * A put writes a file with a random name in .incoming/, syncs it, renames it and syncs the directories above it. So
+ * any number
+ * of processes and machines can share the directory. The first put of a handle deletes files that a crash left in
+ * .incoming/
+ * more than a day ago. Names that begin with a dot (.incoming, .nfs*, .snapshot) are not listed.
  *
- * A delete takes empty folders with it, since in S3 there are none; a put whose folder goes that way makes it again.
+ * A delete also removes directories that become empty, because S3 has none. A concurrent put creates its directory
+ * again.
  *
- * "Not there" is believed only if the mark is there afterwards: a disk can be unmounted at any moment.
- */
+ * A file is reported as missing only if the marker file still exists afterwards, because the disk can be unmounted
+ * at any time. */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -19,7 +22,7 @@
 
 #define INCOMING ".incoming"
 #define ABANDONED_AFTER_S 86400u
-#define PIECE_BYTES ((size_t)8 << 20) /* between two looks at `cancelled` */
+#define PIECE_BYTES ((size_t)8 << 20) /* bytes between two checks for cancellation */
 #define PLACING_TRIES 32
 
 struct folder {
@@ -39,7 +42,7 @@ static struct path path_of(const struct folder *f, const char *name) {
   return p;
 }
 
-/* Makes `p` the folder that it lies in. False: that is the root. */
+/* Replaces `p` with its parent directory. Returns false if that is the archive's root. */
 static bool go_up(const struct folder *f, struct path *p) {
   *strrchr(p->text, '/') = 0;
   return strlen(p->text) > strlen(f->root);
@@ -49,7 +52,7 @@ static int check_mark(const struct folder *f) {
   bool there = false;
   int rc = f->env->ops->exists(f->env, path_of(f, BUCKET_MARK).text, &there);
   if (rc || there) return rc;
-  return dw_fail(DW_IO, "%s is no archive, or its disk is not mounted: the file " BUCKET_MARK " is not there",
+  return dw_fail(DW_IO, "%s is not an archive, or its disk is not mounted: the file " BUCKET_MARK " is missing",
                  f->bucket.url);
 }
 
@@ -57,10 +60,10 @@ static uint64_t wall_s(const struct folder *f) {
   return f->env->ops->wall_ns(f->env) / 1000000000u;
 }
 
-/* ---- what a folder holds, in order ---- */
+/* ---- sorted directory entries ---- */
 
 struct names {
-  char **at; /* those of folders end with '/', which is how their objects sort */
+  char **at; /* directory names end with '/', so that they sort like the objects in them */
   size_t count, room;
   int rc;
 };
@@ -91,7 +94,7 @@ static void names_free(struct names *all) {
   free(all->at);
 }
 
-/* `dir` is "" or ends with '/'. One that is not there holds nothing. */
+/* `dir` is "" or ends with '/'. A missing directory counts as empty. */
 static int names_read(const struct folder *f, const char *dir, struct names *all) {
   struct path p = path_of(f, dir);
   p.text[strlen(p.text) - 1] = 0;
@@ -112,7 +115,7 @@ static void sweep_incoming(struct folder *f) {
     uint64_t begun_s = strtoull(all.at[i], &end, 10), now_s = wall_s(f);
     snprintf(name, sizeof name, INCOMING "/%s", all.at[i]);
     if (*end == '-' && begun_s < now_s && now_s - begun_s > ABANDONED_AFTER_S)
-      (void)f->env->ops->unlink(f->env, path_of(f, name).text); /* else it is tried again by the next handle */
+      (void)f->env->ops->unlink(f->env, path_of(f, name).text); /* after a failure, the next handle tries again */
   }
   names_free(&all);
 }
@@ -140,7 +143,8 @@ static int make_folders(const struct folder *f, struct path p) {
   return rc;
 }
 
-/* All of them: a folder that is there may have been made by somebody who crashed before his sync. */
+/* Syncs every parent, because an existing directory may have been created by a process that crashed before syncing
+ * it. */
 static int sync_folders(const struct folder *f, struct path p) {
   int rc = DW_OK;
   for (bool more = true; more && rc == DW_OK;) {
@@ -198,7 +202,7 @@ static int folder_begin(struct bucket *b) {
   rc = f->env->ops->exists(f->env, f->root, &there);
   if (rc == DW_OK && !there) rc = f->env->ops->mkdir(f->env, f->root);
   if (rc == DW_OK && !there) rc = env_sync_parent(f->env, f->root);
-  if (rc) return dw_fail_prefix(rc == DW_NOT_FOUND ? DW_IO : rc, "no archive was begun at %s", b->url);
+  if (rc) return dw_fail_prefix(rc == DW_NOT_FOUND ? DW_IO : rc, "cannot create an archive at %s", b->url);
   return write_object(f, BUCKET_MARK, BUCKET_MARK_TEXT, strlen(BUCKET_MARK_TEXT));
 }
 
@@ -209,7 +213,8 @@ static int folder_get(struct bucket *b, const char *name, uint64_t offset, size_
   struct env_file *file;
   uint64_t size = 0;
   int rc = f->env->ops->open(f->env, path_of(f, name).text, ENV_READ, &file);
-  if (rc == DW_NOT_FOUND) return (rc = check_mark(f)) ? rc : dw_fail(DW_NOT_FOUND, "%s/%s is not there", b->url, name);
+  if (rc == DW_NOT_FOUND)
+    return (rc = check_mark(f)) ? rc : dw_fail(DW_NOT_FOUND, "%s/%s does not exist", b->url, name);
   if (rc) return rc;
   rc = f->env->ops->size(file, &size);
   uint64_t has = size > offset ? size - offset : 0;
@@ -255,7 +260,7 @@ static int walk(const struct walk *w, const char *dir) {
       if (strcmp(name, w->after) > 0) rc = visit_file(w, name);
     } else if (w->folders) {
       rc = w->visit(w->arg, &(struct bucket_entry){.name = name, .folder = true});
-    } else if (n < BUCKET_NAME_MAX && strncmp(name, w->after, n) >= 0) { /* no object lies deeper */
+    } else if (n < BUCKET_NAME_MAX && strncmp(name, w->after, n) >= 0) { /* longer names cannot be objects */
       rc = walk(w, name);
     }
   }
@@ -274,7 +279,7 @@ static int folder_list(struct bucket *b, const char *prefix, const char *after, 
   return rc ? rc : check_mark(w.folder);
 }
 
-/* Others remove folders that are empty, and make them again: one that is there behind a failure may be a new one. */
+/* Other processes delete and recreate empty directories, so one that exists after a failed sync may be a new one. */
 static int sync_if_there(const struct folder *f, const char *path, bool *there) {
   int rc = DW_OK;
   for (int i = 0; i < PLACING_TRIES && *there; i++)
@@ -288,7 +293,8 @@ static int folder_remove(struct bucket *b, const char *name) {
   int rc = check_mark(f);
   if (rc == DW_OK) rc = f->env->ops->unlink(f->env, p.text);
   if (rc) return rc == DW_NOT_FOUND ? check_mark(f) : rc;
-  /* Synced, since the order of deletes can matter: what names an object goes before it. */
+  /* Deletes are synced because their order can matter: a manifest or index is deleted before the objects that it
+   * lists. */
   for (;;) {
     bool below_root = go_up(f, &p), there = true;
     if (below_root && f->env->ops->rmdir(f->env, p.text) == DW_OK) continue;

@@ -1,10 +1,10 @@
-/* When this node archives, and from where: archiver.h. */
+/* See archiver.h. */
 #include "replication/archive/log/archiver.h"
 
 #include <stdio.h>
 
-#define COURTESY_PUTS 12u /* of a primary */
-#define UNSEEN_OBJECTS 4u /* so much log a node writes at most before it asks how much of it is archived */
+#define COURTESY_PUTS 12u /* a primary lets a follower take over after this many uploads */
+#define UNSEEN_OBJECTS 4u /* a node lists the archive at the latest after writing this many objects' worth of log */
 #define GAP_INTERVALS 2u
 #define ORPHAN_INTERVALS 12u
 
@@ -23,7 +23,7 @@ static struct object_header *tips(const struct archiver *a, size_t *count) {
   return (struct object_header *)a->tips.data;
 }
 
-/* *rose: it is news. */
+/* Records `h` as the last object of its epoch. Sets *rose if it reaches farther than the one known before. */
 static int raise_tip(struct archiver *a, const struct object_header *h, bool *rose) {
   size_t count;
   struct object_header *all = tips(a, &count);
@@ -41,8 +41,8 @@ static int raise_tip(struct archiver *a, const struct object_header *h, bool *ro
   return DW_OK;
 }
 
-/* The last archived object of this node's history; NULL: there is none. *end: where the history leaves it, which is
- * inside it if an epoch begins there. */
+/* Returns the last archived object of this node's timeline, or NULL. Sets *end to where the timeline leaves that
+ * object, which is inside it if a new epoch starts there. */
 static const struct object_header *archive_end(const struct archiver *a, const struct committed_log *log,
                                                struct wal_pos *end) {
   const struct epoch_record *epochs = (const struct epoch_record *)log->epochs.data;
@@ -66,7 +66,7 @@ static bool behind_record(const struct committed_log *log, const struct wal_pos 
   return false;
 }
 
-/* The next object, and with it how far the archive has come. */
+/* Plans the next upload, and updates the archived position. */
 static struct archiver_action next_object(struct archiver *a, const struct committed_log *log) {
   struct archiver_action put = {.kind = ARCHIVER_PUT};
   struct wal_pos end;
@@ -86,19 +86,19 @@ static struct archiver_action next_object(struct archiver *a, const struct commi
   return put;
 }
 
-/* ---- what waits ------------------------------------------------------------------------------ */
+/* ---- commits that are not yet archived ---- */
 
 static void sample(struct archiver *a, const struct committed_log *log, uint64_t now_ns) {
   size_t kept = 0;
   dw_lsn seen = a->archived.lsn;
   for (size_t i = 0; i < a->waiting_count; i++) {
     struct archiver_sample s = a->waiting[i];
-    if (s.lsn > log->commit_lsn) s.lsn = log->commit_lsn; /* the log was cut */
+    if (s.lsn > log->commit_lsn) s.lsn = log->commit_lsn; /* the log was truncated */
     if (s.lsn <= seen) continue;
     a->waiting[kept++] = s;
     seen = s.lsn;
   }
-  if (kept == ARCHIVER_SAMPLES) { /* of two the later commits seem as old as the earlier ones */
+  if (kept == ARCHIVER_SAMPLES) { /* merge the samples in pairs; each pair keeps the earlier time */
     kept /= 2;
     for (size_t i = 0; i < kept; i++)
       a->waiting[i] =
@@ -130,7 +130,7 @@ static bool due(const struct archiver *a, const struct committed_log *log, uint6
          log->end_bytes >= first->end_bytes + a->config.object_bytes;
 }
 
-/* May it put now, or do the others come first? */
+/* Whether this node may upload now. Before it leaves a gap, it gives other nodes time to fill it. */
 static bool may_put(struct archiver *a, const struct committed_log *log, const struct archiver_action *put,
                     uint64_t now_ns) {
   if (put->leaves_gap && !log->alone && now_ns - a->gap_since_ns < GAP_INTERVALS * a->config.interval_ns) return false;
@@ -160,7 +160,7 @@ struct archiver_action archiver_next(struct archiver *a, const struct committed_
   }
   const bool unseen = log->end_bytes >= a->looked_bytes + UNSEEN_OBJECTS * a->config.object_bytes;
   if (!is_due && !unseen && a->archived.known && !a->archived.error[0]) return wait;
-  if (fresh && !unseen) { /* it answers, and there is nothing to put that might fail */
+  if (fresh && !unseen) { /* the archive responds, and there is no upload that could fail */
     a->archived.error[0] = '\0';
     return wait;
   }
@@ -168,7 +168,7 @@ struct archiver_action archiver_next(struct archiver *a, const struct committed_
   return look;
 }
 
-/* ---- what came of it ------------------------------------------------------------------------- */
+/* ---- results of actions ---- */
 
 bool archiver_knows(const struct archiver *a, const struct wal_pos *to) {
   size_t count;
@@ -223,7 +223,7 @@ void archiver_failed(struct archiver *a, const char *why, uint64_t now_ns) {
   snprintf(a->archived.error, sizeof a->archived.error, "%.255s", why);
   a->back_off_ns = !a->back_off_ns ? most / 8 : 2 * a->back_off_ns < most ? 2 * a->back_off_ns : most;
   a->not_before_ns = now_ns + a->back_off_ns;
-  a->gap_since_ns = 0; /* the others had no chance either */
+  a->gap_since_ns = 0; /* the other nodes could not upload either */
 }
 
 void archiver_hurry(struct archiver *a) {

@@ -1,4 +1,4 @@
-/* Looks and puts for the archiver. */
+/* See archiver_run.h. */
 #include "replication/archive/log/archiver_run.h"
 
 #include <inttypes.h>
@@ -22,10 +22,10 @@ void archiver_drive_free(struct archiver_drive *d) {
   buf_free(&d->log.epochs);
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- listing ---- */
 
-/* Only a node that has never been there makes the place an archive: later an empty folder is a disk that is not
- * mounted. */
+/* Initializes the archive only if this node has never used it. After that, an empty directory means that the disk is
+ * not mounted. */
 static int meet(struct archiver_drive *d) {
   int rc = d->met ? DW_OK : engine_archive_met(d->engine, &d->met);
   if (rc || d->met) return rc;
@@ -35,7 +35,8 @@ static int meet(struct archiver_drive *d) {
   return rc;
 }
 
-/* What can't be read does not count: if it is the newest, and still in the log, it is written again. */
+/* Unusable objects are ignored. If the newest one is unusable and its commits are still in the log, it is uploaded
+ * again. */
 static int look_at_all(struct archiver_drive *d) {
   struct catalogue c = {0};
   int rc = meet(d);
@@ -48,12 +49,12 @@ static int look_at_all(struct archiver_drive *d) {
   return rc;
 }
 
-/* Of each epoch only the object that reaches farthest is asked for its header. */
+/* A partial listing. For each epoch, only the header of the object that reaches farthest is read. */
 struct glance {
   struct archiver_drive *drive;
-  struct object_header best; /* as its name says; to.lsn 0: none */
+  struct object_header best; /* parsed from its name; to.lsn is 0 if there is none */
   const struct object_header *last;
-  bool reaches; /* the archive goes as far as `last` did */
+  bool reaches; /* the archive still reaches as far as `last` */
 };
 
 static int take_best(struct glance *g) {
@@ -66,7 +67,7 @@ static int take_best(struct glance *g) {
   const bool valid = rc == DW_OK && object_header_decode(header.data, header.len, &h) == DW_OK &&
                      strcmp(object_name(&h).text, name.text) == 0;
   buf_free(&header);
-  if (!valid) return rc == DW_NOT_FOUND ? DW_STALE : rc; /* merged: there is a newer one */
+  if (!valid) return rc == DW_NOT_FOUND ? DW_STALE : rc; /* it was merged into a newer object */
   return archiver_found(&d->machine, &h, now_ns(d));
 }
 
@@ -81,8 +82,8 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
   return rc;
 }
 
-/* From all that begin where the last known object does. Merging leaves the last object of an epoch alone, so the
- * listing shows that one, unless the archive has lost it. */
+/* Lists from the LSN at which the last known object starts. Merging never replaces the last object of an epoch, so
+ * the listing shows that object unless the archive has lost it. */
 static int look(struct archiver_drive *d, const struct object_header *last) {
   struct glance g = {.drive = d, .last = last};
   struct archive_name after = object_name(last);
@@ -94,7 +95,7 @@ static int look(struct archiver_drive *d, const struct object_header *last) {
   return rc;
 }
 
-/* ---- putting --------------------------------------------------------------------------------- */
+/* ---- uploading ---- */
 
 struct filling {
   struct object_builder object;
@@ -119,12 +120,12 @@ static int put_object(struct archiver_drive *d, struct object_builder *object, b
   int rc = bucket_put(d->bucket, object_name(h).text, object->bytes.data, object->bytes.len);
   if (rc) return rc;
   if (took_over)
-    engine_log(d->engine, DW_LOG_INFO, "archives the log to %s, from LSN %" PRIu64 " on", d->bucket->url,
-               h->from.lsn + 1);
+    engine_log(d->engine, DW_LOG_INFO, "this node is now archiving the log to %s, from LSN %" PRIu64 " on",
+               d->bucket->url, h->from.lsn + 1);
   if (leaves_gap)
     engine_log(d->engine, DW_LOG_ERROR,
                "the archive %s has a gap: LSN %" PRIu64 " to %" PRIu64
-               " were gone from the log before they were archived",
+               " were deleted from the log before they were archived",
                d->bucket->url, d->machine.archived.lsn + 1, h->from.lsn);
   d->beginnings += leaves_gap || first;
   return archiver_put(&d->machine, h);
@@ -135,7 +136,8 @@ static int put(struct archiver_drive *d, const struct archiver_action *action) {
   int rc = object_begin(&f.object, &d->log.cluster, &action->from);
   if (rc == DW_OK) rc = engine_read_committed(d->engine, &action->from, take_block, &f);
   if (rc == DW_DIVERGED)
-    dw_fail_prefix(rc, "%s holds another history under this node's epoch %" PRIu64, d->bucket->url, action->from.epoch);
+    dw_fail_prefix(rc, "%s holds different commits than this node for epoch %" PRIu64, d->bucket->url,
+                   action->from.epoch);
   if (rc == DW_OK && object_has_commits(&f.object))
     rc = put_object(d, &f.object, action->leaves_gap);
   else if (rc == DW_OK && action->skip_first && !f.skip)
@@ -161,7 +163,7 @@ uint64_t archiver_drive_step(struct archiver_drive *d) {
   if (rc == DW_STALE || rc == DW_CLOSED) return soon;
   if (rc) archiver_failed(a, dw_error_keep().text, now_ns(d));
   if (rc && !failed_before)
-    engine_log(d->engine, DW_LOG_WARN, "the log can't be archived, and is kept for the next attempts: %s",
+    engine_log(d->engine, DW_LOG_WARN, "cannot archive the log; the node keeps it and will retry: %s",
                a->archived.error);
   if (failed_before && !a->archived.error[0])
     engine_log(d->engine, DW_LOG_INFO, "the archive %s works again", d->bucket->url);

@@ -1,5 +1,5 @@
-/* Carries out what the archiver decides, one action at a time, with an engine and a bucket. Blocks in their calls, and
- * starts no thread: archive_service.c and the simulator call it. For one thread. */
+/* Performs the actions that archiver.h decides on, one at a time. Calls block on the engine and the bucket. It
+ * starts no thread: service.c and the simulator call it. Not thread-safe. */
 #ifndef DW_ARCHIVE_ARCHIVER_DRIVE_H
 #define DW_ARCHIVE_ARCHIVER_DRIVE_H
 
@@ -11,14 +11,14 @@ struct archiver_drive {
   struct bucket *bucket; /* borrowed */
   struct archiver machine;
   struct committed_log log;
-  bool met;                   /* the place is known to be an archive */
-  uint64_t beginnings;        /* objects that it has put which continue none, so that a base is due */
+  bool met;                   /* the location is known to be an initialized archive */
+  uint64_t beginnings;        /* uploads that did not continue an earlier object, and so call for a base backup */
 };
 
 void archiver_drive_init(struct archiver_drive *, dw_engine *, struct bucket *, const struct archiver_config *);
 void archiver_drive_free(struct archiver_drive *);
-/* Returns when it is to be called again, by the engine's monotonic clock; 0: at once. What fails is told to the engine's
- * status and log, and tried again. */
+/* Performs one action. Returns the time of the next call on the engine's monotonic clock, or 0 for at once. Failures
+ * are reported in the engine's status and log, and are retried. */
 uint64_t archiver_drive_step(struct archiver_drive *);
 
 #endif

@@ -13,7 +13,7 @@ static int prove_span(struct backlog *b, const struct history_span *span, struct
     b->bytes += c->objects[i].h.bytes;
     b->end = c->objects[i].h.to;
     if (b->end.lsn > span->last)
-      rc = chain_end_inside(c, i, span->last, &b->end, scratch); /* the rest was left behind */
+      rc = chain_end_inside(c, i, span->last, &b->end, scratch); /* the rest of the object is on another timeline */
     if (rc == DW_OK) rc = buf_append(&b->stops, &b->end, sizeof b->end);
   }
   return rc;
@@ -30,7 +30,7 @@ int backlog_open(struct backlog *b, struct bucket *bucket, const struct hash128 
   if (runs) b->newest_ns = c->runs[runs - 1].last_ns;
   while (runs && c->runs[runs - 1].to.epoch > epoch) runs--;
   if (!runs || c->runs[runs - 1].to.lsn <= from->lsn)
-    return dw_fail(DW_NOT_FOUND, "%s has no log behind LSN %" PRIu64, bucket->url, from->lsn);
+    return dw_fail(DW_NOT_FOUND, "%s has no log after LSN %" PRIu64, bucket->url, from->lsn);
   rc = history_find(c, &(struct history_target){.kind = HISTORY_TO_END, .epoch = c->runs[runs - 1].to.epoch},
                     &b->history);
   if (rc == DW_OK) rc = archive_reader_open(c, &b->history, from, &b->reader);
@@ -55,8 +55,9 @@ static int read_up_to(struct backlog *b, const struct wal_pos *stop) {
   }
   const struct wal_pos at = archive_reader_pos(b->reader);
   if (hash128_eq(&at.chain, &stop->chain)) return DW_OK;
-  return dw_fail(DW_DIVERGED, "%s has had another history put into it before LSN %" PRIu64, b->catalogue.bucket->url,
-                 stop->lsn);
+  return dw_fail(DW_DIVERGED,
+                 "the log in %s was replaced by another timeline while it was being read, before LSN %" PRIu64,
+                 b->catalogue.bucket->url, stop->lsn);
 }
 
 int backlog_read(struct backlog *b) {

@@ -1,4 +1,4 @@
-/* Questions to a catalogue, and what follows from its objects: runs and gaps. catalog_load.c fills it. */
+/* Queries on a catalog, and the computation of its runs and gaps. catalog_load.c fills it. */
 #include "replication/archive/log/catalog.h"
 
 #include <inttypes.h>
@@ -14,7 +14,7 @@ void catalogue_free(struct catalogue *c) {
   free(c->removed);
   free(c->days);
   free(c->faults);
-  *c = (struct catalogue){0};
+  *c = (struct catalog){0};
 }
 
 void catalogue_add_fault(struct catalogue *c, enum catalogue_fault_kind kind, const char *name, const char *why) {
@@ -113,11 +113,11 @@ int catalogue_get(struct catalogue *c, size_t i, struct buf *out) {
   else if (rc != DW_CORRUPT)
     return rc;
   if (rc == DW_OK && memcmp(&h, &o->h, sizeof h) != 0)
-    rc = dw_fail(DW_CORRUPT, "it holds what another name stands for");
+    rc = dw_fail(DW_CORRUPT, "the object's header does not match its name");
   if (rc == DW_OK) return DW_OK;
   o->usable = false;
   catalogue_add_fault(c, rc == DW_CORRUPT ? CATALOGUE_DAMAGED : CATALOGUE_FOREIGN, name.text, dw_error_keep().text);
-  return dw_fail_prefix(rc, "%s/%s %s", c->bucket->url, name.text, rc == DW_CORRUPT ? "is damaged" : "can't be read");
+  return dw_fail_prefix(rc, "%s/%s %s", c->bucket->url, name.text, rc == DW_CORRUPT ? "is damaged" : "cannot be read");
 }
 
 int catalogue_probe(struct catalogue *c, size_t i, size_t *probes) {
@@ -150,7 +150,7 @@ static void join_objects(struct catalogue *c) {
   }
 }
 
-/* Run i > 0 continues no other. What comes last before it is the nearest run whose epoch can have led there. */
+/* Run i > 0 has no parent. The gap starts at the nearest earlier run whose epoch can have led to it. */
 static struct catalogue_gap gap_before(const struct catalogue *c, size_t i) {
   const struct catalogue_run *run = &c->runs[i], *before = run - 1;
   while (before > c->runs && before->to.epoch > run->from.epoch) before--;

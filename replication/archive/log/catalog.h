@@ -1,15 +1,21 @@
-/* What an archive holds of one cluster's log, at about one moment: objects, what is wrong with them, and gaps.
+/* An in-memory view of one cluster's archived log: its objects, their faults, and the gaps. See
+ * docs/internals/archive-format.md.
  *
- *   CLUSTER/log/...        object.h
- *   CLUSTER/index/...      day_index.h
- *   CLUSTER/removed/FIRST-LAST-EPOCH    empty: the log of these LSNs, up to that epoch, was given up on purpose (removal.h)
+ *   CLUSTER/log/...                     log objects (object.h)
+ *   CLUSTER/index/...                   daily indexes (day_index.h)
+ *   CLUSTER/removed/FIRST-LAST-EPOCH    an empty marker: these LSNs, up to that epoch, were removed on purpose
+ * (removal.h)
  *
- * It costs a listing, a request for each day, and one for each object that no index names yet; no block is read. Objects
- * may overlap, for two nodes may archive at once and merging removes what it has merged only afterwards. Both may go
- * on while it is loaded and used: what was archived before is covered, and reader.h finds where it has gone.
+ * Loading costs a listing, one request per day, and one request per object that is not yet indexed. No block is
+ * read.
  *
- * Plain data, for one thread at a time. Zero-initialise it.
- */
+ * Objects may overlap, because two nodes may archive at once and because merging deletes its inputs only afterwards.
+ * Both may
+ * happen while a catalog is loaded or used. It still covers everything that was archived before, and reader.h finds
+ * commits
+ * that have moved to another object.
+ *
+ * Zero-initialize it. Use it from one thread at a time. */
 #ifndef DW_ARCHIVE_CATALOGUE_H
 #define DW_ARCHIVE_CATALOGUE_H
 
@@ -22,103 +28,107 @@
 
 struct catalogue_object {
   struct object_header h;
-  bool usable;  /* false: gone, or damaged and among the faults */
-  bool gone;    /* only an index names it: it has been merged, unless ... */
-  bool missing; /* ... no others have its commits */
+  bool usable;  /* false if it is gone, or is damaged and listed in `faults` */
+  bool gone;    /* it is in an index but not in the listing; it was merged, unless `missing` is set */
+  bool missing; /* it is gone, and no other objects hold its commits */
   bool cold;    /* listed in a cold storage class, and not yet probed: it counts as usable until then */
-  bool indexed; /* the index of its day names it */
-  dw_lsn reach; /* the last LSN that it and those before it in its run hold */
+  bool indexed; /* it is in the index of its day */
+  dw_lsn reach; /* the highest LSN in this object and the earlier objects of its run */
 };
 
-/* Commits of one epoch that objects, usable or not, cover without a hole. */
+/* A run is a contiguous range of commits of one epoch that is covered by objects, whether usable or not. */
 struct catalogue_run {
-  struct wal_pos from, to; /* as of an object */
+  struct wal_pos from, to; /* as in object_header */
   uint64_t first_ns, last_ns;
-  size_t first, end; /* its objects */
-  size_t parent;     /* the run that holds the commit before it. CATALOGUE_NONE: none does */
+  size_t first, end; /* its objects are those in [first, end) */
+  size_t parent;     /* the run that holds the preceding commit, or CATALOG_NONE */
 };
 
 enum catalogue_fault_kind {
   CATALOGUE_DAMAGED, /* an object or an index */
-  CATALOGUE_MISSING, /* an index names it, and no other objects have its commits */
-  CATALOGUE_FOREIGN  /* no node of this cluster gives such a name or writes such a header, or only a newer release does */
+  CATALOGUE_MISSING, /* it is in an index, but no object holds its commits */
+  CATALOGUE_FOREIGN  /* this release would not write such a name or header for this cluster */
 };
 struct catalogue_fault {
   enum catalogue_fault_kind kind;
-  bool unreadable; /* unreadable.h. The kind is CATALOGUE_FOREIGN then, because the object may be intact */
-  char name[160]; /* printable, cut if need be */
+  bool unreadable; /* see unreadable.h. The kind is CATALOG_FOREIGN then, because the object may be intact */
+  char name[160]; /* printable; may be truncated */
   char why[200];
 };
 const char *catalogue_fault_word(const struct catalogue_fault *); /* "damaged", "missing", "foreign" or "unreadable" */
 
-/* Commits that no object holds, with archived ones behind them. */
+/* Commits that are in no object, although later commits are archived. */
 struct catalogue_gap {
-  dw_lsn after, last; /* after + 1 to last; more, if a history that was left lies before it */
-  uint64_t after_ns, before_ns; /* the times of the archived commits around it */
-  bool removed;                 /* on purpose */
+  dw_lsn after, last; /* LSN after + 1 to last; the gap may be larger if an abandoned timeline precedes it */
+  uint64_t after_ns, before_ns; /* the times of the archived commits on both sides */
+  bool removed;                 /* removed on purpose */
 };
 
 struct catalogue_range {
   dw_lsn first, last;
 };
 
-/* A later epoch may have the same LSNs again: a node that was far behind has been promoted. */
+/* A removal marker. It has an epoch because a later epoch may reuse the LSNs, if a node that was far behind is
+ * promoted. */
 struct catalogue_mark {
   dw_lsn first, last;
-  uint64_t epoch; /* the highest one that is meant */
+  uint64_t epoch; /* the highest epoch that it covers */
 };
 
 struct catalogue {
   struct bucket *bucket; /* borrowed */
   struct hash128 cluster;
   dw_lsn from_lsn;
-  uint32_t from_day; /* it knows all objects of this day and later ones */
+  uint32_t from_day; /* the catalog has all objects from this day on */
 
-  struct catalogue_object *objects; /* in the order of their names */
+  struct catalogue_object *objects; /* sorted by name */
   size_t object_count;
-  struct catalogue_run *runs; /* by epoch, then LSN: the last one is the newest */
+  struct catalogue_run *runs; /* sorted by epoch, then LSN, so the last one is the newest */
   size_t run_count;
-  struct catalogue_gap *gaps; /* oldest first. What lies before the first run is none */
+  struct catalogue_gap *gaps; /* oldest first; the range before the first run is not a gap */
   size_t gap_count;
-  struct catalogue_mark *removed; /* rising, as their names say */
+  struct catalogue_mark *removed; /* sorted by name */
   size_t removed_count;
-  uint32_t *days; /* of all indexes there are, rising */
+  uint32_t *days; /* the days that have an index, ascending */
   size_t day_count;
   struct catalogue_fault *faults; /* the first CATALOGUE_FAULTS_NAMED */
   size_t fault_count;
-  uint64_t faults_unnamed; /* the others */
-  uint64_t amiss;          /* stands for the holes that were found, which need no second look next time */
+  uint64_t faults_unnamed; /* the number of further faults */
+  uint64_t amiss;          /* a hash of the holes that were found, so that the next load need not confirm them again */
 };
 
-/* The clusters that have objects in the archive: copies up to cap, *count is how many there are. Errors of the bucket. */
+/* Lists the clusters that have objects in the archive. Copies at most `cap` ids, and sets *count to the total.
+ * Returns the bucket's errors. */
 int catalogue_clusters(struct bucket *, struct hash128 *out, size_t cap, size_t *count);
 
-/* Loads it, or loads it anew without asking again for headers that it has. from_lsn: 0 for everything; else at least
- * the commits behind that LSN and the last two days that have an index, which is all that CATALOGUE_RECENT asks for.
- * What is wrong with objects is no error, but a fault. Errors of the bucket, DW_NO_MEMORY: it is as before. */
+/* Loads or reloads the catalog, reusing the headers that it already has. If from_lsn is 0, it loads everything.
+ * Otherwise it loads at least the commits after that LSN and the last two indexed days; CATALOG_RECENT asks only for
+ * those days. A bad object is recorded as a fault and is not an error. After DW_NO_MEMORY or an error of the bucket,
+ * the catalog is unchanged. */
 int catalogue_load(struct catalogue *, struct bucket *, const struct hash128 *cluster, dw_lsn from_lsn);
 void catalogue_free(struct catalogue *); /* leaves it zeroed */
 
-/* The usable object that holds this commit and reaches farthest, of several the largest; CATALOGUE_NONE. */
+/* Returns the usable object that holds this commit and reaches farthest (the largest one in a tie), or CATALOG_NONE. */
 size_t catalogue_find(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
-/* The run that holds it; CATALOGUE_NONE. */
+/* Returns the run that holds this commit, or CATALOG_NONE. */
 size_t catalogue_run_of(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
-/* Were all these commits given up on purpose: those of this epoch; those of any? */
+/* Whether all these commits were removed on purpose: in the given epoch, or in any epoch. */
 bool catalogue_removed_in(const struct catalogue *, uint64_t epoch, dw_lsn first, dw_lsn last);
 bool catalogue_removed(const struct catalogue *, dw_lsn first, dw_lsn last);
 
-/* Replaces `out` with object i, checked in full. DW_CORRUPT, DW_UNSUPPORTED: the message names it, and it is a fault
- * and not usable from now on. DW_NOT_FOUND: it has gone; load the catalogue anew. Other errors of the bucket. */
+/* Downloads object i into `out` and checks all of it. After DW_CORRUPT or DW_UNSUPPORTED, the message names the
+ * object, which becomes a fault and is no longer usable. After DW_NOT_FOUND, reload the catalog. Also returns the
+ * bucket's errors. */
 int catalogue_get(struct catalogue *, size_t i, struct buf *out);
 /* If object i is listed as cold and *probes is not 0, spends one probe on whether it can be read. If it cannot, it is a
  * fault and not usable from now on; that is not an error. Errors of the bucket. */
 int catalogue_probe(struct catalogue *, size_t i, size_t *probes);
 
-/* ---- between the catalogue's own files ------------------------------------------------------- */
+/* ---- internal to the catalog and its reader ---- */
 
 void catalogue_add_fault(struct catalogue *, enum catalogue_fault_kind, const char *name, const char *why);
 void catalogue_add_unreadable(struct catalogue *, const char *name); /* with this thread's error message */
-int catalogue_make_runs(struct catalogue *); /* and gaps, of its objects. DW_NO_MEMORY */
+int catalogue_make_runs(struct catalogue *); /* computes runs and gaps; may return DW_NO_MEMORY */
 struct archive_name catalogue_removed_name(const struct hash128 *cluster, const struct catalogue_mark *);
 
 #endif

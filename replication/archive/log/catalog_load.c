@@ -1,10 +1,12 @@
-/* Fills a catalogue from indexes and a listing, while others archive and merge.
+/* Fills a catalog from the indexes and a listing, while other nodes archive and merge.
  *
- * A listing is no snapshot: it may pass the place where a merged object is about to appear, and come too late for the
- * small ones that it replaces. Merging leaves the last object of an epoch alone, so that shows as a hole. An index may
- * name what has been merged since. So holes, and objects that have gone, are believed only when a second look finds
- * the same ones.
- */
+ * A listing is not a snapshot. It may pass the name of a merged object before that object appears, and reach the
+ * small objects
+ * after they are deleted. Merging never replaces the last object of an epoch, so this shows up as a hole. An index
+ * may also
+ * name objects that have been merged since. Holes and missing objects are therefore accepted only if a second pass
+ * finds the
+ * same ones. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -14,13 +16,13 @@
 
 #define LOOKS 8
 
-/* One look. The arrays grow in buffers, and are the catalogue's in the end. */
+/* One pass. The arrays grow in buffers, which the catalog takes over at the end. */
 struct look {
   struct catalogue c;
-  const struct catalogue *known; /* headers that need not be asked for */
+  const struct catalogue *known; /* headers that need not be read again */
   struct buf days, removed, indexed, objects, bytes;
   size_t next_indexed;
-  bool vanished; /* something was listed, and gone when it was asked for */
+  bool vanished; /* a listed object no longer existed when it was read */
 };
 
 static int by_name(const void *a, const void *b) {
@@ -33,11 +35,11 @@ static const struct object_header *indexed_next(const struct look *l) {
 }
 
 static int foreign_name(struct look *l, const char *name) {
-  catalogue_add_fault(&l->c, CATALOGUE_FOREIGN, name, "no node gives such a name");
+  catalogue_add_fault(&l->c, CATALOGUE_FOREIGN, name, "this release of dabbawal does not create such a name");
   return DW_OK;
 }
 
-/* What can't be understood is a fault; every other error ends the look. */
+/* Records a bad object as a fault. Any other error ends the pass. */
 static int fault_or_error(struct look *l, int rc, const char *name) {
   if (rc == DW_NOT_FOUND)
     l->vanished = true;
@@ -67,7 +69,7 @@ static int see_index(void *arg, const struct bucket_entry *entry) {
   return buf_append(&l->days, &day, sizeof day);
 }
 
-/* *lowest falls to the lowest LSN behind which an object of it begins. */
+/* Lowers *lowest to the lowest from.lsn in the index. */
 static int read_index(struct look *l, uint32_t day, dw_lsn *lowest) {
   const struct archive_name name = day_index_name(&l->c.cluster, day);
   size_t entries = 0;
@@ -82,7 +84,7 @@ static int read_index(struct look *l, uint32_t day, dw_lsn *lowest) {
   return rc;
 }
 
-/* From the newest on, as far back as is asked. */
+/* Reads indexes from the newest one back, as far as from_lsn requires. */
 static int read_indexes(struct look *l) {
   struct catalogue *c = &l->c;
   dw_lsn lowest = UINT64_MAX;
@@ -103,7 +105,7 @@ static int add_object(struct look *l, const struct catalogue_object *o) {
   return buf_append(&l->objects, o, sizeof *o);
 }
 
-/* What indexes name before `listed` (NULL: before the end) is not there. */
+/* Adds the indexed objects that sort before `listed` (all the rest if it is NULL) as gone. */
 static int pass_unlisted(struct look *l, const struct object_header *listed) {
   int rc = DW_OK;
   for (const struct object_header *h; !rc && (h = indexed_next(l)) && (!listed || by_name(h, listed) < 0);) {
@@ -113,7 +115,7 @@ static int pass_unlisted(struct look *l, const struct object_header *listed) {
   return rc;
 }
 
-/* *h is what its name says, and becomes all of its header. */
+/* On entry *h holds the fields from the name. On return it holds the whole header. */
 static int read_header(struct look *l, const char *name, struct object_header *h) {
   const struct catalogue_object *known =
       l->known->object_count ? bsearch(h, l->known->objects, l->known->object_count, sizeof *known, by_name) : NULL;
@@ -125,8 +127,8 @@ static int read_header(struct look *l, const char *name, struct object_header *h
   int rc = bucket_get_range(l->c.bucket, name, 0, OBJECT_HEADER_BYTES, &l->bytes);
   if (rc == DW_OK) rc = object_header_decode(l->bytes.data, l->bytes.len, h);
   if (rc) return rc;
-  if (!hash128_eq(&h->cluster, &named.cluster)) return dw_fail(DW_UNSUPPORTED, "it is of another cluster");
-  return by_name(h, &named) ? dw_fail(DW_CORRUPT, "it holds what another name stands for") : DW_OK;
+  if (!hash128_eq(&h->cluster, &named.cluster)) return dw_fail(DW_UNSUPPORTED, "the object belongs to another cluster");
+  return by_name(h, &named) ? dw_fail(DW_CORRUPT, "the object's header does not match its name") : DW_OK;
 }
 
 static int see_object(void *arg, const struct bucket_entry *entry) {
@@ -142,7 +144,8 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
   if (!o.indexed && (rc = read_header(l, entry->name, &o.h))) return fault_or_error(l, rc, entry->name);
   if (entry->bytes != o.h.bytes) {
     o.usable = false;
-    fault_or_error(l, dw_fail(DW_CORRUPT, "it has %" PRIu64 " bytes instead of %" PRIu64, entry->bytes, o.h.bytes),
+    fault_or_error(l,
+                   dw_fail(DW_CORRUPT, "the object has %" PRIu64 " bytes instead of %" PRIu64, entry->bytes, o.h.bytes),
                    entry->name);
   }
   return add_object(l, &o);
@@ -151,7 +154,8 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
 static int list_objects(struct look *l) {
   struct catalogue *c = &l->c;
   struct archive_name after = {""};
-  if (c->from_day) { /* all that begin where the first one does: it may have been merged */
+  if (c->from_day) { /* start at the LSN of the first indexed object, not at its name, because it may have been merged
+                      */
     after = object_name(indexed_next(l));
     *strchr(after.text, '-') = '\0';
   }
@@ -169,14 +173,15 @@ static bool covered(const struct catalogue *c, const struct object_header *h) {
   return true;
 }
 
-/* Names what is missing. Returns a number that stands for all that is not there, 0 if nothing is amiss. */
+/* Records the missing objects as faults. Returns a hash of them and of the holes, or 0 if there are none. */
 static uint64_t name_missing(struct catalogue *c) {
   uint64_t sum = 0;
   for (size_t i = 0; i < c->object_count; i++) {
     struct catalogue_object *o = &c->objects[i];
     o->missing = o->gone && !covered(c, &o->h);
     if (!o->missing) continue;
-    catalogue_add_fault(c, CATALOGUE_MISSING, object_name(&o->h).text, "the index of its day names it");
+    catalogue_add_fault(c, CATALOGUE_MISSING, object_name(&o->h).text,
+                        "the object is in the daily index but not in the archive");
     sum += hash64(&o->h, sizeof o->h);
   }
   for (size_t i = 0; i < c->run_count; i++) {

@@ -5,7 +5,7 @@
 
 #include "replication/archive/log/reader.h"
 
-/* Where in a valid object a block ends with `lsn`, and, unless `chain` is NULL, with that hash. */
+/* Finds the block of a valid object that ends at `lsn` and, unless `chain` is NULL, has that chain hash. */
 static bool find_end(const struct buf *object, dw_lsn lsn, const struct hash128 *chain, struct wal_pos *out) {
   struct block_header b;
   for (size_t at = OBJECT_HEADER_BYTES; at < object->len && block_header_decode(object->data + at, &b) == DW_OK;
@@ -18,7 +18,7 @@ static bool find_end(const struct buf *object, dw_lsn lsn, const struct hash128 
 
 static int fail_other_history(const struct catalogue *c, size_t i, dw_lsn lsn) {
   return dw_fail(DW_DIVERGED,
-                 "%s/%s is of another history: its chain hash at LSN %" PRIu64 " is not that of the log around it",
+                 "%s/%s belongs to another timeline: its chain hash at LSN %" PRIu64 " does not match the adjacent log",
                  c->bucket->url, object_name(&c->objects[i].h).text, lsn);
 }
 

@@ -1,20 +1,26 @@
-/* Does the archived log go on from a boundary, by its chain hash? The catalogue joins objects by LSN and epoch alone.
+/* Checks by chain hash that the archived log continues from a log position. The catalog joins objects only by LSN
+ * and epoch.
  *
- * A header names the boundaries on both sides of its object, so where one object ends and the next begins nothing is read.
- * Where a boundary lies inside an object (behind a failover, or where two nodes have archived at once), that one is
- * fetched into `scratch` and checked in full. The catalogue is never loaded anew here.
+ * An object's header has the positions at both of its ends, so nothing is read if the position lies between two
+ * objects. If it
+ * lies inside an object (after a failover, or if two nodes archived at once), that object is downloaded into
+ * `scratch` and
+ * checked. The catalog is never reloaded.
  *
- * Errors of both: DW_NOT_FOUND: an object has been merged since the catalogue was loaded. DW_CORRUPT: no usable object has
- * the commit. DW_DIVERGED: the one that has is of another history. DW_UNSUPPORTED, and the bucket's.
- */
+ * Both functions return the bucket's errors, DW_UNSUPPORTED, or:
+ *   DW_NOT_FOUND  an object has been merged since the catalog was loaded
+ *   DW_CORRUPT    no usable object holds the commit
+ *   DW_DIVERGED   the object that holds it belongs to another timeline */
 #ifndef DW_ARCHIVE_CHAIN_H
 #define DW_ARCHIVE_CHAIN_H
 
 #include "replication/archive/log/catalog.h"
 
-/* *object: the one that a reader takes for the commit of `epoch` behind `pos`; also with DW_DIVERGED. */
+/* Checks that `epoch` continues from `pos`. Sets *object to the object that a reader would use next, even on
+ * DW_DIVERGED. */
 int chain_goes_on(struct catalogue *, uint64_t epoch, const struct wal_pos *pos, size_t *object, struct buf *scratch);
-/* The boundary behind a commit that this object holds. DW_DIVERGED: no block ends with it. DW_CORRUPT: it is damaged. */
+/* Finds the position after commit `lsn` in this object. Returns DW_DIVERGED if no block ends with that commit, and
+ * DW_CORRUPT if the object is damaged. */
 int chain_end_inside(struct catalogue *, size_t object, dw_lsn lsn, struct wal_pos *out, struct buf *scratch);
 
 #endif

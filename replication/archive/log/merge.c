@@ -1,4 +1,4 @@
-/* Carries out merge_plan.h. */
+/* See merge.h. */
 #include "replication/archive/log/merge.h"
 
 #include <stdlib.h>
@@ -6,7 +6,7 @@
 #include "replication/archive/bucket/write_once.h"
 #include "replication/archive/log/day_index.h"
 
-/* Somebody else has been faster, or an object is not sound: what depends on it is left out. */
+/* If another node has already merged an object, or the object is bad, the work that depends on it is skipped. */
 static int unless_unreadable(int rc) {
   return rc == DW_NOT_FOUND || rc == DW_CORRUPT || rc == DW_UNSUPPORTED ? DW_OK : rc;
 }
@@ -88,8 +88,8 @@ static int write_indexes(struct catalogue *c, uint32_t today) {
   return rc;
 }
 
-/* Has a checked object a block that ends there? It may have the LSNs in another history: two copies of a node may share
- * an epoch. *at: the block that was looked at last; what is asked for rises, as a rule. */
+/* Whether a checked object has a block that ends at `pos`. The LSN alone is not enough, because two copies of a node
+ * may share an epoch. *at caches the offset of the last block examined, since positions usually ascend. */
 static bool has_boundary(const struct buf *object, size_t *at, const struct wal_pos *pos) {
   struct block_header b;
   if (block_header_decode(object->data + *at, &b) || b.first_lsn > pos->lsn) *at = OBJECT_HEADER_BYTES;
@@ -101,7 +101,7 @@ static bool has_boundary(const struct buf *object, size_t *at, const struct wal_
   return false;
 }
 
-/* Nothing goes before the object that replaces it has been read back. */
+/* Deletes an object only after its replacement has been read back. */
 static int delete_needless(struct catalogue *c) {
   struct buf object = {0};
   size_t sound = CATALOGUE_NONE, at = OBJECT_HEADER_BYTES; /* the one in `object` */

@@ -1,11 +1,11 @@
-/* What is to be merged: merge_plan.h. */
+/* See merge_plan.h. */
 #include "replication/archive/log/merge_plan.h"
 
 static uint64_t bytes_of(const struct catalogue *c, size_t i) {
   return c->objects[i].h.bytes;
 }
 
-/* Takes objects from s->lsn on, and moves that behind them. True: no more will ever join them. */
+/* Collects objects from s->lsn on, and advances s->lsn past them. Returns true if the group can never grow. */
 static bool gather(const struct catalogue *c, const struct merge_limits *limits, struct merge_search *s,
                    struct merge_job *job) {
   const struct catalogue_run *run = &c->runs[s->run];
@@ -22,7 +22,7 @@ static bool gather(const struct catalogue *c, const struct merge_limits *limits,
     bytes += h->bytes;
     i = next;
   }
-  /* It stands before an object that is not usable. */
+  /* The next object is not usable; skip it. */
   dw_lsn behind = run->to.lsn;
   for (size_t i = run->first; i < run->end; i++)
     if (c->objects[i].h.from.lsn > s->lsn && c->objects[i].h.from.lsn < behind) behind = c->objects[i].h.from.lsn;

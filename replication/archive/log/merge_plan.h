@@ -1,13 +1,17 @@
-/* Which objects are to be merged, which can go, and which indexes are out of date? Pure, of a catalogue.
+/* Decides from a catalog which objects to merge, which to delete, and which indexes are out of date. No I/O.
  *
- * An object every 5 s would be 44 million in seven years. So neighbours of one epoch and day are put together, up to the
- * size at which an object is closed: when they fill one, when the day is over, or when there are many. In the last case
- * an object that is larger than all behind it together is left out, so that a byte is written again a few times, not
- * every few minutes. The last object of an epoch and day stays as it is: archivers and listings find the end by it.
+ * One object every 5 s would be 44 million in seven years. So adjacent objects of the same epoch and day are merged,
+ * up to the
+ * maximum object size. That happens when they fill an object, when the day is over, or when there are many of them.
+ * In the last
+ * case, an object that is larger than all later ones together is left out, so that each byte is rewritten only a few
+ * times.
+ * The last object of an epoch and day is never merged, because archivers and listings use it to find the end of the
+ * log.
  *
- * An object can go only where a single other one has all its commits. That one can go only for a larger one again, so
- * however many nodes merge at once, and however late their deletes arrive, no commit is lost.
- */
+ * An object is deleted only if a single other object holds all its commits, and that one can only be replaced by a
+ * larger one.
+ * So no commit is lost, however many nodes merge at once and however late their deletes arrive. */
 #ifndef DW_ARCHIVE_MERGE_PLAN_H
 #define DW_ARCHIVE_MERGE_PLAN_H
 
@@ -23,21 +27,21 @@ struct merge_limits {
 };
 
 struct merge_job {
-  size_t objects[MERGE_MOST]; /* of the catalogue; each continues the one before, or overlaps it */
+  size_t objects[MERGE_MOST]; /* indexes into the catalog; each object continues or overlaps the previous one */
   size_t count;
 };
 
-/* Where the search stands. Zero-initialise. */
+/* The position of the search. Zero-initialize. */
 struct merge_search {
   size_t run;
   dw_lsn lsn;
 };
-/* False: there is no further one. */
+/* Finds the next group to merge. Returns false if there is none. */
 bool merge_next(const struct catalogue *, const struct merge_limits *, struct merge_search *, struct merge_job *);
 
-/* The usable object that makes object i needless; CATALOGUE_NONE: it is needed, or not there. */
+/* Returns the usable object that makes object i redundant, or CATALOG_NONE if object i is needed or already gone. */
 size_t merge_holder(const struct catalogue *, size_t i);
-/* Does object i belong into the index of its day? What is missing stays there, so that it can be named. */
+/* Whether object i belongs in the index of its day. A missing object stays in the index, so that it can be reported. */
 bool merge_indexes(const struct catalogue *, size_t i);
 
 #endif

@@ -1,4 +1,4 @@
-/* Objects of the archived log: header, name, making and checking. */
+/* See object.h. */
 #include "replication/archive/log/object.h"
 
 #include <assert.h>
@@ -36,11 +36,11 @@ void object_header_encode(const struct object_header *h, uint8_t out[OBJECT_HEAD
 
 int object_header_decode(const uint8_t *in, size_t n, struct object_header *h) {
   if (n < OBJECT_HEADER_BYTES || memcmp(in, magic, sizeof magic) != 0)
-    return dw_fail(DW_CORRUPT, "it does not begin as an object of the log does");
+    return dw_fail(DW_CORRUPT, "the data does not start with a log object header");
   if (get_u64(in + CHECKSUM_AT) != hash64(in, CHECKSUM_AT))
-    return dw_fail(DW_CORRUPT, "the checksum of its header does not match");
+    return dw_fail(DW_CORRUPT, "the checksum of the object's header does not match");
   if (get_u32(in + 8) != OBJECT_VERSION || get_u32(in + 12) != OBJECT_HEADER_BYTES)
-    return dw_fail(DW_UNSUPPORTED, "it is of version %u, which only a newer release reads", get_u32(in + 8));
+    return dw_fail(DW_UNSUPPORTED, "the object has format version %u, which needs a newer release", get_u32(in + 8));
   *h = (struct object_header){.from = wal_pos_get(in + 32),
                               .to = wal_pos_get(in + 64),
                               .first_ns = get_u64(in + 96),
@@ -49,11 +49,11 @@ int object_header_decode(const uint8_t *in, size_t n, struct object_header *h) {
   memcpy(&h->cluster, in + 16, sizeof h->cluster);
   if (h->to.lsn <= h->from.lsn || h->to.lsn == UINT64_MAX || h->to.epoch < h->from.epoch || h->last_ns < h->first_ns ||
       h->bytes <= OBJECT_HEADER_BYTES + WAL_BLOCK_HEADER_BYTES || h->bytes > OBJECT_MAX_BYTES)
-    return dw_fail(DW_CORRUPT, "its header contradicts itself");
+    return dw_fail(DW_CORRUPT, "the object's header is inconsistent");
   return DW_OK;
 }
 
-/* What a block of commits makes of the header. */
+/* Updates the header for a block of commits. */
 static void count_commits(struct object_header *h, const struct block_header *b) {
   if (h->to.lsn == h->from.lsn) h->first_ns = b->wall_ns;
   if (b->wall_ns > h->last_ns) h->last_ns = b->wall_ns;
@@ -61,33 +61,33 @@ static void count_commits(struct object_header *h, const struct block_header *b)
 }
 
 static int check_block(const uint8_t *in, size_t n, const struct wal_pos *before, struct block_header *b) {
-  if (n < WAL_BLOCK_HEADER_BYTES) return dw_fail(DW_CORRUPT, "a block is cut short");
+  if (n < WAL_BLOCK_HEADER_BYTES) return dw_fail(DW_CORRUPT, "a log block is truncated");
   int rc = block_header_decode(in, b);
   if (rc) return rc;
-  if (block_total_bytes(b) > n) return dw_fail(DW_CORRUPT, "a block is cut short");
+  if (block_total_bytes(b) > n) return dw_fail(DW_CORRUPT, "a log block is truncated");
   if (b->first_lsn != before->lsn + 1 || block_last_lsn(b) < before->lsn || b->epoch < before->epoch ||
       !block_chain_ok(in, &before->chain))
-    return dw_fail(DW_CORRUPT, "a block does not continue the one before");
+    return dw_fail(DW_CORRUPT, "a log block does not continue the previous block");
   return block_payload_check(b, in);
 }
 
 int object_check(const uint8_t *in, size_t n, struct object_header *h) {
   int rc = object_header_decode(in, n, h);
   if (rc) return rc;
-  if (n != h->bytes) return dw_fail(DW_CORRUPT, "it has %zu bytes instead of %" PRIu64, n, h->bytes);
+  if (n != h->bytes) return dw_fail(DW_CORRUPT, "the object has %zu bytes instead of %" PRIu64, n, h->bytes);
   struct object_header found = {.from = h->from, .to = h->from};
   struct wal_pos at = h->from;
   struct block_header b = {0};
   for (size_t offset = OBJECT_HEADER_BYTES; offset < n; offset += block_total_bytes(&b)) {
     rc = check_block(in + offset, n - offset, &at, &b);
     if (rc == DW_OK && (b.kind == BLOCK_COMMITS ? b.epoch != h->to.epoch : at.lsn != h->from.lsn))
-      rc = dw_fail(DW_CORRUPT, "a block is of another epoch");
-    if (rc) return dw_fail_prefix(rc, "at byte %zu, behind LSN %" PRIu64, offset, at.lsn);
+      rc = dw_fail(DW_CORRUPT, "a log block belongs to another epoch");
+    if (rc) return dw_fail_prefix(rc, "at byte %zu, after LSN %" PRIu64, offset, at.lsn);
     at = (struct wal_pos){block_last_lsn(&b), b.epoch, b.chain};
     if (b.kind == BLOCK_COMMITS) count_commits(&found, &b);
   }
   if (object_compare(&found, h) != 0 || found.first_ns != h->first_ns || found.last_ns != h->last_ns)
-    return dw_fail(DW_CORRUPT, "its blocks are not those that its header tells of");
+    return dw_fail(DW_CORRUPT, "the object's blocks do not match its header");
   return DW_OK;
 }
 
@@ -143,7 +143,7 @@ bool object_name_parse(const char *name, struct object_header *h) {
   return first > 0 && first <= h->to.lsn;
 }
 
-/* ---- making one ------------------------------------------------------------------------------ */
+/* ---- building an object ---- */
 
 int object_begin(struct object_builder *b, const struct hash128 *cluster, const struct wal_pos *from) {
   static const uint8_t room[OBJECT_HEADER_BYTES];

@@ -1,41 +1,46 @@
-/* An object of the archived log, and its name. Pure.
+/* The format and name of an archived log object. No I/O. See docs/internals/archive-format.md for the byte layout.
  *
- *   CLUSTER/log/EPOCH/FIRST-LAST-CHAINHASH      | header | epoch records, if any | blocks of commits, one at least |
+ *   CLUSTER/log/EPOCH/FIRST-LAST-CHAINHASH      | header | epoch records, if any | one or more blocks of commits |
  *
- * The blocks are the log's own, and the header follows from them. All commits are of one epoch, and an object begins
- * and ends behind a commit (or begins with the cluster). So whoever writes a name writes the same bytes, and histories
- * part only where an object of the newer one begins; for the older one that may be anywhere inside an object.
+ * The blocks are copied from the log, and the header is derived from them. All commits are of one epoch. An object
+ * starts after
+ * a commit (or at the start of the cluster) and ends after a commit. So every node writes the same bytes under a
+ * given name.
+ * Timelines diverge only at the start of an object of the newer timeline, which may be anywhere inside an object of
+ * the older.
  *
- * An object is valid if and only if its header is (object_header_decode), it has the size that the header says, each
- * block is valid after the one before (wal/format.h) from `from` on, the last one ends at `to`, no epoch record stands
- * behind a commit, all commits are of `to.epoch`, and the two times are theirs.
- */
+ * An object is valid if and only if its header is valid (object_header_decode), its size matches the header, each
+ * block validly
+ * continues the previous one (wal/format.h) starting at `from`, the last block ends at `to`, no epoch record follows
+ * a commit,
+ * all commits are of `to.epoch`, and the two times match the commits. */
 #ifndef DW_ARCHIVE_OBJECT_H
 #define DW_ARCHIVE_OBJECT_H
 
 #include "wal/wal.h"
 
 #define OBJECT_HEADER_BYTES 128u
-#define OBJECT_CLOSE_BYTES (16u << 20) /* no block is added that would make it larger, but the first of commits */
+#define OBJECT_CLOSE_BYTES (16u << 20) /* the size limit; only the first block of commits may exceed it */
 #define OBJECT_MAX_BYTES (256u << 20)
 #define ARCHIVE_DAY_NS 86400000000000ull
 
 struct object_header {
   struct hash128 cluster;
-  struct wal_pos from, to;    /* it holds the commits from.lsn + 1 to to.lsn, of to.epoch */
-  uint64_t first_ns, last_ns; /* the time of its first commit, and the highest */
-  uint64_t bytes;             /* with the header */
+  struct wal_pos from, to;    /* the object holds the commits from.lsn + 1 to to.lsn, all of to.epoch */
+  uint64_t first_ns, last_ns; /* the time of the first commit, and the latest commit time */
+  uint64_t bytes;             /* including the header */
 };
 
-/* Days since 1970, UTC: in whose index it stands. */
+/* Returns the day whose index lists the object, in days since 1970 (UTC). */
 static inline uint32_t object_day(const struct object_header *h) { return (uint32_t)(h->last_ns / ARCHIVE_DAY_NS); }
-/* As their names sort. */
+/* Compares two objects in the order of their names. */
 int object_compare(const struct object_header *, const struct object_header *);
 
 void object_header_encode(const struct object_header *, uint8_t out[OBJECT_HEADER_BYTES]);
-/* Of the first n bytes of an object. DW_CORRUPT, DW_UNSUPPORTED (a newer release has written it). */
+/* Decodes the header from the first n bytes of an object. Returns DW_CORRUPT, or DW_UNSUPPORTED if a newer release
+ * wrote it. */
 int object_header_decode(const uint8_t *in, size_t n, struct object_header *);
-/* Is the whole object valid? Errors likewise; the message says where, but not the name. */
+/* Checks a whole object, with the same errors. The message gives the offset but not the object's name. */
 int object_check(const uint8_t *in, size_t n, struct object_header *);
 
 /* ---- names ----------------------------------------------------------------------------------- */
@@ -43,29 +48,29 @@ int object_check(const uint8_t *in, size_t n, struct object_header *);
 struct archive_name {
   char text[160];
 };
-/* "CLUSTER/" and `rest`. */
+/* Returns "CLUSTER/" followed by `rest`. */
 struct archive_name archive_name(const struct hash128 *cluster, const char *rest);
 struct archive_name object_name(const struct object_header *);
-/* Fills cluster, from.lsn and to, and zeroes the rest. False: object_name gives no such name. */
+/* Sets cluster, from.lsn and to, and zeroes the other fields. Returns false if this is not the name of a log object. */
 bool object_name_parse(const char *name, struct object_header *);
-/* Exactly `digits` digits of base 10 or 16 (lower case), then `end`; moves *text behind that. */
+/* Parses exactly `digits` digits in base 10 or 16 (lower case), followed by `end`, and advances *text past them. */
 bool archive_name_number(const char **text, unsigned digits, unsigned base, char end, uint64_t *);
-/* Likewise 32 hex digits. */
+/* The same for a hash of 32 hex digits. */
 bool archive_name_hash(const char **text, char end, struct hash128 *);
 
-/* ---- making one ------------------------------------------------------------------------------ */
+/* ---- building an object ---- */
 
-/* Zero-initialise, and buf_free `bytes` in the end. */
+/* Zero-initialize it, and call buf_free on `bytes` when done. */
 struct object_builder {
-  struct object_header h; /* `to` is behind the last commit */
+  struct object_header h; /* `to` is the position after the last commit */
   struct buf bytes;
 };
 int object_begin(struct object_builder *, const struct hash128 *cluster, const struct wal_pos *from); /* DW_NO_MEMORY */
 static inline bool object_has_commits(const struct object_builder *b) { return b->h.to.lsn > b->h.from.lsn; }
-/* May this block, the next of the log, be added, or does it belong into the next object? */
+/* Whether the next block of the log may be added. If not, it belongs in the next object. */
 bool object_takes(const struct object_builder *, const struct block_header *, size_t close_bytes);
 int object_add(struct object_builder *, const struct block_header *, const uint8_t *block); /* DW_NO_MEMORY */
-/* It has commits. `bytes` is the object from now on. */
+/* Writes the header, after which `bytes` is the complete object. The builder must have commits. */
 void object_finish(struct object_builder *);
 
 #endif

@@ -1,10 +1,10 @@
-/* Reads the archived log along one history. */
+/* See reader.h. */
 #include "replication/archive/log/reader.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define RELOADS 8 /* for one commit: each means that it has been merged once more */
+#define RELOADS 8 /* for one commit; each reload means that its object was merged again */
 
 struct archive_reader {
   struct catalogue *catalogue;
@@ -12,7 +12,7 @@ struct archive_reader {
   size_t span;
   struct wal_pos pos;
   struct buf object;
-  size_t at; /* the block behind `pos`, in the object; its length: another one is needed */
+  size_t at; /* the offset in `object` of the block after `pos`; object.len if the next object is needed */
   uint64_t fetched_bytes;
 };
 
@@ -25,8 +25,8 @@ int archive_fail_lacking(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) 
                      catalogue_fault_word(fault), fault->why, lsn);
   }
   return dw_fail(DW_CORRUPT, "%s: LSN %" PRIu64 " of epoch %" PRIu64 " %s", c->bucket->url, lsn, epoch,
-                 catalogue_removed_in(c, epoch, lsn, lsn) ? "has been removed meanwhile"
-                                                          : "is in no object that can be read");
+                 catalogue_removed_in(c, epoch, lsn, lsn) ? "was removed during the read"
+                                                          : "is not in any readable log object");
 }
 
 int archive_fetch(struct catalogue *c, uint64_t epoch, dw_lsn lsn, struct buf *out) {
@@ -43,7 +43,7 @@ int archive_fetch(struct catalogue *c, uint64_t epoch, dw_lsn lsn, struct buf *o
     reloads++;
   }
   if (gone.text[0] && catalogue_run_of(c, epoch, lsn) == CATALOGUE_NONE && !catalogue_removed_in(c, epoch, lsn, lsn))
-    catalogue_add_fault(c, CATALOGUE_MISSING, gone.text, "it was there a moment ago");
+    catalogue_add_fault(c, CATALOGUE_MISSING, gone.text, "the object was listed, but no longer exists");
   return archive_fail_lacking(c, epoch, lsn);
 }
 
@@ -51,15 +51,15 @@ int archive_reader_open(struct catalogue *c, const struct history *h, const stru
                         struct archive_reader **out) {
   if (!history_has(h, from))
     return dw_fail(DW_DIVERGED,
-                   "%s: the log that leads to LSN %" PRIu64 " there does not go on from LSN %" PRIu64
+                   "%s: the archived log that leads to LSN %" PRIu64 " does not continue from LSN %" PRIu64
                    " of epoch %" PRIu64,
                    c->bucket->url, h->stop_lsn, from->lsn, from->epoch);
   if (!(*out = malloc(sizeof **out))) return dw_fail_nomem(sizeof **out);
-  **out = (struct archive_reader){.catalogue = c, .history = h, .pos = *from};
+  **out = (struct archive_reader){.catalog = c, .history = h, .pos = *from};
   return DW_OK;
 }
 
-/* Finds the reader's boundary in the object that it has fetched. */
+/* Finds the reader's position in the downloaded object. */
 static int seek(struct archive_reader *r) {
   struct object_header h;
   struct block_header b;
@@ -70,15 +70,18 @@ static int seek(struct archive_reader *r) {
     if ((rc = block_header_decode(r->object.data + r->at, &b))) return rc;
     if (b.first_lsn == r->pos.lsn + 1 && hash128_eq(&chain, &r->pos.chain)) return DW_OK;
   }
-  return dw_fail(DW_DIVERGED, "%s/%s is of another history: it does not go on from the chain hash at LSN %" PRIu64,
+  return dw_fail(DW_DIVERGED,
+                 "%s/%s belongs to another timeline: it does not continue from the chain hash at LSN %" PRIu64,
                  r->catalogue->bucket->url, object_name(&h).text, r->pos.lsn);
 }
 
 int archive_reader_next(struct archive_reader *r, struct wal_block **out) {
   const struct history *h = r->history;
   for (; r->span < h->span_count && r->pos.lsn >= h->spans[r->span].last; r->span++)
-    r->at = r->object.len; /* the rest of it is left behind */
-  if (r->span == h->span_count) return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is the last one to be read", h->stop_lsn);
+    r->at = r->object.len; /* the rest of the object is on another timeline */
+  if (r->span == h->span_count)
+    return dw_fail(DW_NOT_FOUND, "the archive reader has already returned LSN %" PRIu64 ", its last commit",
+                   h->stop_lsn);
   int rc = DW_OK;
   if (r->at == r->object.len) {
     rc = archive_fetch(r->catalogue, h->spans[r->span].epoch, r->pos.lsn + 1, &r->object);

@@ -1,10 +1,10 @@
-/* Reads the archived log along one history: verified blocks, each of which continues the one before.
+/* Reads the archived log along one timeline. It returns verified blocks, each of which continues the previous one.
  *
- *   catalogue_load, history_find, archive_reader_open, archive_reader_next until DW_NOT_FOUND, archive_reader_close
+ *   catalog_load, timeline_find, archive_reader_open, archive_reader_next until DW_NOT_FOUND, archive_reader_close
  *
- * An object is checked in full before its first block is given out. Where one has been merged meanwhile, or is
- * damaged, another one that has its commits is taken. One object is in memory at a time. For one thread at a time.
- */
+ * An object is checked completely before its first block is returned. If it is damaged or has been merged, another
+ * object with
+ * the same commits is used. One object is in memory at a time. Use a reader from one thread at a time. */
 #ifndef DW_ARCHIVE_READER_H
 #define DW_ARCHIVE_READER_H
 
@@ -12,23 +12,26 @@
 
 struct archive_reader;
 
-/* Catalogue and history are borrowed until it is closed; the catalogue may be loaded anew by it. DW_DIVERGED: `from` is
- * not on the history (history_has). DW_NO_MEMORY. */
+/* The reader borrows the catalog and the timeline until it is closed, and may reload the catalog. Returns
+ * DW_DIVERGED if `from` is not on the timeline (timeline_has), or DW_NO_MEMORY. */
 int archive_reader_open(struct catalogue *, const struct history *, const struct wal_pos *from, struct archive_reader **);
 
-/* The next block, epoch records included, with a reference for the caller. The last one is that which holds the
- * history's stop_lsn. After an error the call may be repeated.
- * DW_NOT_FOUND: the stop has been reached, and nothing else. DW_CORRUPT: names the object that is damaged or missing.
- * DW_DIVERGED: by its chain hash the boundary is of another history. DW_UNSUPPORTED, DW_NO_MEMORY, the bucket's. */
+/* Returns the next block, which may be an epoch record. The caller owns one reference to it. The last block is the
+ * one that holds the timeline's stop_lsn. The call may be repeated after an error. Returns DW_UNSUPPORTED,
+ * DW_NO_MEMORY, the bucket's errors, or:
+ *   DW_NOT_FOUND  the stop has been reached; it has no other meaning
+ *   DW_CORRUPT    an object is damaged or missing; the message names it
+ *   DW_DIVERGED   the chain hash shows that the position is on another timeline */
 int archive_reader_next(struct archive_reader *, struct wal_block **);
 
-struct wal_pos archive_reader_pos(const struct archive_reader *); /* behind the last block that it gave */
-uint64_t archive_reader_bytes(const struct archive_reader *);     /* of the objects fetched so far */
-void archive_reader_close(struct archive_reader *);               /* NULL is fine */
+struct wal_pos archive_reader_pos(const struct archive_reader *); /* the position after the last returned block */
+uint64_t archive_reader_bytes(const struct archive_reader *);     /* bytes downloaded so far */
+void archive_reader_close(struct archive_reader *);               /* accepts NULL */
 
-/* Replaces `out` with a valid object that holds this commit. Errors as above, but never DW_NOT_FOUND. */
+/* Downloads a valid object that holds this commit into `out`. Has the errors of archive_reader_next, except
+ * DW_NOT_FOUND. */
 int archive_fetch(struct catalogue *, uint64_t epoch, dw_lsn lsn, struct buf *out);
-/* DW_CORRUPT, with the reason why no usable object holds this commit. */
+/* Returns DW_CORRUPT, with a message that says why no usable object holds this commit. */
 int archive_fail_lacking(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
 
 #endif

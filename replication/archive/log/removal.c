@@ -1,4 +1,5 @@
-/* Gives up archived log: the mark, then the objects, then indexes and marks that say nothing any more. */
+/* See removal.h. The marker is written first, then the objects are deleted, then the indexes and markers that are
+ * obsolete. */
 #include "replication/archive/log/removal.h"
 
 #include <assert.h>
@@ -29,7 +30,7 @@ static int sweep_object(void *arg, const struct bucket_entry *entry) {
 static int sweep_indexes(const struct catalogue *c) {
   int rc = DW_OK;
   for (size_t d = 0, from = 0; rc == DW_OK && d < c->day_count; d++) {
-    size_t passed = 0; /* days rise with the objects, as a rule: the search goes on where the last one ended */
+    size_t passed = 0; /* days usually ascend with the objects, so each search starts where the last one ended */
     while (passed < c->object_count && object_day(&c->objects[(from + passed) % c->object_count].h) != c->days[d])
       passed++;
     if (passed < c->object_count)
@@ -40,7 +41,7 @@ static int sweep_indexes(const struct catalogue *c) {
   return rc;
 }
 
-/* One mark for the range and all of its epoch that it touches. */
+/* Writes one marker that covers the range and all adjacent or overlapping markers of the same epoch. */
 static int mark(const struct catalogue *c, struct catalogue_mark range) {
   const struct catalogue_mark asked = range;
   for (size_t i = 0; i < c->removed_count; i++) {

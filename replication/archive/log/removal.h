@@ -1,16 +1,21 @@
-/* Gives up archived log on purpose, so that nobody takes the hole for a gap. */
+/* Removes archived log on purpose, and records the removal so that it is not mistaken for a gap. */
 #ifndef DW_ARCHIVE_REMOVAL_H
 #define DW_ARCHIVE_REMOVAL_H
 
 #include "replication/archive/log/catalog.h"
 
-/* Removes the objects, of all epochs so far, that hold no commit but from `first` to `last`, and the indexes that name
- * nothing else. The object with the newest commit stays in any case: archivers go on from there.
- * A mark is written first, and from then on no catalogue has these objects; so after an error or a crash the same call
- * does the rest. If bucket->write_once is set, it stops at the first locked object and writes the mark afterwards,
- * and a removal notice first.
- * The catalogue has to be whole (from_lsn 0), and is reloaded. *objects and *bytes (may be NULL) grow
- * by what was removed. Errors of the bucket, DW_NO_MEMORY. */
+/* Deletes the objects, of all epochs so far, whose commits all lie in `first` to `last`, and the indexes that list
+ * no other object. The object with the newest commit is always kept, because archivers continue from it.
+ *
+ * A removal marker is written first, and hides these objects from every catalog. After an error or a crash, the same
+ * call
+ * finishes the work. If bucket->write_once is set, it writes a removal notice first, stops at the first locked
+ * object, and
+ * writes the marker last.
+ *
+ * The catalog must be complete (from_lsn 0), and is reloaded. Adds what was deleted to *objects and *bytes, which
+ * may be NULL.
+ * Returns DW_NO_MEMORY or the bucket's errors. */
 int archive_remove_log(struct catalogue *, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes);
 
 /* Lists the removal notices, CLUSTER/unfinished/removal-FIRST-LAST-EPOCH: empty objects that say that retention has begun

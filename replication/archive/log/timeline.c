@@ -1,4 +1,4 @@
-/* Finds the history that leads to a target. Runs form trees by their parents; a history is a path in one. */
+/* See timeline.h. Runs form trees through their parents, and a timeline is a path in one tree. */
 #include "replication/archive/log/timeline.h"
 
 #include <inttypes.h>
@@ -7,14 +7,14 @@
 #include "replication/archive/log/reader.h"
 #include "wal/base/rfc3339.h"
 
-/* Works on a copy of the runs, for reading may load the catalogue anew. */
+/* The search uses a copy of the runs, because reading an object may reload the catalog. */
 struct search {
   struct catalogue *catalogue;
   struct history_target target;
   uint64_t until_ns;
   struct catalogue_run *runs;
   size_t count;
-  dw_lsn *taken; /* of each run the history has the commits up to here; 0: none */
+  dw_lsn *taken; /* for each run, the last LSN that is on the timeline; 0 if none is */
   struct history *out;
 };
 
@@ -25,7 +25,8 @@ void history_free(struct history *h) {
   *h = (struct history){0};
 }
 
-/* Moves *stop over the commits of one object that are neither behind `limit` nor too late. *ended: one was. */
+/* Advances *stop over the commits of one object that are within `limit` and the target time. Sets *ended at the
+ * first commit that is not. */
 static int stop_in_object(const struct search *s, dw_lsn limit, struct history_choice *stop, bool *ended) {
   struct buf object = {0};
   struct block_header b;
@@ -42,7 +43,8 @@ static int stop_in_object(const struct search *s, dw_lsn limit, struct history_c
   return rc;
 }
 
-/* The last commit of a run that is neither behind `limit` nor too late; its first one is neither. */
+/* Finds the last commit of a run that is within `limit` and the target time. The run's first commit must be within
+ * both. */
 static int stop_in_run(const struct search *s, size_t i, dw_lsn limit, struct history_choice *stop) {
   const struct catalogue_run *run = &s->runs[i];
   const struct catalogue *c = s->catalogue;
@@ -65,7 +67,7 @@ static struct history_span span_of(const struct catalogue_run *run, dw_lsn last)
   return (struct history_span){run->to.epoch, run->from, last};
 }
 
-/* The history ends in run i. */
+/* Builds the timeline that ends in run i. */
 static void take_path(struct search *s, size_t i, const struct history_choice *stop) {
   struct history *h = s->out;
   h->stop_lsn = stop->lsn;
@@ -77,7 +79,7 @@ static void take_path(struct search *s, size_t i, const struct history_choice *s
     if (s->taken[i]) h->spans[h->span_count++] = span_of(&s->runs[i], s->taken[i]);
 }
 
-/* A parent stands before its children. */
+/* Collects the commits that are on other timelines. A parent run precedes its children. */
 static void name_left(const struct search *s) {
   struct history *h = s->out;
   for (size_t i = 0; i < s->count; i++) {
@@ -92,8 +94,8 @@ static void name_left(const struct search *s) {
 static int several_fit(const struct search *s) {
   const struct history_choice *c = s->out->choices;
   return dw_fail(DW_CONFLICT,
-                 "%zu histories fit: that of epoch %" PRIu64 " stops at LSN %" PRIu64 " of %s, that of epoch %" PRIu64
-                 " at LSN %" PRIu64 " of %s",
+                 "%zu timelines match the recovery target: epoch %" PRIu64 " stops at LSN %" PRIu64
+                 " (%s), and epoch %" PRIu64 " stops at LSN %" PRIu64 " (%s)",
                  s->out->choice_count, c[0].epoch, c[0].lsn, moment_text(c[0].ns).text, c[1].epoch, c[1].lsn,
                  moment_text(c[1].ns).text);
 }
@@ -113,12 +115,12 @@ static int lsn_not_there(const struct search *s) {
     if (run->from.lsn >= lsn && run->from.lsn < behind) behind = run->from.lsn;
   }
   if (s->target.epoch)
-    return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is not archived in the history of epoch %" PRIu64, lsn,
+    return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is not archived on the timeline of epoch %" PRIu64, lsn,
                    s->target.epoch);
   if (behind == UINT64_MAX)
-    return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is not archived: the log there ends with LSN %" PRIu64, lsn, before);
+    return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is not archived: the archived log ends at LSN %" PRIu64, lsn, before);
   return dw_fail(DW_NOT_FOUND, "LSN %" PRIu64 " is not archived: the log from LSN %" PRIu64 " to %" PRIu64 " %s", lsn,
-                 before + 1, behind, catalogue_removed(s->catalogue, lsn, lsn) ? "has been removed" : "is not there");
+                 before + 1, behind, catalogue_removed(s->catalogue, lsn, lsn) ? "has been removed" : "is missing");
 }
 
 static int find_lsn(struct search *s) {
@@ -146,16 +148,16 @@ static int time_not_there(const struct search *s, const struct catalogue_run *be
                           const struct catalogue_run *behind) {
   if (!behind) return dw_fail(DW_NOT_FOUND, "no commit of epoch %" PRIu64 " is archived", s->target.epoch);
   if (!before)
-    return dw_fail(DW_NOT_FOUND, "%s is before the first archived commit, LSN %" PRIu64 " of %s",
+    return dw_fail(DW_NOT_FOUND, "%s is before the first archived commit, LSN %" PRIu64 " (%s)",
                    moment_text(s->until_ns).text, behind->from.lsn + 1, moment_text(behind->first_ns).text);
   return dw_fail(
-      DW_NOT_FOUND, "%s cannot be restored: the log between LSN %" PRIu64 " of %s and LSN %" PRIu64 " of %s %s",
+      DW_NOT_FOUND, "%s cannot be restored: the log between LSN %" PRIu64 " (%s) and LSN %" PRIu64 " (%s) %s",
       moment_text(s->until_ns).text, before->to.lsn, moment_text(before->last_ns).text, behind->from.lsn + 1,
       moment_text(behind->first_ns).text,
       catalogue_removed(s->catalogue, behind->from.lsn, behind->from.lsn) ? "has been removed" : "is not archived");
 }
 
-/* Adds the other histories that have a later commit than the one that is taken. */
+/* Adds the other timelines that have a later commit than the chosen one. */
 static int find_rivals(struct search *s) {
   struct history *h = s->out;
   for (size_t i = s->count; i-- > 0;) {
@@ -180,7 +182,7 @@ static int find_time(struct search *s) {
     dw_lsn limit = s->runs[i].to.lsn;
     for (; s->runs[i].first_ns > s->until_ns && s->runs[i].parent != CATALOGUE_NONE; i = s->runs[i].parent)
       limit = s->runs[i].from.lsn;
-    if (s->runs[i].first_ns > s->until_ns) { /* all of this tree is too late */
+    if (s->runs[i].first_ns > s->until_ns) { /* this whole tree is after the target time */
       behind_gap = &s->runs[i];
       continue;
     }

@@ -1,17 +1,18 @@
-/* Which commits of an archive lead to an LSN, a time, or its end?
+/* Finds the archived commits that lead to an LSN, to a time, or to the end of the archive.
  *
- * After a failover the archive may hold commits that the cluster has dropped: the old primary had committed them
- * (async, or degraded), and its successor never got them.
+ * After a failover, the archive may hold commits that the cluster has dropped: the old primary committed them
+ * (asynchronously,
+ * or in degraded mode), and the new primary never received them.
  *
- *   epoch 1   | 1 .. 99 | 100 .. 105 .. 110 |           106 to 110 of epoch 1 are left behind
+ *   epoch 1   | 1 .. 99 | 100 .. 105 .. 110 |           106 to 110 of epoch 1 are abandoned
  *   epoch 2                        \ | 106 .. 120 |
  *
- * The history that counts is that of the highest epoch, as in the cluster. Another one fits as well, and the caller has
- * to choose, if it has the LSN that is asked for, too, or if up to the time that is asked for (or at all) it has a
- * later commit: clients have seen that one then.
+ * As in the cluster, the timeline with the highest epoch wins. The caller must choose if another timeline also has
+ * the target
+ * LSN, or has a later commit up to the target time (or at all, without a target), because clients have seen that
+ * commit.
  *
- * Find the history first, then a base that stands on it: a base may itself have been left behind.
- */
+ * Find the timeline first and then a base backup on it, because a base backup may be on an abandoned timeline too. */
 #ifndef DW_ARCHIVE_HISTORY_H
 #define DW_ARCHIVE_HISTORY_H
 
@@ -19,8 +20,8 @@
 
 struct history_target {
   enum { HISTORY_TO_END, HISTORY_TO_LSN, HISTORY_TO_TIME } kind;
-  uint64_t value; /* the LSN; or ns since the Unix epoch: commits up to and with that time */
-  uint64_t epoch; /* the history that ends in this epoch, as one of `choices`; 0: the one that fits */
+  uint64_t value; /* an LSN, or a time in ns since the Unix epoch; inclusive */
+  uint64_t epoch; /* selects the timeline that ends in this epoch, as listed in `choices`; 0 selects the only match */
 };
 
 /* Commits from.lsn + 1 to `last`, all of `epoch`. */
@@ -31,37 +32,40 @@ struct history_span {
 };
 
 struct history_choice {
-  uint64_t epoch; /* for history_target */
-  dw_lsn lsn;     /* where it would stop, and the time of that commit */
+  uint64_t epoch; /* the value for timeline_target.epoch */
+  dw_lsn lsn;     /* the last commit of this choice, and its time */
   uint64_t ns;
 };
 
 struct history {
-  struct history_span *spans; /* oldest first, each continues the one before: from the last gap to the target */
+  struct history_span *spans; /* contiguous and oldest first, from the last gap to the target */
   size_t span_count;
-  dw_lsn stop_lsn; /* the last commit, its epoch and its time. With HISTORY_TO_LSN it may stand inside a block */
+  dw_lsn stop_lsn; /* the last commit, its epoch and its time; with TIMELINE_TO_LSN it may be inside a block */
   uint64_t stop_epoch, stop_ns;
-  bool open_end; /* the archive has nothing behind it: later commits up to a time that was asked for may be missing */
-  struct history_span *left; /* archived commits of other histories that part before the stop. Of `from` the LSN counts */
+  bool open_end; /* the archive has no later commit, so commits up to the target time may be missing */
+  struct history_span *left; /* commits of other timelines that diverge before the stop; only the LSN of `from` is valid */
   size_t left_count;
-  struct history_choice *choices; /* with DW_CONFLICT: the highest epoch's first */
+  struct history_choice *choices; /* set with DW_CONFLICT; highest epoch first */
   size_t choice_count;
 };
 
-/* Reads the object in which the target lies, and may load the catalogue anew. Free the history whatever is returned.
- * DW_CONFLICT: several fit, see `choices`. DW_NOT_FOUND: the target lies in a gap, before or (an LSN) behind all that is
- * archived; the message says what can be had. Errors of archive_reader_next. */
+/* Finds the timeline. Reads the object that contains the target, and may reload the catalog. The caller frees the
+ * timeline even after an error. Returns the errors of archive_reader_next, or:
+ *   DW_CONFLICT   several timelines match; see `choices`
+ *   DW_NOT_FOUND  the target is in a gap, before the archived log, or (for an LSN) after it; the message says what
+ * is archived */
 int history_find(struct catalogue *, const struct history_target *, struct history *);
 void history_free(struct history *);
 
-/* Does the boundary lie on it, not behind its stop? By LSN and epoch: the chain is compared by who reads. */
+/* Whether the position is on the timeline and not after its stop. Compares only LSN and epoch; the reader checks the
+ * chain hash. */
 bool history_has(const struct history *, const struct wal_pos *);
-/* What reading from there to the stop would fetch. DW_CORRUPT: the message names the first object that is missing or
- * known to be damaged. */
+/* Counts the objects and bytes that reading from `from` to the stop would download. Returns DW_CORRUPT with the name
+ * of the first object that is missing or known to be damaged. */
 int history_cost(const struct catalogue *, const struct history *, const struct wal_pos *from, uint64_t *objects,
                  uint64_t *bytes);
-/* Probes the cold objects that reading from there would fetch, `probes` of them at most, so that history_cost knows which
- * are unreadable. Stops at the first commit that no readable object holds. Errors of the bucket. */
+/* Probes at most `probes` of the cold objects that reading from `from` would download, so that timeline_cost knows
+ * which are unreadable. Stops at the first commit that no readable object holds. Returns the bucket's errors. */
 int history_probe(struct catalogue *, const struct history *, const struct wal_pos *from, size_t probes);
 
 #endif

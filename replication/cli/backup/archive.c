@@ -14,7 +14,7 @@
 
 #define COMMAND "archive verify"
 
-/* Others may keep things beside the clusters' folders: that is said, and is no fault. */
+/* Other programs may store objects next to the clusters' directories. These get a note, but are not a problem. */
 static int see_stranger(void *arg, const struct bucket_entry *entry) {
   struct hash128 cluster;
   char name[200];
@@ -23,14 +23,14 @@ static int see_stranger(void *arg, const struct bucket_entry *entry) {
   at = entry->name;
   if (archive_name_hash(&at, '.', &cluster) && strcmp(entry->name, loss_record_name(&cluster).text) == 0) return DW_OK;
   text_clean(name, sizeof name, entry->name);
-  printf("note: %s/%s is foreign: it is of no cluster, and is passed over\n", (const char *)arg, name);
+  printf("note: %s/%s is foreign: it belongs to no cluster and is ignored\n", (const char *)arg, name);
   return DW_OK;
 }
 
 static void show(const struct hash128 *cluster, const struct verify_options *o, const struct verify_report *r) {
   printf("cluster %s\n", use_hash(cluster).text);
   if (r->last_lsn)
-    printf("log: LSN %" PRIu64 " of %s to LSN %" PRIu64 " of %s, %" PRIu64 " objects, %s%s\n", r->first_lsn,
+    printf("log: LSN %" PRIu64 " (%s) to LSN %" PRIu64 " (%s), %" PRIu64 " objects, %s%s\n", r->first_lsn,
            moment_text(r->first_ns).text, r->last_lsn, moment_text(r->last_ns).text, r->objects,
            use_size(r->bytes).text, r->removed_ranges ? "; parts were removed by --keep" : "");
   else
@@ -39,13 +39,13 @@ static void show(const struct hash128 *cluster, const struct verify_options *o, 
   if (r->lines.len) fwrite(r->lines.data, 1, r->lines.len, stdout);
   if (r->problems) {
     printf("NOT SOUND: %" PRIu64 " problem%s%s\n", r->problems, r->problems == 1 ? "" : "s",
-           r->problems > VERIFY_PROBLEMS_NAMED ? ", not all of them named" : "");
+           r->problems > VERIFY_PROBLEMS_NAMED ? ", not all of them listed" : "");
     return;
   }
   printf("sound");
   if (o->from_lsn) printf(" from LSN %" PRIu64 " on", o->from_lsn);
-  printf(": the chain has no hole; %s\n",
-         o->all_bytes ? "every byte was read" : "what objects hold is read by --all-bytes");
+  printf(": the archived log has no hole; %s\n",
+         o->all_bytes ? "every byte was read" : "add --all-bytes to check the contents of the objects too");
 }
 
 static int verify(int argc, char **argv) {
@@ -59,13 +59,14 @@ static int verify(int argc, char **argv) {
   if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
     return EXIT_CONFIG;
   if (from && !parse_number(from, 0, UINT64_MAX, &o.from_lsn))
-    return cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn takes a number");
+    return cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn must be a number");
   int code = use_open(&u, COMMAND, url), rc = DW_OK;
   if (code == EXIT_OK && !only && (rc = bucket_list_folders(u.bucket, "", see_stranger, u.bucket->url)))
     code = use_fail(&u, rc);
   if (code == EXIT_OK) code = use_clusters(&u, only, clusters, &n);
   if (code == EXIT_OK && from && n > 1)
-    code = cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn is about one cluster: name it with --cluster");
+    code = cli_fail(COMMAND, EXIT_CONFIG,
+                    "--from-lsn applies to one cluster, but the archive has several: choose one with --cluster");
   bool sound = true;
   for (size_t i = 0; code == EXIT_OK && i < n; i++) {
     struct verify_report report;

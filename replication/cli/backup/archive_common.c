@@ -14,7 +14,7 @@
 #include "replication/server/process/dir_owner.h"
 #include "replication/util/text.h"
 
-#define PLAIN_NS 5000000000ull /* between two lines of progress, where no terminal is */
+#define PLAIN_NS 5000000000ull /* interval between progress lines if stderr is not a terminal */
 
 static uint64_t mono_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
@@ -59,7 +59,7 @@ int use_for_writing(struct archive_use *u) {
 
 static int waiting(void *arg, const char *notice) {
   if (notice) use_say(arg, notice);
-  return interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted while waiting for the store") : DW_OK;
+  return interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted while waiting for the S3 store") : DW_OK;
 }
 
 void use_wait_for_outages(struct archive_use *u) {
@@ -122,7 +122,7 @@ int use_clusters(struct archive_use *u, const char *prefix, struct hash128 out[U
   for (size_t i = 0; i < all; i++)
     if (!prefix || strncmp(use_hash(&out[i]).text, prefix, strlen(prefix)) == 0) out[(*count)++] = out[i];
   if (*count) return EXIT_OK;
-  return cli_fail(u->command, EXIT_RUNTIME, "%s holds nothing of %s%.40s", u->bucket->url,
+  return cli_fail(u->command, EXIT_RUNTIME, "%s holds no data of %s%.40s", u->bucket->url,
                   prefix ? "cluster " : "any cluster", prefix ? prefix : "");
 }
 
@@ -134,7 +134,8 @@ int use_cluster(struct archive_use *u, const char *prefix, struct hash128 *out) 
   *out = all[0];
   if (count == 1) return EXIT_OK;
   for (size_t i = 0; i < count; i++) fprintf(stderr, "  --cluster %s\n", use_hash(&all[i]).text);
-  return cli_fail(u->command, EXIT_CONFIG, "%s holds %zu clusters: name one. `dabbawal backups` shows what each has",
+  return cli_fail(u->command, EXIT_CONFIG,
+                  "%s holds %zu clusters: choose one with --cluster. `dabbawal backups` shows the backups of each",
                   u->bucket->url, count);
 }
 
@@ -154,13 +155,13 @@ int use_keep(struct archive_use *u, const struct hash128 *cluster, const struct 
 char *use_temporary(const char *parent) {
   char *path = NULL;
   if (!parent) parent = getenv("TMPDIR");
-  if (!parent || !*parent) parent = "/var/tmp"; /* /tmp may be memory */
+  if (!parent || !*parent) parent = "/var/tmp"; /* /tmp may be in memory */
   if (asprintf(&path, "%s/dabbawal-restore-XXXXXX", parent) < 0) {
     dw_fail_nomem(strlen(parent));
     return NULL;
   }
   if (mkdtemp(path)) return path;
-  dw_fail_errno(errno, "a temporary directory in %s", parent);
+  dw_fail_errno(errno, "cannot create a temporary directory in %s", parent);
   free(path);
   return NULL;
 }

@@ -12,12 +12,12 @@ typedef unsigned long long ull;
 
 void print_removed(const struct bucket *bucket, const struct keep_report *r, bool dry_run) {
   if (bucket->keeps_versions && r->base_bytes + r->log_bytes)
-    printf("removed: %llu bases, %llu objects of log; no space was freed: the bucket keeps their %s as old versions "
-           "until a lifecycle rule expires them (docs/operations/backup/s3-buckets.md)\n",
+    printf("removed: %llu base backups, %llu log objects; no space was freed: the bucket keeps their %s as old "
+           "versions until a lifecycle rule expires them (docs/operations/backup/s3-buckets.md)\n",
            (ull)r->bases, (ull)r->log_objects, use_size(r->base_bytes + r->log_bytes).text);
   else
-    printf("%s: %llu bases (%s), %llu objects of log (%s)\n", dry_run ? "would be removed" : "removed", (ull)r->bases,
-           use_size(r->base_bytes).text, (ull)r->log_objects, use_size(r->log_bytes).text);
+    printf("%s: %llu base backups (%s), %llu log objects (%s)\n", dry_run ? "would be removed" : "removed",
+           (ull)r->bases, use_size(r->base_bytes).text, (ull)r->log_objects, use_size(r->log_bytes).text);
   if (r->locked)
     printf("still locked: the bucket refused to delete %llu objects. They and the data that goes with them stay until "
            "a run after their locks expire\n",

@@ -22,7 +22,7 @@ struct remote {
   const char *address;
   struct resp_client *client;
   struct hash128 cluster;
-  char url[BUCKET_URL_MAX + 1]; /* where it archives; "": nowhere */
+  char url[BUCKET_URL_MAX + 1]; /* the node's archive URL, or "" */
   struct buf *answer;
   bool answered;
 };
@@ -30,7 +30,7 @@ struct remote {
 static int take_answer(void *arg, const struct resp_reader *reply) {
   struct remote *r = arg;
   const int n = reply->text.len < 300 ? (int)reply->text.len : 300;
-  if (!r->answer || r->answered) return dw_fail(DW_IO, "%s answers what it was not asked", r->address);
+  if (!r->answer || r->answered) return dw_fail(DW_IO, "%s sent an unexpected reply", r->address);
   r->answered = true;
   r->answer->len = 0;
   if (reply->kind == '-') return dw_fail(DW_IO, "%s: %.*s", r->address, n, n ? (const char *)reply->text.data : "");
@@ -66,7 +66,7 @@ static int remote_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos)
   const size_t url_at = sizeof cluster->b + WAL_POS_BYTES;
   int rc = ask(r, "WHERE", NULL, ANSWER_MS, NULL, NULL, &answer);
   if (rc == DW_OK && (answer.len <= url_at || !memchr(answer.data + url_at, 0, answer.len - url_at)))
-    rc = dw_fail(DW_IO, "%s does not say where it stands", r->address);
+    rc = dw_fail(DW_IO, "%s sent a reply to DW.BACKUP WHERE that has no valid log position", r->address);
   if (rc == DW_OK) {
     memcpy(cluster->b, answer.data, sizeof cluster->b);
     *pos = wal_pos_get(answer.data + sizeof cluster->b);
@@ -82,7 +82,7 @@ static int remote_begin(void *ctx, int (*go_on)(void *), void *arg, struct base 
   struct buf answer = {0};
   int rc = ask(r, "BEGIN", NULL, BEGIN_MS, go_on, arg, &answer);
   if (rc == DW_OK && (rc = base_decode(answer.data, answer.len, out)))
-    dw_fail_prefix(rc, "the manifest that %s has sent", r->address);
+    dw_fail_prefix(rc, "cannot read the backup manifest that %s sent", r->address);
   buf_free(&answer);
   return rc;
 }
@@ -96,13 +96,14 @@ static int remote_read(void *ctx, uint32_t piece, struct buf *out) {
 static void say_result(struct archive_use *u, const dw_backup_result *r) {
   const uint64_t took_ms = use_end_progress(u);
   if (!r->made) {
-    printf("no new base is needed: that of LSN %llu and the archived log restore this node, with about %s of replay\n",
+    printf("no new base backup is needed: the one of LSN %llu and the archived log restore this node, with about %s of "
+           "replay\n",
            (ull)r->lsn, use_duration(r->replay_ms).text);
     return;
   }
-  printf("base of LSN %llu, %s, is in %s after %s", (ull)r->lsn, use_size(r->bytes).text, u->bucket->url,
+  printf("base backup of LSN %llu (%s) written to %s in %s", (ull)r->lsn, use_size(r->bytes).text, u->bucket->url,
          use_duration(took_ms).text);
-  if (r->sent_bytes < r->bytes) printf("; %s were there already", use_size(r->bytes - r->sent_bytes).text);
+  if (r->sent_bytes < r->bytes) printf("; %s had already been uploaded", use_size(r->bytes - r->sent_bytes).text);
   putchar('\n');
 }
 
@@ -114,10 +115,11 @@ static int back_up(struct archive_use *u, const char *address, const dw_backup_o
   struct wal_pos pos;
   dw_backup_result result;
   int rc = resp_client_open(address, ANSWER_MS, BASE_MAX_BYTES, take_answer, &r, &r.client);
-  if (rc == DW_OK) rc = remote_where(&r, &r.cluster, &pos); /* before anything is made at the URL */
+  if (rc == DW_OK) rc = remote_where(&r, &r.cluster, &pos); /* before anything is created at the URL */
   if (rc == DW_OK) rc = backup_begin_archive(u->bucket, r.url);
   if (rc == DW_OK) rc = backup_from(env_posix(), u->bucket, &source, opt, &result);
-  if (rc == DW_OK && result.made) (void)ask(&r, "END", NULL, ANSWER_MS, NULL, NULL, &answer); /* or as it closes */
+  /* closing the connection ends it too */
+  if (rc == DW_OK && result.made) (void)ask(&r, "END", NULL, ANSWER_MS, NULL, NULL, &answer);
   resp_client_close(r.client);
   buf_free(&answer);
   if (rc) return use_fail(u, rc);
@@ -136,10 +138,11 @@ int cli_backup(int argc, char **argv) {
   if (!cli_arguments("backup", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
     return EXIT_CONFIG;
   if (rate && !parse_size(rate, &opt.bytes_per_s))
-    return cli_fail("backup", EXIT_CONFIG, "--rate '%.60s': it takes bytes for each second, as in 50MiB", rate);
+    return cli_fail("backup", EXIT_CONFIG, "--rate '%.60s': expected bytes per second, such as 50MiB", rate);
   if (max_replay && !parse_duration_ms(max_replay, &opt.max_replay_ms))
     return cli_fail("backup", EXIT_CONFIG,
-                    "--max-replay '%.60s': it takes a time, as in 10m; 0 makes a base in any case", max_replay);
+                    "--max-replay '%.60s': expected a duration such as 10m, or 0 to always make a base backup",
+                    max_replay);
   if (use_keep_rule("backup", keep, &rule)) return EXIT_CONFIG;
   char *address = cli_node(from);
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());

@@ -1,4 +1,4 @@
-/* dabbawal backups: the bases of an archive, the times that each allows, and those that none does. */
+/* dabbawal backups: lists the base backups of an archive, and the times that can and cannot be restored. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,7 +11,7 @@
 
 typedef unsigned long long ull;
 
-/* What one base allows. */
+/* The range that can be restored from one base backup. */
 struct window {
   dw_lsn from, to;
   uint64_t from_ns, to_ns;
@@ -31,9 +31,9 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
   if (rc || (!reach.lsn && !s->count && reach_has_genesis(&s->catalogue))) return rc; /* its first object is unusable */
   s->windows[s->count++] = (struct window){pos->lsn, reach.lsn, from_ns, reach.ns > from_ns ? reach.ns : from_ns};
   if (reach.lsn == pos->lsn)
-    printf("    allows %s alone: no log goes on from it\n", moment_text(from_ns).text);
+    printf("    restores only %s: no archived log follows this backup\n", moment_text(from_ns).text);
   else
-    printf("    allows %s to %s, up to LSN %llu: %s of log, about %s of replay\n", moment_text(from_ns).text,
+    printf("    restores %s to %s, up to LSN %llu: %s of log, about %s of replay\n", moment_text(from_ns).text,
            moment_text(s->windows[s->count - 1].to_ns).text, (ull)reach.lsn, use_size(reach.bytes).text,
            use_duration(reach_replay_ms(reach.lsn - pos->lsn, reach.bytes)).text);
   return DW_OK;
@@ -42,9 +42,9 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
 static int show_base(struct shown *s, const struct base_info *b) {
   const int rc = bases_check_usable(s->use->bucket, b, NULL);
   if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
-  printf("  base of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn, (ull)b->pos.epoch,
-         use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
-  if (rc) printf("    allows nothing: %s\n", dw_last_error());
+  printf("  base backup of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn,
+         (ull)b->pos.epoch, use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
+  if (rc) printf("    cannot be restored: %s\n", dw_last_error());
   return rc ? DW_OK : add_window(s, &b->pos, b->time_ns);
 }
 
@@ -56,25 +56,25 @@ static int by_time(const void *a, const void *b) {
 static void show_holes(struct shown *s) {
   const struct catalogue *c = &s->catalogue;
   if (!s->count) {
-    printf("  nothing can be restored: there is no base. `dabbawal backup` makes one\n");
+    printf("  nothing can be restored: there is no usable base backup. Make one with `dabbawal backup`\n");
     return;
   }
   qsort(s->windows, s->count, sizeof *s->windows, by_time);
   struct window had = s->windows[0];
-  printf("  can't be had: before %s\n", moment_text(had.from_ns).text);
+  printf("  not restorable: before %s\n", moment_text(had.from_ns).text);
   for (const struct window *w = s->windows + 1; w < s->windows + s->count; w++) {
     if (w->from_ns > had.to_ns && w->from > had.to)
-      printf("  can't be had: between %s and %s (LSN %llu and %llu)%s\n", moment_text(had.to_ns).text,
+      printf("  not restorable: between %s and %s (LSN %llu and %llu)%s\n", moment_text(had.to_ns).text,
              moment_text(w->from_ns).text, (ull)had.to, (ull)w->from,
              catalogue_removed(c, had.to + 1, had.to + 1) ? ", removed by --keep" : "");
     if (w->to_ns >= had.to_ns) had = *w;
   }
   const struct catalogue_run *newest = c->run_count ? &c->runs[c->run_count - 1] : NULL;
   if (newest && newest->last_ns > had.to_ns && newest->to.lsn != had.to)
-    printf("  can't be had: after %s (LSN %llu), though the log reaches LSN %llu: it takes a new base\n",
+    printf("  not restorable: after %s (LSN %llu), although the log reaches LSN %llu. Make a new base backup\n",
            moment_text(had.to_ns).text, (ull)had.to, (ull)newest->to.lsn);
   else
-    printf("  newest: LSN %llu of %s\n", (ull)had.to, moment_text(had.to_ns).text);
+    printf("  newest: LSN %llu (%s)\n", (ull)had.to, moment_text(had.to_ns).text);
 }
 
 static int show_all(struct shown *s) {
@@ -82,11 +82,12 @@ static int show_all(struct shown *s) {
   int rc = DW_OK;
   for (size_t i = 0; i < c->run_count && !s->count; i++) {
     if (c->runs[i].from.lsn) continue;
-    printf("  the log begins with the cluster, and needs no base\n");
+    printf("  the archived log starts with the cluster's first commit, so it needs no base backup\n");
     if ((rc = add_window(s, &c->runs[i].from, c->runs[i].first_ns))) return rc;
   }
   for (size_t i = 0; rc == DW_OK && i < s->bases.count; i++) rc = show_base(s, &s->bases.all[i]);
-  for (size_t i = 0; i < c->fault_count; i++) printf("  can't be used: %s: %s\n", c->faults[i].name, c->faults[i].why);
+  for (size_t i = 0; i < c->fault_count; i++)
+    printf("  unusable object: %s: %s\n", c->faults[i].name, c->faults[i].why);
   if (rc == DW_OK) show_holes(s);
   return rc;
 }

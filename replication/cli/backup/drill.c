@@ -1,4 +1,5 @@
-/* dabbawal archive drill: restores the newest state into a temporary directory, as on the day on which it is needed. */
+/* dabbawal archive drill: a restore test. It restores the newest state into a temporary directory and checks the
+ * result. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -18,10 +19,10 @@ typedef unsigned long long ull;
 struct drill {
   struct restore_report report;
   uint64_t took_ms, records;
-  struct hash128 checksum; /* of the result */
+  struct hash128 checksum; /* of the restored data */
 };
 
-/* Through an engine, as a user would read it. */
+/* Reads the restored directory through an engine, as a user would. */
 static int read_result(const char *dir, struct drill *d) {
   const struct restore_report *r = &d->report;
   dw_engine *e = NULL;
@@ -32,8 +33,10 @@ static int read_result(const char *dir, struct drill *d) {
   (void)dw_close(e);
   if (rc) return dw_fail_again(rc, &why);
   if (lsn != r->lsn || (r->base.name.text[0] && lsn == r->base.pos.lsn && !hash128_eq(&d->checksum, &r->checksum)))
-    return dw_fail(DW_CORRUPT, "the restored directory shows LSN %llu with checksum %s, which is not what was restored",
-                   (ull)lsn, use_hash(&d->checksum).text);
+    return dw_fail(
+        DW_CORRUPT,
+        "the restored directory has LSN %llu and checksum %s, which does not match what the restore reported", (ull)lsn,
+        use_hash(&d->checksum).text);
   return DW_OK;
 }
 
@@ -52,15 +55,16 @@ static int rehearse(struct archive_use *u, const struct restore_options *opt, co
 static void say_passed(const struct drill *d) {
   const struct restore_report *r = &d->report;
   if (r->base.name.text[0])
-    printf("base of LSN %llu: %llu records with checksum %s, as the backup noted\n", (ull)r->base.pos.lsn,
+    printf("base backup of LSN %llu: %llu records with checksum %s, which matches its manifest\n", (ull)r->base.pos.lsn,
            (ull)r->base.records, use_hash(&r->checksum).text);
   else
-    printf("no base, so no checksum to compare with: the log was replayed from the cluster's beginning\n");
-  printf("drill passed: LSN %llu of %s, %llu records with checksum %s, restored in %s\n", (ull)r->lsn,
+    printf("no base backup was used, so there is no checksum to compare: the log was replayed from the cluster's first "
+           "commit\n");
+  printf("drill passed: LSN %llu (%s), %llu records with checksum %s, restored in %s\n", (ull)r->lsn,
          moment_text(r->time_ns).text, (ull)d->records, use_hash(&d->checksum).text, use_duration(d->took_ms).text);
 }
 
-/* `failure`: what has become of it, or NULL. */
+/* Writes the audit record. `failure` is the error message, or NULL if the test passed. */
 static int record(const char *data_dir, const char *url, const struct drill *d, const char *failure) {
   char what[BUCKET_URL_MAX + 200];
   if (failure)
@@ -70,7 +74,7 @@ static int record(const char *data_dir, const char *url, const struct drill *d, 
              (ull)d->report.lsn, (ull)d->records, use_hash(&d->checksum).text, url);
   const struct audit_event event = {.kind = AUDIT_ACTION, .event = "drill", .via = "cli", .what = what, .why = failure};
   if (audit_append(data_dir, &event) == DW_OK) return EXIT_OK;
-  return cli_fail(COMMAND, EXIT_RUNTIME, "the drill is not in the audit log: %s", dw_last_error());
+  return cli_fail(COMMAND, EXIT_RUNTIME, "cannot record the restore test in the audit log: %s", dw_last_error());
 }
 
 int cli_archive_drill(int argc, char **argv) {
@@ -91,7 +95,7 @@ int cli_archive_drill(int argc, char **argv) {
   if (code) return code;
   use_wait_for_outages(&u);
   const struct use_words own = use_hash(&node.cluster_id);
-  struct dw_message why = {"the archive can't be read, or holds not one cluster to try"};
+  struct dw_message why = {"the archive cannot be read, or does not hold exactly one matching cluster"};
   code = use_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
   if (code == EXIT_OK) {
     const int rc = rehearse(&u, &opt, temporary, &d);
@@ -99,7 +103,8 @@ int cli_archive_drill(int argc, char **argv) {
     if (rc) code = use_fail(&u, rc);
   }
   if (code == EXIT_OK) say_passed(&d);
-  if (code == EXIT_OK && !data_dir) printf("it is in no audit log: --data DIR names the node whose log gets it\n");
+  if (code == EXIT_OK && !data_dir)
+    printf("the restore test was not recorded in an audit log; add --data DIR to record it in that node's log\n");
   const int recorded = data_dir ? record(data_dir, u.bucket->url, &d, code ? why.text : NULL) : EXIT_OK;
   use_close(&u);
   return code ? code : recorded;

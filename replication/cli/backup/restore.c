@@ -1,4 +1,4 @@
-/* dabbawal restore, and dabbawal go-on, which ends the standing of a restored cluster's time. */
+/* dabbawal restore, and dabbawal go-on, which resumes key expiry in a restored cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -22,38 +22,39 @@ static int take_target(const char *to_time, const char *to_lsn, const char *epoc
   if (to_time && moment_parse(to_time, &t->value))
     return cli_fail("restore", EXIT_CONFIG, "--to-time: %s", dw_last_error());
   if (to_lsn && !parse_number(to_lsn, 1, INT64_MAX, &t->value))
-    return cli_fail("restore", EXIT_CONFIG, "--to-lsn '%.60s': it takes the LSN of a commit, from 1 on", to_lsn);
+    return cli_fail("restore", EXIT_CONFIG, "--to-lsn '%.60s': expected the LSN of a commit, 1 or higher", to_lsn);
   if (epoch && !parse_number(epoch, 1, UINT64_MAX, &t->epoch))
-    return cli_fail("restore", EXIT_CONFIG, "--epoch '%.60s': it takes the number of an epoch", epoch);
+    return cli_fail("restore", EXIT_CONFIG, "--epoch '%.60s': expected an epoch number, 1 or higher", epoch);
   return EXIT_OK;
 }
 
 static void say_read(const struct restore_options *opt, const struct restore_report *r) {
   const char *verb = opt->dry_run ? "would read" : "read";
   if (r->base.name.text[0])
-    printf("%s the base of LSN %llu, %s\n", verb, (ull)r->base.pos.lsn, use_size(r->base.bytes).text);
+    printf("%s the base backup of LSN %llu, %s\n", verb, (ull)r->base.pos.lsn, use_size(r->base.bytes).text);
   if (r->log_objects)
     printf("%s the log from LSN %llu on, %s in %llu objects\n", verb, (ull)r->base.pos.lsn + 1,
            use_size(r->log_bytes).text, (ull)r->log_objects);
   printf("%s at LSN %llu of epoch %llu, %s\n", opt->dry_run ? "would stop" : "stopped", (ull)r->lsn, (ull)r->epoch,
          moment_text(r->time_ns).text);
   if (r->open_end && opt->target.kind == HISTORY_TO_TIME && r->time_ns < opt->target.value)
-    printf("the archive ends there: what was committed from then to %s, if anything, is missing\n",
+    printf("the archive ends at that commit: any commits between it and %s are missing\n",
            moment_text(opt->target.value).text);
   else if (r->open_end)
-    printf("the archive ends there: what was committed later, if anything, is missing\n");
+    printf("the archive ends at that commit: any later commits are missing\n");
 }
 
 static void say_result(const char *dir, const struct restore_options *opt, const struct restore_report *r,
                        uint64_t ms) {
-  printf("%s is restored after %s: node %llu, ", dir, use_duration(ms).text, (ull)r->node_id);
+  printf("%s was restored in %s: node %llu, ", dir, use_duration(ms).text, (ull)r->node_id);
   if (opt->rejoin)
-    printf("a follower of cluster %s. Start dabbawal-follower there\n", use_hash(&r->cluster).text);
+    printf("a follower of cluster %s. Start dabbawal-follower on this directory\n", use_hash(&r->cluster).text);
   else
-    printf("the primary of a new cluster, %s. Start dabbawal-primary there, and followers with empty directories\n",
+    printf("the primary of a new cluster, %s. Start dabbawal-primary on this directory, and followers with empty "
+           "directories\n",
            use_hash(&r->cluster).text);
   if (r->stands_ns)
-    printf("its time stands at %s, and no key expires, until `dabbawal go-on HOST:PORT`\n",
+    printf("key expiry is frozen at %s: no key expires until you run `dabbawal go-on HOST:PORT`\n",
            moment_text(r->stands_ns).text);
 }
 
@@ -64,7 +65,7 @@ static int restore(struct archive_use *u, const char *dir, const struct restore_
   const uint64_t took_ms = use_end_progress(u);
   say_read(opt, &report);
   if (opt->dry_run)
-    printf("it would take about %s; nothing was written\n", use_duration(report.expected_ms + 100).text);
+    printf("the restore would take about %s; nothing was written\n", use_duration(report.expected_ms + 100).text);
   else
     say_result(dir, opt, &report, took_ms);
   return EXIT_OK;
@@ -94,12 +95,14 @@ int cli_restore(int argc, char **argv) {
       take_target(to_time, to_lsn, epoch, &opt.target))
     return EXIT_CONFIG;
   if (node_id && !parse_number(node_id, 1, UINT64_MAX, &opt.node_id))
-    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': it takes a number from 1 on", node_id);
+    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': expected a number, 1 or higher", node_id);
   if (restore_keys_asked(&keys))
     return n == 1 ? restore_keys_run(rest[0], &keys, cluster, &opt, &u)
-                  : cli_fail("restore", EXIT_CONFIG, "it restores into a directory or, with --keys, --into a cluster");
+                  : cli_fail("restore", EXIT_CONFIG,
+                             "give either a directory to restore into, or --keys and --into to restore keys into a "
+                             "running cluster, but not both");
   if (n < 2 && !opt.dry_run)
-    return cli_fail("restore", EXIT_CONFIG, "name the directory to restore into, behind the URL");
+    return cli_fail("restore", EXIT_CONFIG, "give the directory to restore into after the archive URL");
   if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   (void)interrupt_take();
   int code = use_open(&u, "restore", rest[0]);
@@ -122,6 +125,6 @@ int cli_go_on(int argc, char **argv) {
   free(address);
   buf_free(&text);
   if (rc) return cli_fail("go-on", EXIT_RUNTIME, "%s", dw_last_error());
-  printf("time goes on from now\n");
+  printf("key expiry has resumed\n");
   return EXIT_OK;
 }

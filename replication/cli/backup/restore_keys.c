@@ -1,5 +1,5 @@
-/* See restore_keys.h. Where the keys of then come from; restore_keys_copy.c writes them. The cluster is asked first
- * whether it will take them: a restore may take hours. */
+/* See restore_keys.h. This file prepares the source of the old keys, and restore_keys_copy.c writes them. The target
+ * node is checked first, because a restore may take hours. */
 #include "replication/cli/backup/restore_keys.h"
 
 #include <stdio.h>
@@ -24,17 +24,20 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
                  struct keys_back *back) {
   uint64_t db = 0;
   if (!k->prefix || !k->into)
-    return cli_fail("restore", EXIT_CONFIG, "to put keys back it takes both --keys PREFIX and --into HOST:PORT");
+    return cli_fail("restore", EXIT_CONFIG, "restoring keys needs both --keys PREFIX and --into HOST:PORT");
   if (opt->rejoin || opt->go_on)
-    return cli_fail("restore", EXIT_CONFIG, "--rejoin and --go-on are for a directory, not for --keys");
-  if (!archive && (opt->target.kind != HISTORY_TO_END || opt->target.epoch || cluster))
     return cli_fail("restore", EXIT_CONFIG,
-                    "a data directory has one point only: to choose it, hold a delayed follower there (dabbawal hold), "
-                    "or name an archive");
+                    "--rejoin and --go-on apply only to restoring a directory, and cannot be used with --keys");
+  if (!archive && (opt->target.kind != HISTORY_TO_END || opt->target.epoch || cluster))
+    return cli_fail(
+        "restore", EXIT_CONFIG,
+        "--to-time, --to-lsn, --epoch and --cluster need an archive URL, because a data directory holds only one point "
+        "in time. Give an archive, or pause a delayed follower at that point with `dabbawal hold`");
   if (strlen(k->prefix) > DW_MAX_KEY_BYTES)
-    return cli_fail("restore", EXIT_CONFIG, "--keys is longer than a key can be");
+    return cli_fail("restore", EXIT_CONFIG, "the --keys prefix is longer than the maximum key length");
   if (k->database && !parse_number(k->database, 0, DATABASES - 1, &db))
-    return cli_fail("restore", EXIT_CONFIG, "--db '%.60s': databases are 0 to %u", k->database, DATABASES - 1);
+    return cli_fail("restore", EXIT_CONFIG, "--db '%.60s': expected a database number from 0 to %u", k->database,
+                    DATABASES - 1);
   *back = (struct keys_back){.prefix = k->prefix,
                              .first_db = (unsigned)db,
                              .last_db = k->database ? (unsigned)db : DATABASES - 1,
@@ -47,7 +50,8 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
 #define STATUS_MS 5000u
 #define LOOKS 30u /* a second apart */
 
-/* The last commit of the node; 0 if it is of another cluster, or does not say so to this user. */
+/* Sets *last to the node's last commit, or to 0 if the node is in another cluster or does not show its status to
+ * this user. */
 static int last_commit(const char *address, const struct hash128 *cluster, dw_lsn *last) {
   struct buf json = {0};
   bool by_http;
@@ -55,7 +59,7 @@ static int last_commit(const char *address, const struct hash128 *cluster, dw_ls
   cJSON *status = rc ? NULL : ask_parse(address, (const char *)json.data);
   if (rc == DW_OK && !status) rc = DW_CORRUPT;
   if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || strstr(dw_last_error(), "unknown command")))
-    rc = DW_OK; /* these last; after others it is worth trying again */
+    rc = DW_OK; /* these errors are permanent; after others, a retry may work */
   const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
   cJSON_Delete(status);
   buf_free(&json);
@@ -63,7 +67,7 @@ static int last_commit(const char *address, const struct hash128 *cluster, dw_ls
   return rc;
 }
 
-/* What is wrong with the archive is told once, and not at each look. */
+/* Repeats the dry run with `say` set, so that the archive's faults are printed once and not at every poll. */
 static int fail_with_reasons(struct archive_use *u, const struct restore_options *opt, int rc) {
   const struct dw_message why = dw_error_keep();
   const struct restore_options look = {
@@ -73,8 +77,9 @@ static int fail_with_reasons(struct archive_use *u, const struct restore_options
   return use_fail(u, dw_fail_again(rc, &why));
 }
 
-/* Right after a mistake the archive is some seconds behind the cluster, and its last values may be older than those of
- * the time that is asked for. Where either of the two gives no answer, that can't be ruled out. */
+/* Waits until the archive reaches --to-time. The archive lags the cluster by some seconds, so right after a mistake
+ * its newest values may be older than those at the target time. Fails if the archive or the cluster does not
+ * respond, because that cannot be ruled out then. */
 static int await_the_time(struct archive_use *u, const struct restore_options *opt, const char *address) {
   const struct restore_options look = {.cluster = opt->cluster, .target = opt->target, .dry_run = true};
   dw_lsn last = 0;
@@ -85,18 +90,19 @@ static int await_the_time(struct archive_use *u, const struct restore_options *o
     if (!r.open_end || r.time_ns >= opt->target.value) break;
     if (!looks && last_commit(address, &opt->cluster, &last))
       return cli_fail("restore", EXIT_RUNTIME,
-                      "the archive ends before --to-time, and whether the cluster has later commits is not known: %s; "
-                      "nothing was done",
+                      "the archive ends before --to-time, and the cluster could not be asked whether it has later "
+                      "commits: %s; nothing was changed",
                       dw_last_error());
     if (r.lsn >= last) break;
     if (looks == LOOKS || interrupt_signal())
-      return cli_fail(
-          "restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
-          "the archive ends before --to-time, at LSN %llu, %s, and the cluster has commits up to LSN %llu; "
-          "nothing was done. dabbawal status says how far the archive is. For its last values: --to-lsn %llu",
-          (unsigned long long)r.lsn, moment_text(r.time_ns).text, (unsigned long long)last, (unsigned long long)r.lsn);
+      return cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
+                      "the archive ends before --to-time, at LSN %llu (%s), but the cluster has commits up to LSN "
+                      "%llu; nothing was changed. `dabbawal status` shows the progress of archiving. To restore the "
+                      "newest archived values, use --to-lsn %llu",
+                      (unsigned long long)r.lsn, moment_text(r.time_ns).text, (unsigned long long)last,
+                      (unsigned long long)r.lsn);
     if (!looks) {
-      printf("waits up to %u s for the archive, which ends before --to-time\n", LOOKS);
+      printf("waiting up to %u s for the archive to reach --to-time\n", LOOKS);
       fflush(stdout);
     }
     (void)sleep(1);
@@ -109,16 +115,15 @@ static int from_archive(struct archive_use *u, const char *parent, struct restor
   struct restore_report report;
   char *dir = use_temporary(parent);
   if (!dir) return use_fail(u, DW_IO);
-  printf("restores all keys into %s, which is removed afterwards\n", dir);
+  printf("restoring all keys into the temporary directory %s, which is removed afterwards\n", dir);
   fflush(stdout);
-  opt.dry_run = false; /* only what is written to the cluster is left out */
+  opt.dry_run = false; /* a dry run skips only the writes to the cluster */
   const int rc = restore_run(env_posix(), u->bucket, dir, &opt, &report);
   int code = rc ? use_fail(u, rc) : EXIT_OK;
   if (code == EXIT_OK) {
     (void)use_end_progress(u);
     if (report.open_end)
-      printf("the archive ends at LSN %llu: what was committed later, if anything, is not in it\n",
-             (unsigned long long)report.lsn);
+      printf("the archive ends at LSN %llu: any later commits are missing from it\n", (unsigned long long)report.lsn);
     code = keys_back_run(dir, back);
   }
   if (env_remove_tree(env_posix(), dir) != DW_OK) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());

@@ -1,10 +1,11 @@
-/* See restore_keys_copy.h. For each database, in groups:
+/* See restore_keys_copy.h. Each database is processed in two passes, in batches:
  *
- *   the keys of then   GET and PEXPIRETIME say what is there now; what differs is SET, with its deadline
- *   the keys of now    SCAN finds those that were not there then; they are counted, or deleted
+ *   keys of the source   GET and PEXPIRETIME read the current state; a key that differs is SET with its expiry time
+ *   keys of the cluster  SCAN finds those that the source lacks; they are counted or deleted
  *
- * Only differences are written, so whatever ends it early it can be run again. A value whose deadline has passed since,
- * by the cluster's clock, is not written, and its key is left alone: it would be gone without the mistake, too. */
+ * Only differences are written, so an interrupted run can be repeated. If the old value has expired by the cluster's
+ * clock, the
+ * key is left unchanged, because that value would be gone by now anyway. */
 #include "replication/cli/backup/restore_keys_copy.h"
 
 #include <stdio.h>
@@ -23,12 +24,12 @@
 #define TIMEOUT_MS 60000u
 #define GROUP_KEYS 256u
 #define GROUP_BYTES (8u << 20)
-#define SCAN_COUNT "512" /* so many of the longest keys are less than the longest value */
+#define SCAN_COUNT "512" /* this many keys of the maximum length fit into REPLY_BYTES */
 #define REPLY_BYTES (DW_MAX_VALUE_BYTES + 64u)
 
 typedef unsigned long long ull;
 
-/* FATE_UNCHANGED first: what is not known to differ is not written. */
+/* FATE_UNCHANGED is zero, so a key is written only if it is known to differ. */
 enum fate {
   FATE_UNCHANGED,
   FATE_MISSING,
@@ -54,21 +55,21 @@ struct run {
   struct item items[GROUP_KEYS];
   size_t n;
   struct buf bytes, out;
-  int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* of the commands that are under way */
+  int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* handles the replies to the pending commands */
   size_t asked, heard;
   uint64_t now_ms;
   char cursor[32];
   uint64_t count[FATES];
 };
 
-/* ---- talking ---------------------------------------------------------------------------------- */
+/* ---- requests and replies ---- */
 
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct run *r = arg;
   const int shown = reply->text.len < 300 ? (int)reply->text.len : 300;
   if (reply->has_error) return dw_fail(DW_INVALID, "%s answers: %.*s", r->opt->address, shown, reply->text.data);
   if (reply->text_cut || r->heard == r->asked)
-    return dw_fail(DW_CORRUPT, "%s answers more than it was asked for", r->opt->address);
+    return dw_fail(DW_CORRUPT, "%s sent an unexpected or oversized reply", r->opt->address);
   const size_t nth = r->heard++;
   return r->hear ? r->hear(r, nth, reply) : DW_OK;
 }
@@ -82,16 +83,16 @@ static int ask_about(struct run *r, const char *command, const void *key, size_t
   return ask(r, 2, (const void *[]){command, key}, (size_t[]){strlen(command), klen});
 }
 
-/* Sends what was asked, and hands each reply to `hear`, which may be NULL. */
+/* Sends the queued commands, and passes each reply to `hear`, which may be NULL. */
 static int exchange(struct run *r, int (*hear)(struct run *, size_t, const struct resp_reader *)) {
   int rc = r->out.len ? resp_client_queue(r->client, r->out.data, r->out.len) : DW_OK;
   r->hear = hear;
   while (rc == DW_OK && r->heard < r->asked) rc = resp_client_pump(r->client);
   r->out.len = r->asked = r->heard = 0;
-  return rc == DW_OK && interrupt_signal() ? dw_fail(DW_CLOSED, "it was told to end") : rc;
+  return rc == DW_OK && interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted by a signal") : rc;
 }
 
-static uint64_t number_in(const uint8_t *text, size_t n) { /* 0 if it is none, or negative */
+static uint64_t number_in(const uint8_t *text, size_t n) { /* 0 if invalid or negative */
   uint64_t v = 0;
   char digits[24] = "";
   if (n && n < sizeof digits) memcpy(digits, text, n);
@@ -110,17 +111,17 @@ static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen)
   putchar('\n');
 }
 
-/* ---- the keys of then ------------------------------------------------------------------------- */
+/* ---- keys of the source ---- */
 
 static int hear_time(struct run *r, const struct resp_reader *reply) {
   size_t n, m;
-  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s does not tell its time", r->opt->address);
+  if (resp_reader_elements(reply) != 2) return dw_fail(DW_CORRUPT, "%s sent an invalid reply to TIME", r->opt->address);
   const uint8_t *s = resp_reader_element(reply, 0, &n), *us = resp_reader_element(reply, 1, &m);
   r->now_ms = number_in(s, n) * 1000 + number_in(us, m) / 1000;
   return DW_OK;
 }
 
-/* TIME, then GET and PEXPIRETIME of each. */
+/* The replies are TIME, then GET and PEXPIRETIME for each key. */
 static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply) {
   if (nth == 0) return hear_time(r, reply);
   struct item *i = &r->items[(nth - 1) / 2];
@@ -154,7 +155,8 @@ static int ask_set(struct run *r, const struct item *i) {
   return ask(r, argc, argv, argl);
 }
 
-/* The items that are written stand first by then. Nil: somebody was quicker. */
+/* The written items have been moved to the front of `items`. A nil reply means that another client created the key
+ * first. */
 static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
   r->count[reply->kind == '_' ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
   return DW_OK;
@@ -211,14 +213,14 @@ static int put_keys_of_then(struct run *r) {
   return rc == DW_OK && r->n ? put_group(r) : rc;
 }
 
-/* ---- the keys of now -------------------------------------------------------------------------- */
+/* ---- keys of the cluster ---- */
 
 static int see_nothing(void *arg, const char *val, size_t n) {
   (void)arg, (void)val, (void)n;
   return DW_OK;
 }
 
-/* The cursor, then keys. Those that are to go are kept, each behind its length, for the next exchange. */
+/* The reply is the cursor, then keys. The keys to delete are stored with a length prefix for the next exchange. */
 static int hear_scan(struct run *r, size_t nth, const struct resp_reader *reply) {
   size_t n = sizeof r->cursor;
   const uint8_t *cursor = resp_reader_elements(reply) ? resp_reader_element(reply, 0, &n) : NULL;
@@ -255,7 +257,7 @@ static int delete_found(struct run *r) {
   return rc ? rc : exchange(r, hear_deleted);
 }
 
-/* The prefix is taken as it stands, whatever a pattern would make of it. */
+/* Escapes the prefix, so that MATCH takes it literally. */
 static int make_pattern(const char *prefix, struct buf *pattern) {
   int rc = DW_OK;
   for (const char *c = prefix; rc == DW_OK && *c; c++) {
@@ -280,7 +282,7 @@ static int find_keys_of_now(struct run *r) {
   return rc;
 }
 
-/* ---- all of it -------------------------------------------------------------------------------- */
+/* ---- the whole run ---- */
 
 static int run_databases(struct run *r) {
   int rc = resp_client_open(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
@@ -294,20 +296,20 @@ static int run_databases(struct run *r) {
   return rc;
 }
 
-/* False: there was no key at all. */
+/* Returns false if no key matched. */
 static bool say_counts(const struct run *r) {
   static const char *const says[FATES][2] = {
-      [FATE_UNCHANGED] = {"are as they were then", "are as they were then"},
-      [FATE_MISSING] = {"were missing, and are put back", "are missing, and would be put back"},
-      [FATE_DIFFERS] = {"had another value or deadline, and are overwritten",
-                        "have another value or deadline, and would be overwritten"},
-      [FATE_DIFFERS_KEPT] = {"have another value or deadline, and keep it",
-                             "have another value or deadline, and would keep it"},
-      [FATE_ENDED] = {"have reached their deadline since, and are left alone",
-                      "have reached their deadline since, and would be left alone"},
-      [FATE_NEWER] = {"were not there then, and stay (--delete-newer deletes them)",
-                      "were not there then, and would stay (--delete-newer deletes them)"},
-      [FATE_DELETED] = {"were not there then, and are deleted", "were not there then, and would be deleted"}};
+      [FATE_UNCHANGED] = {"already match the backup", "already match the backup"},
+      [FATE_MISSING] = {"were missing and have been restored", "are missing and would be restored"},
+      [FATE_DIFFERS] = {"had a different value or expiry time and have been overwritten",
+                        "have a different value or expiry time and would be overwritten"},
+      [FATE_DIFFERS_KEPT] = {"have a different value or expiry time and were left unchanged",
+                             "have a different value or expiry time and would be left unchanged"},
+      [FATE_ENDED] = {"have expired since the backup and were skipped",
+                      "have expired since the backup and would be skipped"},
+      [FATE_NEWER] = {"are not in the backup and were kept (--delete-newer deletes them)",
+                      "are not in the backup and would be kept (--delete-newer deletes them)"},
+      [FATE_DELETED] = {"are not in the backup and have been deleted", "are not in the backup and would be deleted"}};
   bool any = false;
   for (unsigned f = 0; f < FATES; f++) {
     if (r->count[f]) printf("%llu keys %s\n", (ull)r->count[f], says[f][r->opt->dry_run]);
@@ -322,29 +324,31 @@ int keys_back_may(const struct keys_back *opt) {
   const int rc = resp_call(opt->address, TIMEOUT_MS, "ROLE", &kind, &role);
   const bool primary = rc == DW_OK && role.len >= 6 && memcmp(role.data, "master", 6) == 0;
   buf_free(&role);
-  if (rc) return cli_fail("restore", EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
+  if (rc) return cli_fail("restore", EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
   if (primary) return EXIT_OK;
-  return cli_fail("restore", EXIT_RUNTIME, "%s is not the primary (dabbawal status says who is); nothing was done",
-                  opt->address);
+  return cli_fail("restore", EXIT_RUNTIME,
+                  "%s is not the primary (`dabbawal status` shows which node is); nothing was changed", opt->address);
 }
 
 int keys_back_run(const char *dir, const struct keys_back *opt) {
   struct run *r = calloc(1, sizeof *r);
   if (!r || dw_open_read_only(dir, NULL, &r->then) != DW_OK) {
-    const int code = cli_fail("restore", EXIT_RUNTIME, "%s; nothing was done", r ? dw_last_error() : "no memory");
+    const int code =
+        cli_fail("restore", EXIT_RUNTIME, "%s; nothing was changed", r ? dw_last_error() : "out of memory");
     free(r);
     return code;
   }
   r->opt = opt;
-  printf("takes the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
+  printf("reading the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
          moment_text(dw_now_ms(r->then) * 1000000).text);
   int code = EXIT_OK;
   if (run_databases(r) != DW_OK)
-    code = cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
-                    "%s. It has not come to the end: the same command goes on", dw_last_error());
+    code =
+        cli_fail("restore", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME,
+                 "%s. The restore of the keys is incomplete; run the same command again to finish it", dw_last_error());
   if (!say_counts(r) && code == EXIT_OK)
-    code = cli_fail("restore", EXIT_RUNTIME, "no key began with '%.200s' then, and none does now%s", opt->prefix,
-                    strchr(opt->prefix, '*') ? ": it is a prefix, not a pattern" : "");
+    code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
+                    opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
   resp_client_close(r->client);
   (void)dw_close(r->then);
   buf_free(&r->bytes);

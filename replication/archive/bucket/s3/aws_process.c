@@ -79,7 +79,9 @@ int aws_process_run(struct env *env, const struct bucket *owner, const char *com
   pid_t pid = 0;
   /* The environment chooses the config file, so the caller could run any command with our privileges. */
   if (getauxval(AT_SECURE))
-    return dw_fail(DW_INVALID, "a program that is setuid or has file capabilities runs no command. Use another source");
+    return dw_fail(
+        DW_INVALID,
+        "a program that is setuid or has file capabilities must not run this command. Use another credential source");
   if (pipe2(ends, O_CLOEXEC)) return dw_fail_errno(errno, "cannot create a pipe");
   const int err = fcntl(ends[0], F_SETFL, O_NONBLOCK) ? errno : spawn(command, ends[1], &pid);
   close(ends[1]);

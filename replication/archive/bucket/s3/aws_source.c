@@ -19,7 +19,7 @@ static int use_keys(const struct aws_profile *p, struct aws_span id, struct aws_
                     struct s3_keys *keys) {
   if (id.n && secret.n) return s3_keys_set(keys, id, secret, token);
   return dw_fail(DW_INVALID,
-                 "there is no whole key for S3: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the "
+                 "the S3 credentials are incomplete: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the "
                  "profile \"%s\" both aws_access_key_id and aws_secret_access_key",
                  p->name);
 }
@@ -27,7 +27,7 @@ static int use_keys(const struct aws_profile *p, struct aws_span id, struct aws_
 static int set_url(struct aws_source *out, struct aws_span value, const char *name, struct aws_url *parts) {
   const int rc = aws_copy(out->url, sizeof out->url, value, name);
   if (rc || aws_url_split(out->url, parts)) return rc;
-  return dw_fail(DW_INVALID, "the S3 setting %s must be https://HOST[:PORT][/PATH], or that with http", name);
+  return dw_fail(DW_INVALID, "the S3 setting %s must have the form http[s]://HOST[:PORT][/PATH]", name);
 }
 
 static int use_web_identity(const struct aws_profile *p, const char *default_sts_host, struct aws_source *out) {
@@ -39,8 +39,9 @@ static int use_web_identity(const struct aws_profile *p, const char *default_sts
   out->kind = AWS_SOURCE_WEB_IDENTITY;
   if (!role.n) return dw_fail(DW_INVALID, "a web identity token needs a role: set AWS_ROLE_ARN or role_arn");
   if (!url.n && !default_sts_host[0])
-    return dw_fail(DW_INVALID, "the STS endpoint for the web identity token does not follow from the S3 endpoint. Set "
-                               "AWS_ENDPOINT_URL_STS");
+    return dw_fail(
+        DW_INVALID,
+        "the STS endpoint for the web identity token cannot be derived from the S3 endpoint. Set AWS_ENDPOINT_URL_STS");
   char usual[300];
   snprintf(usual, sizeof usual, "https://%s", default_sts_host);
   int rc = set_url(out, aws_either(url, aws_span_of(usual)), "AWS_ENDPOINT_URL_STS", &(struct aws_url){0});
@@ -151,8 +152,8 @@ int aws_source_choose(const struct aws_profile *p, const char *default_sts_host,
       "instance_role (DABBAWAL_S3_INSTANCE_ROLE)", &instance_role);
   if (rc || instance_role) return rc ? rc : use_instance(p, out);
   return dw_fail(DW_INVALID,
-                 "there is no key for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the profile \"%s\" "
-                 "keys or a credential_process in a file under ~/.aws that this user can read. To use the role of an "
-                 "EC2 instance, set DABBAWAL_S3_INSTANCE_ROLE=true",
+                 "no S3 credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the profile "
+                 "\"%s\" keys or a credential_process in a file under ~/.aws that this user can read. To use the role "
+                 "of an EC2 instance, set DABBAWAL_S3_INSTANCE_ROLE=true",
                  p->name);
 }

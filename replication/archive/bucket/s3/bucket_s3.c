@@ -1,7 +1,7 @@
-/* An archive in an S3 store: PutObject, GetObject, ListObjectsV2 and DeleteObject, and what each has to answer.
+/* An archive in an S3 store. It uses PutObject, GetObject, ListObjectsV2 and DeleteObject, and validates their
+ * responses.
  *
- * A 200 alone is not believed: a web server or a proxy that stands where the store should be says that, too.
- */
+ * Status 200 alone is not trusted, because a web server or proxy at the store's address may return it too. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,13 +11,13 @@
 #include "replication/archive/bucket/s3/s3_request.h"
 #include "wal/base/status.h"
 
-/* A bucket with versions has pages that hold nothing where much was deleted; a store that goes round in circles has
- * more. */
+/* A versioned bucket returns empty pages where many objects were deleted. More than this many means that the store
+ * is looping. */
 #define EMPTY_PAGES_MAX 10000
 
 static int accept_stored(const struct s3_request *r, const struct s3_http_answer *a) {
   (void)r;
-  return a->has_etag ? DW_OK : dw_fail(DW_CORRUPT, "there is no ETag in it: is that an S3 store?");
+  return a->has_etag ? DW_OK : dw_fail(DW_CORRUPT, "the response has no ETag; check that the endpoint is an S3 store");
 }
 
 static int s3_put(struct bucket *b, const char *name, const void *data, size_t n) {
@@ -26,18 +26,20 @@ static int s3_put(struct bucket *b, const char *name, const void *data, size_t n
   return rc == DW_NOT_FOUND ? DW_IO : rc;
 }
 
-/* A part has to be the one asked for, and to end early only with the object. */
+/* The response must be the requested range, and may be shorter only if the object ends there. */
 static int accept_range(const struct s3_request *r, const struct s3_http_answer *a) {
-  if (a->status == 416) return DW_OK; /* it begins behind the object's end */
+  if (a->status == 416) return DW_OK; /* the range starts after the end of the object */
   if (a->status == 200) return accept_stored(r, a);
-  if (a->status != 206) return dw_fail(DW_CORRUPT, "that is neither the object nor a part of it");
+  if (a->status != 206) return dw_fail(DW_CORRUPT, "the response is neither the object nor a byte range of it");
   char expected[sizeof a->range];
   const uint64_t end = r->skip + r->into->len;
   size_t n = (size_t)snprintf(expected, sizeof expected, "bytes %" PRIu64 "-%" PRIu64 "/", r->skip, end - 1);
   if (r->into->len < r->keep) n = (size_t)snprintf(expected + n, sizeof expected - n, "%" PRIu64, end) + n + 1;
   if (r->into->len == 0 && r->skip == 0 && strstr(a->range, "/0"))
-    return DW_OK; /* of an empty object, by some stores */
-  return strncmp(a->range, expected, n) == 0 ? DW_OK : dw_fail(DW_CORRUPT, "it is another part than %s", r->range);
+    return DW_OK; /* some stores answer this way for an empty object */
+  return strncmp(a->range, expected, n) == 0
+             ? DW_OK
+             : dw_fail(DW_CORRUPT, "the response is not the requested range %s", r->range);
 }
 
 static int s3_get(struct bucket *b, const char *name, uint64_t offset, size_t n, struct buf *out) {
@@ -59,7 +61,8 @@ static int s3_remove(struct bucket *b, const char *name) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* The mark is of no use in S3. It is there so that a copy of the archive in a folder is one. */
+/* S3 needs no marker for detecting an unmounted disk, but with it a copy of the archive in a directory is a valid
+ * archive. */
 static int s3_begin(struct bucket *b) {
   struct buf mark = {0};
   int rc = s3_get(b, BUCKET_MARK, 0, 1, &mark);
@@ -72,7 +75,7 @@ static int s3_begin(struct bucket *b) {
 struct listing {
   struct s3_store *store;
   char prefix[S3_KEY_MAX + 1];
-  char after[S3_KEY_MAX + 1], last[S3_KEY_MAX + 1]; /* whole keys: what was asked for; the last that a page had */
+  char after[S3_KEY_MAX + 1], last[S3_KEY_MAX + 1]; /* full keys: the requested start, and the last key received */
   struct s3_page page;
   bucket_visitor *visit;
   void *arg;
@@ -84,7 +87,8 @@ static int accept_page(const struct s3_request *r, const struct s3_http_answer *
   return s3_page_read(r->into->data, r->into->len, &l->page);
 }
 
-/* As in a folder, what begins with a dot is not listed; nor are the objects by which consoles show empty folders. */
+/* As in a directory, names that begin with a dot are hidden. So are the placeholders that consoles create for empty
+ * folders. */
 static bool is_hidden(const char *name, bool folder) {
   return !name[0] || name[0] == '.' || strstr(name, "/.") || (!folder && name[strlen(name) - 1] == '/');
 }
@@ -95,7 +99,7 @@ static int visit_page(struct listing *l) {
     struct bucket_entry entry = l->page.entries[i];
     const int order = strcmp(entry.name, l->last);
     if (order < 0 || strncmp(entry.name, l->prefix, strlen(l->prefix)) != 0)
-      return dw_fail(DW_IO, "listing %s: the store gives keys out of order, or others than were asked for",
+      return dw_fail(DW_IO, "listing %s: the store returned keys out of order, or keys outside the requested prefix",
                      l->store->bucket.url);
     snprintf(l->last, sizeof l->last, "%s", entry.name);
     if (order == 0 || strcmp(entry.name, l->after) <= 0) continue;
@@ -129,7 +133,7 @@ static int s3_list(struct bucket *b, const char *prefix, const char *after, bool
     if (rc == DW_OK) rc = visit_page(&l);
     idle = strcmp(before, l.last) == 0 ? idle + 1 : 0;
     if (rc == DW_OK && l.page.next && (idle > EMPTY_PAGES_MAX || (token && strcmp(token, l.page.next) == 0)))
-      rc = dw_fail(DW_IO, "listing %s: the store's pages do not come to an end", b->url);
+      rc = dw_fail(DW_IO, "listing %s: the store keeps returning pages without making progress", b->url);
     free(token);
     token = l.page.next, l.page.next = NULL;
     s3_page_free(&l.page);
@@ -150,12 +154,14 @@ int bucket_s3_check(const char *place) {
   size_t n = strspn(place, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
   const char *prefix = place + n;
   if (n < 3 || n > S3_BUCKET_NAME_MAX || place[0] == '.' || (*prefix && *prefix != '/'))
-    return dw_fail(DW_INVALID,
-                   "s3:// is followed by a bucket's name, as in s3://my-bucket/prefix; endpoint and keys are not "
-                   "part of the URL, but are in AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+    return dw_fail(
+        DW_INVALID,
+        "s3:// must be followed by a bucket name, as in s3://my-bucket/prefix. The endpoint and credentials are not "
+        "part of the URL; set them in AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
   if (strstr(prefix, "//") || strstr(prefix, "/.") || strchr(prefix, '?'))
-    return dw_fail(DW_INVALID,
-                   "the prefix in s3://BUCKET/PREFIX has no '?', and no part that is empty or begins with a dot");
+    return dw_fail(
+        DW_INVALID,
+        "the prefix in s3://BUCKET/PREFIX must not contain '?', or a part that is empty or begins with a dot");
   return DW_OK;
 }
 

@@ -1,4 +1,5 @@
-/* See s3_http.h. The multi interface is used for one transfer, since the easy one looks up only once a second. */
+/* See s3_http.h. It uses the multi interface even for one transfer, because the easy interface allows a cancellation
+ * check only once a second. */
 #include "replication/archive/bucket/s3/s3_http.h"
 
 #include "wal/base/status.h"
@@ -18,7 +19,7 @@
 
 #define TEXT_MAX 65536u
 #define CONNECT_S 10L
-#define STALL_S 30L /* for so long less than STALL_BYTES a second: given up */
+#define STALL_S 30L /* a transfer fails after this long below STALL_BYTES per second */
 #define STALL_BYTES 1024L
 #define LOCAL_TIMEOUT_S 5L
 #define LOOK_MS 50
@@ -34,7 +35,7 @@ static struct { CURL_FUNCTIONS(LATE_POINTER) } curl;
 
 static int begin(void) {
   CURLcode code = curl.curl_global_init(CURL_GLOBAL_DEFAULT);
-  return code ? dw_fail(DW_UNSUPPORTED, "libcurl does not start: %s", curl.curl_easy_strerror(code)) : DW_OK;
+  return code ? dw_fail(DW_UNSUPPORTED, "cannot initialize libcurl: %s", curl.curl_easy_strerror(code)) : DW_OK;
 }
 
 #define ROW(name) LATE_FUNCTION(curl, name)
@@ -48,16 +49,16 @@ struct s3_http {
   struct buf text;
   char why[CURL_ERROR_SIZE];
 
-  /* of the exchange under way */
+  /* the current request */
   const struct s3_http_request *request;
   struct s3_http_answer *answer;
   uint64_t skipped;
   size_t kept;
-  bool enough; /* we have ended it */
+  bool enough; /* we aborted the transfer because we have enough bytes */
   int rc;
 };
 
-/* The value, cut to fit, if the line is of that header. */
+/* If the line is that header, copies its value, truncated to fit. */
 static bool header_value(const char *line, size_t n, const char *name, char *value, size_t cap) {
   size_t at = strlen(name);
   if (n < at || strncasecmp(line, name, at) != 0) return false;
@@ -72,7 +73,7 @@ static size_t on_header(char *line, size_t one, size_t n, void *arg) {
   char value[64];
   (void)one;
   if (header_value(line, n, "HTTP/", value, sizeof value))
-    *a = (struct s3_http_answer){0}; /* after a 100, or a proxy's */
+    *a = (struct s3_http_answer){0}; /* discard the headers of a 100 or of a proxy's response */
   if (header_value(line, n, "etag:", value, sizeof value)) a->has_etag = true;
   if (header_value(line, n, "x-amz-delete-marker:", value, sizeof value)) a->delete_marker = !strcasecmp(value, "true");
   if (header_value(line, n, "date:", value, sizeof value)) {
@@ -118,7 +119,7 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   bool failed = curl.curl_easy_setopt(e, CURLOPT_URL, r->url) ||
                 curl.curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, r->method) ||
                 curl.curl_easy_setopt(e, CURLOPT_USERAGENT, "dabbawal");
-  if (r->ca_bundle[0]) { /* it alone is trusted then */
+  if (r->ca_bundle[0]) { /* trust only this bundle */
     failed = failed || curl.curl_easy_setopt(e, CURLOPT_CAINFO, r->ca_bundle);
     curl.curl_easy_setopt(e, CURLOPT_CAPATH, NULL);
   }
@@ -143,7 +144,7 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   curl.curl_easy_setopt(e, CURLOPT_HEADERDATA, h);
   curl.curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
   curl.curl_easy_setopt(e, CURLOPT_WRITEDATA, h);
-  return failed ? dw_fail(DW_NO_MEMORY, "libcurl does not take the request") : DW_OK;
+  return failed ? dw_fail(DW_NO_MEMORY, "libcurl rejected the options of the request") : DW_OK;
 }
 
 static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *result) {
@@ -151,7 +152,7 @@ static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *res
   int rc = DW_OK, running = 1, left;
   while (!code && running && (rc = bucket_check_cancelled(owner)) == DW_OK) {
     sigset_t before;
-    signals_take(&before); /* names are looked up by a thread of libcurl's */
+    signals_take(&before); /* libcurl starts a thread to resolve names */
     code = curl.curl_multi_perform(h->multi, &running);
     signals_give_back(&before);
     if (!code && running) code = curl.curl_multi_poll(h->multi, NULL, 0, LOOK_MS, NULL);
@@ -160,7 +161,7 @@ static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *res
   if (done)
     *result = done->data.result;
   else if (rc == DW_OK)
-    rc = dw_fail(DW_IO, "libcurl has failed with its code %d", (int)code);
+    rc = dw_fail(DW_IO, "libcurl failed with error code %d", (int)code);
   curl.curl_multi_remove_handle(h->multi, h->easy);
   return rc;
 }
@@ -212,7 +213,7 @@ void s3_http_close(struct s3_http *h) {
   free(h);
 }
 
-#else /* the library can be built where libcurl's headers are not */
+#else /* the library can be built without libcurl's headers */
 
 int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const struct s3_http_request *r,
                      struct s3_http_answer *a) {

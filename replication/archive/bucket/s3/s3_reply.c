@@ -85,7 +85,7 @@ static int page_element(void *arg, const char *path, const char *text) {
     r->cold = strcmp(text, "GLACIER") == 0 || strcmp(text, "DEEP_ARCHIVE") == 0;
   if (strcmp(path, "Contents/Size") == 0) {
     size_t digits = strspn(text, "0123456789");
-    if (digits == 0 || digits > 18 || text[digits]) return s3_xml_malformed("a size is no number");
+    if (digits == 0 || digits > 18 || text[digits]) return s3_xml_malformed("an object size is not a number");
     r->bytes = strtoull(text, NULL, 10), r->has_bytes = true;
   } else if (strcmp(path, "IsTruncated") == 0) {
     r->cut = strcmp(text, "true") == 0;
@@ -124,9 +124,10 @@ static int by_name(const void *a, const void *b) {
 int s3_page_read(const void *xml, size_t n, struct s3_page *page) {
   struct page_reader r = {0};
   int rc = s3_xml_read(xml, n, "ListBucketResult", page_element, &r);
-  if (rc == DW_OK && !r.says_whether_cut) rc = s3_xml_malformed("a listing does not say whether it goes on");
+  if (rc == DW_OK && !r.says_whether_cut) rc = s3_xml_malformed("the listing has no valid IsTruncated element");
   if (rc == DW_OK && r.cut && (!r.next || !r.next[0]))
-    rc = dw_fail(DW_CORRUPT, "a listing goes on and does not say where: the store has to know ListObjectsV2");
+    rc = dw_fail(DW_CORRUPT,
+                 "the listing is truncated but has no continuation token; the store must support ListObjectsV2");
   free(r.name);
   if (!r.cut) free(r.next), r.next = NULL;
   *page = (struct s3_page){(struct bucket_entry *)r.entries.data, r.entries.len / sizeof *page->entries, r.next};

@@ -11,10 +11,10 @@
 #define PAUSE_FIRST_MS 100u
 #define PAUSE_MAX_MS 5000u
 #define PAUSE_SLICE_MS 20u
-#define NOTICE_FIRST_MS 1000u /* a shorter interruption is not worth a line */
+#define NOTICE_FIRST_MS 1000u /* shorter outages are not reported */
 #define NOTICE_EVERY_MS 10000u
 #define SKEW_S 240        /* S3 allows 15 minutes, other stores 5 */
-#define CORRECTIONS_MAX 3 /* of clock and region in one request; they do not count as attempts */
+#define CORRECTIONS_MAX 3 /* clock and region corrections per request; they do not count as attempts */
 
 enum next_step { GIVE_UP, PAUSE_AND_REPEAT, REPEAT_CORRECTED, REPEAT_WITH_NEW_KEYS };
 
@@ -55,7 +55,7 @@ static int exchange(struct call *c) {
   else
     snprintf(path, sizeof path, "%s", c->address.path[0] ? c->address.path : "/");
   c->signed_s = wall_s(s) + s->ahead_s;
-  /* With a body libcurl would send a type of its own, and Ceph refuses one that is not signed. */
+  /* For a request with a body, libcurl would add its own Content-Type, and Ceph rejects one that is not signed. */
   const struct s3_pair given[] = {
       {"range", r->range},
       {"content-type", r->body ? "application/octet-stream" : NULL},
@@ -113,7 +113,7 @@ static bool is_locked(const char *code) {
   return among(code, codes);
 }
 
-/* Has the refusal told us something that makes the next attempt another? */
+/* Corrects the region or the clock offset from an error response. Returns true if either was corrected. */
 static bool correct(struct call *c, const struct s3_error *e) {
   struct s3_store *s = c->store;
   const struct s3_http_answer *a = &c->answer;
@@ -132,7 +132,8 @@ static bool correct(struct call *c, const struct s3_error *e) {
   return corrected;
 }
 
-/* Some stores quote the request. A piece is looked for, since the text may have been cut. */
+/* Some stores quote the request in errors. Only the start of the secret is searched for, because the text may be
+ * truncated. */
 static bool quotes(const char *text, const char *secret) {
   return secret[0] && memmem(text, strlen(text), secret, strnlen(secret, 8));
 }
@@ -141,7 +142,7 @@ static int refused(struct call *c, struct s3_error *e) {
   const long status = c->answer.status;
   const struct s3_keys *keys = &c->settings.keys;
   if (status == 404 && c->request->object && strcmp(e->code, "NoSuchKey") == 0)
-    return dw_fail(DW_NOT_FOUND, "it is not there");
+    return dw_fail(DW_NOT_FOUND, "the object does not exist");
   const bool full = is_full(status, e->code);
   if (!full) c->next = correct(c, e) ? REPEAT_CORRECTED : after_refusal(c, e->code);
   if (c->next == REPEAT_WITH_NEW_KEYS || is_expired(e->code)) c->store->credentials.refresh_s = 0;
@@ -193,7 +194,7 @@ static int attempt(struct call *c) {
     s3_error_read(a->text.data, a->text.len, &error);
     return refused(c, &error);
   }
-  /* An object may hold any bytes, but it comes with its ETag. */
+  /* An object may contain anything, even an XML error, but a real object has an ETag. */
   const struct buf *body = r->into ? r->into : &a->text;
   if (a->status == 200 && !(r->range && a->has_etag) && s3_error_read(body->data, body->len, &error))
     return refused(c, &error);
@@ -231,7 +232,7 @@ static int pause_after(struct call *c, unsigned failures) {
   const struct s3_store *s = c->store;
   uint32_t random = 0, ms = failures > 6 ? PAUSE_MAX_MS : PAUSE_FIRST_MS << (failures - 1);
   int rc = give_notice(c, failures);
-  (void)s->env->ops->random(s->env, &random, sizeof random); /* without it the pause is the shortest */
+  (void)s->env->ops->random(s->env, &random, sizeof random); /* on failure, the shortest pause is used */
   for (const uint64_t until = mono_ms(s) + ms / 2 + random % (ms / 2); rc == DW_OK && mono_ms(s) < until;) {
     poll(NULL, 0, PAUSE_SLICE_MS);
     rc = bucket_keep_waiting(&s->bucket);

@@ -1,14 +1,19 @@
-/* A request to an S3 store, made until there is an answer that counts.
+/* Sends a request to an S3 store, with retries. All requests made here are idempotent.
  *
- * Tried again after a pause that doubles from 100 ms to 5 s, half of it random: no answer or half of one, 5xx, 408, 429, the
- * codes by which S3 asks for that, an error in the body of a 200, and an answer that the caller's `accept` finds wrong.
- * Tried again at once: a refusal from a store whose clock is minutes from ours, signed by its clock from then on; and one
- * that names another region, which is kept, too. Every other refusal is final. All requests here can be repeated.
+ * These failures are retried after a pause that doubles from 100 ms to 5 s, half of it random: a missing or
+ * incomplete response,
+ * status 5xx, 408 or 429, S3's retryable error codes, an error in the body of a 200, and a response that `accept`
+ * rejects.
  *
- * The settings and credentials are read for each attempt, so new keys need no restart. If the store rejects the credentials,
- * they are refreshed and the request is repeated once. A handle with an outage callback (bucket.h)
- * continues past max_attempts until outage_wait has passed.
- */
+ * A request is retried at once if the store's clock differs from ours by minutes, or if the store names another
+ * region. The
+ * handle uses that clock or region from then on. Any other error is final.
+ *
+ * The settings and credentials are read for each attempt, so new keys need no restart. If the store rejects the
+ * credentials,
+ * they are refreshed and the request is repeated once. A handle with an outage callback (bucket.h) continues past
+ * max_attempts
+ * until outage_wait has passed. */
 #ifndef DW_ARCHIVE_S3_REQUEST_H
 #define DW_ARCHIVE_S3_REQUEST_H
 
@@ -22,29 +27,30 @@ struct s3_store {
   struct bucket bucket;
   struct env *env;
   char name[S3_BUCKET_NAME_MAX + 1];
-  char prefix[BUCKET_URL_MAX + 1]; /* "", or it ends with '/' */
+  char prefix[BUCKET_URL_MAX + 1]; /* empty, or ends with '/' */
   struct s3_http *http;
   struct aws_credentials credentials;
-  char region[S3_REGION_BYTES]; /* as the store has said; "": as the settings do */
-  int64_t ahead_s;              /* its clock, of ours */
+  char region[S3_REGION_BYTES]; /* the region that the store named; "" uses the settings */
+  int64_t ahead_s;              /* how far the store's clock is ahead of ours */
 };
 
 struct s3_request {
   const char *method;
-  const char *object; /* below the prefix. NULL: it is about the bucket */
+  const char *object; /* relative to the prefix; NULL for a request on the bucket itself */
   const struct s3_pair *query;
   const char *range; /* the header's value, or NULL */
   const void *body;
   size_t body_bytes;
-  struct buf *into; /* these three as in s3_http_request; what `into` holds is replaced */
+  struct buf *into; /* these three fields are as in s3_http_request, but the contents of `into` are replaced */
   uint64_t skip;
   size_t keep;
-  /* Of a 2xx, and of a 416 to a range. DW_CORRUPT with a message: that is not what S3 answers. May be NULL. */
+  /* Validates a 2xx response, or a 416 for a range. Returns DW_CORRUPT with a message if S3 would not respond that
+   * way. May be NULL. */
   int (*accept)(const struct s3_request *, const struct s3_http_answer *);
   void *arg;
 };
 
-/* Errors as in bucket.h. DW_NOT_FOUND only where the store says NoSuchKey of an object. */
+/* Blocks. Errors are as in bucket.h. Returns DW_NOT_FOUND only if the store reports NoSuchKey for an object. */
 int s3_request(struct s3_store *, const struct s3_request *);
 
 #endif

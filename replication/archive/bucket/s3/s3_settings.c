@@ -21,7 +21,7 @@ static int split_endpoint(const char *url, struct s3_settings *out) {
   struct aws_url parts;
   if (!aws_url_split(url, &parts))
     return dw_fail(DW_INVALID,
-                   "the S3 setting endpoint_url (AWS_ENDPOINT_URL) is https://HOST[:PORT][/PATH], or that with http");
+                   "the S3 setting endpoint_url (AWS_ENDPOINT_URL) must have the form http[s]://HOST[:PORT][/PATH]");
   out->plain = parts.plain;
   int rc = aws_copy(out->host, sizeof out->host, parts.host, "endpoint_url");
   return rc ? rc : aws_copy(out->base, sizeof out->base, parts.path, "endpoint_url");
@@ -52,21 +52,21 @@ static int read_the_rest(const struct aws_profile *s, struct s3_settings *out) {
   struct aws_span region = aws_either(aws_variable(s, "AWS_REGION"), aws_variable(s, "AWS_DEFAULT_REGION"));
   region = aws_either(aws_either(region, aws_in_profile(s, "region")), (struct aws_span){"us-east-1", 9});
   if (aws_copy(out->region, sizeof out->region, region, "region") || !s3_region_valid(out->region))
-    return dw_fail(DW_INVALID, "the S3 setting region (AWS_REGION) is a name such as ap-south-1");
+    return dw_fail(DW_INVALID, "the S3 setting region (AWS_REGION) must be a region name such as ap-south-1");
 
   const struct aws_span style = aws_in_profile(s, "s3.addressing_style");
   out->addressing = aws_span_is(style, "path")      ? S3_ADDRESS_PATH
                     : aws_span_is(style, "virtual") ? S3_ADDRESS_VIRTUAL
                                                     : S3_ADDRESS_AUTO;
   if (style.n && out->addressing == S3_ADDRESS_AUTO && !aws_span_is(style, "auto"))
-    return dw_fail(DW_INVALID, "the S3 setting addressing_style is auto, path or virtual");
+    return dw_fail(DW_INVALID, "the S3 setting addressing_style must be auto, path or virtual");
 
   char number[4] = "";
   int rc = aws_copy(number, sizeof number,
                     aws_either(aws_variable(s, "AWS_MAX_ATTEMPTS"), aws_in_profile(s, "max_attempts")), "max_attempts");
   out->attempts = number[0] ? (unsigned)strtoul(number, NULL, 10) : S3_DEFAULT_ATTEMPTS;
   if (rc || number[strspn(number, "0123456789")] || out->attempts < 1 || out->attempts > 100)
-    return dw_fail(DW_INVALID, "the S3 setting max_attempts (AWS_MAX_ATTEMPTS) is a number from 1 to 100");
+    return dw_fail(DW_INVALID, "the S3 setting max_attempts (AWS_MAX_ATTEMPTS) must be a number from 1 to 100");
   return aws_copy(out->ca_bundle, sizeof out->ca_bundle,
                   aws_either(aws_variable(s, "AWS_CA_BUNDLE"), aws_in_profile(s, "ca_bundle")), "ca_bundle");
 }
@@ -113,8 +113,8 @@ static int read_upload_headers(const struct aws_profile *s, struct s3_settings *
   if (key.n && !kms)
     return dw_fail(DW_INVALID, "the S3 setting sse_kms_key_id needs server_side_encryption aws:kms or aws:kms:dsse");
   if (aws_span_is_any_case(class, "GLACIER") || aws_span_is_any_case(class, "DEEP_ARCHIVE"))
-    return dw_fail(DW_INVALID, "the S3 setting storage_class names a class whose objects cannot be read at once. Use "
-                               "STANDARD, STANDARD_IA or GLACIER_IR");
+    return dw_fail(DW_INVALID, "the S3 setting storage_class names a class whose objects cannot be read immediately. "
+                               "Use STANDARD, STANDARD_IA or GLACIER_IR");
   int rc = aws_copy_word(out->encryption, sizeof out->encryption, sse, "server_side_encryption");
   if (rc == DW_OK) rc = aws_copy_word(out->kms_key_id, sizeof out->kms_key_id, key, "sse_kms_key_id");
   return rc ? rc : aws_copy_word(out->storage_class, sizeof out->storage_class, class, "storage_class");

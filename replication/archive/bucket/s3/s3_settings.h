@@ -1,8 +1,10 @@
-/* Where an S3 store is and who we are there, from the variables and files that AWS's own tools read; docs/operations/backup/s3.md has the
- * table. A variable goes before the credentials file, and that before the config file. The three parts of a key come from
- * one of these places together. No server is asked and no program is run here (see aws_credentials.h).
- * Messages repeat no value.
- */
+/* Reads the S3 endpoint, credentials and options from the variables and files that the AWS tools use.
+ * docs/operations/backup/s3.md lists them.
+ *
+ * A variable overrides the credentials file, which overrides the config file. The key id, secret and token always
+ * come from the
+ * same place. This module contacts no server and runs no program (see aws_credentials.h). Messages never repeat a
+ * value. */
 #ifndef DW_ARCHIVE_S3_SETTINGS_H
 #define DW_ARCHIVE_S3_SETTINGS_H
 
@@ -15,27 +17,27 @@
 
 enum s3_addressing { S3_ADDRESS_AUTO, S3_ADDRESS_PATH, S3_ADDRESS_VIRTUAL };
 
-/* All of it is fit for a header or a URL as it stands. */
+/* All values are safe to use in a header or a URL without escaping. */
 struct s3_settings {
   struct aws_source source;
   struct s3_keys keys; /* empty if they have to be fetched from the source */
   char region[S3_REGION_BYTES];
-  char host[256]; /* with its port, unless that is the scheme's. "": AWS's for the region */
-  char base[256]; /* the endpoint's path: "", or "/..." without a slash at its end */
+  char host[256]; /* includes the port unless it is the scheme's default; "" means Amazon's endpoint for the region */
+  char base[256]; /* the endpoint's path: "", or "/..." without a trailing slash */
   bool plain;     /* http */
   enum s3_addressing addressing;
   struct aws_variant variant; /* of Amazon's endpoint */
-  char ca_bundle[1024]; /* "": the system's */
-  unsigned attempts;    /* of one request, 1 to 100 */
+  char ca_bundle[1024]; /* "" uses the system's CA certificates */
+  unsigned attempts;    /* per request, 1 to 100 */
   uint64_t outage_wait_ms; /* for handles that wait out an outage (bucket.h); 0: they do not */
   char encryption[16], kms_key_id[2052], storage_class[32]; /* sent with each upload; "": the bucket's default */
 };
 
-/* DW_INVALID says which setting is wrong or missing; DW_IO: a file is there, and can't be read. */
+/* Returns DW_INVALID with the name of a wrong or missing setting, or DW_IO if a file exists but cannot be read. */
 int s3_settings_read(struct env *, s3_getenv *, struct s3_settings *);
 bool s3_region_valid(const char *);
 
-/* Where a bucket is reached: `host`, and the `path` that its keys follow after a slash. */
+/* The address of a bucket. An object's URL is `host`, `path`, a slash and the key. */
 struct s3_address {
   char host[600], path[600];
 };

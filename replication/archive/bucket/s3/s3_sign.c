@@ -1,6 +1,6 @@
-/* See s3_sign.h. The signature is an HMAC, by a key made of secret, day and region, of the time and of a digest of the
- * request in its canonical form: method, path, query, headers, their names, the payload's digest, a line each.
- */
+/* See s3_sign.h. The signing key is derived from the secret, the day and the region. The signature is an HMAC of the
+ * time and of a digest of the canonical request, which has one line each for the method, path, query, headers,
+ * header names and payload digest. */
 #include "replication/archive/bucket/s3/s3_sign.h"
 
 #include <assert.h>
@@ -18,10 +18,10 @@
 static struct { CRYPTO_FUNCTIONS(LATE_POINTER) } crypto;
 
 static int no_digest(void) {
-  return dw_fail(DW_UNSUPPORTED, "OpenSSL computes no SHA-256 here, which s3:// needs");
+  return dw_fail(DW_UNSUPPORTED, "s3:// needs SHA-256, but OpenSSL on this system cannot compute it");
 }
 
-/* Without its clean-up at exit, when a thread of ours may still be at work. */
+/* Disables OpenSSL's cleanup at exit, because one of our threads may still be using it. */
 static int begin(void) {
   return crypto.OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL) ? DW_OK : no_digest();
 }

@@ -1,8 +1,8 @@
-/* AWS Signature Version 4 for S3, with OpenSSL's digests, which are loaded at first use.
+/* AWS Signature Version 4 for S3. It uses OpenSSL, which is loaded at first use. Thread-safe.
  *
- * Not by libcurl: that of Debian 12 (7.88) neither sends x-amz-content-sha256, which S3 demands, nor sorts a query before
- * it signs it. Here the path and the query that are signed are the very ones that are sent. Any thread.
- */
+ * libcurl's signing is not used, because version 7.88 (Debian 12) neither sends x-amz-content-sha256, which S3
+ * requires, nor
+ * sorts the query before signing. This module signs exactly the path and query that are sent. */
 #ifndef DW_ARCHIVE_S3_SIGN_H
 #define DW_ARCHIVE_S3_SIGN_H
 
@@ -17,21 +17,21 @@ struct s3_pair {
 
 struct s3_digests {
   char sha256[65]; /* hex */
-  char md5[25];    /* base64, for Content-MD5, without which a bucket with Object Lock takes nothing. "": OpenSSL has none */
+  char md5[25];    /* base64, for Content-MD5, which buckets with Object Lock require; "" if OpenSSL has no MD5 */
 };
 int s3_digests(const void *payload, size_t n, struct s3_digests *);
 
 struct s3_unsigned {
-  const char *method, *host, *path; /* path: as it is, not encoded */
-  const struct s3_pair *query;      /* in any order; names that need no encoding; ends with a name of NULL. May be NULL */
-  const struct s3_pair *headers;    /* likewise; names in lower case, values without blanks around them. At most 12 */
+  const char *method, *host, *path; /* the path is not URL-encoded */
+  const struct s3_pair *query;      /* in any order, ended by a NULL name; names must need no encoding; may be NULL */
+  const struct s3_pair *headers;    /* likewise, at most 12; lower-case names and trimmed values */
   const char *payload_sha256, *region;
   const struct s3_keys *keys;
   int64_t unix_s;
 };
 
-/* Appends "/PATH?QUERY" and a zero to `target`, and to `headers` each "name: value" and a zero: those given, host,
- * x-amz-* and authorization. DW_UNSUPPORTED, DW_NO_MEMORY. */
+/* Appends the NUL-terminated "/PATH?QUERY" to `target`. Appends a NUL-terminated "name: value" to `headers` for each
+ * given header, and for host, x-amz-* and authorization. May return DW_UNSUPPORTED or DW_NO_MEMORY. */
 int s3_sign(const struct s3_unsigned *, struct buf *target, struct buf *headers);
 
 #endif
