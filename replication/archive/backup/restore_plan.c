@@ -119,8 +119,8 @@ static bool behind_stop(const struct planning *p, const struct wal_pos *pos) {
 static int no_base(const struct planning *p) {
   const struct history *h = &p->plan->history;
   return dw_fail(DW_NOT_FOUND,
-                 "LSN %llu (%s) cannot be restored: the archived log that leads to it starts after LSN %llu, and there "
-                 "is no base backup between the two",
+                 "LSN %llu (%s) cannot be restored: the archived log that leads to it starts after LSN %llu, and no "
+                 "base backup lies between the two",
                  (ull)h->stop_lsn, moment_text(h->stop_ns).text, (ull)h->spans[0].from.lsn);
 }
 

@@ -14,7 +14,7 @@ void catalogue_free(struct catalogue *c) {
   free(c->removed);
   free(c->days);
   free(c->faults);
-  *c = (struct catalog){0};
+  *c = (struct catalogue){0};
 }
 
 void catalogue_add_fault(struct catalogue *c, enum catalogue_fault_kind kind, const char *name, const char *why) {
@@ -90,7 +90,7 @@ size_t catalogue_find(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) {
     else
       high = middle;
   }
-  for (size_t i = low; i-- > c->runs[of].first && c->objects[i].reach >= lsn;) {
+  for (size_t i = low; i-- > c->runs[of].first && c->objects[i].max_lsn >= lsn;) {
     const struct catalogue_object *o = &c->objects[i];
     if (o->usable && o->h.to.lsn >= lsn && (best == CATALOGUE_NONE || o->h.to.lsn >= c->objects[best].h.to.lsn))
       best = i;
@@ -146,7 +146,7 @@ static void join_objects(struct catalogue *c) {
     if (h->to.lsn > run->to.lsn) run->to = h->to;
     if (h->last_ns > run->last_ns) run->last_ns = h->last_ns;
     run->end = i + 1;
-    c->objects[i].reach = run->to.lsn;
+    c->objects[i].max_lsn = run->to.lsn;
   }
 }
 

@@ -33,7 +33,7 @@ struct catalogue_object {
   bool missing; /* it is gone, and no other objects hold its commits */
   bool cold;    /* listed in a cold storage class, and not yet probed: it counts as usable until then */
   bool indexed; /* it is in the index of its day */
-  dw_lsn reach; /* the highest LSN in this object and the earlier objects of its run */
+  dw_lsn max_lsn; /* the highest LSN in this object and the earlier objects of its run */
 };
 
 /* A run is a contiguous range of commits of one epoch that is covered by objects, whether usable or not. */

@@ -55,7 +55,7 @@ int archive_reader_open(struct catalogue *c, const struct history *h, const stru
                    " of epoch %" PRIu64,
                    c->bucket->url, h->stop_lsn, from->lsn, from->epoch);
   if (!(*out = malloc(sizeof **out))) return dw_fail_nomem(sizeof **out);
-  **out = (struct archive_reader){.catalog = c, .history = h, .pos = *from};
+  **out = (struct archive_reader){.catalogue = c, .history = h, .pos = *from};
   return DW_OK;
 }
 
