@@ -13,7 +13,6 @@ struct archive_reader {
   struct wal_pos pos;
   struct buf object;
   size_t at; /* the offset in `object` of the block after `pos`; object.len if the next object is needed */
-  uint64_t fetched_bytes;
 };
 
 int archive_fail_lacking(const struct catalogue *c, uint64_t epoch, dw_lsn lsn) {
@@ -87,7 +86,6 @@ int archive_reader_next(struct archive_reader *r, struct wal_block **out) {
     rc = archive_fetch(r->catalogue, h->spans[r->span].epoch, r->pos.lsn + 1, &r->object);
     if (rc == DW_OK) rc = seek(r);
     if (rc) r->at = r->object.len = 0;
-    r->fetched_bytes += r->object.len;
   }
   struct block_header b;
   if (rc == DW_OK) rc = block_header_decode(r->object.data + r->at, &b);
@@ -100,10 +98,6 @@ int archive_reader_next(struct archive_reader *r, struct wal_block **out) {
 
 struct wal_pos archive_reader_pos(const struct archive_reader *r) {
   return r->pos;
-}
-
-uint64_t archive_reader_bytes(const struct archive_reader *r) {
-  return r->fetched_bytes;
 }
 
 void archive_reader_close(struct archive_reader *r) {

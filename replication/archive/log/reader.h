@@ -25,7 +25,6 @@ int archive_reader_open(struct catalogue *, const struct history *, const struct
 int archive_reader_next(struct archive_reader *, struct wal_block **);
 
 struct wal_pos archive_reader_pos(const struct archive_reader *); /* the position after the last returned block */
-uint64_t archive_reader_bytes(const struct archive_reader *);     /* bytes downloaded so far */
 void archive_reader_close(struct archive_reader *);               /* accepts NULL */
 
 /* Downloads a valid object that holds this commit into `out`. Has the errors of archive_reader_next, except
