@@ -1,9 +1,8 @@
 /* See verify.h.
  *
- * An object that is gone when it is asked for has been merged or removed, and what was found so far may be about an
- * archive that no longer exists. Then the log is judged anew; objects that were read and found sound are not read
- * again.
- */
+ * If a listed object no longer exists, it has been merged or removed, and the findings so far may be out of date.
+ * The log is
+ * then checked again. Objects that were already found intact are not read a second time. */
 #include "replication/archive/backup/verify.h"
 
 #include <inttypes.h>
@@ -26,11 +25,11 @@ struct verifier {
   const struct verify_options *options;
   struct verify_report *report;
   struct catalogue catalogue;
-  struct bases bases; /* those that are whole */
-  struct buf sound;   /* struct object_header: read in earlier rounds, sorted */
+  struct bases bases; /* only the complete ones */
+  struct buf sound;   /* sorted array of object_header: found intact in earlier rounds */
   struct buf scratch;
   uint64_t done_bytes, total_bytes;
-  int rc; /* of noting a problem */
+  int rc; /* the error from recording a problem */
 };
 
 __attribute__((format(printf, 2, 3))) static void problem(struct verifier *v, const char *format, ...) {
@@ -51,21 +50,21 @@ static int progress(struct verifier *v, uint64_t bytes) {
   v->done_bytes += bytes;
   if (v->total_bytes < v->done_bytes) v->total_bytes = v->done_bytes;
   if (!o->progress || !o->progress(o->arg, v->done_bytes, v->total_bytes, UINT64_MAX)) return DW_OK;
-  return dw_fail(DW_CLOSED, "%s was not verified to its end", v->bucket->url);
+  return dw_fail(DW_CLOSED, "the verification of %s was interrupted", v->bucket->url);
 }
 
 static bool judged(const struct verifier *v, dw_lsn last) {
   return last >= v->options->from_lsn;
 }
 
-/* ---- names that nobody gives ---- */
+/* ---- unknown names ---- */
 
 static int see_folder(void *arg, const struct bucket_entry *entry) {
   static const char *const ours[] = {"log/", "index/", "removed/", "base/", "pieces/", "unfinished/"};
   struct verifier *v = arg;
   for (size_t i = 0; i < sizeof ours / sizeof *ours; i++)
     if (strcmp(strchr(entry->name, '/') + 1, ours[i]) == 0) return DW_OK;
-  problem(v, "foreign: %s/%s: no node of this release gives such a name", v->bucket->url, entry->name);
+  problem(v, "foreign: %s/%s: this release of dabbawal does not create such a name", v->bucket->url, entry->name);
   return DW_OK;
 }
 
@@ -78,17 +77,17 @@ static int check_loss_record(struct verifier *v, const struct hash128 *cluster) 
   return rc;
 }
 
-/* ---- bases ---- */
+/* ---- base backups ---- */
 
-static void base_problem(struct verifier *v, const char *word, const char *sentence) {
-  problem(v, "%s: %s", strstr(sentence, BASES_UNREADABLE) ? "unreadable" : word, sentence);
+static void damaged_manifest(void *arg, const char *sentence) {
+  problem(arg, "damaged: %s", sentence);
 }
 
-static void unread_base(void *arg, const char *sentence) {
-  base_problem(arg, "damaged", sentence);
+static void unreadable_manifest(void *arg, const char *sentence) {
+  problem(arg, "unreadable: %s", sentence);
 }
 
-/* DW_CORRUPT: some are damaged, and have been named. */
+/* Returns DW_CORRUPT if it has reported damaged chunks. */
 static int read_pieces(struct verifier *v, const struct base_info *info) {
   struct base b = {0};
   bool damaged = false;
@@ -104,8 +103,10 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
     if (rc) break;
     const struct hash128 found = hash128(v->scratch.data, v->scratch.len);
     if (!hash128_eq(&found, &b.hashes[p.number])) {
-      problem(v, "damaged: %s/%s: its hash is not its name; it is of the base of LSN %" PRIu64, v->bucket->url,
-              name.text, info->pos.lsn);
+      problem(v,
+              "damaged: %s/%s: the chunk does not match the hash in its name; it belongs to the base backup of LSN "
+              "%" PRIu64,
+              v->bucket->url, name.text, info->pos.lsn);
       damaged = true;
     }
     rc = progress(v, p.bytes);
@@ -114,21 +115,24 @@ static int read_pieces(struct verifier *v, const struct base_info *info) {
   return rc || !damaged ? rc : DW_CORRUPT;
 }
 
-/* A base counts as removed if a piece goes while it is read and its manifest has gone, too. */
+/* If a chunk disappears during the read and the manifest is gone too, the backup was removed, which is not a
+ * problem. */
 static int check_base(struct verifier *v, const struct base_info *b) {
-  int rc = bases_check_usable(v->bucket, b);
+  bool unreadable;
+  int rc = bases_check_usable(v->bucket, b, &unreadable);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
     rc = read_pieces(v, b);
     if (rc != DW_NOT_FOUND) return rc;
-    rc = bases_check(v->bucket, b);
+    rc = bases_check_readable(v->bucket, b, 0, &unreadable);
   }
-  if (rc == DW_CORRUPT && judged(v, b->pos.lsn)) base_problem(v, "missing", dw_error_keep().text);
+  if (rc == DW_CORRUPT && judged(v, b->pos.lsn))
+    problem(v, "%s: %s", unreadable ? "unreadable" : "missing", dw_error_keep().text);
   return rc;
 }
 
 static int check_bases(struct verifier *v, const struct hash128 *cluster) {
   size_t whole = 0;
-  int rc = bases_list(v->bucket, cluster, unread_base, v, &v->bases);
+  int rc = bases_list_by_cause(v->bucket, cluster, damaged_manifest, unreadable_manifest, v, &v->bases);
   for (size_t i = 0; i < v->bases.count; i++)
     v->total_bytes += judged(v, v->bases.all[i].pos.lsn) ? v->bases.all[i].bytes : 0;
   for (size_t i = 0; rc == DW_OK && i < v->bases.count; i++) {
@@ -194,7 +198,7 @@ static int probe_cold_objects(struct verifier *v) {
   return DW_OK;
 }
 
-/* Names what no usable object has behind *pos, and moves it to where they go on. */
+/* Reports the hole that follows *pos, and moves *pos to where usable objects continue. */
 static void pass_hole(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
   const struct catalogue_object *objects = v->catalogue.objects;
   size_t low = run->first, high = run->end;
@@ -208,12 +212,12 @@ static void pass_hole(struct verifier *v, const struct catalogue_run *run, struc
   while (low < run->end && !objects[low].usable) low++;
   const struct wal_pos next = low < run->end ? objects[low].h.from : run->to;
   if (judged(v, next.lsn))
-    problem(v, "hole: LSN %" PRIu64 " to %" PRIu64 " of epoch %" PRIu64 " are in no object that can be read",
+    problem(v, "hole: LSN %" PRIu64 " to %" PRIu64 " of epoch %" PRIu64 " are not in any readable log object",
             pos->lsn + 1, next.lsn, run->to.epoch);
   *pos = next;
 }
 
-/* What has to stand before a run: the cluster's beginning, or the commit of the run that it continues. */
+/* Finds the position that must precede a run: the start of the cluster, or the commit in its parent run. */
 static int boundary_before(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
   struct catalogue *c = &v->catalogue;
   *pos = run->from.lsn ? run->from : wal_genesis(&c->cluster);
@@ -259,7 +263,7 @@ static void name_faults(struct verifier *v) {
   v->report->problems += c->faults_unnamed;
 }
 
-/* *leads: the log goes on from it up to the newest commit, or it is newer itself. */
+/* Sets *leads if the log leads from `pos` to the newest commit, or if `pos` is newer than that commit. */
 static int judge_base(struct verifier *v, const struct wal_pos *pos, const char *name, bool *leads) {
   struct catalogue *c = &v->catalogue;
   const struct wal_pos *end = &c->runs[c->run_count - 1].to;
@@ -267,7 +271,8 @@ static int judge_base(struct verifier *v, const struct wal_pos *pos, const char 
   size_t i;
   int rc = name && judged(v, pos->lsn) ? chain_goes_on(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
   if (rc == DW_DIVERGED)
-    problem(v, "foreign: %s/%s: the archived log does not go on from its chain hash", v->bucket->url, name);
+    problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)",
+            v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
   rc = reach_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
@@ -285,8 +290,8 @@ static int judge_bases(struct verifier *v) {
   if (rc == DW_OK) rc = judge_base(v, &genesis, NULL, &leads);
   if (rc == DW_OK && !leads)
     problem(v,
-            "no base: LSN %" PRIu64
-            ", the newest, can't be restored: no whole base has log that leads there. `dabbawal backup` makes one",
+            "no base: the newest commit, LSN %" PRIu64
+            ", cannot be restored, because no complete base backup has log that leads to it. Run `dabbawal backup`",
             c->runs[c->run_count - 1].to.lsn);
   return rc;
 }
@@ -302,7 +307,7 @@ static int check_log(struct verifier *v, const struct hash128 *cluster) {
   if (c->run_count)
     rc = judge_bases(v);
   else if (!v->bases.count)
-    problem(v, "no base: there is neither log nor a whole base, so nothing can be restored");
+    problem(v, "no base: the archive has neither log nor a complete base backup, so nothing can be restored");
   name_faults(v);
   return rc;
 }
@@ -328,8 +333,9 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
   if (rc == DW_OK) rc = check_log(&v, cluster);
   for (int round = 1; rc == DW_NOT_FOUND; round++) {
     report->lines.len = said, report->problems = problems;
-    rc = round < ROUNDS ? check_log(&v, cluster)
-                        : dw_fail(DW_STALE, "%s has changed %d times while it was verified", bucket->url, ROUNDS);
+    rc = round < ROUNDS
+             ? check_log(&v, cluster)
+             : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
   }
   if (rc == DW_OK) sum_up(&v.catalogue, report);
   catalogue_free(&v.catalogue);
