@@ -263,6 +263,9 @@ typedef struct {
   /* As a follower this node has the log at once, and applies each commit so long after its time; up to a year. 0, the default: at once.
    * It refuses DW_BOUNDED and DW_STRONG reads, and a `priority` that is left at 100 counts as 0. docs/operations/backup/delayed-follower.md */
   uint64_t apply_delay_ms;
+  /* The name that logs and status show for this node, here and on other nodes: 1 to 47 ASCII letters, digits and . _ - : [ ]. It must not
+   * start with '-' or consist only of digits. NULL: the node is shown by `listen`, or else by `client_address` or its id. */
+  const char *name;
 } dw_options;
 
 typedef enum {
@@ -284,6 +287,7 @@ typedef struct {
   uint64_t at;
 } dw_hold;
 
+#define DW_NAME_BYTES 48
 #define DW_REGION_BYTES 32
 #define DW_ADDRESS_BYTES 64
 #define DW_STATUS_MAX_FOLLOWERS 64

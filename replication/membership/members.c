@@ -29,6 +29,20 @@ const struct msg_member *members_primary(const struct msg_members *m) {
   return NULL;
 }
 
+const char *member_label(const struct msg_member *m) {
+  return m->name[0] ? m->name : m->listen[0] ? m->listen : m->client;
+}
+
+struct node_label members_label(const struct msg_members *all, uint64_t node_id) {
+  const struct msg_member *m = members_find(all, node_id);
+  struct node_label label;
+  if (m && *member_label(m))
+    snprintf(label.text, sizeof label.text, "%s", member_label(m));
+  else
+    snprintf(label.text, sizeof label.text, "%llu", (unsigned long long)node_id);
+  return label;
+}
+
 static void know(struct members *m, const struct msg_member *one) {
   struct msg_members *k = &m->known;
   for (uint32_t i = 0; i < k->count; i++) {
@@ -92,6 +106,8 @@ void members_begin(struct members *m, dw_role role, struct msg_members *next) {
       next->member[i].formats = m->self.formats;
       next->member[i].delayed = m->self.delayed;
       next->member[i].priority = m->self.priority;
+      memcpy(next->member[i].name, m->self.name, sizeof m->self.name);
+      know(m, &next->member[i]);
     }
   push(m, next, &m->self);
 }

@@ -39,6 +39,16 @@ bool members_end(struct members *, const struct msg_members *next);
 const struct msg_member *members_find(const struct msg_members *, uint64_t node_id); /* NULL: not there */
 const struct msg_member *members_primary(const struct msg_members *);                /* NULL: unknown */
 
+/* What people see for a member: its name, else its listening address, else its client address, else "". */
+const char *member_label(const struct msg_member *);
+/* The same for any node, with the node id as the last resort. Returned by value for use in printf arguments. */
+struct node_label {
+  char text[MSG_ADDRESS_BYTES];
+};
+struct node_label members_label(const struct msg_members *, uint64_t node_id);
+/* Copies `known` of a running engine; empty if it has no replication. Any thread. Implemented in node/members.c. */
+void members_known_get(dw_engine *, struct msg_members *);
+
 /* A host that is no host ("", *, 0.0.0.0, ::) becomes the one of `seen` ("host:port"). */
 void members_fill_host(char address[MSG_ADDRESS_BYTES], const char *seen);
 

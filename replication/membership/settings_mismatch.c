@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "replication/membership/members.h"
+
 enum flag { FLAG_MODE, FLAG_ACKS, FLAG_PEERS, FLAGS };
 
 static bool counts(const struct msg_member *m) {
@@ -46,8 +48,8 @@ void settings_differ(const struct msg_members *m, char out[SETTINGS_TEXT_BYTES])
       int v = counts(one) ? value(one, flag) : 0;
       if (!v) continue;
       snprintf(number, sizeof number, "%d", v);
-      snprintf(text, sizeof text, "%s%s on node %llu%s%s%s", before, flag == FLAG_MODE ? modes[v] : number,
-               (unsigned long long)one->node_id, one->listen[0] ? " (" : "", one->listen, one->listen[0] ? ")" : "");
+      snprintf(text, sizeof text, "%s%s on node %s", before, flag == FLAG_MODE ? modes[v] : number,
+               members_label(m, one->node_id).text);
       at = add(out, at, text);
       before = ", ";
     }

@@ -6,7 +6,7 @@
 
 #define SETTINGS_TEXT_BYTES 400u
 
-/* "--acks is 1 on node 3 (db3:7400), 2 on node 4 (db4:7400); --mode is ...". "": all that said theirs have the same.
+/* "--acks is 1 on node db3, 2 on node db4; --mode is ...". "": all that said theirs have the same.
  * Followers that name no peers are left out: nobody promotes them. */
 void settings_differ(const struct msg_members *, char out[SETTINGS_TEXT_BYTES]);
 

@@ -80,8 +80,8 @@ void fetch_start(struct peer *p, const struct msg_fetch *ask) {
   struct fetch_job *j = &p->fetch;
   int rc = DW_OK;
   if (!j->blocks && ask->upto > ask->from.lsn) /* else it only asks whether that is a boundary: archive_catch_up.h */
-    engine_log(n->e, DW_LOG_INFO, "%s (node %llu): repairs its log from here, from LSN %llu on", p->address,
-               (unsigned long long)ask->node_id, (unsigned long long)ask->from.lsn + 1);
+    engine_log(n->e, DW_LOG_INFO, "node %s repairs its log from here, starting at LSN %llu",
+               node_label(n, ask->node_id).text, (unsigned long long)ask->from.lsn + 1);
   j->peer = p;
   j->ask = *ask;
   j->wal = engine_wal(n->e);

@@ -24,6 +24,7 @@ void members_setup(struct node *n) {
   self.delayed = n->opt->apply_delay_ms != 0;
   snprintf(self.region, sizeof self.region, "%s", id.region);
   if (n->opt->client_address) snprintf(self.client, sizeof self.client, "%s", n->opt->client_address);
+  if (n->opt->name) snprintf(self.name, sizeof self.name, "%s", n->opt->name);
   promote_own_address(n, self.listen);
   own_settings(n, &self.settings);
   members_init(&n->members, &self);
@@ -33,7 +34,12 @@ void members_setup(struct node *n) {
 }
 
 void members_heard(struct node *n, const struct msg_members *m, uint64_t epoch) {
+  const struct msg_member *before = members_primary(&n->members.told), *primary = members_primary(m);
+  const bool new_primary = primary && (!before || before->node_id != primary->node_id);
   members_told(&n->members, m, n->primary);
+  if (new_primary)
+    engine_log(n->e, DW_LOG_INFO, "the primary is %s (node %llu)",
+               members_label(&n->members.told, primary->node_id).text, (unsigned long long)primary->node_id);
   for (uint32_t i = 0; i < m->count; i++) /* of whom this node has met; others are noted soon (report.c) */
     if (m->member[i].formats.reads) formats_heard(n, m->member[i].node_id, &m->member[i].formats);
   n->told_epoch = epoch;
@@ -132,6 +138,15 @@ void members_pump(struct node *n, bool tick) {
     p->dirty = true;
   }
   transport_pump_again(n->t);
+}
+
+void members_known_get(dw_engine *e, struct msg_members *out) {
+  struct node *n = engine_replication(e);
+  out->count = 0;
+  if (!n) return;
+  pthread_mutex_lock(&n->report_mu);
+  *out = n->members_report.known;
+  pthread_mutex_unlock(&n->report_mu);
 }
 
 void members_delayed(void *node, dw_status *s) {

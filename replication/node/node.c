@@ -13,6 +13,7 @@
 #include "replication/archive/service.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
+#include "replication/protocol/node_name.h"
 #include "replication/node/repair_source.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -304,8 +305,9 @@ static int check_peers(const char *list) {
   return rc;
 }
 
-static int check_addresses(const dw_options *opt) {
+static int check_node_options(const dw_options *opt) {
   if (!opt) return DW_OK;
+  if (opt->name && !node_name_valid(opt->name)) return dw_fail(DW_INVALID, "option name is not valid: " NODE_NAME_RULE);
   int rc = check_address("listen", opt->listen);
   if (rc == DW_OK) rc = check_address("client_address", opt->client_address);
   if (rc == DW_OK) rc = check_address("primary", opt->primary);
@@ -330,7 +332,7 @@ static int finish_open(dw_engine *e, const dw_options *opt, const struct options
 int node_open_engine(const char *dir, const dw_options *opt, const struct engine_config *config, dw_engine **out) {
   dw_engine *e = NULL;
   struct options_told told;
-  int rc = check_addresses(opt);
+  int rc = check_node_options(opt);
   if (rc == DW_OK) rc = engine_open(dir, as_told(config->env ? config->env : env_posix(), dir, opt, &told), config, &e);
   return rc ? rc : finish_open(e, opt, &told, out);
 }
@@ -363,7 +365,7 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
   dw_engine *e = NULL;
   struct block_source source = {0};
   struct options_told told;
-  int rc = check_addresses(opt);
+  int rc = check_node_options(opt);
   const dw_options *as = rc == DW_OK ? as_told(env_posix(), dir, opt, &told) : opt;
   if (rc == DW_OK) rc = make_source(as, &source);
   const struct engine_config config = {.threads = true, .source = &source, .own_files = own_files, .host = host};

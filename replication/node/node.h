@@ -310,6 +310,11 @@ static inline uint64_t node_now(const struct node *n) {
   return n->env->ops->mono_ns(n->env);
 }
 
+/* What the log calls a node. Loop thread. */
+static inline struct node_label node_label(const struct node *n, uint64_t node_id) {
+  return members_label(&n->members.known, node_id);
+}
+
 void node_wake(struct node *, unsigned bits); /* node.c; any thread */
 
 /* serve.c */

@@ -109,11 +109,10 @@ static void look_at_primary(struct node *n) {
   bool unnamed = peer_ids_lacks(&n->ids, p->node_id);
   n->unnamed_primary = unnamed ? p->node_id : 0;
   if (unnamed)
-    engine_log(
-        n->e, DW_LOG_WARN,
-        "the primary (node %llu) has not been found behind any address in --peers: a promotion here would not ask "
-        "it for a promise, and may lose acknowledged writes; name it there, on all nodes",
-        (ull)p->node_id);
+    engine_log(n->e, DW_LOG_WARN,
+               "the primary (node %s) has not been found behind any address in --peers: a promotion here would not ask "
+               "it for a promise, and may lose acknowledged writes; name it there, on all nodes",
+               node_label(n, p->node_id).text);
 }
 
 void word_pump(struct node *n, uint64_t now_ns, bool tick) {
@@ -126,5 +125,5 @@ void word_pump(struct node *n, uint64_t now_ns, bool tick) {
     engine_log(n->e, n->opt->mode == DW_ASYNC ? DW_LOG_INFO : DW_LOG_WARN,
                "follower %s (node %llu): its acknowledgements do not count, because no address in --peers leads to it; "
                "name it there, on all nodes",
-               f->address, (ull)f->node_id);
+               node_label(n, f->node_id).text, (ull)f->node_id);
 }

@@ -130,14 +130,14 @@ static void log_end(struct peer *p, int code, const char *why) {
   const struct msg_fetch *f = shipper_fetch(p->ship);
   if (shipper_fence(p->ship)) return; /* its questions were logged */
   if (!h && !f && !may_log_stranger(n)) return;
-  bool early = !h && code == DW_STALE; /* a new follower is asked before it has data: all is well */
-  int level = code == DW_OK || code == DW_CLOSED || early ? DW_LOG_INFO : DW_LOG_WARN;
+  int level = code == DW_OK || code == DW_CLOSED ? DW_LOG_INFO : DW_LOG_WARN;
+  if (!h && code == DW_STALE) level = DW_LOG_DEBUG; /* peers routinely query a new follower before it has data */
   if (h && level == DW_LOG_WARN && repeats_again(&n->warned, h->node_id, why, node_now(n))) level = DW_LOG_DEBUG;
   if (h)
-    engine_log(n->e, level, "follower %s (node %llu): disconnected: %s", p->address, (unsigned long long)h->node_id,
-               why);
+    engine_log(n->e, level, "follower %s (node %llu): disconnected: %s", shipper_peer_name(p->ship),
+               (unsigned long long)h->node_id, why);
   else if (f)
-    engine_log(n->e, level, "%s (node %llu): end of a repair there: %s", p->address, (unsigned long long)f->node_id,
+    engine_log(n->e, level, "node %s has stopped repairing its log from this node: %s", node_label(n, f->node_id).text,
                why);
   else
     engine_log(n->e, level, "%s: disconnected before it said who it is: %s", p->address, why);
@@ -455,7 +455,7 @@ static void on_state(struct peer *p) {
   n->acks_changed = n->report_urgent = true;
   if (state != DW_PEER_STREAMING || p->caught_up) return;
   p->caught_up = true; /* said once: a busy log makes it fall behind and come back all the time */
-  engine_log(n->e, DW_LOG_INFO, "follower %s: has caught up, at the live tail", p->address);
+  engine_log(n->e, DW_LOG_INFO, "follower %s: has caught up", shipper_peer_name(p->ship));
 }
 
 /* ---- driving --------------------------------------------------------------------------------- */

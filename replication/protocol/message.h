@@ -163,6 +163,7 @@ struct msg_member {
   struct node_settings settings; /* only to those who tell their own: an older node takes them for garbage */
   struct msg_formats formats;    /* beside the entry in MEMBERS; in HELLO its own field */
   bool delayed;                  /* as a follower it lags on purpose. Likewise; in HELLO a flag */
+  char name[DW_NAME_BYTES];      /* valid (node_name.h) or "", NUL-padded. Beside the entry in both messages */
 };
 
 #define MSG_MEMBERS_MAX 65u /* a primary and 64 followers */

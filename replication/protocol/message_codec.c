@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "replication/protocol/message.h"
+#include "replication/protocol/node_name.h"
 
 static int bad(const struct frame *f, const char *what) {
   return dw_fail(DW_CORRUPT, "%s: %s", msg_name(f->h.type), what);
@@ -61,14 +62,19 @@ static void printable(char *text) {
 #define HELLO_NEWS 4u
 #define HELLO_DELAYED 8u
 
+static size_t hello_name_at(const struct msg_hello *m) {
+  return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES;
+}
+
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
-  if (m->formats.reads) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES;
+  if (m->member.name[0]) return hello_name_at(m) + DW_NAME_BYTES;
+  if (m->formats.reads) return hello_name_at(m);
   if (m->epoch_count) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES;
   return flags || m->member.settings.mode ? HELLO_LONG_BYTES : m->has_member ? HELLO_FLAGS_AT : MSG_HELLO_BYTES;
 }
 
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
-  uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES] = {0};
+  uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES + DW_NAME_BYTES] = {0};
   uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
   if (m->member.delayed) flags |= HELLO_DELAYED;
   put_u16(p, m->version_min);
@@ -95,6 +101,7 @@ int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_he
     put_u64(e + 16, m->epochs[i].hash);
   }
   msg_formats_encode(&m->formats, p + HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES);
+  memcpy(p + hello_name_at(m), m->member.name, strnlen(m->member.name, DW_NAME_BYTES - 1));
   return msg_put(b, s, MSG_HELLO, p, hello_bytes(m, flags));
 }
 
@@ -164,6 +171,7 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   rc = msg_member_decode(p + MSG_HELLO_BYTES, &m->member);
   if (rc) return dw_fail_prefix(rc, "HELLO");
   m->member.formats = m->formats;
+  if (f->h.body_len >= hello_name_at(m) + DW_NAME_BYTES) node_name_decode(p + hello_name_at(m), m->member.name);
   m->member.delayed = f->h.body_len >= HELLO_LONG_BYTES && get_u32(p + HELLO_FLAGS_AT) & HELLO_DELAYED;
   if (m->member.settings.mode) return bad(f, "settings where none belong");
   if (f->h.body_len >= HELLO_LONG_BYTES && !msg_settings_decode(p + HELLO_SETTINGS_AT, &m->member.settings))

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "replication/protocol/message.h"
+#include "replication/protocol/node_name.h"
 #include "replication/util/address.h"
 
 static int bad(const char *what) {
@@ -88,9 +89,13 @@ int msg_member_decode(const uint8_t in[MSG_MEMBER_BYTES], struct msg_member *m) 
 }
 
 #define MEMBER_DELAYED 1u /* in a byte behind the formats, which is sent only where somebody needs it */
+#define MEMBER_NAME_AT (MSG_FORMATS_BYTES + 1u) /* after that byte; sent only if some member has a name */
+#define MEMBER_MORE_BYTES (MEMBER_NAME_AT + DW_NAME_BYTES)
+_Static_assert((MEMBER_MORE_BYTES - MSG_FORMATS_BYTES) * MSG_MEMBERS_MAX <= MSG_GROWTH_BYTES,
+               "older nodes must accept a full list");
 
 int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_members *m) {
-  uint8_t p[8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MSG_FORMATS_BYTES + 1)] = {0};
+  uint8_t p[8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MEMBER_MORE_BYTES)] = {0};
   size_t n = 8 + m->count * MSG_MEMBER_BYTES;
   put_u32(p, m->count);
   for (uint32_t i = 0; i < m->count; i++) msg_member_encode(&m->member[i], p + 8 + i * MSG_MEMBER_BYTES);
@@ -98,11 +103,14 @@ int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_
     uint32_t each = MSG_FORMATS_BYTES;
     for (uint32_t i = 0; i < m->count; i++)
       if (m->member[i].delayed) each = MSG_FORMATS_BYTES + 1;
+    for (uint32_t i = 0; i < m->count; i++)
+      if (m->member[i].name[0]) each = MEMBER_MORE_BYTES;
     put_u32(p + n, each);
     n += 4;
     for (uint32_t i = 0; i < m->count; i++, n += each) {
       msg_formats_encode(&m->member[i].formats, p + n);
       if (m->member[i].delayed) p[n + MSG_FORMATS_BYTES] = MEMBER_DELAYED;
+      memcpy(p + n + MEMBER_NAME_AT, m->member[i].name, strnlen(m->member[i].name, DW_NAME_BYTES - 1));
     }
   }
   return msg_put(b, s, MSG_MEMBERS, p, n);
@@ -120,6 +128,7 @@ static int get_more(const struct frame *f, struct msg_members *m) {
     const uint8_t *more = f->body + at + 4 + (size_t)i * each;
     if (!msg_formats_decode(more, &m->member[i].formats)) return bad("impossible formats");
     m->member[i].delayed = each > MSG_FORMATS_BYTES && more[MSG_FORMATS_BYTES] & MEMBER_DELAYED;
+    if (each >= MEMBER_MORE_BYTES) node_name_decode(more + MEMBER_NAME_AT, m->member[i].name);
   }
   return DW_OK;
 }

@@ -27,6 +27,7 @@
 #include "replication/failover/run.h"
 #include "replication/net/listener.h"
 #include "replication/node/node.h"
+#include "replication/protocol/node_name.h"
 #include "replication/server/audit/audit_writer.h"
 #include "replication/server/config/config_live.h"
 #include "replication/server/data_dir.h"
@@ -43,6 +44,7 @@
 #include "replication/server/systemd_notify.h"
 #include "replication/server/users/users.h"
 #include "replication/util/text.h"
+#include "replication/util/address.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -83,6 +85,7 @@ struct daemon {
   pthread_cond_t wake;
   int signal; /* mu; the one that asked to stop, 0: none yet */
   bool over;  /* mu; the signal thread is to end */
+  char default_name[ADDRESS_BYTES];
 };
 
 int daemon_exit_code(int rc) {
@@ -387,6 +390,19 @@ static int open_users(struct daemon *d) {
   return EXIT_OK;
 }
 
+/* --name, else --advertise, else --listen with this host's name in place of a wildcard. NULL lets the engine show the
+ * listening address. */
+static const char *choose_name(struct daemon *d) {
+  const struct config *c = &d->c;
+  struct address a;
+  if (c->name && *c->name) return c->name;
+  if (c->advertise && node_name_valid(c->advertise)) return c->advertise;
+  if (!c->listen || address_parse(c->listen, &a) || strcmp(a.port, "0") == 0) return NULL;
+  if (a.host[0] && strcmp(a.host, "0.0.0.0") != 0 && strcmp(a.host, "::") != 0) return NULL;
+  if (gethostname(a.host, sizeof a.host) || !address_join(&a, d->default_name, sizeof d->default_name)) return NULL;
+  return node_name_valid(d->default_name) ? d->default_name : NULL;
+}
+
 static int open_engine(struct daemon *d) {
   d->c.engine.may_follow = may_follow;
   d->c.engine.may_follow_arg = d;
@@ -396,6 +412,7 @@ static int open_engine(struct daemon *d) {
     if (code) return code;
   }
   d->guard.host.replay = notify_opening(d->notify);
+  d->c.engine.name = choose_name(d);
   int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->guard.host, &d->engine);
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);

@@ -7,6 +7,7 @@
 
 #include "replication/failover/run.h"
 #include "replication/membership/uncounted_followers.h"
+#include "replication/membership/members.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
@@ -16,6 +17,7 @@
 #define READY_LAG_MS 1000u /* who is further behind would let writes wait while it catches up */
 
 struct handover {
+  struct msg_members known;
   dw_engine *e;
   const struct dial_access *access;
   dw_log_fn log;
@@ -84,18 +86,20 @@ void handover_before_stop(dw_engine *e, struct failover_run *run, const struct d
   h->access = access;
   h->log = log;
   h->log_arg = log_arg;
+  members_known_get(e, &h->known);
   h->until_ms = start + ALL_MS;
   uint32_t n = leads(h) ? failover_run_heirs(run, ids) : 0;
   for (uint32_t i = 0; i < n && left_ms(h) && leads(h); i++) {
     const char *address = address_of(h, ids[i]);
     if (!address) continue;
-    say(h, DW_LOG_INFO, "stopping: node %llu (%s) is asked to take over", (unsigned long long)ids[i], address);
+    const struct node_label heir = members_label(&h->known, ids[i]);
+    say(h, DW_LOG_INFO, "stopping: node %s (%s) is asked to take over", heir.text, address);
     if (ask(h, address) == DW_OK) {
-      say(h, DW_LOG_INFO, "stopping: node %llu has taken over, %llu ms after the signal", (unsigned long long)ids[i],
+      say(h, DW_LOG_INFO, "stopping: node %s has taken over, %llu ms after the signal", heir.text,
           (unsigned long long)(now_ms() - start));
       break;
     }
-    say(h, DW_LOG_WARN, "stopping: node %llu has not taken over: %s", (unsigned long long)ids[i], dw_last_error());
+    say(h, DW_LOG_WARN, "stopping: node %s has not taken over: %s", heir.text, dw_last_error());
   }
   free(h);
 }

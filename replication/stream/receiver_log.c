@@ -56,8 +56,8 @@ void recv_start_stream(struct receiver *r) {
   r->ack_ns = 0;
   r->probe_ns = r->now_ns > r->cfg.probe_ns ? r->now_ns - r->cfg.probe_ns : 0; /* due */
   r->fresh_changed = true;
-  recv_log(r, DW_LOG_INFO, "following node %llu, epoch %llu, from LSN %llu", (ull)r->welcome.node_id,
-           (ull)r->welcome.epoch, (ull)r->pos.tail.lsn + 1);
+  recv_log(r, DW_LOG_INFO, "connected; following epoch %llu from LSN %llu", (ull)r->welcome.epoch,
+           (ull)r->pos.tail.lsn + 1);
 }
 
 /* ---- blocks -------------------------------------------------------------------------------- */

@@ -17,6 +17,10 @@ void ship_log(struct shipper *s, int level, const char *fmt, ...) {
   va_end(ap);
 }
 
+const char *shipper_peer_name(const struct shipper *s) {
+  return s->peer;
+}
+
 void ship_set_state(struct shipper *s, dw_peer_state state) {
   if (s->state != state) s->state_changed = true;
   s->state = state;

@@ -185,6 +185,8 @@ uint64_t shipper_next_tick(const struct shipper *); /* when a tick is due at the
 int shipper_reads(const struct msg_hello *, uint32_t format, dw_lsn lsn);
 dw_peer_state shipper_state(const struct shipper *); /* CONNECTING, BOOTSTRAPPING, CATCHING_UP, STREAMING, DISCONNECTED */
 const struct msg_hello *shipper_hello(const struct shipper *); /* NULL: none came yet */
+/* What the log calls the peer: member_label once it has sent HELLO, else its source address. Owned by the shipper. */
+const char *shipper_peer_name(const struct shipper *);
 const struct msg_fetch *shipper_fetch(const struct shipper *); /* the last FETCH, NULL: none came */
 const struct msg_fence *shipper_fence(const struct shipper *); /* the last FENCE, NULL: none came */
 struct wal_pos shipper_sent(const struct shipper *);           /* last boundary sent; for lag */

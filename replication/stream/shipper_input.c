@@ -4,11 +4,26 @@
  */
 #include <stdio.h>
 
+#include "replication/membership/members.h"
 #include "replication/stream/shipper_internal.h"
 
 typedef unsigned long long ull;
 
 /* ---- HELLO and its answer ------------------------------------------------------------------ */
+
+/* The log shows the id and the source address once, and calls the follower by its name from then on. */
+static void introduce(struct shipper *s, const struct msg_hello *h) {
+  struct msg_member m = h->member;
+  char from[sizeof s->peer];
+  memcpy(from, s->peer, sizeof from);
+  members_fill_host(m.listen, from);
+  members_fill_host(m.client, from);
+  if (*member_label(&m)) snprintf(s->peer, sizeof s->peer, "%s", member_label(&m));
+  ship_log(s, DW_LOG_INFO,
+           "connected from %s as node %llu%s%s; its log ends at LSN %llu (epoch %llu), applied LSN %llu", from,
+           (ull)h->node_id, h->region[0] ? " in region " : "", h->region, (ull)h->tail.lsn, (ull)h->tail.epoch,
+           (ull)h->applied.lsn);
+}
 
 static void on_hello(struct shipper *s, const struct frame *f) {
   struct msg_hello h;
@@ -24,9 +39,7 @@ static void on_hello(struct shipper *s, const struct frame *f) {
   }
   s->hello = h;
   s->have_hello = true;
-  if (!again)
-    ship_log(s, DW_LOG_INFO, "node %llu region '%s', log ends at LSN %llu (epoch %llu), applied %llu", (ull)h.node_id,
-             h.region, (ull)h.tail.lsn, (ull)h.tail.epoch, (ull)h.applied.lsn);
+  if (!again) introduce(s, &h);
   if (h.node_id == s->cfg.node_id) {
     bool self = hash128_eq(&h.incarnation, &s->cfg.incarnation);
     ship_end(s, self ? DW_INVALID : DW_LOCKED, 0, true,
@@ -100,7 +113,7 @@ void shipper_located(struct shipper *s, int rc, const struct position_decision *
     return;
   }
   if (d->kind != POSITION_STREAM && d->kind != POSITION_REFUSE) /* a refusal is the end, and that is said */
-    ship_log(s, DW_LOG_INFO, "node %llu: %s", (ull)s->hello.node_id, d->text);
+    ship_log(s, DW_LOG_INFO, "%s", d->text);
   switch (d->kind) {
   case POSITION_STREAM: start_stream(s, &d->pos); break;
   case POSITION_TRUNCATE:

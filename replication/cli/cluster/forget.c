@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "replication/cli/connect_options.h"
+#include "replication/protocol/node_name.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
@@ -21,18 +23,13 @@ static int forget_at(const char *address, const char *node) {
   return rc;
 }
 
-static const char *text_of(const cJSON *o, const char *name) {
-  const char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
-  return s ? s : "";
-}
-
 /* The others need not know it; those of older versions remember nobody. */
 static int forget_elsewhere(const cJSON *status, const char *node) {
   const cJSON *one;
   int code = EXIT_OK;
   cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(status, "members")) {
-    const char *at = text_of(one, "client_address");
-    if (!*at || strcmp(text_of(one, "node_id"), text_of(status, "node_id")) == 0) continue;
+    const char *at = field_text(one, "client_address");
+    if (!*at || strcmp(field_text(one, "node_id"), field_text(status, "node_id")) == 0) continue;
     int rc = forget_at(at, node);
     if (rc && !strstr(dw_last_error(), "is known here") && !strstr(dw_last_error(), "unknown command"))
       code = cli_fail("forget", EXIT_RUNTIME, "%s still expects it: %s", at, dw_last_error());
@@ -40,13 +37,37 @@ static int forget_elsewhere(const cJSON *status, const char *node) {
   return code;
 }
 
-static int forget(const char *address, const char *node) {
+/* Finds the id of the follower with this name. Returns how many followers have the name. */
+static unsigned find_by_name(const cJSON *status, const char *name, const char **id) {
+  const cJSON *one, *followers = field_list(status, "followers");
+  unsigned found = 0;
+  cJSON_ArrayForEach(one, followers) {
+    if (strcmp(field_node_label(status, field_id(one, "node_id")), name) != 0) continue;
+    *id = field_id(one, "node_id");
+    found++;
+  }
+  return found;
+}
+
+static bool is_id(const char *text) {
+  return strlen(text) <= 20 && strspn(text, "0123456789") == strlen(text);
+}
+
+static int forget(const char *address, const char *given) {
   struct buf json = {0};
   char kind = 0;
   if (resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK)
     return cli_fail("forget", EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
   cJSON *status = cJSON_ParseWithLength((const char *)json.data, json.len);
-  int code = forget_at(address, node) == DW_OK ? EXIT_OK : cli_fail("forget", EXIT_RUNTIME, "%s", dw_last_error());
+  const char *node = given;
+  const unsigned found = is_id(given) ? 1 : find_by_name(status, given, &node);
+  int code = EXIT_OK;
+  if (found != 1)
+    code = cli_fail("forget", EXIT_RUNTIME,
+                    "%s of %s is named '%s'; nothing was changed. Use the id that dabbawal status shows",
+                    found ? "more than one follower" : "no follower", address, given);
+  else if (forget_at(address, node) != DW_OK)
+    code = cli_fail("forget", EXIT_RUNTIME, "%s", dw_last_error());
   if (code == EXIT_OK) code = forget_elsewhere(status, node);
   if (code == EXIT_OK) printf("OK\n");
   cJSON_Delete(status);
@@ -58,8 +79,8 @@ int cli_forget(int argc, char **argv) {
   const char *rest[2];
   size_t n;
   if (!cli_arguments("forget", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
-  if (strlen(rest[1]) > 20 || strspn(rest[1], "0123456789") != strlen(rest[1])) {
-    cli_wrong("forget", "'%.50s' is not a node id: see dabbawal status", rest[1]);
+  if (!is_id(rest[1]) && !node_name_valid(rest[1]) && !field_is_address(rest[1])) {
+    cli_wrong("forget", "'%.50s' is not a node id or name: see dabbawal status", rest[1]);
     return EXIT_CONFIG;
   }
   char *address = cli_node(rest[0]);

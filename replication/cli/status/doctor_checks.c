@@ -42,7 +42,7 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
     promises += n && n != best && is_sound(n);
   }
-  sentences_add(f->what, "Of those that answer node %s has the longest log", best->id);
+  sentences_add(f->what, "Of those that answer node %s has the longest log", best->name);
   if (peers && !peers->child) {
     sentences_add(f->advice, "Start the primary again. Without --peers a promotion needs --force, and may lose writes");
   } else if (promises < need) {
@@ -55,10 +55,11 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   } else if (!field_is(best->status, "role", "follower") || field_object(best->status, "delay")) {
     sentences_add(f->advice,
                   "Start the primary again. Node %s is %s: read docs/concepts/failover.md before you promote it",
-                  best->id, field_object(best->status, "delay") ? "delayed" : "an old primary");
+                  best->name, field_object(best->status, "delay") ? "delayed" : "an old primary");
   } else {
     sentences_add(f->what, "%s", field_text(coordinator, "decision"));
-    sentences_add(f->advice, "Start the primary again, or make sure that it is stopped and promote node %s", best->id);
+    sentences_add(f->advice, "Start the primary again, or make sure that it is stopped and promote node %s",
+                  best->name);
     if (!field_is(best->status, "mode", "sync"))
       sentences_add(f->advice, "In mode %s the last writes may be on the old primary alone",
                     field_text(best->status, "mode"));
@@ -76,7 +77,7 @@ static void look_for_primary(struct diagnosis *d) {
     EACH_NODE(n, d) sentences_add(f->what, "%s", n->asked ? n->asked->error : "");
     sentences_add(f->advice, "Name their --resp ports, with the options that get into them, or start them");
   } else if (d->leaders > 1) {
-    EACH_NODE(n, d) if (doctor_leads(n)) doctor_list_add(list, n->id);
+    EACH_NODE(n, d) if (doctor_leads(n)) doctor_list_add(list, n->name);
     f = findings_add(d->findings, "two-primaries", FINDING_CRITICAL, "", "Several nodes are primaries: %s", list);
     sentences_add(f->advice, "Ask again, in case one has just taken over. If it stays so keep clients from the one "
                              "with the lower epoch, and let it rejoin: what only it has is kept in files");
@@ -115,17 +116,17 @@ static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
   if (findings_have(d->findings, "follower-away", n->id) || (n->asked && n->asked->password_kept)) return;
   if (!n->asked) {
     f = findings_add(d->findings, "not-asked", primary ? FINDING_WARNING : FINDING_NOTE, n->id,
-                     "Node %s was not asked, for no address of it for clients is known", n->id);
+                     "Node %s was not asked, for no address of it for clients is known", n->name);
     sentences_add(f->advice, "If it runs, name its --resp or --http port, too");
     return;
   }
   f = findings_add(d->findings, "node-silent", primary ? FINDING_CRITICAL : FINDING_WARNING, n->id,
-                   "Node %s%s does not answer", n->id, primary ? ", the primary," : "");
+                   "Node %s%s does not answer", n->name, primary ? ", the primary," : "");
   if (n->asked->status)
     sentences_add(f->what, "Another node does at %s", n->address);
   else
     sentences_add(f->what, "%s", n->asked->error);
-  if (primary) sentences_add(f->what, "Node %s is still connected to it", hears->id);
+  if (primary) sentences_add(f->what, "Node %s is still connected to it", hears->name);
   sentences_add(f->advice,
                 "See whether it runs, whether it hangs, and whether its --client-address leads to it from here");
 }
@@ -149,7 +150,7 @@ static void look_at_relayed(struct diagnosis *d, const struct doctor_node *n) {
     return;
   struct finding *f = findings_add(d->findings, "follower-relayed", FINDING_WARNING, n->id,
                                    "Node %s follows node %s, not the primary, so its acknowledgements count for nobody",
-                                   n->id, relay->id);
+                                   n->name, relay->name);
   sentences_add(f->advice, "Let it follow the primary");
   COMMAND(d, f, "follow", n->resp, doctor_listen_address(d, d->leader));
 }
@@ -177,12 +178,12 @@ static void correct_advice(struct diagnosis *d) {
 }
 
 static void conclude(struct diagnosis *d) {
-  char well[200] = "The nodes that answer follow a primary that was not asked";
+  char well[240] = "The nodes that answer follow a primary that was not asked";
   if (d->leader && d->count == 1)
-    snprintf(well, sizeof well, "Node %s takes writes, and is alone", d->leader->id);
+    snprintf(well, sizeof well, "Node %s takes writes, and is alone", d->leader->name);
   else if (d->leader)
     snprintf(well, sizeof well, "Node %s takes writes, and nothing is wrong with the %zu nodes that answer",
-             d->leader->id, d->answering);
+             d->leader->name, d->answering);
   findings_verdict(d->findings, well, &d->verdict);
 }
 

@@ -12,6 +12,7 @@
 #define DW_CLI_DOCTOR_JUDGE_H
 
 #include "replication/server/status/findings.h"
+#include "replication/server/status/status_fields.h"
 
 #define DOCTOR_NODES_MAX 128u
 #define DOCTOR_ADDRESS_BYTES 300u
@@ -37,6 +38,7 @@ struct stop_answer {
 
 struct doctor_node {
   char id[NODE_ID_BYTES];             /* "": an address where nobody answers, and that no other node knows */
+  char name[NODE_LABEL_BYTES];        /* for people: see field_node_label. "" if id is "" */
   char address[DOCTOR_ADDRESS_BYTES]; /* where it was asked, or would be; or "" */
   char resp[DOCTOR_ADDRESS_BYTES];    /* for commands; or "" */
   const struct asked *asked;          /* NULL: it was not */
@@ -73,7 +75,7 @@ struct diagnosis {
 struct diagnosis *doctor_judge(const struct asked *, size_t count, const char *options);
 void diagnosis_free(struct diagnosis *);
 
-/* The node that a person means by `text`: an id, or else `address`, which is the same as HOST:PORT (or NULL). NULL: none,
+/* The node that a person means by `text`: an id, a name, or else `address`, which is the same as HOST:PORT (or NULL). NULL: none,
  * or two. */
 const struct doctor_node *diagnosis_node(const struct diagnosis *, const char *text, const char *address);
 

@@ -170,6 +170,13 @@ static int by_id(const void *a, const void *b) {
   return strlen(x) == strlen(y) ? strcmp(x, y) : strlen(x) < strlen(y) ? -1 : 1;
 }
 
+/* A node's own answer is preferred. Otherwise any node that knows more than the id will do. */
+static void find_name(const struct diagnosis *d, struct doctor_node *n) {
+  const char *name = field_node_label(n->status, n->id);
+  EACH_NODE(other, d) if (name == n->id) name = field_node_label(other->status, n->id);
+  text_clean(n->name, sizeof n->name, name);
+}
+
 void doctor_find_nodes(struct diagnosis *d, const struct asked *asked, size_t count) {
   const char *cluster = "";
   for (size_t i = 0; i < count; i++) {
@@ -184,15 +191,20 @@ void doctor_find_nodes(struct diagnosis *d, const struct asked *asked, size_t co
   for (size_t i = 0; i < d->answering; i++) add_those_missed_by(d, &d->node[i]);
   qsort(d->node + d->answering, d->count - d->answering, sizeof *d->node, by_id);
   for (size_t i = 0; i < count; i++) add_silent(d, &asked[i]);
+  for (size_t i = 0; i < d->count; i++) find_name(d, &d->node[i]);
+}
+
+static bool is_at(const struct diagnosis *d, const struct doctor_node *n, const char *address) {
+  if (!address || !*address) return false;
+  return strcmp(n->address, address) == 0 || strcmp(n->resp, address) == 0 ||
+         strcmp(doctor_listen_address(d, n), address) == 0;
 }
 
 const struct doctor_node *diagnosis_node(const struct diagnosis *d, const char *text, const char *address) {
   const struct doctor_node *found = doctor_node_by_id(d, text);
   EACH_NODE(n, d) {
-    if (!address || !*address || n == found) continue;
-    if (strcmp(n->address, address) != 0 && strcmp(n->resp, address) != 0 &&
-        strcmp(doctor_listen_address(d, n), address) != 0)
-      continue;
+    const bool named = *text && strcmp(n->name, text) == 0;
+    if (n == found || !(named || is_at(d, n, address))) continue;
     if (found) return NULL;
     found = n;
   }

@@ -29,6 +29,7 @@ void doctor_answer(const struct diagnosis *d, bool removing, const char *text, c
   const struct doctor_node *n = diagnosis_node(d, text, address);
   *q = (struct stop_question){.removing = removing, .answer.safety = SAFETY_UNKNOWN};
   text_clean(q->node, sizeof q->node, n && *n->id ? n->id : text);
+  text_clean(q->name, sizeof q->name, n && *n->id ? n->name : text);
   if (!d->answering)
     sentences_add(q->answer.why, "%s", d->findings->at[0].what);
   else if (n)
@@ -64,7 +65,7 @@ static void say_node(FILE *f, const struct style *s, const struct doctor_node *n
   else
     snprintf(state, sizeof state, "%s",
              n->asked ? "does not answer" : "not asked, for its address for clients is not known");
-  snprintf(title, sizeof title, "Node %s%s%s: %s", n->id,
+  snprintf(title, sizeof title, "Node %s%s%s: %s", n->name,
            *n->id && *n->address ? " at "
            : *n->id              ? ""
                                  : "at ",
@@ -94,7 +95,7 @@ void doctor_say(FILE *f, const struct style *s, const struct diagnosis *d) {
 void doctor_say_answer(FILE *f, const struct style *s, const struct stop_question *q) {
   const enum safety safety = q->answer.safety;
   fprintf(f, "%s%s%s to %s node %s.\n  ", s->colour ? level_colour(safeties[safety].colour) : "", safeties[safety].loud,
-          s->colour ? COLOUR_OFF : "", q->removing ? "remove" : "restart", q->node);
+          s->colour ? COLOUR_OFF : "", q->removing ? "remove" : "restart", q->name);
   print_wrapped(f, s, 2, 2, q->answer.why);
   print_commands(f, s, 4, &q->answer.commands);
 }
@@ -123,8 +124,8 @@ static bool add_nodes(cJSON *all, const struct diagnosis *d) {
   if (!list) return false;
   EACH_NODE(n, d) {
     cJSON *o = cJSON_CreateObject();
-    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", n->id) || !add_text(o, "address", n->address) ||
-        !cJSON_AddBoolToObject(o, "answers", n->status != NULL) ||
+    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", n->id) || !add_text(o, "name", n->name) ||
+        !add_text(o, "address", n->address) || !cJSON_AddBoolToObject(o, "answers", n->status != NULL) ||
         !add_text(o, "error", !n->status && n->asked ? n->asked->error : "") || !add_text(o, "role", role_of(n)) ||
         !add_text(o, "version", field_text(n->status, "version")) ||
         !add_stop(cJSON_AddObjectToObject(o, "restart"), &n->restart) ||

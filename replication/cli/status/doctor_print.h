@@ -9,6 +9,7 @@
 struct stop_question {
   bool removing;
   char node[DOCTOR_ADDRESS_BYTES]; /* its id, or else as it was named */
+  char name[DOCTOR_ADDRESS_BYTES]; /* the same node, for people */
   struct stop_answer answer;
 };
 /* text and address: as for diagnosis_node. */

@@ -78,7 +78,7 @@ struct others {
   double prompt;                /* of the ready ones: not delayed */
   double copies, unsure_copies; /* they keep up, counted or not */
   double promisers, eligible;   /* they would be asked for a promise; and a coordinator could choose them */
-  char ready_ids[SENTENCES_BYTES], unsure_ids[SENTENCES_BYTES];
+  char ready_names[SENTENCES_BYTES], unsure_names[SENTENCES_BYTES];
 };
 
 /* By its own word, if it answers: the primary has heard of no change since it connected. */
@@ -105,7 +105,7 @@ static void count_others(const struct question *q, struct others *o) {
       continue;
     *(keeps == SAFETY_YES ? &o->ready : &o->unsure) += 1;
     o->prompt += keeps == SAFETY_YES && !field_true(entry, "delayed");
-    doctor_list_add(keeps == SAFETY_YES ? o->ready_ids : o->unsure_ids, n->id);
+    doctor_list_add(keeps == SAFETY_YES ? o->ready_names : o->unsure_names, n->name);
   }
 }
 
@@ -141,7 +141,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
     weigh(q, SAFETY_NO, "Writes do not get their acknowledgements as it is");
   } else if (o->ready < need) {
     weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s: it can't be seen from here whether that works",
-          doctor_noun(o->unsure_ids), o->unsure_ids);
+          doctor_noun(o->unsure_names), o->unsure_names);
   } else if (!field_object(q->primary, "quorum")) {
     weigh(q, SAFETY_UNKNOWN,
           "By the primary's settings writes would go on, but its release does not tell whether "
@@ -150,7 +150,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
     weigh(q, SAFETY_YES, "No write waits for a follower");
   } else {
     weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s, and without it %s %s %s up", need, need == 1 ? "" : "s",
-          doctor_noun(o->ready_ids), o->ready_ids, o->ready == 1 ? "keeps" : "keep");
+          doctor_noun(o->ready_names), o->ready_names, o->ready == 1 ? "keeps" : "keep");
     if (o->prompt < need) weigh(q, SAFETY_YES, "Those that ask for the level applied by themselves would time out");
   }
 }
@@ -158,7 +158,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
 static void weigh_its_followers(const struct question *q) {
   char list[SENTENCES_BYTES] = "";
   EACH_NODE(n, q->d) {
-    if (field_connected(field_find(q->x->status, "followers", "node_id", n->id))) doctor_list_add(list, n->id);
+    if (field_connected(field_find(q->x->status, "followers", "node_id", n->id))) doctor_list_add(list, n->name);
   }
   if (list[0] && q->removing)
     weigh(q, SAFETY_NO, "It passes the log on to %s %s, which must follow another one first", doctor_noun(list), list);
@@ -300,7 +300,7 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
     weigh(q, SAFETY_NO, "No node would take over by itself any more: the other followers have the priority 0");
   EACH_NODE(n, q->d) {
     if (n != q->x && (field_number(n->status, "damage_now") > 0 || doctor_has_problem(n, "log-damaged")))
-      weigh(q, SAFETY_UNKNOWN, "The log of node %s is damaged, and this one may have the only good copy", n->id);
+      weigh(q, SAFETY_UNKNOWN, "The log of node %s is damaged, and this one may have the only good copy", n->name);
   }
   if (o->ready > 0 && o->ready == acks_needed(q->primary))
     weigh(q, SAFETY_YES, "Afterwards no node can be restarted without holding writes up");
@@ -380,7 +380,7 @@ static void weigh_primary(const struct question *q) {
   } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) || o.ready + o.unsure - 1 < acks_needed(heir->status)) {
     weigh(q, SAFETY_NO, "To hand over does not help, for then the new primary would lack a follower");
   } else {
-    weigh(q, SAFETY_NO, "Hand over to node %s first, then ask again", heir->id);
+    weigh(q, SAFETY_NO, "Hand over to node %s first, then ask again", heir->name);
     COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, heir->resp);
     if (q->answer->commands.count)
       COMMANDS_ADD(&q->answer->commands, options, "doctor", heir->resp, q->removing ? "--remove" : "--restart",

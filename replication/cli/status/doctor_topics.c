@@ -15,9 +15,9 @@ static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double f
   const double for_ms = field_number(field_object(n->status, "in_doubt"), "for_ms");
   d->doubt[d->doubts++] = (struct doubt){n, first, last};
   if (first == last)
-    sentences_add(text, "Node %s has logged LSN %.0f, and does not know it as committed", n->id, first);
+    sentences_add(text, "Node %s has logged LSN %.0f, and does not know it as committed", n->name, first);
   else
-    sentences_add(text, "Node %s has logged LSNs %.0f to %.0f, and does not know them as committed", n->id, first,
+    sentences_add(text, "Node %s has logged LSNs %.0f to %.0f, and does not know them as committed", n->name, first,
                   last);
   if (for_ms > 0) sentences_add(text, "That has been so for at least %s", words_time(for_ms).text);
   sentences_add(text, "%s", fate);
@@ -45,8 +45,8 @@ static void judge_doubt(struct diagnosis *d) {
     else if (ahead && field_is(n->status, "role", "primary") && !field_list(n->status, "problems"))
       sentences_add(text,
                     "Node %s is of a release that does not tell: LSNs %.0f to %.0f are under way or in doubt there",
-                    n->id, commit + 1, written);
-    if (!n->status && *n->id) doctor_list_add(silent, n->id);
+                    n->name, commit + 1, written);
+    if (!n->status && *n->id) doctor_list_add(silent, n->name);
   }
   if (!text[0] && d->leader)
     sentences_add(text, "No write is in doubt%s", silent[0] ? " at the nodes that answer" : "");
@@ -71,12 +71,12 @@ static void say_first(struct diagnosis *d, char *text) {
   const struct words when = words_time(d->fills_first.in_ms);
   if (strcmp(d->fills_first.what, "disk") != 0)
     sentences_add(text, "In about %s node %s has to let log go that is not archived, and the archive gets a gap",
-                  when.text, n->id);
+                  when.text, n->name);
   else if (d->fills_first.in_ms == 0)
-    sentences_add(text, "The disk of node %s is full", n->id);
+    sentences_add(text, "The disk of node %s is full", n->name);
   else
-    sentences_add(text, "The disk of node %s fills up first, in about %s: %s are left, and it gains %s an hour", n->id,
-                  when.text, words_bytes(disk_number(n, "left_bytes")).text,
+    sentences_add(text, "The disk of node %s fills up first, in about %s: %s are left, and it gains %s an hour",
+                  n->name, when.text, words_bytes(disk_number(n, "left_bytes")).text,
                   words_bytes(disk_number(n, "growth_bytes_per_hour")).text);
 }
 
@@ -88,14 +88,14 @@ static void judge_filling(struct diagnosis *d) {
     consider(d, n, "disk", doctor_has_problem(n, "disk-full") ? 0 : disk_number(n, "full_in_ms"));
     if (doctor_has_problem(n, "archive-behind"))
       consider(d, n, "archive-backlog", field_number(field_object(n->status, "archive"), "headroom_ms"));
-    if (left < 0 && *n->id) doctor_list_add(untold, n->id);
+    if (left < 0 && *n->id) doctor_list_add(untold, n->name);
     if (left >= 0 && (!least || left < disk_number(least, "left_bytes"))) least = n;
   }
   if (d->fills_first.node)
     say_first(d, text);
   else if (least)
     sentences_add(text, "No disk is seen to grow steadily. Node %s has the least room, %s, and has watched it for %s",
-                  least->id, words_bytes(disk_number(least, "left_bytes")).text,
+                  least->name, words_bytes(disk_number(least, "left_bytes")).text,
                   words_time(disk_number(least, "watched_ms")).text);
   if (untold[0]) sentences_add(text, "Nothing is known of the disk at %s %s", doctor_noun(untold), untold);
 }
@@ -118,7 +118,7 @@ static void judge_clocks(struct diagnosis *d) {
   size_t told = 0;
   EACH_NODE(n, d) {
     if (field_number(n->status, "wall_ms") < 0) {
-      if (*n->id) doctor_list_add(untold, n->id);
+      if (*n->id) doctor_list_add(untold, n->name);
       continue;
     }
     if (!fast || ahead_least_ms(n) > ahead_least_ms(fast)) fast = n;
@@ -128,8 +128,8 @@ static void judge_clocks(struct diagnosis *d) {
   }
   const double apart_ms = fast && slow ? ahead_least_ms(fast) - ahead_most_ms(slow) : 0;
   if (fast && slow && apart_ms >= CLOCKS_APART_MS) {
-    sentences_add(text, "The clock of node %s is at least %s ahead of that of node %s", fast->id,
-                  words_time(apart_ms).text, slow->id);
+    sentences_add(text, "The clock of node %s is at least %s ahead of that of node %s", fast->name,
+                  words_time(apart_ms).text, slow->name);
     if (!findings_have(d->findings, "clock-differs", NULL))
       sentences_add(findings_add(d->findings, "clock-differs", FINDING_WARNING, "", "%s", text)->advice,
                     "Keep clocks together (timedatectl): after a failover deadlines go by the new primary's");
@@ -160,7 +160,7 @@ static void judge_versions(struct diagnosis *d) {
       if (strcmp(its, other) != 0) continue;
       told[k] = true;
       alike++;
-      doctor_list_add(list, d->node[k].id);
+      doctor_list_add(list, d->node[k].name);
     }
     if (alike == d->answering) {
       sentences_add(text, "All that answer run %s", its);
@@ -184,7 +184,7 @@ static bool among(const char *name, const char *names) {
 }
 
 static const char its_own[] =
-    " data primary listen node-id region priority apply-delay resp http client-address advertise "
+    " data primary listen node-id name region priority apply-delay resp http client-address advertise "
     "peers repair-from tls-dir tls-cert tls-key tls-ca tls-crl coordinator-ca coordinator-cert "
     "coordinator-key coordinator-user coordinator-password-file log-file pid-file ";
 /* With these a failover changes what is promised, or kept. */
@@ -210,7 +210,7 @@ static void compare(struct diagnosis *d, const char *name, char *serious) {
     if (!value) continue;
     if (!values[0]) snprintf(first, sizeof first, "%s", value);
     differs |= strncmp(first, value, sizeof first - 1) != 0;
-    snprintf(one, sizeof one, "%.100s on node %s", value, d->node[i].id);
+    snprintf(one, sizeof one, "%.100s on node %s", value, d->node[i].name);
     doctor_list_add(values, one);
   }
   if (!differs) return;
@@ -226,13 +226,13 @@ static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
       doctor_list_add(list, field_text(one, "name"));
   if (*field_text(n->config, "reload_error")) {
     f = findings_add(d->findings, "reload-failed", FINDING_WARNING, n->id,
-                     "Node %s could not take its configuration file, and may not start with it. It says: %s", n->id,
+                     "Node %s could not take its configuration file, and may not start with it. It says: %s", n->name,
                      field_text(n->config, "reload_error"));
     sentences_add(f->advice, "Mend the file, and let it read that again");
     COMMANDS_ADD(&f->commands, d->findings->options, "config", n->resp, "--reload");
   } else if (list[0]) {
     f = findings_add(d->findings, "restart-pending", FINDING_NOTE, n->id,
-                     "Node %s has settings that wait for a restart: %s", n->id, list);
+                     "Node %s has settings that wait for a restart: %s", n->name, list);
     sentences_add(f->advice, "Restart it when that is safe");
     COMMANDS_ADD(&f->commands, d->findings->options, "doctor", n->resp, "--restart", n->id);
   }
@@ -243,7 +243,7 @@ static void judge_settings(struct diagnosis *d) {
   const cJSON *names = NULL;
   for (size_t i = 0; i < d->answering; i++) {
     const cJSON *settings = field_list(d->node[i].config, "settings");
-    if (!settings) doctor_list_add(untold, d->node[i].id);
+    if (!settings) doctor_list_add(untold, d->node[i].name);
     if (cJSON_GetArraySize(settings) > cJSON_GetArraySize(names)) names = settings;
     look_at_reloads(d, &d->node[i]);
   }

@@ -1,16 +1,17 @@
-/*   primary 1 (mumbai)  epoch 3  semi-sync, 1 ack at durable  degraded
+/*   primary db1 (mumbai)  epoch 3  semi-sync, 1 ack at durable  degraded
  *   LSN written 64112  durable 64112  commit 64112  applied 64112  persisted 60000  oldest 1
  *   ...
- *   FOLLOWER  REGION  ADDRESS  STATE  RECEIVED  DURABLE  APPLIED  LAG  LAG BYTES  LAG TIME  STALENESS
+ *   FOLLOWER  REGION  ADDRESS  STATE  RECEIVED  DURABLE  APPLIED  LAG  LAG BYTES  LAG TIME  STALENESS  ID
  *
  * Fields that are missing (another version's node) show as '?'. Columns are as wide as their widest cell. */
 #include "replication/cli/status/status_table.h"
 
 #include <string.h>
 
+#include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
-#define COLUMNS 11
+#define COLUMNS 12
 #define CELL 72
 #define ROWS_MAX 65
 
@@ -56,16 +57,41 @@ static bool is_true(const cJSON *o, const char *name) {
   return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, name));
 }
 
+/* The name of the node whose id is in this field of `o`. */
+static const char *label_of(const cJSON *status, const cJSON *o, const char *name) {
+  return field_node_label(status, text_of(o, name));
+}
+
+static void id_line(FILE *f, const cJSON *o) {
+  const char *id = text_of(o, "node_id");
+  const cJSON *self = field_find(o, "members", "node_id", id);
+  fprintf(f, "  id       %s", id);
+  if (*field_text(self, "address")) fprintf(f, "; listens on %s", text_of(self, "address"));
+  fputc('\n', f);
+}
+
+/* A follower counts no commits of its own, so its line shows only what it has received. */
+static void traffic_line(FILE *f, const cJSON *o, bool follower) {
+  char a[32], b[32], c[32];
+  if (follower)
+    fprintf(f, "  received since start:");
+  else
+    fprintf(f, "  commits  %s since start:", number_of(o, "commits", a));
+  fprintf(f, " %s, logged as %s, %s syncs\n", bytes_of(o, "raw_bytes", a), bytes_of(o, "stored_bytes", b),
+          number_of(o, "syncs", c));
+  fprintf(f, "  size     about %s keys, log of %s\n", number_of(o, "approximate_keys", a), bytes_of(o, "log_bytes", b));
+}
+
 /* Of an epoch's number people want the term: how many promotions there were. */
 static void role_line(FILE *f, const cJSON *o) {
   char a[32], b[32];
   const char *client = text_of(o, "primary_client"), *node = text_of(o, "primary_node");
   bool known = strcmp(node, "0") != 0 && strcmp(node, "?") != 0;
-  fprintf(f, "  primary  %s%s", known ? "node " : "", known ? node : "unknown");
-  if (known && *client && strcmp(client, "?") != 0) fprintf(f, " at %s", client);
+  fprintf(f, "  primary  %s%s", known ? "node " : "", known ? field_node_label(o, node) : "unknown");
+  if (known && *client && strcmp(client, "?") != 0) fprintf(f, ", clients connect to %s", client);
   fprintf(f, "; term %s", number_of(o, "term", a));
   if (double_of(o, "promised_epoch") > double_of(o, "epoch"))
-    fprintf(f, "; epoch %s is promised to node %s", number_of(o, "promised_epoch", b), text_of(o, "promised_node"));
+    fprintf(f, "; epoch %s is promised to node %s", number_of(o, "promised_epoch", b), label_of(o, o, "promised_node"));
   fputc('\n', f);
 }
 
@@ -75,8 +101,8 @@ static void failover_lines(FILE *f, const cJSON *o) {
   char left[32];
   if (!cJSON_IsObject(c)) return;
   bool leader = cJSON_IsString(cJSON_GetObjectItemCaseSensitive(c, "leader"));
-  fprintf(f, "  failover %s%s%s", text_of(c, "state"), leader ? "; the lease is of node " : "; nobody has the lease",
-          leader ? text_of(c, "leader") : "");
+  fprintf(f, "  failover %s%s%s", text_of(c, "state"),
+          leader ? "; the lease is held by node " : "; nobody has the lease", leader ? label_of(o, c, "leader") : "");
   if (double_of(c, "lease_left_ms") > 0) fprintf(f, "; this node's own: %s left", time_of(c, "lease_left_ms", left));
   bool no_writes = is_true(c, "reachable") && cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(c, "writable"));
   fprintf(f, "%s%s%s%s%s\n", is_true(c, "reachable") ? "" : "  COORDINATOR OUT OF REACH",
@@ -94,12 +120,12 @@ static bool problem_lines(FILE *f, const cJSON *o) {
 }
 
 /* Below the table, which has no room for it. */
-static void reason_lines(FILE *f, const cJSON *followers) {
+static void reason_lines(FILE *f, const cJSON *o, const cJSON *followers) {
   const cJSON *one;
   cJSON_ArrayForEach(one, followers) {
     const char *why = text_of(one, "error");
-    if (is_true(one, "delayed")) fprintf(f, "  follower %s lags on purpose\n", text_of(one, "node_id"));
-    if (*why && strcmp(why, "?") != 0) fprintf(f, "  follower %s: %s\n", text_of(one, "node_id"), why);
+    if (is_true(one, "delayed")) fprintf(f, "  follower %s lags on purpose\n", label_of(o, one, "node_id"));
+    if (*why && strcmp(why, "?") != 0) fprintf(f, "  follower %s: %s\n", label_of(o, one, "node_id"), why);
   }
 }
 
@@ -135,10 +161,10 @@ static void archive_line(FILE *f, const cJSON *status) {
 }
 
 static void node_lines(FILE *f, const cJSON *o) {
-  char a[32], b[32], c[32], d[32];
+  char a[32], b[32], c[32];
   bool follower = strcmp(text_of(o, "role"), "follower") == 0;
   const char *region = text_of(o, "region"), *mode = text_of(o, "mode");
-  fprintf(f, "%s %s%s%s%s  epoch %s", text_of(o, "role"), text_of(o, "node_id"), *region ? " (" : "", region,
+  fprintf(f, "%s %s%s%s%s  epoch %s", text_of(o, "role"), label_of(o, o, "node_id"), *region ? " (" : "", region,
           *region ? ")" : "", number_of(o, "epoch", a));
   if (follower)
     fprintf(f, "  of %s: %s  staleness %s", text_of(o, "primary"), text_of(o, "primary_state"),
@@ -149,6 +175,7 @@ static void node_lines(FILE *f, const cJSON *o) {
     fprintf(f, "  mode %s, acks %s, level %s", mode, number_of(o, "acks", b), text_of(o, "ack"));
   fprintf(f, "%s%s%s\n", is_true(o, "degraded") ? "  DEGRADED" : "", is_true(o, "failed") ? "  FAILED" : "",
           is_true(o, "fenced") ? "  FENCED" : "");
+  id_line(f, o);
   role_line(f, o);
   const char *differ = text_of(o, "settings_differ");
   if (*differ && strcmp(differ, "?") != 0) fprintf(f, "  SETTINGS DIFFER  %s\n", differ);
@@ -168,11 +195,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   format_line(f, o);
   tls_line(f, o);
   archive_line(f, o);
-  double raw = double_of(o, "raw_bytes");
-  fprintf(f, "  commits  %s, %s in %s of log (%.0f%%), %s syncs; about %s keys, log of %s\n",
-          number_of(o, "commits", a), bytes_of(o, "raw_bytes", b), bytes_of(o, "stored_bytes", c),
-          raw > 0 ? double_of(o, "stored_bytes") / raw * 100 : 100, number_of(o, "syncs", d),
-          number_of(o, "approximate_keys", (char[32]){0}), bytes_of(o, "log_bytes", (char[32]){0}));
+  traffic_line(f, o, follower);
   if (double_of(o, "degraded_count") > 0)
     fprintf(f, "  degraded %s times, %s commits without their acks\n", number_of(o, "degraded_count", a),
             number_of(o, "degraded_commits", b));
@@ -196,11 +219,12 @@ static void node_lines(FILE *f, const cJSON *o) {
     fprintf(f, "  error    %s\n", text_of(o, "error"));
 }
 
-static void fill_row(char row[COLUMNS][CELL], const cJSON *f) {
+static void fill_row(char row[COLUMNS][CELL], const cJSON *o, const cJSON *f) {
+  const char *address = text_of(f, *field_text(f, "listen_address") ? "listen_address" : "address");
   char n[32];
-  text_clean(row[0], CELL, text_of(f, "node_id")); /* which cuts between characters */
+  text_clean(row[0], CELL, label_of(o, f, "node_id")); /* which cuts between characters */
   text_clean(row[1], CELL, *text_of(f, "region") ? text_of(f, "region") : "-");
-  text_clean(row[2], CELL, *text_of(f, "address") ? text_of(f, "address") : "-");
+  text_clean(row[2], CELL, *address ? address : "-");
   text_clean(row[3], CELL, text_of(f, "state"));
   snprintf(row[4], CELL, "%s", number_of(f, "received_lsn", n));
   snprintf(row[5], CELL, "%s", number_of(f, "durable_lsn", n));
@@ -209,11 +233,12 @@ static void fill_row(char row[COLUMNS][CELL], const cJSON *f) {
   snprintf(row[8], CELL, "%s", bytes_of(f, "lag_bytes", n));
   snprintf(row[9], CELL, "%s", time_of(f, "lag_ms", n));
   snprintf(row[10], CELL, "%s", time_of(f, "staleness_ms", n));
+  text_clean(row[11], CELL, text_of(f, "node_id"));
 }
 
 void status_table(FILE *f, const cJSON *o) {
-  static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED", "DURABLE",
-                                             "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS"};
+  static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED",  "DURABLE",
+                                             "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS", "ID"};
   char rows[ROWS_MAX][COLUMNS][CELL];
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
@@ -223,15 +248,16 @@ void status_table(FILE *f, const cJSON *o) {
     return;
   }
   for (size_t c = 0; c < COLUMNS; c++) snprintf(rows[0][c], CELL, "%s", heads[c]);
-  cJSON_ArrayForEach(item, list) if (n < ROWS_MAX) fill_row(rows[n++], item);
+  cJSON_ArrayForEach(item, list) if (n < ROWS_MAX) fill_row(rows[n++], o, item);
   for (size_t r = 0; r < n; r++)
     for (size_t c = 0; c < COLUMNS; c++)
       if (strlen(rows[r][c]) > width[c]) width[c] = strlen(rows[r][c]);
-  cJSON_ArrayForEach(item, list) if (cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(item, "counts"))) fprintf(
-      f, "  NOT COUNTED acknowledgements of node %s: %s\n", text_of(item, "node_id"), text_of(item, "does_not_count"));
+  cJSON_ArrayForEach(item, list) if (cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(item, "counts")))
+      fprintf(f, "  NOT COUNTED acknowledgements of node %s: %s\n", label_of(o, item, "node_id"),
+              text_of(item, "does_not_count"));
   for (size_t r = 0; r < n; r++)
     for (size_t c = 0; c < COLUMNS; c++)
       fprintf(f, c < 4 ? "%s%-*s%s" : "%s%*s%s", c ? "  " : "  ", (int)width[c], rows[r][c],
               c == COLUMNS - 1 ? "\n" : "");
-  reason_lines(f, list);
+  reason_lines(f, o, list);
 }

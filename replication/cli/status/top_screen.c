@@ -154,7 +154,7 @@ static void draw_head(struct pen *p, const struct top_view *v) {
   const cJSON *s = v->now;
   put(p, COLOUR_BOLD, "%s", v->address);
   if (s) {
-    put(p, NULL, "  %s %s", field_text(s, "role"), field_text(s, "node_id"));
+    put(p, NULL, "  %s %s", field_text(s, "role"), field_node_label(s, field_text(s, "node_id")));
     if (*field_text(s, "region")) put(p, NULL, " (%s)", field_text(s, "region"));
     put(p, NULL, "  %s", field_text(s, "mode"));
     if (!field_is(s, "mode", "async")) put(p, NULL, " %.0f %s", field_number(s, "acks"), field_text(s, "ack"));
@@ -232,10 +232,10 @@ static void draw_latency(struct pen *p, const struct top_view *v) {
   }
 }
 
-static void draw_follower(struct pen *p, const struct top_view *v, const cJSON *one, int id_columns) {
+static void draw_follower(struct pen *p, const struct top_view *v, const cJSON *one, int name_columns) {
   const cJSON *before = field_find(v->before, "followers", "node_id", field_text(one, "node_id"));
   const char *why = *field_text(one, "behind_text") ? field_text(one, "behind_text") : field_text(one, "error");
-  put(p, NULL, "%-*s ", id_columns, field_id(one, "node_id"));
+  put(p, NULL, "%-*s ", name_columns, field_node_label(v->now, field_id(one, "node_id")));
   put(p, field_is(one, "state", "streaming") ? NULL : level_colour(FINDING_WARNING), "%-13.13s",
       field_text(one, "state"));
   put(p, NULL, " %9s %9s", words_time(field_number(one, "lag_ms")).text,
@@ -251,16 +251,17 @@ static void draw_follower(struct pen *p, const struct top_view *v, const cJSON *
 
 static void draw_followers(struct pen *p, const struct top_view *v) {
   const cJSON *one, *list = field_list(v->now, "followers");
-  size_t id_columns = 8;
+  size_t name_columns = 8;
   if (!list || !list->child) return;
   cJSON_ArrayForEach(one, list) {
-    if (strlen(field_id(one, "node_id")) > id_columns) id_columns = strlen(field_id(one, "node_id"));
+    const size_t length = strlen(field_node_label(v->now, field_id(one, "node_id")));
+    if (length > name_columns) name_columns = length;
   }
   next_line(p);
-  put(p, COLOUR_BOLD, "%-*s %-13s %9s %9s", (int)id_columns, "FOLLOWER", "STATE", "LAG", "LSNS");
+  put(p, COLOUR_BOLD, "%-*s %-13s %9s %9s", (int)name_columns, "FOLLOWER", "STATE", "LAG", "LSNS");
   if (p->screen->columns >= WIDE_COLUMNS) put(p, COLOUR_BOLD, " %9s %9s  %s", "BYTES", "APPLIES/S", "REGION");
   next_line(p);
-  for (one = list->child; one && p->row < p->screen->rows; one = one->next) draw_follower(p, v, one, (int)id_columns);
+  for (one = list->child; one && p->row < p->screen->rows; one = one->next) draw_follower(p, v, one, (int)name_columns);
 }
 
 static void draw_findings(struct pen *p, const struct findings *all) {

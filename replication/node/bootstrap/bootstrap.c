@@ -177,7 +177,7 @@ void bootstrap_make(struct peer *p, const struct hash128 *resume, bool hashes) {
     c->user = p;
     p->ckpt = c;
     p->pin = ckpt_out_pos(c->out).lsn;
-    engine_log(n->e, DW_LOG_INFO, "follower %s: resumes the checkpoint at LSN %llu", p->address,
+    engine_log(n->e, DW_LOG_INFO, "follower %s: resumes the checkpoint at LSN %llu", shipper_peer_name(p->ship),
                (unsigned long long)p->pin);
     answer(p, DW_OK, "");
     return;

@@ -97,7 +97,8 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
     return dw_fail_again(rc, &why);
   }
   if (!begun && !ask->force) handed_over(n, epoch, node_id);
-  engine_log(n->e, DW_LOG_WARN, "epoch %llu is promised to node %llu (%s)", (ull)epoch, (ull)node_id, address);
+  engine_log(n->e, DW_LOG_WARN, "epoch %llu is promised to node %s (%s)", (ull)epoch, node_label(n, node_id).text,
+             address);
   n->report_urgent = true;
   return DW_OK;
 }
@@ -186,8 +187,8 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
     m.verdict = rc ? FENCE_REFUSED : FENCE_PROMISED;
     if (rc) dw_error_copy(m.text, MSG_TEXT_BYTES);
     if (rc)
-      engine_log(n->e, DW_LOG_WARN, "node %llu (%s) asked for epoch %llu, refused: %s", (ull)ask->node_id, p->address,
-                 (ull)ask->epoch, m.text);
+      engine_log(n->e, DW_LOG_WARN, "node %s (%s) asked for epoch %llu, refused: %s", node_label(n, ask->node_id).text,
+                 p->address, (ull)ask->epoch, m.text);
   }
   fill(n, &m);
   shipper_fence_answer(p->ship, &m, node_now(n));

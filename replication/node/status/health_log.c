@@ -109,7 +109,9 @@ static void look(struct node *n, struct takeover *out) {
   for (size_t i = 0; i < in.peers; i++) {
     const struct peer_id *id = &n->ids.at[i];
     const uint64_t node_id = id->known ? id->node_id : 0;
+    const struct msg_member *member = members_find(&n->members.known, node_id);
     peer[i] = (struct takeover_peer){.address = id->address,
+                                     .name = member && member->name[0] ? member->name : NULL,
                                      .node_id = node_id,
                                      .self = node_id && node_id == n->members.self.node_id,
                                      .primary = in.follower && primary && node_id == primary->node_id,

@@ -22,6 +22,7 @@
 #include "replication/server/config/client_defaults.h"
 #include "replication/server/text/input.h"
 #include "replication/server/text/line_reader.h"
+#include "replication/protocol/node_name.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
@@ -212,6 +213,10 @@ static bool take_coordinator(struct loading *l, const struct option *o, const st
 static bool take_text(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   if (o->type == OPTION_PATH && !*text) {
     complain(l, at, "the name is empty");
+    return false;
+  }
+  if (strcmp(o->name, "name") == 0 && *text && !node_name_valid(text)) {
+    complain(l, at, "'%.200s' is not a valid node name: " NODE_NAME_RULE, text);
     return false;
   }
   if (o->type == OPTION_TEXT && strlen(text) > o->max) {

@@ -43,7 +43,7 @@ struct config {
   dw_options engine;
   char *data, *listen, *primary, *repair_from, *peers, *region, *resp, *http, *client_address, *cluster_name, *file, *log_file,
       *pid_file;
-  char *preferred_region, *max_bytes_prefix;
+  char *name, *preferred_region, *max_bytes_prefix;
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
   struct coord_access coordinator_access;
   struct config_failover failover;

@@ -32,6 +32,7 @@ const struct option option_table[] = {
   {"primary", NULL, OPTION_ADDRESS, DAEMON_FOLLOWER, DAEMON_FOLLOWER, "HOST:PORT", "the node to follow", NULL, FIELD(primary), 1, 0, NULL, FIXED},
   {"listen", NULL, OPTION_ADDRESS, BOTH, DAEMON_PRIMARY, "HOST:PORT", "where followers connect", NULL, FIELD(listen), 0, 0, NULL, FIXED},
   {"node-id", NULL, OPTION_NUMBER, BOTH, 0, "N", "unique in the cluster; drawn at random and kept if not given", NULL, FIELD(engine.node_id), 1, UINT64_MAX, NULL, FIXED},
+  {"name", NULL, OPTION_TEXT, BOTH, 0, "NAME", "the name of this node in status output and logs: up to 47 letters, digits and ._-:[] (not only digits). The default is the host and port of --advertise or --listen", NULL, FIELD(name), 0, DW_NAME_BYTES - 1, NULL, FIXED},
   {"region", NULL, OPTION_TEXT, BOTH, 0, "NAME", "shown in status and metrics", NULL, FIELD(region), 0, DW_REGION_BYTES - 1, NULL, FIXED},
   {"priority", NULL, OPTION_NUMBER, BOTH, 0, "N", "among followers with the same log the highest is promoted; 0: never", NULL, FIELD(engine.priority), 0, 1000000, NULL, LIVE},
   {"apply-delay", NULL, OPTION_TIME, BOTH, 0, "TIME", "as a follower it has the log at once, and applies it so much later; a --priority of 100 then counts as 0", NULL, FIELD(engine.apply_delay_ms), 0, 366 * DAY_MS, NULL, FIXED},

@@ -20,7 +20,7 @@ struct look {
   struct findings *all;
   const cJSON *status;
   struct findings_hints hints; /* none is NULL */
-  const char *id;
+  const char *id, *name;
   bool primary;
 };
 
@@ -121,7 +121,7 @@ static void add_problem(const struct look *l, const char *name, const char *why)
   if (p->level != LEFT_OUT) level = (enum finding_level)p->level;
   field_signed(field_object(l->status, "tls"), "days_left", &days_left);
   if (strcmp(name, "certificate") == 0 && days_left < 0) level = FINDING_CRITICAL;
-  struct finding *f = findings_add(l->all, name, level, l->id, "Node %s %s", l->id, p->what);
+  struct finding *f = findings_add(l->all, name, level, l->id, "Node %s %s", l->name, p->what);
   if (*why) sentences_add(f->what, "It says: %s", why);
   sentences_add(f->advice, "%s", strstr(why, FOLLOWER_GAVE_UP) ? FOLLOWER_GAVE_UP_ADVICE : p->advice);
   problem_commands(l, f, why);
@@ -164,12 +164,13 @@ static bool is_behind(const cJSON *follower) {
 
 static void follower_away(const struct look *l, const cJSON *one, const char *id) {
   const cJSON *quorum = field_object(l->status, "quorum"), *peer = field_find(quorum, "peers", "node_id", id);
-  const char *error = field_text(one, "error"), *address = field_text(peer, "address");
+  const char *error = field_text(one, "error"), *name = field_node_label(l->status, id);
+  const char *address = field_is(peer, "address", name) ? "" : field_text(peer, "address");
   const bool refused = field_is(one, "state", "refused");
   struct finding *f =
-      findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id, "Node %s%s%s%s %s", id,
-                   *address ? " (" : "", address, *address ? ")" : "", refused ? "is refused" : "is away");
-  if (*error) sentences_add(f->what, "Its last connection to node %s ended so: %s", l->id, error);
+      findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id, "Node %s%s%s%s %s",
+                   name, *address ? " (" : "", address, *address ? ")" : "", refused ? "is refused" : "is away");
+  if (*error) sentences_add(f->what, "Its last connection to node %s ended so: %s", l->name, error);
   if (strstr(error, FOLLOWER_GAVE_UP))
     sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
   else
@@ -182,7 +183,7 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
 }
 
 static void look_at_follower(const struct look *l, const cJSON *one) {
-  const char *id = or_else(field_id(one, "node_id"), "?");
+  const char *id = or_else(field_id(one, "node_id"), "?"), *name = field_node_label(l->status, id);
   struct finding *f;
   double ahead_ms = 0;
   if (!field_connected(one)) {
@@ -190,23 +191,24 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
     return;
   }
   if (field_is(one, "state", "bootstrapping")) {
-    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, id, "Node %s is getting a copy of the data", id);
+    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, id, "Node %s is getting a copy of the data", name);
     sentences_add(f->advice, "Wait: until it has that it neither acknowledges writes nor could take over");
   } else if (is_behind(one)) {
-    f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind", id,
+    f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind", name,
                      words_time(field_number(one, "lag_ms")).text);
     sentences_add(f->what, "%s", field_text(one, "behind_text"));
     sentences_add(f->advice, "%s", field_true(one, "catches_up") ? "Wait: it is catching up" : advice_for_lag(one));
   }
   if (l->primary && field_false(one, "counts")) {
     f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
-                     "No write waits for node %s, and no promotion asks it", id);
+                     "No write waits for node %s, and no promotion asks it", name);
     sentences_add(f->advice, "If it has just come, look again in a moment. Else put its address into --peers on all "
                              "nodes, unless it is only to serve reads");
   }
   if (field_signed(one, "clock_ahead_ms", &ahead_ms) && (ahead_ms >= CLOCK_APART_MS || ahead_ms <= -CLOCK_APART_MS)) {
-    f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s that of node %s", id,
-                     words_time(ahead_ms < 0 ? -ahead_ms : ahead_ms).text, ahead_ms < 0 ? "behind" : "ahead of", l->id);
+    f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s that of node %s",
+                     name, words_time(ahead_ms < 0 ? -ahead_ms : ahead_ms).text, ahead_ms < 0 ? "behind" : "ahead of",
+                     l->name);
     sentences_add(f->advice, "Keep clocks together (timedatectl): after a failover deadlines go by the new primary's");
   }
 }
@@ -216,7 +218,7 @@ static void look_at_followers(const struct look *l) {
   if (l->primary && field_true(l->status, "fenced")) return; /* they have left it for good reason */
   cJSON_ArrayForEach(one, list) if (l->primary || field_connected(one)) look_at_follower(l, one);
   if (!l->primary || (list && list->child)) return;
-  struct finding *f = findings_add(l->all, "no-followers", FINDING_NOTE, l->id, "No node follows node %s", l->id);
+  struct finding *f = findings_add(l->all, "no-followers", FINDING_NOTE, l->id, "No node follows node %s", l->name);
   sentences_add(f->advice, "If its disk is lost, only backups are left: start a follower on another machine");
 }
 
@@ -226,12 +228,12 @@ static void look_at_own_link(const struct look *l) {
   struct finding *f;
   if (l->primary || findings_have(l->all, "refused", l->id)) return;
   if (field_is(s, "primary_state", "bootstrapping")) {
-    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is getting a copy of the data", l->id);
+    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is getting a copy of the data", l->name);
     sentences_add(f->advice, "Wait, and send reads elsewhere meanwhile");
   } else if (!field_gets_log(s, "primary_state")) {
     add_problem(l, "not-following", field_text(s, "error"));
   } else if (staleness_ms >= BEHIND_MS && !field_object(s, "delay")) {
-    f = findings_add(l->all, "follower-behind", FINDING_WARNING, l->id, "Node %s is %s behind", l->id,
+    f = findings_add(l->all, "follower-behind", FINDING_WARNING, l->id, "Node %s is %s behind", l->name,
                      words_time(staleness_ms).text);
     sentences_add(f->advice, "The status of its primary says why");
   }
@@ -251,14 +253,14 @@ static void look_at_failover(const struct look *l) {
     f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary were lost");
     const char *loss = strstr(text, LOSS); /* that is said already */
     if (loss)
-      sentences_add(f->what, "Node %s says: %.*s; %s", l->id, (int)(loss - text), text, loss + strlen(LOSS));
+      sentences_add(f->what, "Node %s says: %.*s; %s", l->name, (int)(loss - text), text, loss + strlen(LOSS));
     else
-      sentences_add(f->what, "Node %s says: %s", l->id, text);
+      sentences_add(f->what, "Node %s says: %s", l->name, text);
     sentences_add(f->advice, "Nodes that have just been started are found in a moment. Bring others back, or take "
                              "those that are gone for good out of --peers");
   } else if (!l->primary || (followers && followers->child)) {
-    f = findings_add(l->all, "no-peers", FINDING_NOTE, l->id, "Node %s names no --peers", l->id);
-    sentences_add(f->advice, "Name all nodes there, on each of them: else a promotion needs --force");
+    f = findings_add(l->all, "no-peers", FINDING_NOTE, l->id, "Node %s has no --peers", l->name);
+    sentences_add(f->advice, "To allow a promotion without --force, list all nodes in --peers on every node");
   }
 }
 
@@ -267,11 +269,11 @@ static void look_at_coordinator(const struct look *l) {
   struct finding *f;
   if (field_true(c, "stranger")) {
     f = findings_add(l->all, "coordinator-stranger", FINDING_CRITICAL, l->id,
-                     "Node %s takes no part, for another cluster has its --cluster-name", l->id);
+                     "Node %s takes no part, for another cluster has its --cluster-name", l->name);
     sentences_add(f->advice, "Check its --data and --cluster-name. If the other cluster is gone for good, "
                              "'dabbawal release' frees the name");
   } else if (field_false(c, "reachable")) {
-    f = findings_add(l->all, "coordinator-away", FINDING_WARNING, l->id, "Node %s can't reach etcd", l->id);
+    f = findings_add(l->all, "coordinator-away", FINDING_WARNING, l->id, "Node %s can't reach etcd", l->name);
     if (field_true(c, "restricted")) sentences_add(f->what, "It refuses writes that do not wait for followers");
     sentences_add(f->advice, "Look at etcd and the network to it: meanwhile this node can't take or renew the lease");
   } else if (field_false(c, "writable")) {
@@ -295,10 +297,10 @@ static void look_at_disk(const struct look *l) {
   if (findings_have(l->all, "disk-full", l->id)) return;
   if (in_ms >= 0 && in_ms < FULL_WARNING_MS)
     f = findings_add(l->all, "disk-soon-full", in_ms < FULL_CRITICAL_MS ? FINDING_CRITICAL : FINDING_WARNING, l->id,
-                     "The disk of node %s will be full in about %s. %s are left", l->id, words_time(in_ms).text,
+                     "The disk of node %s will be full in about %s. %s are left", l->name, words_time(in_ms).text,
                      words_bytes(left).text);
   else if (left >= 0 && left < DISK_LOW_BYTES && left < field_number(disk, "total_bytes") * DISK_LOW_PART)
-    f = findings_add(l->all, "disk-soon-full", FINDING_WARNING, l->id, "The disk of node %s has only %s left", l->id,
+    f = findings_add(l->all, "disk-soon-full", FINDING_WARNING, l->id, "The disk of node %s has only %s left", l->name,
                      words_bytes(left).text);
   else
     return;
@@ -312,7 +314,7 @@ static void look_at_limit(const struct look *l, const char *object, const char *
   const cJSON *o = field_object(l->status, object);
   const double has = field_number(o, used), limit = field_number(o, "limit");
   if (limit <= 0 || has < limit * NEAR_LIMIT_PART) return;
-  struct finding *f = findings_add(l->all, name, FINDING_WARNING, l->id, "Node %s has %.0f of at most %.0f %s", l->id,
+  struct finding *f = findings_add(l->all, name, FINDING_WARNING, l->id, "Node %s has %.0f of at most %.0f %s", l->name,
                                    has, limit, things);
   sentences_add(f->advice, "%s", advice);
 }
@@ -340,7 +342,7 @@ static void look_at_remarks(const struct look *l) {
     const char *text = field_text(l->status, r->field);
     const bool of_all = strcmp(r->name, "settings-differ") == 0, waits = strcmp(r->name, "upgrade-waits") == 0;
     if (!*text || (waits && !l->primary)) continue;
-    struct finding *f = findings_add(l->all, r->name, r->level, of_all ? "" : l->id, "Node %s %s. It %s %s", l->id,
+    struct finding *f = findings_add(l->all, r->name, r->level, of_all ? "" : l->id, "Node %s %s. It %s %s", l->name,
                                      r->what, waits ? "waits for" : "says:", text);
     sentences_add(f->advice, "%s", r->advice);
   }
@@ -352,7 +354,7 @@ static void look_at_data(const struct look *l) {
   struct finding *f;
   if (field_number(s, "diverged_files") > 0) {
     f = findings_add(l->all, "diverged", FINDING_WARNING, l->id,
-                     "Node %s keeps commits that are not in the cluster's history: %.0f", l->id,
+                     "Node %s keeps commits that are not in the cluster's history: %.0f", l->name,
                      field_number(s, "diverged_commits"));
     sentences_add(f->advice, "Some may have been answered OK. Look at them, write again what is needed with "
                              "'dabbawal diverged replay', then remove the files");
@@ -360,16 +362,16 @@ static void look_at_data(const struct look *l) {
   }
   if (field_number(s, "damage_now") > 0 && !findings_have(l->all, "log-damaged", l->id)) {
     f = findings_add(l->all, "damage", FINDING_WARNING, l->id, "Node %s has damage in its log that is not repaired",
-                     l->id);
+                     l->name);
     sentences_add(f->what, "%s", field_text(s, "scrub_result"));
     sentences_add(f->advice, "%s", problem_called("log-damaged")->advice);
   }
   if (field_true(s, "write_stalled")) {
-    f = findings_add(l->all, "store-stalls", FINDING_WARNING, l->id, "The store of node %s holds writes back", l->id);
+    f = findings_add(l->all, "store-stalls", FINDING_WARNING, l->id, "The store of node %s holds writes back", l->name);
     sentences_add(f->advice, "It merges slower than it is written to. If that lasts it needs a faster disk");
   }
   if (*hold) {
-    f = findings_add(l->all, "held", FINDING_WARNING, l->id, "Node %s is held at %s, and its log grows", l->id, hold);
+    f = findings_add(l->all, "held", FINDING_WARNING, l->id, "Node %s is held at %s, and its log grows", l->name, hold);
     sentences_add(f->advice, "When its old data is needed no more: 'dabbawal hold %s --release'",
                   or_else(l->hints.self, "HOST:PORT"));
   }
@@ -396,6 +398,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
                    .hints = hints ? *hints : (struct findings_hints){0},
                    .id = or_else(field_id(status, "node_id"), "?"),
                    .primary = field_is(status, "role", "primary")};
+  l.name = field_node_label(status, l.id);
   const cJSON *self = field_find(status, "members", "node_id", l.id);
   l.hints.self = or_else(l.hints.self, address_or_none(field_text(self, "client_address")));
   l.hints.primary = or_else(l.hints.primary, "");
@@ -417,16 +420,17 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
 
 void findings_node_verdict(const struct findings *all, const cJSON *status, struct verdict *v) {
   const cJSON *one, *list = field_list(status, "followers");
-  const char *id = or_else(field_id(status, "node_id"), "?"), *primary = field_id(status, "primary_node");
-  char well[160];
+  const char *name = field_node_label(status, or_else(field_id(status, "node_id"), "?"));
+  const char *primary = field_node_label(status, field_id(status, "primary_node"));
+  char well[200];
   size_t connected = 0;
   cJSON_ArrayForEach(one, list) connected += field_connected(one);
   if (!field_is(status, "role", "primary"))
-    snprintf(well, sizeof well, "Node %s follows %s%s", id, *primary ? "node " : "its primary", primary);
+    snprintf(well, sizeof well, "Node %s follows %s%s", name, *primary ? "node " : "its primary", primary);
   else if (field_false(status, "takes_writes")) /* and has no problem */
-    snprintf(well, sizeof well, "Node %s is the primary, and is stopping", id);
+    snprintf(well, sizeof well, "Node %s is the primary, and is stopping", name);
   else
-    snprintf(well, sizeof well, "Node %s is the primary and takes writes, with %zu follower%s", id, connected,
+    snprintf(well, sizeof well, "Node %s is the primary and takes writes, with %zu follower%s", name, connected,
              connected == 1 ? "" : "s");
   findings_verdict(all, well, v);
 }

@@ -5,7 +5,9 @@
 #include <cjson/cJSON.h>
 
 #include "replication/health/quorum_report.h"
+#include "replication/membership/members.h"
 
-bool quorum_json_add(cJSON *status, const struct quorum_report *); /* false: no memory */
+/* `known` supplies the names of the peers. False: no memory. */
+bool quorum_json_add(cJSON *status, const struct quorum_report *, const struct msg_members *known);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/protocol/node_name.h"
 #include "replication/util/address.h"
 #include "replication/util/text.h"
 
@@ -64,6 +65,25 @@ const cJSON *field_find(const cJSON *o, const char *list, const char *key, const
   for (const cJSON *one = all && *text ? all->child : NULL; one; one = one->next)
     if (field_is(one, key, text)) return one;
   return NULL;
+}
+
+static bool is_label(const char *text) {
+  return node_name_valid(text) || (strlen(text) < NODE_LABEL_BYTES && field_is_address(text));
+}
+
+const char *field_node_label(const cJSON *status, const char *id) {
+  const cJSON *member = field_find(status, "members", "node_id", id);
+  const cJSON *peer = field_find(field_object(status, "quorum"), "peers", "node_id", id);
+  const char *const labels[] = {field_is(status, "node_id", id) ? field_text(status, "name") : "",
+                                field_is(status, "primary_node", id) ? field_text(status, "primary_name") : "",
+                                field_text(field_find(status, "followers", "node_id", id), "name"),
+                                field_text(member, "name"),
+                                field_text(peer, "name"),
+                                field_text(member, "address"),
+                                field_text(peer, "address")};
+  for (size_t i = 0; *id && i < sizeof labels / sizeof *labels; i++)
+    if (is_label(labels[i])) return labels[i];
+  return id;
 }
 
 bool field_gets_log(const cJSON *o, const char *name) {

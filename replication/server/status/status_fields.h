@@ -19,6 +19,10 @@ bool field_false(const cJSON *, const char *name); /* it says so: not the same a
 bool field_is(const cJSON *, const char *name, const char *text);
 /* The first object in the list of that name whose `key` is this text. NULL: none, or the text is "". */
 const cJSON *field_find(const cJSON *, const char *list, const char *key, const char *text);
+/* What people see for the node with this id: the name that the status gives it, else its listening address, else `id`
+ * itself. A name or address that is returned has fewer than NODE_LABEL_BYTES bytes and needs no escaping. */
+#define NODE_LABEL_BYTES 64u
+const char *field_node_label(const cJSON *status, const char *id);
 
 bool field_gets_log(const cJSON *, const char *name); /* the state of that name is of a link that carries the log */
 bool field_connected(const cJSON *follower); /* an entry of `followers` that gets the log or a checkpoint */

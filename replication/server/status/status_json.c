@@ -71,6 +71,16 @@ static bool add_signed_if(cJSON *o, const char *name, bool known, int64_t v) {
   return (known ? cJSON_AddRawToObject(o, name, text) : cJSON_AddNullToObject(o, name)) != NULL;
 }
 
+/* Node id 0 means that no node is known, and gives "". */
+static bool add_name(cJSON *o, const char *field, const struct status_epochs *e, uint64_t node_id) {
+  return !e || add_text(o, field, node_id ? members_label(&e->known, node_id).text : "");
+}
+
+static bool add_listen_address(cJSON *o, const struct status_epochs *e, uint64_t node_id) {
+  const struct msg_member *m = e ? members_find(&e->known, node_id) : NULL;
+  return add_text(o, "listen_address", m ? m->listen : "");
+}
+
 static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
   if (!e) return true;
   const struct follower_outlook one = outlook_of(&e->outlook, f);
@@ -109,6 +119,7 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
          add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
          add_bool(o, "delayed", delayed) && add_text(o, "error", why) && add_lag(o, f, e) &&
+         add_name(o, "name", e, f->node_id) && add_listen_address(o, e, f->node_id) &&
          (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
 }
 
@@ -123,7 +134,7 @@ static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *
   return true;
 }
 
-static bool add_member(cJSON *list, const dw_member *m) {
+static bool add_member(cJSON *list, const dw_member *m, const struct status_epochs *e) {
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
     cJSON_Delete(o);
@@ -131,13 +142,13 @@ static bool add_member(cJSON *list, const dw_member *m) {
   }
   return add_id(o, "node_id", m->node_id) && add_text(o, "role", status_role(m->role)) &&
          add_text(o, "client_address", m->client_address) && add_text(o, "address", m->address) &&
-         add_text(o, "region", m->region) && add_u64(o, "priority", m->priority);
+         add_text(o, "region", m->region) && add_u64(o, "priority", m->priority) && add_name(o, "name", e, m->node_id);
 }
 
-static bool add_members(cJSON *o, const dw_status *s) {
+static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   cJSON *list = cJSON_AddArrayToObject(o, "members");
   for (uint32_t i = 0; list && i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
-    if (!add_member(list, &s->members[i])) return false;
+    if (!add_member(list, &s->members[i], e)) return false;
   return list != NULL;
 }
 
@@ -191,7 +202,7 @@ static bool add_epochs(cJSON *o, const struct status_epochs *e) {
   return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
          add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
          add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover) &&
-         quorum_json_add(o, &e->quorum);
+         quorum_json_add(o, &e->quorum, &e->known);
 }
 
 int status_epochs_get(dw_engine *e, struct status_epochs *out) {
@@ -206,6 +217,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   outlook_get(e, &out->outlook);
   process_facts_get(&out->process);
   quorum_report_get(e, &out->quorum);
+  members_known_get(e, &out->known);
   engine_upgrade_look(e, &out->upgrade);
   out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
   (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
@@ -350,9 +362,11 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   cJSON *o = cJSON_CreateObject();
   struct health health;
   status_health(s, e, &health);
-  char *text = o && add_identity(o, s) && add_followers(o, s, u, e) && add_members(o, s) && add_upgrade(o, s, e) &&
-                       add_epochs(o, e) && add_archive(o, s) && add_delay(o, s) && add_text(o, "copy_of", s->copy_of) &&
-                       add_outlook(o, e) && add_state(o, s, &health)
+  char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
+                       add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
+                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && add_archive(o, s) &&
+                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) &&
+                       add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

@@ -10,6 +10,7 @@
 #include "replication/health/forecast.h"
 #include "replication/health/health.h"
 #include "replication/health/quorum_report.h"
+#include "replication/membership/members.h"
 #include "replication/membership/uncounted_followers.h"
 #include "replication/server/process/process_info.h"
 #include "replication/stream/follower_reasons.h"
@@ -28,6 +29,7 @@ struct status_epochs {
   char settings_differ[400]; /* dw_settings_differ */
   struct host_warnings warnings;
   struct quorum_report quorum;
+  struct msg_members known; /* for names and listening addresses, also of nodes that have left */
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };

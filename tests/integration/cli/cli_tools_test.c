@@ -311,7 +311,7 @@ START_TEST(what_is_loaded_is_on_every_node_and_status_shows_it) {
   pid_t f = start("f", run_follower,
                   fmt("--data f --primary %d --resp 0 --node-id 11 --region pune", port_of("p.err", "listen")));
   int follower = port_of("f.err", "resp");
-  await_text("f.err", "following node 1");
+  await_text("f.err", "(node 1)");
 
   write_text("index", index_text);
   ck_assert_int_eq(run("l", cli_load, fmt("%d index --mode sync~1~applied", resp)), EXIT_OK);
@@ -340,16 +340,16 @@ START_TEST(what_is_loaded_is_on_every_node_and_status_shows_it) {
 
   for (int i = 0; i < 2; i++) { /* the RESP and the HTTP port give the same */
     ck_assert_int_eq(run("s", cli_status, fmt("%d", i ? http : resp)), EXIT_OK);
-    ck_assert_msg(strstr(slurp("s.out"), "primary 1 (mumbai)  epoch 1  mode semi-sync, acks 1, level durable") != NULL,
-                  "%s", slurp("s.out"));
+    ck_assert_msg(strstr(slurp("s.out"), " (mumbai)  epoch 1  mode semi-sync, acks 1, level durable") != NULL, "%s",
+                  slurp("s.out"));
     ck_assert_ptr_nonnull(strstr(slurp("s.out"), "written 5  durable 5  commit 5  applied 5"));
-    ck_assert_ptr_nonnull(strstr(slurp("s.out"), "11        pune"));
-    ck_assert_ptr_nonnull(strstr(slurp("s.out"), fmt("  primary  node 1 at 127.0.0.1:%d; term 0\n", resp)));
+    ck_assert_ptr_nonnull(strstr(slurp("s.out"), "  pune  "));
+    ck_assert_ptr_nonnull(strstr(slurp("s.out"), fmt(", clients connect to 127.0.0.1:%d; term 0\n", resp)));
   }
   ck_assert_int_eq(run("s", cli_status, fmt("%d --json", follower)), EXIT_OK);
   ck_assert_ptr_nonnull(strstr(slurp("s.out"), "\"role\":\"follower\""));
   pid_t w = start("w", cli_status, fmt("%d --watch", resp));
-  await_text("w.out", "primary 1");
+  await_text("w.out", "primary 127.0.0.1:");
   kill(w, SIGINT);
   ck_assert_int_eq(finish(w), -SIGINT);
   stop(f);
@@ -654,7 +654,7 @@ START_TEST(wrong_usage_of_the_tool_is_exit_code_2) {
       {cli_wal, "dump d --from x", "--from: 'x' is not an LSN", EXIT_CONFIG, 1},
       {cli_wal, "dump d --from", "--from: needs a value", EXIT_CONFIG, 1},
       {cli_new_identity, "nowhere", "nowhere", EXIT_RUNTIME, 1},
-      {cli_forget, "1 x", "'x' is not a node id", EXIT_CONFIG, 1},
+      {cli_forget, "1 x/y", "'x/y' is not a node id or name", EXIT_CONFIG, 1},
       {cli_upgrade, "fnish 1", "unknown command 'fnish'", EXIT_CONFIG, 1},
       {cli_upgrade, "1", "Connection refused", EXIT_RUNTIME, 1},
       {cli_wal, "verify nowhere", "nowhere: no such directory", EXIT_RUNTIME, 1},

@@ -64,10 +64,10 @@ def freeze(node):
 
 
 def start(cluster, *flags):
-    """The first is the primary; the ids are 1, 2, ..."""
+    """The first is the primary; the ids are 1, 2, ... and the names n1, n2, ..."""
     peers = ",".join(str(n.listen) for n in cluster)
     for i, n in enumerate(cluster):
-        n.start("--node-id", i + 1, "--peers", peers, *flags, *(("--primary", cluster[0].listen) if i else ()))
+        n.start("--node-id", i + 1, "--name", f"n{i + 1}", "--peers", peers, *flags, *(("--primary", cluster[0].listen) if i else ()))
 
 
 @contextlib.contextmanager

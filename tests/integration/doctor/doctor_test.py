@@ -41,7 +41,7 @@ def gone(primary, node_id):
 def each_node_is_restarted_as_it_advises(n1, n2, n3):
     start((n1, n2, n3), "--mode", "sync")
     well(3, n3.http)
-    words = (f"Node 1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least room",
+    words = (f"Node n1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least room",
              "All that answer run", "None differs", "What to do next")
     eventually("all answers", lambda: tool("doctor", n3.resp).stdout, lambda text: all(w in text for w in words))
 
@@ -49,7 +49,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     n2.end()
     n1.set("a", 1)
     answer(NOT_SAFE, n1.resp, "--restart", 3)
-    says(dabbawal("doctor", n1.resp, "--restart", 3, "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node 3.", "they would fail")
+    says(dabbawal("doctor", n1.resp, "--restart", "n3", "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node n3.", "they would fail")
     n3.end()
     gone(n1, "3")
     says(refusal(n1.redis, "SET", "b", 1), "followers")
@@ -65,7 +65,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     paste(hand_over)
     heir, other = (n2, n3) if hand_over.endswith(f":{n2.resp}") else (n3, n2)
     answer(SAFE, *again.split()[2:])
-    says(paste(f"{again} --timeout 20s"), "SAFE to restart node 1.")
+    says(paste(f"{again} --timeout 20s"), "SAFE to restart node n1.")
     n1.end()
     heir.set("c", 1)
     n1.start()
@@ -88,7 +88,7 @@ def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
     freeze(n3)
     # To their primary both still stream.
     says(eventually("the primary's answer", lambda: doctor(n1.resp, "--restart", 2, "--timeout", "500ms"), lambda r: r["code"] != 1)
-         ["question"]["why"], "depend on node 3")
+         ["question"]["why"], "depend on node n3")
     leave_in_doubt(n1)
     n2.end(kill=True)
     n3.end(kill=True)
@@ -147,10 +147,10 @@ def a_node_is_removed_once_another_one_archives(n1, n2, n3):
     archive = ("--archive", f"file://{n1.processes.dir}/archive", "--archive-interval", "100ms")
     os.mkdir(f"{n1.processes.dir}/archive")
     start((n1, n2), "--mode", "sync")
-    n3.start("--node-id", 3, "--primary", n1.listen, "--mode", "sync", *archive)
+    n3.start("--node-id", 3, "--name", "n3", "--primary", n1.listen, "--mode", "sync", *archive)
     eventually("its archive to matter", lambda: doctor(n1.resp, "--remove", 3),
                lambda r: r["code"] == NOT_SAFE and "archive" in r["question"]["why"])
-    eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not given on node 1" in r["topics"]["settings"])
+    eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not given on node n1" in r["topics"]["settings"])
     n2.end()
     n2.start(*n2.flags, *archive)
     forget = answer(SAFE, n1.resp, "--remove", 3)["commands"]
@@ -234,7 +234,38 @@ def wrong_usage_asks_nobody(node):
         assert tool("doctor", *words).returncode == 2, words
 
 
-play(each_node_is_restarted_as_it_advises, a_primary_is_lost_with_a_write_in_doubt, what_single_writes_ask_for_counts,
+def a_first_start_logs_no_failure(n1, n2, n3):
+    start([n1, n2, n3], "--mode", "sync", "--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    await_("both followers", lambda: n1.log().count("has caught up") == 2)
+    alarming = [line for n in (n1, n2, n3) for line in n.log().splitlines() if " INFO " not in line or "disconnected" in line]
+    assert not [line for line in alarming if "may drop a lease" not in line], alarming  # a real defect of old etcd versions
+
+
+def nodes_are_shown_and_forgotten_by_name(n1, n2, n3):
+    advertised = f"localhost:{n1.listen}"
+    n1.start("--advertise", advertised)
+    n2.start("--name", "twin", "--primary", n1.listen)
+    n3.start("--name", "twin", "--primary", n1.listen)
+    n2.await_lsn("applied_lsn", n1.set("a", 1))
+    table = eventually("both followers", lambda: dabbawal("status", n1.resp), lambda text: text.count("streaming") == 2)
+    says(table, f"\nprimary {advertised} ", f"twin      -       {HOST}:{n2.listen}", n2.status()["node_id"])
+    own = eventually("the primary's name", lambda: dabbawal("status", n2.resp), lambda text: f"Node twin follows node {advertised}" in text)
+    assert "commits" not in own, own
+    says(dabbawal("forget", n1.resp, "twin", code=1), "more than one follower")
+    says(dabbawal("forget", n1.resp, "other", code=1), "no follower")
+    n3.end()
+    n3.start("--name", "n3", "--primary", n1.listen)
+    eventually("the new name", lambda: dabbawal("status", n1.resp), lambda text: "\n  n3 " in text)
+    n3.end()
+    eventually("its absence", lambda: dabbawal("status", n1.resp), lambda text: "Node n3 is away" in text)
+    dabbawal("forget", n1.resp, "n3")
+    assert [f["name"] for f in n1.status()["followers"]] == ["twin"]
+    refused = subprocess.run(["dabbawal-primary", "--name", "a b"], capture_output=True, text=True, check=False)
+    says(refused.stderr, "--name: 'a b' is not a valid node name")
+
+
+play(a_first_start_logs_no_failure, nodes_are_shown_and_forgotten_by_name,
+     each_node_is_restarted_as_it_advises, a_primary_is_lost_with_a_write_in_doubt, what_single_writes_ask_for_counts,
      a_node_is_removed_once_another_one_archives, without_tls_the_password_goes_to_named_addresses_only,
      with_tls_a_monitor_gets_into_all_nodes, old_and_slow_nodes_are_findings, endless_lists_are_no_status, wrong_usage_asks_nobody,
      a_priority_that_was_set_counts)

@@ -11,7 +11,7 @@ import struct
 import subprocess
 import termios
 
-from common import PATIENCE_S, await_, play, pretender, tool, with_status
+from common import HOST, PATIENCE_S, await_, play, pretender, tool, with_status
 from nodes import dabbawal, says
 
 ENTER, LEAVE, HOME = "\033[?1049h\033[?25l", "\033[?25h\033[?1049l", "\033[H"
@@ -70,7 +70,7 @@ def status_has_colour_on_a_terminal_only(node):
     node.start("--node-id", 1)
     plain = dabbawal("status", node.resp)
     assert re.match(r"(OK|WARNING|CRITICAL): ", plain) and "\033" not in plain, plain
-    says(plain, "No node follows node 1.", "\nprimary 1  epoch 1  mode async\n")
+    says(plain, f"No node follows node {HOST}:{node.listen}.", f"\nprimary {HOST}:{node.listen}  epoch 1  mode async\n  id       1;")
     for env, coloured in (({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)):
         with Terminal("status", node.http, **env) as t:
             shown = t.ends()
@@ -79,11 +79,11 @@ def status_has_colour_on_a_terminal_only(node):
 
 def top_follows_the_node_and_the_window(primary, follower):
     primary.start("--node-id", 1)
-    follower.start("--node-id", 2, "--primary", primary.listen)
+    follower.start("--node-id", 2, "--name", "n2", "--primary", primary.listen)
     with Terminal("top", primary.resp, "--interval", "200ms") as t:
         await_("rates", lambda: primary.set("a", 1) and re.search(r"\ncommit +[1-9]\d* +[\d.]+ [mu]?s +<", OUR_CODES.sub("", t.text())))
         assert t.text().startswith(ENTER) and not termios.tcgetattr(t.slave)[3] & termios.ECHO
-        t.shows(r"\n2 +streaming")
+        t.shows(r"\nn2 +streaming")
 
         def fits():
             lines = OUR_CODES.sub("", t.text().split(HOME)[-2]).split("\r\n")
@@ -92,7 +92,7 @@ def top_follows_the_node_and_the_window(primary, follower):
         await_("a smaller screen", fits)
         t.resize(40, 100)
         follower.end()
-        t.shows("Node 2 is away")
+        t.shows("Node n2 is away")
         primary.end(kill=True)
         t.shows("CRITICAL: The node has not answered")
         primary.start()

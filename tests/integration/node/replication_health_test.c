@@ -218,6 +218,7 @@ START_TEST(nodes_come_and_go_in_the_order_of_the_manual_and_a_failover_stays_pos
   fourth->opt.listen = fourth->listen;
   fourth->opt.peers = fourth->peers;
   snprintf(fourth->peers, sizeof fourth->peers, "%.199s", four);
+  fourth->opt.name = "db4";
   node_open(fourth);
   restart_with(f1, four);
   restart_with(f2, four);
@@ -228,11 +229,11 @@ START_TEST(nodes_come_and_go_in_the_order_of_the_manual_and_a_failover_stays_pos
   node_put(p, "a", "1");
   /* It is stopped, and stands in the lists: three promises are needed, two could be given. */
   node_close(fourth);
-  await_failover(p, "node 4 is away (127.0.0.1:");
+  await_failover(p, "node db4 is away (127.0.0.1:");
   await_failover(p, "one more loss and nobody can take over: 3 promises are needed, 2 could be given");
-  await_failover(f1, "node 4 is away");
-  await_log(p, "failover: node 4 is away");
-  await_log(f1, "failover: node 4 is away");
+  await_failover(f1, "node db4 is away");
+  await_log(p, "failover: node db4 is away");
+  await_log(f1, "failover: node db4 is away");
   /* Out of the lists, in any order. */
   restart_with(p, three);
   restart_with(f2, three);
@@ -294,7 +295,7 @@ START_TEST(a_quick_restart_of_a_follower_raises_no_alarm_in_the_log) {
   node_forget_log(p); /* where opening three nodes takes long, they were missed */
   const uint64_t begin = now_ms();
   node_close(f1);
-  await_failover(p, "node 2 is away");
+  await_failover(p, " is away");
   node_open(f1);
   await_failover(p, "ready");
   ck_assert(now_ms() - begin > 2500 || !node_logged(p, "failover:")); /* on a busy machine it was no quick one */

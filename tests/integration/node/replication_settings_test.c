@@ -1,5 +1,6 @@
 /* Nodes whose settings differ say so, and a promotion needs the promises that the fewest acks of all ask for: also of a
  * node that was opened again and reaches nobody. */
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -31,11 +32,13 @@ static void await_noted(unsigned acks) {
 START_TEST(a_node_that_was_cut_off_counts_with_the_acks_of_its_primary) {
   char text[400];
   f1->opt.acks = f2->opt.acks = 2;
+  p->opt.name = "db1";
+  f1->opt.name = "db2";
   cluster_open_three(&c);
   node_put(p, "a", "1");
-  for (int i = 0; i < 3; i++) await_log(&c.node[i], "--acks is 1 on node 1 ");
+  for (int i = 0; i < 3; i++) await_log(&c.node[i], "--acks is 1 on node db1");
   ck_assert_uint_eq(dw_settings_differ(f1->e, text, sizeof text), strlen(text));
-  ck_assert_msg(strstr(text, "2 on node 2 ") && !strstr(text, "--mode"), "%s", text);
+  ck_assert_msg(strstr(text, "2 on node db2") && !strstr(text, "--mode"), "%s", text);
   await_noted(1);
   node_close(f1);
   node_close(f2);
@@ -62,10 +65,32 @@ START_TEST(a_node_in_mode_async_counts_with_the_acks_of_its_primary) {
   node_open(p);
   node_open(f1);
   await_streaming(p, 1);
-  await_log(f1, "--mode is sync on node 1 ");
+  await_log(f1, "--mode is sync on node 127.0.0.1:");
   await_noted(1);
   node_close(p);
   ck_assert_int_eq(dw_promote(f1->e, NULL), DW_NOT_ENOUGH_FOLLOWERS);
+}
+END_TEST
+
+START_TEST(the_log_calls_nodes_by_name_or_else_by_listening_address) {
+  char line[200];
+  p->opt.name = "db1";
+  f1->opt.name = "db2";
+  cluster_open_three(&c);
+  await_log(p, "follower db2: has caught up");
+  await_log(f2, "the primary is db1 (node 1)");
+  snprintf(line, sizeof line, "follower %s: has caught up", f2->listen);
+  await_log(p, line);
+  node_close(f1);
+  await_log(p, "follower db2 (node 2): disconnected");
+}
+END_TEST
+
+START_TEST(an_invalid_name_is_refused_before_anything_is_opened) {
+  dw_engine *e = NULL;
+  p->opt.name = "db 1";
+  ck_assert_int_eq(dw_open(p->dir, &p->opt, &e), DW_INVALID);
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "option name is not valid: use 1 to 47"));
 }
 END_TEST
 
@@ -76,6 +101,8 @@ int main(void) {
   tcase_set_timeout(t, 60);
   tcase_add_test(t, a_node_that_was_cut_off_counts_with_the_acks_of_its_primary);
   tcase_add_test(t, a_node_in_mode_async_counts_with_the_acks_of_its_primary);
+  tcase_add_test(t, the_log_calls_nodes_by_name_or_else_by_listening_address);
+  tcase_add_test(t, an_invalid_name_is_refused_before_anything_is_opened);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -165,7 +165,7 @@ START_TEST(an_unnamed_node_that_is_promoted_is_told_by_those_who_do_not_name_it)
   ck_assert(!node_logged(f1, "the primary (node"));
   ck_assert_int_eq(dw_promote(stranger->e, &(dw_promote_options){.handover = 1, .timeout_ms = 20000}), DW_OK);
   ck_assert_int_eq(dw_follow(f1->e, stranger->listen), DW_OK);
-  await_log(f1, "the primary (node 4) has not been found behind any address in --peers");
+  await_log(f1, ") has not been found behind any address in --peers");
 }
 END_TEST
 

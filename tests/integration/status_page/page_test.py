@@ -170,7 +170,7 @@ def a_healthy_cluster(page, nodes):
     page.open(nodes[0])
     page.shows("#followers h2", "2 of 2 followers")
     page.shows_verdict()
-    page.shows("h1, #primary h2", "bank", "Node 1 is primary")
+    page.shows("h1, #primary h2", "bank", "Node n1 is primary")
     page.until("each plot to have a figure and a line", lambda: page.b.value("""
         [...document.querySelectorAll('figure')].filter(f =>
           /^[0-9.]+(k?\\/s|.(µs|ms|s))$/.test(f.querySelector('b').innerText) && f.querySelector('.line').getBBox().width > 0).length""") == 10)
@@ -198,13 +198,13 @@ def figures_are_those_of_the_node(page):
 
 def a_follower_is_killed(page, nodes):
     nodes[2].kill()
-    page.shows("#followers li:first-child", "Node 3", "away")
+    page.shows("#followers li:first-child", "Node n3", "away")
     page.shows_verdict("follower-away", "no-failover")
     assert not page.figures("#followers li:first-child") and "1 of 2 followers" in page.text("#followers h2")
     page.b.value("document.querySelector('#events details').open = true")
     page.shows("#events", "(node 3): disconnected", "ready role=primary")
     selected = page.b.value("getSelection().selectAllChildren(document.querySelector('h1')); draw(); getSelection().toString()")
-    assert selected == "bank as node 1 sees it" and page.b.value("document.querySelector('#events details').open"), "drawing disturbs"
+    assert selected == "bank as node n1 sees it" and page.b.value("document.querySelector('#events details').open"), "drawing disturbs"
     page.b.value("document.querySelector('#events details').open = false")
     page.b.value("getSelection().empty()")
     page.look("trouble")
@@ -213,12 +213,12 @@ def a_follower_is_killed(page, nodes):
 def a_follower_says_what_it_knows(page, nodes):
     """Node 3 is still dead."""
     page.open(nodes[1])
-    page.shows("#primary", "Node 1 is primary", "mumbai", f"{HOST}:{nodes[0].resp}")
-    page.shows("#members", "Node 3 away", "Only the primary knows")
+    page.shows("#primary", "Node n1 is primary", "mumbai", f"{HOST}:{nodes[0].resp}")
+    page.shows("#members", "Node n3 away", "Only the primary knows")
     page.look("follower-trouble")
     nodes[2].start()
-    page.shows("#members", "Node 3 connected", "chennai")
-    page.shows("#self", "Node 2 is a follower", "streaming")
+    page.shows("#members", "Node n3 connected", "chennai")
+    page.shows("#self", "Node n2 is a follower", "streaming")
     page.shows("#self figure:first-child b", "s")
     page.fill_plots()
     page.look("follower")
@@ -232,15 +232,15 @@ def a_failover_shows_without_loading_again(page, nodes):
 
     await_("all to know each other, and to have the whole log", ready)
     nodes[0].kill()
-    page.shows("#primary h2", "Node 2 is primary")
-    page.shows("#followers", "Node 1", "away", "Node 3", "streaming")
+    page.shows("#primary h2", "Node n2 is primary")
+    page.shows("#followers", "Node n1", "away", "Node n3", "streaming")
     page.look("failover")
 
 
 def old_figures_are_never_shown_as_fresh(page, node):
     def all_is_old(why):
         page.shows("#verdict", "No answer", why, "All below is from")
-        assert not page.figures("") and "live" not in page.text("header") and "Node 2 was primary" in page.text(".old")
+        assert not page.figures("") and "live" not in page.text("header") and "Node n2 was primary" in page.text(".old")
         assert page.b.value("document.title").startswith("No answer")
 
     node.process.send_signal(signal.SIGSTOP)
@@ -252,7 +252,8 @@ def old_figures_are_never_shown_as_fresh(page, node):
 
 def three_nodes_with_a_coordinator(p, page):
     etcd, ports = p.start_etcd(), free_ports(3)
-    nodes = [Node(p, f"n{i + 1}", f"--node-id={i + 1}", f"--region={region}", f"--priority={priority}", "--mode=semi-sync", "--cluster-name=bank",
+    nodes = [Node(p, f"n{i + 1}", f"--node-id={i + 1}", f"--name=n{i + 1}",
+                  f"--region={region}", f"--priority={priority}", "--mode=semi-sync", "--cluster-name=bank",
                   f"--coordinator=etcd://{HOST}:{etcd}", "--lease-ttl=20s", "--peers=" + ",".join(f"{HOST}:{port}" for port in ports),
                   program="follower" if i else "primary", listen=ports[i])
              for i, (region, priority) in enumerate((("mumbai", 100), ("pune", 100), ("chennai", 0)))]
@@ -273,18 +274,18 @@ def three_nodes_with_a_coordinator(p, page):
 
 def a_primary_that_takes_no_writes(p, page):
     ports = free_ports(2)
-    old = Node(p, "s1", "--node-id=1", "--mode=sync", f"--peers={HOST}:{ports[1]}", program="primary", listen=ports[0])
+    old = Node(p, "s1", "--node-id=1", "--name=n1", "--mode=sync", f"--peers={HOST}:{ports[1]}", program="primary", listen=ports[0])
     page.open(old)
     page.shows("#verdict", "Critical", "too few followers")
     page.shows("#primary", "Writes not taken")
     page.look("critical")
-    new = Node(p, "s2", "--node-id=2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
+    new = Node(p, "s2", "--node-id=2", "--name=n2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
     page.shows("#followers", "streaming")
     run("redis-cli", "-h", HOST, "-p", old.resp, "SET", "k", "v")
     old.process.send_signal(signal.SIGSTOP)  # a primary that answers would hand over and follow
     run(TOOL, "promote", f"{HOST}:{new.resp}")
     old.process.send_signal(signal.SIGCONT)
-    page.shows("h2", "Node 2 is primary", "Node 1 is fenced")
+    page.shows("h2", "Node n2 is primary", "Node n1 is fenced")
     page.shows("#verdict code", "dabbawal rejoin")
     page.look("fenced")
     old.kill()

@@ -5,8 +5,8 @@
 #include "replication/cli/status/doctor_print.h"
 #include "tests/support/check_main.h"
 
-/* Node 1 is the primary of 2 and 3, in mode sync with one acknowledgement. What a row gives stands before the usual
- * fields, and of two with one name the first counts. JSON is written with ' for ". */
+/* Node 1 is the primary of 2 and 3, in mode sync with one acknowledgement. What a row gives stands before the
+ * usual fields, and of two with one name the first counts. JSON is written with ' for ". */
 struct cluster {
   const char *status[4]; /* by id; SILENT: it does not answer */
   const char *entry[4];  /* in the primary's followers */
@@ -124,7 +124,7 @@ static const struct {
   {"the other one does not count", NO, NO, "", {.entry[3] = "'counts':false,"}},
   {"the other one has a full disk", NO, NO, "", {.status[3] = PROBLEM("disk-full")}},
   {"the other one has lost the primary just now", NO, NO, "", {.status[3] = CUT_OFF}},
-  {"the other one may hang", MAYBE, MAYBE, "depend on node 3", {.status[3] = SILENT}},
+  {"the other one may hang", MAYBE, MAYBE, "depend on node db3:7400", {.status[3] = SILENT}},
   {"the other one is delayed", YES, YES, "level applied by themselves", {.entry[3] = "'delayed':true,'applied_lsn':1,'lag_ms':3600000,"}},
   {"... and has not everything", MAYBE, MAYBE, "", {.entry[3] = "'delayed':true,'durable_lsn':99,'lag_ms':3600000,"}},
   {"... and writes wait for applying", NO, NO, "", {.entry[3] = "'delayed':true,", .status[1] = "'ack':'applied',"}},
@@ -226,9 +226,9 @@ static const struct {
   {"ok", NULL, "", "No write is in doubt.", {.status[1] = ""}},
   {"ok", NULL, "", "no more than 21 ms apart", {.status[1] = ""}},
   {"critical", "nobody-answers", "", "no answer", {.status = {[1] = SILENT, SILENT, SILENT}}},
-  {"critical", "node-silent", "", "Node 1, the primary, does not answer", {.status[1] = SILENT}},
-  {"warning", "node-silent", "", "Node 3 does not answer", {.status[3] = SILENT}},
-  {"critical", "two-primaries", "", "primaries: 1, 3", {.status[3] = "'role':'primary','writable':true,"}},
+  {"critical", "node-silent", "", "Node db1:7400, the primary, does not answer", {.status[1] = SILENT}},
+  {"warning", "node-silent", "", "Node db3:7400 does not answer", {.status[3] = SILENT}},
+  {"critical", "two-primaries", "", "primaries: db1:7400, db3:7400", {.status[3] = "'role':'primary','writable':true,"}},
   {"critical", "no-primary", "dabbawal promote db3:6400", "mode=async", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'durable_lsn':101,"}}},
   {"critical", "no-primary", "dabbawal promote db2:6400", "", {.status = {[1] = SILENT, CUT_OFF "'epoch':2,", CUT_OFF "'durable_lsn':101,"}}},
   {"critical", "no-primary", "dabbawal promote db2:6400", "", {.status = {[1] = SILENT, CUT_OFF, CUT_OFF "'delay':{},"}}},
@@ -245,14 +245,14 @@ static const struct {
   {"critical", "same-id", "", "", {.status[3] = "'node_id':'2','pid':5,"}},
   {"ok", NULL, "", "No write is in doubt.", {.status[2] = "'written_lsn':104,"}},
   {"critical", "writes-in-doubt", "", "LSNs 101 to 103", {.status[1] = PROBLEM("writes-in-doubt") "'in_doubt':{'first_lsn':101,'last_lsn':103,'for_ms':9000},"}},
-  {"ok", NULL, "", "node 3 fills up first, in about 3 days", {.status = {[2] = "'disk':{'full_in_ms':9e8},", "'disk':{'full_in_ms':2.6e8},"}}},
-  {"warning", "archive-behind", "", "In about 10 min node 2 has to let log go", {.status = {[2] = PROBLEM("archive-behind") ARCHIVE("'headroom_ms':6e5,"), "'disk':{'full_in_ms':2.6e8},"}}},
-  {"ok", NULL, "", "Node 2 has the least room, 9.0 GB", {.status[2] = "'disk':{'left_bytes':9e9},"}},
-  {"warning", "clock-differs", "", "node 3 is at least 3.0 s ahead of that of node 2", {.status = {[2] = "'wall_ms':4000,", "'wall_ms':7021,"}}},
-  {"ok", "versions-differ", "", "Nodes 1, 3 run 1 (reads format 1). Node 2 runs 1 (an older", {.status[2] = "'verdict':null,"}},
-  {"warning", "settings-differ", "", "--acks is 1 on node 1, 2 on node 2, 1 on node 3", {.status[2] = "'acks':2,"}},
-  {"warning", "settings-differ", "", "not given on node 2", {.config = {[1] = SETTING("archive", "'value':'a'"), SETTING("archive", "'value':null")}}},
-  {"ok", NULL, "", "--retain is 1h on node 1, 2h on node 2", {.config = {[1] = SETTING("retain", "'value':'1h'"), SETTING("retain", "'value':'2h'")}}},
+  {"ok", NULL, "", "node db3:7400 fills up first, in about 3 days", {.status = {[2] = "'disk':{'full_in_ms':9e8},", "'disk':{'full_in_ms':2.6e8},"}}},
+  {"warning", "archive-behind", "", "In about 10 min node db2:7400 has to let log go", {.status = {[2] = PROBLEM("archive-behind") ARCHIVE("'headroom_ms':6e5,"), "'disk':{'full_in_ms':2.6e8},"}}},
+  {"ok", NULL, "", "Node db2:7400 has the least room, 9.0 GB", {.status[2] = "'disk':{'left_bytes':9e9},"}},
+  {"warning", "clock-differs", "", "node db3:7400 is at least 3.0 s ahead of that of node db2:7400", {.status = {[2] = "'wall_ms':4000,", "'wall_ms':7021,"}}},
+  {"ok", "versions-differ", "", "Nodes db1:7400, db3:7400 run 1 (reads format 1). Node db2:7400 runs 1 (an older", {.status[2] = "'verdict':null,"}},
+  {"warning", "settings-differ", "", "--acks is 1 on node db1:7400, 2 on node db2:7400, 1 on node db3:7400", {.status[2] = "'acks':2,"}},
+  {"warning", "settings-differ", "", "not given on node db2:7400", {.config = {[1] = SETTING("archive", "'value':'a'"), SETTING("archive", "'value':null")}}},
+  {"ok", NULL, "", "--retain is 1h on node db1:7400, 2h on node db2:7400", {.config = {[1] = SETTING("retain", "'value':'1h'"), SETTING("retain", "'value':'2h'")}}},
   {"ok", NULL, "", "None differs", {.config = {[1] = SETTING("data", "'value':'a'"), SETTING("data", "'value':'b'")}}},
   {"warning", "reload-failed", "dabbawal config db2:6400 --reload", "", {.config[2] = "{'reload_error':'line 3'}"}},
   {"ok", "restart-pending", "dabbawal doctor db2:6400 --restart 2", "", {.config[2] = SETTING("peers", "'waits_for_restart':true")}},

@@ -6,6 +6,7 @@
 
 #include "replication/membership/members.h"
 #include "replication/membership/settings_mismatch.h"
+#include "replication/protocol/node_name.h"
 #include "tests/support/check_main.h"
 #include "tests/support/models/repl_sim.h"
 #include "wal/base/hash.h"
@@ -129,14 +130,14 @@ START_TEST(different_settings_are_put_into_words) {
   ck_assert_str_eq(text, "");
   m = with(one, two, two);
   settings_differ(&m, text);
-  ck_assert_str_eq(text, "--acks is 1 on node 77 (10.0.0.77:7400), 2 on node 78 (10.0.0.78:7400), "
-                         "2 on node 79 (10.0.0.79:7400)");
+  ck_assert_str_eq(text, "--acks is 1 on node 10.0.0.77:7400, 2 on node 10.0.0.78:7400, "
+                         "2 on node 10.0.0.79:7400");
   m = with(one, none, async);
   settings_differ(&m, text);
-  ck_assert_str_eq(text, "--mode is sync on node 77 (10.0.0.77:7400), async on node 79 (10.0.0.79:7400)");
+  ck_assert_str_eq(text, "--mode is sync on node 10.0.0.77:7400, async on node 10.0.0.79:7400");
   m = with(one, more, none);
   settings_differ(&m, text);
-  ck_assert_str_eq(text, "--peers names 2 on node 77 (10.0.0.77:7400), 3 on node 78 (10.0.0.78:7400)");
+  ck_assert_str_eq(text, "--peers names 2 on node 10.0.0.77:7400, 3 on node 10.0.0.78:7400");
   m.count = MSG_MEMBERS_MAX;
   for (uint32_t i = 0; i < m.count; i++) {
     m.member[i] = member(UINT64_MAX - i, DW_FOLLOWER, "");
@@ -450,6 +451,54 @@ START_TEST(an_older_follower_is_told_nothing) {
 }
 END_TEST
 
+/* Sends `name` in a full member list and in a HELLO, and checks what the receiver makes of it. */
+static void send_name(const char *name, const char *expected) {
+  static struct msg_members sent, got;
+  const struct msg_sender sender = {.version = MSG_VERSION_GROWS, .node_id = 1};
+  struct buf b = {0};
+  uint32_t min, max;
+  sent.count = MSG_MEMBERS_MAX;
+  for (uint32_t i = 0; i < sent.count; i++) sent.member[i] = member(i + 1, DW_FOLLOWER, "h:1");
+  snprintf(sent.member[0].name, DW_NAME_BYTES, "%s", name);
+  ck_assert_int_eq(msg_put_members(&b, &sender, &sent), DW_OK);
+  struct frame f = {.body = b.data + MSG_HEADER_BYTES};
+  ck_assert_int_eq(frame_header_decode(b.data, &f.h), DW_OK);
+  ck_assert(msg_bounds(MSG_MEMBERS, &min, &max) && f.h.body_len <= max);
+  ck_assert_int_eq(msg_get_members(&f, &got), DW_OK);
+  ck_assert_str_eq(got.member[0].name, expected);
+  ck_assert_str_eq(members_label(&got, 1).text, *expected ? expected : got.member[0].listen);
+  ck_assert_str_eq(members_label(&got, 99).text, "99");
+
+  struct msg_hello hello = {.version_min = 1,
+                            .version_max = 1,
+                            .role = DW_FOLLOWER,
+                            .heartbeat_ms = 500,
+                            .node_id = 1,
+                            .incarnation = sim_id(2),
+                            .has_member = true,
+                            .member = sent.member[0]};
+  b.len = 0;
+  ck_assert_int_eq(msg_put_hello(&b, &sender, &hello), DW_OK);
+  f.body = b.data + MSG_HEADER_BYTES;
+  ck_assert_int_eq(frame_header_decode(b.data, &f.h), DW_OK);
+  ck_assert_int_eq(msg_get_hello(&f, &hello), DW_OK);
+  ck_assert_str_eq(hello.member.name, expected);
+  buf_free(&b);
+}
+
+START_TEST(a_valid_name_reaches_the_peer_and_any_other_is_dropped) {
+  static const char *const valid[] = {"db-1.eu_west", "[::1]:7400", "x2345678901234567890123456789012345678901234567"};
+  static const char *const invalid[] = {"", "12", "-x", "a b", "a\nb", "\033[2J", "<b>", "a\"b", "a,b", "\xc3\xa4"};
+  for (size_t i = 0; i < sizeof valid / sizeof *valid; i++) send_name(valid[i], valid[i]);
+  for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++) send_name(invalid[i], "");
+  uint8_t unterminated[DW_NAME_BYTES];
+  char name[DW_NAME_BYTES];
+  memset(unterminated, 'a', sizeof unterminated);
+  node_name_decode(unterminated, name);
+  ck_assert_str_eq(name, "");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("replication.members");
   TCase *t = tcase_create("members");
@@ -468,6 +517,7 @@ int main(void) {
   tcase_add_test(t, lists_stay_within_their_bounds);
   tcase_add_test(t, a_follower_hears_the_list_at_once_and_whenever_it_changes);
   tcase_add_test(t, an_older_follower_is_told_nothing);
+  tcase_add_test(t, a_valid_name_reaches_the_peer_and_any_other_is_dropped);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -364,7 +364,7 @@ END_TEST
 
 START_TEST(a_status_table_says_who_leads_and_how_this_node_would_do) {
   static const char *const lines[] = {
-      "  failover waiting; the lease is of node 7\n           last decision: held-back: x\n  score    epoch=1 ",
+      "  failover waiting; the lease is held by node 7\n           last decision: held-back: x\n  score    epoch=1 ",
       "  DIVERGED it serves its own old data; dabbawal rejoin ",
       "  NOT COUNTED acknowledgements of node 4: name it\n",
       "  failover standing; nobody has the lease; this node's own: 3999 ms left  COORDINATOR OUT OF REACH  PAUSED\n",
