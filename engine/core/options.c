@@ -116,7 +116,7 @@ static int options_check(const dw_options *o) {
 #define AT(field) offsetof(dw_options, field)
 static const size_t strings[] = {AT(region),         AT(listen),           AT(primary),   AT(repair_from), AT(peers),
                                  AT(client_address), AT(max_bytes_prefix), AT(tls_dir),   AT(tls_cert),    AT(tls_key),
-                                 AT(tls_ca),         AT(tls_crl),          AT(tls_nodes), AT(archive)};
+                                 AT(tls_ca),         AT(tls_crl),          AT(tls_nodes), AT(archive),     AT(name)};
 
 static const char **string_of(dw_options *o, size_t i) {
   return (const char **)(void *)((char *)o + strings[i]);

@@ -31,7 +31,7 @@ static const struct cli_command watching[] = {
    "the right monitor is enough. Without TLS a password goes only to the addresses that are named.\n"
    "The exit code is 0 if all is well, or safe; 5 with warnings; 6 if something is critical, or not safe; 7 if it is "
    "not known to be safe; 1 if no node answers.",
-   FLAGS({"--restart", "NODE", "only say whether this node, by its id or address, may be restarted now"},
+   FLAGS({"--restart", "NODE", "only say whether this node, by its name, id or address, may be restarted now"},
          {"--remove", "NODE", "likewise, whether it may be removed for good"},
          {"--timeout", "TIME", "for each node's answer [3s]"},
          {"--json", NULL, "as JSON, for programs"})},
@@ -87,7 +87,7 @@ static const struct cli_command roles[] = {
          {"--timeout", "TIME", "how long to wait [10m]"})},
 
   {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "take a follower that is gone out of status and metrics",
-   "Takes a follower that is gone for good (NODE: its node id) out of status and metrics, at that node and all that it "
+   "Takes a follower that is gone for good (NODE: its name or id) out of status and metrics, at that node and all that it "
    "knows. Who stands in --peers stays until he is taken out there.",
    NO_FLAGS},
 

@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 static void add(struct takeover *t, size_t *at, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 static void add(struct takeover *t, size_t *at, const char *fmt, ...) {
@@ -30,8 +31,10 @@ static void name_missing(const struct takeover_in *in, struct takeover *t, size_
     if (p->self)
       add(t, at, "%s%.64s is this node itself and stands in its own --peers: give it as --advertise", before,
           p->address);
+    else if (p->name && strcmp(p->name, p->address) != 0)
+      add(t, at, "%snode %s is away (%.64s)", before, p->name, p->address);
     else if (p->node_id)
-      add(t, at, "%snode %llu is away (%.64s)", before, (unsigned long long)p->node_id, p->address);
+      add(t, at, "%snode %.64s is away", before, p->address);
     else
       add(t, at, "%s%.64s has never answered", before, p->address);
   }

@@ -23,6 +23,7 @@ struct takeover_peer {
   bool self;        /* this node does, under a name that it does not know */
   bool primary;
   bool there; /* connected, and has data */
+  const char *name; /* NULL: it has none, or it is not known */
 };
 
 struct takeover_in {
