@@ -74,10 +74,9 @@ void failover_health_surveyed(struct failover_health *h, const struct coord_surv
     h->no_write = DW_OK;
   }
   if (s->never_compacted && !h->said_history)
-    say(h, DW_LOG_WARN,
-        "coordinator: nothing of its history was ever compacted. If auto-compaction is off it fills up in time, and "
-        "then no "
-        "failover is possible: start each etcd with --auto-compaction-mode=periodic --auto-compaction-retention=1h");
+    say(h, s->used_bytes < quota / 100 ? DW_LOG_INFO : DW_LOG_WARN,
+        "coordinator: etcd has not compacted its history yet, which is normal if it is new. To keep it from filling "
+        "up, start each etcd with --auto-compaction-mode=periodic --auto-compaction-retention=1h");
   h->said_history = s->never_compacted;
   if (s->drops_leases && !h->said_version)
     say(h, DW_LOG_WARN,

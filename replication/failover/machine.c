@@ -351,9 +351,11 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
   /* By hand, while it asked for the lease: nothing is left to be promoted. */
   if (f->want_promote && st->primary && !(f->view.has_record && f->view.record.epoch > st->epoch))
     f->want_promote = false;
-  if (f->say_promoted && f->state == FO_LEADING)
+  if (f->say_promoted && f->state == FO_LEADING) {
     audit(f, "promoted", f->lost_ns, "%s; %.150s",
           f->stamp ? "failover" : "return of the last primary, or the first one", f->score);
+    f->audits[f->audit_count - 1].routine = !f->stamp;
+  }
   f->say_promoted = false;
   if (f->state == FO_PROMOTING && !f->promoting && !f->want_promote) { /* primary already: it only lacked the lease */
     f->state = FO_LEADING;
@@ -420,6 +422,7 @@ static void took(struct failover *f) {
         f->stamp ? "the primary is gone, this node is the best one"
                  : "nobody leads, and this node was the last primary",
         f->score);
+  f->audits[f->audit_count - 1].routine = !f->stamp;
 }
 
 static void take_answer(struct failover *f, const struct failover_answer *a) {

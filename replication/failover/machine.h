@@ -172,6 +172,7 @@ struct failover_audit {
   char why[FAILOVER_WHY];
   uint64_t from_node, to_node, from_epoch, to_epoch, from_lsn, to_lsn;
   uint64_t duration_ns;
+  bool routine; /* part of a first start or of the last primary's return, not of a failover */
 };
 
 struct failover_action {

@@ -427,7 +427,7 @@ static void carry_out(struct failover_run *r, const struct failover_action *a) {
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT: restrict_writes(r, a->on); break;
   case FO_AUDIT:
-    say(r, DW_LOG_WARN, "failover: %s: %s", a->audit.event, a->audit.why);
+    say(r, a->audit.routine ? DW_LOG_INFO : DW_LOG_WARN, "failover: %s: %s", a->audit.event, a->audit.why);
     audit_record(r->opt.audit, &(struct audit_event){.decision = &a->audit});
     break;
   default: ask(r, a); break;
