@@ -118,6 +118,7 @@ class Options(Structure):
         ("archive", c_char_p),
         ("archive_ms", c_uint64),
         ("apply_delay_ms", c_uint64),
+        ("name", c_char_p),
     ]
 
 
