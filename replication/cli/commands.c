@@ -105,7 +105,7 @@ static const struct cli_command roles[] = {
   {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "drop a removed follower from status and "
           "metrics",
    "Drops a permanently removed follower from the status and metrics of the node at HOST:PORT and of all nodes that "
-   "it knows. NODE is the follower's node id. A follower that is listed in --peers remains until you remove it from "
+   "it knows. NODE is the follower's name or node id. A follower that is listed in --peers remains until you remove it from "
    "that setting.",
    NO_FLAGS},
 

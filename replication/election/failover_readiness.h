@@ -23,6 +23,7 @@ struct takeover_peer {
   bool self;        /* the address leads to this node, which does not know it as its own */
   bool primary;
   bool there; /* connected, and has data */
+  const char *name; /* NULL: it has none, or it is not known */
 };
 
 struct takeover_in {
