@@ -36,23 +36,20 @@ static enum lack of_subscriptions(const struct user_record *u, const struct cmd 
   return LACKS_NOTHING;
 }
 
-static enum lack of_script(const struct user_record *u, const struct cmd *cmd) {
-  long long count;
-  if (!cmd_int(cmd, 2, &count) || count < 0 || (size_t)count > cmd->argc - 3) return LACKS_NOTHING; /* it won't run */
-  for (size_t i = 3; i < 3 + (size_t)count; i++)
+static enum lack of_script(const struct user_record *u, const struct cmd *cmd, struct key_range keys) {
+  for (size_t i = keys.first; i < keys.end; i += keys.step)
     if (!user_may_key(u, RIGHT_READ, cmd->argv[i], cmd->argl[i]) &&
         !user_may_key(u, RIGHT_WRITE, cmd->argv[i], cmd->argl[i]))
       return LACKS_KEY;
   return LACKS_NOTHING;
 }
 
-static enum lack of_keys(const struct user_record *u, const struct cmd *cmd, const struct cmd_spec *spec) {
-  const size_t last = spec->last_key < 0 ? cmd->argc - 1 : (size_t)spec->last_key;
-  for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step) {
-    unsigned needs = spec->rights & READ_AND_WRITE;
-    if (spec->rights & SOURCE_READ && i == 1) needs = RIGHT_READ;
-    if (spec->rights & TARGET_WRITTEN && i == 2) needs = RIGHT_WRITE;
-    if (spec->rights & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= RIGHT_READ;
+static enum lack of_keys(const struct user_record *u, const struct cmd *cmd, unsigned asks, struct key_range keys) {
+  for (size_t i = keys.first; i < keys.end; i += keys.step) {
+    unsigned needs = asks & READ_AND_WRITE;
+    if (asks & SOURCE_READ && i == 1) needs = RIGHT_READ;
+    if (asks & TARGET_WRITTEN && i == 2) needs = RIGHT_WRITE;
+    if (asks & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= RIGHT_READ;
     if (!user_may_key(u, needs, cmd->argv[i], cmd->argl[i])) return LACKS_KEY;
   }
   return LACKS_NOTHING;
@@ -73,9 +70,6 @@ enum lack permit_command(const struct user_record *u, const struct cmd *cmd, con
   if (!rights || !user_has(u, rights)) return LACKS_RIGHT;
   if (asks & EVERY_KEY) return user_may_every_key(u, rights) ? LACKS_NOTHING : LACKS_RIGHT;
   if (asks & ON_CHANNEL) return user_may_channel(u, cmd->argv[1], cmd->argl[1], false) ? LACKS_NOTHING : LACKS_CHANNEL;
-  if (spec->flags & CMD_SCRIPT) return of_script(u, cmd);
-  if (!sub) return of_keys(u, cmd, spec);
-  const size_t key = (size_t)sub->key;
-  return !key || key >= cmd->argc || user_may_key(u, rights, cmd->argv[key], cmd->argl[key]) ? LACKS_NOTHING
-                                                                                             : LACKS_KEY;
+  const struct key_range keys = command_keys(cmd, spec, sub);
+  return spec->flags & CMD_SCRIPT ? of_script(u, cmd, keys) : of_keys(u, cmd, asks, keys);
 }

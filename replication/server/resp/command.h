@@ -82,7 +82,10 @@ enum cmd_rights {
   NODES_HAND_OVER = 1 << 18, /* a node's certificate will do for HANDOVER */
   /* What asks for RIGHT_ADMIN goes on record (access_ran), but: */
   RECORDS_ITSELF = 1 << 19, /* a subcommand whose handler does that */
-  RECORDS_BEGIN = 1 << 20   /* a command of many steps, of which BEGIN says all */
+  RECORDS_BEGIN = 1 << 20,  /* a command of many steps, of which BEGIN says all */
+  /* An administrative command that writes to the log. Its commit cannot carry an idempotency token. */
+  ADMIN_WRITE = 1 << 21,
+  ADMIN_WRITE_WITH_ARGS = 1 << 22 /* the same, but without arguments the command only reports */
 };
 
 static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
@@ -120,6 +123,24 @@ struct command_list { /* of one file */
   struct cmd_spec *at;
   size_t count;
 };
+
+/* The arguments of a command that are keys: for (i = first; i < end; i += step). */
+struct key_range {
+  size_t first, end, step; /* first is 0 if the command never has keys */
+};
+/* The command's arity must fit. `sub` is the subcommand that it names, or NULL. */
+static inline struct key_range command_keys(const struct cmd *cmd, const struct cmd_spec *spec,
+                                            const struct subcommand *sub) {
+  if (spec->flags & CMD_SCRIPT) {
+    long long count;
+    const bool valid = cmd_int(cmd, 2, &count) && count >= 0 && (size_t)count <= cmd->argc - 3;
+    return (struct key_range){3, valid ? 3 + (size_t)count : 3, 1};
+  }
+  const size_t first = (size_t)(sub ? sub->key : spec->first_key);
+  if (!first || first >= cmd->argc) return (struct key_range){0, 0, 1};
+  if (sub) return (struct key_range){first, first + 1, 1};
+  return (struct key_range){first, spec->last_key < 0 ? cmd->argc : (size_t)spec->last_key + 1, (size_t)spec->key_step};
+}
 
 #define SAME ""
 #define NO_KEY 0, 0, 0

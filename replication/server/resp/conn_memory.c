@@ -42,7 +42,7 @@ size_t soft_limit(const struct conn *c, size_t usual) {
 static int ask(struct conn *c, size_t wanted) {
   struct budget *b = &c->s->memory;
   c->asks = 0;
-  if (budget_ask(b, &c->held, wanted)) return DW_OK;
+  if (budget_ask(b, &c->held, wanted, BUDGET_KEEP_ALL)) return DW_OK;
   if (wanted > b->limit)
     return dw_fail(DW_NO_MEMORY, "%zu bytes for one client are more than all may hold together: %zu (--client-memory)",
                    wanted, b->limit);
@@ -109,7 +109,7 @@ bool memory_later(struct conn *c, int rc) {
 
 /* The room is taken here: what was asked for has to be read from the store once more. */
 bool memory_there(struct conn *c, uint64_t now_ns) {
-  return budget_ask(&c->s->memory, &c->held, c->asks) || now_ns >= c->asks_until_ns;
+  return budget_ask(&c->s->memory, &c->held, c->asks, BUDGET_KEEP_ALL) || now_ns >= c->asks_until_ns;
 }
 
 int memory_refuses(struct conn *c) {
@@ -145,8 +145,7 @@ int memory_for_input(struct conn *c) {
 }
 
 bool memory_for_input_or_yield(struct conn *c) {
-  return c->asks && budget_ask_or_yield(&c->s->memory, &c->held, c->asks, size_of(c, &c->in)) &&
-         memory_for_input(c) == DW_OK;
+  return c->asks && budget_ask(&c->s->memory, &c->held, c->asks, size_of(c, &c->in)) && memory_for_input(c) == DW_OK;
 }
 
 int input_grow(struct conn *c) {

@@ -4,25 +4,13 @@ static size_t counted(size_t bytes) {
   return bytes > BUDGET_FREE ? bytes : 0;
 }
 
-bool budget_ask(struct budget *b, size_t *held, size_t wanted) {
-  const size_t limit = b->limit;
-  size_t to = counted(wanted), used = atomic_load_explicit(&b->used, memory_order_relaxed);
-  if (to <= *held) return true;
-  do {
-    if (used > limit || to - *held > limit - used) return false;
-  } while (!atomic_compare_exchange_weak_explicit(&b->used, &used, used + (to - *held), memory_order_relaxed,
-                                                  memory_order_relaxed));
-  *held = to;
-  return true;
-}
-
-bool budget_ask_or_yield(struct budget *b, size_t *held, size_t wanted, size_t keeps) {
-  const size_t more = counted(wanted), less = counted(keeps) < *held ? counted(keeps) : *held, limit = b->limit;
+bool budget_ask(struct budget *b, size_t *held, size_t wanted, size_t keep) {
+  const size_t more = counted(wanted), less = counted(keep) < *held ? counted(keep) : *held, limit = b->limit;
   size_t used = atomic_load_explicit(&b->used, memory_order_relaxed), to;
   if (more <= *held) return true;
   do to = used <= limit && more - *held <= limit - used ? more : less;
-  while (!atomic_compare_exchange_weak_explicit(&b->used, &used, used - *held + to, memory_order_relaxed,
-                                                memory_order_relaxed));
+  while (to != *held && !atomic_compare_exchange_weak_explicit(&b->used, &used, used - *held + to, memory_order_relaxed,
+                                                               memory_order_relaxed));
   *held = to;
   return to == more;
 }

@@ -22,12 +22,13 @@ struct budget {
   atomic_size_t used;
 };
 
-/* *held is what the budget counts for the connection: its owner keeps it, beginning with 0. True: *held is at least `wanted` now.
- * False: nothing has changed. */
-bool budget_ask(struct budget *, size_t *held, size_t wanted);
-/* For who will not ask again. False: *held is no more than `keeps` now, and the rest is to be freed at once. Both are one step, so that of
- * two that stand in each other's way and give up at the same moment the second gets what the first has yielded. */
-bool budget_ask_or_yield(struct budget *, size_t *held, size_t wanted, size_t keeps);
+#define BUDGET_KEEP_ALL SIZE_MAX
+
+/* *held is what the budget counts for one connection; the caller stores it, starting with 0. Returns true if *held is
+ * now at least `wanted`. Otherwise *held drops to at most `keep`, and the caller must free the rest at once. Asking and
+ * releasing are one atomic step: if two connections block each other and give up at the same time, the second gets what
+ * the first released. */
+bool budget_ask(struct budget *, size_t *held, size_t wanted, size_t keep);
 void budget_settle(struct budget *, size_t *held, size_t really);        /* may go beyond the limit */
 bool budget_is_used_up(const struct budget *);
 

@@ -244,10 +244,10 @@ static const struct subcommand acl_subs[] = {
     {"users", 2, RIGHT_ADMIN, acl_list, "", "The names of all users.", 0},
     {"list", 2, RIGHT_ADMIN, acl_list, "", "All users and their rights.", 0},
     {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "A user's rights.", 0},
-    {"setuser", -3, RIGHT_ADMIN | RECORDS_ITSELF, acl_change, "<username> [<rule> ...]",
+    {"setuser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<rule> ...]",
      "Makes or changes a user, in the whole cluster.", 0},
-    {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF, acl_change, "<username> [<username> ...]", "Deletes users, likewise.",
-     0},
+    {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<username> ...]",
+     "Deletes users, likewise.", 0},
     {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the categories, or the commands in one.", 0},
     {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: refusals are in audit.log.", 0},
 };

@@ -259,7 +259,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.promote", -1, CMD_BAD_MULTI, RIGHT_ADMIN | NODES_HAND_OVER, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Makes this node the primary.", "Not in Redis."),
     COMMAND("dw.follow", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_follow, NULL, NO_KEY, "dabbawal", "address | NOBODY", "Makes this node follow another one.", "Not in Redis."),
     COMMAND("dw.forget", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_forget, NULL, NO_KEY, "dabbawal", "node", "Expects a follower no more that is gone for good.", "Not in Redis."),
-    COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "The format held, and the newest that this node reads. STEP: goes over to that if all nodes read it; FINISH: whoever is missing. There is no way back.", "Not in Redis."),
+    COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "The format held, and the newest that this node reads. STEP: goes over to that if all nodes read it; FINISH: whoever is missing. There is no way back.", "Not in Redis."),
     COMMAND("dw.rejoin", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_rejoin, NULL, NO_KEY, "dabbawal", "[address]", "Follows, too, where histories have parted.", "Not in Redis."),
     COMMAND("dw.diverged", 1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_diverged, NULL, NO_KEY, "dabbawal", "", "What only this node had when histories parted.", "Not in Redis."),
 };

@@ -120,7 +120,7 @@ static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.backup", -2, CMD_BAD_MULTI, RIGHT_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ piece | END", "Hands out a checkpoint of all data, for `dabbawal backup`.", "Not in Redis."),
-    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Lets the time of a restored cluster go on from now: deadlines come again.", "Not in Redis."),
+    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Lets the time of a restored cluster go on from now: deadlines come again.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(backup_commands, specs);

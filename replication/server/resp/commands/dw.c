@@ -317,7 +317,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   if (!cmd_int(cmd, 1, &replicas)) {
-    conn_error(c, "ERR value is not an integer or out of range");
+    conn_error(c, NOT_AN_INTEGER);
   } else if (!cmd_int(cmd, 2, &ms) || ms > 86400000) {
     conn_error(c, "ERR timeout is not an integer or out of range");
   } else if (ms < 0) {

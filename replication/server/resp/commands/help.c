@@ -262,38 +262,23 @@ static enum handled command_docs(struct conn *c, const struct cmd *cmd) {
 
 /* ---- COMMAND GETKEYS ---- */
 
-static bool find_keys(const struct cmd_spec *s, const struct cmd *cmd, size_t argc, size_t *first, size_t *last,
-                      size_t *step) {
-  *first = (size_t)s->first_key;
-  *last = s->last_key < 0 ? argc - 1 : (size_t)s->last_key;
-  *step = (size_t)s->key_step;
-  for (size_t i = 0; s->subs && argc > 2 && i < s->subs->count; i++)
-    if (cmd_is(cmd, 3, s->subs->at[i].name)) *first = *last = (size_t)s->subs->at[i].key, *step = 1;
-  if (s->flags & CMD_SCRIPT) {
-    long long n;
-    *first = 3, *step = 1;
-    *last = cmd_int(cmd, 4, &n) && n > 0 && (size_t)n <= argc - 3 ? 2 + (size_t)n : 2;
-  }
-  return *first != 0;
-}
-
 static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
-  const struct cmd wrapped = {cmd->argc - 2, cmd->argv + 2, cmd->argl + 2};
-  if (cmd->argc > 4 && cmd_is(cmd, 2, "dw.once")) cmd = &wrapped; /* name and token take the place of COMMAND GETKEYS */
-  const struct cmd_spec *s = resp_find(cmd->argv[2], cmd->argl[2]);
-  size_t argc = cmd->argc - 2, first, last, step;
+  const size_t skip = cmd->argc > 4 && cmd_is(cmd, 2, "dw.once") ? 4 : 2; /* COMMAND GETKEYS [DW.ONCE token] */
+  const struct cmd inner = {cmd->argc - skip, cmd->argv + skip, cmd->argl + skip};
+  const struct cmd_spec *s = resp_find(inner.argv[0], inner.argl[0]);
+  struct key_range keys;
   if (!s) {
     conn_error(c, "ERR Invalid command specified");
-  } else if (!arity_fits(s->arity, argc)) {
+  } else if (!arity_fits(s->arity, inner.argc)) {
     conn_error(c, "ERR Invalid number of arguments specified for command");
-  } else if (!find_keys(s, cmd, argc, &first, &last, &step)) {
+  } else if (!(keys = command_keys(&inner, s, subcommand_of(&inner, s))).first) {
     conn_error(c, "ERR The command has no key arguments");
-  } else if (may_repeat(c, cmd, 2)) {
-    resp_array(&c->out, (last + step - first) / step);
-    for (size_t i = first; i <= last; i += step) {
+  } else if (may_repeat(c, &inner, 0)) {
+    resp_array(&c->out, (keys.end - 1 + keys.step - keys.first) / keys.step);
+    for (size_t i = keys.first; i < keys.end; i += keys.step) {
       if (flags) resp_array(&c->out, 2);
-      resp_bulk(&c->out, cmd->argv[2 + i], cmd->argl[2 + i]);
-      if (flags) key_flags_reply(&c->out, c->proto, s, &(struct cmd){argc, cmd->argv + 2, cmd->argl + 2}, i);
+      resp_bulk(&c->out, inner.argv[i], inner.argl[i]);
+      if (flags) key_flags_reply(&c->out, c->proto, s, &inner, i);
     }
   }
   return HANDLED;

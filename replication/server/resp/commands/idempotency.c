@@ -105,7 +105,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   if (!known ||
       (what == RESERVE && (!cmd_int(cmd, 3, &k->amount) || !cmd_int(cmd, 4, &k->hold_ms) || k->hold_ms < 0))) {
     free(k);
-    if (known) conn_error(c, "ERR value is not an integer or out of range");
+    if (known) conn_error(c, NOT_AN_INTEGER);
     return HANDLED;
   }
   if (what == RESERVE) {

@@ -46,7 +46,7 @@ static const struct subcommands object_subcommands = {object_subs, sizeof object
 static const char *usage_error(const struct cmd *cmd) {
   long long samples;
   if (cmd->argc != 3 && (cmd->argc != 5 || !cmd_is(cmd, 3, "SAMPLES"))) return "ERR syntax error";
-  return cmd->argc == 5 && !cmd_int(cmd, 4, &samples) ? "ERR value is not an integer or out of range" : NULL;
+  return cmd->argc == 5 && !cmd_int(cmd, 4, &samples) ? NOT_AN_INTEGER : NULL;
 }
 
 static enum handled memory_usage(struct conn *c, const struct cmd *cmd) {

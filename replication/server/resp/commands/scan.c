@@ -103,7 +103,7 @@ static struct scan_options parse_scan(const struct cmd *cmd) {
       o.match_n = cmd->argl[i + 1];
     } else if (pair && cmd_is(cmd, i, "COUNT")) {
       if (!cmd_int(cmd, i + 1, &o.count))
-        o.error = "ERR value is not an integer or out of range";
+        o.error = NOT_AN_INTEGER;
       else if (o.count < 1)
         o.error = "ERR syntax error";
     } else if (pair && cmd_is(cmd, i, "TYPE")) {

@@ -187,11 +187,11 @@ static int decr(struct edit *e, const struct cmd *cmd) {
 }
 static int incrby(struct edit *e, const struct cmd *cmd) {
   long long by;
-  return whole_number(cmd->argv[2], cmd->argl[2], &by) ? step(e, cmd, by) : resp_error(e->reply, NOT_AN_INTEGER);
+  return cmd_int(cmd, 2, &by) ? step(e, cmd, by) : resp_error(e->reply, NOT_AN_INTEGER);
 }
 static int decrby(struct edit *e, const struct cmd *cmd) {
   long long by;
-  if (!whole_number(cmd->argv[2], cmd->argl[2], &by)) return resp_error(e->reply, NOT_AN_INTEGER);
+  if (!cmd_int(cmd, 2, &by)) return resp_error(e->reply, NOT_AN_INTEGER);
   return by == LLONG_MIN ? resp_error(e->reply, "ERR decrement would overflow") : step(e, cmd, -by);
 }
 

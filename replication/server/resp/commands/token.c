@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "engine/txn/token_internal.h"
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/internal.h"
 
 #define UUID_TEXT 36u
@@ -96,16 +97,14 @@ static bool resume_retry(struct conn *c, const struct cmd *cmd) {
 
 /* ---- around each command --------------------------------------------------------------------------- */
 
-/* These write to the log, but their commits cannot carry a token. */
-static bool is_admin_write(const struct cmd *cmd) {
-  if (cmd_is(cmd, 0, "dw.goon")) return true;
-  if (cmd->argc < 2) return false;
-  return cmd_is(cmd, 0, "dw.upgrade") ||
-         (cmd_is(cmd, 0, "acl") && (cmd_is(cmd, 1, "setuser") || cmd_is(cmd, 1, "deluser")));
+static bool is_admin_write(const struct cmd *cmd, const struct cmd_spec *spec) {
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  const unsigned flags = sub ? sub->rights : spec->rights;
+  return flags & ADMIN_WRITE || (flags & ADMIN_WRITE_WITH_ARGS && cmd->argc > 1);
 }
 
 static bool uses_token(const struct cmd *cmd, const struct cmd_spec *spec) {
-  return spec->flags & CMD_WRITE || cmd_is(cmd, 0, "exec") || is_admin_write(cmd);
+  return spec->flags & CMD_WRITE || cmd_is(cmd, 0, "exec") || is_admin_write(cmd, spec);
 }
 
 static bool ends_transaction(const struct cmd *cmd) {
@@ -129,7 +128,7 @@ bool tokens_admit(struct conn *c, const struct cmd *cmd, const struct cmd_spec *
     *h = refuse(c, cmd, "the DW.TOKEN before this write was refused");
     return false;
   }
-  if (t->next.source && is_admin_write(cmd)) {
+  if (t->next.source && is_admin_write(cmd, spec)) {
     *h = refuse(c, cmd, "this command cannot have a token; send it without DW.TOKEN");
     return false;
   }

@@ -209,6 +209,13 @@ struct job *job_borrow(const struct cmd *cmd) {
   return make(cmd, false);
 }
 
+void job_attach(struct job *j, struct conn *c) {
+  j->db = c->db;
+  j->scripts = c->s->scripts;
+  j->channels = c->s->post.channels;
+  access_give(c, j);
+}
+
 void job_free(struct job *j) {
   if (!j) return;
   if (j->scripts_held) scripts_hold(j->scripts, &j->scripts_held, 0);

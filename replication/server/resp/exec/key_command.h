@@ -81,6 +81,8 @@ struct cmd job_command(const struct job *, uint32_t k);
 edit_fn edit_of(const struct cmd *); /* NULL: it is not about keys */
 struct job *job_copy(const struct cmd *);   /* one command. NULL: no memory */
 struct job *job_borrow(const struct cmd *); /* its arguments' bytes stay where they are */
+/* Gives the job the connection's database and user, and the server's scripts and channels. Call once, on the event loop. */
+void job_attach(struct job *, struct conn *);
 void job_free(struct job *); /* with all that is its own; NULL is fine */
 /* From the beginning, into an empty reply. DW_CONFLICT with job->lost: what was watched has changed. */
 int job_run(struct job *, struct edit *);

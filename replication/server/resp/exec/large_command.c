@@ -179,9 +179,9 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
     if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db);
-    if (answered && !answers(&cmd, spec->name)) continue;
-    const size_t last = spec->last_key < 0 ? cmd.argc - 1 : (size_t)spec->last_key;
-    for (size_t i = (size_t)spec->first_key; i && i <= last; i += (size_t)spec->key_step)
+    if (spec->flags & CMD_SCRIPT || (answered && !answers(&cmd, spec->name))) continue;
+    const struct key_range keys = command_keys(&cmd, spec, NULL);
+    for (size_t i = keys.first; i < keys.end; i += keys.step)
       bytes += engine_large_value(c->s->e, database_ns(db), cmd.argv[i], cmd.argl[i]);
   }
   return bytes;
@@ -258,10 +258,7 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
     conn_error(c, "OOM no memory for the command");
     return HANDLED;
   }
-  j->db = c->db;
-  j->scripts = c->s->scripts;
-  access_give(c, j);
-  j->channels = c->s->post.channels;
+  job_attach(j, c);
   *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                          .job = j,
                          .writes = writes,

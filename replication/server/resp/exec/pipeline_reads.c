@@ -20,6 +20,7 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/internal.h"
 #include "wal/base/status.h"
 
@@ -131,22 +132,12 @@ static int add_length(void *total, const char *val, size_t n) {
   return DW_OK;
 }
 
-/* The arguments that are keys: from *first to before *end. */
-static void key_arguments(const struct cmd *cmd, size_t *first, size_t *end) {
-  const struct cmd_spec *spec = spec_of(cmd);
-  long long count;
-  *first = spec->flags & CMD_SCRIPT ? 3 : spec->subs ? 2 : 1;
-  *end = spec->last_key < 0 ? cmd->argc : *first + 1;
-  if (spec->flags & CMD_SCRIPT)
-    *end = cmd_int(cmd, 2, &count) && count >= 0 && (size_t)count <= cmd->argc - 3 ? 3 + (size_t)count : 3;
-}
-
 /* Adds the sizes that the command's values have now. This also brings them into the cache, so that the log leader need
  * not wait for the disk. False: they are too large for the log leader. */
-static bool add_values(const struct conn *c, const struct cmd *cmd, size_t *bytes) {
+static bool add_values(const struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, size_t *bytes) {
   const uint8_t ns = database_ns(c->db);
-  size_t i, end;
-  for (key_arguments(cmd, &i, &end); i < end; i++) {
+  const struct key_range keys = command_keys(cmd, spec, subcommand_of(cmd, spec));
+  for (size_t i = keys.first; i < keys.end; i += keys.step) {
     if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return false;
     (void)engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, bytes); /* the read reports errors */
     *bytes += BESIDE_VALUE;
@@ -162,7 +153,7 @@ static size_t estimate(const struct conn *c, const struct job *j) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = spec_of(&cmd);
     if (spec->flags & CMD_WALKS && !j->array) return WALK_ESTIMATE;
-    if (!ordered_is_read(spec) || !edit_of(&cmd) || !add_values(c, &cmd, &bytes)) return TOO_LARGE;
+    if (!ordered_is_read(spec) || !edit_of(&cmd) || !add_values(c, &cmd, spec, &bytes)) return TOO_LARGE;
   }
   return bytes;
 }
@@ -178,10 +169,7 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
                               .bytes = argument_bytes,
                               .ordered = {.state = ORDERED_FINAL, .estimate = expected}};
   stats_write_begins(p, cmd, 1);
-  j->db = c->db;
-  j->scripts = c->s->scripts;
-  j->channels = c->s->post.channels;
-  access_give(c, j);
+  job_attach(j, c);
   if (exact_write_async(c->s->e, &c->write, NULL, &(struct exact_write){run_in_log_order, p}, true, on_answer, p)) {
     c->answers_later = false;
     free(p);

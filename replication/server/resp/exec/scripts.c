@@ -74,7 +74,7 @@ int scripts_hold(struct scripts *s, size_t *held, size_t bytes) {
   if (bytes == *held) return DW_OK;
   pthread_mutex_lock(&s->mu);
   const size_t all = s->answers - *held + bytes;
-  const bool fits = budget_ask(&s->server->memory, &s->held, all);
+  const bool fits = budget_ask(&s->server->memory, &s->held, all, BUDGET_KEEP_ALL);
   if (fits) {
     budget_settle(&s->server->memory, &s->held, all);
     s->answers = all;

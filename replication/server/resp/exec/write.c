@@ -4,7 +4,7 @@
  *   write_until  one, with a deadline
  *   write_edit   what looks before it writes
  *   write_job    a transaction
- *     -> engine -> (its thread) on_commit -> stack of completions -> uv_async -> writes_completed
+ *     -> engine -> (its thread) queue_committed -> stack of completions -> uv_async -> writes_completed
  *
  * A completion marks its queue entry as done, and the connection says what its queue's head has to say, as far as it is
  * done. What an edit answers is made by the log leader, when it is decided.
@@ -118,7 +118,7 @@ void queue_drain(struct conn *c) {
 /* ---- from the engine and back -------------------------------------------------------------------- */
 
 /* An engine thread: hands the answer to the loop, one wake-up per burst. */
-static void on_commit(void *arg, int rc, dw_lsn lsn) {
+void queue_committed(void *arg, int rc, dw_lsn lsn) {
   struct pending_write *p = arg;
   struct resp_loop *l = p->c->l;
   atomic_fetch_add(&l->in_callback, 1);
@@ -131,10 +131,6 @@ static void on_commit(void *arg, int rc, dw_lsn lsn) {
   } while (!atomic_compare_exchange_weak_explicit(&l->done, &top, p, memory_order_release, memory_order_relaxed));
   if (!top) uv_async_send(&l->wake); /* whoever finds it empty wakes the loop for all that follow */
   atomic_fetch_sub(&l->in_callback, 1);
-}
-
-void queue_committed(void *entry, int rc, dw_lsn lsn) {
-  on_commit(entry, rc, lsn);
 }
 
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
@@ -150,9 +146,9 @@ static int decide(void *arg, struct exact_view *view, dw_batch *out) {
 
 static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   dw_engine *e = c->s->e;
-  if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, on_commit, p);
-  if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, on_commit, p);
-  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, on_commit, p);
+  if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
+  if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
+  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, queue_committed, p);
 }
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
@@ -246,10 +242,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
-  j->scripts = c->s->scripts;
-  access_give(c, j);
-  j->channels = c->s->post.channels;
-  j->db = c->db;
+  job_attach(j, c);
   write_start(c, p, NULL, SEND_JOB);
 }
 

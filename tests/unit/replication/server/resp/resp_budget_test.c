@@ -19,16 +19,16 @@
 START_TEST(test_a_connection_gets_what_is_left_and_no_more) {
   struct budget b = {.limit = 10 * MB};
   size_t one = 0, two = 0;
-  ck_assert(budget_ask(&b, &one, 6 * MB));
-  ck_assert(!budget_ask(&b, &two, 4 * MB + 1));
+  ck_assert(budget_ask(&b, &one, 6 * MB, BUDGET_KEEP_ALL));
+  ck_assert(!budget_ask(&b, &two, 4 * MB + 1, BUDGET_KEEP_ALL));
   ck_assert_uint_eq(two, 0);
-  ck_assert(budget_ask(&b, &two, 4 * MB));
+  ck_assert(budget_ask(&b, &two, 4 * MB, BUDGET_KEEP_ALL));
   ck_assert(budget_is_used_up(&b));
-  ck_assert(budget_ask(&b, &one, 5 * MB)); /* it has more already, and keeps it */
+  ck_assert(budget_ask(&b, &one, 5 * MB, BUDGET_KEEP_ALL)); /* it has more already, and keeps it */
   ck_assert_uint_eq(one, 6 * MB);
-  ck_assert(!budget_ask(&b, &one, 6 * MB + 1));
+  ck_assert(!budget_ask(&b, &one, 6 * MB + 1, BUDGET_KEEP_ALL));
   budget_settle(&b, &two, 0);
-  ck_assert(budget_ask(&b, &one, 10 * MB));
+  ck_assert(budget_ask(&b, &one, 10 * MB, BUDGET_KEEP_ALL));
   budget_settle(&b, &one, 0);
   ck_assert_uint_eq(b.used, 0);
 }
@@ -39,12 +39,12 @@ START_TEST(test_a_little_costs_nothing_and_is_never_refused) {
   size_t one = 0, two = 0;
   budget_settle(&b, &one, 3 * MB); /* it has come to that: others get nothing before it is less */
   ck_assert_uint_eq(b.used, 3 * MB);
-  ck_assert(budget_ask(&b, &two, BUDGET_FREE));
+  ck_assert(budget_ask(&b, &two, BUDGET_FREE, BUDGET_KEEP_ALL));
   ck_assert_uint_eq(two, 0);
-  ck_assert(!budget_ask(&b, &two, BUDGET_FREE + 1));
+  ck_assert(!budget_ask(&b, &two, BUDGET_FREE + 1, BUDGET_KEEP_ALL));
   budget_settle(&b, &one, BUDGET_FREE);
   ck_assert_uint_eq(b.used, 0);
-  ck_assert(budget_ask(&b, &two, BUDGET_FREE + 1));
+  ck_assert(budget_ask(&b, &two, BUDGET_FREE + 1, BUDGET_KEEP_ALL));
   ck_assert_uint_eq(b.used, BUDGET_FREE + 1);
 }
 END_TEST
@@ -52,12 +52,12 @@ END_TEST
 START_TEST(test_of_two_that_give_up_the_second_gets_what_the_first_has_yielded) {
   struct budget b = {.limit = 25 * MB};
   size_t one = 0, two = 0;
-  ck_assert(budget_ask(&b, &one, 11 * MB) && budget_ask(&b, &two, 10 * MB));
-  ck_assert(!budget_ask_or_yield(&b, &one, 21 * MB, MB)); /* and has not come round to freeing anything yet */
+  ck_assert(budget_ask(&b, &one, 11 * MB, BUDGET_KEEP_ALL) && budget_ask(&b, &two, 10 * MB, BUDGET_KEEP_ALL));
+  ck_assert(!budget_ask(&b, &one, 21 * MB, MB)); /* and has not come round to freeing anything yet */
   ck_assert_uint_eq(one, MB);
-  ck_assert(budget_ask_or_yield(&b, &two, 20 * MB, 0));
+  ck_assert(budget_ask(&b, &two, 20 * MB, 0));
   ck_assert_uint_eq(b.used, 21 * MB);
-  ck_assert(!budget_ask_or_yield(&b, &one, 21 * MB, 2 * MB)); /* a no never brings more */
+  ck_assert(!budget_ask(&b, &one, 21 * MB, 2 * MB)); /* a no never brings more */
   ck_assert_uint_eq(b.used, 21 * MB);
 }
 END_TEST
@@ -66,7 +66,7 @@ static void *take_and_give(void *arg) {
   struct budget *b = arg;
   size_t held = 0, refused = 0;
   for (size_t i = 1; i <= 20000; i++) {
-    if (!budget_ask(b, &held, (i * 2654435761u) % (4 * MB))) refused++;
+    if (!budget_ask(b, &held, (i * 2654435761u) % (4 * MB), BUDGET_KEEP_ALL)) refused++;
     if (atomic_load(&b->used) > b->limit) return NULL;
     if (i % 3 == 0) budget_settle(b, &held, 0);
   }
