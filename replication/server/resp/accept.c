@@ -11,14 +11,22 @@
  * The local socket is there while the node has TLS or users, or asks for a log-in: a directory that has no use for it
  * stays as it is for those who copy it.
  */
+#include "replication/server/resp/accept.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "replication/net/listener.h"
 #include "replication/server/resp/auth.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/clients.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/server/security/admin_socket.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -31,7 +39,7 @@
 
 static void list(struct conn *c) {
   if (clients_add(c)) return;
-  c->out.len = 0; /* in place of the OK to its log-in */
+  c->output.buf.len = 0; /* in place of the OK to its log-in */
   conn_error(c, "ERR max number of clients reached");
   c->quit = true;
 }
@@ -45,27 +53,29 @@ bool door_passes(struct conn *c) {
 }
 
 void door_watch(struct conn *c) {
-  lobby_watch(&c->l->lobby, &c->stranger, c->block == BLOCK_NONE || c->block == BLOCK_END ? LOBBY_LOGIN : LOBBY_PROOF);
+  lobby_watch(&c->l->lobby, &c->stranger,
+              c->blocking.reason == BLOCK_NONE || c->blocking.reason == BLOCK_END ? LOBBY_LOGIN : LOBBY_PROOF);
 }
 
 bool door_refuses(struct conn *c, enum resp_result r) {
-  const struct resp_parser *p = &c->parser;
+  const struct resp_parser *p = &c->input.parser;
   const bool large =
-      r == RESP_COMMAND ? c->parsed_bytes > UNKNOWN_BYTES || p->argc > UNKNOWN_ARGS
-      : r == RESP_MORE  ? c->in.len - c->in_used >= UNKNOWN_BYTES ||
+      r == RESP_COMMAND ? c->input.parsed_bytes > UNKNOWN_BYTES || p->argc > UNKNOWN_ARGS
+      : r == RESP_MORE  ? c->input.buf.len - c->input.used >= UNKNOWN_BYTES ||
                              (p->expect > 0 && (p->expect + (int64_t)p->argc > UNKNOWN_ARGS || p->bulk > UNKNOWN_BYTES))
                        : p->skippable;
   if (!large) return false;
   conn_error(c, "NOAUTH Authentication required: before it, a command may have %d bytes and %d words.", UNKNOWN_BYTES,
              UNKNOWN_ARGS);
-  resp_parser_free(&c->parser);
+  resp_parser_free(&c->input.parser);
   c->quit = true;
   return true;
 }
 
 static void expel(struct stranger *s, bool late) {
   struct conn *c = (struct conn *)(void *)((char *)s - offsetof(struct conn, stranger));
-  if (late && c->block == BLOCK_NONE && !c->quit && !c->out_sending && access_granted(c)) { /* nobody has to any more */
+  if (late && c->blocking.reason == BLOCK_NONE && !c->quit && !c->output.sending &&
+      access_granted(c)) { /* nobody has to any more */
     conn_resume(c);
     return;
   }
@@ -81,11 +91,12 @@ static void expel(struct stranger *s, bool late) {
 }
 
 bool door_hears_tls(struct conn *c) {
-  const enum tls_sniffed is = c->tls ? TLS_IS_PLAIN : tls_sniff(c->in.data + c->in_used, c->in.len - c->in_used);
+  const enum tls_sniffed is =
+      c->tls ? TLS_IS_PLAIN : tls_sniff(c->input.buf.data + c->input.used, c->input.buf.len - c->input.used);
   c->heard = is != TLS_UNDECIDED;
   if (is != TLS_IS_TLS) return false;
   lobby_refused_tls(&c->l->lobby, c->peer);
-  resp_raw(&c->out, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
+  resp_raw(&c->output.buf, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
   conn_said(c);
   c->quit = true;
   return true;
@@ -103,8 +114,8 @@ static struct conn *conn_create(struct resp_loop *l) {
   c->l = l;
   c->refs = 1;
   c->proto = RESP2;
-  c->queue_tail = &c->queue_head;
-  resp_parser_init(&c->parser);
+  c->queue.tail = &c->queue.head;
+  resp_parser_init(&c->input.parser);
   c->tcp.data = c;
   c->next = l->conns;
   if (c->next) c->next->prev = c;
@@ -157,7 +168,7 @@ static void enter(struct resp_loop *l, struct entrance *e, bool local) {
   }
   c->since_ns = e->since_ns;
   c->tls = e->tls;
-  c->in = e->plain;
+  c->input.buf = e->plain;
   c->local = local;
   if (uv_tcp_open(&c->tcp, e->fd)) {
     close(e->fd);

@@ -5,8 +5,15 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/commands/txn.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 
 #define NOAUTH "NOAUTH Authentication required."
 #define UNKNOWN                                                                                                        \
@@ -165,7 +172,7 @@ static bool permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec
 }
 
 bool access_permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
-  if (c->prepared || c->access.proved) return true; /* it has been carried out, and comes back for its reply */
+  if (c->current.prepared || c->access.proved) return true; /* it has been carried out, and comes back for its reply */
   const enum standing s = look(c);
   if (spec->rights & ANYBODY) return true;
   if (s == STANDS_IN) return permits(c, cmd, spec, "");
@@ -193,7 +200,7 @@ bool access_listens(struct conn *c) {
   if (look(c) != STANDS_IN) return false;
   const struct user_record *u = user_is(c->access.login.user);
   for (enum topic_kind kind = TOPIC_CHANNEL; u && c->access.changed && kind <= TOPIC_PATTERN; kind++)
-    for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, kind, t));)
+    for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, kind, t));)
       if (!permit_listening(u, t->bytes, t->n, kind == TOPIC_PATTERN)) return false;
   c->access.changed = false;
   return true;

@@ -3,10 +3,15 @@
  * What others may see of a connection is copied from it by its own loop (clients_show), at the end of each burst of
  * commands and before its answers leave: so who has got an answer finds what it answers for.
  */
+#include "replication/server/resp/clients.h"
+
 #include <stdlib.h>
 
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/server_state.h"
 
 #define LOCAL_MORE 16u /* a node that is full still takes its administrators */
 
@@ -68,20 +73,21 @@ int clients_name(struct conn *c, const void *name, size_t n) {
 }
 
 void clients_show(struct conn *c) {
-  atomic_store_explicit(&c->shown.input, c->in.len - c->in_used, memory_order_relaxed);
-  atomic_store_explicit(&c->shown.output, c->out.len + c->out_sending, memory_order_relaxed);
-  atomic_store_explicit(&c->shown.multi_bytes, c->multi_bytes.len, memory_order_relaxed);
-  atomic_store_explicit(&c->shown.multi, c->multi ? (int)c->multi_count : -1, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.input, c->input.buf.len - c->input.used, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.output, c->output.buf.len + c->output.sending, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.multi_bytes, c->txn.commands.len, memory_order_relaxed);
+  atomic_store_explicit(&c->shown.multi, c->txn.open ? (int)c->txn.count : -1, memory_order_relaxed);
   atomic_store_explicit(&c->shown.proto, c->proto, memory_order_relaxed);
   atomic_store_explicit(&c->shown.db, (int)c->db, memory_order_relaxed);
-  const size_t patterns = c->subscriber ? subscriber_count(c->subscriber, TOPIC_PATTERN) : 0;
-  const size_t channels = c->subscriber ? subscriber_count(c->subscriber, TOPIC_CHANNEL) : 0;
+  const size_t patterns = c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_PATTERN) : 0;
+  const size_t channels = c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_CHANNEL) : 0;
   atomic_store_explicit(&c->shown.patterns, (int)patterns, memory_order_relaxed);
   atomic_store_explicit(&c->shown.channels, (int)channels, memory_order_relaxed);
-  atomic_store_explicit(&c->shown.command, c->spec ? (int)catalog_position(c->spec, c->subcommand) : -1,
+  atomic_store_explicit(&c->shown.command, c->current.spec ? (int)catalog_position(c->current.spec, c->subcommand) : -1,
                         memory_order_relaxed);
   atomic_store_explicit(&c->shown.blocked,
-                        c->block == BLOCK_WAIT || c->block == BLOCK_READ || (c->work && c->work->waits),
+                        c->blocking.reason == BLOCK_WAIT || c->blocking.reason == BLOCK_READ ||
+                            (c->blocking.work && c->blocking.work->waits),
                         memory_order_relaxed);
 }
 

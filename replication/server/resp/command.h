@@ -13,6 +13,10 @@
 
 #include "replication/server/users/permissions.h"
 
+#define COMMANDS_MAX 192u
+#define OUT_SOFT (1u << 20)   /* unsent reply bytes above which commands wait (but see conn_unread_replies.c) */
+#define OUT_HARD (256u << 20) /* a reply that would leave more bytes unsent is refused */
+
 struct conn;
 struct edit;
 
@@ -157,7 +161,9 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}
 
-enum handled cmd_container(struct conn *, const struct cmd *); /* help.c */
+/* help.c */
+enum handled cmd_container(struct conn *, const struct cmd *);
+enum handled reply_ok(struct conn *, const struct cmd *);
 
 /* table.c */
 size_t resp_command_count(void);

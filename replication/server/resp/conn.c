@@ -17,11 +17,32 @@
  *
  * How a connection comes about, and what holds until it has logged in: accept.c. What TLS adds: conn_tls.c.
  */
+#include "replication/server/resp/conn.h"
+
 #include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/server/resp/internal.h"
+#include "engine/core/engine.h"
+#include "replication/server/resp/accept.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/clients.h"
+#include "replication/server/resp/commands/backup.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/large_read.h"
+#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define END_MS 10000u          /* how long a peer may take to hang up once all is said... */
@@ -32,22 +53,22 @@ static void run_commands(struct conn *c);
 
 void conn_unref(struct conn *c) {
   if (--c->refs) return;
-  budget_settle(&c->s->memory, &c->held, 0);
+  budget_settle(&c->s->memory, &c->memory.held, 0);
   elsewhere_forget(c);
   make_forget(c);
   prepare_forget(c);
   backup_forget(c);
   access_forget(c);
   free(c->name);
-  buf_free(&c->noted);
-  buf_free(&c->in);
-  buf_free(&c->out);
-  buf_free(&c->wire);
+  buf_free(&c->current.noted);
+  buf_free(&c->input.buf);
+  buf_free(&c->output.buf);
+  buf_free(&c->output.encrypted);
   tls_free(c->tls);
-  buf_free(&c->multi_bytes);
-  watches_clear(&c->watches);
+  buf_free(&c->txn.commands);
+  watches_clear(&c->txn.watches);
   tokens_reset(&c->tokens);
-  resp_parser_free(&c->parser);
+  resp_parser_free(&c->input.parser);
   free(c);
 }
 
@@ -57,19 +78,19 @@ static void on_closed(uv_handle_t *h) {
   *(c->prev ? &c->prev->next : &l->conns) = c->next;
   if (c->next) c->next->prev = c->prev;
   atomic_fetch_sub(&l->load, 1);
-  if (c->dirty) { /* rare: dropped between its reply and the end of the turn */
+  if (c->output.dirty) { /* rare: dropped between its reply and the end of the turn */
     struct conn **at = &l->dirty;
-    while (*at != c) at = &(*at)->dirty_next;
-    *at = c->dirty_next;
-    c->dirty = false;
+    while (*at != c) at = &(*at)->output.dirty_next;
+    *at = c->output.dirty_next;
+    c->output.dirty = false;
   }
   if (l->stopping) uv_async_send(&l->wake); /* the last one ends the loop */
   conn_unref(c);
 }
 
 void set_block(struct conn *c, enum block b) {
-  if (c->block >= BLOCK_WAIT) poll_end(c);
-  c->block = b;
+  if (c->blocking.reason >= BLOCK_WAIT) poll_end(c);
+  c->blocking.reason = b;
 }
 
 void conn_drop(struct conn *c) {
@@ -77,12 +98,12 @@ void conn_drop(struct conn *c) {
   c->closing = true;
   if (c->tls) sealed_goodbye(c);
   lobby_forget(&c->l->lobby, &c->stranger);
-  if (c->block == BLOCK_END && !c->listed) c->l->turned_away--;
+  if (c->blocking.reason == BLOCK_END && !c->listed) c->l->turned_away--;
   set_block(c, BLOCK_NONE);
   room_forget(c);
   unread_forget(c);
   clients_remove(c);
-  if (c->work) atomic_store(&c->work->cancel, true);
+  if (c->blocking.work) atomic_store(&c->blocking.work->cancel, true);
   access_closes(c);
   post_leave(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
@@ -110,9 +131,9 @@ struct out_write {
 };
 
 void conn_dirty(struct conn *c) {
-  if (c->dirty || c->closing) return;
-  c->dirty = true;
-  c->dirty_next = c->l->dirty;
+  if (c->output.dirty || c->closing) return;
+  c->output.dirty = true;
+  c->output.dirty_next = c->l->dirty;
   c->l->dirty = c;
 }
 
@@ -135,9 +156,9 @@ static bool send_more(struct out_write *w) {
   if (c->tls) {
     sealed_done(c->l, &w->wire);
     if (!sealed_make(c, &w->bytes, &w->given)) return false;
-    w->wire = c->wire;
-    c->wire = (struct buf){0};
-    c->out_sending = c->buffered.bytes + w->bytes.len + w->wire.len;
+    w->wire = c->output.encrypted;
+    c->output.encrypted = (struct buf){0};
+    c->output.sending = c->output.buffered.bytes + w->bytes.len + w->wire.len;
     b = chunk(&w->wire, 0);
   } else {
     b = chunk(&w->bytes, w->given);
@@ -155,17 +176,17 @@ static void write_free(struct out_write *w) {
 /* Moves `out` to the end of the buffered replies. Separate pieces are freed as they are sent, and never copied to
  * grow. A socket write must be in progress. False: there is no memory for that. */
 static bool buffer_replies(struct conn *c) {
-  if (!c->out.len) return true;
+  if (!c->output.buf.len) return true;
   struct out_write *w = calloc(1, sizeof *w);
   if (!w) return false;
-  memory_shrink(&c->out);
+  memory_shrink(&c->output.buf);
   w->c = c;
-  w->bytes = c->out;
-  c->out = (struct buf){0};
-  *(c->buffered.head ? &c->buffered.tail->next : &c->buffered.head) = w;
-  c->buffered.tail = w;
-  c->buffered.bytes += w->bytes.len;
-  c->out_sending += w->bytes.len;
+  w->bytes = c->output.buf;
+  c->output.buf = (struct buf){0};
+  *(c->output.buffered.head ? &c->output.buffered.tail->next : &c->output.buffered.head) = w;
+  c->output.buffered.tail = w;
+  c->output.buffered.bytes += w->bytes.len;
+  c->output.sending += w->bytes.len;
   return true;
 }
 
@@ -173,10 +194,10 @@ static bool buffer_replies(struct conn *c) {
 static bool send_next(struct conn *c, struct out_write *w) {
   for (;;) {
     write_free(w);
-    c->out_sending = c->buffered.bytes;
-    if (!(w = c->buffered.head)) return false;
-    c->buffered.head = w->next;
-    c->buffered.bytes -= w->bytes.len;
+    c->output.sending = c->output.buffered.bytes;
+    if (!(w = c->output.buffered.head)) return false;
+    c->output.buffered.head = w->next;
+    c->output.buffered.bytes -= w->bytes.len;
     if (!c->closing && send_more(w)) return true;
     conn_drop(c);
   }
@@ -201,9 +222,9 @@ static bool send_later(struct conn *c, size_t sent) {
   struct out_write *w = calloc(1, sizeof *w);
   if (!w) return false;
   w->c = c;
-  w->bytes = c->out;
-  c->out = (struct buf){0};
-  c->out_sending = w->bytes.len;
+  w->bytes = c->output.buf;
+  c->output.buf = (struct buf){0};
+  c->output.sending = w->bytes.len;
   c->refs++;
   w->given = sent;
   if (send_more(w)) return true;
@@ -218,26 +239,26 @@ static void set_reading(struct conn *c, bool on);
 /* All is said. */
 static void conn_end(struct conn *c) {
   uv_os_fd_t fd;
-  if (c->block == BLOCK_END) return;
+  if (c->blocking.reason == BLOCK_END) return;
   if (c->tls) sealed_goodbye(c);
-  if (c->eof || (!c->listed && c->l->turned_away == TURNED_AWAY) || uv_fileno((const uv_handle_t *)&c->tcp, &fd) ||
-      shutdown(fd, SHUT_WR)) {
+  if (c->input.eof || (!c->listed && c->l->turned_away == TURNED_AWAY) ||
+      uv_fileno((const uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
     conn_drop(c);
     return;
   }
   if (!c->listed) c->l->turned_away++;
   set_block(c, BLOCK_NONE);
   poll_begin(c, BLOCK_END);
-  c->deadline_ns = server_now_ns() + END_MS * 1000000ull;
-  buf_free(&c->in);
-  c->in_used = c->in_room = 0;
+  c->blocking.deadline_ns = server_now_ns() + END_MS * 1000000ull;
+  buf_free(&c->input.buf);
+  c->input.used = c->input.reserved = 0;
   set_reading(c, true);
 }
 
 /* What the socket takes at once. *done: so much of `out` is gone, or sealed. */
 static bool send_now(struct conn *c, size_t *done) {
-  if (c->tls) return sealed_make(c, &c->out, done) && sealed_try(c);
-  const uv_buf_t b = chunk(&c->out, 0);
+  if (c->tls) return sealed_make(c, &c->output.buf, done) && sealed_try(c);
+  const uv_buf_t b = chunk(&c->output.buf, 0);
   const int sent = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
   *done = sent > 0 ? (size_t)sent : 0;
   return sent >= 0 || sent == UV_EAGAIN;
@@ -245,37 +266,37 @@ static bool send_now(struct conn *c, size_t *done) {
 
 /* One write per burst. */
 void flush_out(struct conn *c) {
-  if (c->reply_mode) reply_mode_discard(c);
-  if (c->closing || c->out_sending) return;
-  if (c->out.len || (c->wire.len && c->block != BLOCK_END)) {
+  if (c->output.mode) reply_mode_discard(c);
+  if (c->closing || c->output.sending) return;
+  if (c->output.buf.len || (c->output.encrypted.len && c->blocking.reason != BLOCK_END)) {
     size_t done = 0;
     if (!send_now(c, &done)) {
       conn_drop(c);
       return;
     }
-    if (done == c->out.len && !c->wire.len) {
-      c->out.len = 0;
+    if (done == c->output.buf.len && !c->output.encrypted.len) {
+      c->output.buf.len = 0;
     } else if (!send_later(c, done)) {
       conn_drop(c);
       return;
     }
-    if (c->out.cap > IN_CHUNK) buf_free(&c->out); /* empty, and too large to keep */
+    if (c->output.buf.cap > IN_CHUNK) buf_free(&c->output.buf); /* empty, and too large to keep */
   }
   clients_show(c);
-  bool idle = c->block == BLOCK_NONE && !c->parsed && c->in.len == c->in_used;
-  if ((c->quit || (c->leave && idle)) && !c->inflight && !c->out.len && !c->out_sending) conn_end(c);
+  bool idle = c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.buf.len == c->input.used;
+  if ((c->quit || (c->leave && idle)) && !c->queue.count && !c->output.buf.len && !c->output.sending) conn_end(c);
 }
 
 /* Must the next command wait because too many replies are unsent? */
 static bool replies_pile_up(const struct conn *c) {
-  const size_t recent = c->out.len + c->queue_bytes, limit = soft_limit(c, OUT_SOFT);
-  return recent + c->out_sending > limit && (recent > limit || !unread_may_buffer(c));
+  const size_t recent = c->output.buf.len + c->queue.bytes, limit = soft_limit(c, OUT_SOFT);
+  return recent + c->output.sending > limit && (recent > limit || !unread_may_buffer(c));
 }
 
 /* After a flush. True: a stalled connection may run commands again. */
 static bool make_reply_room(struct conn *c) {
-  if (c->queue_bytes > soft_limit(c, OUT_SOFT)) return false; /* the write that they wait for makes it dirty again */
-  return !c->out_sending || (unread_may_buffer(c) && buffer_replies(c));
+  if (c->queue.bytes > soft_limit(c, OUT_SOFT)) return false; /* the write that they wait for makes it dirty again */
+  return !c->output.sending || (unread_may_buffer(c) && buffer_replies(c));
 }
 
 /* The end of a turn of the loop. A connection that is flushed may find room to go on, and be dirty again: in the next
@@ -284,12 +305,12 @@ void flush_dirty(struct resp_loop *l) {
   struct conn *now = l->dirty;
   l->dirty = NULL;
   for (struct conn *c; (c = now);) {
-    now = c->dirty_next;
-    c->dirty = false;
+    now = c->output.dirty_next;
+    c->output.dirty = false;
     flush_out(c);
     if (!c->closing) memory_settle(c);
-    if (!c->closing && c->stalled && c->block == BLOCK_NONE && make_reply_room(c)) run_commands(c);
-    if (!c->closing && c->out_sending) unread_watch(c);
+    if (!c->closing && c->output.stalled && c->blocking.reason == BLOCK_NONE && make_reply_room(c)) run_commands(c);
+    if (!c->closing && c->output.sending) unread_watch(c);
   }
   if (l->dirty) uv_async_send(&l->wake);
 }
@@ -299,8 +320,8 @@ void flush_dirty(struct resp_loop *l) {
 static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
   struct conn *c = h->data;
   (void)suggested;
-  if (!c->in.data && !c->unknown) {
-    c->in = c->l->spare_in;
+  if (!c->input.buf.data && !c->unknown) {
+    c->input.buf = c->l->spare_in;
     c->l->spare_in = (struct buf){0};
   }
   if (input_grow(c) != DW_OK) {
@@ -308,17 +329,17 @@ static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
     return;
   }
   /* libuv reads on as long as it is given all it asked for, up to 32 times: of a large value not so much at once. */
-  const size_t room = c->in.cap - c->in.len, most = c->in_room ? IN_CHUNK / 2 : 1u << 20;
-  const size_t n = c->unknown ? UNKNOWN_BYTES - c->in.len : room < most ? room : most;
-  *b = c->tls ? sealed_room(c, n) : uv_buf_init((char *)c->in.data + c->in.len, (unsigned)n);
+  const size_t room = c->input.buf.cap - c->input.buf.len, most = c->input.reserved ? IN_CHUNK / 2 : 1u << 20;
+  const size_t n = c->unknown ? UNKNOWN_BYTES - c->input.buf.len : room < most ? room : most;
+  *b = c->tls ? sealed_room(c, n) : uv_buf_init((char *)c->input.buf.data + c->input.buf.len, (unsigned)n);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b);
 
 static void set_reading(struct conn *c, bool on) {
-  on = on && !c->eof && !c->l->finishing;
-  if (c->reading == on || c->closing) return;
-  c->reading = on;
+  on = on && !c->input.eof && !c->l->finishing;
+  if (c->input.reading == on || c->closing) return;
+  c->input.reading = on;
   if (!on)
     uv_read_stop((uv_stream_t *)&c->tcp);
   else if (uv_read_start((uv_stream_t *)&c->tcp, on_alloc, on_read))
@@ -331,75 +352,76 @@ void conn_hear_no_more(struct conn *c) {
 
 bool conn_ended(const struct conn *c) {
   uv_os_fd_t fd;
-  if (c->eof || c->reading || uv_fileno((const uv_handle_t *)&c->tcp, &fd)) return c->eof;
+  if (c->input.eof || c->input.reading || uv_fileno((const uv_handle_t *)&c->tcp, &fd)) return c->input.eof;
   struct pollfd p = {.fd = fd, .events = POLLRDHUP};
   return poll(&p, 1, 0) > 0;
 }
 
 static bool backlog(const struct conn *c) {
-  return c->in.len - c->in_used > soft_limit(c, 4 * IN_CHUNK);
+  return c->input.buf.len - c->input.used > soft_limit(c, 4 * IN_CHUNK);
 }
 
 /* Answers the command that is arriving and drops it: what is there of it now, the rest as it comes. */
 static void refuse_command(struct conn *c, const char *kind, const char *why) {
   struct buf before = {0}, said;
-  if (c->inflight) { /* in its turn */
-    before = c->out;
-    c->out = (struct buf){0};
+  if (c->queue.count) { /* in its turn */
+    before = c->output.buf;
+    c->output.buf = (struct buf){0};
   }
   server_log(c->s, DW_LOG_DEBUG, "RESP: %s: refused: %s", c->peer, why);
   conn_error(c, "%s %s", kind, why);
-  if (c->inflight) {
-    said = c->out;
-    c->out = before;
+  if (c->queue.count) {
+    said = c->output.buf;
+    c->output.buf = before;
     queue_reply(c, &said);
   }
   size_t name_n = 0;
-  const uint8_t *name = resp_partial_name(&c->parser, c->in.data + c->in_used, &name_n);
+  const uint8_t *name = resp_partial_name(&c->input.parser, c->input.buf.data + c->input.used, &name_n);
   resp_refused_unread(c, name, name_n);
-  if (c->reply_mode) reply_mode_command_done(c);
-  c->in_used += resp_skip_begin(&c->skip, &c->parser);
-  resp_parser_free(&c->parser);
-  c->in_room = 0;
-  c->asks_until_ns = 0; /* the next one may wait as long */
-  c->parse_error = NULL;
+  if (c->output.mode) reply_mode_command_done(c);
+  c->input.used += resp_skip_begin(&c->input.skip, &c->input.parser);
+  resp_parser_free(&c->input.parser);
+  c->input.reserved = 0;
+  c->memory.wait_until_ns = 0; /* the next one may wait as long */
+  c->input.parse_error = NULL;
 }
 
 /* False: there is more to come of it. */
 static bool skip_rest(struct conn *c) {
   size_t used;
-  enum resp_result r = resp_skip(&c->skip, c->in.data + c->in_used, c->in.len - c->in_used, &used);
-  c->in_used += used;
-  if (r == RESP_ERROR || (r == RESP_MORE && c->eof)) c->quit = true; /* it has been answered */
+  enum resp_result r =
+      resp_skip(&c->input.skip, c->input.buf.data + c->input.used, c->input.buf.len - c->input.used, &used);
+  c->input.used += used;
+  if (r == RESP_ERROR || (r == RESP_MORE && c->input.eof)) c->quit = true; /* it has been answered */
   return r == RESP_COMMAND;
 }
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
   struct conn *c = stream->data;
-  if (c->block == BLOCK_END) {
-    if (n > 0) c->dropped += (size_t)n;
-    if (n < 0 || c->dropped > END_BYTES) conn_drop(c);
+  if (c->blocking.reason == BLOCK_END) {
+    if (n > 0) c->input.dropped += (size_t)n;
+    if (n < 0 || c->input.dropped > END_BYTES) conn_drop(c);
     return;
   }
   if (n > 0 && c->tls) n = sealed_open(c, b->base, (size_t)n);
-  if (n > 0) c->in.len += (size_t)n;
-  if (!c->heard && n > 0 && door_hears_tls(c)) c->in_used = c->in.len;
-  if (n == UV_ENOBUFS && c->block == BLOCK_NONE && !c->parsed && c->parser.expect > 0) {
+  if (n > 0) c->input.buf.len += (size_t)n;
+  if (!c->heard && n > 0 && door_hears_tls(c)) c->input.used = c->input.buf.len;
+  if (n == UV_ENOBUFS && c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.parser.expect > 0) {
     refuse_command(c, "OOM", "no memory for the command"); /* what there is of it will do for others */
     n = 0;
   }
   if (n == UV_EOF) {
     set_reading(c, false);
-    c->eof = true; /* the timer answers it if it waits */
-    if (c->work && c->work->waits) atomic_store(&c->work->cancel, true);
+    c->input.eof = true; /* the timer answers it if it waits */
+    if (c->blocking.work && c->blocking.work->waits) atomic_store(&c->blocking.work->cancel, true);
   }
   if (n < 0 && n != UV_EOF)
     conn_drop(c); /* reset, or no memory for input */
-  else if (c->block == BLOCK_NONE && !c->stalled)
+  else if (c->blocking.reason == BLOCK_NONE && !c->output.stalled)
     run_commands(c);
   else if (backlog(c))
     set_reading(c, false);
-  if (!c->closing && c->stalled) unread_watch(c);
+  if (!c->closing && c->output.stalled) unread_watch(c);
   if (!c->closing) memory_settle(c);
 }
 
@@ -412,7 +434,7 @@ static bool looks_like_http(const struct cmd *cmd) {
 static enum handled run_one(struct conn *c, const uint8_t *data) {
   const uint8_t *small_v[32];
   size_t small_l[32];
-  struct cmd cmd = {.argc = c->parser.argc, .argv = small_v, .argl = small_l};
+  struct cmd cmd = {.argc = c->input.parser.argc, .argv = small_v, .argl = small_l};
   if (cmd.argc == 0) return HANDLED;
   if (cmd.argc > 32) {
     cmd.argv = malloc(cmd.argc * sizeof *cmd.argv);
@@ -422,7 +444,7 @@ static enum handled run_one(struct conn *c, const uint8_t *data) {
   if (!cmd.argv || !cmd.argl) {
     conn_drop(c);
   } else {
-    for (size_t i = 0; i < cmd.argc; i++) cmd.argv[i] = resp_arg_at(&c->parser, data, i, &cmd.argl[i]);
+    for (size_t i = 0; i < cmd.argc; i++) cmd.argv[i] = resp_arg_at(&c->input.parser, data, i, &cmd.argl[i]);
     if (!looks_like_http(&cmd)) {
       h = resp_dispatch(c, &cmd);
     } else {
@@ -438,35 +460,36 @@ static enum handled run_one(struct conn *c, const uint8_t *data) {
 
 /* Makes the parser hold the next command. False: there is none, or none that may run. */
 static void begin_command(struct conn *c) {
-  c->in_room = 0;
-  c->deadline_ns = c->asks_until_ns = c->first_try_ns = 0;
-  c->strong_done = false;
+  c->input.reserved = 0;
+  c->blocking.deadline_ns = c->memory.wait_until_ns = c->current.first_try_ns = 0;
+  c->current.strong_done = false;
 }
 
 static bool next_command(struct conn *c) {
-  if (c->parsed) return true;
-  if (c->skip.args && !skip_rest(c)) return false;
-  enum resp_result r = c->parse_error ? RESP_ERROR : RESP_MORE;
-  if (r == RESP_MORE && c->in.len > c->in_used) /* an idle connection has no buffer to point into */
-    r = resp_parse(&c->parser, c->in.data + c->in_used, c->in.len - c->in_used, &c->parsed_bytes, &c->parse_error);
+  if (c->input.parsed) return true;
+  if (c->input.skip.args && !skip_rest(c)) return false;
+  enum resp_result r = c->input.parse_error ? RESP_ERROR : RESP_MORE;
+  if (r == RESP_MORE && c->input.buf.len > c->input.used) /* an idle connection has no buffer to point into */
+    r = resp_parse(&c->input.parser, c->input.buf.data + c->input.used, c->input.buf.len - c->input.used,
+                   &c->input.parsed_bytes, &c->input.parse_error);
   if (c->unknown && door_refuses(c, r)) return false;
   if (r == RESP_COMMAND) {
-    c->parsed = true;
+    c->input.parsed = true;
     begin_command(c);
   }
-  c->parse_error = r == RESP_ERROR ? c->parse_error : NULL;
-  if (r == RESP_MORE && c->eof) {
+  c->input.parse_error = r == RESP_ERROR ? c->input.parse_error : NULL;
+  if (r == RESP_MORE && c->input.eof) {
     c->quit = true;
   } else if (r == RESP_MORE) {
     if (memory_for_input(c) && !memory_later(c, DW_NO_MEMORY) && !memory_for_input_or_yield(c))
       refuse_command(c, "OOM", dw_last_error());
-  } else if (r == RESP_ERROR && c->parser.skippable) {
-    refuse_command(c, "ERR", c->parse_error);
-  } else if (r == RESP_ERROR && c->inflight) {
+  } else if (r == RESP_ERROR && c->input.parser.skippable) {
+    refuse_command(c, "ERR", c->input.parse_error);
+  } else if (r == RESP_ERROR && c->queue.count) {
     set_block(c, BLOCK_WRITES); /* in its turn */
   } else if (r == RESP_ERROR) {
-    conn_error(c, "ERR %s", c->parse_error);
-    server_log(c->s, DW_LOG_DEBUG, "RESP: %s: %s", c->peer, c->parse_error);
+    conn_error(c, "ERR %s", c->input.parse_error);
+    server_log(c->s, DW_LOG_DEBUG, "RESP: %s: %s", c->peer, c->input.parse_error);
     c->quit = true;
   }
   return r == RESP_COMMAND;
@@ -474,19 +497,19 @@ static bool next_command(struct conn *c) {
 
 /* An input buffer without input goes to the next connection that needs one. */
 static void tidy_input(struct conn *c) {
-  if (c->in_pinned) return;
-  if (c->in_used == c->in.len) {
-    c->in_used = c->in.len = 0;
-    if (c->parser.cap > 4096) resp_parser_free(&c->parser); /* once there was a command of many arguments */
-    if (!c->l->spare_in.data && c->in.cap <= (1u << 20) && !c->unknown) {
-      c->l->spare_in = c->in;
-      c->in = (struct buf){0};
+  if (c->input.pinned) return;
+  if (c->input.used == c->input.buf.len) {
+    c->input.used = c->input.buf.len = 0;
+    if (c->input.parser.cap > 4096) resp_parser_free(&c->input.parser); /* once there was a command of many arguments */
+    if (!c->l->spare_in.data && c->input.buf.cap <= (1u << 20) && !c->unknown) {
+      c->l->spare_in = c->input.buf;
+      c->input.buf = (struct buf){0};
     } else {
-      buf_free(&c->in);
+      buf_free(&c->input.buf);
     }
-  } else if (c->in_used > IN_CHUNK && c->in_used > c->in.len / 2) {
-    buf_consume(&c->in, c->in_used);
-    c->in_used = 0;
+  } else if (c->input.used > IN_CHUNK && c->input.used > c->input.buf.len / 2) {
+    buf_consume(&c->input.buf, c->input.used);
+    c->input.used = 0;
   }
 }
 
@@ -499,39 +522,41 @@ static bool run_get(struct conn *c, const struct get_ahead *g) {
   const struct cmd cmd = {2, argv, argl};
   begin_command(c);
   if (resp_dispatch(c, &cmd) == HANDLE_LATER) {
-    const uint8_t *data = c->in.data + c->in_used;
-    c->parsed = resp_parse(&c->parser, data, g->bytes, &c->parsed_bytes, &c->parse_error) == RESP_COMMAND;
+    const uint8_t *data = c->input.buf.data + c->input.used;
+    c->input.parsed =
+        resp_parse(&c->input.parser, data, g->bytes, &c->input.parsed_bytes, &c->input.parse_error) == RESP_COMMAND;
     return false;
   }
   conn_said(c);
-  c->in_used += g->bytes;
+  c->input.used += g->bytes;
   return true;
 }
 
 /* After QUIT or a protocol error. The client may send the rest of its pipeline before it reads the last replies. */
 static void discard_input(struct conn *c) {
-  c->dropped += c->in.len - c->in_used;
-  c->in_used = c->in.len;
-  resp_parser_free(&c->parser);
-  if (c->dropped <= END_BYTES) return;
+  c->input.dropped += c->input.buf.len - c->input.used;
+  c->input.used = c->input.buf.len;
+  resp_parser_free(&c->input.parser);
+  if (c->input.dropped <= END_BYTES) return;
   server_log(c->s, DW_LOG_WARN, "RESP: closed the connection of %s: it keeps sending after QUIT or a protocol error",
              c->peer);
   conn_drop(c);
 }
 
 static void run_commands(struct conn *c) {
-  if (c->block == BLOCK_END) return;
+  if (c->blocking.reason == BLOCK_END) return;
   struct get_ahead gets[LOOK_AHEAD];
   unsigned ahead = 0, at = 0;
-  c->stalled = false;
+  c->output.stalled = false;
   c->l->now_ns = server_now_ns();
   atomic_store_explicit(&c->shown.active_ns, c->l->now_ns, memory_order_relaxed);
-  while (!c->closing && !c->quit && c->block == BLOCK_NONE) {
+  while (!c->closing && !c->quit && c->blocking.reason == BLOCK_NONE) {
     if (c->unknown && !door_passes(c)) break;
-    if (c->reply_mode && !reply_mode_ready(c)) break;
-    c->stalled = replies_pile_up(c);
-    if (c->stalled) break;
-    if (at == ahead && !c->parsed && !c->skip.args && c->parser.expect < 0 && c->in.len > c->in_used && !c->unknown) {
+    if (c->output.mode && !reply_mode_ready(c)) break;
+    c->output.stalled = replies_pile_up(c);
+    if (c->output.stalled) break;
+    if (at == ahead && !c->input.parsed && !c->input.skip.args && c->input.parser.expect < 0 &&
+        c->input.buf.len > c->input.used && !c->unknown) {
       ahead = gets_ahead(c, gets);
       at = 0;
     }
@@ -540,12 +565,12 @@ static void run_commands(struct conn *c) {
       continue;
     }
     if (!next_command(c)) {
-      if (c->skip.args && c->in.len > c->in_used) continue; /* refused just now */
+      if (c->input.skip.args && c->input.buf.len > c->input.used) continue; /* refused just now */
       break;
     }
-    if (run_one(c, c->in.data + c->in_used) == HANDLE_LATER) break;
-    c->in_used += c->parsed_bytes;
-    c->parsed = false;
+    if (run_one(c, c->input.buf.data + c->input.used) == HANDLE_LATER) break;
+    c->input.used += c->input.parsed_bytes;
+    c->input.parsed = false;
   }
   const bool discards = c->quit && !c->unknown;
   if (discards) discard_input(c);
@@ -554,14 +579,15 @@ static void run_commands(struct conn *c) {
     door_watch(c);
   else
     c->l->lobby.served = true;
-  if (c->block != BLOCK_ROOM) c->has_turn = false;
+  if (c->blocking.reason != BLOCK_ROOM) c->blocking.has_turn = false;
   tidy_input(c);
-  bool stuck = c->block != BLOCK_NONE || c->stalled;
-  set_reading(c, discards || (!c->quit && !(stuck && backlog(c)) && c->block != BLOCK_MEMORY && !c->in_pinned));
+  bool stuck = c->blocking.reason != BLOCK_NONE || c->output.stalled;
+  set_reading(c, discards ||
+                     (!c->quit && !(stuck && backlog(c)) && c->blocking.reason != BLOCK_MEMORY && !c->input.pinned));
   memory_settle(c);
   clients_show(c);
   conn_dirty(c);
-  if (c->out.len > OUT_SOFT) flush_out(c); /* not behind what other connections of this turn have to say */
+  if (c->output.buf.len > OUT_SOFT) flush_out(c); /* not behind what other connections of this turn have to say */
 }
 
 void conn_resume(struct conn *c) {

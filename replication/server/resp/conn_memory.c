@@ -13,10 +13,16 @@
  * so nobody waits for ever, not even if all the room is taken by commands that have come in part and none of them can
  * go on.
  */
+#include "replication/server/resp/conn_memory.h"
+
 #include <stdlib.h>
 #include <sys/mman.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 static size_t more(size_t a, size_t b) {
@@ -25,13 +31,14 @@ static size_t more(size_t a, size_t b) {
 
 /* All that it holds but `without`. */
 static size_t size_of(const struct conn *c, const struct buf *without) {
-  return (without == &c->in ? 0 : more(c->in.cap, c->in_room)) + (without == &c->out ? 0 : c->out.cap) +
-         c->out_sending + c->wire.cap + c->queue_bytes + c->room_elsewhere +
-         (without == &c->multi_bytes ? 0 : c->multi_bytes.cap) + (c->subscriber ? subscriber_bytes(c->subscriber) : 0);
+  return (without == &c->input.buf ? 0 : more(c->input.buf.cap, c->input.reserved)) +
+         (without == &c->output.buf ? 0 : c->output.buf.cap) + c->output.sending + c->output.encrypted.cap +
+         c->queue.bytes + c->memory.for_worker + (without == &c->txn.commands ? 0 : c->txn.commands.cap) +
+         (c->pubsub.subscriber ? subscriber_bytes(c->pubsub.subscriber) : 0);
 }
 
 void memory_settle(struct conn *c) {
-  budget_settle(&c->s->memory, &c->held, size_of(c, NULL));
+  budget_settle(&c->s->memory, &c->memory.held, size_of(c, NULL));
 }
 
 size_t soft_limit(const struct conn *c, size_t usual) {
@@ -41,12 +48,12 @@ size_t soft_limit(const struct conn *c, size_t usual) {
 
 static int ask(struct conn *c, size_t wanted) {
   struct budget *b = &c->s->memory;
-  c->asks = 0;
-  if (budget_ask(b, &c->held, wanted, BUDGET_KEEP_ALL)) return DW_OK;
+  c->memory.wanted = 0;
+  if (budget_ask(b, &c->memory.held, wanted, BUDGET_KEEP_ALL)) return DW_OK;
   if (wanted > b->limit)
     return dw_fail(DW_NO_MEMORY, "%zu bytes for one client are more than all may hold together: %zu (--client-memory)",
                    wanted, b->limit);
-  c->asks = wanted;
+  c->memory.wanted = wanted;
   return dw_fail(DW_NO_MEMORY,
                  "commands and replies of all clients hold %zu of %zu bytes (--client-memory): try again later",
                  atomic_load(&b->used), b->limit);
@@ -63,9 +70,9 @@ int memory_room(struct conn *c, struct buf *into, size_t n) {
 }
 
 int memory_room_elsewhere(struct conn *c, size_t n) {
-  c->room_elsewhere = 0;
+  c->memory.for_worker = 0;
   int rc = ask(c, size_of(c, NULL) + n);
-  if (rc == DW_OK) c->room_elsewhere = n;
+  if (rc == DW_OK) c->memory.for_worker = n;
   return rc;
 }
 
@@ -97,11 +104,11 @@ void memory_shrink(struct buf *b) {
 }
 
 bool memory_later(struct conn *c, int rc) {
-  if (rc != DW_NO_MEMORY || !c->asks || c->eof) return false;
+  if (rc != DW_NO_MEMORY || !c->memory.wanted || c->input.eof) return false;
   uint64_t now = server_now_ns();
-  if (!c->asks_until_ns) c->asks_until_ns = now + c->s->opt.memory_wait_ms * 1000000ull;
-  if (now >= c->asks_until_ns) return false;
-  memory_shrink(&c->out);
+  if (!c->memory.wait_until_ns) c->memory.wait_until_ns = now + c->s->opt.memory_wait_ms * 1000000ull;
+  if (now >= c->memory.wait_until_ns) return false;
+  memory_shrink(&c->output.buf);
   memory_settle(c);
   poll_begin(c, BLOCK_MEMORY);
   return true;
@@ -109,13 +116,14 @@ bool memory_later(struct conn *c, int rc) {
 
 /* The room is taken here: what was asked for has to be read from the store once more. */
 bool memory_there(struct conn *c, uint64_t now_ns) {
-  return budget_ask(&c->s->memory, &c->held, c->asks, BUDGET_KEEP_ALL) || now_ns >= c->asks_until_ns;
+  return budget_ask(&c->s->memory, &c->memory.held, c->memory.wanted, BUDGET_KEEP_ALL) ||
+         now_ns >= c->memory.wait_until_ns;
 }
 
 int memory_refuses(struct conn *c) {
-  if (!c->asks_until_ns || server_now_ns() < c->asks_until_ns) return DW_OK;
-  int rc = ask(c, c->asks);
-  c->asks = 0;
+  if (!c->memory.wait_until_ns || server_now_ns() < c->memory.wait_until_ns) return DW_OK;
+  int rc = ask(c, c->memory.wanted);
+  c->memory.wanted = 0;
   return rc;
 }
 
@@ -125,40 +133,43 @@ int memory_refuses(struct conn *c) {
  * only as it is filled; to grow towards it by and by would move pages again and again, which takes a tenth of a second.
  */
 static size_t next_size(const struct conn *c) {
-  const size_t need = c->in.len + IN_CHUNK;
-  return c->in.cap >= need ? c->in.cap : c->in_room >= need ? c->in_room : more(need, c->in.cap + c->in.cap / 2);
+  const size_t need = c->input.buf.len + IN_CHUNK;
+  return c->input.buf.cap >= need    ? c->input.buf.cap
+         : c->input.reserved >= need ? c->input.reserved
+                                     : more(need, c->input.buf.cap + c->input.buf.cap / 2);
 }
 
 int memory_for_input(struct conn *c) {
-  const struct resp_parser *p = &c->parser;
-  if (c->in.len - c->in_used <= IN_CHUNK && (p->expect <= 0 || p->bulk <= (int64_t)IN_CHUNK)) return DW_OK;
-  if (c->in_used) { /* so that it begins where the command does */
-    buf_consume(&c->in, c->in_used);
-    c->in_used = 0;
+  const struct resp_parser *p = &c->input.parser;
+  if (c->input.buf.len - c->input.used <= IN_CHUNK && (p->expect <= 0 || p->bulk <= (int64_t)IN_CHUNK)) return DW_OK;
+  if (c->input.used) { /* so that it begins where the command does */
+    buf_consume(&c->input.buf, c->input.used);
+    c->input.used = 0;
   }
   size_t wanted = next_size(c);
   if (p->expect > 0 && p->bulk >= 0) wanted = more(wanted, p->pos + (size_t)p->bulk + 2 + IN_CHUNK);
-  if (wanted <= more(c->in.cap, c->in_room)) return DW_OK;
-  int rc = ask(c, size_of(c, &c->in) + wanted);
-  if (rc == DW_OK) c->in_room = wanted;
+  if (wanted <= more(c->input.buf.cap, c->input.reserved)) return DW_OK;
+  int rc = ask(c, size_of(c, &c->input.buf) + wanted);
+  if (rc == DW_OK) c->input.reserved = wanted;
   return rc;
 }
 
 bool memory_for_input_or_yield(struct conn *c) {
-  return c->asks && budget_ask(&c->s->memory, &c->held, c->asks, size_of(c, &c->in)) && memory_for_input(c) == DW_OK;
+  return c->memory.wanted && budget_ask(&c->s->memory, &c->memory.held, c->memory.wanted, size_of(c, &c->input.buf)) &&
+         memory_for_input(c) == DW_OK;
 }
 
 int input_grow(struct conn *c) {
-  if (c->unknown && c->in_used) {
-    buf_consume(&c->in, c->in_used);
-    c->in_used = 0;
+  if (c->unknown && c->input.used) {
+    buf_consume(&c->input.buf, c->input.used);
+    c->input.used = 0;
   }
-  size_t size = c->unknown ? more(c->in.cap, UNKNOWN_BYTES) : next_size(c);
-  if (size == c->in.cap) return DW_OK;
-  uint8_t *grown = realloc(c->in.data, size);
+  size_t size = c->unknown ? more(c->input.buf.cap, UNKNOWN_BYTES) : next_size(c);
+  if (size == c->input.buf.cap) return DW_OK;
+  uint8_t *grown = realloc(c->input.buf.data, size);
   if (!grown) return dw_fail_nomem(size);
-  c->in.data = grown;
-  c->in.cap = size;
-  large_pages(grown + c->in.len, size - c->in.len);
+  c->input.buf.data = grown;
+  c->input.buf.cap = size;
+  large_pages(grown + c->input.buf.len, size - c->input.buf.len);
   return DW_OK;
 }

@@ -9,7 +9,8 @@
  */
 #include <stdlib.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
 #include "wal/base/status.h"
 
 #define SEAL_BYTES ((size_t)7 * TLS_RECORD_BYTES) /* sealed, they fit into 128 KiB */
@@ -30,23 +31,24 @@ uv_buf_t sealed_room(struct conn *c, size_t room) {
 
 int sealed_open(struct conn *c, const char *bytes, size_t n) {
   int rc = tls_recheck(c->tls);
-  if (rc == DW_OK) rc = tls_input(c->tls, bytes, n, &c->in, &c->wire);
-  if (rc == DW_OK && c->wire.len > UNASKED_BYTES)
+  if (rc == DW_OK) rc = tls_input(c->tls, bytes, n, &c->input.buf, &c->output.encrypted);
+  if (rc == DW_OK && c->output.encrypted.len > UNASKED_BYTES)
     rc = dw_fail(DW_INVALID, "%s does not read what TLS answers it", c->peer);
-  if (c->wire.len) conn_dirty(c);
+  if (c->output.encrypted.len) conn_dirty(c);
   return !fails(c, rc) ? 0 : tls_failure(c->tls) == TLS_GOODBYE ? UV_EOF : UV_EPROTO;
 }
 
 bool sealed_make(struct conn *c, const struct buf *plain, size_t *at) {
   size_t taken = 0;
-  if (*at == plain->len || c->wire.len > UNASKED_BYTES) return true;
-  if (!c->wire.data) {
-    c->wire = c->l->spare_wire;
+  if (*at == plain->len || c->output.encrypted.len > UNASKED_BYTES) return true;
+  if (!c->output.encrypted.data) {
+    c->output.encrypted = c->l->spare_wire;
     c->l->spare_wire = (struct buf){0};
   }
   int rc = tls_recheck(c->tls);
   if (rc == DW_OK)
-    rc = tls_seal(c->tls, &(struct iovec){plain->data + *at, plain->len - *at}, 1, SEAL_BYTES, &c->wire, &taken);
+    rc = tls_seal(c->tls, &(struct iovec){plain->data + *at, plain->len - *at}, 1, SEAL_BYTES, &c->output.encrypted,
+                  &taken);
   *at += taken;
   return !fails(c, rc);
 }
@@ -59,16 +61,16 @@ void sealed_done(struct resp_loop *l, struct buf *wire) {
 }
 
 bool sealed_try(struct conn *c) {
-  const uv_buf_t b = uv_buf_init((char *)c->wire.data, (unsigned)c->wire.len);
+  const uv_buf_t b = uv_buf_init((char *)c->output.encrypted.data, (unsigned)c->output.encrypted.len);
   const int sent = b.len ? uv_try_write((uv_stream_t *)&c->tcp, &b, 1) : 0;
-  if (sent > 0) buf_consume(&c->wire, (size_t)sent);
-  if (!c->wire.len) sealed_done(c->l, &c->wire);
+  if (sent > 0) buf_consume(&c->output.encrypted, (size_t)sent);
+  if (!c->output.encrypted.len) sealed_done(c->l, &c->output.encrypted);
   return sent >= 0 || sent == UV_EAGAIN;
 }
 
 /* Only where all has gone out: a peer must be able to tell that replies are cut off. */
 void sealed_goodbye(struct conn *c) {
-  if (c->out_sending || c->block == BLOCK_END) return;
-  if (!c->out.len) tls_goodbye(c->tls, &c->wire);
+  if (c->output.sending || c->blocking.reason == BLOCK_END) return;
+  if (!c->output.buf.len) tls_goodbye(c->tls, &c->output.encrypted);
   sealed_try(c); /* or an alert */
 }

@@ -13,12 +13,14 @@
  */
 #include <sys/ioctl.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 
 #define CHECK_MS 20u
 
 static size_t unsent_bytes(const struct conn *c) {
-  return c->out.len + c->out_sending + c->queue_bytes;
+  return c->output.buf.len + c->output.sending + c->queue.bytes;
 }
 
 static size_t connection_limit(const struct conn *c) {
@@ -31,27 +33,28 @@ static bool has_memory(const struct conn *c) {
 }
 
 bool unread_may_buffer(const struct conn *c) {
-  return c->unread.stopped && has_memory(c);
+  return c->output.unread.stopped && has_memory(c);
 }
 
 void unread_progress(struct conn *c) {
-  c->unread.stopped = false;
-  c->unread.queued = 0;
-  c->unread.full_since_ns = 0;
+  c->output.unread.stopped = false;
+  c->output.unread.queued = 0;
+  c->output.unread.full_since_ns = 0;
 }
 
 void unread_forget(struct conn *c) {
-  if (c->unread.watched) LIST_REMOVE(c, unread.link);
-  c->unread.watched = false;
-  c->unread.full_since_ns = 0;
+  if (c->output.unread.watched) LIST_REMOVE(c, output.unread.link);
+  c->output.unread.watched = false;
+  c->output.unread.full_since_ns = 0;
 }
 
 /* A command that waits for memory counts, too: every command of the pipeline would wait for it in turn. So do buffered
  * replies with no command waiting, because other clients may need their memory. The login timeout limits a client that
  * has not logged in. */
 static bool waits_for_client(const struct conn *c) {
-  const bool command_waits = (c->stalled && c->in.len > c->in_used) || c->block == BLOCK_MEMORY;
-  return c->out_sending && !c->unknown && (command_waits || c->buffered.head);
+  const bool command_waits =
+      (c->output.stalled && c->input.buf.len > c->input.used) || c->blocking.reason == BLOCK_MEMORY;
+  return c->output.sending && !c->unknown && (command_waits || c->output.buffered.head);
 }
 
 /* Bytes that libuv and the kernel hold for the client. This shows a slow reader's progress long before a write
@@ -79,18 +82,18 @@ static void check(struct conn *c, uint64_t now_ns) {
     return;
   }
   const size_t queued = 1 + socket_queue(c);
-  if (queued != c->unread.queued) {
+  if (queued != c->output.unread.queued) {
     unread_progress(c);
-    c->unread.queued = queued;
+    c->output.unread.queued = queued;
     return;
   }
-  c->unread.stopped = true;
-  if (c->block != BLOCK_MEMORY && has_memory(c)) {
-    c->unread.full_since_ns = 0;
-    if (c->stalled) conn_dirty(c); /* flush_dirty buffers the replies and runs more commands */
-  } else if (!c->unread.full_since_ns) {
-    c->unread.full_since_ns = now_ns;
-  } else if (now_ns - c->unread.full_since_ns >= c->s->opt.memory_wait_ms * 1000000ull) {
+  c->output.unread.stopped = true;
+  if (c->blocking.reason != BLOCK_MEMORY && has_memory(c)) {
+    c->output.unread.full_since_ns = 0;
+    if (c->output.stalled) conn_dirty(c); /* flush_dirty buffers the replies and runs more commands */
+  } else if (!c->output.unread.full_since_ns) {
+    c->output.unread.full_since_ns = now_ns;
+  } else if (now_ns - c->output.unread.full_since_ns >= c->s->opt.memory_wait_ms * 1000000ull) {
     close_over_limit(c);
   }
 }
@@ -99,7 +102,7 @@ static void check_all(uv_timer_t *timer) {
   struct resp_loop *l = timer->data;
   const uint64_t now_ns = server_now_ns();
   for (struct conn *c = LIST_FIRST(&l->unread), *next; c; c = next) {
-    next = LIST_NEXT(c, unread.link);
+    next = LIST_NEXT(c, output.unread.link);
     check(c, now_ns);
   }
   if (LIST_EMPTY(&l->unread)) uv_timer_stop(timer);
@@ -107,8 +110,8 @@ static void check_all(uv_timer_t *timer) {
 
 void unread_watch(struct conn *c) {
   struct resp_loop *l = c->l;
-  if (c->unread.watched || !waits_for_client(c)) return;
-  c->unread.watched = true;
-  LIST_INSERT_HEAD(&l->unread, c, unread.link);
+  if (c->output.unread.watched || !waits_for_client(c)) return;
+  c->output.unread.watched = true;
+  LIST_INSERT_HEAD(&l->unread, c, output.unread.link);
   if (!uv_is_active((uv_handle_t *)&l->unread_timer)) uv_timer_start(&l->unread_timer, check_all, CHECK_MS, CHECK_MS);
 }

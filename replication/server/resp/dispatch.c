@@ -1,5 +1,7 @@
 /* What holds for every command: arity, rights, read-only followers, MULTI, its turn behind writes in
  * flight, and the consistency that reads must meet. */
+#include "replication/server/resp/dispatch.h"
+
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -8,7 +10,24 @@
 
 #include "engine/core/engine.h"
 #include "engine/txn/counter.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/commands/txn.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/large_read.h"
+#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 bool whole_number(const uint8_t *text, size_t n, long long *v) {
@@ -39,7 +58,7 @@ void conn_error(struct conn *c, const char *fmt, ...) {
   va_end(ap);
   count_up(&c->l->counts.errors);
   stats_error(c->l, line, strlen(line));
-  resp_error(&c->out, "%s", line);
+  resp_error(&c->output.buf, "%s", line);
   conn_said(c);
 }
 
@@ -93,8 +112,8 @@ static void unknown_command(struct conn *c, const struct cmd *cmd) {
 
 /* What was queued is of no use any more. */
 void spoil_multi(struct conn *c) {
-  c->multi_bad = true;
-  buf_free(&c->multi_bytes);
+  c->txn.aborted = true;
+  buf_free(&c->txn.commands);
 }
 
 /* MULTI: a copy of the command for EXEC. Of a spoiled transaction nothing is kept. DW_OK or DW_NO_MEMORY. */
@@ -102,17 +121,17 @@ static int queue_command(struct conn *c, const struct cmd *cmd) {
   uint8_t word[4];
   size_t bytes = 4;
   for (size_t i = 0; i < cmd->argc; i++) bytes += 4 + cmd->argl[i];
-  if (c->multi_bad) return DW_OK;
-  if (c->multi_bytes.len + bytes > RESP_MAX_COMMAND) return dw_fail(DW_NO_MEMORY, "the transaction is too large");
+  if (c->txn.aborted) return DW_OK;
+  if (c->txn.commands.len + bytes > RESP_MAX_COMMAND) return dw_fail(DW_NO_MEMORY, "the transaction is too large");
   put_u32(word, (uint32_t)cmd->argc);
-  int rc = memory_room(c, &c->multi_bytes, bytes);
-  if (rc == DW_OK) rc = buf_append(&c->multi_bytes, word, 4);
+  int rc = memory_room(c, &c->txn.commands, bytes);
+  if (rc == DW_OK) rc = buf_append(&c->txn.commands, word, 4);
   for (size_t i = 0; rc == DW_OK && i < cmd->argc; i++) {
     put_u32(word, (uint32_t)cmd->argl[i]);
-    rc = buf_append(&c->multi_bytes, word, 4);
-    if (rc == DW_OK) rc = buf_append(&c->multi_bytes, cmd->argv[i], cmd->argl[i]);
+    rc = buf_append(&c->txn.commands, word, 4);
+    if (rc == DW_OK) rc = buf_append(&c->txn.commands, cmd->argv[i], cmd->argl[i]);
   }
-  c->multi_count++;
+  c->txn.count++;
   return rc;
 }
 
@@ -132,8 +151,8 @@ dw_read_options read_now(const struct conn *c) {
 /* The timer runs the command again until it gets through or its time is up: no thread per waiting client. */
 bool wait_more(struct conn *c, uint32_t ms) {
   uint64_t now = server_now_ns();
-  if (!c->deadline_ns) c->deadline_ns = now + (uint64_t)ms * 1000000u;
-  if (now >= c->deadline_ns || conn_ended(c)) return false;
+  if (!c->blocking.deadline_ns) c->blocking.deadline_ns = now + (uint64_t)ms * 1000000u;
+  if (now >= c->blocking.deadline_ns || conn_ended(c)) return false;
   poll_begin(c, BLOCK_READ);
   return true;
 }
@@ -173,22 +192,22 @@ static bool strong_run(struct work *w) {
 
 static void strong_after(struct work *w) {
   struct strong_work *k = (struct strong_work *)w;
-  w->c->strong_done = true;
-  w->c->strong_rc = k->rc;
-  memcpy(w->c->strong_error, k->error, sizeof k->error);
+  w->c->current.strong_done = true;
+  w->c->current.strong_rc = k->rc;
+  memcpy(w->c->current.strong_error, k->error, sizeof k->error);
   free(k);
 }
 
 /* True: the command may read. False with *h set: it waits, or has been refused. */
 static bool strong_enough(struct conn *c, enum handled *h) {
   if (!waits_in_thread(c->read.consistency)) return true;
-  if (c->strong_done && c->strong_rc == DW_OK) return true;
-  if (!c->strong_done && server_role(c->s) == DW_PRIMARY &&
+  if (c->current.strong_done && c->current.strong_rc == DW_OK) return true;
+  if (!c->current.strong_done && server_role(c->s) == DW_PRIMARY &&
       (c->read.consistency == DW_SETTLED ? engine_settled(c->s->e, NULL) == DW_OK : engine_strong_now(c->s->e)))
     return true;
   *h = HANDLED;
-  if (c->strong_done) {
-    reply_rc(c, &c->out, c->strong_rc, 0, c->strong_error);
+  if (c->current.strong_done) {
+    reply_rc(c, &c->output.buf, c->current.strong_rc, 0, c->current.strong_error);
     return false;
   }
   struct strong_work *k = calloc(1, sizeof *k);
@@ -209,9 +228,9 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
-  if (c->inflight && ordered_is_read(spec)) return ordered_read(c, cmd);
+  if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {
-    if (h == HANDLED && c->multi) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
+    if (h == HANDLED && c->txn.open) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;
   }
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
@@ -223,10 +242,10 @@ static enum handled run_handler(struct conn *c, const struct cmd *cmd, const str
 
 /* What depends on a command that did not run must not run either. */
 static void after_rejection(struct conn *c, const struct cmd *cmd) {
-  if (c->multi)
+  if (c->txn.open)
     spoil_multi(c);
   else if (cmd->argc > 1 && cmd_is(cmd, 0, "watch"))
-    watches_refuse(&c->watches);
+    watches_refuse(&c->txn.watches);
 }
 
 void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
@@ -237,7 +256,7 @@ void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
 
 /* *rejected: it got no further than here. */
 static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool *rejected) {
-  bool queueing = c->multi && !(spec && spec->flags & CMD_NO_MULTI);
+  bool queueing = c->txn.open && !(spec && spec->flags & CMD_NO_MULTI);
   int rc;
   if (!spec) {
     unknown_command(c, cmd);
@@ -247,20 +266,20 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     conn_error(c, "%s wrong number of arguments for '%s' command", ends ? EXEC_ABORTED : "ERR", spec->name);
   } else if (!access_is_free(&c->access) && !access_permits(c, cmd, spec)) {
     /* it has been answered */
-  } else if (c->multi && spec->flags & CMD_BAD_MULTI) {
+  } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
-  } else if (c->subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
+  } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
     conn_error(
         c,
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
         "context",
         spec->name);
   } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER) {
-    reply_rc(c, &c->out, DW_READ_ONLY, 0, "");
+    reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
   } else if (queueing && (rc = queue_command(c, cmd)) != DW_OK) {
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   } else if (queueing) {
-    resp_simple(&c->out, "QUEUED");
+    resp_simple(&c->output.buf, "QUEUED");
     return HANDLED;
   } else {
     return run_handler(c, cmd, spec);
@@ -280,34 +299,34 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   bool rejected = false;
   enum handled h;
-  if (c->subscriber && !post_collect(c))
+  if (c->pubsub.subscriber && !post_collect(c))
     return HANDLED; /* what was published before a command comes before its reply */
-  c->spec = spec;
-  c->answers_later = false;
-  if (!c->inflight) {
+  c->current.spec = spec;
+  c->current.answers_later = false;
+  if (!c->queue.count) {
     h = run(c, cmd, spec, &rejected);
-  } else if (c->inflight >= CONN_INFLIGHT_MAX || c->ordered.failed || !spec ||
-             !(spec->flags & CMD_PIPELINE || ordered_is_read(spec) || (c->multi && !(spec->flags & CMD_NO_MULTI)))) {
+  } else if (c->queue.count >= CONN_INFLIGHT_MAX || c->queue.ordered.failed || !spec ||
+             !(spec->flags & CMD_PIPELINE || ordered_is_read(spec) || (c->txn.open && !(spec->flags & CMD_NO_MULTI)))) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   } else { /* what it says at once must not overtake the writes before it */
-    struct buf sent = c->out;
-    c->out = (struct buf){0};
+    struct buf sent = c->output.buf;
+    c->output.buf = (struct buf){0};
     h = run(c, cmd, spec, &rejected);
-    struct buf said = c->out;
-    c->out = sent;
+    struct buf said = c->output.buf;
+    c->output.buf = sent;
     if (said.len)
       queue_reply(c, &said);
     else
       buf_free(&said);
   }
-  if (h != HANDLED && !c->first_try_ns) c->first_try_ns = c->l->now_ns;
+  if (h != HANDLED && !c->current.first_try_ns) c->current.first_try_ns = c->l->now_ns;
   if (h != HANDLED) return h;
-  if (c->making) make_forget(c);
-  if (c->elsewhere) elsewhere_forget(c);
-  if (c->prepared) prepare_forget(c);
+  if (c->current.making) make_forget(c);
+  if (c->current.elsewhere) elsewhere_forget(c);
+  if (c->current.prepared) prepare_forget(c);
   if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
   stats_ran(c, cmd, rejected, errors);
-  if (c->reply_mode) reply_mode_command_done(c);
+  if (c->output.mode) reply_mode_command_done(c);
   return h;
 }

@@ -5,12 +5,24 @@
  * writes at the engine and work items come back (work is told to hurry); the remaining handles are closed; the loop has
  * nothing left and returns.
  */
+#include "replication/server/resp/loop.h"
+
 #include <poll.h>
 #include <sched.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/net/listener.h"
+#include "replication/server/resp/accept.h"
+#include "replication/server/resp/clients.h"
+#include "replication/server/resp/commands/dw.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -23,9 +35,9 @@ static void on_timer(uv_timer_t *t);
 void poll_begin(struct conn *c, enum block b) {
   struct resp_loop *l = c->l;
   set_block(c, b);
-  c->poll_prev = l->polling.tail;
-  c->poll_next = NULL;
-  *(l->polling.tail ? &l->polling.tail->poll_next : &l->polling.head) = c;
+  c->blocking.poll_prev = l->polling.tail;
+  c->blocking.poll_next = NULL;
+  *(l->polling.tail ? &l->polling.tail->blocking.poll_next : &l->polling.head) = c;
   l->polling.tail = c;
   l->polling_count++;
   if (!uv_is_active((uv_handle_t *)&l->timer)) uv_timer_start(&l->timer, on_timer, 1, 0);
@@ -33,15 +45,15 @@ void poll_begin(struct conn *c, enum block b) {
 
 void poll_end(struct conn *c) {
   struct resp_loop *l = c->l;
-  *(c->poll_prev ? &c->poll_prev->poll_next : &l->polling.head) = c->poll_next;
-  *(c->poll_next ? &c->poll_next->poll_prev : &l->polling.tail) = c->poll_prev;
-  c->poll_prev = c->poll_next = NULL;
+  *(c->blocking.poll_prev ? &c->blocking.poll_prev->blocking.poll_next : &l->polling.head) = c->blocking.poll_next;
+  *(c->blocking.poll_next ? &c->blocking.poll_next->blocking.poll_prev : &l->polling.tail) = c->blocking.poll_prev;
+  c->blocking.poll_prev = c->blocking.poll_next = NULL;
   l->polling_count--;
 }
 
 /* It waits on, behind the others. */
 static void wait_on(struct conn *c) {
-  enum block b = c->block;
+  enum block b = c->blocking.reason;
   set_block(c, BLOCK_NONE);
   poll_begin(c, b);
 }
@@ -53,19 +65,19 @@ static void on_timer(uv_timer_t *t) {
   dw_status *status = NULL;
   for (unsigned n = l->polling_count; n && l->polling.head; n--) {
     struct conn *c = l->polling.head;
-    if (c->block == BLOCK_READ) {
+    if (c->blocking.reason == BLOCK_READ) {
       conn_resume(c);
       continue;
     }
-    if (c->block == BLOCK_MEMORY) {
+    if (c->blocking.reason == BLOCK_MEMORY) {
       if (memory_there(c, now))
         conn_resume(c);
       else
         wait_on(c);
       continue;
     }
-    if (c->block == BLOCK_END) {
-      if (now >= c->deadline_ns)
+    if (c->blocking.reason == BLOCK_END) {
+      if (now >= c->blocking.deadline_ns)
         conn_drop(c);
       else
         wait_on(c);
@@ -143,8 +155,8 @@ static void begin_finish(struct resp_loop *l) {
 static bool writes_left(const struct resp_loop *l) {
   if (l->inflight) return true;
   for (const struct conn *c = l->conns; c; c = c->next)
-    if (!c->closing && (c->inflight || c->in_pinned || c->making || c->prepared || (c->work && c->work->writes) ||
-                        c->block == BLOCK_ROOM))
+    if (!c->closing && (c->queue.count || c->input.pinned || c->current.making || c->current.prepared ||
+                        (c->blocking.work && c->blocking.work->writes) || c->blocking.reason == BLOCK_ROOM))
       return true;
   return false;
 }
@@ -214,7 +226,7 @@ static void on_prepare(uv_prepare_t *p) {
 /* After each poll: one write per connection that has something to say. */
 static void on_check(uv_check_t *k) {
   struct resp_loop *l = k->data;
-  if (l->dirty && l->dirty->dirty_next) l->busy = true;
+  if (l->dirty && l->dirty->output.dirty_next) l->busy = true;
   flush_dirty(l);
   if (l->finishing && !l->finished && !writes_left(l)) end_finish(l);
   if (!l->stopping || l->conns || l->inflight || l->work_under_way || uv_is_closing((uv_handle_t *)&l->wake)) return;

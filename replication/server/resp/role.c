@@ -7,13 +7,17 @@
  * look for the primary when they connect. Not at once: after the first write that is refused, once all that the client
  * had sent has its answers.
  */
+#include "replication/server/resp/role.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/engine.h"
 #include "replication/membership/members.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/util/address.h"
 
 #define ROLE_VIEW_NS 50000000ull

@@ -2,8 +2,12 @@
  *
  * The first loop has the listener. A new connection goes to the loop that has fewest.
  */
+#include "replication/server/resp/server.h"
+
+#include "replication/net/listener.h"
 #include "replication/server/process/process_memory_limit.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/accept.h"
+#include "replication/server/resp/exec/scan_cursors.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -13,6 +17,12 @@
 #include <unistd.h>
 
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

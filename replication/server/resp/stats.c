@@ -12,13 +12,21 @@
  * The arguments of a command that failed can be anything, such as a password meant for a Redis setting. So only its
  * name is kept. A command that MULTI has queued has not run yet, and is not kept at all.
  */
+#include "replication/server/resp/stats.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
 #include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/env.h"
 
 #define SLOW_US 10000
@@ -154,12 +162,12 @@ static void count_answer(struct resp_loop *l, const struct cmd_spec *spec, uint6
 /* Of keys that it names: walks, scripts and transactions take as long as they were asked to. In MULTI it is only
  * queued. */
 static bool is_timed_read(const struct conn *c, const struct cmd_spec *spec) {
-  return (spec->flags & (CMD_READ | CMD_WALKS | CMD_SCRIPT | CMD_NO_MULTI | CMD_BAD_MULTI)) == CMD_READ && !c->multi;
+  return (spec->flags & (CMD_READ | CMD_WALKS | CMD_SCRIPT | CMD_NO_MULTI | CMD_BAD_MULTI)) == CMD_READ && !c->txn.open;
 }
 
 void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t errors) {
   struct resp_loop *l = c->l;
-  const struct cmd_spec *spec = c->spec;
+  const struct cmd_spec *spec = c->current.spec;
   if (!spec) {
     count_up(&l->counts.unknown);
     return;
@@ -173,16 +181,17 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   const uint64_t begun = l->now_ns, now = server_now_ns();
   l->now_ns = now;
   if (is_timed_read(c, spec))
-    latency_add(&l->counts.read_times[c->read.consistency], c->first_try_ns ? c->first_try_ns : begun, now, 1);
-  if (c->answers_later) {
-    if (!c->work) return;
-    c->begun_ns = begun;
-    note_command(&c->noted, may_tell(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
+    latency_add(&l->counts.read_times[c->read.consistency], c->current.first_try_ns ? c->current.first_try_ns : begun,
+                now, 1);
+  if (c->current.answers_later) {
+    if (!c->blocking.work) return;
+    c->current.begun_ns = begun;
+    note_command(&c->current.noted, may_tell(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
     return;
   }
   const bool failed = atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors;
   count_answer(l, spec, now - begun, failed);
-  if (!is_slow(c->s, now - begun) || !may_tell(spec) || (c->multi && !(spec->flags & CMD_NO_MULTI))) return;
+  if (!is_slow(c->s, now - begun) || !may_tell(spec) || (c->txn.open && !(spec->flags & CMD_NO_MULTI))) return;
   struct buf args = {0};
   note_command(&args, failed ? &(struct cmd){subcommand_of(cmd, spec) ? 2 : 1, cmd->argv, cmd->argl} : cmd);
   remember(c, &args, now - begun);
@@ -191,8 +200,8 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
 
 void stats_write_begins(struct pending_write *p, const struct cmd *cmd, size_t first) {
   struct conn *c = p->c;
-  c->answers_later = true;
-  p->spec = c->spec;
+  c->current.answers_later = true;
+  p->spec = c->current.spec;
   p->begun_ns = c->l->now_ns;
   p->argc = first < cmd->argc ? cmd->argc - first : 0;
   if (!p->argc) return;
@@ -211,16 +220,16 @@ void stats_write_ends(const struct pending_write *p, uint64_t now_ns) {
 }
 
 void stats_work_ends(struct conn *c, uint64_t errors) {
-  if (!c->noted.len) return; /* it was to make a read fresh enough; the command itself is yet to come */
-  const uint64_t ns = server_now_ns() - c->begun_ns;
+  if (!c->current.noted.len) return; /* it was to make a read fresh enough; the command itself is yet to come */
+  const uint64_t ns = server_now_ns() - c->current.begun_ns;
   const bool failed = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors;
-  count_answer(c->l, c->spec, ns, failed);
+  count_answer(c->l, c->current.spec, ns, failed);
   if (failed) {
-    c->noted.len = 0;
-    note_name(&c->noted, c->spec);
+    c->current.noted.len = 0;
+    note_name(&c->current.noted, c->current.spec);
   }
-  if (is_slow(c->s, ns) && may_tell(c->spec)) remember(c, &c->noted, ns);
-  buf_free(&c->noted);
+  if (is_slow(c->s, ns) && may_tell(c->current.spec)) remember(c, &c->current.noted, ns);
+  buf_free(&c->current.noted);
 }
 
 /* The first word of an error becomes part of an INFO field name, and scripts choose that word. As in Redis, an error
@@ -348,13 +357,13 @@ void stats_info_errors(struct resp_server *s, struct buf *b) {
 /* Arguments are keys, values and tokens: who may not read all of these gets the command's name alone. */
 static void say_arguments(struct conn *c, const struct slow_command *k) {
   if (access_has(c, RIGHT_READ | EVERY_KEY)) {
-    resp_raw(&c->out, k->args, k->n);
+    resp_raw(&c->output.buf, k->args, k->n);
     return;
   }
   const uint8_t *end = k->args + k->n, *from = memchr(k->args, '$', k->n), *to = from;
   for (int line = 0; line < 2; line++) to = (const uint8_t *)memchr(to, '\n', (size_t)(end - to)) + 1;
-  resp_array(&c->out, 1);
-  resp_raw(&c->out, from, (size_t)(to - from));
+  resp_array(&c->output.buf, 1);
+  resp_raw(&c->output.buf, from, (size_t)(to - from));
 }
 
 static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
@@ -372,21 +381,21 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   size_t n = most < 0 || most > s->slow_count ? s->slow_count : (size_t)most, bytes = 0;
   const struct slow_command *to = s->newest;
   for (size_t i = 0; i < n; i++, to = to->older) bytes += to->n + 2 * SLOW_BYTES;
-  const int rc = memory_room(c, &c->out, bytes);
+  const int rc = memory_room(c, &c->output.buf, bytes);
   if (rc) {
     pthread_mutex_unlock(&s->mu);
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     return HANDLED;
   }
-  resp_array(&c->out, n);
+  resp_array(&c->output.buf, n);
   for (const struct slow_command *k = s->newest; n; k = k->older, n--) {
-    resp_array(&c->out, 6);
-    resp_int(&c->out, (long long)k->id);
-    resp_int(&c->out, (long long)k->wall_s);
-    resp_int(&c->out, (long long)k->us);
+    resp_array(&c->output.buf, 6);
+    resp_int(&c->output.buf, (long long)k->id);
+    resp_int(&c->output.buf, (long long)k->wall_s);
+    resp_int(&c->output.buf, (long long)k->us);
     say_arguments(c, k);
-    resp_bulk_str(&c->out, k->peer);
-    resp_bulk_str(&c->out, k->name);
+    resp_bulk_str(&c->output.buf, k->peer);
+    resp_bulk_str(&c->output.buf, k->name);
   }
   pthread_mutex_unlock(&s->mu);
   return HANDLED;
@@ -395,7 +404,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
 static enum handled slowlog_len(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   pthread_mutex_lock(&c->s->stats.mu);
-  resp_int(&c->out, c->s->stats.slow_count);
+  resp_int(&c->output.buf, c->s->stats.slow_count);
   pthread_mutex_unlock(&c->s->stats.mu);
   return HANDLED;
 }
@@ -418,19 +427,19 @@ static const struct subcommands slowlog_subcommands = {slowlog_subs, sizeof slow
 
 static enum handled latency_none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_array(&c->out, 0);
+  resp_array(&c->output.buf, 0);
   return HANDLED;
 }
 
 static enum handled latency_histogram(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_map(&c->out, c->proto, 0);
+  resp_map(&c->output.buf, c->proto, 0);
   return HANDLED;
 }
 
 static enum handled latency_reset(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, 0);
+  resp_int(&c->output.buf, 0);
   return HANDLED;
 }
 
@@ -445,7 +454,7 @@ static enum handled latency_doctor(struct conn *c, const struct cmd *cmd) {
       "No latency samples are taken here. SLOWLOG GET has the slow commands, INFO commandstats the time "
       "that each command takes, /metrics the rest.\n";
   (void)cmd;
-  resp_text(&c->out, c->proto, text, sizeof text - 1);
+  resp_text(&c->output.buf, c->proto, text, sizeof text - 1);
   return HANDLED;
 }
 

@@ -15,10 +15,16 @@
  *
  *   work_start (loop) -> queue -> run (worker) -> its loop's done list -> uv_async -> work_completed (loop) -> after
  */
+#include "replication/server/resp/work.h"
+
 #include <stdlib.h>
 
 #include "engine/commit/write_user.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -144,8 +150,8 @@ void work_await(struct conn *c, struct work *w) {
   w->e = c->s->e;
   w->user = access_user_id(c);
   c->refs++;
-  c->answers_later = true;
-  c->work = w;
+  c->current.answers_later = true;
+  c->blocking.work = w;
   set_block(c, BLOCK_WORK);
   c->l->work_under_way++;
 }
@@ -166,7 +172,7 @@ static void submit(struct work_pool *p, struct work *w) {
 
 void work_start(struct conn *c, struct work *w) {
   w->l = c->l;
-  if (w->waits && c->eof) atomic_store(&w->cancel, true);
+  if (w->waits && c->input.eof) atomic_store(&w->cancel, true);
   work_await(c, w);
   submit(c->s->pool, w);
 }
@@ -196,10 +202,10 @@ void work_completed(struct resp_loop *l) {
       conn_unref(c);
       continue;
     }
-    c->work = NULL;
+    c->blocking.work = NULL;
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
     w->after(w);
-    if (c->spec->flags & CMD_READ) access_has_read(c);
+    if (c->current.spec->flags & CMD_READ) access_has_read(c);
     stats_work_ends(c, errors);
     conn_said(c);
     conn_dirty(c);

@@ -3,13 +3,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/internal.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/users/user_record.h"
+#include "replication/util/audit.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"

@@ -3,9 +3,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/auth.h"
 #include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "replication/server/users/acl_rules.h"
 #include "replication/server/users/user_update.h"
 #include "wal/base/status.h"
@@ -43,11 +49,11 @@ static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t 
 
 /* Takes over a reply that was made by itself. */
 static enum handled answer(struct conn *c, struct listed *all, struct buf *reply, int rc) {
-  if (rc == DW_OK) rc = memory_room(c, &c->out, reply->len);
+  if (rc == DW_OK) rc = memory_room(c, &c->output.buf, reply->len);
   if (rc)
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   else
-    resp_raw(&c->out, reply->data, reply->len);
+    resp_raw(&c->output.buf, reply->data, reply->len);
   buf_free(reply);
   table_release(all->table);
   return HANDLED;
@@ -55,7 +61,7 @@ static enum handled answer(struct conn *c, struct listed *all, struct buf *reply
 
 static enum handled acl_whoami(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_bulk_str(&c->out, c->access.login.user ? login_name(&c->access.login) : USER_DEFAULT);
+  resp_bulk_str(&c->output.buf, c->access.login.user ? login_name(&c->access.login) : USER_DEFAULT);
   return HANDLED;
 }
 
@@ -114,9 +120,9 @@ static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
   if (access_has_users(c))
     conn_error(c, "ERR refusals are not kept here, but in audit.log of the data directory");
   else if (cmd->argc == 3 && cmd_is(cmd, 2, "RESET"))
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   else
-    resp_array(&c->out, 0);
+    resp_array(&c->output.buf, 0);
   return HANDLED;
 }
 
@@ -144,8 +150,8 @@ static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
   else if (!known)
     conn_error(c, "ERR Unknown category '%.*s'", (int)(cmd->argl[2] < 128 ? cmd->argl[2] : 128),
                (const char *)cmd->argv[2]);
-  else if (resp_array(&c->out, count) == DW_OK && names.len)
-    resp_raw(&c->out, names.data, names.len);
+  else if (resp_array(&c->output.buf, count) == DW_OK && names.len)
+    resp_raw(&c->output.buf, names.data, names.len);
   buf_free(&names);
   return HANDLED;
 }
@@ -192,11 +198,11 @@ static void changing_after(struct work *w) {
   record_change(k);
   if (k->change.lsn) w->c->last_lsn = k->change.lsn;
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, k->change.lsn, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, k->change.lsn, k->error);
   else if (k->deletes)
-    resp_int(&w->c->out, (long long)k->change.deleted);
+    resp_int(&w->c->output.buf, (long long)k->change.deleted);
   else
-    resp_simple(&w->c->out, "OK");
+    resp_simple(&w->c->output.buf, "OK");
   for (size_t i = 0; i < k->change.count; i++) explicit_bzero((void *)(uintptr_t)k->change.word[i], k->change.bytes[i]);
   buf_free(&k->change.told);
   job_free(k->job);
@@ -205,12 +211,12 @@ static void changing_after(struct work *w) {
 
 /* False: it was answered. */
 static bool may_change(struct conn *c, const struct cmd *cmd) {
-  if (c->multi)
+  if (c->txn.open)
     conn_error(c, "ERR users can't be changed inside MULTI");
   else if (!c->s->opt.users)
     conn_error(c, "ERR this server keeps no users");
   else if (server_role(c->s) == DW_FOLLOWER)
-    reply_rc(c, &c->out, DW_READ_ONLY, 0, "");
+    reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
   else if (cmd_bytes(cmd) > CHANGE_BYTES_MAX || cmd->argc - 2 > CHANGE_WORDS_MAX)
     conn_error(c, "ERR a change of users has %u words and %u bytes at most", CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);
   else

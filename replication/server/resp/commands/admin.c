@@ -6,7 +6,10 @@
 #include <string.h>
 
 #include "engine/core/engine.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 struct role_work {
@@ -36,7 +39,7 @@ static void role_after(struct work *w) {
   } else if (k->rc == DW_NOT_ENOUGH_FOLLOWERS) { /* to promise, not to write */
     conn_error(w->c, "NOREPLICAS %s", k->error);
   } else if (k->rc) {
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   } else if (k->promote) {
     dw_status *s = malloc(sizeof *s);
     char text[100] = "OK";
@@ -44,9 +47,9 @@ static void role_after(struct work *w) {
       snprintf(text, sizeof text, "OK epoch=%llu lsn=%llu ms=%llu", (unsigned long long)s->epoch,
                (unsigned long long)s->written_lsn, (unsigned long long)(k->took_ns / 1000000));
     free(s);
-    resp_simple(&w->c->out, text);
+    resp_simple(&w->c->output.buf, text);
   } else {
-    resp_simple(&w->c->out, "OK");
+    resp_simple(&w->c->output.buf, "OK");
   }
   free(k);
 }
@@ -134,10 +137,10 @@ static enum handled cmd_dw_forget(struct conn *c, const struct cmd *cmd) {
   }
   int rc = dw_forget(c->s->e, node_id);
   if (rc == DW_OK) {
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   } else {
     dw_error_copy(why, sizeof why);
-    reply_rc(c, &c->out, rc, 0, why);
+    reply_rc(c, &c->output.buf, rc, 0, why);
   }
   return HANDLED;
 }
@@ -164,9 +167,9 @@ static void upgrade_after(struct work *w) {
   char text[80];
   snprintf(text, sizeof text, "OK format=%u lsn=%llu", engine_format(w->e), (unsigned long long)k->lsn);
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, k->lsn, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, k->lsn, k->error);
   else
-    resp_simple(&w->c->out, text);
+    resp_simple(&w->c->output.buf, text);
   free(k);
 }
 
@@ -179,7 +182,7 @@ static enum handled cmd_dw_upgrade(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc == 1) {
     char text[60];
     snprintf(text, sizeof text, "format=%u reads=%u", engine_format(c->s->e), engine_reads(c->s->e));
-    resp_simple(&c->out, text);
+    resp_simple(&c->output.buf, text);
     return HANDLED;
   }
   struct upgrade_work *k = calloc(1, sizeof *k);
@@ -231,11 +234,11 @@ static bool diverged_run(struct work *w) {
 static void diverged_after(struct work *w) {
   struct diverged_work *k = (struct diverged_work *)w;
   if (k->rc) {
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   } else {
-    resp_array(&w->c->out, k->count);
+    resp_array(&w->c->output.buf, k->count);
     const char *line = (const char *)k->lines.data;
-    for (uint32_t i = 0; i < k->count; i++, line += strlen(line) + 1) resp_bulk_str(&w->c->out, line);
+    for (uint32_t i = 0; i < k->count; i++, line += strlen(line) + 1) resp_bulk_str(&w->c->output.buf, line);
   }
   buf_free(&k->lines);
   free(k);

@@ -4,7 +4,9 @@
 
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_line.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/work.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
 
@@ -38,9 +40,9 @@ static bool run(struct work *w) {
 static void after(struct work *w) {
   struct page *k = (struct page *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   else
-    resp_bulk(&w->c->out, k->text.data, k->text.len);
+    resp_bulk(&w->c->output.buf, k->text.data, k->text.len);
   buf_free(&k->rows);
   buf_free(&k->text);
   free(k);

@@ -3,12 +3,18 @@
  * `dabbawal backup` fetches a checkpoint through the port and puts it into the archive itself: no client names a path
  * or a URL to the node, and the node needs no right to the archive. A connection holds one checkpoint, until it ends.
  */
+#include "replication/server/resp/commands/backup.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/archive/bucket/bucket.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 
 enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };
 
@@ -51,13 +57,13 @@ static void backup_after(struct work *w) {
   struct conn *c = w->c;
   c->backup = k->copy;
   if (k->rc)
-    reply_rc(c, &c->out, k->rc, k->lsn, k->error);
+    reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
   else if (k->step == STEP_BEGIN)
-    resp_bulk(&c->out, base_copy_manifest(k->copy)->data, base_copy_manifest(k->copy)->len);
+    resp_bulk(&c->output.buf, base_copy_manifest(k->copy)->data, base_copy_manifest(k->copy)->len);
   else if (k->step == STEP_READ)
-    resp_bulk(&c->out, k->bytes.data, k->bytes.len);
+    resp_bulk(&c->output.buf, k->bytes.data, k->bytes.len);
   else
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   buf_free(&k->bytes);
   free(k);
 }
@@ -93,7 +99,7 @@ static void reply_where(struct conn *c) {
   memcpy(bytes, cluster.b, sizeof cluster.b);
   wal_pos_put((uint8_t *)bytes + sizeof cluster.b, &pos);
   snprintf(bytes + url_at, sizeof bytes - url_at, "%s", url ? url : "");
-  resp_bulk(&c->out, bytes, url_at + strlen(bytes + url_at) + 1);
+  resp_bulk(&c->output.buf, bytes, url_at + strlen(bytes + url_at) + 1);
 }
 
 static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {

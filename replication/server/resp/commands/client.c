@@ -2,8 +2,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/clients.h"
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/commands/session.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/util/address.h"
 
 /* ---- how a connection is told ------------------------------------------------------------------------ */
@@ -127,7 +134,7 @@ static enum handled client_info(struct conn *c, const struct cmd *cmd) {
   struct user_table *users = users_now(c);
   client_line(c, users, &line);
   table_release(users);
-  resp_text(&c->out, c->proto, line.data, line.len);
+  resp_text(&c->output.buf, c->proto, line.data, line.len);
   buf_free(&line);
   return HANDLED;
 }
@@ -171,11 +178,11 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
   pthread_mutex_unlock(&c->s->clients.mu);
   table_release(f.users);
   free(f.ids);
-  const int rc = memory_room(c, &c->out, all.len);
+  const int rc = memory_room(c, &c->output.buf, all.len);
   if (rc)
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   else
-    resp_text(&c->out, c->proto, all.data, all.len);
+    resp_text(&c->output.buf, c->proto, all.data, all.len);
   buf_free(&all);
   return HANDLED;
 }
@@ -242,9 +249,9 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   pthread_mutex_unlock(&c->s->clients.mu);
   table_release(f.users);
   if (cmd->argc > 3)
-    resp_int(&c->out, killed);
+    resp_int(&c->output.buf, killed);
   else if (killed)
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   else
     conn_error(c, "ERR No such client");
   return HANDLED;
@@ -259,9 +266,9 @@ static enum handled client_setname(struct conn *c, const struct cmd *cmd) {
 static enum handled client_getname(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   if (c->name)
-    resp_bulk_str(&c->out, c->name);
+    resp_bulk_str(&c->output.buf, c->name);
   else
-    resp_nil(&c->out, c->proto);
+    resp_nil(&c->output.buf, c->proto);
   return HANDLED;
 }
 
@@ -274,7 +281,7 @@ static enum handled client_setinfo(struct conn *c, const struct cmd *cmd) {
 
 static enum handled client_id(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, (long long)c->id);
+  resp_int(&c->output.buf, (long long)c->id);
   return HANDLED;
 }
 
@@ -286,20 +293,20 @@ static enum handled client_on_off(struct conn *c, const struct cmd *cmd) {
 
 static enum handled client_getredir(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, -1);
+  resp_int(&c->output.buf, -1);
   return HANDLED;
 }
 
 static enum handled client_trackinginfo(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_map(&c->out, c->proto, 3);
-  resp_bulk_str(&c->out, "flags");
-  resp_set(&c->out, c->proto, 1);
-  resp_bulk_str(&c->out, "off");
-  resp_bulk_str(&c->out, "redirect");
-  resp_int(&c->out, -1);
-  resp_bulk_str(&c->out, "prefixes");
-  resp_array(&c->out, 0);
+  resp_map(&c->output.buf, c->proto, 3);
+  resp_bulk_str(&c->output.buf, "flags");
+  resp_set(&c->output.buf, c->proto, 1);
+  resp_bulk_str(&c->output.buf, "off");
+  resp_bulk_str(&c->output.buf, "redirect");
+  resp_int(&c->output.buf, -1);
+  resp_bulk_str(&c->output.buf, "prefixes");
+  resp_array(&c->output.buf, 0);
   return HANDLED;
 }
 

@@ -1,11 +1,18 @@
 /* CONFIG: settings that tools ask for before they begin, and the daemon's own (config_live.h), of which DW.CONFIG tells
  * more. MODULE, which has as little to tell. */
+#include "replication/server/resp/commands/config.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
 #include "replication/server/config/config_live.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 #define SLOW_MOST_LIMIT 10000
@@ -84,8 +91,8 @@ static enum handled config_get(struct conn *c, const struct cmd *cmd) {
     resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current(c->s, name, text));
   }
   if (c->s->opt.running) hits += get_own(c->s->opt.running, cmd, &found);
-  resp_map(&c->out, c->proto, hits);
-  resp_raw(&c->out, found.data, found.len);
+  resp_map(&c->output.buf, c->proto, hits);
+  resp_raw(&c->output.buf, found.data, found.len);
   buf_free(&found);
   return HANDLED;
 }
@@ -178,7 +185,7 @@ static enum handled dw_config_show(struct conn *c, const struct cmd *cmd) {
   if (!is_daemon(c)) return HANDLED;
   char *json = running_json(c->s->opt.running);
   if (json)
-    resp_bulk_str(&c->out, json);
+    resp_bulk_str(&c->output.buf, json);
   else
     conn_error(c, "OOM no memory");
   free(json);
@@ -223,7 +230,7 @@ static void reload_after(struct work *w) {
   if (k->rc)
     conn_error(w->c, "ERR %s", k->why.text);
   else
-    resp_simple(&w->c->out, k->said);
+    resp_simple(&w->c->output.buf, k->said);
   free(k);
 }
 
@@ -258,7 +265,7 @@ static const struct subcommands dw_config_subcommands = {dw_config_subs,
 
 static enum handled none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_array(&c->out, 0);
+  resp_array(&c->output.buf, 0);
   return HANDLED;
 }
 

@@ -1,7 +1,9 @@
 /* Databases as a whole: SELECT FLUSHDB FLUSHALL. Each is a namespace of the one log and store (database_ns), and to
  * empty one is a single operation there, however many keys it has. */
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
 
 static enum handled cmd_select(struct conn *c, const struct cmd *cmd) {
   const char *error = cmd_database(cmd, 1, &c->db);

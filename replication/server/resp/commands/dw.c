@@ -1,11 +1,20 @@
 /* Our own commands: DW.LSN DW.READ DW.MODE DW.STATUS DW.CHECKSUM DW.BOOKED DW.WAIT; and Redis' WAIT. */
+#include "replication/server/resp/commands/dw.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/engine.h"
 #include "engine/txn/reservations.h"
 #include "replication/failover/status.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "replication/server/status/clients_json.h"
 #include "replication/server/status/data_checksum.h"
 #include "replication/server/status/findings.h"
@@ -16,10 +25,10 @@
 
 static enum handled cmd_dw_lsn(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (c->inflight)
+  if (c->queue.count)
     ordered_lsn(c);
   else
-    resp_int(&c->out, (long long)c->last_lsn);
+    resp_int(&c->output.buf, (long long)c->last_lsn);
   return HANDLED;
 }
 
@@ -67,7 +76,7 @@ static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   c->read = ro;
-  resp_simple(&c->out, "OK");
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
@@ -109,7 +118,7 @@ static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   c->write = wo;
-  resp_simple(&c->out, "OK");
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
@@ -137,7 +146,7 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
   }
   if (json) json = findings_json_join(json, &n);
   if (json)
-    resp_bulk(&c->out, json, n);
+    resp_bulk(&c->output.buf, json, n);
   else
     conn_error(c, "OOM no memory for the status");
   free(json);
@@ -167,14 +176,14 @@ static bool checksum_run(struct work *w) {
 static void checksum_after(struct work *w) {
   struct checksum_work *k = (struct checksum_work *)w;
   if (k->rc) {
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   } else {
     char hex[33];
     hash128_hex(&k->hash, hex);
-    resp_array(&w->c->out, 3);
-    resp_int(&w->c->out, (long long)k->records);
-    resp_int(&w->c->out, (long long)k->lsn);
-    resp_bulk_str(&w->c->out, hex);
+    resp_array(&w->c->output.buf, 3);
+    resp_int(&w->c->output.buf, (long long)k->records);
+    resp_int(&w->c->output.buf, (long long)k->lsn);
+    resp_bulk_str(&w->c->output.buf, hex);
   }
   free(k);
 }
@@ -209,13 +218,13 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
   }
   const int rc = (cmd->argc == 3 ? reservation_confirmed : engine_token_look)(c->s->e, &token, &lsn);
   if (rc == DW_OK)
-    resp_int(&c->out, (long long)lsn);
+    resp_int(&c->output.buf, (long long)lsn);
   else if (rc == DW_NOT_FOUND)
-    resp_nil(&c->out, c->proto);
+    resp_nil(&c->output.buf, c->proto);
   else if (rc == DW_CONFLICT)
-    resp_simple(&c->out, "it was given up there");
+    resp_simple(&c->output.buf, "it was given up there");
   else if (rc == DW_STALE)
-    resp_simple(&c->out, "its token is too old for anybody to know whether it is there");
+    resp_simple(&c->output.buf, "its token is too old for anybody to know whether it is there");
   else
     conn_error(c, "ERR %s", dw_last_error());
   return HANDLED;
@@ -248,10 +257,10 @@ static bool wait_run(struct work *w) {
 static void wait_after(struct work *w) {
   struct wait_work *k = (struct wait_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, k->rc == DW_TIMEOUT || k->rc == DW_CLOSED || k->rc == DW_FENCED ? k->lsn : 0,
-             k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc,
+             k->rc == DW_TIMEOUT || k->rc == DW_CLOSED || k->rc == DW_FENCED ? k->lsn : 0, k->error);
   else
-    resp_simple(&w->c->out, "OK");
+    resp_simple(&w->c->output.buf, "OK");
   free(k);
 }
 
@@ -302,8 +311,8 @@ bool wait_check(struct conn *c, const dw_status *st, uint64_t now_ns) {
     conn_error(c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
     return true;
   }
-  if (n < (long long)c->wait_replicas && now_ns < c->deadline_ns && !conn_ended(c)) return false;
-  resp_int(&c->out, n);
+  if (n < (long long)c->blocking.wait_replicas && now_ns < c->blocking.deadline_ns && !conn_ended(c)) return false;
+  resp_int(&c->output.buf, n);
   return true;
 }
 
@@ -324,9 +333,9 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR timeout is negative");
   } else {
     dw_status *st = malloc(sizeof *st);
-    c->wait_replicas = replicas < 0 ? 0 : replicas > DW_MAX_ACKS ? DW_MAX_ACKS + 1 : (uint32_t)replicas;
+    c->blocking.wait_replicas = replicas < 0 ? 0 : replicas > DW_MAX_ACKS ? DW_MAX_ACKS + 1 : (uint32_t)replicas;
     uint64_t now = server_now_ns();
-    c->deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
+    c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
     if (!st || dw_status_get(c->s->e, st))
       conn_error(c, "OOM no memory for the status");
     else if (!wait_check(c, st, now))

@@ -4,8 +4,10 @@
  * is the engine's time where the key is looked at, never this machine's clock. */
 #include "replication/server/resp/commands/expire.h"
 
+#include "engine/core/engine.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/exec/write.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 

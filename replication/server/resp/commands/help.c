@@ -5,13 +5,15 @@
 
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/internal.h"
-#include "replication/server/resp/key_specs.h"
+#include "replication/server/resp/commands/session.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/commands/key_specs.h"
 #include "replication/server/resp/protocol/glob.h"
 
 enum handled reply_ok(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_simple(&c->out, "OK");
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
@@ -26,13 +28,13 @@ static void upper(char *out, size_t cap, const char *word) {
 static void help_line(struct conn *c, const char *fmt, const char *a, const char *b) {
   char line[300];
   snprintf(line, sizeof line, fmt, a, b);
-  resp_simple(&c->out, line);
+  resp_simple(&c->output.buf, line);
 }
 
 static void help(struct conn *c, const struct cmd_spec *spec) {
   char word[32];
   upper(word, sizeof word, spec->name);
-  resp_array(&c->out, 3 + 2 * spec->subs->count);
+  resp_array(&c->output.buf, 3 + 2 * spec->subs->count);
   help_line(c, "%s <subcommand> [<arg> [value] [opt] ...]. Subcommands are:%s", word, "");
   for (size_t i = 0; i < spec->subs->count; i++) {
     const struct subcommand *sub = &spec->subs->at[i];
@@ -70,10 +72,10 @@ static void describe_categories(struct conn *c, const struct acl_command *entry)
   char name[32];
   size_t count = 0;
   for (size_t i = 0; catalog_category(i); i++) count += catalog_in_category(entry, i);
-  resp_set(&c->out, c->proto, count);
+  resp_set(&c->output.buf, c->proto, count);
   for (size_t i = 0; catalog_category(i); i++) {
     snprintf(name, sizeof name, "@%s", catalog_category(i));
-    if (catalog_in_category(entry, i)) resp_simple(&c->out, name);
+    if (catalog_in_category(entry, i)) resp_simple(&c->output.buf, name);
   }
 }
 
@@ -81,7 +83,7 @@ static void describe_categories(struct conn *c, const struct acl_command *entry)
 static void describe(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
   const struct acl_command *entry = catalog_entry(s, sub);
   const unsigned flags = sub ? (sub->key ? CMD_READ : 0) : s->flags & CMD_NO_MULTI ? s->flags & CMD_WRITE : s->flags;
-  struct buf *out = &c->out;
+  struct buf *out = &c->output.buf;
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);
   resp_int(out, sub ? sub->arity : s->arity);
@@ -98,12 +100,12 @@ static void describe(struct conn *c, const struct cmd_spec *s, const struct subc
 
 static void describe_subcommand(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
   describe(c, s, sub);
-  resp_array(&c->out, 0);
+  resp_array(&c->output.buf, 0);
 }
 
 static void describe_command(struct conn *c, const struct cmd_spec *s) {
   describe(c, s, NULL);
-  resp_array(&c->out, s->subs ? s->subs->count : 0);
+  resp_array(&c->output.buf, s->subs ? s->subs->count : 0);
   for (size_t i = 0; s->subs && i < s->subs->count; i++) describe_subcommand(c, s, &s->subs->at[i]);
 }
 
@@ -119,7 +121,7 @@ static const struct cmd_spec *find_name(const uint8_t *name, size_t n, const str
 }
 
 static enum handled command_all(struct conn *c) {
-  resp_array(&c->out, resp_command_count());
+  resp_array(&c->output.buf, resp_command_count());
   for (size_t i = 0; i < resp_command_count(); i++) describe_command(c, resp_command(i));
   return HANDLED;
 }
@@ -134,7 +136,7 @@ static bool too_many_names(struct conn *c, const struct cmd *cmd) {
 static enum handled command_info(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc == 2) return command_all(c);
   if (too_many_names(c, cmd)) return HANDLED;
-  resp_array(&c->out, cmd->argc - 2);
+  resp_array(&c->output.buf, cmd->argc - 2);
   for (size_t i = 2; i < cmd->argc; i++) {
     const struct subcommand *sub;
     const struct cmd_spec *s = find_name(cmd->argv[i], cmd->argl[i], &sub);
@@ -143,14 +145,14 @@ static enum handled command_info(struct conn *c, const struct cmd *cmd) {
     else if (s)
       describe_command(c, s);
     else
-      resp_nil(&c->out, c->proto);
+      resp_nil(&c->output.buf, c->proto);
   }
   return HANDLED;
 }
 
 static enum handled command_count(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, (long long)resp_command_count());
+  resp_int(&c->output.buf, (long long)resp_command_count());
   return HANDLED;
 }
 
@@ -177,8 +179,8 @@ static enum handled command_list(struct conn *c, const struct cmd *cmd) {
     resp_bulk_str(&names, entry->name);
     n++;
   }
-  resp_array(&c->out, n);
-  resp_raw(&c->out, names.data, names.len);
+  resp_array(&c->output.buf, n);
+  resp_raw(&c->output.buf, names.data, names.len);
   buf_free(&names);
   return HANDLED;
 }
@@ -203,34 +205,34 @@ static void document_arguments(struct conn *c, const char *args) {
   size_t n, count = 0;
   bool optional;
   for (const char *at = args; (at = next_argument(at, &text, &n, &optional));) count++;
-  resp_array(&c->out, count);
+  resp_array(&c->output.buf, count);
   for (const char *at = args; (at = next_argument(at, &text, &n, &optional));) {
-    resp_map(&c->out, c->proto, optional ? 4 : 3);
-    resp_bulk_str(&c->out, "name");
-    resp_bulk(&c->out, text, n);
-    resp_bulk_str(&c->out, "type");
-    resp_bulk_str(&c->out, "string");
-    resp_bulk_str(&c->out, "display_text");
-    resp_bulk(&c->out, text, n);
+    resp_map(&c->output.buf, c->proto, optional ? 4 : 3);
+    resp_bulk_str(&c->output.buf, "name");
+    resp_bulk(&c->output.buf, text, n);
+    resp_bulk_str(&c->output.buf, "type");
+    resp_bulk_str(&c->output.buf, "string");
+    resp_bulk_str(&c->output.buf, "display_text");
+    resp_bulk(&c->output.buf, text, n);
     if (!optional) continue;
-    resp_bulk_str(&c->out, "flags");
-    resp_array(&c->out, 1);
-    resp_simple(&c->out, "optional");
+    resp_bulk_str(&c->output.buf, "flags");
+    resp_array(&c->output.buf, 1);
+    resp_simple(&c->output.buf, "optional");
   }
 }
 
 static void document(struct conn *c, const char *name, const char *group, const char *args, const char *summary,
                      size_t more) {
-  resp_bulk_str(&c->out, name);
-  resp_map(&c->out, c->proto, (*args ? 4u : 3u) + more);
-  resp_bulk_str(&c->out, "summary");
-  resp_bulk_str(&c->out, summary);
-  resp_bulk_str(&c->out, "since");
-  resp_bulk_str(&c->out, "0.1.0"); /* the command table does not record when a command was added */
-  resp_bulk_str(&c->out, "group");
-  resp_bulk_str(&c->out, group);
+  resp_bulk_str(&c->output.buf, name);
+  resp_map(&c->output.buf, c->proto, (*args ? 4u : 3u) + more);
+  resp_bulk_str(&c->output.buf, "summary");
+  resp_bulk_str(&c->output.buf, summary);
+  resp_bulk_str(&c->output.buf, "since");
+  resp_bulk_str(&c->output.buf, "0.1.0"); /* the command table does not record when a command was added */
+  resp_bulk_str(&c->output.buf, "group");
+  resp_bulk_str(&c->output.buf, group);
   if (!*args) return;
-  resp_bulk_str(&c->out, "arguments");
+  resp_bulk_str(&c->output.buf, "arguments");
   document_arguments(c, args);
 }
 
@@ -238,8 +240,8 @@ static void document_command(struct conn *c, const struct cmd_spec *s) {
   char name[64];
   document(c, s->name, s->group, s->subs ? "" : s->args, s->summary, s->subs != NULL);
   if (!s->subs) return;
-  resp_bulk_str(&c->out, "subcommands");
-  resp_map(&c->out, c->proto, s->subs->count);
+  resp_bulk_str(&c->output.buf, "subcommands");
+  resp_map(&c->output.buf, c->proto, s->subs->count);
   for (size_t i = 0; i < s->subs->count; i++) {
     const struct subcommand *sub = &s->subs->at[i];
     snprintf(name, sizeof name, "%s|%s", s->name, sub->name);
@@ -251,7 +253,7 @@ static enum handled command_docs(struct conn *c, const struct cmd *cmd) {
   size_t known = 0;
   if (too_many_names(c, cmd)) return HANDLED;
   for (size_t i = 2; i < cmd->argc; i++) known += resp_find(cmd->argv[i], cmd->argl[i]) != NULL;
-  resp_map(&c->out, c->proto, cmd->argc == 2 ? resp_command_count() : known);
+  resp_map(&c->output.buf, c->proto, cmd->argc == 2 ? resp_command_count() : known);
   for (size_t i = 0; cmd->argc == 2 && i < resp_command_count(); i++) document_command(c, resp_command(i));
   for (size_t i = 2; i < cmd->argc; i++) {
     const struct cmd_spec *s = resp_find(cmd->argv[i], cmd->argl[i]);
@@ -274,11 +276,11 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
   } else if (!(keys = command_keys(&inner, s, subcommand_of(&inner, s))).first) {
     conn_error(c, "ERR The command has no key arguments");
   } else if (may_repeat(c, &inner, 0)) {
-    resp_array(&c->out, (keys.end - 1 + keys.step - keys.first) / keys.step);
+    resp_array(&c->output.buf, (keys.end - 1 + keys.step - keys.first) / keys.step);
     for (size_t i = keys.first; i < keys.end; i += keys.step) {
-      if (flags) resp_array(&c->out, 2);
-      resp_bulk(&c->out, inner.argv[i], inner.argl[i]);
-      if (flags) key_flags_reply(&c->out, c->proto, s, &inner, i);
+      if (flags) resp_array(&c->output.buf, 2);
+      resp_bulk(&c->output.buf, inner.argv[i], inner.argl[i]);
+      if (flags) key_flags_reply(&c->output.buf, c->proto, s, &inner, i);
     }
   }
   return HANDLED;

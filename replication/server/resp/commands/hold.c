@@ -3,7 +3,9 @@
 #include <string.h>
 
 #include "replication/health/delay_status.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/work.h"
 #include "replication/util/values.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
@@ -33,7 +35,7 @@ static void hold_after(struct work *w) {
   if (k->rc)
     conn_error(w->c, "%s %s", k->rc == DW_STALE ? "STALE" : "ERR", k->why.text);
   else
-    resp_simple(&w->c->out, text);
+    resp_simple(&w->c->output.buf, text);
   free(k);
 }
 

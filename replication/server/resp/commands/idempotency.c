@@ -6,7 +6,11 @@
 #include <stdlib.h>
 
 #include "engine/txn/reservations.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 enum ask { OUTCOME, RESERVE, CONFIRM, CANCEL };
@@ -70,7 +74,7 @@ static bool run(struct work *w) {
 
 static void after(struct work *w) {
   struct asking *k = (struct asking *)w;
-  struct buf *out = &w->c->out;
+  struct buf *out = &w->c->output.buf;
   if (k->lsn) w->c->last_lsn = k->lsn;
   if (k->forbidden)
     access_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");

@@ -1,4 +1,6 @@
 /* INFO and ROLE: what monitoring asks a Redis, in Redis' field names; what Redis has no name for begins with dw_. */
+#include "replication/server/resp/commands/info.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +10,14 @@
 
 #include "engine/core/engine.h"
 #include "engine/read/key_count.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/clients.h"
+#include "replication/server/resp/commands/config.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
 #include "replication/util/text.h"
 
 static void add(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -301,29 +310,29 @@ static enum handled cmd_info(struct conn *c, const struct cmd *cmd) {
     if (b.len) add(&b, "\r\n");
     sections[i].fn(c, &b, s);
   }
-  resp_text(&c->out, c->proto, b.data, b.len);
+  resp_text(&c->output.buf, c->proto, b.data, b.len);
   buf_free(&b);
   free(s);
   return HANDLED;
 }
 
 static void role_master(struct conn *c, const dw_status *s) {
-  resp_array(&c->out, 3);
-  resp_bulk_str(&c->out, "master");
-  resp_int(&c->out, (long long)s->written_lsn);
-  resp_array(&c->out, count_connected(s));
+  resp_array(&c->output.buf, 3);
+  resp_bulk_str(&c->output.buf, "master");
+  resp_int(&c->output.buf, (long long)s->written_lsn);
+  resp_array(&c->output.buf, count_connected(s));
   for (uint32_t i = 0; i < s->follower_count; i++) {
     const dw_follower_status *f = &s->followers[i];
     char host[DW_ADDRESS_BYTES], number[24];
     int port;
     if (!connected(f)) continue;
     follower_at(c, s, f, host, &port);
-    resp_array(&c->out, 3);
-    resp_bulk_str(&c->out, host);
+    resp_array(&c->output.buf, 3);
+    resp_bulk_str(&c->output.buf, host);
     snprintf(number, sizeof number, "%d", port);
-    resp_bulk_str(&c->out, number);
+    resp_bulk_str(&c->output.buf, number);
     snprintf(number, sizeof number, "%llu", (unsigned long long)f->applied_lsn);
-    resp_bulk_str(&c->out, number);
+    resp_bulk_str(&c->output.buf, number);
   }
 }
 
@@ -336,12 +345,12 @@ static void role_slave(struct conn *c, const dw_status *s) {
                       : s->primary_state == DW_PEER_BOOTSTRAPPING                                        ? "sync"
                       : s->primary_state == DW_PEER_CONNECTING                                           ? "connecting"
                                                                                                          : "connect";
-  resp_array(&c->out, 5);
-  resp_bulk_str(&c->out, "slave");
-  resp_bulk_str(&c->out, host);
-  resp_int(&c->out, port);
-  resp_bulk_str(&c->out, state);
-  resp_int(&c->out, (long long)s->applied_lsn);
+  resp_array(&c->output.buf, 5);
+  resp_bulk_str(&c->output.buf, "slave");
+  resp_bulk_str(&c->output.buf, host);
+  resp_int(&c->output.buf, port);
+  resp_bulk_str(&c->output.buf, state);
+  resp_int(&c->output.buf, (long long)s->applied_lsn);
 }
 
 static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {

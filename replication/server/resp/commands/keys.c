@@ -1,7 +1,7 @@
 /* Commands about keys, whatever their values are: DEL EXISTS TOUCH TYPE RENAME COPY MOVE. */
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
 #include "wal/base/status.h"
 
 /* A key that is named twice counts once when it is deleted, twice when it is only looked at. */

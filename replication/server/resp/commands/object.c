@@ -5,9 +5,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "replication/server/resp/commands/info.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/role.h"
 #include "wal/base/status.h"
 
 /* ---- OBJECT ---------------------------------------------------------------------------------------- */
@@ -61,7 +64,7 @@ static enum handled memory_doctor(struct conn *c, const struct cmd *cmd) {
       "Data is on disk; memory holds caches, recent writes and what connections have under way. `dabbawal "
       "status` and /metrics say how this node does.\n";
   (void)cmd;
-  resp_text(&c->out, c->proto, text, sizeof text - 1);
+  resp_text(&c->output.buf, c->proto, text, sizeof text - 1);
   return HANDLED;
 }
 
@@ -74,7 +77,7 @@ static enum handled memory_purge(struct conn *c, const struct cmd *cmd) {
 static enum handled memory_malloc_stats(struct conn *c, const struct cmd *cmd) {
   static const char text[] = "Stats not supported for the current allocator";
   (void)cmd;
-  resp_text(&c->out, c->proto, text, sizeof text - 1);
+  resp_text(&c->output.buf, c->proto, text, sizeof text - 1);
   return HANDLED;
 }
 
@@ -95,10 +98,10 @@ static enum handled memory_stats(struct conn *c, const struct cmd *cmd) {
               {"overhead.total", all},
               {"keys.count", keys},
               {"keys.bytes-per-key", keys ? all / keys : 0}};
-  resp_map(&c->out, c->proto, sizeof rows / sizeof *rows);
+  resp_map(&c->output.buf, c->proto, sizeof rows / sizeof *rows);
   for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-    resp_bulk_str(&c->out, rows[i].name);
-    resp_int(&c->out, rows[i].v);
+    resp_bulk_str(&c->output.buf, rows[i].name);
+    resp_int(&c->output.buf, rows[i].v);
   }
   return HANDLED;
 }

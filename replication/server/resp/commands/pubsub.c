@@ -4,9 +4,15 @@
  * clients tell from the answers to their commands. */
 #include <stdio.h>
 
+#include "replication/server/resp/commands/session.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define SUBSCRIPTIONS_MAX 262144u /* of a connection */
@@ -23,32 +29,33 @@ static int check_name(const struct topic_name *name) {
 /* ---- subscriptions --------------------------------------------------------------------------------- */
 
 static size_t subscriptions(const struct conn *c) {
-  return c->subscriber ? subscriber_count(c->subscriber, TOPIC_CHANNEL) + subscriber_count(c->subscriber, TOPIC_PATTERN)
-                       : 0;
+  return c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_CHANNEL) +
+                                    subscriber_count(c->pubsub.subscriber, TOPIC_PATTERN)
+                              : 0;
 }
 
 /* name->bytes: NULL if it is about none. */
 static void confirm(struct conn *c, const char *what, const struct topic_name *name) {
   char word[16];
   snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : "", what);
-  resp_push(&c->out, c->proto, 3);
-  resp_bulk_str(&c->out, word);
+  resp_push(&c->output.buf, c->proto, 3);
+  resp_bulk_str(&c->output.buf, word);
   if (name->bytes)
-    resp_bulk(&c->out, name->bytes, name->n);
+    resp_bulk(&c->output.buf, name->bytes, name->n);
   else
-    resp_nil(&c->out, c->proto);
-  resp_int(&c->out, (long long)subscriptions(c));
+    resp_nil(&c->output.buf, c->proto);
+  resp_int(&c->output.buf, (long long)subscriptions(c));
 }
 
 static int add(struct conn *c, const struct topic_name *name) {
   struct buf none = {0};
   int rc = check_name(name);
   if (rc == DW_OK) rc = post_join(c);
-  if (rc || subscriber_has(c->subscriber, name)) return rc;
+  if (rc || subscriber_has(c->pubsub.subscriber, name)) return rc;
   if (subscriptions(c) == SUBSCRIPTIONS_MAX)
     return dw_fail(DW_INVALID, "a connection has %u subscriptions at most", SUBSCRIPTIONS_MAX);
   rc = memory_room(c, &none, name->n + 1); /* with those that it has */
-  return rc ? rc : subscriber_add(c->subscriber, name);
+  return rc ? rc : subscriber_add(c->pubsub.subscriber, name);
 }
 
 static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
@@ -57,7 +64,7 @@ static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_
     const struct topic_name name = name_at(cmd, i, kind);
     int rc = add(c, &name);
     if (rc)
-      reply_rc(c, &c->out, rc, 0, dw_last_error());
+      reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     else
       confirm(c, "subscribe", &name);
     conn_said(c);
@@ -68,16 +75,16 @@ static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_
 
 /* What was published for it until then comes before the confirmation, and nothing behind that. */
 static void drop(struct conn *c, const struct topic_name *name) {
-  if (c->subscriber) subscriber_remove(c->subscriber, name);
+  if (c->pubsub.subscriber) subscriber_remove(c->pubsub.subscriber, name);
   if (post_collect(c)) confirm(c, "unsubscribe", name);
 }
 
 static void drop_all(struct conn *c, enum topic_kind kind) {
   uint8_t copy[NEWS_CHANNEL_MAX];
-  if (!c->subscriber || !subscriber_count(c->subscriber, kind))
+  if (!c->pubsub.subscriber || !subscriber_count(c->pubsub.subscriber, kind))
     confirm(c, "unsubscribe", &(struct topic_name){.kind = kind});
-  while (c->subscriber && subscriber_count(c->subscriber, kind)) {
-    const struct topic_name *name = subscriber_next(c->subscriber, kind, NULL);
+  while (c->pubsub.subscriber && subscriber_count(c->pubsub.subscriber, kind)) {
+    const struct topic_name *name = subscriber_next(c->pubsub.subscriber, kind, NULL);
     memcpy(copy, name->bytes, name->n);
     drop(c, &(struct topic_name){kind, copy, name->n});
   }
@@ -158,11 +165,11 @@ static int message_of(const struct cmd *cmd, struct news *m) {
 static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
   struct news m;
   int rc = message_of(cmd, &m);
-  if (rc == DW_OK && c->inflight)
+  if (rc == DW_OK && c->queue.count)
     rc = queue_message(c, &m);
   else if (rc == DW_OK)
-    resp_int(&c->out, (long long)post_publish(c->s, &m));
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+    resp_int(&c->output.buf, (long long)post_publish(c->s, &m));
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   post_published(c);
   return HANDLED;
 }
@@ -189,29 +196,29 @@ static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
   struct buf names = {0};
   int rc = check_name(&pattern);
   const size_t n = rc ? 0 : channels_list(c->s->post.channels, cmd->argc == 3 ? &pattern : NULL, &names);
-  if (rc == DW_OK) rc = memory_room(c, &c->out, names.len);
+  if (rc == DW_OK) rc = memory_room(c, &c->output.buf, names.len);
   if (rc)
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-  else if (resp_array(&c->out, n) == DW_OK && names.len)
-    resp_raw(&c->out, names.data, names.len);
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  else if (resp_array(&c->output.buf, n) == DW_OK && names.len)
+    resp_raw(&c->output.buf, names.data, names.len);
   buf_free(&names);
   return HANDLED;
 }
 
 static enum handled pubsub_numsub(struct conn *c, const struct cmd *cmd) {
   if (!may_repeat(c, cmd, 2)) return HANDLED;
-  resp_array(&c->out, 2 * (cmd->argc - 2));
+  resp_array(&c->output.buf, 2 * (cmd->argc - 2));
   for (size_t i = 2; i < cmd->argc; i++) {
     const struct topic_name name = name_at(cmd, i, TOPIC_CHANNEL);
-    resp_bulk(&c->out, name.bytes, name.n);
-    resp_int(&c->out, (long long)channels_subscribers(c->s->post.channels, &name));
+    resp_bulk(&c->output.buf, name.bytes, name.n);
+    resp_int(&c->output.buf, (long long)channels_subscribers(c->s->post.channels, &name));
   }
   return HANDLED;
 }
 
 static enum handled pubsub_numpat(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->out, (long long)channels_topics(c->s->post.channels, TOPIC_PATTERN));
+  resp_int(&c->output.buf, (long long)channels_topics(c->s->post.channels, TOPIC_PATTERN));
   return HANDLED;
 }
 

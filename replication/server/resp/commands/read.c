@@ -8,9 +8,15 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/large_read.h"
 #include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
 #include "wal/base/status.h"
 
 int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t klen, int rc, const uint8_t *val,
@@ -65,8 +71,8 @@ static size_t see_get(const uint8_t *at, size_t n, struct engine_key *key) {
 unsigned gets_ahead(const struct conn *c, struct get_ahead gets[LOOK_AHEAD]) {
   struct engine_key keys[LOOK_AHEAD];
   unsigned count = 0;
-  for (size_t at = c->in_used, n = 1; n && count < LOOK_AHEAD; at += n) {
-    n = see_get(c->in.data + at, c->in.len - at, &keys[count]);
+  for (size_t at = c->input.used, n = 1; n && count < LOOK_AHEAD; at += n) {
+    n = see_get(c->input.buf.data + at, c->input.buf.len - at, &keys[count]);
     if (n) gets[count] = (struct get_ahead){keys[count].data, keys[count].n, n}, count++;
   }
   engine_look_ahead(c->s->e, database_ns(c->db), keys, count);
@@ -139,7 +145,7 @@ int reading_run(struct reading *r) {
 enum handled reading_ends(struct conn *c, const struct reading *r, int rc, const char *why) {
   if (read_later(c, rc) || memory_later(c, rc)) return HANDLE_LATER;
   if (rc)
-    reply_rc(c, &c->out, rc, 0, why);
+    reply_rc(c, &c->output.buf, rc, 0, why);
   else
     count_more(&c->l->counts.hits, r->hits);
   if (!r->walks) count_more(&c->l->counts.reads, r->cmd->argc - 1);
@@ -152,10 +158,11 @@ enum handled read_as(struct conn *c, struct reading *r) {
   r->ro = read_now(c);
   r->proto = c->proto;
   r->db = c->db;
-  r->out = &c->out;
+  r->out = &c->output.buf;
   r->c = c;
   int rc = memory_refuses(c);
-  if (rc == DW_OK && (c->elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1))) return read_elsewhere(c, r);
+  if (rc == DW_OK && (c->current.elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1)))
+    return read_elsewhere(c, r);
   if (rc == DW_OK) rc = reading_run(r);
   return reading_ends(c, r, rc, rc ? dw_last_error() : "");
 }

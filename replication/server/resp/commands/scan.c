@@ -19,9 +19,15 @@
 #include "engine/format/value_header.h"
 #include "engine/read/key_count.h"
 #include "engine/store/store.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/scan_cursors.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -201,8 +207,8 @@ static bool scan_run(struct work *w) {
 static void scan_after(struct work *w) {
   struct scan_call *k = (struct scan_call *)w;
   const bool found = k->rc == DW_OK;
-  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->out, k);
-  if (k->rc) reply_rc(w->c, &w->c->out, k->rc, 0, found ? dw_last_error() : k->error);
+  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->output.buf, k);
+  if (k->rc) reply_rc(w->c, &w->c->output.buf, k->rc, 0, found ? dw_last_error() : k->error);
   scan_free(k);
   free(k);
 }
@@ -237,10 +243,10 @@ static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
   if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_elsewhere(c, &k);
   if (rc == DW_OK) rc = scan_some(c->s->e, &k);
-  if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->out, &k);
+  if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->output.buf, &k);
   scan_free(&k);
   if (read_later(c, rc)) return HANDLE_LATER;
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return HANDLED;
 }
 
@@ -403,9 +409,9 @@ static bool count_run(struct work *w) {
 static void count_after(struct work *w) {
   struct count_work *k = (struct count_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   else
-    resp_int(&w->c->out, k->count);
+    resp_int(&w->c->output.buf, k->count);
   free(k);
 }
 

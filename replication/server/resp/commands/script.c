@@ -9,9 +9,16 @@
 
 #include "engine/commit/batch.h"
 #include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/exec/scripts.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 /* ---- what scripts call ----------------------------------------------------------------------------- */
@@ -166,9 +173,9 @@ static bool loading_run(struct work *w) {
 static void loading_after(struct work *w) {
   struct loading *k = (struct loading *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->out, k->rc, 0, k->error);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   else if (k->run.task.compiled)
-    resp_bulk_str(&w->c->out, k->run.task.sha);
+    resp_bulk_str(&w->c->output.buf, k->run.task.sha);
   else
     conn_error(w->c, "%.*s", (int)k->refusal.len - 3, (const char *)k->refusal.data + 1);
   buf_free(&k->refusal);
@@ -187,9 +194,9 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   k->scripts = c->s->scripts;
   k->run = (struct script_run){
       .task = {.compiles_only = true, .reply = &k->refusal, .began_ns = &k->began_ns}, .text = k->text, .n = n};
-  if (c->multi) { /* EXEC needs the answer now */
-    conn_said(c); /* before resp_lost is asked about this one */
-    k->run.task.began_ns = &c->loads_began_ns;
+  if (c->txn.open) { /* EXEC needs the answer now */
+    conn_said(c);    /* before resp_lost is asked about this one */
+    k->run.task.began_ns = &c->txn.loads_began_ns;
     loading_run(&k->w);
     loading_after(&k->w);
   } else {
@@ -199,8 +206,9 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled script_exists(struct conn *c, const struct cmd *cmd) {
-  resp_array(&c->out, cmd->argc - 2);
-  for (size_t i = 2; i < cmd->argc; i++) resp_int(&c->out, scripts_know(c->s->scripts, cmd->argv[i], cmd->argl[i]));
+  resp_array(&c->output.buf, cmd->argc - 2);
+  for (size_t i = 2; i < cmd->argc; i++)
+    resp_int(&c->output.buf, scripts_know(c->s->scripts, cmd->argv[i], cmd->argl[i]));
   return HANDLED;
 }
 

@@ -9,7 +9,10 @@
 #include <string.h>
 
 #include "replication/health/delay_status.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
 
 #define RUN_ID_BYTES 41
 
@@ -33,8 +36,8 @@ static void put_number(struct map *m, const char *name, unsigned long long v) {
   put(m, name, text);
 }
 static void map_end(struct map *m, struct conn *c) {
-  resp_map(&c->out, c->proto, m->pairs);
-  resp_raw(&c->out, m->items.data, m->items.len);
+  resp_map(&c->output.buf, c->proto, m->pairs);
+  resp_raw(&c->output.buf, m->items.data, m->items.len);
   buf_free(&m->items);
 }
 
@@ -137,7 +140,7 @@ static void other(struct conn *c, const struct cluster *k, const dw_member *o, c
 static void others(struct conn *c, const struct cluster *k, bool replicas) {
   char host[DW_ADDRESS_BYTES];
   int port;
-  resp_array(&c->out, count(c, k, replicas));
+  resp_array(&c->output.buf, count(c, k, replicas));
   for (uint32_t i = 0; i < k->v->member_count; i++)
     if (counts(c, k, i, replicas, host, &port)) other(c, k, &k->v->members[i], host, port, replicas);
 }
@@ -160,13 +163,13 @@ static enum handled get_master_addr(struct conn *c, const struct cmd *cmd) {
   char port[16];
   look(c, &k);
   if (!ours(c, cmd) || !k.known) {
-    resp_nil_array(&c->out, c->proto);
+    resp_nil_array(&c->output.buf, c->proto);
     return HANDLED;
   }
   snprintf(port, sizeof port, "%d", k.port);
-  resp_array(&c->out, 2);
-  resp_bulk_str(&c->out, k.host);
-  resp_bulk_str(&c->out, port);
+  resp_array(&c->output.buf, 2);
+  resp_bulk_str(&c->output.buf, k.host);
+  resp_bulk_str(&c->output.buf, port);
   return HANDLED;
 }
 
@@ -174,7 +177,7 @@ static enum handled masters(struct conn *c, const struct cmd *cmd) {
   struct cluster k;
   (void)cmd;
   look(c, &k);
-  resp_array(&c->out, 1);
+  resp_array(&c->output.buf, 1);
   master(c, &k);
   return HANDLED;
 }
@@ -210,7 +213,7 @@ static enum handled ckquorum(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   snprintf(text, sizeof text, "OK %u usable Sentinels: every node that is connected is one", count(c, &k, false) + 1);
-  resp_simple(&c->out, text);
+  resp_simple(&c->output.buf, text);
   return HANDLED;
 }
 
@@ -218,7 +221,7 @@ static enum handled my_id(struct conn *c, const struct cmd *cmd) {
   char id[RUN_ID_BYTES];
   (void)cmd;
   run_id(loop_view(c->l, false)->node_id, id);
-  resp_bulk_str(&c->out, id);
+  resp_bulk_str(&c->output.buf, id);
   return HANDLED;
 }
 

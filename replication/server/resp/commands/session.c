@@ -1,42 +1,53 @@
 /* A client's dealings with the connection itself: PING ECHO QUIT RESET HELLO AUTH TIME, in Redis' own shapes
  * and words. */
+#include "replication/server/resp/commands/session.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/clients.h"
+#include "replication/server/resp/commands/info.h"
+#include "replication/server/resp/commands/txn.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/role.h"
 #include "wal/base/env.h"
 
 static enum handled cmd_echo(struct conn *c, const struct cmd *cmd);
 static enum handled cmd_ping(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc > 2)
     conn_error(c, "ERR wrong number of arguments for 'ping' command");
-  else if (c->subscriber && c->proto == RESP2) { /* as Redis answers those who listen */
-    resp_array(&c->out, 2);
-    resp_bulk_str(&c->out, "pong");
-    resp_bulk(&c->out, cmd->argc == 2 ? cmd->argv[1] : (const uint8_t *)"", cmd->argc == 2 ? cmd->argl[1] : 0);
+  else if (c->pubsub.subscriber && c->proto == RESP2) { /* as Redis answers those who listen */
+    resp_array(&c->output.buf, 2);
+    resp_bulk_str(&c->output.buf, "pong");
+    resp_bulk(&c->output.buf, cmd->argc == 2 ? cmd->argv[1] : (const uint8_t *)"", cmd->argc == 2 ? cmd->argl[1] : 0);
   } else if (cmd->argc == 2)
     return cmd_echo(c, cmd);
   else
-    resp_simple(&c->out, "PONG");
+    resp_simple(&c->output.buf, "PONG");
   return HANDLED;
 }
 
 bool may_repeat(struct conn *c, const struct cmd *cmd, size_t first) {
   size_t bytes = 0;
   for (size_t i = first; i < cmd->argc; i++) bytes += cmd->argl[i] + 64;
-  int rc = memory_room(c, &c->out, bytes);
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  int rc = memory_room(c, &c->output.buf, bytes);
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return rc == DW_OK;
 }
 
 static enum handled cmd_echo(struct conn *c, const struct cmd *cmd) {
-  if (may_repeat(c, cmd, 1)) resp_bulk(&c->out, cmd->argv[1], cmd->argl[1]);
+  if (may_repeat(c, cmd, 1)) resp_bulk(&c->output.buf, cmd->argv[1], cmd->argl[1]);
   return HANDLED;
 }
 
 static enum handled cmd_quit(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_simple(&c->out, "OK");
+  resp_simple(&c->output.buf, "OK");
   c->quit = true;
   return HANDLED;
 }
@@ -50,11 +61,11 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->read = conn_default_read(c->s);
   c->proto = RESP2;
   c->db = 0;
-  c->reply_mode = REPLY_ON;
+  c->output.mode = REPLY_ON;
   (void)clients_name(c, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
   access_reset(c);
-  resp_simple(&c->out, "RESET");
+  resp_simple(&c->output.buf, "RESET");
   return HANDLED;
 }
 
@@ -92,7 +103,7 @@ static enum handled cmd_auth(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc > 3)
     conn_error(c, "ERR syntax error");
   else if (auth(c, cmd, cmd->argc - 2, cmd->argc - 1, &h))
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   return h;
 }
 
@@ -132,21 +143,21 @@ static enum handled cmd_hello(struct conn *c, const struct cmd *cmd) {
   enum handled h = HANDLED;
   if (!hello_options(c, cmd, &h)) return h;
   c->proto = (enum resp_proto)version;
-  resp_map(&c->out, c->proto, 7);
-  resp_bulk_str(&c->out, "server");
-  resp_bulk_str(&c->out, "dabbawal");
-  resp_bulk_str(&c->out, "version");
-  resp_bulk_str(&c->out, dw_version());
-  resp_bulk_str(&c->out, "proto");
-  resp_int(&c->out, c->proto);
-  resp_bulk_str(&c->out, "id");
-  resp_int(&c->out, (long long)c->id);
-  resp_bulk_str(&c->out, "mode");
-  resp_bulk_str(&c->out, conn_mode(c));
-  resp_bulk_str(&c->out, "role");
-  resp_bulk_str(&c->out, view_is_master(loop_view(c->l, true)) ? "master" : "replica");
-  resp_bulk_str(&c->out, "modules");
-  resp_array(&c->out, 0);
+  resp_map(&c->output.buf, c->proto, 7);
+  resp_bulk_str(&c->output.buf, "server");
+  resp_bulk_str(&c->output.buf, "dabbawal");
+  resp_bulk_str(&c->output.buf, "version");
+  resp_bulk_str(&c->output.buf, dw_version());
+  resp_bulk_str(&c->output.buf, "proto");
+  resp_int(&c->output.buf, c->proto);
+  resp_bulk_str(&c->output.buf, "id");
+  resp_int(&c->output.buf, (long long)c->id);
+  resp_bulk_str(&c->output.buf, "mode");
+  resp_bulk_str(&c->output.buf, conn_mode(c));
+  resp_bulk_str(&c->output.buf, "role");
+  resp_bulk_str(&c->output.buf, view_is_master(loop_view(c->l, true)) ? "master" : "replica");
+  resp_bulk_str(&c->output.buf, "modules");
+  resp_array(&c->output.buf, 0);
   return HANDLED;
 }
 
@@ -154,11 +165,11 @@ static enum handled cmd_time(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   uint64_t us = env_posix()->ops->wall_ns(env_posix()) / 1000;
   char text[24];
-  resp_array(&c->out, 2);
+  resp_array(&c->output.buf, 2);
   snprintf(text, sizeof text, "%llu", (unsigned long long)(us / 1000000));
-  resp_bulk_str(&c->out, text);
+  resp_bulk_str(&c->output.buf, text);
   snprintf(text, sizeof text, "%llu", (unsigned long long)(us % 1000000));
-  resp_bulk_str(&c->out, text);
+  resp_bulk_str(&c->output.buf, text);
   return HANDLED;
 }
 

@@ -9,8 +9,11 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"

@@ -1,7 +1,7 @@
 /* All commands, file by file. */
 #include <pthread.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/command.h"
 
 extern const struct command_list read_commands, string_commands, key_commands, scan_commands, object_commands,
     txn_commands, session_commands, client_commands, help_commands, config_commands, info_and_role_commands,

@@ -1,4 +1,7 @@
 /* Which command an idempotency token applies to. See token.h. */
+#include "replication/server/resp/commands/txn.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/token.h"
 
 #include <ctype.h>
@@ -6,7 +9,8 @@
 
 #include "engine/txn/token_internal.h"
 #include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/server_state.h"
 
 #define UUID_TEXT 36u
 #define RETRIES_MAX CONN_INFLIGHT_MAX
@@ -89,7 +93,7 @@ void tokens_job_answered(struct conn *c, const struct write_token *token, const 
 static bool resume_retry(struct conn *c, const struct cmd *cmd) {
   struct conn_tokens *t = &c->tokens;
   struct retry found;
-  if (t->evalsha_sent && c->inflight) return false;
+  if (t->evalsha_sent && c->queue.count) return false;
   if (t->retries.len && take_retry(&t->retries, NULL, command_fingerprint(cmd, c->db), &found))
     t->next = (struct write_token){FROM_DW_TOKEN, found.id};
   return true;
@@ -113,8 +117,8 @@ static bool ends_transaction(const struct cmd *cmd) {
 
 /* Answers an error, and aborts the transaction if one is open. */
 static enum handled refuse(struct conn *c, const struct cmd *cmd, const char *why) {
-  const bool aborts = c->multi && ends_transaction(cmd);
-  if (c->multi) spoil_multi(c);
+  const bool aborts = c->txn.open && ends_transaction(cmd);
+  if (c->txn.open) spoil_multi(c);
   if (aborts) txn_leave(c);
   conn_error(c, "%s %s", aborts ? EXEC_ABORTED : "ERR nothing was done:", why);
   return HANDLED;
@@ -122,7 +126,7 @@ static enum handled refuse(struct conn *c, const struct cmd *cmd, const char *wh
 
 bool tokens_admit(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, enum handled *h) {
   struct conn_tokens *t = &c->tokens;
-  if (!c->inflight) t->evalsha_sent = false;
+  if (!c->queue.count) t->evalsha_sent = false;
   if (t->current.source == FROM_DW_ONCE || !uses_token(cmd, spec)) return true;
   if (t->refused) {
     *h = refuse(c, cmd, "the DW.TOKEN before this write was refused");
@@ -159,7 +163,7 @@ static void refuse_next_write(struct conn_tokens *t) {
 
 void tokens_command_ended(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool rejected) {
   c->tokens.current.source = NO_TOKEN;
-  if (c->multi) { /* the token is the transaction's, and txn_leave uses it up */
+  if (c->txn.open) { /* the token is the transaction's, and txn_leave uses it up */
     if (spec && ends_transaction(cmd)) txn_leave(c);
   } else if (!spec || uses_token(cmd, spec) || cmd_is(cmd, 0, "discard")) {
     tokens_use_up(&c->tokens);
@@ -181,10 +185,10 @@ static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
     forget_retry(&c->tokens, &id);
     c->tokens.next = (struct write_token){FROM_DW_TOKEN, id};
     c->tokens.refused = false;
-    resp_simple(&c->out, "OK");
+    resp_simple(&c->output.buf, "OK");
   } else if (dw_token_make(&id) == DW_OK) {
     token_text(&id, text);
-    resp_bulk_str(&c->out, text);
+    resp_bulk_str(&c->output.buf, text);
   } else {
     conn_error(c, "ERR %s", dw_last_error());
   }
@@ -198,12 +202,12 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   const bool exec = cmd_is(&inner, 0, "exec");
   dw_token id;
   if (!token_parse(cmd, 1, &id)) return refuse(c, cmd, "the token must be a UUID of version 7, as text or as 16 bytes");
-  if (c->multi && !exec) return refuse(c, cmd, "inside MULTI, only EXEC can follow DW.ONCE and its token");
+  if (c->txn.open && !exec) return refuse(c, cmd, "inside MULTI, only EXEC can follow DW.ONCE and its token");
   if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
     return refuse(c, cmd, "DW.ONCE takes a command that writes keys, or EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
     return refuse(c, cmd, "DW.TOKEN has set a different token for this write");
-  if (c->inflight && spec && !(spec->flags & CMD_PIPELINE)) {
+  if (c->queue.count && spec && !(spec->flags & CMD_PIPELINE)) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }

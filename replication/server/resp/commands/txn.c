@@ -3,46 +3,62 @@
  * An EXEC that may write, or that rests on what was watched, runs in the log's order (key_command.h), so nothing comes
  * between its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where
  * values are large a worker does either (large_command.c). WATCH itself is in watch.c. */
+#include "replication/server/resp/commands/txn.h"
+
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/format_upgrade.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 void txn_leave(struct conn *c) {
-  c->multi = c->multi_bad = false;
-  c->multi_count = 0;
+  c->txn.open = c->txn.aborted = false;
+  c->txn.count = 0;
   tokens_use_up(&c->tokens);
-  buf_free(&c->multi_bytes);
-  watches_clear(&c->watches);
+  buf_free(&c->txn.commands);
+  watches_clear(&c->txn.watches);
 }
 
 static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (c->multi) {
+  if (c->txn.open) {
     conn_error(c, "ERR MULTI calls can not be nested");
     return HANDLED;
   }
-  c->multi = true;
-  resp_simple(&c->out, "OK");
+  c->txn.open = true;
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
 static enum handled cmd_discard(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (!c->multi) {
+  if (!c->txn.open) {
     conn_error(c, "ERR DISCARD without MULTI");
     return HANDLED;
   }
   txn_leave(c);
-  resp_simple(&c->out, "OK");
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
 static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (!c->multi) watches_clear(&c->watches); /* within a transaction it comes too late */
-  resp_simple(&c->out, "OK");
+  if (!c->txn.open) watches_clear(&c->txn.watches); /* within a transaction it comes too late */
+  resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
 
@@ -57,28 +73,28 @@ struct found {
 
 /* The queue as a job, whose arguments stay where they are. NULL: no memory. */
 static struct job *unpack(const struct conn *c, struct found *f) {
-  const size_t cap = c->multi_bytes.len / 4 + 1;
+  const size_t cap = c->txn.commands.len / 4 + 1;
   size_t at = 0, args = 0;
   struct job *j = calloc(1, sizeof *j);
   if (!j) return NULL;
   j->array = true;
   j->channels = c->s->post.channels;
   j->db = c->db;
-  j->watched_ms = c->watches.expires_ms;
+  j->watched_ms = c->txn.watches.expires_ms;
   j->argv = calloc(cap, sizeof *j->argv);
   j->argl = calloc(cap, sizeof *j->argl);
-  j->begin = malloc((c->multi_count + 1) * sizeof *j->begin);
+  j->begin = malloc((c->txn.count + 1) * sizeof *j->begin);
   if (!j->argv || !j->argl || !j->begin) {
     job_free(j);
     return NULL;
   }
-  for (; j->count < c->multi_count; j->count++) {
-    const uint32_t argc = get_u32(c->multi_bytes.data + at);
+  for (; j->count < c->txn.count; j->count++) {
+    const uint32_t argc = get_u32(c->txn.commands.data + at);
     j->begin[j->count] = args;
     at += 4;
     for (uint32_t i = 0; i < argc; i++, args++) {
-      j->argl[args] = get_u32(c->multi_bytes.data + at);
-      j->argv[args] = c->multi_bytes.data + at + 4;
+      j->argl[args] = get_u32(c->txn.commands.data + at);
+      j->argv[args] = c->txn.commands.data + at + 4;
       at += 4 + j->argl[args];
     }
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
@@ -100,21 +116,21 @@ static int run_others(struct conn *c, struct job *j) {
   size_t bytes = 0;
   const enum resp_proto proto = c->proto;
   if (c->tokens.current.source) c->proto = RESP3; /* as the rest of the reply is: token_reply.c */
-  c->loads_began_ns = 0;
+  c->txn.loads_began_ns = 0;
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
     if (edit_of(&cmd)) continue;
-    struct buf kept = c->out;
-    c->out = (struct buf){0};
+    struct buf kept = c->output.buf;
+    c->output.buf = (struct buf){0};
     const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
     if (spec->flags & CMD_WALKS)
-      resp_error(&c->out, "ERR '%s' is not supported inside MULTI", spec->name);
+      resp_error(&c->output.buf, "ERR '%s' is not supported inside MULTI", spec->name);
     else
       (void)spec->fn(c, &cmd);
     access_ran(c, &cmd, spec, errors);
-    j->said[k] = c->out;
-    c->out = kept;
+    j->said[k] = c->output.buf;
+    c->output.buf = kept;
     bytes += j->said[k].len;
   }
   c->proto = proto;
@@ -145,13 +161,13 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   const bool later = read_later(c, rc);
   if (rc == DW_OK) post_publish_all(c->s, &j->news);
   if (rc == DW_OK && j->news.len) post_published(c);
-  if (rc && !later) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc && !later) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;
-  if (rc == DW_OK && c->out.len) {
-    resp_raw(&c->out, r.reply.data, r.reply.len);
+  if (rc == DW_OK && c->output.buf.len) {
+    resp_raw(&c->output.buf, r.reply.data, r.reply.len);
   } else if (rc == DW_OK) {
-    buf_free(&c->out);
-    c->out = r.reply;
+    buf_free(&c->output.buf);
+    c->output.buf = r.reply;
     r.reply = (struct buf){0};
   }
   buf_free(&r.reply);
@@ -170,7 +186,7 @@ static bool permitted(struct conn *c, const struct job *j) {
 
 static enum handled exec(struct conn *c, const struct cmd *cmd) {
   struct found f = {0};
-  if (c->prepared) return prepare_job(c, NULL, 0, false);
+  if (c->current.prepared) return prepare_job(c, NULL, 0, false);
   struct job *j = unpack(c, &f);
   if (!j) {
     conn_error(c, "OOM no memory for the transaction");
@@ -180,12 +196,12 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     return HANDLED;
   }
-  const struct buf *watched = &c->watches.keys;
+  const struct buf *watched = &c->txn.watches.keys;
   struct write_token *token = &c->tokens.current;
   const bool decides = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
   if (!decides) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
-  if (c->inflight && !decides && ordered_transaction(c, cmd, j, &c->multi_bytes)) return HANDLED;
-  if (c->inflight && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
+  if (c->queue.count && !decides && ordered_transaction(c, cmd, j, &c->txn.commands)) return HANDLED;
+  if (c->queue.count && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
@@ -202,26 +218,26 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   if (rc == DW_OK && f.others) rc = run_others(c, j);
   if (rc) {
     job_free(j);
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     return HANDLED;
   }
-  if (prepares_job(c, j, c->multi_bytes.len)) return prepare_job(c, j, f.keys, decides);
+  if (prepares_job(c, j, c->txn.commands.len)) return prepare_job(c, j, f.keys, decides);
   if (!decides) return read_here(c, j, f.keys);
-  const size_t bytes = c->multi_bytes.len;
-  j->bytes = c->multi_bytes;
-  c->multi_bytes = (struct buf){0};
+  const size_t bytes = c->txn.commands.len;
+  j->bytes = c->txn.commands;
+  c->txn.commands = (struct buf){0};
   write_job(c, j, cmd, bytes);
   return HANDLED;
 }
 
 static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
-  if (!c->multi || c->multi_bad) {
-    const bool bad = c->multi_bad;
-    if (c->multi) txn_leave(c);
+  if (!c->txn.open || c->txn.aborted) {
+    const bool bad = c->txn.aborted;
+    if (c->txn.open) txn_leave(c);
     conn_error(c, bad ? "EXECABORT Transaction discarded because of previous errors." : "ERR EXEC without MULTI");
     return HANDLED;
   }
-  if (c->watches.refused) {
+  if (c->txn.watches.refused) {
     txn_leave(c);
     conn_error(c, EXEC_ABORTED " a WATCH before it was refused, so its keys were not guarded");
     return HANDLED;

@@ -5,9 +5,15 @@
 
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
 #include "engine/store/memory/treap.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/large_read.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 void watches_clear(struct watches *w) {
@@ -76,15 +82,15 @@ static bool lookup_run(struct work *w) {
 
 static void lookup_after(struct work *w) {
   struct lookup *k = (struct lookup *)w;
-  struct watches *all = &w->c->watches;
+  struct watches *all = &w->c->txn.watches;
   all->expires_ms = nearer_deadline(all->expires_ms, k->expires_ms);
-  resp_simple(&w->c->out, "OK");
+  resp_simple(&w->c->output.buf, "OK");
   free(k);
 }
 
 /* Answers the command, unless it fails. */
 static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
-  const struct buf *keys = &c->watches.keys;
+  const struct buf *keys = &c->txn.watches.keys;
   struct lookup *k = malloc(sizeof *k);
   if (!k) return dw_fail_nomem(sizeof *k);
   *k = (struct lookup){.w = {.c = c, .e = c->s->e, .run = lookup_run, .after = lookup_after, .reads = true},
@@ -102,20 +108,20 @@ static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
 }
 
 enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
-  if (c->multi) {
+  if (c->txn.open) {
     conn_error(c, "ERR WATCH inside MULTI is not allowed");
     return HANDLED;
   }
   const dw_point at = engine_read_point(c->s->e);
-  const size_t before = c->watches.keys.len;
+  const size_t before = c->txn.watches.keys.len;
   int rc = server_role(c->s) == DW_PRIMARY ? DW_OK : DW_READ_ONLY; /* only the primary knows what is logged */
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++)
-    rc = add_key(&c->watches, &at, database_ns(c->db), cmd->argv[i], cmd->argl[i]);
+    rc = add_key(&c->txn.watches, &at, database_ns(c->db), cmd->argv[i], cmd->argl[i]);
   if (rc == DW_OK && engine_format(c->s->e) < 2) return reply_ok(c, cmd); /* no key has an expiry time */
   if (rc == DW_OK) rc = look_up_keys(c, cmd, before);
   if (rc) {
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-    watches_refuse(&c->watches);
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    watches_refuse(&c->txn.watches);
   }
   return HANDLED;
 }

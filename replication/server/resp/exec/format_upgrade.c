@@ -2,8 +2,15 @@
  *
  * It has the cluster take the step (engine/format/format_upgrade.c), and its connection waits until that shows. So it
  * keeps its place in a pipeline, and whoever carries it out finds the value tag there. */
+#include "replication/server/resp/exec/format_upgrade.h"
+
+#include "engine/core/engine.h"
+#include "engine/core/live_options.h"
 #include "replication/server/resp/commands/expire.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define PEERS_NS 2000000000u /* so long after the start peers may not have said yet what they read */
@@ -36,12 +43,12 @@ enum handled newer_await(struct conn *c) {
   const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms;
   int rc = engine_format_ahead(c->s->e, false);
   const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
-  if (!c->deadline_ns) c->deadline_ns = now + ms * 1000000u;
-  if (now < c->deadline_ns && may_come(c, rc)) {
+  if (!c->blocking.deadline_ns) c->blocking.deadline_ns = now + ms * 1000000u;
+  if (now < c->blocking.deadline_ns && may_come(c, rc)) {
     poll_begin(c, BLOCK_READ);
     return HANDLE_LATER;
   }
   if (comes) rc = dw_fail(DW_TIMEOUT, "it needs format 2, and the cluster's step there is not committed yet");
-  reply_rc(c, &c->out, rc, 0, dw_last_error());
+  reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return HANDLED;
 }

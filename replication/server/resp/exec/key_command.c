@@ -5,11 +5,17 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/txn/counter.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 

@@ -8,15 +8,26 @@
  *   prepare_edit -> room for the reply -> worker: run, write -> the command runs again -> the reply
  *
  * Scripts that only read run here, too. Meanwhile the connection waits, so its replies keep their order. */
+#include "replication/server/resp/exec/large_command.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/commit/batch.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 #define TRIES 4
@@ -126,39 +137,39 @@ static bool run(struct work *w) {
 /* ---- the loop's ------------------------------------------------------------------------------------ */
 
 void prepare_forget(struct conn *c) {
-  struct prepared *k = c->prepared;
+  struct prepared *k = c->current.prepared;
   if (!k) return;
   dw_batch_destroy(k->batch);
   buf_free(&k->seen);
   buf_free(&k->reply);
   job_free(k->job);
   free(k);
-  c->prepared = NULL;
-  c->room_elsewhere = 0;
+  c->current.prepared = NULL;
+  c->memory.for_worker = 0;
 }
 
 static void after(struct work *w) {
   const struct prepared *k = (struct prepared *)w;
   if (k->rc == DW_OK && k->takes <= k->room) post_publish_all(w->c->s, &k->job->news);
-  w->c->in_pinned = false;
-  w->c->prepared = (struct prepared *)w; /* of one that is closing, too: freed with it */
-  w->c->room_elsewhere = w->c->prepared->reply.cap + w->c->prepared->bytes;
+  w->c->input.pinned = false;
+  w->c->current.prepared = (struct prepared *)w; /* of one that is closing, too: freed with it */
+  w->c->memory.for_worker = w->c->current.prepared->reply.cap + w->c->current.prepared->bytes;
 }
 
 static enum handled begin(struct conn *c, struct prepared *k, size_t room) {
   int rc = memory_room_elsewhere(c, room + k->bytes);
-  c->prepared = k;
+  c->current.prepared = k;
   if (rc) {
     if (memory_later(c, rc)) {
       prepare_forget(c);
       return HANDLE_LATER;
     }
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     prepare_forget(c);
     return HANDLED;
   }
-  c->prepared = NULL;
-  c->in_pinned = !k->job->array; /* a transaction's arguments stand elsewhere */
+  c->current.prepared = NULL;
+  c->input.pinned = !k->job->array; /* a transaction's arguments stand elsewhere */
   k->room = room;
   buf_free(&k->reply);
   work_start(c, &k->w);
@@ -199,7 +210,7 @@ bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
   const unsigned flags = flags_of(j);
   /* No loop runs a script; and what a script writes does not outlive its call, as it would have to at a point. */
   if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
-  if (c->prepared) return true;
+  if (c->current.prepared) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }
 
@@ -210,26 +221,26 @@ bool prepares_edit(const struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled ends(struct conn *c) {
-  struct prepared *k = c->prepared;
+  struct prepared *k = c->current.prepared;
   if (k->rc == DW_OK && k->takes > k->room) { /* once more, with as much room as it needs */
-    c->prepared = NULL;
+    c->current.prepared = NULL;
     return begin(c, k, k->takes + 4096 + 64 * k->job->begin[k->job->count]);
   }
   if (k->rc && !k->writes && read_later(c, k->rc)) {
     prepare_forget(c);
     return HANDLE_LATER;
   }
-  if (k->rc == DW_OK && c->out.len) { /* it would have to be copied behind that */
-    c->stalled = true;
+  if (k->rc == DW_OK && c->output.buf.len) { /* it would have to be copied behind that */
+    c->output.stalled = true;
     return HANDLE_LATER;
   }
   c->l->now_ns = k->begun_ns; /* the command has taken since then */
   if (k->lsn) c->last_lsn = k->lsn;
   if (k->job->lost) {
-    resp_nil_array(&c->out, c->proto);
+    resp_nil_array(&c->output.buf, c->proto);
   } else if (k->rc) {
     if (k->lsn) count_up(&c->l->counts.indoubt);
-    reply_rc(c, &c->out, k->rc, k->lsn, k->error);
+    reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
   } else {
     if (k->job->selects) c->db = k->job->selected;
     if (k->job->news.len) post_published(c);
@@ -237,8 +248,8 @@ static enum handled ends(struct conn *c) {
       count_up(&c->l->counts.errors);
       stats_error(c->l, k->reply.data + 1, k->reply.len - 1);
     }
-    buf_free(&c->out);
-    c->out = k->reply;
+    buf_free(&c->output.buf);
+    c->output.buf = k->reply;
     k->reply = (struct buf){0};
   }
   prepare_forget(c);
@@ -246,9 +257,9 @@ static enum handled ends(struct conn *c) {
 }
 
 enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes) {
-  if (c->prepared) return ends(c);
-  struct prepared *k = c->inflight ? NULL : calloc(1, sizeof *k);
-  if (c->inflight) { /* it has to see the writes before it, and to answer behind them */
+  if (c->current.prepared) return ends(c);
+  struct prepared *k = c->queue.count ? NULL : calloc(1, sizeof *k);
+  if (c->queue.count) { /* it has to see the writes before it, and to answer behind them */
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
@@ -272,12 +283,12 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
 }
 
 enum handled prepare_edit(struct conn *c, const struct cmd *cmd) {
-  struct job *j = c->prepared || c->inflight ? NULL : job_borrow(cmd);
-  if (c->prepared) /* the input may have moved since */
-    memcpy(c->prepared->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
-  if (!j && !c->prepared && !c->inflight) {
+  struct job *j = c->current.prepared || c->queue.count ? NULL : job_borrow(cmd);
+  if (c->current.prepared) /* the input may have moved since */
+    memcpy(c->current.prepared->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
+  if (!j && !c->current.prepared && !c->queue.count) {
     conn_error(c, "OOM no memory for the command");
     return HANDLED;
   }
-  return prepare_job(c, j, cmd->argc, c->spec->flags & CMD_WRITE);
+  return prepare_job(c, j, cmd->argc, c->current.spec->flags & CMD_WRITE);
 }

@@ -8,12 +8,19 @@
  * Meanwhile the connection waits, so its replies keep their order. Room is asked for here, by what the values are
  * thought to take. Where that was too little the worker says how much it is, and it is asked for again.
  */
+#include "replication/server/resp/exec/large_read.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 struct elsewhere {
@@ -41,9 +48,9 @@ static void elsewhere_free(struct elsewhere *k) {
 }
 
 void elsewhere_forget(struct conn *c) {
-  elsewhere_free(c->elsewhere);
-  c->elsewhere = NULL;
-  c->room_elsewhere = 0;
+  elsewhere_free(c->current.elsewhere);
+  c->current.elsewhere = NULL;
+  c->memory.for_worker = 0;
 }
 
 static bool run(struct work *w) {
@@ -61,8 +68,8 @@ static void after(struct work *w) {
     elsewhere_free((struct elsewhere *)w);
     return;
   }
-  c->elsewhere = (struct elsewhere *)w;
-  c->room_elsewhere = c->elsewhere->out.cap;
+  c->current.elsewhere = (struct elsewhere *)w;
+  c->memory.for_worker = c->current.elsewhere->out.cap;
 }
 
 /* NULL: no memory. */
@@ -89,7 +96,7 @@ static enum handled begin(struct conn *c, const struct reading *r, size_t room) 
   int rc = memory_room_elsewhere(c, room);
   struct elsewhere *k = rc == DW_OK ? elsewhere_create(r) : NULL;
   if (!k) {
-    c->room_elsewhere = 0;
+    c->memory.for_worker = 0;
     return reading_ends(c, r, rc ? rc : dw_fail_nomem(sizeof *k), dw_last_error());
   }
   k->r.room = room;
@@ -109,24 +116,24 @@ static size_t expected(const struct conn *c, const struct reading *r) {
 }
 
 enum handled read_elsewhere(struct conn *c, const struct reading *r) {
-  struct elsewhere *k = c->elsewhere;
+  struct elsewhere *k = c->current.elsewhere;
   if (!k) return begin(c, r, expected(c, r));
   if (k->rc == DW_OK && k->r.takes > k->r.room) {
     const size_t takes = k->r.takes;
     elsewhere_forget(c);
     return begin(c, r, takes);
   }
-  if (k->rc == DW_OK && c->out.len) { /* it would have to be copied behind that */
-    c->stalled = true;
+  if (k->rc == DW_OK && c->output.buf.len) { /* it would have to be copied behind that */
+    c->output.stalled = true;
     return HANDLE_LATER;
   }
   if (k->rc == DW_OK) {
-    buf_free(&c->out);
-    c->out = k->out;
+    buf_free(&c->output.buf);
+    c->output.buf = k->out;
     k->out = (struct buf){0};
   }
-  c->elsewhere = NULL;
-  c->room_elsewhere = 0;
+  c->current.elsewhere = NULL;
+  c->memory.for_worker = 0;
   c->l->now_ns = k->begun_ns; /* it has taken since then */
   struct reading done = *r;
   done.hits = k->r.hits;

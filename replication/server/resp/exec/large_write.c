@@ -4,12 +4,22 @@
  * large command a worker makes the batch, from the connection's input, which is neither read on nor moved meanwhile;
  * then the command runs again, and the engine takes the batch over as it is.
  */
+#include "replication/server/resp/exec/large_write.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
-#include "replication/server/resp/internal.h"
+#include "engine/core/live_options.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 struct making {
@@ -39,9 +49,9 @@ static void making_free(struct making *m) {
 }
 
 void make_forget(struct conn *c) {
-  if (c->making) c->room_elsewhere = 0;
-  making_free(c->making);
-  c->making = NULL;
+  if (c->current.making) c->memory.for_worker = 0;
+  making_free(c->current.making);
+  c->current.making = NULL;
 }
 
 static bool run(struct work *w) {
@@ -57,10 +67,10 @@ static bool run(struct work *w) {
 }
 
 static void after(struct work *w) {
-  w->c->in_pinned = false;
+  w->c->input.pinned = false;
   make_forget(w->c);
-  w->c->making = (struct making *)w; /* of one that is closing, too: freed with it */
-  w->c->room_elsewhere = w->c->making->room;
+  w->c->current.making = (struct making *)w; /* of one that is closing, too: freed with it */
+  w->c->memory.for_worker = w->c->current.making->room;
 }
 
 static bool large_write_waits(struct conn *c, const dw_batch *b) {
@@ -71,13 +81,13 @@ static bool large_write_waits(struct conn *c, const dw_batch *b) {
 bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   size_t bytes = 0;
   for (size_t i = 1; i < cmd->argc; i++) bytes += cmd->argl[i];
-  if (c->making) return !c->making->rc && large_write_waits(c, c->making->batch);
+  if (c->current.making) return !c->current.making->rc && large_write_waits(c, c->current.making->batch);
   if (bytes < LARGE_COMMAND) return false;
   struct making *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
   /* It may wait long for its turn, beside many others. Without room for all of them it is made here, when it is sent.
    */
   if (!m || memory_room_elsewhere(c, bytes) != DW_OK) {
-    c->asks = 0;
+    c->memory.wanted = 0;
     free(m);
     return false;
   }
@@ -92,13 +102,13 @@ bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   m->w.run = run;
   m->w.after = after;
   m->w.reads = true;
-  c->in_pinned = true;
+  c->input.pinned = true;
   work_start(c, &m->w);
   return true;
 }
 
 dw_batch *make_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *rc) {
-  struct making *m = c->making;
+  struct making *m = c->current.making;
   if (!m) {
     dw_batch *b = batch_take(c->l);
     *rc = put_all(b, c->db, cmd, pairs);

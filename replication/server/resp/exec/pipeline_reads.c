@@ -15,13 +15,26 @@
  *
  * A read that has no write after it, or that involves large values, waits until the queue is empty (BLOCK_WRITES).
  */
+#include "replication/server/resp/exec/pipeline_reads.h"
+
 #include <stdlib.h>
 
+#include "engine/core/engine.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
+#include "replication/server/resp/exec/large_write.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 /* What a read returns to the log leader when it has its reply. DW_OK would count as a commit. */
@@ -95,12 +108,12 @@ static unsigned reads_before_write(const struct conn *c) {
   unsigned reads = 1;
   bool found = false;
   resp_parser_init(&parser);
-  for (size_t i = 0, at = c->in_used, used; i < CONN_INFLIGHT_MAX && at < c->in.len; i++, at += used) {
+  for (size_t i = 0, at = c->input.used, used; i < CONN_INFLIGHT_MAX && at < c->input.buf.len; i++, at += used) {
     const char *error;
-    const enum resp_result r = resp_parse(&parser, c->in.data + at, c->in.len - at, &used, &error);
+    const enum resp_result r = resp_parse(&parser, c->input.buf.data + at, c->input.buf.len - at, &used, &error);
     if (r == RESP_ERROR || !parser.argc) break;
     size_t n;
-    const uint8_t *name = resp_arg_at(&parser, c->in.data + at, 0, &n);
+    const uint8_t *name = resp_arg_at(&parser, c->input.buf.data + at, 0, &n);
     const struct cmd_spec *spec = resp_find(name, n);
     found = spec && spec->flags & CMD_WRITE;
     if (found || r == RESP_MORE || !spec || !(spec->flags & CMD_PIPELINE || ordered_is_read(spec))) break;
@@ -118,11 +131,11 @@ static bool log_is_fresh_enough(const struct conn *c) {
 }
 
 static bool may_join(struct conn *c) {
-  if (c->ordered.largest_write >= LARGE_COMMAND || budget_is_used_up(&c->s->memory)) return false;
+  if (c->queue.ordered.largest_write >= LARGE_COMMAND || budget_is_used_up(&c->s->memory)) return false;
   if (!room_there(c->s) || atomic_load_explicit(&c->s->room.waiters, memory_order_relaxed)) return false;
-  if (!c->ordered.reads_ahead) c->ordered.reads_ahead = reads_before_write(c);
-  if (!c->ordered.reads_ahead) return false;
-  c->ordered.reads_ahead--;
+  if (!c->queue.ordered.reads_ahead) c->queue.ordered.reads_ahead = reads_before_write(c);
+  if (!c->queue.ordered.reads_ahead) return false;
+  c->queue.ordered.reads_ahead--;
   return log_is_fresh_enough(c);
 }
 
@@ -148,7 +161,7 @@ static bool add_values(const struct conn *c, const struct cmd *cmd, const struct
 
 /* The expected size of the job's reply, or TOO_LARGE if the job is to wait for the queue instead. */
 static size_t estimate(const struct conn *c, const struct job *j) {
-  size_t bytes = c->ordered.largest_write; /* it may read what one of them has written */
+  size_t bytes = c->queue.ordered.largest_write; /* it may read what one of them has written */
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = spec_of(&cmd);
@@ -171,13 +184,13 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
   stats_write_begins(p, cmd, 1);
   job_attach(j, c);
   if (exact_write_async(c->s->e, &c->write, NULL, &(struct exact_write){run_in_log_order, p}, true, on_answer, p)) {
-    c->answers_later = false;
+    c->current.answers_later = false;
     free(p);
     return false;
   }
   queue_append(c, p);
   p->counted = expected;
-  c->queue_bytes += expected;
+  c->queue.bytes += expected;
   c->l->inflight++;
   room_begins(c->s, p);
   return true;
@@ -317,7 +330,7 @@ bool ordered_finish(struct conn *c, struct pending_write *p) {
   }
   if (p->ordered.state == ORDERED_FAILED && !c->closing) {
     drop_snapshot(p);
-    c->ordered.failed = true;
+    c->queue.ordered.failed = true;
     if (!all_done(p)) return false;
   }
   if (p->ordered.state != ORDERED_FINAL && !c->closing) {

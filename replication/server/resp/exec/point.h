@@ -4,9 +4,11 @@
 
 #include "dabbawal.h"
 #include "engine/core/engine.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "wal/base/bytes.h"
+
+struct cursors;
 
 /* What the command (lower case) answers for a key that was read with this result; other errors are passed through. */
 int value_reply(struct buf *out, enum resp_proto, const char *command, size_t klen, int rc, const uint8_t *val,
@@ -55,5 +57,13 @@ enum handled reading_ends(struct conn *, const struct reading *, int rc, const c
 /* commands/scan.c: runs a command with CMD_WALKS on a worker thread, into an empty r->out. If r->takes is more than r->room afterwards, the
  * reply is incomplete: run it again with that much room. */
 int walk_run(struct reading *r, struct cursors *);
+
+/* Finds the GETs that come next in the connection's input, up to LOOK_AHEAD, and prefetches their keys. Returns their
+ * number. The keys stay valid until the input buffer moves. */
+struct get_ahead {
+  const uint8_t *key;
+  size_t n, bytes; /* the lengths of the key and of the whole command */
+};
+unsigned gets_ahead(const struct conn *, struct get_ahead[LOOK_AHEAD]);
 
 #endif

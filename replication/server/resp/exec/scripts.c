@@ -4,7 +4,9 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/script_cache.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define IDLE_MAX 6u           /* the log leader's, four readers' and a loop's */

@@ -2,6 +2,8 @@
 #ifndef DW_RESP_SCRIPTS_H
 #define DW_RESP_SCRIPTS_H
 
+#include <sys/queue.h>
+
 #include "replication/server/resp/exec/script_cache.h"
 
 struct resp_server;

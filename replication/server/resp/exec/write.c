@@ -9,13 +9,28 @@
  * A completion marks its queue entry as done, and the connection says what its queue's head has to say, as far as it is
  * done. What an edit answers is made by the log leader, when it is decided.
  */
+#include "replication/server/resp/exec/write.h"
+
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/write_user.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/format_upgrade.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
 #include "wal/base/status.h"
 
 /* ---- the queue ----------------------------------------------------------------------------------- */
@@ -28,12 +43,12 @@ static void pending_free(struct pending_write *p) {
 }
 
 void queue_append(struct conn *c, struct pending_write *p) {
-  *c->queue_tail = p;
-  c->queue_tail = &p->next;
+  *c->queue.tail = p;
+  c->queue.tail = &p->next;
   c->refs++;
-  c->inflight++;
+  c->queue.count++;
   p->counted = p->job ? 0 : p->reply.len; /* that of an edit another thread is writing */
-  c->queue_bytes += p->counted;
+  c->queue.bytes += p->counted;
 }
 
 void queue_reply(struct conn *c, struct buf *reply) {
@@ -73,14 +88,14 @@ static void publish(struct conn *c, struct pending_write *p) {
 
 static void say(struct conn *c, struct pending_write *p) {
   if (p->job && p->job->lost) { /* WATCH */
-    resp_nil_array(&c->out, c->proto);
+    resp_nil_array(&c->output.buf, c->proto);
     conn_said(c);
     return;
   }
   if (p->rc) {
     if (p->rc == DW_TIMEOUT && p->lsn) c->last_lsn = p->lsn;
     if (p->lsn) count_up(&c->l->counts.indoubt); /* else it is certainly not done */
-    reply_rc(c, &c->out, p->rc, p->lsn, p->error ? p->error : "");
+    reply_rc(c, &c->output.buf, p->rc, p->lsn, p->error ? p->error : "");
     return;
   }
   if (p->lsn) c->last_lsn = p->lsn;
@@ -88,30 +103,30 @@ static void say(struct conn *c, struct pending_write *p) {
   if (p->token.source) tokens_job_answered(c, &p->token, p->job, &p->reply);
   if (p->reply.len) {
     if (p->reply.data[0] == '-') count_up(&c->l->counts.errors), stats_error(c->l, p->reply.data + 1, p->reply.len - 1);
-    resp_raw(&c->out, p->reply.data, p->reply.len);
+    resp_raw(&c->output.buf, p->reply.data, p->reply.len);
   } else
-    resp_raw(&c->out, "+OK\r\n", 5);
+    resp_raw(&c->output.buf, "+OK\r\n", 5);
   conn_said(c);
 }
 
 /* The queue's head speaks, as far as it is done. */
 void queue_drain(struct conn *c) {
   c->refs++; /* the last entry of a connection that is gone would take it along */
-  for (struct pending_write *p; (p = c->queue_head) && p->done;) {
+  for (struct pending_write *p; (p = c->queue.head) && p->done;) {
     if (p->ordered.state && !ordered_finish(c, p)) break;
-    c->queue_head = p->next;
-    if (!p->next) c->queue_tail = &c->queue_head;
-    c->inflight--;
-    c->queue_bytes -= p->counted;
+    c->queue.head = p->next;
+    if (!p->next) c->queue.tail = &c->queue.head;
+    c->queue.count--;
+    c->queue.bytes -= p->counted;
     publish(c, p);
     if (!c->closing) say(c, p);
     pending_free(p);
     conn_unref(c);
   }
-  if (!c->inflight) c->announced = 0; /* by its next write this node may have another history */
-  if (!c->inflight) memset(&c->ordered, 0, sizeof c->ordered);
+  if (!c->queue.count) c->queue.announced = 0; /* by its next write this node may have another history */
+  if (!c->queue.count) memset(&c->queue.ordered, 0, sizeof c->queue.ordered);
   conn_dirty(c);
-  if (!c->closing && c->block == BLOCK_WRITES && !c->inflight) conn_resume(c);
+  if (!c->closing && c->blocking.reason == BLOCK_WRITES && !c->queue.count) conn_resume(c);
   conn_unref(c);
 }
 
@@ -157,14 +172,14 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
   writer_act_for(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-    c->answers_later = false;
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    c->current.answers_later = false;
     pending_free(p);
     return;
   }
   count_up(&c->l->counts.writes);
   c->was_master = true;
-  if (p->bytes > c->ordered.largest_write) c->ordered.largest_write = p->bytes;
+  if (p->bytes > c->queue.ordered.largest_write) c->queue.ordered.largest_write = p->bytes;
   queue_append(c, p);
   c->l->inflight++;
   room_begins(c->s, p);
@@ -194,7 +209,7 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   int rc;
   dw_batch *b = make_batch(c, cmd, pairs, &rc);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, bytes < LARGE_COMMAND ? SEND_COPY : SEND_TAKING);
   if (bytes > (1u << 20)) batch_done(c->l);
   return HANDLED;
@@ -205,7 +220,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   const size_t bytes = cmd->argl[1] + cmd->argl[val];
   const uint64_t tag = deadline_tag(c->s->e);
   const uint8_t ns = database_ns(c->db);
-  if (!tag || c->tokens.current.source || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
+  if (!tag || c->tokens.current.source || c->current.prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
     return write_edit(c, cmd);
   if (!room_take(c)) return HANDLE_LATER;
   const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
@@ -213,13 +228,13 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   dw_batch *b = batch_take(c->l);
   if (!b) return write_edit(c, cmd);
   b->tag = tag;
-  int rc = c->announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
+  int rc = c->queue.announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
   const bool stored = rc == DW_OK && !b->ops;
   if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, SEND_COPY);
-  if (stored && c->inflight) c->announced = hint;
+  if (stored && c->queue.count) c->queue.announced = hint;
   return HANDLED;
 }
 
@@ -268,9 +283,9 @@ void writes_completed(struct resp_loop *l) {
     stats_write_ends(p, now);
     l->inflight--;
     p->done = true;
-    p->c->queue_bytes += p->reply.len - p->counted;
+    p->c->queue.bytes += p->reply.len - p->counted;
     p->counted = p->reply.len;
-    if (p->c->queue_head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
+    if (p->c->queue.head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
   }
 }
 

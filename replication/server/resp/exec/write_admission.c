@@ -3,7 +3,12 @@
  * Fewer than the engine itself would take, so that a loop never waits in it. A connection that finds no room stands in
  * its loop's line, and newcomers behind it while anybody waits anywhere: busy clients would fill whatever gets free,
  * for ever. When writes end all loops with a line are woken, and let as many go on as there is room. */
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/write_admission.h"
+
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 
 bool room_there(const struct resp_server *s) {
   /* In one order with `waiters`: who begins to wait sees what has ended, or is seen. */
@@ -13,14 +18,15 @@ bool room_there(const struct resp_server *s) {
 bool room_take(struct conn *c) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
-  if (room_there(c->s) && (c->has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed))) return true;
+  if (room_there(c->s) && (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
+    return true;
   set_block(c, BLOCK_ROOM);
-  c->line_prev = line->tail;
-  c->line_next = NULL;
-  *(line->tail ? &line->tail->line_next : &line->head) = c;
+  c->blocking.line_prev = line->tail;
+  c->blocking.line_next = NULL;
+  *(line->tail ? &line->tail->blocking.line_next : &line->head) = c;
   line->tail = c;
-  c->in_line = true;
-  c->has_turn = false;
+  c->blocking.in_line = true;
+  c->blocking.has_turn = false;
   atomic_fetch_add(&r->waiters, 1);
   if (room_there(c->s)) uv_async_send(&c->l->wake); /* what has ended meanwhile saw nobody wait */
   return false;
@@ -28,10 +34,10 @@ bool room_take(struct conn *c) {
 
 void room_forget(struct conn *c) {
   struct conn_list *line = &c->l->line;
-  if (!c->in_line) return;
-  *(c->line_prev ? &c->line_prev->line_next : &line->head) = c->line_next;
-  *(c->line_next ? &c->line_next->line_prev : &line->tail) = c->line_prev;
-  c->in_line = false;
+  if (!c->blocking.in_line) return;
+  *(c->blocking.line_prev ? &c->blocking.line_prev->blocking.line_next : &line->head) = c->blocking.line_next;
+  *(c->blocking.line_next ? &c->blocking.line_next->blocking.line_prev : &line->tail) = c->blocking.line_prev;
+  c->blocking.in_line = false;
   atomic_fetch_sub(&c->s->room.waiters, 1);
 }
 
@@ -54,7 +60,7 @@ void room_answer(struct resp_loop *l) {
   for (struct conn *c = l->line.head; c && room_there(l->s); c = l->line.head) {
     const bool end = c == last; /* who finds none after all stands behind it */
     room_forget(c);
-    c->has_turn = true;
+    c->blocking.has_turn = true;
     conn_resume(c);
     if (end) break;
   }

@@ -3,10 +3,16 @@
 
 #include <stdio.h>
 
+#include "engine/core/engine.h"
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/loop.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/role.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define UNREAD_LONG (UNREAD_MAX / 4)
@@ -66,29 +72,29 @@ void post_published(struct conn *c) {
 /* ---- to a connection ------------------------------------------------------------------------------- */
 
 static bool keeps_up(struct conn *c, size_t more) {
-  const size_t unread = c->out.len + c->out_sending;
+  const size_t unread = c->output.buf.len + c->output.sending;
   if (unread + more > UNREAD_MAX) return false;
   if (unread <= UNREAD_LONG) {
-    c->behind_since_ns = 0;
+    c->pubsub.behind_since_ns = 0;
     return true;
   }
   const uint64_t now = server_now_ns();
-  if (!c->behind_since_ns) c->behind_since_ns = now;
-  return now - c->behind_since_ns < UNREAD_LONG_NS;
+  if (!c->pubsub.behind_since_ns) c->pubsub.behind_since_ns = now;
+  return now - c->pubsub.behind_since_ns < UNREAD_LONG_NS;
 }
 
 static bool hear(void *conn, const struct topic_name *pattern, const struct news *m) {
   struct conn *c = conn;
   const size_t bytes = BESIDE_MESSAGE + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
-  const size_t asks = c->asks; /* of a command that may be waiting for room */
-  if (c->quit) return true;    /* its last word is said */
-  if (!keeps_up(c, bytes) || memory_room(c, &c->out, bytes)) return false;
-  c->asks = asks;
-  resp_push(&c->out, c->proto, pattern ? 4 : 3);
-  resp_bulk_str(&c->out, pattern ? "pmessage" : "message");
-  if (pattern) resp_bulk(&c->out, pattern->bytes, pattern->n);
-  resp_bulk(&c->out, m->channel, m->channel_n);
-  resp_bulk(&c->out, m->text, m->text_n);
+  const size_t asks = c->memory.wanted; /* of a command that may be waiting for room */
+  if (c->quit) return true;             /* its last word is said */
+  if (!keeps_up(c, bytes) || memory_room(c, &c->output.buf, bytes)) return false;
+  c->memory.wanted = asks;
+  resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
+  resp_bulk_str(&c->output.buf, pattern ? "pmessage" : "message");
+  if (pattern) resp_bulk(&c->output.buf, pattern->bytes, pattern->n);
+  resp_bulk(&c->output.buf, m->channel, m->channel_n);
+  resp_bulk(&c->output.buf, m->text, m->text_n);
   conn_dirty(c);
   return !resp_lost();
 }
@@ -96,12 +102,12 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct news
 static void let_go(struct conn *c) {
   atomic_fetch_add(&c->s->post.let_go, 1);
   server_log(c->s, DW_LOG_WARN, "RESP: no room for more messages to subscriber %s, %zu bytes are unread: closed",
-             c->peer, c->out.len + c->out_sending);
+             c->peer, c->output.buf.len + c->output.sending);
   conn_drop(c);
 }
 
 static void check_rights(struct conn *c) {
-  if (!c->subscriber || access_listens(c)) return;
+  if (!c->pubsub.subscriber || access_listens(c)) return;
   access_record(c, (struct audit_event){.kind = AUDIT_REFUSAL,
                                         .event = "refused",
                                         .what = "subscribe",
@@ -111,7 +117,7 @@ static void check_rights(struct conn *c) {
 
 bool post_collect(struct conn *c) {
   check_rights(c);
-  if (c->subscriber && !subscriber_collect(c->subscriber, hear)) let_go(c);
+  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) let_go(c);
   return !c->closing;
 }
 
@@ -129,7 +135,7 @@ void post_deliver(struct resp_loop *l) {
   if (l->index == 0 && atomic_exchange(&l->s->post.heard, false)) from_the_primary(l->s);
   for (size_t n = channels_woken(all, l->index); n; n--) {
     struct conn *c = channels_next_woken(all, l->index);
-    if (!c || !post_collect(c) || c->out.len < IN_CHUNK) continue;
+    if (!c || !post_collect(c) || c->output.buf.len < IN_CHUNK) continue;
     flush_out(c); /* so that a large message is not held once for each subscriber */
     if (!c->closing) memory_settle(c);
   }
@@ -162,9 +168,9 @@ static bool is_sentinel_pattern(const struct conn *c, const struct topic_name *p
 }
 
 static bool hears_only_sentinel(const struct conn *c) {
-  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_CHANNEL, t));)
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, TOPIC_CHANNEL, t));)
     if (!post_is_sentinels(t->bytes, t->n)) return false;
-  for (const struct topic_name *t = NULL; (t = subscriber_next(c->subscriber, TOPIC_PATTERN, t));)
+  for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, TOPIC_PATTERN, t));)
     if (!is_sentinel_pattern(c, t)) return false;
   return true;
 }
@@ -177,7 +183,7 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
   if (l->cut_off_ticks < CUT_OFF_TICKS) return;
   l->cut_off_ticks = 0;
   for (struct conn *c = l->conns; c; c = c->next) {
-    if (!c->subscriber || c->closing || hears_only_sentinel(c)) continue;
+    if (!c->pubsub.subscriber || c->closing || hears_only_sentinel(c)) continue;
     conn_drop(c);
     dropped++;
   }
@@ -202,9 +208,10 @@ static bool tell_switch(struct conn *c, const char *before, const char *now) {
   snprintf(text, sizeof text, "%s %s %d %s %d", c->s->cluster_name, old_host, old_port, new_host, new_port);
   const struct news m = {
       .channel = channel, .channel_n = sizeof channel - 1, .text = (uint8_t *)text, .text_n = strlen(text)};
-  if (subscriber_has(c->subscriber, &(struct topic_name){TOPIC_CHANNEL, m.channel, m.channel_n}) && !hear(c, NULL, &m))
+  if (subscriber_has(c->pubsub.subscriber, &(struct topic_name){TOPIC_CHANNEL, m.channel, m.channel_n}) &&
+      !hear(c, NULL, &m))
     return false;
-  for (const struct topic_name *p = NULL; (p = subscriber_next(c->subscriber, TOPIC_PATTERN, p));)
+  for (const struct topic_name *p = NULL; (p = subscriber_next(c->pubsub.subscriber, TOPIC_PATTERN, p));)
     if (resp_glob(p->bytes, p->n, m.channel, m.channel_n) && !hear(c, p, &m)) return false;
   return true;
 }
@@ -222,14 +229,14 @@ static void on_watch(uv_timer_t *t) {
   memcpy(l->watched, v->primary_client, sizeof l->watched);
   if (!before[0]) return;
   for (struct conn *c = l->conns; c; c = c->next)
-    if (c->subscriber && !tell_switch(c, before, l->watched)) let_go(c);
+    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) let_go(c);
 }
 
 int post_join(struct conn *c) {
   struct resp_loop *l = c->l;
-  if (c->subscriber) return DW_OK;
-  c->subscriber = subscriber_create(c->s->post.channels, l->index, c);
-  if (!c->subscriber) return dw_fail_nomem(0);
+  if (c->pubsub.subscriber) return DW_OK;
+  c->pubsub.subscriber = subscriber_create(c->s->post.channels, l->index, c);
+  if (!c->pubsub.subscriber) return dw_fail_nomem(0);
   if (l->subscribers++) return DW_OK;
   l->cut_off_ticks = 0;
   memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
@@ -238,8 +245,8 @@ int post_join(struct conn *c) {
 }
 
 void post_leave(struct conn *c) {
-  if (!c->subscriber) return;
-  subscriber_free(c->subscriber);
-  c->subscriber = NULL;
+  if (!c->pubsub.subscriber) return;
+  subscriber_free(c->pubsub.subscriber);
+  c->pubsub.subscriber = NULL;
   if (!--c->l->subscribers) uv_timer_stop(&c->l->watch);
 }

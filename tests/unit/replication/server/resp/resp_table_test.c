@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
 

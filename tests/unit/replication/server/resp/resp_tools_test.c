@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/server_state.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"

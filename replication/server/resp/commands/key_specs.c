@@ -1,5 +1,5 @@
 /* See key_specs.h. */
-#include "replication/server/resp/key_specs.h"
+#include "replication/server/resp/commands/key_specs.h"
 
 #include <stdio.h>
 

@@ -1,0 +1,37 @@
+/* The list of all of a server's connections: ids, names and --max-clients. */
+#ifndef DW_RESP_CLIENTS_H
+#define DW_RESP_CLIENTS_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define NAME_MAX_BYTES 4096u /* for CLIENT SETNAME */
+
+struct conn;
+struct resp_loop;
+struct resp_server;
+
+struct clients {
+  atomic_uint_fast64_t last_id;
+  pthread_mutex_t mu; /* guards the fields below */
+  struct conn *head;
+  uint32_t count;
+  uint64_t total, rejected; /* since the server started */
+};
+
+/* Any thread. */
+uint64_t clients_next_id(struct resp_server *);
+uint32_t clients_count(struct resp_server *);
+unsigned clients_blocked(struct resp_server *);
+
+/* On the connection's loop. */
+bool clients_add(struct conn *); /* false: there are too many clients, and the caller must refuse this one */
+void clients_remove(struct conn *);
+int clients_name(struct conn *, const void *name, size_t n); /* copies the name; DW_OK or DW_NO_MEMORY */
+void clients_show(struct conn *);                            /* updates conn.shown, which other loops read */
+void clients_close_killed(struct resp_loop *);               /* call after a wake-up */
+
+#endif

@@ -1,0 +1,13 @@
+/* The part of WAIT that the event loop's timer runs. */
+#ifndef DW_RESP_COMMANDS_DW_H
+#define DW_RESP_COMMANDS_DW_H
+
+#include <stdbool.h>
+
+#include "dabbawal.h"
+
+struct conn;
+
+bool wait_check(struct conn *, const dw_status *, uint64_t now_ns); /* true if it has answered the WAIT */
+
+#endif

@@ -1,0 +1,12 @@
+/* Helpers that the connection commands share with other commands. */
+#ifndef DW_RESP_COMMANDS_SESSION_H
+#define DW_RESP_COMMANDS_SESSION_H
+
+#include "replication/server/resp/command.h"
+
+/* Reserves memory for a reply that repeats the arguments from `first` on. False: an error has been sent. */
+bool may_repeat(struct conn *, const struct cmd *, size_t first);
+/* CLIENT SETNAME. False: the name was not set, and an error has been sent. */
+bool set_client_name(struct conn *, const uint8_t *name, size_t n);
+
+#endif

@@ -1,0 +1,31 @@
+/* Running a command: the checks that all commands share, error replies and read consistency. All functions run on the
+ * connection's event loop. */
+#ifndef DW_RESP_DISPATCH_H
+#define DW_RESP_DISPATCH_H
+
+#include "dabbawal.h"
+#include "replication/server/resp/command.h"
+#include "wal/base/bytes.h"
+
+enum handled resp_dispatch(struct conn *, const struct cmd *); /* runs one parsed command */
+/* Checks and runs the command that DW.ONCE wraps. The spec is NULL for an unknown command. */
+enum handled resp_run_inner(struct conn *, const struct cmd *, const struct cmd_spec *);
+/* Call when a command was refused before all of it was read. `name` is NULL if the name had not arrived. */
+void resp_refused_unread(struct conn *, const uint8_t *name, size_t n);
+void spoil_multi(struct conn *); /* frees the open transaction's commands and makes its EXEC fail */
+
+/* Both send an error reply and count it. reply_rc translates an engine error. */
+void reply_rc(struct conn *, struct buf *out, int rc, dw_lsn lsn, const char *message);
+void conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+bool waits_in_thread(dw_consistency); /* true if a read at this level may block, so the event loop must not start it */
+/* The connection's read options for a read that must not wait. Dispatch has already satisfied STRONG. */
+dw_read_options read_now(const struct conn *);
+/* True if rc is DW_STALE and there is time left to wait. The handler must then return HANDLE_LATER. */
+bool read_later(struct conn *, int rc);
+/* Has the timer retry the command, until `ms` after it was first postponed. False: that time is over. */
+bool wait_more(struct conn *, uint32_t ms);
+/* Call before giving a read to a worker, which does not wait for fresh data. False: the handler must return *h. */
+bool may_count(struct conn *, enum handled *h);
+
+#endif

@@ -1,0 +1,32 @@
+/* Limits the writes in flight of all connections, so that an event loop never blocks inside the engine. */
+#ifndef DW_RESP_EXEC_WRITE_ADMISSION_H
+#define DW_RESP_EXEC_WRITE_ADMISSION_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+#define SERVER_INFLIGHT_MAX 16384u        /* below the engine's own limit */
+#define SERVER_INFLIGHT_BYTES (32u << 20) /* likewise; the last admitted write may exceed it */
+
+struct conn;
+struct pending_write;
+struct resp_loop;
+struct resp_server;
+
+struct room {
+  atomic_uint inflight; /* writes that the engine has not completed */
+  atomic_size_t bytes;  /* their total size */
+  atomic_uint waiters;  /* connections in the waiting lines of all loops */
+};
+
+bool room_there(const struct resp_server *); /* true if both limits allow another write */
+/* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
+bool room_take(struct conn *);
+void room_forget(struct conn *); /* removes the connection from the waiting line */
+void room_begins(struct resp_server *, const struct pending_write *);
+void room_ends(struct resp_server *, const struct pending_write *);
+void room_call(struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
+void room_answer(struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
+
+#endif
