@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "replication/server/resp/command_catalog.h"
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/pubsub/delivery.h"
 
 const struct subcommand *subcommand_of(const struct cmd *cmd, const struct cmd_spec *spec) {

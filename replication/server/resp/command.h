@@ -1,6 +1,6 @@
 /* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/reference/commands.md.
  *
- * A command that reads or changes keys has an `edit` (key_command.h), which runs wherever the keys are looked at; the others have a handler,
+ * A command that reads or changes keys has an `edit` (exec/command_context.h), which runs wherever the keys are looked at; the others have a handler,
  * which runs in the connection's loop. */
 #ifndef DW_RESP_COMMAND_H
 #define DW_RESP_COMMAND_H

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 
 #define READS_AND_UPDATES "RW access update"
 

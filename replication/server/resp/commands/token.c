@@ -2,6 +2,7 @@
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/handlers.h"
 #include "replication/server/resp/exec/token.h"
 
 #include <ctype.h>

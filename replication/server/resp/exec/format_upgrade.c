@@ -6,7 +6,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/core/live_options.h"
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"

@@ -3,55 +3,17 @@
  *   in the log's order    what is written rests on it (engine/txn/conditional_write.h): the log leader runs them, and sees all that is logged
  *   at one point          reads of a transaction; and commands with large values, which a worker prepares (large_command.c)
  *
- * So SET NX, INCR and an EXEC of both are the same few functions, and each is one step to everybody. Any thread. */
+ * So SET NX, INCR and an EXEC of both are the same few functions, and each is one step to everybody. Any thread.
+ *
+ * This header is for the executor. The commands themselves use command_context.h. */
 #ifndef DW_RESP_EDIT_H
 #define DW_RESP_EDIT_H
 
 #include "engine/core/engine.h"
 #include "engine/txn/conditional_write.h"
-#include "replication/server/resp/command.h"
-#include "replication/server/resp/exec/overlay.h"
-#include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/exec/command_context.h"
 
-struct edit {
-  struct job *job; /* that it is a part of; job_run sets it */
-  enum resp_proto proto;
-  unsigned db;                /* whose keys are meant: the job's at first, then as SELECT says */
-  struct buf *reply;
-  dw_batch *out;              /* NULL: nothing may be written */
-  struct exact_view *log;     /* one of these two */
-  struct engine_point *point;
-  struct conn *c;             /* at a point, in its own loop: whose memory_room is asked for large replies. Else NULL, and */
-  size_t room, takes;         /* the reply may have `room` bytes (0: any); it would have `takes`: if that is more it is not whole */
-  struct overlay over;        /* at a point: what it has written itself */
-  struct buf *seen;           /* at a point: the keys that were looked at are noted here (klen:u32 ns:u8 key); or NULL */
-  struct buf value;           /* the last one looked at */
-  uint64_t deadline_ms;       /* of that one, also after edit_there; 0: it has none, or is not there */
-  dw_lsn first_reserved;      /* of that one likewise: struct value_head */
-  uint64_t holds_ms;          /* the nearest deadline of all that was looked at; 0: none */
-  uint32_t looks, hits;       /* stored keys that were looked at, and found */
-  struct vm_task *script;     /* that calls the command at hand, and whose time may be over at any key; or NULL */
-  struct made *made;          /* edit_put_made's */
-  struct counter_notes *sums; /* in the log's order: edit_added's */
-};
-
-/* The key's value as the command sees it, until the next one is looked at. DW_OK, DW_NOT_FOUND, or an error to hand on. */
-int edit_look(struct edit *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
-int edit_there(struct edit *, const uint8_t *key, size_t klen); /* the same, if only that is asked */
-/* Key and value are borrowed until edit_end, as a command's arguments are; of _made the value is copied. deadline_ms 0: none, as after
- * edit_put; one that has passed deletes the key. edit_put_made modifies the value that was looked at last, so a counter keeps its
- * reservations; the other two replace the value. */
-int edit_put(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
-int edit_put_until(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen, uint64_t deadline_ms);
-int edit_put_made(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen, uint64_t deadline_ms);
-int edit_delete(struct edit *, const uint8_t *key, size_t klen);
-int edit_flush(struct edit *, unsigned db); /* deletes all of its keys */
-uint64_t edit_now_ms(const struct edit *);  /* what deadlines are judged by; it stands still while a job runs */
-void edit_added(struct edit *, int64_t by); /* what was put last came of adding so much: the log says so */
-/* Before a value goes into the reply. *fits: it is to; else it is only counted. */
-int edit_reply_room(struct edit *, size_t n, bool *fits);
-int edit_reply_value(struct edit *, int rc, const uint8_t *val, size_t vlen); /* of edit_look: the value, or nil */
-void edit_end(struct edit *);
+void edit_end(struct edit *); /* frees what the context has allocated */
 
 /* Several commands, or one. */
 struct job {

@@ -17,7 +17,7 @@
 #include "engine/commit/batch.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"

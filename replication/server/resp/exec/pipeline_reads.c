@@ -22,6 +22,7 @@
 #include "engine/core/engine.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
+#include "replication/server/resp/data_commands/scan.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_write.h"

@@ -2,12 +2,9 @@
  *
  * A deadline stands with its value (engine/format/value_header.h), so to change it is to write the value again. "Now"
  * is the engine's time where the key is looked at, never this machine's clock. */
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 
-#include "engine/core/engine.h"
-#include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/exec/command_context.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
@@ -145,37 +142,14 @@ static int getex(struct edit *e, const struct cmd *cmd) {
 
 /* ---- asking for it --------------------------------------------------------------------------------- */
 
-/* rc: of edit_there. */
-static int reply_time(struct edit *e, const struct cmd *cmd, int rc) {
+static int ttl(struct edit *e, const struct cmd *cmd) {
+  const int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
   if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, -2) : rc;
   if (!e->deadline_ms) return resp_int(e->reply, -1);
   const bool seconds = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "expiretime");
   const uint64_t from = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "pttl") ? edit_now_ms(e) : 0;
   const uint64_t until = e->deadline_ms < INT64_MAX ? e->deadline_ms : INT64_MAX, ms = until > from ? until - from : 0;
   return resp_int(e->reply, (long long)(seconds ? (ms + 500) / 1000 : ms));
-}
-
-static int ttl(struct edit *e, const struct cmd *cmd) {
-  return reply_time(e, cmd, edit_there(e, cmd->argv[1], cmd->argl[1]));
-}
-
-static int ttl_at_point(struct engine_point *point, void *arg) {
-  struct reading *r = arg;
-  struct edit e = {.db = r->db, .reply = r->out, .point = point};
-  r->out->len = r->begun;
-  int rc = edit_there(&e, r->cmd->argv[1], r->cmd->argl[1]);
-  r->hits = rc == DW_OK;
-  rc = reply_time(&e, r->cmd, rc);
-  edit_end(&e);
-  return rc;
-}
-
-static int read_ttl(struct reading *r) {
-  return engine_at_point(r->e, &r->ro, 1, ttl_at_point, r);
-}
-
-static enum handled cmd_ttl(struct conn *c, const struct cmd *cmd) {
-  return read_as(c, &(struct reading){.cmd = cmd, .name = "ttl", .run = read_ttl});
 }
 
 /* clang-format off */
@@ -188,10 +162,10 @@ static struct cmd_spec specs[] = {
             "The same, at a time in seconds since 1970.", SAME),
     COMMAND("pexpireat", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, pexpireat, ONE_KEY, "generic", "key unix-time-milliseconds [NX | XX | GT | LT]",
             "The same, in milliseconds since 1970.", SAME),
-    COMMAND("ttl", 2, CMD_READ, RIGHT_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "Seconds until a key ends; -1: it has no deadline, -2: it is not there.", SAME),
-    COMMAND("pttl", 2, CMD_READ, RIGHT_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
-    COMMAND("expiretime", 2, CMD_READ, RIGHT_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "When a key ends, in seconds since 1970; -1 and -2 as for TTL.", SAME),
-    COMMAND("pexpiretime", 2, CMD_READ, RIGHT_READ, cmd_ttl, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
+    COMMAND("ttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Seconds until a key ends; -1: it has no deadline, -2: it is not there.", SAME),
+    COMMAND("pttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
+    COMMAND("expiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "When a key ends, in seconds since 1970; -1 and -2 as for TTL.", SAME),
+    COMMAND("pexpiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
     COMMAND("persist", 2, CMD_WRITES, RIGHT_WRITE, write_edit, persist, ONE_KEY, "generic", "key", "Takes a key's deadline away.", SAME),
     COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, write_edit, getex, ONE_KEY, "string",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",

@@ -1,8 +1,5 @@
 /* Commands about keys, whatever their values are: DEL EXISTS TOUCH TYPE RENAME COPY MOVE. */
-#include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/point.h"
-#include "replication/server/resp/exec/write.h"
-#include "wal/base/status.h"
+#include "replication/server/resp/exec/command_context.h"
 
 /* A key that is named twice counts once when it is deleted, twice when it is only looked at. */
 static int del(struct edit *e, const struct cmd *cmd) {
@@ -108,13 +105,6 @@ static int move_key(struct edit *e, const struct cmd *cmd) {
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
   rc = carry(e, cmd, to, true);
   return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc == DW_OK);
-}
-
-static enum handled cmd_exists(struct conn *c, const struct cmd *cmd) {
-  return read_command(c, cmd, "exists", false, true);
-}
-static enum handled cmd_type(struct conn *c, const struct cmd *cmd) {
-  return read_command(c, cmd, "type", false, false);
 }
 
 /* clang-format off */

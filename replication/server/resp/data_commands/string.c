@@ -4,24 +4,18 @@
  * edit. */
 #include <ctype.h>
 #include <errno.h>
+#include <limits.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/commands/expire.h"
-#include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/write.h"
-#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/data_commands/expire.h"
+#include "replication/server/resp/exec/command_context.h"
 #include "wal/base/status.h"
 
 #define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 
 /* ---- SET ------------------------------------------------------------------------------------------- */
-
-static const struct when setex_when = {.at = 2, .seconds = true, .from_now = true},
-                         psetex_when = {.at = 2, .from_now = true};
 
 /* The value is argument `val`. */
 static int set_as(struct edit *e, const struct cmd *cmd, size_t val, const struct value_options *o) {
@@ -45,10 +39,10 @@ static int set(struct edit *e, const struct cmd *cmd) {
   return o.wrong ? resp_error(e->reply, "ERR syntax error") : set_as(e, cmd, 2, &o);
 }
 static int setex(struct edit *e, const struct cmd *cmd) {
-  return set_as(e, cmd, 3, &(struct value_options){.when = setex_when});
+  return set_as(e, cmd, 3, &(struct value_options){.when = SETEX_WHEN});
 }
 static int psetex(struct edit *e, const struct cmd *cmd) {
-  return set_as(e, cmd, 3, &(struct value_options){.when = psetex_when});
+  return set_as(e, cmd, 3, &(struct value_options){.when = PSETEX_WHEN});
 }
 
 static int setnx(struct edit *e, const struct cmd *cmd) {
@@ -76,27 +70,6 @@ static int getdel(struct edit *e, const struct cmd *cmd) {
   return rc || !found ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
-/* A time that is wrong, or past, is for the edit. */
-static enum handled set_until(struct conn *c, const struct cmd *cmd, size_t val, struct when w) {
-  const uint64_t now_ms = dw_now_ms(c->s->e), deadline_ms = when_deadline(cmd, w, now_ms);
-  return deadline_ms > now_ms ? write_until(c, cmd, val, deadline_ms) : write_edit(c, cmd);
-}
-
-static enum handled cmd_setex(struct conn *c, const struct cmd *cmd) {
-  return set_until(c, cmd, 3, setex_when);
-}
-static enum handled cmd_psetex(struct conn *c, const struct cmd *cmd) {
-  return set_until(c, cmd, 3, psetex_when);
-}
-
-static enum handled cmd_set(struct conn *c, const struct cmd *cmd) {
-  if (cmd->argc == 3) return write_pairs(c, cmd, 1);
-  const struct value_options o = value_options(cmd, true);
-  if (!o.wrong) return o.nx || o.xx || o.get || o.keep_ttl ? write_edit(c, cmd) : set_until(c, cmd, 2, o.when);
-  conn_error(c, "ERR syntax error");
-  return HANDLED;
-}
-
 /* ---- MSET ------------------------------------------------------------------------------------------ */
 
 static int put_all(struct edit *e, const struct cmd *cmd) {
@@ -119,12 +92,6 @@ static int msetnx(struct edit *e, const struct cmd *cmd) {
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
   rc = put_all(e, cmd);
   return rc ? rc : resp_int(e->reply, 1);
-}
-
-static enum handled cmd_mset(struct conn *c, const struct cmd *cmd) {
-  if (cmd->argc % 2) return write_pairs(c, cmd, cmd->argc / 2);
-  conn_error(c, "ERR wrong number of arguments for 'mset' command");
-  return HANDLED;
 }
 
 /* ---- parts of values ------------------------------------------------------------------------------- */

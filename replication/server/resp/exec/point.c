@@ -1,19 +1,21 @@
-/* Reading values: GET MGET STRLEN GETRANGE; and how all commands read that change nothing (point.h).
+/* Runs read-only commands outside a transaction.
  *
- * All of one command's keys are read at one consistent point (engine_at_point), so that an MGET never sees half of an
- * MSET. Reads happen in the loop, but for those of
- * large values (replication/server/resp/exec/large_read.c); those whose consistency is not met yet come back later
- * (read_later, strong_enough).
- */
+ * All keys of one command are read at one consistent point (engine_at_point), so an MGET never sees half of an MSET.
+ * Reads run on the event loop, except those of large values (large_read.c). A read whose consistency level is not met
+ * yet is retried later (dispatch.c). */
+#include "replication/server/resp/exec/point.h"
+
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/data_commands/read.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/command_context.h"
+#include "replication/server/resp/exec/handlers.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_read.h"
-#include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -98,7 +100,7 @@ static int see_elsewhere(struct reading *r, const char *val, size_t vlen) {
 /* From where the value stands right into the reply. */
 static int see_value(void *arg, const char *val, size_t vlen) {
   struct reading *r = arg;
-  reading_part(r, &val, &vlen);
+  if (r->part) value_range(r->from, r->to, &val, &vlen);
   if (r->counts) return DW_OK;
   if (!r->c) return see_elsewhere(r, val, vlen);
   int rc = answers_values(r->name) ? check_reply(r->out, vlen) : DW_OK;
@@ -148,7 +150,7 @@ enum handled reading_ends(struct conn *c, const struct reading *r, int rc, const
     reply_rc(c, &c->output.buf, rc, 0, why);
   else
     count_more(&c->l->counts.hits, r->hits);
-  if (!r->walks) count_more(&c->l->counts.reads, r->cmd->argc - 1);
+  if (!r->walks) count_more(&c->l->counts.reads, r->cmd->argc - 1 - r->non_keys);
   return HANDLED;
 }
 
@@ -161,7 +163,7 @@ enum handled read_as(struct conn *c, struct reading *r) {
   r->out = &c->output.buf;
   r->c = c;
   int rc = memory_refuses(c);
-  if (rc == DW_OK && (c->current.elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1)))
+  if (rc == DW_OK && (c->current.elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1 - r->non_keys)))
     return read_elsewhere(c, r);
   if (rc == DW_OK) rc = reading_run(r);
   return reading_ends(c, r, rc, rc ? dw_last_error() : "");
@@ -171,83 +173,45 @@ enum handled read_command(struct conn *c, const struct cmd *cmd, const char *nam
   return read_as(c, &(struct reading){.cmd = cmd, .name = name, .array = array, .counts = counts});
 }
 
-static enum handled cmd_get(struct conn *c, const struct cmd *cmd) {
+static int edit_at_point(struct engine_point *point, void *arg) {
+  struct reading *r = arg;
+  struct edit e = {.reply = r->out, .proto = r->proto, .db = r->db, .point = point, .c = r->c, .room = r->room};
+  r->out->len = r->begun;
+  const int rc = edit_of(r->cmd)(&e, r->cmd);
+  r->hits = e.hits;
+  r->takes = e.takes;
+  edit_end(&e);
+  return rc;
+}
+
+static int run_edit(struct reading *r) {
+  return engine_at_point(r->e, &r->ro, 1, edit_at_point, r);
+}
+
+enum handled read_edit(struct conn *c, const struct cmd *cmd) {
+  return read_as(c, &(struct reading){.cmd = cmd, .name = "", .run = run_edit, .non_keys = cmd->argc - 2});
+}
+
+enum handled cmd_get(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "get", false, false);
 }
-static enum handled cmd_mget(struct conn *c, const struct cmd *cmd) {
+enum handled cmd_mget(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "mget", true, false);
 }
-static enum handled cmd_strlen(struct conn *c, const struct cmd *cmd) {
+enum handled cmd_strlen(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "strlen", false, false);
 }
 
-/* ---- GETRANGE -------------------------------------------------------------------------------------- */
-
-void reading_part(const struct reading *r, const char **val, size_t *n) {
-  const long long len = (long long)*n;
-  long long from = r->from < 0 ? r->from + len : r->from, to = r->to < 0 ? r->to + len : r->to;
-  if (!r->part) return;
-  if (from < 0) from = 0;
-  if (to < 0 && (r->from >= 0 || r->from <= r->to)) to = 0; /* Redis takes an end before the value for its first byte */
-  if (to >= len) to = len - 1;
-  *val += from <= to ? from : 0;
-  *n = from <= to ? (size_t)(to - from + 1) : 0;
-}
-
-static enum handled cmd_getrange(struct conn *c, const struct cmd *cmd) {
+enum handled cmd_getrange(struct conn *c, const struct cmd *cmd) {
   const struct cmd key = {2, cmd->argv, cmd->argl};
   struct reading r = {.cmd = &key, .name = "getrange", .part = true};
   if (cmd_int(cmd, 2, &r.from) && cmd_int(cmd, 3, &r.to)) return read_as(c, &r);
   conn_error(c, NOT_AN_INTEGER);
   return HANDLED;
 }
-
-/* ---- in a transaction ------------------------------------------------------------------------------ */
-
-static int get(struct edit *e, const struct cmd *cmd) {
-  const uint8_t *val;
-  size_t n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  return edit_reply_value(e, rc, val, n);
+enum handled cmd_exists(struct conn *c, const struct cmd *cmd) {
+  return read_command(c, cmd, "exists", false, true);
 }
-
-static int mget(struct edit *e, const struct cmd *cmd) {
-  int rc = resp_array(e->reply, cmd->argc - 1);
-  for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
-    const uint8_t *val;
-    size_t n;
-    rc = edit_look(e, cmd->argv[i], cmd->argl[i], &val, &n);
-    rc = edit_reply_value(e, rc, val, n);
-  }
-  return rc;
+enum handled cmd_type(struct conn *c, const struct cmd *cmd) {
+  return read_command(c, cmd, "type", false, false);
 }
-
-static int length(struct edit *e, const struct cmd *cmd) {
-  const uint8_t *val;
-  size_t n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, (long long)n);
-}
-
-static int getrange(struct edit *e, const struct cmd *cmd) {
-  struct reading r = {.part = true};
-  const uint8_t *val;
-  size_t n;
-  if (!cmd_int(cmd, 2, &r.from) || !cmd_int(cmd, 3, &r.to)) return resp_error(e->reply, NOT_AN_INTEGER);
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  if (rc && rc != DW_NOT_FOUND) return rc;
-  const char *part = (const char *)val;
-  reading_part(&r, &part, &n);
-  return edit_reply_value(e, DW_OK, (const uint8_t *)part, n);
-}
-
-/* clang-format off */
-static struct cmd_spec specs[] = {
-    COMMAND("get", 2, CMD_READ, RIGHT_READ, cmd_get, get, ONE_KEY, "string", "key", "The value of a key.", SAME),
-    COMMAND("mget", -2, CMD_READ, RIGHT_READ, cmd_mget, mget, ALL_KEYS, "string", "key [key ...]", "The values of several keys at one point.", SAME),
-    COMMAND("strlen", 2, CMD_READ, RIGHT_READ, cmd_strlen, length, ONE_KEY, "string", "key", "The length of a value, in bytes.", SAME),
-    COMMAND("getrange", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "A part of a value.", SAME),
-    COMMAND("substr", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "The same as GETRANGE.", SAME),
-};
-/* clang-format on */
-COMMAND_LIST(read_commands, specs);

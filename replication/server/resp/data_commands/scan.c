@@ -9,6 +9,8 @@
  * Keys that the user may not read are passed over as if they were not there: they do not count, and no cursor stands at
  * one, which would tell that it is there. That may take long, so another thread does such walks.
  */
+#include "replication/server/resp/data_commands/scan.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
@@ -19,15 +21,9 @@
 #include "engine/format/value_header.h"
 #include "engine/read/key_count.h"
 #include "engine/store/store.h"
-#include "replication/server/resp/auth.h"
-#include "replication/server/resp/conn.h"
-#include "replication/server/resp/conn_memory.h"
-#include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scan_cursors.h"
 #include "replication/server/resp/protocol/glob.h"
-#include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
+#include "replication/server/users/user_record.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -78,15 +74,6 @@ static bool at_readable(dw_iter *it, const struct user_record *user, const atomi
 
 /* ---- SCAN ------------------------------------------------------------------------------------------ */
 
-struct scan_options {
-  uint64_t cursor;
-  const uint8_t *match;
-  size_t match_n;
-  long long count;
-  bool strings; /* TYPE string or no TYPE */
-  const char *error;
-};
-
 /* What Redis takes for a cursor: whatever strtoul does, but for leading space. */
 static bool parse_cursor(const struct cmd *cmd, uint64_t *cursor) {
   char text[24], *end;
@@ -99,7 +86,7 @@ static bool parse_cursor(const struct cmd *cmd, uint64_t *cursor) {
   return !isspace((unsigned char)text[0]) && end == text + n && !errno;
 }
 
-static struct scan_options parse_scan(const struct cmd *cmd) {
+struct scan_options parse_scan(const struct cmd *cmd) {
   struct scan_options o = {.count = 10, .strings = true};
   if (!parse_cursor(cmd, &o.cursor)) o.error = "ERR invalid cursor";
   for (size_t i = 2; i < cmd->argc && !o.error; i += 2) {
@@ -122,30 +109,12 @@ static struct scan_options parse_scan(const struct cmd *cmd) {
   return o;
 }
 
-/* One call: what it asks for, and what it has found. */
-struct scan_call {
-  struct work w;
-  struct scan_options o;
-  dw_read_options ro;
-  dw_snapshot *snapshot;          /* may be NULL */
-  const struct user_record *user; /* access_lend */
-  uint8_t ns;
-  uint8_t *from; /* the key to begin at; n 0: the first */
-  size_t n;
-  size_t most;
-  struct buf keys, next; /* next: the key to go on at; empty: there is none */
-  size_t found;
-  int rc;
-  char error[200];
-  uint8_t match[]; /* where another thread does it: the connection's may move */
-};
-
 /* The keys of one call, up to about `most` bytes of them, and the one to go on at. The iterator shows expired keys,
  * too, so that they count as looked at: a million of them must not hold up the loop. */
 static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
   const struct scan_options *o = &k->o;
   int rc = DW_OK;
-  for (long long looked = 0; rc == DW_OK && at_readable(it, k->user, &k->w.cancel); looked++, dw_iter_next(it)) {
+  for (long long looked = 0; rc == DW_OK && at_readable(it, k->user, k->cancel); looked++, dw_iter_next(it)) {
     size_t n;
     const char *key = dw_iter_key(it, &n);
     if (looked == o->count || k->keys.len >= k->most) return buf_append(&k->next, key, n);
@@ -157,7 +126,7 @@ static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
   return rc ? rc : dw_iter_status(it);
 }
 
-static int scan_some(dw_engine *e, struct scan_call *k) {
+int scan_some(dw_engine *e, struct scan_call *k) {
   dw_iter *it;
   struct bounds b;
   const uint64_t now_ms = dw_now_ms(e);
@@ -172,7 +141,7 @@ static int scan_some(dw_engine *e, struct scan_call *k) {
   return rc;
 }
 
-static int scan_reply(struct cursors *cursors, struct buf *out, const struct scan_call *k) {
+int scan_reply(struct cursors *cursors, struct buf *out, const struct scan_call *k) {
   const size_t before = out->len;
   uint64_t next = 0;
   char text[24];
@@ -189,65 +158,10 @@ static int scan_reply(struct cursors *cursors, struct buf *out, const struct sca
   return rc;
 }
 
-static void scan_free(struct scan_call *k) {
+void scan_free(struct scan_call *k) {
   free(k->from);
   buf_free(&k->keys);
   buf_free(&k->next);
-}
-
-/* ---- where there are large values: to step over one is to read it, so another thread does ------------ */
-
-static bool scan_run(struct work *w) {
-  struct scan_call *k = (struct scan_call *)w;
-  k->rc = scan_some(w->e, k);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
-  return false;
-}
-
-static void scan_after(struct work *w) {
-  struct scan_call *k = (struct scan_call *)w;
-  const bool found = k->rc == DW_OK;
-  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->output.buf, k);
-  if (k->rc) reply_rc(w->c, &w->c->output.buf, k->rc, 0, found ? dw_last_error() : k->error);
-  scan_free(k);
-  free(k);
-}
-
-/* Takes over what `by` holds. */
-static enum handled scan_elsewhere(struct conn *c, struct scan_call *by) {
-  enum handled h;
-  struct scan_call *k = may_count(c, &h) ? malloc(sizeof *k + by->o.match_n) : NULL;
-  if (k) {
-    memcpy(k, by, sizeof *k);
-    if (k->o.match_n) memcpy(k->match, by->o.match, k->o.match_n);
-    if (k->o.match) k->o.match = k->match;
-    k->w = (struct work){.run = scan_run, .after = scan_after, .reads = true};
-    work_start(c, &k->w);
-    return HANDLED;
-  }
-  scan_free(by);
-  if (h == HANDLED) conn_error(c, "OOM no memory");
-  return h;
-}
-
-static enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
-  struct scan_call k = {.o = parse_scan(cmd),
-                        .ro = read_now(c),
-                        .user = access_lend(c, RIGHT_READ),
-                        .ns = database_ns(c->db),
-                        .most = soft_limit(c, OUT_SOFT)};
-  if (k.o.error) {
-    conn_error(c, "%s", k.o.error);
-    return HANDLED;
-  }
-  int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
-  if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_elsewhere(c, &k);
-  if (rc == DW_OK) rc = scan_some(c->s->e, &k);
-  if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->output.buf, &k);
-  scan_free(&k);
-  if (read_later(c, rc)) return HANDLE_LATER;
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
-  return HANDLED;
 }
 
 /* ---- KEYS ------------------------------------------------------------------------------------------ */
@@ -267,7 +181,7 @@ static int make_array(struct buf *out, size_t count) {
 }
 
 /* Beyond its room it only measures, and runs again with more (large_read.c). */
-static int read_matching(struct reading *r) {
+int read_matching(struct reading *r) {
   const uint8_t *pattern = r->cmd->argv[1];
   struct bounds b;
   size_t found = 0, n;
@@ -288,12 +202,6 @@ static int read_matching(struct reading *r) {
   dw_iter_destroy(it);
   if (r->takes > r->room) r->takes += r->takes / 4; /* for the keys that come meanwhile */
   return rc ? rc : make_array(r->out, found);
-}
-
-static enum handled cmd_keys(struct conn *c, const struct cmd *cmd) {
-  return read_as(
-      c, &(struct reading){
-             .cmd = cmd, .name = "keys", .run = read_matching, .walks = true, .user = access_lend(c, RIGHT_READ)});
 }
 
 /* ---- RANDOMKEY ------------------------------------------------------------------------------------- */
@@ -358,7 +266,7 @@ static int next_readable(const struct reading *r, struct buf *key) {
   return rc;
 }
 
-static int read_any(struct reading *r) {
+int read_any(struct reading *r) {
   struct buf key = {0};
   struct bounds b;
   uint64_t coins[2];
@@ -370,66 +278,22 @@ static int read_any(struct reading *r) {
   return rc;
 }
 
-static enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
-  return read_as(
-      c, &(struct reading){
-             .cmd = cmd, .name = "randomkey", .run = read_any, .walks = true, .user = access_lend(c, RIGHT_READ)});
-}
-
 /* ---- DBSIZE: counted up to a limit, the store's estimate beyond ------------------------------------- */
 
 #define DBSIZE_EXACT 100000
 
-struct count_work {
-  struct work w;
-  dw_read_options ro;
-  dw_snapshot *snapshot; /* may be NULL */
-  uint8_t ns;
-  long long count;
-  int rc;
-  char error[200];
-};
-
-static bool count_run(struct work *w) {
-  struct count_work *k = (struct count_work *)w;
+int count_keys(const struct reading *r, long long *count) {
   dw_iter *it;
-  k->rc = open_iter(w->e, &k->ro, k->snapshot, k->ns, NULL, false, &it);
-  if (k->rc == DW_OK) {
-    for (dw_iter_seek_first(it); dw_iter_valid(it) && k->count <= DBSIZE_EXACT; dw_iter_next(it)) k->count++;
-    k->rc = dw_iter_status(it);
-    dw_iter_destroy(it);
-  }
   uint64_t about = 0;
-  if (k->rc == DW_OK && k->count > DBSIZE_EXACT) k->rc = key_count_now(w->e, k->ns, &w->cancel, &about);
-  if ((long long)about > k->count) k->count = (long long)about;
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
-  return false;
-}
-
-static void count_after(struct work *w) {
-  struct count_work *k = (struct count_work *)w;
-  if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
-  else
-    resp_int(&w->c->output.buf, k->count);
-  free(k);
-}
-
-static enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
-  enum handled h;
-  (void)cmd;
-  if (!may_count(c, &h)) return h;
-  struct count_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM no memory");
-    return HANDLED;
-  }
-  k->w.run = count_run;
-  k->w.after = count_after;
-  k->ro = read_now(c);
-  k->ns = database_ns(c->db);
-  work_start(c, &k->w);
-  return HANDLED;
+  *count = 0;
+  int rc = reading_iter(r, NULL, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); dw_iter_valid(it) && *count <= DBSIZE_EXACT; dw_iter_next(it)) ++*count;
+  rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  if (rc == DW_OK && *count > DBSIZE_EXACT) rc = key_count_now(r->e, database_ns(r->db), r->cancel, &about);
+  if ((long long)about > *count) *count = (long long)about;
+  return rc;
 }
 
 /* ---- between pipelined writes (replication/server/resp/exec/pipeline_reads.c)
@@ -440,6 +304,7 @@ static int walk_scan(struct reading *r, struct cursors *cursors) {
                         .ro = r->ro,
                         .snapshot = r->snapshot,
                         .user = r->user,
+                        .cancel = r->cancel,
                         .ns = database_ns(r->db),
                         .most = OUT_SOFT};
   if (k.o.error) return resp_error(r->out, "%s", k.o.error);
@@ -451,9 +316,9 @@ static int walk_scan(struct reading *r, struct cursors *cursors) {
 }
 
 static int walk_count(struct reading *r) {
-  struct count_work k = {.w.e = r->e, .ro = r->ro, .snapshot = r->snapshot, .ns = database_ns(r->db)};
-  count_run(&k.w);
-  return k.rc ? dw_fail(k.rc, "%s", k.error) : resp_int(r->out, k.count);
+  long long count;
+  const int rc = count_keys(r, &count);
+  return rc ? rc : resp_int(r->out, count);
 }
 
 int walk_run(struct reading *r, struct cursors *cursors) {

@@ -1,0 +1,63 @@
+/* GET, MGET, STRLEN and GETRANGE. These functions run in transactions, in scripts and between pipelined writes. A
+ * command on its own takes the fast path in exec/point.c. */
+#include "replication/server/resp/data_commands/read.h"
+
+#include "replication/server/resp/exec/command_context.h"
+
+void value_range(long long start, long long end, const char **val, size_t *n) {
+  const long long len = (long long)*n;
+  long long from = start < 0 ? start + len : start, to = end < 0 ? end + len : end;
+  if (from < 0) from = 0;
+  if (to < 0 && (start >= 0 || start <= end)) to = 0; /* Redis treats an end before the value as its first byte */
+  if (to >= len) to = len - 1;
+  *val += from <= to ? from : 0;
+  *n = from <= to ? (size_t)(to - from + 1) : 0;
+}
+
+static int get(struct edit *e, const struct cmd *cmd) {
+  const uint8_t *val;
+  size_t n;
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  return edit_reply_value(e, rc, val, n);
+}
+
+static int mget(struct edit *e, const struct cmd *cmd) {
+  int rc = resp_array(e->reply, cmd->argc - 1);
+  for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
+    const uint8_t *val;
+    size_t n;
+    rc = edit_look(e, cmd->argv[i], cmd->argl[i], &val, &n);
+    rc = edit_reply_value(e, rc, val, n);
+  }
+  return rc;
+}
+
+static int length(struct edit *e, const struct cmd *cmd) {
+  const uint8_t *val;
+  size_t n;
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, (long long)n);
+}
+
+static int getrange(struct edit *e, const struct cmd *cmd) {
+  long long start, end;
+  const uint8_t *val;
+  size_t n;
+  if (!cmd_int(cmd, 2, &start) || !cmd_int(cmd, 3, &end)) return resp_error(e->reply, NOT_AN_INTEGER);
+  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  const char *part = (const char *)val;
+  value_range(start, end, &part, &n);
+  return edit_reply_value(e, DW_OK, (const uint8_t *)part, n);
+}
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("get", 2, CMD_READ, RIGHT_READ, cmd_get, get, ONE_KEY, "string", "key", "The value of a key.", SAME),
+    COMMAND("mget", -2, CMD_READ, RIGHT_READ, cmd_mget, mget, ALL_KEYS, "string", "key [key ...]", "The values of several keys at one point.", SAME),
+    COMMAND("strlen", 2, CMD_READ, RIGHT_READ, cmd_strlen, length, ONE_KEY, "string", "key", "The length of a value, in bytes.", SAME),
+    COMMAND("getrange", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "A part of a value.", SAME),
+    COMMAND("substr", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "The same as GETRANGE.", SAME),
+};
+/* clang-format on */
+COMMAND_LIST(read_commands, specs);

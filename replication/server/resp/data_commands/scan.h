@@ -1,0 +1,47 @@
+/* The steps of SCAN, KEYS, RANDOMKEY and DBSIZE. Any thread may run them; exec/walk.c chooses which one does. */
+#ifndef DW_RESP_DATA_COMMANDS_SCAN_H
+#define DW_RESP_DATA_COMMANDS_SCAN_H
+
+#include "replication/server/resp/exec/command_context.h"
+
+struct cursors;
+
+struct scan_options {
+  uint64_t cursor;
+  const uint8_t *match; /* borrowed from the command; NULL: no MATCH */
+  size_t match_n;
+  long long count;
+  bool strings;      /* TYPE is "string" or was not given */
+  const char *error; /* the error reply if the arguments are invalid, else NULL */
+};
+struct scan_options parse_scan(const struct cmd *);
+
+/* One SCAN call: its request and its result. */
+struct scan_call {
+  struct scan_options o;
+  dw_read_options ro;
+  dw_snapshot *snapshot;          /* may be NULL */
+  const struct user_record *user; /* NULL: the user may read every key */
+  const atomic_bool *cancel;      /* required if `user` is set */
+  uint8_t ns;
+  uint8_t *from; /* owned: the key to start at */
+  size_t n;      /* its length; 0: start at the first key */
+  size_t most;   /* stop after about this many bytes of keys */
+
+  struct buf keys; /* the keys that were found, as bulk strings */
+  size_t found;
+  struct buf next; /* the key to continue at; empty: the scan is complete */
+};
+int scan_some(dw_engine *, struct scan_call *);
+int scan_reply(struct cursors *, struct buf *out, const struct scan_call *); /* also advances the cursor */
+void scan_free(struct scan_call *);                                          /* frees its buffers */
+
+int read_matching(struct reading *);                      /* KEYS */
+int read_any(struct reading *);                           /* RANDOMKEY */
+int count_keys(const struct reading *, long long *count); /* DBSIZE */
+
+/* Runs any command that has CMD_WALKS, into an empty r->out. If r->takes exceeds r->room afterwards, the reply is
+ * incomplete: run the command again with that much room. */
+int walk_run(struct reading *r, struct cursors *);
+
+#endif

@@ -1,0 +1,35 @@
+/* Fast paths for SET, SETEX, PSETEX and MSET. A write that does not depend on the old value goes to the engine as a
+ * plain batch. Every other form runs through its edit_fn in data_commands/string.c. */
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/data_commands/expire.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/handlers.h"
+#include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/server_state.h"
+
+/* The command's edit_fn deals with a time that is invalid or in the past. */
+static enum handled set_until(struct conn *c, const struct cmd *cmd, size_t val, struct when w) {
+  const uint64_t now_ms = dw_now_ms(c->s->e), deadline_ms = when_deadline(cmd, w, now_ms);
+  return deadline_ms > now_ms ? write_until(c, cmd, val, deadline_ms) : write_edit(c, cmd);
+}
+
+enum handled cmd_setex(struct conn *c, const struct cmd *cmd) {
+  return set_until(c, cmd, 3, SETEX_WHEN);
+}
+enum handled cmd_psetex(struct conn *c, const struct cmd *cmd) {
+  return set_until(c, cmd, 3, PSETEX_WHEN);
+}
+
+enum handled cmd_set(struct conn *c, const struct cmd *cmd) {
+  if (cmd->argc == 3) return write_pairs(c, cmd, 1);
+  const struct value_options o = value_options(cmd, true);
+  if (!o.wrong) return o.nx || o.xx || o.get || o.keep_ttl ? write_edit(c, cmd) : set_until(c, cmd, 2, o.when);
+  conn_error(c, "ERR syntax error");
+  return HANDLED;
+}
+
+enum handled cmd_mset(struct conn *c, const struct cmd *cmd) {
+  if (cmd->argc % 2) return write_pairs(c, cmd, cmd->argc / 2);
+  conn_error(c, "ERR wrong number of arguments for 'mset' command");
+  return HANDLED;
+}

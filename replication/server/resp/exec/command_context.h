@@ -1,0 +1,101 @@
+/* Everything that a data command (data_commands/) may use: its arguments, its reply, the database and the keys in it.
+ * A data command never sees the connection, the event loop or the server, so it can run on any thread.
+ *
+ * To add a command, write an edit_fn and list it in its file's command table, with write_edit or read_edit as the
+ * handler (handlers.h). The same function then runs on its own, in a pipeline, in a transaction and in a script, and is
+ * atomic in each case. The server has already checked the arity and the user's permissions for the keys that the table
+ * names. The function may be run again from the start, so it must have no effects other than through its context. */
+#ifndef DW_RESP_EXEC_COMMAND_CONTEXT_H
+#define DW_RESP_EXEC_COMMAND_CONTEXT_H
+
+#include <stdatomic.h>
+
+#include "dabbawal.h"
+#include "replication/server/resp/command.h"
+#include "replication/server/resp/exec/handlers.h"
+#include "replication/server/resp/exec/overlay.h"
+#include "replication/server/resp/protocol/codec.h"
+
+#define BESIDE_VALUE 32u /* the most bytes that a reply has around one value */
+
+/* The context of a command that names its keys. */
+struct edit {
+  struct buf *reply;
+  enum resp_proto proto;
+  unsigned db;           /* the database that the functions below use; a command that changes it must restore it */
+  uint64_t deadline_ms;  /* the expiry time of the key that was read last; 0: it has none, or does not exist */
+  dw_lsn first_reserved; /* of the same key; see struct value_head */
+
+  /* The rest belongs to the executor (key_command.h). */
+  struct job *job;        /* the job that the command is part of; set by job_run */
+  dw_batch *out;          /* NULL: the command may not write */
+  struct exact_view *log; /* keys are read either in log order, through this view, or at `point` */
+  struct engine_point *point;
+  struct conn *c;             /* set only on the event loop: large replies ask this connection's memory budget */
+  size_t room;                /* otherwise the reply may have this many bytes; 0: no limit */
+  size_t takes;               /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
+  struct overlay over;        /* at a point: the job's own writes */
+  struct buf *seen;           /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
+  struct buf value;           /* the value that was read last */
+  uint64_t holds_ms;          /* the earliest expiry time of all keys that were read; 0: none */
+  uint32_t looks, hits;       /* stored keys that were read, and found */
+  struct vm_task *script;     /* the calling script, whose time limit is checked at each key; may be NULL */
+  struct made *made;          /* the copies that edit_put_made has made */
+  struct counter_notes *sums; /* in log order: what edit_added has recorded */
+};
+
+/* Reads a key, including the job's own writes. The value is valid until the next read. Returns DW_OK, DW_NOT_FOUND
+ * (with *vlen 0), or an error that the command must return. */
+int edit_look(struct edit *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
+int edit_there(struct edit *, const uint8_t *key, size_t klen); /* the same without copying the value */
+
+/* These replace a value. They borrow the key and the value until the job ends, which is safe for the command's
+ * arguments. A deadline_ms of 0 means no expiry, and one in the past deletes the key. */
+int edit_put(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
+int edit_put_until(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                   uint64_t deadline_ms);
+/* Stores a modified version of the value that was read last, so a counter keeps its reservations. Copies the value. */
+int edit_put_made(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                  uint64_t deadline_ms);
+void edit_added(struct edit *, int64_t by); /* records in the log that the last put was an increment by this amount */
+int edit_delete(struct edit *, const uint8_t *key, size_t klen);
+int edit_flush(struct edit *, unsigned db); /* deletes all keys of that database */
+uint64_t edit_now_ms(const struct edit *);  /* the time that decides expiry; it does not advance during a job */
+
+/* Call before appending a value of n bytes to the reply. If *fits is false, leave the value out and continue: the
+ * command will run again with more memory. */
+int edit_reply_room(struct edit *, size_t n, bool *fits);
+/* Replies with a result of edit_look: the value, or nil. Returns other errors unchanged. */
+int edit_reply_value(struct edit *, int rc, const uint8_t *val, size_t vlen);
+
+/* The context of a command that iterates over a database (CMD_WALKS). Such a command must itself skip the keys that the
+ * user may not read. The executor also uses this struct for other reads outside a job (point.h). */
+struct reading {
+  const struct cmd *cmd;
+  struct buf *out;
+  enum resp_proto proto;
+  unsigned db;
+  const struct user_record *user; /* NULL: the user may read every key */
+  dw_engine *e;
+  dw_read_options ro;
+  dw_snapshot *snapshot;     /* if set, read this instead of the store */
+  const atomic_bool *cancel; /* becomes true when the reply is no longer needed */
+  size_t room;               /* on a worker: `out` may have this many bytes */
+  size_t takes;              /* the approximate bytes needed; if this exceeds `room`, the command runs again */
+
+  /* The rest belongs to the executor. */
+  int (*run)(struct reading *); /* reads and replies; NULL: reply to each key with value_reply */
+  bool walks;                   /* the arguments are not keys, and the command always runs on a worker */
+  size_t non_keys;              /* with `run`: the number of trailing arguments that are not keys */
+  const char *name;             /* the command's name in lower case */
+  bool array;                   /* reply with an array that has one element for each key */
+  bool counts;                  /* reply with the number of keys that exist */
+  bool part;                    /* reply with only the value_range from `from` to `to` */
+  long long from, to;
+  struct conn *c; /* set only on the event loop: large replies ask this connection's memory budget */
+  uint64_t hits;
+  size_t klen;  /* the length of the current key */
+  size_t begun; /* out->len before the command */
+};
+
+#endif

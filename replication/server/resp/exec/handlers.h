@@ -1,0 +1,33 @@
+/* The handlers that the tables in data_commands/ may name. A handler runs on the connection's event loop and decides
+ * where and when the command runs. A new command needs only write_edit or read_edit. */
+#ifndef DW_RESP_EXEC_HANDLERS_H
+#define DW_RESP_EXEC_HANDLERS_H
+
+#include "replication/server/resp/command.h"
+
+/* Runs the command's edit_fn in log order and commits its writes. */
+enum handled write_edit(struct conn *, const struct cmd *);
+/* Runs a read-only edit_fn at one consistent point. The command's first argument must be its only key. */
+enum handled read_edit(struct conn *, const struct cmd *);
+
+/* Fast paths that write without reading first (blind_write.c). Each must have the same effect as its edit_fn. */
+enum handled cmd_set(struct conn *, const struct cmd *);
+enum handled cmd_setex(struct conn *, const struct cmd *);
+enum handled cmd_psetex(struct conn *, const struct cmd *);
+enum handled cmd_mset(struct conn *, const struct cmd *);
+
+/* Fast paths that copy a value from the store directly into the reply (point.c). The same rule applies. */
+enum handled cmd_get(struct conn *, const struct cmd *);
+enum handled cmd_mget(struct conn *, const struct cmd *);
+enum handled cmd_strlen(struct conn *, const struct cmd *);
+enum handled cmd_getrange(struct conn *, const struct cmd *);
+enum handled cmd_exists(struct conn *, const struct cmd *);
+enum handled cmd_type(struct conn *, const struct cmd *);
+
+/* Commands that iterate over a database (walk.c). */
+enum handled cmd_scan(struct conn *, const struct cmd *);
+enum handled cmd_keys(struct conn *, const struct cmd *);
+enum handled cmd_randomkey(struct conn *, const struct cmd *);
+enum handled cmd_dbsize(struct conn *, const struct cmd *);
+
+#endif

@@ -1,0 +1,136 @@
+/* Runs the commands that iterate over a database (data_commands/scan.c), on a worker thread if they may take long. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/engine.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/data_commands/scan.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/handlers.h"
+#include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/exec/scan_cursors.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
+#include "wal/base/status.h"
+
+/* ---- SCAN ---- */
+
+struct scan_work {
+  struct work w;
+  struct scan_call call;
+  int rc;
+  char error[200];
+  uint8_t match[]; /* a copy of the pattern, because the connection's input buffer may move */
+};
+
+static bool scan_run(struct work *w) {
+  struct scan_work *k = (struct scan_work *)w;
+  k->rc = scan_some(w->e, &k->call);
+  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  return false;
+}
+
+static void scan_after(struct work *w) {
+  struct scan_work *k = (struct scan_work *)w;
+  const bool found = k->rc == DW_OK;
+  if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->output.buf, &k->call);
+  if (k->rc) reply_rc(w->c, &w->c->output.buf, k->rc, 0, found ? dw_last_error() : k->error);
+  scan_free(&k->call);
+  free(k);
+}
+
+/* Takes ownership of the call's buffers. */
+static enum handled scan_on_worker(struct conn *c, struct scan_call *call) {
+  enum handled h;
+  struct scan_work *k = may_count(c, &h) ? malloc(sizeof *k + call->o.match_n) : NULL;
+  if (k) {
+    *k = (struct scan_work){.w = {.run = scan_run, .after = scan_after, .reads = true}, .call = *call};
+    k->call.cancel = &k->w.cancel;
+    if (call->o.match) k->call.o.match = memcpy(k->match, call->o.match, call->o.match_n);
+    work_start(c, &k->w);
+    return HANDLED;
+  }
+  scan_free(call);
+  if (h == HANDLED) conn_error(c, "OOM no memory");
+  return h;
+}
+
+enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
+  struct scan_call k = {.o = parse_scan(cmd),
+                        .ro = read_now(c),
+                        .user = access_lend(c, RIGHT_READ),
+                        .ns = database_ns(c->db),
+                        .most = soft_limit(c, OUT_SOFT)};
+  if (k.o.error) {
+    conn_error(c, "%s", k.o.error);
+    return HANDLED;
+  }
+  int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
+  /* Skipping forbidden keys may take long, and stepping over a large value reads all of it. */
+  if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_on_worker(c, &k);
+  if (rc == DW_OK) rc = scan_some(c->s->e, &k);
+  if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->output.buf, &k);
+  scan_free(&k);
+  if (read_later(c, rc)) return HANDLE_LATER;
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  return HANDLED;
+}
+
+/* ---- KEYS and RANDOMKEY ---- */
+
+static enum handled walk(struct conn *c, const struct cmd *cmd, const char *name, int (*run)(struct reading *)) {
+  struct reading r = {.cmd = cmd, .name = name, .run = run, .walks = true, .user = access_lend(c, RIGHT_READ)};
+  return read_as(c, &r);
+}
+
+enum handled cmd_keys(struct conn *c, const struct cmd *cmd) {
+  return walk(c, cmd, "keys", read_matching);
+}
+
+enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
+  return walk(c, cmd, "randomkey", read_any);
+}
+
+/* ---- DBSIZE ---- */
+
+struct count_work {
+  struct work w;
+  struct reading r;
+  long long count;
+  int rc;
+  char error[200];
+};
+
+static bool count_run(struct work *w) {
+  struct count_work *k = (struct count_work *)w;
+  k->rc = count_keys(&k->r, &k->count);
+  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  return false;
+}
+
+static void count_after(struct work *w) {
+  struct count_work *k = (struct count_work *)w;
+  if (k->rc)
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+  else
+    resp_int(&w->c->output.buf, k->count);
+  free(k);
+}
+
+enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
+  enum handled h;
+  (void)cmd;
+  if (!may_count(c, &h)) return h;
+  struct count_work *k = calloc(1, sizeof *k);
+  if (!k) {
+    conn_error(c, "OOM no memory");
+    return HANDLED;
+  }
+  k->w.run = count_run;
+  k->w.after = count_after;
+  k->r = (struct reading){.e = c->s->e, .ro = read_now(c), .db = c->db, .cancel = &k->w.cancel};
+  work_start(c, &k->w);
+  return HANDLED;
+}
