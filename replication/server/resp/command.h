@@ -46,8 +46,8 @@ const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
 
 /* What a handler did. */
 enum handled {
-  HANDLED,     /* replied into c->out, or an answer is on its way */
-  HANDLE_LATER /* nothing was done: c->block says what it waits for; the command runs again */
+  HANDLED,     /* replied into the output buffer, or an answer is on its way */
+  HANDLE_LATER /* nothing was done: c->blocking.reason says what it waits for; the command runs again */
 };
 typedef enum handled (*cmd_fn)(struct conn *, const struct cmd *);
 

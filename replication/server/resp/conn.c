@@ -173,8 +173,8 @@ static void write_free(struct out_write *w) {
   free(w);
 }
 
-/* Moves `out` to the end of the buffered replies. Separate pieces are freed as they are sent, and never copied to
- * grow. A socket write must be in progress. False: there is no memory for that. */
+/* Moves the output buffer to the end of the buffered replies. Separate pieces are freed as they are sent, and never
+ * copied to grow. A socket write must be in progress. False: there is no memory for that. */
 static bool buffer_replies(struct conn *c) {
   if (!c->output.buf.len) return true;
   struct out_write *w = calloc(1, sizeof *w);
@@ -255,7 +255,7 @@ static void conn_end(struct conn *c) {
   set_reading(c, true);
 }
 
-/* What the socket takes at once. *done: so much of `out` is gone, or sealed. */
+/* What the socket takes at once. *done: so much of the output buffer is gone, or sealed. */
 static bool send_now(struct conn *c, size_t *done) {
   if (c->tls) return sealed_make(c, &c->output.buf, done) && sealed_try(c);
   const uv_buf_t b = chunk(&c->output.buf, 0);

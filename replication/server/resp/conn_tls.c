@@ -1,9 +1,9 @@
-/* TLS on a connection whose handshake is over (preauth.h has that). `in` and `out` hold plain bytes, as for any other:
+/* TLS on a connection whose handshake is over (preauth.h has that). Its buffers hold plain bytes, as for any other:
  *
  *   socket -> the loop's `sealed_in` -> sealed_open -> in ... out -> sealed_make -> wire -> socket
  *
  * Replies are sealed a piece at a time, when the socket has taken the piece before: a large one is not held twice. A
- * connection has a `wire` of its own only while something is left in it; else the loop's one goes round.
+ * connection has a TLS buffer of its own only while something is left in it; else the loop's one goes round.
  *
  * Whether the peer's certificate has been revoked is asked before anything is taken from it or given to it.
  */
@@ -21,7 +21,7 @@ static bool fails(struct conn *c, int rc) {
   return rc != DW_OK;
 }
 
-/* A record that was begun earlier may come on top of what is read now, and `in` is not to grow for that. */
+/* A record that was begun earlier may come on top of what is read now, and the input buffer is not to grow for that. */
 uv_buf_t sealed_room(struct conn *c, size_t room) {
   struct resp_loop *l = c->l;
   if (!l->sealed_in) l->sealed_in = malloc(IN_CHUNK);

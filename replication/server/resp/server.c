@@ -1,4 +1,4 @@
-/* The RESP server: start, stop, the listener and who gets a new connection, metrics. internal.h has the rules.
+/* The RESP server: start, stop, the listener and who gets a new connection, metrics. conn.h has the rules.
  *
  * The first loop has the listener. A new connection goes to the loop that has fewest.
  */

@@ -296,8 +296,7 @@ int count_keys(const struct reading *r, long long *count) {
   return rc;
 }
 
-/* ---- between pipelined writes (replication/server/resp/exec/pipeline_reads.c)
- * ------------------------------------------------------ */
+/* ---- between pipelined writes (exec/pipeline_reads.c) ---------------------------------------------- */
 
 static int walk_scan(struct reading *r, struct cursors *cursors) {
   struct scan_call k = {.o = parse_scan(r->cmd),

@@ -1,6 +1,6 @@
 /* The way of published messages through a server (docs/guides/pubsub.md).
  *
- *   PUBLISH, in its turn among the connection's replies --\                 /--> channels.h --> each subscriber's loop --> c->out
+ *   PUBLISH, in its turn among the connection's replies --\                 /--> channels.h --> each subscriber's loop --> output
  *   a job's news (EXEC, scripts), once it is committed ----+-- post_publish
  *                                                                           \--> pubsub_relay.h --> followers, their first loop, channels.h
  *
@@ -32,7 +32,7 @@ size_t post_publish_all(struct resp_server *, const struct buf *items);
 /* The connection's loop. */
 int post_join(struct conn *);     /* it has a subscriber from here on. DW_NO_MEMORY */
 void post_leave(struct conn *);   /* and none from here on: its last UNSUBSCRIBE, RESET, or it is gone */
-bool post_collect(struct conn *); /* its inbox goes into c->out. False: it is disconnected */
+bool post_collect(struct conn *); /* its inbox goes into the output buffer. False: it is disconnected */
 void post_published(struct conn *);    /* at a former primary it is closed after its replies */
 void post_deliver(struct resp_loop *); /* after a wake-up */
 
