@@ -16,8 +16,10 @@ hits=$(grep -rnE '^# *include "' engine wal replication --include='*.[ch]' --inc
   { split($0, quoted, "\""); from = folder($1); to = folder(quoted[2]) }
   !(from in rank) || !(to in rank) || rank[to] > rank[from]' tests/folder_order.txt -)
 [ -z "$hits" ] || complain "these includes break the order of tests/folder_order.txt:"$'\n'"$hits"
-hits=$(grep -nE '^#include "(engine/|replication/server/resp/(internal|exec/))' replication/server/resp/lua/*.[ch])
+hits=$(grep -nE '^#include "(engine/|replication/server/resp/(conn|loop|server|exec/))' replication/server/resp/lua/*.[ch])
 [ -z "$hits" ] || complain "the Lua interpreter may not include the engine or the server's state:"$'\n'"$hits"
+hits=$(grep -nP '^#include "replication/server/resp/(?!data_commands/|protocol/|command\.h|exec/(command_context|handlers|overlay|scan_cursors)\.h)' replication/server/resp/{data_commands/*,command.h,exec/{command_context,handlers,overlay,scan_cursors}.h})
+[ -z "$hits" ] || complain "data commands may use exec/command_context.h, but not the connection, the loop or the server:"$'\n'"$hits"
 hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^engine/store/rocksdb/')
 [ -z "$hits" ] || complain "only engine/store/rocksdb/ may include rocksdb/c.h: $hits"
 hits=$(find engine wal replication -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 35')
