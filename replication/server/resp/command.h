@@ -1,6 +1,6 @@
 /* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/reference/commands.md.
  *
- * A command that reads or changes keys has an `edit` (key_command.h), which runs wherever the keys are looked at; the others have a handler,
+ * A command that reads or changes keys has an `edit` (exec/command_context.h), which runs wherever the keys are looked at; the others have a handler,
  * which runs in the connection's loop. */
 #ifndef DW_RESP_COMMAND_H
 #define DW_RESP_COMMAND_H
@@ -12,6 +12,10 @@
 #include <strings.h>
 
 #include "replication/server/users/permissions.h"
+
+#define COMMANDS_MAX 192u
+#define OUT_SOFT (1u << 20)   /* unsent reply bytes above which commands wait (but see conn_unread_replies.c) */
+#define OUT_HARD (256u << 20) /* a reply that would leave more bytes unsent is refused */
 
 struct conn;
 struct edit;
@@ -42,8 +46,8 @@ const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
 
 /* What a handler did. */
 enum handled {
-  HANDLED,     /* replied into c->out, or an answer is on its way */
-  HANDLE_LATER /* nothing was done: c->block says what it waits for; the command runs again */
+  HANDLED,     /* replied into the output buffer, or an answer is on its way */
+  HANDLE_LATER /* nothing was done: c->blocking.reason says what it waits for; the command runs again */
 };
 typedef enum handled (*cmd_fn)(struct conn *, const struct cmd *);
 
@@ -82,7 +86,10 @@ enum cmd_rights {
   NODES_HAND_OVER = 1 << 18, /* a node's certificate will do for HANDOVER */
   /* What asks for RIGHT_ADMIN goes on record (access_ran), but: */
   RECORDS_ITSELF = 1 << 19, /* a subcommand whose handler does that */
-  RECORDS_BEGIN = 1 << 20   /* a command of many steps, of which BEGIN says all */
+  RECORDS_BEGIN = 1 << 20,  /* a command of many steps, of which BEGIN says all */
+  /* An administrative command that writes to the log. Its commit cannot carry an idempotency token. */
+  ADMIN_WRITE = 1 << 21,
+  ADMIN_WRITE_WITH_ARGS = 1 << 22 /* the same, but without arguments the command only reports */
 };
 
 static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
@@ -121,6 +128,24 @@ struct command_list { /* of one file */
   size_t count;
 };
 
+/* The arguments of a command that are keys: for (i = first; i < end; i += step). */
+struct key_range {
+  size_t first, end, step; /* first is 0 if the command never has keys */
+};
+/* The command's arity must fit. `sub` is the subcommand that it names, or NULL. */
+static inline struct key_range command_keys(const struct cmd *cmd, const struct cmd_spec *spec,
+                                            const struct subcommand *sub) {
+  if (spec->flags & CMD_SCRIPT) {
+    long long count;
+    const bool valid = cmd_int(cmd, 2, &count) && count >= 0 && (size_t)count <= cmd->argc - 3;
+    return (struct key_range){3, valid ? 3 + (size_t)count : 3, 1};
+  }
+  const size_t first = (size_t)(sub ? sub->key : spec->first_key);
+  if (!first || first >= cmd->argc) return (struct key_range){0, 0, 1};
+  if (sub) return (struct key_range){first, first + 1, 1};
+  return (struct key_range){first, spec->last_key < 0 ? cmd->argc : (size_t)spec->last_key + 1, (size_t)spec->key_step};
+}
+
 #define SAME ""
 #define NO_KEY 0, 0, 0
 #define ONE_KEY 1, 1, 1
@@ -136,7 +161,9 @@ struct command_list { /* of one file */
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}
 
-enum handled cmd_container(struct conn *, const struct cmd *); /* help.c */
+/* help.c */
+enum handled cmd_container(struct conn *, const struct cmd *);
+enum handled reply_ok(struct conn *, const struct cmd *);
 
 /* table.c */
 size_t resp_command_count(void);

@@ -6,7 +6,11 @@
 #include <stdlib.h>
 
 #include "engine/txn/reservations.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 enum ask { OUTCOME, RESERVE, CONFIRM, CANCEL };
@@ -70,7 +74,7 @@ static bool run(struct work *w) {
 
 static void after(struct work *w) {
   struct asking *k = (struct asking *)w;
-  struct buf *out = &w->c->out;
+  struct buf *out = &w->c->output.buf;
   if (k->lsn) w->c->last_lsn = k->lsn;
   if (k->forbidden)
     access_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
@@ -105,7 +109,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   if (!known ||
       (what == RESERVE && (!cmd_int(cmd, 3, &k->amount) || !cmd_int(cmd, 4, &k->hold_ms) || k->hold_ms < 0))) {
     free(k);
-    if (known) conn_error(c, "ERR value is not an integer or out of range");
+    if (known) conn_error(c, NOT_AN_INTEGER);
     return HANDLED;
   }
   if (what == RESERVE) {

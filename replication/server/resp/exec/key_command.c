@@ -5,11 +5,17 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/txn/counter.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/commands/watch.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
@@ -207,6 +213,13 @@ struct job *job_copy(const struct cmd *cmd) {
 }
 struct job *job_borrow(const struct cmd *cmd) {
   return make(cmd, false);
+}
+
+void job_attach(struct job *j, struct conn *c) {
+  j->db = c->db;
+  j->scripts = c->s->scripts;
+  j->channels = c->s->post.channels;
+  access_give(c, j);
 }
 
 void job_free(struct job *j) {

@@ -4,7 +4,9 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/script_cache.h"
+#include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define IDLE_MAX 6u           /* the log leader's, four readers' and a loop's */
@@ -74,7 +76,7 @@ int scripts_hold(struct scripts *s, size_t *held, size_t bytes) {
   if (bytes == *held) return DW_OK;
   pthread_mutex_lock(&s->mu);
   const size_t all = s->answers - *held + bytes;
-  const bool fits = budget_ask(&s->server->memory, &s->held, all);
+  const bool fits = budget_ask(&s->server->memory, &s->held, all, BUDGET_KEEP_ALL);
   if (fits) {
     budget_settle(&s->server->memory, &s->held, all);
     s->answers = all;

@@ -4,18 +4,33 @@
  *   write_until  one, with a deadline
  *   write_edit   what looks before it writes
  *   write_job    a transaction
- *     -> engine -> (its thread) on_commit -> stack of completions -> uv_async -> writes_completed
+ *     -> engine -> (its thread) queue_committed -> stack of completions -> uv_async -> writes_completed
  *
  * A completion marks its queue entry as done, and the connection says what its queue's head has to say, as far as it is
  * done. What an edit answers is made by the log leader, when it is decided.
  */
+#include "replication/server/resp/exec/write.h"
+
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/write_user.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/format_upgrade.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/internal.h"
+#include "replication/server/resp/exec/large_command.h"
+#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/loop.h"
+#include "replication/server/resp/pubsub/delivery.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/stats.h"
 #include "wal/base/status.h"
 
 /* ---- the queue ----------------------------------------------------------------------------------- */
@@ -28,12 +43,12 @@ static void pending_free(struct pending_write *p) {
 }
 
 void queue_append(struct conn *c, struct pending_write *p) {
-  *c->queue_tail = p;
-  c->queue_tail = &p->next;
+  *c->queue.tail = p;
+  c->queue.tail = &p->next;
   c->refs++;
-  c->inflight++;
+  c->queue.count++;
   p->counted = p->job ? 0 : p->reply.len; /* that of an edit another thread is writing */
-  c->queue_bytes += p->counted;
+  c->queue.bytes += p->counted;
 }
 
 void queue_reply(struct conn *c, struct buf *reply) {
@@ -73,14 +88,14 @@ static void publish(struct conn *c, struct pending_write *p) {
 
 static void say(struct conn *c, struct pending_write *p) {
   if (p->job && p->job->lost) { /* WATCH */
-    resp_nil_array(&c->out, c->proto);
+    resp_nil_array(&c->output.buf, c->proto);
     conn_said(c);
     return;
   }
   if (p->rc) {
     if (p->rc == DW_TIMEOUT && p->lsn) c->last_lsn = p->lsn;
     if (p->lsn) count_up(&c->l->counts.indoubt); /* else it is certainly not done */
-    reply_rc(c, &c->out, p->rc, p->lsn, p->error ? p->error : "");
+    reply_rc(c, &c->output.buf, p->rc, p->lsn, p->error ? p->error : "");
     return;
   }
   if (p->lsn) c->last_lsn = p->lsn;
@@ -88,37 +103,37 @@ static void say(struct conn *c, struct pending_write *p) {
   if (p->token.source) tokens_job_answered(c, &p->token, p->job, &p->reply);
   if (p->reply.len) {
     if (p->reply.data[0] == '-') count_up(&c->l->counts.errors), stats_error(c->l, p->reply.data + 1, p->reply.len - 1);
-    resp_raw(&c->out, p->reply.data, p->reply.len);
+    resp_raw(&c->output.buf, p->reply.data, p->reply.len);
   } else
-    resp_raw(&c->out, "+OK\r\n", 5);
+    resp_raw(&c->output.buf, "+OK\r\n", 5);
   conn_said(c);
 }
 
 /* The queue's head speaks, as far as it is done. */
 void queue_drain(struct conn *c) {
   c->refs++; /* the last entry of a connection that is gone would take it along */
-  for (struct pending_write *p; (p = c->queue_head) && p->done;) {
+  for (struct pending_write *p; (p = c->queue.head) && p->done;) {
     if (p->ordered.state && !ordered_finish(c, p)) break;
-    c->queue_head = p->next;
-    if (!p->next) c->queue_tail = &c->queue_head;
-    c->inflight--;
-    c->queue_bytes -= p->counted;
+    c->queue.head = p->next;
+    if (!p->next) c->queue.tail = &c->queue.head;
+    c->queue.count--;
+    c->queue.bytes -= p->counted;
     publish(c, p);
     if (!c->closing) say(c, p);
     pending_free(p);
     conn_unref(c);
   }
-  if (!c->inflight) c->announced = 0; /* by its next write this node may have another history */
-  if (!c->inflight) memset(&c->ordered, 0, sizeof c->ordered);
+  if (!c->queue.count) c->queue.announced = 0; /* by its next write this node may have another history */
+  if (!c->queue.count) memset(&c->queue.ordered, 0, sizeof c->queue.ordered);
   conn_dirty(c);
-  if (!c->closing && c->block == BLOCK_WRITES && !c->inflight) conn_resume(c);
+  if (!c->closing && c->blocking.reason == BLOCK_WRITES && !c->queue.count) conn_resume(c);
   conn_unref(c);
 }
 
 /* ---- from the engine and back -------------------------------------------------------------------- */
 
 /* An engine thread: hands the answer to the loop, one wake-up per burst. */
-static void on_commit(void *arg, int rc, dw_lsn lsn) {
+void queue_committed(void *arg, int rc, dw_lsn lsn) {
   struct pending_write *p = arg;
   struct resp_loop *l = p->c->l;
   atomic_fetch_add(&l->in_callback, 1);
@@ -131,10 +146,6 @@ static void on_commit(void *arg, int rc, dw_lsn lsn) {
   } while (!atomic_compare_exchange_weak_explicit(&l->done, &top, p, memory_order_release, memory_order_relaxed));
   if (!top) uv_async_send(&l->wake); /* whoever finds it empty wakes the loop for all that follow */
   atomic_fetch_sub(&l->in_callback, 1);
-}
-
-void queue_committed(void *entry, int rc, dw_lsn lsn) {
-  on_commit(entry, rc, lsn);
 }
 
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
@@ -150,9 +161,9 @@ static int decide(void *arg, struct exact_view *view, dw_batch *out) {
 
 static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   dw_engine *e = c->s->e;
-  if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, on_commit, p);
-  if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, on_commit, p);
-  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, on_commit, p);
+  if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
+  if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
+  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, queue_committed, p);
 }
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
@@ -161,14 +172,14 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
   writer_act_for(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
-    reply_rc(c, &c->out, rc, 0, dw_last_error());
-    c->answers_later = false;
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    c->current.answers_later = false;
     pending_free(p);
     return;
   }
   count_up(&c->l->counts.writes);
   c->was_master = true;
-  if (p->bytes > c->ordered.largest_write) c->ordered.largest_write = p->bytes;
+  if (p->bytes > c->queue.ordered.largest_write) c->queue.ordered.largest_write = p->bytes;
   queue_append(c, p);
   c->l->inflight++;
   room_begins(c->s, p);
@@ -198,7 +209,7 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   int rc;
   dw_batch *b = make_batch(c, cmd, pairs, &rc);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, bytes < LARGE_COMMAND ? SEND_COPY : SEND_TAKING);
   if (bytes > (1u << 20)) batch_done(c->l);
   return HANDLED;
@@ -209,7 +220,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   const size_t bytes = cmd->argl[1] + cmd->argl[val];
   const uint64_t tag = deadline_tag(c->s->e);
   const uint8_t ns = database_ns(c->db);
-  if (!tag || c->tokens.current.source || c->prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
+  if (!tag || c->tokens.current.source || c->current.prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
     return write_edit(c, cmd);
   if (!room_take(c)) return HANDLE_LATER;
   const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
@@ -217,13 +228,13 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   dw_batch *b = batch_take(c->l);
   if (!b) return write_edit(c, cmd);
   b->tag = tag;
-  int rc = c->announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
+  int rc = c->queue.announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
   const bool stored = rc == DW_OK && !b->ops;
   if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->out, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, SEND_COPY);
-  if (stored && c->inflight) c->announced = hint;
+  if (stored && c->queue.count) c->queue.announced = hint;
   return HANDLED;
 }
 
@@ -246,10 +257,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
-  j->scripts = c->s->scripts;
-  access_give(c, j);
-  j->channels = c->s->post.channels;
-  j->db = c->db;
+  job_attach(j, c);
   write_start(c, p, NULL, SEND_JOB);
 }
 
@@ -275,9 +283,9 @@ void writes_completed(struct resp_loop *l) {
     stats_write_ends(p, now);
     l->inflight--;
     p->done = true;
-    p->c->queue_bytes += p->reply.len - p->counted;
+    p->c->queue.bytes += p->reply.len - p->counted;
     p->counted = p->reply.len;
-    if (p->c->queue_head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
+    if (p->c->queue.head->done) queue_drain(p->c); /* this entry, or a failed read that waits for it */
   }
 }
 

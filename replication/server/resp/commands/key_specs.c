@@ -1,9 +1,9 @@
 /* See key_specs.h. */
-#include "replication/server/resp/key_specs.h"
+#include "replication/server/resp/commands/key_specs.h"
 
 #include <stdio.h>
 
-#include "replication/server/resp/commands/expire.h"
+#include "replication/server/resp/data_commands/expire.h"
 
 #define READS_AND_UPDATES "RW access update"
 
