@@ -8,13 +8,21 @@
  * Replay at open has two threads that do the same: read, decompress and check the next batch, make a file for the store
  * of it, wait until the batch before is in the store, and put this one behind it.
  */
-#include "engine/apply/apply_batch.h"
-#include "engine/core/internal.h"
-#include "engine/expiry/sweep.h"
+#include "engine/apply/apply.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
+#include "engine/apply/apply_batch.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/background.h"
+#include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/expiry/sweep.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/read/key_count.h"
+#include "engine/role/epochs.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -62,7 +70,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
   if (out->rc == DW_OK && out->batch.part.lsn) out->rc = wal_sync(e->wal, NULL);
   if (out->rc == DW_OK) out->rc = reserve_epochs(e, &out->batch);
   if (out->rc == DW_OK && out->batch.n) {
-    apply_batch_time(&out->batch, e->time.stored);
+    apply_batch_time(&out->batch, e->stored_time);
     /* A follower's batches may be large, and nobody waits for them. */
     if (is_primary(e)) disk_begin_at(e, DISK_APPLY, start);
     if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
@@ -93,8 +101,8 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
   wal_applied(e->wal, b->end.lsn);
   e->unapplied_bytes -= b->stored_bytes < e->unapplied_bytes ? b->stored_bytes : e->unapplied_bytes;
   for (size_t i = 0; i < b->epochs_n; i++) epochs_add(&e->epochs, &b->epochs[i]);
-  if (b->upto) e->time.stored = b->upto;
-  if (b->newer.flushes) e->upkeep.key_count.next_ns = 0;
+  if (b->upto) e->stored_time = b->upto;
+  if (b->newer.flushes) key_count_expire(e);
 }
 
 void format_shown(dw_engine *e) {
@@ -130,8 +138,8 @@ void apply_newer_release(dw_engine *e) {
 }
 
 void apply_step(dw_engine *e, struct request_list *done) {
-  assert(!e->writers.apply_busy);
-  e->writers.apply_busy = true;
+  assert(!e->apply_busy);
+  e->apply_busy = true;
   dw_lsn limit = e->gate.commit;
   uint64_t start = engine_now_ns(e);
   /* Far behind nobody waits; and after an error it should not cost so much to try again. */
@@ -146,7 +154,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
   apply_batch_drop_blocks(&result.batch);
 
   pthread_mutex_lock(&e->mu);
-  e->writers.apply_busy = false;
+  e->apply_busy = false;
   /* Cleared after the attempt. If it were cleared before, an attempt that takes longer than the retry interval would
    * find the next retry already due, and its thread would never get to check a deadline. */
   e->trouble.store_retry = false;
@@ -157,9 +165,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
     if (e->meters.on) latency_add(&e->meters.applies, start, e->meters.now_ns, 1);
     acks_lately_note(&e->acks_lately, &result.batch.asked, e->meters.now_ns);
     apply_works(e);
-    size_t before = done->count;
-    pipeline_complete(e, done);
-    gathering_seen(&e->writers.gathering, done->count - before, e->writers.queue.count + e->writers.pending.count);
+    pipeline_applied(e, done);
     if (e->rops) e->rops->applied_moved(e->rctx);
   } else if (result.rc && result.again) {
     /* A full disk, no memory or a background error of the store: committed writes wait, new ones are refused before
@@ -182,12 +188,12 @@ void apply_step(dw_engine *e, struct request_list *done) {
 }
 
 void apply_role_take(dw_engine *e) {
-  while (e->writers.apply_busy) pipeline_wait_moved(e, UINT64_MAX);
-  e->writers.apply_busy = true;
+  while (e->apply_busy) pipeline_wait_moved(e, UINT64_MAX);
+  e->apply_busy = true;
 }
 
 void apply_role_release(dw_engine *e) {
-  e->writers.apply_busy = false;
+  e->apply_busy = false;
   pipeline_kick(e);
   pipeline_moved(e);
 }
@@ -203,7 +209,7 @@ int apply_anew(dw_engine *e, struct store *to, struct wal_pos *at, const struct 
     struct apply_batch b = {0};
     rc = apply_batch_collect(e->wal, &c, &b, at, limit, &up_to_part, REPLAY_MAX_BYTES, to);
     if (rc == DW_OK && !b.n) break;
-    b.upto = e->time.stored; /* of all that is applied */
+    b.upto = e->stored_time; /* of all that is applied */
     if (rc == DW_OK) rc = apply_batch_write(to, &b);
     if (rc == DW_OK) *at = b.end;
     if (rc == DW_OK && atomic_load(&e->stop_asking))
@@ -311,7 +317,7 @@ int apply_until(dw_engine *e, dw_lsn limit, uint64_t batches) {
                      .delay = e->delay.machine,
                      .batches = batches,
                      .from = e->applied,
-                     .upto = e->time.stored};
+                     .upto = e->stored_time};
   pthread_mutex_init(&r.read_mu, NULL);
   pthread_mutex_init(&r.mu, NULL);
   pthread_cond_init(&r.moved, NULL);

@@ -5,7 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch.h"
+#include "engine/role/epochs.h"
 #include "wal/base/bytes.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"

@@ -12,7 +12,9 @@
 #define DW_APPLY_BATCH_H
 
 #include "engine/apply/apply_v2.h"
-#include "engine/core/internal.h"
+#include "engine/apply/delay.h"
+#include "engine/apply/delay_file.h"
+#include "engine/core/engine.h"
 
 /* Most batches are a block or two: their lists stand on the stack. */
 #define FEW_BLOCKS 8u

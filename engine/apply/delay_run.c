@@ -9,7 +9,12 @@
 
 #include <stdio.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/lifecycle/applied_lsn_file.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
@@ -25,9 +30,7 @@ static bool lags(const dw_engine *e) {
 /* mu held, or nobody else about. */
 static void look_at_clocks(dw_engine *e) {
   const uint64_t mono = engine_now_ns(e);
-  pthread_mutex_lock(&e->time.mu);
-  const uint64_t log_ns = primary_clock_now(&e->time.primary, mono);
-  pthread_mutex_unlock(&e->time.mu);
+  const uint64_t log_ns = block_time_of_primary(e, mono);
   delay_tick(&e->delay.machine, log_ns, e->env->ops->wall_ns(e->env), mono);
 }
 
@@ -37,8 +40,8 @@ static void show_time(dw_engine *e) {
 
 /* A store notes its time only roughly. */
 static void take_store(dw_engine *e) {
-  const uint64_t most = e->time.stored || !e->applied.lsn ? e->time.stored : block_time_last(e);
-  const uint64_t least = e->time.stored > STORE_TIME_AHEAD_NS ? e->time.stored - STORE_TIME_AHEAD_NS : 0;
+  const uint64_t most = e->stored_time || !e->applied.lsn ? e->stored_time : block_time_last(e);
+  const uint64_t least = e->stored_time > STORE_TIME_AHEAD_NS ? e->stored_time - STORE_TIME_AHEAD_NS : 0;
   delay_replaced(&e->delay.machine, e->applied.lsn, least, most);
   show_time(e);
 }
@@ -154,7 +157,7 @@ void delay_step(dw_engine *e) {
   const struct delay *d = &e->delay.machine;
   if (!lags(e)) return;
   pthread_mutex_lock(&e->mu);
-  if (!e->writers.apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) note_again(e);
+  if (!e->apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) note_again(e);
   look_at_clocks(e);
   if (pipeline_can_apply(e)) background_apply(e);
   if (!e->delay.said_reached && delay_hold_reached(d, e->gate.commit)) {
@@ -257,7 +260,7 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
   dw_hold hold;
   pthread_mutex_lock(&e->mu);
   int rc = may_hold(e);
-  if (rc == DW_OK && !e->threads && e->writers.apply_busy)
+  if (rc == DW_OK && !e->threads && e->apply_busy)
     rc = dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
   if (rc) {
     pthread_mutex_unlock(&e->mu);

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time_internal.h"
+#include "engine/clock/primary_clock.h"
 #include "engine/core/internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
@@ -46,25 +48,25 @@ static bool read_note(dw_engine *e, struct clock_note *note, bool *same_boot) {
 void clock_note_load(dw_engine *e) {
   struct clock_note note;
   bool same_boot;
-  e->time.note_loaded = true;
+  e->time->note_loaded = true;
   if (is_primary(e) || !uses_note(e) || !read_note(e, &note, &same_boot)) return;
   const uint64_t mono = engine_now_ns(e), wall = e->env->ops->wall_ns(e->env);
   if (!same_boot) note = (struct clock_note){note.time, mono, wall};
-  pthread_mutex_lock(&e->time.mu);
-  if (!e->time.stands) primary_clock_block(&e->time.primary, clock_note_time(&note, mono, wall), mono);
-  atomic_store_explicit(&e->time.now_until_ns, 0, memory_order_release);
-  pthread_mutex_unlock(&e->time.mu);
-  if (same_boot) e->time.saved = note;
+  pthread_mutex_lock(&e->time->mu);
+  if (!e->time->stands) primary_clock_block(&e->time->primary, clock_note_time(&note, mono, wall), mono);
+  atomic_store_explicit(&e->time->now_until_ns, 0, memory_order_release);
+  pthread_mutex_unlock(&e->time->mu);
+  if (same_boot) e->time->saved = note;
 }
 
 void clock_note_save(dw_engine *e, bool closing) {
   uint8_t bytes[NOTE_BYTES];
-  if (!e->time.note_loaded || !uses_note(e)) return;
-  pthread_mutex_lock(&e->time.mu);
+  if (!e->time->note_loaded || !uses_note(e)) return;
+  pthread_mutex_lock(&e->time->mu);
   struct clock_note note = {.mono = engine_now_ns(e), .wall = e->env->ops->wall_ns(e->env)};
-  note.time = e->time.stands ? 0 : primary_clock_now(&e->time.primary, note.mono);
-  pthread_mutex_unlock(&e->time.mu);
-  const uint64_t saved = clock_note_time(&e->time.saved, note.mono, note.wall);
+  note.time = e->time->stands ? 0 : primary_clock_now(&e->time->primary, note.mono);
+  pthread_mutex_unlock(&e->time->mu);
+  const uint64_t saved = clock_note_time(&e->time->saved, note.mono, note.wall);
   /* Closing always writes: after a reboot only the saved time itself counts. */
   if (!closing && (note.time > saved ? note.time - saved : saved - note.time) <= TOLERANCE_NS) return;
   put_u64(bytes, note.time);
@@ -73,6 +75,6 @@ void clock_note_save(dw_engine *e, bool closing) {
   if (!boot_id(e, bytes + 24)) memset(bytes + 24, 0, 16);
   put_u64(bytes + 40, hash64(bytes, 40));
   disk_begin(e, DISK_TOUCH);
-  if (env_pwrite(e->env, e->lock, NOTE_AT, bytes, sizeof bytes) == DW_OK) e->time.saved = note;
+  if (env_pwrite(e->env, e->lock, NOTE_AT, bytes, sizeof bytes) == DW_OK) e->time->saved = note;
   disk_end(e, DISK_TOUCH);
 }

@@ -1,15 +1,35 @@
 /* The engine's hold on commit_clock.h: its readings of clocks, its lock, its lines in the log. The lock is taken last,
  * by whoever writes the log and by replication's threads, and never held over I/O. */
+#include "engine/clock/cluster_time.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
+#include "engine/clock/cluster_time_internal.h"
+#include "engine/clock/commit_clock.h"
+#include "engine/clock/primary_clock.h"
 #include "engine/clock/time_freeze.h"
 #include "engine/core/internal.h"
+#include "engine/maintenance/forecast.h"
+#include "engine/role/known_nodes_run.h"
 #include "wal/base/bytes.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
 
 #define MS 1000000u
+
+int block_time_create(dw_engine *e) {
+  e->time = calloc(1, sizeof *e->time);
+  if (!e->time) return dw_fail_nomem(sizeof *e->time);
+  pthread_mutex_init(&e->time->mu, NULL);
+  return DW_OK;
+}
+
+void block_time_destroy(dw_engine *e) {
+  if (e->time) pthread_mutex_destroy(&e->time->mu);
+  free(e->time);
+}
 
 /* For readers, until its millisecond is over. The lock held. */
 static void show(struct block_time *t, uint64_t time, uint64_t mono) {
@@ -22,62 +42,62 @@ static void show(struct block_time *t, uint64_t time, uint64_t mono) {
 }
 
 static void show_heard(dw_engine *e, uint64_t mono) {
-  if (!is_primary(e)) show(&e->time, primary_clock_now(&e->time.primary, mono), mono);
+  if (!is_primary(e)) show(e->time, primary_clock_now(&e->time->primary, mono), mono);
 }
 
 void block_time_begin(dw_engine *e) {
   const bool others = e->opt.peers || known_followers(e);
-  pthread_mutex_lock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (e->time.stands) e->time.primary = (struct primary_clock){.time = e->time.stands, .mono = mono};
+  if (e->time->stands) e->time->primary = (struct primary_clock){.time = e->time->stands, .mono = mono};
   if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
-    block_clock_seen(&e->time.clock, primary_clock_latest(&e->time.primary, mono), mono);
-  if (e->time.noted > e->time.clock.highest) block_clock_seen(&e->time.clock, e->time.noted, mono);
-  block_clock_begin(&e->time.clock, mono, others);
-  pthread_mutex_unlock(&e->time.mu);
+    block_clock_seen(&e->time->clock, primary_clock_latest(&e->time->primary, mono), mono);
+  if (e->time->noted > e->time->clock.highest) block_clock_seen(&e->time->clock, e->time->noted, mono);
+  block_clock_begin(&e->time->clock, mono, others);
+  pthread_mutex_unlock(&e->time->mu);
 }
 
 uint64_t block_time_go_on(dw_engine *e) {
-  pthread_mutex_lock(&e->time.mu);
-  const uint64_t stood = e->time.stands, mono = engine_now_ns(e);
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t stood = e->time->stands, mono = engine_now_ns(e);
   if (stood) {
-    e->time.stands = 0;
-    block_clock_seen(&e->time.clock, stood + 1, mono); /* the next block is later, whatever the clocks say */
-    block_clock_begin(&e->time.clock, mono, e->time.clock.others_exist);
-    atomic_store_explicit(&e->time.now_until_ns, 0, memory_order_release);
+    e->time->stands = 0;
+    block_clock_seen(&e->time->clock, stood + 1, mono); /* the next block is later, whatever the clocks say */
+    block_clock_begin(&e->time->clock, mono, e->time->clock.others_exist);
+    atomic_store_explicit(&e->time->now_until_ns, 0, memory_order_release);
   }
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_unlock(&e->time->mu);
   return stood;
 }
 
 void block_time_seen(dw_engine *e, uint64_t wall_ns) {
-  pthread_mutex_lock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (wall_ns > e->time.stands) e->time.stands = 0;
-  block_clock_seen(&e->time.clock, wall_ns, mono);
-  primary_clock_block(&e->time.primary, wall_ns, mono);
+  if (wall_ns > e->time->stands) e->time->stands = 0;
+  block_clock_seen(&e->time->clock, wall_ns, mono);
+  primary_clock_block(&e->time->primary, wall_ns, mono);
   show_heard(e, mono);
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_unlock(&e->time->mu);
 }
 
 void block_time_noted(dw_engine *e, uint64_t upto) {
   block_time_seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0);
-  pthread_mutex_lock(&e->time.mu);
-  e->time.noted = upto;
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
+  e->time->noted = upto;
+  pthread_mutex_unlock(&e->time->mu);
 }
 
 /* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
 uint64_t block_time_now_ms(dw_engine *e) {
   if (e->opt.apply_delay_ms && !is_primary(e)) return atomic_load_explicit(&e->delay.shown_ms, memory_order_relaxed);
   const uint64_t mono = engine_now_ns(e);
-  if (!e->read_only && mono >= atomic_load_explicit(&e->time.now_until_ns, memory_order_acquire)) {
+  if (!e->read_only && mono >= atomic_load_explicit(&e->time->now_until_ns, memory_order_acquire)) {
     if (is_primary(e)) return block_time_stamp(e, mono) / MS;
-    pthread_mutex_lock(&e->time.mu);
+    pthread_mutex_lock(&e->time->mu);
     show_heard(e, engine_now_ns(e));
-    pthread_mutex_unlock(&e->time.mu);
+    pthread_mutex_unlock(&e->time->mu);
   }
-  return atomic_load_explicit(&e->time.now_ms, memory_order_relaxed);
+  return atomic_load_explicit(&e->time->now_ms, memory_order_relaxed);
 }
 
 uint64_t block_time_judge(dw_engine *e) {
@@ -98,35 +118,63 @@ uint64_t engine_log_time(dw_engine *e) {
 }
 
 void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_ns) {
-  pthread_mutex_lock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (time_ns < e->time.noted) e->time.noted = time_ns;
-  primary_clock_told(&e->time.primary, time_ns, round_trip_ns, mono);
+  if (time_ns < e->time->noted) e->time->noted = time_ns;
+  primary_clock_told(&e->time->primary, time_ns, round_trip_ns, mono);
   show_heard(e, mono);
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_unlock(&e->time->mu);
 }
 
 uint64_t block_time_last(dw_engine *e) {
-  pthread_mutex_lock(&e->time.mu);
-  const uint64_t last = e->time.clock.highest;
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t last = e->time->clock.highest;
+  pthread_mutex_unlock(&e->time->mu);
   return last;
 }
 
 uint64_t block_time_about(dw_engine *e) {
   const uint64_t wall = e->env->ops->wall_ns(e->env), mono = engine_now_ns(e);
-  pthread_mutex_lock(&e->time.mu);
-  const struct block_clock *c = &e->time.clock;
+  pthread_mutex_lock(&e->time->mu);
+  const struct block_clock *c = &e->time->clock;
   const uint64_t on = c->highest && mono > c->highest_mono ? c->highest + (mono - c->highest_mono) : c->highest;
-  const uint64_t stands = e->time.stands;
-  pthread_mutex_unlock(&e->time.mu);
+  const uint64_t stands = e->time->stands;
+  pthread_mutex_unlock(&e->time->mu);
   return stands ? stands : wall > on ? wall : on;
 }
 
+uint64_t block_time_of_primary(dw_engine *e, uint64_t mono_ns) {
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t time = primary_clock_now(&e->time->primary, mono_ns);
+  pthread_mutex_unlock(&e->time->mu);
+  return time;
+}
+
+uint64_t engine_time_bound(dw_engine *e) {
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t bound = e->time->noted > e->time->clock.highest ? e->time->noted : e->time->clock.highest;
+  pthread_mutex_unlock(&e->time->mu);
+  return bound;
+}
+
+bool engine_clock_ahead(dw_engine *e, uint64_t node_id, int64_t *ms) {
+  const struct block_clock *c = &e->time->clock;
+  bool heard = false;
+  pthread_mutex_lock(&e->time->mu);
+  const uint64_t mono = engine_now_ns(e), wall = e->env->ops->wall_ns(e->env);
+  for (unsigned i = 0; i < c->others_n && !heard; i++) {
+    const uint64_t ago = mono - c->others[i].mono;
+    heard = c->others[i].node_id == node_id && ago < BLOCK_CLOCK_HEARD_NS;
+    if (heard) *ms = (int64_t)(c->others[i].wall / 1000000 + ago / 1000000) - (int64_t)(wall / 1000000);
+  }
+  pthread_mutex_unlock(&e->time->mu);
+  return heard;
+}
+
 void engine_clock_heard(dw_engine *e, uint64_t node_id, uint64_t wall_ns, uint64_t round_trip_ns) {
-  pthread_mutex_lock(&e->time.mu);
-  block_clock_heard(&e->time.clock, node_id, wall_ns, round_trip_ns, engine_now_ns(e));
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
+  block_clock_heard(&e->time->clock, node_id, wall_ns, round_trip_ns, engine_now_ns(e));
+  pthread_mutex_unlock(&e->time->mu);
 }
 
 #define TIME_KEY "\0time" /* in NS_SYSTEM; releases that do not know it leave it alone */
@@ -141,9 +189,9 @@ int block_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
   int rc = standing_store_time(store, upto);
   if (rc == DW_OK) rc = standing_load(store, &stands);
   if (rc) return dw_fail_prefix(rc, "%s: the time of its last block", e->dir);
-  pthread_mutex_lock(&e->time.mu);
-  e->time.stands = e->time.clock.highest > stands ? 0 : stands;
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
+  e->time->stands = e->time->clock.highest > stands ? 0 : stands;
+  pthread_mutex_unlock(&e->time->mu);
   return DW_OK;
 }
 
@@ -187,14 +235,14 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
 
 uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
   struct block_clock_news news = {0};
-  pthread_mutex_lock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
   /* Another thread was quicker: the time between the two must not pass twice. */
-  if (mono < e->time.clock.highest_mono) mono = e->time.clock.highest_mono;
+  if (mono < e->time->clock.highest_mono) mono = e->time->clock.highest_mono;
   const uint64_t time =
-      e->time.stands ? e->time.stands : block_clock_stamp(&e->time.clock, e->env->ops->wall_ns(e->env), mono, &news);
-  e->time.primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
-  show(&e->time, time, mono);
-  pthread_mutex_unlock(&e->time.mu);
+      e->time->stands ? e->time->stands : block_clock_stamp(&e->time->clock, e->env->ops->wall_ns(e->env), mono, &news);
+  e->time->primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
+  show(e->time, time, mono);
+  pthread_mutex_unlock(&e->time->mu);
   if (news.any) {
     char line[300];
     say(&news, line, sizeof line);
@@ -205,10 +253,10 @@ uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
 
 void block_time_trouble(dw_engine *e, char *why, size_t cap) {
   struct block_clock_news now;
-  pthread_mutex_lock(&e->time.mu);
-  block_clock_look(&e->time.clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
-  const uint64_t stands = e->time.stands;
-  pthread_mutex_unlock(&e->time.mu);
+  pthread_mutex_lock(&e->time->mu);
+  block_clock_look(&e->time->clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
+  const uint64_t stands = e->time->stands;
+  pthread_mutex_unlock(&e->time->mu);
   if (stands)
     snprintf(why, cap,
              "time stands at %s, to which this cluster was restored: no deadline comes until `dabbawal go-on`",

@@ -1,8 +1,8 @@
 /* See time_freeze.h. What the clock does meanwhile is in cluster_time.c. */
 #include "engine/clock/time_freeze.h"
 
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
 #include "wal/base/bytes.h"
 
@@ -60,17 +60,10 @@ int standing_set(struct store *s, const struct wal_pos *pos, uint64_t time_ns, b
   return s->ops->write(s, NULL, 0, ops, 2, pos);
 }
 
-uint64_t engine_time_bound(dw_engine *e) {
-  pthread_mutex_lock(&e->time.mu);
-  const uint64_t bound = e->time.noted > e->time.clock.highest ? e->time.noted : e->time.clock.highest;
-  pthread_mutex_unlock(&e->time.mu);
-  return bound;
-}
-
 /* The commit is written each time: after one that was refused or ended in doubt the caller asks again. */
 static int go_on(dw_engine *e, dw_lsn *lsn) {
   uint8_t stood[8];
-  if (!is_primary(e)) return dw_fail(DW_READ_ONLY, "this node is a follower: tell the primary to go on");
+  if (engine_role(e) != DW_PRIMARY) return dw_fail(DW_READ_ONLY, "this node is a follower: tell the primary to go on");
   if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK; /* it has no deadlines, so it has never stood */
   dw_batch *batch = dw_batch_create();
   if (!batch) return DW_NO_MEMORY;

@@ -4,6 +4,9 @@
  * returned. A dw_drain begins with that count, and each answer to a write up to the last number that there was takes
  * one off. So what is accepted meanwhile neither waits nor is waited for.
  */
+#include "engine/commit/drain.h"
+
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "wal/base/status.h"
 
@@ -71,13 +74,13 @@ int dw_sync(dw_engine *e, dw_lsn *synced) {
   int rc = DW_OK;
   const unsigned call = engine_call_begin(e);
   pthread_mutex_lock(&e->mu);
-  while (e->upkeep.installing) pipeline_wait_moved(e, UINT64_MAX); /* this log is about to be replaced */
+  while (e->log_users.installing) pipeline_wait_moved(e, UINT64_MAX); /* this log is about to be replaced */
   if (e->wal) {
-    e->upkeep.syncers++;
+    e->log_users.syncers++;
     pthread_mutex_unlock(&e->mu);
     rc = wal_sync(e->wal, &durable);
     pthread_mutex_lock(&e->mu);
-    e->upkeep.syncers--;
+    e->log_users.syncers--;
     settle_synced(e, rc, &done);
     pipeline_moved(e);
   }

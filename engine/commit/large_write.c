@@ -8,11 +8,17 @@
  * applied it would wait for that, and with him all others. So its writer waits here, for as long as it would for its
  * answer; after that it takes its turn all the same.
  */
+#include "engine/commit/large_write.h"
+
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/log_step.h"
+#include "engine/commit/pipeline.h"
+#include "engine/commit/write.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 
 #define LOOK_NS 5000000u /* so often it is looked whether the store is ready */
 

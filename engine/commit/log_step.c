@@ -7,14 +7,22 @@
  * every block behind a DISK block stands behind proof (a mark frame) that it was synced. Meanwhile the next
  * group collects, and the apply leader works.
  */
-#include "engine/core/internal.h"
-#include "engine/txn/conditional_write_internal.h"
+#include "engine/commit/log_step.h"
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/pipeline.h"
+#include "engine/commit/write.h"
 #include "engine/commit/write_user.h"
+#include "engine/core/background.h"
+#include "engine/core/internal.h"
+#include "engine/maintenance/disk_reserve.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/role/lease_end.h"
+#include "engine/txn/conditional_write_internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 #include "wal/pack.h"
@@ -148,8 +156,7 @@ static size_t add_to_runs(struct run *runs, size_t n, struct write_request *r) {
 /* On a full disk each write is a group of its own, because a refusal applies to the whole group and deletes must get
  * through. mu held. */
 static size_t group_max_count(const dw_engine *e) {
-  const struct disk_room *r = &e->upkeep.room;
-  return reserve_deletes_only(&r->reserve.plan) || (r->log_refused && r->reserve.held) ? 1 : GROUP_MAX_COUNT;
+  return room_needs_reserve(e) ? 1 : GROUP_MAX_COUNT;
 }
 
 /* Takes up to a group's worth from the queue, split into runs. mu held. */
@@ -295,7 +302,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   const size_t bytes = group.bytes;
   dw_lsn commit = e->gate.commit;
   uint64_t epoch = e->tenure.epoch;
-  const bool deletes_only = reserve_deletes_only(&e->upkeep.room.reserve.plan);
+  const bool deletes_only = room_deletes_only(e);
   const bool exact = exact_concerns(e, &group);
   struct exact_turn turn;
   if (exact)

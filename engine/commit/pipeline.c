@@ -9,12 +9,16 @@
  * because callbacks are the embedder's code: so answers keep the order in which they were given, whoever gave them.
  * Where they take longer than the writes the answers pile up, and whoever queues more waits as for a full queue.
  */
-#include "engine/core/internal.h"
+#include "engine/commit/pipeline.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/commit/drain.h"
+#include "engine/core/background.h"
+#include "engine/core/internal.h"
+#include "engine/role/role.h"
 #include "wal/base/status.h"
 
 /* A request is more than its body, and may be much more. */
@@ -39,7 +43,7 @@ void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct reque
     e->commits++;
   else
     dw_error_copy(r->error, sizeof r->error);
-  if (rc && r->lsn > e->applied.lsn && r->lsn > e->tenure.doubt_lsn) e->tenure.doubt_lsn = r->lsn;
+  if (rc && r->lsn > e->applied.lsn) role_note_in_doubt(e, r->lsn);
   if (r->fn) { /* drain.c counts it when it has been called back */
     if (!e->writers.answers.head) background_apply(e);
     request_list_push(&e->writers.answers, r);
@@ -156,7 +160,7 @@ bool pipeline_can_log(const dw_engine *e) {
 }
 
 bool pipeline_can_apply(const dw_engine *e) {
-  if (e->writers.apply_busy || e->trouble.failed_rc || e->trouble.log_damaged || e->trouble.log_newer || !e->wal ||
+  if (e->apply_busy || e->trouble.failed_rc || e->trouble.log_damaged || e->trouble.log_newer || !e->wal ||
       (e->trouble.store_error_rc && !e->trouble.store_retry))
     return false;
   return e->applied.lsn < e->gate.commit && !e->delay.wanted && delay_lets_apply(&e->delay.machine) &&
@@ -226,4 +230,47 @@ void pipeline_deliver_once(dw_engine *e) {
 
 void pipeline_deliver(dw_engine *e) {
   while (e->writers.answers.head && !e->writers.delivering) pipeline_deliver_once(e);
+}
+
+void pipeline_applied(dw_engine *e, struct request_list *done) {
+  const size_t before = done->count;
+  pipeline_complete(e, done);
+  gathering_seen(&e->writers.gathering, done->count - before, e->writers.queue.count + e->writers.pending.count);
+}
+
+void pipeline_wake_queuers(dw_engine *e) {
+  pthread_cond_broadcast(&e->writers.space_cond);
+}
+
+void pipeline_throttle(dw_engine *e, bool paused) {
+  e->writers.held_back = paused;
+  pipeline_kick(e);
+}
+
+void log_role_take(dw_engine *e) {
+  while (e->writers.log_busy) {
+    e->writers.log_wanted = true;
+    pipeline_wait_moved(e, UINT64_MAX);
+  }
+  e->writers.log_busy = true;
+  e->writers.log_wanted = false;
+}
+
+void log_role_release(dw_engine *e) {
+  e->writers.log_busy = false;
+  pipeline_kick(e);
+  pipeline_moved(e);
+}
+
+void pipeline_init(dw_engine *e) {
+  pthread_cond_init(&e->writers.space_cond, NULL);
+  request_list_init(&e->writers.queue);
+  request_list_init(&e->writers.pending);
+  request_list_init(&e->writers.lingering);
+  request_list_init(&e->writers.answers);
+}
+
+void pipeline_destroy(dw_engine *e) {
+  pthread_cond_destroy(&e->writers.space_cond);
+  gate_free(&e->gate);
 }

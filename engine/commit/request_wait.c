@@ -27,7 +27,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/core/internal.h"
+#include "engine/commit/request.h"
+#include "engine/core/engine.h"
 
 #define SPIN_PAUSES 100
 #define SPIN_YIELDS 20

@@ -6,13 +6,23 @@
  *   logged                       -> DW_TIMEOUT with its LSN: in doubt, still pending, dw_wait asks again;
  *   committed                    -> DW_OK, as soon as the store shows it.
  */
+#include "engine/commit/write.h"
+
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/drain.h"
+#include "engine/commit/large_write.h"
+#include "engine/commit/log_step.h"
+#include "engine/commit/pipeline.h"
 #include "engine/commit/write_user.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/role/lease_end.h"
+#include "engine/role/role.h"
 #include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 

@@ -14,16 +14,35 @@
  *
  * Without threads (engine_config.threads = false) engine_step does one piece of any of it, in the caller's thread.
  */
+#include "engine/core/background.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/clock_file.h"
+#include "engine/commit/commit_gate_run.h"
+#include "engine/commit/drain.h"
+#include "engine/commit/log_step.h"
+#include "engine/commit/pipeline.h"
+#include "engine/commit/write.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/maintenance/forecast.h"
+#include "engine/maintenance/scrub_run.h"
+#include "engine/read/key_count.h"
+#include "engine/role/known_nodes_run.h"
+#include "engine/role/lease_end.h"
+#include "engine/role/role.h"
 #include "engine/txn/reservations.h"
+#include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -204,17 +223,17 @@ static void say_hang(dw_engine *e) {
   e->trouble.disk_hung = hangs;
 }
 
-void background_tick(dw_engine *e, struct request_list *done) {
+static void background_tick(dw_engine *e, struct request_list *done) {
   uint64_t now = engine_now_ns(e);
   say_hang(e);
-  gate_local(&e->gate, 0, 0, now);
+  commit_log_reached(e, 0, 0, now);
   pipeline_advance(e);
   pipeline_complete(e, done);
   write_time_outs(e, now, done);
   tuning_let_go(e, now);
   if (e->stopping) pipeline_fail_all(e, DW_CLOSED, "the engine is closing", done);
   outlook_tick(e, now);
-  if (e->tenure.paused_until_ns <= now) e->tenure.paused_until_ns = 0;
+  role_expire_pause(e, now);
   struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
   if (now - last->at_ns >= LAG_SAMPLE_NS && e->gate.commit != last->commit) {
     e->lag[e->next_lag] = (struct lag_sample){now, e->gate.commit};
@@ -226,7 +245,7 @@ void background_tick(dw_engine *e, struct request_list *done) {
 /* Has time anything to end here? mu held. */
 static bool tick_quiet(const dw_engine *e) {
   const struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
-  return !e->writers.log_busy && !e->writers.apply_busy && !e->upkeep.maint_busy && !e->tenure.paused_until_ns &&
+  return !e->writers.log_busy && !e->apply_busy && !e->log_users.maint_busy && !e->tenure.paused_until_ns &&
          !e->stopping && !e->trouble.disk_hung && !e->gate.degraded_pairs && last->commit == e->gate.commit &&
          !disk_asked(&e->disk);
 }
@@ -250,14 +269,14 @@ static void tick_run(void *arg) {
 /* fdatasync of what OS-durable writes left to the kernel. */
 static void sync_if_due(dw_engine *e) {
   uint64_t now = engine_now_ns(e);
-  if (now - e->upkeep.last_sync_ns < e->tuned.sync_interval_ms * 1000000ull) return;
+  if (now - e->background.last_sync_ns < e->tuned.sync_interval_ms * 1000000ull) return;
   disk_call_begin(&e->disk, DISK_SYNC_LATER, now); /* stirs nobody: at rest there is nothing to sync */
   int rc = wal_sync(e->wal, NULL);
   disk_end(e, DISK_SYNC_LATER);
   struct request_list done;
   request_list_init(&done);
   pthread_mutex_lock(&e->mu);
-  e->upkeep.last_sync_ns = now;
+  e->background.last_sync_ns = now;
   settle_synced(e, rc, &done);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
@@ -268,26 +287,23 @@ static void sync_if_due(dw_engine *e) {
  * marker once more, by whoever holds the apply role, us. Where commits wait to be applied the applier finds out by
  * itself. mu held; dropped and retaken. */
 static void try_store(dw_engine *e, struct store *store, const struct store_health *health) {
-  if (health->background_errors <= e->trouble.errors_outlived || health->write_stopped || !e->wal ||
-      e->writers.apply_busy || e->trouble.failed_rc ||
-      (e->applied.lsn < e->gate.commit && delay_lets_apply(&e->delay.machine)))
+  if (health->background_errors <= e->trouble.errors_outlived || health->write_stopped || !e->wal || e->apply_busy ||
+      e->trouble.failed_rc || (e->applied.lsn < e->gate.commit && delay_lets_apply(&e->delay.machine)))
     return;
-  e->writers.apply_busy = true;
+  apply_role_take(e);
   pthread_mutex_unlock(&e->mu);
   struct wal_pos at;
   int rc = store->ops->marker(store, false, &at);
   if (rc == DW_OK) rc = store->ops->write(store, NULL, 0, NULL, 0, &at);
   rc = room_refused(e, rc, false);
   pthread_mutex_lock(&e->mu);
-  e->writers.apply_busy = false;
   if (rc == DW_OK) {
     e->trouble.errors_outlived = health->background_errors;
     apply_works(e);
   } else {
     apply_refused(e, rc);
   }
-  pipeline_kick(e);
-  pipeline_moved(e);
+  apply_role_release(e);
 }
 
 static void poll_store(dw_engine *e, bool has_log) {
@@ -304,7 +320,7 @@ static void poll_store(dw_engine *e, bool has_log) {
     engine_log(e, DW_LOG_WARN, "the store has stopped writes to catch up: commits wait");
   e->trouble.health = health;
   exact_rest(e, engine_now_ns(e));
-  if (rc == DW_OK) e->upkeep.persisted_lsn = persisted.lsn;
+  if (rc == DW_OK) e->persisted_lsn = persisted.lsn;
   if (e->trouble.store_error_rc) { /* try again; the apply leader reports if it still fails */
     e->trouble.store_retry = true;
     pipeline_kick(e);
@@ -312,8 +328,9 @@ static void poll_store(dw_engine *e, bool has_log) {
   }
   try_store(e, ref->store, &health);
   if (reopen_due(e)) background_apply(e);
-  if (e->trouble.reopen.keeps && e->trouble.reopen.keep.lsn <= persisted.lsn) persisted = e->trouble.reopen.keep;
-  e->upkeep.crowded_lsn = 0; /* until room_keep says so again */
+  const struct wal_pos *keep = reopen_keeps_log(e);
+  if (keep && keep->lsn <= persisted.lsn) persisted = *keep;
+  room_clear_crowded(e);
   pthread_mutex_unlock(&e->mu);
   if (has_log && rc == DW_OK) room_keep(e, ref->store, &health, &persisted);
   store_ref_put(ref);
@@ -324,12 +341,12 @@ static void poll_store(dw_engine *e, bool has_log) {
 static void note_applied(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   const struct wal_pos at = e->applied;
-  const bool said = delay_lags(&e->delay.machine) || (is_primary(e) && e->upkeep.noted.lsn >= e->awaited_lsn &&
-                                                      e->upkeep.noted.lsn >= e->tenure.recovered_lsn);
+  const bool said = delay_lags(&e->delay.machine) || (is_primary(e) && e->background.noted.lsn >= e->awaited_lsn &&
+                                                      e->background.noted.lsn >= e->tenure.recovered_lsn);
   pthread_mutex_unlock(&e->mu);
-  if (said || hash128_eq(&at.chain, &e->upkeep.noted.chain)) return;
+  if (said || hash128_eq(&at.chain, &e->background.noted.chain)) return;
   disk_begin(e, DISK_TOUCH);
-  if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->upkeep.noted = at; /* else the next time */
+  if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->background.noted = at; /* else the next time */
   disk_end(e, DISK_TOUCH);
 }
 
@@ -342,8 +359,8 @@ void background_maintain(dw_engine *e, bool has_log) {
   note_applied(e);
   clock_note_save(e, false);
   uint64_t now = engine_now_ns(e);
-  if (now - e->upkeep.last_poll_ns >= STORE_POLL_NS) {
-    e->upkeep.last_poll_ns = now;
+  if (now - e->background.last_poll_ns >= STORE_POLL_NS) {
+    e->background.last_poll_ns = now;
     poll_store(e, has_log);
   }
   known_save(e, false);
@@ -354,27 +371,25 @@ void background_maintain(dw_engine *e, bool has_log) {
 /* Nothing has come since the last look, and nothing is left to be done soon. mu held. */
 static bool maint_quiet(dw_engine *e) {
   struct background *b = &e->background;
-  const struct disk_room *r = &e->upkeep.room;
   const bool grown = b->quiet_lsn != e->gate.written;
   b->quiet_lsn = e->gate.written;
-  if (grown || e->upkeep.installing || e->writers.log_busy || e->writers.queue.head || e->applied.lsn < e->gate.written)
+  if (grown || e->log_users.installing || e->writers.log_busy || e->writers.queue.head ||
+      e->applied.lsn < e->gate.written)
     return false;
-  if (e->trouble.store_error_rc || e->trouble.reopen.keeps || e->trouble.health.write_stopped ||
+  if (e->trouble.store_error_rc || reopen_keeps_log(e) || e->trouble.health.write_stopped ||
       e->trouble.health.delayed_write_rate)
     return false;
   if (known_unsaved(e)) return false;
   if (!e->wal || e->trouble.failed_rc) return true;
-  const bool flushing = r->asked_lsn > e->upkeep.persisted_lsn && r->looked_ns - r->asked_ns < REST_NS;
-  const bool lacking = r->log_refused || e->upkeep.disk_full || e->upkeep.prepare_failed || wal_wants_prepare(e->wal);
+  const bool busy = room_busy(e, REST_NS);
   struct wal_stat st;
   wal_stat(e->wal, &st);
-  return !flushing && !lacking && st.durable_lsn >= st.end.lsn;
+  return !busy && st.durable_lsn >= st.end.lsn;
 }
 
 static uint64_t maint_next(dw_engine *e) {
-  const uint64_t now = engine_now_ns(e), sync = e->upkeep.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
-  const bool syncs = e->wal && !e->upkeep.installing && !e->trouble.failed_rc,
-             yields = e->upkeep.room.share.absent || e->upkeep.room.share.connected;
+  const uint64_t now = engine_now_ns(e), sync = e->background.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
+  const bool syncs = e->wal && !e->log_users.installing && !e->trouble.failed_rc, yields = room_can_shrink_log(e);
   const uint64_t soon = syncs && sync < now + MAINT_NS ? sync : now + MAINT_NS;
   const uint64_t every = yields ? GIVE_WAY_NS : REST_NS, touch = lease_next_touch(e), due = reservations_next(e);
   uint64_t late = now - now % every + every; /* all engines at once */
@@ -386,13 +401,13 @@ static uint64_t maint_next(dw_engine *e) {
 static void maint_run(void *arg) {
   dw_engine *e = arg;
   pthread_mutex_lock(&e->mu);
-  if (!e->upkeep.installing && !e->closing) {
-    e->upkeep.maint_busy = true;
+  if (!e->log_users.installing && !e->closing) {
+    e->log_users.maint_busy = true;
     bool has_log = e->wal != NULL; /* a follower without a cluster gets it from another thread */
     pthread_mutex_unlock(&e->mu);
     background_maintain(e, has_log);
     pthread_mutex_lock(&e->mu);
-    e->upkeep.maint_busy = false;
+    e->log_users.maint_busy = false;
     pipeline_moved(e);
   }
   const uint64_t next = maint_next(e), tokens = token_table_next(e);

@@ -1,5 +1,8 @@
 /* See live_options.h. */
+#include "engine/commit/commit_gate_run.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/core/options.h"
 #include "wal/base/status.h"
 
 const struct tuning *engine_tuning(const dw_engine *e) {
@@ -29,34 +32,9 @@ int engine_tune(dw_engine *e, const dw_options *wanted) {
     return dw_fail(DW_INVALID, "this node was opened in mode async, and stays in it until it is opened anew");
   pthread_mutex_lock(&e->mu);
   tuning_store(&e->tuned, &o);
-  e->gate.catch_up_ns = o.ack_timeout_ms * 500000ull;
+  commit_retune(e);
   stir(e);
   background_scrub(e);
   pthread_mutex_unlock(&e->mu);
   return DW_OK;
-}
-
-/* The first LSN for which a writer still waits who has asked for mode sync: an OK would tell him that followers have
- * it. */
-static dw_lsn awaited_in_sync(const dw_engine *e) {
-  dw_lsn first = UINT64_MAX;
-  for (const struct write_request *r = e->writers.pending.head; r; r = r->next) {
-    const dw_lsn lsn = r->lsn ? r->lsn : r->after;
-    if (r->need.mode == DW_SYNC && lsn < first) first = lsn;
-  }
-  return first;
-}
-
-void tuning_let_go(dw_engine *e, uint64_t now_ns) {
-  const dw_mode mode = tuning_commits(&e->tuned).mode;
-  if (mode == DW_SYNC || !gate_waits_by_default(&e->gate)) return;
-  /* Without its lease a primary commits nothing but what followers confirm. */
-  if (!is_primary(e) || e->tenure.fenced || e->tenure.restrict_acks || lease_writes_over(e)) return;
-  const uint64_t commits = gate_let_go(&e->gate, mode, awaited_in_sync(e), now_ns);
-  if (!commits) return;
-  engine_log(e, DW_LOG_WARN,
-             "the mode is not sync any more: %llu writes in doubt above LSN %llu stand without the acknowledgements "
-             "that they had waited for",
-             (unsigned long long)commits, (unsigned long long)e->gate.commit);
-  pipeline_advance(e);
 }

@@ -42,8 +42,5 @@ int engine_tune(dw_engine *, const dw_options *wanted);
 /* ---- for the engine itself ---- */
 
 void tuning_store(struct tuning *, const dw_options *); /* checked ones */
-/* mu held, at a tick. Writes in doubt that got mode sync from the settings would hold up all that comes behind them. Once
- * their writers have been answered they go by the present mode, as they would after an opening in it. */
-void tuning_let_go(dw_engine *, uint64_t now_ns);
 
 #endif

@@ -1,4 +1,6 @@
 /* What the engine says, to the embedder's log function or to stderr. */
+#include "engine/core/logger.h"
+
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -7,6 +9,7 @@
 #include <unistd.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/logger_queue.h"
 #include "wal/base/dir_handle.h"
 #include "wal/base/status.h"
 

@@ -1,9 +1,12 @@
 /* dw_options: defaults, checks, and the engine's own copy. */
+#include "engine/core/options.h"
+
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/apply/delay.h"
+#include "engine/core/engine.h"
 #include "wal/base/status.h"
 
 #define FIRST_BYTES (offsetof(dw_options, log_arg) + sizeof(void *)) /* of programs that hand over no size */

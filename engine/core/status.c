@@ -4,8 +4,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
+#include "engine/core/access.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/maintenance/scrub_run.h"
+#include "engine/read/key_count.h"
+#include "engine/role/role.h"
+#include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
 
 void engine_identity(dw_engine *e, struct engine_identity *out) {
@@ -36,6 +44,25 @@ const dw_options *engine_options(dw_engine *e) {
   return &e->opt;
 }
 
+const char *engine_dir(const dw_engine *e) {
+  return e->dir;
+}
+const struct store_ops *engine_store_ops(const dw_engine *e) {
+  return e->sops;
+}
+bool engine_has_threads(const dw_engine *e) {
+  return e->threads;
+}
+struct held_list *engine_holders(const dw_engine *e) {
+  return e->holders;
+}
+uint64_t engine_value_tag(const dw_engine *e) {
+  return atomic_load_explicit(&e->value_tag, memory_order_acquire);
+}
+dw_point engine_applied_point(const dw_engine *e) {
+  return applied_point(e);
+}
+
 struct wal *engine_wal(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   struct wal *wal = e->wal;
@@ -55,8 +82,8 @@ void engine_positions(dw_engine *e, struct engine_positions *out) {
   out->touched = e->delay.part.lsn ? e->delay.part.end : e->applied;
   out->commit_lsn = e->gate.commit;
   out->strong_lsn = ever_committed(e);
-  out->persisted_lsn = e->upkeep.persisted_lsn;
-  out->lost_lsn = e->upkeep.scrub.lost_lsn;
+  out->persisted_lsn = e->persisted_lsn;
+  out->lost_lsn = scrub_lost_lsn(e);
   out->epoch = e->tenure.epoch;
   out->role = (dw_role)atomic_load(&e->role);
   out->fenced = e->tenure.fenced;
@@ -71,32 +98,6 @@ void engine_positions(dw_engine *e, struct engine_positions *out) {
     out->lacks = role_lacks(&e->node, &st.end);
   }
   pthread_mutex_unlock(&e->mu);
-}
-
-struct sleeper engine_take_acks(dw_engine *e, const struct ack_marks *marks) {
-  struct request_list done;
-  request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
-  gate_marks(&e->gate, marks);
-  pipeline_advance(e);
-  pipeline_complete(e, &done);
-  const struct sleeper sleeper = pipeline_call(e);
-  pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
-  pipeline_wake(&done);
-  return sleeper;
-}
-
-void engine_acks(dw_engine *e, const struct ack_marks *marks) {
-  engine_wake(engine_take_acks(e, marks));
-}
-
-dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
-  pthread_mutex_lock(&e->mu);
-  e->upkeep.pin_lsn = lsn;
-  dw_lsn crowded = e->upkeep.crowded_lsn;
-  pthread_mutex_unlock(&e->mu);
-  return crowded;
 }
 
 uint64_t engine_commit_age_ns(dw_engine *e, dw_lsn applied) {
@@ -163,7 +164,8 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   c->newer = e->trouble.log_newer;
   snprintf(c->why, sizeof c->why, "%s", e->trouble.failed);
   c->hangs = !c->stopped && disk_hangs_now(e, c->why, sizeof c->why);
-  if (e->upkeep.room.log_refused) snprintf(c->no_space, sizeof c->no_space, "%s", e->upkeep.room.text);
+  const char *no_space = room_refusal(e);
+  if (no_space) snprintf(c->no_space, sizeof c->no_space, "%s", no_space);
   const dw_mode mode = tuning_commits(&e->tuned).mode;
   if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
     c->lacking = e->opt.acks - e->gate.marks.connected;
@@ -223,28 +225,21 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   s->degraded_count = e->gate.degraded_count;
   s->commit_lsn = e->gate.commit;
   s->applied_lsn = shown_lsn(e);
-  s->persisted_lsn = e->upkeep.persisted_lsn;
+  s->persisted_lsn = e->persisted_lsn;
   if (e->wal) status_log(e, s);
   if (e->read_only) s->written_lsn = e->gate.written;
   s->staleness_ms = staleness_ms(e);
   s->commits = e->commits;
-  s->approximate_keys = e->upkeep.key_count.known ? e->upkeep.key_count.keys : e->trouble.health.approximate_keys;
+  s->approximate_keys = key_count_total(e, e->trouble.health.approximate_keys);
   s->write_stalled = e->trouble.health.write_stopped || e->trouble.health.delayed_write_rate > 0;
   s->stopping = e->stopping;
   s->failed =
       e->trouble.failed_rc != 0 || e->trouble.store_error_rc != 0 || e->trouble.log_damaged || e->trouble.log_newer;
-  s->scrub_done_bytes = e->upkeep.scrub.done;
-  s->scrub_total_bytes = e->upkeep.scrub.total;
-  s->scrub_passes = e->upkeep.scrub.passes;
-  s->damage_found = e->upkeep.scrub.found;
-  s->damage_repaired = e->upkeep.scrub.repaired;
-  s->damage_now = e->upkeep.scrub.damaged_now;
-  s->repaired_blocks = e->upkeep.scrub.repaired_blocks;
-  snprintf(s->scrub_result, sizeof s->scrub_result, "%s", e->upkeep.scrub.result);
+  scrub_status(e, s);
   s->diverged_files = e->parting.diverged_files;
   s->diverged_commits = e->parting.diverged_commits;
-  snprintf(s->error, sizeof s->error, "%s",
-           !e->trouble.failed[0] && e->upkeep.room.log_refused ? e->upkeep.room.text : e->trouble.failed);
+  const char *no_space = room_refusal(e);
+  snprintf(s->error, sizeof s->error, "%s", !e->trouble.failed[0] && no_space ? no_space : e->trouble.failed);
   if (!s->failed && disk_hangs_now(e, s->error, sizeof s->error)) s->failed = 1;
   if (e->opt.primary && !e->rops) snprintf(s->primary, sizeof s->primary, "%s", e->opt.primary);
   status_members(e, s);

@@ -4,6 +4,8 @@
  * An iterator holds a reference. A get holds none: a counter, or a lock, that all readers share goes from core to core
  * with every read. It only counts itself in and out (readers.h), and who takes the store away waits for those.
  */
+#include "engine/core/store_ref.h"
+
 #include <stdlib.h>
 #include <string.h>
 

@@ -4,7 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "wal/base/status.h"
 
 #define AGAIN_NS 1000000000ull /* after an error */
@@ -195,8 +199,7 @@ static bool ours(dw_engine *e) {
 
 static void hold_back(dw_engine *e, bool held) {
   pthread_mutex_lock(&e->mu);
-  e->writers.held_back = held;
-  pipeline_kick(e);
+  pipeline_throttle(e, held);
   pthread_mutex_unlock(&e->mu);
 }
 

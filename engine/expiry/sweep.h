@@ -10,7 +10,7 @@
 #ifndef DW_SWEEP_H
 #define DW_SWEEP_H
 
-#include "engine/core/internal.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/eviction_policy.h"
 #include "engine/expiry/expiry_map.h"
 
@@ -21,11 +21,8 @@ void sweep_run(void *engine); /* one step, if it is time to; the crew's job. Wit
 void sweep_call(dw_engine *); /* without mu: something may have come for that job */
 void sweep_status(dw_engine *, dw_status *);
 
-void sweep_lid_used(dw_engine *, const uint8_t *key, size_t klen);
-/* A key, with its namespace, was read. Any thread. */
-static inline void sweep_read(dw_engine *e, const uint8_t *key, size_t klen) {
-  if (e->opt.max_bytes) sweep_lid_used(e, key, klen);
-}
+/* Reports that a key, given with its namespace, was read. Does nothing without a size limit. Any thread may call it. */
+void sweep_read(dw_engine *, const uint8_t *key, size_t klen);
 
 /* ---- among its files --------------------------------------------------------------------------------- */
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -43,7 +44,8 @@ static bool use(dw_engine *e, const struct sweep_record *r) {
   return true;
 }
 
-void sweep_lid_used(dw_engine *e, const uint8_t *key, size_t klen) {
+void sweep_read(dw_engine *e, const uint8_t *key, size_t klen) {
+  if (!e->opt.max_bytes) return;
   if (ns_is_database(*key)) use(e, &(struct sweep_record){.ns = *key, .key = (const char *)key + 1, .klen = klen - 1});
 }
 

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
+#include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
 #include "engine/expiry/ttl.h"
 

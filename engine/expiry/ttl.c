@@ -2,7 +2,8 @@
 #include "engine/expiry/ttl.h"
 
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
+#include "engine/read/read.h"
 #include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 
@@ -24,7 +25,7 @@ int deadline_announce_ahead(dw_engine *e, dw_batch *b, uint8_t ns, const void *k
 }
 
 uint64_t deadline_tag(const dw_engine *e) {
-  return engine_format(e) < BATCH_NEWER_BLOCK ? 0 : atomic_load_explicit(&e->value_tag, memory_order_relaxed);
+  return engine_format(e) < BATCH_NEWER_BLOCK ? 0 : engine_value_tag(e);
 }
 
 int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,

@@ -14,6 +14,8 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/read/consistency.h"
+#include "engine/role/known_nodes_run.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 

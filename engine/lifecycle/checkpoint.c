@@ -7,24 +7,30 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/apply/delay_run.h"
+#include "engine/core/access.h"
+#include "engine/core/engine.h"
+#include "engine/core/store_ref.h"
+#include "engine/lifecycle/identity.h"
 #include "wal/base/status.h"
 
 static int checkpoint_path(dw_engine *e, const char *name, char *path, size_t cap) {
   if (!*name || strchr(name, '/') || *name == '.') return dw_fail(DW_INVALID, "checkpoint name '%s'", name);
-  int n = snprintf(path, cap, "%s/checkpoints/%s", e->dir, name);
+  int n = snprintf(path, cap, "%s/checkpoints/%s", engine_dir(e), name);
   return n > 0 && (size_t)n < cap ? DW_OK : dw_fail(DW_INVALID, "checkpoint path too long");
 }
 
 int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_checkpoint *out) {
+  struct env *env = engine_env(e);
+  const struct store_ops *ops = engine_store_ops(e);
   int rc = checkpoint_path(e, name, out->path, sizeof out->path);
   if (rc) return rc;
-  char *parent = path_join(e->dir, "checkpoints");
+  char *parent = path_join(engine_dir(e), "checkpoints");
   if (!parent) return DW_NO_MEMORY;
-  rc = e->env->ops->mkdir(e->env, parent);
+  rc = env->ops->mkdir(env, parent);
   free(parent);
   if (rc) return rc;
-  rc = env_remove_tree(e->env, out->path);
+  rc = env_remove_tree(env, out->path);
   if (rc) return rc;
 
   struct store_ref *ref = store_ref_get(e);
@@ -32,16 +38,13 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
   store_ref_put(ref);
   if (rc == DW_OK) {
     struct store *copy;
-    struct store_options so = {.env = e->env,
-                               .block_cache_bytes = 1u << 20,
-                               .memtable_bytes = 1u << 20,
-                               .read_only = true,
-                               .must_exist = true};
-    rc = e->sops->open(out->path, &so, &copy);
+    struct store_options so = {
+        .env = env, .block_cache_bytes = 1u << 20, .memtable_bytes = 1u << 20, .read_only = true, .must_exist = true};
+    rc = ops->open(out->path, &so, &copy);
     if (rc == DW_OK) {
-      rc = e->sops->marker(copy, true, &out->pos);
+      rc = ops->marker(copy, true, &out->pos);
       if (rc == DW_OK) rc = delay_refuse_checkpoint(copy, &out->pos);
-      e->sops->close(copy);
+      ops->close(copy);
     }
   }
   struct engine_identity id;
@@ -50,7 +53,7 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
   if (rc) {
     char why[400];
     dw_error_copy(why, sizeof why);
-    (void)env_remove_tree(e->env, out->path);
+    (void)env_remove_tree(env, out->path);
     return dw_fail(rc, "checkpoint %s: %s", name, why);
   }
   return DW_OK;
@@ -58,5 +61,5 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
 
 void engine_checkpoint_drop(dw_engine *e, const char *name) {
   char path[4096];
-  if (checkpoint_path(e, name, path, sizeof path) == DW_OK) (void)env_remove_tree(e->env, path);
+  if (checkpoint_path(e, name, path, sizeof path) == DW_OK) (void)env_remove_tree(engine_env(e), path);
 }

@@ -13,15 +13,40 @@
  * came from the engine's settings follow the settings of this opening; those that a write asked for itself stay as they
  * were.
  */
+#include "engine/lifecycle/open.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/clock_file.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/commit_gate_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/core/logger.h"
+#include "engine/core/options.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/copy_detect.h"
+#include "engine/lifecycle/open_parallel_sync.h"
+#include "engine/lifecycle/read_only.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/disk_reserve.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/maintenance/scrub_run.h"
+#include "engine/read/key_count.h"
+#include "engine/read/open_handles.h"
+#include "engine/role/epochs.h"
+#include "engine/role/known_nodes_run.h"
+#include "engine/role/parting.h"
+#include "engine/role/role.h"
 #include "engine/store/large_values.h"
+#include "engine/txn/reservations.h"
+#include "engine/txn/token_gc.h"
 #include "wal/base/fork_guard.h"
 #include "wal/base/status.h"
 
@@ -42,7 +67,7 @@ static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool lo
                              .large = e->large,
                              .counts = e->meters.on ? &e->meters.blocks : NULL,
                              .loading = loading,
-                             .pause_compactions = e->upkeep.room.reserve.pause_compactions,
+                             .pause_compactions = room_pauses_compactions(e),
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .record_cache_bytes = e->opt.record_cache_bytes,
                              .memtable_bytes = e->opt.memtable_bytes,
@@ -160,8 +185,10 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
      * it. */
     e->node.own_epoch = e->noted_epoch = is_primary(e) && engine_alone(e);
   }
-  /* Who made NODE may have died before its name was synced, and until there is a cluster nothing else syncs it. */
-  if (rc == DW_OK && !new &&hash128_zero(&e->node.cluster_id)) rc = e->env->ops->sync_dir(e->env, e->dir);
+  /* The process that wrote NODE may have died before it synced the directory. That matters in two cases. Until the node
+   * has a cluster, nothing else syncs NODE. And a promise in NODE is confirmed to a candidate that asks again. */
+  const bool needs_sync = hash128_zero(&e->node.cluster_id) || e->node.promised_epoch > e->node.own_epoch;
+  if (rc == DW_OK && !new &&needs_sync) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc == DW_OK && !new) rc = place_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
@@ -174,8 +201,8 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   }
   if (rc == DW_OK) keep_others_out(e, *there, new);
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
-  if (rc == DW_OK && save) e->known.changed = true; /* nobody is known here: other directories may not say */
-  if (rc == DW_OK && new) rc = place_open(e);       /* behind NODE, without which nothing may stand there */
+  if (rc == DW_OK && save) known_mark_new(e);
+  if (rc == DW_OK && new) rc = place_open(e); /* behind NODE, without which nothing may stand there */
   bool delayed = false;
   if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
   if (rc == DW_OK) rc = delay_open(e, delayed);
@@ -202,7 +229,7 @@ static int open_store(dw_engine *e, bool loading) {
   if (rc == DW_OK) format_shown(e);
   if (rc == DW_OK) rc = e->sops->marker(store, true, &e->applied);
   if (rc == DW_OK) rc = epochs_load(e, store, &e->epochs);
-  if (rc == DW_OK) rc = block_time_load(e, store, &e->time.stored);
+  if (rc == DW_OK) rc = block_time_load(e, store, &e->stored_time);
   free(dir);
   free(log);
   return rc;
@@ -234,21 +261,22 @@ static int replay(dw_engine *e, dw_lsn commit) {
   return rc ? rc : apply_until(e, commit, UINT64_MAX);
 }
 
-int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
+/* Applies what is known to be committed, and puts the rest into the commit gate. */
+static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   store_marker_at_genesis(&e->applied, &e->node.cluster_id);
   int rc = role_decide(e, rec);
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
   const bool none = !rec->blocks || rec->which == WAL_REC_STORE_AHEAD; /* that the store has last */
   block_time_seen(e, rec->max_wall_ns);
-  if (none) block_time_noted(e, e->time.stored);
+  if (none) block_time_noted(e, e->stored_time);
   dw_lsn commit = rec->max_commit_lsn > e->applied.lsn ? rec->max_commit_lsn : e->applied.lsn;
   if ((rc = delay_before_replay(e, &commit))) return rc;
   if (commit > rec->end.lsn) commit = rec->end.lsn;
-  gate_init(&e->gate, commit, e->tuned.ack_timeout_ms * 500000ull);
-  gate_local(&e->gate, rec->end.lsn, rec->end.lsn, engine_now_ns(e));
-  e->tenure.epoch = rec->end.epoch;
-  e->upkeep.persisted_lsn = e->applied.lsn;
+  commit_reset(e, commit);
+  commit_log_reached(e, rec->end.lsn, rec->end.lsn, engine_now_ns(e));
+  role_log_recovered(e, &rec->end);
+  e->persisted_lsn = e->applied.lsn;
   dw_lsn from = e->applied.lsn;
   uint64_t start = engine_now_ns(e);
   rc = replay(e, commit);
@@ -264,7 +292,6 @@ int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
     apply_newer_release(e);
     rc = DW_OK;
   }
-  if (is_primary(e)) e->tenure.recovered_lsn = rec->end.lsn;
   if (rc == DW_OK && is_primary(e)) rc = role_queue_tail(e);
   if (rc == DW_OK && !e->trouble.log_newer) rc = apply_until(e, e->gate.commit, UINT64_MAX);
   applied_show(e);
@@ -345,36 +372,50 @@ static int open_log(dw_engine *e) {
   return rc ? rc : wal_sync(e->wal, NULL); /* where no epoch began */
 }
 
-static int init_sync(dw_engine *e) {
+/* Sets up the locks and the modules' private state. Call free_engine afterwards, also on failure. */
+static int init_state(dw_engine *e) {
   pthread_mutex_init(&e->mu, NULL);
   pthread_mutex_init(&e->node_mu, NULL);
   pthread_mutex_init(&e->retire_mu, NULL);
-  pthread_mutex_init(&e->known.mu, NULL);
   pthread_mutex_init(&e->upgrade_mu, NULL);
-  pthread_mutex_init(&e->time.mu, NULL);
+  pthread_cond_init(&e->background.log.cond, NULL);
+  pthread_cond_init(&e->background.apply.cond, NULL);
+  pthread_cond_init(&e->moved_cond, NULL);
   atomic_init(&e->fresh_as_of, UINT64_MAX);
-  atomic_init(&e->tenure.lease_until_ns, UINT64_MAX);
-  e->tenure.writes_until_ns = UINT64_MAX;
-  pthread_cond_t *conds[] = {&e->background.log.cond, &e->background.apply.cond, &e->writers.space_cond,
-                             &e->moved_cond};
-  for (size_t i = 0; i < sizeof conds / sizeof *conds; i++) pthread_cond_init(conds[i], NULL);
-  request_list_init(&e->writers.queue);
-  request_list_init(&e->writers.pending);
-  request_list_init(&e->writers.lingering);
-  request_list_init(&e->writers.answers);
-  return DW_OK;
+  role_init(e);
+  pipeline_init(e);
+  int rc = block_time_create(e);
+  if (rc == DW_OK) rc = reopen_create(e);
+  if (rc == DW_OK) rc = room_create(e);
+  if (rc == DW_OK) rc = scrub_create(e);
+  if (rc == DW_OK) rc = key_count_create(e);
+  if (rc == DW_OK) rc = known_create(e);
+  if (rc == DW_OK) rc = exact_create(e);
+  if (rc == DW_OK) rc = reservations_create(e);
+  if (rc == DW_OK) rc = token_table_create(e);
+  return rc;
 }
 
-static void free_sync(dw_engine *e) {
-  pthread_cond_t *conds[] = {&e->background.log.cond, &e->background.apply.cond, &e->writers.space_cond,
-                             &e->moved_cond};
-  for (size_t i = 0; i < sizeof conds / sizeof *conds; i++) pthread_cond_destroy(conds[i]);
-  pthread_mutex_destroy(&e->time.mu);
-  pthread_mutex_destroy(&e->known.mu);
+static void free_engine(dw_engine *e) {
+  free(e->tokens);
+  free(e->reservations);
+  exact_destroy(e);
+  known_destroy(e);
+  free(e->key_count);
+  free(e->scrub);
+  free(e->room);
+  free(e->reopen);
+  block_time_destroy(e);
+  pipeline_destroy(e);
+  large_values_free(e->large);
+  pthread_cond_destroy(&e->moved_cond);
+  pthread_cond_destroy(&e->background.apply.cond);
+  pthread_cond_destroy(&e->background.log.cond);
   pthread_mutex_destroy(&e->upgrade_mu);
   pthread_mutex_destroy(&e->retire_mu);
   pthread_mutex_destroy(&e->node_mu);
   pthread_mutex_destroy(&e->mu);
+  free(e);
 }
 
 static int open_to_write(dw_engine *e, const char *const *own_files) {
@@ -390,7 +431,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   if (rc == DW_OK) rc = open_log(e);
   if (rc == DW_OK) rc = delay_after_open(e);
   if (rc == DW_OK) clock_note_load(e);
-  if (rc == DW_OK) e->upkeep.last_sync_ns = engine_now_ns(e);
+  if (rc == DW_OK) e->background.last_sync_ns = engine_now_ns(e);
   if (rc == DW_OK && e->threads) key_count_few(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);
   if (rc == DW_OK && e->threads) key_count_await(e);
@@ -415,14 +456,11 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
     e->source_copy = *config->source;
     e->source = &e->source_copy;
   }
-  e->upkeep.pin_lsn = UINT64_MAX;
   if (e->threads) e->large = large_values_create();
-  init_sync(e);
-  int rc = options_copy(&e->opt, opt);
+  int rc = init_state(e);
+  if (rc == DW_OK) rc = options_copy(&e->opt, opt);
   if (rc) {
-    large_values_free(e->large);
-    free_sync(e);
-    free(e);
+    free_engine(e);
     return rc;
   }
   tuning_store(&e->tuned, &e->opt);
@@ -460,7 +498,7 @@ void dw_stop(dw_engine *e) {
   e->stopping = true; /* the tick ends the waiting of those that are just being logged */
   stir(e);
   pipeline_fail_all(e, DW_CLOSED, "the engine is closing", &done);
-  pthread_cond_broadcast(&e->writers.space_cond);
+  pipeline_wake_queuers(e);
   pipeline_moved(e);
   if (e->rops && e->rops->stopping) e->rops->stopping(e->rctx);
   pthread_mutex_unlock(&e->mu);
@@ -507,7 +545,7 @@ int engine_close(dw_engine *e) {
   background_stop(e);
   pthread_mutex_lock(&e->mu);
   pipeline_fail_all(e, DW_CLOSED, "the engine closed", &done);
-  pthread_cond_broadcast(&e->writers.space_cond);
+  pipeline_wake_queuers(e);
   pipeline_moved(e);
   pipeline_deliver(e);
   pthread_mutex_unlock(&e->mu);
@@ -523,18 +561,14 @@ int engine_close(dw_engine *e) {
   const unsigned left = held_end_all(e->holders);
   if (left) engine_log(e, DW_LOG_INFO, "closed with %u iterators and snapshots open: they have ended", left);
   store_ref_put(e->store);
-  if (e->trouble.reopen.number) (void)store_dirs_settle(e->env, e->dir, e->node.generation); /* or at the next open */
+  reopen_close(e);
   if (e->lock) e->env->ops->unlock(e->lock);
-  gate_free(&e->gate);
-  exact_forget(e);
   sweep_close(e);
   free(e->epochs.records);
   let_go_directory(e);
   log_close(e);
   options_free(&e->opt);
-  large_values_free(e->large);
-  free_sync(e);
-  free(e);
+  free_engine(e);
   return rc;
 }
 

@@ -9,9 +9,12 @@
  *
  * What did not succeed is done again where it is due, and reported there.
  */
+#include "engine/lifecycle/open_parallel_sync.h"
+
 #include <stdlib.h>
 
 #include "engine/core/internal.h"
+#include "engine/role/known_nodes_run.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -24,13 +27,6 @@ static uint64_t next_epoch(dw_engine *e) {
   return epoch_next_opening(n->own_epoch, draw);
 }
 
-/* Nobody is known here yet: that is noted, too, since other directories may not say. Its folder is synced with it. */
-static bool note_nobody(dw_engine *e) {
-  if (known_nodes_save(e->env, e->dir, &e->known.list)) return false;
-  e->known.changed = false;
-  return true;
-}
-
 static void *work(void *arg) {
   struct open_beside *b = arg;
   dw_engine *e = b->e;
@@ -39,7 +35,7 @@ static void *work(void *arg) {
     if (b->node.own_epoch) b->noted = node_file_save(e->env, e->dir, &b->node) == DW_OK;
   } else {
     b->named = env_sync_parent(e->env, e->name) == DW_OK;
-    if (b->made) b->log_named = note_nobody(e);
+    if (b->made) b->log_named = known_save_new(e);
   }
   return NULL;
 }
@@ -60,7 +56,7 @@ int open_beside_begin(dw_engine *e, struct open_beside *b) {
   }
   b->node.own_epoch = b->has_log ? next_epoch(e) : 0;
   /* A follower's log is made when it meets its primary. */
-  b->made = !b->has_log && e->known.changed && !hash128_zero(&e->node.cluster_id) && make_folders(e, b->log);
+  b->made = !b->has_log && known_first_save_pending(e) && !hash128_zero(&e->node.cluster_id) && make_folders(e, b->log);
   b->threaded = e->threads && thread_start(&b->thread, work, b, "dw-open") == DW_OK;
   if (!b->threaded) work(b);
   return DW_OK;
@@ -73,9 +69,6 @@ int open_beside_end(struct open_beside *b, bool there, int rc) {
   e->log_named = b->log_named;
   if (b->node.own_epoch) e->node.own_epoch = b->node.own_epoch; /* perhaps it stands there all the same */
   if (b->noted) e->noted_epoch = b->node.own_epoch;
-  /* A promise that stands in NODE is confirmed to whoever asks again, and the process that wrote it may have died
-   * before its sync. */
-  if (rc == DW_OK && e->node.promised_epoch > e->node.own_epoch) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc || b->has_log || b->named) return rc;
   /* One that somebody else made in a place that we may not open is theirs to sync. */
   rc = env_sync_parent(e->env, e->name);

@@ -11,13 +11,24 @@
  * (applied_lsn_file.h), so it is given the time to do so once. Whether there is one its lock tells, which is only
  * looked at.
  */
+#include "engine/lifecycle/read_only.h"
+
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/commit_gate_run.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/applied_lsn_file.h"
+#include "engine/lifecycle/open.h"
 #include "engine/lifecycle/wal_overlay.h"
+#include "engine/read/key_count.h"
+#include "engine/role/epochs.h"
+#include "engine/role/parting.h"
+#include "engine/role/role.h"
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"
 
@@ -88,13 +99,13 @@ static int show(dw_engine *e, const struct log_view *log) {
   }
   e->store = ref;
   format_shown(e);
-  if (!log->lags || !log->time) block_time_noted(e, e->time.stored); /* else its time is known exactly */
+  if (!log->lags || !log->time) block_time_noted(e, e->stored_time); /* else its time is known exactly */
   block_time_seen(e, log->time);
   e->applied = log->end;
-  e->upkeep.persisted_lsn = log->from.lsn;
-  e->tenure.epoch = log->log_end.epoch;
-  gate_init(&e->gate, log->end.lsn, 0);
-  gate_local(&e->gate, log->log_end.lsn, 0, engine_now_ns(e));
+  e->persisted_lsn = log->from.lsn;
+  role_log_recovered(e, &log->log_end);
+  commit_reset(e, log->end.lsn);
+  commit_log_reached(e, log->log_end.lsn, 0, engine_now_ns(e));
   applied_show(e);
   atomic_store(&e->commit_lsn, UINT64_MAX);
   if (!log->newer[0]) return DW_OK;
@@ -115,7 +126,7 @@ static int look(dw_engine *e, bool patient) {
   rc = format_key_find(files);
   if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
   if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
-  if (rc == DW_OK) rc = block_time_load(e, files, &e->time.stored);
+  if (rc == DW_OK) rc = block_time_load(e, files, &e->stored_time);
   store_marker_at_genesis(&log.from, &e->node.cluster_id);
   log.node_id = e->node.node_id;
   log.follows = e->node.follows;

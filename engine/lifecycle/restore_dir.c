@@ -7,8 +7,10 @@
 #include <string.h>
 
 #include "engine/clock/time_freeze.h"
-#include "engine/core/internal.h"
+#include "engine/core/engine.h"
+#include "engine/core/store_ref.h"
 #include "engine/format/format_key.h"
+#include "engine/lifecycle/identity.h"
 #include "wal/base/status.h"
 
 #define PATH_BYTES 3100

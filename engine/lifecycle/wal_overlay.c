@@ -19,7 +19,7 @@
 #include <string.h>
 
 #include "engine/apply/apply_v2.h"
-#include "engine/core/internal.h"
+#include "engine/role/epochs.h"
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"
 

@@ -5,7 +5,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/maintenance/disk_space_internal.h"
+#include "engine/maintenance/retention.h"
 
 #define MET_FILE "ARCHIVE"
 #define MET_MAX_BYTES 4096u
@@ -71,11 +74,11 @@ static bool still_committed(const dw_engine *e, const struct wal_pos *pos) {
 int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(void *, const struct wal_block *),
                           void *arg) {
   pthread_mutex_lock(&e->mu);
-  if (e->upkeep.installing || !e->wal) {
+  if (e->log_users.installing || !e->wal) {
     pthread_mutex_unlock(&e->mu);
     return dw_fail(DW_STALE, "the log is being replaced");
   }
-  e->upkeep.syncers++;
+  e->log_users.syncers++;
   struct wal *wal = e->wal;
   const dw_lsn commit_lsn = e->gate.commit;
   pthread_mutex_unlock(&e->mu);
@@ -84,7 +87,7 @@ int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK && end.lsn > from->lsn && !still_committed(e, &end))
     rc = dw_fail(DW_STALE, "the log has been cut before LSN %" PRIu64, end.lsn);
-  e->upkeep.syncers--;
+  e->log_users.syncers--;
   pipeline_moved(e);
   pthread_mutex_unlock(&e->mu);
   return rc;
@@ -144,7 +147,7 @@ void archiving_note_room(dw_engine *e, const struct retention_in *in, const stru
   struct archiving *a = &e->archiving;
   if (!e->opt.archive) return;
   a->headroom_bytes = retention_headroom(in, room);
-  a->bytes_per_s = e->upkeep.room.bytes_per_s;
+  a->bytes_per_s = e->room->bytes_per_s;
   if (!a->archived.since_ns && e->gate.commit > a->archived.lsn) a->archived.since_ns = in->now_ns;
 }
 

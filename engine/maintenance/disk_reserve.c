@@ -3,7 +3,10 @@
 
 #include <stdlib.h>
 
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/disk_space_internal.h"
 #include "wal/base/reserve_file.h"
 #include "wal/base/status.h"
 
@@ -17,11 +20,11 @@ void reserve_open(dw_engine *e) {
   if (!e->sops->reclaim) return;
   const uint64_t held = reserve_file_size(e->env, e->dir);
   if (!held || free_bytes(e) >= held + e->opt.memtable_bytes) {
-    e->upkeep.room.reserve.held = held;
+    e->room->reserve.held = held;
     return;
   }
   (void)reserve_file_release(e->env, e->dir, held);
-  e->upkeep.room.reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
+  e->room->reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
 }
 
 /* Returns the size that the file has afterwards. */
@@ -36,7 +39,7 @@ static uint64_t resize(dw_engine *e, uint64_t held, uint64_t size) {
 
 void reserve_step(dw_engine *e, struct store *store, const struct store_health *health, uint64_t log_end_bytes,
                   struct room_in *disk) {
-  struct reserve *r = &e->upkeep.room.reserve;
+  struct reserve *r = &e->room->reserve;
   if (!store->ops->reclaim || disk->free == UINT64_MAX) return;
   struct reserve_in in = {.now_ns = engine_now_ns(e),
                           .held = reserve_file_size(e->env, e->dir), /* other threads shrink it, too */
@@ -61,7 +64,7 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
   if (out.reopen) {
     r->pause_compactions = true;
     r->reopen = true;
-    e->trouble.reopen.next_ns = 0;
+    reopen_skip_pause(e);
     background_apply(e);
   }
   pthread_mutex_unlock(&e->mu);
@@ -95,7 +98,7 @@ static bool adds_data(struct wal_block **blocks, size_t n) {
 }
 
 bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
-  struct reserve *r = &e->upkeep.room.reserve;
+  struct reserve *r = &e->room->reserve;
   if (!e->sops->reclaim) return false;
   const struct dw_message why = dw_error_keep();
   const bool adds = adds_data(blocks, n);

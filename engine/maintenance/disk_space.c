@@ -9,11 +9,20 @@
  * All by the maint job (without threads: by engine_step) but for the refusals, which log leader, appliers and
  * receivers meet.
  */
+#include "engine/maintenance/disk_space.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/maintenance/disk_reserve.h"
+#include "engine/maintenance/disk_reserve_policy.h"
+#include "engine/maintenance/disk_space_internal.h"
+#include "engine/maintenance/forecast.h"
+#include "engine/maintenance/retention.h"
+#include "engine/role/known_nodes_run.h"
 #include "wal/base/status.h"
 
 #define IDLE_NS 5000000000ull
@@ -22,6 +31,13 @@
 #define PREPARE_AGAIN_NS 1000000000u
 #define FLUSH_SLACK_BYTES (256u << 10) /* for a table file's index and the store's list of files */
 #define REFUSED_NS 1000000000u         /* a refusal counts for so long if none follows */
+
+int room_create(dw_engine *e) {
+  e->room = calloc(1, sizeof *e->room);
+  if (!e->room) return dw_fail_nomem(sizeof *e->room);
+  e->room->pin_lsn = UINT64_MAX;
+  return DW_OK;
+}
 
 /* All segments: what is kept is counted from the newest back, so a part of the list would not do. */
 static struct wal_segment_info *list_segments(dw_engine *e, size_t *n) {
@@ -55,8 +71,8 @@ static void look_at_disk(dw_engine *e, struct room_in *in) {
 
 /* mu held. */
 static void describe(dw_engine *e, const struct room_in *in, char *out, size_t cap) {
-  room_describe(in, &e->upkeep.room.share, e->name, e->upkeep.room.why, out, cap);
-  if (e->upkeep.room.log_refused) snprintf(e->upkeep.room.text, sizeof e->upkeep.room.text, "%s", out);
+  room_describe(in, &e->room->share, e->name, e->room->why, out, cap);
+  if (e->room->log_refused) snprintf(e->room->text, sizeof e->room->text, "%s", out);
   if (e->trouble.store_error_rc == DW_NO_SPACE && !e->trouble.failed_rc)
     snprintf(e->trouble.failed, sizeof e->trouble.failed, "%s", out);
 }
@@ -66,17 +82,17 @@ int room_refused(dw_engine *e, int rc, bool by_log) {
   char why[200], text[256];
   dw_error_copy(why, sizeof why);
   pthread_mutex_lock(&e->mu);
-  struct room_in in = e->upkeep.room.in;
-  memcpy(e->upkeep.room.why, why, sizeof why);
+  struct room_in in = e->room->in;
+  memcpy(e->room->why, why, sizeof why);
   pthread_mutex_unlock(&e->mu);
   look_at_disk(e, &in);
   in.log_refused |= by_log;
   in.store_refused |= !by_log;
   pthread_mutex_lock(&e->mu);
-  bool first = by_log && !e->upkeep.room.log_refused;
+  bool first = by_log && !e->room->log_refused;
   if (by_log) {
-    e->upkeep.room.log_refused = true;
-    e->upkeep.room.refused_ns = engine_now_ns(e);
+    e->room->log_refused = true;
+    e->room->refused_ns = engine_now_ns(e);
   }
   describe(e, &in, text, sizeof text);
   pthread_mutex_unlock(&e->mu);
@@ -86,11 +102,10 @@ int room_refused(dw_engine *e, int rc, bool by_log) {
 
 /* There is a file for the next segment, or none is wanted. */
 static void log_has_room(dw_engine *e) {
-  e->upkeep.disk_full = false;
+  e->room->disk_full = false;
   pthread_mutex_lock(&e->mu);
-  bool over = e->upkeep.room.log_refused && !reserve_deletes_only(&e->upkeep.room.reserve.plan) &&
-              engine_now_ns(e) - e->upkeep.room.refused_ns >= REFUSED_NS;
-  if (over) e->upkeep.room.log_refused = false;
+  bool over = e->room->log_refused && !room_deletes_only(e) && engine_now_ns(e) - e->room->refused_ns >= REFUSED_NS;
+  if (over) e->room->log_refused = false;
   pthread_mutex_unlock(&e->mu);
   if (over) engine_log(e, DW_LOG_INFO, "the disk has room again, the log can grow");
 }
@@ -103,19 +118,19 @@ void room_prepare(dw_engine *e) {
     log_has_room(e);
     return;
   }
-  if (engine_now_ns(e) < e->upkeep.next_prepare_ns) return;
+  if (engine_now_ns(e) < e->room->next_prepare_ns) return;
   int rc = wal_prepare(e->wal);
   bool failed = rc != DW_OK;
-  e->upkeep.disk_full =
-      rc == DW_NO_SPACE && e->upkeep.prepare_failed; /* twice in a row: a compaction may have had the space */
+  e->room->disk_full =
+      rc == DW_NO_SPACE && e->room->prepare_failed; /* twice in a row: a compaction may have had the space */
   if (failed) {
     char why[200];
     dw_error_copy(why, sizeof why);
-    if (!e->upkeep.prepare_failed)
+    if (!e->room->prepare_failed)
       engine_log(e, DW_LOG_WARN, "preparing the next log segment, will be tried again: %s", why);
-    e->upkeep.next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
+    e->room->next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
   }
-  e->upkeep.prepare_failed = failed;
+  e->room->prepare_failed = failed;
 }
 
 static void note_flushing(dw_engine *e, bool flushing) {
@@ -129,18 +144,18 @@ static void flush_store(dw_engine *e, struct store *store) {
   const int rc = store->ops->flush(store, false);
   note_flushing(e, false);
   if (rc == DW_OK) {
-    e->upkeep.flush_failed = false;
+    e->room->flush_failed = false;
     return;
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->upkeep.flush_failed) engine_log(e, DW_LOG_WARN, "the store can't be flushed, will be tried again: %s", why);
-  e->upkeep.flush_failed = true;
+  if (!e->room->flush_failed) engine_log(e, DW_LOG_WARN, "the store can't be flushed, will be tried again: %s", why);
+  e->room->flush_failed = true;
 }
 
 /* The pace of a burst is forgotten within minutes, or sooner on an idle node, whose large spare segments then go. */
 static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
-  struct disk_room *r = &e->upkeep.room;
+  struct disk_room *r = e->room;
   const uint64_t now = engine_now_ns(e), grown = st->end_bytes > r->end_bytes ? st->end_bytes - r->end_bytes : 0;
   const uint64_t pace = r->looked_ns ? grown * 1000 / ((now - r->looked_ns) / 1000000 + 1) : 0;
   for (uint64_t ns = now - r->looked_ns; r->looked_ns && ns >= LOOK_NS && r->bytes_per_s >= 256; ns -= LOOK_NS)
@@ -170,7 +185,7 @@ static bool idle(const struct disk_room *r) {
 /* What was asked for takes its time: until then it is not asked for again, or there would be a file for each look. */
 static void flush_if_due(dw_engine *e, struct store *store, const struct store_health *health,
                          const struct retention_in *in, bool lacking) {
-  struct disk_room *r = &e->upkeep.room;
+  struct disk_room *r = e->room;
   if (in->persisted < r->asked_lsn && r->looked_ns - r->asked_ns < ASK_AGAIN_NS) return;
   struct flush_in f = {
       .buffered = health->memtable_bytes, .memtable_bytes = e->opt.memtable_bytes, .idle = idle(r), .lacking = lacking};
@@ -187,13 +202,13 @@ static void flush_if_due(dw_engine *e, struct store *store, const struct store_h
 static void trim(dw_engine *e, dw_lsn lsn) {
   dw_lsn oldest;
   if (wal_trim(e->wal, lsn, &oldest) == DW_OK) {
-    e->upkeep.trim_failed = false;
+    e->room->trim_failed = false;
     return;
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->upkeep.trim_failed) engine_log(e, DW_LOG_WARN, "trimming the log, will be tried again: %s", why);
-  e->upkeep.trim_failed = true;
+  if (!e->room->trim_failed) engine_log(e, DW_LOG_WARN, "trimming the log, will be tried again: %s", why);
+  e->room->trim_failed = true;
 }
 
 /* Those who followed the primary before a promotion come here next, and have never been met. */
@@ -235,12 +250,12 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   wal_stat(e->wal, &log);
   look_at_disk(e, &disk);
   look_at_pace(e, &log);
-  if (idle(&e->upkeep.room)) wal_drop_blocks(e->wal);
+  if (idle(e->room)) wal_drop_blocks(e->wal);
   disk.segment_bytes = retention_segment_bytes(e->opt.segment_bytes, log.segment_bytes, disk.total,
-                                               health->sst_bytes + log.log_bytes, e->upkeep.room.bytes_per_s);
+                                               health->sst_bytes + log.log_bytes, e->room->bytes_per_s);
   wal_resize(e->wal, disk.segment_bytes);
   pthread_mutex_lock(&e->mu);
-  disk.log_refused = e->upkeep.disk_full || e->upkeep.room.log_refused;
+  disk.log_refused = e->room->disk_full || e->room->log_refused;
   disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
   pthread_mutex_unlock(&e->mu);
   reserve_step(e, store, health, log.end_bytes, &disk);
@@ -253,26 +268,74 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
 
   dw_lsn unpinned = retention_trim_lsn(&in);
   pthread_mutex_lock(&e->mu);
-  in.pinned = e->upkeep.pin_lsn;
+  in.pinned = e->room->pin_lsn;
   dw_lsn lsn = retention_trim_lsn(&in);
   pthread_mutex_unlock(&e->mu);
-  const bool full = e->upkeep.disk_full || disk.store_refused; /* whoever met it first: then the other one rests */
+  const bool full = e->room->disk_full || disk.store_refused; /* whoever met it first: then the other one rests */
   const bool spares = full && !lsn && room.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
   pthread_mutex_lock(&e->mu);
   /* Who holds the oldest segment, and only then if nothing else can go: the next one's turn comes when that was not
    * enough. */
-  e->upkeep.crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
-  e->upkeep.room.in = disk;
-  retention_share(&in, &e->upkeep.room.share);
+  e->room->crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
+  e->room->in = disk;
+  retention_share(&in, &e->room->share);
   archiving_note_room(e, &in, &room);
   outlook_see_disk(e, room.for_log);
   if (disk.log_refused || disk.store_refused) {
     char text[256];
     describe(e, &disk, text, sizeof text);
   }
-  const bool unreported = reserve_deletes_only(&e->upkeep.room.reserve.plan) && !e->upkeep.room.log_refused;
+  const bool unreported = room_deletes_only(e) && !e->room->log_refused;
   pthread_mutex_unlock(&e->mu);
   if (unreported) (void)room_refused(e, reserve_refuse(e), true);
   if (lsn) trim(e, lsn);
   free(segments);
+}
+
+/* ---- for other modules ------------------------------------------------------------------------ */
+
+dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
+  pthread_mutex_lock(&e->mu);
+  e->room->pin_lsn = lsn;
+  dw_lsn crowded = e->room->crowded_lsn;
+  pthread_mutex_unlock(&e->mu);
+  return crowded;
+}
+
+void room_clear_crowded(dw_engine *e) {
+  e->room->crowded_lsn = 0;
+}
+
+const char *room_refusal(const dw_engine *e) {
+  return e->room->log_refused ? e->room->text : NULL;
+}
+
+bool room_deletes_only(const dw_engine *e) {
+  return reserve_deletes_only(&e->room->reserve.plan);
+}
+
+bool room_needs_reserve(const dw_engine *e) {
+  return room_deletes_only(e) || (e->room->log_refused && e->room->reserve.held);
+}
+
+bool room_can_shrink_log(const dw_engine *e) {
+  return e->room->share.absent || e->room->share.connected;
+}
+
+bool room_busy(const dw_engine *e, uint64_t flush_ns) {
+  const struct disk_room *r = e->room;
+  const bool flushing = r->asked_lsn > e->persisted_lsn && r->looked_ns - r->asked_ns < flush_ns;
+  return flushing || r->log_refused || r->disk_full || r->prepare_failed || wal_wants_prepare(e->wal);
+}
+
+bool room_pauses_compactions(const dw_engine *e) {
+  return e->room->reserve.pause_compactions;
+}
+
+bool room_wants_reopen(const dw_engine *e) {
+  return e->room->reserve.reopen;
+}
+
+void room_reopen_tried(dw_engine *e) {
+  e->room->reserve.reopen = false;
 }

@@ -2,18 +2,19 @@
 #include "engine/maintenance/forecast.h"
 
 #include "engine/core/internal.h"
+#include "engine/maintenance/disk_space_internal.h"
 
 /* ---- the disk ------------------------------------------------------------------------------- */
 
 void outlook_see_disk(dw_engine *e, uint64_t free_for_log) {
-  struct disk_room *r = &e->upkeep.room;
+  struct disk_room *r = e->room;
   if (r->in.free == UINT64_MAX || !r->in.total) return;
   r->left = free_for_log + r->share.absent;
   disk_trend_see(&r->trend, r->left, r->in.total, r->looked_ns);
 }
 
 void engine_disk_outlook(dw_engine *e, struct disk_outlook *out) {
-  const struct disk_room *r = &e->upkeep.room;
+  const struct disk_room *r = e->room;
   *out = (struct disk_outlook){0};
   pthread_mutex_lock(&e->mu);
   if (r->in.free != UINT64_MAX && r->in.total) {
@@ -39,7 +40,7 @@ void engine_disk_outlook(dw_engine *e, struct disk_outlook *out) {
 static struct doubt_outlook look_at_doubt(dw_engine *e, uint64_t now_ns) {
   const dw_lsn answered = e->tenure.doubt_lsn, found = e->tenure.recovered_lsn, commit = e->gate.commit;
   const dw_lsn last = !is_primary(e) ? 0 : answered > found ? answered : found;
-  const uint64_t ns = doubt_watch(&e->tenure.doubt_watch, e->tenure.epoch, commit, last, now_ns);
+  const uint64_t ns = doubt_watch(&e->doubt_watch, e->tenure.epoch, commit, last, now_ns);
   if (last <= commit) return (struct doubt_outlook){0};
   return (struct doubt_outlook){
       .first_lsn = commit + 1, .last_lsn = last, .for_ms = ns / 1000000, .since_open = found > commit};
@@ -55,21 +56,7 @@ void engine_doubt_outlook(dw_engine *e, struct doubt_outlook *out) {
   pthread_mutex_unlock(&e->mu);
 }
 
-/* ---- clocks, and the applier -------------------------------------------------------------------- */
-
-bool engine_clock_ahead(dw_engine *e, uint64_t node_id, int64_t *ms) {
-  const struct block_clock *c = &e->time.clock;
-  bool heard = false;
-  pthread_mutex_lock(&e->time.mu);
-  const uint64_t mono = engine_now_ns(e), wall = e->env->ops->wall_ns(e->env);
-  for (unsigned i = 0; i < c->others_n && !heard; i++) {
-    const uint64_t ago = mono - c->others[i].mono;
-    heard = c->others[i].node_id == node_id && ago < BLOCK_CLOCK_HEARD_NS;
-    if (heard) *ms = (int64_t)(c->others[i].wall / 1000000 + ago / 1000000) - (int64_t)(wall / 1000000);
-  }
-  pthread_mutex_unlock(&e->time.mu);
-  return heard;
-}
+/* ---- the applier -------------------------------------------------------------------------- */
 
 bool engine_applier_look(dw_engine *e, struct applier_look *out) {
   if (!e->threads) return false;

@@ -42,7 +42,7 @@ struct applier_look {
 bool engine_applier_look(dw_engine *, struct applier_look *);
 
 /* For the engine's jobs; mu held. */
-void outlook_see_disk(dw_engine *, uint64_t free_for_log); /* upkeep.room is as of just now */
+void outlook_see_disk(dw_engine *, uint64_t free_for_log); /* struct disk_room was just updated */
 void outlook_tick(dw_engine *, uint64_t now_ns);
 
 #endif

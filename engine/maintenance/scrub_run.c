@@ -7,30 +7,68 @@
  *
  * Order: what a reader ran into, then what is due for another attempt, then the pass.
  */
+#include "engine/maintenance/scrub_run.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/maintenance/scrub.h"
+#include "engine/read/key_count.h"
+#include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
+
+struct scrub {
+  /* Only the scrub job uses these. */
+  struct scrub_pace pace;
+  struct scrub_list list;
+  struct wal_scrub *pass;
+  /* Guarded by the engine's mutex. */
+  uint64_t done, total, passes, pass_damaged;
+  uint64_t found, repaired, repaired_blocks, damaged_now;
+  dw_lsn lost_lsn;  /* see scrub_given_up */
+  char result[200]; /* of the last pass or repair; "" if there was none */
+};
+
+int scrub_create(dw_engine *e) {
+  e->scrub = calloc(1, sizeof *e->scrub);
+  return e->scrub ? DW_OK : dw_fail_nomem(sizeof *e->scrub);
+}
+
+void scrub_status(const dw_engine *e, dw_status *s) {
+  s->scrub_done_bytes = e->scrub->done;
+  s->scrub_total_bytes = e->scrub->total;
+  s->scrub_passes = e->scrub->passes;
+  s->damage_found = e->scrub->found;
+  s->damage_repaired = e->scrub->repaired;
+  s->damage_now = e->scrub->damaged_now;
+  s->repaired_blocks = e->scrub->repaired_blocks;
+  snprintf(s->scrub_result, sizeof s->scrub_result, "%s", e->scrub->result);
+}
+
+dw_lsn scrub_lost_lsn(const dw_engine *e) {
+  return e->scrub->lost_lsn;
+}
 
 static void say_result(dw_engine *e, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 static void say_result(dw_engine *e, const char *fmt, ...) {
   va_list ap;
   va_start(ap, fmt);
   pthread_mutex_lock(&e->mu);
-  vsnprintf(e->upkeep.scrub.result, sizeof e->upkeep.scrub.result, fmt, ap);
+  vsnprintf(e->scrub->result, sizeof e->scrub->result, fmt, ap);
   pthread_mutex_unlock(&e->mu);
   va_end(ap);
 }
 
 void scrub_count(dw_engine *e, uint64_t found, uint64_t repaired, uint64_t blocks) {
   pthread_mutex_lock(&e->mu);
-  e->upkeep.scrub.found += found;
-  e->upkeep.scrub.repaired += repaired;
-  e->upkeep.scrub.repaired_blocks += blocks;
-  e->upkeep.scrub.damaged_now = e->upkeep.scrub.list.count;
+  e->scrub->found += found;
+  e->scrub->repaired += repaired;
+  e->scrub->repaired_blocks += blocks;
+  e->scrub->damaged_now = e->scrub->list.count;
   pthread_mutex_unlock(&e->mu);
 }
 
@@ -60,7 +98,7 @@ static dw_lsn lost_to(const struct wal_damage *d) {
 
 /* Not repaired now. last_lsn: that is missing, 0 if that is not known. */
 static void put_off(dw_engine *e, uint64_t seq, dw_lsn last_lsn) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   scrub_failed(&s->list, seq, last_lsn, engine_now_ns(e));
   pthread_mutex_lock(&e->mu);
   s->lost_lsn = scrub_given_up(&s->list);
@@ -69,7 +107,7 @@ static void put_off(dw_engine *e, uint64_t seq, dw_lsn last_lsn) {
 
 /* The segment is whole again, or not ours any more. */
 static void settle(dw_engine *e, struct wal *w, uint64_t seq) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   scrub_settled(&s->list, seq);
   wal_forget_damage(w, seq);
   pthread_mutex_lock(&e->mu);
@@ -82,7 +120,7 @@ static void settle(dw_engine *e, struct wal *w, uint64_t seq) {
 }
 
 static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node, uint64_t seq) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   struct wal_damage d;
   struct repair_result r;
   int rc = wal_check_segment(w, seq, &d);
@@ -129,7 +167,7 @@ static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node
 /* ---- passes ------------------------------------------------------------------------------------- */
 
 static void end_pass(dw_engine *e) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   wal_scrub_close(s->pass);
   s->pass = NULL;
   scrub_ended(&s->pace, engine_now_ns(e));
@@ -142,7 +180,7 @@ static void end_pass(dw_engine *e) {
 }
 
 static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node, uint64_t budget) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   uint64_t read = 0, seq = 0;
   if (!s->pass) {
     if (wal_scrub_open(w, &s->pass) != DW_OK) return scrub_ended(&s->pace, engine_now_ns(e)); /* no memory: next time */
@@ -172,7 +210,7 @@ static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node,
 }
 
 void scrub_step(dw_engine *e) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   scrub_init(e); /* the pace may have been changed */
   if (!s->pace.bytes_per_s) wal_scrub_close(s->pass), s->pass = NULL;
   pthread_mutex_lock(&e->mu);
@@ -195,12 +233,12 @@ void scrub_step(dw_engine *e) {
 }
 
 void scrub_init(dw_engine *e) {
-  scrub_set_pace(&e->upkeep.scrub.pace, e->tuned.scrub_bytes_per_s, e->tuned.scrub_interval_ms * 1000000ull);
+  scrub_set_pace(&e->scrub->pace, e->tuned.scrub_bytes_per_s, e->tuned.scrub_interval_ms * 1000000ull);
 }
 
 /* mu held, no step under way: the log is about to be replaced or closed. */
 void scrub_drop(dw_engine *e) {
-  struct scrub *s = &e->upkeep.scrub;
+  struct scrub *s = e->scrub;
   wal_scrub_close(s->pass);
   s->pass = NULL;
   s->pace.inside = false;
@@ -214,16 +252,16 @@ void scrub_run(void *arg) {
   dw_engine *e = arg;
   pthread_mutex_lock(&e->mu);
   uint64_t next = engine_now_ns(e) + AGAIN_NS;
-  if (!e->upkeep.installing && !e->closing) {
-    e->upkeep.scrub_busy = true;
+  if (!e->log_users.installing && !e->closing) {
+    e->log_users.scrub_busy = true;
     pthread_mutex_unlock(&e->mu);
     key_count_step(e);
     token_table_step(e);
     scrub_step(e);
     pthread_mutex_lock(&e->mu);
-    e->upkeep.scrub_busy = false;
+    e->log_users.scrub_busy = false;
     pipeline_moved(e);
-    next = e->wal ? scrub_next(&e->upkeep.scrub.pace, &e->upkeep.scrub.list) : UINT64_MAX; /* who brings a log calls */
+    next = e->wal ? scrub_next(&e->scrub->pace, &e->scrub->list) : UINT64_MAX; /* who brings a log calls */
   }
   pthread_mutex_unlock(&e->mu);
   crew_call_at(&e->background.scrub, e->env, next);

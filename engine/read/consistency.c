@@ -15,7 +15,11 @@
  * answered OK and read. Until that is decided, a read that must miss nothing waits for all of it, here and, through the
  * answers to probes, on followers.
  */
+#include "engine/read/consistency.h"
+
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/role/role.h"
 #include "wal/base/status.h"
 
 /* What a read waits for. */

@@ -3,11 +3,17 @@
  * Where an iterator stands is noted after each move, so that to ask for it goes nowhere; it holds until the next move,
  * or until the engine is closed (open_handles.h).
  */
+#include "engine/read/iterator.h"
+
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/core/access.h"
+#include "engine/core/engine.h"
+#include "engine/core/store_ref.h"
 #include "engine/format/value_header.h"
+#include "engine/read/consistency.h"
 #include "engine/read/open_handles.h"
 #include "wal/base/status.h"
 
@@ -68,11 +74,11 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
   struct store_iter *it;
   int rc = read_consistent(e, ro);
   if (rc) return rc;
-  const dw_point point = applied_point(e);
+  const dw_point point = engine_applied_point(e);
   const uint64_t now_ms = stored ? 0 : block_time_judge(e);
   struct store_ref *ref = store_ref_get(e);
   rc = ref->store->ops->iter_range(ref->store, ns, range, &it);
-  if (rc == DW_OK) return iter_adopt(e->holders, ref, it, &point, now_ms, out);
+  if (rc == DW_OK) return iter_adopt(engine_holders(e), ref, it, &point, now_ms, out);
   store_ref_put(ref);
   return rc;
 }

@@ -20,7 +20,9 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/format/value_header.h"
 #include "wal/base/status.h"
 
@@ -245,6 +247,29 @@ int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t
 
 /* ---- the engine's ---------------------------------------------------------------------------- */
 
+/* Guarded by the engine's mutex. */
+struct key_count {
+  bool known;
+  uint64_t keys; /* in all databases */
+  struct database_count databases[DATABASES];
+  dw_lsn applied; /* the applied LSN at the last count */
+  const void *of; /* the store that was counted; only compared, never dereferenced */
+  uint64_t next_ns;
+};
+
+int key_count_create(dw_engine *e) {
+  e->key_count = calloc(1, sizeof *e->key_count);
+  return e->key_count ? DW_OK : dw_fail_nomem(sizeof *e->key_count);
+}
+
+void key_count_expire(dw_engine *e) {
+  e->key_count->next_ns = 0;
+}
+
+uint64_t key_count_total(const dw_engine *e, uint64_t estimate) {
+  return e->key_count->known ? e->key_count->keys : estimate;
+}
+
 int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {
   struct store_ref *ref = store_ref_get(e);
   int rc = key_count(ref->store, ns, stop, keys);
@@ -254,8 +279,8 @@ int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *k
 
 bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
   pthread_mutex_lock(&e->mu);
-  const bool known = e->upkeep.key_count.known;
-  memcpy(out, e->upkeep.key_count.databases, sizeof e->upkeep.key_count.databases);
+  const bool known = e->key_count->known;
+  memcpy(out, e->key_count->databases, sizeof e->key_count->databases);
   pthread_mutex_unlock(&e->mu);
   return known;
 }
@@ -271,11 +296,11 @@ static uint64_t rest_ns(uint64_t cpu, uint64_t wall) {
 }
 
 uint64_t key_count_next(const dw_engine *e) {
-  return e->applied.lsn == e->upkeep.key_count.applied ? UINT64_MAX : e->upkeep.key_count.next_ns;
+  return e->applied.lsn == e->key_count->applied ? UINT64_MAX : e->key_count->next_ns;
 }
 
 void key_count_step(dw_engine *e) {
-  struct key_count *k = &e->upkeep.key_count;
+  struct key_count *k = e->key_count;
   struct store_ref *ref = store_ref_get(e);
   const uint64_t start = engine_now_ns(e);
   pthread_mutex_lock(&e->mu);
@@ -318,6 +343,6 @@ void key_count_few(dw_engine *e) {
 void key_count_await(dw_engine *e) {
   const uint64_t deadline = engine_now_ns(e) + FIRST_WAIT_NS;
   pthread_mutex_lock(&e->mu);
-  while (!e->upkeep.key_count.known && engine_now_ns(e) < deadline) pipeline_wait_moved(e, deadline);
+  while (!e->key_count->known && engine_now_ns(e) < deadline) pipeline_wait_moved(e, deadline);
   pthread_mutex_unlock(&e->mu);
 }

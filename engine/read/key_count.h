@@ -22,4 +22,21 @@ struct database_count {
 /* As they were counted some seconds ago. False: not yet. */
 bool key_count_databases(dw_engine *, struct database_count out[DATABASES]);
 
+/* ---- The engine's cached count. `mu` is the engine's mutex (core/internal.h). ---- */
+
+/* Allocates the cache, which the engine releases with free. Returns DW_NO_MEMORY on failure. */
+int key_count_create(dw_engine *);
+/* Counts the keys if a count is due. Call it without mu. */
+void key_count_step(dw_engine *);
+/* Returns when the next count is due, or UINT64_MAX if nothing was written since the last one. Requires mu. */
+uint64_t key_count_next(const dw_engine *);
+/* Makes the next count due at once. Requires mu. */
+void key_count_expire(dw_engine *);
+/* Returns the number of keys in all databases, or `estimate` before the first count. Requires mu. */
+uint64_t key_count_total(const dw_engine *, uint64_t estimate);
+/* At open, before the background jobs start: counts at once if the store is small. */
+void key_count_few(dw_engine *);
+/* At open, after the background jobs have started: waits briefly for the first count. */
+void key_count_await(dw_engine *);
+
 #endif

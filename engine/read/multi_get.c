@@ -7,8 +7,10 @@
  */
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/read/read.h"
 #include "wal/base/status.h"
 
 #define POINT_TRIES 3

@@ -1,11 +1,16 @@
 /* Reading: consistency first (consistency.c), then one get on the store. */
+#include "engine/read/read.h"
+
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/value_header.h"
+#include "engine/read/consistency.h"
 #include "engine/store/large_values.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -68,7 +73,7 @@ int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void 
   if (rc == DW_OK) {
     struct read_plain plain = {.store = store, .see = see, .arg = arg, .asks = e};
     rc = store->ops->look(store, k.internal, klen + 1, read_see_plain, &plain);
-    if (rc == DW_OK) sweep_read(e, k.internal, klen + 1);
+    if (rc == DW_OK && e->opt.max_bytes) sweep_read(e, k.internal, klen + 1); /* the test saves a call */
     store_leave(e, ticket);
   }
   read_key_free(&k);

@@ -1,10 +1,19 @@
 /* Snapshots: one point of the store for reads by any threads. */
+#include "engine/read/snapshot.h"
+
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/apply/delay_file.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/core/access.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/value_header.h"
+#include "engine/read/consistency.h"
+#include "engine/read/iterator.h"
+#include "engine/read/open_handles.h"
+#include "engine/read/read.h"
 #include "engine/store/over.h"
 #include "engine/txn/conditional_write_internal.h"
 #include "engine/txn/recent_writes.h"
@@ -24,7 +33,7 @@ static int take(struct snap_point *p) {
   if (rc) return rc;
   rc = p->snap->ops->snap_marker(p->snap, &pos);
   struct delay_part part = {0};
-  if (rc == DW_OK && p->e->opt.apply_delay_ms) rc = delay_part_of_snapshot(p->snap, pos.lsn, &part);
+  if (rc == DW_OK && engine_options(p->e)->apply_delay_ms) rc = delay_part_of_snapshot(p->snap, pos.lsn, &part);
   if (rc) p->snap->ops->snap_destroy(p->snap);
   p->point = (dw_point){pos.epoch, part.lsn ? part.lsn : pos.lsn};
   return rc;
@@ -73,7 +82,7 @@ static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
     free(s);
     return rc;
   }
-  held_begin(&s->held, e->holders, give_back);
+  held_begin(&s->held, engine_holders(e), give_back);
   *out = s;
   return DW_OK;
 }
@@ -110,9 +119,9 @@ dw_point dw_snapshot_point(const dw_snapshot *s) {
 #define OVERLAY_BYTES (64u << 10)
 
 /* Appends the changes after `lsn` as operations; of a value only its header. */
-static int logged_keys(dw_engine *e, uint8_t ns, dw_lsn lsn, dw_batch *out, dw_lsn *waits_for) {
-  const struct changes *logged = e->exact.logged;
-  const uint64_t tag = atomic_load_explicit(&e->value_tag, memory_order_acquire);
+static int logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, dw_lsn lsn, dw_batch *out,
+                       dw_lsn *waits_for) {
+  const uint64_t tag = engine_value_tag(e);
   const size_t count = changes_behind(logged, lsn);
   const uint8_t *key;
   bool possible = count <= OVERLAY_CHANGES && changes_floor(logged) <= lsn;
@@ -144,13 +153,14 @@ static int sorted_run(const dw_batch *b, struct run **out) {
   return rc;
 }
 
-int snapshot_of_logged_keys(dw_engine *e, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out) {
+int snapshot_of_logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, dw_lsn *waits_for,
+                            dw_snapshot **out) {
   dw_snapshot *s = calloc(1, sizeof *s);
   dw_batch keys = {0};
   struct run *run = NULL;
   if (!s) return dw_fail_nomem(sizeof *s);
   int rc = snap_point_take(e, NULL, &s->at);
-  if (rc == DW_OK) rc = logged_keys(e, ns, s->at.point.lsn, &keys, waits_for);
+  if (rc == DW_OK) rc = logged_keys(e, logged, ns, s->at.point.lsn, &keys, waits_for);
   if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &run);
   if (run) {
     const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
@@ -167,7 +177,7 @@ int snapshot_of_logged_keys(dw_engine *e, uint8_t ns, dw_lsn *waits_for, dw_snap
     free(s);
     return rc;
   }
-  held_begin(&s->held, e->holders, give_back);
+  held_begin(&s->held, engine_holders(e), give_back);
   *out = s;
   return DW_OK;
 }

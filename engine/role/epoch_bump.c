@@ -3,7 +3,10 @@
  * one, and nobody goes back to a lower epoch. So one more begins above it, in a primary that goes on serving: the log
  * role is taken between two groups, the epoch's record appended and synced, as when a primary opens.
  */
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/role/epochs.h"
+#include "engine/role/role.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -37,12 +40,7 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
   if (rc == DW_OK && !e->threads && e->writers.log_busy)
     rc = dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
   if (rc == DW_OK && e->tenure.epoch <= above) {
-    while (e->writers.log_busy) {
-      e->writers.log_wanted = true;
-      pipeline_wait_moved(e, UINT64_MAX);
-    }
-    e->writers.log_busy = true;
-    e->writers.log_wanted = false;
+    log_role_take(e);
     rc = check_above(e, above); /* a good while may have passed */
     const dw_lsn commit = e->gate.commit;
     const uint64_t taken = epochs_last_taken(e);
@@ -51,7 +49,6 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
     if (begins) rc = begin_behind(e, above > taken ? above : taken, commit);
     pthread_mutex_lock(&e->mu);
     if (begins && rc) role_not_begun(e, rc, &done);
-    e->writers.log_busy = false;
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);
     if (begins && rc == DW_OK)
       engine_log(
@@ -59,8 +56,7 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
           "epoch %llu begins: a follower has epoch %llu, which this node began and does not know. This directory "
           "is an older copy, what was written since is not here",
           (ull)e->tenure.epoch, (ull)above);
-    pipeline_kick(e);
-    pipeline_moved(e);
+    log_role_release(e);
   }
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);

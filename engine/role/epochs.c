@@ -11,12 +11,16 @@
  * writer and no LSN is used twice, so (epoch, LSN) names a commit for good; that is what lets a primary place a
  * follower whose part of the log it has trimmed.
  */
+#include "engine/role/epochs.h"
+
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/core/internal.h"
+#include "engine/maintenance/disk_reserve.h"
 #include "wal/base/status.h"
 
 static const char key_prefix[] = "epoch/"; /* in NS_SYSTEM, then 16 hex digits: sorts by epoch */

@@ -5,6 +5,8 @@
  * more than once a second, so that a crowd of strangers costs little; where only the times have gone on, every few
  * minutes. What a crash takes is met again.
  */
+#include "engine/role/known_nodes_run.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,8 +17,47 @@
 #define SAVE_NS 1000000000ull
 #define SAVE_TIMES_NS (300 * 1000000000ull)
 
+struct known {
+  pthread_mutex_t mu; /* guards all fields except `failed`; taken after all other locks and never held during I/O */
+  struct known_nodes list;
+  bool changed;       /* a node was added or changed since the last save */
+  bool moved;         /* a last-seen time changed since the last save */
+  uint64_t saved_ns;  /* 0 if the list was not saved since open */
+  uint64_t unsure_ns; /* when a directory with an incomplete list was opened; 0 if the list is complete */
+  bool failed;        /* a failed save has been logged; only the maintenance job uses it */
+};
+
+int known_create(dw_engine *e) {
+  e->known = calloc(1, sizeof *e->known);
+  if (!e->known) return dw_fail_nomem(sizeof *e->known);
+  pthread_mutex_init(&e->known->mu, NULL);
+  return DW_OK;
+}
+
+void known_destroy(dw_engine *e) {
+  if (e->known) pthread_mutex_destroy(&e->known->mu);
+  free(e->known);
+}
+
+void known_mark_new(dw_engine *e) {
+  e->known->changed = true;
+}
+
+bool known_save_new(dw_engine *e) {
+  if (known_nodes_save(e->env, e->dir, &e->known->list)) return false;
+  e->known->changed = false;
+  return true;
+}
+
+bool known_first_save_pending(dw_engine *e) {
+  pthread_mutex_lock(&e->known->mu);
+  const bool pending = e->known->changed && !e->known->saved_ns;
+  pthread_mutex_unlock(&e->known->mu);
+  return pending;
+}
+
 int known_open(dw_engine *e) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   int rc = known_nodes_load(e->env, e->dir, &k->list);
   if (rc == DW_NO_MEMORY) return rc; /* the file may be sound */
   if ((rc && !k->changed) || k->list.unsure) k->unsure_ns = engine_now_ns(e);
@@ -27,7 +68,7 @@ int known_open(dw_engine *e) {
 
 /* Another one of the same node id has nothing of the old one but its roles. k->mu held. */
 static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   if (!known_nodes_find(&k->list, node_id)) k->changed = true;
   struct known_node *n = known_nodes_put(&k->list, node_id);
   if (incarnation && !hash128_zero(incarnation) && !hash128_eq(&n->incarnation, incarnation)) {
@@ -41,8 +82,8 @@ static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash1
 
 /* Unlocks; what has changed is to be in the file soon. */
 static void done_with(dw_engine *e) {
-  const bool changed = e->known.changed;
-  pthread_mutex_unlock(&e->known.mu);
+  const bool changed = e->known->changed;
+  pthread_mutex_unlock(&e->known->mu);
   if (changed) stir(e);
 }
 
@@ -51,7 +92,7 @@ static void set_address(struct known_node *n, const char *address) {
 }
 
 void engine_known_follower(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   if (!node_id) return;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = met(e, node_id, incarnation);
@@ -62,7 +103,7 @@ void engine_known_follower(dw_engine *e, uint64_t node_id, const struct hash128 
 }
 
 void engine_known_peer(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   if (!node_id) return;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = met(e, node_id, incarnation);
@@ -73,7 +114,7 @@ void engine_known_peer(dw_engine *e, uint64_t node_id, const struct hash128 *inc
 }
 
 void engine_known_member(dw_engine *e, uint64_t node_id, const char *address) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   if (!node_id || node_id == e->node.node_id) return;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = met(e, node_id, NULL);
@@ -84,7 +125,7 @@ void engine_known_member(dw_engine *e, uint64_t node_id, const char *address) {
 }
 
 void engine_known_applied(dw_engine *e, uint64_t node_id, dw_lsn applied) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = known_nodes_find(&k->list, node_id);
   if (n) {
@@ -96,7 +137,7 @@ void engine_known_applied(dw_engine *e, uint64_t node_id, dw_lsn applied) {
 }
 
 void engine_known_reads(dw_engine *e, uint64_t node_id, uint8_t reads, uint8_t all_read) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = known_nodes_find(&k->list, node_id);
   if (n && (n->reads != reads || n->all_read != all_read)) {
@@ -108,7 +149,7 @@ void engine_known_reads(dw_engine *e, uint64_t node_id, uint8_t reads, uint8_t a
 }
 
 size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   const uint64_t now = e->env->ops->wall_ns(e->env);
   size_t n = 0;
   pthread_mutex_lock(&k->mu);
@@ -120,7 +161,7 @@ size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
 }
 
 int engine_known_forget(dw_engine *e, uint64_t node_id) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   int rc = DW_OK;
   pthread_mutex_lock(&k->mu);
   const struct known_node *n = known_nodes_find(&k->list, node_id);
@@ -138,7 +179,7 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
 }
 
 bool engine_known_settings(dw_engine *e, uint64_t node_id, const struct node_settings *s, bool only) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   bool holds = true;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = known_nodes_find(&k->list, node_id);
@@ -154,7 +195,7 @@ bool engine_known_settings(dw_engine *e, uint64_t node_id, const struct node_set
 }
 
 void engine_known_careful(dw_engine *e, struct node_settings *all) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count; i++)
     if (k->list.node[i].peer) node_settings_join(all, &k->list.node[i].settings);
@@ -162,7 +203,7 @@ void engine_known_careful(dw_engine *e, struct node_settings *all) {
 }
 
 static void drop(dw_engine *e, uint64_t node_id, bool follower, bool peer) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   pthread_mutex_lock(&k->mu);
   struct known_node *n = known_nodes_find(&k->list, node_id);
   if (n && ((follower && n->follower) || (peer && n->peer))) {
@@ -183,7 +224,7 @@ void engine_known_no_peer(dw_engine *e, uint64_t node_id) {
 }
 
 void engine_known_count(dw_engine *e, uint32_t *followers, uint32_t *peers) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   uint32_t f = 0, p = 0;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count; i++) {
@@ -196,15 +237,15 @@ void engine_known_count(dw_engine *e, uint32_t *followers, uint32_t *peers) {
 }
 
 void engine_known_nodes(dw_engine *e, struct known_nodes *out) {
-  pthread_mutex_lock(&e->known.mu);
-  *out = e->known.list;
-  pthread_mutex_unlock(&e->known.mu);
+  pthread_mutex_lock(&e->known->mu);
+  *out = e->known->list;
+  pthread_mutex_unlock(&e->known->mu);
 }
 
 /* A directory that an older program has written may have followers that are away. Who has not come for as long as log
  * is kept needs none of it: then there is nobody but who is known, and that is noted. */
 bool known_followers(dw_engine *e) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   bool any = false;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count && !any; i++) any = k->list.node[i].follower;
@@ -218,7 +259,7 @@ bool known_followers(dw_engine *e) {
 }
 
 void known_judge(dw_engine *e, bool finish, struct upgrade_verdict *out) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   const bool unsure = e->opt.listen && known_followers(e);
   struct upgrade_question q = {.format = ENGINE_READS,
                                .finish = finish,
@@ -239,14 +280,14 @@ static bool due(const struct known *k, uint64_t now_ns) {
 }
 
 bool known_unsaved(dw_engine *e) {
-  pthread_mutex_lock(&e->known.mu);
-  const bool changed = e->known.changed;
-  pthread_mutex_unlock(&e->known.mu);
+  pthread_mutex_lock(&e->known->mu);
+  const bool changed = e->known->changed;
+  pthread_mutex_unlock(&e->known->mu);
   return changed;
 }
 
 void known_save(dw_engine *e, bool closing) {
-  struct known *k = &e->known;
+  struct known *k = e->known;
   uint64_t now = engine_now_ns(e);
   pthread_mutex_lock(&k->mu);
   bool save = closing ? k->changed || k->moved : due(k, now);

@@ -15,6 +15,9 @@
  * disk. Where nobody writes, one byte is written now and then, so that the next writer finds a primary that can serve
  * him.
  */
+#include "engine/role/lease_end.h"
+
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 
 bool lease_writes_over(dw_engine *e) {
@@ -62,22 +65,22 @@ static int touch(dw_engine *e) {
 }
 
 uint64_t lease_next_touch(const dw_engine *e) {
-  return e->tenure.writes_until_ns == UINT64_MAX ? UINT64_MAX : e->upkeep.touched_ns + TOUCH_NS;
+  return e->tenure.writes_until_ns == UINT64_MAX ? UINT64_MAX : e->tenure.touched_ns + TOUCH_NS;
 }
 
 void lease_touch_disk(dw_engine *e) {
   uint64_t now = engine_now_ns(e);
-  if (now - e->upkeep.touched_ns < TOUCH_NS) return;
-  e->upkeep.touched_ns = now;
+  if (now - e->tenure.touched_ns < TOUCH_NS) return;
+  e->tenure.touched_ns = now;
   pthread_mutex_lock(&e->mu);
-  bool idle = e->gate.written == e->upkeep.touched_lsn,
+  bool idle = e->gate.written == e->tenure.touched_lsn,
        leads = is_primary(e) && !e->tenure.fenced && e->tenure.writes_until_ns != UINT64_MAX;
-  e->upkeep.touched_lsn = e->gate.written;
+  e->tenure.touched_lsn = e->gate.written;
   pthread_mutex_unlock(&e->mu);
   if (!idle || !leads) return;
   int rc = touch(e);
   if (rc == DW_NO_SPACE) rc = DW_OK; /* it answers; disk_space.c speaks of that */
-  if (rc && !e->upkeep.touch_failed)
+  if (rc && !e->tenure.touch_failed)
     engine_log(e, DW_LOG_WARN, "nobody writes just now, and the disk fails: %s", dw_last_error());
-  e->upkeep.touch_failed = rc != DW_OK;
+  e->tenure.touch_failed = rc != DW_OK;
 }

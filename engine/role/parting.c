@@ -4,11 +4,15 @@
  * unacknowledged writes of an old primary, or what it took over from one. Some of them may have been in doubt, some
  * were asynchronous and acknowledged; the reader of the file decides what becomes of them.
  */
+#include "engine/role/parting.h"
+
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/role/diverged.h"
+#include "engine/role/epochs.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;

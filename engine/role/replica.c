@@ -11,19 +11,22 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/commit_gate_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/lifecycle/open.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "engine/maintenance/disk_reserve.h"
+#include "engine/maintenance/disk_space.h"
+#include "engine/maintenance/scrub_run.h"
+#include "engine/role/epochs.h"
+#include "engine/role/parting.h"
+#include "engine/role/role.h"
 #include "wal/base/status.h"
-
-/* mu held. */
-static void follow_commit(dw_engine *e) {
-  dw_lsn to = e->known_commit < e->gate.written ? e->known_commit : e->gate.written;
-  if (to > e->gate.commit) {
-    bool awaited = e->gate.commit < e->awaited_applied_lsn;
-    e->gate.commit = to;
-    stir(e);
-    if (e->rops) e->rops->commit_moved(e->rctx, awaited);
-  }
-}
 
 static int check_running(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
@@ -86,7 +89,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   }
   block_time_seen(e, time);
   pthread_mutex_lock(&e->mu);
-  gate_local(&e->gate, block_last_lsn(last), 0, engine_now_ns(e));
+  commit_log_reached(e, block_last_lsn(last), 0, engine_now_ns(e));
   e->tenure.epoch = last->epoch;
   e->unapplied_bytes += bytes;
   if (commit > e->known_commit) e->known_commit = commit;
@@ -95,7 +98,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
     if (epochs_of_block(blocks[i], &rec)) epochs_add(&e->epochs, &rec);
     pipeline_await(e, &blocks[i]->h);
   }
-  follow_commit(e);
+  commit_follow(e);
   if (!awaited && pipeline_can_apply(e)) background_apply(e);
   if (e->rops) e->rops->log_grew(e->rctx, awaited);
   pthread_mutex_unlock(&e->mu);
@@ -111,7 +114,7 @@ int engine_replica_sync(dw_engine *e, dw_lsn *durable) {
   disk_end(e, DISK_SYNC);
   if (rc) return replica_failed(e, rc);
   pthread_mutex_lock(&e->mu);
-  gate_local(&e->gate, 0, lsn, engine_now_ns(e));
+  commit_log_reached(e, 0, lsn, engine_now_ns(e));
   pthread_mutex_unlock(&e->mu);
   if (durable) *durable = lsn;
   return DW_OK;
@@ -121,7 +124,7 @@ void engine_replica_commit(dw_engine *e, dw_lsn commit_lsn) {
   if (is_primary(e)) return;
   pthread_mutex_lock(&e->mu);
   if (commit_lsn > e->known_commit) e->known_commit = commit_lsn;
-  follow_commit(e);
+  commit_follow(e);
   pthread_cond_t *applier = pipeline_can_apply(e) ? background_apply_soon(e) : NULL;
   pthread_mutex_unlock(&e->mu);
   if (applier) pthread_cond_signal(applier);
@@ -189,8 +192,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
       engine_log(e, DW_LOG_INFO, "dropped an epoch that it had begun itself behind LSN %llu: no commits are in it",
                  (unsigned long long)from);
     e->parting.parted = false;
-    e->gate.written = e->gate.durable = pos->lsn;
-    if (e->gate.commit > pos->lsn) e->gate.commit = pos->lsn;
+    commit_log_truncated(e, pos->lsn);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
     e->trouble.log_newer = false;       /* or it is met again */
@@ -220,8 +222,7 @@ static int adopt_log(dw_engine *e) {
   if (rc) return rc;
   pthread_mutex_lock(&e->mu);
   e->applied = genesis;
-  gate_free(&e->gate);
-  gate_init(&e->gate, 0, e->tuned.ack_timeout_ms * 500000ull);
+  commit_reset(e, 0);
   e->wal = wal;
   background_scrub(e);
   stir(e);
@@ -403,21 +404,20 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   in->epochs = old_epochs;
   e->node = in->node;
   e->applied = *pos;
-  e->time.stored = in->time;
+  e->stored_time = in->time;
   block_time_noted(e, in->time);
   delay_install_end(e, true);
   applied_show(e);
-  e->upkeep.persisted_lsn = e->known_commit = pos->lsn;
-  e->trouble.errors_outlived = e->trouble.reopen.number = 0; /* of the old store */
-  e->trouble.reopen.keeps = false;
+  e->persisted_lsn = e->known_commit = pos->lsn;
+  e->trouble.errors_outlived = 0; /* of the old store */
+  reopen_reset(e);
   e->unapplied_bytes = in->carried;
   e->parting.parted = e->trouble.log_newer = false;
   apply_works(e);
-  gate_free(&e->gate);
-  gate_init(&e->gate, pos->lsn, e->tuned.ack_timeout_ms * 500000ull);
+  commit_reset(e, pos->lsn);
   struct wal_stat st;
   wal_stat(e->wal, &st);
-  gate_local(&e->gate, st.end.lsn, st.durable_lsn, engine_now_ns(e));
+  commit_log_reached(e, st.end.lsn, st.durable_lsn, engine_now_ns(e));
   e->tenure.epoch = st.end.epoch;
 }
 
@@ -440,14 +440,14 @@ int engine_install(dw_engine *e, const struct hash128 *cluster_id, const struct 
   }
 
   pthread_mutex_lock(&e->mu);
-  e->upkeep.installing++;
+  e->log_users.installing++;
   atomic_store(&e->stop_asking, true); /* a repair of what goes away is of no use, nor is a store opened anew */
-  while (e->upkeep.maint_busy || e->upkeep.scrub_busy || e->upkeep.syncers) pipeline_wait_moved(e, UINT64_MAX);
+  while (e->log_users.maint_busy || e->log_users.scrub_busy || e->log_users.syncers) pipeline_wait_moved(e, UINT64_MAX);
   apply_role_take(e);
   atomic_store(&e->stop_asking, e->closing);
   scrub_drop(e);
   install_switch(e, &in, pos);
-  e->upkeep.installing--;
+  e->log_users.installing--;
   background_scrub(e);
   apply_role_release(e);
   if (e->rops) e->rops->applied_moved(e->rctx);

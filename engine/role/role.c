@@ -14,11 +14,19 @@
  * Why a promoted node keeps everything that its log holds, and what then still waits for acknowledgements:
  * docs/internals/decisions/0007-epochs-promises-promotion.md.
  */
+#include "engine/role/role.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply.h"
+#include "engine/clock/cluster_time.h"
+#include "engine/commit/commit_gate_run.h"
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/role/epochs.h"
+#include "engine/role/successor_check.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -92,10 +100,9 @@ static int tail_read(dw_engine *e, struct log_tail *t) {
 /* Puts it before the gate, which has no entries. Followers have their time from now on, however long the disk took
  * since the tail was read. mu held, or nobody else about. */
 static void tail_enter(dw_engine *e, struct log_tail *t) {
-  gate_take(&e->gate, &t->gate, engine_now_ns(e) + e->tuned.ack_timeout_ms * 1000000ull, t->ours);
+  commit_take_tail(e, &t->gate, t->ours);
   for (size_t i = 0; i < t->epochs.count; i++) epochs_add(&e->epochs, &t->epochs.records[i]);
   e->unapplied_bytes += t->bytes;
-  gate_advance(&e->gate, engine_now_ns(e));
   stir(e);
   if (e->gate.degraded_commits)
     engine_log(e, DW_LOG_WARN,
@@ -177,7 +184,7 @@ static void cease(dw_engine *e, const char *what, struct request_list *done) {
   role_refuse_fenced(e, what);
   dw_error_copy(why, sizeof why);
   pipeline_fail_all(e, DW_FENCED, why, done);
-  pthread_cond_broadcast(&e->writers.space_cond);
+  pipeline_wake_queuers(e);
   pipeline_moved(e);
 }
 
@@ -201,6 +208,14 @@ static void fence(dw_engine *e, struct request_list *done) {
 void role_release_held(dw_engine *e, uint64_t now_ns, struct request_list *done) {
   if (e->tenure.handed_over && e->tenure.paused_until_ns && e->tenure.paused_until_ns <= now_ns)
     cease(e, "this primary is fenced", done);
+}
+
+void role_expire_pause(dw_engine *e, uint64_t now_ns) {
+  if (e->tenure.paused_until_ns <= now_ns) e->tenure.paused_until_ns = 0;
+}
+
+void role_note_in_doubt(dw_engine *e, dw_lsn lsn) {
+  if (lsn > e->tenure.doubt_lsn) e->tenure.doubt_lsn = lsn;
 }
 
 void engine_cease(dw_engine *e) {
@@ -346,6 +361,16 @@ bool role_awaits_followers(const dw_engine *e, const struct block_need *need) {
 
 /* ---- opening -------------------------------------------------------------------------------- */
 
+void role_init(dw_engine *e) {
+  atomic_init(&e->tenure.lease_until_ns, UINT64_MAX);
+  e->tenure.writes_until_ns = UINT64_MAX;
+}
+
+void role_log_recovered(dw_engine *e, const struct wal_pos *end) {
+  e->tenure.epoch = end->epoch;
+  if (is_primary(e)) e->tenure.recovered_lsn = end->lsn;
+}
+
 /* Where the cluster's nodes are named a role can change while a node is down, or have changed while it ran: so the
  * configured one is for a new directory only, and whoever began the last epoch is primary. Not if it follows since: its
  * log may end in an epoch of its own that it is only catching up with, even one of a directory before it that was lost.
@@ -435,9 +460,8 @@ static void gate_restart(dw_engine *e) {
   struct wal_stat st;
   wal_stat(e->wal, &st);
   dw_lsn commit = e->gate.commit;
-  gate_free(&e->gate);
-  gate_init(&e->gate, commit, e->tuned.ack_timeout_ms * 500000ull);
-  gate_local(&e->gate, st.end.lsn, st.durable_lsn, engine_now_ns(e));
+  commit_reset(e, commit);
+  commit_log_reached(e, st.end.lsn, st.durable_lsn, engine_now_ns(e));
   e->known_commit = commit;
   e->tenure.recovered_lsn = e->tenure.doubt_lsn = 0;
 }
@@ -460,7 +484,7 @@ static int catch_up(dw_engine *e, struct request_list *done) {
   while (e->applied.lsn < e->gate.commit) {
     if (e->delay.wanted) { /* it finds that it is too late, and lets go */
       pipeline_wait_moved(e, UINT64_MAX);
-    } else if (e->writers.apply_busy) {
+    } else if (e->apply_busy) {
       apply_role_take(e);
       apply_role_release(e);
     } else if (pipeline_can_apply(e)) {
@@ -594,7 +618,7 @@ int engine_demote(dw_engine *e) {
     pthread_mutex_unlock(&e->mu);
     return DW_OK;
   }
-  if (!e->threads && (e->writers.log_busy || e->writers.apply_busy)) { /* the caller is inside of it */
+  if (!e->threads && (e->writers.log_busy || e->apply_busy)) { /* the caller is inside of it */
     pthread_mutex_unlock(&e->mu);
     return dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
   }
@@ -603,7 +627,7 @@ int engine_demote(dw_engine *e) {
   stop_acknowledging(e); /* a group that is being logged just now is answered DW_FENCED too */
   e->tenure.paused_until_ns = 0;
   pipeline_fail_all(e, DW_FENCED, "this node becomes a follower", &done);
-  pthread_cond_broadcast(&e->writers.space_cond);
+  pipeline_wake_queuers(e);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done); /* whoever is logging may wait for a disk that hangs; their answers do not */
   pthread_mutex_lock(&e->mu);

@@ -6,6 +6,8 @@
  *
  * Nobody's word is proof, nor is silence: at worst the tail waits for acknowledgements, or stands, without need.
  */
+#include "engine/role/successor_check.h"
+
 #include <stdlib.h>
 
 #include "engine/core/internal.h"

@@ -5,12 +5,29 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/log_step.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/read/read.h"
+#include "engine/read/snapshot.h"
 #include "engine/txn/conditional_write_internal.h"
 #include "engine/txn/recent_writes.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
+
+/* Only the holder of the log role uses these fields, except for `asked`. */
+struct exact {
+  atomic_bool asked; /* a thread has made a read that a write will depend on */
+  bool on;           /* `logged` has everything that is logged but not applied, up to `end` in `epoch` */
+  dw_lsn end;
+  uint64_t epoch;
+  struct changes *logged; /* NULL if it was not needed recently */
+  uint64_t used_ns;       /* when `logged` was last needed */
+  dw_batch out;           /* the operations of the write that is being decided */
+  struct buf bodies, scratch;
+  uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
+};
 
 #define LOGGED_BYTES ((size_t)32 << 20) /* of memory at most, for the keys that were logged lately */
 #define KEPT_VALUE_BYTES 4096u          /* for a larger one a write waits until the store has it */
@@ -73,7 +90,7 @@ static int record_tail(dw_engine *e, struct changes *t, const struct exact_turn 
 /* The end is another one after an append that was refused, and where others have written the log; the epoch after each
  * of these that ends at the same LSN. */
 static int know_the_log(dw_engine *e, const struct exact_turn *turn) {
-  struct exact *x = &e->exact;
+  struct exact *x = e->exact;
   if (x->on && x->end == turn->written && x->epoch == turn->epoch) return DW_OK;
   x->on = false;
   if (!x->logged) x->logged = changes_create(LOGGED_BYTES, KEPT_VALUE_BYTES);
@@ -88,18 +105,36 @@ static int know_the_log(dw_engine *e, const struct exact_turn *turn) {
   return DW_OK;
 }
 
-void exact_forget(dw_engine *e) {
-  changes_destroy(e->exact.logged);
-  buf_free(&e->exact.bodies);
-  buf_free(&e->exact.scratch);
-  buf_free(&e->exact.out.body);
-  e->exact.logged = NULL;
-  e->exact.out = (dw_batch){0};
-  e->exact.on = false;
+static void exact_forget(dw_engine *e) {
+  changes_destroy(e->exact->logged);
+  buf_free(&e->exact->bodies);
+  buf_free(&e->exact->scratch);
+  buf_free(&e->exact->out.body);
+  e->exact->logged = NULL;
+  e->exact->out = (dw_batch){0};
+  e->exact->on = false;
+}
+
+int exact_create(dw_engine *e) {
+  e->exact = calloc(1, sizeof *e->exact);
+  return e->exact ? DW_OK : dw_fail_nomem(sizeof *e->exact);
+}
+
+void exact_destroy(dw_engine *e) {
+  if (e->exact) exact_forget(e);
+  free(e->exact);
+}
+
+void exact_ask(dw_engine *e) {
+  if (!atomic_load_explicit(&e->exact->asked, memory_order_relaxed)) atomic_store(&e->exact->asked, true);
+}
+
+bool exact_concerns(const dw_engine *e, const struct request_list *group) {
+  return e->exact->on || group->deciding || atomic_load_explicit(&e->exact->asked, memory_order_relaxed);
 }
 
 void exact_rest(dw_engine *e, uint64_t now_ns) {
-  struct exact *x = &e->exact;
+  struct exact *x = e->exact;
   struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body};
   if (e->writers.log_busy) return;
   if (x->logged && now_ns - x->used_ns > USED_NS) exact_forget(e);
@@ -139,7 +174,7 @@ static int see_change(const struct changes *t, const struct change *c, struct se
 
 /* What this write itself has said so far; its values are all kept. */
 static int find_said(struct exact_view *v, const uint8_t *key, size_t klen, const struct change **c) {
-  const dw_batch *out = &v->e->exact.out;
+  const dw_batch *out = &v->e->exact->out;
   struct wal_op op;
   *c = NULL;
   if (out->body.len == out->ext_bytes) return DW_OK;
@@ -159,7 +194,7 @@ static bool find_in_group(const struct exact_view *v, const struct change *c, co
   if (!v->reads_group || c->lsn <= v->turn->written) return false;
   const struct write_request *r = v->kept->head;
   for (dw_lsn lsn = v->turn->written + 1; lsn < c->lsn; lsn++) r = r->next;
-  const uint8_t *body = r->made ? v->e->exact.bodies.data + r->made_at : r->body;
+  const uint8_t *body = r->made ? v->e->exact->bodies.data + r->made_at : r->body;
   bool found = false;
   struct wal_op op;
   for (size_t at = r->ext_bytes; body && body_next_op(body, r->body_bytes, &at, &op) == DW_OK;)
@@ -168,7 +203,7 @@ static bool find_in_group(const struct exact_view *v, const struct change *c, co
 }
 
 static int look(struct exact_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
-  const struct changes *logged = v->e->exact.logged;
+  const struct changes *logged = v->e->exact->logged;
   const struct change *c;
   int rc = find_said(v, key, klen, &c);
   if (rc) return rc;
@@ -205,7 +240,7 @@ void exact_read_from_group(struct exact_view *v) {
 
 int exact_key_snapshot(struct exact_view *v, uint8_t ns, dw_snapshot **out) {
   dw_lsn waits_for = 0;
-  const int rc = snapshot_of_logged_keys(v->e, ns, &waits_for, out);
+  const int rc = snapshot_of_logged_keys(v->e, v->e->exact->logged, ns, &waits_for, out);
   v->unsettled = true;
   return waits_for ? not_yet(v, waits_for) : rc;
 }
@@ -219,7 +254,7 @@ static int see_nothing(void *arg, const struct value_head *head, const char *val
 int exact_hinted(struct exact_view *v, const uint8_t hint[2]) {
   const uint8_t key[] = {NS_DEADLINES, hint[0], hint[1]};
   const uint32_t bit = 1u << hint[0] % 32;
-  uint32_t *known = &v->e->exact.hinted[hint[1]];
+  uint32_t *known = &v->e->exact->hinted[hint[1]];
   if (*known & bit) return DW_OK;
   const int rc = look(v, key, sizeof key, &(struct seeing){.see = see_nothing});
   if (rc == DW_OK && !(v->said && changes_find(v->said, key, sizeof key))) *known |= bit;
@@ -254,10 +289,10 @@ static int reaches_back(struct exact_view *v, const dw_point *p) {
     return dw_fail(DW_CONFLICT,
                    "nothing was done: it was read in epoch %llu at LSN %llu, which this history does not have",
                    (unsigned long long)p->epoch, (unsigned long long)p->lsn);
-  if (p->lsn >= changes_floor(v->e->exact.logged)) return DW_OK;
+  if (p->lsn >= changes_floor(v->e->exact->logged)) return DW_OK;
   return dw_fail(DW_CONFLICT,
                  "nothing was done: it was read at LSN %llu, changes are known from LSN %llu on: read it again",
-                 (unsigned long long)p->lsn, (unsigned long long)changes_floor(v->e->exact.logged) + 1);
+                 (unsigned long long)p->lsn, (unsigned long long)changes_floor(v->e->exact->logged) + 1);
 }
 
 static int unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t klen, const dw_point *p, bool missing) {
@@ -265,7 +300,7 @@ static int unchanged(struct exact_view *v, uint8_t ns, const void *key, size_t k
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   const struct change *c =
-      changes_find_skipping_deletes(v->e->exact.logged, k.internal, klen + 1, missing ? p->lsn : UINT64_MAX);
+      changes_find_skipping_deletes(v->e->exact->logged, k.internal, klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
   rc = reaches_back(v, p);
@@ -282,13 +317,13 @@ int exact_still_missing(struct exact_view *v, uint8_t ns, const void *key, size_
 
 int exact_behind(struct exact_view *v, const dw_point *p, size_t *n) {
   int rc = reaches_back(v, p);
-  if (rc == DW_OK) *n = changes_behind(v->e->exact.logged, p->lsn);
+  if (rc == DW_OK) *n = changes_behind(v->e->exact->logged, p->lsn);
   return rc;
 }
 
 int exact_none_behind(struct exact_view *v, const dw_point *p, bool (*concerns)(void *arg, const struct exact_change *),
                       void *arg) {
-  const struct changes *logged = v->e->exact.logged;
+  const struct changes *logged = v->e->exact->logged;
   int rc = reaches_back(v, p);
   if (rc) return rc;
   for (size_t i = 0, n = changes_behind(logged, p->lsn); i < n; i++) {
@@ -337,7 +372,7 @@ const struct tuning *exact_tuning(const struct exact_view *v) {
 /* The step may stand in the log, and show as soon as it is applied. */
 int exact_await_format(struct exact_view *v) {
   static const uint8_t key[] = {NS_CLUSTER, 'f', 'o', 'r', 'm', 'a', 't'};
-  const struct change *c = changes_find(v->e->exact.logged, key, sizeof key);
+  const struct change *c = changes_find(v->e->exact->logged, key, sizeof key);
   if (c) return not_yet(v, c->lsn);
   if (exact_tag(v)) return not_yet(v, v->turn->written); /* it has shown just now */
   return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
@@ -353,7 +388,7 @@ static int own_body(dw_engine *e, const struct write_request *r, const uint8_t *
   *body = r->body ? r->body + r->ext_bytes : NULL;
   *n = r->body_bytes - r->ext_bytes;
   if (*body || !r->built) return DW_OK;
-  int rc = wal_block_raw(r->built, &e->exact.scratch, &raw, &raw_n);
+  int rc = wal_block_raw(r->built, &e->exact->scratch, &raw, &raw_n);
   if (rc == DW_OK) rc = payload_next_commit(raw, raw_n, &at, &c);
   if (rc) return rc;
   *body = c.body;
@@ -376,7 +411,7 @@ int exact_own(struct exact_view *v, const uint8_t **body, size_t *n) {
 /* Puts together what the request brought and what was decided, in `bodies`, at the place that is returned in
  * r->made_at. */
 static int make_body(dw_engine *e, struct exact_view *v, struct write_request *r) {
-  struct exact *x = &e->exact;
+  struct exact *x = e->exact;
   const dw_batch *out = &x->out;
   const uint8_t *own = NULL;
   size_t own_n = 0;
@@ -410,7 +445,7 @@ static int make_body(dw_engine *e, struct exact_view *v, struct write_request *r
 
 /* DW_OK: it is to be logged, unless *ends. */
 static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, bool *ends) {
-  struct exact *x = &e->exact;
+  struct exact *x = e->exact;
   dw_batch_clear(&x->out);
   x->out.tag = exact_tag(v);
   int rc = r->decide(r->plan, v, &x->out);
@@ -436,16 +471,16 @@ static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn
 }
 
 static void record(dw_engine *e, struct write_request *r, dw_lsn lsn) {
-  const uint8_t *body = r->made ? e->exact.bodies.data + r->made_at + r->ext_bytes : NULL;
+  const uint8_t *body = r->made ? e->exact->bodies.data + r->made_at + r->ext_bytes : NULL;
   size_t n = r->body_bytes - r->ext_bytes;
   if (body || own_body(e, r, &body, &n) == DW_OK)
-    record_body(e->exact.logged, lsn, body, n);
+    record_body(e->exact->logged, lsn, body, n);
   else
-    changes_clear(e->exact.logged, lsn); /* no memory to unpack it: who looks waits until the store has it */
+    changes_clear(e->exact->logged, lsn); /* no memory to unpack it: who looks waits until the store has it */
 }
 
 void exact_decide(dw_engine *e, struct exact_turn *t) {
-  struct exact *x = &e->exact;
+  struct exact *x = e->exact;
   struct request_list kept;
   struct write_request *r;
   if (atomic_exchange(&x->asked, false)) x->used_ns = t->now_ns;

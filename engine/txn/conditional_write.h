@@ -86,4 +86,14 @@ int exact_write_async(dw_engine *, const dw_write_options *, const dw_batch *, c
 /* Likewise, in front of the queue, however full that is: for the engine's own, one at a time. */
 int exact_write_first(dw_engine *, const struct exact_write *, dw_commit_fn fn, void *arg);
 
+/* ---- for the engine itself ------------------------------------------------------------------------- */
+
+/* Allocates the module's state. Returns DW_NO_MEMORY on failure. exact_destroy is safe after a failure. */
+int exact_create(dw_engine *);
+void exact_destroy(dw_engine *);
+/* Starts tracking recent writes. Call it before a read that a conditional write will depend on. */
+void exact_ask(dw_engine *);
+/* Frees memory that has not been used recently. Requires the engine's mutex. */
+void exact_rest(dw_engine *, uint64_t now_ns);
+
 #endif

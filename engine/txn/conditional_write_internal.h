@@ -2,7 +2,8 @@
 #ifndef DW_EXACT_TURN_H
 #define DW_EXACT_TURN_H
 
-#include "engine/core/internal.h"
+#include "engine/commit/request.h"
+#include "engine/core/engine.h"
 
 struct exact_turn {
   /* set by the leader, under mu */
@@ -17,13 +18,7 @@ struct exact_turn {
 };
 
 /* Has the leader anything to decide or to note? */
-static inline bool exact_concerns(const dw_engine *e, const struct request_list *group) {
-  return e->exact.on || group->deciding || atomic_load_explicit(&e->exact.asked, memory_order_relaxed);
-}
+bool exact_concerns(const dw_engine *, const struct request_list *group);
 void exact_decide(dw_engine *, struct exact_turn *); /* the log role's, without mu */
-
-/* snapshot.c; the log role's. A snapshot of the store, overlaid with the keys in `ns` that are logged and not applied; see exact_key_snapshot.
- * DW_WOULD_BLOCK: that is not possible until the LSN in *waits_for is applied. DW_NO_MEMORY, or the store's error. */
-int snapshot_of_logged_keys(dw_engine *, uint8_t ns, dw_lsn *waits_for, dw_snapshot **out);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
@@ -235,7 +234,7 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
     rc = dw_fail(DW_INVALID, "reserved for %llu ms: it has to be 1 to %llu", (ull)hold_ms, (ull)DW_MAX_HOLD_MS);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  if (is_primary(e)) rc = engine_format_ahead(e, true);
+  if (engine_role(e) == DW_PRIMARY) rc = engine_format_ahead(e, true);
   if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
   engine_call_end(e, call);
   return rc;

@@ -59,6 +59,8 @@ int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 
+/* Allocates the module's state, which the engine releases with free. Returns DW_NO_MEMORY on failure. */
+int reservations_create(dw_engine *);
 /* What is about to be logged under this LSN makes something due then. The log role's. */
 void reservations_note(dw_engine *, dw_lsn, uint64_t due_ms);
 void reservations_step(dw_engine *); /* the maint job's, without mu: sees to it that what is due goes back */

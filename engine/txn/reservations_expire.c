@@ -13,10 +13,29 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/txn/reservations.h"
 #include "wal/base/status.h"
+
+/* Times in ms are cluster time. */
+struct reservations {
+  atomic_uint_fast64_t lsn;      /* of the last reservation that was about to be logged */
+  atomic_uint_fast64_t next_ms;  /* nothing is known to be due before this time; UINT64_MAX if nothing is due at all */
+  atomic_uint_fast64_t again_ns; /* the earliest retry after a failure, in monotonic time */
+  atomic_bool busy;              /* a write that expires reservations is in progress */
+  /* Only the maintenance job uses the rest. Nothing that is due is older than from_ms, or older than mark_ms once
+   * mark_lsn is applied. */
+  uint64_t epoch, from_ms, mark_ms;
+  dw_lsn mark_lsn;
+};
+
+int reservations_create(dw_engine *e) {
+  e->reservations = calloc(1, sizeof *e->reservations);
+  return e->reservations ? DW_OK : dw_fail_nomem(sizeof *e->reservations);
+}
 
 #define GROUP 200u
 #define AGAIN_NS 1000000000ull /* after a write that failed, or changed nothing */
@@ -41,8 +60,8 @@ static void sooner(atomic_uint_fast64_t *at, uint64_t ms) {
 }
 
 void reservations_note(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
-  atomic_store(&e->reservations.lsn, lsn);
-  sooner(&e->reservations.next_ms, due_ms);
+  atomic_store(&e->reservations->lsn, lsn);
+  sooner(&e->reservations->next_ms, due_ms);
 }
 
 /* ---- giving back ------------------------------------------------------------------------------------- */
@@ -72,8 +91,8 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
 static void answered(void *arg, int rc, dw_lsn lsn) {
   struct due_group *g = arg;
   dw_engine *e = g->e;
-  atomic_store(&e->reservations.again_ns, rc == DW_OK && lsn ? 0 : engine_now_ns(e) + AGAIN_NS);
-  atomic_store(&e->reservations.busy, false);
+  atomic_store(&e->reservations->again_ns, rc == DW_OK && lsn ? 0 : engine_now_ns(e) + AGAIN_NS);
+  atomic_store(&e->reservations->busy, false);
   free(g);
   stir(e);
 }
@@ -123,7 +142,7 @@ static void move_on(struct reservations *r, const struct due_group *g, uint64_t 
 }
 
 static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
-  struct reservations *r = &e->reservations;
+  struct reservations *r = e->reservations;
   uint64_t next;
   const uint64_t block_ms = block_time_last(e) / 1000000u; /* before it is asked what is logged */
   atomic_store(&r->next_ms, UINT64_MAX);                   /* who notes something from here on makes it sooner */
@@ -144,7 +163,7 @@ static bool writes_here(const dw_engine *e) {
 
 /* A new tenure knows nothing of what was logged before. */
 static bool ours(dw_engine *e) {
-  struct reservations *r = &e->reservations;
+  struct reservations *r = e->reservations;
   pthread_mutex_lock(&e->mu);
   const bool primary = writes_here(e);
   if (primary && r->epoch != e->tenure.epoch) {
@@ -158,7 +177,7 @@ static bool ours(dw_engine *e) {
 }
 
 void reservations_step(dw_engine *e) {
-  struct reservations *r = &e->reservations;
+  struct reservations *r = e->reservations;
   if (!ours(e) || atomic_load(&r->busy) || engine_now_ns(e) < atomic_load(&r->again_ns)) return;
   const uint64_t now_ms = block_time_about(e) / 1000000u;
   if (atomic_load(&r->next_ms) > now_ms) return;
@@ -177,7 +196,7 @@ void reservations_step(dw_engine *e) {
 }
 
 uint64_t reservations_next(dw_engine *e) {
-  struct reservations *r = &e->reservations;
+  struct reservations *r = e->reservations;
   const uint64_t next_ms = atomic_load(&r->next_ms), again_ns = atomic_load(&r->again_ns);
   if (!writes_here(e) || atomic_load(&r->busy) || next_ms == UINT64_MAX) return UINT64_MAX;
   const uint64_t now_ms = block_time_about(e) / 1000000u, now_ns = engine_now_ns(e),

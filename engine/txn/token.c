@@ -4,7 +4,6 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/core/live_options.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"

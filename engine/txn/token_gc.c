@@ -5,13 +5,32 @@
  * piece, each a commit of its own that deletes a stretch and moves the floor behind it. Nothing of this has to be known
  * when a store is opened.
  */
+#include "engine/txn/token_gc.h"
+
+#include <stdlib.h>
 #include <string.h>
 
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/read/key_count.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
+
+/* Guarded by the engine's mutex. `to` is constant while `taking` is not 0. */
+struct token_table {
+  uint64_t count, floor_ms; /* the results of the last check */
+  dw_lsn applied;           /* the applied LSN at that check */
+  uint64_t next_ns, count_ns;
+  uint32_t taking; /* the number of tokens that are being removed */
+  dw_token to;     /* the removal covers all tokens before this one */
+};
+
+int token_table_create(dw_engine *e) {
+  e->tokens = calloc(1, sizeof *e->tokens);
+  return e->tokens ? DW_OK : dw_fail_nomem(sizeof *e->tokens);
+}
 
 #define PIECE 10000u             /* so many go at once: whoever applies it makes deletes of them */
 #define PAUSE_NS 20000000u       /* between two pieces */
@@ -56,7 +75,7 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
   dw_engine *e = arg;
-  struct token_table *t = &e->upkeep.tokens;
+  struct token_table *t = e->tokens;
   const uint64_t next = engine_now_ns(e) + (rc == DW_OK && lsn ? PAUSE_NS : LOOK_NS);
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK && lsn) {
@@ -164,7 +183,7 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
 }
 
 uint64_t token_table_next(const dw_engine *e) {
-  const struct token_table *t = &e->upkeep.tokens;
+  const struct token_table *t = e->tokens;
   if (engine_format(e) < BATCH_NEWER_BLOCK || t->taking || t->applied == e->applied.lsn) return UINT64_MAX;
   return t->next_ns;
 }
@@ -175,7 +194,7 @@ static uint64_t count_rest(uint64_t took_ns) {
 }
 
 void token_table_step(dw_engine *e) {
-  struct token_table *t = &e->upkeep.tokens;
+  struct token_table *t = e->tokens;
   const uint64_t start = engine_now_ns(e);
   pthread_mutex_lock(&e->mu);
   const bool due = token_table_next(e) <= start, counts = start >= t->count_ns;
@@ -203,7 +222,7 @@ void token_table_step(dw_engine *e) {
 }
 
 void token_table_status(dw_engine *e, dw_status *s) {
-  const struct token_table *t = &e->upkeep.tokens;
+  const struct token_table *t = e->tokens;
   const uint64_t now = block_time_last(e) / 1000000u;
   pthread_mutex_lock(&e->mu);
   s->tokens = t->count;

@@ -12,7 +12,12 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
+#include "engine/core/live_options.h"
+#include "engine/read/iterator.h"
+#include "engine/read/open_handles.h"
+#include "engine/read/read.h"
+#include "engine/read/snapshot.h"
 #include "engine/store/over.h"
 #include "engine/txn/batch_plan.h"
 #include "engine/txn/txn_read_set.h"
@@ -45,8 +50,8 @@ int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
   if (!t) return dw_fail_nomem(sizeof *t);
   t->e = e;
   if (ro) t->how = *ro;
-  t->batch.tag = atomic_load_explicit(&e->value_tag, memory_order_acquire);
-  held_begin(&t->held, e->holders, give_back);
+  t->batch.tag = engine_value_tag(e);
+  held_begin(&t->held, engine_holders(e), give_back);
   *out = t;
   return DW_OK;
 }
@@ -221,13 +226,14 @@ int dw_txn_commit_try(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, vo
  * draws how long it waits, from a time that grows. */
 static void pause_before(dw_engine *e, unsigned attempt) {
   uint32_t drawn = 0;
-  if (attempt < 2 || !e->threads || e->env->ops->random(e->env, &drawn, sizeof drawn)) return;
+  struct env *env = engine_env(e);
+  if (attempt < 2 || !engine_has_threads(e) || env->ops->random(env, &drawn, sizeof drawn)) return;
   const unsigned doubled = attempt - 2 < PAUSES ? attempt - 2 : PAUSES;
-  const uint64_t until = engine_now_ns(e) + drawn % ((uint64_t)PAUSE_NS << doubled);
+  const uint64_t until = env->ops->mono_ns(env) + drawn % ((uint64_t)PAUSE_NS << doubled);
   pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER;
   pthread_cond_t cond = PTHREAD_COND_INITIALIZER;
   pthread_mutex_lock(&mu);
-  while (engine_now_ns(e) < until && env_cond_wait(e->env, &cond, &mu, until)) {
+  while (env->ops->mono_ns(env) < until && env_cond_wait(env, &cond, &mu, until)) {
   }
   pthread_mutex_unlock(&mu);
   pthread_cond_destroy(&cond);
@@ -251,11 +257,12 @@ int dw_transact(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *ar
   int rc = engine_ours(e);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms;
-  const uint64_t end = engine_now_ns(e) + ms * 1000000u;
+  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : engine_tuning(e)->ack_timeout_ms;
+  struct env *env = engine_env(e);
+  const uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;
   for (unsigned attempt = 1;; attempt++) {
     rc = attempt_once(e, wo, fn, arg, lsn);
-    if (rc != DW_CONFLICT || engine_now_ns(e) >= end) break;
+    if (rc != DW_CONFLICT || env->ops->mono_ns(env) >= end) break;
     pause_before(e, attempt);
   }
   engine_call_end(e, call);

@@ -3,14 +3,12 @@
  * What a node says is compared with what its disk holds (ground truth) and with the tree of histories (sim_model.c);
  * what a writer was told with both; what a reader saw with the state that the tree has for the node's applied position.
  */
-#include "tests/sim/sim.h"
-
-#include "engine/core/internal.h"
-
-#include <stdlib.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/testing.h"
+#include "tests/sim/sim.h"
 #include "wal/base/status.h"
 
 #define LATE_NS (2 * SEC) /* an answer may come so much after its time-out: engine steps and stalls */
@@ -174,7 +172,7 @@ static void note_parting(struct world *w, struct sim_node *n) {
 
 /* Whatever the disk has room for: who is connected is let go first. */
 static void check_held(struct world *w, struct sim_node *n, dw_lsn oldest) {
-  const dw_lsn was = n->oldest, pin = n->e->upkeep.pin_lsn;
+  const dw_lsn was = n->oldest, pin = engine_test_state(n->e).pin_lsn;
   n->oldest = oldest;
   if (oldest <= was || n->replaced_ns == w->now) return;
   w->st.trims++;

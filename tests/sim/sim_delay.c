@@ -5,11 +5,12 @@
  * it has taken, also after a crash; inside a block exactly the commits up to the hold. Its deadlines go by the last
  * commit that it shows, and it answers no bounded read. That it comes to the end once it is released is everybody's
  * liveness. */
-#include "engine/core/internal.h"
-#include "tests/sim/sim.h"
-
 #include <stdlib.h>
 #include <string.h>
+
+#include "engine/clock/cluster_time_internal.h"
+#include "engine/core/internal.h"
+#include "tests/sim/sim.h"
 
 #define UNSEEN_NS (100 * MS) /* a primary's time between two looks at it */
 
@@ -54,7 +55,7 @@ static void look_at_clocks(struct world *w, struct sim_node *n) {
     if (p->role == DW_PRIMARY) time_said(w, node_wall(p), w->now);
     if (p->tail) time_said(w, p->tail->wall_ns, w->now);
   }
-  const struct block_clock *c = &n->e->time.clock;
+  const struct block_clock *c = &n->e->time->clock;
   if (n->role == DW_PRIMARY) time_said(w, c->highest, node_true_after(n, c->highest_mono));
 }
 

@@ -4,10 +4,11 @@
  * Judged are blocks: what the primary deletes by itself has ended, and a lock is taken only where the last one has.
  * Reads: a value shows if and only if the node's time is not past its deadline. And that time: a follower's is not
  * ahead of every primary's, nor further behind its own than its staleness, and does not fall when it is promoted. */
+#include <stdlib.h>
+
+#include "engine/clock/cluster_time_internal.h"
 #include "engine/core/internal.h"
 #include "tests/sim/sim.h"
-
-#include <stdlib.h>
 
 #define LASTING UINT64_MAX
 #define RECORD_BYTES 3u
@@ -83,7 +84,7 @@ void expiry_time_said(struct world *w, uint64_t time, uint64_t true_ns) {
 }
 
 static void look_at_primary(struct world *w, struct sim_node *n) {
-  const struct block_clock *c = &n->e->time.clock;
+  const struct block_clock *c = &n->e->time->clock;
   struct sim_time *t = &n->time;
   if (t->followed_ms && dw_now_ms(n->e) < t->followed_ms)
     world_violation(w, n, "none comes back", "as a follower it went by %llu ms, promoted by %llu", (ull)t->followed_ms,

@@ -5,15 +5,15 @@
  * operator says "finish" at some time, whoever is there, and he upgrades old nodes one by one, under load. In the end
  * everybody reads format 2, so the step has to be possible without him, unless it is done.
  */
-#include "engine/core/engine.h"
-#include "engine/core/internal.h"
-#include "engine/format/format_upgrade_policy.h"
-#include "tests/sim/sim.h"
-
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
+#include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/format/format_upgrade_policy.h"
+#include "tests/sim/sim.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;

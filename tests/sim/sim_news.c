@@ -1,10 +1,10 @@
 /* Messages are published at whoever leads, some larger than a frame, and every node listens. Judged is what is heard:
  * whole, in order and once on one connection, and not before the writes that the publisher could see. */
-#include "engine/core/internal.h"
+#include <string.h>
+
+#include "engine/core/access.h"
 #include "replication/node/pubsub_relay.h"
 #include "tests/sim/sim.h"
-
-#include <string.h>
 
 typedef unsigned long long ull;
 
@@ -35,7 +35,7 @@ static void check_heard(struct world *w, struct sim_node *n, const struct news *
   if (p.at_ns <= n->heard_ns[p.node] && p.at_ns > w->topology_ns && p.at_ns > n->dial_ns)
     world_violation(w, n, "messages", "it hears that of %llu ns behind that of %llu", (ull)p.at_ns,
                     (ull)n->heard_ns[p.node]);
-  if (atomic_load(&n->e->applied_lsn) < p.applied)
+  if (engine_applied_point(n->e).lsn < p.applied)
     world_violation(w, n, "messages", "it hears one before it shows LSN %llu", (ull)p.applied);
   n->heard_ns[p.node] = p.at_ns;
   w->st.heard++;
@@ -55,7 +55,7 @@ static void publish_event(struct world *w, struct sim_node *none, void *arg) {
   (void)none, (void)arg;
   if (w->healing) return;
   if (node_up(n) && n->freeze_ns <= w->now) {
-    const struct published p = {w->now, atomic_load(&n->e->applied_lsn), rng_skewed(&w->r_news, 0, sizeof text),
+    const struct published p = {w->now, engine_applied_point(n->e).lsn, rng_skewed(&w->r_news, 0, sizeof text),
                                 (uint64_t)n->idx};
     for (size_t i = 0; i < p.bytes; i++) text[i] = (uint8_t)(p.at_ns + i);
     herald_tell(node_driver(n),

@@ -5,8 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/format/format_key.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/format/format_key.h"
 #include "engine/format/value_header.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"

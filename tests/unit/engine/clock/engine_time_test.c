@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 #include "wal/base/status.h"

@@ -4,12 +4,14 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "engine/commit/pipeline.h"
+#include "engine/commit/write.h"
 #include "engine/core/internal.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fixtures/engine_fixture.h"
 #include "tests/support/faults/fault_env.h"
 #include "tests/support/faults/held_writes.h"
+#include "tests/support/fixtures/engine_fixture.h"
 
 static void setup(void) {
   engine_fixture_start();

@@ -3,11 +3,13 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/core/testing.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fixtures/engine_fixture.h"
 #include "tests/support/faults/held_writes.h"
+#include "tests/support/fixtures/engine_fixture.h"
 
 #define MINUTE 60000u
 
@@ -221,10 +223,7 @@ static void *sync_too(void *arg) {
   return (void *)(intptr_t)dw_sync(e, NULL);
 }
 static unsigned syncers(void) {
-  pthread_mutex_lock(&e->mu);
-  unsigned n = e->upkeep.syncers;
-  pthread_mutex_unlock(&e->mu);
-  return n;
+  return engine_test_state(e).syncers;
 }
 static void others_come(void *arg) {
   (void)arg;

@@ -5,11 +5,13 @@
 #include <string.h>
 
 #include "engine/clock/clock_file.h"
+#include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
+#include "engine/format/value_header.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fixtures/engine_fixture.h"
 #include "tests/support/faults/own_time.h"
+#include "tests/support/fixtures/engine_fixture.h"
 
 #define MINUTE 60000ull
 

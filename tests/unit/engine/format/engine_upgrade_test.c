@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/large_write.h"
 #include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

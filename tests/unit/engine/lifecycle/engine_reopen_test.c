@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

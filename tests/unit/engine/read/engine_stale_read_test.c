@@ -3,9 +3,14 @@
 #include <pthread.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/testing.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
+
+static uint64_t now_ns(void) {
+  struct env *env = engine_env(e);
+  return env->ops->mono_ns(env);
+}
 
 #define HOUR_NS 3600000000000ull
 
@@ -134,9 +139,9 @@ START_TEST(a_primary_past_its_lease_confirms_no_bound_and_no_strong_read) {
   dw_value v;
   pthread_t t;
   void *rc;
-  engine_lease(e, engine_now_ns(e) + HOUR_NS, UINT64_MAX, 0);
+  engine_lease(e, now_ns() + HOUR_NS, UINT64_MAX, 0);
   ck_assert(engine_strong_now(e) && engine_lease_holds(e));
-  engine_lease(e, engine_now_ns(e), UINT64_MAX, 0);
+  engine_lease(e, now_ns(), UINT64_MAX, 0);
   ck_assert(!engine_strong_now(e) && !engine_lease_holds(e));
   ck_assert_int_eq(dw_get(e, &bounded, "k", 1, &v), DW_STALE);
   ck_assert_int_eq(dw_get(e, &strong, "k", 1, &v), DW_STALE);
@@ -144,12 +149,8 @@ START_TEST(a_primary_past_its_lease_confirms_no_bound_and_no_strong_read) {
   ck_assert_int_eq(dw_get(e, &eventual, "k", 1, &v), DW_OK);
   dw_value_release(&v);
   ck_assert_int_eq(pthread_create(&t, NULL, get_strongly, e), 0);
-  for (bool waits = false; !waits; poll(NULL, 0, 1)) {
-    pthread_mutex_lock(&e->mu);
-    waits = e->moved_waiters > 0;
-    pthread_mutex_unlock(&e->mu);
-  }
-  engine_lease(e, engine_now_ns(e) + HOUR_NS, UINT64_MAX, 0); /* whoever waits goes on at once */
+  while (!engine_test_state(e).moved_waiters) poll(NULL, 0, 1);
+  engine_lease(e, now_ns() + HOUR_NS, UINT64_MAX, 0); /* whoever waits goes on at once */
   pthread_join(t, &rc);
   ck_assert_int_eq((intptr_t)rc, DW_OK);
   ck_assert_int_eq(dw_get(e, &bounded, "k", 1, &v), DW_OK);
@@ -166,9 +167,9 @@ START_TEST(a_primary_past_its_lease_begins_no_write) {
   dw_write_options async = {.mode = DW_ASYNC};
   dw_lsn lsn = 99;
   open_engine();
-  engine_lease(e, UINT64_MAX, engine_now_ns(e) + HOUR_NS, 0);
+  engine_lease(e, UINT64_MAX, now_ns() + HOUR_NS, 0);
   put("k", "v");
-  engine_lease(e, UINT64_MAX, engine_now_ns(e), 0);
+  engine_lease(e, UINT64_MAX, now_ns(), 0);
   ck_assert_int_eq(dw_put(e, &async, "k", 1, "w", 1, &lsn), DW_FENCED);
   ck_assert_uint_eq(lsn, 0);
   dw_batch *b = dw_batch_create();
@@ -205,9 +206,9 @@ START_TEST(a_write_that_was_queued_within_the_lease_is_not_begun_past_it) {
   struct answer a = {0};
   config.threads = false;
   open_engine();
-  engine_lease(e, UINT64_MAX, engine_now_ns(e) + HOUR_NS, 0);
+  engine_lease(e, UINT64_MAX, now_ns() + HOUR_NS, 0);
   ck_assert_int_eq(put_async(&async, "k", answered, &a), DW_OK);
-  engine_lease(e, UINT64_MAX, engine_now_ns(e), 0);
+  engine_lease(e, UINT64_MAX, now_ns(), 0);
   while (engine_step(e)) continue;
   ck_assert(a.came);
   ck_assert_int_eq(a.rc, DW_FENCED);

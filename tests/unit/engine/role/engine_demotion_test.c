@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/testing.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/role_fixture.h"
 
@@ -89,11 +90,7 @@ START_TEST(demotion_under_load_answers_every_write) {
 END_TEST
 
 static void await_waiter(void) {
-  for (unsigned waiters = 0; !waiters; usleep(1000)) {
-    pthread_mutex_lock(&e->mu);
-    waiters = e->moved_waiters;
-    pthread_mutex_unlock(&e->mu);
-  }
+  while (!engine_test_state(e).moved_waiters) usleep(1000);
 }
 
 static void *wait_for_lsn(void *arg) {

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -85,7 +86,7 @@ START_TEST(what_was_synced_before_a_cut_is_not_durable_after_it) {
   b[2] = shipped_block(&pos, 1, "\0\1\5\1\2\1k\0", 8);
   ck_assert_int_eq(engine_replica_append(e, b, 3), DW_OK);
   for (int i = 0; i < 3; i++) wal_block_unref(b[i]);
-  e->upkeep.last_sync_ns = 0; /* it is due */
+  e->background.last_sync_ns = 0; /* it is due */
   struct wal_stat st;
   pthread_t t;
   pthread_mutex_lock(&e->mu);

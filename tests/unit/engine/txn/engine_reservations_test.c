@@ -1,17 +1,17 @@
 /* Reservations (engine/txn/reservations.h): who gets what, what comes back when, and that never more is given out than
  * there is. Time is the test's, but for the last ones. */
-#include "engine/txn/reservations.h"
-
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/txn/reservations.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fixtures/engine_fixture.h"
 #include "tests/support/faults/own_time.h"
+#include "tests/support/fixtures/engine_fixture.h"
 #include "wal/base/status.h"
 
 #define SEC 1000u

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
 #include "engine/txn/txn_read_set.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

@@ -1,0 +1,87 @@
+/* See commit_gate_run.h. */
+#include "engine/commit/commit_gate_run.h"
+
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "engine/role/lease_end.h"
+
+/* Followers have caught up when an acknowledgement takes less than half of the timeout. */
+static uint64_t catch_up_ns(const dw_engine *e) {
+  return e->tuned.ack_timeout_ms * 500000ull;
+}
+
+void commit_reset(dw_engine *e, dw_lsn commit) {
+  gate_free(&e->gate);
+  gate_init(&e->gate, commit, catch_up_ns(e));
+}
+
+void commit_retune(dw_engine *e) {
+  e->gate.catch_up_ns = catch_up_ns(e);
+}
+
+void commit_log_reached(dw_engine *e, dw_lsn written, dw_lsn durable, uint64_t now_ns) {
+  gate_local(&e->gate, written, durable, now_ns);
+}
+
+void commit_log_truncated(dw_engine *e, dw_lsn lsn) {
+  e->gate.written = e->gate.durable = lsn;
+  if (e->gate.commit > lsn) e->gate.commit = lsn;
+}
+
+void commit_follow(dw_engine *e) {
+  dw_lsn to = e->known_commit < e->gate.written ? e->known_commit : e->gate.written;
+  if (to > e->gate.commit) {
+    bool awaited = e->gate.commit < e->awaited_applied_lsn;
+    e->gate.commit = to;
+    stir(e);
+    if (e->rops) e->rops->commit_moved(e->rctx, awaited);
+  }
+}
+
+void commit_take_tail(dw_engine *e, struct commit_gate *tail, bool answered) {
+  gate_take(&e->gate, tail, engine_now_ns(e) + e->tuned.ack_timeout_ms * 1000000ull, answered);
+  gate_advance(&e->gate, engine_now_ns(e));
+}
+
+struct sleeper engine_take_acks(dw_engine *e, const struct ack_marks *marks) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  gate_marks(&e->gate, marks);
+  pipeline_advance(e);
+  pipeline_complete(e, &done);
+  const struct sleeper sleeper = pipeline_call(e);
+  pipeline_moved(e);
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
+  return sleeper;
+}
+
+void engine_acks(dw_engine *e, const struct ack_marks *marks) {
+  engine_wake(engine_take_acks(e, marks));
+}
+
+/* The first LSN for which a writer still waits who has asked for mode sync: an OK would tell him that followers have
+ * it. */
+static dw_lsn awaited_in_sync(const dw_engine *e) {
+  dw_lsn first = UINT64_MAX;
+  for (const struct write_request *r = e->writers.pending.head; r; r = r->next) {
+    const dw_lsn lsn = r->lsn ? r->lsn : r->after;
+    if (r->need.mode == DW_SYNC && lsn < first) first = lsn;
+  }
+  return first;
+}
+
+void tuning_let_go(dw_engine *e, uint64_t now_ns) {
+  const dw_mode mode = tuning_commits(&e->tuned).mode;
+  if (mode == DW_SYNC || !gate_waits_by_default(&e->gate)) return;
+  /* Without its lease a primary commits nothing but what followers confirm. */
+  if (!is_primary(e) || e->tenure.fenced || e->tenure.restrict_acks || lease_writes_over(e)) return;
+  const uint64_t commits = gate_let_go(&e->gate, mode, awaited_in_sync(e), now_ns);
+  if (!commits) return;
+  engine_log(e, DW_LOG_WARN,
+             "the mode is not sync any more: %llu writes in doubt above LSN %llu stand without the acknowledgements "
+             "that they had waited for",
+             (unsigned long long)commits, (unsigned long long)e->gate.commit);
+  pipeline_advance(e);
+}

@@ -1,0 +1,18 @@
+/* Admission and timeouts of writes. `mu` is the engine's mutex (core/internal.h). */
+#ifndef DW_COMMIT_WRITE_H
+#define DW_COMMIT_WRITE_H
+
+#include "engine/commit/request.h"
+#include "engine/core/engine.h"
+
+/* Returns DW_NOT_ENOUGH_FOLLOWERS with its message. Requires mu. */
+int write_refuse_few(const dw_engine *, const struct block_need *);
+/* Checks a write after the lease has expired. Returns DW_OK if the write waits for enough followers, because followers
+ * acknowledge only one primary. Otherwise returns DW_FENCED. Requires mu. */
+int write_refuse_past_lease(const dw_engine *, const struct block_need *);
+/* Answers the asynchronous requests that have timed out. Requires mu. */
+void write_time_outs(dw_engine *, uint64_t now_ns, struct request_list *done);
+/* Returns the user id to record with a write that this thread submits now (write_user.h). */
+uint32_t write_user(dw_engine *);
+
+#endif

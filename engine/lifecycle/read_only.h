@@ -1,0 +1,10 @@
+/* Opens a data directory without locking or changing it (dw_open_read_only). */
+#ifndef DW_LIFECYCLE_READ_ONLY_H
+#define DW_LIFECYCLE_READ_ONLY_H
+
+#include "dabbawal.h"
+
+/* Completes engine_open for a read-only engine. */
+int open_to_read(dw_engine *);
+
+#endif

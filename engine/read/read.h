@@ -1,0 +1,32 @@
+/* The building blocks of gets, which snapshots, iterators and transactions also use. */
+#ifndef DW_READ_READ_H
+#define DW_READ_READ_H
+
+#include "engine/core/engine.h"
+
+/* Waits for the requested consistency. After DW_OK, the store stays valid until store_leave. */
+int read_enter(dw_engine *, const dw_read_options *, struct store **, unsigned *ticket);
+/* Transfers ownership of the copy to the caller's value. */
+void read_give(dw_value *, const struct store_copy *);
+
+struct read_plain {
+  const struct store *store; /* the store that holds the value */
+  engine_see_fn see;
+  void *arg;
+  dw_engine *asks; /* supplies now_ms at the first value that has a TTL; NULL if now_ms is already set */
+  uint64_t now_ms;
+  uint64_t deadline_ms, first_reserved; /* set from the value's header, if it has one */
+};
+/* The store_see_fn for every read of a user's value. Strips the value header, if there is one, and passes the rest to
+ * `see`. Returns DW_NOT_FOUND if the value has expired. */
+int read_see_plain(void *plain, const char *val, size_t n);
+
+/* A user's key as it is stored, with its namespace as a prefix. */
+struct read_key {
+  uint8_t *internal, small[512];
+};
+/* Returns DW_INVALID or DW_NO_MEMORY on failure, and then there is nothing to free. */
+int read_key(struct read_key *, uint8_t ns, const void *key, size_t klen);
+void read_key_free(struct read_key *);
+
+#endif

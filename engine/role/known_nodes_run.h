@@ -1,0 +1,30 @@
+/* An open engine's list of known nodes (known_nodes.h). The list has its own lock. */
+#ifndef DW_ROLE_KNOWN_NODES_RUN_H
+#define DW_ROLE_KNOWN_NODES_RUN_H
+
+#include "engine/core/engine.h"
+
+/* Allocates an empty list. Returns DW_NO_MEMORY on failure. known_destroy is safe after a failure. */
+int known_create(dw_engine *);
+void known_destroy(dw_engine *);
+
+/* At open, before known_open: marks the directory as new, so that its empty list is complete and must be saved. */
+void known_mark_new(dw_engine *);
+/* Loads DIR/KNOWN. A damaged file causes only a warning. Returns DW_NO_MEMORY on failure. */
+int known_open(dw_engine *);
+/* At open: saves the empty list of a new directory, which also syncs the directory. Returns false on failure. */
+bool known_save_new(dw_engine *);
+
+/* Saves the list if that is due. One thread at a time may call it, without the engine's mutex. */
+void known_save(dw_engine *, bool closing);
+/* Returns true if the list has a change that must be saved soon. */
+bool known_unsaved(dw_engine *);
+/* Returns true if the list has changed and known_save has not tried to write it yet. */
+bool known_first_save_pending(dw_engine *);
+
+/* Returns true if any node has, or may have, followed this one. */
+bool known_followers(dw_engine *);
+/* Evaluates whether the known nodes allow the upgrade to the newest format. */
+void known_judge(dw_engine *, bool finish, struct upgrade_verdict *);
+
+#endif
