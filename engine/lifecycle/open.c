@@ -188,7 +188,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   /* The process that wrote NODE may have died before it synced the directory. That matters in two cases. Until the node
    * has a cluster, nothing else syncs NODE. And a promise in NODE is confirmed to a candidate that asks again. */
   const bool needs_sync = hash128_zero(&e->node.cluster_id) || e->node.promised_epoch > e->node.own_epoch;
-  if (rc == DW_OK && !new &&needs_sync) rc = e->env->ops->sync_dir(e->env, e->dir);
+  if (rc == DW_OK && needs_sync && !new) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc == DW_OK && !new) rc = place_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
