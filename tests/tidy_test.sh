@@ -23,6 +23,12 @@ hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^eng
 hits=$(find engine wal replication -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 35')
 [ -z "$hits" ] || complain "these folders have more than 35 files; split them by subject:"$'\n'"$hits"
 
+# Other engine folders may read these members of the engine, but only their owner assigns to them.
+for owned in tenure:role gate:commit writers:commit apply_busy:apply; do
+  hits=$(grep -rnE "\be->${owned%:*}(\.[a-z_.]+)?( [-+|&]?= |\+\+|--)" engine | grep -v "^engine/${owned#*:}/")
+  [ -z "$hits" ] || complain "only engine/${owned#*:}/ may change e->${owned%:*}:"$'\n'"$hits"
+done
+
 # The result codes stand twice, so that wal/ needs no header of engine/.
 codes() { sed -n '/^#define DW_RC_DEFINED/,/^};/p' "$1" | grep -oE '^ +DW_[A-Z_]+'; }
 [ "$(codes engine/include/dabbawal.h)" = "$(codes wal/base/status.h)" ] || complain "result codes differ between engine/include/dabbawal.h and wal/base/status.h"
