@@ -1,5 +1,5 @@
-/* ACL: users, in the shapes of Redis 7.0 (docs/operations/security/users.md). Where there are none it tells of one,
- * `default`, who may do everything. */
+/* The ACL command, with replies in the format of Redis 7.0 (docs/operations/security/users.md). A cluster without
+ * users reports a single user, `default`, with full access. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -16,7 +16,7 @@
 #include "replication/server/users/user_update.h"
 #include "wal/base/status.h"
 
-/* ---- telling ----------------------------------------------------------------------------------------- */
+/* ---- listing users ----------------------------------------------------------------------------------- */
 
 static const struct user_record everybody = {.name = USER_DEFAULT,
                                              .flags = USER_ON | USER_NOPASS,
@@ -25,17 +25,17 @@ static const struct user_record everybody = {.name = USER_DEFAULT,
                                              .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}};
 
 struct listed {
-  struct user_table *table; /* held; NULL: there is `everybody` alone */
+  struct user_table *table; /* an owned reference; NULL: the cluster has no users, so only `default_user` is listed */
   size_t count;
 };
 
-/* False: it was answered. */
+/* Returns false if an error has been sent. */
 static bool list_users(struct conn *c, struct listed *all) {
   *all = (struct listed){.count = 1};
   if (!access_has_users(c)) return true;
   all->table = users_table(c->s->opt.users);
   if (all->table) all->count = all->table->count;
-  if (!all->table) conn_error(c, "LOADING users can't be read: %s", dw_last_error());
+  if (!all->table) conn_error(c, "LOADING cannot read the list of users: %s", dw_last_error());
   return all->table != NULL;
 }
 
@@ -47,7 +47,7 @@ static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t 
   return cmd->argl[i] == strlen(u->name) && memcmp(cmd->argv[i], u->name, cmd->argl[i]) == 0;
 }
 
-/* Takes over a reply that was made by itself. */
+/* Sends `reply`, or the error `rc`. Frees `reply` and releases the user table. */
 static enum handled answer(struct conn *c, struct listed *all, struct buf *reply, int rc) {
   if (rc == DW_OK) rc = memory_room(c, &c->output.buf, reply->len);
   if (rc)
@@ -118,7 +118,8 @@ static enum handled acl_getuser(struct conn *c, const struct cmd *cmd) {
 
 static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
   if (access_has_users(c))
-    conn_error(c, "ERR refusals are not kept here, but in audit.log of the data directory");
+    conn_error(c, "ERR ACL LOG is not supported: denied commands and failed logins are recorded in audit.log in the "
+                  "data directory");
   else if (cmd->argc == 3 && cmd_is(cmd, 2, "RESET"))
     resp_simple(&c->output.buf, "OK");
   else
@@ -156,17 +157,17 @@ static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* ---- changing, in a worker --------------------------------------------------------------------------- */
+/* ---- changing users, on a worker thread -------------------------------------------------------------- */
 
 #define CHANGE_BYTES_MAX 65536u
 
 struct changing {
   struct work w;
   struct users *users;
-  struct job *job; /* the command's own copy */
+  struct job *job; /* an owned copy of the command */
   bool deletes;
   struct user_change change;
-  char by[USER_NAME_BYTES]; /* he may be gone afterwards */
+  char by[USER_NAME_BYTES]; /* the name of the requesting user, copied because the change may delete that user */
   int rc;
   char error[400];
 };
@@ -178,7 +179,8 @@ static bool changing_run(struct work *w) {
   return false;
 }
 
-/* What has come of the rules, never the rules: a password may stand where one was meant. */
+/* Writes the audit record. It shows the result of the rules and never the rules themselves, because a mistyped rule
+ * may be a password. */
 static void record_change(const struct changing *k) {
   char what[PATTERNS_BYTES + COMMAND_RULES_BYTES];
   const struct buf *told = &k->change.told;
@@ -209,16 +211,17 @@ static void changing_after(struct work *w) {
   free(k);
 }
 
-/* False: it was answered. */
+/* Returns false if an error has been sent. */
 static bool may_change(struct conn *c, const struct cmd *cmd) {
   if (c->txn.open)
-    conn_error(c, "ERR users can't be changed inside MULTI");
+    conn_error(c, "ERR ACL SETUSER and ACL DELUSER are not allowed inside MULTI");
   else if (!c->s->opt.users)
-    conn_error(c, "ERR this server keeps no users");
+    conn_error(c, "ERR cannot change users: this server was started without support for user accounts");
   else if (server_role(c->s) == DW_FOLLOWER)
     reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
   else if (cmd_bytes(cmd) > CHANGE_BYTES_MAX || cmd->argc - 2 > CHANGE_WORDS_MAX)
-    conn_error(c, "ERR a change of users has %u words and %u bytes at most", CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);
+    conn_error(c, "ERR ACL SETUSER and ACL DELUSER accept at most %u arguments and %u bytes; no user was changed",
+               CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);
   else
     return true;
   return false;
@@ -229,7 +232,7 @@ static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
   struct changing *k = calloc(1, sizeof *k);
   if (!k || !(k->job = job_copy(cmd))) {
     free(k);
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; no user was changed");
     return HANDLED;
   }
   k->w = (struct work){.run = changing_run, .after = changing_after, .writes = true};
@@ -246,22 +249,25 @@ static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand acl_subs[] = {
-    {"whoami", 2, ANY_USER, acl_whoami, "", "The name of this connection's user.", 0},
-    {"users", 2, RIGHT_ADMIN, acl_list, "", "The names of all users.", 0},
-    {"list", 2, RIGHT_ADMIN, acl_list, "", "All users and their rights.", 0},
-    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "A user's rights.", 0},
+    {"whoami", 2, ANY_USER, acl_whoami, "", "Returns the name of the user that this connection is logged in as.", 0},
+    {"users", 2, RIGHT_ADMIN, acl_list, "", "Returns the names of all users.", 0},
+    {"list", 2, RIGHT_ADMIN, acl_list, "", "Returns all users and their permissions.", 0},
+    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "Returns the permissions and settings of one user.", 0},
     {"setuser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<rule> ...]",
-     "Makes or changes a user, in the whole cluster.", 0},
+     "Creates or changes a user on all nodes of the cluster.", 0},
     {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<username> ...]",
-     "Deletes users, likewise.", 0},
-    {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the categories, or the commands in one.", 0},
-    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]", "Nothing: refusals are in audit.log.", 0},
+     "Deletes users on all nodes of the cluster.", 0},
+    {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the ACL categories, or the commands in one category.", 0},
+    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]",
+     "Returns an empty list, or an error if the cluster has users. Denied commands and failed logins are recorded in "
+     "audit.log instead.",
+     0},
 };
 static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Users and their rights.", "They are replicated, and changed at the primary. Six categories. Single commands can be denied but not granted. No selectors: [users.md](../operations/security/users.md).", &acl_subcommands),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. There are six ACL categories. Individual commands can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", &acl_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);

@@ -57,7 +57,7 @@ static void role_after(struct work *w) {
 static struct role_work *role_work(struct conn *c) {
   struct role_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the role of this node was not changed");
     return NULL;
   }
   k->w.run = role_run;
@@ -187,7 +187,7 @@ static enum handled cmd_dw_upgrade(struct conn *c, const struct cmd *cmd) {
   }
   struct upgrade_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the format upgrade was not started");
     return HANDLED;
   }
   k->w.run = upgrade_run;
@@ -248,7 +248,7 @@ static enum handled cmd_dw_diverged(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   struct diverged_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; cannot run DW.DIVERGED");
     return HANDLED;
   }
   k->w.run = diverged_run;
@@ -259,12 +259,12 @@ static enum handled cmd_dw_diverged(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.promote", -1, CMD_BAD_MULTI, RIGHT_ADMIN | NODES_HAND_OVER, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Makes this node the primary.", "Not in Redis."),
-    COMMAND("dw.follow", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_follow, NULL, NO_KEY, "dabbawal", "address | NOBODY", "Makes this node follow another one.", "Not in Redis."),
-    COMMAND("dw.forget", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_forget, NULL, NO_KEY, "dabbawal", "node", "Expects a follower no more that is gone for good.", "Not in Redis."),
-    COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "The format held, and the newest that this node reads. STEP: goes over to that if all nodes read it; FINISH: whoever is missing. There is no way back.", "Not in Redis."),
-    COMMAND("dw.rejoin", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_rejoin, NULL, NO_KEY, "dabbawal", "[address]", "Follows, too, where histories have parted.", "Not in Redis."),
-    COMMAND("dw.diverged", 1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_diverged, NULL, NO_KEY, "dabbawal", "", "What only this node had when histories parted.", "Not in Redis."),
+    COMMAND("dw.promote", -1, CMD_BAD_MULTI, RIGHT_ADMIN | NODES_HAND_OVER, cmd_dw_promote, NULL, NO_KEY, "dabbawal", "[FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]", "Promotes this node to primary.", "Not in Redis."),
+    COMMAND("dw.follow", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_follow, NULL, NO_KEY, "dabbawal", "address | NOBODY", "Makes this node a follower of the node at the given address. With NOBODY, the node stops following.", "Not in Redis."),
+    COMMAND("dw.forget", 2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_forget, NULL, NO_KEY, "dabbawal", "node", "Removes a follower that will never return from this node's list of followers, so that WAL is no longer retained for it. The argument is the follower's node ID.", "Not in Redis."),
+    COMMAND("dw.upgrade", -1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_upgrade, NULL, NO_KEY, "dabbawal", "[STEP | FINISH]", "Without an argument, returns the current data format and the newest format that this node can read. STEP upgrades the cluster to the newest format if all nodes can read it. FINISH upgrades without checking the other nodes. An upgrade cannot be undone.", "Not in Redis."),
+    COMMAND("dw.rejoin", -1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_rejoin, NULL, NO_KEY, "dabbawal", "[address]", "Makes this node follow a primary even if their logs have diverged. The node saves the commits that the primary lacks in its `diverged` directory, and then replaces its data with the primary's. Without an address, the node uses the primary that it already follows.", "Not in Redis."),
+    COMMAND("dw.diverged", 1, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_diverged, NULL, NO_KEY, "dabbawal", "", "Lists the files in the `diverged` directory. Each file holds commits that only this node had when its log diverged from the primary's.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(admin_commands, specs);

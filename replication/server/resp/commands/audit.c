@@ -1,4 +1,5 @@
-/* DW.ANCHORS: what this node's store has of another node's audit log, for `dabbawal audit verify`. */
+/* DW.ANCHORS returns the audit log checkpoints (hashes) that this node stores for a given node. `dabbawal audit
+ * verify` uses it. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -54,12 +55,12 @@ static enum handled cmd_dw_anchors(struct conn *c, const struct cmd *cmd) {
   if (cmd->argl[1] < sizeof id) memcpy(id, cmd->argv[1], cmd->argl[1]);
   if (cmd->argc > 3 || !parse_number(id, 1, UINT64_MAX, &asked.node_id) ||
       (cmd->argc == 3 && !audit_unhex((const char *)cmd->argv[2], cmd->argl[2], asked.cursor, sizeof asked.cursor))) {
-    conn_error(c, "ERR DW.ANCHORS takes a node id, and the first line of the answer before");
+    conn_error(c, "ERR usage: DW.ANCHORS <node id> [cursor], where the cursor is the first line of the previous reply");
   } else if ((k = malloc(sizeof *k))) {
     *k = asked;
     work_start(c, &k->w);
   } else {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; cannot run DW.ANCHORS");
   }
   return HANDLED;
 }
@@ -67,7 +68,7 @@ static enum handled cmd_dw_anchors(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.anchors", -2, CMD_BAD_MULTI, RIGHT_MONITOR, cmd_dw_anchors, NULL, NO_KEY, "dabbawal", "node [cursor]",
-            "Hashes of a node's audit log as the cluster has them, a line each, behind a line with the next cursor or none.", "Not in Redis."),
+            "Returns the audit log checkpoints (hashes) that the cluster stores for the given node ID, one per line. The first line of the reply is the cursor for the next page, and is empty on the last page.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(audit_commands, specs);

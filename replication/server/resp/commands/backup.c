@@ -1,8 +1,8 @@
-/* DW.BACKUP and DW.GOON.
+/* DW.BACKUP, and DW.GOON, which resumes expiry after a restore.
  *
- * `dabbawal backup` fetches a checkpoint through the port and puts it into the archive itself: no client names a path
- * or a URL to the node, and the node needs no right to the archive. A connection holds one checkpoint, until it ends.
- */
+ * `dabbawal backup` downloads a checkpoint through the Redis port and writes it to the archive itself. A client
+ * therefore never passes a path or URL to the node, and the node needs no access to the archive. A connection holds at
+ * most one checkpoint, which is released by DW.BACKUP END, by the next BEGIN, or when the connection closes. */
 #include "replication/server/resp/commands/backup.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@ enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };
 struct backup_work {
   struct work w;
   enum step step;
-  struct base_copy *copy; /* the connection's, while this runs */
+  struct base_copy *copy; /* the connection's checkpoint, owned by this job while it runs */
   uint32_t piece;
   struct buf bytes;
   dw_lsn lsn;
@@ -36,7 +36,9 @@ void backup_forget(struct conn *c) {
 
 static int still_wanted(void *arg) {
   struct work *w = arg;
-  return atomic_load(&w->cancel) ? dw_fail(DW_CLOSED, "nobody waits for the checkpoint any more") : DW_OK;
+  return atomic_load(&w->cancel)
+             ? dw_fail(DW_CLOSED, "the backup checkpoint was cancelled because the client is no longer waiting for it")
+             : DW_OK;
 }
 
 static bool backup_run(struct work *w) {
@@ -71,7 +73,7 @@ static void backup_after(struct work *w) {
 static enum handled start(struct conn *c, enum step step, uint32_t piece) {
   struct backup_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
   }
   k->w.run = backup_run;
@@ -110,9 +112,9 @@ static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
     reply_where(c);
   else if (cmd->argc != 3 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
            piece >= BASE_MAX_PIECES)
-    conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ piece|END>; `dabbawal backup` makes a backup");
+    conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
   else if (!c->backup)
-    conn_error(c, "ERR this connection holds no checkpoint: DW.BACKUP BEGIN makes one");
+    conn_error(c, "ERR DW.BACKUP READ needs a checkpoint, and this connection has none; send DW.BACKUP BEGIN first");
   else
     return start(c, STEP_READ, (uint32_t)piece);
   return HANDLED;
@@ -125,8 +127,8 @@ static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.backup", -2, CMD_BAD_MULTI, RIGHT_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ piece | END", "Hands out a checkpoint of all data, for `dabbawal backup`.", "Not in Redis."),
-    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Lets the time of a restored cluster go on from now: deadlines come again.", "Not in Redis."),
+    COMMAND("dw.backup", -2, CMD_BAD_MULTI, RIGHT_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ chunk | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it.", "Not in Redis."),
+    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Resumes key expiry in a cluster that was restored from a backup. Expiry is frozen after a restore until this command is run.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(backup_commands, specs);

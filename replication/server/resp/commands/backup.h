@@ -1,9 +1,9 @@
-/* DW.BACKUP. */
+/* Cleanup of the per-connection state of DW.BACKUP. */
 #ifndef DW_RESP_COMMANDS_BACKUP_H
 #define DW_RESP_COMMANDS_BACKUP_H
 
 struct conn;
 
-void backup_forget(struct conn *); /* releases the connection's checkpoint; call when the connection is freed */
+void backup_forget(struct conn *); /* Releases the connection's checkpoint, if any. Call before freeing the connection. */
 
 #endif

@@ -1,4 +1,5 @@
-/* CLIENT: this connection, and all others as they show themselves (resp/clients.c). */
+/* The CLIENT command. Other connections may belong to other threads, so they are described from the state that they
+ * publish (resp/clients.c). */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -13,7 +14,7 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/util/address.h"
 
-/* ---- how a connection is told ------------------------------------------------------------------------ */
+/* ---- describing a connection ------------------------------------------------------------------------- */
 
 static int load(const atomic_int *v) {
   return atomic_load_explicit(v, memory_order_relaxed);
@@ -23,7 +24,8 @@ static size_t load_size(const atomic_size_t *v) {
   return atomic_load_explicit(v, memory_order_relaxed);
 }
 
-/* Ours, as this client reached it. Its socket is open as long as it is in the list. */
+/* The server address that this client connected to. The socket stays open while the connection is in the client
+ * list. */
 static void local_address(const struct conn *c, char out[DW_ADDRESS_BYTES]) {
   struct sockaddr_storage at;
   int len = sizeof at;
@@ -36,19 +38,19 @@ static bool listens(const struct conn *c) {
   return load(&c->shown.channels) + load(&c->shown.patterns) > 0;
 }
 
-/* Held; NULL: there are none, or they can't be read. */
+/* Returns a reference that the caller must release, or NULL if there are no users or they cannot be read. */
 static struct user_table *users_now(const struct conn *c) {
   return c->s->opt.users ? users_table(c->s->opt.users) : NULL;
 }
 
-/* As with Redis, who has not logged in counts as `default`. */
+/* As in Redis, a client that has not logged in is shown as `default`. */
 static const char *user_of(const struct conn *c, const struct user_table *users) {
   const uint32_t id = atomic_load_explicit(&c->access.shown, memory_order_relaxed);
   const char *name = id == USER_ID_NOBODY ? USER_DEFAULT : table_name_of(users, id);
   return name ? name : "(deleted)";
 }
 
-/* clients.mu held. */
+/* Appends one line of CLIENT LIST. The caller must hold clients.mu, unless `c` is its own connection. */
 static void client_line(const struct conn *c, const struct user_table *users, struct buf *out) {
   char line[700], local[DW_ADDRESS_BYTES], flags[4] = "", command[64] = "NULL", user[USER_NAME_BYTES];
   uv_os_fd_t fd = -1;
@@ -67,7 +69,7 @@ static void client_line(const struct conn *c, const struct user_table *users, st
                    fd);
   resp_raw(out, line, (size_t)n);
   if (c->name) resp_raw(out, c->name, strlen(c->name));
-  /* Libraries miss each field that Redis has: those that nothing here stands for are 0. */
+  /* Client libraries expect every field that Redis has. Fields without an equivalent here are 0. */
   n = snprintf(line, sizeof line,
                " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=0 multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
                "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=-1 "
@@ -79,15 +81,15 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   resp_raw(out, line, (size_t)n);
 }
 
-/* ---- who is meant ------------------------------------------------------------------------------------ */
+/* ---- filters ----------------------------------------------------------------------------------------- */
 
 struct filter {
   const struct cmd *cmd;
-  long long id, *ids; /* one of these; 0, NULL: any. In order, since there may be as many of them as of connections */
+  long long id, *ids; /* 0 and NULL match any ID. `ids` is sorted for binary search, because it can be long */
   size_t id_count;
-  struct user_table *users;       /* users_now */
-  size_t addr, laddr, type, user; /* arguments; 0: any */
-  long long max_age;              /* seconds; only older ones. 0: any */
+  struct user_table *users;       /* from acquire_users */
+  size_t addr, laddr, type, user; /* argument indexes; 0: no filter */
+  long long max_age;              /* match only connections older than this many seconds; 0: no filter */
   const struct conn *except;
 };
 
@@ -100,7 +102,7 @@ static int by_number(const void *a, const void *b) {
   return (x > y) - (x < y);
 }
 
-/* There are no connections of masters or replicas among these. */
+/* Replication does not use Redis connections, so the types master, replica and slave match nothing. */
 static bool matches(const struct filter *f, const struct conn *c) {
   char local[DW_ADDRESS_BYTES];
   const long long id = (long long)c->id;
@@ -151,7 +153,7 @@ static bool list_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
   }
   f->ids = malloc((cmd->argc - 3) * sizeof *f->ids);
   if (!f->ids) {
-    conn_error(c, "OOM no memory for the list");
+    conn_error(c, "OOM out of memory; cannot run CLIENT LIST");
     return false;
   }
   for (size_t i = 3; i < cmd->argc; i++) {
@@ -187,7 +189,7 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* False: an error was answered. */
+/* Returns false if an error has been sent. */
 static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f) {
   for (size_t i = 2; i < cmd->argc; i += 2) {
     const size_t v = i + 1;
@@ -225,7 +227,8 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
   return true;
 }
 
-/* Its own connection goes when it has been answered, others when their loops have heard of it. */
+/* The calling connection closes after its reply has been sent. Other connections are closed by their own event
+ * loops. */
 static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = users_now(c)};
   long long killed = 0;
@@ -310,35 +313,42 @@ static enum handled client_trackinginfo(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* A client that was told OK would go on with values of its own that nobody calls outdated. */
+/* Tracking must be refused: after an OK, the client would cache values and never receive invalidations. */
 static enum handled client_tracking(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc == 3 && cmd_is(cmd, 2, "OFF")) return reply_ok(c, cmd);
-  conn_error(c, "ERR CLIENT TRACKING is not supported: switch client-side caching off");
+  conn_error(c, "ERR CLIENT TRACKING is not supported: turn off client-side caching in your client library");
   return HANDLED;
 }
 
 static const struct subcommand client_subs[] = {
-    {"getname", 2, ANY_USER, client_getname, "", "The name of this connection.", 0},
-    {"getredir", 2, ANY_USER, client_getredir, "", "-1: nothing is redirected.", 0},
-    {"id", 2, ANY_USER, client_id, "", "The id of this connection.", 0},
-    {"info", 2, ANY_USER, client_info, "", "This connection, as LIST tells it.", 0},
+    {"getname", 2, ANY_USER, client_getname, "", "Returns the name of this connection.", 0},
+    {"getredir", 2, ANY_USER, client_getredir, "", "Always returns -1, because client tracking is not supported.", 0},
+    {"id", 2, ANY_USER, client_id, "", "Returns the ID of this connection.", 0},
+    {"info", 2, ANY_USER, client_info, "", "Describes this connection in the format of CLIENT LIST.", 0},
     {"kill", -3, RIGHT_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
-     "Closes connections. Options: ADDR, LADDR, ID, TYPE, USER, MAXAGE <seconds>, SKIPME (YES|NO) (default: yes).", 0},
+     "Closes the connections that match all given options: ADDR, LADDR, ID, TYPE, USER, MAXAGE <seconds>, and SKIPME "
+     "(YES|NO), which defaults to YES.",
+     0},
     {"list", -2, RIGHT_MONITOR, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]",
-     "All connections, or those that match.", 0},
-    {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: no connection is closed for want of memory.", 0},
-    {"no-touch", 3, ANY_USER, client_on_off, "(ON|OFF)", "Nothing: reads leave no trace.", 0},
-    {"reply", 3, ANY_USER, client_reply, "(ON|OFF|SKIP)", "Turns replies on or off, or omits the next one.", 0},
-    {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>", "Nothing: it is not kept.", 0},
-    {"setname", 3, ANY_USER, client_setname, "<name>", "Gives this connection a name.", 0},
-    {"tracking", -3, ANY_USER, client_tracking, "OFF", "Nothing: ON is refused.", 0},
-    {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "That tracking is off.", 0},
+     "Lists all client connections, or those with the given type or IDs.", 0},
+    {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)",
+     "Has no effect, because this server does not evict clients to free memory.", 0},
+    {"no-touch", 3, ANY_USER, client_on_off, "(ON|OFF)",
+     "Has no effect. It is accepted for compatibility with Redis clients.", 0},
+    {"reply", 3, ANY_USER, client_reply, "(ON|OFF|SKIP)",
+     "Turns replies to this connection on or off, or skips the reply to the next command.", 0},
+    {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>",
+     "Accepts the name or version of the client library, but does not store it.", 0},
+    {"setname", 3, ANY_USER, client_setname, "<name>", "Sets the name of this connection, which CLIENT LIST shows.", 0},
+    {"tracking", -3, ANY_USER, client_tracking, "OFF",
+     "Accepts OFF and rejects ON, because client tracking is not supported.", 0},
+    {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "Always reports that client tracking is off.", 0},
 };
 static const struct subcommands client_subcommands = {client_subs, sizeof client_subs / sizeof *client_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "This connection and others.", "No tracking, no PAUSE; names have up to 4096 bytes. LIST shows 0 for buffers that only Redis has. REPLY OFF and SKIP are refused inside MULTI, and also drop published messages.", &client_subcommands),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "Client tracking and CLIENT PAUSE are not supported. A connection name can have at most 4096 bytes. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI, and they also suppress Pub/Sub messages.", &client_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

@@ -1,5 +1,7 @@
-/* CONFIG: settings that tools ask for before they begin, and the daemon's own (config_live.h), of which DW.CONFIG tells
- * more. MODULE, which has as little to tell. */
+/* CONFIG, DW.CONFIG, and stubs for MODULE and the Redis Cluster commands.
+ *
+ * CONFIG serves the Redis settings that tools read at startup, and the daemon's own settings (config_live.h). DW.CONFIG
+ * serves only the daemon's settings, in more detail. */
 #include "replication/server/resp/commands/config.h"
 
 #include <stdio.h>
@@ -17,7 +19,7 @@
 
 #define SLOW_MOST_LIMIT 10000
 
-/* NULL: see current(). */
+/* Redis settings and their fixed values. NULL: current_value computes the value. */
 static const char *const settings[][2] = {
     {"save", ""},
     {"appendonly", "yes"},
@@ -63,7 +65,7 @@ static bool asks_for(const struct cmd *cmd, const char *name) {
   return false;
 }
 
-/* Returns how many they are. */
+/* Appends the names and values of the daemon settings that match. Returns the number of matches. */
 static size_t get_own(struct running *running, const struct cmd *cmd, struct buf *found) {
   struct config now;
   const enum daemon_kind kind = running_now(running, &now);
@@ -104,7 +106,7 @@ static struct running_asker asker_of(const struct conn *c) {
   return who;
 }
 
-/* False: it has been answered. */
+/* Applies the changes. Returns false if an error has been sent. */
 static bool change(struct conn *c, const struct config_change *changes, size_t count) {
   const struct running_asker who = asker_of(c);
   const int rc = count ? running_change(c->s->opt.running, changes, count, &who) : DW_OK;
@@ -112,7 +114,8 @@ static bool change(struct conn *c, const struct config_change *changes, size_t c
   return rc == DW_OK;
 }
 
-/* Argument i names a setting of the daemon's, and has a value behind it. Redis has a name for one of them. */
+/* Returns true and fills `out` if argument i names a daemon setting and a value follows. The Redis name maxclients
+ * is accepted for max-clients. */
 static bool is_own(const struct conn *c, const struct cmd *cmd, size_t i, struct config_change *out) {
   const char *name = cmd_is(cmd, i, "maxclients") ? "max-clients" : NULL;
   for (const struct option *o = option_table; !name && o < option_table + option_count; o++)
@@ -122,7 +125,7 @@ static bool is_own(const struct conn *c, const struct cmd *cmd, size_t i, struct
   return true;
 }
 
-/* Argument i names one of SLOWLOG's two. False: it has been answered. */
+/* Parses the value of the SLOWLOG setting that argument i names. Returns false if an error has been sent. */
 static bool slowlog_value(struct conn *c, const struct cmd *cmd, size_t i, bool is_slower, long long *v) {
   if (i + 1 < cmd->argc && cmd_int(cmd, i + 1, v) && (is_slower ? *v >= -1 : *v >= 0 && *v <= SLOW_MOST_LIMIT))
     return true;
@@ -131,7 +134,7 @@ static bool slowlog_value(struct conn *c, const struct cmd *cmd, size_t i, bool 
   return false;
 }
 
-/* All of it or nothing. */
+/* Changes either all of the given settings or none. */
 static enum handled config_set(struct conn *c, const struct cmd *cmd) {
   long long slower = atomic_load(&c->s->stats.slower_than_us), most = atomic_load(&c->s->stats.slow_most);
   struct config_change own[OPTIONS_MAX];
@@ -159,24 +162,32 @@ static enum handled config_resetstat(struct conn *c, const struct cmd *cmd) {
 
 static enum handled config_rewrite(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  conn_error(c, "ERR CONFIG REWRITE is not supported: the daemon's flags and its config file are the operator's");
+  conn_error(c, "ERR CONFIG REWRITE is not supported: to make a setting permanent, edit the daemon's flags or its "
+                "configuration file");
   return HANDLED;
 }
 
 static const struct subcommand config_subs[] = {
-    {"get", -3, RIGHT_MONITOR, config_get, "<pattern> [<pattern> ...]", "Settings whose names match, and their values.",
-     0},
+    {"get", -3, RIGHT_MONITOR, config_get, "<pattern> [<pattern> ...]",
+     "Returns the names and values of the settings that match a pattern.", 0},
     {"set", -4, RIGHT_ADMIN, config_set, "<directive> <value> [<directive> <value> ...]",
-     "Changes live settings, slowlog-log-slower-than (microseconds) or slowlog-max-len until the restart.", 0},
-    {"resetstat", 2, RIGHT_ADMIN, config_resetstat, "", "INFO counts from zero again; /metrics does not.", 0},
-    {"rewrite", 2, RIGHT_ADMIN, config_rewrite, "", "Refused.", 0},
+     "Changes settings until the node restarts. Accepts the daemon's live settings, slowlog-log-slower-than (in "
+     "microseconds) and slowlog-max-len.",
+     0},
+    {"resetstat", 2, RIGHT_ADMIN, config_resetstat, "",
+     "Resets the statistics that INFO shows. The counters of the HTTP endpoint /metrics are not reset.", 0},
+    {"rewrite", 2, RIGHT_ADMIN, config_rewrite, "",
+     "Always returns an error, because the server never writes its configuration file.", 0},
 };
 static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
 
 /* ---- DW.CONFIG --------------------------------------------------------------------------------------- */
 
 static bool is_daemon(struct conn *c) {
-  if (!c->s->opt.running) conn_error(c, "ERR this server is no daemon's, and has no settings");
+  if (!c->s->opt.running)
+    conn_error(
+        c,
+        "ERR DW.CONFIG is not available: this server is not run by the dabbawal daemon, so it has no daemon settings");
   return c->s->opt.running != NULL;
 }
 
@@ -187,12 +198,12 @@ static enum handled dw_config_show(struct conn *c, const struct cmd *cmd) {
   if (json)
     resp_bulk_str(&c->output.buf, json);
   else
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; cannot run DW.CONFIG SHOW");
   free(json);
   return HANDLED;
 }
 
-/* SET has names and values, RESET names. */
+/* Handles SET, which takes names and values, and RESET, which takes only names. */
 static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
   const size_t step = cmd_is(cmd, 1, "SET") ? 2 : 1, count = (cmd->argc - 2) / step;
   struct config_change all[OPTIONS_MAX];
@@ -208,7 +219,7 @@ static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
   return change(c, all, count) ? reply_ok(c, cmd) : HANDLED;
 }
 
-/* It reads a file, so it runs in an operator's thread. */
+/* A reload reads a file, so it runs on a worker thread that is reserved for administrative commands. */
 struct reload_work {
   struct work w;
   struct running *running;
@@ -239,7 +250,7 @@ static enum handled dw_config_reload(struct conn *c, const struct cmd *cmd) {
   if (!is_daemon(c)) return HANDLED;
   struct reload_work *k = malloc(sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the configuration file was not reloaded");
     return HANDLED;
   }
   *k = (struct reload_work){.w = {.run = reload_run, .after = reload_after, .operators = true},
@@ -252,16 +263,19 @@ static enum handled dw_config_reload(struct conn *c, const struct cmd *cmd) {
 
 static const struct subcommand dw_config_subs[] = {
     {"show", 2, RIGHT_MONITOR, dw_config_show, "",
-     "Each setting, where it comes from and what needs a restart, as JSON.", 0},
+     "Returns JSON with the value and source of each setting, and shows which changes need a restart.", 0},
     {"set", -4, RIGHT_ADMIN, dw_config_change, "<name> <value> [<name> <value> ...]",
-     "Changes all of them or none, until the restart.", 0},
-    {"reset", -3, RIGHT_ADMIN, dw_config_change, "<name> [<name> ...]", "Flags and file hold for them again.", 0},
-    {"reload", 2, RIGHT_ADMIN, dw_config_reload, "", "Reads the configuration file again.", 0},
+     "Changes settings until the node restarts. If one change is rejected, none is applied.", 0},
+    {"reset", -3, RIGHT_ADMIN, dw_config_change, "<name> [<name> ...]",
+     "Undoes DW.CONFIG SET for the given settings, so that the command-line flags and the configuration file apply "
+     "again.",
+     0},
+    {"reload", 2, RIGHT_ADMIN, dw_config_reload, "", "Reloads the configuration file.", 0},
 };
 static const struct subcommands dw_config_subcommands = {dw_config_subs,
                                                          sizeof dw_config_subs / sizeof *dw_config_subs};
 
-/* ---- modules and clusters: there are none ------------------------------------------------------------ */
+/* ---- modules and Redis Cluster, which are not supported ---------------------------------------------- */
 
 static enum handled none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -269,7 +283,8 @@ static enum handled none(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static const struct subcommand module_subs[] = {{"list", 2, ANY_USER, none, "", "Nothing: there are no modules.", 0}};
+static const struct subcommand module_subs[] = {
+    {"list", 2, ANY_USER, none, "", "Always returns an empty list, because modules are not supported.", 0}};
 static const struct subcommands module_subcommands = {module_subs, 1};
 
 static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
@@ -280,12 +295,12 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("config", 0, NULL, "server", "Settings that tools ask for, and the daemon's own.", "Of Redis' names SET takes maxclients, slowlog-log-slower-than and slowlog-max-len; besides the [live settings](configuration.md#while-a-node-runs). No REWRITE. `maxmemory` shows `--max-bytes`.", &config_subcommands),
-    CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "The daemon's settings, for `dabbawal config`.", "Not in Redis.", &dw_config_subcommands),
-    CONTAINER("module", 0, NULL, "server", "There are no modules.", "None can be loaded.", &module_subcommands),
-    COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Refused, as by a Redis that is no part of one.", "All nodes have all keys."),
-    COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", "Followers answer reads without it."),
-    COMMAND("readwrite", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Refused, likewise.", SAME),
+    CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#while-a-node-runs) and only three Redis settings: `maxclients`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", &config_subcommands),
+    CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "Shows and changes the daemon's settings. `dabbawal config` uses this command.", "Not in Redis.", &dw_config_subcommands),
+    CONTAINER("module", 0, NULL, "server", "Reports that no modules are loaded.", "Modules cannot be loaded.", &module_subcommands),
+    COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Always returns an error, as Redis does when cluster mode is disabled.", "Data is not sharded: every node has all keys."),
+    COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", "Followers serve reads without this command."),
+    COMMAND("readwrite", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(config_commands, specs);

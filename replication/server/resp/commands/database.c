@@ -1,5 +1,5 @@
-/* Databases as a whole: SELECT FLUSHDB FLUSHALL. Each is a namespace of the one log and store (database_ns), and to
- * empty one is a single operation there, however many keys it has. */
+/* SELECT, FLUSHDB and FLUSHALL. Each database is a namespace (database_ns) in the shared log and store. Emptying a
+ * database is a single logged operation, regardless of the number of keys. */
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
@@ -34,10 +34,10 @@ static int flushall(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("select", 2, CMD_PIPELINE, ANY_USER, cmd_select, select_database, NO_KEY, "connection", "index", "Chooses a database, 0 to 15.", SAME),
-    COMMAND("flushdb", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushdb, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of the database, in one commit.",
-            "To WATCH it changes every key, also one that was not there. Disk space comes back in the background, with SYNC too."),
-    COMMAND("flushall", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushall, NO_KEY, "server", "[ASYNC | SYNC]", "The same for all databases. Tokens and reservations stay.", "As for FLUSHDB."),
+    COMMAND("select", 2, CMD_PIPELINE, ANY_USER, cmd_select, select_database, NO_KEY, "connection", "index", "Switches this connection to another database, numbered 0 to 15.", SAME),
+    COMMAND("flushdb", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushdb, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of the selected database in one commit.",
+            "WATCH treats a flush as a change to every key, including keys that did not exist. Disk space is freed in the background, even with SYNC."),
+    COMMAND("flushall", -1, CMD_WRITES | CMD_NEWER, RIGHT_WRITE | EVERY_KEY, write_edit, flushall, NO_KEY, "server", "[ASYNC | SYNC]", "Deletes all keys of all databases in one commit. Idempotency tokens and reservations are kept.", "The differences of FLUSHDB apply."),
 };
 /* clang-format on */
 COMMAND_LIST(database_commands, specs);

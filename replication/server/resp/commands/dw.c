@@ -40,7 +40,7 @@ static bool number(const struct cmd *cmd, size_t i, unsigned long long max, unsi
 }
 
 static const char read_usage[] = "ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT "
-                                 "ms] (at most 60000 for STRONG, SETTLED)";
+                                 "ms]; with STRONG or SETTLED, WAIT can be at most 60000 ms";
 
 static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
   dw_read_options ro = {0};
@@ -148,7 +148,7 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
   if (json)
     resp_bulk(&c->output.buf, json, n);
   else
-    conn_error(c, "OOM no memory for the status");
+    conn_error(c, "OOM out of memory; cannot run DW.STATUS");
   free(json);
   free(s);
   return HANDLED;
@@ -194,7 +194,7 @@ static enum handled cmd_dw_checksum(struct conn *c, const struct cmd *cmd) {
   if (!may_count(c, &h)) return h;
   struct checksum_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; cannot run DW.CHECKSUM");
     return HANDLED;
   }
   k->w.run = checksum_run;
@@ -208,7 +208,7 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
   dw_token token;
   dw_lsn lsn;
   if (cmd->argl[1] != sizeof token.bytes) {
-    conn_error(c, "ERR a token has %zu bytes", sizeof token.bytes);
+    conn_error(c, "ERR DW.BOOKED needs the idempotency token in binary form, as exactly %zu bytes", sizeof token.bytes);
     return HANDLED;
   }
   memcpy(token.bytes, cmd->argv[1], sizeof token.bytes);
@@ -222,9 +222,10 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
   else if (rc == DW_NOT_FOUND)
     resp_nil(&c->output.buf, c->proto);
   else if (rc == DW_CONFLICT)
-    resp_simple(&c->output.buf, "it was given up there");
+    resp_simple(&c->output.buf, "the primary has recorded this write as abandoned, so it must not be applied");
   else if (rc == DW_STALE)
-    resp_simple(&c->output.buf, "its token is too old for anybody to know whether it is there");
+    resp_simple(&c->output.buf,
+                "the write's idempotency token is too old for the primary to tell whether it already has the write");
   else
     conn_error(c, "ERR %s", dw_last_error());
   return HANDLED;
@@ -272,7 +273,7 @@ static enum handled cmd_dw_wait(struct conn *c, const struct cmd *cmd) {
   }
   struct wait_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; DW.WAIT did not check whether the write is committed");
     return HANDLED;
   }
   if (!ms) ms = c->write.timeout_ms ? c->write.timeout_ms : WAIT_DEFAULT_MS;
@@ -337,7 +338,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
     uint64_t now = server_now_ns();
     c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
     if (!st || dw_status_get(c->s->e, st))
-      conn_error(c, "OOM no memory for the status");
+      conn_error(c, "OOM out of memory; WAIT cannot count the followers that have this connection's writes");
     else if (!wait_check(c, st, now))
       poll_begin(c, BLOCK_WAIT);
     free(st);
@@ -347,14 +348,14 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until so many followers have this connection's writes.", SAME),
-    COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "The LSN of this connection's last write.", "Not in Redis."),
-    COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "How fresh this connection's reads must be: EVENTUAL, BOUNDED ms, SESSION lsn, STRONG, SETTLED or DEFAULT.", "Not in Redis."),
-    COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "What this connection's writes wait for: ASYNC, SEMISYNC n, SYNC n or DEFAULT; there RECEIVED, DURABLE or APPLIED.", "Not in Redis."),
-    COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "All that the node knows of itself, as JSON.", "Not in Redis."),
-    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, RIGHT_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "A hash of all records that are stored, in all databases and with their deadlines, and the LSN that it is of.", "Not in Redis."),
-    COMMAND("dw.booked", -2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "For `dabbawal diverged replay`: returns the LSN of the write with this 16-byte token, or of the confirmation of this reservation; nil; or why it must not be replayed.", "Not in Redis."),
-    COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until a write that is in doubt is committed.", "Not in Redis."),
+    COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes.", "Not allowed inside MULTI."),
+    COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
+    COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
+    COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
+    COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
+    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, RIGHT_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
+    COMMAND("dw.booked", -2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
+    COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until the write at this LSN is committed. Use it after an INDOUBT error, which means that the outcome of a write is not yet known.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(dw_commands, specs);

@@ -1,4 +1,4 @@
-/* What the command table says to clients: COMMAND, HELP of commands with subcommands, and which of these is meant. */
+/* The COMMAND command, subcommand dispatch and the HELP subcommands. All of them are driven by the command table. */
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -79,7 +79,8 @@ static void describe_categories(struct conn *c, const struct acl_command *entry)
   }
 }
 
-/* The first nine of Redis' ten fields, for a command or (sub is not NULL) one of its subcommands. */
+/* Appends the first nine of the ten fields of COMMAND INFO, for a command or, if `sub` is not NULL, for its
+ * subcommand. */
 static void describe(struct conn *c, const struct cmd_spec *s, const struct subcommand *sub) {
   const struct acl_command *entry = catalog_entry(s, sub);
   const unsigned flags = sub ? (sub->key ? CMD_READ : 0) : s->flags & CMD_NO_MULTI ? s->flags & CMD_WRITE : s->flags;
@@ -126,10 +127,10 @@ static enum handled command_all(struct conn *c) {
   return HANDLED;
 }
 
-/* Each name costs some bytes, and its answer thousands. */
+/* Limits the reply size: a name takes a few bytes in the request, but thousands in the reply. */
 static bool too_many_names(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc - 2 <= COMMANDS_MAX) return false;
-  conn_error(c, "ERR at most %u commands at a time", COMMANDS_MAX);
+  conn_error(c, "ERR COMMAND INFO and COMMAND DOCS accept at most %u command names", COMMANDS_MAX);
   return true;
 }
 
@@ -156,7 +157,7 @@ static enum handled command_count(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* There are no modules, so that filter passes nothing. */
+/* Modules are not supported, so the MODULE filter matches nothing. */
 static bool passes_filter(const struct cmd *cmd, const struct acl_command *entry) {
   if (cmd_is(cmd, 3, "PATTERN")) return resp_glob(cmd->argv[4], cmd->argl[4], entry->name, strlen(entry->name));
   for (size_t i = 0; cmd_is(cmd, 3, "ACLCAT") && catalog_category(i); i++)
@@ -187,7 +188,8 @@ static enum handled command_list(struct conn *c, const struct cmd *cmd) {
 
 /* ---- COMMAND DOCS ---- */
 
-/* The next part of what may follow a command: a word, or all within brackets, which may be left out. */
+/* Finds the next item of an argument synopsis: a word, or an optional group in brackets. Returns the position after
+ * the item, or NULL at the end. */
 static const char *next_argument(const char *at, const char **text, size_t *n, bool *optional) {
   int depth = 0;
   while (*at == ' ') at++;
@@ -294,14 +296,17 @@ static enum handled command_getkeysandflags(struct conn *c, const struct cmd *cm
 }
 
 static const struct subcommand command_subs[] = {
-    {"count", 2, ANY_USER, command_count, "", "How many commands there are.", 0},
-    {"list", -2, ANY_USER, command_list, "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]", "Their names.",
-     0},
-    {"info", -2, ANY_USER, command_info, "[<command-name> ...]", "Arity, flags and keys of commands.", 0},
-    {"docs", -2, ANY_USER, command_docs, "[<command-name> ...]", "What commands do, and their arguments.", 0},
-    {"getkeys", -4, ANY_USER, command_getkeys, "<full-command>", "The keys in a command.", 0},
+    {"count", 2, ANY_USER, command_count, "", "Returns the number of commands that this server supports.", 0},
+    {"list", -2, ANY_USER, command_list, "[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]",
+     "Returns the names of all commands, or of those that match the filter.", 0},
+    {"info", -2, ANY_USER, command_info, "[<command-name> ...]",
+     "Returns the arity, flags and key positions of the given commands, or of all commands.", 0},
+    {"docs", -2, ANY_USER, command_docs, "[<command-name> ...]",
+     "Returns the summary and arguments of the given commands, or of all commands.", 0},
+    {"getkeys", -4, ANY_USER, command_getkeys, "<full-command>",
+     "Returns the arguments of the given command that are keys.", 0},
     {"getkeysandflags", -4, ANY_USER, command_getkeysandflags, "<full-command>",
-     "The same, and whether they are written.", 0},
+     "Returns the keys of the given command, with flags that show whether each key is read or written.", 0},
 };
 static const struct subcommands command_subcommands = {command_subs, sizeof command_subs / sizeof *command_subs};
 
@@ -311,7 +316,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "This table.", "The only flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those of [users.md](../operations/security/users.md). No tips or notes. DOCS gives every argument as a string, and does not take `command|subcommand`.", &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "Describes the commands that this server supports.", "The only command flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those in [users and permissions](../operations/security/users.md). Replies contain no command tips or notes. DOCS reports the type of every argument as string, and does not accept names of the form `command|subcommand`.", &command_subcommands, 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

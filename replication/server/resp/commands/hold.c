@@ -1,4 +1,5 @@
-/* DW.HOLD: where a delayed follower stops. It waits for the disk, so it runs in an operator's thread. */
+/* DW.HOLD sets or removes the point at which a delayed follower stops applying commits. It waits for the disk, so it
+ * runs on a worker thread that is reserved for administrative commands. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -59,7 +60,7 @@ static enum handled cmd_dw_hold(struct conn *c, const struct cmd *cmd) {
   }
   struct hold_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the stop point of the delayed follower was not changed");
     return HANDLED;
   }
   k->w.run = hold_run;
@@ -72,7 +73,7 @@ static enum handled cmd_dw_hold(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.hold", -2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_hold, NULL, NO_KEY, "dabbawal", "HERE | LSN lsn [NOW] | TIME time [NOW] | RELEASE", "Lets a delayed follower show the commits up to there, and no later one. NOW: without waiting for its delay.", "Not in Redis."),
+    COMMAND("dw.hold", -2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_hold, NULL, NO_KEY, "dabbawal", "HERE | LSN lsn [NOW] | TIME time [NOW] | RELEASE", "Makes a delayed follower stop applying commits at its current position (HERE), at an LSN or at a point in time. With NOW, the follower applies the commits up to that point without waiting for its delay. RELEASE removes the stop point.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(hold_commands, specs);

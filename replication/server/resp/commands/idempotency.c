@@ -1,7 +1,7 @@
-/* DW.OUTCOME, and the reservations DW.RESERVE, DW.CONFIRM and DW.CANCEL, as dabbawal.h has them.
+/* DW.OUTCOME and the reservation commands DW.RESERVE, DW.CONFIRM and DW.CANCEL. They behave like the corresponding
+ * functions in dabbawal.h.
  *
- * They wait for their commit in a worker, because the call may have to upgrade the cluster to format 2 first.
- */
+ * They wait for their commit on a worker thread, because the call may have to upgrade the cluster to format 2 first. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -21,7 +21,8 @@ struct asking {
   dw_token id;
   struct write_token token; /* from DW.ONCE or DW.TOKEN */
   uint64_t fingerprint;
-  const struct user_record *user; /* CONFIRM, CANCEL: access_lend */
+  const struct user_record
+      *user; /* for CONFIRM and CANCEL: the user to check, borrowed from the connection; else NULL */
   bool forbidden;
   dw_write_options wo;
   long long amount, hold_ms;
@@ -33,7 +34,8 @@ struct asking {
   uint8_t key[];
 };
 
-/* The command does not name the counter that it changes. In the log's order: the reservation may be in doubt. */
+/* Checks that the user may write the reservation's counter, whose key is not among the command's arguments. The
+ * check runs in log order, because the write that made the reservation may still be in doubt. */
 static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
   struct asking *k = arg;
   struct reservation r = {.state = 0};
@@ -42,7 +44,7 @@ static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
   k->forbidden = rc == DW_OK && !user_may_key(k->user, RIGHT_WRITE, r.key.data, r.key.len);
   buf_free(&r.key);
   if (rc != DW_NOT_FOUND) return rc;
-  return dw_fail(rc, "nothing was done: there is no such reservation, or it has ended more than a day ago");
+  return dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
 }
 
 static int record_token(void *arg, struct exact_view *v, dw_batch *out) {
@@ -94,7 +96,7 @@ static void after(struct work *w) {
 static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   struct asking *k = calloc(1, sizeof *k + (what == RESERVE ? cmd->argl[2] : 0));
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
   }
   const bool known = token_argument(c, cmd, 1, &k->id);
@@ -103,7 +105,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   k->wo = c->write;
   k->token = c->tokens.current;
   if (k->token.source == FROM_DW_TOKEN && memcmp(&k->token.id, &k->id, sizeof k->id) == 0)
-    k->token.source = NO_TOKEN; /* the reservation is the record of its own id */
+    k->token.source = NO_TOKEN; /* the reservation already records this ID */
   if (k->token.source) k->fingerprint = command_fingerprint(cmd, c->db);
   if (what == CONFIRM || what == CANCEL) k->user = access_lend(c, RIGHT_WRITE);
   if (!known ||
@@ -140,11 +142,11 @@ static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
 #define OURS "Not in Redis."
 static struct cmd_spec specs[] = {
     COMMAND("dw.outcome", 2, WAITS, RIGHT_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
-            "Returns the LSN of the write or reservation with this token. Nil means that it did not happen and never will.", OURS),
+            "Returns the LSN of the write or reservation with this idempotency token. Nil means that the write was not applied and never will be.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
-            "Subtracts the amount from a counter and returns what is left. The amount goes back after ms milliseconds unless it is confirmed. In database 0 only.", OURS),
-    COMMAND("dw.confirm", 2, WAITS, RIGHT_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation, so that its amount does not go back.", OURS),
-    COMMAND("dw.cancel", 2, WAITS, RIGHT_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation and gives its amount back.", OURS),
+            "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
+    COMMAND("dw.confirm", 2, WAITS, RIGHT_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
+    COMMAND("dw.cancel", 2, WAITS, RIGHT_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter.", OURS),
 };
 /* clang-format on */
 COMMAND_LIST(exact_commands, specs);

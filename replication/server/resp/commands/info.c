@@ -301,7 +301,7 @@ static enum handled cmd_info(struct conn *c, const struct cmd *cmd) {
   dw_status *s = malloc(sizeof *s);
   if (!s || dw_status_get(c->s->e, s)) {
     free(s);
-    conn_error(c, "OOM no memory for INFO");
+    conn_error(c, "OOM out of memory; cannot run INFO");
     return HANDLED;
   }
   struct buf b = {0};
@@ -357,7 +357,7 @@ static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   dw_status *s = malloc(sizeof *s);
   if (!s || dw_status_get(c->s->e, s))
-    conn_error(c, "OOM no memory for ROLE");
+    conn_error(c, "OOM out of memory; cannot run ROLE");
   else if (view_is_master(s))
     role_master(c, s);
   else
@@ -368,8 +368,8 @@ static enum handled cmd_role(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("info", -1, CMD_SENTINEL, ANY_USER, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "What monitoring asks for.", "Fields that Redis does not have begin with `dw_`. `redis_mode` is sentinel for who uses SENTINEL and nothing that a Sentinel " "does not have. `usec` of commandstats and SLOWLOG ends when the answer is ready: a write's commit is in it. `maxmemory` is `--max-bytes`, which limits keys and values, not `used_memory`."),
-    COMMAND("role", 1, CMD_SENTINEL, ANY_USER, cmd_role, NULL, NO_KEY, "server", "", "master or slave, and who else.", "Offsets are LSNs."),
+    COMMAND("info", -1, CMD_SENTINEL, ANY_USER, cmd_info, NULL, NO_KEY, "server", "[section [section ...]]", "Returns the state and statistics of this node for monitoring tools.", "Fields that Redis does not have start with `dw_`. `redis_mode` is `sentinel` on a connection that has used SENTINEL and has sent only commands that a Redis Sentinel supports. The times in commandstats (`usec`) and in SLOWLOG run until the reply is ready, so they include the commit of a write. `maxmemory` shows `--max-bytes`, which limits the size of keys and values, not `used_memory`."),
+    COMMAND("role", 1, CMD_SENTINEL, ANY_USER, cmd_role, NULL, NO_KEY, "server", "", "Returns `master` and the connected followers on a primary, or `slave` and the primary's address on a follower.", "Replication offsets are log sequence numbers (LSNs), not byte counts."),
 };
 /* clang-format on */
 COMMAND_LIST(info_and_role_commands, specs);

@@ -4,10 +4,13 @@
 
 struct conn;
 
-/* The server mode to report. Sentinel clients must be told that they have found a Sentinel. The same libraries also
- * send SENTINEL to ordinary servers, and must not be told so then. */
+/* Returns the server mode to report: "sentinel" if the connection has used SENTINEL and only commands that a
+ * Sentinel supports, otherwise "standalone". Sentinel clients require the first. The same libraries also send
+ * SENTINEL to ordinary servers, and then require the second. */
 const char *conn_mode(const struct conn *);
-long long memory_resident(void); /* of the process, in bytes; 0: unknown */
+/* Resident memory of the process, in bytes; 0 if unknown. */
+long long memory_resident(void);
+/* Peak resident memory of the process, in bytes; 0 if unknown. */
 long long memory_peak(void);
 
 #endif

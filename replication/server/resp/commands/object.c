@@ -1,4 +1,4 @@
-/* OBJECT and MEMORY: what tools for Redis show beside a key. */
+/* OBJECT and MEMORY. Redis tools use them to show the encoding and size of a key. */
 #include <ctype.h>
 #include <malloc.h>
 #include <stdio.h>
@@ -15,7 +15,8 @@
 
 /* ---- OBJECT ---------------------------------------------------------------------------------------- */
 
-/* As Redis stores it: a whole number of 64 bits as it would print it, up to 44 bytes beside the key, or by itself. */
+/* Replies with the encoding that Redis would choose: "int" for a 64-bit integer in canonical form, "embstr" for
+ * other values of up to 44 bytes, and "raw" for longer ones. */
 int value_encoding(struct buf *out, const uint8_t *val, size_t vlen) {
   char text[24], again[24];
   if (vlen > 44) return resp_bulk_str(out, "raw");
@@ -26,7 +27,7 @@ int value_encoding(struct buf *out, const uint8_t *val, size_t vlen) {
   return resp_bulk_str(out, strcmp(text, again) == 0 ? "int" : "embstr");
 }
 
-/* `cmd` has the key behind the subcommand's name. */
+/* Reads the key that follows the subcommand name in `cmd`. */
 static enum handled read_about(struct conn *c, const struct cmd *cmd, const char *name) {
   const struct cmd key = {2, cmd->argv + 1, cmd->argl + 1};
   return read_command(c, &key, name, false, false);
@@ -37,10 +38,14 @@ static enum handled object_about(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand object_subs[] = {
-    {"encoding", 3, RIGHT_READ, object_about, "<key>", "How Redis would store the value: int, embstr or raw.", 2},
-    {"freq", 3, RIGHT_READ, object_about, "<key>", "Refused: reads are not counted.", 2},
-    {"idletime", 3, RIGHT_READ, object_about, "<key>", "0: it is not known when a key was read.", 2},
-    {"refcount", 3, RIGHT_READ, object_about, "<key>", "1.", 2},
+    {"encoding", 3, RIGHT_READ, object_about, "<key>",
+     "Returns the encoding that Redis would use for the key's value: int, embstr or raw.", 2},
+    {"freq", 3, RIGHT_READ, object_about, "<key>",
+     "Returns an error for an existing key, because access frequency is not tracked.", 2},
+    {"idletime", 3, RIGHT_READ, object_about, "<key>",
+     "Returns 0 for an existing key, because the time of the last access is not available.", 2},
+    {"refcount", 3, RIGHT_READ, object_about, "<key>",
+     "Returns 1 for an existing key, because values are never shared.", 2},
 };
 static const struct subcommands object_subcommands = {object_subs, sizeof object_subs / sizeof *object_subs};
 
@@ -61,14 +66,14 @@ static enum handled memory_usage(struct conn *c, const struct cmd *cmd) {
 
 static enum handled memory_doctor(struct conn *c, const struct cmd *cmd) {
   static const char text[] =
-      "Data is on disk; memory holds caches, recent writes and what connections have under way. `dabbawal "
-      "status` and /metrics say how this node does.\n";
+      "This server stores its data on disk. It uses memory for caches, recent writes and client buffers. To check the "
+      "health of this node, run `dabbawal status` or read the HTTP endpoint /metrics.\n";
   (void)cmd;
   resp_text(&c->output.buf, c->proto, text, sizeof text - 1);
   return HANDLED;
 }
 
-/* glibc's; with another allocator it does nothing. */
+/* malloc_trim belongs to glibc, and has no effect with another allocator. */
 static enum handled memory_purge(struct conn *c, const struct cmd *cmd) {
   malloc_trim(0);
   return reply_ok(c, cmd);
@@ -107,11 +112,14 @@ static enum handled memory_stats(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand memory_subs[] = {
-    {"doctor", 2, RIGHT_MONITOR, memory_doctor, "", "Says where to look.", 0},
-    {"malloc-stats", 2, RIGHT_MONITOR, memory_malloc_stats, "", "Nothing.", 0},
-    {"purge", 2, RIGHT_ADMIN, memory_purge, "", "Gives unused memory back to the system.", 0},
-    {"stats", 2, RIGHT_MONITOR, memory_stats, "", "The memory of the process.", 0},
-    {"usage", -3, RIGHT_READ, memory_usage, "<key> [SAMPLES <count>]", "The bytes of a key and its value.", 2},
+    {"doctor", 2, RIGHT_MONITOR, memory_doctor, "",
+     "Explains what this server uses memory for, and where to check its health.", 0},
+    {"malloc-stats", 2, RIGHT_MONITOR, memory_malloc_stats, "", "Reports that allocator statistics are not available.",
+     0},
+    {"purge", 2, RIGHT_ADMIN, memory_purge, "", "Returns unused memory to the operating system.", 0},
+    {"stats", 2, RIGHT_MONITOR, memory_stats, "", "Returns the memory usage of the server process.", 0},
+    {"usage", -3, RIGHT_READ, memory_usage, "<key> [SAMPLES <count>]",
+     "Returns the size of a key and its value, in bytes.", 2},
 };
 static const struct subcommands memory_subcommands = {memory_subs, sizeof memory_subs / sizeof *memory_subs};
 
@@ -125,7 +133,7 @@ const char *about_value(const struct cmd *cmd) {
   return NULL;
 }
 
-/* In a transaction, of the key that they name. */
+/* Runs an OBJECT or MEMORY subcommand that takes a key, inside a transaction. */
 static int about(struct edit *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
@@ -135,8 +143,8 @@ static int about(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("object", CMD_READ, about, "generic", "How a value is stored.", "IDLETIME is always 0, FREQ not known.", &object_subcommands),
-    CONTAINER("memory", CMD_READ, about, "server", "Memory, and the size of a value.", "USAGE: the bytes of key and value, uncompressed.", &memory_subcommands),
+    CONTAINER("object", CMD_READ, about, "generic", "Reports how Redis would store a key's value, for compatibility with Redis tools.", "IDLETIME always returns 0. FREQ returns an error, because access frequency is not tracked.", &object_subcommands),
+    CONTAINER("memory", CMD_READ, about, "server", "Reports the memory usage of the server, or the size of a key and its value.", "USAGE returns the uncompressed size of the key and its value, in bytes.", &memory_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(object_commands, specs);

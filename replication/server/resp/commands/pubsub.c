@@ -1,7 +1,7 @@
-/* SUBSCRIBE, PUBLISH and their kin. How messages travel: delivery.h.
+/* The Pub/Sub commands. pubsub/delivery.h describes how messages reach subscribers.
  *
- * In RESP2 a connection with subscriptions can do little else; in RESP3 all that is said to it here is a push, which
- * clients tell from the answers to their commands. */
+ * In RESP2, a connection with subscriptions can run only a few commands. In RESP3 it can run all of them, because
+ * messages and confirmations are sent as pushes, which clients can distinguish from replies. */
 #include <stdio.h>
 
 #include "replication/server/resp/commands/session.h"
@@ -15,7 +15,7 @@
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
-#define SUBSCRIPTIONS_MAX 262144u /* of a connection */
+#define SUBSCRIPTIONS_MAX 262144u /* per connection */
 
 static struct topic_name name_at(const struct cmd *cmd, size_t i, enum topic_kind kind) {
   return (struct topic_name){kind, cmd->argv[i], cmd->argl[i]};
@@ -23,7 +23,7 @@ static struct topic_name name_at(const struct cmd *cmd, size_t i, enum topic_kin
 
 static int check_name(const struct topic_name *name) {
   if (name->n <= NEWS_CHANNEL_MAX) return DW_OK;
-  return dw_fail(DW_INVALID, "a channel or a pattern has %u bytes at most", NEWS_CHANNEL_MAX);
+  return dw_fail(DW_INVALID, "a Pub/Sub channel name or pattern can have at most %u bytes", NEWS_CHANNEL_MAX);
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------------- */
@@ -34,7 +34,7 @@ static size_t subscriptions(const struct conn *c) {
                               : 0;
 }
 
-/* name->bytes: NULL if it is about none. */
+/* Confirms a subscribe or unsubscribe. name->bytes is NULL if there was no subscription to remove. */
 static void confirm(struct conn *c, const char *what, const struct topic_name *name) {
   char word[16];
   snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : "", what);
@@ -53,8 +53,9 @@ static int add(struct conn *c, const struct topic_name *name) {
   if (rc == DW_OK) rc = post_join(c);
   if (rc || subscriber_has(c->pubsub.subscriber, name)) return rc;
   if (subscriptions(c) == SUBSCRIPTIONS_MAX)
-    return dw_fail(DW_INVALID, "a connection has %u subscriptions at most", SUBSCRIPTIONS_MAX);
-  rc = memory_room(c, &none, name->n + 1); /* with those that it has */
+    return dw_fail(DW_INVALID, "cannot subscribe: this connection has reached the limit of %u subscriptions",
+                   SUBSCRIPTIONS_MAX);
+  rc = memory_room(c, &none, name->n + 1); /* its existing subscriptions count too */
   return rc ? rc : subscriber_add(c->pubsub.subscriber, name);
 }
 
@@ -73,7 +74,7 @@ static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_
   return HANDLED;
 }
 
-/* What was published for it until then comes before the confirmation, and nothing behind that. */
+/* Messages that were already published for this subscription are sent before the confirmation, and none after it. */
 static void drop(struct conn *c, const struct topic_name *name) {
   if (c->pubsub.subscriber) subscriber_remove(c->pubsub.subscriber, name);
   if (post_collect(c)) confirm(c, "unsubscribe", name);
@@ -116,8 +117,8 @@ static enum handled cmd_punsubscribe(struct conn *c, const struct cmd *cmd) {
 
 /* ---- PUBLISH --------------------------------------------------------------------------------------- */
 
-/* Clients believe what they hear there about the primary. Other names with a sign in front are free: telephone numbers,
- * ids below zero. */
+/* Clients trust messages on Sentinel's channels to tell them which node is the primary. Other names that start with
+ * + or -, such as telephone numbers and negative IDs, are ordinary channels. */
 bool post_is_sentinels(const uint8_t *channel, size_t n) {
   static const char *const events[] = {"switch-master",
                                        "sdown",
@@ -159,7 +160,8 @@ static int message_of(const struct cmd *cmd, struct news *m) {
   *m = (struct news){.channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
   int rc = news_check(m);
   if (rc || !post_is_sentinels(m->channel, m->channel_n)) return rc;
-  return dw_fail(DW_INVALID, "this is a channel of Sentinel: only the node itself publishes there");
+  return dw_fail(DW_INVALID,
+                 "cannot publish to this channel: it is reserved for Sentinel events, which only the server publishes");
 }
 
 static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
@@ -174,12 +176,13 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-/* In a transaction or a script: the message stays with the job until that is committed. */
+/* PUBLISH in a transaction or script. The job keeps the message until it commits. */
 static int edit_publish(struct edit *e, const struct cmd *cmd) {
   struct news m;
   if (message_of(cmd, &m)) return resp_error(e->reply, "ERR %s", dw_last_error());
   if (e->job->news.len >= NEWS_WAITING_MAX)
-    return dw_fail(DW_INVALID, "a transaction or a script publishes %u bytes at most", NEWS_WAITING_MAX);
+    return dw_fail(DW_INVALID, "a transaction or script can publish at most %u bytes of Pub/Sub messages",
+                   NEWS_WAITING_MAX);
   int rc = news_put(&e->job->news, &m);
   return rc ? rc : resp_int(e->reply, (long long)channels_audience(e->job->channels, &m));
 }
@@ -223,10 +226,12 @@ static enum handled pubsub_numpat(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand pubsub_subs[] = {
-    {"channels", -2, RIGHT_MONITOR, pubsub_channels, "[<pattern>]", "The channels that have subscribers.", 0},
+    {"channels", -2, RIGHT_MONITOR, pubsub_channels, "[<pattern>]",
+     "Lists the channels that have subscribers on this node.", 0},
     {"numsub", -2, RIGHT_MONITOR, pubsub_numsub, "[<channel> ...]",
-     "How many subscribers each has, without those of patterns.", 0},
-    {"numpat", 2, RIGHT_MONITOR, pubsub_numpat, "", "How many different patterns have subscribers.", 0},
+     "Returns the number of subscribers of each channel on this node, not counting pattern subscriptions.", 0},
+    {"numpat", 2, RIGHT_MONITOR, pubsub_numpat, "",
+     "Returns the number of distinct patterns that have subscribers on this node.", 0},
 };
 static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
 
@@ -234,13 +239,13 @@ static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("subscribe", -2, LISTENS, RIGHT_READ | ON_CHANNELS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Listens to channels.", "Not inside MULTI. Names have 1024 bytes at most."),
-    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ | ON_PATTERNS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Listens to channels whose names match.", "As SUBSCRIBE."),
-    COMMAND("unsubscribe", -1, LISTENS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Listens no more.", SAME),
-    COMMAND("punsubscribe", -1, LISTENS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Listens no more.", SAME),
+    COMMAND("subscribe", -2, LISTENS, RIGHT_READ | ON_CHANNELS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Subscribes this connection to the given channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
+    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ | ON_PATTERNS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Subscribes this connection to all channels whose names match a pattern.", "Not allowed inside MULTI. A pattern can have at most 1024 bytes."),
+    COMMAND("unsubscribe", -1, LISTENS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Ends this connection's subscriptions to the given channels, or to all channels.", "Not allowed inside MULTI."),
+    COMMAND("punsubscribe", -1, LISTENS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Ends this connection's subscriptions to the given patterns, or to all patterns.", "Not allowed inside MULTI."),
     COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, RIGHT_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
-            "Sends a message to this node's subscribers; from a primary, to its followers' too.", "16 MiB at most. Sentinel's channels are refused."),
-    CONTAINER("pubsub", 0, NULL, "pubsub", "Who listens to what at this node.", "No shard channels.", &pubsub_subcommands),
+            "Sends a message to the channel's subscribers on this node. A primary also sends it to the subscribers on its followers.", "A message can have at most 16 MiB. Clients cannot publish to the channels that Sentinel uses for its events."),
+    CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", "Sharded channels are not supported.", &pubsub_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(pubsub_commands, specs);

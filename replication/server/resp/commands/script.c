@@ -1,9 +1,10 @@
 /* EVAL, EVALSHA, their _RO forms, and SCRIPT (docs/guides/scripts.md).
  *
- * A script is an edit that calls other commands' edits. One that may write runs in the log's order, and all it writes
- * is one commit; the _RO forms run in a worker, on a snapshot. An error that a command answers is the script's to
- * catch. An error that an edit returns is the whole job's: the engine's "not yet" is one, after which the script runs
- * again from its beginning. */
+ * A script runs as a key command that calls other key commands. A script that may write runs in log order, and all of
+ * its writes form one commit. The _RO forms run on a worker thread and read from a snapshot.
+ *
+ * A script can catch an error reply from a command. An error code that a command returns fails the whole job instead.
+ * One such code means that the engine is not ready yet; the script then runs again from the beginning. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -21,9 +22,9 @@
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
-/* ---- what scripts call ----------------------------------------------------------------------------- */
+/* ---- commands that scripts call -------------------------------------------------------------------- */
 
-/* The clock that deadlines go by, which does not step back with a failover. */
+/* TIME in a script uses the expiry clock, which does not go backwards after a failover. */
 static int time_now(struct edit *e, const struct cmd *cmd) {
   const unsigned long long ms = edit_now_ms(e), parts[] = {ms / 1000, ms % 1000 * 1000};
   char text[24];
@@ -89,7 +90,7 @@ static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto,
   e->proto = proto;
   e->reply = reply;
   e->room = 0;
-  e->takes = room < OUT_HARD ? OUT_HARD - room : 0; /* so edit_reply_room refuses what is more than `room` */
+  e->takes = room < OUT_HARD ? OUT_HARD - room : 0; /* so that a reply larger than `room` is refused */
   e->script = t;
   const int rc = run_command(e, cmd, r->read_only);
   e->script = NULL;
@@ -125,10 +126,10 @@ static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool rea
   e->reply = r.task.reply;
   e->room = room;
   e->takes = takes;
-  e->db = db; /* a script's SELECT ends with it */
+  e->db = db; /* a SELECT in a script lasts only until the script ends */
   if (e->log) exact_may_be_slow(e->log);
   if (rc == DW_OK) rc = scripts_hold(j->scripts, &j->scripts_held, e->reply->len + j->news.len);
-  if (rc) { /* it may wait long for its turn to say so, and these are not counted */
+  if (rc) { /* the error reply may be queued for a long time, and no limit covers these buffers */
     buf_free(e->reply);
     buf_free(&j->news);
   }
@@ -150,7 +151,7 @@ static int evalsha_ro(struct edit *e, const struct cmd *cmd) {
 
 /* ---- SCRIPT ---------------------------------------------------------------------------------------- */
 
-/* A worker compiles, since that may take as long as a script may. */
+/* SCRIPT LOAD compiles on a worker thread, because compiling can take as long as running a script. */
 struct loading {
   struct work w;
   struct scripts *scripts;
@@ -183,10 +184,11 @@ static void loading_after(struct work *w) {
 }
 
 static enum handled script_load(struct conn *c, const struct cmd *cmd) {
-  const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2]; /* enough to be refused */
+  /* one extra byte triggers the size error */
+  const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2];
   struct loading *k = calloc(1, sizeof *k + n);
   if (!k) {
-    conn_error(c, "OOM no memory for the script");
+    conn_error(c, "OOM out of memory; the script was not loaded");
     return HANDLED;
   }
   memcpy(k->text, cmd->argv[2], n);
@@ -194,8 +196,8 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   k->scripts = c->s->scripts;
   k->run = (struct script_run){
       .task = {.compiles_only = true, .reply = &k->refusal, .began_ns = &k->began_ns}, .text = k->text, .n = n};
-  if (c->txn.open) { /* EXEC needs the answer now */
-    conn_said(c);    /* before resp_lost is asked about this one */
+  if (c->txn.open) { /* EXEC needs the reply immediately */
+    conn_said(c);    /* handle a failed allocation of an earlier reply first */
     k->run.task.began_ns = &c->txn.loads_began_ns;
     loading_run(&k->w);
     loading_after(&k->w);
@@ -228,10 +230,12 @@ static enum handled script_kill(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand script_subs[] = {
-    {"load", 3, READ_OR_WRITE, script_load, "<script>", "Makes a script known, and answers its SHA-1.", 0},
-    {"exists", -3, READ_OR_WRITE, script_exists, "<sha1> [<sha1> ...]", "Which of these are known.", 0},
-    {"flush", -2, RIGHT_ADMIN, script_flush, "[ASYNC | SYNC]", "Forgets all scripts.", 0},
-    {"kill", 2, RIGHT_ADMIN, script_kill, "", "Stops the scripts that run now; nothing of them is written.", 0},
+    {"load", 3, READ_OR_WRITE, script_load, "<script>",
+     "Adds a script to this node's script cache and returns its SHA-1 digest.", 0},
+    {"exists", -3, READ_OR_WRITE, script_exists, "<sha1> [<sha1> ...]",
+     "Reports for each SHA-1 digest whether the script is in this node's script cache.", 0},
+    {"flush", -2, RIGHT_ADMIN, script_flush, "[ASYNC | SYNC]", "Removes all scripts from this node's script cache.", 0},
+    {"kill", 2, RIGHT_ADMIN, script_kill, "", "Stops the scripts that are running now and discards their writes.", 0},
 };
 static const struct subcommands script_subcommands = {script_subs, sizeof script_subs / sizeof *script_subs};
 
@@ -239,13 +243,13 @@ static const struct subcommands script_subcommands = {script_subs, sizeof script
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
-            "Runs a Lua script: one point in time, one commit.", "At the primary only. Time and memory are limited: [scripts.md](../guides/scripts.md)."),
-    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "The same, of a script that is known.", "As EVAL."),
+            "Runs a Lua script atomically. The script reads from one point in time, and its writes form one commit.", "Runs only on the primary. A script's time and memory are limited; see [Lua scripts](../guides/scripts.md)."),
+    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "Runs a cached Lua script, identified by its SHA-1 digest, in the same way as EVAL.", "Runs only on the primary. The time and memory limits of EVAL apply."),
     COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
-            "Runs a script that only reads, at any node.", "The limits of EVAL."),
+            "Runs a read-only Lua script on a primary or a follower.", "The time and memory limits of EVAL apply."),
     COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
-            "The same, of a script that is known.", "The limits of EVAL."),
-    CONTAINER("script", 0, NULL, "scripting", "The scripts that this node knows.", "It keeps 10,000. KILL stops those that have written, too. No DEBUG.", &script_subcommands),
+            "Runs a cached read-only Lua script, identified by its SHA-1 digest, on a primary or a follower.", "The time and memory limits of EVAL apply."),
+    CONTAINER("script", 0, NULL, "scripting", "Manages this node's script cache and stops running scripts.", "The cache holds at most 10,000 scripts. KILL can also stop a script that has already written. SCRIPT DEBUG is not supported.", &script_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(script_commands, specs);

@@ -209,10 +209,11 @@ static enum handled ckquorum(struct conn *c, const struct cmd *cmd) {
   look(c, &k);
   if (!known_name(c, cmd)) return HANDLED;
   if (k.down) {
-    conn_error(c, "NOQUORUM this node is not in touch with the primary");
+    conn_error(c, "NOQUORUM this node is not connected to the primary, or does not know the primary's address");
     return HANDLED;
   }
-  snprintf(text, sizeof text, "OK %u usable Sentinels: every node that is connected is one", count(c, &k, false) + 1);
+  snprintf(text, sizeof text, "OK %u usable Sentinels: every connected node acts as a Sentinel",
+           count(c, &k, false) + 1);
   resp_simple(&c->output.buf, text);
   return HANDLED;
 }
@@ -226,20 +227,26 @@ static enum handled my_id(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand subs[] = {
-    {"get-master-addr-by-name", 3, ANY_USER, get_master_addr, "<master-name>", "Host and port of the primary.", 0},
-    {"masters", 2, ANY_USER, masters, "", "The one cluster that is known here.", 0},
-    {"master", 3, ANY_USER, one_master, "<master-name>", "The primary.", 0},
-    {"replicas", 3, ANY_USER, replicas, "<master-name>", "The followers.", 0},
-    {"slaves", 3, ANY_USER, replicas, "<master-name>", "The same.", 0},
-    {"sentinels", 3, ANY_USER, sentinels, "<master-name>", "The other nodes.", 0},
-    {"ckquorum", 3, ANY_USER, ckquorum, "<master-name>", "Whether this node is in touch with the primary.", 0},
-    {"myid", 2, ANY_USER, my_id, "", "The id of this node.", 0},
+    {"get-master-addr-by-name", 3, ANY_USER, get_master_addr, "<master-name>",
+     "Returns the host and port of the primary.", 0},
+    {"masters", 2, ANY_USER, masters, "", "Returns a list with one entry, which describes the primary of this cluster.",
+     0},
+    {"master", 3, ANY_USER, one_master, "<master-name>", "Describes the primary of the named cluster.", 0},
+    {"replicas", 3, ANY_USER, replicas, "<master-name>",
+     "Lists the followers of the named cluster, except delayed followers.", 0},
+    {"slaves", 3, ANY_USER, replicas, "<master-name>",
+     "Lists the followers of the named cluster. An alias of SENTINEL REPLICAS.", 0},
+    {"sentinels", 3, ANY_USER, sentinels, "<master-name>",
+     "Lists the other nodes of the cluster, each of which acts as a Sentinel.", 0},
+    {"ckquorum", 3, ANY_USER, ckquorum, "<master-name>",
+     "Returns OK if this node is the primary or is connected to the primary.", 0},
+    {"myid", 2, ANY_USER, my_id, "", "Returns the ID of this node.", 0},
 };
 static const struct subcommands sentinel_subcommands = {subs, sizeof subs / sizeof *subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Who is primary, as a Redis Sentinel says it.", "Every node answers; nothing is decided here.", &sentinel_subcommands),
+    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Tells Sentinel clients which node is the primary and which nodes are followers.", "Every node answers SENTINEL, so there are no separate Sentinel processes. The subcommands only report state and never start a failover.", &sentinel_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(sentinel_commands, specs);

@@ -1,5 +1,5 @@
-/* A client's dealings with the connection itself: PING ECHO QUIT RESET HELLO AUTH TIME, in Redis' own shapes
- * and words. */
+/* Connection commands: PING, ECHO, QUIT, RESET, HELLO, AUTH and TIME. Their replies and error texts match those of
+ * Redis. */
 #include "replication/server/resp/commands/session.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@ static enum handled cmd_echo(struct conn *c, const struct cmd *cmd);
 static enum handled cmd_ping(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc > 2)
     conn_error(c, "ERR wrong number of arguments for 'ping' command");
-  else if (c->pubsub.subscriber && c->proto == RESP2) { /* as Redis answers those who listen */
+  else if (c->pubsub.subscriber && c->proto == RESP2) { /* the format that Redis uses for subscribers */
     resp_array(&c->output.buf, 2);
     resp_bulk_str(&c->output.buf, "pong");
     resp_bulk(&c->output.buf, cmd->argc == 2 ? cmd->argv[1] : (const uint8_t *)"", cmd->argc == 2 ? cmd->argl[1] : 0);
@@ -77,18 +77,19 @@ bool set_client_name(struct conn *c, const uint8_t *name, size_t n) {
   if (!plain)
     conn_error(c, "ERR Client names cannot contain spaces, newlines or special characters.");
   else if (n > NAME_MAX_BYTES)
-    conn_error(c, "ERR Client names have at most %u bytes.", NAME_MAX_BYTES);
+    conn_error(c, "ERR Client names can have at most %u bytes.", NAME_MAX_BYTES);
   else if (clients_name(c, name, n) == DW_OK)
     return true;
   else
-    conn_error(c, "OOM no memory for the name");
+    conn_error(c, "OOM out of memory; the client name was not set");
   return false;
 }
 
-/* name: 0 for `default`. False: the handler returns *h. */
+/* `name` and `password` are argument indexes; `name` is 0 for the user `default`. If this returns false, the handler
+ * must return *h. */
 static bool auth(struct conn *c, const struct cmd *cmd, size_t name, size_t password, enum handled *h) {
   if (c->access.proved || access_has_users(c)) return access_log_in(c, cmd, name, password, h);
-  /* As a Redis without passwords: its one user, default, has none and takes any. */
+  /* Behave like Redis without passwords: the only user is `default`, and any password is accepted. */
   *h = HANDLED;
   if (name && cmd->argl[name] == 7 && memcmp(cmd->argv[name], USER_DEFAULT, 7) == 0) return true;
   conn_error(
@@ -107,7 +108,8 @@ static enum handled cmd_auth(struct conn *c, const struct cmd *cmd) {
   return h;
 }
 
-/* The log-in comes first, wherever it stands; of several the last counts. False: the handler returns *h. */
+/* AUTH is handled before SETNAME, whatever their order. If an option is repeated, the last one applies. If this
+ * returns false, the handler must return *h. */
 static bool hello_options(struct conn *c, const struct cmd *cmd, enum handled *h) {
   size_t user = 0, name = 0;
   for (size_t i = 2; i < cmd->argc; i++) {
@@ -175,13 +177,13 @@ static enum handled cmd_time(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("ping", -1, CMD_PIPELINE | CMD_PUBSUB | CMD_SENTINEL, ANY_USER, cmd_ping, NULL, NO_KEY, "connection", "[message]", "Answers PONG, or the message.", SAME),
-    COMMAND("echo", 2, CMD_PIPELINE, ANY_USER, cmd_echo, NULL, NO_KEY, "connection", "message", "Answers the message.", SAME),
+    COMMAND("ping", -1, CMD_PIPELINE | CMD_PUBSUB | CMD_SENTINEL, ANY_USER, cmd_ping, NULL, NO_KEY, "connection", "[message]", "Returns PONG, or the message if one is given.", SAME),
+    COMMAND("echo", 2, CMD_PIPELINE, ANY_USER, cmd_echo, NULL, NO_KEY, "connection", "message", "Returns the given message.", SAME),
     COMMAND("quit", -1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_quit, NULL, NO_KEY, "connection", "", "Closes the connection.", SAME),
-    COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Makes the connection what it was at the beginning.", SAME),
-    COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses RESP2 or RESP3; says who this is.", SAME),
-    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in. Where there are no users, `default` may with any password.", "Failures slow down the next attempts: [users.md](../operations/security/users.md)."),
-    COMMAND("time", 1, CMD_PIPELINE, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "The time of day here.", SAME),
+    COMMAND("reset", 1, CMD_NO_MULTI | CMD_PUBSUB | CMD_SENTINEL, ANYBODY, cmd_reset, NULL, NO_KEY, "connection", "", "Resets this connection to the state of a new connection.", SAME),
+    COMMAND("hello", -1, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_hello, NULL, NO_KEY, "connection", "[protover [AUTH username password] [SETNAME clientname]]", "Selects RESP2 or RESP3, optionally logs in and names the connection, and returns information about the server.", "Not allowed inside MULTI."),
+    COMMAND("auth", -2, CMD_BAD_MULTI | CMD_SENTINEL | CMD_SECRET, ANYBODY, cmd_auth, NULL, NO_KEY, "connection", "[username] password", "Logs in as a user. If the cluster has no users, the user name `default` is accepted with any password.", "Not allowed inside MULTI. Failed logins delay later attempts; see [users and permissions](../operations/security/users.md)."),
+    COMMAND("time", 1, CMD_PIPELINE, ANY_USER, cmd_time, NULL, NO_KEY, "server", "", "Returns the time of this node's system clock, as Unix seconds and microseconds.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(session_commands, specs);

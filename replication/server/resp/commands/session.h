@@ -4,9 +4,10 @@
 
 #include "replication/server/resp/command.h"
 
-/* Reserves memory for a reply that repeats the arguments from `first` on. False: an error has been sent. */
+/* Reserves memory for a reply that repeats the arguments from index `first` on. Returns false if an error has been
+ * sent. */
 bool may_repeat(struct conn *, const struct cmd *, size_t first);
-/* CLIENT SETNAME. False: the name was not set, and an error has been sent. */
+/* Validates and sets the connection's name. Returns false if the name was not set and an error has been sent. */
 bool set_client_name(struct conn *, const uint8_t *name, size_t n);
 
 #endif

@@ -1,4 +1,4 @@
-/* All commands, file by file. */
+/* The command table. It joins the command lists of all files and looks up commands by name. */
 #include <pthread.h>
 
 #include "replication/server/resp/command.h"
@@ -16,7 +16,7 @@ static const struct command_list *const lists[] = {
     &stats_commands,  &pubsub_commands, &sentinel_commands, &dw_commands,     &token_commands,
     &exact_commands,  &admin_commands,  &audit_commands,    &backup_commands, &hold_commands};
 
-/* Open addressing, by the first letters. */
+/* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
 #define PLACES 512u
 static struct cmd_spec *all[COMMANDS_MAX], *places[PLACES];
 static size_t count;

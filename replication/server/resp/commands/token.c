@@ -1,4 +1,4 @@
-/* Which command an idempotency token applies to. See token.h. */
+/* DW.TOKEN and DW.ONCE, and the rules that decide which command an idempotency token applies to. See exec/token.h. */
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -52,7 +52,7 @@ bool token_argument(struct conn *c, const struct cmd *cmd, size_t i, dw_token *t
   return false;
 }
 
-/* ---- tokens that wait for a script to be sent again ------------------------------------------------- */
+/* ---- tokens kept for scripts that the client will resend after NOSCRIPT ----------------------------- */
 
 struct retry {
   dw_token id;
@@ -71,7 +71,7 @@ static bool take_retry(struct buf *retries, const dw_token *id, uint64_t fingerp
   return false;
 }
 
-/* The client sends the token again by itself, so a later script without a token must not get it. */
+/* Call when the client resends the token itself, so that a later script without a token does not inherit it. */
 static void forget_retry(struct conn_tokens *t, const dw_token *id) {
   struct retry found;
   while (take_retry(&t->retries, id, 0, &found)) continue;
@@ -80,17 +80,20 @@ static void forget_retry(struct conn_tokens *t, const dw_token *id) {
 void tokens_job_answered(struct conn *c, const struct write_token *token, const struct job *j,
                          const struct buf *reply) {
   struct conn_tokens *t = &c->tokens;
-  forget_retry(t, &token->id); /* in a pipeline it was sent again before the NOSCRIPT was known */
+  forget_retry(t, &token->id); /* a pipeline may have resent it before the NOSCRIPT reply */
   if (token->source != FROM_DW_TOKEN || reply->len < 10 || memcmp(reply->data, "-NOSCRIPT ", 10) != 0) return;
   const struct retry r = {token->id, job_fingerprint(j)};
   if (t->retries.len < RETRIES_MAX * sizeof r && buf_append(&t->retries, &r, sizeof r) == DW_OK) return;
   /* Without the entry, the script would be sent again and run without its token. */
-  server_log(c->s, DW_LOG_WARN, "RESP: %s: closed: cannot keep more tokens of scripts that were answered NOSCRIPT",
+  server_log(c->s, DW_LOG_WARN,
+             "RESP: closed the connection from %s: cannot keep more idempotency tokens for scripts that failed with "
+             "NOSCRIPT and were not sent again",
              c->peer);
   conn_drop(c);
 }
 
-/* For a script that has no token of its own. False: an earlier EVALSHA has to be answered first. */
+/* Gives a script without a token the token that was kept for it, if any. Returns false if an earlier EVALSHA must be
+ * answered first. */
 static bool resume_retry(struct conn *c, const struct cmd *cmd) {
   struct conn_tokens *t = &c->tokens;
   struct retry found;
@@ -116,7 +119,7 @@ static bool ends_transaction(const struct cmd *cmd) {
   return cmd_is(cmd, 0, "exec") || (cmd->argc > 2 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec"));
 }
 
-/* Answers an error, and aborts the transaction if one is open. */
+/* Sends an error reply, and aborts the transaction if one is open. */
 static enum handled refuse(struct conn *c, const struct cmd *cmd, const char *why) {
   const bool aborts = c->txn.open && ends_transaction(cmd);
   if (c->txn.open) spoil_multi(c);
@@ -130,11 +133,12 @@ bool tokens_admit(struct conn *c, const struct cmd *cmd, const struct cmd_spec *
   if (!c->queue.count) t->evalsha_sent = false;
   if (t->current.source == FROM_DW_ONCE || !uses_token(cmd, spec)) return true;
   if (t->refused) {
-    *h = refuse(c, cmd, "the DW.TOKEN before this write was refused");
+    *h = refuse(c, cmd,
+                "the DW.TOKEN command before this write failed, so the write would have had no idempotency token");
     return false;
   }
   if (t->next.source && is_admin_write(cmd, spec)) {
-    *h = refuse(c, cmd, "this command cannot have a token; send it without DW.TOKEN");
+    *h = refuse(c, cmd, "this administrative command cannot have an idempotency token; send it without DW.TOKEN");
     return false;
   }
   if (!t->next.source && spec->flags & CMD_SCRIPT && !resume_retry(c, cmd)) {
@@ -164,7 +168,7 @@ static void refuse_next_write(struct conn_tokens *t) {
 
 void tokens_command_ended(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool rejected) {
   c->tokens.current.source = NO_TOKEN;
-  if (c->txn.open) { /* the token is the transaction's, and txn_leave uses it up */
+  if (c->txn.open) { /* the token belongs to the transaction, and txn_leave consumes it */
     if (spec && ends_transaction(cmd)) txn_leave(c);
   } else if (!spec || uses_token(cmd, spec) || cmd_is(cmd, 0, "discard")) {
     tokens_use_up(&c->tokens);
@@ -202,12 +206,13 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(inner.argv[0], inner.argl[0]);
   const bool exec = cmd_is(&inner, 0, "exec");
   dw_token id;
-  if (!token_parse(cmd, 1, &id)) return refuse(c, cmd, "the token must be a UUID of version 7, as text or as 16 bytes");
-  if (c->txn.open && !exec) return refuse(c, cmd, "inside MULTI, only EXEC can follow DW.ONCE and its token");
+  if (!token_parse(cmd, 1, &id))
+    return refuse(c, cmd, "the idempotency token must be a version 7 UUID, as text or as 16 bytes");
+  if (c->txn.open && !exec) return refuse(c, cmd, "inside MULTI, DW.ONCE can be used only with EXEC");
   if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
-    return refuse(c, cmd, "DW.ONCE takes a command that writes keys, or EXEC");
+    return refuse(c, cmd, "DW.ONCE can be used only with a command that writes keys, or with EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
-    return refuse(c, cmd, "DW.TOKEN has set a different token for this write");
+    return refuse(c, cmd, "the token of DW.ONCE differs from the token that DW.TOKEN set for this write");
   if (c->queue.count && spec && !(spec->flags & CMD_PIPELINE)) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
@@ -220,11 +225,11 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
-            "Runs a write, or EXEC, at most once for this idempotency token. A repeat gets the first reply.", "Not in Redis: [tokens.md](../guides/tokens.md)."),
+            "Runs a write command, or EXEC, at most once for this idempotency token. A retry with the same token returns the reply of the first run.", "Not in Redis. See [idempotency tokens](../guides/tokens.md)."),
     COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
-            "Without an argument, returns a new idempotency token. With one, sets the token of this connection's next write or transaction.", "Not in Redis: [tokens.md](../guides/tokens.md#dwtoken)."),
+            "Without an argument, returns a new idempotency token. With a token, attaches that token to this connection's next write or transaction.", "Not in Redis. See [idempotency tokens](../guides/tokens.md#dwtoken)."),
     COMMAND("dw.replayed", -2, CMD_WRITES | CMD_NEWER | CMD_BAD_MULTI, RIGHT_WRITE, write_edit, token_edit_replayed, NO_KEY, "dabbawal", "token [token ...]",
-            "For `dabbawal diverged replay`: records up to 1,000 tokens as done, and returns how many were still free.", "Not in Redis."),
+            "Used by `dabbawal diverged replay` to record up to 1,000 idempotency tokens as used. Returns how many of them had not been used before.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(token_commands, specs);

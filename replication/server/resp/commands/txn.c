@@ -1,8 +1,9 @@
-/* MULTI, EXEC, DISCARD, WATCH: the queued commands become one batch, that is one commit: all or nothing, everywhere.
+/* MULTI, EXEC, DISCARD and UNWATCH; WATCH is in watch.c. The queued commands become one commit, which every node
+ * applies completely or not at all.
  *
- * An EXEC that may write, or that rests on what was watched, runs in the log's order (key_command.h), so nothing comes
- * between its reads and its commit. One that only reads runs at one point, as fresh as the connection asks for. Where
- * values are large a worker does either (large_command.c). WATCH itself is in watch.c. */
+ * An EXEC that may write, or that depends on watched keys, runs in log order (key_command.h), so no other write comes
+ * between its reads and its commit. An EXEC that only reads runs at one read position, with the connection's
+ * consistency level. If the values are large, a worker thread runs either kind (large_command.c). */
 #include "replication/server/resp/commands/txn.h"
 
 #include <stdlib.h>
@@ -57,7 +58,7 @@ static enum handled cmd_discard(struct conn *c, const struct cmd *cmd) {
 
 static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  if (!c->txn.open) watches_clear(&c->txn.watches); /* within a transaction it comes too late */
+  if (!c->txn.open) watches_clear(&c->txn.watches); /* inside MULTI, UNWATCH has no effect */
   resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
@@ -65,13 +66,13 @@ static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
 /* ---- EXEC ------------------------------------------------------------------------------------------ */
 
 struct found {
-  bool writes, others; /* one of its commands may write; has no keys */
+  bool writes, others; /* a queued command may write; a queued command is not a key command */
   bool publishes;
-  bool newer; /* newer_lacks */
+  bool newer; /* a queued command needs a format upgrade first */
   size_t keys;
 };
 
-/* The queue as a job, whose arguments stay where they are. NULL: no memory. */
+/* Builds a job from the queued commands. The job's arguments point into the queue. Returns NULL if memory runs out. */
 static struct job *unpack(const struct conn *c, struct found *f) {
   const size_t cap = c->txn.commands.len / 4 + 1;
   size_t at = 0, args = 0;
@@ -109,13 +110,13 @@ static struct job *unpack(const struct conn *c, struct found *f) {
   return j;
 }
 
-/* Commands that are not about keys (PING, DW.LSN, INFO...): their handlers write to the connection; that is kept for
- * the reply. */
+/* Runs the queued commands that do not use keys (PING, DW.LSN, INFO and so on). Their handlers write to the
+ * connection's output buffer, so that output is captured for the reply of EXEC. */
 static int run_others(struct conn *c, struct job *j) {
   if (!(j->said = calloc(j->count, sizeof *j->said))) return dw_fail_nomem(j->count * sizeof *j->said);
   size_t bytes = 0;
   const enum resp_proto proto = c->proto;
-  if (c->tokens.current.source) c->proto = RESP3; /* as the rest of the reply is: token_reply.c */
+  if (c->tokens.current.source) c->proto = RESP3; /* replies stored under a token use RESP3 (token_reply.c) */
   c->txn.loads_began_ns = 0;
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
@@ -175,7 +176,8 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   return later ? HANDLE_LATER : HANDLED;
 }
 
-/* Rights may have been taken away since its commands were queued. False: it was answered. */
+/* Checks permissions again, because they may have been revoked since the commands were queued. Returns false if an
+ * error has been sent. */
 static bool permitted(struct conn *c, const struct job *j) {
   for (uint32_t k = 0; c->access.login.user && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
@@ -189,7 +191,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   if (c->current.prepared) return prepare_job(c, NULL, 0, false);
   struct job *j = unpack(c, &f);
   if (!j) {
-    conn_error(c, "OOM no memory for the transaction");
+    conn_error(c, "OOM out of memory; the transaction was discarded");
     return HANDLED;
   }
   if (!permitted(c, j)) {
@@ -201,7 +203,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   const bool decides = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
   if (!decides) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
   if (c->queue.count && !decides && ordered_transaction(c, cmd, j, &c->txn.commands)) return HANDLED;
-  if (c->queue.count && (f.others || !decides)) { /* GET, DW.LSN, INFO... speak of the writes before them, as outside */
+  if (c->queue.count && (f.others || !decides)) { /* GET, DW.LSN, INFO and so on must see earlier pipelined writes */
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
@@ -239,7 +241,7 @@ static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
   }
   if (c->txn.watches.refused) {
     txn_leave(c);
-    conn_error(c, EXEC_ABORTED " a WATCH before it was refused, so its keys were not guarded");
+    conn_error(c, EXEC_ABORTED " an earlier WATCH failed, so its keys were not being watched");
     return HANDLED;
   }
   enum handled h = exec(c, cmd);
@@ -249,13 +251,13 @@ static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_multi, NULL, NO_KEY, "transactions", "", "Begins a transaction.", SAME),
+    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_multi, NULL, NO_KEY, "transactions", "", "Starts a transaction. The following commands are queued until EXEC or DISCARD.", SAME),
     COMMAND("exec", 1, CMD_NO_MULTI | CMD_PIPELINE | CMD_READ, ANY_USER, cmd_exec, NULL, NO_KEY, "transactions", "",
-            "Runs the transaction: one point in time, one commit.", SAME),
-    COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running it.", SAME),
+            "Runs the queued commands atomically. They read from one point in time, and their writes form one commit.", SAME),
+    COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running its queued commands.", SAME),
     COMMAND("watch", -2, CMD_NO_MULTI, RIGHT_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
-            "The next transaction runs only if none of these keys changes or expires before it.", "At the primary only. A connection can watch 1 MiB of keys, counting each key once and 21 bytes more for each. If WATCH is refused outside MULTI, the next EXEC fails, unless UNWATCH or DISCARD comes first."),
-    COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Forgets what is watched.", SAME),
+            "Makes the next transaction run only if none of these keys changes or expires before EXEC.", "Works only on the primary. A connection can watch up to 1 MiB of keys; each distinct key counts as its length plus 21 bytes. If WATCH fails outside MULTI, the next EXEC also fails, unless UNWATCH or DISCARD comes first."),
+    COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Stops watching all keys that this connection watches.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(txn_commands, specs);

@@ -1,9 +1,11 @@
-/* MULTI and EXEC. */
+/* The transaction state of a connection (MULTI and EXEC). */
 #ifndef DW_RESP_COMMANDS_TXN_H
 #define DW_RESP_COMMANDS_TXN_H
 
 struct conn;
 
-void txn_leave(struct conn *); /* ends the open transaction */
+/* Ends the open transaction: drops the queued commands and watched keys, and consumes the idempotency token. Call on
+ * the connection's event loop. */
+void txn_leave(struct conn *);
 
 #endif

@@ -1,6 +1,6 @@
-/* WATCH. A key is remembered with the read position at which it was first watched. Every write to it that is logged
- * later counts as a change, and so does its expiry, even before the delete is logged. job_watched (key_command.c)
- * checks this in the log's order. */
+/* WATCH. Each key is stored with the read position at which it was first watched. Any later write to the key counts
+ * as a change. So does the key's expiry, even before the delete is logged. EXEC checks for changes in log order
+ * (key_command.c). */
 #include "replication/server/resp/commands/watch.h"
 
 #include <stdlib.h>
@@ -42,13 +42,15 @@ static int add_key(struct watches *w, const dw_point *at, uint8_t ns, const uint
     return DW_OK;
   }
   if (rc == DW_INVALID || w->keys.len > WATCHED_MAX)
-    return dw_fail(DW_INVALID, "too many watched keys: a connection can watch %u bytes, counting %u more for each key",
+    return dw_fail(DW_INVALID,
+                   "too many watched keys: a connection can watch at most %u bytes, and each key counts as its length "
+                   "plus %u bytes",
                    WATCHED_MAX, WATCH_HEAD_BYTES);
   return rc ? rc : treap_put(&w->index, name, (uint32_t)(1 + klen), NULL, 0);
 }
 
-/* Looks up the keys that one WATCH has added. A worker does this if a value is large, and the connection waits
- * meanwhile. */
+/* Looks up the keys that one WATCH has added, to find their expiry times. If a value is large, a worker thread does
+ * the lookup while the connection waits. */
 struct lookup {
   struct work w;
   uint8_t *keys;
@@ -66,7 +68,7 @@ static int look_at_point(struct engine_point *point, void *arg) {
     const uint32_t klen = get_u32(entry + 16);
     rc = edit_there(&e, entry + WATCH_HEAD_BYTES, klen);
     entry[WATCH_HEAD_BYTES - 1] = (uint8_t)(database_ns(k->db) | (rc == DW_NOT_FOUND ? WATCH_WAS_MISSING : 0));
-    if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC says what is wrong with a key */
+    if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC reports invalid keys */
     at += WATCH_HEAD_BYTES + klen;
   }
   k->expires_ms = e.holds_ms;
@@ -88,7 +90,7 @@ static void lookup_after(struct work *w) {
   free(k);
 }
 
-/* Answers the command, unless it fails. */
+/* Sends the reply to WATCH, or starts a worker that does. If it returns an error, the caller must reply. */
 static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
   const struct buf *keys = &c->txn.watches.keys;
   struct lookup *k = malloc(sizeof *k);

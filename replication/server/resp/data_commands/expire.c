@@ -1,14 +1,14 @@
-/* Commands about deadlines: the EXPIRE and TTL families, PERSIST, GETEX.
+/* Expiry commands: the EXPIRE and TTL families, PERSIST and GETEX.
  *
- * A deadline stands with its value (engine/format/value_header.h), so to change it is to write the value again. "Now"
- * is the engine's time where the key is looked at, never this machine's clock. */
+ * The expiry time is stored with the value (engine/format/value_header.h), so changing it rewrites the value. The
+ * current time is the engine's time at the point where the key is read, never this machine's clock. */
 #include "replication/server/resp/data_commands/expire.h"
 
 #include "replication/server/resp/exec/command_context.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
-/* Makes it milliseconds since 1970. False: they don't fit. */
+/* Converts *n to Unix time in milliseconds. Returns false on overflow. */
 static bool to_deadline(struct when w, uint64_t now_ms, long long *n) {
   return !__builtin_mul_overflow(*n, w.seconds ? 1000 : 1, n) &&
          !__builtin_add_overflow(*n, w.from_now ? (long long)now_ms : 0, n);
@@ -25,7 +25,8 @@ int when_refuse(struct buf *reply, const struct cmd *cmd, struct when w) {
   return resp_error(reply, "ERR invalid expire time in '%s' command", resp_find(cmd->argv[0], cmd->argl[0])->name);
 }
 
-/* EX, PX, EXAT or PXAT with a number behind it. As in Redis one may be repeated, and the last counts. */
+/* Parses EX, PX, EXAT or PXAT followed by an argument. As in Redis, the same option may be repeated, and the last
+ * one applies. */
 static bool take_time(const struct cmd *cmd, size_t i, struct when *w) {
   const struct when given = {i + 1, cmd_is(cmd, i, "EX") || cmd_is(cmd, i, "EXAT"), cmd->argl[i] == 2};
   if (given.at == cmd->argc || !(given.seconds || cmd_is(cmd, i, "PX") || cmd_is(cmd, i, "PXAT"))) return false;
@@ -56,9 +57,9 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
   return o;
 }
 
-/* ---- changing a deadline --------------------------------------------------------------------------- */
+/* ---- changing an expiry time ----------------------------------------------------------------------- */
 
-/* Of the command's key, which has this value. */
+/* Rewrites the command's key with the value `val` and a new expiry time, or deletes the key if that time has passed. */
 static int end_at(struct edit *e, const struct cmd *cmd, const uint8_t *val, size_t n, long long deadline_ms) {
   if (deadline_ms <= (long long)edit_now_ms(e)) return edit_delete(e, cmd->argv[1], cmd->argl[1]);
   return edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, (uint64_t)deadline_ms);
@@ -73,7 +74,7 @@ static unsigned condition_at(const struct cmd *cmd, size_t i) {
   return 0;
 }
 
-/* No deadline is later than any. */
+/* A key without an expiry time counts as expiring later than any other. */
 static bool conditions_hold(unsigned all, long long old_ms, long long new_ms) {
   if (!old_ms) return !(all & (XX | GT));
   return !(all & NX) && !(all & GT && new_ms <= old_ms) && !(all & LT && new_ms >= old_ms);
@@ -140,7 +141,7 @@ static int getex(struct edit *e, const struct cmd *cmd) {
   return rc == DW_OK && o.persist && e->deadline_ms ? edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, 0) : rc;
 }
 
-/* ---- asking for it --------------------------------------------------------------------------------- */
+/* ---- reading an expiry time ------------------------------------------------------------------------ */
 
 static int ttl(struct edit *e, const struct cmd *cmd) {
   const int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
@@ -155,21 +156,21 @@ static int ttl(struct edit *e, const struct cmd *cmd) {
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("expire", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, expire, ONE_KEY, "generic", "key seconds [NX | XX | GT | LT]",
-            "Has a key end in so many seconds: if it has no deadline (NX), has one (XX), or the new one is later (GT) or earlier (LT).", "The deadline stands with the value, which is logged once more."),
+            "Makes a key expire after the given number of seconds. The options add a condition: the key has no expiry time (NX), it has one (XX), or the new time is later (GT) or earlier (LT) than the current one.", "The expiry time is stored with the value, so changing it writes the whole value to the WAL again."),
     COMMAND("pexpire", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, pexpire, ONE_KEY, "generic", "key milliseconds [NX | XX | GT | LT]",
-            "The same, in milliseconds.", SAME),
+            "Makes a key expire after the given number of milliseconds. The options are those of EXPIRE.", SAME),
     COMMAND("expireat", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, expireat, ONE_KEY, "generic", "key unix-time-seconds [NX | XX | GT | LT]",
-            "The same, at a time in seconds since 1970.", SAME),
+            "Makes a key expire at the given Unix time in seconds. The options are those of EXPIRE.", SAME),
     COMMAND("pexpireat", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, pexpireat, ONE_KEY, "generic", "key unix-time-milliseconds [NX | XX | GT | LT]",
-            "The same, in milliseconds since 1970.", SAME),
-    COMMAND("ttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Seconds until a key ends; -1: it has no deadline, -2: it is not there.", SAME),
-    COMMAND("pttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
-    COMMAND("expiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "When a key ends, in seconds since 1970; -1 and -2 as for TTL.", SAME),
-    COMMAND("pexpiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "The same, in milliseconds.", SAME),
-    COMMAND("persist", 2, CMD_WRITES, RIGHT_WRITE, write_edit, persist, ONE_KEY, "generic", "key", "Takes a key's deadline away.", SAME),
+            "Makes a key expire at the given Unix time in milliseconds. The options are those of EXPIRE.", SAME),
+    COMMAND("ttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the number of seconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("pttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the number of milliseconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("expiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in seconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("pexpiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in milliseconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("persist", 2, CMD_WRITES, RIGHT_WRITE, write_edit, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", SAME),
     COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, write_edit, getex, ONE_KEY, "string",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-            "The value of a key, which gets another deadline, or none.", SAME),
+            "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(expire_commands, specs);

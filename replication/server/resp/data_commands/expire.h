@@ -1,4 +1,4 @@
-/* Times as commands give them, and the options of SET and GETEX. */
+/* Parsing of expiry arguments, and of the options of SET and GETEX. Any thread may call these functions. */
 #ifndef DW_RESP_EXPIRE_H
 #define DW_RESP_EXPIRE_H
 
@@ -6,20 +6,22 @@
 #include "wal/base/bytes.h"
 
 struct when {
-  size_t at; /* the argument that has the number; 0: there is none */
+  size_t at; /* index of the argument that holds the number; 0: no expiry was given */
   bool seconds, from_now;
 };
 #define SETEX_WHEN ((struct when){.at = 2, .seconds = true, .from_now = true})
 #define PSETEX_WHEN ((struct when){.at = 2, .from_now = true})
-/* The deadline for a value that is written. 0: the number is not one above 0, or too large; when_refuse answers that. */
+/* Returns the expiry time for a value that is being written, as Unix time in milliseconds. Returns 0 if the argument
+ * is not a positive integer or is too large; expiry_arg_error then produces the reply. */
 uint64_t when_deadline(const struct cmd *, struct when, uint64_t now_ms);
+/* Appends the error reply for an invalid expiry argument. */
 int when_refuse(struct buf *reply, const struct cmd *, struct when);
 
 struct value_options {
-  bool wrong; /* a syntax error */
+  bool wrong; /* the options have a syntax error */
   bool nx, xx, get, keep_ttl, persist;
   struct when when;
 };
-struct value_options value_options(const struct cmd *, bool of_set); /* else of GETEX */
+struct value_options value_options(const struct cmd *, bool of_set); /* of_set: SET; otherwise GETEX */
 
 #endif

@@ -1,7 +1,8 @@
-/* Commands about keys, whatever their values are: DEL EXISTS TOUCH TYPE RENAME COPY MOVE. */
+/* Commands that work on keys regardless of their values: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY
+ * and MOVE. */
 #include "replication/server/resp/exec/command_context.h"
 
-/* A key that is named twice counts once when it is deleted, twice when it is only looked at. */
+/* A key that is given twice counts once for DEL, but twice for EXISTS. */
 static int del(struct edit *e, const struct cmd *cmd) {
   long long count = 0;
   int rc = DW_OK;
@@ -29,10 +30,10 @@ static int type(struct edit *e, const struct cmd *cmd) {
   return rc && rc != DW_NOT_FOUND ? rc : resp_simple(e->reply, rc ? "none" : "string");
 }
 
-/* Where a value is to go. */
+/* The key that a value is copied or moved to. */
 struct place {
   unsigned db;
-  size_t key; /* that argument */
+  size_t key; /* argument index of the key */
 };
 
 static int there_at(struct edit *e, const struct cmd *cmd, struct place at) {
@@ -43,8 +44,8 @@ static int there_at(struct edit *e, const struct cmd *cmd, struct place at) {
   return rc;
 }
 
-/* The value, whatever it is, and its deadline to another place. move: and no more at this one. DW_NOT_FOUND: there is
- * none. */
+/* Copies the value and expiry time of the command's first key to `to`. With `move`, also deletes the source. Returns
+ * DW_NOT_FOUND if the source does not exist. */
 static int carry(struct edit *e, const struct cmd *cmd, struct place to, bool move) {
   const unsigned own = e->db;
   const uint8_t *val;
@@ -109,16 +110,16 @@ static int move_key(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("del", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes keys, in one commit; answers how many there were.", SAME),
-    COMMAND("unlink", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "The same as DEL.", SAME),
-    COMMAND("exists", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "How many of the keys are there.", SAME),
-    COMMAND("touch", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "The same as EXISTS.", SAME),
-    COMMAND("type", 2, CMD_READ, RIGHT_READ, cmd_type, type, ONE_KEY, "generic", "key", "string, or none.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Gives a value another key.", SAME),
-    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "The same, if that one is not there yet.", SAME),
+    COMMAND("del", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys in one commit and returns how many of them existed.", SAME),
+    COMMAND("unlink", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys. An alias of DEL.", SAME),
+    COMMAND("exists", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist.", SAME),
+    COMMAND("touch", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist. An alias of EXISTS.", SAME),
+    COMMAND("type", 2, CMD_READ, RIGHT_READ, cmd_type, type, ONE_KEY, "generic", "key", "Returns `string` if the key exists, and `none` if it does not.", SAME),
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", SAME),
+    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "Renames a key, unless a key with the new name exists.", SAME),
     COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
-            "Gives another key the same value, if it is not there yet or with REPLACE.", SAME),
-    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, READ_AND_WRITE, write_edit, move_key, ONE_KEY, "generic", "key db", "Takes a key to another database, if it is not there yet.", SAME),
+            "Copies a key's value and expiry time to another key. An existing destination is overwritten only with REPLACE.", SAME),
+    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, READ_AND_WRITE, write_edit, move_key, ONE_KEY, "generic", "key db", "Moves a key to another database, unless the key already exists there.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(key_commands, specs);

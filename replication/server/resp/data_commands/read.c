@@ -53,11 +53,11 @@ static int getrange(struct edit *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("get", 2, CMD_READ, RIGHT_READ, cmd_get, get, ONE_KEY, "string", "key", "The value of a key.", SAME),
-    COMMAND("mget", -2, CMD_READ, RIGHT_READ, cmd_mget, mget, ALL_KEYS, "string", "key [key ...]", "The values of several keys at one point.", SAME),
-    COMMAND("strlen", 2, CMD_READ, RIGHT_READ, cmd_strlen, length, ONE_KEY, "string", "key", "The length of a value, in bytes.", SAME),
-    COMMAND("getrange", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "A part of a value.", SAME),
-    COMMAND("substr", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "The same as GETRANGE.", SAME),
+    COMMAND("get", 2, CMD_READ, RIGHT_READ, cmd_get, get, ONE_KEY, "string", "key", "Returns the value of a key, or nil if the key does not exist.", SAME),
+    COMMAND("mget", -2, CMD_READ, RIGHT_READ, cmd_mget, mget, ALL_KEYS, "string", "key [key ...]", "Returns the values of several keys, all read at the same point in time.", SAME),
+    COMMAND("strlen", 2, CMD_READ, RIGHT_READ, cmd_strlen, length, ONE_KEY, "string", "key", "Returns the length of a key's value, in bytes.", SAME),
+    COMMAND("getrange", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "Returns the bytes of a key's value from offset start to offset end, inclusive. Negative offsets count from the end.", SAME),
+    COMMAND("substr", 4, CMD_READ, RIGHT_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "Returns a part of a key's value. An alias of GETRANGE.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(read_commands, specs);

@@ -1,4 +1,4 @@
-/* What GETRANGE shares with its fast path. */
+/* The range calculation that GETRANGE shares with its fast path. */
 #ifndef DW_RESP_DATA_COMMANDS_READ_H
 #define DW_RESP_DATA_COMMANDS_READ_H
 

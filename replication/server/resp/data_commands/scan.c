@@ -1,14 +1,14 @@
-/* Walks through a database: SCAN KEYS RANDOMKEY DBSIZE.
+/* Commands that iterate over a database: SCAN, KEYS, RANDOMKEY and DBSIZE.
  *
- * Keys are ordered, so a scan is a walk and a cursor stands for the key to go on at
- * (replication/server/resp/exec/scan_cursors.h): every key that is there throughout a scan is returned exactly once,
- * whatever is written meanwhile, which is more than Redis promises. A cursor that is not known (any more) is an error
- * rather than a scan with holes. A call looks at COUNT keys at most, matching or not, and ends before its reply grows
- * too large. Keys that do not begin as the pattern does are not walked through.
+ * Keys are sorted, so a cursor represents the key at which the scan continues (exec/scan_cursors.h). A key that exists
+ * for the whole scan is therefore returned exactly once, regardless of concurrent writes, which is more than Redis
+ * guarantees. An unknown or evicted cursor causes an error, so that a scan never skips keys silently. One call examines
+ * at most COUNT keys, whether or not they match, and stops before its reply grows too large. Only keys that start with
+ * the pattern's literal prefix are visited.
  *
- * Keys that the user may not read are passed over as if they were not there: they do not count, and no cursor stands at
- * one, which would tell that it is there. That may take long, so another thread does such walks.
- */
+ * Keys that the user may not read are skipped as if they did not exist. They do not count towards COUNT, and a cursor
+ * never points at one, because that would reveal the key's existence. Skipping can take a long time, so such scans run
+ * on a worker thread. */
 #include "replication/server/resp/data_commands/scan.h"
 
 #include <ctype.h>
@@ -27,11 +27,11 @@
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
-#define SCAN_COUNT_MAX 10000 /* fewer than COUNT is allowed, and the loop has others to serve */
+#define SCAN_COUNT_MAX 10000 /* COUNT is only a hint, and the event loop has other clients to serve */
 
 #define PREFIX_BYTES 1024u
 
-/* The keys that a pattern may match. */
+/* The range of keys that a pattern can match. */
 struct bounds {
   dw_range range;
   uint8_t from[PREFIX_BYTES], to[PREFIX_BYTES];
@@ -44,7 +44,7 @@ static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struc
   return &b->range;
 }
 
-/* Of the snapshot if there is one, else of the store. */
+/* Opens an iterator on the snapshot, or on the store if `snapshot` is NULL. */
 static int open_iter(dw_engine *e, const dw_read_options *ro, dw_snapshot *snapshot, uint8_t ns, const dw_range *range,
                      bool stored, dw_iter **it) {
   return snapshot ? engine_snapshot_iter(snapshot, ns, range, stored, it) : engine_iter(e, ro, ns, range, stored, it);
@@ -54,8 +54,8 @@ static int reading_iter(const struct reading *r, const dw_range *range, dw_iter 
   return open_iter(r->e, &r->ro, r->snapshot, database_ns(r->db), range, false, it);
 }
 
-/* Goes on to the first key from here on that he may read; user: NULL if he may all. False: there is none, or nobody
- * wants it. */
+/* Advances to the first key, at or after the current one, that the user may read. A NULL user may read every key.
+ * Returns false if there is no such key or the command was cancelled. */
 static bool at_readable(dw_iter *it, const struct user_record *user, const atomic_bool *cancel) {
   uint8_t next[PATTERN_MAX];
   size_t n;
@@ -74,7 +74,7 @@ static bool at_readable(dw_iter *it, const struct user_record *user, const atomi
 
 /* ---- SCAN ------------------------------------------------------------------------------------------ */
 
-/* What Redis takes for a cursor: whatever strtoul does, but for leading space. */
+/* Like Redis, accepts whatever strtoul accepts, except leading whitespace. */
 static bool parse_cursor(const struct cmd *cmd, uint64_t *cursor) {
   char text[24], *end;
   size_t n = cmd->argl[1];
@@ -109,8 +109,8 @@ struct scan_options parse_scan(const struct cmd *cmd) {
   return o;
 }
 
-/* The keys of one call, up to about `most` bytes of them, and the one to go on at. The iterator shows expired keys,
- * too, so that they count as looked at: a million of them must not hold up the loop. */
+/* Collects the keys for one call, up to about `max_bytes`, and the key to continue at. The iterator includes expired
+ * keys so that they count towards COUNT; otherwise a long run of them would block the event loop. */
 static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
   const struct scan_options *o = &k->o;
   int rc = DW_OK;
@@ -166,9 +166,9 @@ void scan_free(struct scan_call *k) {
 
 /* ---- KEYS ------------------------------------------------------------------------------------------ */
 
-#define BESIDE_KEY 10u /* in a reply */
+#define BESIDE_KEY 10u /* framing bytes per key in a reply */
 
-/* Puts the number in front of the replies that are there. */
+/* Inserts an array header before the `count` replies in `out`. */
 static int make_array(struct buf *out, size_t count) {
   char head[32];
   const size_t n = (size_t)snprintf(head, sizeof head, "*%zu\r\n", count);
@@ -180,7 +180,8 @@ static int make_array(struct buf *out, size_t count) {
   return DW_OK;
 }
 
-/* Beyond its room it only measures, and runs again with more (large_read.c). */
+/* Once the reply exceeds the reserved memory, this only measures its size. The caller then reserves more and runs it
+ * again (large_read.c). */
 int read_matching(struct reading *r) {
   const uint8_t *pattern = r->cmd->argv[1];
   struct bounds b;
@@ -191,16 +192,17 @@ int read_matching(struct reading *r) {
   r->takes = BESIDE_VALUE;
   for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r->user, r->cancel); dw_iter_next(it)) {
     const char *key = dw_iter_key(it, &n);
-    if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "the client is gone");
+    if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "KEYS was cancelled because the client disconnected");
     if (rc || !resp_glob(pattern, r->cmd->argl[1], key, n)) continue;
     found++;
     r->takes += BESIDE_KEY + n;
-    if (r->takes > OUT_HARD) rc = dw_fail(DW_INVALID, "the reply would exceed %u bytes: use SCAN", OUT_HARD);
+    if (r->takes > OUT_HARD)
+      rc = dw_fail(DW_INVALID, "the reply to KEYS would exceed %u bytes; use SCAN instead", OUT_HARD);
     if (rc == DW_OK && r->takes <= r->room) rc = resp_bulk(r->out, key, n);
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);
-  if (r->takes > r->room) r->takes += r->takes / 4; /* for the keys that come meanwhile */
+  if (r->takes > r->room) r->takes += r->takes / 4; /* allow for keys added before the next run */
   return rc ? rc : make_array(r->out, found);
 }
 
@@ -215,11 +217,12 @@ static int key_here(const dw_iter *it, struct buf *out) {
   return key ? buf_append(out, key, n) : dw_iter_status(it);
 }
 
-/* Divides the keys from `first` to `last` where these two differ, and keeps one side; neither is empty. */
+/* Splits the keys from `first` to `last` at the first byte in which those two differ, and keeps one half. Neither
+ * half is empty. */
 static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
   size_t i = 0;
   while (i < first->len && i < last->len && first->data[i] == last->data[i]) i++;
-  if (i == last->len) return DW_OK; /* one is left, or none was there */
+  if (i == last->len) return DW_OK; /* at most one key is left */
   const uint8_t high = last->data[i];
   last->data[i] = (uint8_t)(((i < first->len ? first->data[i] + 1 : 0) + high) / 2);
   dw_iter_seek(it, last->data, i + 1);
@@ -228,7 +231,7 @@ static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
   return key_here(it, upper ? first : last);
 }
 
-/* Some key of the range; `key` stays empty if there is none. */
+/* Picks a random key from the range. `key` stays empty if the range has no keys. */
 static int draw_key(const struct reading *r, const dw_range *range, uint64_t coins, struct buf *key) {
   struct buf last = {0};
   dw_iter *it;
@@ -244,7 +247,7 @@ static int draw_key(const struct reading *r, const dw_range *range, uint64_t coi
   return rc;
 }
 
-/* Of one of his patterns. */
+/* Returns the key range of a randomly chosen read pattern of the user. */
 static const dw_range *draw_range(const struct user_record *user, uint64_t coins, struct bounds *b) {
   const dw_range *range = NULL;
   struct pattern p;
@@ -253,7 +256,7 @@ static const dw_range *draw_range(const struct user_record *user, uint64_t coins
   return range;
 }
 
-/* Makes it the first key from there on, round the end, that he may read. */
+/* Replaces `key` with the first key at or after it that the user may read, wrapping around at the end. */
 static int next_readable(const struct reading *r, struct buf *key) {
   dw_iter *it;
   int rc = reading_iter(r, NULL, &it);
@@ -278,7 +281,7 @@ int read_any(struct reading *r) {
   return rc;
 }
 
-/* ---- DBSIZE: counted up to a limit, the store's estimate beyond ------------------------------------- */
+/* ---- DBSIZE: exact up to a limit, estimated above it ------------------------------------------------ */
 
 #define DBSIZE_EXACT 100000
 
@@ -328,10 +331,10 @@ int walk_run(struct reading *r, struct cursors *cursors) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("scan", -2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Walks through the keys, in order.", "Every key that is there throughout is returned exactly once. One that is forgotten, behind 8,000 other scans, is refused."),
-    COMMAND("keys", 2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "All keys that match, in order, at one point.", "Other clients go on meanwhile. Not in a transaction or a script."),
-    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Some key.", "Keys with a rare beginning come more often than others. Not in a transaction or a script."),
-    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, RIGHT_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "The number of keys.", "Counted up to 100,000, beyond that an estimate, mostly within a few percent. `db0:keys=` of INFO: counted some seconds ago, " "up to 20,000, beyond that an estimate."),
+    COMMAND("scan", -2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error. Not allowed in a transaction or script."),
+    COMMAND("keys", 2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients. Not allowed in a transaction or script."),
+    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys. Not allowed in a transaction or script."),
+    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, RIGHT_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys. DBSIZE is not allowed in a transaction or script."),
 };
 /* clang-format on */
 COMMAND_LIST(scan_commands, specs);

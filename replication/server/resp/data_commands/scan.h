@@ -1,4 +1,5 @@
-/* The steps of SCAN, KEYS, RANDOMKEY and DBSIZE. Any thread may run them; exec/walk.c chooses which one does. */
+/* The implementation of SCAN, KEYS, RANDOMKEY and DBSIZE. Any thread may call these functions; exec/walk.c chooses
+ * the thread. Functions that return int return DW_OK or an error code. */
 #ifndef DW_RESP_DATA_COMMANDS_SCAN_H
 #define DW_RESP_DATA_COMMANDS_SCAN_H
 
@@ -25,16 +26,17 @@ struct scan_call {
   const atomic_bool *cancel;      /* required if `user` is set */
   uint8_t ns;
   uint8_t *from; /* owned: the key to start at */
-  size_t n;      /* its length; 0: start at the first key */
+  size_t n;      /* length of `from`; 0: start at the first key */
   size_t most;   /* stop after about this many bytes of keys */
 
   struct buf keys; /* the keys that were found, as bulk strings */
   size_t found;
   struct buf next; /* the key to continue at; empty: the scan is complete */
 };
+/* Reads one page of keys, and fills in `keys`, `found` and `next`. */
 int scan_some(dw_engine *, struct scan_call *);
-int scan_reply(struct cursors *, struct buf *out, const struct scan_call *); /* also advances the cursor */
-void scan_free(struct scan_call *);                                          /* frees its buffers */
+int scan_reply(struct cursors *, struct buf *out, const struct scan_call *); /* Appends the reply and advances the cursor. */
+void scan_free(struct scan_call *);                                          /* Frees the buffers, but not the struct. */
 
 int read_matching(struct reading *);                      /* KEYS */
 int read_any(struct reading *);                           /* RANDOMKEY */

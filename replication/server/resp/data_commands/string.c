@@ -1,7 +1,8 @@
-/* Commands that write values: SET and its kin, MSET, APPEND, SETRANGE, counters. One command is one commit.
+/* Commands that write string values: SET and its variants, MSET, APPEND, SETRANGE and the counters. Each command is one
+ * commit.
  *
- * What needs no look at what is there (SET with no option but a time, MSET) goes to the engine as it is; all else is an
- * edit. */
+ * A write that does not depend on the current value (MSET, or SET with at most an expiry option) normally goes straight
+ * to the engine (exec/blind_write.c). All other writes use the functions in this file. */
 #include <ctype.h>
 #include <errno.h>
 #include <limits.h>
@@ -17,7 +18,7 @@
 
 /* ---- SET ------------------------------------------------------------------------------------------- */
 
-/* The value is argument `val`. */
+/* `val` is the argument index of the value. */
 static int set_as(struct edit *e, const struct cmd *cmd, size_t val, const struct value_options *o) {
   const uint8_t *old = NULL;
   size_t old_n = 0;
@@ -96,7 +97,7 @@ static int msetnx(struct edit *e, const struct cmd *cmd) {
 
 /* ---- parts of values ------------------------------------------------------------------------------- */
 
-/* Writes `n` bytes at `from` into the value, with zeros before them if it is shorter; answers its length. */
+/* Writes `n` bytes at offset `from` of the value, padding a shorter value with zeros. Replies with the new length. */
 static int write_part(struct edit *e, const struct cmd *cmd, const uint8_t *old, size_t old_n, size_t from,
                       const uint8_t *bytes, size_t n) {
   const size_t len = from + n > old_n ? from + n : old_n;
@@ -175,7 +176,7 @@ static bool real_number(const uint8_t *text, size_t n, long double *v) {
   return (size_t)(end - copy) == n && !isnan(*v) && !(errno == ERANGE && (*v == 0 || isinf(*v)));
 }
 
-/* Seventeen digits behind the point, but no zeros at the end. */
+/* Formats with up to 17 decimal places and no trailing zeros. */
 static int real_text(long double v, char *out, size_t cap) {
   int n = snprintf(out, cap, "%.17Lf", v);
   while (n > 0 && out[n - 1] == '0') n--;
@@ -188,7 +189,7 @@ static int incrbyfloat(struct edit *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
   long double now = 0, by;
-  char text[5 * 1024]; /* the largest has 4,933 digits before the point */
+  char text[5 * 1024]; /* the largest long double has 4,933 integer digits */
   int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if ((rc == DW_OK && !real_number(old, old_n, &now)) || !real_number(cmd->argv[2], cmd->argl[2], &by))
@@ -204,25 +205,25 @@ static int incrbyfloat(struct edit *e, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("set", -3, CMD_WRITES, RIGHT_WRITE | GET_READS, cmd_set, set, ONE_KEY, "string",
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-            "Gives a key a value, if it is (XX) or is not (NX) there yet; GET: answers the old one. With a new deadline, the old one, or none.", SAME),
-    COMMAND("setex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "The same as SET with EX.", SAME),
-    COMMAND("psetex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "The same as SET with PX.", SAME),
-    COMMAND("setnx", 3, CMD_WRITES, RIGHT_WRITE, write_edit, setnx, ONE_KEY, "string", "key value", "Gives a key that is not there a value.", SAME),
-    COMMAND("getset", 3, CMD_WRITES, READ_AND_WRITE, write_edit, getset, ONE_KEY, "string", "key value", "Gives a key a value, and answers the old one.", SAME),
-    COMMAND("getdel", 2, CMD_WRITES, READ_AND_WRITE, write_edit, getdel, ONE_KEY, "string", "key", "Deletes a key, and answers its value.", SAME),
+            "Sets the value of a key. NX writes only if the key does not exist, and XX only if it does. GET returns the previous value. EX, PX, EXAT and PXAT set an expiry time, and KEEPTTL keeps the current one; otherwise the key does not expire.", SAME),
+    COMMAND("setex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "Sets the value of a key and makes the key expire after the given number of seconds.", SAME),
+    COMMAND("psetex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "Sets the value of a key and makes the key expire after the given number of milliseconds.", SAME),
+    COMMAND("setnx", 3, CMD_WRITES, RIGHT_WRITE, write_edit, setnx, ONE_KEY, "string", "key value", "Sets the value of a key only if the key does not exist.", SAME),
+    COMMAND("getset", 3, CMD_WRITES, READ_AND_WRITE, write_edit, getset, ONE_KEY, "string", "key value", "Sets the value of a key and returns the previous value.", SAME),
+    COMMAND("getdel", 2, CMD_WRITES, READ_AND_WRITE, write_edit, getdel, ONE_KEY, "string", "key", "Deletes a key and returns the value that it had.", SAME),
     COMMAND("mset", -3, CMD_WRITES, RIGHT_WRITE, cmd_mset, mset, KEYS_AND_VALUES, "string", "key value [key value ...]",
-            "Gives several keys their values, in one commit.", SAME),
+            "Sets the values of several keys in one commit.", SAME),
     COMMAND("msetnx", -3, CMD_WRITES, RIGHT_WRITE, write_edit, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
-            "The same, if none of them is there yet.", SAME),
-    COMMAND("append", 3, CMD_WRITES, RIGHT_WRITE, write_edit, append, ONE_KEY, "string", "key value", "Adds to the end of a value; answers its length.", SAME),
+            "Sets the values of several keys in one commit, but only if none of the keys exists.", SAME),
+    COMMAND("append", 3, CMD_WRITES, RIGHT_WRITE, write_edit, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", SAME),
     COMMAND("setrange", 4, CMD_WRITES, RIGHT_WRITE, write_edit, setrange, ONE_KEY, "string", "key offset value",
-            "Overwrites a part of a value; answers its length.", SAME),
-    COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, incr, ONE_KEY, "string", "key", "Adds 1 to a number; answers the new one.", SAME),
-    COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, decr, ONE_KEY, "string", "key", "Takes 1 from a number; answers the new one.", SAME),
-    COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, incrby, ONE_KEY, "string", "key increment", "Adds to a number; answers the new one.", SAME),
-    COMMAND("decrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, decrby, ONE_KEY, "string", "key decrement", "Takes from a number; answers the new one.", SAME),
+            "Overwrites a key's value from the given byte offset and returns the new length.", SAME),
+    COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, incr, ONE_KEY, "string", "key", "Adds 1 to the integer stored at a key and returns the result.", SAME),
+    COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, decr, ONE_KEY, "string", "key", "Subtracts 1 from the integer stored at a key and returns the result.", SAME),
+    COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, incrby, ONE_KEY, "string", "key increment", "Adds the increment to the integer stored at a key and returns the result.", SAME),
+    COMMAND("decrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, decrby, ONE_KEY, "string", "key decrement", "Subtracts the decrement from the integer stored at a key and returns the result.", SAME),
     COMMAND("incrbyfloat", 3, CMD_WRITES, READ_AND_WRITE, write_edit, incrbyfloat, ONE_KEY, "string", "key increment",
-            "Adds to a number that may have a fraction; answers the new one.", SAME),
+            "Adds a floating-point increment to the number stored at a key and returns the result.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(string_commands, specs);
