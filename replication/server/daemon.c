@@ -157,7 +157,8 @@ static void end_reload(struct daemon *d, int code) {
   clock_gettime(CLOCK_REALTIME, &until);
   until.tv_sec += RELOAD_END_S;
   if (!d->has_reloader || pthread_timedjoin_np(d->reloader, NULL, &until) == 0) return;
-  logger_line(d->log, DW_LOG_WARN, "the reload still waits for its file, and is given up");
+  logger_line(d->log, DW_LOG_WARN,
+              "a reload is still blocked reading the configuration file; exiting without waiting for it");
   logger_flush(d->log, 2000);
   _exit(code);
 }
@@ -174,7 +175,9 @@ static void *signal_main(void *arg) {
       if (sig == SIGHUP)
         reload(d);
       else
-        logger_line(d->log, DW_LOG_INFO, "%s: nothing to do; SIGHUP reopens the log file and reloads", strsignal(sig));
+        logger_line(d->log, DW_LOG_INFO,
+                    "ignoring the signal '%s'; use SIGHUP to reopen the log file and reload the configuration",
+                    strsignal(sig));
       continue;
     }
     d->signal = sig;
@@ -183,7 +186,8 @@ static void *signal_main(void *arg) {
     clock_gettime(CLOCK_MONOTONIC, &now);
     if (!again) first = now;
     if (again && now.tv_sec - first.tv_sec > IMPATIENT_S) {
-      logger_line(d->log, DW_LOG_WARN, "%s again: exit at once", strsignal(sig));
+      logger_line(d->log, DW_LOG_WARN,
+                  "received a second stop signal (%s); exiting immediately without a clean shutdown", strsignal(sig));
       logger_flush(d->log, 200);
       _exit(EXIT_RUNTIME);
     }
@@ -239,7 +243,8 @@ static void share_file_limit(struct daemon *d) {
   rlim_t kept = r.rlim_cur / 2 < FILES_KEPT ? r.rlim_cur / 2 : FILES_KEPT, clients = r.rlim_cur - kept;
   if (d->c.resp && clients < UINT32_MAX) d->most_clients = (uint32_t)clients;
   if (!d->c.resp || r.rlim_cur == RLIM_INFINITY || clients >= d->c.max_clients) return;
-  logger_line(d->log, DW_LOG_WARN, "max-clients is %llu in place of %llu: at most %llu files can be open",
+  logger_line(d->log, DW_LOG_WARN,
+              "max-clients is reduced to %llu from %llu, because the open file limit (ulimit -n) is %llu",
               (unsigned long long)clients, (unsigned long long)d->c.max_clients, (unsigned long long)r.rlim_cur);
   d->c.max_clients = (uint32_t)clients;
 }
@@ -362,8 +367,8 @@ static int await_role(struct daemon *d) {
     say_failure(d, "coordinator: %s", dw_last_error());
     return daemon_exit_code(rc);
   }
-  logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role in cluster %s", d->c.coordinator,
-              d->c.cluster_name);
+  logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role (primary or follower) in cluster %s",
+              d->c.coordinator, d->c.cluster_name);
   notify_waiting(d->notify, d->c.coordinator);
   if (!failover_run_role(d->failover, asked_to_stop, d, &d->c.engine.role, d->follow)) return ASKED_TO_STOP;
   if (d->kind == DAEMON_PRIMARY && !guard_may_begin(&d->guard) &&
@@ -566,7 +571,7 @@ static int close_all(struct daemon *d, int code) {
   guard_end(&d->guard);
   int rc = d->engine ? dw_close(d->engine) : DW_OK;
   if (rc) {
-    say_failure(d, "while closing: %s: %s", dw_rc_name(rc), dw_last_error());
+    say_failure(d, "error while closing the database: %s: %s", dw_rc_name(rc), dw_last_error());
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
   failover_run_free(d->failover);
@@ -583,7 +588,9 @@ static void finish_writes(struct daemon *d) {
                         DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT;
   if (!d->resp || engine_role(d->engine) != DW_PRIMARY || dw_problems(d->engine, NULL, 0) & late) return;
   if (!resp_server_finish(d->resp, FINISH_MS))
-    logger_line(d->log, DW_LOG_WARN, "stopping: some clients' writes are not done after %u ms, and end in doubt",
+    logger_line(d->log, DW_LOG_WARN,
+                "stopping: some client writes have not finished after %u ms; they are in doubt (they may or may not be "
+                "committed)",
                 FINISH_MS);
 }
 

@@ -7,7 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* The file itself may be a link, or not there yet: its directory counts. */
+/* Finds the entry of `data` that is or contains `path`. Resolves only the parent directory, because the file itself
+ * may be a symbolic link or may not exist yet. */
 static bool entry_of(const char *data, const char *path, char out[256]) {
   char dir[PATH_MAX], real[PATH_MAX];
   const char *slash = strrchr(path, '/'), *base = slash ? slash + 1 : path;
@@ -24,7 +25,7 @@ void data_dir_own(const char *data, const char *const paths[DATA_DIR_OWN], struc
   char real[PATH_MAX];
   size_t n = 0;
   memset(own, 0, sizeof *own);
-  if (!realpath(data, real)) return; /* not there yet */
+  if (!realpath(data, real)) return; /* the directory does not exist yet */
   for (size_t i = 0; i < DATA_DIR_OWN; i++)
     if (paths[i] && entry_of(real, paths[i], own->name[n])) own->list[n] = own->name[n], n++;
 }
@@ -33,7 +34,7 @@ int data_dir_open_log(const char *data, const char *path, dw_log_level least, st
   int rc = logger_open(path, least, out);
   if (rc != DW_IO || mkdir(data, 0700) != 0) return rc;
   rc = logger_open(path, least, out);
-  if (rc) (void)rmdir(data); /* it was not for that */
+  if (rc) (void)rmdir(data); /* the missing directory was not the cause */
   return rc;
 }
 

@@ -1,4 +1,4 @@
-/* What the daemon knows of --data that the engine does not: which files in it were put there by its own options. */
+/* Helpers for the daemon's data directory. They tell the engine which files in it the daemon's own options created. */
 #ifndef DW_CMD_DATA_DIR_H
 #define DW_CMD_DATA_DIR_H
 
@@ -10,16 +10,17 @@
 
 struct data_dir_own {
   char name[DATA_DIR_OWN][256];
-  const char *list[DATA_DIR_OWN + 1]; /* ended by NULL */
+  const char *list[DATA_DIR_OWN + 1]; /* NULL-terminated; points into `name` */
 };
 
-/* The entries of `data` that the paths lead to or through; a path may be NULL. */
+/* Lists the entries of the directory `data` that are, or contain, one of `paths`. A path may be NULL. */
 void data_dir_own(const char *data, const char *const paths[DATA_DIR_OWN], struct data_dir_own *);
 
-/* logger_open, where the file may be in a data directory that is still to be made. */
+/* Like logger_open, but creates the data directory if that is needed to open the log file. */
 int data_dir_open_log(const char *data, const char *path, dw_log_level, struct logger **);
 
-/* Asked once the engine could not open it, for the exit code: is it the path or its permissions, and no restart will help? */
+/* Returns true if `data` is not an accessible directory, in which case a restart will not help. Used to choose the
+ * exit code after the engine has failed to open. */
 bool data_dir_is_wrong(const char *data);
 
 #endif

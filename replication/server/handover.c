@@ -14,7 +14,7 @@
 
 #define ALL_MS 3000u
 #define PING_MS 500u
-#define READY_LAG_MS 1000u /* who is further behind would let writes wait while it catches up */
+#define READY_LAG_MS 1000u /* a follower with more lag would block writes while it catches up */
 
 struct handover {
   struct msg_members known;
@@ -47,7 +47,7 @@ static unsigned left_ms(const struct handover *h) {
   return h->until_ms > now ? (unsigned)(h->until_ms - now) : 0;
 }
 
-/* Where to ask it; NULL: it is not ready, or serves no clients. */
+/* Returns the follower's client address, or NULL if the follower is not ready or serves no clients. */
 static const char *address_of(const struct handover *h, uint64_t id) {
   const dw_status *s = &h->status;
   bool ready = false;
@@ -71,7 +71,7 @@ static int ask(const struct handover *h, const char *address) {
   unsigned left = left_ms(h);
   int rc = resp_call_as(address, h->access, left < PING_MS ? left : PING_MS, "PING", &kind, &text);
   left = left_ms(h);
-  snprintf(words, sizeof words, "DW.PROMOTE HANDOVER TIMEOUT %u", left / 2 + 1); /* it may take twice that */
+  snprintf(words, sizeof words, "DW.PROMOTE HANDOVER TIMEOUT %u", left / 2 + 1); /* it can take twice the timeout */
   if (rc == DW_OK) rc = resp_call_as(address, h->access, left, words, &kind, &text);
   buf_free(&text);
   return rc;
@@ -93,13 +93,13 @@ void handover_before_stop(dw_engine *e, struct failover_run *run, const struct d
     const char *address = address_of(h, ids[i]);
     if (!address) continue;
     const struct node_label heir = members_label(&h->known, ids[i]);
-    say(h, DW_LOG_INFO, "stopping: node %s (%s) is asked to take over", heir.text, address);
+    say(h, DW_LOG_INFO, "stopping: asking node %s (%s) to take over as primary", heir.text, address);
     if (ask(h, address) == DW_OK) {
-      say(h, DW_LOG_INFO, "stopping: node %s has taken over, %llu ms after the signal", heir.text,
+      say(h, DW_LOG_INFO, "stopping: node %s has taken over as primary, %llu ms after the stop signal", heir.text,
           (unsigned long long)(now_ms() - start));
       break;
     }
-    say(h, DW_LOG_WARN, "stopping: node %s has not taken over: %s", heir.text, dw_last_error());
+    say(h, DW_LOG_WARN, "stopping: node %s has not taken over as primary: %s", heir.text, dw_last_error());
   }
   free(h);
 }

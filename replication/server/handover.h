@@ -1,12 +1,13 @@
-/* A primary that is told to stop lets a follower take over first: the same handover as `dabbawal switchover`, asked for
- * by the primary itself, so that writes wait for tens of milliseconds and not for a failover.
+/* Hands the primary role to a follower before a clean shutdown, as `dabbawal switchover` does. Writes then pause for
+ * tens of milliseconds instead of waiting for a failover.
  *
- *   signal --> failover_run_heirs: who may lead, the best first (the coordinator's view: priority, health, pause)
- *          --> each that streams and lags by less than a second: PING, then DW.PROMOTE HANDOVER at its client address
- *          --> it is primary: stop. Nobody is ready, or the time is over: stop all the same, the coordinator finds one
+ * failover_run_heirs ranks the candidates by the coordinator's view of priority, health and pause state. The primary
+ * tries each candidate that is streaming and lags by less than a second: it sends PING and then DW.PROMOTE HANDOVER
+ * to the candidate's client address. If no candidate is ready or time runs out, the primary stops anyway and
+ * automatic failover elects a successor.
  *
- * With TLS the node's own certificate is its log-in there. The PING is for a node that hangs: it must not find an order in its socket when it wakes.
- */
+ * With TLS, the primary authenticates with its node certificate. The PING detects a hung follower, which must not
+ * find an old promotion command in its socket when it resumes. */
 #ifndef DW_CMD_HANDOVER_H
 #define DW_CMD_HANDOVER_H
 
@@ -15,7 +16,8 @@
 struct dial_access;
 struct failover_run;
 
-/* Takes a few seconds at most. The node serves on meanwhile; nothing happens on one that does not lead. */
+/* Blocks for at most a few seconds, during which the node keeps serving clients. Does nothing unless the node is the
+ * primary. */
 void handover_before_stop(dw_engine *, struct failover_run *, const struct dial_access *, dw_log_fn, void *log_arg);
 
 #endif

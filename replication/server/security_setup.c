@@ -34,7 +34,7 @@ int guard_begin(struct guard *g, const char *const *own_files) {
   if (rc) return rc;
   const int found = node_file_load_beside(env_posix(), c->data, own_files, &node);
   g->empty = found != DW_OK || hash128_zero(&node.cluster_id);
-  if (found != DW_OK && found != DW_NOT_FOUND) return DW_OK; /* opening the engine will say what is wrong with it */
+  if (found != DW_OK && found != DW_NOT_FOUND) return DW_OK; /* opening the engine will report the error */
   return noted(g, closed_before_open(&g->closed, &node.cluster_id, !c->coordinator && c->engine.role == DW_PRIMARY));
 }
 
@@ -46,7 +46,7 @@ int guard_role(struct guard *g, bool begins) {
   return g->empty ? noted(g, closed_before_open(&g->closed, &(struct hash128){0}, begins)) : DW_OK;
 }
 
-/* The record of options that change by a restart; config_live.c has that of the others. None of these is a secret. */
+/* Audits the options that need a restart to change; config_live.c audits the others. None of these values is secret. */
 static void record_start(const struct guard *g, const char *warning) {
   const struct config *c = g->config;
   static const char *const modes[] = {[DW_ASYNC] = "async", [DW_SEMI_SYNC] = "semi-sync", [DW_SYNC] = "sync"};
@@ -75,8 +75,8 @@ int guard_open(struct guard *g, dw_engine *e, struct users *users) {
   if (w.security[0]) logger_line(g->log, DW_LOG_WARN, "%s", w.security);
   if (!has_users && closed_needs_log_in(&g->closed) && cluster_id_closed(&id.cluster_id))
     logger_line(g->log, DW_LOG_WARN,
-                "there are no users yet: only the certificate of client " USER_FIRST_ADMIN
-                " and the local socket are served. See docs/operations/security/README.md");
+                "there are no users yet, so this node accepts only the client certificate named " USER_FIRST_ADMIN
+                " and connections on its local socket. To create users, see docs/operations/security/README.md");
   record_start(g, w.security);
   return anchorer_start(e, g->audit, users, &g->anchorer);
 }

@@ -1,8 +1,9 @@
-/* A daemon's security from its start to its end: it asks protected_mode.h at each step, warns of what is open, puts start and
- * stop on record, and runs the thread that anchors the record. In this order, from the main thread:
+/* Sets up a daemon's security. It runs the checks of protected_mode.h at each step of startup, warns about
+ * unprotected ports, audits startup and shutdown, and runs the thread that writes audit log checkpoints. The main
+ * thread calls, in this order:
  *
- *   guard_begin   [guard_may_begin, guard_role]   the engine opens with `host`   guard_open   guard_stopping   guard_end
- */
+ *   security_begin, [security_may_create_cluster, security_check_role], (open the engine with `host`),
+ *   security_open, security_stopping, security_end */
 #ifndef DW_CMD_GUARD_H
 #define DW_CMD_GUARD_H
 
@@ -17,30 +18,32 @@ struct users;
 struct anchorer;
 
 struct guard {
-  /* The daemon's, set before guard_begin. */
+  /* The daemon sets these fields before security_begin. */
   const struct config *config;
   struct logger *log;
   struct audit *audit;
-  void (*stop)(void *arg); /* any thread: it has been refused after all, and is to end */
+  void (*stop)(void *arg); /* called from any thread if a later check fails and the daemon must stop */
   void *arg;
 
   struct engine_host host; /* for the engine */
   struct closed closed;
-  bool empty;              /* the directory had no cluster at the start */
-  atomic_bool refused;     /* closed_refusal says why */
-  struct users *users;     /* set before anybody can ask for a status */
+  bool empty;              /* the data directory belonged to no cluster at startup */
+  atomic_bool refused;     /* a check failed; protected_mode_refusal gives the reason */
+  struct users *users;     /* set before any status request can arrive */
   struct anchorer *anchorer;
 };
 
-/* All three: DW_INVALID with `refused` set, or another error with its message. own_files: data_dir.h. */
+/* security_begin, security_check_role and security_open return DW_INVALID and set `refused` if protected mode
+ * forbids the start. They can also return other errors. For `own_files`, see data_dir.h. */
 int guard_begin(struct guard *, const char *const *own_files);
-/* With a coordinator, a node that may not begin a cluster does not stand for that; then it asks here, once it knows
- * whether there is one. */
+/* With a coordinator, a node that may not create a cluster does not run for first primary. It calls this function
+ * once it knows whether a cluster exists. `begins` is true if none exists. */
 int guard_role(struct guard *, bool begins);
 int guard_open(struct guard *, dw_engine *, struct users *);
 bool guard_may_begin(const struct guard *);
 
 void guard_stopping(struct guard *, const char *why);
-void guard_end(struct guard *); /* after dw_stop, before dw_close; also where the others failed or were not called */
+/* Call it after dw_stop and before dw_close, even if the other functions failed or were not called. */
+void guard_end(struct guard *);
 
 #endif

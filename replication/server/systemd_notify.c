@@ -22,11 +22,11 @@
 #include "wal/base/thread.h"
 
 #define SECOND_US 1000000ull
-#define QUIET_US (3 * SECOND_US)   /* a start says nothing for so long */
-#define EXTEND_US (60 * SECOND_US) /* asked for anew each second */
-#define LOOKS 4u                   /* in one time-out of the watchdog */
-#define LOOK_MAX_US 4730000ull     /* out of step with threads that wake by the clock */
-#define SEND_S 5                   /* a service manager that takes nothing holds nobody up for longer */
+#define QUIET_US (3 * SECOND_US)   /* no status is sent during this first part of startup */
+#define EXTEND_US (60 * SECOND_US) /* startup timeout extension, requested every second */
+#define LOOKS 4u                   /* deadlock checks per watchdog timeout */
+#define LOOK_MAX_US 4730000ull     /* an odd value, to avoid running in step with periodic threads */
+#define SEND_S 5                   /* send timeout, in case the service manager stops reading */
 #define LINE_BYTES 900
 
 enum phase { OPENING, WAITING, READY, RELOADING, STOPPING, ENDED };
@@ -36,14 +36,14 @@ struct notify {
   int fd;
   struct sockaddr_un to;
   socklen_t to_bytes;
-  uint64_t began_us, look_us; /* look_us 0: no watchdog */
+  uint64_t began_us, look_us; /* look_us is 0 if there is no watchdog */
   struct host_replay replay;
-  atomic_bool send_failed; /* the last time; it was said */
-  atomic_bool deadlocked;  /* at the last look */
+  atomic_bool send_failed; /* the last send failed, and that was logged */
+  atomic_bool deadlocked;  /* result of the last check */
   pthread_t teller, feeder;
-  bool telling, feeding; /* that thread is to be joined */
+  bool telling, feeding; /* the thread must be joined */
 
-  pthread_mutex_t mu; /* guards those below, and the order of what is sent; never held around a call of the engine */
+  pthread_mutex_t mu; /* Guards the fields below and the order of messages. Never held while calling the engine. */
   pthread_cond_t moved;
   enum phase phase;
   dw_engine *engine;
@@ -51,8 +51,8 @@ struct notify {
 
   int request_fd; /* of the reload that is under way; -1: none. Used by the one thread that reloads */
 
-  dw_status status;                          /* the teller's */
-  struct thread_seen seen[WATCHDOG_THREADS]; /* the feeder's */
+  dw_status status;                          /* used only by the status thread */
+  struct thread_seen seen[WATCHDOG_THREADS]; /* used only by the watchdog thread */
 };
 
 static uint64_t now_us(void) {
@@ -68,11 +68,12 @@ static void say(struct notify *n, const char *fmt, ...) {
   va_end(ap);
   const bool failed = sendto(n->fd, text, strlen(text), MSG_NOSIGNAL, (struct sockaddr *)&n->to, n->to_bytes) < 0;
   if (!atomic_exchange(&n->send_failed, failed) && failed)
-    logger_line(n->log, DW_LOG_WARN, "the service manager can't be told %.*s: %s; the node goes on",
+    logger_line(n->log, DW_LOG_WARN,
+                "cannot send the notification %.*s to the service manager (systemd): %s; the node keeps running",
                 (int)strcspn(text, "\n"), text, strerror(errno));
 }
 
-/* mu held. False: the phase `end` has come. */
+/* Sleeps for `us`. Requires mu. Returns false as soon as the phase `end` is reached. */
 static bool pause_unless(struct notify *n, uint64_t us, enum phase end) {
   const uint64_t until = now_us() + us;
   const struct timespec at = {(time_t)(until / SECOND_US), (long)(until % SECOND_US * 1000)};
@@ -87,7 +88,7 @@ static void tell_start(struct notify *n) {
   const unsigned long long lsn = n->replay.lsn, end = n->replay.end, s = (now_us() - n->began_us) / SECOND_US;
   if (n->phase == WAITING)
     say(n, "STATUS=Waiting for a role from the coordinator %s (%llu s)", n->coordinator, s);
-  else if (n->deadlocked) /* no watchdog runs yet: the start's time-out stands in for it */
+  else if (n->deadlocked) /* the watchdog is not active yet, so let the startup timeout expire */
     say(n, "STATUS=Deadlocked while starting (%llu s)", s);
   else if (lsn < end)
     say(n, "STATUS=Recovering: replayed the log up to LSN %llu of %llu (%llu s)\nEXTEND_TIMEOUT_USEC=%llu", lsn, end, s,
@@ -112,7 +113,7 @@ static void describe(dw_engine *e, dw_status *s, char *line, size_t cap) {
     snprintf(line, cap, "Follower without a primary%s%s", colon, why);
 }
 
-/* mu held, and let go meanwhile. */
+/* Requires mu, and releases it temporarily. */
 static void tell_role(struct notify *n) {
   char role[LINE_BYTES / 2], line[LINE_BYTES];
   dw_engine *e = n->engine;
@@ -151,17 +152,18 @@ static void *feed(void *arg) {
     const uint64_t stuck = watchdog_look(&dog, n->seen, watchdog_threads(n->seen));
     if (!stuck && watched) say(n, "WATCHDOG=1");
     if (!atomic_exchange(&n->deadlocked, stuck != 0) && stuck)
-      logger_line(n->log, DW_LOG_ERROR,
-                  "thread %llu waits for a lock while no thread works or waits for the disk: if this deadlock lasts, "
-                  "the service manager ends the node; what was acknowledged is in its log",
-                  (unsigned long long)stuck);
+      logger_line(
+          n->log, DW_LOG_ERROR,
+          "possible deadlock: thread %llu is waiting for a lock, and no thread is running or waiting for the disk. If "
+          "this continues, the systemd watchdog will kill the node. Acknowledged writes remain in its write-ahead log",
+          (unsigned long long)stuck);
     pthread_mutex_lock(&n->mu);
   }
   pthread_mutex_unlock(&n->mu);
   return NULL;
 }
 
-/* 0: the watchdog is off, or another process's. */
+/* Returns 0 if the watchdog is disabled or is meant for another process. */
 static uint64_t look_interval_us(void) {
   const char *limit = getenv("WATCHDOG_USEC"), *whose = getenv("WATCHDOG_PID");
   uint64_t us, pid;
@@ -202,9 +204,9 @@ static void answer_request(struct notify *n, const char *refused) {
   n->request_fd = -1;
 }
 
-/* ---- life ---------------------------------------------------------------------------------------- */
+/* ---- lifecycle ---- */
 
-/* It is not connected: a service manager that executes itself anew may make its socket anew. */
+/* The socket is not connected, because the service manager may recreate its socket when it re-executes. */
 static int open_socket(struct notify *n, const char *name) {
   const size_t bytes = strlen(name);
   if ((name[0] != '/' && name[0] != '@') || bytes < 2 || bytes >= sizeof n->to.sun_path)
@@ -216,7 +218,7 @@ static int open_socket(struct notify *n, const char *name) {
   n->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   const struct timeval patience = {.tv_sec = SEND_S};
   if (n->fd >= 0 && setsockopt(n->fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0) return DW_OK;
-  return dw_fail(DW_IO, "no socket to the service manager: %s", strerror(errno));
+  return dw_fail(DW_IO, "cannot create a socket for notifying the service manager (systemd): %s", strerror(errno));
 }
 
 int notify_start(struct logger *log, struct notify **out) {
@@ -235,7 +237,9 @@ int notify_start(struct logger *log, struct notify **out) {
   int rc = open_socket(n, name);
   if (rc == DW_OK) n->telling = (rc = thread_start(&n->teller, tell, n, "dw-notify")) == DW_OK;
   if (rc == DW_OK && n->look_us) n->feeding = (rc = thread_start(&n->feeder, feed, n, "dw-watchdog")) == DW_OK;
-  if (rc == DW_INVALID) logger_line(log, DW_LOG_WARN, "%s: no service manager is told anything", dw_last_error());
+  if (rc == DW_INVALID)
+    logger_line(log, DW_LOG_WARN, "%s; the node will not send notifications to the service manager (systemd)",
+                dw_last_error());
   if (rc)
     notify_end(n);
   else

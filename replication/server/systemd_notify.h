@@ -1,11 +1,13 @@
-/* What a daemon tells its service manager, in the datagrams of sd_notify(3) to $NOTIFY_SOCKET (docs/operations/deploy/install.md).
+/* Reports the daemon's state to its service manager by sending sd_notify(3) datagrams to $NOTIFY_SOCKET. See
+ * docs/operations/deploy/install.md. The order of calls is:
  *
- *   notify_start  [notify_waiting]  notify_opening  notify_ready  [notify_reloading notify_reloaded]...  notify_stopping  notify_end
+ *   notify_start, [notify_waiting], notify_opening, notify_ready, [notify_reloading, notify_reloaded]...,
+ *   notify_stopping, notify_end
  *
- * A start that is quick says nothing before READY=1. One thread keeps the status line; another, where $WATCHDOG_USEC asks for it,
- * feeds the watchdog (watchdog.h), and never waits for the engine. Without $NOTIFY_SOCKET there is neither: the handle is NULL,
- * which every function takes. Any thread may call, but for notify_end.
- */
+ * A fast startup sends nothing before READY=1. One thread updates the status line. If $WATCHDOG_USEC is set, a
+ * second thread sends watchdog keep-alives (see watchdog_threads.h) and never waits for the engine. Without
+ * $NOTIFY_SOCKET there are no threads and the handle is NULL, which every function accepts. All functions except
+ * notify_end may be called from any thread. */
 #ifndef DW_CMD_NOTIFY_H
 #define DW_CMD_NOTIFY_H
 
@@ -14,23 +16,27 @@
 
 struct notify;
 
-/* The log is borrowed until notify_end. A $NOTIFY_SOCKET that is no local address is warned of, and counts as none. DW_IO, DW_NO_MEMORY. */
+/* Borrows the logger until notify_end. If $NOTIFY_SOCKET is not a local address, logs a warning and treats it as
+ * unset. Returns DW_IO or DW_NO_MEMORY on failure. */
 int notify_start(struct logger *, struct notify **);
 
-/* For the coordinator. Unlike a recovery that asks for no more time: it may never end, and whoever started us wants an answer. */
+/* Reports that the node is waiting for the coordinator. Unlike recovery, this does not extend the startup timeout,
+ * because the wait may never end and the operator needs a result. */
 void notify_waiting(struct notify *, const char *coordinator);
-/* Returns where the engine is to note how far it has come: engine_host.replay, valid until notify_end. */
+/* Returns the structure in which the engine reports its replay progress (engine_host.replay). It is valid until
+ * notify_end. */
 struct host_replay *notify_opening(struct notify *);
-/* The engine is borrowed until notify_stopping. */
+/* Sends READY=1. Borrows the engine until notify_stopping. */
 void notify_ready(struct notify *, dw_engine *);
-/* Both do nothing unless the daemon is ready. refused: why the old settings stay; NULL: they do not.
+/* Report the start and end of a reload. They send nothing unless the daemon is ready. `refused` is the reason why
+ * the reload failed, or NULL on success. Only one reload may run at a time.
  *
- * sd_notify cannot make a reload fail, so replication/package/reload waits for an answer in $RUNTIME_DIRECTORY. The file
- * reload-result, made by notify_start, says that this daemon answers. notify_reloading opens and unlinks reload-request if it is
- * there, and notify_reloaded writes one line to it: "OK" or `refused`. One reload at a time. */
+ * sd_notify cannot report a failed reload, so replication/package/reload waits for a result in $RUNTIME_DIRECTORY.
+ * notify_start creates the file reload-result to show that this daemon reports results. notify_reloading opens and
+ * unlinks reload-request if it exists, and notify_reloaded writes one line to it: "OK" or `refused`. */
 void notify_reloading(struct notify *);
 void notify_reloaded(struct notify *, const char *refused);
-/* The watchdog is fed on. When it returns, the engine is not looked at any more. */
+/* Sends STOPPING=1. The engine is not used after this call returns. Watchdog keep-alives continue. */
 void notify_stopping(struct notify *);
 void notify_end(struct notify *);
 

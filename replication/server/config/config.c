@@ -148,7 +148,7 @@ static bool take_amount(struct loading *l, const struct option *o, const struct 
     char low[32], high[32];
     option_show(o, min, low, sizeof low);
     option_show(o, o->max, high, sizeof high);
-    complain(l, at, "'%.200s' is out of bounds: %s to %s allowed", text, low, high);
+    complain(l, at, "'%.200s' is out of range: the value must be from %s to %s", text, low, high);
     return false;
   }
   /* Options in "MS" are short times; in the others ten times the default is nothing unusual. */
@@ -182,7 +182,10 @@ static bool take_address(struct loading *l, const struct option *o, const struct
   size_t n = strlen(address);
   if (o->min > 0 &&
       (strspn(strrchr(address, ':') + 1, "0") == strlen(strrchr(address, ':') + 1) || address[0] == '*')) {
-    complain(l, at, "'%.200s': a host and a port to connect to are needed", text);
+    complain(
+        l, at,
+        "'%.200s' must be an address that others can connect to, with a specific host (not *) and a port other than 0",
+        text);
     free(address);
     return false;
   }
@@ -204,7 +207,9 @@ static bool take_addresses(struct loading *l, const struct option *o, const stru
 static bool take_coordinator(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   if (coordinator_check(text) == DW_OK) return store_string(l, o, strdup(text));
   if (strchr(text, '@')) /* the message would have the password */
-    complain(l, at, "user and password are no part of it: --coordinator-user, --coordinator-password-file");
+    complain(
+        l, at,
+        "the URL must not contain a user name or password; use --coordinator-user and --coordinator-password-file");
   else
     complain(l, at, "%s", dw_last_error());
   return false;
@@ -212,7 +217,7 @@ static bool take_coordinator(struct loading *l, const struct option *o, const st
 
 static bool take_text(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   if (o->type == OPTION_PATH && !*text) {
-    complain(l, at, "the name is empty");
+    complain(l, at, "the path must not be empty");
     return false;
   }
   if (strcmp(o->name, "name") == 0 && *text && !node_name_valid(text)) {
@@ -248,7 +253,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
       option_store(l->c, o, v);
       return true;
     }
-    complain(l, at, "'%.200s' is none of %s", text, all);
+    complain(l, at, "'%.200s' is not a valid value; use %s", text, all);
     return false;
   case OPTION_FLAG:
     if (*text && strcmp(text, "yes") != 0 && strcmp(text, "no") != 0) {
@@ -318,7 +323,10 @@ static const char *data_in_quotes(struct loading *l, const struct place *at, con
   if (quote != '"' && quote != '\'') return value;
   int n = snprintf(old, cap, "%c%s%c", quote, value, quote);
   if (n >= (int)cap || access(old, F_OK) != 0 || access(value, F_OK) == 0) return value;
-  warn(l, at, "%.200s is taken, which has the quotes in its name: rename it to %.200s", old, value);
+  warn(l, at,
+       "using the existing data directory %.200s, whose name includes the quote characters; stop the node and rename "
+       "the directory to %.200s",
+       old, value);
   return old;
 }
 
@@ -341,17 +349,21 @@ static void take_line(struct loading *l, struct place *at, char *text) {
   const struct option *o = &option_table[k];
   at->name = o->name;
   if (strncmp(value, "\xe2\x80", 2) == 0 && value[2] && strchr("\x98\x99\x9c\x9d\x9e", value[2]))
-    warn(l, at, "the typographic quotes are taken for a part of %.200s: write \" or '", value);
+    warn(l, at,
+         "the typographic (curly) quotes in %.200s are treated as part of the value; to quote a value, use \" or '",
+         value);
   if (!l->given[k].flag) l->given[k].in_ms = says_ms(name, strlen(name));
   if (!option_is_setting(o))
-    complain(l, at, "is only for the command line");
+    complain(l, at, "this option can be used only on the command line, not in a configuration file");
   else if (!closed)
-    complain(l, at, "%.200s: the quote is not closed; a value that begins with one stands between the other kind",
+    complain(l, at,
+             "the value %.200s has no closing quote; if the quote character is part of the value, enclose the value in "
+             "the other kind of quotes",
              value);
   else if (l->given[k].line)
     complain(l, at, "set twice, first in line %u", l->given[k].line);
   else if (o->type == OPTION_FLAG && !*value)
-    complain(l, at, "is yes or no");
+    complain(l, at, "the value is missing; use yes or no");
   else if (o->type == OPTION_FLAG && l->given[k].flag) /* the command line has said so */
     ;
   else if (!take(l, o, at, strcmp(o->name, "data") == 0 ? data_in_quotes(l, at, value, old, sizeof old) : value))
@@ -373,10 +385,11 @@ static int take_file_line(void *arg, const uint8_t *s, size_t n) {
   const char *wrong = f->lines.wrong;
   memcpy(text, s, n);
   text[n] = 0;
-  if (!wrong && !f->lines.cut && text_is_foreign(text, n)) wrong = "this is not UTF-8: convert it with iconv -t UTF-8";
+  if (!wrong && !f->lines.cut && text_is_foreign(text, n))
+    wrong = "the file is not encoded in UTF-8; convert it with iconv -t UTF-8";
   for (char *p = text; (p = strchr(p, '\t'));) *p = ' ';
   if (!wrong && !f->lines.cut && (at.line > FILE_LINES_MAX || !text_is_utf8(text, n)))
-    wrong = "this is no configuration file";
+    wrong = "this does not look like a configuration file: it contains binary data or has too many lines";
   if (wrong)
     complain(f->l, &at, "%s", wrong);
   else if (f->lines.cut)
@@ -433,22 +446,25 @@ static void cross_checks(struct loading *l) {
     const struct option *o = &option_table[k];
     bool told = c->coordinator && strcmp(o->name, "primary") == 0; /* by the coordinator */
     if ((o->required & l->kind) && !told && !l->unread && !l->given[k].flag && !l->given[k].line)
-      complain(l, NULL, "--%s %s is missing: %s", o->name, o->arg, o->help);
+      complain(l, NULL, "the required option --%s %s is missing. %s", o->name, o->arg, o->help);
   }
   if (ok(l, "heartbeat") && ok(l, "peer-timeout") && c->engine.peer_timeout_ms < 2 * c->engine.heartbeat_ms)
-    complain(l, &(struct place){.name = "peer-timeout"}, "%ums is less than two heartbeats of %ums",
-             c->engine.peer_timeout_ms, c->engine.heartbeat_ms);
+    complain(l, &(struct place){.name = "peer-timeout"},
+             "%ums is too short; it must be at least twice --heartbeat, which is %ums", c->engine.peer_timeout_ms,
+             c->engine.heartbeat_ms);
   const struct { const char *name, *address; } ports[] = {{"listen", c->listen}, {"resp", c->resp}, {"http", c->http}};
   for (size_t i = 0; i < 3; i++)
     for (size_t j = i + 1; j < 3; j++)
       if (ports[i].address && ports[j].address && strcmp(ports[i].address, ports[j].address) == 0 &&
           strcmp(strrchr(ports[i].address, ':'), ":0") != 0)
-        complain(l, &(struct place){.name = ports[j].name}, "%s is also the address of --%s", ports[j].address,
+        complain(l, &(struct place){.name = ports[j].name},
+                 "%s is also the address of --%s; the two options need different addresses", ports[j].address,
                  ports[i].name);
   if (c->cluster_name && ok(l, "cluster-name") &&
       (!c->cluster_name[0] ||
        c->cluster_name[strcspn(c->cluster_name, " \t")])) /* it stands between blanks in +switch-master */
-    complain(l, &(struct place){.name = "cluster-name"}, "'%.200s': a name without blanks is needed", c->cluster_name);
+    complain(l, &(struct place){.name = "cluster-name"},
+             "'%.200s' is not valid: the name must not be empty or contain spaces", c->cluster_name);
 }
 
 /* One list for all nodes will do: this one, by the address that it listens on or advertises, is none of its peers. How
@@ -483,11 +499,14 @@ static void failover_checks(struct loading *l) {
   if (!c->peers && ok(l, "peers")) complain(l, &at, "needs --peers");
   if (!c->listen && ok(l, "listen")) complain(l, &at, "needs --listen");
   if (c->listen && !c->advertise && (c->listen[0] == '*' || strcmp(strrchr(c->listen, ':'), ":0") == 0))
-    complain(l, &at, "needs --advertise: nobody can connect to %s", c->listen);
+    complain(l, &at,
+             "needs --advertise, because other nodes cannot use the --listen address %s to connect to this node",
+             c->listen);
   if (c->cluster_name && failover_prefix(c->cluster_name, prefix) != DW_OK)
     complain(l, &(struct place){.name = "cluster-name"}, "%s", dw_last_error());
   if (ok(l, "renew-interval") && ok(l, "lease-ttl") && f->renew_ms * 2 > f->lease_ttl_ms)
-    complain(l, &(struct place){.name = "renew-interval"}, "%llums is more than half of the lease's %llums",
+    complain(l, &(struct place){.name = "renew-interval"},
+             "%llums is too long; it must be at most half of --lease-ttl, which is %llums",
              (unsigned long long)f->renew_ms, (unsigned long long)f->lease_ttl_ms);
 }
 
@@ -536,7 +555,7 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   c->engine.max_bytes_prefix = c->max_bytes_prefix;
   c->engine.client_address = c->client_address;
   if (l.no_memory) return dw_fail_nomem(0);
-  return l.failed ? dw_fail(DW_INVALID, "wrong options") : DW_OK;
+  return l.failed ? dw_fail(DW_INVALID, "the configuration is invalid") : DW_OK;
 }
 
 int config_value(enum daemon_kind kind, const char *name, const char *text, uint64_t *value, struct buf *warnings) {

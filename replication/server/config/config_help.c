@@ -1,4 +1,4 @@
-/* --help of the daemons, from the table and the defaults. */
+/* Prints the daemons' --help text from the option table and the default values. */
 #include "replication/server/config/config_help.h"
 
 #include <string.h>
@@ -38,7 +38,7 @@ static void amount_facts(const struct option *o, uint64_t usual, struct option_f
   if (usual || o->min <= 0) show_amount(o, usual, facts->usual, sizeof facts->usual);
   show_amount(o, (uint64_t)o->min, low, sizeof low);
   show_amount(o, o->max, high, sizeof high);
-  if (o->max < (o->type == OPTION_SIZE ? 1ull << 40 : UINT64_MAX)) /* else it is no bound in practice */
+  if (o->max < (o->type == OPTION_SIZE ? 1ull << 40 : UINT64_MAX)) /* larger maximums are not worth showing */
     snprintf(facts->range, sizeof facts->range, "%s to %s", low, high);
   else
     snprintf(facts->range, sizeof facts->range, "%s or more", low);
@@ -47,7 +47,7 @@ static void amount_facts(const struct option *o, uint64_t usual, struct option_f
 struct option_facts option_facts(const struct option *o) {
   struct option_facts facts = {.setting = option_is_setting(o)};
   struct config c;
-  config_init(&c, DAEMON_PRIMARY); /* a follower's are the same */
+  config_init(&c, DAEMON_PRIMARY); /* a follower has the same defaults */
   if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME)
     amount_facts(o, option_number(&c, o), &facts);
   if (o->type == OPTION_FLAG && facts.setting) snprintf(facts.usual, sizeof facts.usual, "no");
@@ -61,47 +61,47 @@ struct option_facts option_facts(const struct option *o) {
 
 const char *config_exit_code(size_t i) {
   static const char *const meanings[] = {
-      [EXIT_OK] = "stopped as asked",
-      [EXIT_RUNTIME] = "something failed while running",
-      [EXIT_CONFIG] = "a wrong option, configuration file or directory",
+      [EXIT_OK] = "the node was asked to stop and shut down cleanly",
+      [EXIT_RUNTIME] = "an error occurred while the node was running",
+      [EXIT_CONFIG] = "an option, the configuration file or the data directory path is invalid",
       [EXIT_LOCKED] = "another process has the data directory open",
-      [EXIT_BAD_DATA] = "the data is corrupt, of a foreign or parted history, or of a newer format",
-      [EXIT_BIND] = "an address is in use or can't be bound"};
+      [EXIT_BAD_DATA] = "the data is corrupt, diverged, from another cluster or in a newer format",
+      [EXIT_BIND] = "a listening address is already in use or cannot be bound"};
   return i < sizeof meanings / sizeof *meanings ? meanings[i] : NULL;
 }
 
 static void help_option(FILE *f, const struct option *o) {
   const struct option_facts facts = option_facts(o);
-  char name[64], words[sizeof facts.words + 3] = "", usual[sizeof facts.usual + 3] = "", text[800];
+  char name[64], words[sizeof facts.words + 16] = "", usual[sizeof facts.usual + 16] = "", text[800];
   snprintf(name, sizeof name, "--%s", o->name);
-  if (facts.words[0]) snprintf(words, sizeof words, " (%s)", facts.words);
-  if (facts.usual[0] && o->arg) snprintf(usual, sizeof usual, " [%s]", facts.usual);
-  snprintf(text, sizeof text, "%s%s%s%s", o->help, words, usual, o->live ? " (live)" : "");
+  if (facts.words[0]) snprintf(words, sizeof words, " Values: %s.", facts.words);
+  if (facts.usual[0] && o->arg) snprintf(usual, sizeof usual, " Default: %s.", facts.usual);
+  snprintf(text, sizeof text, "%s%s%s%s", o->help, words, usual, o->live ? " Can be changed without a restart." : "");
   prose_entry(f, name, o->arg, HELP_COLUMN, text);
 }
 
 void config_help(FILE *f, enum daemon_kind kind) {
   fprintf(f,
-          kind == DAEMON_PRIMARY
-              ? "usage: %s --data DIR --listen HOST:PORT [options]\n\nA dabbawal primary: takes writes, logs them, "
-                "ships the log to followers.\n"
-              : "usage: %s --data DIR --primary HOST:PORT [options]\n\nA dabbawal follower: receives the log of its "
-                "primary, applies it, serves reads.\n",
+          kind == DAEMON_PRIMARY ? "usage: %s --data DIR --listen HOST:PORT [options]\n\nRuns a primary node, "
+                                   "which accepts writes and sends its log to followers.\n"
+                                 : "usage: %s --data DIR --primary HOST:PORT [options]\n\nRuns a follower node, "
+                                   "which replicates the primary's log and serves reads.\n",
           config_program(kind));
   for (const struct option *o = option_table; o < option_table + option_count; o++) {
     if (o->group) fprintf(f, "\n%s\n", o->group);
     if (o->kinds & kind) help_option(f, o);
   }
   fputc('\n', f);
-  prose_wrap(f, "", "",
-             "Defaults stand in []. What is (live) changes while the node runs, by `dabbawal config` or a reload; all "
-             "else takes a restart.\n"
-             "Addresses are HOST:PORT, :PORT or PORT; without a host they mean 127.0.0.1, *:PORT means every "
-             "interface, port 0 any free port. Sizes take kB, MB, GB, TB (or K, KiB and so on; all are powers of "
-             "1024), times us, ms, s, min (or m), h, d, in any letter case; a bare "
-             "time is milliseconds.\n"
-             "SIGTERM and SIGINT stop cleanly, another one some seconds later at once; SIGHUP reopens the log file "
-             "and reloads --config.");
+  prose_wrap(
+      f, "", "",
+      "To change an option without a restart, use `dabbawal config`, or edit the --config file and send SIGHUP. This "
+      "works only for options whose description says so.\n"
+      "Write an address as HOST:PORT, :PORT or PORT. The default host is 127.0.0.1. *:PORT listens on every interface, "
+      "and port 0 selects any free port.\n"
+      "Sizes accept the units kB, MB, GB and TB (also K, KiB and so on), which are all powers of 1024. Times accept "
+      "us, ms, s, min (or m), h and d. Units are case-insensitive. A time without a unit is in milliseconds.\n"
+      "SIGTERM and SIGINT shut the node down cleanly. A second signal a few seconds later makes it exit immediately. "
+      "SIGHUP reopens the log file and reloads the --config file.");
   fputs("\nExit codes\n", f);
   for (size_t i = 0; config_exit_code(i); i++) fprintf(f, "  %zu  %s\n", i, config_exit_code(i));
 }

@@ -1,19 +1,19 @@
-/* What there is to say about an option of the table, in the same words for --help, man pages, sample file and
- * docs/reference/configuration.md. */
+/* Describes the options and exit codes, so that --help, the man pages, the sample configuration file and
+ * docs/reference/configuration.md agree. */
 #ifndef DW_SERVER_CONFIG_HELP_H
 #define DW_SERVER_CONFIG_HELP_H
 
 #include "replication/server/config/config.h"
 
 struct option_facts {
-  char usual[32];  /* the default as a file may say it; "": there is none that could be given */
-  char range[100]; /* "1ms to 1d", "1 or more"; "": it is no amount */
-  char words[100]; /* "disk|os"; "": it takes none */
-  bool setting;    /* it may stand in a file */
+  char usual[32];  /* the default in configuration file syntax; "" if there is none */
+  char range[100]; /* such as "1ms to 1d" or "1 or more"; "" if the option is not numeric */
+  char words[100]; /* the allowed keywords, such as "disk|os"; "" if there are none */
+  bool setting;    /* true if the option is allowed in a configuration file */
 };
 struct option_facts option_facts(const struct option *);
 
-/* What exit code i means; NULL behind the last. */
+/* Returns a static description of exit code `i`, or NULL if `i` is greater than the highest code. */
 const char *config_exit_code(size_t i);
 
 #endif

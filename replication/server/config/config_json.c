@@ -7,7 +7,7 @@
 
 #define VERSION 1
 
-/* A path may be of any bytes. */
+/* Replaces unprintable bytes, because a path can contain any byte. */
 static bool add_text(cJSON *to, const char *name, const char *text) {
   if (!text) return cJSON_AddNullToObject(to, name);
   cJSON *added = cJSON_AddStringToObject(to, name, text);

@@ -1,10 +1,12 @@
-/* A node's settings as DW.CONFIG SHOW and `dabbawal config --json` have them: docs/reference/configuration.md. Pure. */
+/* Formats a node's settings as JSON for DW.CONFIG SHOW and `dabbawal config --json`. The fields are described in
+ * docs/reference/configuration.md. Does no I/O. */
 #ifndef DW_CMD_CONFIG_JSON_H
 #define DW_CMD_CONFIG_JSON_H
 
 #include "replication/server/config/config_merge.h"
 
-/* reload_error NULL: there is none. The caller frees it. NULL: no memory. */
+/* Returns JSON text that the caller must free, or NULL if out of memory. `reload_error` is the error of the last
+ * reload, or NULL if there was none. */
 char *config_json(const struct config_merge *, const char *reload_error);
 
 #endif

@@ -1,14 +1,13 @@
-/* One line of a configuration file: name = value # comment.
+/* Parses one line of a configuration file: name = value # comment.
  *
- * A value that begins with " or ' ends at the next one behind which there is nothing, or only a comment; the two are no
- * part of it, all between them is, blanks and # too. So a value that has quotes of its own stands between the other
- * kind.
- */
+ * A value that starts with " or ' ends at the next matching quote that is followed only by spaces or a comment.
+ * Everything between the quotes is the value, including spaces and #. To keep quotes in a value, enclose it in the
+ * other kind of quotes. */
 #include <string.h>
 
 #include "replication/server/config/config.h"
 
-/* Also the one that does not break, which comes along when a line is copied from a web page. */
+/* A no-break space counts as a space, because lines copied from web pages often contain one. */
 static const char hard_blank[] = "\xc2\xa0";
 
 static char *skip_blanks(char *s) {
@@ -32,7 +31,7 @@ static char *trim(char *s) {
   return s;
 }
 
-/* A # at the beginning or behind a blank begins a comment. */
+/* A # starts a comment at the start of the line or after a space or tab. */
 static char *find_comment(char *s) {
   for (char *p = s; (p = strchr(p, '#')); p++)
     if (p == s || p[-1] == ' ' || p[-1] == '\t') return p;

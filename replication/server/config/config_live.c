@@ -10,7 +10,7 @@
 #include "replication/server/process/log.h"
 #include "wal/base/status.h"
 
-#define LOGGED_LINES 20 /* of mistakes in a file */
+#define LOGGED_LINES 20 /* maximum number of configuration errors to log */
 
 struct running {
   int argc;
@@ -18,16 +18,16 @@ struct running {
   const struct config *start;
   enum daemon_kind kind;
   struct logger *log;
-  pthread_mutex_t reload_mu; /* one reload at a time; held over reading the file, and taken before mu */
+  pthread_mutex_t reload_mu; /* serializes reloads; held while reading the file; lock it before mu */
 
-  pthread_mutex_t mu; /* guards all below; never held over I/O */
+  pthread_mutex_t mu; /* guards the fields below; never held during I/O */
   pthread_cond_t begun;
   enum { STARTING, RUNS, ENDED } state;
-  bool hung_up; /* while STARTING */
+  bool hung_up; /* SIGHUP arrived while STARTING */
   struct running_parts parts;
   struct config_merge merge;
-  struct config *next;    /* merge.next, once that is not `start` */
-  char reload_error[512]; /* "": the last one went well */
+  struct config *next;    /* owns merge.next after the first reload */
+  char reload_error[512]; /* "" if the last reload succeeded */
 };
 
 int running_create(enum daemon_kind kind, int argc, char **argv, const struct config *start, struct logger *log,
@@ -51,7 +51,7 @@ void running_begin(struct running *r, const struct running_parts *parts) {
   const bool hung_up = r->hung_up;
   pthread_cond_broadcast(&r->begun);
   pthread_mutex_unlock(&r->mu);
-  if (hung_up) (void)running_hang_up(r); /* the log says what came of it */
+  if (hung_up) (void)running_hang_up(r); /* the result is logged */
 }
 
 void running_end(struct running *r) {
@@ -89,11 +89,11 @@ char *running_json(struct running *r) {
   return json;
 }
 
-/* ---- carrying a change out; mu held ------------------------------------------------------------------ */
+/* ---- applying a change; mu must be held ---- */
 
 static int await_begin(struct running *r) {
   while (r->state == STARTING) pthread_cond_wait(&r->begun, &r->mu);
-  return r->state == RUNS ? DW_OK : dw_fail(DW_CLOSED, "nothing was changed: the node stops");
+  return r->state == RUNS ? DW_OK : dw_fail(DW_CLOSED, "nothing was changed: the node is shutting down");
 }
 
 static void record(const struct running *r, const struct running_asker *who, const char *event, const char *what,
@@ -106,7 +106,7 @@ static void record(const struct running *r, const struct running_asker *who, con
                                                      .why = why});
 }
 
-/* What an OK means is worth a warning. */
+/* True for the options that change what an OK reply guarantees. Changes to them are logged as warnings. */
 static bool is_promise(const struct option *o) {
   return strcmp(o->name, "mode") == 0 || strcmp(o->name, "ack") == 0 || strcmp(o->name, "durability") == 0;
 }
@@ -136,7 +136,7 @@ static int carry_out(struct running *r, const struct config_merge *after, const 
     say_change(r, who, how, &before, &now, o);
     ++*changed;
   }
-  logger_level(r->log, (dw_log_level)now.log_level); /* a log that falls silent has said so */
+  logger_level(r->log, (dw_log_level)now.log_level); /* raised only now, so that the change itself is logged */
   return DW_OK;
 }
 
@@ -166,24 +166,25 @@ int running_change(struct running *r, const struct config_change *changes, size_
 
 /* ---- the file ---------------------------------------------------------------------------------------- */
 
-/* Without mu. The message has the first mistake, `errors` all. */
+/* Called without mu. On failure, the error message has the first error and `errors` has all of them. */
 static int read_again(const struct running *r, struct config *next, struct buf *errors) {
   struct stat st;
-  /* A pipe has nothing the second time, which would be the defaults, or has us wait. */
+  /* Reading a pipe again would block, or return nothing and so reset every option to its default. */
   if (stat(r->start->file, &st) == 0 && !S_ISREG(st.st_mode))
-    return dw_fail(DW_INVALID, "%.300s is no regular file, and can't be read again", r->start->file);
+    return dw_fail(DW_INVALID, "cannot read the configuration file %.300s again, because it is not a regular file",
+                   r->start->file);
   const int rc = config_load(next, r->kind, r->argc, r->argv, errors);
   if (rc != DW_INVALID) return rc;
   size_t first = 0, lines = 0;
   for (size_t i = 0; i < errors->len; i++)
     if (errors->data[i] == '\n' && !lines++) first = i;
-  char more[64] = "";
-  if (lines > 1) snprintf(more, sizeof more, " (the log has more: %zu mistakes in all)", lines);
-  if (lines == 1) errors->len = 0; /* all is said */
+  char more[80] = "";
+  if (lines > 1) snprintf(more, sizeof more, " (%zu errors in total; see the log for the others)", lines);
+  if (lines == 1) errors->len = 0; /* the message already has the only error */
   return dw_fail(rc, "%.*s%s", (int)(first < 380 ? first : 380), (const char *)errors->data, more);
 }
 
-/* What the file says, and the node does not go by. Returns how many wait for a restart. */
+/* Logs the values in the file that are not in effect. Returns the number that need a restart. */
 static unsigned say_left_over(const struct running *r, const struct config *last) {
   const struct config_merge *m = &r->merge;
   unsigned waiting = 0;
@@ -192,18 +193,21 @@ static unsigned say_left_over(const struct running *r, const struct config *last
     char room[OPTION_TEXT_BYTES];
     const char *text = option_text(m->next, o, room);
     if (merge_waits(m, o)) {
-      logger_line(r->log, DW_LOG_WARN, "setting %s waits for a restart to become %.200s", o->name,
-                  text ? text : "what it is if not given");
+      logger_line(r->log, DW_LOG_WARN,
+                  "setting %s has changed in the configuration file, but needs a restart to become %.200s", o->name,
+                  text ? text : "its default");
       waiting++;
     } else if (m->is_set[k] && !option_same(last, m->next, o)) {
-      logger_line(r->log, DW_LOG_WARN, "setting %s keeps what it was set to, and is not %s: `dabbawal config --reset`",
+      logger_line(r->log, DW_LOG_WARN,
+                  "setting %s keeps the value that was set at run time; to use the configured value %s, run `dabbawal "
+                  "config --reset`",
                   o->name, text);
     }
   }
   return waiting;
 }
 
-/* mu held. *next is swapped for what is not needed any more. */
+/* Requires mu. On success, takes ownership of *next and replaces it with the old configuration to free. */
 static int take_file(struct running *r, struct config **next, const struct running_asker *who,
                      char said[RUNNING_SAID_BYTES]) {
   struct config_merge after = r->merge;
@@ -213,12 +217,13 @@ static int take_file(struct running *r, struct config **next, const struct runni
   const bool too_many = read->resp && after.most_clients && read->max_clients > after.most_clients;
   if (too_many) read->max_clients = after.most_clients;
   int rc = merge_reload(&after, read);
-  if (rc == DW_OK) rc = carry_out(r, &after, who, "by a reload", &changed);
+  if (rc == DW_OK) rc = carry_out(r, &after, who, "changed by a reload", &changed);
   if (rc) return rc;
   log_lines(r, DW_LOG_WARN, &read->warnings);
   if (too_many)
-    logger_line(r->log, DW_LOG_WARN, "max-clients is %u at most, for the limit of open files", after.most_clients);
-  snprintf(said, RUNNING_SAID_BYTES, "settings that have changed: %u; that wait for a restart: %u", changed,
+    logger_line(r->log, DW_LOG_WARN, "max-clients is reduced to %u because of the open file limit (ulimit -n)",
+                after.most_clients);
+  snprintf(said, RUNNING_SAID_BYTES, "settings changed: %u; settings that still need a restart: %u", changed,
            say_left_over(r, last));
   logger_line(r->log, DW_LOG_INFO, "reloaded %s: %s", r->start->file, said);
   record(r, who, "reload", r->start->file, said);
@@ -228,17 +233,19 @@ static int take_file(struct running *r, struct config **next, const struct runni
   return DW_OK;
 }
 
-/* mu held. The record does not quote the file. */
+/* Requires mu. The audit record does not quote the file. */
 static int refuse_file(struct running *r, int rc, const struct running_asker *who, const struct buf *errors) {
   dw_error_copy(r->reload_error, sizeof r->reload_error);
   log_lines(r, DW_LOG_ERROR, errors);
-  logger_line(r->log, DW_LOG_ERROR, "not reloaded, nothing was changed: %s", r->reload_error);
-  record(r, who, "reload", r->start->file, "it has failed, nothing was changed");
+  logger_line(r->log, DW_LOG_ERROR, "cannot reload the configuration file; nothing was changed: %s", r->reload_error);
+  record(r, who, "reload", r->start->file, "the reload failed; nothing was changed");
   return dw_fail(rc, "nothing was changed: %s", r->reload_error);
 }
 
 int running_reload(struct running *r, const struct running_asker *who, char said[RUNNING_SAID_BYTES]) {
-  if (!r->start->file) return dw_fail(DW_INVALID, "nothing was changed: this node was started without --config");
+  if (!r->start->file)
+    return dw_fail(DW_INVALID, "nothing was changed: there is no configuration file to reload, because this node was "
+                               "started without --config");
   struct buf errors = {0};
   struct config *next = calloc(1, sizeof *next);
   pthread_mutex_lock(&r->reload_mu);

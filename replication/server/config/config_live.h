@@ -1,9 +1,10 @@
-/* The settings of a daemon that runs: reads the file again, takes changes, hands them to the parts that go by them, and
- * puts them into log and audit log. What holds is decided by config_merge.h.
+/* Changes the settings of a running daemon. It reloads the configuration file, accepts changes from clients, applies
+ * them through a callback, and records them in the log and the audit log. config_merge.h decides which value is in
+ * effect. The order of calls is:
  *
- *   running_create   running_begin   [changes, reloads]   running_end   running_free
+ *   live_config_create, live_config_begin, [changes and reloads], live_config_end, live_config_free
  *
- * The first two and the last two are the main thread's; all else is for any thread. */
+ * The main thread makes the first two and the last two calls. Any thread may call the other functions. */
 #ifndef DW_CMD_RUNNING_H
 #define DW_CMD_RUNNING_H
 
@@ -13,36 +14,39 @@
 struct running;
 struct logger;
 
-struct running_parts { /* all stay until running_end */
+struct running_parts { /* all pointers must stay valid until live_config_end */
   /* Applies changed settings to the engine and the servers. If it returns an error, it has changed nothing. */
   int (*apply)(void *arg, const struct config *);
   void *arg;
   struct audit *audit;
-  uint32_t most_clients; /* as struct config_merge's */
+  uint32_t most_clients; /* see struct config_merge */
 };
 
-struct running_asker { /* who wants a change; "": not known */
+struct running_asker { /* the client that requests a change; "" means unknown */
   char user[128], address[DW_ADDRESS_BYTES];
 };
 
 #define RUNNING_SAID_BYTES 200
 
-/* The command line, `start` and the logger stay until running_free. DW_NO_MEMORY. */
+/* Borrows `argv`, `start` and the logger until live_config_free. Returns DW_OK or DW_NO_MEMORY. */
 int running_create(enum daemon_kind, int argc, char **argv, const struct config *start, struct logger *, struct running **);
-void running_begin(struct running *, const struct running_parts *); /* the parts go by `start` so far */
-void running_end(struct running *); /* no part is touched any more. Also without running_begin */
-void running_free(struct running *); /* NULL is fine */
+/* Allows changes. Call it once the engine and the servers run with the settings in `start`. */
+void running_begin(struct running *, const struct running_parts *);
+void running_end(struct running *); /* Stops all use of the hooks. May be called without live_config_begin. */
+void running_free(struct running *); /* accepts NULL */
 
-/* These two wait for running_begin, which follows at once on the start of the front ends. DW_CLOSED after running_end.
- * The first is as merge_change, and waits for no disk. */
+/* Applies the changes as merge_change does, without waiting for disk I/O. This function and live_config_reload block
+ * until live_config_begin, which is called right after the servers start. Both return DW_CLOSED after
+ * live_config_end. */
 int running_change(struct running *, const struct config_change *, size_t count, const struct running_asker *);
-/* Reads the file. `said` gets a sentence about what has changed. DW_INVALID: it has mistakes, or there is none;
- * DW_NO_MEMORY. Nothing has changed then. */
+/* Reloads the configuration file and writes a summary of the changes to `said`. Returns DW_INVALID if the file has
+ * errors or there is no file, or DW_NO_MEMORY. Nothing is changed on failure. */
 int running_reload(struct running *, const struct running_asker *, char said[RUNNING_SAID_BYTES]);
-/* SIGHUP: running_reload if there is a file. Before running_begin it is put off until then, and DW_OK. */
+/* Handles SIGHUP: reloads the configuration file if there is one. Before live_config_begin, it defers the reload
+ * until that call and returns DW_OK. */
 int running_hang_up(struct running *);
 
-enum daemon_kind running_now(struct running *, struct config *now); /* as merge_now */
-char *running_json(struct running *);                               /* as config_json */
+enum daemon_kind running_now(struct running *, struct config *now); /* see merge_now */
+char *running_json(struct running *);                               /* see config_json */
 
 #endif

@@ -7,7 +7,7 @@
 #include "engine/core/live_options.h"
 #include "wal/base/status.h"
 
-#define WORD_BYTES 64 /* of a name, and of a live option's value */
+#define WORD_BYTES 64 /* buffer size for an option name or a live option's value */
 
 static size_t index_of(const struct option *o) {
   return (size_t)(o - option_table);
@@ -38,7 +38,7 @@ void merge_now(const struct config_merge *m, struct config *now) {
   for (size_t k = 0; k < option_count; k++) {
     const struct option *o = &option_table[k];
     if (follows_next(m, o)) option_store(now, o, option_number(m->next, o));
-    if (option_same(now, m->next, o)) now->origin[k] = m->next->origin[k]; /* its line may have moved */
+    if (option_same(now, m->next, o)) now->origin[k] = m->next->origin[k]; /* its line number may have changed */
     if (!m->is_set[k]) continue;
     option_store(now, o, m->set[k]);
     now->origin[k] = (struct config_origin){.source = FROM_SET};
@@ -47,7 +47,8 @@ void merge_now(const struct config_merge *m, struct config *now) {
 
 /* ---- by command ---------------------------------------------------------------------------------- */
 
-/* In lower case, as Redis takes them in any. False: it is too long, or no text. */
+/* Copies printable ASCII, optionally in lower case because Redis ignores case. Returns false if the input is too
+ * long or not printable. */
 static bool word_of(const void *bytes, size_t n, bool lower, char out[WORD_BYTES]) {
   const unsigned char *p = bytes;
   if (n >= WORD_BYTES) return false;
@@ -60,7 +61,7 @@ static bool word_of(const void *bytes, size_t n, bool lower, char out[WORD_BYTES
 }
 
 static int refuse_name(const struct config_merge *m, char *name) {
-  name[strcspn(name, " =")] = 0; /* a value may stand behind it */
+  name[strcspn(name, " =")] = 0; /* do not echo a value that follows the name */
   for (const struct option *o = option_table; o < option_table + option_count; o++)
     if (merge_has(m, o) && close_spelling(name, o->name))
       return dw_fail(DW_INVALID, "nothing was changed: there is no setting '%s': did you mean %s?", name, o->name);
@@ -69,11 +70,10 @@ static int refuse_name(const struct config_merge *m, char *name) {
 
 static int refuse_value(const struct config_merge *m, const struct option *o, uint64_t v) {
   if (!may_become(m, o, v))
-    return dw_fail(DW_INVALID,
-                   "nothing was changed: this node was started in mode async, so promotions do not count on "
-                   "acknowledgements: another mode needs a restart, of all nodes");
+    return dw_fail(DW_INVALID, "nothing was changed: this node was started in async mode, in which failover does not "
+                               "protect acknowledged writes; to use another mode, restart all nodes with that mode");
   if (o == named("max-clients") && m->most_clients && v > m->most_clients)
-    return dw_fail(DW_INVALID, "nothing was changed: the limit of open files leaves room for %u clients at most",
+    return dw_fail(DW_INVALID, "nothing was changed: the open file limit (ulimit -n) allows at most %u clients",
                    m->most_clients);
   return DW_OK;
 }
@@ -81,18 +81,22 @@ static int refuse_value(const struct config_merge *m, const struct option *o, ui
 static int change_one(struct config_merge *m, const struct config_change *c, bool *seen, struct buf *warnings) {
   char name[WORD_BYTES], text[WORD_BYTES];
   if (!word_of(c->name, c->name_n, true, name))
-    return dw_fail(DW_INVALID, "nothing was changed: that is no setting's name");
+    return dw_fail(DW_INVALID, "nothing was changed: the setting name is too long or contains invalid characters");
   const size_t k = option_find(name, strlen(name));
   if (k == option_count || !merge_has(m, &option_table[k])) return refuse_name(m, name);
   const struct option *o = &option_table[k];
-  if (seen[k]) return dw_fail(DW_INVALID, "nothing was changed: %s is named twice", o->name);
+  if (seen[k]) return dw_fail(DW_INVALID, "nothing was changed: the setting %s is given twice", o->name);
   seen[k] = true;
   m->is_set[k] = c->value != NULL;
   if (!c->value) return DW_OK;
   if (!o->live)
-    return dw_fail(DW_INVALID, "nothing was changed: %s needs a restart: change it in the file or the flags", o->name);
+    return dw_fail(DW_INVALID,
+                   "nothing was changed: %s needs a restart; change it in the configuration file or on the command "
+                   "line, then restart the node",
+                   o->name);
   if (!c->value_n || !word_of(c->value, c->value_n, o->type == OPTION_WORD || o->type == OPTION_FLAG, text))
-    return dw_fail(DW_INVALID, "nothing was changed: %s: that is no value for it", o->name);
+    return dw_fail(DW_INVALID,
+                   "nothing was changed: the value for %s is empty, too long or contains invalid characters", o->name);
   const int rc = config_value(m->kind, name, text, &m->set[k], warnings);
   if (rc != DW_INVALID) return rc ? rc : refuse_value(m, o, m->set[k]);
   const struct dw_message why = dw_error_keep();
@@ -113,11 +117,11 @@ int merge_change(struct config_merge *m, const struct config_change *changes, si
 /* ---- by reload ----------------------------------------------------------------------------------- */
 
 int merge_reload(struct config_merge *m, const struct config *next) {
-  /* The default is the weakest: a line that is lost, or a file that is being written, must not bring it about. */
+  /* async is the default and the weakest mode. A deleted line or a half-written file must not select it. */
   if (next->origin[index_of(named("mode"))].source == FROM_DEFAULT && m->next->engine.mode != DW_ASYNC &&
       m->start->engine.mode != DW_ASYNC)
-    return dw_fail(DW_INVALID, "the file names no mode any more, so writes would wait for no follower: write `mode = "
-                               "async` if that is meant");
+    return dw_fail(DW_INVALID, "the configuration file no longer sets `mode`, so writes would stop waiting for "
+                               "followers; if you intend that, add `mode = async` to the file");
   m->next = next;
   for (size_t k = 0; k < option_count; k++)
     if (m->is_set[k] && next->origin[k].source != FROM_DEFAULT && m->set[k] == option_number(next, &option_table[k]))

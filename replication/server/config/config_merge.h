@@ -1,11 +1,13 @@
-/* Which value of each setting holds in a node that runs. Pure: no files, locks or clocks.
+/* Decides which value of each setting is in effect on a running node. Uses no files, locks or clocks. There are
+ * three sources:
  *
- *   start   flags and file as the node began with them  --\
- *   next    flags and file as they were last read       ---+--> merge_now
- *   set     by CONFIG SET, until the node ends          --/
+ *   start   the flags and the file as read at startup
+ *   next    the flags and the file as last read
+ *   set     the values from CONFIG SET, which last until the node stops
  *
- * A live option has its set value, else that of `next`, in which a flag beats the file and the file the default. Any other
- * keeps that of `start`, and waits for a restart where `next` has another. A function that refuses has changed nothing. */
+ * A live option uses its `set` value if it has one, and otherwise its value in `next`, where a flag overrides the
+ * file and the file overrides the default. Other options keep their value from `start`, and need a restart if `next`
+ * differs. A function that fails changes nothing. */
 #ifndef DW_CMD_CONFIG_MERGE_H
 #define DW_CMD_CONFIG_MERGE_H
 
@@ -13,29 +15,30 @@
 
 struct config_merge { /* may be copied */
   enum daemon_kind kind;
-  const struct config *start, *next; /* borrowed; the same until a reload */
-  uint32_t most_clients;             /* that the limit of open files leaves room for; 0: any number */
+  const struct config *start, *next; /* borrowed; equal until the first reload */
+  uint32_t most_clients;             /* client limit that the open file limit allows; 0 means unlimited */
   bool is_set[OPTIONS_MAX];
   uint64_t set[OPTIONS_MAX];
 };
 
-/* Bytes from a client, not terminated. */
+/* One change requested by a client. The strings are not NUL-terminated. */
 struct config_change {
-  const void *name, *value; /* value NULL: what was set is taken back */
+  const void *name, *value; /* a NULL value resets the setting */
   size_t name_n, value_n;
 };
 
-/* `now` borrows the strings of `start`: it is not to be freed. */
+/* Fills `now` with the values in effect. It borrows the strings of `start`, so do not free it. */
 void merge_now(const struct config_merge *, struct config *now);
-bool merge_has(const struct config_merge *, const struct option *); /* it is a setting of this program's */
-/* Is `next` of another value, which only a restart brings? */
+bool merge_has(const struct config_merge *, const struct option *); /* true if the option is a setting of this daemon */
+/* Returns true if `next` has a different value that needs a restart to take effect. */
 bool merge_waits(const struct config_merge *, const struct option *);
 
-/* All of them or none. Lines of text go to `warnings`. DW_INVALID, DW_NO_MEMORY; the message quotes no value but one that
- * was meant for a live option, and those have no secrets. */
+/* Applies all changes or none, and appends lines of text to `warnings`. Returns DW_INVALID or DW_NO_MEMORY on
+ * failure. The error message quotes only values of live options, which are never secret. */
 int merge_change(struct config_merge *, const struct config_change *, size_t count, struct buf *warnings);
-/* `next` takes the place of the one before, which is not looked at any more. A set value stays, unless `next` says the
- * same. DW_INVALID. */
+/* Replaces m->next. The previous configuration is no longer used afterwards. A value from CONFIG SET remains set
+ * unless `next` specifies the same value. Returns DW_INVALID if removing `mode` from the file would switch the node
+ * to async. */
 int merge_reload(struct config_merge *, const struct config *next);
 
 #endif

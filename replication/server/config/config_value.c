@@ -1,4 +1,4 @@
-/* One option's value in a struct config: found by name, read, written, compared, put into words. Pure. */
+/* Finds options by name, and reads, writes, compares and formats their values in a struct config. Does no I/O. */
 #include <string.h>
 
 #include "replication/server/config/config.h"
@@ -47,7 +47,7 @@ bool option_same(const struct config *a, const struct config *b, const struct op
   return x && y ? strcmp(x, y) == 0 : x == y;
 }
 
-/* No option takes a password in a URL, but somebody may have tried. */
+/* Masks credentials. No option accepts a password in a URL, but a user may have supplied one anyway. */
 static const char *without_password(const char *s, char room[OPTION_TEXT_BYTES]) {
   const char *host = s ? strstr(s, "://") : NULL, *at = host && host[3] != '/' ? strrchr(host, '@') : NULL;
   if (!at) return s;

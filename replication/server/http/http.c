@@ -123,7 +123,9 @@ static int page_replica(const struct http_server *h, struct node_view *v, struct
   char why[512] = "";
   struct health health;
   status_health(&v->status, &v->epochs, &health);
-  if (v->status.apply_delay_ms) return page_role(p, v, false, "it lags on purpose");
+  if (v->status.apply_delay_ms)
+    return page_role(p, v, false,
+                     "this is a delayed follower (--apply-delay), so its data is intentionally out of date");
   bool good =
       v->status.role == DW_FOLLOWER && node_ready(&v->status, &health, h->opt.max_staleness_ms, why, sizeof why);
   return page_role(p, v, good, good || v->status.role == DW_PRIMARY ? "" : why);
@@ -135,12 +137,11 @@ static int page_index(const struct http_server *h, struct node_view *v, struct p
   p->type = "text/html; charset=utf-8";
   snprintf(text, sizeof text,
            "<!DOCTYPE html><html lang=en><title>dabbawal %s</title><h1>dabbawal %s, %s</h1><ul>"
-           "<li><a href=/status>/status</a> JSON<li><a href=/metrics>/metrics</a> Prometheus"
-           "<li><a href=/events>/events</a> the log's last lines"
-           "<li><a href=/healthz>/healthz</a> does it work<li><a href=/readyz>/readyz</a> may it get reads"
-           "<li><a href=/primary>/primary</a> does it take writes<li><a href=/replica>/replica</a> is it a follower "
-           "that may "
-           "get reads</ul></html>",
+           "<li><a href=/status>/status</a> node status as JSON<li><a href=/metrics>/metrics</a> Prometheus metrics"
+           "<li><a href=/events>/events</a> recent log messages"
+           "<li><a href=/healthz>/healthz</a> liveness check<li><a href=/readyz>/readyz</a> readiness check for reads"
+           "<li><a href=/primary>/primary</a> succeeds on the writable primary"
+           "<li><a href=/replica>/replica</a> succeeds on a follower that is ready for reads</ul></html>",
            dw_version(), dw_version(), status_role(v->status.role));
   return page_text(p, MHD_HTTP_OK, text);
 }
@@ -213,7 +214,7 @@ static void make_page(struct http_server *h, struct MHD_Connection *c, const cha
   if (rc) {
     p->body.len = 0;
     p->type = "text/plain; charset=utf-8";
-    page_text(p, MHD_HTTP_INTERNAL_SERVER_ERROR, "the status can't be had just now");
+    page_text(p, MHD_HTTP_INTERNAL_SERVER_ERROR, "the node's status is temporarily unavailable; try again");
   }
 }
 
@@ -248,7 +249,7 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
     if (*state) return MHD_NO;
     *state = h;
     atomic_fetch_add(&h->requests, 1);
-    page_text(&p, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET and HEAD");
+    page_text(&p, MHD_HTTP_METHOD_NOT_ALLOWED, "method not allowed: use GET or HEAD");
     return answer(c, &p, "GET, HEAD");
   }
   if (!*state) { /* headers only so far */

@@ -1,5 +1,5 @@
-/* See http_accept.h. libmicrohttpd has no thread here: it runs when its epoll descriptor is ready, or it was given
- * something. */
+/* See http_accept.h. libmicrohttpd has no thread of its own. The event loop runs it when its epoll descriptor is
+ * ready, or after it has been given a connection. */
 #include "replication/server/http/http_accept.h"
 
 #include <errno.h>
@@ -22,17 +22,17 @@ struct visitor {
   struct http_door *door;
   struct visitor *prev, *next;
   struct http_caller caller;
-  int given;                   /* the socket that libmicrohttpd has, and closes */
-  struct MHD_Connection *conn; /* NULL: not yet, or no more */
+  int given;                   /* the socket that libmicrohttpd owns and closes */
+  struct MHD_Connection *conn; /* NULL before libmicrohttpd starts the connection and after it closes it */
   bool suspended, end_shown;
   atomic_bool proved;
-  unsigned handles; /* that are not closed; of TLS, as all below */
+  unsigned handles; /* open libuv handles; this and the fields below are only for TLS */
   struct tls *tls;
   struct side {
     int fd;
     uv_poll_t poll;
     struct buf unsent;
-    bool ended; /* it says no more */
+    bool ended; /* end of input was reached */
   } outer, inner;
 };
 
@@ -52,8 +52,8 @@ struct http_door {
 
 /* ---- running libmicrohttpd ------------------------------------------------------------------------- */
 
-/* libmicrohttpd waits for edges, and misses an end that came together with the last bytes: it would keep the connection
- * until its time is over. To shut what is at its end already changes nothing, and is an edge. */
+/* libmicrohttpd uses edge-triggered epoll and misses an EOF that arrives with the last bytes, so it would keep the
+ * connection until the timeout. Shutting down a socket that is already at EOF is harmless and triggers a new event. */
 static void show_ends(struct http_door *d) {
   struct pollfd fds[CONNECTIONS_MAX];
   struct visitor *of[CONNECTIONS_MAX];
@@ -87,7 +87,7 @@ static void on_events(uv_poll_t *h, int status, int events) {
   on_soon(&((struct http_door *)h->data)->soon);
 }
 
-/* ---- a visitor's end ------------------------------------------------------------------------------- */
+/* ---- closing a connection ---- */
 
 static void free_if_over(struct visitor *v) {
   if (v->conn || v->handles) return;
@@ -121,7 +121,7 @@ static void resume(struct visitor *v) {
   run_soon(v->door);
 }
 
-/* libmicrohttpd finds its socket ended, and says when it is done with it. */
+/* libmicrohttpd sees EOF on its socket, and calls on_connection when it has finished with it. */
 static void end(struct visitor *v) {
   lobby_forget(&v->door->lobby, &v->s);
   http_login_give_up(&v->caller);
@@ -150,7 +150,7 @@ static bool send_unsent(struct side *s) {
   return n >= 0 || would_block();
 }
 
-/* A side is read only when all that came before has gone on. */
+/* Backpressure: a side is read only after all earlier data has been forwarded. */
 static bool hears_outer(const struct visitor *v) {
   return !v->outer.ended && !v->inner.unsent.len && !v->outer.unsent.len;
 }
@@ -167,7 +167,8 @@ static int inwards(struct visitor *v) {
     v->outer.ended = n == 0 || (n < 0 && !would_block()) || rc == DW_CLOSED;
   }
   if (rc && rc != DW_CLOSED) return rc;
-  if (!send_unsent(&v->inner)) buf_free(&v->inner.unsent); /* it has heard enough; its answer is still to be read */
+  /* libmicrohttpd stopped reading, but its response must still be relayed */
+  if (!send_unsent(&v->inner)) buf_free(&v->inner.unsent);
   if (v->outer.ended && !v->inner.unsent.len) shutdown(v->inner.fd, SHUT_WR);
   return DW_OK;
 }
@@ -197,8 +198,8 @@ static void on_leaving(uv_poll_t *h, int status, int events) {
   if (n == 0 || (n < 0 && !would_block())) end(v);
 }
 
-/* A closed socket answers the visitor's goodbye with a reset, and that takes along what the kernel has not sent yet. So
- * the visitor hangs up first, or its time runs out. */
+/* Waits until the client closes the connection or times out. If we closed first, the client's TLS close_notify would
+ * cause a TCP reset, which discards response data that the kernel has not sent yet. */
 static void see_off(struct visitor *v) {
   if (v->outer.ended || shutdown(v->outer.fd, SHUT_WR)) {
     end(v);
@@ -225,7 +226,7 @@ static void relay(struct visitor *v) {
 }
 
 static void on_side(uv_poll_t *h, int status, int events) {
-  (void)status, (void)events; /* reading and writing will tell */
+  (void)status, (void)events; /* recv and send will report any error */
   relay(h->data);
 }
 
@@ -275,7 +276,7 @@ enum http_verdict http_door_login(struct MHD_Connection *c, const char *url, con
   return verdict;
 }
 
-/* ---- coming and going ------------------------------------------------------------------------------ */
+/* ---- accepting connections ---- */
 
 static void on_connection(void *arg, struct MHD_Connection *c, void **context,
                           enum MHD_ConnectionNotificationCode what) {
@@ -292,7 +293,7 @@ static void on_connection(void *arg, struct MHD_Connection *c, void **context,
   if ((*context = v))
     v->conn = c;
   else
-    shutdown(fd, SHUT_RDWR); /* expelled meanwhile */
+    shutdown(fd, SHUT_RDWR); /* the connection was evicted in the meantime */
 }
 
 static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum MHD_RequestTerminationCode how) {
@@ -300,7 +301,7 @@ static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum 
   struct visitor *v = visitor_of(c);
   (void)state, (void)how;
   if (!v || v->s.line == LOBBY_NONE) return;
-  http_login_give_up(&v->caller); /* of a request that did not need it any more */
+  http_login_give_up(&v->caller); /* cancel a password check that the request no longer needed */
   d->lobby.served = true;
   lobby_forget(&d->lobby, &v->s);
   v->s.since_ns = lobby_now_ns();
@@ -329,7 +330,7 @@ static void admitted(void *arg, struct entrance *e) {
   d->visitors = v;
   lobby_watch(&d->lobby, &v->s, LOBBY_LOGIN);
   run_soon(d);
-  v->handles++; /* a connection that libmicrohttpd gives up at once must not take the visitor along */
+  v->handles++; /* keeps `v` alive if libmicrohttpd closes the connection immediately */
   const bool taken =
       (!e->tls || open_relay(v, e)) && MHD_add_connection(d->daemon, v->given, (struct sockaddr *)&from, n) == MHD_YES;
   v->handles--;
@@ -348,7 +349,7 @@ static int on_taken(void *arg, int fd, const struct sockaddr *from) {
 }
 
 static void on_accept_failed(void *arg, const char *why) {
-  (void)arg, (void)why; /* who comes waits in the kernel's queue until it is tried again */
+  (void)arg, (void)why; /* clients stay in the listen backlog until accept is retried */
 }
 
 /* ---- the loop -------------------------------------------------------------------------------------- */
@@ -372,14 +373,14 @@ static void *run(void *arg) {
   struct http_door *d = arg;
   uv_run(&d->uv, UV_RUN_DEFAULT);
   if (!d->daemon) return NULL;
-  MHD_run(d->daemon); /* it takes back those that were suspended */
+  MHD_run(d->daemon); /* processes the connections that were just resumed */
   MHD_stop_daemon(d->daemon);
   return NULL;
 }
 
 static void open_lobby(struct http_door *d) {
   static const char wants_tls[] = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n"
-                                  "this port wants TLS, and was sent plain bytes: use https://\n";
+                                  "this port wants TLS, but the request was not encrypted; use https://\n";
   const struct http_options *o = &d->opt;
   lobby_open(&d->lobby, &d->uv,
              &(struct lobby_options){.name = "HTTP",
@@ -395,7 +396,7 @@ static void open_lobby(struct http_door *d) {
                                      .admitted = admitted});
 }
 
-/* libmicrohttpd's own limit is beyond ours: those that were expelled count there until it has run. */
+/* libmicrohttpd's connection limit is higher than ours, because it counts evicted connections until its next run. */
 static bool start_daemon(struct http_door *d, MHD_AccessHandlerCallback handler, void *arg) {
   d->daemon = MHD_start_daemon(
       MHD_USE_NO_LISTEN_SOCKET | MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handler, arg,
@@ -426,14 +427,14 @@ int http_door_open(const struct http_options *opt, MHD_AccessHandlerCallback han
   const int err = d ? uv_loop_init(&d->uv) : UV_ENOMEM;
   if (err) {
     free(d);
-    return dw_fail_errno(-err, "HTTP: a loop");
+    return dw_fail_errno(-err, "HTTP: cannot create the event loop");
   }
   d->opt = *opt;
   uv_idle_init(&d->uv, &d->soon);
   d->soon.data = d;
   open_lobby(d);
   int rc = start_listening(d, port);
-  if (rc == DW_OK && !start_daemon(d, handler, arg)) rc = dw_fail(DW_IO, "the server on %s didn't start", opt->listen);
+  if (rc == DW_OK && !start_daemon(d, handler, arg)) rc = dw_fail(DW_IO, "cannot start the server on %s", opt->listen);
   if (rc == DW_OK) rc = thread_start(&d->thread, run, d, "dw-http");
   if (rc == DW_OK) {
     *out = d;

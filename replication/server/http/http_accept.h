@@ -1,11 +1,11 @@
-/* What stands between the HTTP port and libmicrohttpd's handler: a thread with a loop, the lobby (preauth.h), TLS.
+/* Accepts HTTP connections and passes them to libmicrohttpd. One thread runs the event loop, TLS and the connection
+ * limits of preauth.h.
  *
- *   plain   the socket itself goes to libmicrohttpd, once it has said something
- *   TLS     socket <-> tls.h <-> a pair of sockets <-> libmicrohttpd, which knows no other TLS than GnuTLS's
+ * A plain socket goes to libmicrohttpd once the client has sent data. A TLS connection is decrypted by tls.h and
+ * relayed through a socket pair, because libmicrohttpd supports only GnuTLS.
  *
- * Every connection stays in a line of the lobby: it has HTTP_PATIENCE_MS for each request and its answer, and when there are too many
- * one of them goes for each that comes.
- */
+ * Every connection stays in a preauth queue for its whole life. It has HTTP_PATIENCE_MS for each request and
+ * response. At the connection limit, each new connection evicts an existing one. */
 #ifndef DW_HTTP_DOOR_H
 #define DW_HTTP_DOOR_H
 
@@ -16,11 +16,12 @@
 
 struct http_door;
 
-/* Listens, as http_server_start. The handler is called in the door's thread. */
+/* Starts listening, with the same errors as http_server_start. The handler is called in the acceptor's thread. */
 int http_door_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_door **out, uint16_t *port);
 void http_door_close(struct http_door *);
 
-/* For the handler: http_login for this request. With HTTP_PENDING it queues no response, and is called again. */
+/* Calls http_login for the handler's current request. On HTTP_PENDING the handler must not queue a response; it will
+ * be called again. */
 enum http_verdict http_door_login(struct MHD_Connection *, const char *url, const char **why);
 
 #endif

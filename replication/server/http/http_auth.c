@@ -25,7 +25,8 @@ void http_login_give_up(struct http_caller *c) {
   c->proof = NULL;
 }
 
-/* A name that is no user's is left out: it may be a password in the wrong place. */
+/* Saves the user name for the audit log. An unknown name is left out, because it may be a password typed into the
+ * wrong field. */
 static void note_claim(struct http_caller *c, const struct credentials *given) {
   struct user_table *t = c->users ? users_table(c->users) : NULL;
   const struct user_record *u = user_is(t ? table_find(t, given->name, given->name_n) : NULL);
@@ -53,7 +54,8 @@ static enum http_verdict identify(struct http_caller *c, const char *authorizati
                                   const char **why) {
   if (!c->proof) c->claimed[0] = 0;
   if (!authorization) {
-    *why = "this page is for users with the right monitor: log in with a password, or a user's certificate";
+    *why = "authentication required: log in with the password or client certificate of a user who has the monitor "
+           "permission";
     return c->certificate.kind == CERT_CLIENT && users_login_certificate(c->users, c->certificate.name, login)
                ? HTTP_ALLOWED
                : HTTP_UNKNOWN;
@@ -61,9 +63,9 @@ static enum http_verdict identify(struct http_caller *c, const char *authorizati
   switch (by_password(c, authorization, login)) {
   case PROOF_RIGHT: return HTTP_ALLOWED;
   case PROOF_PENDING: return HTTP_PENDING;
-  case PROOF_BUSY: *why = "too many passwords are being checked: try again"; return HTTP_UNAVAILABLE;
-  case PROOF_UNKNOWN: *why = "this node can't read its users yet"; return HTTP_UNAVAILABLE;
-  default: *why = "wrong user or password, or the user is switched off"; return HTTP_UNKNOWN;
+  case PROOF_BUSY: *why = "the node is busy checking other passwords; try again"; return HTTP_UNAVAILABLE;
+  case PROOF_UNKNOWN: *why = "this node cannot read its user accounts yet; try again later"; return HTTP_UNAVAILABLE;
+  default: *why = "wrong user or password, or the user is disabled"; return HTTP_UNKNOWN;
   }
 }
 
@@ -83,7 +85,7 @@ enum http_verdict http_login(struct http_caller *c, const char *authorization, c
   }
   if (v == HTTP_ALLOWED && !users_allow(c->users, &login, RIGHT_MONITOR)) {
     v = HTTP_FORBIDDEN;
-    *why = "this user lacks the right monitor";
+    *why = "this user does not have the monitor permission";
     e.user = login_name(&login);
   }
   if (v != HTTP_ALLOWED && v != HTTP_PENDING) {

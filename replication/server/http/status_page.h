@@ -1,8 +1,8 @@
-/* The page that browsers get at /: page.html, which page.cmake turns into these. */
+/* The status page that browsers get at /. status_page.cmake generates these constants from status_page.html. */
 #ifndef DW_SERVER_PAGE_H
 #define DW_SERVER_PAGE_H
 
-extern const char page_html[];   /* ends in NUL */
+extern const char page_html[];   /* NUL-terminated */
 extern const char page_policy[]; /* its Content-Security-Policy */
 
 #endif

@@ -1,7 +1,8 @@
-/* Prometheus' text format, for the files that write /metrics. Base units (seconds, bytes), counters end in _total, every sample
- * carries node and region; samples about a follower carry `follower` and `follower_region` besides. `promtool check metrics` must
- * stay silent, and docs/reference/metrics.md has a row for each family. Names are given without "dabbawal_".
- */
+/* Helpers for writing /metrics in the Prometheus text format. Pass metric names without the prefix "dabbawal_".
+ *
+ * Metrics use base units (seconds and bytes), and counter names end in _total. Every sample has the labels `node`
+ * and `region`. Samples about a follower also have `follower` and `follower_region`. The output must pass `promtool
+ * check metrics`, and docs/reference/metrics.md must have a row for each family. */
 #ifndef DW_CMD_EXPOSITION_H
 #define DW_CMD_EXPOSITION_H
 
@@ -11,19 +12,20 @@ struct exposition {
   struct buf *out;
   const struct node_view *v;
   char base[256]; /* labels of every sample: node="..",region=".." */
-  bool no_memory; /* something is missing from `out` */
+  bool no_memory; /* set if some output could not be appended */
 };
 
-void expose_print(struct exposition *, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* below 1 KiB */
-void expose_label(char *dst, size_t cap, const char *src); /* a label's value: text, with \ and " escaped */
-void expose_ms(char *dst, size_t cap, uint64_t ms);        /* as seconds; UINT64_MAX: +Inf */
+/* Appends formatted text, which must be shorter than 1 KiB. */
+void expose_print(struct exposition *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void expose_label(char *dst, size_t cap, const char *src); /* cleans a label value and escapes \ and " */
+void expose_ms(char *dst, size_t cap, uint64_t ms);        /* formats as seconds; UINT64_MAX becomes +Inf */
 
-/* Once, before all samples of a name. */
+/* Writes the HELP and TYPE lines. Call it once, before the samples of that name. */
 void expose_family(struct exposition *, const char *name, const char *type, const char *help);
-/* A family with its one sample. */
+/* Each of these writes a family that has one sample. */
 void expose_gauge(struct exposition *, const char *name, uint64_t value, const char *help);
 void expose_counter(struct exposition *, const char *name, uint64_t value, const char *help);
-void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge, as expose_ms */
+void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge; see expose_ms */
 
 /* Parts of metrics_render. */
 void latency_metrics(struct exposition *); /* metrics_latency.c */

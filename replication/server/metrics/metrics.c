@@ -1,4 +1,4 @@
-/* What /metrics has (docs/reference/metrics.md), and what probes answer. */
+/* Renders /metrics (see docs/reference/metrics.md) and decides the results of the HTTP health checks. */
 #include "replication/server/metrics/metrics.h"
 
 #include <stdio.h>
@@ -14,20 +14,24 @@ static void tls_metrics(struct exposition *x, const dw_status *s) {
   expose_gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
   if (s->tls == DW_TLS_DEFAULT) return;
   expose_family(x, "tls_certificate_left_seconds", "gauge",
-                "Until this node's certificate ends, in whole days; negative: it has.");
+                "Time until this node's TLS certificate expires, rounded to whole days. Negative if it has expired.");
   expose_print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
-  expose_gauge(x, "tls_plain_links", s->tls_plain_links, "Links with other nodes that stand without TLS.");
-  expose_counter(x, "tls_refused_total", s->tls_refused, "Connections to the port for nodes that were turned away.");
+  expose_gauge(x, "tls_plain_links", s->tls_plain_links,
+               "Number of open connections to other nodes that do not use TLS.");
+  expose_counter(x, "tls_refused_total", s->tls_refused,
+                 "Connections to the replication port (--listen) that the TLS checks refused or closed.");
 }
 
-/* One sample for each, so that an alert ends when the problem does. */
+/* Every possible problem has a sample, so that an alert resolves when its problem ends. */
 static void problem_metrics(struct exposition *x) {
   struct health h;
   status_health(&x->v->status, &x->v->epochs, &h);
-  expose_gauge(x, "writable", health_leads(&x->v->status, &h), "1 while this node is the one to write to.");
+  expose_gauge(x, "writable", health_leads(&x->v->status, &h),
+               "1 if this node is the primary to which clients should send writes.");
   expose_gauge(x, "takes_writes", health_takes_writes(&x->v->status, &h),
-               "1 while it takes and acknowledges writes by its own settings.");
-  expose_family(x, "problem", "gauge", "1 while this is wrong with the node; its status says why.");
+               "1 if this node can currently accept and acknowledge writes in its default commit mode.");
+  expose_family(x, "problem", "gauge",
+                "1 while the node has the problem named in the label. See dabbawal status for details.");
   for (unsigned i = 0; i < HEALTH_PROBLEMS; i++)
     expose_print(x, "dabbawal_problem{%s,problem=\"%s\"} %u\n", x->base, health_name(i), h.problems >> i & 1);
 }
@@ -38,124 +42,161 @@ static void node_metrics(struct exposition *x) {
   struct hash128 cluster;
   memcpy(cluster.b, s->cluster_id, 16);
   hash128_hex(&cluster, hex);
-  expose_family(x, "build_info", "gauge", "Always 1; the version is in the label.");
+  expose_family(x, "build_info", "gauge", "Always 1. The label gives the dabbawal version.");
   expose_print(x, "dabbawal_build_info{%s,version=\"%s\"} 1\n", x->base, dw_version());
-  expose_family(x, "node_info", "gauge", "Always 1; role and cluster are in the labels.");
+  expose_family(x, "node_info", "gauge", "Always 1. The labels give this node's role and cluster id.");
   expose_print(x, "dabbawal_node_info{%s,role=\"%s\",cluster=\"%s\"} 1\n", x->base, status_role(s->role), hex);
   expose_family(x, "commit_mode_info", "gauge",
-                "Always 1; the node's default commit mode and ack level are in the labels.");
+                "Always 1. The labels give this node's default commit mode and acknowledgement level.");
   expose_print(x, "dabbawal_commit_mode_info{%s,mode=\"%s\",ack=\"%s\"} 1\n", x->base, status_mode(s->mode),
                status_ack(s->ack));
-  expose_gauge(x, "required_acks", s->mode == DW_ASYNC ? 0 : s->acks, "Followers that a commit waits for by default.");
-  expose_gauge(x, "epoch", s->epoch, "Epoch of the log: one more with each opening of a primary.");
-  expose_gauge(x, "term", epoch_term(s->epoch), "Promotions so far: the epoch's high half.");
-  expose_gauge(x, "promised_epoch", s->promised_epoch,
-               "No epoch below it is followed or acknowledged here; 0: no promise.");
-  expose_gauge(x, "fenced", s->fenced != 0, "1 on a primary that has met a newer epoch and acknowledges nothing.");
+  expose_gauge(x, "required_acks", s->mode == DW_ASYNC ? 0 : s->acks,
+               "Number of followers that must acknowledge a commit by default. 0 in async mode.");
+  expose_gauge(x, "epoch", s->epoch,
+               "Current epoch (generation number) of the log. It increases whenever a primary starts or is promoted.");
+  expose_gauge(x, "term", epoch_term(s->epoch),
+               "Number of promotions in the cluster's history. This is the upper 32 bits of the epoch.");
+  expose_gauge(
+      x, "promised_epoch", s->promised_epoch,
+      "Highest epoch that this node has voted for. It rejects primaries with a lower epoch. 0 if it has not voted.");
+  expose_gauge(x, "fenced", s->fenced != 0,
+               "1 if this node was the primary but has learned of a newer epoch, so it no longer acknowledges writes.");
   problem_metrics(x);
   char client[2 * DW_ADDRESS_BYTES + 4];
   expose_label(client, sizeof client, s->primary_client);
-  expose_family(x, "primary_info", "gauge", "Always 1; the primary as this node knows it is in the labels.");
+  expose_family(x, "primary_info", "gauge",
+                "Always 1. The labels give the node id and client address of the primary, as known to this node.");
   expose_print(x, "dabbawal_primary_info{%s,primary=\"%llu\",client=\"%s\"} 1\n", x->base,
                (unsigned long long)s->primary_node, client);
-  expose_gauge(x, "members", s->member_count, "This node and those it knows to be connected.");
+  expose_gauge(x, "members", s->member_count,
+               "Number of cluster nodes that this node knows to be connected, including itself.");
   expose_gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
-               "1: other machines reach this node without TLS or without a log-in.");
-  expose_gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1: the audit log can't be written.");
+               "1 if other machines can connect to this node without TLS or without authentication.");
+  expose_gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1 if the audit log cannot be written.");
   expose_gauge(x, "settings_differ", x->v->epochs.settings_differ[0] != 0,
                "1 while nodes of this cluster have different --mode, --acks or --peers.");
   if (x->v->epochs.failover_ready >= 0)
     expose_gauge(
         x, "failover_ready", x->v->epochs.failover_ready != 0,
-        "1 if another node could be promoted, were the primary lost now; the status says what stands in the way.");
-  expose_gauge(x, "written_lsn", s->written_lsn, "Last LSN in this node's log.");
-  expose_gauge(x, "durable_lsn", s->durable_lsn, "Last LSN synced in this node's log.");
+        "1 if another node could be promoted if the primary failed now. If 0, dabbawal status shows the reason.");
+  expose_gauge(x, "written_lsn", s->written_lsn, "Last log sequence number (LSN) written to this node's log.");
+  expose_gauge(x, "durable_lsn", s->durable_lsn, "Last LSN in this node's log that has been synced to disk.");
   expose_gauge(x, "commit_lsn", s->commit_lsn, "Last committed LSN that this node knows of.");
-  expose_gauge(x, "applied_lsn", s->applied_lsn, "Last LSN that reads on this node see.");
-  expose_gauge(x, "persisted_lsn", s->persisted_lsn,
-               "Last LSN in the store's files; replay after a crash starts here.");
+  expose_gauge(x, "applied_lsn", s->applied_lsn, "Last LSN that is visible to reads on this node.");
+  expose_gauge(
+      x, "persisted_lsn", s->persisted_lsn,
+      "Last LSN that has been flushed to the store's table files. Crash recovery replays the log from this point.");
   expose_gauge(x, "oldest_lsn", s->oldest_lsn, "First LSN that the log still holds; 0 if it is empty.");
   expose_seconds(x, "staleness_seconds", s->staleness_ms,
-                 "Upper bound of the age of the data read here; +Inf if unknown.");
-  expose_gauge(x, "format", s->format, "Format of this node's log and store.");
-  expose_gauge(x, "format_reads", s->format_reads, "Newest format that this node reads.");
-  expose_gauge(x, "degraded", s->degraded != 0, "1 while semi-sync acts as async.");
-  expose_counter(x, "degraded_commits_total", s->degraded_commits, "Commits without the acks that semi-sync asks for.");
+                 "Upper bound on how far this node's data is behind the primary. +Inf if unknown.");
+  expose_gauge(x, "format", s->format, "On-disk format version of this node's log and store.");
+  expose_gauge(x, "format_reads", s->format_reads, "Newest on-disk format version that this node can read.");
+  expose_gauge(x, "degraded", s->degraded != 0,
+               "1 while semi-sync mode has fallen back to async, so writes do not wait for followers.");
+  expose_counter(x, "degraded_commits_total", s->degraded_commits,
+                 "Commits in semi-sync mode that succeeded without the required follower acknowledgements.");
   expose_counter(x, "degradations_total", s->degraded_count, "How often semi-sync fell back to async.");
   expose_gauge(x, "failed", s->failed != 0, "1 if the log or the store stopped after an error.");
-  expose_counter(x, "bootstraps_total", s->bootstraps, "Checkpoints sent (primary) or installed (follower).");
+  expose_counter(
+      x, "bootstraps_total", s->bootstraps,
+      "Full copies of the database (checkpoints) that this node has sent to followers or installed as a follower.");
   expose_gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
-               "Bytes that came over the network for the last checkpoint installed.");
+               "Bytes downloaded for the last full copy of the database (checkpoint) that this follower installed.");
   expose_gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes,
-               "Bytes of the last checkpoint that were here already.");
+               "Bytes of the last full copy of the database (checkpoint) that were reused from local files instead of "
+               "downloaded.");
   expose_gauge(x, "directory_is_copy", s->copy_of[0] != 0,
-               "1 if the data directory is a copy with its original's identity.");
+               "1 if the data directory was copied from another directory and still has the original's node identity.");
   expose_gauge(x, "diverged_files", s->diverged_files,
-               "Files with commits that only this node had when histories parted.");
-  expose_gauge(x, "diverged_commits", s->diverged_commits, "Commits in those files.");
+               "Number of files holding commits that were removed from this node's log because the new primary did not "
+               "have them.");
+  expose_gauge(
+      x, "diverged_commits", s->diverged_commits,
+      "Number of commits that were moved from this node's log to files because the new primary did not have them.");
   if (s->role == DW_FOLLOWER)
     expose_gauge(x, "primary_connected",
                  s->primary_state == DW_PEER_BOOTSTRAPPING || s->primary_state == DW_PEER_CATCHING_UP ||
                      s->primary_state == DW_PEER_STREAMING,
-                 "1 while the link to the primary is up.");
+                 "1 while this follower is connected to its primary.");
 }
 
 static void storage_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  expose_counter(x, "commits_total", s->commits, "Commits since the start.");
+  expose_counter(x, "commits_total", s->commits, "Commits since the node started.");
   expose_counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");
   expose_counter(x, "log_stored_bytes_total", s->stored_bytes,
-                 "Bytes of commits appended to the log, as stored and shipped.");
+                 "Bytes of commits appended to the log, after compression, as stored and sent to followers.");
   expose_counter(x, "log_syncs_total", s->syncs, "Syncs of the log to disk.");
-  expose_gauge(x, "log_size_bytes", s->log_bytes, "Size of the log's files in use.");
+  expose_gauge(x, "log_size_bytes", s->log_bytes, "Total size of the write-ahead log files in use.");
   expose_gauge(x, "scrub_pass_bytes", s->scrub_total_bytes,
-               "Bytes of old log segments in the scrub's pass under way or last.");
-  expose_gauge(x, "scrub_pass_read_bytes", s->scrub_done_bytes, "Bytes that this pass has read.");
-  expose_counter(x, "scrub_passes_total", s->scrub_passes, "Passes that the scrub has finished.");
+               "Total bytes of log to check in the current or last background corruption check (scrub).");
+  expose_gauge(x, "scrub_pass_read_bytes", s->scrub_done_bytes,
+               "Bytes of log read so far by the current or last background corruption check (scrub).");
+  expose_counter(x, "scrub_passes_total", s->scrub_passes,
+                 "Completed background corruption checks (scrubs) of the log.");
   char result[2 * sizeof s->scrub_result];
   expose_label(result, sizeof result, s->scrub_result);
-  expose_family(x, "scrub_result_info", "gauge", "Always 1; what came of the last pass or repair is in the label.");
+  expose_family(x, "scrub_result_info", "gauge",
+                "Always 1. The label gives the result of the last corruption check (scrub) or repair of the log.");
   expose_print(x, "dabbawal_scrub_result_info{%s,result=\"%s\"} 1\n", x->base, result);
   expose_counter(x, "log_damage_found_total", s->damage_found, "Damaged log segments found.");
   expose_counter(x, "log_damage_repaired_total", s->damage_repaired, "Damaged log segments repaired from peers.");
   expose_gauge(x, "log_damaged_segments", s->damage_now, "Log segments known to be damaged and not repaired.");
-  expose_counter(x, "log_repaired_blocks_total", s->repaired_blocks, "Log blocks put back from peers.");
+  expose_counter(x, "log_repaired_blocks_total", s->repaired_blocks,
+                 "Damaged log blocks that were replaced with intact copies from other nodes.");
   expose_gauge(x, "store_keys", s->approximate_keys, "Estimated number of keys.");
-  expose_counter(x, "record_cache_hits_total", s->record_cache_hits, "Reads that the cache of records answered.");
-  expose_counter(x, "record_cache_misses_total", s->record_cache_misses, "Reads that went to the store's files.");
-  expose_gauge(x, "record_cache_bytes", s->record_cache_bytes, "Memory that the cache of records takes.");
-  expose_counter(x, "expired_keys_total", s->expired_keys, "Keys deleted after their deadline.");
-  expose_counter(x, "evicted_keys_total", s->evicted_keys, "Keys deleted to keep --max-bytes.");
+  expose_counter(x, "record_cache_hits_total", s->record_cache_hits,
+                 "Key reads served from the record cache, which holds recently read keys and values.");
+  expose_counter(x, "record_cache_misses_total", s->record_cache_misses,
+                 "Key reads that missed the record cache and were looked up in the store's table files.");
+  expose_gauge(x, "record_cache_bytes", s->record_cache_bytes,
+               "Memory used by the record cache, which holds recently read keys and values.");
+  expose_counter(x, "expired_keys_total", s->expired_keys, "Keys deleted because their TTL expired.");
+  expose_counter(x, "evicted_keys_total", s->evicted_keys, "Keys evicted to stay within --max-bytes.");
   expose_gauge(x, "measured_bytes", s->measured_bytes,
-               "Keys and values that count for --max-bytes, when last measured.");
+               "Total size of the keys and values that count towards --max-bytes, as last measured.");
   tls_metrics(x, s);
-  expose_gauge(x, "tokens", s->tokens, "Writes that are remembered by their tokens.");
-  expose_seconds(x, "token_reach_seconds", s->token_reach_ms, "How old a token may be to be known or new.");
-  expose_gauge(x, "store_write_stalled", s->write_stalled != 0, "1 while the store holds writes back.");
+  expose_gauge(x, "tokens", s->tokens, "Number of idempotency tokens stored to detect retried writes.");
+  expose_seconds(
+      x, "token_reach_seconds", s->token_reach_ms,
+      "Maximum age of an idempotency token for which the node can still tell whether its write was already applied.");
+  expose_gauge(x, "store_write_stalled", s->write_stalled != 0,
+               "1 while the store is stalling writes so that flushes and compactions can catch up.");
 }
 
 static void store_metrics(struct exposition *x) {
   const struct meter_readings *m = &x->v->meters;
   expose_gauge(x, "store_size_bytes", m->store_bytes, "Size of the store's table files.");
-  expose_gauge(x, "store_merge_backlog_bytes", m->merge_backlog_bytes, "What merges have yet to rewrite, estimated.");
-  expose_gauge(x, "store_unmerged_files", m->unmerged_files, "Table files that were not merged yet: level 0.");
+  expose_gauge(x, "store_merge_backlog_bytes", m->merge_backlog_bytes,
+               "Estimated bytes that compaction still has to rewrite.");
+  expose_gauge(x, "store_unmerged_files", m->unmerged_files,
+               "Number of level-0 table files, which are waiting for compaction.");
   expose_counter(x, "block_cache_hits_total", m->block_hits,
-                 "Blocks that reads of keys found in the cache, estimated.");
-  expose_counter(x, "block_cache_misses_total", m->block_misses, "Blocks that they read from files, estimated.");
-  expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory that the cache of blocks takes.");
+                 "Estimated number of blocks that key reads found in the block cache.");
+  expose_counter(
+      x, "block_cache_misses_total", m->block_misses,
+      "Estimated number of blocks that key reads loaded from files because they were not in the block cache.");
+  expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory used by the block cache.");
 }
 
 static void archive_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
   if (s->archive_state == DW_ARCHIVE_NONE) return;
-  expose_gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE, "1 on the node that archives.");
+  expose_gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE,
+               "1 if this node is the one that currently copies the log to the archive.");
   expose_gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
   expose_seconds(x, "archive_age_seconds", s->archive_age_ms,
                  "Age of the newest archived commit; +Inf if there is none.");
-  expose_seconds(x, "archive_waiting_seconds", s->archive_lag_ms, "How long the oldest unarchived commit has waited.");
-  expose_gauge(x, "archive_headroom_bytes", s->archive_headroom_bytes, "Log that can still wait before a gap arises.");
-  expose_seconds(x, "archive_headroom_seconds", s->archive_headroom_ms, "How long that takes at the pace of late.");
-  expose_gauge(x, "archive_gaps", s->archive_gaps, "Gaps in the last two days of the archive.");
+  expose_seconds(x, "archive_waiting_seconds", s->archive_lag_ms,
+                 "How long the oldest commit that is not archived yet has been waiting.");
+  expose_gauge(
+      x, "archive_headroom_bytes", s->archive_headroom_bytes,
+      "Bytes that can still be written before log that is not archived yet is deleted, leaving a gap in the archive.");
+  expose_seconds(x, "archive_headroom_seconds", s->archive_headroom_ms,
+                 "Estimated time, at the recent write rate, until log that is not archived yet is deleted if archiving "
+                 "makes no progress.");
+  expose_gauge(x, "archive_gaps", s->archive_gaps,
+               "Number of ranges of commits that are missing from the last two days of the archive.");
 }
 
 typedef uint64_t (*follower_fn)(const dw_follower_status *);
@@ -195,18 +236,23 @@ static void follower_metrics(struct exposition *x) {
     const char *help;
   } families[] = {
       {"follower_received_lsn", "gauge", f_received, false, "Last LSN that the follower has received."},
-      {"follower_durable_lsn", "gauge", f_durable, false, "Last LSN that the follower has synced."},
-      {"follower_applied_lsn", "gauge", f_applied, false, "Last LSN that reads on the follower see."},
-      {"follower_lag_lsns", "gauge", f_lag_lsns, false, "LSNs written here that the follower has not applied."},
+      {"follower_durable_lsn", "gauge", f_durable, false, "Last LSN that the follower has synced to disk."},
+      {"follower_applied_lsn", "gauge", f_applied, false, "Last LSN that is visible to reads on the follower."},
+      {"follower_lag_lsns", "gauge", f_lag_lsns, false,
+       "Number of commits (LSNs) in this node's log that the follower has not applied."},
       {"follower_lag_bytes", "gauge", f_lag_bytes, false, "Log bytes not yet sent to the follower."},
-      {"follower_lag_seconds", "gauge", f_lag_ms, true, "How long the oldest commit it lacks has been waiting."},
-      {"follower_staleness_seconds", "gauge", f_staleness, true, "As the follower last reported; +Inf if unknown."},
+      {"follower_lag_seconds", "gauge", f_lag_ms, true, "Age of the oldest commit that the follower has not applied."},
+      {"follower_staleness_seconds", "gauge", f_staleness, true,
+       "Upper bound on how far the follower's data is behind the primary, as the follower last reported. +Inf if "
+       "unknown."},
       {"follower_connected", "gauge", f_connected, false, "1 while the follower is connected."},
-      {"follower_sent_bytes_total", "counter", f_sent, false, "Bytes sent to the follower on its connection."},
+      {"follower_sent_bytes_total", "counter", f_sent, false, "Bytes sent to the follower on its current connection."},
   };
   const dw_status *s = &x->v->status;
   if (s->follower_count) {
-    expose_family(x, "follower_counts", "gauge", "1 if its acknowledgements count; 0: it is not found behind --peers.");
+    expose_family(x, "follower_counts", "gauge",
+                  "1 if the follower's acknowledgements count towards --acks. 0 if the follower was not found at any "
+                  "--peers address.");
     for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
       expose_print(x, "dabbawal_follower_counts{%s,follower=\"%llu\"} %d\n", x->base,
                    (unsigned long long)s->followers[k].node_id,
@@ -231,54 +277,68 @@ static void follower_metrics(struct exposition *x) {
 
 static void delay_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  if (s->follower_count) expose_family(x, "follower_delayed", "gauge", "1 if the follower lags on purpose.");
+  if (s->follower_count)
+    expose_family(x, "follower_delayed", "gauge",
+                  "1 if the follower applies commits with an intentional delay (--apply-delay).");
   for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
     expose_print(x, "dabbawal_follower_delayed{%s,follower=\"%llu\"} %d\n", x->base,
                  (unsigned long long)s->followers[k].node_id, delay_status_has(s, s->followers[k].node_id));
-  expose_seconds(x, "apply_delay_seconds", s->apply_delay_ms, "By how much this follower lags on purpose.");
+  expose_seconds(x, "apply_delay_seconds", s->apply_delay_ms,
+                 "Configured delay before this follower applies each commit (--apply-delay).");
   if (!s->apply_delay_ms) return;
-  expose_seconds(x, "applied_time_seconds", s->applied_time_ms, "Of the last commit that it shows, Unix time.");
+  expose_seconds(x, "applied_time_seconds", s->applied_time_ms,
+                 "Unix timestamp of the last commit that this delayed follower has applied.");
   expose_seconds(x, "apply_delay_short_seconds", s->delay_short_ms,
-                 "What it shows is so much younger than the delay asks for, as after a checkpoint.");
-  expose_seconds(x, "primary_heard_seconds", s->primary_heard_ms, "Since a primary last answered; +Inf if none has.");
-  expose_gauge(x, "hold", s->hold.kind != DW_HOLD_NONE, "1 while it has a hold: its log grows until it is released.");
-  expose_gauge(x, "hold_reached", s->hold_reached != 0, "1 once it has come to its hold.");
+                 "Amount by which this follower's actual delay is shorter than --apply-delay, for example after it "
+                 "installed a full copy of the database.");
+  expose_seconds(x, "primary_heard_seconds", s->primary_heard_ms,
+                 "Time since this delayed follower last received a reply from a primary. +Inf if it never has.");
+  expose_gauge(
+      x, "hold", s->hold.kind != DW_HOLD_NONE,
+      "1 while this delayed follower has a stop point set by dabbawal hold. Its log grows until the hold is released.");
+  expose_gauge(
+      x, "hold_reached", s->hold_reached != 0,
+      "1 if this delayed follower has reached the stop point set by dabbawal hold and has paused applying commits.");
 }
 
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
   if (!x->v->has_failover) return;
-  expose_family(x, "failover_state_info", "gauge", "Always 1; the part that this node plays is in the label.");
+  expose_family(x, "failover_state_info", "gauge",
+                "Always 1. The label gives this node's state in automatic failover.");
   expose_print(x, "dabbawal_failover_state_info{%s,state=\"%s\"} 1\n", x->base, failover_state_name(r->state));
   expose_seconds(x, "lease_remaining_seconds", r->lease_left_ms,
-                 "Until this node would stop acknowledging, were its lease not renewed.");
-  expose_gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator answers.");
+                 "Time until this primary stops acknowledging writes if it cannot renew its lease in etcd.");
+  expose_gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator (etcd) responds to this node.");
   expose_gauge(x, "coordinator_writable", r->writable,
-               "1 while the coordinator takes writes: without them no failover.");
+               "1 while the coordinator (etcd) accepts writes. Automatic failover is impossible otherwise.");
   expose_gauge(x, "coordinator_stranger", r->stranger,
-               "1 if the cluster's name is another cluster's there: this node takes no part in failover.");
-  expose_gauge(x, "coordinator_database_bytes", r->database_bytes, "Size of the coordinator's database.");
-  expose_gauge(x, "failover_paused", r->paused, "1 while failover is paused.");
-  expose_gauge(x, "failover_has_leader", r->has_leader, "1 while some node has the lease.");
-  expose_gauge(x, "failover_restricted", r->restricted, "1 while only writes that followers confirm are taken.");
-  expose_gauge(x, "failover_term", r->term, "Promotions that the coordinator has recorded.");
+               "1 if a different cluster uses the same --cluster-name in etcd. This node then does not take part in "
+               "automatic failover.");
+  expose_gauge(x, "coordinator_database_bytes", r->database_bytes, "Size of the coordinator's (etcd's) database.");
+  expose_gauge(x, "failover_paused", r->paused, "1 while automatic failover is paused.");
+  expose_gauge(x, "failover_has_leader", r->has_leader,
+               "1 while a node in the cluster holds the primary lease in etcd.");
+  expose_gauge(x, "failover_restricted", r->restricted,
+               "1 while this primary has no valid lease in etcd and accepts only writes that followers acknowledge.");
+  expose_gauge(x, "failover_term", r->term, "Number of promotions recorded in the coordinator (etcd).");
   expose_counter(x, "failovers_total", r->failovers, "Failovers that made this node primary.");
 }
 
 static void command_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (!r->command_count) return;
-  expose_family(x, "resp_command_calls_total", "counter", "Commands of Redis clients that were run, by command.");
+  expose_family(x, "resp_command_calls_total", "counter", "Redis commands executed, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
     expose_print(x, "dabbawal_resp_command_calls_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
                  (unsigned long long)r->by_command[i].calls);
-  expose_family(x, "resp_command_seconds_total", "counter",
-                "Time until their answers were ready, commits and what they waited for included.");
+  expose_family(
+      x, "resp_command_seconds_total", "counter",
+      "Total time spent on Redis commands until their replies were ready, including waits for commits, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
     expose_print(x, "dabbawal_resp_command_seconds_total{%s,command=\"%s\"} %.6f\n", x->base, r->by_command[i].name,
                  (double)r->by_command[i].ns / 1e9);
-  expose_family(x, "resp_command_errors_total", "counter",
-                "Those answered with an error, whether they were run or not.");
+  expose_family(x, "resp_command_errors_total", "counter", "Redis commands that were rejected or failed, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
     expose_print(x, "dabbawal_resp_command_errors_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
                  (unsigned long long)r->by_command[i].rejected + r->by_command[i].failed);
@@ -289,28 +349,34 @@ static void front_end_metrics(struct exposition *x) {
   if (x->v->has_resp) {
     expose_gauge(x, "resp_connections", r->connections, "Redis clients connected.");
     expose_gauge(x, "resp_connections_limit", r->max_clients,
-                 "How many may be: --max-clients, or fewer for want of file descriptors.");
+                 "Maximum number of Redis clients. This is --max-clients, or less if the open file limit is too low.");
     expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
-    expose_gauge(x, "resp_memory_bytes", r->memory, "Held by large commands and replies of Redis clients.");
-    expose_gauge(x, "resp_memory_limit_bytes", r->memory_limit, "What they may hold together: --client-memory.");
-    expose_counter(x, "resp_connections_accepted_total", r->connections_total, "Redis clients accepted.");
-    expose_counter(x, "resp_connections_rejected_total", r->rejected_total, "Redis clients turned away: too many.");
-    expose_counter(x, "resp_commands_total", r->commands_total, "Commands of Redis clients.");
-    expose_counter(x, "resp_errors_total", r->errors_total, "Commands answered with an error.");
+    expose_gauge(x, "resp_memory_bytes", r->memory, "Memory used by large commands and replies of Redis clients.");
+    expose_gauge(x, "resp_memory_limit_bytes", r->memory_limit,
+                 "Total memory limit for the commands and replies of Redis clients (--client-memory).");
+    expose_counter(x, "resp_connections_accepted_total", r->connections_total, "Redis client connections accepted.");
+    expose_counter(x, "resp_connections_rejected_total", r->rejected_total,
+                   "Redis client connections rejected because the client limit was reached.");
+    expose_counter(x, "resp_commands_total", r->commands_total, "Commands received from Redis clients.");
+    expose_counter(x, "resp_errors_total", r->errors_total, "Redis commands that returned an error.");
     expose_counter(x, "resp_reads_total", r->reads_total, "Keys read by Redis clients.");
-    expose_counter(x, "resp_writes_total", r->writes_total, "Commits of Redis clients.");
-    expose_counter(x, "resp_stale_reads_total", r->stale_total, "Reads refused because the data was too old.");
-    expose_counter(x, "resp_indoubt_writes_total", r->indoubt_total, "Writes whose answer was that they are in doubt.");
-    expose_gauge(x, "resp_channels", r->channels, "Channels that have subscribers.");
-    expose_gauge(x, "resp_patterns", r->patterns, "Patterns that have subscribers.");
+    expose_counter(x, "resp_writes_total", r->writes_total, "Commits made by Redis clients.");
+    expose_counter(x, "resp_stale_reads_total", r->stale_total,
+                   "Reads refused because this node's data was older than the read's consistency level allows.");
+    expose_counter(x, "resp_indoubt_writes_total", r->indoubt_total,
+                   "Writes that returned an INDOUBT error, which means that they may or may not be committed.");
+    expose_gauge(x, "resp_channels", r->channels, "Pub/Sub channels that have subscribers.");
+    expose_gauge(x, "resp_patterns", r->patterns, "Pub/Sub patterns that have subscribers.");
     expose_counter(x, "resp_slow_subscribers_total", r->slow_subscribers_total,
-                   "Subscribers disconnected: too much was unread.");
+                   "Pub/Sub subscribers disconnected because they had too many unread messages.");
     expose_counter(x, "resp_messages_dropped_total", r->messages_dropped_total,
-                   "Published messages dropped between nodes: too many waited.");
+                   "Pub/Sub messages dropped instead of forwarded to other nodes, because too many were queued.");
     command_metrics(x);
   }
-  expose_counter(x, "log_lines_lost_total", x->v->epochs.log_lines_lost, "Lines that the daemon's log did not take.");
-  expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests.");
+  expose_counter(
+      x, "log_lines_lost_total", x->v->epochs.log_lines_lost,
+      "Diagnostic log messages that were dropped because they could not be written to the log file or stderr.");
+  expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests received.");
 }
 
 int metrics_render(const struct node_view *v, struct buf *out) {
@@ -334,7 +400,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
 
 /* ---- probes ------------------------------------------------------------------------------------ */
 
-/* ", but: no write is taken: ..." */
+/* Appends the first serious problem, if there is one. */
 static void add_problem(const struct health *h, char *why, size_t cap) {
   const size_t n = strlen(why);
   if (h->problems & HEALTH_SERIOUS) snprintf(why + n, cap - n, ", but: %s", health_first(h, HEALTH_SERIOUS));
@@ -351,13 +417,13 @@ bool node_healthy(const struct health *h, char *why, size_t cap) {
 }
 
 static bool follower_ready(const dw_status *s, uint64_t bound, char *why, size_t cap) {
-  if (s->apply_delay_ms) { /* its data is meant to be old, and it serves no read with a bound */
+  if (s->apply_delay_ms) { /* a delayed follower is stale by design, and refuses reads with a staleness limit */
     const bool ready = !bound && s->primary_heard_ms != UINT64_MAX;
     snprintf(why, cap, "%s apply_delay_ms=%llu%s",
              ready ? "ready role=follower" : "not ready:", (unsigned long long)s->apply_delay_ms,
              ready   ? ""
-             : bound ? ", and --max-staleness is set"
-                     : ", and no primary has answered yet");
+             : bound ? " (a delayed follower cannot meet --max-staleness)"
+                     : " (this delayed follower has not heard from a primary yet)");
     return ready;
   }
   if (s->staleness_ms == UINT64_MAX) {
@@ -376,7 +442,7 @@ static bool follower_ready(const dw_status *s, uint64_t bound, char *why, size_t
 bool node_ready(const dw_status *s, const struct health *h, uint64_t bound, char *why, size_t cap) {
   bool ready = false;
   if (!node_healthy(h, why, cap)) return false;
-  if (s->role == DW_PRIMARY && s->fenced) { /* its data gets old, and it follows nobody */
+  if (s->role == DW_PRIMARY && s->fenced) { /* it follows no primary, so its data becomes stale */
     snprintf(why, cap, "not ready: fenced");
   } else if (!health_reads(h)) {
     snprintf(why, cap, "not ready: %s", health_first(h, HEALTH_SERIOUS));

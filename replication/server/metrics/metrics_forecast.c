@@ -1,18 +1,24 @@
-/* The metrics of replication/health/forecast.h. What is not known has no sample; what never comes is +Inf. */
+/* Metrics for the forecasts and lag diagnostics of replication/health/forecast.h. An unknown value has no sample.
+ * The time until an event that is not expected to happen is +Inf. */
 #include <stdio.h>
 
 #include "replication/server/metrics/exposition.h"
 
 static void disk_metrics(struct exposition *x, const struct disk_outlook *d) {
   if (!d->total_bytes) return;
-  expose_gauge(x, "disk_size_bytes", d->total_bytes, "Size of the file system that the data directory lies on.");
-  expose_gauge(x, "disk_free_bytes", d->free_bytes, "What is free there.");
+  expose_gauge(x, "disk_size_bytes", d->total_bytes, "Size of the file system that contains the data directory.");
+  expose_gauge(x, "disk_free_bytes", d->free_bytes, "Free space on the file system that contains the data directory.");
   expose_gauge(x, "disk_left_bytes", d->left_bytes,
-               "Until writes are refused: what is free, with the log that gives way, without the store's reserve.");
+               "Disk space left until writes are refused: free space, plus log that can be deleted, minus the space "
+               "reserved for the store.");
   const uint64_t ms = d->full ? 0 : d->forecast.grows ? d->forecast.full_in_ms : UINT64_MAX;
   if (d->full || d->forecast.watched_ms >= DISK_TREND_BLIND_NS / 1000000)
-    expose_seconds(x, "disk_full_in_seconds", ms, "Until nothing is left; +Inf if no steady growth is seen.");
-  expose_family(x, "log_held_bytes", "gauge", "The log's files, by who needs them most.");
+    expose_seconds(x, "disk_full_in_seconds", ms,
+                   "Estimated time until writes are refused because the disk is full. +Inf if disk usage is not "
+                   "growing steadily.");
+  expose_family(x, "log_held_bytes", "gauge",
+                "Size of the log files, by the main reason for keeping them: crash recovery (replay), connected "
+                "followers or absent followers.");
   const char *const names[] = {"replay", "connected", "absent"};
   const uint64_t bytes[] = {d->replay_bytes, d->connected_bytes, d->absent_bytes};
   for (size_t i = 0; i < sizeof names / sizeof *names; i++)
@@ -23,10 +29,15 @@ enum figure { BEHIND, APPLIES, CATCH_UP, CLOCK, FIGURES };
 static const struct {
   const char *name, *help;
 } figures[FIGURES] = {
-    [BEHIND] = {"follower_behind", "1 for the cause by which the follower is behind; all are 0 if it is not."},
-    [APPLIES] = {"follower_apply_lsns_per_second", "What the follower has applied in a second, of late."},
-    [CATCH_UP] = {"follower_catch_up_seconds", "Until the follower has caught up; +Inf: never at this rate."},
-    [CLOCK] = {"follower_clock_ahead_seconds", "The follower's wall clock less this node's."}};
+    [BEHIND] =
+        {"follower_behind",
+         "1 for the cause label that explains why the follower is lagging. All causes are 0 if it is not lagging."},
+    [APPLIES] = {"follower_apply_lsns_per_second",
+                 "Recent number of commits (LSNs) that the follower applies per second."},
+    [CATCH_UP] = {"follower_catch_up_seconds",
+                  "Estimated time until the follower catches up. +Inf if it will not catch up at the current rate."},
+    [CLOCK] = {"follower_clock_ahead_seconds",
+               "How far the follower's wall clock is ahead of this node's. Negative if it is behind."}};
 
 static void follower_sample(struct exposition *x, enum figure which, const dw_follower_status *f) {
   const struct follower_outlook o = outlook_of(&x->v->epochs.outlook, f);
@@ -53,9 +64,11 @@ void outlook_metrics(struct exposition *x) {
   const struct outlook *o = &x->v->epochs.outlook;
   disk_metrics(x, &o->disk);
   expose_gauge(x, "writes_in_doubt", doubt_writes(&o->doubt),
-               "Writes that are logged and not committed, up to the last one whose writer was not told how it ended.");
+               "Number of logged but uncommitted writes, up to and including the last one whose client was told that "
+               "the outcome is unknown.");
   expose_seconds(x, "writes_in_doubt_age_seconds", o->doubt.for_ms,
-                 "For at least so long the oldest of them has been in doubt; 0 if there is none.");
+                 "Lower bound on how long the oldest write with an unknown outcome has been waiting to be committed. 0 "
+                 "if there is none.");
   for (enum figure which = BEHIND; s->follower_count && which < FIGURES; which++) {
     expose_family(x, figures[which].name, "gauge", figures[which].help);
     for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++)

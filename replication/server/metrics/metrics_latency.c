@@ -3,7 +3,7 @@
 
 #include "replication/server/metrics/exposition.h"
 
-/* `more`: labels besides those of every sample, each behind a comma. */
+/* `more` holds additional labels, each preceded by a comma. */
 static void histogram(struct exposition *x, const char *name, const char *more, const struct latency_counts *c) {
   for (unsigned i = 0; i < LATENCY_BOUNDS; i++)
     expose_print(x, "dabbawal_%s_bucket{%s%s,le=\"%g\"} %llu\n", name, x->base, more,
@@ -21,7 +21,8 @@ static void lone_histogram(struct exposition *x, const char *name, const struct 
 
 static void commits(struct exposition *x) {
   static const char name[] = "commit_duration_seconds";
-  expose_family(x, name, "histogram", "From when a write is queued until it is answered, time-outs included.");
+  expose_family(x, name, "histogram",
+                "Time from queuing a write until its reply is ready, including writes that time out.");
   for (unsigned i = 0; i < METER_MODES; i++) {
     char more[32];
     snprintf(more, sizeof more, ",mode=\"%s\"", status_mode((dw_mode)(DW_ASYNC + i)));
@@ -37,7 +38,8 @@ static void reads(struct exposition *x) {
                                                        [DW_STRONG] = ",consistency=\"strong\"",
                                                        [DW_SETTLED] = ",consistency=\"settled\""};
   if (!x->v->has_resp) return;
-  expose_family(x, name, "histogram", "Redis commands that read keys by name, their wait for fresh data included.");
+  expose_family(x, name, "histogram",
+                "Duration of Redis commands that read keys by name, including any wait for sufficiently fresh data.");
   for (unsigned i = 0; i < RESP_CONSISTENCIES; i++) histogram(x, name, more[i], &x->v->resp.read_times[i]);
 }
 
@@ -51,7 +53,9 @@ static void acks(struct exposition *x) {
   static const char name[] = "follower_ack_duration_seconds";
   const dw_status *s = &x->v->status;
   if (!s->follower_count) return;
-  expose_family(x, name, "histogram", "From sending blocks until the follower acknowledges them, on its connection.");
+  expose_family(
+      x, name, "histogram",
+      "Time from sending log blocks to the follower until it acknowledges them. Resets when the follower reconnects.");
   for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++) {
     const struct ack_reading *r = acks_of(&x->v->acks, s->followers[k].node_id);
     char region[2 * DW_REGION_BYTES + 4], more[sizeof region + 80];
@@ -66,8 +70,10 @@ static void acks(struct exposition *x) {
 
 void latency_metrics(struct exposition *x) {
   commits(x);
-  lone_histogram(x, "log_sync_duration_seconds", &x->v->meters.syncs, "Syncs of the log to disk.");
-  lone_histogram(x, "apply_duration_seconds", &x->v->meters.applies, "Batches from the log into the store.");
+  lone_histogram(x, "log_sync_duration_seconds", &x->v->meters.syncs,
+                 "Duration of each sync of the write-ahead log to disk.");
+  lone_histogram(x, "apply_duration_seconds", &x->v->meters.applies,
+                 "Time to apply one batch of commits from the write-ahead log to the store.");
   reads(x);
   acks(x);
 }

@@ -1,4 +1,4 @@
-/* The process' own figures in /metrics, by the names that all of Prometheus' client libraries give them. */
+/* Process metrics, under the standard names that Prometheus client libraries use. */
 #include <stdio.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -23,13 +23,13 @@ void metrics_process(struct node_view *v) {
   process_facts_get(&facts);
   v->max_fds = facts.file_limit;
   v->open_fds = facts.open_files;
-  struct stat tasks; /* a folder for each, and its own two links */
+  struct stat tasks; /* its link count is the number of threads plus two */
   v->threads = stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink > 2 ? tasks.st_nlink - 2 : 0;
   struct rusage used;
   v->cpu_s = getrusage(RUSAGE_SELF, &used) == 0 ? seconds_of(used.ru_utime) + seconds_of(used.ru_stime) : 0;
 }
 
-/* None of them can be 0: that is not known just now. */
+/* Omits a value of 0, which for these metrics means that the value could not be read. */
 static void standard(struct exposition *x, const char *name, const char *type, int decimals, double value,
                      const char *help) {
   if (value <= 0) return;
@@ -45,10 +45,11 @@ void process_metrics(struct exposition *x) {
   expose_gauge(x, "process_resident_memory_bytes", v->resident_bytes, resident);
   expose_gauge(x, "process_open_fds", v->open_fds, files);
   standard(x, "process_start_time_seconds", "gauge", 3, v->start_time_s, started);
-  standard(x, "process_cpu_seconds_total", "counter", 6, v->cpu_s, "Processor time, user and system.");
+  standard(x, "process_cpu_seconds_total", "counter", 6, v->cpu_s, "Total user and system CPU time of the process.");
   standard(x, "process_resident_memory_bytes", "gauge", 0, (double)v->resident_bytes, resident);
-  standard(x, "process_virtual_memory_bytes", "gauge", 0, (double)v->virtual_bytes, "Address space of the process.");
+  standard(x, "process_virtual_memory_bytes", "gauge", 0, (double)v->virtual_bytes,
+           "Virtual memory size of the process.");
   standard(x, "process_open_fds", "gauge", 0, (double)v->open_fds, files);
-  standard(x, "process_max_fds", "gauge", 0, (double)v->max_fds, "How many file descriptors may be open.");
+  standard(x, "process_max_fds", "gauge", 0, (double)v->max_fds, "Maximum number of open file descriptors.");
   standard(x, "process_threads", "gauge", 0, (double)v->threads, "Threads of the process.");
 }

@@ -10,7 +10,7 @@
 #include "tests/support/doc.h"
 #include "tests/support/fixtures/store_fixture.h"
 
-#define HEAD "| name and further labels | type | what |\n|---|---|---|\n"
+#define HEAD "| Name and additional labels | Type | Description |\n|---|---|---|\n"
 #define BASE "{node=\"7\",region=\"\""
 
 static struct node_view view;

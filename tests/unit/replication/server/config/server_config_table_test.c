@@ -7,7 +7,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
 
-#define HEAD "| option | default | takes | a change | what it does |\n"
+#define HEAD "| Option | Default | Values | Changing it | Description |\n"
 
 static void write_option(FILE *f, const struct option *o) {
   fprintf(f, "| `--%s", o->name);
@@ -21,13 +21,13 @@ static void write_option(FILE *f, const struct option *o) {
 static void write_facts(FILE *f, const struct option *o) {
   const struct option_facts facts = option_facts(o);
   if (o->required)
-    fputs(o->kinds == o->required ? "required" : "primary: required", f);
+    fputs(o->kinds == o->required ? "required" : "required on a primary", f);
   else if (o->arg)
     fputs(facts.usual, f);
   fprintf(f, " | %s", facts.range);
   for (const struct option_word *w = o->words; w && w->word; w++)
     fprintf(f, "%s`%s`", w == o->words ? "" : ", ", w->word);
-  fprintf(f, " | %s | ", o->live ? "live" : facts.setting ? "restart" : "");
+  fprintf(f, " | %s | ", o->live ? "no restart" : facts.setting ? "needs a restart" : "");
 }
 
 /* The options from `k` on as far as the next group. */
@@ -37,9 +37,9 @@ static void write_group(FILE *f, size_t k) {
     const struct option *o = &option_table[k];
     write_option(f, o);
     write_facts(f, o);
-    if (o->kinds == DAEMON_FOLLOWER) fputs("`dabbawal-follower` only: ", f);
+    if (o->kinds == DAEMON_FOLLOWER) fputs("Only for `dabbawal-follower`. ", f);
     doc_cell(f, o->help);
-    if (o->alias && strlen(o->alias) > 1) fprintf(f, "; also `--%s`", o->alias);
+    if (o->alias && strlen(o->alias) > 1) fprintf(f, " Alias: `--%s`.", o->alias);
     fputs(" |\n", f);
   }
 }
