@@ -1,16 +1,14 @@
-/* How a socket becomes a client.
+/* The accept path: how a socket becomes a client.
  *
- *   accepted -> with TLS: the lobby (preauth.h) -> struct conn -> where a log-in is required: unknown -> listed
- * (clients.c)
+ *   accepted -> TLS handshake, if any (preauth.h) -> struct conn -> login, if required -> client list (clients.c)
  *
- * A connection that is `unknown` is no client yet: it does not count in --max-clients, has little room for commands and
- * replies, and stands in a line of the lobby, which ends it when its time is over. Such connections may have the places
- * that clients leave free, for a whole fleet comes back at once after a failover, and SPARE more in each loop, so that
- * there is always a way in.
+ * A connection that still has to log in is not a client yet. It does not count towards --max-clients, it has only
+ * small buffers for commands and replies, and it waits in a preauth queue, which closes it when the login timeout
+ * expires. Such connections may use all unused client slots, because a whole fleet reconnects at once after a
+ * failover. Each loop allows SPARE more, so that it is always possible to connect.
  *
- * The local socket is there while the node has TLS or users, or asks for a log-in: a directory that has no use for it
- * stays as it is for those who copy it.
- */
+ * The admin socket exists only while the node has TLS or users, or requires a login. Otherwise the data directory
+ * contains no socket file, which could get in the way of tools that copy the directory. */
 #include "replication/server/resp/accept.h"
 
 #include <errno.h>
@@ -35,11 +33,11 @@
 #define UNKNOWN_ARGS 16
 #define LOCAL_LOOK_MS 250u
 
-/* ---- who has not logged in ------------------------------------------------------------------------- */
+/* ---- connections that have not logged in ----------------------------------------------------------- */
 
 static void list(struct conn *c) {
   if (clients_add(c)) return;
-  c->output.buf.len = 0; /* in place of the OK to its log-in */
+  c->output.buf.len = 0; /* the error replaces the OK reply to the login */
   conn_error(c, "ERR max number of clients reached");
   c->quit = true;
 }
@@ -65,8 +63,10 @@ bool door_refuses(struct conn *c, enum resp_result r) {
                              (p->expect > 0 && (p->expect + (int64_t)p->argc > UNKNOWN_ARGS || p->bulk > UNKNOWN_BYTES))
                        : p->skippable;
   if (!large) return false;
-  conn_error(c, "NOAUTH Authentication required: before it, a command may have %d bytes and %d words.", UNKNOWN_BYTES,
-             UNKNOWN_ARGS);
+  conn_error(
+      c,
+      "NOAUTH Authentication required. Until the client logs in, a command may have at most %d bytes and %d arguments.",
+      UNKNOWN_BYTES, UNKNOWN_ARGS);
   resp_parser_free(&c->input.parser);
   c->quit = true;
   return true;
@@ -75,16 +75,18 @@ bool door_refuses(struct conn *c, enum resp_result r) {
 static void expel(struct stranger *s, bool late) {
   struct conn *c = (struct conn *)(void *)((char *)s - offsetof(struct conn, stranger));
   if (late && c->blocking.reason == BLOCK_NONE && !c->quit && !c->output.sending &&
-      access_granted(c)) { /* nobody has to any more */
+      access_granted(c)) { /* a login is no longer required */
     conn_resume(c);
     return;
   }
   if (!c->quit && !c->l->stopping) {
-    server_log(c->s, DW_LOG_DEBUG, "RESP: %s has not logged in: closed", c->peer);
+    server_log(c->s, DW_LOG_DEBUG, "RESP: closed the connection of %s because the client has not logged in", c->peer);
     if (late)
-      conn_error(c, "NOAUTH no log-in within %u ms: the connection is closed", c->s->opt.login_ms);
+      conn_error(c, "NOAUTH closing the connection because the client did not log in within %u ms (--login-timeout)",
+                 c->s->opt.login_ms);
     else
-      conn_error(c, "ERR too many connections have not logged in: this one is closed");
+      conn_error(c,
+                 "ERR closing the connection because too many connections are waiting to log in. Connect again later");
     flush_out(c);
   }
   conn_drop(c);
@@ -102,7 +104,7 @@ bool door_hears_tls(struct conn *c) {
   return true;
 }
 
-/* ---- arrival --------------------------------------------------------------------------------------- */
+/* ---- new connections ------------------------------------------------------------------------------- */
 
 static struct conn *conn_create(struct resp_loop *l) {
   struct conn *c = calloc(1, sizeof *c);
@@ -123,7 +125,7 @@ static struct conn *conn_create(struct resp_loop *l) {
   return c;
 }
 
-/* What the transport knows of who it is. */
+/* Sets the peer's address, and the identity that the admin socket or a certificate proves. */
 static void introduce(struct conn *c) {
   struct sockaddr_storage peer;
   int len = sizeof peer;
@@ -194,24 +196,24 @@ void conn_adopt(struct resp_loop *l, int fd) {
 
 void door_open(struct resp_loop *l) {
   const struct resp_options *o = &l->s->opt;
-  lobby_open(
-      &l->lobby, &l->uv,
-      &(struct lobby_options){.name = "RESP",
-                              .via = "resp",
-                              .tls = o->tls,
-                              .tls_required = o->tls_required,
-                              .wants_tls = "-ERR this port wants TLS, and was sent plain bytes: nothing was done\r\n",
-                              .patience_ms = o->login_ms,
-                              .total = &l->s->strangers,
-                              .audit = o->audit,
-                              .log = o->log,
-                              .log_arg = o->log_arg,
-                              .ctx = l,
-                              .admitted = admitted,
-                              .left = left});
+  lobby_open(&l->lobby, &l->uv,
+             &(struct lobby_options){.name = "RESP",
+                                     .via = "resp",
+                                     .tls = o->tls,
+                                     .tls_required = o->tls_required,
+                                     .wants_tls = "-ERR this port wants TLS, but the client sent plain text. No "
+                                                  "command was run; enable TLS in the client\r\n",
+                                     .patience_ms = o->login_ms,
+                                     .total = &l->s->strangers,
+                                     .audit = o->audit,
+                                     .log = o->log,
+                                     .log_arg = o->log_arg,
+                                     .ctx = l,
+                                     .admitted = admitted,
+                                     .left = left});
 }
 
-/* ---- the local socket ------------------------------------------------------------------------------ */
+/* ---- the admin socket ------------------------------------------------------------------------------ */
 
 struct local_door {
   struct resp_server *s;
@@ -222,7 +224,7 @@ struct local_door {
 };
 
 static int on_local(void *ctx, int fd, const struct sockaddr *from) {
-  static const char refusal[] = "-NOPERM the local socket is for the user that the node runs as, and for root\r\n";
+  static const char refusal[] = "-NOPERM only root and the OS user that runs the node may use the admin socket\r\n";
   struct resp_loop *l = ((struct local_door *)ctx)->s->loops[0];
   (void)from;
   if (local_socket_trusts(fd)) {
@@ -237,7 +239,9 @@ static int on_local(void *ctx, int fd, const struct sockaddr *from) {
 
 static void local_trouble(void *ctx, const char *why) {
   struct local_door *d = ctx;
-  if (!d->complained) server_log(d->s, DW_LOG_WARN, "RESP: the local socket takes nobody just now: %s", why);
+  if (!d->complained)
+    server_log(d->s, DW_LOG_WARN,
+               "RESP: the admin socket in the data directory cannot accept connections at the moment: %s", why);
   d->complained = true;
 }
 
@@ -269,7 +273,7 @@ int door_local_start(struct resp_server *s) {
   struct local_door *d = calloc(1, sizeof *d);
   if (!d) return dw_fail_nomem(sizeof *d);
   if ((d->dir_fd = open(s->opt.data, O_PATH | O_DIRECTORY | O_CLOEXEC)) < 0) {
-    const int rc = dw_fail_errno(errno, "RESP: can't open %s", s->opt.data);
+    const int rc = dw_fail_errno(errno, "RESP: cannot open the data directory %s for the admin socket", s->opt.data);
     free(d);
     return rc;
   }

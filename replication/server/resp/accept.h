@@ -15,7 +15,7 @@ void conn_adopt(struct resp_loop *, int fd); /* takes ownership of the socket */
 /* True if the client began a TLS handshake on a port without TLS. The client has then been told. */
 bool door_hears_tls(struct conn *);
 
-/* Call these while conn.unknown is set. */
+/* Call these while conn.needs_login is set. */
 bool door_passes(struct conn *); /* before each command; false: the client has logged in but exceeds --max-clients */
 bool door_refuses(struct conn *, enum resp_result); /* true: the command is too large, and the error has been sent */
 void door_watch(struct conn *);                     /* after the connection's commands have run */

@@ -19,9 +19,9 @@ void command_name(const struct cmd *cmd, const struct cmd_spec *spec, char out[C
 }
 
 const char *lack_text(enum lack lack) {
-  return lack == LACKS_KEY       ? "the user's patterns do not allow one of its keys"
-         : lack == LACKS_CHANNEL ? "the user's patterns do not allow one of its channels"
-                                 : "the user does not have the right";
+  return lack == LACKS_KEY       ? "the user's key patterns do not allow one of the command's keys"
+         : lack == LACKS_CHANNEL ? "the user's channel patterns do not allow one of the command's channels"
+                                 : "the user does not have permission to run the command";
 }
 
 bool permit_listening(const struct user_record *u, const uint8_t *channel, size_t n, bool pattern) {
@@ -55,7 +55,7 @@ static enum lack of_keys(const struct user_record *u, const struct cmd *cmd, uns
   return LACKS_NOTHING;
 }
 
-/* What a primary that stops asks of its heir: server/handover.c. */
+/* True for the command that a stopping primary sends to its successor (server/handover.c). */
 static bool hands_over(const struct user_record *u, const struct cmd *cmd) {
   return u->id == USER_ID_NODE && cmd->argc == 4 && cmd_is(cmd, 1, "HANDOVER") && cmd_is(cmd, 2, "TIMEOUT");
 }

@@ -1,4 +1,5 @@
-/* What the table of commands asks of a user, for one command with its arguments. Pure. */
+/* Checks a command and its arguments against a user's permissions, as the command table specifies. These functions
+ * do no I/O and may be called from any thread. */
 #ifndef DW_RESP_PERMIT_H
 #define DW_RESP_PERMIT_H
 
@@ -7,14 +8,16 @@
 
 enum lack { LACKS_NOTHING, LACKS_RIGHT, LACKS_KEY, LACKS_CHANNEL };
 
-/* The command's arity fits. Of a script only the keys that it names are looked at: what it calls is asked about by itself. */
+/* Returns the reason why the user may not run the command, or ACL_ALLOWED. The command's arity must be valid. For a
+ * script, only the declared keys are checked; each command that the script calls is checked separately. */
 enum lack permit_command(const struct user_record *, const struct cmd *, const struct cmd_spec *);
-/* pattern: of PSUBSCRIBE. Sentinel's channels are open to every user. */
+/* True if the user may subscribe to the channel, or to the PSUBSCRIBE pattern if `pattern` is set. Every user may
+ * subscribe to Sentinel's channels. */
 bool permit_listening(const struct user_record *, const uint8_t *channel, size_t n, bool pattern);
 
-const struct subcommand *subcommand_of(const struct cmd *, const struct cmd_spec *); /* NULL: it names none */
+const struct subcommand *subcommand_of(const struct cmd *, const struct cmd_spec *); /* NULL: no known subcommand is named */
 #define COMMAND_NAME_BYTES 64u
-void command_name(const struct cmd *, const struct cmd_spec *, char out[COMMAND_NAME_BYTES]); /* "get", "config|set" */
-const char *lack_text(enum lack); /* for the record */
+void command_name(const struct cmd *, const struct cmd_spec *, char out[COMMAND_NAME_BYTES]); /* such as "get", "config|set" */
+const char *lack_text(enum lack); /* the reason for the audit log; a static string */
 
 #endif

@@ -1,4 +1,4 @@
-/* See auth.h. Refusals are in the words of Redis 7.0, which clients look for. */
+/* See auth.h. Errors use the wording of Redis 7.0, because client libraries match it. */
 #include "replication/server/resp/auth.h"
 
 #include <stdio.h>
@@ -17,9 +17,10 @@
 
 #define NOAUTH "NOAUTH Authentication required."
 #define UNKNOWN                                                                                                        \
-  "LOADING this node can't read its users yet: it serves the local socket and the certificate `admin` alone"
+  "LOADING this node cannot read its user accounts yet. Try again later, or use the admin socket or the `admin` "      \
+  "certificate"
 
-/* ---- the record -------------------------------------------------------------------------------------- */
+/* ---- audit log --------------------------------------------------------------------------------------- */
 
 void access_record(const struct conn *c, struct audit_event event) {
   event.via = "resp";
@@ -33,12 +34,12 @@ static void record_log_in(const struct conn *c) {
   access_record(c, (struct audit_event){.kind = AUDIT_LOG_IN, .event = "log-in"});
 }
 
-/* Without its arguments: keys may tell as much as values. */
+/* The arguments are not recorded, because keys can be as sensitive as values. */
 static void record_refusal(const struct conn *c, const char *name, const char *why) {
   access_record(c, (struct audit_event){.kind = AUDIT_REFUSAL, .event = "refused", .what = name, .why = why});
 }
 
-/* The arguments of one that has failed may be anything: CONFIG SET requirepass. */
+/* The arguments of a failed command are not recorded. They could be anything, as in CONFIG SET requirepass. */
 void access_ran(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, uint64_t errors) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   if (!c->s->opt.audit || !((sub ? sub->rights : spec->rights) & RIGHT_ADMIN)) return;
@@ -55,10 +56,10 @@ void access_ran(struct conn *c, const struct cmd *cmd, const struct cmd_spec *sp
     n += (size_t)snprintf(what + n, sizeof what - n, " %s%.*s", at ? "..." : "", (int)(len < 128 ? len : 128),
                           (const char *)from);
   }
-  access_record(c, (struct audit_event){.event = event, .what = what, .why = failed ? "it has failed" : NULL});
+  access_record(c, (struct audit_event){.event = event, .what = what, .why = failed ? "the command failed" : NULL});
 }
 
-/* ---- who he is --------------------------------------------------------------------------------------- */
+/* ---- identity ---------------------------------------------------------------------------------------- */
 
 static enum standing look_again(struct conn *c) {
   static const atomic_uint_fast64_t never;
@@ -71,7 +72,7 @@ static enum standing look_again(struct conn *c) {
     record_log_in(c);
   const enum standing s = users_look(users, &a->login);
   a->ended |= s == STANDS_ENDED;
-  if (a->ended) login_end(&a->login); /* he does not go on as `default` unawares */
+  if (a->ended) login_end(&a->login); /* the client must not silently continue as `default` */
   a->changed = true;
   a->version = !users ? &never : a->login.served ? users_version(users) : NULL;
   a->seen = before;
@@ -94,7 +95,7 @@ void access_reset(struct conn *c) {
   (void)look_again(c);
 }
 
-/* Without memory for the name he has to log in as everybody else. */
+/* If there is no memory for the certificate's name, the client has to log in with a password. */
 static void arrives(struct conn *c, enum login_by door, const char *certificate) {
   c->access.door = door;
   free(c->access.certificate);
@@ -133,12 +134,13 @@ void access_forget(struct conn *c) {
   free(c->access.certificate);
 }
 
-/* ---- what he may ------------------------------------------------------------------------------------- */
+/* ---- permissions ------------------------------------------------------------------------------------- */
 
 static const char *stranger_text(struct conn *c, enum standing s, const char *noauth) {
   c->quit |= s == STANDS_ENDED;
   return s == STANDS_UNKNOWN ? UNKNOWN
-         : s == STANDS_ENDED ? "NOAUTH this connection's user or password has been taken away"
+         : s == STANDS_ENDED ? "NOAUTH this connection's login was revoked because its user or password was removed or "
+                               "disabled. Connect and log in again"
                              : noauth;
 }
 
@@ -172,13 +174,14 @@ static bool permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec
 }
 
 bool access_permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
-  if (c->current.prepared || c->access.proved) return true; /* it has been carried out, and comes back for its reply */
+  if (c->current.prepared || c->access.proved) return true; /* it has already run, and only collects its reply */
   const enum standing s = look(c);
   if (spec->rights & ANYBODY) return true;
   if (s == STANDS_IN) return permits(c, cmd, spec, "");
   const bool ends = strcmp(spec->name, "exec") == 0;
   if (ends) txn_leave(c);
-  record_refusal(c, spec->name, s == STANDS_UNKNOWN ? "this node can't read its users" : "nobody has logged in");
+  record_refusal(c, spec->name,
+                 s == STANDS_UNKNOWN ? "this node cannot read its user accounts" : "the client has not logged in");
   conn_error(c, "%s%s", ends ? EXEC_ABORTED " " : "", stranger_text(c, s, NOAUTH));
   return false;
 }
@@ -222,7 +225,7 @@ void access_give(struct conn *c, struct job *j) {
 
 struct proving {
   struct work w;
-  struct proof *proof; /* NULL: given up */
+  struct proof *proof; /* NULL: the check was cancelled */
 };
 
 static void on_ready(void *proving) {
@@ -262,21 +265,22 @@ static enum proof_verdict prove(struct conn *c, const struct credentials *who) {
   return PROOF_PENDING;
 }
 
-/* A name that is no user's is left out: it may be a password in the wrong place. */
+/* An unknown user name is not recorded, because it may be a password that was typed in the wrong place. */
 static void refuse_log_in(struct conn *c, const struct credentials *who, enum proof_verdict verdict) {
   struct user_table *t = users_table(c->s->opt.users);
   const struct user_record *u = user_is(t ? table_find(t, who->name, who->name_n) : NULL);
-  const char *why = verdict == PROOF_BUSY      ? "too many log-ins wait"
-                    : verdict == PROOF_UNKNOWN ? "this node can't read its users"
+  const char *why = verdict == PROOF_BUSY      ? "too many logins are waiting for a password check"
+                    : verdict == PROOF_UNKNOWN ? "this node cannot read its user accounts"
                     : !u                       ? "there is no such user"
                     : u->flags & USER_ON       ? "wrong password"
-                                               : "the user is switched off";
+                                               : "the user is disabled";
   access_record(c,
                 (struct audit_event){
                     .kind = AUDIT_REFUSAL, .event = "log-in-refused", .user = u ? u->name : "(unknown)", .why = why});
   table_release(t);
   conn_error(c, "%s",
-             verdict == PROOF_BUSY      ? "TRYAGAIN too many log-ins wait: this password was not tried"
+             verdict == PROOF_BUSY
+                 ? "TRYAGAIN too many logins are waiting, so this password was not checked. Try again later"
              : verdict == PROOF_UNKNOWN ? UNKNOWN
                                         : WRONGPASS);
 }

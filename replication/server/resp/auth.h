@@ -1,5 +1,7 @@
-/* Who a connection is, and whether he may: the RESP server's side of replication/server/users/users.h. Refusals, log-ins and
- * administrative commands go on record here. The connection's own loop, unless something else is said. */
+/* Authentication and authorization of a connection: the RESP server's side of replication/server/users/users.h. This
+ * module also writes refusals, logins and administrative commands to the audit log.
+ *
+ * Call these functions on the connection's event loop, unless a comment says otherwise. */
 #ifndef DW_RESP_ACCESS_H
 #define DW_RESP_ACCESS_H
 
@@ -10,63 +12,70 @@
 struct conn;
 struct job;
 
-/* Part of a connection; all zero at first. */
+/* A connection's authentication state. It starts zeroed. */
 struct access {
-  const atomic_uint_fast64_t *version; /* he is served as long as this is `seen`; NULL: it has to be looked at */
+  const atomic_uint_fast64_t *version; /* the login is valid while *version equals `seen`; NULL: check it again */
   uint64_t seen;
   struct login login;
-  enum login_by door; /* what the transport has vouched for */
-  char *certificate;  /* the name in it; NULL: none was shown */
-  bool ended;         /* his log-in was taken away: the next refusal is the last word */
-  bool changed;       /* since his subscriptions were looked at */
+  enum login_by door; /* the kind of identity that the transport has proved */
+  char *certificate;  /* the name in the client's certificate; NULL: it presented none */
+  bool ended;         /* the login was revoked, so the connection closes after the next refusal */
+  bool changed;       /* the user may have changed since the subscriptions were checked */
   struct proving *proving;
-  enum proof_verdict verdict; /* of the command at hand, if... */
-  bool proved;                /* ... its proof has ended */
-  struct user *lent;          /* access_lend */
-  atomic_uint shown;          /* his id, for other loops */
+  enum proof_verdict verdict; /* the result of the current command's password check */
+  bool proved;                /* that check has finished, so `verdict` is valid */
+  struct user *lent;          /* the reference that auth_user_for_worker holds */
+  atomic_uint shown;          /* the user's id, for other loops to read */
 };
 
-/* Before its first command: it has come by the local socket; it has shown a client's or a node's certificate, verified, with this name
- * (copied). RESET goes back to that. A certificate that names no user leaves the connection to log in by password. */
+/* Call one of the first three before the first command, if the client connected through the admin socket or
+ * presented a verified client or node certificate. The name is copied. auth_reset returns to that identity, for
+ * RESET. If a certificate does not name a user, the client has to log in with a password. */
 void access_by_local_socket(struct conn *);
 void access_by_certificate(struct conn *, const char *name);
 void access_by_node(struct conn *, const char *name);
 void access_reset(struct conn *);
-/* Is it served? Always where no log-in is required. Cheap. */
+/* True if the client may run commands, which is always the case if no login is required. This call is cheap. */
 bool access_granted(struct conn *);
-uint32_t access_user_id(const struct conn *); /* for its commits; USER_ID_NOBODY without a log-in */
-void access_closes(struct conn *);            /* gives up a proof that is under way */
-void access_forget(struct conn *);            /* nothing is done for it any more */
+uint32_t access_user_id(const struct conn *); /* recorded with its commits; USER_ID_NOBODY without a login */
+void access_closes(struct conn *);            /* cancels a password check that is in progress */
+void access_forget(struct conn *);            /* frees the state; no work for the connection may be in progress */
 
-/* Nothing has to be checked: there are no users, and that has not changed. */
+/* True if commands need no permission check, because there are still no users. */
 static inline bool access_is_free(const struct access *a) {
   return a->version && atomic_load_explicit(a->version, memory_order_acquire) == a->seen && !a->login.user;
 }
-/* May he run it? Its arity fits. False: it was answered. */
+/* True if the client may run the command, whose arity must be valid. Otherwise the error has been sent. */
 bool access_permits(struct conn *, const struct cmd *, const struct cmd_spec *);
-/* Behind a command that has read. A follower may have applied the first users, and what was written behind them, since it was let
- * through without a log-in: then the connection is closed, with its reply unsent. */
+/* Call after a command that has read data. Since a follower admitted the command without a login, it may have
+ * applied the creation of the first users and writes that came after it. In that case this function closes the
+ * connection without sending the reply. */
 void access_has_read(struct conn *);
-/* EXEC: as access_permits, of a command that was queued. */
+/* Like auth_permits, for a queued command when EXEC runs. */
 bool access_permits_still(struct conn *, const struct cmd *);
-void access_refuse_key(struct conn *, const char *command); /* for a handler that has found a key that is not his */
-/* Has he these rights (enum right, EVERY_KEY), as of the command at hand? */
+void access_refuse_key(struct conn *, const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
+/* True if the user had these permissions (PERM_*, EVERY_KEY) when the current command was checked. */
 bool access_has(const struct conn *, unsigned rights);
-/* May he still hear all that he has subscribed to? */
+/* True if the user is still allowed all of the connection's subscriptions. */
 bool access_listens(struct conn *);
-/* For a worker that carries out the command at hand: whose patterns it has to go by. NULL: he has `rights` on every key. */
+/* Returns the user whose key patterns a worker must apply to the current command, or NULL if the user has these
+ * permissions on every key. The record is valid until the next call. */
 const struct user_record *access_lend(struct conn *, unsigned rights);
-void access_give(struct conn *, struct job *); /* its scripts run with his rights */
+void access_give(struct conn *, struct job *); /* makes the job's scripts run with the user's permissions */
 
-/* Do users decide here? Else any password of `default` will do, as with a Redis that has none. */
+/* True if user accounts are in effect. Otherwise `default` accepts any password, as in a Redis without one. */
 bool access_has_users(struct conn *);
-/* AUTH and HELLO, with name (0: `default`) and password at these arguments. False: the handler returns *h, having said no more. */
+/* Logs in, for AUTH and HELLO. `name` and `password` are argument indexes; a `name` of 0 means the user `default`.
+ * If the result is false, the handler must return *h without a reply of its own. */
 bool access_log_in(struct conn *, const struct cmd *, size_t name, size_t password, enum handled *h);
-void access_refuse_stranger(struct conn *, const char *noauth); /* answers who is not granted */
+void access_refuse_stranger(struct conn *, const char *noauth); /* sends the error for a client that has not logged in */
 
-/* Any thread, while the connection is held. Where `user` is NULL the event gets the name of the connection's: its own loop only. */
+/* Writes an event about this connection to the audit log. Any thread may call this while a reference to the
+ * connection is held. If the event's `user` is NULL, the connection's user is filled in, which is safe only on the
+ * connection's loop. */
 void access_record(const struct conn *, struct audit_event);
-/* Behind a handler: an administrative command goes on record. errors: how many the loop had counted before. */
+/* Call after a handler has run. Records the command in the audit log if it is administrative. `errors` is the loop's
+ * error count before the handler ran. */
 void access_ran(struct conn *, const struct cmd *, const struct cmd_spec *, uint64_t errors);
 
 #endif

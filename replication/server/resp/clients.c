@@ -33,8 +33,10 @@ bool clients_add(struct conn *c) {
   } else {
     uint64_t so_far = ++all->rejected; /* 1, 2, 4, 8...: a crowd at the door must not fill the log */
     if (!(so_far & (so_far - 1)))
-      server_log(c->s, DW_LOG_WARN, "RESP: %u clients are connected, refused %llu so far", c->s->opt.max_clients,
-                 (unsigned long long)so_far);
+      server_log(
+          c->s, DW_LOG_WARN,
+          "RESP: refused a connection because the limit of %u clients (--max-clients) is reached; %llu refused so far",
+          c->s->opt.max_clients, (unsigned long long)so_far);
   }
   pthread_mutex_unlock(&all->mu);
   return welcome;

@@ -1,7 +1,8 @@
-/* Commands: what a file of commands/ says of its own, and what all others go by: dispatch, COMMAND, HELP, statistics, docs/reference/commands.md.
+/* How commands are described. Each file in commands/ and data_commands/ lists its commands in a table. Dispatch,
+ * COMMAND, HELP, the statistics and docs/reference/commands.md all use these tables.
  *
- * A command that reads or changes keys has an `edit` (exec/command_context.h), which runs wherever the keys are looked at; the others have a handler,
- * which runs in the connection's loop. */
+ * Every command has a handler, which runs on the connection's event loop. A command that reads or writes keys also
+ * has an key_command_fn (exec/command_context.h), which runs on whichever thread accesses the keys. */
 #ifndef DW_RESP_COMMAND_H
 #define DW_RESP_COMMAND_H
 
@@ -20,7 +21,7 @@
 struct conn;
 struct edit;
 
-/* As handlers see it. */
+/* A parsed command. argv[0] is its name, and argl holds the lengths. The arguments are not NUL-terminated. */
 struct cmd {
   size_t argc;
   const uint8_t **argv;
@@ -29,64 +30,66 @@ struct cmd {
 static inline bool cmd_is(const struct cmd *c, size_t i, const char *word) {
   return c->argl[i] == strlen(word) && strncasecmp((const char *)c->argv[i], word, c->argl[i]) == 0;
 }
-/* Of all arguments behind its name. */
+/* Returns the total size of the arguments after the command's name. */
 static inline size_t cmd_bytes(const struct cmd *c) {
   size_t bytes = 0;
   for (size_t i = 1; i < c->argc; i++) bytes += c->argl[i];
   return bytes;
 }
-/* As Redis takes numbers: all of the text, no blanks, no plus, no leading zeros. */
+/* Parses an integer as Redis does: the whole text, with no spaces, plus sign or leading zeros. False: it is invalid. */
 bool whole_number(const uint8_t *text, size_t n, long long *v);
-bool cmd_int(const struct cmd *, size_t i, long long *v); /* an argument that is one */
+bool cmd_int(const struct cmd *, size_t i, long long *v); /* the same for argument i */
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 #define EXEC_ABORTED "EXECABORT Transaction discarded because of:"
 #define NOT_AN_INTEGER "ERR value is not an integer or out of range"
-/* An argument that names a database. Returns the error to answer, or NULL. */
+/* Parses argument i as a database number. Returns NULL, or the error to send. */
 const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
 
-/* What a handler did. */
+/* The result of a handler. */
 enum handled {
-  HANDLED,     /* replied into the output buffer, or an answer is on its way */
-  HANDLE_LATER /* nothing was done: c->blocking.reason says what it waits for; the command runs again */
+  HANDLED,     /* the reply is in the output buffer, or a write or work item will send it */
+  HANDLE_LATER /* the command will run again; c->blocking.reason says what it waits for */
 };
 typedef enum handled (*cmd_fn)(struct conn *, const struct cmd *);
 
-/* The reply goes into e->reply; also -ERR, where nothing was changed before. Returns DW_OK, or an error for all of the command, or of the
- * transaction. It may run again, from the beginning. */
+/* Runs a command that reads or writes keys, and appends the reply to e->reply. That may be an error reply if the
+ * function has not changed anything. Returns DW_OK, or an error that fails the whole command or transaction. The
+ * function may be run again from the start. */
 typedef int (*edit_fn)(struct edit *e, const struct cmd *);
 
 enum cmd_flags {
-  CMD_WRITE = 1,     /* -READONLY on a follower */
+  CMD_WRITE = 1,     /* a follower answers -READONLY */
   CMD_PIPELINE = 2,  /* may run while the connection's queue is not empty */
-  CMD_NO_MULTI = 4,  /* runs at once even inside MULTI */
+  CMD_NO_MULTI = 4,  /* runs immediately even inside MULTI */
   CMD_BAD_MULTI = 8, /* not allowed inside MULTI */
-  CMD_READ = 16,     /* meets the connection's consistency first */
-  CMD_PUBSUB = 32,   /* allowed to a connection with subscriptions that speaks RESP2; in RESP3 all are */
-  CMD_SENTINEL = 64, /* Redis' Sentinels have it, too */
-  CMD_SECRET = 128,  /* SLOWLOG does not tell its arguments */
-  CMD_WALKS = 256,   /* may take long: a transaction answers it with an error */
-  CMD_NEWER = 512,   /* what it writes needs format 2, whatever its arguments are (format_upgrade.c) */
-  CMD_SCRIPT = 1024 /* runs one: what it touches is not known ahead, and its second argument counts the keys that it names */
+  CMD_READ = 16,     /* waits for the connection's read consistency first */
+  CMD_PUBSUB = 32,   /* allowed on a RESP2 connection with subscriptions; RESP3 allows every command */
+  CMD_SENTINEL = 64, /* Redis Sentinel also has this command */
+  CMD_SECRET = 128,  /* SLOWLOG must not record its arguments */
+  CMD_WALKS = 256,   /* may take long, so inside a transaction it gets an error */
+  CMD_NEWER = 512,   /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
+  CMD_SCRIPT = 1024 /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 
-/* Who may: all of the RIGHT_* that are named, on each of the command's keys; or one of these. 0 is refused to everybody. */
+/* Who may run a command. The user needs all of the PERM_* bits that the table names, on each of the command's keys.
+ * The first three values below can be used instead. A command with the value 0 is refused to everyone. */
 enum cmd_rights {
-  ANYBODY = 1 << 8,  /* also before a log-in */
-  ANY_USER = 1 << 9, /* whoever has logged in. Of a command with subcommands these say more */
+  ANYBODY = 1 << 8,  /* allowed even before login */
+  ANY_USER = 1 << 9, /* any user who has logged in; subcommands state their own requirements */
   READ_OR_WRITE = 1 << 10,
-  /* Beside RIGHT_*: */
-  EVERY_KEY = 1 << 11,       /* on the pattern `*` */
-  SOURCE_READ = 1 << 12,     /* its first key is only read */
-  TARGET_WRITTEN = 1 << 13,  /* its second key is only written */
-  GET_READS = 1 << 14,       /* with the option GET its key is read, too */
-  ON_CHANNEL = 1 << 15,      /* its first argument is one */
-  ON_CHANNELS = 1 << 16,     /* it listens to all of its arguments... */
-  ON_PATTERNS = 1 << 17,     /* ... which are patterns */
-  NODES_HAND_OVER = 1 << 18, /* a node's certificate will do for HANDOVER */
-  /* What asks for RIGHT_ADMIN goes on record (access_ran), but: */
-  RECORDS_ITSELF = 1 << 19, /* a subcommand whose handler does that */
-  RECORDS_BEGIN = 1 << 20,  /* a command of many steps, of which BEGIN says all */
+  /* Modifiers for the PERM_* bits: */
+  EVERY_KEY = 1 << 11,       /* the permission is needed on the pattern `*` */
+  SOURCE_READ = 1 << 12,     /* the first key is only read */
+  TARGET_WRITTEN = 1 << 13,  /* the second key is only written */
+  GET_READS = 1 << 14,       /* with the GET option, the key is also read */
+  ON_CHANNEL = 1 << 15,      /* the first argument is a channel */
+  ON_CHANNELS = 1 << 16,     /* the command subscribes to each of its arguments */
+  ON_PATTERNS = 1 << 17,     /* the same, and the arguments are patterns */
+  NODES_HAND_OVER = 1 << 18, /* a node certificate is sufficient for HANDOVER */
+  /* Commands that need PERM_ADMIN are written to the audit log (auth_audit_command), with these exceptions: */
+  RECORDS_ITSELF = 1 << 19, /* the subcommand's handler writes the record itself */
+  RECORDS_BEGIN = 1 << 20,  /* the command has several steps, and only BEGIN is recorded */
   /* An administrative command that writes to the log. Its commit cannot carry an idempotency token. */
   ADMIN_WRITE = 1 << 21,
   ADMIN_WRITE_WITH_ARGS = 1 << 22 /* the same, but without arguments the command only reports */
@@ -96,11 +99,11 @@ static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc
 
 struct subcommand {
   const char *name;
-  int arity; /* both words included; negative: at least */
+  int arity; /* includes the command and the subcommand; negative: the minimum */
   unsigned rights;
   cmd_fn fn;
   const char *args, *summary; /* for HELP and COMMAND DOCS */
-  int key;                    /* the argument that is a key; 0: none */
+  int key;                    /* the index of the argument that is a key; 0: none */
 };
 struct subcommands {
   const struct subcommand *at;
@@ -109,21 +112,21 @@ struct subcommands {
 
 struct cmd_spec {
   const char *name;
-  int arity; /* as Redis: negative means at least */
+  int arity; /* as in Redis: includes the name; negative: the minimum */
   unsigned flags;
   unsigned rights;
   cmd_fn fn;
-  edit_fn edit;                      /* NULL: it is not about keys */
-  int first_key, last_key, key_step; /* for COMMAND, EXEC */
-  const char *group;                 /* Redis' word for what it is about */
-  const char *args, *summary;        /* what may follow the name, and what it does: for people */
-  const char *differs;               /* from Redis; "": nothing */
-  const struct subcommands *subs;    /* NULL: none; then fn is cmd_container */
-  /* table.c's */
+  edit_fn edit;                      /* NULL: the command does not access keys */
+  int first_key, last_key, key_step; /* argument indexes, as COMMAND reports them */
+  const char *group;                 /* the command group, as Redis names it */
+  const char *args, *summary;        /* help text: the arguments, and what the command does */
+  const char *differs;               /* help text: the differences from Redis; "": none */
+  const struct subcommands *subs;    /* NULL: none. With subcommands, fn is cmd_container */
+  /* Set by commands/table.c */
   size_t name_n;
-  unsigned index; /* among all */
+  unsigned index; /* the position in the list of all commands */
 };
-struct command_list { /* of one file */
+struct command_list { /* the commands of one file */
   struct cmd_spec *at;
   size_t count;
 };
@@ -161,13 +164,13 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}
 
-/* help.c */
+/* Shared handlers (commands/help.c). cmd_container runs the named subcommand, and reply_ok only answers +OK. */
 enum handled cmd_container(struct conn *, const struct cmd *);
 enum handled reply_ok(struct conn *, const struct cmd *);
 
-/* table.c */
+/* The list of all commands (commands/table.c). */
 size_t resp_command_count(void);
 const struct cmd_spec *resp_command(size_t i);
-const struct cmd_spec *resp_find(const uint8_t *name, size_t n); /* in any case; NULL: there is none */
+const struct cmd_spec *resp_find(const uint8_t *name, size_t n); /* ignores case; NULL: unknown command */
 
 #endif

@@ -139,7 +139,7 @@ void conn_dirty(struct conn *c) {
 
 void conn_said(struct conn *c) {
   if (!resp_lost() || c->closing) return;
-  server_log(c->s, DW_LOG_WARN, "RESP: no memory for an answer to %s: closed", c->peer);
+  server_log(c->s, DW_LOG_WARN, "RESP: closed the connection of %s: out of memory while building a reply", c->peer);
   conn_drop(c);
 }
 
@@ -368,7 +368,7 @@ static void refuse_command(struct conn *c, const char *kind, const char *why) {
     before = c->output.buf;
     c->output.buf = (struct buf){0};
   }
-  server_log(c->s, DW_LOG_DEBUG, "RESP: %s: refused: %s", c->peer, why);
+  server_log(c->s, DW_LOG_DEBUG, "RESP: refused a command from %s: %s", c->peer, why);
   conn_error(c, "%s %s", kind, why);
   if (c->queue.count) {
     said = c->output.buf;
@@ -407,7 +407,9 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
   if (n > 0) c->input.buf.len += (size_t)n;
   if (!c->heard && n > 0 && door_hears_tls(c)) c->input.used = c->input.buf.len;
   if (n == UV_ENOBUFS && c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.parser.expect > 0) {
-    refuse_command(c, "OOM", "no memory for the command"); /* what there is of it will do for others */
+    refuse_command(
+        c, "OOM",
+        "out of memory while receiving the command; it was not run"); /* what there is of it will do for others */
     n = 0;
   }
   if (n == UV_EOF) {
@@ -448,7 +450,10 @@ static enum handled run_one(struct conn *c, const uint8_t *data) {
     if (!looks_like_http(&cmd)) {
       h = resp_dispatch(c, &cmd);
     } else {
-      server_log(c->s, DW_LOG_WARN, "RESP: %s speaks HTTP: closed (somebody's browser may have been made to)", c->peer);
+      server_log(c->s, DW_LOG_WARN,
+                 "RESP: closed the connection of %s because it sent an HTTP request to the Redis port. A web page may "
+                 "be trying to attack this port through a browser",
+                 c->peer);
       conn_drop(c);
     }
   }

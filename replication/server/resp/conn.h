@@ -105,7 +105,7 @@ enum block {
 
 struct conn_blocking {
   enum block reason;
-  struct conn *line_prev, *line_next; /* BLOCK_ROOM: the loop's waiting line (exec/write_admission.h) */
+  struct conn *line_prev, *line_next; /* BLOCK_ADMISSION: the loop's waiting line (exec/write_admission.h) */
   bool in_line;
   bool has_turn;                      /* the connection was taken from the line and has run commands since */
   struct conn *poll_prev, *poll_next; /* BLOCK_WAIT and later reasons: the list that the loop's timer checks */

@@ -1,18 +1,16 @@
-/* Memory of all connections together: memory_budget.h has the figures, here is what a connection makes of them.
+/* How a connection uses the memory budget that all connections share (memory_budget.h).
  *
- * Whoever needs much asks first: for a reply with the value's size, before the value is copied; for input with the
- * length that an argument announces, before it is read (so a command with one large value that has begun can always be
- * finished).
+ * A connection asks before it allocates a large amount. For a reply, it asks for the size of the value before
+ * copying it. For input, it asks for the announced length of an argument before reading it, so a command with one
+ * large value can always be finished once it has started.
  *
- * Who gets a no waits, as reads and commands that are arriving do (EXEC does not), for memory_wait_ms at the most. The
- * loop's timer looks again. Meanwhile nothing is held of what was begun: a reply is given up and made anew, a command
- * is not read on.
+ * If the request is denied, reads and incoming commands wait for at most memory_wait_ms, and the loop's timer tries
+ * again. EXEC does not wait. While it waits, the connection takes no more memory: a partial reply is discarded and
+ * built again later, and no more of an incoming command is read.
  *
- * When that time is over, or at once if it could never be served, a command is refused with -OOM. Of one that had come
- * in part, what is there is let go, which makes room for the others that wait, and the rest is dropped as it comes;
- * so nobody waits for ever, not even if all the room is taken by commands that have come in part and none of them can
- * go on.
- */
+ * When the time is up, or immediately if the request can never be met, the command is refused with -OOM. If it had
+ * partly arrived, that part is freed for the other waiting connections, and the rest is discarded as it arrives. So
+ * no connection waits forever, even if partial commands hold the whole budget and none of them can continue. */
 #include "replication/server/resp/conn_memory.h"
 
 #include <stdlib.h>
@@ -29,7 +27,7 @@ static size_t more(size_t a, size_t b) {
   return a > b ? a : b;
 }
 
-/* All that it holds but `without`. */
+/* Returns the memory that the connection holds, not counting the buffer `without`. */
 static size_t size_of(const struct conn *c, const struct buf *without) {
   return (without == &c->input.buf ? 0 : more(c->input.buf.cap, c->input.reserved)) +
          (without == &c->output.buf ? 0 : c->output.buf.cap) + c->output.sending + c->output.encrypted.cap +
@@ -51,11 +49,14 @@ static int ask(struct conn *c, size_t wanted) {
   c->memory.wanted = 0;
   if (budget_ask(b, &c->memory.held, wanted, BUDGET_KEEP_ALL)) return DW_OK;
   if (wanted > b->limit)
-    return dw_fail(DW_NO_MEMORY, "%zu bytes for one client are more than all may hold together: %zu (--client-memory)",
+    return dw_fail(DW_NO_MEMORY,
+                   "this client would need %zu bytes for commands and replies, but the limit for all clients together "
+                   "is %zu (--client-memory). Send or request less data at once, or raise the limit",
                    wanted, b->limit);
   c->memory.wanted = wanted;
   return dw_fail(DW_NO_MEMORY,
-                 "commands and replies of all clients hold %zu of %zu bytes (--client-memory): try again later",
+                 "not enough client memory: the commands and replies of all clients use %zu of %zu bytes "
+                 "(--client-memory). Try again later, or raise the limit",
                  atomic_load(&b->used), b->limit);
 }
 
@@ -63,7 +64,7 @@ int memory_room(struct conn *c, struct buf *into, size_t n) {
   if (n <= into->cap - into->len) return DW_OK;
   int rc = ask(c, size_of(c, into) + into->len + n);
   if (rc || into->cap || n < IN_CHUNK) return rc;
-  into->data = malloc(n + 64); /* as a rule it is all there will be, so no more than that */
+  into->data = malloc(n + 64); /* usually nothing else follows, so allocate no spare capacity */
   if (!into->data) return dw_fail_nomem(n);
   into->cap = n + 64;
   return DW_OK;
@@ -76,9 +77,9 @@ int memory_room_elsewhere(struct conn *c, size_t n) {
   return rc;
 }
 
-/* ---- giving back --------------------------------------------------------------------------------- */
+/* ---- returning memory to the OS ------------------------------------------------------------------ */
 
-#define PAGE ((uintptr_t)2 << 20) /* a large one: to give back a part of it costs more than it brings */
+#define PAGE ((uintptr_t)2 << 20) /* a huge page; releasing part of one costs more than it saves */
 
 static size_t give_back_pages(uintptr_t from, uintptr_t to) {
   return from < to && madvise((void *)from, to - from, MADV_DONTNEED) == 0 ? to - from : 0;
@@ -114,7 +115,7 @@ bool memory_later(struct conn *c, int rc) {
   return true;
 }
 
-/* The room is taken here: what was asked for has to be read from the store once more. */
+/* Reserves the memory here, because a retry that fails has read the value from the store for nothing. */
 bool memory_there(struct conn *c, uint64_t now_ns) {
   return budget_ask(&c->s->memory, &c->memory.held, c->memory.wanted, BUDGET_KEEP_ALL) ||
          now_ns >= c->memory.wait_until_ns;
@@ -129,9 +130,8 @@ int memory_refuses(struct conn *c) {
 
 /* ---- input ------------------------------------------------------------------------------------- */
 
-/* How large the buffer gets next: what was asked for, or half as much again. Of what was asked for, memory is taken
- * only as it is filled; to grow towards it by and by would move pages again and again, which takes a tenth of a second.
- */
+/* Returns the input buffer's next size: the reserved size, or 1.5 times the current one. Reserved pages use memory
+ * only once they are filled. Growing in steps would move the pages repeatedly, which takes about 100 ms. */
 static size_t next_size(const struct conn *c) {
   const size_t need = c->input.buf.len + IN_CHUNK;
   return c->input.buf.cap >= need    ? c->input.buf.cap
@@ -142,7 +142,7 @@ static size_t next_size(const struct conn *c) {
 int memory_for_input(struct conn *c) {
   const struct resp_parser *p = &c->input.parser;
   if (c->input.buf.len - c->input.used <= IN_CHUNK && (p->expect <= 0 || p->bulk <= (int64_t)IN_CHUNK)) return DW_OK;
-  if (c->input.used) { /* so that it begins where the command does */
+  if (c->input.used) { /* make the buffer start with the current command */
     buf_consume(&c->input.buf, c->input.used);
     c->input.used = 0;
   }

@@ -23,7 +23,7 @@ void memory_settle(struct conn *); /* updates the budget after buffers have chan
 /* Returns how much may accumulate: `usual`, or less if the budget is used up or the client has not authenticated. */
 size_t soft_limit(const struct conn *, size_t usual);
 
-/* Like memory_room, for the argument that is arriving. Call before reading more of a command. */
+/* Like memory_reserve, for the argument that is arriving. Call before reading more of a command. */
 int memory_for_input(struct conn *);
 /* The last attempt after memory_for_input has failed. False: the input's share of the budget has been released, and the
  * caller must refuse the command. */

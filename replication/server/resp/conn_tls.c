@@ -1,27 +1,29 @@
-/* TLS on a connection whose handshake is over (preauth.h has that). Its buffers hold plain bytes, as for any other:
+/* TLS on a connection that has completed its handshake (preauth.h). The input and output buffers hold plain text, as
+ * they do without TLS:
  *
- *   socket -> the loop's `sealed_in` -> sealed_open -> in ... out -> sealed_make -> wire -> socket
+ *   socket -> the loop's encrypted_in -> conn_tls_decrypt -> input.buf
+ *   output.buf -> conn_tls_encrypt -> output.encrypted -> socket
  *
- * Replies are sealed a piece at a time, when the socket has taken the piece before: a large one is not held twice. A
- * connection has a TLS buffer of its own only while something is left in it; else the loop's one goes round.
+ * Replies are encrypted one chunk at a time, after the socket has taken the previous chunk, so a large reply is not
+ * in memory twice. A connection owns a buffer for encrypted output only while data remains in it. Otherwise the
+ * connections share the loop's buffer.
  *
- * Whether the peer's certificate has been revoked is asked before anything is taken from it or given to it.
- */
+ * The peer's certificate is checked for revocation before any data is accepted from the peer or sent to it. */
 #include <stdlib.h>
 
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/loop.h"
 #include "wal/base/status.h"
 
-#define SEAL_BYTES ((size_t)7 * TLS_RECORD_BYTES) /* sealed, they fit into 128 KiB */
-#define UNASKED_BYTES 4096u                       /* that TLS itself may have to say to a peer that does not read */
+#define SEAL_BYTES ((size_t)7 * TLS_RECORD_BYTES) /* fits into 128 KiB when encrypted */
+#define UNASKED_BYTES 4096u                       /* limit on TLS's own unsent messages to a peer that does not read */
 
 static bool fails(struct conn *c, int rc) {
   if (rc && tls_failure(c->tls) != TLS_GOODBYE) lobby_refused(&c->l->lobby, c->peer, c->tls, dw_last_error());
   return rc != DW_OK;
 }
 
-/* A record that was begun earlier may come on top of what is read now, and the input buffer is not to grow for that. */
+/* Leaves space for a record that partly arrived earlier, so that the input buffer does not have to grow for it. */
 uv_buf_t sealed_room(struct conn *c, size_t room) {
   struct resp_loop *l = c->l;
   if (!l->sealed_in) l->sealed_in = malloc(IN_CHUNK);
@@ -33,7 +35,7 @@ int sealed_open(struct conn *c, const char *bytes, size_t n) {
   int rc = tls_recheck(c->tls);
   if (rc == DW_OK) rc = tls_input(c->tls, bytes, n, &c->input.buf, &c->output.encrypted);
   if (rc == DW_OK && c->output.encrypted.len > UNASKED_BYTES)
-    rc = dw_fail(DW_INVALID, "%s does not read what TLS answers it", c->peer);
+    rc = dw_fail(DW_INVALID, "%s keeps sending TLS protocol messages without reading the responses", c->peer);
   if (c->output.encrypted.len) conn_dirty(c);
   return !fails(c, rc) ? 0 : tls_failure(c->tls) == TLS_GOODBYE ? UV_EOF : UV_EPROTO;
 }
@@ -68,9 +70,9 @@ bool sealed_try(struct conn *c) {
   return sent >= 0 || sent == UV_EAGAIN;
 }
 
-/* Only where all has gone out: a peer must be able to tell that replies are cut off. */
+/* Sends close_notify only if all replies were sent, so that the peer can detect truncated replies. */
 void sealed_goodbye(struct conn *c) {
   if (c->output.sending || c->blocking.reason == BLOCK_END) return;
   if (!c->output.buf.len) tls_goodbye(c->tls, &c->output.encrypted);
-  sealed_try(c); /* or an alert */
+  sealed_try(c); /* also sends a pending alert */
 }

@@ -90,7 +90,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
     if (lsn)
       resp_error(out, "INDOUBT lsn=%llu %s", n, message);
     else
-      resp_error(out, rc == DW_TIMEOUT ? "TIMEOUT certainly not done: %s" : "IOERR %s", message);
+      resp_error(out, rc == DW_TIMEOUT ? "TIMEOUT the command had no effect: %s" : "IOERR %s", message);
     break;
   default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
   }
@@ -122,7 +122,9 @@ static int queue_command(struct conn *c, const struct cmd *cmd) {
   size_t bytes = 4;
   for (size_t i = 0; i < cmd->argc; i++) bytes += 4 + cmd->argl[i];
   if (c->txn.aborted) return DW_OK;
-  if (c->txn.commands.len + bytes > RESP_MAX_COMMAND) return dw_fail(DW_NO_MEMORY, "the transaction is too large");
+  if (c->txn.commands.len + bytes > RESP_MAX_COMMAND)
+    return dw_fail(DW_NO_MEMORY, "the commands queued since MULTI exceed the maximum size of a transaction; EXEC will "
+                                 "fail. Use smaller transactions");
   put_u32(word, (uint32_t)cmd->argc);
   int rc = memory_room(c, &c->txn.commands, bytes);
   if (rc == DW_OK) rc = buf_append(&c->txn.commands, word, 4);
@@ -212,7 +214,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
   }
   struct strong_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory for the read");
+    conn_error(c, "OOM out of memory; the read was not run");
     return false;
   }
   k->w.run = strong_run;

@@ -253,13 +253,13 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   if (err) {
     free(l->view);
     free(l);
-    return dw_fail_errno(-err, "RESP: a loop");
+    return dw_fail_errno(-err, "RESP: cannot create an event loop");
   }
   if ((err = uv_async_init(&l->uv, &l->wake, on_wake))) {
     uv_loop_close(&l->uv);
     free(l->view);
     free(l);
-    return dw_fail_errno(-err, "RESP: a loop");
+    return dw_fail_errno(-err, "RESP: cannot create an event loop");
   }
   uv_timer_init(&l->uv, &l->timer);
   uv_timer_init(&l->uv, &l->watch);

@@ -51,7 +51,7 @@ struct resp_loop {
   uint64_t now_ns;     /* when the last command ended, or the current burst began */
   bool busy;           /* an iteration has served several connections, and the loop has not been idle since */
   atomic_bool any_killed;
-  struct conn_list line; /* connections in BLOCK_ROOM */
+  struct conn_list line; /* connections in BLOCK_ADMISSION */
 
   unsigned inflight;                    /* writes that the engine has not completed */
   _Atomic(struct pending_write *) done; /* stack of completed writes, pushed by engine threads */

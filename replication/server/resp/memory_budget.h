@@ -1,11 +1,13 @@
-/* What all connections of a server may hold together, in commands that have come in part, transactions that are queued and replies
- * that are not sent. Numbers alone: no sockets, no clock, no allocation; any thread.
+/* The limit on the memory that all of a server's connections hold together in partly received commands, queued
+ * transactions and unsent replies. This module only counts bytes: it uses no sockets or clock and allocates nothing.
+ * Any thread may call it.
  *
- *   budget_ask     before a connection takes more memory for something large: is there room for it?
- *   budget_settle  what it holds now, however it came to that
+ *   budget_ask     reserves memory before a large allocation
+ *   budget_update  records what a connection holds now, whether or not it asked first
  *
- * A connection with little costs nothing and is refused nothing, so that small commands go on when the budget is used up. So all
- * hold `limit` at the most, BUDGET_FREE for each connection, and one small reply more each. */
+ * A connection that holds at most BUDGET_FREE bytes is not counted and never refused, so small commands still work
+ * when the budget is used up. The real total is therefore at most `limit`, plus BUDGET_FREE and one small reply for
+ * each connection. */
 #ifndef DW_RESP_BUDGET_H
 #define DW_RESP_BUDGET_H
 
@@ -15,10 +17,10 @@
 #include <stdint.h>
 
 #define BUDGET_FREE ((size_t)128 << 10)
-#define BUDGET_LEAST ((size_t)192 << 20) /* of a default: the largest command (RESP_MAX_COMMAND) fits */
+#define BUDGET_LEAST ((size_t)192 << 20) /* the smallest default limit; the largest command (RESP_MAX_COMMAND) fits */
 
 struct budget {
-  atomic_size_t limit; /* may fall below what is used: then nobody gets more */
+  atomic_size_t limit; /* may be lowered below `used`, in which case requests for more are denied */
   atomic_size_t used;
 };
 
@@ -29,10 +31,10 @@ struct budget {
  * releasing are one atomic step: if two connections block each other and give up at the same time, the second gets what
  * the first released. */
 bool budget_ask(struct budget *, size_t *held, size_t wanted, size_t keep);
-void budget_settle(struct budget *, size_t *held, size_t really);        /* may go beyond the limit */
+void budget_settle(struct budget *, size_t *held, size_t really);        /* may exceed the limit */
 bool budget_is_used_up(const struct budget *);
 
-/* The limit where none is set: a quarter of the memory that the process may use, which holds much else. */
+/* Returns the default limit: a quarter of `memory`, the bytes that the process may use, and at least BUDGET_DEFAULT_MIN. */
 size_t budget_default(uint64_t memory);
 
 #endif

@@ -82,9 +82,13 @@ int reply_fenced(struct conn *c, struct buf *out, dw_lsn lsn) {
   /* Client libraries retry after READONLY. They pass FENCED on to the application. */
   if (!lsn && engine_stepped_aside(c->s->e)) return reply_read_only(c, out);
   named(c, v->primary_client, primary);
-  return lsn ? resp_error(out, "FENCED epoch=%llu primary=%s INDOUBT lsn=%llu: logged here, not acknowledged",
-                          (unsigned long long)v->promised_epoch, primary[0] ? primary : "unknown",
-                          (unsigned long long)lsn)
-             : resp_error(out, "FENCED epoch=%llu primary=%s nothing was done", (unsigned long long)v->promised_epoch,
-                          primary[0] ? primary : "unknown");
+  return lsn ? resp_error(
+                   out,
+                   "FENCED epoch=%llu primary=%s INDOUBT lsn=%llu: this node logged the write but lost the primary "
+                   "role before the write was acknowledged. Check on the new primary whether it took effect",
+                   (unsigned long long)v->promised_epoch, primary[0] ? primary : "unknown", (unsigned long long)lsn)
+             : resp_error(out,
+                          "FENCED epoch=%llu primary=%s nothing was done because this node is no longer the primary. "
+                          "Send the write to the new primary",
+                          (unsigned long long)v->promised_epoch, primary[0] ? primary : "unknown");
 }

@@ -65,7 +65,7 @@ static void on_accept_failed(void *ctx, const char *why) {
   struct resp_server *s = ctx;
   uint64_t so_far = ++s->accepts_failed; /* 1, 2, 4, 8... */
   if (!(so_far & (so_far - 1)))
-    server_log(s, DW_LOG_ERROR, "RESP: can't accept connections just now: %s (%llu times so far)", why,
+    server_log(s, DW_LOG_ERROR, "RESP: cannot accept client connections at the moment: %s (%llu failures so far)", why,
                (unsigned long long)so_far);
 }
 

@@ -1,17 +1,16 @@
-/* What commands cost: calls, time and errors by command (INFO commandstats, /metrics), the slow ones (SLOWLOG), and the
- * empty LATENCY.
+/* Command statistics: calls, time and errors for each command (INFO commandstats, /metrics), SLOWLOG, and the
+ * LATENCY command, which has no data.
  *
- * Each loop counts in fields that it alone writes. The clock is read once for each command: the end of one is the
- * beginning of the next. A command's time ends when its answer is ready: for a write that is when its commit has been
- * acknowledged, for one that a work item carries out when that is done. What it had waited for before it ran is not in
- * it; only the histograms of reads have that, too.
+ * Each loop has counters that only it writes. The clock is read once per command, because the end of one command is
+ * the start of the next. A command's time ends when its reply is ready: for a write, when the commit is
+ * acknowledged, and for a work item, when the item finishes. Time spent waiting before the command ran is included
+ * only in the read histograms.
  *
- * Of a slow command the arguments are kept, cut as Redis cuts them. A write's are gone when its answer comes; so it
- * takes the beginning of the first one along (pending_write.noted).
+ * The slow log keeps a command's arguments, truncated as in Redis. A write's arguments are gone by the time it
+ * completes, so the write carries the start of its first argument (pending_write.noted).
  *
- * The arguments of a command that failed can be anything, such as a password meant for a Redis setting. So only its
- * name is kept. A command that MULTI has queued has not run yet, and is not kept at all.
- */
+ * The arguments of a failed command can be anything, such as a password meant for a Redis setting, so only its name
+ * is kept. A command that MULTI has queued has not run yet, and is not kept at all. */
 #include "replication/server/resp/stats.h"
 
 #include <ctype.h>
@@ -30,7 +29,7 @@
 #include "wal/base/env.h"
 
 #define SLOW_US 10000
-#define WRITE_PATIENCE 50 /* a write waits for disks and followers: it is slow if it takes so many times as long */
+#define WRITE_PATIENCE 50 /* multiplies the slow log threshold for writes, which wait for disks and followers */
 #define SLOW_MOST 128u
 #define SLOW_ARGS 32u
 #define SLOW_BYTES 128u
@@ -42,9 +41,9 @@ struct slow_command {
   uint64_t id, us;
   uint64_t wall_s;
   char peer[DW_ADDRESS_BYTES];
-  char name[SLOW_BYTES]; /* the connection's, cut */
+  char name[SLOW_BYTES]; /* the connection's name, truncated */
   size_t n;
-  uint8_t args[]; /* as the reply has them */
+  uint8_t args[]; /* encoded as a RESP array */
 };
 
 void stats_init(struct statistics *s) {
@@ -123,7 +122,7 @@ static bool is_slow(const struct resp_server *s, uint64_t ns) {
   return limit >= 0 && ns / 1000 >= (uint64_t)limit;
 }
 
-/* Without memory it is not remembered. */
+/* Adds an entry to the slow log, unless there is no memory for it. */
 static void remember(struct conn *c, const struct buf *args, uint64_t ns) {
   struct statistics *s = &c->s->stats;
   struct slow_command *k = resp_lost() ? NULL : malloc(sizeof *k + args->len);
@@ -143,7 +142,7 @@ static void remember(struct conn *c, const struct buf *args, uint64_t ns) {
   pthread_mutex_unlock(&s->mu);
 }
 
-/* Not those that may have a password in them, and not the log's own. */
+/* False for commands that may contain a password, and for SLOWLOG itself. */
 static bool may_tell(const struct cmd_spec *spec) {
   return !(spec->flags & CMD_SECRET);
 }
@@ -159,8 +158,8 @@ static void count_answer(struct resp_loop *l, const struct cmd_spec *spec, uint6
   if (failed) count_up(&l->counts.by_command[index_of(spec)].failed);
 }
 
-/* Of keys that it names: walks, scripts and transactions take as long as they were asked to. In MULTI it is only
- * queued. */
+/* True for a read of named keys. The time of a scan, a script or a transaction depends on how much work it was
+ * given, and a command inside MULTI is only queued. */
 static bool is_timed_read(const struct conn *c, const struct cmd_spec *spec) {
   return (spec->flags & (CMD_READ | CMD_WALKS | CMD_SCRIPT | CMD_NO_MULTI | CMD_BAD_MULTI)) == CMD_READ && !c->txn.open;
 }
@@ -220,7 +219,7 @@ void stats_write_ends(const struct pending_write *p, uint64_t now_ns) {
 }
 
 void stats_work_ends(struct conn *c, uint64_t errors) {
-  if (!c->current.noted.len) return; /* it was to make a read fresh enough; the command itself is yet to come */
+  if (!c->current.noted.len) return; /* the work item only waited for read consistency; the command has not run yet */
   const uint64_t ns = server_now_ns() - c->current.begun_ns;
   const bool failed = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed) != errors;
   count_answer(c->l, c->current.spec, ns, failed);
@@ -327,7 +326,7 @@ void stats_info_commands(struct resp_server *s, struct buf *b) {
   pthread_mutex_unlock(&s->stats.mu);
 }
 
-/* Loops meet errors in different orders. */
+/* Merges the counters by name, because each loop lists error codes in the order in which it first saw them. */
 void stats_info_errors(struct resp_server *s, struct buf *b) {
   struct {
     char name[sizeof s->loops[0]->counts.by_error[0].name];
@@ -354,7 +353,7 @@ void stats_info_errors(struct resp_server *s, struct buf *b) {
 
 /* ---- SLOWLOG --------------------------------------------------------------------------------------- */
 
-/* Arguments are keys, values and tokens: who may not read all of these gets the command's name alone. */
+/* Arguments contain keys, values and tokens. A user who may not read every key sees only the command's name. */
 static void say_arguments(struct conn *c, const struct slow_command *k) {
   if (access_has(c, RIGHT_READ | EVERY_KEY)) {
     resp_raw(&c->output.buf, k->args, k->n);
@@ -417,13 +416,14 @@ static enum handled slowlog_reset(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand slowlog_subs[] = {
-    {"get", -2, RIGHT_MONITOR, slowlog_get, "[<count>]", "The last <count> slow commands (default: 10, -1: all).", 0},
-    {"len", 2, RIGHT_MONITOR, slowlog_len, "", "How many slow commands are kept.", 0},
-    {"reset", 2, RIGHT_ADMIN, slowlog_reset, "", "Forgets them.", 0},
+    {"get", -2, RIGHT_MONITOR, slowlog_get, "[<count>]",
+     "Returns the latest <count> entries of the slow log (default: 10; -1: all).", 0},
+    {"len", 2, RIGHT_MONITOR, slowlog_len, "", "Returns the number of entries in the slow log.", 0},
+    {"reset", 2, RIGHT_ADMIN, slowlog_reset, "", "Deletes all entries of the slow log.", 0},
 };
 static const struct subcommands slowlog_subcommands = {slowlog_subs, sizeof slowlog_subs / sizeof *slowlog_subs};
 
-/* ---- LATENCY: as a Redis that takes no samples, which is how it starts ------------------------------- */
+/* ---- LATENCY: behaves like Redis with latency monitoring off, its default ------------------------ */
 
 static enum handled latency_none(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -450,28 +450,32 @@ static enum handled latency_graph(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled latency_doctor(struct conn *c, const struct cmd *cmd) {
-  static const char text[] =
-      "No latency samples are taken here. SLOWLOG GET has the slow commands, INFO commandstats the time "
-      "that each command takes, /metrics the rest.\n";
+  static const char text[] = "This server does not record latency samples. Use SLOWLOG GET for slow commands, INFO "
+                             "commandstats for the time spent in each command, and /metrics for latency histograms.\n";
   (void)cmd;
   resp_text(&c->output.buf, c->proto, text, sizeof text - 1);
   return HANDLED;
 }
 
 static const struct subcommand latency_subs[] = {
-    {"doctor", 2, RIGHT_MONITOR, latency_doctor, "", "Says where to look instead.", 0},
-    {"graph", 3, RIGHT_MONITOR, latency_graph, "<event>", "Nothing: there are no samples.", 0},
-    {"histogram", -2, RIGHT_MONITOR, latency_histogram, "[<command> ...]", "Nothing: there are no samples.", 0},
-    {"history", 3, RIGHT_MONITOR, latency_none, "<event>", "Nothing: there are no samples.", 0},
-    {"latest", 2, RIGHT_MONITOR, latency_none, "", "Nothing: there are no samples.", 0},
-    {"reset", -2, RIGHT_ADMIN, latency_reset, "[<event> ...]", "Nothing: there are no samples.", 0},
+    {"doctor", 2, RIGHT_MONITOR, latency_doctor, "", "Lists the commands and metrics to use instead of LATENCY.", 0},
+    {"graph", 3, RIGHT_MONITOR, latency_graph, "<event>",
+     "Returns an error, because the server records no latency samples.", 0},
+    {"histogram", -2, RIGHT_MONITOR, latency_histogram, "[<command> ...]",
+     "Returns an empty result, because the server records no latency samples.", 0},
+    {"history", 3, RIGHT_MONITOR, latency_none, "<event>",
+     "Returns an empty list, because the server records no latency samples.", 0},
+    {"latest", 2, RIGHT_MONITOR, latency_none, "",
+     "Returns an empty list, because the server records no latency samples.", 0},
+    {"reset", -2, RIGHT_ADMIN, latency_reset, "[<event> ...]",
+     "Returns 0, because the server has no latency samples to reset.", 0},
 };
 static const struct subcommands latency_subcommands = {latency_subs, sizeof latency_subs / sizeof *latency_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Commands that took long.", "Writes wait for disks and followers: they are in it from 50 times slowlog-log-slower-than on (0.5 s), with the " "beginning of their first argument. A command that failed is logged without its arguments.", &slowlog_subcommands),
-    CONTAINER("latency", 0, NULL, "server", "Always empty: see SLOWLOG, INFO commandstats and /metrics.", "No samples are taken.", &latency_subcommands),
+    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Reads or clears the log of slow commands.", "Writes wait for disks and followers, so a write is logged only if it takes 50 times slowlog-log-slower-than (0.5 s by " "default), and only with the start of its first argument. A command that failed is logged without its arguments.", &slowlog_subcommands),
+    CONTAINER("latency", 0, NULL, "server", "Exists for compatibility and returns no data. Use SLOWLOG, INFO commandstats or /metrics instead.", "The server records no latency samples.", &latency_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(stats_commands, specs);

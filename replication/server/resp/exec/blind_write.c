@@ -1,5 +1,5 @@
 /* Fast paths for SET, SETEX, PSETEX and MSET. A write that does not depend on the old value goes to the engine as a
- * plain batch. Every other form runs through its edit_fn in data_commands/string.c. */
+ * plain batch. Every other form runs through its key_command_fn in data_commands/string.c. */
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/dispatch.h"
@@ -7,7 +7,7 @@
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/server_state.h"
 
-/* The command's edit_fn deals with a time that is invalid or in the past. */
+/* The command's key_command_fn deals with a time that is invalid or in the past. */
 static enum handled set_until(struct conn *c, const struct cmd *cmd, size_t val, struct when w) {
   const uint64_t now_ms = dw_now_ms(c->s->e), deadline_ms = when_deadline(cmd, w, now_ms);
   return deadline_ms > now_ms ? write_until(c, cmd, val, deadline_ms) : write_edit(c, cmd);

@@ -1,7 +1,7 @@
 /* Everything that a data command (data_commands/) may use: its arguments, its reply, the database and the keys in it.
  * A data command never sees the connection, the event loop or the server, so it can run on any thread.
  *
- * To add a command, write an edit_fn and list it in its file's command table, with write_edit or read_edit as the
+ * To add a command, write an key_command_fn and list it in its file's command table, with run_write_command or run_read_command as the
  * handler (handlers.h). The same function then runs on its own, in a pipeline, in a transaction and in a script, and is
  * atomic in each case. The server has already checked the arity and the user's permissions for the keys that the table
  * names. The function may be run again from the start, so it must have no effects other than through its context. */
@@ -40,8 +40,8 @@ struct edit {
   uint64_t holds_ms;          /* the earliest expiry time of all keys that were read; 0: none */
   uint32_t looks, hits;       /* stored keys that were read, and found */
   struct vm_task *script;     /* the calling script, whose time limit is checked at each key; may be NULL */
-  struct made *made;          /* the copies that edit_put_made has made */
-  struct counter_notes *sums; /* in log order: what edit_added has recorded */
+  struct made *made;          /* the copies that key_put_modified has made */
+  struct counter_notes *sums; /* in log order: what key_record_increment has recorded */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read. Returns DW_OK, DW_NOT_FOUND
@@ -65,7 +65,7 @@ uint64_t edit_now_ms(const struct edit *);  /* the time that decides expiry; it 
 /* Call before appending a value of n bytes to the reply. If *fits is false, leave the value out and continue: the
  * command will run again with more memory. */
 int edit_reply_room(struct edit *, size_t n, bool *fits);
-/* Replies with a result of edit_look: the value, or nil. Returns other errors unchanged. */
+/* Replies with a result of key_get: the value, or nil. Returns other errors unchanged. */
 int edit_reply_value(struct edit *, int rc, const uint8_t *val, size_t vlen);
 
 /* The context of a command that iterates over a database (CMD_WALKS). Such a command must itself skip the keys that the

@@ -1,7 +1,8 @@
-/* The first write that needs format 2: one with a deadline, one in another database than 0, FLUSHDB.
+/* Handles the first write that needs format 2: a write with an expiry time, a write to a database other than 0, or
+ * FLUSHDB.
  *
- * It has the cluster take the step (engine/format/format_upgrade.c), and its connection waits until that shows. So it
- * keeps its place in a pipeline, and whoever carries it out finds the value tag there. */
+ * The write starts the cluster's format upgrade (engine/format/format_upgrade.c), and its connection waits until the
+ * upgrade is visible. So the write keeps its position in a pipeline, and the value tag exists by the time it runs. */
 #include "replication/server/resp/exec/format_upgrade.h"
 
 #include "engine/core/engine.h"
@@ -13,7 +14,8 @@
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
-#define PEERS_NS 2000000000u /* so long after the start peers may not have said yet what they read */
+#define PEERS_NS 2000000000u /* for this long after startup, peers may not have reported which formats they can read   \
+                              */
 
 static bool names_other_database(const struct cmd *cmd, size_t from) {
   unsigned db = 0;
@@ -21,7 +23,7 @@ static bool names_other_database(const struct cmd *cmd, size_t from) {
   return db != 0;
 }
 
-/* rc: of engine_format_ahead. */
+/* True if the upgrade may still happen. rc is the result of engine_format_ahead. */
 static bool may_come(const struct conn *c, int rc) {
   return rc == DW_OK || rc == DW_WOULD_BLOCK || (rc == DW_UNSUPPORTED && server_now_ns() - c->s->started_ns < PEERS_NS);
 }
@@ -29,7 +31,7 @@ static bool may_come(const struct conn *c, int rc) {
 bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
   if (engine_format(c->s->e) >= 2) return false;
   if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_NEWER) return true;
-  /* Nobody knows what a script will need. Where the step can't be had it runs without. */
+  /* A script's needs are not known in advance. If the upgrade is not possible, the script runs without it. */
   if (cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha")) return may_come(c, engine_format_ahead(c->s->e, false));
   if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).when.at != 0;
   if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).when.at != 0;
@@ -37,7 +39,7 @@ bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
   return cmd_is(cmd, 0, "select") && names_other_database(cmd, 1);
 }
 
-/* Not wait_more: a client that has said all and closed its side still has its writes done. */
+/* Does not use wait_more, because the writes of a client that has closed its side must still run. */
 enum handled newer_await(struct conn *c) {
   const uint64_t now = server_now_ns();
   const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms;
@@ -48,7 +50,9 @@ enum handled newer_await(struct conn *c) {
     poll_begin(c, BLOCK_READ);
     return HANDLE_LATER;
   }
-  if (comes) rc = dw_fail(DW_TIMEOUT, "it needs format 2, and the cluster's step there is not committed yet");
+  if (comes)
+    rc = dw_fail(DW_TIMEOUT,
+                 "it needs data format 2, and the cluster's upgrade to that format is not committed yet. Try again");
   reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return HANDLED;
 }

@@ -1,16 +1,16 @@
 /* The handlers that the tables in data_commands/ may name. A handler runs on the connection's event loop and decides
- * where and when the command runs. A new command needs only write_edit or read_edit. */
+ * where and when the command runs. A new command needs only run_write_command or run_read_command. */
 #ifndef DW_RESP_EXEC_HANDLERS_H
 #define DW_RESP_EXEC_HANDLERS_H
 
 #include "replication/server/resp/command.h"
 
-/* Runs the command's edit_fn in log order and commits its writes. */
+/* Runs the command's key_command_fn in log order and commits its writes. */
 enum handled write_edit(struct conn *, const struct cmd *);
-/* Runs a read-only edit_fn at one consistent point. The command's first argument must be its only key. */
+/* Runs a read-only key_command_fn at one consistent point. The command's first argument must be its only key. */
 enum handled read_edit(struct conn *, const struct cmd *);
 
-/* Fast paths that write without reading first (blind_write.c). Each must have the same effect as its edit_fn. */
+/* Fast paths that write without reading first (blind_write.c). Each must have the same effect as its key_command_fn. */
 enum handled cmd_set(struct conn *, const struct cmd *);
 enum handled cmd_setex(struct conn *, const struct cmd *);
 enum handled cmd_psetex(struct conn *, const struct cmd *);

@@ -19,11 +19,11 @@
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
-/* ---- looking and writing --------------------------------------------------------------------------- */
+/* ---- reading and writing keys ---------------------------------------------------------------------- */
 
 struct looking {
   struct edit *e;
-  bool keeps; /* the value */
+  bool keeps; /* copy the value */
 };
 
 static int see(void *arg, const char *val, size_t n) {
@@ -151,7 +151,8 @@ int edit_flush(struct edit *e, unsigned db) {
 
 int edit_reply_room(struct edit *e, size_t n, bool *fits) {
   e->takes += BESIDE_VALUE + n;
-  if (e->takes > OUT_HARD) return dw_fail(DW_INVALID, "the reply would exceed %u bytes", OUT_HARD);
+  if (e->takes > OUT_HARD)
+    return dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   *fits = !e->room || e->takes <= e->room;
   if (e->c) return memory_room(e->c, e->reply, n);
   if (!*fits || !e->room || e->reply->cap >= e->room || n < IN_CHUNK) return DW_OK;
@@ -271,7 +272,8 @@ int job_run(struct job *j, struct edit *e) {
     const struct cmd cmd = job_command(j, k);
     const edit_fn edit = edit_of(&cmd);
     rc = edit ? edit(e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
-    if (rc == DW_OK && e->reply->len > OUT_HARD) rc = dw_fail(DW_INVALID, "the reply would exceed %u bytes", OUT_HARD);
+    if (rc == DW_OK && e->reply->len > OUT_HARD)
+      rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
   if (rc == DW_OK && sums.n) rc = counter_note(e->log, e->out, &sums);
   e->sums = NULL;

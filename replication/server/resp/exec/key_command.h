@@ -1,9 +1,12 @@
-/* Commands that read or change keys, wherever that is looked at:
+/* Runs commands that read or write keys. They can see the data in one of two ways:
  *
- *   in the log's order    what is written rests on it (engine/txn/conditional_write.h): the log leader runs them, and sees all that is logged
- *   at one point          reads of a transaction; and commands with large values, which a worker prepares (large_command.c)
+ *   in log order  The log leader runs the command, which sees every logged write and may base its own writes on
+ *                 what it reads (engine/txn/conditional_write.h).
+ *   at a point    The command sees one consistent read position. This serves read-only transactions, and commands
+ *                 with large values that a worker prepares (large_command.c).
  *
- * So SET NX, INCR and an EXEC of both are the same few functions, and each is one step to everybody. Any thread.
+ * So SET NX, INCR and an EXEC that contains both use the same few functions, and each is atomic. Any thread may call
+ * these functions, unless a comment says otherwise.
  *
  * This header is for the executor. The commands themselves use command_context.h. */
 #ifndef DW_RESP_EDIT_H
@@ -15,39 +18,41 @@
 
 void edit_end(struct edit *); /* frees what the context has allocated */
 
-/* Several commands, or one. */
+/* One command, or the commands of a transaction, that run atomically. */
 struct job {
-  bool array;            /* it is a transaction: the reply is one of all replies */
+  bool array;            /* the job is a transaction, so its reply is an array of all replies */
   uint32_t count;
-  unsigned db;           /* that it begins in */
-  bool selects;          /* once it has run the connection is in... */
-  unsigned selected;     /* ... this one */
-  const uint8_t **argv;  /* all arguments, one command after the other */
-  size_t *argl, *begin;  /* begin[k]: of command k; begin[count]: their number */
-  struct buf *said;      /* what commands without keys have answered, by their places; NULL: there are none */
-  struct buf bytes;      /* what argv points into, if it is the job's own */
-  struct buf watched;    /* keys that must not have changed: watch.h */
-  uint64_t watched_ms;   /* one of them ends then, which is a change; 0: none does */
-  bool lost;             /* one has: nothing was done */
-  bool lacks_script;     /* its last run had an EVALSHA of a script that is not known */
-  struct scripts *scripts;   /* the server's */
-  uint64_t scripts_began_ns; /* of this run: its scripts share one time limit */
-  size_t scripts_held;       /* scripts_hold */
-  struct channels *channels; /* the server's */
-  struct user *user;         /* held: whose rights its scripts have; NULL: all. access_give */
-  const struct conn *asker;  /* for the record of what they are refused */
-  struct buf news;           /* what its last run has published: for post_publish_all, once that is committed */
+  unsigned db;           /* the database that the job starts in */
+  bool selects;          /* the job contains a SELECT */
+  unsigned selected;     /* if so, the connection's database after the job has run */
+  const uint8_t **argv;  /* the arguments of all commands, in order */
+  size_t *argl, *begin;  /* begin[k]: the index of command k in argv; begin[count]: the total */
+  struct buf *said;      /* the replies of commands without keys, by position; NULL: there are none */
+  struct buf bytes;      /* the memory that argv points into, if the job owns it */
+  struct buf watched;    /* keys that must not have changed (commands/watch.h) */
+  uint64_t watched_ms;   /* when the first watched key expires, which counts as a change; 0: never */
+  bool lost;             /* a watched key has changed, so the job had no effect */
+  bool lacks_script;     /* the last run had an EVALSHA of an unknown script */
+  struct scripts *scripts;   /* borrowed from the server */
+  uint64_t scripts_began_ns; /* when this run's first script started; its scripts share one time limit */
+  size_t scripts_held;       /* bytes reserved with scripts_reserve_reply */
+  struct channels *channels; /* borrowed from the server */
+  struct user *user;         /* a reference to the user whose permissions scripts have; NULL: no restrictions */
+  const struct conn *asker;  /* the connection to name in the audit log if a script is denied a command */
+  struct buf news;           /* messages from the last run, to pass to delivery_publish_all after the commit */
 };
+/* Returns the earlier of two expiry times, where 0 means never. */
 static inline uint64_t nearer_deadline(uint64_t a_ms, uint64_t b_ms) { return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms; }
 struct cmd job_command(const struct job *, uint32_t k);
-edit_fn edit_of(const struct cmd *); /* NULL: it is not about keys */
-struct job *job_copy(const struct cmd *);   /* one command. NULL: no memory */
-struct job *job_borrow(const struct cmd *); /* its arguments' bytes stay where they are */
+edit_fn edit_of(const struct cmd *); /* NULL: the command does not access keys */
+struct job *job_copy(const struct cmd *);   /* makes a job from a copy of one command; NULL: out of memory */
+struct job *job_borrow(const struct cmd *); /* the same, but the bytes of the arguments are borrowed */
 /* Gives the job the connection's database and user, and the server's scripts and channels. Call once, on the event loop. */
 void job_attach(struct job *, struct conn *);
-void job_free(struct job *); /* with all that is its own; NULL is fine */
-/* From the beginning, into an empty reply. DW_CONFLICT with job->lost: what was watched has changed. */
+void job_free(struct job *); /* also frees all that the job owns; accepts NULL */
+/* Empties the reply and runs the job from the start. Returns DW_CONFLICT and sets `lost` if a watched key has
+ * changed, or returns a command's error. */
 int job_run(struct job *, struct edit *);
-int job_watched(struct job *, struct exact_view *); /* DW_OK, or DW_CONFLICT with `lost` */
+int job_watched(struct job *, struct exact_view *); /* checks the watched keys; DW_CONFLICT sets `lost` */
 
 #endif

@@ -1,13 +1,13 @@
-/* Commands with large values that look before they write, and large transactions.
+/* Runs large transactions, and commands that read large values before they write.
  *
- * To read 50 MB takes a tenth of a second, in which neither a loop nor the log leader should serve nobody else. So a
- * worker runs the command at one point of what is applied, and writes what comes of it on condition that nothing it has
- * looked at has changed since. If something has it begins anew, and after some tries has the log leader run it after
- * all.
+ * Reading 50 MB takes about 100 ms, which is too long to block an event loop or the log leader. So a worker runs the
+ * command at one consistent point of the applied data, and commits the resulting writes on the condition that no key
+ * it read has changed. After a conflict the worker starts again. After TRIES conflicts the log leader runs the
+ * command instead.
  *
- *   prepare_edit -> room for the reply -> worker: run, write -> the command runs again -> the reply
+ *   large_command_run -> reserve memory for the reply -> worker: run and commit -> the handler runs again -> reply
  *
- * Scripts that only read run here, too. Meanwhile the connection waits, so its replies keep their order. */
+ * Read-only scripts also run here. The connection waits in the meantime, so its replies stay in order. */
 #include "replication/server/resp/exec/large_command.h"
 
 #include <stdio.h>
@@ -42,18 +42,18 @@ struct prepared {
   enum resp_proto proto;
   uint64_t begun_ns;
 
-  dw_point at;       /* what it saw has all up to here */
-  uint64_t holds_ms; /* and some of it ends then; 0: nothing does */
+  dw_point at;       /* the command saw every write up to this position */
+  uint64_t holds_ms; /* when the first key that it read expires; 0: never */
   struct buf seen, reply;
   dw_batch *batch;
   size_t room, takes;
-  size_t bytes; /* of its arguments, which stand in the batch once more */
+  size_t bytes; /* the size of the arguments, which the batch holds a second time */
   int rc;
   dw_lsn lsn;
   char error[200];
 };
 
-/* ---- the worker's ---------------------------------------------------------------------------------- */
+/* ---- on the worker --------------------------------------------------------------------------------- */
 
 static int at_point(struct engine_point *point, void *arg) {
   struct prepared *k = arg;
@@ -87,7 +87,7 @@ static int verify(void *arg, struct exact_view *v, dw_batch *out) {
   struct prepared *k = arg;
   int rc = job_watched(k->job, v);
   if (rc == DW_OK && deadline_passed(k->holds_ms, exact_now_ms(v)))
-    rc = dw_fail(DW_CONFLICT, "nothing was done: it has expired since it was read");
+    rc = dw_fail(DW_CONFLICT, "nothing was done: a key expired after the command had read it");
   for (size_t at = 0; rc == DW_OK && at < k->seen.len;) {
     const uint32_t n = get_u32(k->seen.data + at);
     rc = exact_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);
@@ -102,12 +102,12 @@ static int in_order(void *arg, struct exact_view *v, dw_batch *out) {
   int rc = job_run(k->job, &e);
   k->takes = e.takes;
   edit_end(&e);
-  if (k->takes > k->room) dw_batch_clear(out); /* it runs once more, with more room: only then is it done */
+  if (k->takes > k->room) dw_batch_clear(out); /* commit nothing; it will run again with more reply memory */
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
 }
 
 static int gone(void) {
-  return dw_fail(DW_CLOSED, "nothing was done: the client is gone");
+  return dw_fail(DW_CLOSED, "the command was not run because the client has disconnected");
 }
 
 static int write_it(dw_engine *e, struct prepared *k) {
@@ -134,7 +134,7 @@ static bool run(struct work *w) {
   return false;
 }
 
-/* ---- the loop's ------------------------------------------------------------------------------------ */
+/* ---- on the event loop ----------------------------------------------------------------------------- */
 
 void prepare_forget(struct conn *c) {
   struct prepared *k = c->current.prepared;
@@ -152,7 +152,7 @@ static void after(struct work *w) {
   const struct prepared *k = (struct prepared *)w;
   if (k->rc == DW_OK && k->takes <= k->room) post_publish_all(w->c->s, &k->job->news);
   w->c->input.pinned = false;
-  w->c->current.prepared = (struct prepared *)w; /* of one that is closing, too: freed with it */
+  w->c->current.prepared = (struct prepared *)w; /* a closing connection frees it, too */
   w->c->memory.for_worker = w->c->current.prepared->reply.cap + w->c->current.prepared->bytes;
 }
 
@@ -169,20 +169,21 @@ static enum handled begin(struct conn *c, struct prepared *k, size_t room) {
     return HANDLED;
   }
   c->current.prepared = NULL;
-  c->input.pinned = !k->job->array; /* a transaction's arguments stand elsewhere */
+  c->input.pinned = !k->job->array; /* a transaction's arguments are not in the input buffer */
   k->room = room;
   buf_free(&k->reply);
   work_start(c, &k->w);
   return HANDLE_LATER;
 }
 
-/* Does it answer what it finds? */
+/* True if the command's reply contains the values that it reads. */
 static bool answers(const struct cmd *cmd, const char *name) {
   return strncmp(name, "get", 3) == 0 || strcmp(name, "mget") == 0 ||
          (strcmp(name, "set") == 0 && value_options(cmd, true).get);
 }
 
-/* Of keys that are known to have some: how many bytes their values have; or only of those that are answered. */
+/* Returns the total size of the job's values that are known to be large. With `answered`, only values that become
+ * part of the reply are counted. */
 static size_t large_values(const struct conn *c, const struct job *j, bool answered) {
   size_t bytes = 0;
   unsigned db = c->db;
@@ -198,7 +199,7 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
   return bytes;
 }
 
-/* Of all its commands together. */
+/* Returns the union of the flags of the job's commands. */
 static unsigned flags_of(const struct job *j) {
   unsigned flags = 0;
   for (uint32_t k = 0; k < j->count; k++) flags |= resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->flags;
@@ -206,9 +207,10 @@ static unsigned flags_of(const struct job *j) {
 }
 
 bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
-  if (c->tokens.current.source) return false; /* a token is looked for in the log's order */
+  if (c->tokens.current.source) return false; /* an idempotency token must be looked up in log order */
   const unsigned flags = flags_of(j);
-  /* No loop runs a script; and what a script writes does not outlive its call, as it would have to at a point. */
+  /* Scripts never run on an event loop. A script that writes cannot run at a point, because the overlay borrows the
+   * written values and a script's values do not outlive the call. */
   if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
   if (c->current.prepared) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
@@ -222,7 +224,7 @@ bool prepares_edit(const struct conn *c, const struct cmd *cmd) {
 
 static enum handled ends(struct conn *c) {
   struct prepared *k = c->current.prepared;
-  if (k->rc == DW_OK && k->takes > k->room) { /* once more, with as much room as it needs */
+  if (k->rc == DW_OK && k->takes > k->room) { /* run again with enough reply memory */
     c->current.prepared = NULL;
     return begin(c, k, k->takes + 4096 + 64 * k->job->begin[k->job->count]);
   }
@@ -230,11 +232,11 @@ static enum handled ends(struct conn *c) {
     prepare_forget(c);
     return HANDLE_LATER;
   }
-  if (k->rc == DW_OK && c->output.buf.len) { /* it would have to be copied behind that */
+  if (k->rc == DW_OK && c->output.buf.len) { /* send earlier replies first, to avoid copying this one */
     c->output.stalled = true;
     return HANDLE_LATER;
   }
-  c->l->now_ns = k->begun_ns; /* the command has taken since then */
+  c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
   if (k->lsn) c->last_lsn = k->lsn;
   if (k->job->lost) {
     resp_nil_array(&c->output.buf, c->proto);
@@ -259,14 +261,14 @@ static enum handled ends(struct conn *c) {
 enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes) {
   if (c->current.prepared) return ends(c);
   struct prepared *k = c->queue.count ? NULL : calloc(1, sizeof *k);
-  if (c->queue.count) { /* it has to see the writes before it, and to answer behind them */
+  if (c->queue.count) { /* the job must see the earlier writes and reply after them */
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
   if (!k) {
     job_free(j);
-    conn_error(c, "OOM no memory for the command");
+    conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
   }
   job_attach(j, c);
@@ -287,7 +289,7 @@ enum handled prepare_edit(struct conn *c, const struct cmd *cmd) {
   if (c->current.prepared) /* the input may have moved since */
     memcpy(c->current.prepared->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
   if (!j && !c->current.prepared && !c->queue.count) {
-    conn_error(c, "OOM no memory for the command");
+    conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
   }
   return prepare_job(c, j, cmd->argc, c->current.spec->flags & CMD_WRITE);

@@ -7,8 +7,8 @@
 
 struct job;
 
-/* True if the command needs a worker or has come back from one. The handler must then return the matching prepare_*().
- */
+/* True if the command needs a worker or has come back from one. The handler must then return the result of
+ * large_command_run or large_job_run. */
 bool prepares_edit(const struct conn *, const struct cmd *);
 bool prepares_job(const struct conn *, const struct job *, size_t bytes);
 enum handled prepare_edit(struct conn *, const struct cmd *);

@@ -1,13 +1,13 @@
 /* Reads of large values.
  *
- * To read one, check it and copy it takes a tenth of a second for the largest, in which a loop would serve nobody else.
- * So a command that asks for one, as far as the engine knows (engine_large_value), is carried out by a worker:
+ * Reading, verifying and copying the largest possible value takes about 100 ms, which is too long to block an event
+ * loop. So a worker runs any command that reads a value known to be large (engine_large_value):
  *
- *   read_elsewhere -> room for the reply -> worker: reading_run -> the command runs again -> read_elsewhere: the reply
+ *   large_read_run -> reserve memory -> worker: reading_run -> the handler runs again -> reply
  *
- * Meanwhile the connection waits, so its replies keep their order. Room is asked for here, by what the values are
- * thought to take. Where that was too little the worker says how much it is, and it is asked for again.
- */
+ * The connection waits in the meantime, so its replies stay in order. Memory for the reply is reserved from an
+ * estimate of the values' sizes. If the estimate was too low, the worker reports the real size and the read is
+ * repeated. */
 #include "replication/server/resp/exec/large_read.h"
 
 #include <stdio.h>
@@ -26,7 +26,7 @@
 struct elsewhere {
   struct work w;
   struct reading r;
-  struct job *job; /* the command's own copy: the connection's may move */
+  struct job *job; /* a copy of the command, because the connection's input buffer may move */
   struct cmd cmd;
   struct buf out;
   uint64_t begun_ns;
@@ -105,7 +105,7 @@ static enum handled begin(struct conn *c, const struct reading *r, size_t room) 
   return HANDLE_LATER;
 }
 
-/* A reply's room: values that are not known to be large may need more, then `takes` will say so. */
+/* Estimates the size of the reply. Values that are not known to be large may need more, which the worker reports. */
 static size_t expected(const struct conn *c, const struct reading *r) {
   size_t room = 4096 + 64 * r->cmd->argc;
   if (r->walks) return soft_limit(c, OUT_SOFT);
@@ -123,7 +123,7 @@ enum handled read_elsewhere(struct conn *c, const struct reading *r) {
     elsewhere_forget(c);
     return begin(c, r, takes);
   }
-  if (k->rc == DW_OK && c->output.buf.len) { /* it would have to be copied behind that */
+  if (k->rc == DW_OK && c->output.buf.len) { /* send earlier replies first, to avoid copying this one */
     c->output.stalled = true;
     return HANDLE_LATER;
   }
@@ -134,7 +134,7 @@ enum handled read_elsewhere(struct conn *c, const struct reading *r) {
   }
   c->current.elsewhere = NULL;
   c->memory.for_worker = 0;
-  c->l->now_ns = k->begun_ns; /* it has taken since then */
+  c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
   struct reading done = *r;
   done.hits = k->r.hits;
   enum handled h = reading_ends(c, &done, k->rc, k->error);

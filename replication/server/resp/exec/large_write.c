@@ -1,9 +1,8 @@
-/* Batches of keys and values.
+/* Builds write batches from keys and values.
  *
- * To copy 50 MB into memory that is new takes tens of milliseconds, in which a loop would serve nobody else. So of a
- * large command a worker makes the batch, from the connection's input, which is neither read on nor moved meanwhile;
- * then the command runs again, and the engine takes the batch over as it is.
- */
+ * Copying 50 MB into newly allocated memory takes tens of milliseconds, which is too long to block an event loop. So
+ * a worker builds the batch of a large command directly from the connection's input buffer, which neither grows nor
+ * moves in the meantime. The handler then runs again, and the engine takes over the batch without copying it. */
 #include "replication/server/resp/exec/large_write.h"
 
 #include <stdio.h>
@@ -28,10 +27,10 @@ struct making {
   uint64_t begun_ns;
   int rc;
   char error[200];
-  struct cmd cmd; /* the arguments' places, behind this struct */
+  struct cmd cmd; /* its argv and argl arrays follow this struct */
   size_t pairs;
   unsigned db;
-  size_t room; /* what the command takes more than before, by having a batch */
+  size_t room; /* the additional bytes that the command holds because of the batch */
 };
 
 static int put_all(dw_batch *b, unsigned db, const struct cmd *cmd, size_t pairs) {
@@ -60,7 +59,7 @@ static bool run(struct work *w) {
   m->rc = put_all(m->batch, m->db, &m->cmd, m->pairs);
   if (m->rc) snprintf(m->error, sizeof m->error, "%s", dw_last_error());
   if (m->rc == DW_OK) engine_write_ahead(w->e, m->batch);
-  /* Nobody needs the values again, and to let go of their memory takes long, too. */
+  /* The input's copies of the values are no longer needed. Releasing their memory is also slow, so do it here. */
   for (size_t i = 2; m->rc == DW_OK && i < 1 + 2 * m->pairs; i += 2)
     m->room -= memory_give_back(m->cmd.argv[i], m->cmd.argl[i]);
   return false;
@@ -69,7 +68,7 @@ static bool run(struct work *w) {
 static void after(struct work *w) {
   w->c->input.pinned = false;
   make_forget(w->c);
-  w->c->current.making = (struct making *)w; /* of one that is closing, too: freed with it */
+  w->c->current.making = (struct making *)w; /* a closing connection frees it, too */
   w->c->memory.for_worker = w->c->current.making->room;
 }
 
@@ -84,8 +83,8 @@ bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   if (c->current.making) return !c->current.making->rc && large_write_waits(c, c->current.making->batch);
   if (bytes < LARGE_COMMAND) return false;
   struct making *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
-  /* It may wait long for its turn, beside many others. Without room for all of them it is made here, when it is sent.
-   */
+  /* The batch may wait a long time, along with many others. If the budget has no memory for it, the event loop
+   * builds it just before sending it. */
   if (!m || memory_room_elsewhere(c, bytes) != DW_OK) {
     c->memory.wanted = 0;
     free(m);
@@ -114,7 +113,7 @@ dw_batch *make_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *r
     *rc = put_all(b, c->db, cmd, pairs);
     return *rc ? NULL : b;
   }
-  c->l->now_ns = m->begun_ns; /* it has taken since then */
+  c->l->now_ns = m->begun_ns; /* the command's duration includes the worker's time */
   *rc = m->rc ? dw_fail(m->rc, "%s", m->error) : DW_OK;
   return *rc ? NULL : m->batch;
 }

@@ -61,7 +61,8 @@ static bool is_walk(const struct pending_write *p) {
 static int hold_reply(struct pending_write *p, size_t bytes) {
   struct job *j = p->job;
   if (bytes <= p->ordered.estimate || scripts_hold(j->scripts, &j->scripts_held, bytes) == DW_OK) return DW_OK;
-  return dw_fail(DW_NO_MEMORY, "no memory for a reply of %zu bytes (--client-memory): try again later", bytes);
+  return dw_fail(DW_NO_MEMORY,
+                 "not enough client memory for a reply of %zu bytes. Try again later, or raise --client-memory", bytes);
 }
 
 static int end_reply(struct pending_write *p, int rc) {
@@ -216,7 +217,7 @@ bool ordered_transaction(struct conn *c, const struct cmd *cmd, struct job *j, s
 void ordered_lsn(struct conn *c) {
   struct pending_write *p = malloc(sizeof *p);
   if (!p) {
-    conn_error(c, "OOM no memory for the reply");
+    conn_error(c, "OOM out of memory while building the reply");
     return;
   }
   *p = (struct pending_write){.c = c, .done = true, .ordered.state = ORDERED_LSN};

@@ -48,16 +48,19 @@ bool answers_values(const char *name) {
 }
 
 static int check_reply(const struct buf *out, size_t n) {
-  return out->len + n > OUT_HARD ? dw_fail(DW_INVALID, "the reply would exceed %u bytes", OUT_HARD) : DW_OK;
+  return out->len + n > OUT_HARD
+             ? dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD)
+             : DW_OK;
 }
 
 /* ---- a pipeline ------------------------------------------------------------------------------------ */
 
 #define BEFORE_KEY_N (sizeof "*2\r\n$3\r\nGET\r\n$" - 1)
-#define KEY_DIGITS 5u /* longer ones are for the parser */
+#define KEY_DIGITS 5u /* the parser handles longer keys */
 
-/* The key of a GET that begins here, written as clients write it; returns its length with all around it. 0: it is not,
- * or not all there. What it takes for one runs as one, so it is as strict as the parser. */
+/* Recognizes a complete GET, in the form that clients send, at the start of the buffer. Sets *key and returns the
+ * length of the whole command, or returns 0. A recognized command runs without being parsed, so this must be as
+ * strict as the parser. */
 static size_t see_get(const uint8_t *at, size_t n, struct engine_key *key) {
   size_t len = 0, used = BEFORE_KEY_N;
   if (n <= BEFORE_KEY_N || memcmp(at, "*2\r\n$3\r\n", 8) != 0 || memcmp(at + 11, "\r\n$", 3) != 0) return 0;
@@ -83,7 +86,8 @@ unsigned gets_ahead(const struct conn *c, struct get_ahead gets[LOOK_AHEAD]) {
 
 /* ---- a command ------------------------------------------------------------------------------------- */
 
-/* Another thread asks for no memory. It copies as long as there is room for all, and counts on. */
+/* A worker cannot ask the memory budget. It copies values while the whole reply fits, and after that only adds up
+ * their sizes. */
 static int see_elsewhere(struct reading *r, const char *val, size_t vlen) {
   int rc = answers_values(r->name) ? check_reply(&(struct buf){.len = r->takes}, vlen) : DW_OK;
   if (rc) return rc;
@@ -97,7 +101,7 @@ static int see_elsewhere(struct reading *r, const char *val, size_t vlen) {
   return value_reply(r->out, r->proto, r->name, r->klen, DW_OK, (const uint8_t *)val, vlen);
 }
 
-/* From where the value stands right into the reply. */
+/* Copies the value from the store directly into the reply. */
 static int see_value(void *arg, const char *val, size_t vlen) {
   struct reading *r = arg;
   if (r->part) value_range(r->from, r->to, &val, &vlen);
@@ -116,7 +120,7 @@ static void look_ahead(const struct reading *r, size_t first) {
   engine_look_ahead(r->e, database_ns(r->db), keys, n);
 }
 
-/* p: NULL for the only key. */
+/* p is NULL if the command has only one key. */
 static int read_keys(struct engine_point *p, void *arg) {
   struct reading *r = arg;
   const struct cmd *cmd = r->cmd;

@@ -1,4 +1,5 @@
-/* Commands that read keys, all of one command at one consistent point (engine_at_point). */
+/* Runs commands that read keys. All keys of one command are read at one consistent point (engine_at_point).
+ * Functions that take a connection run on its event loop; the others run on any thread. */
 #ifndef DW_RESP_POINT_H
 #define DW_RESP_POINT_H
 
@@ -8,29 +9,31 @@
 #include "replication/server/resp/protocol/codec.h"
 #include "wal/base/bytes.h"
 
-/* What the command (lower case) answers for a key that was read with this result; other errors are passed through. */
+/* Appends the reply of `command` (in lower case) for a key whose lookup returned rc. Errors other than DW_NOT_FOUND
+ * are returned unchanged. */
 int value_reply(struct buf *out, enum resp_proto, const char *command, size_t klen, int rc, const uint8_t *val,
                 size_t vlen);
 
-/* OBJECT and MEMORY USAGE, rightly asked: their word for value_reply; argument 2 is the key. NULL: any other command. */
+/* For a valid OBJECT or MEMORY USAGE command, whose key is argument 2, returns the name to pass to value_reply.
+ * Returns NULL for any other command. */
 const char *about_value(const struct cmd *);
 int value_encoding(struct buf *out, const uint8_t *val, size_t vlen);
 
-bool answers_values(const char *name); /* get, mget */
-/* All keys at one point. On an error nothing is in `out`. */
+bool answers_values(const char *name); /* true if the reply contains values: get, getrange and mget */
+/* Reads all keys at one point and appends the reply. On an error, nothing is appended. */
 int reading_run(struct reading *);
-/* Carries out a command whose arguments are all keys, here or, if a value is large, in another thread. */
+/* Runs a command whose arguments are all keys. A worker runs it if a value is large. */
 enum handled read_command(struct conn *, const struct cmd *, const char *name, bool array, bool counts);
-enum handled read_as(struct conn *, struct reading *); /* likewise; what the connection knows is filled in */
-/* What is left to do in the loop, with its result; `why` goes with an error. */
+enum handled read_as(struct conn *, struct reading *); /* the same for any read; fills in the connection's settings */
+/* Finishes a read with the result rc: counts it, sends the error with the message `why`, or arranges a retry. */
 enum handled reading_ends(struct conn *, const struct reading *, int rc, const char *why);
 
-/* Finds the GETs that come next in the connection's input, up to LOOK_AHEAD, and prefetches their keys. Returns their
- * number. The keys stay valid until the input buffer moves. */
 struct get_ahead {
   const uint8_t *key;
   size_t n, bytes; /* the lengths of the key and of the whole command */
 };
+/* Finds the GETs that come next in the connection's input, up to LOOK_AHEAD, and prefetches their keys. Returns their
+ * number. The keys stay valid until the input buffer moves. */
 unsigned gets_ahead(const struct conn *, struct get_ahead[LOOK_AHEAD]);
 
 #endif

@@ -1,4 +1,4 @@
-/* See scan_cursors.h. A cursor is the number of its slot, and above that a serial that no other cursor has. */
+/* See scan_cursors.h. The low bits of a cursor are its slot number, and the high bits are a unique serial number. */
 #include "replication/server/resp/exec/scan_cursors.h"
 
 #include <stdbool.h>
@@ -7,10 +7,11 @@
 
 #include "wal/base/status.h"
 
-#define SERIAL_MASK ((1ull << 39) - 1) /* and 14 bits of slot: 53 */
-#define SHARED_LOOKED_AT 8u            /* first pages whose key a new one's is compared with, the latest first */
+#define SERIAL_MASK ((1ull << 39) - 1) /* with the 14 bits of the slot, a cursor has 53 bits */
+#define SHARED_LOOKED_AT 8u            /* how many recent first pages are searched for an entry to share */
 
-_Static_assert(2 * SCANS_MAX + SCANS_ENDED_MAX < SCAN_SLOTS && SCAN_SLOTS == 1u << 14, "see cursors.h");
+_Static_assert(2 * SCANS_MAX + SCANS_ENDED_MAX < SCAN_SLOTS && SCAN_SLOTS == 1u << 14,
+               "SCAN_SLOTS must be 2^14 and hold all scans; see scan_cursors.h");
 
 static const uint32_t room[SCAN_SORTS] = {SCANS_MAX, SCANS_MAX, SCANS_ENDED_MAX};
 
@@ -44,7 +45,7 @@ static void drop(struct cursors *all, struct scan *s) {
   all->unused = s;
 }
 
-/* As the one used last. Others give way if there are too many. */
+/* Inserts the scan as the most recently used of its kind, and evicts the oldest ones if a limit is exceeded. */
 static void enter(struct cursors *all, struct scan *s, enum scan_sort sort) {
   s->sort = sort;
   s->newer = NULL;
@@ -81,7 +82,7 @@ static bool set(struct cursors *all, struct scan *s, const void *key, size_t n) 
   if (!copy) return false;
   memcpy(copy, key, n);
   s->newest = (struct cursor){.key = copy, .n = n};
-  all->serial += (all->serial & SERIAL_MASK) == SERIAL_MASK ? 2 : 1; /* none is 0 */
+  all->serial += (all->serial & SERIAL_MASK) == SERIAL_MASK ? 2 : 1; /* skip serial number 0 */
   s->newest.number = (all->serial & SERIAL_MASK) * SCAN_SLOTS + (uint64_t)(s - all->at);
   return true;
 }
@@ -90,7 +91,7 @@ static bool stands_at(const struct cursor *c, const void *key, size_t n) {
   return c->n == n && memcmp(c->key, key, n) == 0;
 }
 
-/* A first page that ended there, too. */
+/* Finds a recent first page that ended at the same key. */
 static struct scan *same_first(const struct cursors *all, const void *key, size_t n) {
   struct scan *s = all->of[SCAN_FIRST].newest;
   for (unsigned i = 0; s && i < SHARED_LOOKED_AT; i++, s = s->older)
@@ -98,17 +99,20 @@ static struct scan *same_first(const struct cursors *all, const void *key, size_
   return NULL;
 }
 
-/* Why there is no such cursor. */
+/* Returns an error that explains why the cursor is unknown. */
 static int refuse(const struct cursors *all, uint64_t number) {
   uint64_t serial = number / SCAN_SLOTS, begun = all->at[number % SCAN_SLOTS].begun;
   if (((serial - all->start - 1) & SERIAL_MASK) >= all->serial - all->start)
-    return dw_fail(DW_INVALID, "invalid cursor: this server has not given it since it started; begin again at 0");
+    return dw_fail(
+        DW_INVALID,
+        "invalid cursor: this server has not issued that SCAN cursor since it started. Restart the scan with cursor 0");
   if (begun && ((serial - begun) & SERIAL_MASK) <= all->serial - begun)
-    return dw_fail(DW_INVALID,
-                   "invalid cursor: too old, only a scan's newest cursor and the one before it can be used; "
-                   "begin again at 0");
+    return dw_fail(
+        DW_INVALID,
+        "invalid cursor: too old. Only the two latest cursors of a SCAN can be used. Restart the scan with cursor 0");
   return dw_fail(DW_INVALID,
-                 "invalid cursor: too old, its scan has given way to others (%u can go on at a time); begin again at 0",
+                 "invalid cursor: too old. The server discarded this SCAN to make space for newer ones (it keeps at "
+                 "most %u at a time). Restart the scan with cursor 0",
                  SCANS_MAX);
 }
 
@@ -148,7 +152,7 @@ static uint64_t next_page(struct cursors *all, uint64_t from, const void *key, s
   if (s && s->sort != SCAN_FIRST) {
     leave(all, s);
   } else {
-    if (s) { /* others may go on from there, too */
+    if (s) { /* keep the shared entry, because other clients may also continue from it */
       leave(all, s);
       enter(all, s, SCAN_FIRST);
     }

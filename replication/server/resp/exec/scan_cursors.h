@@ -1,18 +1,17 @@
-/* Where SCANs stand. A scan goes on at a key, but clients carry a decimal number about; 64 bits can't hold a key, so the
- * server remembers which number stands for which.
+/* The positions of SCANs. A scan continues at a key, but clients expect the cursor to be a number. A key does not
+ * fit into 64 bits, so the server maps numbers to keys.
  *
- * What is bounded is the number of scans, not of their calls: a scan keeps its newest cursor and the one before it, for
- * a client that has lost an answer and asks again. Scans are told apart by what they have done, and each sort has room of
- * its own, where the one that has not been used for longest gives way:
+ * The limit applies to the number of scans, not of SCAN calls. Each scan keeps its newest cursor and the previous
+ * one, for a client that lost a reply and asks again. There are three kinds of scan. Each kind has its own capacity
+ * and evicts its least recently used entry:
  *
- *   SCAN_FIRST  a first page was given. Many clients want no more than that, so all whose first page ended at the same
- *               key share one entry, which never changes; who goes on from it becomes a scan
- *   SCAN_GOING  goes on
- *   SCAN_ENDED  has had its last page, but may ask for it again
+ *   SCAN_FIRST  The first page was returned. Many clients stop there, so all first pages that ended at the same
+ *               key share one entry, which never changes. A client that continues gets an entry of its own.
+ *   SCAN_ACTIVE  The scan is in progress.
+ *   SCAN_ENDED  The last page was returned, but the client may ask for it again.
  *
- * So neither many calls nor many first pages nor many complete scans make one that goes on slowly give way; only more than
- * SCANS_MAX that go on at the same time do.
- */
+ * So a slow scan is not evicted by many calls, many first pages or many completed scans. That happens only if the
+ * scans in progress exceed SCANS_MAX or SCAN_KEY_BYTES_MAX. */
 #ifndef DW_RESP_CURSORS_H
 #define DW_RESP_CURSORS_H
 
@@ -20,13 +19,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SCANS_MAX 8000u              /* that go on; likewise first pages */
+#define SCANS_MAX 8000u              /* scans in progress; first pages have the same limit */
 #define SCANS_ENDED_MAX 300u
-#define SCAN_KEY_BYTES_MAX (8u << 20) /* of one sort's keys */
-#define SCAN_SLOTS 16384u            /* a power of two, with room for all three sorts and one more */
+#define SCAN_KEY_BYTES_MAX (8u << 20) /* the total size of the keys of one kind of scan */
+#define SCAN_SLOTS 16384u            /* a power of two that exceeds the capacity of all three kinds together */
 
 struct cursor {
-  uint64_t number; /* 0: none. Below 2^53, for clients that take it for a floating-point number */
+  uint64_t number; /* 0: none. Below 2^53, because some clients store it as a floating-point number */
   uint8_t *key;
   size_t n;
 };
@@ -35,36 +34,36 @@ enum scan_sort { SCAN_FIRST, SCAN_GOING, SCAN_ENDED, SCAN_SORTS };
 
 struct scan {
   struct cursor newest, before;
-  uint64_t begun; /* serial of its first cursor */
+  uint64_t begun; /* the serial number of its first cursor */
   enum scan_sort sort;
-  struct scan *older, *newer; /* by last use; `newer` also links free ones */
+  struct scan *older, *newer; /* the LRU list; `newer` also links the free slots */
 };
 
-/* Any thread may call; all of it under mu. Zero-initialise, then cursors_init. */
+/* Zero this struct, then call cursors_init. Any thread may call the functions below; `mu` guards all fields. */
 struct cursors {
   pthread_mutex_t mu;
-  uint64_t start, serial; /* of cursors: before the first one, and the latest */
+  uint64_t start, serial; /* the serial number before the first cursor, and that of the latest cursor */
   struct {
     struct scan *oldest, *newest;
     uint32_t count;
     size_t bytes;
   } of[SCAN_SORTS];
-  struct scan *unused; /* given back */
-  uint32_t used;       /* slots that have ever been */
+  struct scan *unused; /* the list of freed slots */
+  uint32_t used;       /* the number of slots that have ever been used */
   struct scan at[SCAN_SLOTS];
 };
 
-/* start: random, so that cursors of an earlier run are not taken for ours. */
+/* `start` must be random, so that cursors from an earlier run of the server are not mistaken for current ones. */
 void cursors_init(struct cursors *, uint32_t start);
 void cursors_free(struct cursors *);
 
-/* A copy of the key that a cursor stands for, the caller's to free, in *key and *n. DW_OK, DW_NO_MEMORY, DW_INVALID: there is no
- * such cursor, or not any more; the message says which. */
+/* Sets *key and *n to a copy of the cursor's key, which the caller frees. Returns DW_OK, DW_NO_MEMORY, or DW_INVALID
+ * if the cursor never existed or is too old; the error message says which. */
 int cursors_find(struct cursors *, uint64_t number, uint8_t **key, size_t *n);
-/* A page was given to who came with `from` (0: the first page), and the scan goes on at this key. Returns the cursor for it, which
- * may be one that was given before; 0: no memory. */
+/* Records that the call with cursor `from` (0 for the first page) returned a page, and that the scan continues at
+ * `key`. Returns the next cursor, which may have been returned before, or 0 if out of memory. */
 uint64_t cursors_go_on(struct cursors *, uint64_t from, const void *key, size_t n);
-/* The last page was given to who came with `from`. */
+/* Records that the call with cursor `from` returned the last page. */
 void cursors_end(struct cursors *, uint64_t from);
 
 #endif

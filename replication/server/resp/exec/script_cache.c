@@ -38,7 +38,7 @@ static size_t bucket_of(const char *sha) {
   return hash64(sha, SHA_DIGITS) % SCRIPT_CACHE_BUCKETS;
 }
 
-/* Finds it, and makes it the youngest. */
+/* Finds the script and marks it as the most recently used. */
 static struct script *touch(struct script_cache *c, const char *sha, bool loaded) {
   struct script *s = LIST_FIRST(&c->buckets[bucket_of(sha)]);
   while (s && memcmp(s->sha, sha, SHA_DIGITS) != 0) s = LIST_NEXT(s, in_bucket);

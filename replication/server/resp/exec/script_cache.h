@@ -1,7 +1,7 @@
-/* The texts of the scripts that a server knows, by their SHA-1. Whoever uses it locks it.
+/* A cache of script texts, indexed by their SHA-1. The caller provides the locking.
  *
- * When it is full the script goes that has not run for longest: first of those that came with EVAL, whose senders have the text at
- * hand, then of those that were loaded. */
+ * A full cache evicts the least recently used script. Scripts that came with EVAL are evicted before those from
+ * SCRIPT LOAD, because their clients still have the text. */
 #ifndef DW_RESP_SCRIPT_CACHE_H
 #define DW_RESP_SCRIPT_CACHE_H
 
@@ -17,7 +17,7 @@
 struct script {
   LIST_ENTRY(script) in_bucket;
   TAILQ_ENTRY(script) by_age;
-  unsigned refs; /* the cache, and who runs it */
+  unsigned refs; /* one for the cache, and one for each run in progress */
   bool loaded;
   char sha[SHA_DIGITS];
   size_t n;
@@ -26,14 +26,16 @@ struct script {
 
 struct script_cache {
   LIST_HEAD(, script) buckets[SCRIPT_CACHE_BUCKETS];
-  TAILQ_HEAD(, script) oldest[2]; /* by `loaded` */
+  TAILQ_HEAD(, script) oldest[2]; /* LRU lists, indexed by `loaded` */
   size_t count, bytes;
 };
 
 void script_cache_init(struct script_cache *);
 void script_cache_clear(struct script_cache *);
-int script_cache_add(struct script_cache *, const char *sha, const uint8_t *text, size_t n, bool loaded); /* DW_NO_MEMORY */
-struct script *script_cache_get(struct script_cache *, const char *sha); /* NULL: unknown. It stays valid until... */
-void script_unref(struct script *);                                      /* NULL is fine */
+/* Copies the text into the cache. `loaded` is true for SCRIPT LOAD. Returns DW_OK or DW_NO_MEMORY. */
+int script_cache_add(struct script_cache *, const char *sha, const uint8_t *text, size_t n, bool loaded);
+/* Returns a reference that the caller releases with script_unref, or NULL if the script is unknown. */
+struct script *script_cache_get(struct script_cache *, const char *sha);
+void script_unref(struct script *);                                      /* accepts NULL */
 
 #endif

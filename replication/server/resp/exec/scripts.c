@@ -9,8 +9,8 @@
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
-#define IDLE_MAX 6u           /* the log leader's, four readers' and a loop's */
-#define UNCOUNTED_BYTES 1024u /* of an answer */
+#define IDLE_MAX 6u           /* one each for the log leader, four read workers and an event loop */
+#define UNCOUNTED_BYTES 1024u /* a reply up to this size is not counted against the budget */
 
 struct scripts {
   struct resp_server *server;
@@ -19,7 +19,7 @@ struct scripts {
   struct vm *idle[IDLE_MAX];
   unsigned idle_count;
   LIST_HEAD(, script_run) running;
-  size_t answers, held; /* bytes of scripts_hold; as the server's budget has them */
+  size_t answers, held; /* the bytes reserved with scripts_reserve_reply, and what the budget counts for them */
 };
 
 int scripts_create(struct resp_server *server, struct scripts **out) {
@@ -45,7 +45,7 @@ void scripts_free(struct scripts *s) {
   free(s);
 }
 
-/* By a SHA-1 in either case. mu held. */
+/* Looks up a SHA-1 in upper or lower case. The caller holds mu. */
 static struct script *find(struct scripts *s, const uint8_t *given, size_t n) {
   char sha[SHA_DIGITS];
   if (n != SHA_DIGITS) return NULL;
@@ -85,7 +85,9 @@ int scripts_hold(struct scripts *s, size_t *held, size_t bytes) {
   pthread_mutex_unlock(&s->mu);
   return fits ? DW_OK
               : dw_fail(DW_NO_MEMORY,
-                        "nothing was done: no room for the script's answer of %zu bytes (--client-memory)", bytes);
+                        "nothing was done: not enough client memory for the script's reply of %zu bytes. Try again "
+                        "later, or raise --client-memory",
+                        bytes);
 }
 
 /* ---- a first line such as "#!lua flags=no-writes" --------------------------------------------------- */
@@ -95,7 +97,7 @@ static bool refuse(const struct script_run *r, const char *what, const char *wor
   return false;
 }
 
-/* The others are about states that a node is never in. */
+/* Only no-writes has an effect. The other flags concern Redis states that a node is never in. */
 static bool take_flags(const struct script_run *r, char *list, bool *no_writes) {
   static const char *const known[] = {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
                                       NULL};
@@ -108,7 +110,7 @@ static bool take_flags(const struct script_run *r, char *list, bool *no_writes) 
   return true;
 }
 
-/* Takes it from the body. False: the reply says what is wrong with it. */
+/* Parses the shebang line and removes it from the body. False: it is invalid, and the error is in the reply. */
 static bool take_shebang(struct script_run *r) {
   struct vm_task *t = &r->task;
   char line[256], *rest;
@@ -116,7 +118,7 @@ static bool take_shebang(struct script_run *r) {
   if (t->body_n < 2 || memcmp(t->body, "#!", 2) != 0) return true;
   const char *end = memccpy(line, t->body, '\n', t->body_n < sizeof line ? t->body_n : sizeof line);
   if (!end) return refuse(r, "Invalid script shebang", "");
-  const size_t n = (size_t)(end - line) - 1; /* the line break stays, and with it the lines' numbers */
+  const size_t n = (size_t)(end - line) - 1; /* keep the newline, so that line numbers do not change */
   line[n] = 0;
   t->body += n;
   t->body_n -= n;
@@ -137,13 +139,15 @@ static void log_line(struct vm_task *t, dw_log_level level, const char *line) {
   server_log(((struct script_run *)t)->all->server, level, "script %.8s: %s", t->sha, line);
 }
 
-/* known: what its SHA-1 stands for, or NULL. */
+/* `known` is the cached script for an EVALSHA, or NULL. */
 static int run_in(struct vm **vm, struct script_run *r, const struct script *known) {
   const struct resp_server *server = r->all->server;
   struct vm_task *t = &r->task;
-  if (atomic_load(&server->stop)) return dw_fail(DW_CLOSED, "nothing was done: the server stops");
+  if (atomic_load(&server->stop))
+    return dw_fail(DW_CLOSED, "the script was not run because the server is shutting down");
   if (r->by_sha && !known) return resp_error(t->reply, "NOSCRIPT No matching script. Please use EVAL.");
-  if (r->n > SCRIPT_MAX_BYTES) return resp_error(t->reply, "ERR a script has at most %u bytes", SCRIPT_MAX_BYTES);
+  if (r->n > SCRIPT_MAX_BYTES)
+    return resp_error(t->reply, "ERR the script is too long: the limit is %u bytes", SCRIPT_MAX_BYTES);
   if (known)
     memcpy(t->sha, known->sha, SHA_DIGITS);
   else

@@ -1,4 +1,5 @@
-/* What a server has for scripts: the texts that it knows, interpreters that are idle, and who runs now. Any thread. */
+/* A server's Lua state: the script cache, the idle interpreters and the list of running scripts. Any thread may call
+ * these functions. */
 #ifndef DW_RESP_SCRIPTS_H
 #define DW_RESP_SCRIPTS_H
 
@@ -10,29 +11,30 @@ struct resp_server;
 struct scripts;
 
 int scripts_create(struct resp_server *, struct scripts **);
-void scripts_free(struct scripts *); /* nothing runs; NULL is fine */
+void scripts_free(struct scripts *); /* no script may be running; accepts NULL */
 
 struct script_run {
-  struct vm_task task; /* the caller's are: keys, args, proto, reply, began_ns, call, compiles_only */
+  struct vm_task task; /* the caller sets keys, args, proto, reply, began_ns, call and compiles_only */
   const uint8_t *text; /* the script, or its SHA-1 */
   size_t n;
   bool by_sha;
-  bool read_only; /* also set if the script's first line says so */
-  struct edit *edit; /* for `call` */
+  bool read_only; /* also set if the script's shebang line has the no-writes flag */
+  struct edit *edit; /* the context that task.call runs commands in */
 
-  /* scripts.c's */
+  /* Private to scripts.c */
   struct scripts *all;
   LIST_ENTRY(script_run) running;
 };
-/* As vm_run. A text that compiles is known from then on. */
+/* Runs a script, with the results of vm_run. A text that compiles is added to the cache. */
 int scripts_run(struct scripts *, struct script_run *);
 
 bool scripts_know(struct scripts *, const uint8_t *sha, size_t n);
 void scripts_forget(struct scripts *);
-bool scripts_kill(struct scripts *); /* false: none runs */
+bool scripts_kill(struct scripts *); /* stops all running scripts; false: there are none */
 
-/* A short command can have a long answer, which waits for its commit beside thousands of others: it counts towards --client-memory.
- * *held becomes `bytes`; its owner begins and ends with 0. DW_NO_MEMORY: there is no room. */
+/* Counts a reply against --client-memory, because a short command can have a long reply that waits for its commit
+ * along with thousands of others. Sets *held to the amount counted for `bytes`. The owner of *held starts with 0 and
+ * must finally pass 0 bytes. Returns DW_NO_MEMORY if the budget has no space. */
 int scripts_hold(struct scripts *, size_t *held, size_t bytes);
 
 #endif

@@ -19,7 +19,7 @@
 #include "wal/base/bytes.h"
 
 #define TOKEN_REPLY_BYTES 65536u /* the longest reply that is stored for a repeat, measured in RESP3 */
-#define NOT_A_TOKEN "ERR a token is a UUID of version 7: 16 bytes, or as text"
+#define NOT_A_TOKEN "ERR invalid idempotency token: it must be a version 7 UUID, given as text or as 16 bytes"
 
 struct job;
 
@@ -61,13 +61,13 @@ bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
 /* A hash of the database, the commands and their arguments. EVAL and EVALSHA of one script have the same. */
 uint64_t job_fingerprint(const struct job *);
 uint64_t command_fingerprint(const struct cmd *, unsigned db);
-/* As job_run, in the log's order: runs the job and records its reply, or gives the recorded reply. DW_INVALID: the token was used
- * with a different command. Other errors are those of token_ask. */
+/* Like job_run in log order, but records the reply under the token, or returns the recorded reply for a repeat.
+ * Returns DW_INVALID if the token was used with a different command. Other errors are those of token_ask. */
 int token_run_job(const struct write_token *, struct job *, struct edit *);
 /* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program may
  * use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors as for token_run_job. */
 int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct exact_view *, dw_batch *out);
-/* The edit of DW.REPLAYED: records each token that is still free as done, without a reply. */
+/* Implements DW.REPLAYED: records each unused token as done, without a stored reply. */
 int token_edit_replayed(struct edit *, const struct cmd *);
 
 #endif

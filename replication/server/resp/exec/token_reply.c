@@ -61,9 +61,9 @@ uint64_t job_fingerprint(const struct job *j) {
 
 /* ---- the short form of a reply ----------------------------------------------------------------------- */
 
-/* +OK is no result. An integer is one result, so that dw_added returns it. Any other reply is AS_TEXT, its length and
- * its bytes; the length is 0 if it does not fit. A program may have added to counters under the same token, and one of
- * them may equal AS_TEXT. */
+/* Encodes a reply as a list of results. +OK is the empty list. An integer is one result, so that dw_added returns
+ * it. Any other reply is AS_TEXT, its length and its bytes; the length is 0 if it does not fit. A program may have
+ * added to counters under the same token, and one of those results may equal AS_TEXT. */
 #define AS_TEXT INT64_MIN
 
 static void shorten(const struct buf *reply, struct plan_result *r) {
@@ -93,7 +93,9 @@ static bool is_text(const struct plan_result *r) {
 static int reply_from_short_form(struct buf *reply, const struct plan_result *r) {
   if (!r->added_n) return resp_simple(reply, "OK");
   if (!is_text(r)) return resp_int(reply, r->added[0]);
-  if (!r->added[1]) return resp_error(reply, "DONE this write was done before, but its reply is not stored");
+  if (!r->added[1])
+    return resp_error(
+        reply, "DONE a write with this idempotency token has already been applied, but its reply was not stored");
   return resp_raw(reply, &r->added[2], (size_t)r->added[1]);
 }
 
@@ -109,7 +111,7 @@ static int check_same_command(const struct write_token *t, const struct buf *ext
   if (extra->len < EXTRA_HEAD_BYTES || get_u64(extra->data + 1) == fingerprint) return DW_OK;
   /* Programs that use DW.TOKEN may compute the values of a retry again. */
   if (t->source == FROM_DW_TOKEN && !extra->data[0]) return DW_OK;
-  return dw_fail(DW_INVALID, "nothing was done: this token was already used with a different command");
+  return dw_fail(DW_INVALID, "nothing was done: this idempotency token was already used with a different command");
 }
 
 static int repeat(struct edit *e, const struct plan_result *result, const struct buf *extra) {
@@ -170,7 +172,8 @@ int token_edit_replayed(struct edit *e, const struct cmd *cmd) {
   const struct plan_result no_reply = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
   long long count = 0;
   dw_token id;
-  if (!e->log || cmd->argc > 1 + REPLAYED_MAX) return resp_error(e->reply, "ERR at most %u tokens", REPLAYED_MAX);
+  if (!e->log || cmd->argc > 1 + REPLAYED_MAX)
+    return resp_error(e->reply, "ERR DW.REPLAYED accepts at most %u tokens in one call", REPLAYED_MAX);
   for (size_t i = 1; i < cmd->argc; i++)
     if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
   for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {

@@ -53,7 +53,7 @@ static enum handled scan_on_worker(struct conn *c, struct scan_call *call) {
     return HANDLED;
   }
   scan_free(call);
-  if (h == HANDLED) conn_error(c, "OOM no memory");
+  if (h == HANDLED) conn_error(c, "OOM out of memory; SCAN was not run");
   return h;
 }
 
@@ -125,7 +125,7 @@ enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   if (!may_count(c, &h)) return h;
   struct count_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM no memory");
+    conn_error(c, "OOM out of memory; DBSIZE was not run");
     return HANDLED;
   }
   k->w.run = count_run;

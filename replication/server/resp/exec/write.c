@@ -2,7 +2,7 @@
  *
  *   write_pairs  keys and values as they are
  *   write_until  one, with a deadline
- *   write_edit   what looks before it writes
+ *   run_write_command   what looks before it writes
  *   write_job    a transaction
  *     -> engine -> (its thread) queue_committed -> stack of completions -> uv_async -> writes_completed
  *
@@ -190,7 +190,7 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
 static struct pending_write *pending_create(struct conn *c, const struct cmd *cmd, size_t bytes) {
   struct pending_write *p = calloc(1, sizeof *p);
   if (!p) {
-    conn_error(c, "OOM no memory for the write");
+    conn_error(c, "OOM out of memory; nothing was written");
     return NULL;
   }
   p->c = c;
@@ -246,7 +246,7 @@ enum handled write_edit(struct conn *c, const struct cmd *cmd) {
   if (j)
     write_job(c, j, cmd, cmd_bytes(cmd));
   else
-    conn_error(c, "OOM no memory for the write");
+    conn_error(c, "OOM out of memory; nothing was written");
   return HANDLED;
 }
 

@@ -1,8 +1,9 @@
-/* How many writes of all clients may be at the engine, and who waits for room.
+/* Admission control for the writes of all clients.
  *
- * Fewer than the engine itself would take, so that a loop never waits in it. A connection that finds no room stands in
- * its loop's line, and newcomers behind it while anybody waits anywhere: busy clients would fill whatever gets free,
- * for ever. When writes end all loops with a line are woken, and let as many go on as there is room. */
+ * The limits are lower than the engine's own, so an event loop never blocks in the engine. A connection that finds
+ * no capacity joins its loop's waiting line. While any connection on any loop is waiting, new writers also join a
+ * line; otherwise busy clients would take all freed capacity and starve the waiting ones. When writes complete, the
+ * loops are woken and resume as many connections as the limits allow. */
 #include "replication/server/resp/exec/write_admission.h"
 
 #include "replication/server/resp/conn.h"
@@ -11,7 +12,8 @@
 #include "replication/server/resp/server_state.h"
 
 bool room_there(const struct resp_server *s) {
-  /* In one order with `waiters`: who begins to wait sees what has ended, or is seen. */
+  /* Sequentially consistent with `waiters`: a new waiter either sees a completed write, or is seen by its
+   * completion. */
   return atomic_load(&s->room.inflight) < SERVER_INFLIGHT_MAX && atomic_load(&s->room.bytes) < SERVER_INFLIGHT_BYTES;
 }
 
@@ -28,7 +30,7 @@ bool room_take(struct conn *c) {
   c->blocking.in_line = true;
   c->blocking.has_turn = false;
   atomic_fetch_add(&r->waiters, 1);
-  if (room_there(c->s)) uv_async_send(&c->l->wake); /* what has ended meanwhile saw nobody wait */
+  if (room_there(c->s)) uv_async_send(&c->l->wake); /* a write that completed just now saw no waiter */
   return false;
 }
 
@@ -58,7 +60,7 @@ void room_call(struct resp_server *s) {
 void room_answer(struct resp_loop *l) {
   const struct conn *last = l->line.tail;
   for (struct conn *c = l->line.head; c && room_there(l->s); c = l->line.head) {
-    const bool end = c == last; /* who finds none after all stands behind it */
+    const bool end = c == last; /* a connection that has to wait again is queued after `last` */
     room_forget(c);
     c->blocking.has_turn = true;
     conn_resume(c);

@@ -10,10 +10,10 @@
 #include "replication/server/resp/protocol/glob.h"
 #include "wal/base/status.h"
 
-#define SUBSCRIPTION_BYTES 256u /* besides its name: itself, its topic, two nodes of trees */
+#define SUBSCRIPTION_BYTES 256u /* the overhead besides the name: the subscription, its topic and two tree nodes */
 
 struct subscription {
-  struct topic_name name; /* first, as in a topic: it is what trees hold. The bytes are the topic's */
+  struct topic_name name; /* must be first, as in a topic, because the trees compare it; the topic owns the bytes */
   struct topic *topic;
   struct subscriber *who;
   LIST_ENTRY(subscription) of_topic, of_subscriber;
@@ -30,11 +30,11 @@ struct topic {
 
 struct message {
   atomic_size_t refs;
-  struct news news; /* points behind itself */
+  struct news news; /* points into `bytes` */
   uint8_t bytes[];
 };
 
-/* In an inbox; the pattern's bytes follow, since its subscription may end before it is collected. */
+/* An inbox entry. A copy of the pattern follows it, because the subscription may end before the entry is collected. */
 struct letter {
   struct message *message;
   enum topic_kind kind;
@@ -43,7 +43,7 @@ struct letter {
 
 struct inbox {
   struct buf letters;
-  size_t bytes; /* with their messages */
+  size_t bytes; /* includes the size of the messages */
   bool lost;
 };
 
@@ -51,23 +51,23 @@ struct subscriber {
   struct channels *all;
   void *owner;
   unsigned loop;
-  void *tree; /* its loop's, as the next three */
+  void *tree; /* only the subscriber's loop uses this field and the next three */
   struct subscriptions subscriptions[2];
   size_t count[2], bytes;
-  struct inbox inbox; /* mu, as the next two */
+  struct inbox inbox; /* channels.mu guards this field and the next two */
   bool woken;
   TAILQ_ENTRY(subscriber) in_line;
 };
 
 struct line {
   TAILQ_HEAD(, subscriber) woken;
-  atomic_size_t count; /* read without mu: a loop that is woken for something else takes no lock */
+  atomic_size_t count; /* read without mu, so a loop that wakes for another reason takes no lock */
 };
 
 struct channels {
   void (*wake)(void *arg, unsigned loop);
   void *arg;
-  pthread_mutex_t mu; /* guards all below, and topics */
+  pthread_mutex_t mu; /* guards the fields below and the topics */
   void *tree;
   LIST_HEAD(, topic) topics[2];
   size_t count[2];
@@ -183,7 +183,7 @@ static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m
   return true;
 }
 
-/* m: NULL if there was no memory for it. */
+/* Adds the message to the inboxes of the topic's subscribers. m is NULL if there was no memory for the message. */
 static void post(struct channels *all, const struct topic *t, struct message *m) {
   for (struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic)) {
     struct subscriber *who = sub->who;

@@ -17,7 +17,7 @@
 
 #define UNREAD_LONG (UNREAD_MAX / 4)
 #define UNREAD_LONG_NS 60000000000ull
-#define BESIDE_MESSAGE 64u /* bytes of RESP around it */
+#define BESIDE_MESSAGE 64u /* the most bytes of RESP framing around a message */
 #define CUT_OFF_TICKS 30u  /* of watch_ms; a switchover or an automatic rejoin passes through the same states sooner */
 
 /* ---- the server ------------------------------------------------------------------------------------ */
@@ -53,7 +53,7 @@ void post_metrics(struct resp_server *s, struct resp_metrics *m) {
 }
 
 size_t post_publish(struct resp_server *s, const struct news *m) {
-  herald_tell(s->post.node, m); /* first: what a subscriber here publishes in answer must not overtake it */
+  herald_tell(s->post.node, m); /* relay first, so that a local subscriber's response cannot overtake it */
   return channels_publish(s->post.channels, m);
 }
 
@@ -64,7 +64,8 @@ size_t post_publish_all(struct resp_server *s, const struct buf *items) {
   return reached;
 }
 
-/* Who only publishes hears no READONLY, and would stay at a former primary, from which nothing reaches the others. */
+/* A client that only publishes never gets READONLY. It would stay at a former primary, whose messages reach no other
+ * node. */
 void post_published(struct conn *c) {
   if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
 }
@@ -86,8 +87,8 @@ static bool keeps_up(struct conn *c, size_t more) {
 static bool hear(void *conn, const struct topic_name *pattern, const struct news *m) {
   struct conn *c = conn;
   const size_t bytes = BESIDE_MESSAGE + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
-  const size_t asks = c->memory.wanted; /* of a command that may be waiting for room */
-  if (c->quit) return true;             /* its last word is said */
+  const size_t asks = c->memory.wanted; /* preserve the request of a command that waits for memory */
+  if (c->quit) return true;             /* nothing may follow the connection's last reply */
   if (!keeps_up(c, bytes) || memory_room(c, &c->output.buf, bytes)) return false;
   c->memory.wanted = asks;
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
@@ -101,17 +102,20 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct news
 
 static void let_go(struct conn *c) {
   atomic_fetch_add(&c->s->post.let_go, 1);
-  server_log(c->s, DW_LOG_WARN, "RESP: no room for more messages to subscriber %s, %zu bytes are unread: closed",
+  server_log(c->s, DW_LOG_WARN,
+             "RESP: disconnected subscriber %s because no more messages can be buffered for it (%zu bytes are unread). "
+             "The client reads too slowly, or --client-memory is used up",
              c->peer, c->output.buf.len + c->output.sending);
   conn_drop(c);
 }
 
 static void check_rights(struct conn *c) {
   if (!c->pubsub.subscriber || access_listens(c)) return;
-  access_record(c, (struct audit_event){.kind = AUDIT_REFUSAL,
-                                        .event = "refused",
-                                        .what = "subscribe",
-                                        .why = "he may not listen any more: closed"});
+  access_record(
+      c, (struct audit_event){.kind = AUDIT_REFUSAL,
+                              .event = "refused",
+                              .what = "subscribe",
+                              .why = "disconnected a subscriber whose user is no longer allowed its subscriptions"});
   conn_drop(c);
 }
 
@@ -128,7 +132,8 @@ static void from_the_primary(struct resp_server *s) {
   buf_free(&items);
 }
 
-/* Those who wait now, once: who gets more meanwhile wakes the loop again. */
+/* Serves each subscriber that is waiting now, once. One that gets more messages in the meantime wakes the loop
+ * again. */
 void post_deliver(struct resp_loop *l) {
   struct channels *all = l->s->post.channels;
   if (!all) return; /* the server could not start */
@@ -196,7 +201,8 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
 
 /* ---- +switch-master -------------------------------------------------------------------------------- */
 
-/* "<name> <old ip> <old port> <new ip> <new port>", as this client reaches them. False: as `hear`. */
+/* Sends "<name> <old ip> <old port> <new ip> <new port>", with addresses that this client can reach. False: the
+ * subscriber must be disconnected. */
 static bool tell_switch(struct conn *c, const char *before, const char *now) {
   static const uint8_t channel[] = "+switch-master";
   char old_at[DW_ADDRESS_BYTES], new_at[DW_ADDRESS_BYTES], old_host[DW_ADDRESS_BYTES], new_host[DW_ADDRESS_BYTES];

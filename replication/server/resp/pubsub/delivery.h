@@ -1,14 +1,17 @@
-/* The way of published messages through a server (docs/guides/pubsub.md).
+/* Delivers Pub/Sub messages within a server (docs/guides/pubsub.md).
  *
- *   PUBLISH, in its turn among the connection's replies --\                 /--> channels.h --> each subscriber's loop --> output
- *   a job's news (EXEC, scripts), once it is committed ----+-- post_publish
- *                                                                           \--> pubsub_relay.h --> followers, their first loop, channels.h
+ * A PUBLISH takes effect in order with the connection's other replies. The messages of an EXEC or a script take
+ * effect after its commit. Both go through delivery_publish, which sends each message two ways:
  *
- * One channel has the node's own news: +switch-master. Each loop looks for another primary by its timer, while anybody there listens.
+ *   channels.h -> each subscriber's loop -> its output buffer
+ *   pubsub_relay.h -> each follower -> its first loop -> its channels.h
  *
- * A subscriber hears all or is disconnected: when more than UNREAD_MAX wait for it, a quarter of that for a minute, or more than
- * --client-memory has room for. So is one who may not hear all of it any more. A node that cannot follow until an operator acts
- * disconnects all subscribers except those of Sentinel's channels. */
+ * The node itself publishes on +switch-master. While a loop has subscribers, its timer checks for a new primary.
+ *
+ * A subscriber either receives every message or is disconnected. It is disconnected if more than UNREAD_MAX bytes
+ * wait for it, if a quarter of that waits for a minute, if --client-memory has no space for its messages, or if its
+ * user is no longer allowed all of its subscriptions. A node that cannot follow until an operator acts disconnects
+ * all subscribers except those of Sentinel's channels. */
 #ifndef DW_RESP_POST_H
 #define DW_RESP_POST_H
 
@@ -19,21 +22,22 @@ struct resp_loop;
 struct resp_metrics;
 struct resp_server;
 
-int post_start(struct resp_server *); /* its loops are there. DW_NO_MEMORY */
-void post_stop(struct resp_server *); /* before they end */
+int post_start(struct resp_server *); /* call after creating the loops; DW_OK or DW_NO_MEMORY */
+void post_stop(struct resp_server *); /* call before stopping the loops */
 void post_metrics(struct resp_server *, struct resp_metrics *);
 
-bool post_is_sentinels(const uint8_t *channel, size_t n); /* only the node itself publishes there */
+bool post_is_sentinels(const uint8_t *channel, size_t n); /* true for Sentinel's channels, where only the node may publish */
 
-/* Any thread. One message, or items of pubsub_item.h. Return for how many subscriptions of this node they are. */
+/* These publish one message, or a list in the format of pubsub_item.h. They return the number of matching
+ * subscriptions on this node. Any thread may call them. */
 size_t post_publish(struct resp_server *, const struct news *);
 size_t post_publish_all(struct resp_server *, const struct buf *items);
 
-/* The connection's loop. */
-int post_join(struct conn *);     /* it has a subscriber from here on. DW_NO_MEMORY */
-void post_leave(struct conn *);   /* and none from here on: its last UNSUBSCRIBE, RESET, or it is gone */
-bool post_collect(struct conn *); /* its inbox goes into the output buffer. False: it is disconnected */
-void post_published(struct conn *);    /* at a former primary it is closed after its replies */
-void post_deliver(struct resp_loop *); /* after a wake-up */
+/* Call the following functions on the connection's loop. */
+int post_join(struct conn *);     /* creates its subscriber if it has none; DW_OK or DW_NO_MEMORY */
+void post_leave(struct conn *);   /* frees the subscriber; for the last UNSUBSCRIBE, RESET and disconnection */
+bool post_collect(struct conn *); /* moves its inbox to the output buffer; false: the connection was closed */
+void post_published(struct conn *);    /* call after it has published; a former primary closes it after its replies */
+void post_deliver(struct resp_loop *); /* call after a wake-up; delivers the waiting messages */
 
 #endif
