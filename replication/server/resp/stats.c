@@ -149,13 +149,9 @@ static bool may_tell(const struct cmd_spec *spec) {
 
 /* ---- counting -------------------------------------------------------------------------------------- */
 
-static size_t index_of(const struct cmd_spec *spec) {
-  return spec->index;
-}
-
 static void count_answer(struct resp_loop *l, const struct cmd_spec *spec, uint64_t ns, bool failed) {
-  count_more(&l->counts.by_command[index_of(spec)].ns, ns);
-  if (failed) count_up(&l->counts.by_command[index_of(spec)].failed);
+  count_more(&l->counts.by_command[spec->index].ns, ns);
+  if (failed) count_up(&l->counts.by_command[spec->index].failed);
 }
 
 /* True for a read of named keys. The time of a scan, a script or a transaction depends on how much work it was
@@ -172,10 +168,10 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
     return;
   }
   if (rejected) {
-    count_up(&l->counts.by_command[index_of(spec)].rejected);
+    count_up(&l->counts.by_command[spec->index].rejected);
     return;
   }
-  count_up(&l->counts.by_command[index_of(spec)].calls);
+  count_up(&l->counts.by_command[spec->index].calls);
   if (!(spec->flags & CMD_SENTINEL)) c->asked_more = true;
   const uint64_t begun = l->now_ns, now = server_now_ns();
   l->now_ns = now;

@@ -78,8 +78,7 @@ static bool large_write_waits(struct conn *c, const dw_batch *b) {
 }
 
 bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
-  size_t bytes = 0;
-  for (size_t i = 1; i < cmd->argc; i++) bytes += cmd->argl[i];
+  const size_t bytes = cmd_bytes(cmd);
   if (c->current.making) return !c->current.making->rc && large_write_waits(c, c->current.making->batch);
   if (bytes < LARGE_COMMAND) return false;
   struct making *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
