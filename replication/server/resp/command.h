@@ -2,7 +2,7 @@
  * COMMAND, HELP, the statistics and docs/reference/commands.md all use these tables.
  *
  * Every command has a handler, which runs on the connection's event loop. A command that reads or writes keys also
- * has an key_command_fn (exec/command_context.h), which runs on whichever thread accesses the keys. */
+ * has a key_command_fn (exec/command_context.h), which runs on whichever thread accesses the keys. */
 #ifndef DW_RESP_COMMAND_H
 #define DW_RESP_COMMAND_H
 

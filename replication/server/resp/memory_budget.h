@@ -34,7 +34,8 @@ bool budget_ask(struct budget *, size_t *held, size_t wanted, size_t keep);
 void budget_settle(struct budget *, size_t *held, size_t really);        /* may exceed the limit */
 bool budget_is_used_up(const struct budget *);
 
-/* Returns the default limit: a quarter of `memory`, the bytes that the process may use, and at least BUDGET_DEFAULT_MIN. */
+/* Returns the default limit: a quarter of `memory`, the bytes that the process may use, and at least
+ * BUDGET_DEFAULT_MIN. */
 size_t budget_default(uint64_t memory);
 
 #endif

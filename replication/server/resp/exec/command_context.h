@@ -1,10 +1,11 @@
-/* Everything that a data command (data_commands/) may use: its arguments, its reply, the database and the keys in it.
- * A data command never sees the connection, the event loop or the server, so it can run on any thread.
+/* Everything that a data command (data_commands/) may use: its arguments, its reply, the database and the keys in
+ * it. A data command never sees the connection, the event loop or the server, so it can run on any thread.
  *
- * To add a command, write an key_command_fn and list it in its file's command table, with run_write_command or run_read_command as the
- * handler (handlers.h). The same function then runs on its own, in a pipeline, in a transaction and in a script, and is
- * atomic in each case. The server has already checked the arity and the user's permissions for the keys that the table
- * names. The function may be run again from the start, so it must have no effects other than through its context. */
+ * To add a command, write a key_command_fn and list it in its file's command table, with run_write_command or
+ * run_read_command as the handler (handlers.h). The same function then runs on its own, in a pipeline, in a
+ * transaction and in a script, and is atomic in each case. The server has already checked the arity and the user's
+ * permissions for the keys that the table names. The function may be run again from the start, so it must have no
+ * effects other than through its context. */
 #ifndef DW_RESP_EXEC_COMMAND_CONTEXT_H
 #define DW_RESP_EXEC_COMMAND_CONTEXT_H
 

@@ -47,7 +47,8 @@ struct cmd job_command(const struct job *, uint32_t k);
 edit_fn edit_of(const struct cmd *); /* NULL: the command does not access keys */
 struct job *job_copy(const struct cmd *);   /* makes a job from a copy of one command; NULL: out of memory */
 struct job *job_borrow(const struct cmd *); /* the same, but the bytes of the arguments are borrowed */
-/* Gives the job the connection's database and user, and the server's scripts and channels. Call once, on the event loop. */
+/* Gives the job the connection's database and user, and the server's scripts and channels. Call once, on the event
+ * loop. */
 void job_attach(struct job *, struct conn *);
 void job_free(struct job *); /* also frees all that the job owns; accepts NULL */
 /* Empties the reply and runs the job from the start. Returns DW_CONFLICT and sets `lost` if a watched key has

@@ -3,14 +3,13 @@
  *   commands/token.c  which command a token applies to: DW.ONCE, DW.TOKEN
  *   token_reply.c     what is stored under the token, and what a repeat is answered
  *
- * DW.ONCE carries its token with it. DW.TOKEN leaves the token on the connection, and these rules keep a write from running
- * without its token, and a token from reaching the wrong write:
+ * DW.ONCE carries its token with it. DW.TOKEN leaves the token on the connection, and these rules keep a write from
+ * running without its token, and a token from reaching the wrong write:
  *
  *   - The next write or transaction uses the token up, also if it is refused. So does an unknown command, which may be a write.
  *   - If DW.TOKEN itself was refused, that write is refused too.
  *   - After NOSCRIPT, client libraries send the script again without the token. So the token is kept for a later EVAL or EVALSHA
- *     with the same script, keys and arguments.
- */
+ *     with the same script, keys and arguments. */
 #ifndef DW_RESP_TOKEN_H
 #define DW_RESP_TOKEN_H
 
@@ -64,8 +63,9 @@ uint64_t command_fingerprint(const struct cmd *, unsigned db);
 /* Like job_run in log order, but records the reply under the token, or returns the recorded reply for a repeat.
  * Returns DW_INVALID if the token was used with a different command. Other errors are those of token_ask. */
 int token_run_job(const struct write_token *, struct job *, struct edit *);
-/* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program may
- * use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors as for token_run_job. */
+/* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program
+ * may use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors
+ * as for token_run_job. */
 int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct exact_view *, dw_batch *out);
 /* Implements DW.REPLAYED: records each unused token as done, without a stored reply. */
 int token_edit_replayed(struct edit *, const struct cmd *);

@@ -58,7 +58,8 @@ struct pending_write {
 
 /* Writes `pairs` keys and values, starting at the first argument, without reading the old values. */
 enum handled write_pairs(struct conn *, const struct cmd *, size_t pairs);
-/* Writes argument `val` with an expiry time, without reading the old value. The command's key_command_fn must do the same. */
+/* Writes argument `val` with an expiry time, without reading the old value. The command's key_command_fn must do the
+ * same. */
 enum handled write_until(struct conn *, const struct cmd *, size_t val, uint64_t deadline_ms);
 /* Runs the job in log order and takes ownership of it. Call admission_request first. */
 void write_job(struct conn *, struct job *, const struct cmd *, size_t bytes);
