@@ -15,7 +15,7 @@ struct named {
   struct coordinator *c;
 };
 
-/* The cluster that the arguments name. EXIT_OK, or it was said why not. */
+/* Opens the coordinator that the arguments name. Returns EXIT_OK, or prints an error and returns an exit code. */
 static int find_cluster(const char *command, int argc, char **argv, struct named *n) {
   const char *url = NULL, *rest[1];
   const char *ca = NULL, *cert = NULL, *key = NULL, *user = NULL, *password_file = NULL;
@@ -27,7 +27,7 @@ static int find_cluster(const char *command, int argc, char **argv, struct named
   size_t count;
   if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, rest, 0, 0, &count))
     return EXIT_CONFIG;
-  if (!url || !n->cluster) return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are needed");
+  if (!url || !n->cluster) return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are required");
   int rc = failover_prefix(n->cluster, n->prefix);
   const struct coord_access access = {ca, cert, key, user, password_file};
   if (rc == DW_OK) rc = coordinator_open_with(url, &access, &n->c);
@@ -45,15 +45,16 @@ static int set_paused(const char *command, int argc, char **argv, bool on) {
   struct coord_change change = {.key = key, .value = on ? "\"dabbawal pause\"" : NULL};
   int rc = n.c->ops->txn(n.c, NULL, 0, &change, 1, TIMEOUT_MS, &done);
   if (rc || !done)
-    code = cli_fail(command, EXIT_RUNTIME, "%s", rc ? dw_last_error() : "the coordinator refused");
+    code = cli_fail(command, EXIT_RUNTIME, "%s",
+                    rc ? dw_last_error() : "the coordinator rejected the request; nothing was changed");
   else
-    printf("failover of cluster %s is %s\n", n.cluster, on ? "paused" : "on");
+    printf("automatic failover of cluster %s is %s\n", n.cluster, on ? "paused" : "on");
   n.c->ops->destroy(n.c);
   return code;
 }
 
-/* Whose the name is, and who was its last primary, is forgotten: the next cluster that comes has it. Not while somebody
- * leads, who would only put it there again. */
+/* Deletes the records of which cluster owns the name and of its last primary, so that another cluster can use the
+ * name. Fails while a primary holds the lease, because that primary would write the records again. */
 int cli_release(int argc, char **argv) {
   struct named n = {0};
   char leader[COORD_KEY_BYTES + 8], record[COORD_KEY_BYTES + 8], owner[COORD_KEY_BYTES + 8];
@@ -70,10 +71,11 @@ int cli_release(int argc, char **argv) {
     code = cli_fail("release", EXIT_RUNTIME, "%s", dw_last_error());
   else if (!done)
     code = cli_fail("release", EXIT_RUNTIME,
-                    "nothing was changed: a node leads as cluster %s. Stop its nodes first, or give them another name",
+                    "nothing was changed: cluster %s still has a primary. Stop its nodes first, or give them another "
+                    "--cluster-name",
                     n.cluster);
   else
-    printf("the name %s is free: the next cluster that starts under it has it\n", n.cluster);
+    printf("the cluster name %s is released; the next cluster that starts with this name will own it\n", n.cluster);
   n.c->ops->destroy(n.c);
   return code;
 }

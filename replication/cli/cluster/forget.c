@@ -1,5 +1,6 @@
-/* dabbawal forget: a node that is gone for good is expected nowhere any more. Whoever is promoted next would expect it
- * again, so all nodes that the first one knows are told. */
+/* `dabbawal forget` tells the cluster to stop expecting a follower that is permanently gone. The request goes to the
+ * given node and to all nodes that it knows, because any of them could be promoted and would then expect the
+ * follower again. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +24,7 @@ static int forget_at(const char *address, const char *node) {
   return rc;
 }
 
-/* The others need not know it; those of older versions remember nobody. */
+/* It is not an error if another node does not know the follower, or runs a release without DW.FORGET. */
 static int forget_elsewhere(const cJSON *status, const char *node) {
   const cJSON *one;
   int code = EXIT_OK;
@@ -32,7 +33,7 @@ static int forget_elsewhere(const cJSON *status, const char *node) {
     if (!*at || strcmp(field_text(one, "node_id"), field_text(status, "node_id")) == 0) continue;
     int rc = forget_at(at, node);
     if (rc && !strstr(dw_last_error(), "is known here") && !resp_is_unknown_command(dw_last_error()))
-      code = cli_fail("forget", EXIT_RUNTIME, "%s still expects it: %s", at, dw_last_error());
+      code = cli_fail("forget", EXIT_RUNTIME, "the node at %s still expects the follower: %s", at, dw_last_error());
   }
   return code;
 }
@@ -57,7 +58,7 @@ static int forget(const char *address, const char *given) {
   struct buf json = {0};
   char kind = 0;
   if (resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK)
-    return cli_fail("forget", EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
+    return cli_fail("forget", EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
   cJSON *status = cJSON_ParseWithLength((const char *)json.data, json.len);
   const char *node = given;
   const unsigned found = is_id(given) ? 1 : find_by_name(status, given, &node);

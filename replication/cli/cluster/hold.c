@@ -1,5 +1,6 @@
-/* dabbawal hold: stops a delayed follower before a mistake. A node that runs is asked; the directory of one that does
- * not is opened here, so that it is held from its first moment on. */
+/* `dabbawal hold` sets the stop point of a delayed follower, so that it does not apply a mistaken write. A running
+ * node gets a command. For a stopped node, this file opens the data directory, so that the stop point is in effect
+ * as soon as the node starts. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,14 +27,15 @@
 static int parse_point(const char *text, bool before, dw_hold *hold) {
   const bool lsn = *text && strspn(text, "0123456789") == strlen(text);
   hold->kind = lsn ? DW_HOLD_LSN : DW_HOLD_TIME;
-  if (lsn && !parse_number(text, 0, UINT64_MAX, &hold->at)) return dw_fail(DW_INVALID, "%.40s is no LSN", text);
+  if (lsn && !parse_number(text, 0, UINT64_MAX, &hold->at))
+    return dw_fail(DW_INVALID, "%.40s is not a valid LSN", text);
   if (!lsn && moment_parse(text, &hold->at) != DW_OK) return DW_INVALID;
   if (before && !hold->at) return dw_fail(DW_INVALID, "there is nothing before %s", text);
   hold->at -= before;
   return DW_OK;
 }
 
-/* ---- a node that runs --------------------------------------------------------------------------- */
+/* ---- a running node ---- */
 
 static int ask(const char *address, const dw_hold *hold) {
   char words[100], kind;
@@ -47,33 +49,37 @@ static int ask(const char *address, const dw_hold *hold) {
     snprintf(words, sizeof words, "DW.HOLD %s", hold->kind ? "HERE" : "RELEASE");
   const int rc = resp_call(address, TIMEOUT_MS, words, &kind, &reply);
   buf_free(&reply);
-  return rc == DW_TIMEOUT ? dw_fail_prefix(rc, "whether it was done is not known, see dabbawal status") : rc;
+  return rc == DW_TIMEOUT
+             ? dw_fail_prefix(rc, "the stop point may or may not have been changed (check with dabbawal status)")
+             : rc;
 }
 
-#define SHORT_OF_HOLD "the hold is set, but the node has not reached it: "
+#define SHORT_OF_HOLD "the stop point is set, but the follower has not reached it: "
 
 static int fail_stopped(const char *error) {
   return dw_fail(DW_IO, SHORT_OF_HOLD "its engine has stopped (%.300s). Fix the cause, and restart the node", error);
 }
 
 static int fail_uncommitted(void) {
-  return dw_fail(DW_IO, SHORT_OF_HOLD "it needs a primary to learn that the end of its log is committed");
+  return dw_fail(DW_IO, SHORT_OF_HOLD "the follower needs a primary to learn that the end of its log is committed");
 }
 
-/* For --now. DW_OK: the node is at its hold, or the hold lies in the future. DW_STALE: it is on its way. */
+/* For --now. Returns DW_OK if the node has reached the stop point or the stop point is in the future, and DW_STALE
+ * if the node is still applying commits. */
 static int check_arrival(const cJSON *status) {
   const cJSON *delay = field_object(status, "delay");
   const double applied = field_number(status, "applied_lsn");
   if (field_true(delay, "hold_reached")) return DW_OK;
   if (field_true(status, "failed")) return fail_stopped(field_text(status, "error"));
   if (!field_true(delay, "hold_at_once"))
-    return dw_fail(DW_CONFLICT, "another command replaced the hold before the node reached it");
+    return dw_fail(DW_CONFLICT, "another command replaced the stop point before the follower reached it");
   if (applied < field_number(status, "commit_lsn")) return DW_STALE;
   const bool cut_off = applied < field_number(status, "written_lsn") && !field_gets_log(status, "primary_state");
   return cut_off ? fail_uncommitted() : DW_OK;
 }
 
-/* Prints the node's position. waits: once the node has reached its hold, or cannot go further. */
+/* Prints the node's position. If `waits` is set, first waits until the node has reached the stop point or cannot go
+ * further. */
 static int show(const char *address, bool waits) {
   for (;; usleep(LOOK_US)) {
     struct buf json = {0};
@@ -81,7 +87,7 @@ static int show(const char *address, bool waits) {
     int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json);
     cJSON *status = rc ? NULL : cJSON_ParseWithLength((const char *)json.data, json.len);
     buf_free(&json);
-    if (rc) return dw_fail_prefix(rc, "it was done, but where the node stands is not known");
+    if (rc) return dw_fail_prefix(rc, "the stop point was changed, but the follower's position could not be read");
     const char *text = field_text(field_object(status, "delay"), "text");
     text_clean(line, sizeof line, *text ? text : "OK");
     if (waits) rc = check_arrival(status);
@@ -101,7 +107,7 @@ static int hold_node(const char *where, const dw_hold *hold) {
   return rc ? cli_fail("hold", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
-/* ---- one that does not -------------------------------------------------------------------------- */
+/* ---- a stopped node ---- */
 
 static bool is_stopped_node(struct env *env, const char *where) {
   char *lock = path_join(where, "LOCK");
@@ -116,8 +122,8 @@ static void say_errors(void *arg, dw_log_level level, const char *line) {
   if (level == DW_LOG_ERROR) cli_wrong("hold", "%s", line);
 }
 
-/* Without threads and without a primary the engine applies no more than it had shown, or was about to, except for
- * --now. */
+/* Without threads or a primary, the engine applies only the commits that it had already made visible or was about
+ * to. --now is the exception. */
 static int hold_directory(struct env *env, const char *dir, const dw_hold *hold) {
   struct delay_note note;
   dw_options options;

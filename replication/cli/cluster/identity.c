@@ -1,5 +1,6 @@
-/* dabbawal new-identity: makes a copied data directory a node of its own. Copies share the node id and the incarnation
- * by which others know whose acknowledgement they have, so only one of them may follow. */
+/* `dabbawal new-identity` turns a copied data directory into a separate node. A copy has the same node id and
+ * incarnation as the original. Other nodes use these to attribute acknowledgements, so only one of the two may be a
+ * follower. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,13 +13,13 @@
 
 typedef unsigned long long ull;
 
-/* DIR is locked. */
+/* The caller holds the directory's lock. */
 static int renew(struct env *env, const char *dir, struct node_file *node) {
   int rc = node_file_load(env, dir, node);
   const ull old = node->node_id;
   if (rc == DW_OK) rc = node_file_renew(env, node, 0);
   if (rc == DW_OK) rc = node_file_save(env, dir, node);
-  if (rc == DW_OK) printf("%s was node %llu, and is node %llu now\n", dir, old, (ull)node->node_id);
+  if (rc == DW_OK) printf("the node id of %s was changed from %llu to %llu\n", dir, old, (ull)node->node_id);
   return rc;
 }
 

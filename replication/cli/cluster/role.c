@@ -71,7 +71,8 @@ static int look(const char *address, const struct deadline *d, struct seen *out)
   int rc = resp_call(address, look_ms(d), "DW.STATUS", &kind, &json);
   cJSON *o = rc == DW_OK ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
   const char *role = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "role"));
-  if (rc == DW_OK && !role) rc = dw_fail(DW_CORRUPT, "%s: the answer is no status of dabbawal", address);
+  if (rc == DW_OK && !role)
+    rc = dw_fail(DW_CORRUPT, "%s: the response is not a dabbawal status; check the address", address);
   if (role) {
     snprintf(out->role, sizeof out->role, "%s", role);
     out->writable = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "writable"));
@@ -102,11 +103,13 @@ static int ask(const char *address, const char *words, bool timed, const struct 
 static int call(const char *command, const char *address, const char *words, unsigned given_ms) {
   const struct deadline d = deadline_in(given_ms);
   struct seen s;
-  if (look(address, &d, &s) != DW_OK) return cli_fail(command, EXIT_RUNTIME, "%s; nothing was done", dw_last_error());
+  if (look(address, &d, &s) != DW_OK)
+    return cli_fail(command, EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
   int rc = ask(address, words, given_ms != 0, &d);
   if (rc == DW_TIMEOUT)
-    return cli_fail(command, EXIT_RUNTIME, "%s; it may still do what it was asked for: see dabbawal status %s",
-                    dw_last_error(), address);
+    return cli_fail(command, EXIT_RUNTIME,
+                    "%s; the node may still carry out the request: check with dabbawal status %s", dw_last_error(),
+                    address);
   return rc ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
@@ -116,7 +119,7 @@ static bool take_ms(const char *command, const char *option, const char *text, u
   if (!text) return true;
   uint64_t v;
   if (!parse_duration_ms(text, &v) || v == 0 || v > 86400000)
-    return cli_wrong(command, "%s: '%.50s' is not a time in ms from 1 to 86400000", option, text);
+    return cli_wrong(command, "%s: '%.50s' is not a duration from 1 to 86400000 ms", option, text);
   if (strcmp(option, "--timeout") == 0) cli_doubt(command, option, text, ALL_MS);
   *ms = (unsigned)v;
   return true;
@@ -178,36 +181,39 @@ static int settle(const char *from, const char *to, bool silent, const struct de
   char why[400];
   dw_error_copy(why, sizeof why);
   if (look(from, d, &s) != DW_OK)
-    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s does not answer any more: if it is gone, dabbawal promote %s",
-                    why, from, to);
+    return cli_fail("switchover", EXIT_RUNTIME,
+                    "%s; the primary %s no longer responds. If it is down, run dabbawal promote %s", why, from, to);
   if (s.writable)
-    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s goes on as the primary%s%s", why, from,
-                    silent ? ", until the other one takes over all the same: see dabbawal status " : "",
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s is still the primary%s%s", why, from,
+                    silent ? ", but the target node may yet take over: check with dabbawal status " : "",
                     silent ? to : "");
   if (s.coordinated || !s.fenced)
-    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s is the primary no more%s: see dabbawal status %s", why, from,
-                    s.coordinated ? ", the coordinator finds another one" : "", to);
-  cli_fail("switchover", EXIT_RUNTIME, "%s; %s is fenced already: %s is asked to take over all the same", why, from,
-           to);
+    return cli_fail("switchover", EXIT_RUNTIME, "%s; %s is no longer the primary%s: check with dabbawal status %s", why,
+                    from, s.coordinated ? ", and automatic failover will choose a new one" : "", to);
+  cli_fail("switchover", EXIT_RUNTIME, "%s; the old primary %s is already fenced, so trying to promote %s directly",
+           why, from, to);
   if (ask(to, "DW.PROMOTE", false, d) == DW_OK) return EXIT_OK;
   cli_fail("switchover", EXIT_RUNTIME, "%s", dw_last_error());
   if (says_ok(from, "DW.FOLLOW NOBODY", d) && says_ok(from, "DW.PROMOTE", d))
-    return cli_fail("switchover", EXIT_RUNTIME, "%s is the primary again", from);
-  return cli_fail("switchover", EXIT_RUNTIME,
-                  "%s; NOBODY IS PRIMARY NOW: see docs/concepts/failover.md, dabbawal promote", dw_last_error());
+    return cli_fail("switchover", EXIT_RUNTIME, "the switchover failed; %s is the primary again", from);
+  return cli_fail(
+      "switchover", EXIT_RUNTIME,
+      "%s; THE CLUSTER HAS NO PRIMARY: promote a node with dabbawal promote (see docs/concepts/failover.md)",
+      dw_last_error());
 }
 
 static int hand_over(const char *from, const char *to, unsigned given_ms) {
   const struct deadline d = deadline_in(given_ms);
   struct seen s = {0}, other;
   if (look(from, &d, &s) != DW_OK)
-    return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: if it is gone, dabbawal promote %s",
-                    dw_last_error(), to);
+    return cli_fail("switchover", EXIT_RUNTIME,
+                    "%s; nothing was changed. If the primary is down, run dabbawal promote %s", dw_last_error(), to);
   if (strcmp(s.role, "primary") != 0)
-    return cli_fail("switchover", EXIT_RUNTIME, "%s is no primary, but a %s", from, s.role);
+    return cli_fail("switchover", EXIT_RUNTIME,
+                    "%s is a %s, not the primary; nothing was changed. Give the current primary first", from, s.role);
   if (look(to, &d, &other) != DW_OK)
     return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: %s %s", dw_last_error(), from,
-                    s.writable ? "goes on as the primary" : "is a primary that takes no writes, as before");
+                    s.writable ? "is still the primary" : "is still a primary that does not accept writes");
   int rc = ask(to, "DW.PROMOTE HANDOVER", given_ms != 0, &d);
   return rc ? settle(from, to, rc == DW_TIMEOUT, &d) : EXIT_OK;
 }

@@ -1,10 +1,9 @@
-/* `dabbawal doctor HOST:PORT...`: asks those nodes side by side, then those that they know, and says what
- * doctor_checks.h makes of it. It changes nothing.
+/* `dabbawal doctor HOST:PORT...` queries the given nodes in parallel, then queries the other nodes that they know,
+ * and prints the diagnosis (doctor_checks.h). It changes nothing.
  *
- * THE PASSWORD. Where nodes have no TLS, whoever connects as a follower can name any address as his own. So a password
- * goes to addresses that a person has named, and to others only over TLS, once their certificate has been checked. An
- * address that a node has told is never taken for the path of a socket.
- */
+ * Without TLS, anyone can connect as a follower and advertise any address. The password is therefore sent only to
+ * addresses from the command line, or over TLS after the certificate has been verified. An address that a node
+ * reports is never treated as the path of a socket. */
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,12 +17,12 @@
 
 #define TIMEOUT_MS 3000u
 #define TIMEOUT_MAX_MS 600000u
-#define ROUNDS 4u /* those named, their primary, its followers, and who follows one of them */
+#define ROUNDS 4u /* the given nodes, their primary, its followers, and their followers */
 
 enum { EXIT_WARNING = 5, EXIT_CRITICAL = 6, EXIT_NOT_KNOWN = 7 };
 
 struct round_trip {
-  struct dial_access named, told; /* for addresses from a person, and from a node */
+  struct dial_access named, told; /* for addresses from the command line, and from other nodes */
   unsigned timeout_ms;
   size_t count;
   struct errand errand[DOCTOR_NODES_MAX];
@@ -77,15 +76,18 @@ static void ask_all(struct round_trip *r) {
     const struct errand *e = &r->errand[i];
     const char *expected = r->asked[i].expected;
     const bool kept = *expected && r->named.password && !r->told.password && strstr(e->error, "NOAUTH");
-    r->asked[i] = (struct asked){.address = e->address,
-                                 .expected = expected,
-                                 .status = e->status,
-                                 .config = e->config,
-                                 .error = kept ? "it wants a log-in, and was not named" : e->error,
-                                 .by_http = e->by_http,
-                                 .password_kept = kept,
-                                 .sent_ms = e->sent_ms,
-                                 .came_ms = e->came_ms};
+    r->asked[i] = (struct asked){
+        .address = e->address,
+        .expected = expected,
+        .status = e->status,
+        .config = e->config,
+        .error = kept
+                     ? "The node requires a password, which was not sent because its address is not on the command line"
+                     : e->error,
+        .by_http = e->by_http,
+        .password_kept = kept,
+        .sent_ms = e->sent_ms,
+        .came_ms = e->came_ms};
   }
 }
 
@@ -114,7 +116,7 @@ static int tell(const struct diagnosis *d, const struct wish *w) {
   }
   if (w->json) {
     char *json = doctor_json(d, q);
-    if (!json) return cli_fail("doctor", EXIT_RUNTIME, "no memory for the answer");
+    if (!json) return cli_fail("doctor", EXIT_RUNTIME, "out of memory while formatting the report");
     puts(json);
     cJSON_free(json);
   } else if (q) {
@@ -130,7 +132,7 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   char options[COMMAND_BYTES];
   if (cli_access_get(&access) != DW_OK) return cli_fail("doctor", EXIT_RUNTIME, "%s", dw_last_error());
   struct round_trip *r = calloc(1, sizeof *r);
-  if (!r) return cli_fail("doctor", EXIT_RUNTIME, "no memory to ask the nodes");
+  if (!r) return cli_fail("doctor", EXIT_RUNTIME, "out of memory; no node was queried");
   r->named = r->told = access;
   r->timeout_ms = timeout_ms;
   if (!access.tls || access.tls_optional) r->told.password = NULL;
@@ -138,7 +140,7 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   ask_all(r);
   ask_options(options);
   struct diagnosis *d = doctor_judge(r->asked, r->count, options);
-  const int code = d ? tell(d, w) : cli_fail("doctor", EXIT_RUNTIME, "no memory to judge the answers");
+  const int code = d ? tell(d, w) : cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses");
   diagnosis_free(d);
   for (size_t i = 0; i < r->count; i++) errand_free(&r->errand[i]);
   free(r);
@@ -156,9 +158,9 @@ int cli_doctor(int argc, char **argv) {
   uint64_t timeout_ms = TIMEOUT_MS;
   size_t count, parsed = 0;
   if (!cli_arguments("doctor", argc, argv, options, 4, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
-  if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart or --remove: one question at a time");
+  if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart and --remove cannot be used together");
   if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
-    return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a time from 1ms to 10m", timeout);
+    return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1ms to 10m", timeout);
   cli_doubt("doctor", "--timeout", timeout, TIMEOUT_MS);
   while (parsed < count && (addresses[parsed] = cli_node(rest[parsed]))) parsed++;
   const int code = parsed == count ? examine(addresses, count, (unsigned)timeout_ms, &w)

@@ -1,4 +1,4 @@
-/* The findings of a cluster: see doctor_checks.h. */
+/* Builds the list of health issues for a whole cluster. See doctor_checks.h. */
 #include "replication/cli/status/doctor_checks.h"
 
 #include <stdio.h>
@@ -9,9 +9,9 @@
 
 #define COMMAND(d, f, ...) COMMANDS_ADD(&(f)->commands, (d)->findings->options, __VA_ARGS__)
 
-/* ---- who leads ----------------------------------------------------------------------------------- */
+/* ---- the primary ---- */
 
-/* As a promotion compares them. */
+/* Compares two logs in the same way as a promotion does. */
 static bool has_more(const cJSON *a, const cJSON *b) {
   const double epoch = field_number(a, "epoch"), other = field_number(b, "epoch");
   return epoch > other || (epoch == other && field_number(a, "durable_lsn") > field_number(b, "durable_lsn"));
@@ -21,7 +21,7 @@ static bool is_sound(const struct doctor_node *n) {
   return !field_true(n->status, "failed") && field_number(n->status, "epoch") > 0;
 }
 
-/* Of equals one that can be promoted as it is. */
+/* If logs are equal, prefers a node that can be promoted without further steps. */
 static const struct doctor_node *longest_log(const struct diagnosis *d) {
   const struct doctor_node *best = NULL;
   EACH_NODE(n, d) {
@@ -32,7 +32,7 @@ static const struct doctor_node *longest_log(const struct diagnosis *d) {
   return best;
 }
 
-/* --force is never a command to paste: it may lose what was acknowledged. */
+/* Never suggests a command with --force, because that can lose acknowledged writes. */
 static void advise_promotion(struct diagnosis *d, struct finding *f, const struct doctor_node *best) {
   const cJSON *quorum = field_object(best->status, "quorum"), *peers = field_list(quorum, "peers"), *one;
   const cJSON *coordinator = field_object(best->status, "coordinator");
@@ -42,29 +42,33 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
     promises += n && n != best && is_sound(n);
   }
-  sentences_add(f->what, "Of those that answer node %s has the longest log", best->name);
+  sentences_add(f->what, "Among the nodes that respond, node %s has the longest log", best->name);
   if (peers && !peers->child) {
-    sentences_add(f->advice, "Start the primary again. Without --peers a promotion needs --force, and may lose writes");
+    sentences_add(
+        f->advice,
+        "Restart the primary. Because --peers is not set, promoting a follower needs --force and may lose writes");
   } else if (promises < need) {
     sentences_add(f->advice,
-                  "Start the nodes that are down: a promotion needs the promises of %.0f, and %.0f can give one", need,
-                  promises);
+                  "Start the nodes that are down: a promotion needs votes from %.0f nodes, and only %.0f can vote",
+                  need, promises);
   } else if (field_true(coordinator, "reachable") && field_true(coordinator, "writable") &&
              !field_true(coordinator, "paused") && strncmp(field_text(coordinator, "decision"), "held-back", 9) != 0) {
-    sentences_add(f->advice, "A node takes over by itself when the lease has ended: ask again in a few seconds");
+    sentences_add(
+        f->advice,
+        "Automatic failover will promote a node when the primary's lease expires. Check again in a few seconds");
   } else if (!field_is(best->status, "role", "follower") || field_object(best->status, "delay")) {
     sentences_add(f->advice,
-                  "Start the primary again. Node %s is %s: read docs/concepts/failover.md before you promote it",
-                  best->name, field_object(best->status, "delay") ? "delayed" : "an old primary");
+                  "Restart the primary. Node %s is %s, so read docs/concepts/failover.md before you promote it",
+                  best->name, field_object(best->status, "delay") ? "a delayed follower" : "a former primary");
   } else {
     sentences_add(f->what, "%s", field_text(coordinator, "decision"));
-    sentences_add(f->advice, "Start the primary again, or make sure that it is stopped and promote node %s",
-                  best->name);
+    sentences_add(f->advice, "Restart the primary, or make sure that it is stopped and promote node %s", best->name);
     if (!field_is(best->status, "mode", "sync"))
-      sentences_add(f->advice, "In mode %s the last writes may be on the old primary alone",
+      sentences_add(f->advice, "In %s mode, the most recent writes may exist only on the old primary",
                     field_text(best->status, "mode"));
     else
-      sentences_add(f->advice, "If mode=async was set on the old primary, writes since then may be on that alone");
+      sentences_add(f->advice,
+                    "If the old primary was switched to async mode, later writes may exist only on that node");
     COMMAND(d, f, "promote", best->resp);
   }
 }
@@ -73,25 +77,29 @@ static void look_for_primary(struct diagnosis *d) {
   char list[SENTENCES_BYTES] = "";
   struct finding *f;
   if (!d->answering) {
-    f = findings_add(d->findings, "nobody-answers", FINDING_CRITICAL, "", "No node answers");
+    f = findings_add(d->findings, "nobody-answers", FINDING_CRITICAL, "", "No node responds");
     EACH_NODE(n, d) sentences_add(f->what, "%s", n->asked ? n->asked->error : "");
-    sentences_add(f->advice, "Name their --resp ports, with the options that get into them, or start them");
+    sentences_add(f->advice, "Check that the nodes are running, that you gave their --resp addresses, and that the TLS "
+                             "and login options are correct");
   } else if (d->leaders > 1) {
     EACH_NODE(n, d) if (doctor_leads(n)) doctor_list_add(list, n->name);
-    f = findings_add(d->findings, "two-primaries", FINDING_CRITICAL, "", "Several nodes are primaries: %s", list);
-    sentences_add(f->advice, "Ask again, in case one has just taken over. If it stays so keep clients from the one "
-                             "with the lower epoch, and let it rejoin: what only it has is kept in files");
+    f = findings_add(d->findings, "two-primaries", FINDING_CRITICAL, "", "More than one node acts as the primary: %s",
+                     list);
+    sentences_add(
+        f->advice,
+        "Check again, because a failover may have just happened. If this persists, keep clients away from the primary "
+        "with the lower epoch and run 'dabbawal rejoin' on it. Commits that only that node has are saved to files");
   } else if (!d->leaders && !doctor_hears_primary(d)) {
     const struct doctor_node *best = longest_log(d);
-    f = findings_add(d->findings, "no-primary", FINDING_CRITICAL, "", "There is no primary to write to");
+    f = findings_add(d->findings, "no-primary", FINDING_CRITICAL, "", "The cluster has no primary, so writes fail");
     if (best)
       advise_promotion(d, f, best);
     else
-      sentences_add(f->advice, "Start the primary, or a node that has its data");
+      sentences_add(f->advice, "Start the primary, or another node that has the cluster's data");
   }
 }
 
-/* ---- who does not answer ------------------------------------------------------------------------- */
+/* ---- nodes that do not respond ---- */
 
 static void ask_for_names(struct diagnosis *d) {
   const char *words[DOCTOR_NODES_MAX + 2] = {"doctor"};
@@ -103,9 +111,11 @@ static void ask_for_names(struct diagnosis *d) {
     if (kept || n->status) words[count++] = n->address;
   }
   if (!list[0]) return;
-  struct finding *f = findings_add(d->findings, "not-logged-in", FINDING_WARNING, "",
-                                   "Some nodes want a log-in, and were not given the password: %s", list);
-  sentences_add(f->advice, "Without TLS it goes only to addresses that you name. If these are yours, name them");
+  struct finding *f =
+      findings_add(d->findings, "not-logged-in", FINDING_WARNING, "",
+                   "Some nodes were not checked because they require a password, which was not sent to them: %s", list);
+  sentences_add(f->advice, "Without TLS, the password is sent only to addresses on the command line. If you trust "
+                           "these addresses, add them");
   commands_add(&f->commands, d->findings->options, words);
 }
 
@@ -116,42 +126,44 @@ static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
   if (findings_have(d->findings, "follower-away", n->id) || (n->asked && n->asked->password_kept)) return;
   if (!n->asked) {
     f = findings_add(d->findings, "not-asked", primary ? FINDING_WARNING : FINDING_NOTE, n->id,
-                     "Node %s was not asked, for no address of it for clients is known", n->name);
-    sentences_add(f->advice, "If it runs, name its --resp or --http port, too");
+                     "Node %s was not checked because its client address is unknown", n->name);
+    sentences_add(f->advice, "If the node is running, add its --resp or --http address to the command line");
     return;
   }
   f = findings_add(d->findings, "node-silent", primary ? FINDING_CRITICAL : FINDING_WARNING, n->id,
-                   "Node %s%s does not answer", n->name, primary ? ", the primary," : "");
+                   "Node %s%s does not respond", n->name, primary ? ", the primary," : "");
   if (n->asked->status)
-    sentences_add(f->what, "Another node does at %s", n->address);
+    sentences_add(f->what, "A different node responds at %s", n->address);
   else
     sentences_add(f->what, "%s", n->asked->error);
-  if (primary) sentences_add(f->what, "Node %s is still connected to it", hears->name);
-  sentences_add(f->advice,
-                "See whether it runs, whether it hangs, and whether its --client-address leads to it from here");
+  if (primary) sentences_add(f->what, "Node %s is still connected to the primary", hears->name);
+  sentences_add(
+      f->advice,
+      "Check that the node is running and not hung, and that its --client-address is reachable from this machine");
 }
 
 static void look_at_addresses(struct diagnosis *d) {
   struct finding *f = NULL;
   EACH_NODE(n, d) {
     if (*n->id || !n->asked) continue;
-    if (!f) f = findings_add(d->findings, "node-silent", FINDING_WARNING, "", "No node answers at %s", n->address);
+    if (!f) f = findings_add(d->findings, "node-silent", FINDING_WARNING, "", "No node responds at %s", n->address);
     sentences_add(f->what, "%s", n->asked->error);
   }
-  if (f) sentences_add(f->advice, "Start the node there, or name another address");
+  if (f) sentences_add(f->advice, "Start the node at that address, or correct the address");
 }
 
-/* ---- all together -------------------------------------------------------------------------------- */
+/* ---- the whole cluster ---- */
 
 static void look_at_relayed(struct diagnosis *d, const struct doctor_node *n) {
   const struct doctor_node *relay = doctor_relay_of(d, n);
   if (!relay || !d->leader || field_is(d->leader->status, "mode", "async") ||
       !field_find(field_object(d->leader->status, "quorum"), "peers", "node_id", n->id))
     return;
-  struct finding *f = findings_add(d->findings, "follower-relayed", FINDING_WARNING, n->id,
-                                   "Node %s follows node %s, not the primary, so its acknowledgements count for nobody",
-                                   n->name, relay->name);
-  sentences_add(f->advice, "Let it follow the primary");
+  struct finding *f = findings_add(
+      d->findings, "follower-relayed", FINDING_WARNING, n->id,
+      "Node %s replicates from node %s instead of the primary, so its acknowledgements do not count toward writes",
+      n->name, relay->name);
+  sentences_add(f->advice, "Point the node at the primary");
   COMMAND(d, f, "follow", n->resp, doctor_listen_address(d, d->leader));
 }
 
@@ -167,27 +179,28 @@ static void look_at_node(struct diagnosis *d, const struct doctor_node *n) {
   findings_of_node(d->findings, n->status, &hints);
 }
 
-/* The primary can't tell a follower that is stopped from one that goes elsewhere. */
+/* The primary cannot tell a stopped follower from one that replicates from elsewhere, but the doctor can. */
 static void correct_advice(struct diagnosis *d) {
   for (struct finding *f = d->findings->at; f < d->findings->at + d->findings->count; f++) {
     const struct doctor_node *n = doctor_node_by_id(d, f->about);
     if (strcmp(f->name, "follower-away") != 0 || !n || !n->status) continue;
     f->advice[0] = '\0';
-    sentences_add(f->advice, "It runs, but does not follow the primary: see what else is said of it here");
+    sentences_add(f->advice, "The node is running but does not replicate from the primary. See the other issues of "
+                             "that node in this report");
   }
 }
 
 static void conclude(struct diagnosis *d) {
-  char well[240] = "The nodes that answer follow a primary that was not asked";
+  char well[240] = "The nodes that respond follow a primary that was not checked";
   if (d->leader && d->count == 1)
-    snprintf(well, sizeof well, "Node %s takes writes, and is alone", d->leader->name);
+    snprintf(well, sizeof well, "Node %s accepts writes and is the only node", d->leader->name);
   else if (d->leader)
-    snprintf(well, sizeof well, "Node %s takes writes, and nothing is wrong with the %zu nodes that answer",
-             d->leader->name, d->answering);
+    snprintf(well, sizeof well, "Node %s accepts writes, and the %zu nodes that respond are healthy", d->leader->name,
+             d->answering);
   findings_verdict(d->findings, well, &d->verdict);
 }
 
-/* Within a level findings stay in this order, causes before what follows from them. */
+/* Findings of the same level keep the order of these checks, which puts causes before their effects. */
 struct diagnosis *doctor_judge(const struct asked *asked, size_t count, const char *options) {
   struct diagnosis *d = calloc(1, sizeof *d);
   if (d) d->findings = findings_new(options);

@@ -1,13 +1,12 @@
-/* From what the nodes of a cluster have answered to what an operator wants to know. Pure. docs/monitoring/doctor.md has the rules.
+/* Diagnoses a cluster from the responses of its nodes. Does no I/O. docs/monitoring/doctor.md lists the rules.
  *
- *   doctor_nodes.c   who is there, who is missed, who leads
- *   doctor_checks.c   findings: each node's own, and what only all answers together show
- *   doctor_safe_to_stop.c    may this node be restarted, or removed?
- *   doctor_topics.c  writes in doubt, what fills up, clocks, versions, settings
+ *  doctor_nodes.c         lists the nodes, including absent ones, and finds the primary
+ *  doctor_checks.c        collects the health issues of each node and of the whole cluster
+ *  doctor_safe_to_stop.c  decides whether a node can be restarted or removed
+ *  doctor_topics.c        checks writes in doubt, disk space, clocks, versions and settings
  *
- * The answers may be of any release, of several clusters, or nonsense; and they are of slightly different moments.
- * "Safe" is said only of what they show: whatever is missing makes it "not known".
- */
+ * Responses may come from any release or from several clusters, may be malformed, and are taken at slightly
+ * different times. An action is reported as safe only if the responses show it. Missing data gives "unknown". */
 #ifndef DW_CLI_DOCTOR_JUDGE_H
 #define DW_CLI_DOCTOR_JUDGE_H
 
@@ -17,32 +16,32 @@
 #define DOCTOR_NODES_MAX 128u
 #define DOCTOR_ADDRESS_BYTES 300u
 
-/* What came of asking at one address. No text is NULL. */
+/* The result of querying one address. No string is NULL. */
 struct asked {
   const char *address;
-  const char *expected;         /* the id of the node that others say is there; "": a person has named the address */
-  const cJSON *status, *config; /* DW.STATUS, DW.CONFIG SHOW; NULL: none came */
+  const char *expected;         /* the node id that other nodes report here; "" for a command-line address */
+  const cJSON *status, *config; /* replies to DW.STATUS and DW.CONFIG SHOW; NULL if not received */
   const char *error;            /* why there is no status */
   bool by_http;
-  bool password_kept;      /* it wants a log-in, and the password was not sent there */
-  double sent_ms, came_ms; /* by the asker's wall clock */
+  bool password_kept;      /* the node requires a password, which was not sent */
+  double sent_ms, came_ms; /* by the CLI's wall clock */
 };
 
-enum safety { SAFETY_YES, SAFETY_UNKNOWN, SAFETY_NO }; /* the higher one wins */
+enum safety { SAFETY_YES, SAFETY_UNKNOWN, SAFETY_NO }; /* ordered by severity */
 
 struct stop_answer {
   enum safety safety;
   char why[SENTENCES_BYTES];
-  struct commands commands; /* that lead on from here */
+  struct commands commands; /* suggested next steps */
 };
 
 struct doctor_node {
-  char id[NODE_ID_BYTES];             /* "": an address where nobody answers, and that no other node knows */
-  char name[NODE_LABEL_BYTES];        /* for people: see field_node_label. "" if id is "" */
-  char address[DOCTOR_ADDRESS_BYTES]; /* where it was asked, or would be; or "" */
-  char resp[DOCTOR_ADDRESS_BYTES];    /* for commands; or "" */
-  const struct asked *asked;          /* NULL: it was not */
-  const cJSON *status, *config;       /* NULL: it does not answer, or not this */
+  char id[NODE_ID_BYTES];             /* "" if the address does not respond and no other node knows it */
+  char name[NODE_LABEL_BYTES];        /* for display (see field_node_label); "" if id is "" */
+  char address[DOCTOR_ADDRESS_BYTES]; /* where the node was or would be queried; may be "" */
+  char resp[DOCTOR_ADDRESS_BYTES];    /* the address to use in suggested commands; may be "" */
+  const struct asked *asked;          /* NULL if the node was not queried */
+  const cJSON *status, *config;       /* NULL if the node did not return it */
   struct stop_answer restart, remove;
 };
 
@@ -57,26 +56,27 @@ struct diagnosis {
   struct verdict verdict;
   struct findings *findings;
   size_t count, answering;
-  struct doctor_node node[DOCTOR_NODES_MAX]; /* those that answer first */
-  const struct doctor_node *leader; /* the one primary that is to be written to; NULL: none answers, or several */
+  struct doctor_node node[DOCTOR_NODES_MAX]; /* nodes that responded come first */
+  const struct doctor_node *leader; /* the writable primary; NULL unless exactly one responded */
   size_t leaders;
-  bool twins; /* two processes have one id */
+  bool twins; /* two processes have the same node id */
   char topic[TOPICS][SENTENCES_BYTES];
   size_t doubts;
   struct doubt doubt[DOCTOR_NODES_MAX];
   struct {
-    const struct doctor_node *node; /* NULL: nothing is known to */
+    const struct doctor_node *node; /* NULL if nothing is forecast to fill up */
     const char *what;               /* "disk", "archive-backlog" */
     double in_ms;
   } fills_first;
 };
 
-/* Borrows what was asked, and `options` (findings_new), for the life of the result. NULL: no memory. */
+/* Evaluates the query results. They and `options` (see findings_new) must outlive the diagnosis, which the caller
+ * frees with diagnosis_free. Returns NULL if out of memory. */
 struct diagnosis *doctor_judge(const struct asked *, size_t count, const char *options);
 void diagnosis_free(struct diagnosis *);
 
-/* The node that a person means by `text`: an id, a name, or else `address`, which is the same as HOST:PORT (or NULL). NULL: none,
- * or two. */
+/* Finds the node whose id or name is `text`, or whose address is `address` (`text` parsed as HOST:PORT, or NULL).
+ * Returns NULL unless exactly one node matches. */
 const struct doctor_node *diagnosis_node(const struct diagnosis *, const char *text, const char *address);
 
 #endif

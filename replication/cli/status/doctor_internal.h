@@ -1,4 +1,4 @@
-/* What the files behind doctor_checks.h share. */
+/* Helpers shared by the files that implement doctor_checks.h. */
 #ifndef DW_CLI_DOCTOR_INSIDE_H
 #define DW_CLI_DOCTOR_INSIDE_H
 
@@ -11,18 +11,18 @@ void doctor_find_nodes(struct diagnosis *, const struct asked *, size_t count);
 void doctor_judge_stops(struct diagnosis *);
 void doctor_judge_topics(struct diagnosis *);
 
-const struct doctor_node *doctor_node_by_id(const struct diagnosis *, const char *id); /* NULL: none */
+const struct doctor_node *doctor_node_by_id(const struct diagnosis *, const char *id); /* NULL if not found */
 bool doctor_leads(const struct doctor_node *);
-bool doctor_follows(const struct doctor_node *);                  /* it gets the log from somebody, by its own word */
-bool doctor_has_problem(const struct doctor_node *, const char *); /* of health.h */
-/* The follower that it gets the log through; NULL: none that answers. */
+bool doctor_follows(const struct doctor_node *);                  /* the node reports that it receives the log */
+bool doctor_has_problem(const struct doctor_node *, const char *); /* takes a problem name from health.h */
+/* Returns the follower that relays the log to this node, or NULL if no responding follower does. */
 const struct doctor_node *doctor_relay_of(const struct diagnosis *, const struct doctor_node *);
-/* A follower that is in touch with a primary which does not answer here; NULL: none is. */
+/* Returns a follower that is connected to a primary that did not respond to the doctor, or NULL. */
 const struct doctor_node *doctor_hears_primary(const struct diagnosis *);
-const char *doctor_listen_address(const struct diagnosis *, const struct doctor_node *); /* or "" */
-const char *doctor_setting(const struct doctor_node *, const char *name);                /* or "" */
+const char *doctor_listen_address(const struct diagnosis *, const struct doctor_node *); /* "" if unknown */
+const char *doctor_setting(const struct doctor_node *, const char *name);                /* "" if unknown */
 
-/* Appends a name to a list of SENTENCES_BYTES, behind a comma. */
+/* Appends a name to a comma-separated list in a buffer of SENTENCES_BYTES. */
 void doctor_list_add(char *list, const char *name);
 const char *doctor_noun(const char *list); /* "node" or "nodes" */
 

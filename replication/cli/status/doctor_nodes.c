@@ -1,4 +1,4 @@
-/* Who is in the cluster: those who answer, and those whom they miss. See doctor_checks.h. */
+/* Lists the nodes of the cluster: those that responded, and the absent nodes that they know. See doctor_checks.h. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +42,7 @@ const struct doctor_node *doctor_hears_primary(const struct diagnosis *d) {
   return NULL;
 }
 
-/* A node may know itself by a wildcard only: the others have put in the host that they see. */
+/* Prefers the address that other nodes report, because a node may know only its own wildcard address. */
 static const char *member_address(const struct diagnosis *d, const char *id, const char *which) {
   const char *own = "";
   EACH_NODE(n, d) {
@@ -75,7 +75,7 @@ const char *doctor_noun(const char *list) {
   return strchr(list, ',') ? "nodes" : "node";
 }
 
-/* ---- making the list ----------------------------------------------------------------------------- */
+/* ---- building the list ---- */
 
 static struct doctor_node *add_node(struct diagnosis *d, const char *id, const char *address) {
   if (d->count == DOCTOR_NODES_MAX) return NULL;
@@ -96,13 +96,16 @@ static void add_answering(struct diagnosis *d, const struct asked *a, const char
   struct finding *f;
   if (*its && **cluster && strcmp(its, *cluster) != 0) {
     f = findings_add(d->findings, "other-cluster", FINDING_WARNING, "",
-                     "The node at %s is of another cluster, and is left out here", a->address);
-    sentences_add(f->advice, "Ask one cluster at a time. If it is meant to be of this one, look at its --data");
+                     "The node at %s belongs to a different cluster and is left out of this report", a->address);
+    sentences_add(f->advice,
+                  "Check one cluster at a time. If the node should belong to this cluster, check its --data directory");
   } else if (before && !same_process(before->status, a->status)) {
     d->twins = true;
     f = findings_add(d->findings, "same-id", FINDING_CRITICAL, id, "The nodes at %s and %s both have the id %s",
                      before->address, a->address, id);
-    sentences_add(f->advice, "Stop the one whose directory is a copy, and run 'dabbawal new-identity DIR' for it");
+    sentences_add(
+        f->advice,
+        "Stop the node whose data directory is a copy, and run 'dabbawal new-identity DIR' on that directory");
   } else if (!before) {
     struct doctor_node *n = add_node(d, id, a->address);
     if (!n) return;
@@ -124,7 +127,7 @@ static void add_all_of(struct diagnosis *d, const cJSON *list) {
   cJSON_ArrayForEach(one, list) add_missed(d, field_id(one, "node_id"));
 }
 
-/* Where there is a leader its word counts: the others may remember nodes that have been replaced. */
+/* If there is a primary, its list is authoritative: followers may remember nodes that have been replaced. */
 static void add_those_missed_by(struct diagnosis *d, const struct doctor_node *n) {
   const cJSON *one, *followers = field_list(n->status, "followers");
   if (d->leader && n != d->leader) {
@@ -142,7 +145,8 @@ static bool same_host(const char *a, const char *b) {
   return port && strncmp(a, b, (size_t)(port - a) + 1) == 0;
 }
 
-/* Of a node that has gone the others may know only where it listened for them. NULL: not it alone is on that host. */
+/* Matches an address to an absent node by host, because the other nodes may know only its replication address.
+ * Returns NULL unless that node is the only one on the host. */
 static struct doctor_node *missed_on_host(struct diagnosis *d, const char *address) {
   struct doctor_node *found = NULL;
   for (struct doctor_node *n = d->node; n < d->node + d->count; n++) {

@@ -12,7 +12,7 @@
 static const struct {
   const char *title, *field;
 } topics[TOPICS] = {[TOPIC_IN_DOUBT] = {"In doubt", "in_doubt"},
-                    [TOPIC_FILLS_UP] = {"Fills up", "fills_up"},
+                    [TOPIC_FILLS_UP] = {"Disk", "fills_up"},
                     [TOPIC_CLOCKS] = {"Clocks", "clocks"},
                     [TOPIC_VERSIONS] = {"Versions", "versions"},
                     [TOPIC_SETTINGS] = {"Settings", "settings"}};
@@ -35,7 +35,8 @@ void doctor_answer(const struct diagnosis *d, bool removing, const char *text, c
   else if (n)
     q->answer = removing ? n->remove : n->restart;
   else
-    sentences_add(q->answer.why, "No node of this cluster is known by that name, or two are: name it by its id");
+    sentences_add(q->answer.why,
+                  "The cluster has no node with that name or address, or has more than one. Use the node id instead");
 }
 
 static const char *role_of(const struct doctor_node *n) {
@@ -44,7 +45,7 @@ static const char *role_of(const struct doctor_node *n) {
   return field_true(n->status, "fenced") ? "fenced" : "primary";
 }
 
-/* ---- for people ---------------------------------------------------------------------------------- */
+/* ---- text ---- */
 
 static void say_title(FILE *f, const struct style *s, const char *title) {
   fprintf(f, "\n%s%s%s\n", s->colour ? COLOUR_BOLD : "", title, s->colour ? COLOUR_OFF : "");
@@ -64,7 +65,7 @@ static void say_node(FILE *f, const struct style *s, const struct doctor_node *n
     snprintf(state, sizeof state, "%s, log up to LSN %.0f", role_of(n), field_number(n->status, "written_lsn"));
   else
     snprintf(state, sizeof state, "%s",
-             n->asked ? "does not answer" : "not asked, for its address for clients is not known");
+             n->asked ? "does not respond" : "not checked, because its client address is unknown");
   snprintf(title, sizeof title, "Node %s%s%s: %s", n->name,
            *n->id && *n->address ? " at "
            : *n->id              ? ""
@@ -76,12 +77,12 @@ static void say_node(FILE *f, const struct style *s, const struct doctor_node *n
   say_stop(f, s, "remove", &n->remove);
 }
 
-/* What to do stands last: that is what a terminal shows when all is printed. */
+/* The advice comes last, so that it is still on the screen when the output ends. */
 void doctor_say(FILE *f, const struct style *s, const struct diagnosis *d) {
   print_verdict(f, s, &d->verdict);
   if (d->answering) {
     EACH_NODE(n, d) say_node(f, s, n);
-    say_title(f, s, "The cluster");
+    say_title(f, s, "Cluster-wide checks");
     for (size_t i = 0; i < TOPICS; i++) {
       fprintf(f, "  %-*s", (int)TOPIC_INDENT - 2, topics[i].title);
       print_wrapped(f, s, TOPIC_INDENT, TOPIC_INDENT, d->topic[i]);
@@ -100,7 +101,7 @@ void doctor_say_answer(FILE *f, const struct style *s, const struct stop_questio
   print_commands(f, s, 4, &q->answer.commands);
 }
 
-/* ---- JSON: the add_ functions return false without memory ---------------------------------------- */
+/* ---- JSON: the add_ functions return false if out of memory ---- */
 
 static bool add_text(cJSON *o, const char *name, const char *text) {
   char clean[SENTENCES_BYTES];

@@ -1,23 +1,24 @@
-/* A diagnosis for people, and as JSON: docs/monitoring/doctor.md. */
+/* Formats a diagnosis as text or as JSON. docs/monitoring/doctor.md describes both. */
 #ifndef DW_CLI_DOCTOR_SAY_H
 #define DW_CLI_DOCTOR_SAY_H
 
 #include "replication/cli/status/doctor_checks.h"
 #include "replication/cli/status/verdict.h"
 
-/* --restart NODE or --remove NODE. */
+/* The check that --restart NODE or --remove NODE requests, and its result. */
 struct stop_question {
   bool removing;
-  char node[DOCTOR_ADDRESS_BYTES]; /* its id, or else as it was named */
-  char name[DOCTOR_ADDRESS_BYTES]; /* the same node, for people */
+  char node[DOCTOR_ADDRESS_BYTES]; /* the node id, or the text from the command line if the node is unknown */
+  char name[DOCTOR_ADDRESS_BYTES]; /* the node's display name */
   struct stop_answer answer;
 };
-/* text and address: as for diagnosis_node. */
+/* Fills in the result of the check. `text` and `address` identify the node, as in diagnosis_node. */
 void doctor_answer(const struct diagnosis *, bool removing, const char *text, const char *address, struct stop_question *);
 
 void doctor_say(FILE *, const struct style *, const struct diagnosis *);
 void doctor_say_answer(FILE *, const struct style *, const struct stop_question *);
-/* One line, the caller's to cJSON_free; NULL: no memory. The question may be NULL. */
+/* Returns one line of JSON, which the caller frees with cJSON_free, or NULL if out of memory. The question may be
+ * NULL. */
 char *doctor_json(const struct diagnosis *, const struct stop_question *);
 
 #endif

@@ -1,24 +1,25 @@
-/* May this node be restarted, or removed for good? See doctor_checks.h.
+/* Decides whether a node can be restarted or permanently removed. See doctor_checks.h.
  *
- * Safe to restart: while it is away writes go on, with as many copies as their mode promises, and nothing is known that
- * would keep it from coming back. Safe to remove: besides, nothing is on this node alone, and the others can go on
- * archiving and failing over.
+ * A node is safe to restart if writes continue while it is down, with as many copies as their mode guarantees, and
+ * no
+ * known problem would keep it from starting. It is safe to remove if, in addition, no data exists only on this node
+ * and the remaining nodes can still archive and fail over.
  *
- * Each rule weighs in with a sentence. The gravest answer wins, and its sentences are the reason.
- */
+ * Each rule contributes a result and a sentence. The most serious result wins, and its sentences form the
+ * explanation. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
 
-#define KEEPS_UP_MS 1000.0 /* as a primary that stops asks of who is to take over */
+#define KEEPS_UP_MS 1000.0 /* the lag that a stopping primary accepts in its successor */
 
 struct question {
   const struct diagnosis *d;
   const struct doctor_node *x;
-  const cJSON *primary; /* the leader's status */
-  const cJSON *entry;   /* what that says of x among its followers, or NULL */
+  const cJSON *primary; /* the primary's status */
+  const cJSON *entry;   /* the entry of x in the primary's `followers`, or NULL */
   bool removing;
   struct stop_answer *answer;
 };
@@ -55,8 +56,8 @@ static bool is_ailing(const struct doctor_node *n) {
   return field_true(n->status, "failed") || !field_is(n->status, "primary_state", "streaming");
 }
 
-/* Would it acknowledge the next write in time? It has to answer itself: one that hangs streams, to its primary, until
- * the peer time-out. */
+/* Would this follower acknowledge the next write in time? The follower itself must respond, because the primary
+ * shows a hung follower as streaming until the peer timeout. */
 static enum safety keeps_up(const struct question *q, const cJSON *entry) {
   const struct doctor_node *n = doctor_node_by_id(q->d, field_id(entry, "node_id"));
   const double timeout_ms = field_number(field_object(q->primary, "quorum"), "ack_timeout_ms");
@@ -67,21 +68,21 @@ static enum safety keeps_up(const struct question *q, const cJSON *entry) {
   const double commit = field_number(q->primary, "commit_lsn");
   if (!field_is(entry, "state", "streaming") || (n && n->status && is_ailing(n))) return SAFETY_NO;
   if (has < 0 || lag_ms < 0 || commit < 0) return SAFETY_UNKNOWN;
-  if (has < commit && lag_ms >= most_ms) /* the lag of a delayed one is that of applying */
+  if (has < commit && lag_ms >= most_ms) /* for a delayed follower, lag_ms measures only applying */
     return field_true(entry, "delayed") ? SAFETY_UNKNOWN : SAFETY_NO;
   return n && n->status ? SAFETY_YES : SAFETY_UNKNOWN;
 }
 
-/* The primary's followers without x. */
+/* Counts of the primary's followers other than x. */
 struct others {
-  double ready, unsure;         /* their acknowledgements count, and come in time; or nobody knows whether */
-  double prompt;                /* of the ready ones: not delayed */
-  double copies, unsure_copies; /* they keep up, counted or not */
-  double promisers, eligible;   /* they would be asked for a promise; and a coordinator could choose them */
+  double ready, unsure;         /* counted followers that keep up, and those that might */
+  double prompt;                /* ready followers that are not delayed */
+  double copies, unsure_copies; /* the same as ready and unsure, including uncounted followers */
+  double promisers, eligible;   /* followers that can vote, and those that automatic failover could choose */
   char ready_names[SENTENCES_BYTES], unsure_names[SENTENCES_BYTES];
 };
 
-/* By its own word, if it answers: the primary has heard of no change since it connected. */
+/* Prefers the node's own report, because the primary learns the priority only when the node connects. */
 static double priority_of(const struct question *q, const struct doctor_node *n) {
   const cJSON *own = field_find(n->status, "members", "node_id", n->id);
   return field_number(own ? own : field_find(q->primary, "members", "node_id", n->id), "priority");
@@ -109,7 +110,7 @@ static void count_others(const struct question *q, struct others *o) {
   }
 }
 
-/* By the primary's settings, or by what single writes have asked for of late. */
+/* The higher of the primary's setting and the number that individual writes have recently requested. */
 static double acks_needed(const cJSON *primary) {
   const double own = field_is(primary, "mode", "async") ? 0 : field_number(primary, "acks");
   const double lately = field_number(field_object(primary, "quorum"), "sync_acks_lately");
@@ -121,37 +122,39 @@ static double acks_needed(const cJSON *primary) {
 static void weigh_too_few(const struct question *q, const struct others *o, double need) {
   const bool refused = field_is(q->primary, "mode", "sync") ||
                        field_number(field_object(q->primary, "quorum"), "sync_acks_lately") > o->ready + o->unsure;
-  weigh(q, SAFETY_NO, "Writes wait for %.0f follower%s, and without it %.0f would keep up: %s", need,
+  weigh(q, SAFETY_NO, "Writes wait for %.0f follower%s, but without this node only %.0f would keep up: %s", need,
         need == 1 ? "" : "s", o->ready + o->unsure,
-        refused ? "they would fail" : "they would stall, and then be answered without their acknowledgements");
+        refused ? "writes would fail" : "writes would stall, and then succeed without enough acknowledgements");
 }
 
 static void weigh_writes(const struct question *q, const struct others *o) {
   const double need = acks_needed(q->primary);
-  const bool just_came = doctor_follows(q->x) && !doctor_relay_of(q->d, q->x); /* or its relay does not answer */
+  const bool just_came = doctor_follows(q->x) && !doctor_relay_of(q->d, q->x); /* or its relay does not respond */
   const bool away = (!q->entry || field_is(q->entry, "state", "disconnected")) && !just_came;
   if (away && !q->removing) {
-    weigh(q, SAFETY_YES, "It is not connected to the primary, so no write gets its acknowledgement as it is");
-    if (o->ready + o->unsure < need) weigh(q, SAFETY_YES, "Writes lack followers: bring it back soon");
+    weigh(q, SAFETY_YES, "The node is not connected to the primary, so no write depends on it now");
+    if (o->ready + o->unsure < need)
+      weigh(q, SAFETY_YES, "Writes already have too few followers, so bring the node back soon");
   } else if (need < 0) {
-    weigh(q, SAFETY_UNKNOWN, "The primary does not say for how many followers writes wait");
+    weigh(q, SAFETY_UNKNOWN, "The primary does not report how many followers writes wait for");
   } else if (o->ready + o->unsure < need) {
     weigh_too_few(q, o, need);
   } else if (doctor_has_problem(q->d->leader, "writes-in-doubt") || field_true(q->primary, "degraded")) {
-    weigh(q, SAFETY_NO, "Writes do not get their acknowledgements as it is");
+    weigh(q, SAFETY_NO, "Writes are already missing acknowledgements from followers");
   } else if (o->ready < need) {
-    weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s: it can't be seen from here whether that works",
+    weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s, whose state could not be verified",
           doctor_noun(o->unsure_names), o->unsure_names);
   } else if (!field_object(q->primary, "quorum")) {
     weigh(q, SAFETY_UNKNOWN,
-          "By the primary's settings writes would go on, but its release does not tell whether "
-          "single writes wait for more followers");
+          "The primary's settings would let writes continue, but its release does not report whether individual writes "
+          "wait for more followers");
   } else if (need == 0) {
     weigh(q, SAFETY_YES, "No write waits for a follower");
   } else {
-    weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s, and without it %s %s %s up", need, need == 1 ? "" : "s",
-          doctor_noun(o->ready_names), o->ready_names, o->ready == 1 ? "keeps" : "keep");
-    if (o->prompt < need) weigh(q, SAFETY_YES, "Those that ask for the level applied by themselves would time out");
+    weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s, and without this node, %s %s still %s up", need,
+          need == 1 ? "" : "s", doctor_noun(o->ready_names), o->ready_names, o->ready == 1 ? "keeps" : "keep");
+    if (o->prompt < need)
+      weigh(q, SAFETY_YES, "Individual writes that request the acknowledgement level 'applied' would time out");
   }
 }
 
@@ -161,12 +164,14 @@ static void weigh_its_followers(const struct question *q) {
     if (field_connected(field_find(q->x->status, "followers", "node_id", n->id))) doctor_list_add(list, n->name);
   }
   if (list[0] && q->removing)
-    weigh(q, SAFETY_NO, "It passes the log on to %s %s, which must follow another one first", doctor_noun(list), list);
+    weigh(q, SAFETY_NO, "The node relays the log to %s %s, which must first be pointed at another node",
+          doctor_noun(list), list);
   else if (list[0])
-    weigh(q, SAFETY_YES, "It passes the log on to %s %s, which will fall behind meanwhile", doctor_noun(list), list);
+    weigh(q, SAFETY_YES, "The node relays the log to %s %s, which will fall behind during the restart",
+          doctor_noun(list), list);
 }
 
-/* Any other node with an archive takes over, if it can reach that and still has the log that is not there. */
+/* Another node takes over archiving if it can reach the same archive and still has the unarchived log. */
 static void weigh_archive(const struct question *q) {
   const cJSON *archive = field_object(q->x->status, "archive");
   const double next_lsn = field_number(archive, "archived_lsn") + 1;
@@ -184,12 +189,12 @@ static void weigh_archive(const struct question *q) {
     another |= (n == q->d->leader || doctor_follows(n)) && (!holds_next || oldest <= next_lsn || oldest <= its_next);
   }
   if (another && field_is(archive, "state", "active"))
-    weigh(q, SAFETY_YES, "It archives; another node takes that over");
+    weigh(q, SAFETY_YES, "The node writes the archive, and another node will take over that work");
   else if (!another && q->removing)
     weigh(q, silent ? SAFETY_UNKNOWN : SAFETY_NO,
-          "No other node that answers reaches its archive and has the log that is not there yet");
+          "No other responding node can reach this node's archive and still has the log that is not yet archived");
   else if (!another)
-    weigh(q, SAFETY_YES, "Nothing is archived until it is back");
+    weigh(q, SAFETY_YES, "Nothing is archived until the node is back");
 }
 
 static bool certificate_expired(const cJSON *status) {
@@ -201,34 +206,36 @@ static void weigh_coming_back(const struct question *q) {
   const cJSON *one, *settings = field_list(q->x->config, "settings");
   char list[SENTENCES_BYTES] = "";
   if (certificate_expired(q->x->status) || certificate_expired(q->primary))
-    weigh(q, SAFETY_NO, "It could not connect again, for %s certificate has expired",
+    weigh(q, SAFETY_NO, "The node could not reconnect, because %s certificate has expired",
           certificate_expired(q->primary) ? "the primary's" : "its");
   if (field_number(q->x->status, "damage_now") > 0 || doctor_has_problem(q->x, "log-damaged"))
-    weigh(q, SAFETY_UNKNOWN, "Its log is damaged: it starts again only if another node can repair that");
+    weigh(q, SAFETY_UNKNOWN,
+          "The node's log is damaged, so it can start again only if another node can repair the log");
   if (*field_text(q->x->config, "reload_error"))
-    weigh(q, SAFETY_UNKNOWN, "It may not start again, for its last reload failed: %s",
+    weigh(q, SAFETY_UNKNOWN, "The node may fail to start, because its last configuration reload failed: %s",
           field_text(q->x->config, "reload_error"));
   if (field_false(field_object(q->x->status, "coordinator"), "reachable"))
-    weigh(q, SAFETY_UNKNOWN, "It can't reach etcd, and may not find the primary again before it does");
+    weigh(q, SAFETY_UNKNOWN, "The node cannot reach etcd, so it may not find the primary after a restart");
   cJSON_ArrayForEach(one, settings) {
     if (cJSON_IsObject(one) && cJSON_HasObjectItem(one, "after_restart"))
       doctor_list_add(list, field_text(one, "name"));
   }
-  if (list[0]) weigh(q, SAFETY_YES, "It comes back with other settings: %s", list);
+  if (list[0]) weigh(q, SAFETY_YES, "The restart will change these settings: %s", list);
 }
 
 static void weigh_meanwhile(const struct question *q, const struct others *o) {
   const cJSON *quorum = field_object(q->primary, "quorum");
   if (!gets_log(q->entry)) return;
   if (o->copies + o->unsure_copies == 0)
-    weigh(q, SAFETY_YES, "Until it is back new writes are on the primary alone");
+    weigh(q, SAFETY_YES, "Until the node is back, new writes exist only on the primary");
   else if (field_find(quorum, "peers", "node_id", q->x->id) && o->promisers < field_number(quorum, "promises_needed"))
-    weigh(q, SAFETY_YES, "Until it is back no node could take over from the primary");
+    weigh(q, SAFETY_YES, "Until the node is back, no failover is possible");
 }
 
-/* ---- rules for removing one ---------------------------------------------------------------------- */
+/* ---- rules for removing a follower ---- */
 
-/* The last LSN that a log has of the epochs up to this one. FIELD_UNKNOWN: its status does not list that epoch. */
+/* Returns the LSN at which this epoch ends in the node's log, or FIELD_UNKNOWN if the status does not list the
+ * epoch. */
 static double end_of_epoch(const cJSON *status, double epoch) {
   const cJSON *one, *list = field_list(status, "epochs");
   cJSON_ArrayForEach(one, list) {
@@ -238,7 +245,7 @@ static double end_of_epoch(const cJSON *status, double epoch) {
   return FIELD_UNKNOWN;
 }
 
-/* Two logs are alike up to where the first of them leaves the last epoch that both have. */
+/* Two logs are identical up to the point where either of them ends the last epoch that they share. */
 static double shared_lsn(const cJSON *status, const cJSON *primary) {
   const cJSON *list = field_list(status, "epochs");
   double shared = FIELD_UNKNOWN;
@@ -258,30 +265,31 @@ static void weigh_only_copy(const struct question *q) {
       doctor_follows(q->x) && (gets_log(q->entry) || field_number(s, "epoch") == field_number(q->primary, "epoch"));
   if (field_number(s, "diverged_files") > 0)
     weigh(q, SAFETY_NO,
-          "Its directory has the only copy of commits that are not in the cluster's history, in diverged/");
+          "The node's diverged/ directory has the only copy of commits that the current primary does not have");
   if (*field_text(field_object(s, "delay"), "hold"))
-    weigh(q, SAFETY_NO, "Somebody holds it at %s, and may need the data of then",
+    weigh(q, SAFETY_NO, "This delayed follower has a stop point at %s, so someone may need its old data",
           field_text(field_object(s, "delay"), "hold"));
   else if (field_object(s, "delay"))
-    weigh(q, SAFETY_YES, "It lags on purpose, and that guard against mistakes goes with it");
+    weigh(q, SAFETY_YES, "The node is a delayed follower, so removing it ends that protection against mistakes");
   if (same_history || written == 0) return;
   if (shared >= 0 && written > shared)
     weigh(q, SAFETY_NO,
-          "Its log has LSNs %.0f to %.0f of a history that the primary has not: let it rejoin first, "
-          "which keeps them in files",
+          "The node's log has LSNs %.0f to %.0f, which the primary does not have. Run 'dabbawal rejoin' first to save "
+          "those commits to files",
           shared + 1, written);
   else if (shared < 0 || written < 0 || field_is(s, "primary_state", "refused"))
-    weigh(q, SAFETY_UNKNOWN, "It does not follow, and its log may have commits that the primary has not");
+    weigh(q, SAFETY_UNKNOWN,
+          "The node is not replicating, and its log may have commits that the primary does not have");
 }
 
-/* A removal is for good, a mode that was set is not. */
+/* A removal is permanent, but a mode that was set at run time lasts only until the primary restarts. */
 static void weigh_mode_to_come(const struct question *q, const struct others *o) {
   const char *later = field_text(field_find(q->d->leader->config, "settings", "name", "mode"), "after_restart");
   const double acks = field_number(q->primary, "acks");
   if (field_is(q->primary, "mode", "async") && *later && o->ready + o->unsure < acks)
     weigh(q, SAFETY_NO,
-          "The primary is in mode async only until its restart: in mode %s writes wait for %.0f, and %.0f followers "
-          "would keep up",
+          "The primary is in async mode only until it restarts. In %s mode, writes will wait for %.0f of its "
+          "followers, but only %.0f would keep up",
           later, acks, o->ready + o->unsure);
 }
 
@@ -292,35 +300,37 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
   const double need = field_number(quorum, "promises_needed"), need_then = need > 1 ? need - 1 : 1;
   if (there && o->copies == 0)
     weigh(q, o->unsure_copies > 0 ? SAFETY_UNKNOWN : SAFETY_NO,
-          "No other follower is seen to keep up: the primary would have the only copy of the newest writes");
+          "No other follower is known to keep up, so the primary would have the only copy of the newest writes");
   else if (peer && there && o->promisers < need_then)
-    weigh(q, SAFETY_NO, "No node could take over any more: that would need %.0f promises, and %.0f could be given",
+    weigh(q, SAFETY_NO,
+          "Failover would become impossible: a promotion would need votes from %.0f nodes, and only %.0f could vote",
           need_then, o->promisers);
   else if (peer && there && field_object(q->primary, "coordinator") && o->eligible == 0 && priority_of(q, q->x) != 0)
-    weigh(q, SAFETY_NO, "No node would take over by itself any more: the other followers have the priority 0");
+    weigh(q, SAFETY_NO, "Automatic failover would become impossible, because all other followers have priority 0");
   EACH_NODE(n, q->d) {
     if (n != q->x && (field_number(n->status, "damage_now") > 0 || doctor_has_problem(n, "log-damaged")))
-      weigh(q, SAFETY_UNKNOWN, "The log of node %s is damaged, and this one may have the only good copy", n->name);
+      weigh(q, SAFETY_UNKNOWN,
+            "The log of node %s is damaged, and the node that you want to remove may have the only intact copy",
+            n->name);
   }
   if (o->ready > 0 && o->ready == acks_needed(q->primary))
-    weigh(q, SAFETY_YES, "Afterwards no node can be restarted without holding writes up");
+    weigh(q, SAFETY_YES, "After the removal, restarting any node will block writes");
 }
 
-/* Not weighed: it is what to do with an answer that is no "no". */
+/* Appends the removal steps unless the result is "not safe". Does not change the result. */
 static void say_how_to_remove(const struct question *q) {
   const cJSON *peer = field_find(field_object(q->primary, "quorum"), "peers", "node_id", q->x->id);
   if (q->answer->safety == SAFETY_NO) return;
   if (peer) {
-    sentences_add(
-        q->answer->why,
-        "To remove it: stop it, wait until the other followers have no lag, and take %s out of --peers on all nodes",
-        field_text(peer, "address"));
-  } else if (!field_object(q->primary, "quorum")) {
     sentences_add(q->answer->why,
-                  "To remove it: stop it, wait until the other followers have no lag, and take it out of "
-                  "--peers wherever it stands");
+                  "To remove the node, stop it, wait until the other followers have no lag, and delete %s from --peers "
+                  "on all nodes",
+                  field_text(peer, "address"));
+  } else if (!field_object(q->primary, "quorum")) {
+    sentences_add(q->answer->why, "To remove the node, stop it, wait until the other followers have no lag, and delete "
+                                  "its address from --peers on all nodes");
   } else if (q->entry) {
-    sentences_add(q->answer->why, "To remove it: stop it, and let the others forget it");
+    sentences_add(q->answer->why, "To remove the node, stop it and then run 'dabbawal forget'");
     COMMANDS_ADD(&q->answer->commands, q->d->findings->options, "forget", q->d->leader->resp, q->x->id);
   }
 }
@@ -331,10 +341,10 @@ static void weigh_follower(const struct question *q) {
   weigh_writes(q, &o);
   if (!q->x->status && q->removing)
     weigh(q, SAFETY_UNKNOWN,
-          "Writes do not need it, but it does not answer, so nobody can tell whether its directory "
-          "has commits that no other node has: keep that if you can");
+          "Writes do not need the node, but it does not respond, so it may hold commits that no other node has. Keep "
+          "its data directory if you can");
   else if (!q->x->status && !field_is(q->entry, "state", "disconnected"))
-    weigh(q, SAFETY_UNKNOWN, "It does not answer here, so nobody can tell what else depends on it");
+    weigh(q, SAFETY_UNKNOWN, "The node does not respond, so it is unknown what else depends on it");
   weigh_its_followers(q);
   weigh_archive(q);
   if (q->removing) {
@@ -362,7 +372,7 @@ static bool could_lead(const struct question *q, const struct doctor_node *n) {
          promise_of(n->status) >= promise_of(q->primary);
 }
 
-/* With a coordinator SIGTERM hands over, too; whether that will work can't be seen from here. */
+/* With a coordinator, SIGTERM also triggers a switchover, but the doctor cannot tell whether that would succeed. */
 static void weigh_primary(const struct question *q) {
   const struct doctor_node *heir = NULL;
   const char *options = q->d->findings->options;
@@ -371,16 +381,16 @@ static void weigh_primary(const struct question *q) {
   EACH_NODE(n, q->d) {
     if (could_lead(q, n) && (!heir || priority_of(q, n) > priority_of(q, heir))) heir = n;
   }
-  weigh(q, SAFETY_NO, "It is the primary: writes would fail until %sanother node has taken over",
+  weigh(q, SAFETY_NO, "The node is the primary, so writes would fail until %sanother node has taken over",
         q->removing ? "" : "it is back or ");
   if (!heir) {
     weigh(q, SAFETY_NO,
-          "No follower is ready for that: one has to answer here, keep up, have --listen and --peers, and no weaker "
-          "--mode");
+          "No follower is ready to take over. A follower must respond, keep up, have --listen and --peers, and use a "
+          "--mode at least as strict as the primary's");
   } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) || o.ready + o.unsure - 1 < acks_needed(heir->status)) {
-    weigh(q, SAFETY_NO, "To hand over does not help, for then the new primary would lack a follower");
+    weigh(q, SAFETY_NO, "A switchover would not help, because the new primary would have too few followers");
   } else {
-    weigh(q, SAFETY_NO, "Hand over to node %s first, then ask again", heir->name);
+    weigh(q, SAFETY_NO, "Switch over to node %s first, then check again", heir->name);
     COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, heir->resp);
     if (q->answer->commands.count)
       COMMANDS_ADD(&q->answer->commands, options, "doctor", heir->resp, q->removing ? "--remove" : "--restart",
@@ -392,13 +402,13 @@ static void weigh_primary(const struct question *q) {
 
 static void weigh_without_leader(const struct question *q) {
   if (q->d->leaders)
-    weigh(q, SAFETY_UNKNOWN, "Several nodes are primaries");
+    weigh(q, SAFETY_UNKNOWN, "More than one node acts as the primary");
   else if (!q->x->status || doctor_hears_primary(q->d))
-    weigh(q, SAFETY_UNKNOWN, "No primary answers, and only that knows whom writes wait for");
+    weigh(q, SAFETY_UNKNOWN, "No primary responds, and only the primary knows which followers writes wait for");
   else if (!q->removing && doctor_has_problem(q->x, "log-stopped"))
-    weigh(q, SAFETY_UNKNOWN, "Only a restart lets it go on, but see to its disk first: it may not start again");
+    weigh(q, SAFETY_UNKNOWN, "The node needs a restart to recover, but fix its disk first or it may fail to start");
   else
-    weigh(q, SAFETY_NO, "There is no primary, and the next one may need this node's promise or its log");
+    weigh(q, SAFETY_NO, "The cluster has no primary, and promoting one may need this node's vote or its log");
 }
 
 static bool changes_primary(const struct diagnosis *d) {
@@ -415,17 +425,17 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
   const cJSON *primary = d->leader ? d->leader->status : NULL;
   const struct question q = {d, x, primary, field_find(primary, "followers", "node_id", x->id), removing, out};
   if (!*x->id)
-    weigh(&q, SAFETY_UNKNOWN, "No node that answers knows who is at this address: name the node by its id");
+    weigh(&q, SAFETY_UNKNOWN, "No responding node knows which node has this address. Use the node id instead");
   else if (d->twins)
-    weigh(&q, SAFETY_UNKNOWN, "Two nodes have one id");
+    weigh(&q, SAFETY_UNKNOWN, "Two nodes have the same node id");
   else if (!d->leader)
     weigh_without_leader(&q);
   else if (x == d->leader)
     weigh_primary(&q);
   else if (changes_primary(d))
     weigh(&q, SAFETY_UNKNOWN,
-          "The primary may be about to change: a node knows of a later epoch, or etcd has not "
-          "confirmed this one");
+          "The primary may be about to change: a node knows of a newer epoch, or etcd has not confirmed the current "
+          "primary");
   else
     weigh_follower(&q);
 }

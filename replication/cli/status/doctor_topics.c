@@ -1,11 +1,12 @@
-/* Writes in doubt, what fills up, clocks, versions and settings, each in a few sentences. See doctor_checks.h. */
+/* The cluster-wide checks: writes in doubt, disk space, clocks, versions and settings. Each produces a few
+ * sentences. See doctor_checks.h. */
 #include <stdio.h>
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
 
 #define CLOCKS_APART_MS 1000.0
-#define SETTINGS_MAX 256u /* of one node that are compared */
+#define SETTINGS_MAX 256u /* the most settings that are compared per node */
 
 /* ---- writes in doubt ----------------------------------------------------------------------------- */
 
@@ -15,18 +16,20 @@ static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double f
   const double for_ms = field_number(field_object(n->status, "in_doubt"), "for_ms");
   d->doubt[d->doubts++] = (struct doubt){n, first, last};
   if (first == last)
-    sentences_add(text, "Node %s has logged LSN %.0f, and does not know it as committed", n->name, first);
+    sentences_add(text, "Node %s has logged LSN %.0f, which is not known to be committed", n->name, first);
   else
-    sentences_add(text, "Node %s has logged LSNs %.0f to %.0f, and does not know them as committed", n->name, first,
+    sentences_add(text, "Node %s has logged LSNs %.0f to %.0f, which are not known to be committed", n->name, first,
                   last);
-  if (for_ms > 0) sentences_add(text, "That has been so for at least %s", words_time(for_ms).text);
+  if (for_ms > 0)
+    sentences_add(text, "The oldest such write has been in doubt for at least %s", words_time(for_ms).text);
   sentences_add(text, "%s", fate);
   if (d->doubts > 1) return;
   if (!shell_word(dir, sizeof dir, doctor_setting(n, "data")) || dir[1] != '/') snprintf(dir, sizeof dir, " DIR");
-  sentences_add(text, "On its machine 'dabbawal wal dump%s --from %.0f' shows the keys", dir, first);
+  sentences_add(text, "To see the affected keys, run 'dabbawal wal dump%s --from %.0f' on that node's machine", dir,
+                first);
 }
 
-/* A follower's log is ahead of its commits all the time: that is a doubt only once its primary is gone. */
+/* A follower's log is normally ahead of its commit LSN. Those writes are in doubt only once the primary is gone. */
 static void judge_doubt(struct diagnosis *d) {
   const bool no_primary = !d->leaders && !doctor_hears_primary(d);
   char *text = d->topic[TOPIC_IN_DOUBT], silent[SENTENCES_BYTES] = "";
@@ -34,26 +37,29 @@ static void judge_doubt(struct diagnosis *d) {
     const cJSON *doubt = field_object(n->status, "in_doubt");
     const double commit = field_number(n->status, "commit_lsn"), written = field_number(n->status, "written_lsn");
     const bool ahead = commit >= 0 && written > commit, fenced = field_true(n->status, "fenced");
-    const char *fate = fenced && field_is(n->status, "role", "primary")
-                           ? "What the new primary has of that stands; the rest goes into files when this node rejoins"
-                       : field_is(n->status, "role", "primary") ? "Such writes commit when followers acknowledge them"
-                                                                : "Such writes stand if the next primary has them";
+    const char *fate =
+        fenced && field_is(n->status, "role", "primary")
+            ? "The writes that the new primary has are kept; the rest are saved to files when this node rejoins"
+        : field_is(n->status, "role", "primary") ? "These writes will commit when followers acknowledge them"
+                                                 : "These writes are kept if the next primary has them";
     if (doubt)
       add_doubt(d, n, field_number(doubt, "first_lsn"), field_number(doubt, "last_lsn"), fate);
     else if (ahead && (no_primary || doctor_has_problem(n, "writes-in-doubt")))
       add_doubt(d, n, commit + 1, written, fate);
     else if (ahead && field_is(n->status, "role", "primary") && !field_list(n->status, "problems"))
       sentences_add(text,
-                    "Node %s is of a release that does not tell: LSNs %.0f to %.0f are under way or in doubt there",
+                    "Node %s runs a release that does not report writes in doubt. Its LSNs %.0f to %.0f are either in "
+                    "progress or in doubt",
                     n->name, commit + 1, written);
     if (!n->status && *n->id) doctor_list_add(silent, n->name);
   }
   if (!text[0] && d->leader)
-    sentences_add(text, "No write is in doubt%s", silent[0] ? " at the nodes that answer" : "");
-  if (!d->leaders) sentences_add(text, "No primary answers, and it may have logged what no other node has");
+    sentences_add(text, "No write is in doubt%s", silent[0] ? " on the nodes that respond" : "");
+  if (!d->leaders)
+    sentences_add(text, "No primary responds, and the last primary may have logged writes that no other node has");
 }
 
-/* ---- what fills up ------------------------------------------------------------------------------- */
+/* ---- disk space ---- */
 
 static void consider(struct diagnosis *d, const struct doctor_node *n, const char *what, double in_ms) {
   if (in_ms < 0 || (d->fills_first.node && d->fills_first.in_ms <= in_ms)) return;
@@ -70,12 +76,15 @@ static void say_first(struct diagnosis *d, char *text) {
   const struct doctor_node *n = d->fills_first.node;
   const struct words when = words_time(d->fills_first.in_ms);
   if (strcmp(d->fills_first.what, "disk") != 0)
-    sentences_add(text, "In about %s node %s has to let log go that is not archived, and the archive gets a gap",
-                  when.text, n->name);
+    sentences_add(
+        text,
+        "In about %s, node %s will have to delete log that is not yet archived, which leaves a gap in the archive",
+        when.text, n->name);
   else if (d->fills_first.in_ms == 0)
     sentences_add(text, "The disk of node %s is full", n->name);
   else
-    sentences_add(text, "The disk of node %s fills up first, in about %s: %s are left, and it gains %s an hour",
+    sentences_add(text,
+                  "The disk of node %s will be full first, in about %s: it has %s left, and usage grows by %s per hour",
                   n->name, when.text, words_bytes(disk_number(n, "left_bytes")).text,
                   words_bytes(disk_number(n, "growth_bytes_per_hour")).text);
 }
@@ -94,15 +103,16 @@ static void judge_filling(struct diagnosis *d) {
   if (d->fills_first.node)
     say_first(d, text);
   else if (least)
-    sentences_add(text, "No disk is seen to grow steadily. Node %s has the least room, %s, and has watched it for %s",
+    sentences_add(text, "No disk shows steady growth. Node %s has the least space left: %s (observed for %s)",
                   least->name, words_bytes(disk_number(least, "left_bytes")).text,
                   words_time(disk_number(least, "watched_ms")).text);
-  if (untold[0]) sentences_add(text, "Nothing is known of the disk at %s %s", doctor_noun(untold), untold);
+  if (untold[0]) sentences_add(text, "Disk usage is unknown for %s %s", doctor_noun(untold), untold);
 }
 
 /* ---- clocks and versions ------------------------------------------------------------------------- */
 
-/* A node has read its clock at some moment while it was asked: so it is ahead of ours by so much at least, or most. */
+/* The node read its clock at some time during the query. This and the next function bound how far that clock is
+ * ahead of ours. */
 static double ahead_least_ms(const struct doctor_node *n) {
   return field_number(n->status, "wall_ms") - n->asked->came_ms;
 }
@@ -128,22 +138,23 @@ static void judge_clocks(struct diagnosis *d) {
   }
   const double apart_ms = fast && slow ? ahead_least_ms(fast) - ahead_most_ms(slow) : 0;
   if (fast && slow && apart_ms >= CLOCKS_APART_MS) {
-    sentences_add(text, "The clock of node %s is at least %s ahead of that of node %s", fast->name,
+    sentences_add(text, "The clock of node %s is at least %s ahead of the clock of node %s", fast->name,
                   words_time(apart_ms).text, slow->name);
     if (!findings_have(d->findings, "clock-differs", NULL))
-      sentences_add(findings_add(d->findings, "clock-differs", FINDING_WARNING, "", "%s", text)->advice,
-                    "Keep clocks together (timedatectl): after a failover deadlines go by the new primary's");
+      sentences_add(
+          findings_add(d->findings, "clock-differs", FINDING_WARNING, "", "%s", text)->advice,
+          "Synchronize the clocks (see timedatectl). After a failover, keys expire by the new primary's clock");
   } else if (told > 1) {
     sentences_add(text, "The clocks of %zu nodes are no more than %s apart", told, words_time(highest - lowest).text);
   }
-  if (untold[0]) sentences_add(text, "Nothing is known of the clock at %s %s", doctor_noun(untold), untold);
+  if (untold[0]) sentences_add(text, "The clock is unknown for %s %s", doctor_noun(untold), untold);
 }
 
-/* Releases with one number differ in what they read, or in what their status has. */
+/* Releases with the same version number can differ in the format that they read and in their status fields. */
 static void release_of(const struct doctor_node *n, char out[120]) {
   const double reads = field_number(n->status, "format_reads");
   const char *build = field_text(n->status, "build");
-  snprintf(out, 120, "%.60s (%sreads format %.0f)", *build ? build : field_text(n->status, "version"),
+  snprintf(out, 120, "%.60s (%sreads data format %.0f)", *build ? build : field_text(n->status, "version"),
            field_object(n->status, "verdict") ? "" : "an older release, ", reads > 0 ? reads : 1);
 }
 
@@ -163,7 +174,7 @@ static void judge_versions(struct diagnosis *d) {
       doctor_list_add(list, d->node[k].name);
     }
     if (alike == d->answering) {
-      sentences_add(text, "All that answer run %s", its);
+      sentences_add(text, "All responding nodes run %s", its);
       return;
     }
     sentences_add(text, "%s %s %s %s", alike == 1 ? "Node" : "Nodes", list, alike == 1 ? "runs" : "run", its);
@@ -171,7 +182,9 @@ static void judge_versions(struct diagnosis *d) {
   if (!text[0]) return;
   struct finding *f =
       findings_add(d->findings, "versions-differ", FINDING_NOTE, "", "Nodes run different releases. %s", text);
-  sentences_add(f->advice, "They work together. Finish the upgrade with the followers first, and the primary last");
+  sentences_add(
+      f->advice,
+      "These releases work together. To finish the upgrade, upgrade the followers first and the primary last");
 }
 
 /* ---- settings ------------------------------------------------------------------------------------ */
@@ -187,11 +200,11 @@ static const char its_own[] =
     " data primary listen node-id name region priority apply-delay resp http client-address advertise "
     "peers repair-from tls-dir tls-cert tls-key tls-ca tls-crl coordinator-ca coordinator-cert "
     "coordinator-key coordinator-user coordinator-password-file log-file pid-file ";
-/* With these a failover changes what is promised, or kept. */
+/* If these settings differ, a failover changes the guarantees or what data is retained. */
 static const char weighty[] = " mode acks ack durability archive cluster-name lease-ttl on-coordinator-loss max-bytes "
                               "max-bytes-prefix token-retain ";
 
-/* NULL: it does not tell. Three of them stand in every status. */
+/* Returns NULL if the node does not report the setting. Every status includes mode, ack and acks. */
 static const char *value_of(const struct doctor_node *n, const char *name, char number[32]) {
   const cJSON *one = field_find(n->config, "settings", "name", name);
   if (n->status && (strcmp(name, "mode") == 0 || strcmp(name, "ack") == 0)) return field_text(n->status, name);
@@ -199,7 +212,7 @@ static const char *value_of(const struct doctor_node *n, const char *name, char 
     snprintf(number, 32, "%.0f", field_number(n->status, name));
     return number;
   }
-  return !one ? NULL : *field_text(one, "value") ? field_text(one, "value") : "not given";
+  return !one ? NULL : *field_text(one, "value") ? field_text(one, "value") : "not set";
 }
 
 static void compare(struct diagnosis *d, const char *name, char *serious) {
@@ -226,14 +239,14 @@ static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
       doctor_list_add(list, field_text(one, "name"));
   if (*field_text(n->config, "reload_error")) {
     f = findings_add(d->findings, "reload-failed", FINDING_WARNING, n->id,
-                     "Node %s could not take its configuration file, and may not start with it. It says: %s", n->name,
-                     field_text(n->config, "reload_error"));
-    sentences_add(f->advice, "Mend the file, and let it read that again");
+                     "Node %s could not reload its configuration file, and may fail to start with it. Details: %s",
+                     n->name, field_text(n->config, "reload_error"));
+    sentences_add(f->advice, "Fix the file, then reload it");
     COMMANDS_ADD(&f->commands, d->findings->options, "config", n->resp, "--reload");
   } else if (list[0]) {
     f = findings_add(d->findings, "restart-pending", FINDING_NOTE, n->id,
-                     "Node %s has settings that wait for a restart: %s", n->name, list);
-    sentences_add(f->advice, "Restart it when that is safe");
+                     "Node %s has changed settings that take effect only after a restart: %s", n->name, list);
+    sentences_add(f->advice, "Restart the node when it is safe to do so");
     COMMANDS_ADD(&f->commands, d->findings->options, "doctor", n->resp, "--restart", n->id);
   }
 }
@@ -255,14 +268,15 @@ static void judge_settings(struct diagnosis *d) {
     const char *name = field_text(one, "name");
     if (!among(name, its_own) && !among(name, " mode acks ack ")) compare(d, name, serious);
   }
-  if (!text[0] && d->answering > 1) sentences_add(text, "None differs but what is each node's own, such as addresses");
+  if (!text[0] && d->answering > 1)
+    sentences_add(text, "All settings match, apart from node-specific ones such as addresses");
   if (untold[0] && d->answering > 1)
-    sentences_add(text, "Of %s %s only --mode, --acks and --ack are known", doctor_noun(untold), untold);
+    sentences_add(text, "For %s %s, only --mode, --acks and --ack could be compared", doctor_noun(untold), untold);
   if (!serious[0]) return;
   struct finding *f =
       findings_add(d->findings, "settings-differ", FINDING_WARNING, "",
-                   "Nodes have different settings, so a failover would change what is promised. %s", serious);
-  sentences_add(f->advice, "Set them alike in the configuration of all nodes");
+                   "Nodes have different settings, so a failover would change the cluster's guarantees. %s", serious);
+  sentences_add(f->advice, "Use the same values in the configuration of all nodes");
 }
 
 void doctor_judge_topics(struct diagnosis *d) {
@@ -273,5 +287,5 @@ void doctor_judge_topics(struct diagnosis *d) {
   judge_settings(d);
   for (size_t i = 0; i < TOPICS; i++)
     if (!d->topic[i][0])
-      sentences_add(d->topic[i], d->answering ? "There is no other node to compare with" : "Not known");
+      sentences_add(d->topic[i], d->answering ? "There is no other node to compare with" : "Unknown");
 }

@@ -91,7 +91,7 @@ static void role_line(FILE *f, const cJSON *o) {
   if (known && *client && strcmp(client, "?") != 0) fprintf(f, ", clients connect to %s", client);
   fprintf(f, "; term %s", number_of(o, "term", a));
   if (double_of(o, "promised_epoch") > double_of(o, "epoch"))
-    fprintf(f, "; epoch %s is promised to node %s", number_of(o, "promised_epoch", b), label_of(o, o, "promised_node"));
+    fprintf(f, "; voted for node %s in epoch %s", label_of(o, o, "promised_node"), number_of(o, "promised_epoch", b));
   fputc('\n', f);
 }
 
@@ -102,12 +102,14 @@ static void failover_lines(FILE *f, const cJSON *o) {
   if (!cJSON_IsObject(c)) return;
   bool leader = cJSON_IsString(cJSON_GetObjectItemCaseSensitive(c, "leader"));
   fprintf(f, "  failover %s%s%s", text_of(c, "state"),
-          leader ? "; the lease is held by node " : "; nobody has the lease", leader ? label_of(o, c, "leader") : "");
-  if (double_of(c, "lease_left_ms") > 0) fprintf(f, "; this node's own: %s left", time_of(c, "lease_left_ms", left));
+          leader ? "; the lease is held by node " : "; no node holds the lease",
+          leader ? label_of(o, c, "leader") : "");
+  if (double_of(c, "lease_left_ms") > 0)
+    fprintf(f, "; this node's lease has %s left", time_of(c, "lease_left_ms", left));
   bool no_writes = is_true(c, "reachable") && cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(c, "writable"));
-  fprintf(f, "%s%s%s%s%s\n", is_true(c, "reachable") ? "" : "  COORDINATOR OUT OF REACH",
-          is_true(c, "stranger") ? "  ANOTHER CLUSTER HAS THE NAME" : "",
-          no_writes ? "  COORDINATOR TAKES NO WRITES" : "", is_true(c, "paused") ? "  PAUSED" : "",
+  fprintf(f, "%s%s%s%s%s\n", is_true(c, "reachable") ? "" : "  COORDINATOR UNREACHABLE",
+          is_true(c, "stranger") ? "  ANOTHER CLUSTER USES THIS CLUSTER NAME" : "",
+          no_writes ? "  COORDINATOR REJECTS WRITES" : "", is_true(c, "paused") ? "  PAUSED" : "",
           is_true(c, "restricted") ? "  RESTRICTED" : "");
   if (*text_of(c, "decision")) fprintf(f, "           last decision: %s\n", text_of(c, "decision"));
   if (*text_of(c, "score")) fprintf(f, "  score    %s\n", text_of(c, "score"));
@@ -124,7 +126,7 @@ static void reason_lines(FILE *f, const cJSON *o, const cJSON *followers) {
   const cJSON *one;
   cJSON_ArrayForEach(one, followers) {
     const char *why = text_of(one, "error");
-    if (is_true(one, "delayed")) fprintf(f, "  follower %s lags on purpose\n", label_of(o, one, "node_id"));
+    if (is_true(one, "delayed")) fprintf(f, "  follower %s is a delayed follower\n", label_of(o, one, "node_id"));
     if (*why && strcmp(why, "?") != 0) fprintf(f, "  follower %s: %s\n", label_of(o, one, "node_id"), why);
   }
 }
@@ -135,7 +137,7 @@ static void format_line(FILE *f, const cJSON *o) {
   const char *who = text_of(o, "upgrade_waits_for");
   if (double_of(o, "format") == 0) return;
   fprintf(f, "  format   %s; this release reads up to %s", number_of(o, "format", a), number_of(o, "format_reads", b));
-  if (*who && strcmp(who, "?") != 0) fprintf(f, "; the next one waits for %s", who);
+  if (*who && strcmp(who, "?") != 0) fprintf(f, "; the upgrade to the next format waits for %s", who);
   fputc('\n', f);
 }
 
@@ -143,8 +145,8 @@ static void tls_line(FILE *f, const cJSON *o) {
   const cJSON *tls = cJSON_GetObjectItemCaseSensitive(o, "tls");
   char a[32], b[32], c[32];
   if (!cJSON_IsObject(tls)) return;
-  fprintf(f, "  TLS      %s, as %s; %s days left; %s links without it, %s refused\n", text_of(tls, "mode"),
-          text_of(tls, "name"), number_of(tls, "days_left", a), number_of(tls, "plain_links", b),
+  fprintf(f, "  TLS      %s; certificate %s has %s days left; %s unencrypted node connections, %s refused\n",
+          text_of(tls, "mode"), text_of(tls, "name"), number_of(tls, "days_left", a), number_of(tls, "plain_links", b),
           number_of(tls, "refused", c));
 }
 
@@ -191,14 +193,15 @@ static void node_lines(FILE *f, const cJSON *o) {
   const cJSON *delay = cJSON_GetObjectItemCaseSensitive(o, "delay");
   if (delay) fprintf(f, "  delay    %s\n", text_of(delay, "text"));
   const char *copy_of = text_of(o, "copy_of");
-  if (*copy_of && strcmp(copy_of, "?") != 0) fprintf(f, "  COPY     of %s, with the same identity\n", copy_of);
+  if (*copy_of && strcmp(copy_of, "?") != 0)
+    fprintf(f, "  COPY     this data directory is a copy of %s and has the same node id\n", copy_of);
   format_line(f, o);
   tls_line(f, o);
   archive_line(f, o);
   traffic_line(f, o, follower);
   if (double_of(o, "degraded_count") > 0)
-    fprintf(f, "  degraded %s times, %s commits without their acks\n", number_of(o, "degraded_count", a),
-            number_of(o, "degraded_commits", b));
+    fprintf(f, "  degraded %s times; %s commits were confirmed without enough acknowledgements\n",
+            number_of(o, "degraded_count", a), number_of(o, "degraded_commits", b));
   if (double_of(o, "scrub_total_bytes") > 0 || double_of(o, "damage_found") > 0) {
     fprintf(f, "  scrub    %s of %s, %s passes done", bytes_of(o, "scrub_done_bytes", a),
             bytes_of(o, "scrub_total_bytes", b), number_of(o, "scrub_passes", c));
@@ -208,13 +211,14 @@ static void node_lines(FILE *f, const cJSON *o) {
     if (*result && strcmp(result, "?") != 0) fprintf(f, "           %s\n", result);
   }
   if (double_of(o, "diverged_files") > 0)
-    fprintf(f, "  DIVERGED %s commits in %s files are not in the cluster's history: see dabbawal diverged list\n",
+    fprintf(f,
+            "  DIVERGED %s commits that the current primary does not have are saved in %s files: see dabbawal diverged "
+            "list\n",
             number_of(o, "diverged_commits", a), number_of(o, "diverged_files", b));
   if (follower && strcmp(text_of(o, "primary_state"), "refused") == 0 && strstr(text_of(o, "error"), "DW_DIVERGED"))
-    fprintf(
-        f,
-        "  DIVERGED it serves its own old data; dabbawal rejoin keeps what only it has in files, and lets it follow\n");
-  if (is_true(o, "write_stalled")) fprintf(f, "  the store holds writes back\n");
+    fprintf(f, "  DIVERGED this node serves stale data; run dabbawal rejoin to save its extra commits to files and "
+               "resume replication\n");
+  if (is_true(o, "write_stalled")) fprintf(f, "  the store is stalling writes until compaction catches up\n");
   if (!problem_lines(f, o) && *text_of(o, "error") && strcmp(text_of(o, "error"), "?") != 0)
     fprintf(f, "  error    %s\n", text_of(o, "error"));
 }

@@ -1,8 +1,7 @@
-/* `dabbawal top HOST:PORT`: the terminal, keys, signals and time around top_screen.h.
+/* `dabbawal top HOST:PORT`: handles the terminal, keys, signals and timing. top_screen.h draws the screen.
  *
- * One loop waits for all of them. The node is asked by an errand, so a key acts at once while a node hangs; signals are
- * read from a descriptor, so the terminal is put back by ordinary code.
- */
+ * One poll loop waits for all events. The node is queried asynchronously, so keys work even while the node hangs.
+ * Signals are read from a signalfd, so the terminal is restored by ordinary code instead of a signal handler. */
 #include <errno.h>
 #include <langinfo.h>
 #include <limits.h>
@@ -36,7 +35,7 @@ struct top {
   struct errand errand;
   bool asking;
   uint64_t interval_ms, due_ms;
-  int signals, keys; /* keys -1: there are none */
+  int signals, keys; /* file descriptors; keys is -1 if there is no keyboard */
   struct termios was;
 };
 
@@ -49,7 +48,7 @@ static bool locale_is_utf8(void) {
   return utf8;
 }
 
-/* The other screen, without a cursor; keys without Enter and echo. */
+/* Switches to the alternate screen, hides the cursor, and turns off line buffering and echo. */
 static void enter(struct top *t) {
   if (!t->screen.terminal) return;
   t->keys = tcgetattr(STDIN_FILENO, &t->was) == 0 ? STDIN_FILENO : -1;
@@ -79,7 +78,7 @@ static void draw(struct top *t) {
   fflush(stdout);
 }
 
-/* ---- events: each returns whether to go on ------------------------------------------------------- */
+/* ---- events: the handlers return false to quit ---- */
 
 static int take_signals(void) {
   static const int taken[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGWINCH};
@@ -153,11 +152,11 @@ static int show(const char *address, uint64_t interval_ms) {
                              .terminal = terminal_takes_codes(stdout)},
                   .interval_ms = interval_ms,
                   .keys = -1};
-  if (!dial_is_local(address) && cli_access_get(&t.access) != DW_OK) /* it may ask for a password */
+  if (!dial_is_local(address) && cli_access_get(&t.access) != DW_OK) /* may prompt for a password */
     return cli_fail("top", EXIT_RUNTIME, "%s", dw_last_error());
   t.signals = take_signals();
   if (t.signals < 0) return cli_fail("top", EXIT_RUNTIME, "signalfd: %s", strerror(errno));
-  setvbuf(stdout, whole_screen, _IOFBF, sizeof whole_screen); /* line by line it would flicker */
+  setvbuf(stdout, whole_screen, _IOFBF, sizeof whole_screen); /* line buffering would flicker */
   enter(&t);
   if (t.screen.terminal) draw(&t);
   while (turn(&t)) continue;
@@ -176,7 +175,7 @@ int cli_top(int argc, char **argv) {
   if (!cli_arguments("top", argc, argv, options, 1, rest, 1, 1, &n)) return EXIT_CONFIG;
   if (interval &&
       (!parse_duration_ms(interval, &interval_ms) || interval_ms < INTERVAL_LEAST_MS || interval_ms > INTERVAL_MOST_MS))
-    return cli_fail("top", EXIT_CONFIG, "--interval: '%.50s' is not a time from 100ms to 1h, such as 2s", interval);
+    return cli_fail("top", EXIT_CONFIG, "--interval: '%.50s' is not a duration from 100ms to 1h, such as 2s", interval);
   char *address = cli_node(rest[0]);
   if (!address) return cli_fail("top", EXIT_CONFIG, "%s", dw_last_error());
   const int code = show(address, interval_ms);

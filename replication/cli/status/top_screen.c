@@ -1,4 +1,4 @@
-/* See top_screen.h. All text goes through put(), which lets nothing but printing characters pass, and cuts lines. */
+/* See top_screen.h. All text goes through put(), which replaces control characters and truncates long lines. */
 #include "replication/cli/status/top_screen.h"
 
 #include <stdarg.h>
@@ -9,11 +9,11 @@
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
-#define WIDE_COLUMNS 76u /* narrower screens get fewer columns of the tables */
+#define WIDE_COLUMNS 76u /* narrower screens get fewer table columns */
 
 /* ---- the view ------------------------------------------------------------------------------------ */
 
-/* Of a number that only rises; FIELD_UNKNOWN if it has not. */
+/* Returns the rate of a counter, or FIELD_UNKNOWN if the counter is missing or has decreased. */
 static double per_second(const struct top_view *v, const cJSON *now, const cJSON *before, const char *name) {
   const double a = field_number(before, name), b = field_number(now, name);
   return a < 0 || b < a || v->now_ms <= v->before_ms ? FIELD_UNKNOWN
@@ -24,7 +24,7 @@ static double rate(const struct top_view *v, const char *name) {
   return per_second(v, v->now, v->before, name);
 }
 
-/* By LSNs, which followers count, too. */
+/* Uses the LSN, because followers do not count commits. */
 static double commit_rate(const struct top_view *v) {
   return rate(v, "applied_lsn");
 }
@@ -45,7 +45,7 @@ void top_view_take(struct top_view *v, cJSON *status, uint64_t now_ms) {
 }
 
 void top_view_miss(struct top_view *v, const char *why) {
-  text_clean(v->error, sizeof v->error, *why ? why : "no answer");
+  text_clean(v->error, sizeof v->error, *why ? why : "no response");
 }
 
 void top_view_free(struct top_view *v) {
@@ -68,8 +68,8 @@ static size_t character_bytes(const char *text) {
   return n;
 }
 
-/* Beyond U+07FF a character may take two columns, and is counted so: a line that is cut early does no harm. The bars of
- * the plot are narrow. */
+/* Characters above U+07FF may be two columns wide, so they count as two: truncating a line early is harmless. The
+ * bars of the plot are known to be narrow. */
 static unsigned character_columns(const char *text, size_t bytes) {
   return bytes >= 3 && strncmp(text, "\xe2\x96", 2) != 0 ? 2 : 1;
 }
@@ -94,8 +94,8 @@ static void put(struct pen *p, const char *colour, const char *fmt, ...) {
   if (colour && p->screen->colour) fputs(COLOUR_OFF, p->f);
 }
 
-/* A line is wiped before it is written: behind a full one that would take its last character. No line's end follows
- * the last row, or the screen would scroll. */
+/* Each line is erased before it is written, because erasing after a full line would delete its last character. The
+ * last row gets no newline, which would scroll the screen. */
 static void next_line(struct pen *p) {
   p->column = 0;
   if (p->row >= p->screen->rows) return;
@@ -157,11 +157,11 @@ static void draw_head(struct pen *p, const struct top_view *v) {
     put(p, NULL, "  %s %s", field_text(s, "role"), field_node_label(s, field_text(s, "node_id")));
     if (*field_text(s, "region")) put(p, NULL, " (%s)", field_text(s, "region"));
     put(p, NULL, "  %s", field_text(s, "mode"));
-    if (!field_is(s, "mode", "async")) put(p, NULL, " %.0f %s", field_number(s, "acks"), field_text(s, "ack"));
+    if (!field_is(s, "mode", "async")) put(p, NULL, " (acks %.0f, %s)", field_number(s, "acks"), field_text(s, "ack"));
     if (field_number(s, "uptime_ms") >= 0) put(p, NULL, "  up %s", words_time(field_number(s, "uptime_ms")).text);
   }
   if (p->screen->terminal && p->column + 8 <= p->screen->columns)
-    put(p, NULL, "%*s", (int)(p->screen->columns - p->column), "q ends");
+    put(p, NULL, "%*s", (int)(p->screen->columns - p->column), "q: quit");
   next_line(p);
 }
 
@@ -182,7 +182,7 @@ static void draw_rates(struct pen *p, const struct top_view *v) {
   put(p, NULL, "commits  %7s/s  ", words_count(commit_rate(v)).text);
   draw_plot(p, v);
   next_line(p);
-  put(p, NULL, "log      %7s/s  %s syncs/s, commit LSN %.0f, %s kept", bytes < 0 ? "-" : words_bytes(bytes).text,
+  put(p, NULL, "log      %7s/s  %s syncs/s, commit LSN %.0f, %s on disk", bytes < 0 ? "-" : words_bytes(bytes).text,
       words_count(rate(v, "syncs")).text, field_number(s, "commit_lsn"),
       words_bytes(field_number(s, "log_bytes")).text);
   next_line(p);
@@ -200,7 +200,7 @@ static void draw_rates(struct pen *p, const struct top_view *v) {
   next_line(p);
 }
 
-/* Buckets are cumulative: the first bound below which that share of the interval's calls has stayed. */
+/* Returns the bound of the first cumulative bucket that holds at least `calls` of the interval's calls. */
 static struct words quantile(const cJSON *bounds, const cJSON *now, const cJSON *before, double calls) {
   const cJSON *a = field_list(before, "buckets"), *b = field_list(now, "buckets");
   double bound = FIELD_UNKNOWN;
@@ -281,21 +281,21 @@ static void draw_verdict(struct pen *p, enum finding_level level, const char *te
   put_wrapped(p, 2, text);
 }
 
-/* Old figures are not shown: they would be taken for the present. */
+/* Hides the old figures, which could be mistaken for current ones. */
 static void draw_silence(struct pen *p, const struct top_view *v, uint64_t now_ms) {
   char text[SENTENCES_BYTES] = "";
   if (v->now)
-    sentences_add(text, "The node has not answered for %s", words_time((double)(now_ms - v->now_ms)).text);
+    sentences_add(text, "The node has not responded for %s", words_time((double)(now_ms - v->now_ms)).text);
   else
-    sentences_add(text, "The node does not answer");
+    sentences_add(text, "The node does not respond");
   sentences_add(text, "%s", v->error);
-  sentences_add(text, "It is asked again and again");
+  sentences_add(text, "Retrying");
   draw_verdict(p, FINDING_CRITICAL, text);
 }
 
 static void draw_node(struct pen *p, const struct top_view *v) {
   struct findings *all = findings_new("");
-  struct verdict verdict = {FINDING_WARNING, "There is no memory to judge the node."};
+  struct verdict verdict = {FINDING_WARNING, "Out of memory while evaluating the node's health."};
   if (all) {
     findings_of_node(all, v->now, NULL);
     findings_node_verdict(all, v->now, &verdict);

@@ -1,4 +1,5 @@
-/* What `dabbawal top` shows: statuses of one node go in, screens come out. Pure. */
+/* Draws the screen of `dabbawal top` from successive statuses of one node. Its only I/O is writing to the given
+ * stream. */
 #ifndef DW_CLI_TOP_SCREEN_H
 #define DW_CLI_TOP_SCREEN_H
 
@@ -9,24 +10,24 @@
 
 #define TOP_HISTORY 120u
 
-/* Zero-initialise, and set `address`, which is borrowed. */
+/* Zero-initialize this, then set `address`, which must outlive the view. */
 struct top_view {
   const char *address;
-  cJSON *now, *before; /* the last two statuses; `before` NULL: there are no rates */
+  cJSON *now, *before; /* the last two statuses; rates are unknown if `before` is NULL */
   uint64_t now_ms, before_ms;
-  char error[600];             /* why the last question had no answer; "": it had one */
-  double history[TOP_HISTORY]; /* commits a second, the newest last */
+  char error[600];             /* why the last query failed; "" if it succeeded */
+  double history[TOP_HISTORY]; /* commits per second, oldest first */
   size_t history_count;
 };
 
-void top_view_take(struct top_view *, cJSON *status, uint64_t now_ms); /* the status is the view's then */
+void top_view_take(struct top_view *, cJSON *status, uint64_t now_ms); /* takes ownership of the status */
 void top_view_miss(struct top_view *, const char *why);
 void top_view_free(struct top_view *);
 
 struct top_screen {
-  unsigned columns, rows; /* nothing is written beyond them */
+  unsigned columns, rows; /* output is truncated to this size */
   bool colour, utf8;
-  bool terminal; /* it draws over the last screen; else it is plain lines */
+  bool terminal; /* true: redraw in place; false: print plain lines */
 };
 void top_draw(FILE *, const struct top_view *, const struct top_screen *, uint64_t now_ms);
 

@@ -36,7 +36,7 @@ const char *finding_word(const struct finding *f) {
   return f->level == FINDING_NOTE ? "NOTE" : level_word(f->level);
 }
 
-/* Bytes are counted, so lines with other than ASCII come out shorter. */
+/* Counts bytes, so lines with non-ASCII text wrap early. */
 void print_wrapped(FILE *f, const struct style *s, unsigned at, unsigned indent, const char *text) {
   for (bool first = true; *text; first = false) {
     const size_t blanks = strspn(text, " "), word = strcspn(text + blanks, " ");
@@ -75,5 +75,5 @@ void print_findings(FILE *f, const struct style *s, const struct findings *all) 
     }
     print_commands(f, s, INDENT + 2, &one->commands);
   }
-  if (all->left_out) fprintf(f, "  and %zu more\n", all->left_out);
+  if (all->left_out) fprintf(f, "  and %zu more issues\n", all->left_out);
 }

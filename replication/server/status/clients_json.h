@@ -1,4 +1,4 @@
-/* What DW.STATUS and /status say about Redis clients and their limits: the object "clients". */
+/* The "clients" object of the JSON status: Redis client connections and their limits. */
 #ifndef DW_CMD_CLIENT_STATUS_H
 #define DW_CMD_CLIENT_STATUS_H
 
@@ -6,7 +6,8 @@
 
 #include "replication/server/status/client_metrics.h"
 
-/* Puts it at the end of a status_json text, which it takes over. *n (may be NULL) is the new length. NULL: no memory. */
+/* Appends the object to `status`, a text from status_json, and takes ownership of that text. Returns the new text,
+ * or NULL if out of memory. Stores the new length in *n unless n is NULL. */
 char *client_json_join(char *status, const struct resp_metrics *, size_t *n);
 
 #endif

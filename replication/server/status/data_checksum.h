@@ -1,4 +1,4 @@
-/* One hash for all records, so that nodes and directories can be compared. */
+/* Computes one hash over all records, so that nodes and data directories can be compared. */
 #ifndef DW_CMD_RECORDS_HASH_H
 #define DW_CMD_RECORDS_HASH_H
 
@@ -7,8 +7,9 @@
 #include "dabbawal.h"
 #include "wal/base/hash.h"
 
-/* Of all that the databases store at one point, also what has expired and is not deleted yet: no clock has a say. And how many
- * records that is, and the point's LSN. Ends early, with a hash of less, once *cancel is set (may be NULL). A read's errors. */
+/* Hashes all databases at one snapshot, and also returns the number of records and the snapshot's LSN. Expired keys
+ * that are not yet deleted are included, so the result does not depend on a clock. If `cancel` is not NULL and
+ * becomes true, the function stops early and the hash is incomplete. Fails with the same errors as a read. */
 int records_hash(dw_engine *, const dw_read_options *, const atomic_bool *cancel, uint64_t *records, dw_lsn *, struct hash128 *);
 
 #endif

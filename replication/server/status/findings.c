@@ -1,4 +1,4 @@
-/* The list of findings.h, its sentences, commands and JSON. What is found: findings_node.c. */
+/* The list of findings, with its text, commands and JSON. findings_node.c contains the checks. */
 #include "replication/server/status/findings.h"
 
 #include <stdarg.h>
@@ -28,7 +28,8 @@ void sentences_add(char *text, const char *fmt, ...) {
   va_end(ap);
 }
 
-/* Within single quotes fish reads a backslash as an escape and sh does not: so that stands outside of them, too. */
+/* Backslashes are escaped outside the single quotes, because inside them fish treats a backslash as an escape and sh
+ * does not. */
 bool shell_word(char *line, size_t cap, const char *word) {
   static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.,:/@_-";
   const size_t n = strlen(word);
@@ -62,7 +63,7 @@ void commands_add(struct commands *c, const char *options, const char *const *wo
 /* ---- the list ------------------------------------------------------------------------------------ */
 
 struct findings *findings_new(const char *options) {
-  struct findings *all = malloc(sizeof *all); /* large, and mostly never touched */
+  struct findings *all = malloc(sizeof *all); /* not zeroed: it is large and mostly unused */
   if (!all) return NULL;
   all->options = options;
   all->count = all->left_out = 0;
@@ -102,7 +103,7 @@ struct finding *findings_add(struct findings *all, const char *name, enum findin
   return f;
 }
 
-/* The first sentence of the worst finding. */
+/* The summary is the first sentence of the most serious finding. */
 void findings_verdict(const struct findings *all, const char *well, struct verdict *v) {
   size_t serious = 0;
   while (serious < all->count && all->at[serious].level > FINDING_NOTE) serious++;
@@ -111,8 +112,8 @@ void findings_verdict(const struct findings *all, const char *well, struct verdi
   v->summary[0] = '\0';
   const char *text = serious ? all->at[0].what : well, *end = serious ? strstr(text, ". ") : NULL;
   sentences_add(v->summary, "%.*s", end ? (int)(end - text) : (int)strlen(text), text);
-  if (serious == 2) sentences_add(v->summary, "One more thing needs attention");
-  if (serious > 2) sentences_add(v->summary, "%zu more things need attention", serious - 1);
+  if (serious == 2) sentences_add(v->summary, "One more issue needs attention");
+  if (serious > 2) sentences_add(v->summary, "%zu more issues need attention", serious - 1);
 }
 
 const char *finding_level_name(enum finding_level level) {
@@ -125,7 +126,7 @@ const char *verdict_level_name(enum finding_level level) {
 
 /* ---- JSON ---------------------------------------------------------------------------------------- */
 
-/* Adding fails only where there is no item. */
+/* cJSON_AddItemToArray fails only if the item is NULL, so nothing leaks. */
 bool commands_json(cJSON *o, const struct commands *c) {
   cJSON *list = cJSON_AddArrayToObject(o, "commands");
   for (size_t i = 0; list && i < c->count; i++)

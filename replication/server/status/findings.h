@@ -1,13 +1,12 @@
-/* What is wrong, in words, and what to do about it: `verdict` and `findings` of the status, and what the page,
- * `dabbawal status`, `top` and `doctor` show. Pure.
+/* Health issues ("findings") with advice, and the overall health ("verdict"). They appear in the JSON status, on the
+ * status page, and in `dabbawal status`, `top` and `doctor`. This module does no I/O.
  *
- * health.h decides what keeps a node from its work; its problems are findings here, beside what will do so soon or what
- * a failure would meet. All is read from the status as JSON, so the tool judges a node of an older release as that node
- * would judge itself. docs/reference/status.md lists the findings.
+ * Findings include the problems of health.h, which already impair a node, and conditions that will do so soon or
+ * after a failure. All checks read the JSON status, so the CLI can apply them to a node of an older release.
+ * docs/reference/status.md lists the findings.
  *
- * Whatever the status holds, every text here is one line of UTF-8 without control characters, and a command is made of
- * this program's words and of quoted arguments.
- */
+ * Whatever the status contains, each text is one line of UTF-8 without control characters, and each command consists
+ * only of this program's own words and quoted arguments. */
 #ifndef DW_SERVER_FINDINGS_H
 #define DW_SERVER_FINDINGS_H
 
@@ -22,8 +21,8 @@
 #define NODE_ID_BYTES 24u
 
 enum finding_level {
-  FINDING_NOTE,    /* worth knowing; as a verdict: ok */
-  FINDING_WARNING, /* see to it, before something else fails */
+  FINDING_NOTE,    /* informational; as a verdict, it means "ok" */
+  FINDING_WARNING, /* needs attention before another failure occurs */
   FINDING_CRITICAL /* writes or reads fail now, or data is at risk */
 };
 
@@ -35,42 +34,46 @@ struct commands {
 struct finding {
   char name[40];
   enum finding_level level;
-  char about[NODE_ID_BYTES]; /* a node's id; "": the cluster, or nobody knows whom */
+  char about[NODE_ID_BYTES]; /* a node id; "" for the whole cluster or an unknown node */
   char what[SENTENCES_BYTES], advice[SENTENCES_BYTES];
   struct commands commands;
 };
 
 struct findings {
-  const char *options; /* borrowed: what follows each command, quoted and with a blank before it; or "" */
+  const char *options; /* borrowed; appended to each command: quoted, with a leading space, or "" */
   size_t count;
-  size_t left_out;                 /* the least serious ones, beyond FINDINGS_MAX */
-  struct finding at[FINDINGS_MAX]; /* most serious first, then as they came */
-  struct finding nowhere;          /* is written to in place of one that is not taken */
+  size_t left_out;                 /* how many of the least serious findings did not fit */
+  struct finding at[FINDINGS_MAX]; /* most serious first, then in order of insertion */
+  struct finding nowhere;          /* scratch space for a finding that is discarded */
 };
 
-/* What the caller knows better than the status does. NULL or "": nothing. */
+/* Facts that the caller knows better than the status does. A string is NULL or "" if unknown. */
 struct findings_hints {
-  const char *self;                  /* where the tool reaches the node's --resp port */
-  const char *primary;               /* the --listen address of the present primary */
+  const char *self;                  /* the address at which the CLI reaches the node's --resp port */
+  const char *primary;               /* the --listen address of the current primary */
   const char *coordinator, *cluster; /* the node's --coordinator and --cluster-name */
-  bool others_write;                 /* another node takes writes: it is not critical that this one is left out */
+  bool others_write;                 /* another node accepts writes, so losing this one is not critical */
 };
 
-/* Empty; free() it. NULL: no memory. */
+/* Returns an empty list, which the caller frees with free(), or NULL if out of memory. */
 struct findings *findings_new(const char *options);
-/* Adds those of one node. Hints may be NULL. */
+/* Adds the findings for one node. The hints may be NULL. */
 void findings_of_node(struct findings *, const cJSON *status, const struct findings_hints *);
 
-/* Never NULL, and good until the next call. Of those with the same name and `about` the first is taken. */
+/* Adds a finding and returns it, so that the caller can add advice. The pointer is never NULL and is valid until the
+ * next call. A finding with the same name and `about` as an earlier one is discarded. */
 struct finding *findings_add(struct findings *, const char *name, enum finding_level, const char *about,
                              const char *what, ...) __attribute__((format(printf, 5, 6)));
-bool findings_have(const struct findings *, const char *name, const char *about); /* about NULL: anybody */
+bool findings_have(const struct findings *, const char *name, const char *about); /* a NULL `about` matches any node */
 
-/* Appends to text of SENTENCES_BYTES, behind a blank, and ends it with a full stop. What has no room is cut. */
+/* Appends a space, the formatted text and a full stop to a buffer of SENTENCES_BYTES. Text that does not fit is
+ * truncated. */
 void sentences_add(char *text, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* Appends a blank and the word as a shell takes it. False, and the line is as it was: no room, or it is no text. */
+/* Appends a space and the word, quoted for the shell. Returns false and leaves the line unchanged if the word does
+ * not fit or is not valid text. */
 bool shell_word(char *line, size_t cap, const char *word);
-/* "dabbawal WORDS... OPTIONS"; the words end with NULL. Nothing is added if one is "", which stands for not known. */
+/* Adds the command "dabbawal WORDS... OPTIONS". `words` ends with NULL. Adds nothing if any word is "", which means
+ * that its value is unknown. */
 void commands_add(struct commands *, const char *options, const char *const *words);
 #define COMMANDS_ADD(commands, options, ...) commands_add(commands, options, (const char *const[]){__VA_ARGS__, NULL})
 
@@ -78,17 +81,18 @@ struct verdict {
   enum finding_level level;
   char summary[SENTENCES_BYTES];
 };
-/* `well` is the summary if there is nothing but notes. */
+/* Derives the overall health. `well` is the summary to use if there are no findings above FINDING_NOTE. */
 void findings_verdict(const struct findings *, const char *well, struct verdict *);
 void findings_node_verdict(const struct findings *, const cJSON *status, struct verdict *);
-const char *finding_level_name(enum finding_level); /* "note", "warning", "critical". Static */
-const char *verdict_level_name(enum finding_level); /* "ok" in place of "note" */
+const char *finding_level_name(enum finding_level); /* "note", "warning" or "critical" */
+const char *verdict_level_name(enum finding_level); /* the same, but "ok" instead of "note" */
 
-/* They add to an object: `verdict` and `findings`; `commands`. False: no memory. */
+/* These add the fields `verdict` and `findings`, and the field `commands`, to an object. They return false if out of
+ * memory. */
 bool findings_json(cJSON *, const struct findings *, const struct verdict *);
 bool commands_json(cJSON *, const struct commands *);
-/* Takes a finished status, malloc'd, and returns it with both; *n, if given, is its length. NULL: no memory, and the
- * status is freed. */
+/* Takes ownership of a complete, malloc'd JSON status and returns it with `verdict` and `findings` added. Stores the
+ * length in *n unless n is NULL. If out of memory, frees the status and returns NULL. */
 char *findings_json_join(char *status, size_t *n);
 
 #endif

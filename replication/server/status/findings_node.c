@@ -1,5 +1,5 @@
-/* What is found in one node's status, and the advice for each: see findings.h. The first sentence of each finding
- * stands alone, for it may become the verdict. */
+/* The checks on one node's status, with the advice for each. See findings.h. The first sentence of each finding must
+ * make sense alone, because it may become the summary of the verdict. */
 #include <stdio.h>
 #include <string.h>
 
@@ -7,19 +7,19 @@
 #include "replication/server/status/status_fields.h"
 #include "replication/stream/follower_reasons.h"
 
-#define BEHIND_MS 10000.0        /* a follower's lag that is told of, ... */
-#define FALLING_BEHIND_MS 3000.0 /* ... and one that grows */
-#define CLOCK_APART_MS 5000.0    /* half of what makes clocks contradict each other */
+#define BEHIND_MS 10000.0        /* a lag that is always reported */
+#define FALLING_BEHIND_MS 3000.0 /* a lag that is reported if it is growing */
+#define CLOCK_APART_MS 5000.0    /* half the difference at which clocks are considered to disagree */
 #define FULL_WARNING_MS 86400e3
 #define FULL_CRITICAL_MS 3600e3
-#define DISK_LOW_PART 0.02 /* of a disk that does not grow steadily, and ... */
-#define DISK_LOW_BYTES 5e9 /* ... no more than this */
+#define DISK_LOW_PART 0.02 /* without steady growth, warn below this fraction of the disk ... */
+#define DISK_LOW_BYTES 5e9 /* ... if the space left is also below this */
 #define NEAR_LIMIT_PART 0.9
 
 struct look {
   struct findings *all;
   const cJSON *status;
-  struct findings_hints hints; /* none is NULL */
+  struct findings_hints hints; /* no string is NULL */
   const char *id, *name;
   bool primary;
 };
@@ -34,53 +34,59 @@ static const char *or_else(const char *text, const char *other) {
   return text && *text ? text : other;
 }
 
-/* ---- what keeps it from its work: health.h -------------------------------------------------------- */
+/* ---- the problems of health.h ---- */
 
-enum { LEFT_OUT = FINDING_CRITICAL + 1 }; /* critical, unless another node takes writes */
+enum { LEFT_OUT = FINDING_CRITICAL + 1 }; /* critical, unless another node accepts writes */
 
 static const struct problem {
   const char *name;
   int level;
   const char *what, *advice;
 } problems[] = {
-    {"log-stopped", FINDING_CRITICAL, "has stopped after an error of its log or store",
-     "See to its disk, then restart it. If it is the primary and the disk is lost, promote a follower"},
-    {"disk-hangs", FINDING_CRITICAL, "gets no answer from its disk",
-     "Look at the disk or volume. The node goes on when it answers; if it does not, kill the node, and if that was the "
-     "primary promote a follower"},
-    {"store-refuses", FINDING_CRITICAL, "can't write to its store",
-     "Look at its disk and its log file. It opens the store anew by itself until that takes writes again"},
+    {"log-stopped", FINDING_CRITICAL, "has stopped after an error in its log or store",
+     "Fix the node's disk, then restart the node. If it is the primary and its disk is lost, promote a follower"},
+    {"disk-hangs", FINDING_CRITICAL, "has a disk that is not responding",
+     "Check the disk or volume. The node resumes when the disk responds. If the disk stays hung, kill the node, and "
+     "promote a follower if the node was the primary"},
+    {"store-refuses", FINDING_CRITICAL, "cannot write to its store",
+     "Check the node's disk and its log messages. The node keeps reopening the store until writes succeed"},
     {"log-damaged", FINDING_CRITICAL, "has a damaged log",
-     "It repairs the log from its --peers or --repair-from: keep them running. Then have the disk checked"},
+     "The node repairs its log from the nodes in --peers or --repair-from, so keep those running. Then check its disk"},
     {"disk-full", FINDING_CRITICAL, "has a full disk",
-     "Delete keys, enlarge the disk, or remove other files from it, never any of the log or the store. Writes resume "
-     "by "
-     "themselves"},
-    {"fenced", LEFT_OUT, "was the primary, and has been replaced",
-     "Send writes to the new primary, and let this node follow it. What only this node has is kept in files"},
+     "Delete keys, enlarge the disk, or remove unrelated files. Never delete files of the log or the store. Writes "
+     "resume automatically"},
+    {"fenced", LEFT_OUT, "was the primary but has been replaced",
+     "Send writes to the new primary, and rejoin this node as a follower. Commits that only this node has are saved to "
+     "files"},
     {"lease-over", LEFT_OUT, "has lost its lease as the primary",
-     "Look at etcd and the network to it. A primary is chosen by itself when etcd answers"},
-    {"few-followers", FINDING_CRITICAL, "refuses writes, for too few followers are connected",
-     "Start the followers that are away, or mend the network to them. Writes go on by themselves"},
-    {"writes-in-doubt", FINDING_CRITICAL, "has writes in doubt",
-     "Bring its followers back: then these writes commit. Until then clients must neither take them for lost nor send "
-     "them again without a token"},
-    {"degraded", FINDING_WARNING, "answers writes that no follower has",
-     "Bring its followers back, and do not fail over meanwhile: those writes would be missing"},
-    {"refused", LEFT_OUT, "is refused by its primary",
-     "Mend what the reason names. If histories have parted let it rejoin: what only it has is kept in files"},
-    {"not-following", LEFT_OUT, "gets nothing from a primary",
-     "Its data gets older meanwhile. Ask all nodes whether there is a primary, and look at the network to it"},
-    {"clock-wrong", FINDING_WARNING, "does not go by its own clock",
-     "Set the clock right (timedatectl). In a restored cluster 'dabbawal go-on' lets time go on"},
-    {"log-newer", FINDING_CRITICAL, "can't apply its log any further", "Upgrade dabbawal there, and restart the node"},
-    {"certificate", FINDING_WARNING, "needs another certificate",
-     "Renew it where the authority is ('dabbawal certs node NAME HOST --renew'), and copy the files to its --tls-dir: "
-     "they are read without a restart"},
-    {"archive-gap", FINDING_CRITICAL, "finds that the newest commits could not be restored from the archive",
-     "Keep the archive within reach: a new base is made by itself. 'dabbawal backups URL' shows what is missing"},
-    {"archive-behind", FINDING_WARNING, "has commits that wait for the archive",
-     "See that the archive can be reached and has room, before the log that waits has to go"},
+     "Check etcd and the network path to it. A primary is elected automatically when etcd responds"},
+    {"few-followers", FINDING_CRITICAL, "rejects writes because too few followers are connected",
+     "Start the disconnected followers, or fix the network path to them. Writes resume automatically"},
+    {"writes-in-doubt", FINDING_CRITICAL, "has writes in doubt (logged, but not acknowledged by enough followers)",
+     "Bring the followers back, and these writes will commit. Until then, clients must not assume that the writes "
+     "failed, or retry them without an idempotency token"},
+    {"degraded", FINDING_WARNING, "confirms writes without waiting for followers",
+     "Bring the followers back. Do not fail over until then, because those writes would be lost"},
+    {"refused", LEFT_OUT, "has been rejected by its primary",
+     "Fix the reported cause. If the logs have diverged, run 'dabbawal rejoin', which saves the commits that only this "
+     "node has to files"},
+    {"not-following", LEFT_OUT, "is not receiving commits from a primary",
+     "The node's data is becoming stale. Check that the cluster has a primary ('dabbawal doctor') and that this node "
+     "can reach it"},
+    {"clock-wrong", FINDING_WARNING, "is not using its system clock for commit timestamps and key expiry",
+     "Correct the system clock (see timedatectl). If the cluster was restored from a backup, run 'dabbawal go-on' to "
+     "resume key expiry"},
+    {"log-newer", FINDING_CRITICAL, "has commits in its log that only a newer release can apply",
+     "Upgrade dabbawal on that node and restart it"},
+    {"certificate", FINDING_WARNING, "needs a new TLS certificate",
+     "Run 'dabbawal certs node NAME HOST --renew' on the machine that has the CA, and copy the files to the node's "
+     "--tls-dir. No restart is needed"},
+    {"archive-gap", FINDING_CRITICAL, "reports a gap in the archive, so the newest commits cannot be restored from it",
+     "Keep the archive reachable, and a new base backup will be made automatically. 'dabbawal backups URL' shows what "
+     "is missing"},
+    {"archive-behind", FINDING_WARNING, "is behind with archiving its commits",
+     "Make sure that the archive is reachable and has free space, before the node has to delete log that is not yet "
+     "archived"},
     {"archive-loss", FINDING_CRITICAL, "reports that objects were deleted from the archive",
      "Check the bucket's lifecycle rules and who may delete. 'dabbawal backups URL' shows what can still be restored. "
      "Then delete the object CLUSTER.loss from the archive to acknowledge the loss"},
@@ -90,7 +96,7 @@ static const struct problem {
 
 static const struct problem *problem_called(const char *name) {
   static const struct problem newer = {"", FINDING_WARNING, "has a problem",
-                                       "See docs/monitoring/health.md of its release"};
+                                       "See docs/monitoring/health.md in the release that the node runs"};
   for (size_t i = 0; i < sizeof problems / sizeof *problems; i++)
     if (strcmp(problems[i].name, name) == 0) return &problems[i];
   return &newer;
@@ -122,7 +128,7 @@ static void add_problem(const struct look *l, const char *name, const char *why)
   field_signed(field_object(l->status, "tls"), "days_left", &days_left);
   if (strcmp(name, "certificate") == 0 && days_left < 0) level = FINDING_CRITICAL;
   struct finding *f = findings_add(l->all, name, level, l->id, "Node %s %s", l->name, p->what);
-  if (*why) sentences_add(f->what, "It says: %s", why);
+  if (*why) sentences_add(f->what, "Details: %s", why);
   sentences_add(f->advice, "%s", strstr(why, FOLLOWER_GAVE_UP) ? FOLLOWER_GAVE_UP_ADVICE : p->advice);
   problem_commands(l, f, why);
 }
@@ -150,10 +156,12 @@ static void look_at_problems(const struct look *l) {
 /* ---- followers ----------------------------------------------------------------------------------- */
 
 static const char *advice_for_lag(const cJSON *follower) {
-  if (field_is(follower, "behind", "network")) return "Look at the bandwidth and the losses of the network to it";
-  if (field_is(follower, "behind", "disk")) return "Look at its disk (iostat -x): it needs a faster one, or less load";
-  if (field_is(follower, "behind", "processor")) return "Give it more processor time, or send it fewer reads";
-  return "Look at its disk, its processors and the network to it";
+  if (field_is(follower, "behind", "network"))
+    return "Check the bandwidth and packet loss of the network path to the follower";
+  if (field_is(follower, "behind", "disk"))
+    return "Check the follower's disk (iostat -x). The follower needs a faster disk or less load";
+  if (field_is(follower, "behind", "processor")) return "Give the follower more CPU, or send it fewer reads";
+  return "Check the follower's disk, CPU and network";
 }
 
 static bool is_behind(const cJSON *follower) {
@@ -167,19 +175,20 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
   const char *error = field_text(one, "error"), *name = field_node_label(l->status, id);
   const char *address = field_is(peer, "address", name) ? "" : field_text(peer, "address");
   const bool refused = field_is(one, "state", "refused");
-  struct finding *f =
-      findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id, "Node %s%s%s%s %s",
-                   name, *address ? " (" : "", address, *address ? ")" : "", refused ? "is refused" : "is away");
-  if (*error) sentences_add(f->what, "Its last connection to node %s ended so: %s", l->name, error);
+  struct finding *f = findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id,
+                                   "Node %s%s%s%s %s", name, *address ? " (" : "", address, *address ? ")" : "",
+                                   refused ? "was rejected as a follower" : "is disconnected");
+  if (*error) sentences_add(f->what, "Its last connection to node %s ended with: %s", l->name, error);
   if (strstr(error, FOLLOWER_GAVE_UP))
     sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
   else
-    sentences_add(f->advice, refused ? "Its own status says why" : "Start it, or repair the network to it");
+    sentences_add(f->advice, refused ? "Run 'dabbawal status' on the follower to see why"
+                                     : "Start the follower, or fix the network path to it");
   if (peer)
-    sentences_add(f->advice, "If it is gone for good take its address out of --peers on all nodes");
-  else /* no command: pasted without a thought it would end the warning, and leave the cause */
-    sentences_add(f->advice, "If it is gone for good: 'dabbawal forget %s %s'", or_else(l->hints.self, "HOST:PORT"),
-                  id);
+    sentences_add(f->advice, "If the follower is permanently gone, delete its address from --peers on all nodes");
+  else /* not offered as a command to paste, because it would hide the warning without fixing the cause */
+    sentences_add(f->advice, "If the follower is permanently gone, run 'dabbawal forget %s %s'",
+                  or_else(l->hints.self, "HOST:PORT"), id);
 }
 
 static void look_at_follower(const struct look *l, const cJSON *one) {
@@ -191,35 +200,40 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
     return;
   }
   if (field_is(one, "state", "bootstrapping")) {
-    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, id, "Node %s is getting a copy of the data", name);
-    sentences_add(f->advice, "Wait: until it has that it neither acknowledges writes nor could take over");
+    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, id, "Node %s is receiving a full copy of the data",
+                     name);
+    sentences_add(f->advice,
+                  "Wait for the copy to finish. Until then, the follower cannot acknowledge writes or be promoted");
   } else if (is_behind(one)) {
     f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind", name,
                      words_time(field_number(one, "lag_ms")).text);
     sentences_add(f->what, "%s", field_text(one, "behind_text"));
-    sentences_add(f->advice, "%s", field_true(one, "catches_up") ? "Wait: it is catching up" : advice_for_lag(one));
+    sentences_add(f->advice, "%s",
+                  field_true(one, "catches_up") ? "Wait: the follower is catching up" : advice_for_lag(one));
   }
   if (l->primary && field_false(one, "counts")) {
     f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
-                     "No write waits for node %s, and no promotion asks it", name);
-    sentences_add(f->advice, "If it has just come, look again in a moment. Else put its address into --peers on all "
-                             "nodes, unless it is only to serve reads");
+                     "Node %s does not count toward write acknowledgements or failover votes", name);
+    sentences_add(f->advice, "If the follower has just connected, check again in a moment. Otherwise add its address "
+                             "to --peers on all nodes, unless it is meant only to serve reads");
   }
   if (field_signed(one, "clock_ahead_ms", &ahead_ms) && (ahead_ms >= CLOCK_APART_MS || ahead_ms <= -CLOCK_APART_MS)) {
-    f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s that of node %s",
+    f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s the clock of node %s",
                      name, words_time(ahead_ms < 0 ? -ahead_ms : ahead_ms).text, ahead_ms < 0 ? "behind" : "ahead of",
                      l->name);
-    sentences_add(f->advice, "Keep clocks together (timedatectl): after a failover deadlines go by the new primary's");
+    sentences_add(f->advice,
+                  "Synchronize the clocks (see timedatectl). After a failover, keys expire by the new primary's clock");
   }
 }
 
 static void look_at_followers(const struct look *l) {
   const cJSON *one, *list = field_list(l->status, "followers");
-  if (l->primary && field_true(l->status, "fenced")) return; /* they have left it for good reason */
+  if (l->primary && field_true(l->status, "fenced")) return; /* followers are expected to leave a fenced primary */
   cJSON_ArrayForEach(one, list) if (l->primary || field_connected(one)) look_at_follower(l, one);
   if (!l->primary || (list && list->child)) return;
-  struct finding *f = findings_add(l->all, "no-followers", FINDING_NOTE, l->id, "No node follows node %s", l->name);
-  sentences_add(f->advice, "If its disk is lost, only backups are left: start a follower on another machine");
+  struct finding *f = findings_add(l->all, "no-followers", FINDING_NOTE, l->id, "Node %s has no followers", l->name);
+  sentences_add(f->advice,
+                "Start a follower on another machine. Otherwise, only backups remain if this node's disk fails");
 }
 
 static void look_at_own_link(const struct look *l) {
@@ -228,14 +242,15 @@ static void look_at_own_link(const struct look *l) {
   struct finding *f;
   if (l->primary || findings_have(l->all, "refused", l->id)) return;
   if (field_is(s, "primary_state", "bootstrapping")) {
-    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is getting a copy of the data", l->name);
-    sentences_add(f->advice, "Wait, and send reads elsewhere meanwhile");
+    f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is receiving a full copy of the data",
+                     l->name);
+    sentences_add(f->advice, "Wait for the copy to finish, and send reads to other nodes until then");
   } else if (!field_gets_log(s, "primary_state")) {
     add_problem(l, "not-following", field_text(s, "error"));
   } else if (staleness_ms >= BEHIND_MS && !field_object(s, "delay")) {
     f = findings_add(l->all, "follower-behind", FINDING_WARNING, l->id, "Node %s is %s behind", l->name,
                      words_time(staleness_ms).text);
-    sentences_add(f->advice, "The status of its primary says why");
+    sentences_add(f->advice, "Run 'dabbawal status' on the primary to see why");
   }
 }
 
@@ -250,14 +265,14 @@ static void look_at_failover(const struct look *l) {
   if (!*text || strncmp(text, "ready", 5) == 0 || strncmp(text, "unknown", 7) == 0 || field_true(l->status, "fenced"))
     return;
   if (strncmp(text, "no --peers", 10) != 0) {
-    f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary were lost");
-    const char *loss = strstr(text, LOSS); /* that is said already */
+    f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary failed");
+    const char *loss = strstr(text, LOSS); /* the first sentence already says this */
     if (loss)
-      sentences_add(f->what, "Node %s says: %.*s; %s", l->name, (int)(loss - text), text, loss + strlen(LOSS));
+      sentences_add(f->what, "Node %s reports: %.*s; %s", l->name, (int)(loss - text), text, loss + strlen(LOSS));
     else
-      sentences_add(f->what, "Node %s says: %s", l->name, text);
-    sentences_add(f->advice, "Nodes that have just been started are found in a moment. Bring others back, or take "
-                             "those that are gone for good out of --peers");
+      sentences_add(f->what, "Node %s reports: %s", l->name, text);
+    sentences_add(f->advice, "If nodes have just started, check again in a moment. Otherwise bring the missing nodes "
+                             "back, or delete those that are permanently gone from --peers");
   } else if (!l->primary || (followers && followers->child)) {
     f = findings_add(l->all, "no-peers", FINDING_NOTE, l->id, "Node %s has no --peers", l->name);
     sentences_add(f->advice, "To allow a promotion without --force, list all nodes in --peers on every node");
@@ -268,27 +283,30 @@ static void look_at_coordinator(const struct look *l) {
   const cJSON *c = field_object(l->status, "coordinator");
   struct finding *f;
   if (field_true(c, "stranger")) {
-    f = findings_add(l->all, "coordinator-stranger", FINDING_CRITICAL, l->id,
-                     "Node %s takes no part, for another cluster has its --cluster-name", l->name);
-    sentences_add(f->advice, "Check its --data and --cluster-name. If the other cluster is gone for good, "
-                             "'dabbawal release' frees the name");
+    f = findings_add(
+        l->all, "coordinator-stranger", FINDING_CRITICAL, l->id,
+        "Node %s is excluded from failover because a different cluster uses the same --cluster-name in etcd", l->name);
+    sentences_add(f->advice, "Check the node's --data and --cluster-name. If the other cluster is permanently gone, "
+                             "run 'dabbawal release' to free the name");
   } else if (field_false(c, "reachable")) {
-    f = findings_add(l->all, "coordinator-away", FINDING_WARNING, l->id, "Node %s can't reach etcd", l->name);
-    if (field_true(c, "restricted")) sentences_add(f->what, "It refuses writes that do not wait for followers");
-    sentences_add(f->advice, "Look at etcd and the network to it: meanwhile this node can't take or renew the lease");
+    f = findings_add(l->all, "coordinator-away", FINDING_WARNING, l->id, "Node %s cannot reach etcd", l->name);
+    if (field_true(c, "restricted")) sentences_add(f->what, "The node rejects writes that do not wait for followers");
+    sentences_add(f->advice, "Check etcd and the network path to it. Until etcd responds, this node cannot acquire or "
+                             "renew the primary's lease");
   } else if (field_false(c, "writable")) {
     f = findings_add(l->all, "coordinator-full", FINDING_WARNING, "",
-                     "No failover is possible, for etcd takes no writes");
-    sentences_add(f->advice, "Make room there: 'etcdctl compact REVISION', 'etcdctl defrag --cluster', "
-                             "'etcdctl alarm disarm'");
+                     "Automatic failover is impossible because etcd rejects writes");
+    sentences_add(
+        f->advice,
+        "Free space in etcd: run 'etcdctl compact REVISION', 'etcdctl defrag --cluster' and 'etcdctl alarm disarm'");
   }
   if (!field_true(c, "paused")) return;
   f = findings_add(l->all, "failover-paused", FINDING_WARNING, "", "Automatic failover is paused");
-  sentences_add(f->advice, "Let it go on with 'dabbawal resume' when the maintenance is over");
+  sentences_add(f->advice, "Run 'dabbawal resume' when the maintenance is over");
   COMMAND(l, f, "resume", "--coordinator", l->hints.coordinator, "--cluster-name", l->hints.cluster);
 }
 
-/* ---- what runs out ------------------------------------------------------------------------------- */
+/* ---- resource limits ---- */
 
 static void look_at_disk(const struct look *l) {
   const cJSON *disk = field_object(l->status, "disk");
@@ -297,16 +315,18 @@ static void look_at_disk(const struct look *l) {
   if (findings_have(l->all, "disk-full", l->id)) return;
   if (in_ms >= 0 && in_ms < FULL_WARNING_MS)
     f = findings_add(l->all, "disk-soon-full", in_ms < FULL_CRITICAL_MS ? FINDING_CRITICAL : FINDING_WARNING, l->id,
-                     "The disk of node %s will be full in about %s. %s are left", l->name, words_time(in_ms).text,
+                     "The disk of node %s will be full in about %s. It has %s left", l->name, words_time(in_ms).text,
                      words_bytes(left).text);
   else if (left >= 0 && left < DISK_LOW_BYTES && left < field_number(disk, "total_bytes") * DISK_LOW_PART)
     f = findings_add(l->all, "disk-soon-full", FINDING_WARNING, l->id, "The disk of node %s has only %s left", l->name,
                      words_bytes(left).text);
   else
     return;
-  sentences_add(f->advice, "Enlarge the disk, remove other files from it, or delete keys: a full one takes no writes");
+  sentences_add(
+      f->advice,
+      "Enlarge the disk, remove unrelated files, or delete keys. The node rejects writes when the disk is full");
   if (*field_text(field_object(l->status, "delay"), "hold"))
-    sentences_add(f->advice, "Its log grows for as long as it is held");
+    sentences_add(f->advice, "The node's log keeps growing until its stop point is released");
 }
 
 static void look_at_limit(const struct look *l, const char *object, const char *used, const char *name,
@@ -319,21 +339,21 @@ static void look_at_limit(const struct look *l, const char *object, const char *
   sentences_add(f->advice, "%s", advice);
 }
 
-/* ---- the rest ------------------------------------------------------------------------------------ */
+/* ---- other checks ---- */
 
 static const struct remark {
   const char *field, *name;
   enum finding_level level;
   const char *what, *advice;
 } remarks[] = {
-    {"settings_differ", "settings-differ", FINDING_WARNING, "finds that nodes have different settings",
+    {"settings_differ", "settings-differ", FINDING_WARNING, "reports that nodes have different settings",
      "Give all nodes the same --mode, --acks and --peers, while all are connected"},
-    {"security_warning", "insecure", FINDING_WARNING, "is open to others",
-     "Give the nodes certificates and the cluster users: docs/operations/security/README.md"},
-    {"audit_problem", "no-audit", FINDING_WARNING, "can't write its audit log",
-     "Look at its disk, and at DIR/audit.log"},
-    {"upgrade_waits_for", "upgrade-waits", FINDING_NOTE, "can't go over to the next format yet",
-     "Start or upgrade the nodes that it waits for"},
+    {"security_warning", "insecure", FINDING_WARNING, "is exposed to the network without full protection",
+     "Set up TLS certificates and user accounts; see docs/operations/security/README.md"},
+    {"audit_problem", "no-audit", FINDING_WARNING, "cannot write its audit log",
+     "Check the node's disk, and the file audit.log in its data directory"},
+    {"upgrade_waits_for", "upgrade-waits", FINDING_NOTE, "cannot upgrade to the next data format yet",
+     "Start or upgrade the nodes that block the format upgrade"},
 };
 
 static void look_at_remarks(const struct look *l) {
@@ -342,8 +362,8 @@ static void look_at_remarks(const struct look *l) {
     const char *text = field_text(l->status, r->field);
     const bool of_all = strcmp(r->name, "settings-differ") == 0, waits = strcmp(r->name, "upgrade-waits") == 0;
     if (!*text || (waits && !l->primary)) continue;
-    struct finding *f = findings_add(l->all, r->name, r->level, of_all ? "" : l->id, "Node %s %s. It %s %s", l->name,
-                                     r->what, waits ? "waits for" : "says:", text);
+    struct finding *f = findings_add(l->all, r->name, r->level, of_all ? "" : l->id, "Node %s %s. %s %s", l->name,
+                                     r->what, waits ? "The upgrade waits for" : "Details:", text);
     sentences_add(f->advice, "%s", r->advice);
   }
 }
@@ -354,30 +374,33 @@ static void look_at_data(const struct look *l) {
   struct finding *f;
   if (field_number(s, "diverged_files") > 0) {
     f = findings_add(l->all, "diverged", FINDING_WARNING, l->id,
-                     "Node %s keeps commits that are not in the cluster's history: %.0f", l->name,
+                     "Node %s has saved commits that the current primary does not have (%.0f in total)", l->name,
                      field_number(s, "diverged_commits"));
-    sentences_add(f->advice, "Some may have been answered OK. Look at them, write again what is needed with "
-                             "'dabbawal diverged replay', then remove the files");
+    sentences_add(f->advice, "Clients may have received OK for some of them. Review the commits, reapply those that "
+                             "you need with 'dabbawal diverged replay', then delete the files");
     COMMAND(l, f, "diverged", "list", l->hints.self);
   }
   if (field_number(s, "damage_now") > 0 && !findings_have(l->all, "log-damaged", l->id)) {
-    f = findings_add(l->all, "damage", FINDING_WARNING, l->id, "Node %s has damage in its log that is not repaired",
-                     l->name);
+    f = findings_add(l->all, "damage", FINDING_WARNING, l->id, "Node %s has unrepaired damage in its log", l->name);
     sentences_add(f->what, "%s", field_text(s, "scrub_result"));
     sentences_add(f->advice, "%s", problem_called("log-damaged")->advice);
   }
   if (field_true(s, "write_stalled")) {
-    f = findings_add(l->all, "store-stalls", FINDING_WARNING, l->id, "The store of node %s holds writes back", l->name);
-    sentences_add(f->advice, "It merges slower than it is written to. If that lasts it needs a faster disk");
+    f = findings_add(l->all, "store-stalls", FINDING_WARNING, l->id, "The store of node %s is stalling writes",
+                     l->name);
+    sentences_add(f->advice,
+                  "Compaction is not keeping up with writes. If this persists, the node needs a faster disk");
   }
   if (*hold) {
-    f = findings_add(l->all, "held", FINDING_WARNING, l->id, "Node %s is held at %s, and its log grows", l->name, hold);
-    sentences_add(f->advice, "When its old data is needed no more: 'dabbawal hold %s --release'",
+    f = findings_add(l->all, "held", FINDING_WARNING, l->id,
+                     "Node %s applies no commits beyond its stop point at %s, so its log keeps growing", l->name, hold);
+    sentences_add(f->advice, "When you no longer need the node's old data, run 'dabbawal hold %s --release'",
                   or_else(l->hints.self, "HOST:PORT"));
   }
 }
 
-/* A newer release finds more than this one. Its commands are not passed on: nobody here has checked them. */
+/* Copies the findings that only a newer release knows. Their commands are dropped, because this program has not
+ * validated them. */
 static void adopt_its_own(const struct look *l) {
   const cJSON *one, *list = field_list(l->status, "findings");
   cJSON_ArrayForEach(one, list) {
@@ -410,9 +433,10 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   look_at_followers(&l);
   look_at_coordinator(&l);
   look_at_failover(&l);
-  look_at_limit(&l, "files", "open", "files-near-limit", "files open", "Raise its limit (LimitNOFILE of the unit)");
+  look_at_limit(&l, "files", "open", "files-near-limit", "files open",
+                "Raise the limit on open files (LimitNOFILE in the systemd unit)");
   look_at_limit(&l, "clients", "connected", "clients-near-limit", "clients",
-                "Find who keeps connections open (CLIENT LIST), or raise --max-clients");
+                "Use CLIENT LIST to find the clients that keep connections open, or raise --max-clients");
   look_at_data(&l);
   look_at_remarks(&l);
   adopt_its_own(&l);
@@ -427,10 +451,10 @@ void findings_node_verdict(const struct findings *all, const cJSON *status, stru
   cJSON_ArrayForEach(one, list) connected += field_connected(one);
   if (!field_is(status, "role", "primary"))
     snprintf(well, sizeof well, "Node %s follows %s%s", name, *primary ? "node " : "its primary", primary);
-  else if (field_false(status, "takes_writes")) /* and has no problem */
-    snprintf(well, sizeof well, "Node %s is the primary, and is stopping", name);
+  else if (field_false(status, "takes_writes")) /* used only if the node has no problem that explains it */
+    snprintf(well, sizeof well, "Node %s is the primary and is shutting down", name);
   else
-    snprintf(well, sizeof well, "Node %s is the primary and takes writes, with %zu follower%s", name, connected,
+    snprintf(well, sizeof well, "Node %s is the primary and accepts writes, with %zu follower%s", name, connected,
              connected == 1 ? "" : "s");
   findings_verdict(all, well, v);
 }

@@ -18,7 +18,7 @@ char *latency_json_join(char *status, const struct meter_readings *m, const stru
   char *all = NULL;
   size_t len = 0;
   FILE *f = open_memstream(&all, &len);
-  if (f) fwrite(status, 1, strlen(status) - 1, f); /* the object's last brace moves behind */
+  if (f) fwrite(status, 1, strlen(status) - 1, f); /* without the closing brace */
   free(status);
   if (!f) return NULL;
   fputs(",\"latency\":{\"bounds_us\":", f);

@@ -1,4 +1,4 @@
-/* `quorum` of the status. */
+/* The "quorum" object of the JSON status. */
 #ifndef DW_SERVER_QUORUM_JSON_H
 #define DW_SERVER_QUORUM_JSON_H
 
@@ -7,7 +7,7 @@
 #include "replication/health/quorum_report.h"
 #include "replication/membership/members.h"
 
-/* `known` supplies the names of the peers. False: no memory. */
+/* Adds the object to `status`. `known` supplies the names of the peers. Returns false if out of memory. */
 bool quorum_json_add(cJSON *status, const struct quorum_report *, const struct msg_members *known);
 
 #endif

@@ -37,7 +37,7 @@ int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
 
 /* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
 char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);
-#define STATUS_UNCOUNTED "it has not been found behind any address in --peers: name it there, on all nodes"
+#define STATUS_UNCOUNTED "the follower was not found at any address in --peers; add its address to --peers on all nodes"
 /* health_judge; epochs may be NULL. */
 void status_health(const dw_status *, const struct status_epochs *, struct health *);
 
