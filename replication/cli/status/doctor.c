@@ -82,7 +82,7 @@ static void ask_all(struct round_trip *r) {
         .status = e->status,
         .config = e->config,
         .error = kept
-                     ? "The node requires a password, which was not sent because its address is not on the command line"
+                     ? "the node requires a password, which was not sent because its address is not on the command line"
                      : e->error,
         .by_http = e->by_http,
         .password_kept = kept,

@@ -9,6 +9,10 @@
 
 #define COMMAND(d, f, ...) COMMANDS_ADD(&(f)->commands, (d)->findings->options, __VA_ARGS__)
 
+static void add_query_error(struct finding *f, const struct doctor_node *n) {
+  if (n->asked && *n->asked->error) sentences_add(f->what, "Details: %s", n->asked->error);
+}
+
 /* ---- the primary ---- */
 
 /* Compares two logs in the same way as a promotion does. */
@@ -78,7 +82,7 @@ static void look_for_primary(struct diagnosis *d) {
   struct finding *f;
   if (!d->answering) {
     f = findings_add(d->findings, "nobody-answers", FINDING_CRITICAL, "", "No node responds");
-    EACH_NODE(n, d) sentences_add(f->what, "%s", n->asked ? n->asked->error : "");
+    EACH_NODE(n, d) add_query_error(f, n);
     sentences_add(f->advice, "Check that the nodes are running, that you gave their --resp addresses, and that the TLS "
                              "and login options are correct");
   } else if (d->leaders > 1) {
@@ -135,7 +139,7 @@ static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
   if (n->asked->status)
     sentences_add(f->what, "A different node responds at %s", n->address);
   else
-    sentences_add(f->what, "%s", n->asked->error);
+    add_query_error(f, n);
   if (primary) sentences_add(f->what, "Node %s is still connected to the primary", hears->name);
   sentences_add(
       f->advice,
@@ -147,7 +151,7 @@ static void look_at_addresses(struct diagnosis *d) {
   EACH_NODE(n, d) {
     if (*n->id || !n->asked) continue;
     if (!f) f = findings_add(d->findings, "node-silent", FINDING_WARNING, "", "No node responds at %s", n->address);
-    sentences_add(f->what, "%s", n->asked->error);
+    add_query_error(f, n);
   }
   if (f) sentences_add(f->advice, "Start the node at that address, or correct the address");
 }

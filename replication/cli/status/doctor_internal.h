@@ -22,6 +22,10 @@ const struct doctor_node *doctor_hears_primary(const struct diagnosis *);
 const char *doctor_listen_address(const struct diagnosis *, const struct doctor_node *); /* "" if unknown */
 const char *doctor_setting(const struct doctor_node *, const char *name);                /* "" if unknown */
 
+/* Returns the text that identifies the node in a suggested --restart or --remove: its name if that is unique and
+ * shorter than its id, and otherwise its id. */
+const char *doctor_node_argument(const struct diagnosis *, const struct doctor_node *);
+
 /* Appends a name to a comma-separated list in a buffer of SENTENCES_BYTES. */
 void doctor_list_add(char *list, const char *name);
 const char *doctor_noun(const char *list); /* "node" or "nodes" */

@@ -214,3 +214,7 @@ const struct doctor_node *diagnosis_node(const struct diagnosis *d, const char *
   }
   return found;
 }
+
+const char *doctor_node_argument(const struct diagnosis *d, const struct doctor_node *n) {
+  return strlen(n->name) < strlen(n->id) && diagnosis_node(d, n->name, n->name) == n ? n->name : n->id;
+}

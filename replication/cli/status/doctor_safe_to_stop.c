@@ -122,7 +122,8 @@ static double acks_needed(const cJSON *primary) {
 static void weigh_too_few(const struct question *q, const struct others *o, double need) {
   const bool refused = field_is(q->primary, "mode", "sync") ||
                        field_number(field_object(q->primary, "quorum"), "sync_acks_lately") > o->ready + o->unsure;
-  weigh(q, SAFETY_NO, "Writes wait for %.0f follower%s, but without this node only %.0f would keep up: %s", need,
+  weigh(q, SAFETY_NO,
+        "Writes wait for %.0f follower%s, but stopping this node would leave %.0f that can keep up, so %s", need,
         need == 1 ? "" : "s", o->ready + o->unsure,
         refused ? "writes would fail" : "writes would stall, and then succeed without enough acknowledgements");
 }
@@ -151,7 +152,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
   } else if (need == 0) {
     weigh(q, SAFETY_YES, "No write waits for a follower");
   } else {
-    weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s, and without this node, %s %s still %s up", need,
+    weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s and can continue, because %s %s %s up", need,
           need == 1 ? "" : "s", doctor_noun(o->ready_names), o->ready_names, o->ready == 1 ? "keeps" : "keep");
     if (o->prompt < need)
       weigh(q, SAFETY_YES, "Individual writes that request the acknowledgement level 'applied' would time out");
@@ -227,9 +228,9 @@ static void weigh_meanwhile(const struct question *q, const struct others *o) {
   const cJSON *quorum = field_object(q->primary, "quorum");
   if (!gets_log(q->entry)) return;
   if (o->copies + o->unsure_copies == 0)
-    weigh(q, SAFETY_YES, "Until the node is back, new writes exist only on the primary");
+    weigh(q, SAFETY_YES, "While this node is down, new writes exist only on the primary");
   else if (field_find(quorum, "peers", "node_id", q->x->id) && o->promisers < field_number(quorum, "promises_needed"))
-    weigh(q, SAFETY_YES, "Until the node is back, no failover is possible");
+    weigh(q, SAFETY_YES, "While this node is down, no failover is possible");
 }
 
 /* ---- rules for removing a follower ---- */
@@ -394,7 +395,7 @@ static void weigh_primary(const struct question *q) {
     COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, heir->resp);
     if (q->answer->commands.count)
       COMMANDS_ADD(&q->answer->commands, options, "doctor", heir->resp, q->removing ? "--remove" : "--restart",
-                   q->x->id);
+                   doctor_node_argument(q->d, q->x));
   }
 }
 

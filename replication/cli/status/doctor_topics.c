@@ -247,7 +247,7 @@ static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
     f = findings_add(d->findings, "restart-pending", FINDING_NOTE, n->id,
                      "Node %s has changed settings that take effect only after a restart: %s", n->name, list);
     sentences_add(f->advice, "Restart the node when it is safe to do so");
-    COMMANDS_ADD(&f->commands, d->findings->options, "doctor", n->resp, "--restart", n->id);
+    COMMANDS_ADD(&f->commands, d->findings->options, "doctor", n->resp, "--restart", doctor_node_argument(d, n));
   }
 }
 

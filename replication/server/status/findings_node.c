@@ -178,7 +178,7 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
   struct finding *f = findings_add(l->all, refused ? "follower-refused" : "follower-away", FINDING_WARNING, id,
                                    "Node %s%s%s%s %s", name, *address ? " (" : "", address, *address ? ")" : "",
                                    refused ? "was rejected as a follower" : "is disconnected");
-  if (*error) sentences_add(f->what, "Its last connection to node %s ended with: %s", l->name, error);
+  if (*error) sentences_add(f->what, "Reason for its last disconnection from node %s: %s", l->name, error);
   if (strstr(error, FOLLOWER_GAVE_UP))
     sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
   else
