@@ -24,18 +24,20 @@ static void duration(uint64_t ms, char out[24]) {
 }
 
 void delay_status_say(const dw_status *s, char out[DELAY_STATUS_BYTES]) {
-  char delay[24], left[24], when[48] = "", hold[96] = "", early[160] = "";
+  char delay[24], left[24], when[48] = "", hold[128] = "", early[160] = "";
   out[0] = '\0';
   if (!s->apply_delay_ms) return;
   duration(s->apply_delay_ms, delay);
   duration(s->delay_short_ms, left);
-  if (s->applied_time_ms) snprintf(when, sizeof when, " of %s", moment_text(s->applied_time_ns).text);
+  if (s->applied_time_ms) snprintf(when, sizeof when, " (committed %s)", moment_text(s->applied_time_ns).text);
   if (s->hold.kind)
-    snprintf(hold, sizeof hold, "; %s at %s", s->hold_reached ? "HELD" : "on its way to a hold",
+    snprintf(hold, sizeof hold, "; %s at %s", s->hold_reached ? "replay is HELD" : "replay will be held",
              delay_hold_text(&s->hold).text);
   if (s->delay_short_ms && !s->hold.kind)
-    snprintf(early, sizeof early,
-             "; NOT THAT FAR BEHIND for another %s: a checkpoint brings the present, and nothing is taken back", left);
-  snprintf(out, DELAY_STATUS_BYTES, "lags by %s on purpose; shows LSN %llu%s, its log goes to LSN %llu%s%s", delay,
+    snprintf(
+        early, sizeof early,
+        "; THE FULL DELAY IS NOT IN EFFECT for another %s, because this node was restored from a recent checkpoint",
+        left);
+  snprintf(out, DELAY_STATUS_BYTES, "delayed by %s; has applied up to LSN %llu%s; the log ends at LSN %llu%s%s", delay,
            (ull)s->applied_lsn, when, (ull)s->written_lsn, hold, early);
 }

@@ -1,4 +1,4 @@
-/* What a dw_status says of followers that lag on purpose, for all who show it or go by it. Pure. */
+/* Helpers for reading the delayed-follower fields of a dw_status. No I/O. */
 #ifndef DW_REPLICATION_DELAY_STATUS_H
 #define DW_REPLICATION_DELAY_STATUS_H
 
@@ -6,9 +6,9 @@
 
 #include "dabbawal.h"
 
-bool delay_status_has(const dw_status *, uint64_t node_id); /* that member is one */
+bool delay_status_has(const dw_status *, uint64_t node_id); /* Returns true if the member is a delayed follower. */
 
-/* Of this node, in one line: its delay, what it shows, its hold; "" if it does not lag. */
+/* Formats one line with this node's delay, applied position and stop point. Writes "" if the node is not delayed. */
 #define DELAY_STATUS_BYTES 400
 void delay_status_say(const dw_status *, char out[DELAY_STATUS_BYTES]);
 

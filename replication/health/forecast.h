@@ -1,4 +1,5 @@
-/* What lies ahead of a node, for its status and metrics (docs/monitoring/forecasts.md). All zero: nothing is known. */
+/* Disk and lag forecasts for a node's status and metrics (docs/monitoring/forecasts.md). A zeroed struct means that
+ * nothing is known. */
 #ifndef DW_REPLICATION_OUTLOOK_H
 #define DW_REPLICATION_OUTLOOK_H
 
@@ -23,10 +24,11 @@ struct outlook {
   struct follower_outlooks followers;
 };
 
-/* Any thread; waits neither for the disk nor for the loop. */
+/* Copies the current forecast. May be called from any thread, and never waits for the disk or the event loop. */
 void outlook_get(dw_engine *, struct outlook *);
 
-/* Of one of dw_status.followers, which was asked for a moment apart: it may have come or gone in between. */
+/* Returns the forecast for an entry of dw_status.followers. The status and the forecast are read at slightly
+ * different times, so the follower may be missing from the forecast; its lag cause is then LAG_UNKNOWN. */
 struct follower_outlook outlook_of(const struct outlook *, const dw_follower_status *);
 
 #endif

@@ -25,7 +25,7 @@ static void add(struct health *h, uint32_t problem, const char *fmt, ...) {
   h->problems |= problem;
 }
 
-/* `failed` without a milder reason means the worst. */
+/* If `failed` is set and no milder cause explains it, the log is reported as stopped. */
 static void judge_disk(const dw_status *s, const struct engine_condition *c, struct health *h) {
   const char *why = c->why[0] ? c->why : s->error;
   bool mild = c->store_rc || c->damaged || c->newer;
@@ -33,30 +33,33 @@ static void judge_disk(const dw_status *s, const struct engine_condition *c, str
     add(h, DW_PROBLEM_DISK_HANGS, "%s", why);
   else if (c->stopped || (s->failed && !mild))
     add(h, DW_PROBLEM_LOG_STOPPED, "%s", why[0] ? why : "the log or the store has stopped");
-  if (c->store_rc && c->store_rc != DW_NO_SPACE) add(h, DW_PROBLEM_STORE, "the store takes no writes: %s", why);
+  if (c->store_rc && c->store_rc != DW_NO_SPACE) add(h, DW_PROBLEM_STORE, "the store is refusing writes: %s", why);
   if (c->damaged) add(h, DW_PROBLEM_LOG_DAMAGED, "the log is damaged: %s", why);
   if (c->newer)
-    add(h, DW_PROBLEM_LOG_NEWER, "it shows what it has, and waits for a newer release of dabbawal: %s", why);
+    add(h, DW_PROBLEM_LOG_NEWER,
+        "replication has stopped until dabbawal is upgraded on this node; existing data can still be read: %s", why);
   if (c->no_space[0] || c->store_rc == DW_NO_SPACE)
-    add(h, DW_PROBLEM_DISK_FULL, "no write is taken: %s", c->no_space[0] ? c->no_space : why);
+    add(h, DW_PROBLEM_DISK_FULL, "writes are refused: %s", c->no_space[0] ? c->no_space : why);
 }
 
 static void judge_primary(const dw_status *s, const struct engine_condition *c, struct health *h) {
   if (s->fenced) {
-    add(h, DW_PROBLEM_FENCED, "node %llu is the primary now, or about to be: this one takes no writes any more",
+    add(h, DW_PROBLEM_FENCED,
+        "this node is fenced and no longer accepts writes: node %llu is the primary, or is being promoted",
         (ull)s->promised_node);
     return;
   }
-  if (c->lease_over) add(h, DW_PROBLEM_LEASE_OVER, "its lease as primary has ended");
+  if (c->lease_over) add(h, DW_PROBLEM_LEASE_OVER, "this node's lease as primary has expired");
   if (c->lacking)
-    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode asks for %u followers, %u connected%s", s->acks,
+    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode requires %u followers; connected: %u%s", s->acks,
         s->acks - c->lacking, c->unnamed);
   if (c->doubt_lsn)
     add(h, DW_PROBLEM_IN_DOUBT,
-        "writes wait for acknowledgements and end in doubt: commit_lsn is %llu, the log has had more since LSN %llu",
+        "followers are not acknowledging writes, so writes time out with an unknown outcome: commit_lsn is %llu, and "
+        "the log from LSN %llu on is unacknowledged",
         (ull)c->commit_lsn, (ull)c->commit_lsn + 1);
   if (s->degraded)
-    add(h, DW_PROBLEM_DEGRADED, "semi-sync mode is degraded: writes are answered without acknowledgements");
+    add(h, DW_PROBLEM_DEGRADED, "semi-sync mode is degraded: writes return OK without acknowledgements from followers");
   if (c->clock[0]) add(h, DW_PROBLEM_CLOCK, "%s", c->clock);
 }
 
@@ -65,26 +68,30 @@ static void judge_follower(const dw_status *s, const struct health_facts *f, str
   if (s->primary_state == DW_PEER_REFUSED && strstr(why, FOLLOWER_GAVE_UP))
     add(h, DW_PROBLEM_NOT_FOLLOWING, "%s", why);
   else if (s->primary_state == DW_PEER_REFUSED)
-    add(h, DW_PROBLEM_REFUSED, "its primary %s refuses it: %s", s->primary, why);
+    add(h, DW_PROBLEM_REFUSED, "the primary %s refuses this follower: %s", s->primary, why);
   else if (!s->primary[0])
-    add(h, DW_PROBLEM_NOT_FOLLOWING, "it follows nobody: no primary is known, or it was told so");
+    add(h, DW_PROBLEM_NOT_FOLLOWING,
+        "this follower is not replicating: no primary is known, or it was told to stop following");
   else if (f->link[0])
-    add(h, DW_PROBLEM_NOT_FOLLOWING, "it can't follow %s: %s", s->primary, f->link);
+    add(h, DW_PROBLEM_NOT_FOLLOWING, "cannot replicate from %s: %s", s->primary, f->link);
 }
 
 static void judge_certificate(const dw_status *s, struct health *h) {
   if (s->tls_days_left < 0)
-    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has expired: no new connection accepts it");
+    add(h, DW_PROBLEM_CERTIFICATE,
+        "this node's TLS certificate has expired; new connections will fail until it is renewed");
   else if (s->tls_problem[0])
     add(h, DW_PROBLEM_CERTIFICATE, "%s", s->tls_problem);
   else if (s->tls_days_left <= CERT_WARN_DAYS)
-    add(h, DW_PROBLEM_CERTIFICATE, "its certificate has %lld days left: renew it", (long long)s->tls_days_left);
+    add(h, DW_PROBLEM_CERTIFICATE, "this node's TLS certificate expires in %lld days; renew it",
+        (long long)s->tls_days_left);
 }
 
 static void judge_archive(const dw_status *s, struct health *h) {
   if (s->archive_gap[0]) add(h, DW_PROBLEM_ARCHIVE_GAP, "%s", s->archive_gap);
   if (s->archive_behind)
-    add(h, DW_PROBLEM_ARCHIVE_BEHIND, "LSN %llu has been waiting to be archived for %llu s, %llu MB more can wait%s%s",
+    add(h, DW_PROBLEM_ARCHIVE_BEHIND,
+        "archiving is behind: LSN %llu has been waiting for %llu s, and the backlog can grow by another %llu MB%s%s",
         (ull)s->archived_lsn + 1, (ull)s->archive_lag_ms / 1000, (ull)s->archive_headroom_bytes / 1000000,
         s->archive_error[0] ? ": " : "", s->archive_error);
   if (s->archive_loss[0]) add(h, DW_PROBLEM_ARCHIVE_LOSS, "%s", s->archive_loss);

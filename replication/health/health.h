@@ -1,55 +1,58 @@
-/* What is wrong with a node, and what that means: the one place that decides it. Status, metrics, INFO, probes and the log ask
- * here, so that none of them calls a node well that another one does not. Pure.
+/* Decides which problems a node has and what they imply. Status, metrics, INFO, health probes and the log all use
+ * this module, so they never disagree. No I/O, except in health_facts_get.
  *
- *                   a restart helps   takes writes   may get reads   is the primary to go to
- *   log stopped          yes               no              no                no
- *   disk hangs           yes               no              no                no
- *   store, log damage    no                no              no                no
- *   disk full            no                no              yes               yes
- *   fenced, lease over   no                no              no                no
- *   few followers        no                no              yes               yes
- *   in doubt             no                no              yes               yes
- *   degraded             no                yes             yes               yes
- *   log is newer: it gets old, too, until this program is upgraded
- *   certificate          no                yes             yes               yes
- *   clock wrong          no                yes             yes               yes
- *   archive problems     no                yes             yes               yes
- *   follower gets nothing: its data gets old, and how old it may be decides about reads
+ *   problem              restart helps   accepts writes   serves reads   passes the primary check
+ *   log stopped          yes             no               no             no
+ *   disk hangs           yes             no               no             no
+ *   store or log damage  no              no               no             no
+ *   disk full            no              no               yes            yes
+ *   fenced, lease over   no              no               no             no
+ *   too few followers    no              no               yes            yes
+ *   writes in doubt      no              no               yes            yes
+ *   degraded             no              yes              yes            yes
+ *   certificate          no              yes              yes            yes
+ *   wrong clock          no              yes              yes            yes
+ *   archive problems     no              yes              yes            yes
  *
- * "The primary to go to" is what load balancers ask. They cut all connections to a node that fails their check, those of readers,
- * too: so it fails only where another node may serve its clients better. A full disk, or followers that are missing,
- * are no better anywhere else.
- */
+ * If a follower receives nothing, or meets a log format that needs an upgrade, its data becomes stale. The staleness
+ * limit then decides whether it serves reads.
+ *
+ * Load balancers use the primary check, and they close all connections to a node that fails it, including those of
+ * readers. The check therefore fails only if another node could serve the clients better. That is not the case for a
+ * full disk or for missing followers. */
 #ifndef DW_REPLICATION_HEALTH_H
 #define DW_REPLICATION_HEALTH_H
 
 #include "engine/core/engine.h"
 
-#define HEALTH_PROBLEMS 19u /* bits of dw_problems */
+#define HEALTH_PROBLEMS 19u /* The number of bits in dw_problems. */
 #define HEALTH_WHY_BYTES 320u
-#define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE)) /* warnings, which have their own fields */
+/* All problems except the warnings that have their own status fields. */
+#define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE))
 
-/* What dw_status has no room for. All zero: nothing is known besides. */
+/* Inputs that are not part of dw_status. A zeroed struct adds no information. */
 struct health_facts {
   struct engine_condition engine;
-  char link[256]; /* follower: why the last connection to its primary ended, "" while it gets what it needs */
+  char link[256]; /* On a follower: why the last connection to the primary ended, or "" while replication works. */
 };
 
 struct health {
   uint32_t problems;                           /* DW_PROBLEM_* */
-  char why[HEALTH_PROBLEMS][HEALTH_WHY_BYTES]; /* of bit i; "" where it is not set */
+  char why[HEALTH_PROBLEMS][HEALTH_WHY_BYTES]; /* The reason for bit i, or "" if the bit is not set. */
 };
 
 void health_facts_get(dw_engine *, struct health_facts *);
 void health_judge(const dw_status *, const struct health_facts *, struct health *);
 
-const char *health_name(unsigned bit);                         /* "disk-full". Static */
-const char *health_first(const struct health *, uint32_t of); /* the most serious one's reason among these bits, or "" */
+const char *health_name(unsigned bit);                         /* Returns a static name such as "disk-full". */
+/* Returns the reason for the most serious problem among the bits in `of`, or "". */
+const char *health_first(const struct health *, uint32_t of);
 
 bool health_restart_helps(const struct health *);
-/* A write by the node's own settings would be taken, and answered OK, as far as anybody knows. */
+/* Returns true if a write with the node's default settings is expected to succeed. */
 bool health_takes_writes(const dw_status *, const struct health *);
-bool health_reads(const struct health *); /* but for the age of its data */
-bool health_leads(const dw_status *, const struct health *); /* `writable`, and what /primary says */
+bool health_reads(const struct health *); /* Returns true if the node can serve reads. Ignores staleness. */
+/* The primary check: `writable` in the status, and the result of /primary. */
+bool health_leads(const dw_status *, const struct health *);
 
 #endif

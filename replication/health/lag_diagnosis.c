@@ -1,29 +1,29 @@
-/* See lag_diagnosis.h. Times and sums that a follower tells are only ever compared with others of its own, and may be
- * any number. */
+/* See lag_diagnosis.h. The times and totals that a follower reports may have any value. They are compared only with
+ * other values from the same follower. */
 #include "replication/health/lag_diagnosis.h"
 
 #include <stdio.h>
 
 #define RECENT_NS 5000000000ull
-#define ENOUGH_NS 1500000000ull /* for a share of time, or a rate */
+#define ENOUGH_NS 1500000000ull /* The shortest interval over which a rate or share is computed. */
 #define SILENT_NS 2000000000ull
 #define NEARLY_ALL 0.9
 #define HALF 0.5
-#define NOISE 32 /* a gain below this part of what it applies is none */
+#define NOISE 32 /* A gain below 1/NOISE of the apply rate counts as zero. */
 
-/* 0 is the newest. */
+/* Returns the i-th most recent sample; 0 is the newest. */
 static const struct lag_look *back(const struct lag_watch *w, unsigned i) {
   return &w->seen[(w->next + LAG_WATCH_SAMPLES - 1 - i) % LAG_WATCH_SAMPLES];
 }
 
-/* The newest look that is at least so much older than the last one; NULL: there is none. */
+/* Returns the newest sample that is at least `ns` older than the latest one, or NULL. */
 static const struct lag_look *ago(const struct lag_watch *w, uint64_t ns) {
   for (unsigned i = 0; i < w->count; i++)
     if (back(w, 0)->at_ns - back(w, i)->at_ns >= ns) return back(w, i);
   return NULL;
 }
 
-/* Where the last `ns` begin, but not before it fell behind, nor before it was watched. */
+/* Returns the sample from `ns` ago, but not one from before the follower fell behind or sampling began. */
 static const struct lag_look *from(const struct lag_watch *w, uint64_t ns) {
   const uint64_t behind_ns = w->behind ? back(w, 0)->at_ns - w->since_ns : ns;
   const struct lag_look *then = ago(w, ns < behind_ns ? ns : behind_ns);
@@ -46,14 +46,14 @@ void lag_watch_see(struct lag_watch *w, const struct lag_look *now, uint64_t lag
   w->behind = behind;
 }
 
-/* ---- why ------------------------------------------------------------------------------------ */
+/* ---- cause ---------------------------------------------------------------------------------- */
 
 static bool silent(const struct lag_watch *w) {
   const struct lag_look *now = back(w, 0), *then = ago(w, SILENT_NS);
   return then && then->heard.its_ns == now->heard.its_ns && then->durable == now->durable;
 }
 
-/* Of an older release: a backlog that lies on its disk already is its applier's. */
+/* For older releases, which report no stall times: a backlog that is already on disk points to slow apply. */
 static enum lag_cause by_marks(const struct lag_watch *w, bool delayed) {
   const struct lag_look *now = back(w, 0), *then = ago(w, RECENT_NS);
   if (delayed || !then || silent(w)) return LAG_UNKNOWN;
@@ -65,7 +65,8 @@ static enum lag_cause by_marks(const struct lag_watch *w, bool delayed) {
 static enum lag_cause by_hindrance(const struct lag_watch *w, bool delayed) {
   const struct lag_heard *now = &back(w, 0)->heard;
   const struct lag_look *look = from(w, RECENT_NS);
-  for (unsigned i = w->count; i-- > 0 && !look->heard.hindrance.told;) look = back(w, i); /* before its first probe */
+  /* Skip the samples from before the first probe. */
+  for (unsigned i = w->count; i-- > 0 && !look->heard.hindrance.told;) look = back(w, i);
   const struct lag_heard *then = &look->heard;
   const uint64_t ns = less(now->its_ns, then->its_ns);
   if (ns < ENOUGH_NS) return LAG_UNKNOWN;
@@ -87,10 +88,10 @@ static enum lag_cause why(const struct lag_watch *w, bool delayed) {
   return now->heard.hindrance.told ? by_hindrance(w, delayed) : by_marks(w, delayed);
 }
 
-/* ---- how fast ------------------------------------------------------------------------------- */
+/* ---- rates ---------------------------------------------------------------------------------- */
 
 struct pace {
-  double applies, gains; /* LSNs a second */
+  double applies, gains; /* LSNs per second */
 };
 
 static struct pace pace_since(const struct lag_look *then, const struct lag_look *now) {
@@ -130,20 +131,21 @@ struct lag_verdict lag_watch_judge(const struct lag_watch *w, dw_peer_state stat
   return v;
 }
 
-/* ---- in words -------------------------------------------------------------------------------- */
+/* ---- text ----------------------------------------------------------------------------------- */
 
 static const struct {
   const char *name, *text;
 } causes[LAG_CAUSES] = {
     [LAG_NONE] = {"no", ""},
-    [LAG_NETWORK] = {"network", "The network brings it the log too slowly; its disk and its processor keep up."},
-    [LAG_DISK] = {"disk", "Its disk is too slow."},
-    [LAG_PROCESSOR] = {"processor", "It applies the log too slowly: its processor is the limit."},
-    [LAG_COMMIT] = {"commit", "It has all of the log, but the last writes are not committed: they wait for others."},
-    [LAG_ON_PURPOSE] = {"on-purpose", "It has all of the log, and applies it late on purpose."},
-    [LAG_AWAY] = {"away", "It is not connected."},
-    [LAG_BOOTSTRAP] = {"bootstrap", "It is being sent a copy of the data."},
-    [LAG_UNKNOWN] = {"unknown", "What holds it up is not known."}};
+    [LAG_NETWORK] = {"network", "The network delivers the log too slowly; the follower's disk and CPU are keeping up."},
+    [LAG_DISK] = {"disk", "The follower's disk is too slow."},
+    [LAG_PROCESSOR] = {"processor", "The follower applies the log too slowly because it is limited by CPU."},
+    [LAG_COMMIT] = {"commit", "The follower has the whole log, but the latest writes are still waiting for other "
+                              "followers to acknowledge them."},
+    [LAG_ON_PURPOSE] = {"on-purpose", "The follower has the whole log and is configured to apply it with a delay."},
+    [LAG_AWAY] = {"away", "The follower is not connected."},
+    [LAG_BOOTSTRAP] = {"bootstrap", "The follower is receiving a full copy of the data."},
+    [LAG_UNKNOWN] = {"unknown", "The cause of the lag is unknown."}};
 
 const char *lag_cause_name(enum lag_cause cause) {
   return causes[(unsigned)cause < LAG_CAUSES ? cause : LAG_UNKNOWN].name;
@@ -156,10 +158,10 @@ void lag_verdict_say(const struct lag_verdict *v, char text[LAG_TEXT_BYTES]) {
   if (v->cause == LAG_NONE || v->trend == LAG_TREND_UNKNOWN)
     snprintf(text, LAG_TEXT_BYTES, "%s", cause);
   else if (v->trend == LAG_STAYS_BEHIND)
-    snprintf(text, LAG_TEXT_BYTES, "%s It applies %llu writes a second, and will not catch up at this rate.", cause,
-             applies);
+    snprintf(text, LAG_TEXT_BYTES, "%s The follower applies %llu writes per second and will not catch up at this rate.",
+             cause, applies);
   else
-    snprintf(text, LAG_TEXT_BYTES, "%s It applies %llu writes a second, and will have caught up in about %llu %s.",
+    snprintf(text, LAG_TEXT_BYTES, "%s The follower applies %llu writes per second and will catch up in about %llu %s.",
              cause, applies, count,
              s < 120    ? "s"
              : s < 7200 ? "minutes"

@@ -1,23 +1,23 @@
-/* Why is a follower behind, how fast does it go, and when will it have caught up? One for each connection, at the node that
- * serves it.
+/* Diagnoses why a follower lags and estimates when it will catch up. The upstream node keeps one lag_watch for each
+ * connection.
  *
- * It is behind once it has not applied what was written a second ago, and until it is within half of that. Then, in this order:
+ * A follower is behind once it has not applied what was written a second ago, and stays behind until its lag is
+ * below half a second. The first matching cause is reported:
  *
- *   on purpose   it is a delayed follower, and has on its disk what it should have
- *   commit       it has all on its disk and has applied what is committed: the writes wait for somebody else
- *   processor    its applier has had work waiting nearly all the time: more log would not help it
- *   disk         its disk has held it up for half of the time (follower_stall.h)
- *   processor    its applier has, for half of the time
- *   network      it is heard, and neither: it waits for the log
+ *   on-purpose   it is a delayed follower, and the log is on its disk
+ *   commit       it has the whole log and has applied all commits; the writes wait for other followers
+ *   processor    its applier had a backlog nearly all the time, so receiving the log faster would not help
+ *   disk         its disk stalled it for half of the time (follower_stall.h)
+ *   processor    its applier had a backlog for half of the time
+ *   network      it is responding and none of the above applies, so it is waiting for the log
  *
- * Shares of time are of the last seconds, but not of those before it fell behind. Whatever can't be told is `unknown`: in the
- * first moments, while it is silent (a link that is cut and a disk that hangs look the same), and where an older release does
- * not say what holds it up and its marks do not show it.
+ * Shares of time cover the last few seconds, excluding the time before the follower fell behind. The cause is
+ * `unknown` at first, while the follower is silent (a broken link and a hung disk look the same), and if an older
+ * release reports no stall times and its LSNs do not reveal the cause.
  *
- * Rates are those of the last five seconds. That it will catch up, or never, is said only if the last ten agree.
+ * Rates cover the last five seconds. A trend is reported only if the last ten seconds agree with it.
  *
- * Pure. It is fed by time; asking changes nothing. All zero has seen nothing.
- */
+ * No I/O. The caller supplies the time, and queries do not change the state. A zeroed struct has no samples. */
 #ifndef DW_REPLICATION_LAG_WATCH_H
 #define DW_REPLICATION_LAG_WATCH_H
 
@@ -42,43 +42,44 @@ enum lag_cause {
 };
 enum lag_trend { LAG_TREND_UNKNOWN, LAG_CATCHES_UP, LAG_STAYS_BEHIND };
 
-/* Its last probe. */
+/* The contents of the follower's latest probe. */
 struct lag_heard {
-  uint64_t its_ns; /* its own monotonic clock */
+  uint64_t its_ns; /* The follower's monotonic clock. */
   struct hindrance_told hindrance;
 };
 
 struct lag_look {
   uint64_t at_ns;
-  dw_lsn tail, commit;     /* here */
-  dw_lsn durable, applied; /* there */
+  dw_lsn tail, commit;     /* on this node */
+  dw_lsn durable, applied; /* on the follower */
   struct lag_heard heard;
 };
 
 struct lag_watch {
-  struct lag_look seen[LAG_WATCH_SAMPLES]; /* a ring */
+  struct lag_look seen[LAG_WATCH_SAMPLES]; /* ring buffer */
   unsigned count, next;
   bool behind;
-  uint64_t since_ns; /* behind: it was in time until about then */
+  uint64_t since_ns; /* If `behind`: approximately when the follower fell behind. */
 };
 
 struct lag_verdict {
   enum lag_cause cause;
   bool has_rates;
   uint64_t applies_per_s;
-  int64_t gains_per_s; /* LSNs by which its lag shrinks */
+  int64_t gains_per_s; /* LSNs per second by which the lag shrinks. */
   enum lag_trend trend;
-  uint64_t caught_up_in_ms; /* with LAG_CATCHES_UP */
+  uint64_t caught_up_in_ms; /* Valid only with LAG_CATCHES_UP. */
 };
 
-/* While it streams or catches up, as often as is convenient. lag_ns: how long the oldest commit that it lacks has waited,
- * which may be longer than it has been watched. */
+/* Records a sample. Call at any frequency while the follower streams or catches up. `lag_ns` is the age of the
+ * oldest commit that the follower lacks, which may predate the first sample. */
 void lag_watch_see(struct lag_watch *, const struct lag_look *, uint64_t lag_ns);
-/* The watch may be NULL: it has no connection. */
+/* Returns the diagnosis. The watch may be NULL if the follower is not connected. */
 struct lag_verdict lag_watch_judge(const struct lag_watch *, dw_peer_state, bool delayed);
 
-const char *lag_cause_name(enum lag_cause); /* "no", "network", ...; static */
+const char *lag_cause_name(enum lag_cause); /* Returns a static name: "no", "network" and so on. */
 #define LAG_TEXT_BYTES 240u
-void lag_verdict_say(const struct lag_verdict *, char text[LAG_TEXT_BYTES]); /* sentences; "" if it is not behind */
+/* Formats full sentences, or "" if the follower is not behind. */
+void lag_verdict_say(const struct lag_verdict *, char text[LAG_TEXT_BYTES]);
 
 #endif

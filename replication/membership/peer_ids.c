@@ -13,7 +13,7 @@ void peer_ids_add(struct peer_ids *p, const char *address) {
   if (p->count < PEER_IDS_MAX) snprintf(p->at[p->count++].address, DW_ADDRESS_BYTES, "%s", address);
 }
 
-/* Callers' times come from one clock, but not always in order. */
+/* Times come from one clock, but callers may pass them out of order. */
 static bool over(uint64_t since_ns, uint64_t span_ns, uint64_t now_ns) {
   return now_ns > since_ns && now_ns - since_ns >= span_ns;
 }
@@ -37,7 +37,7 @@ bool peer_ids_remember(struct peer_ids *p, const char *address, uint64_t node_id
   return false;
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- queries -------------------------------------------------------------------------------- */
 
 void peer_ids_newcomer(struct peer_ids *p, uint64_t now_ns) {
   for (size_t i = 0; i < p->count; i++) {
@@ -103,7 +103,7 @@ uint64_t peer_ids_next(const struct peer_ids *p) {
   return next;
 }
 
-/* ---- judging --------------------------------------------------------------------------------- */
+/* ---- decisions ------------------------------------------------------------------------------ */
 
 enum peer_word peer_ids_word(const struct peer_ids *p, uint64_t node_id, const struct hash128 *incarnation,
                              uint64_t came_ns, uint64_t now_ns) {

@@ -1,18 +1,19 @@
-/* Who stands behind the addresses in `peers`, and so: whose acknowledgements count? Pure.
+/* Maps the addresses in `peers` to nodes, and so decides whose acknowledgements count. No I/O.
  *
- * A promotion asks those addresses for promises, and finds an acknowledged write because one of the nodes that have
- * acknowledged it is among them. So the word of a follower counts if it is the node that answers at one of them: by
- * node id and incarnation, whatever address it connects from. An address stands for one node, the one that answered
- * there last; that is remembered over restarts (engine_known_peer), so nothing has to wait for the first answers.
+ * A promotion asks these addresses for promises. It finds every acknowledged write only if a node that acknowledged
+ * the write is among them. A follower's acknowledgements therefore count only if it is the node that answers at one
+ * of the addresses. Nodes are matched by id and incarnation, not by the address that they connect from. Each address
+ * maps to the node that last answered there. The mapping survives restarts (engine_known_peer), so writes do not
+ * have to wait for the first answers.
  *
- *                  HELLO --> WORD_OPEN --(an address answers as this one)--------------------------> WORD_COUNTS
- *   known from before --> WORD_COUNTS   |                                                              |  another one
- *                                       +--(all answer as others, or the peer time-out is over)--+     v  answers there
- *                                                                                                +--> WORD_NAUGHT
+ *   HELLO from a known peer  -> ACKS_COUNTED
+ *   any other HELLO          -> ACKS_UNDECIDED
+ *   ACKS_UNDECIDED           -> ACKS_COUNTED   when an address answers as this node
+ *   ACKS_UNDECIDED           -> ACKS_IGNORED   when all addresses answer as other nodes, or after the peer timeout
+ *   ACKS_COUNTED             -> ACKS_IGNORED   when another node answers at the address
  *
- * An open word does not count for a write, but a write is let in by it: it waits for a moment rather than being
- * refused. Each address is asked at opening, when somebody comes whose word is open, and now and then.
- */
+ * An undecided follower cannot acknowledge a write, but it counts as connected, so the write waits briefly instead
+ * of being refused. Each address is queried at startup, when an undecided follower connects, and periodically. */
 #ifndef DW_REPLICATION_PEER_IDS_H
 #define DW_REPLICATION_PEER_IDS_H
 
@@ -24,25 +25,25 @@
 #include "wal/base/hash.h"
 
 #define PEER_IDS_MAX 64u
-#define PEER_IDS_GAP_NS 20000000ull     /* between two questions to one address, at least */
-#define PEER_IDS_REST_NS 60000000000ull /* after an answer */
+#define PEER_IDS_GAP_NS 20000000ull     /* The minimum interval between queries to one address. */
+#define PEER_IDS_REST_NS 60000000000ull /* The interval after a query that was answered. */
 
 enum peer_word { WORD_COUNTS, WORD_OPEN, WORD_NAUGHT };
 
 struct peer_id {
   char address[DW_ADDRESS_BYTES];
-  bool known; /* who answers there: */
+  bool known; /* Whether node_id and incarnation are valid. */
   uint64_t node_id;
   struct hash128 incarnation;
-  bool asking, again; /* a question is on its way; and is to be put once more */
-  uint64_t asked_ns;  /* the last one */
-  uint64_t told_ns;   /* the last one that was answered with an id */
-  bool relayed;       /* then it followed another one of these addresses */
+  bool asking, again; /* A query is in flight; another one must follow it. */
+  uint64_t asked_ns;  /* When the last query was sent. */
+  uint64_t told_ns;   /* When the last answered query was sent. */
+  bool relayed;       /* In that answer, the node followed another of these addresses. */
   uint64_t next_ns, wait_ns;
 };
 
 struct peer_ids {
-  bool named; /* false: no peers are named, and everybody's word counts */
+  bool named; /* False if no peers are configured; all followers count then. */
   size_t count;
   uint64_t timeout_ns;
   struct peer_id at[PEER_IDS_MAX];
@@ -50,28 +51,31 @@ struct peer_ids {
 
 void peer_ids_init(struct peer_ids *, bool named, uint64_t timeout_ns, uint64_t now_ns);
 void peer_ids_add(struct peer_ids *, const char *address);
-/* Before this opening that node answered there. False: the address is not in the list any more. */
+/* Restores a mapping saved by an earlier run. Returns false if the address is no longer in the list. */
 bool peer_ids_remember(struct peer_ids *, const char *address, uint64_t node_id, const struct hash128 *incarnation);
 
-/* Somebody has come, or acknowledges for the first time, whose word is open: all are asked soon. */
+/* Schedules an early query of all addresses. Call when an undecided follower connects or first acknowledges. */
 void peer_ids_newcomer(struct peer_ids *, uint64_t now_ns);
-bool peer_ids_wants(const struct peer_ids *, size_t i, uint64_t now_ns); /* ask i who it is; peer_ids_asked then */
+/* Returns true if address i is due for a query. Call peer_ids_asked after sending it. */
+bool peer_ids_wants(const struct peer_ids *, size_t i, uint64_t now_ns);
 void peer_ids_asked(struct peer_ids *, size_t i, uint64_t now_ns);
-bool peer_ids_late(const struct peer_ids *, size_t i, uint64_t now_ns); /* give that question up: peer_ids_silent */
-/* That question's answer. True: who it is was not known, or is another one now. */
+/* Returns true if the query has timed out. Call peer_ids_silent then. */
+bool peer_ids_late(const struct peer_ids *, size_t i, uint64_t now_ns);
+/* Records the answer to the query. Returns true if the node at the address was unknown or has changed. */
 bool peer_ids_answered(struct peer_ids *, size_t i, uint64_t node_id, const struct hash128 *incarnation,
                        uint64_t now_ns);
-/* The same from an answer to somebody else's question: a promotion's. */
+/* Like peer_ids_answered, for an identity learned during a promotion. */
 bool peer_ids_met(struct peer_ids *, size_t i, uint64_t node_id, const struct hash128 *incarnation);
-/* No answer. refuser: a node of this id has refused to say more (this node itself does), 0: nobody. True: so the one
- * that was known there is gone. */
+/* Records a failed query. `refuser` is the id of the node that refused it, or 0; a node refuses its own queries.
+ * Returns true if this shows that the previously known node is no longer at the address. */
 bool peer_ids_silent(struct peer_ids *, size_t i, uint64_t refuser, uint64_t now_ns);
-uint64_t peer_ids_next(const struct peer_ids *); /* when the next question, or the end of one, is due */
+uint64_t peer_ids_next(const struct peer_ids *); /* Returns the time of the next query or timeout. */
 
-/* came_ns: when it said HELLO. */
+/* Returns whether a follower's acknowledgements count. `came_ns` is the time of its HELLO. */
 enum peer_word peer_ids_word(const struct peer_ids *, uint64_t node_id, const struct hash128 *incarnation,
                              uint64_t came_ns, uint64_t now_ns);
-bool peer_ids_has(const struct peer_ids *, uint64_t node_id);   /* some address leads to it */
-bool peer_ids_lacks(const struct peer_ids *, uint64_t node_id); /* every address is known to lead to somebody else */
+bool peer_ids_has(const struct peer_ids *, uint64_t node_id);   /* Returns true if some address maps to the node. */
+/* Returns true if every address is known to map to another node. */
+bool peer_ids_lacks(const struct peer_ids *, uint64_t node_id);
 
 #endif

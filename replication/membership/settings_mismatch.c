@@ -11,7 +11,7 @@ static bool counts(const struct msg_member *m) {
   return m->settings.mode && (m->settings.peers || m->role == DW_PRIMARY);
 }
 
-/* mode async asks for no acks, whatever is set. */
+/* Async mode waits for no acknowledgements, so its `acks` setting is ignored. */
 static int value(const struct msg_member *m, enum flag flag) {
   const struct node_settings *s = &m->settings;
   return flag == FLAG_MODE ? s->mode : flag == FLAG_PEERS ? s->peers : s->mode == DW_ASYNC ? 0 : s->acks;
@@ -39,7 +39,7 @@ void settings_differ(const struct msg_members *m, char out[SETTINGS_TEXT_BYTES])
   out[0] = '\0';
   for (enum flag flag = FLAG_MODE; flag < FLAGS; flag++) {
     if (!differs(m, flag)) continue;
-    const char *before = flag == FLAG_PEERS ? " names " : " is ";
+    const char *before = flag == FLAG_PEERS ? ": the number of other nodes is " : " is ";
     if (at) at = add(out, at, "; ");
     at = add(out, at, names[flag]);
     for (uint32_t i = 0; i < m->count; i++) {

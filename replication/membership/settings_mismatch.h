@@ -1,4 +1,4 @@
-/* Where the nodes of a cluster have different settings that promotions go by: words for people. Pure. */
+/* Describes differences between members in the settings that promotions depend on. No I/O. */
 #ifndef DW_REPLICATION_SETTINGS_H
 #define DW_REPLICATION_SETTINGS_H
 
@@ -6,8 +6,8 @@
 
 #define SETTINGS_TEXT_BYTES 400u
 
-/* "--acks is 1 on node db3, 2 on node db4; --mode is ...". "": all that said theirs have the same.
- * Followers that name no peers are left out: nobody promotes them. */
+/* Writes text such as "--acks is 1 on node db3, 2 on node db4; --mode is ...", or "" if all reported settings agree.
+ * Followers without peers are skipped, because they are never promoted. */
 void settings_differ(const struct msg_members *, char out[SETTINGS_TEXT_BYTES]);
 
 #endif

@@ -1,4 +1,4 @@
-/* dw_uncounted_followers as a set, for whoever shows a dw_status or goes by it. */
+/* The result of dw_uncounted_followers as a set, for code that displays or evaluates a dw_status. */
 #ifndef DW_REPLICATION_UNCOUNTED_H
 #define DW_REPLICATION_UNCOUNTED_H
 

@@ -1,15 +1,15 @@
-/* Anchors (replication/protocol/audit_anchor.h) on their way to the primary's daemon.
+/* Relays audit log anchors (replication/protocol/audit_anchor.h) to the primary's daemon.
  *
- *   a daemon's own --anchors_tell--> the node's --a follower's tick--> upstream, and that node's
- *   those of followers ------------>            --anchors_take-------> the primary's daemon
+ * Each node collects anchors from its own daemon (anchors_add_pending) and from its followers (anchors_received). A
+ * follower sends them upstream at each tick (anchors_pump). On the primary, the daemon collects them (anchors_take).
  *
- * Nothing is acknowledged, and what can't be sent is dropped: they are told again. */
+ * Anchors are not acknowledged. Those that cannot be sent are dropped, because nodes resend them. */
 #ifndef DW_REPLICATION_NODE_ANCHORS_H
 #define DW_REPLICATION_NODE_ANCHORS_H
 
 #include "replication/protocol/audit_anchor.h"
 
-struct node; /* engine_replication() */
+struct node; /* See engine_replication(). */
 
 /* Any thread. */
 void anchors_tell(struct node *, const struct anchor *);

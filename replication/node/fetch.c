@@ -63,7 +63,7 @@ static void fetch_done(void *arg) {
     while (j->count) wal_block_unref(j->blocks[--j->count]);
     if (!p->conn) return;
     j->rc = DW_STALE;
-    snprintf(j->why, sizeof j->why, "this node's log is being replaced");
+    snprintf(j->why, sizeof j->why, "the source node's log is being replaced; try again shortly");
   }
   shipper_fetched(p->ship, j->rc, j->blocks, j->count, j->why, node_now(n));
   j->count = 0;
@@ -80,15 +80,15 @@ void fetch_start(struct peer *p, const struct msg_fetch *ask) {
   struct fetch_job *j = &p->fetch;
   int rc = DW_OK;
   if (!j->blocks && ask->upto > ask->from.lsn) /* else it only asks whether that is a boundary: archive_catch_up.h */
-    engine_log(n->e, DW_LOG_INFO, "node %s repairs its log from here, starting at LSN %llu",
+    engine_log(n->e, DW_LOG_INFO, "node %s is repairing its log from this node, starting at LSN %llu",
                node_label(n, ask->node_id).text, (unsigned long long)ask->from.lsn + 1);
   j->peer = p;
   j->ask = *ask;
   j->wal = engine_wal(n->e);
   if (n->serve_blocked || n->stopping || !j->wal)
-    rc = dw_fail(DW_STALE, "this node's log is being replaced");
+    rc = dw_fail(DW_STALE, "the source node's log is being replaced; try again shortly");
   else if (fetchers(n) > NODE_MAX_FETCHERS)
-    rc = dw_fail(DW_STALE, "%u nodes repair their logs from here already", NODE_MAX_FETCHERS);
+    rc = dw_fail(DW_STALE, "the source node is already serving %u log repairs; try again later", NODE_MAX_FETCHERS);
   else if (!j->blocks && !(j->blocks = calloc(FETCH_MAX_BLOCKS, sizeof *j->blocks)))
     rc = dw_fail_nomem(FETCH_MAX_BLOCKS * sizeof *j->blocks);
   if (rc == DW_OK) rc = transport_work(n->t, fetch_run, fetch_done, j);

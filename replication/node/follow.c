@@ -223,7 +223,7 @@ static const struct conn_events follow_events = {
 static void on_connect(struct node *n) {
   struct follow *f = n->follow;
   f->conn = link_connect(n, n->primary, &follow_events, n);
-  if (!f->conn) receiver_connect_failed(f->r, "no memory", node_now(n));
+  if (!f->conn) receiver_connect_failed(f->r, "out of memory", node_now(n));
 }
 
 static void on_close(struct node *n, int code, const char *why, uint64_t retry_ns) {
@@ -236,6 +236,11 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
   if (retry_ns == UINT64_MAX) {
     engine_log(n->e, DW_LOG_ERROR, "primary %s: %s", n->primary, why);
     engine_log(n->e, DW_LOG_ERROR, FOLLOWER_GAVE_UP_ADVICE);
+    return;
+  }
+  if (code == DW_STALE || code == DW_FENCED) { /* expected during a role change */
+    engine_log(n->e, again ? DW_LOG_DEBUG : DW_LOG_INFO, "primary %s: reconnecting in %llu ms: %s", n->primary,
+               (unsigned long long)(retry_ns / 1000000), why);
     return;
   }
   engine_log(n->e,
@@ -323,7 +328,7 @@ static void job_on_log(struct node *n, const char *why) {
 static void on_truncate(struct node *n, const struct recv_action *a) {
   n->follow->job = (struct follow_job){
       .n = n, .task = TASK_CUT, .parting = {.at = a->truncate.pos, .peer_id = a->truncate.peer_id, .peer = n->primary}};
-  job_on_log(n, "this node drops a part of its log: come back in a moment");
+  job_on_log(n, "the upstream node is truncating its log; reconnect shortly");
 }
 
 static int cut(struct follow_job *j) {
@@ -364,7 +369,9 @@ static int part(struct follow_job *j) {
   if (rc != DW_NOT_FOUND) return rc;
   j->older = position_older_wal(engine_wal(j->n->e), &j->parting.at, &j->asked, &j->pos) == DW_OK;
   return j->older ? rc
-                  : dw_fail(DW_IO, "LSN %llu is no boundary of this log, and no older one is held",
+                  : dw_fail(DW_IO,
+                            "cannot find where the logs diverge: LSN %llu is not a position in the follower's log, and "
+                            "the earlier log has been trimmed",
                             (unsigned long long)j->parting.at.lsn);
 }
 
@@ -392,12 +399,12 @@ static void install_done(struct node *n, const struct follow_job *j) {
     n->bootstrap_bytes = n->follow->moved;
     n->bootstrap_reused = n->follow->reused;
     engine_log(n->e, DW_LOG_INFO,
-               "bootstrap finished: the checkpoint at LSN %llu is installed, in %.0f ms; %llu bytes came, %llu were "
-               "here already",
+               "bootstrap finished: installed the checkpoint at LSN %llu in %.0f ms; %llu bytes were transferred and "
+               "%llu were reused",
                (unsigned long long)j->pos.lsn, (double)(node_now(n) - n->follow->install_ns) / 1e6,
                (unsigned long long)n->bootstrap_bytes, (unsigned long long)n->bootstrap_reused);
   } else {
-    engine_log(n->e, DW_LOG_ERROR, "the received checkpoint can't be installed: %s", j->why);
+    engine_log(n->e, DW_LOG_ERROR, "cannot install the received checkpoint: %s", j->why);
   }
   receiver_installed(n->follow->r, j->rc, &pos, j->why, node_now(n));
 }
@@ -418,10 +425,10 @@ static void job_done(void *arg) {
     f->moved = 0;
     f->reused = j->reused;
     if (j->rc == DW_OK && j->reused)
-      engine_log(n->e, DW_LOG_INFO, "%llu bytes of the checkpoint are in this node's store already",
+      engine_log(n->e, DW_LOG_INFO, "reusing %llu bytes from this node's store for the checkpoint",
                  (unsigned long long)j->reused);
     if (j->rc == DW_OK && ckpt_in_held(f->in))
-      engine_log(n->e, DW_LOG_INFO, "resuming a checkpoint: %llu bytes of it are here already",
+      engine_log(n->e, DW_LOG_INFO, "resuming the checkpoint transfer: %llu bytes were already received",
                  (unsigned long long)ckpt_in_held(f->in));
     receiver_ckpt_begun(f->r, j->rc, j->offsets, j->why, node_now(n));
     free(j->offsets);
@@ -439,7 +446,7 @@ static void job_start(struct node *n) {
   int rc = j->rc ? j->rc : transport_work(n->t, job_run, job_done, j);
   if (rc == DW_OK) return;
   j->rc = rc;
-  snprintf(j->why, sizeof j->why, "no memory");
+  snprintf(j->why, sizeof j->why, "out of memory");
   job_done(j);
 }
 
@@ -482,7 +489,7 @@ static void on_ckpt_install(struct node *n, const struct recv_action *a) {
   f->job =
       (struct follow_job){.n = n, .task = TASK_INSTALL, .cluster_id = a->install.cluster_id, .pos = a->install.pos};
   f->install_ns = node_now(n);
-  job_on_log(n, "this node is installing a checkpoint: come back in a moment");
+  job_on_log(n, "the upstream node is installing a checkpoint; reconnect shortly");
 }
 
 /* ---- probes ---------------------------------------------------------------------------------- */

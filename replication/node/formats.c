@@ -1,9 +1,10 @@
-/* Which formats of log and store this node, and whoever follows it, reads: told upwards (HELLO, heartbeats), to whoever
- * asks (FENCE, FENCED) and to all who follow (MEMBERS); and what is heard of others, for engine_known_reads.
+/* Tracks which log and store formats this node and its followers can read. The node reports them upstream (HELLO,
+ * HEARTBEAT), to peers (FENCE, FENCED) and to followers (MEMBERS). Reports from other nodes go to
+ * engine_known_reads.
  *
- * A relay answers for those behind it, the absent ones included: its primary knows only the relay. But not for one that
- * the primary has itself: two nodes that have followed one another once would hold each other down for ever.
- */
+ * A relay reports for its followers, including absent ones, because the primary knows only the relay. It skips a
+ * node that is in the primary's own member list. Otherwise two nodes that once followed each other would block a
+ * format upgrade forever. */
 #include <string.h>
 
 #include "replication/membership/members.h"
@@ -15,7 +16,7 @@ static bool follows_us(const struct node *n, uint64_t node_id) {
   return false;
 }
 
-/* What somebody has said who says nothing any more, or nothing yet: 1. */
+/* A node that has not reported a format counts as format 1. */
 static uint8_t lower(uint8_t lowest, uint8_t said) {
   const uint8_t reads = said ? said : 1;
   return reads < lowest ? reads : lowest;
@@ -35,7 +36,7 @@ static uint8_t lowest_behind(const struct node *n, uint8_t lowest) {
 void formats_pump(struct node *n) {
   struct msg_formats now = {.reads = engine_reads(n->e), .holds = engine_format(n->e)};
   if (now.holds > now.reads) now.holds = now.reads;
-  /* A primary's followers are known by themselves. */
+  /* A primary tracks its followers individually. */
   now.lowest = n->role == DW_FOLLOWER ? lowest_behind(n, now.reads) : now.reads;
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
   n->members.self.formats = now;

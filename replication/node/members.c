@@ -79,8 +79,8 @@ static void look_at_settings(struct node *n) {
   settings_differ(&n->members.list, text);
   if (text[0] && strcmp(text, n->settings_said) != 0) {
     engine_log(n->e, DW_LOG_WARN,
-               "nodes of this cluster have different settings: %s; set them alike on all nodes. Until then promotions "
-               "count with the fewest acks",
+               "the nodes of this cluster have different settings: %s. Use the same values on all nodes; until then, "
+               "promotions assume the lowest --acks",
                text);
     memcpy(n->settings_said, text, sizeof text);
   }

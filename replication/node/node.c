@@ -73,7 +73,7 @@ static void begin_stop(struct node *n) {
   if (n->stopping) return;
   n->stopping = true;
   transport_stop_listening(n->t);
-  serve_end_all(n, DW_CLOSED, "this node is stopping");
+  serve_end_all(n, DW_CLOSED, "the node is shutting down");
   if (n->follow) follow_stop(n);
   promote_stop(n);
   look_stop(n);
@@ -246,17 +246,20 @@ static void take_told(struct node *n, const dw_options *opt, const struct option
   n->settings_of_open.role = opt->role;
   snprintf(n->settings_of_open.setting, sizeof n->settings_of_open.setting, "%s", opt->primary ? opt->primary : "");
   n->was_told = true; /* or there may be one of other settings: it goes with the next change */
-  if (o->rc) engine_log(n->e, DW_LOG_WARN, "whom it was told to follow is not known, so the settings hold: %s", o->why);
+  if (o->rc)
+    engine_log(n->e, DW_LOG_WARN,
+               "cannot read the saved role and primary (the FOLLOW file); using the configured ones: %s", o->why);
   if (!o->is) return;
   if (o->told.promoted) {
-    engine_log(n->e, DW_LOG_INFO, "primary, as it was promoted, and not as it is set");
+    engine_log(n->e, DW_LOG_INFO, "starting as the primary: an earlier promotion overrides the configured role");
     return;
   }
   n->moved = o->told.moved;
   n->alone = !o->told.primary[0] && !opt->peers;
   if (n->moved && strcmp(o->told.primary, o->told.setting) == 0) return;
-  engine_log(n->e, DW_LOG_INFO, "follows %s, as it was told, and not as it is set",
-             o->told.primary[0] ? o->told.primary : "nobody");
+  engine_log(n->e, DW_LOG_INFO,
+             "following %s: an earlier follow command or promotion overrides the configured role and primary",
+             o->told.primary[0] ? o->told.primary : "no primary");
 }
 
 static int node_start(dw_engine *e, const dw_options *opt, const struct options_told *told) {
@@ -272,7 +275,7 @@ static int node_start(dw_engine *e, const dw_options *opt, const struct options_
     return rc;
   }
   if (n->listen_port)
-    engine_log(e, DW_LOG_INFO, "followers may connect to %s (port %u)", n->opt->listen, n->listen_port);
+    engine_log(e, DW_LOG_INFO, "listening for followers on %s (port %u)", n->opt->listen, n->listen_port);
   return DW_OK;
 }
 
@@ -282,7 +285,7 @@ static int check_address(const char *option, const char *text) {
   int rc = address_parse(text, &a);
   if (rc) return dw_fail_prefix(rc, "option %s", option);
   if (strcmp(option, "listen") != 0 && strtoul(a.port, NULL, 10) == 0)
-    return dw_fail(DW_INVALID, "option %s: '%s': port 0", option, text);
+    return dw_fail(DW_INVALID, "option %s: '%s': the port must not be 0", option, text);
   if (strlen(text) >= DW_ADDRESS_BYTES)
     return dw_fail(DW_INVALID, "option %s: '%s' is longer than %d bytes", option, text, DW_ADDRESS_BYTES - 1);
   return DW_OK;
@@ -361,7 +364,7 @@ static int start_archiving(dw_engine *e, dw_engine **out) {
 
 int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
                      const struct engine_host *host, dw_engine **out) {
-  if (!out) return dw_fail(DW_INVALID, "dw_open: nowhere to put the engine");
+  if (!out) return dw_fail(DW_INVALID, "dw_open: the output pointer must not be NULL");
   dw_engine *e = NULL;
   struct block_source source = {0};
   struct options_told told;

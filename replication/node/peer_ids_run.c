@@ -1,7 +1,6 @@
-/* Whose acknowledgements count: the driver of peer_ids.h. The questions are look.c's, and promote.c's.
+/* Drives peer_ids.h, which decides whose acknowledgements count. The queries are sent by look.c and promote.c.
  *
- * Followers learn who their peers are as well, so that one that is promoted knows them at once.
- */
+ * Followers also identify their peers, so that a promoted follower knows them immediately. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,13 +22,13 @@ int word_setup(struct node *n, const struct asker *peers, size_t count) {
     const struct known_node *k = &known->node[i];
     if (!k->peer || peer_ids_remember(&n->ids, k->address, k->node_id, &k->incarnation)) continue;
     engine_known_no_peer(n->e, k->node_id);
-    engine_log(n->e, DW_LOG_INFO, "%s (node %llu) is not among the peers any more", k->address, (ull)k->node_id);
+    engine_log(n->e, DW_LOG_INFO, "%s (node %llu) is no longer listed in --peers", k->address, (ull)k->node_id);
   }
   free(known);
   return DW_OK;
 }
 
-/* ---- what peers say ----------------------------------------------------------------------------- */
+/* ---- answers from peers ------------------------------------------------------------------------ */
 
 static bool follows(const struct node *n, uint64_t node_id) {
   for (const struct peer *p = n->peers; p; p = p->next)
@@ -37,18 +36,18 @@ static bool follows(const struct node *n, uint64_t node_id) {
   return false;
 }
 
-/* An address stands for one node: who answered there before is no peer any more, unless another address leads to it.
- * Nor is it expected to follow, unless it does. */
+/* The node that previously answered at the address is no longer a peer, unless another address maps to it. It is
+ * also no longer expected as a follower, unless it is connected. */
 static void replaced(struct node *n, const struct peer_id *old, ull by) {
   if (!old->known || peer_ids_has(&n->ids, old->node_id)) return;
   engine_known_no_peer(n->e, old->node_id);
   if (!follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
   engine_log(n->e, DW_LOG_WARN,
-             "%s is node %llu now, no longer node %llu, whose acknowledgements do not count any more", old->address, by,
-             (ull)old->node_id);
+             "the node at %s now has id %llu instead of %llu; acknowledgements from the old id no longer count",
+             old->address, by, (ull)old->node_id);
 }
 
-/* Somebody else than `old` answers there. */
+/* Handles an answer from a node other than `old`. */
 static void changed(struct node *n, const struct peer_id *old, uint64_t node_id, const struct hash128 *incarnation) {
   struct engine_identity id;
   engine_identity(n->e, &id);
@@ -66,7 +65,7 @@ void word_met(struct node *n, size_t i, const struct msg_fenced *m) {
 static void answered(struct node *n, size_t i, uint64_t node_id, const struct hash128 *incarnation) {
   struct peer_id old = n->ids.at[i];
   if (peer_ids_answered(&n->ids, i, node_id, incarnation, node_now(n))) changed(n, &old, node_id, incarnation);
-  n->judge = true; /* that nobody else is there says something, too */
+  n->judge = true; /* Even an unchanged answer can decide the status of another follower. */
 }
 
 void word_answered(struct node *n, size_t i, const struct msg_fenced *m) {
@@ -82,7 +81,7 @@ void word_silent(struct node *n, size_t i, uint64_t refuser) {
   struct engine_identity id;
   struct peer_id old = n->ids.at[i];
   engine_identity(n->e, &id);
-  if (refuser == id.node_id) { /* this node, under a name that is not `listen` */
+  if (refuser == id.node_id) { /* The address is an alias of this node. */
     answered(n, i, id.node_id, &id.incarnation);
   } else if (peer_ids_silent(&n->ids, i, refuser, node_now(n))) {
     replaced(n, &old, (ull)refuser);
@@ -101,8 +100,8 @@ void word_newcomer(struct node *n, const struct peer *p) {
   n->judge = true;
 }
 
-/* Whoever is not asked for a promise must not be the primary either: its log is one of those that an acknowledgement
- * stands on. It can't know what others name, they can. */
+/* Warns if the primary is not among this node's peers. The primary's log is one of the copies behind every
+ * acknowledged write, so a promotion must ask it. Only the follower can detect that its own list lacks the primary. */
 static void look_at_primary(struct node *n) {
   const struct msg_member *p = n->role == DW_FOLLOWER ? members_primary(&n->members.list) : NULL;
   if (!p || p->node_id == n->unnamed_primary) return;
@@ -110,8 +109,8 @@ static void look_at_primary(struct node *n) {
   n->unnamed_primary = unnamed ? p->node_id : 0;
   if (unnamed)
     engine_log(n->e, DW_LOG_WARN,
-               "the primary (node %s) has not been found behind any address in --peers: a promotion here would not ask "
-               "it for a promise, and may lose acknowledged writes; name it there, on all nodes",
+               "the primary (node %s) was not found at any address in --peers, so promoting this node would skip the "
+               "primary and could lose acknowledged writes; add its address to --peers on all nodes",
                node_label(n, p->node_id).text);
 }
 
@@ -123,7 +122,7 @@ void word_pump(struct node *n, uint64_t now_ns, bool tick) {
   const struct quorum_follower *f;
   while (n->role == DW_PRIMARY && (f = quorum_untold(&n->quorum)))
     engine_log(n->e, n->opt->mode == DW_ASYNC ? DW_LOG_INFO : DW_LOG_WARN,
-               "follower %s (node %llu): its acknowledgements do not count, because no address in --peers leads to it; "
-               "name it there, on all nodes",
+               "follower %s (node %llu): its acknowledgements do not count, because it was not found at any address in "
+               "--peers; add its address to --peers on all nodes",
                node_label(n, f->node_id).text, (ull)f->node_id);
 }

@@ -45,6 +45,7 @@ int position_older_wal(struct wal *wal, const struct wal_pos *pos, const struct 
   int rc = wal_boundary_at_most(wal, pos->epoch, pos->lsn, at);
   bool known = asked ? hash128_eq(&at->chain, &asked->chain) : at->lsn == pos->lsn && at->epoch == pos->epoch;
   if (rc || !known) return rc;
-  if (pos->epoch == 0) return dw_fail(DW_NOT_FOUND, "no epoch before the first");
+  if (pos->epoch == 0)
+    return dw_fail(DW_NOT_FOUND, "the log has no earlier epoch in which to look for a common position");
   return wal_boundary_at_most(wal, pos->epoch - 1, pos->lsn, at);
 }

@@ -11,7 +11,7 @@ static struct buf take(struct node *n, struct buf *queue) {
   return all;
 }
 
-/* ---- the front end's ------------------------------------------------------------------------- */
+/* ---- front end threads ----------------------------------------------------------------------- */
 
 void herald_tell(struct node *n, const struct news *m) {
   if (!n || !atomic_load(&n->serving) || engine_role(n->e) != DW_PRIMARY) return;
@@ -38,7 +38,7 @@ uint64_t herald_dropped(struct node *n) {
   return n ? atomic_load(&n->herald.dropped) : 0;
 }
 
-/* ---- the loop's ------------------------------------------------------------------------------ */
+/* ---- loop thread ----------------------------------------------------------------------------- */
 
 static void pass_on(struct node *n, const struct news *m) {
   for (struct peer *p = n->peers; p; p = p->next) {
@@ -48,7 +48,7 @@ static void pass_on(struct node *n, const struct news *m) {
   }
 }
 
-/* What is applied now has every write that a publisher has seen or made. */
+/* The current applied LSN covers every write that a publisher has seen or made. */
 void herald_pump(struct node *n) {
   struct buf items = take(n, &n->herald.told);
   struct engine_positions pos;
@@ -64,7 +64,7 @@ void herald_pump(struct node *n) {
 void herald_heard(struct node *n, const struct buf *items) {
   struct news m;
   for (size_t at = 0; news_next(items, &at, &m) == DW_OK;)
-    if (m.hops++ < MSG_MAX_HOPS) pass_on(n, &m); /* else it runs in a circle of followers */
+    if (m.hops++ < MSG_MAX_HOPS) pass_on(n, &m); /* More hops mean that the followers form a cycle. */
   pthread_mutex_lock(&n->herald.mu);
   for (size_t at = 0; n->herald.wake && news_next(items, &at, &m) == DW_OK;)
     if (!news_offer(&n->herald.heard, &m)) atomic_fetch_add(&n->herald.dropped, 1);

@@ -1,21 +1,22 @@
-/* News (replication/protocol/pubsub_item.h) between a front end and its node. The node's loop only copies it, from one bounded queue to the
- * next: who listens, and how many, is the business of the front end's own threads.
+/* Passes Pub/Sub messages (replication/protocol/pubsub_item.h) between a front end and its node. The node's loop
+ * only copies messages between bounded queues. The front end's threads deliver them to subscribers.
  *
- *   primary:   herald_tell --> `told` --loop--> every shipper
- *   follower:  receiver --loop--> every shipper, and `heard` --wake--> herald_take
+ *   primary:   pubsub_relay_publish --> `told` queue --loop--> every shipper
+ *   follower:  receiver --loop--> every shipper, and the `heard` queue --wake--> pubsub_relay_take
  *
- * Any thread. */
+ * All functions may be called from any thread. */
 #ifndef DW_REPLICATION_HERALD_H
 #define DW_REPLICATION_HERALD_H
 
 #include "replication/protocol/pubsub_item.h"
 
-struct node; /* engine_replication(). NULL is fine: an engine that is alone */
+struct node; /* See engine_replication(). May be NULL for an engine without replication. */
 
-void herald_tell(struct node *, const struct news *); /* to the followers, if this is a primary; copied */
-/* `wake` is called, with a lock held, when there is something to take. NULL: no more once this returns. */
+void herald_tell(struct node *, const struct news *); /* On a primary, queues a copy of the message for the followers. */
+/* Sets the callback that signals new messages. It is called with a lock held. Pass NULL to remove it; it is not
+ * called after that returns. */
 void herald_listen(struct node *, void (*wake)(void *arg), void *arg);
-struct buf herald_take(struct node *);  /* items; the caller frees them */
-uint64_t herald_dropped(struct node *); /* how often a queue had no room for an item */
+struct buf herald_take(struct node *);  /* Returns the queued items. The caller frees the buffer. */
+uint64_t herald_dropped(struct node *); /* Returns the number of items dropped because a queue was full. */
 
 #endif

@@ -89,11 +89,11 @@ static int connect_one(struct repair_source *s, const struct addrinfo *a, const 
   if (s->fd < 0) return dw_fail_errno(errno, "socket");
   s->heard_ns = now_ns(s);
   if (connect(s->fd, a->ai_addr, a->ai_addrlen) == 0) return DW_OK;
-  if (errno != EINPROGRESS) return dw_fail_errno(errno, "can't connect");
+  if (errno != EINPROGRESS) return dw_fail_errno(errno, "cannot connect");
   int rc = wait_for(s, POLLOUT, stop, "no connection"), err = 0;
   socklen_t len = sizeof err;
   if (rc == DW_OK && getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &err, &len) != 0) err = errno;
-  return rc == DW_OK && err ? dw_fail_errno(err, "can't connect") : rc;
+  return rc == DW_OK && err ? dw_fail_errno(err, "cannot connect") : rc;
 }
 
 static int dial(struct repair_source *s, size_t peer, const struct block_ask *ask, const atomic_bool *stop) {
@@ -103,8 +103,8 @@ static int dial(struct repair_source *s, size_t peer, const struct block_ask *as
   if (rc) return rc;
   errno = 0;
   int err = getaddrinfo(a.host, a.port, &hints, &found);
-  if (err) return address_lookup_failed(err, "can't find", s->peer[peer]);
-  rc = dw_fail(DW_IO, "no address");
+  if (err) return address_lookup_failed(err, "cannot resolve", s->peer[peer]);
+  rc = dw_fail(DW_IO, "the host name has no address");
   for (const struct addrinfo *i = found; rc && rc != DW_CLOSED && i; i = i->ai_next) {
     hang_up(s);
     rc = connect_one(s, i, stop);
@@ -171,7 +171,7 @@ static int talk(struct repair_source *s) {
   if (got < 0) return dw_fail_errno(errno, "the connection broke");
   s->heard_ns = now_ns(s);
   if (got > 0) return take_input(s, in, (size_t)got);
-  fetcher_eof(s->f, s->tls && !s->answered ? "it does not speak TLS on this port, or is stopping" : NULL);
+  fetcher_eof(s->f, s->tls && !s->answered ? "the peer does not use TLS on this port, or is shutting down" : NULL);
   return DW_OK;
 }
 

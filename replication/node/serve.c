@@ -91,7 +91,7 @@ static bool make_room(struct node *n) {
   struct peer *silent = NULL;
   for (struct peer *p = n->peers; p; p = p->next) /* the newest first */
     if (p->conn && !shipper_hello(p->ship) && !shipper_fetch(p->ship) && !shipper_fence(p->ship)) silent = p;
-  if (silent) peer_close(silent, DW_NO_SPACE, "others want to connect");
+  if (silent) peer_close(silent, DW_NO_SPACE, "closed to free a slot, because the connection limit was reached");
   return silent != NULL;
 }
 
@@ -99,13 +99,14 @@ void serve_accepted(struct node *n, struct node_link *conn, const char *name) {
   struct peer *p = NULL;
   if (n->stopping || (n->peer_count >= NODE_MAX_CONNECTIONS && !make_room(n))) {
     if (!n->stopping && may_log_stranger(n))
-      engine_log(n->e, DW_LOG_WARN, "%s: refused, %u connections are open", name, n->peer_count);
+      engine_log(n->e, DW_LOG_WARN, "refused a connection from %s: %u replication connections are already open", name,
+                 n->peer_count);
     link_close(conn);
     return;
   }
   atomic_store(&n->serving, true); /* before the positions are read: what moves later is told */
   if (peer_create(n, name, &p)) {
-    engine_log(n->e, DW_LOG_WARN, "%s: refused, no memory", name);
+    engine_log(n->e, DW_LOG_WARN, "refused a connection from %s: out of memory", name);
     link_close(conn);
     return;
   }
@@ -121,7 +122,7 @@ void serve_accepted(struct node *n, struct node_link *conn, const char *name) {
 
 void serve_accept_failed(void *ctx, const char *why) {
   struct node *n = ctx;
-  if (may_log_stranger(n)) engine_log(n->e, DW_LOG_WARN, "can't accept connections just now: %s", why);
+  if (may_log_stranger(n)) engine_log(n->e, DW_LOG_WARN, "cannot accept replication connections: %s", why);
 }
 
 static void log_end(struct peer *p, int code, const char *why) {
@@ -130,7 +131,8 @@ static void log_end(struct peer *p, int code, const char *why) {
   const struct msg_fetch *f = shipper_fetch(p->ship);
   if (shipper_fence(p->ship)) return; /* its questions were logged */
   if (!h && !f && !may_log_stranger(n)) return;
-  int level = code == DW_OK || code == DW_CLOSED ? DW_LOG_INFO : DW_LOG_WARN;
+  const bool routine = code == DW_OK || code == DW_CLOSED || code == DW_STALE || code == DW_FENCED;
+  int level = routine ? DW_LOG_INFO : DW_LOG_WARN;
   if (!h && code == DW_STALE) level = DW_LOG_DEBUG; /* peers routinely query a new follower before it has data */
   if (h && level == DW_LOG_WARN && repeats_again(&n->warned, h->node_id, why, node_now(n))) level = DW_LOG_DEBUG;
   if (h)
@@ -140,7 +142,7 @@ static void log_end(struct peer *p, int code, const char *why) {
     engine_log(n->e, level, "node %s has stopped repairing its log from this node: %s", node_label(n, f->node_id).text,
                why);
   else
-    engine_log(n->e, level, "%s: disconnected before it said who it is: %s", p->address, why);
+    engine_log(n->e, level, "%s: disconnected before identifying itself: %s", p->address, why);
 }
 
 static void close_cursor(struct peer *p) {
@@ -214,7 +216,7 @@ void serve_block(struct node *n, const char *why) {
  * word about this one. */
 void serve_unblock(struct node *n) {
   if (!n->serve_blocked) return;
-  end_followers(n, "this node's log was replaced: come back in a moment");
+  end_followers(n, "the upstream node's log was replaced; reconnect shortly");
   n->serve_blocked = false;
 }
 
@@ -233,7 +235,8 @@ static void go_around_damage(struct locate_job *j) {
   struct position_decision *d = &j->decision;
   if (d->kind != POSITION_STREAM || d->pos.lsn >= j->lost) return;
   *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
-  snprintf(d->text, sizeof d->text, "the log before LSN %llu is damaged here, and nobody could repair it (case %c)",
+  snprintf(d->text, sizeof d->text,
+           "the follower needs a checkpoint: the log before LSN %llu is damaged and could not be repaired (case %c)",
            (unsigned long long)j->lost + 1, d->which);
 }
 
@@ -242,19 +245,22 @@ static void begin_with_users(struct locate_job *j) {
   struct position_decision *d = &j->decision;
   if (d->kind != POSITION_STREAM || d->pos.lsn || !engine_has_users(j->peer->n->e)) return;
   *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
-  snprintf(d->text, sizeof d->text, "a new follower gets users and data in one piece (case %c)", d->which);
+  snprintf(d->text, sizeof d->text,
+           "the new follower gets a checkpoint, so that it never serves data without the user accounts (case %c)",
+           d->which);
 }
 
 /* The follower comes again in a moment, and finds an epoch above its own. Where that can't begin (here the term is used
  * up, or this node is fenced by now) it is as with any old primary. */
 static void begin_above(struct locate_job *j) {
   struct position_decision *d = &j->decision;
-  const int rc = j->peer->guest ? dw_fail(DW_INVALID, "it has a client's certificate, and is not believed")
-                                : engine_begin_above(j->peer->n->e, d->above);
+  const int rc = j->peer->guest
+                     ? dw_fail(DW_INVALID, "the follower has a client certificate, so its epoch is not trusted")
+                     : engine_begin_above(j->peer->n->e, d->above);
   if (rc != DW_INVALID) return;
   dw_error_copy(j->why, sizeof j->why);
   d->code = DW_DIVERGED;
-  snprintf(d->text, sizeof d->text, "node %llu has followed epoch %llu, of which this primary knows nothing: %.300s",
+  snprintf(d->text, sizeof d->text, "node %llu has followed epoch %llu, which is unknown to the primary: %.300s",
            (unsigned long long)j->hello.node_id, (unsigned long long)d->above, j->why);
 }
 
@@ -284,7 +290,8 @@ static void leave_it_to_the_successor(struct position_decision *d) {
   if (d->kind != POSITION_TRUNCATE && d->kind != POSITION_BOOTSTRAP) return;
   char which = d->which;
   *d = (struct position_decision){.kind = POSITION_REFUSE, .which = which, .code = DW_STALE};
-  snprintf(d->text, sizeof d->text, "this primary is fenced: its successor tells where to continue (case %c)", which);
+  snprintf(d->text, sizeof d->text,
+           "the upstream node is a fenced primary; the follower must resume from the new primary (case %c)", which);
 }
 
 /* Before a copy of the store is made for it; what the copy really is decides in the end. */
@@ -312,7 +319,9 @@ static void locate_done(void *arg) {
     wal_cursor_close(j->cursor);
     j->cursor = NULL;
     if (p->conn && j->rc == DW_OK)
-      refuse(p, DW_STALE, other_role ? "this node's role has changed" : "this node's log is being replaced");
+      refuse(p, DW_STALE,
+             other_role ? "the upstream node's role has changed; reconnect shortly"
+                        : "the upstream node's log is being replaced; reconnect shortly");
     return;
   }
   close_cursor(p);
@@ -336,7 +345,7 @@ static int locate_start(struct peer *p, const struct msg_hello *hello) {
   free(j->epochs);
   *j = (struct locate_job){
       .peer = p, .hello = *hello, .wal = engine_wal(n->e), .relay = n->role == DW_FOLLOWER, .cuts = n->cuts};
-  if (!j->wal) return dw_fail(DW_STALE, "this follower has no data of its own yet");
+  if (!j->wal) return dw_fail(DW_STALE, "the upstream node is a follower that has no data yet");
   engine_identity(n->e, &id);
   engine_positions(n->e, &j->pos);
   if (j->pos.applied.lsn >= j->pos.lost_lsn) j->lost = j->pos.lost_lsn; /* else a checkpoint would end before it */
@@ -363,18 +372,21 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
   char why[MSG_TEXT_BYTES];
   int rc = DW_OK;
   if (n->serve_blocked)
-    rc = dw_fail(DW_STALE, "this node's log is being replaced");
+    rc = dw_fail(DW_STALE, "the upstream node's log is being replaced; reconnect shortly");
   else if (!p->admitted && admitted(n, false) >= NODE_MAX_FOLLOWERS)
-    rc = dw_fail(DW_NO_SPACE, "%u followers are connected already", NODE_MAX_FOLLOWERS);
+    rc = dw_fail(DW_NO_SPACE, "the limit of %u connected followers has been reached", NODE_MAX_FOLLOWERS);
   else if (!p->admitted && p->guest && admitted(n, true) >= MAX_GUESTS)
-    rc = dw_fail(DW_NO_SPACE, "%u followers with a client's certificate are connected already", MAX_GUESTS);
+    rc = dw_fail(DW_NO_SPACE, "the limit of %u connected followers with client certificates has been reached",
+                 MAX_GUESTS);
   else if (hello->at.lsn < n->crowded)
-    rc = dw_fail(DW_NO_SPACE, "the disk is full, and the log behind LSN %llu is about to go: try again in a moment",
-                 (unsigned long long)hello->at.lsn);
+    rc = dw_fail(
+        DW_NO_SPACE,
+        "the upstream node's disk is full, and its log after LSN %llu is about to be deleted; reconnect shortly",
+        (unsigned long long)hello->at.lsn);
   if (rc == DW_OK) rc = quorum_admit(&n->quorum, p, hello, p->address, node_now(n), &old);
   if (rc == DW_OK) {
     quorum_guest(&n->quorum, p, p->guest);
-    if (old) peer_close(old, DW_OK, "a newer connection of this node took its place");
+    if (old) peer_close(old, DW_OK, "replaced by a newer connection from the same follower");
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
     formats_heard(n, hello->node_id, &hello->formats);
     p->admitted = n->members_changed = true;
@@ -397,7 +409,7 @@ static bool on_read_log(struct peer *p, size_t max) {
   struct wal_block *blocks[READ_BLOCKS];
   size_t count = 0, bytes = 0;
   char why[MSG_TEXT_BYTES] = "";
-  int rc = p->cursor ? DW_OK : dw_fail(DW_CLOSED, "no place in the log");
+  int rc = p->cursor ? DW_OK : dw_fail(DW_CLOSED, "no log cursor is open");
   while (rc == DW_OK && count < READ_BLOCKS && (count == 0 || bytes < max)) {
     rc = wal_cursor_next(p->cursor, UINT64_MAX, &blocks[count]);
     if (rc == DW_OK) bytes += block_total_bytes(&blocks[count++]->h);
@@ -596,5 +608,6 @@ void serve_pin_log(struct node *n) {
   for (struct peer *p = n->peers; p; p = p->next)
     if (p->conn && p->pin < n->crowded)
       peer_close(p, DW_NO_SPACE,
-                 "the disk is full, and it holds the oldest log: it will get a checkpoint in its place");
+                 "the disk is full, so the old log that this follower needs will be deleted; the follower will get a "
+                 "checkpoint instead");
 }

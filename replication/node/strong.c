@@ -25,7 +25,7 @@ static void unlink_wait(struct node *n, struct strong_wait *w) {
 }
 
 int strong_begin(struct node *n, struct strong_wait *w) {
-  if (!atomic_load(&n->following)) return dw_fail(DW_STALE, "this follower has no primary to ask for its commit_lsn");
+  if (!atomic_load(&n->following)) return dw_fail(DW_STALE, "cannot serve a strong read: this follower has no primary");
   *w = (struct strong_wait){.probe = 0};
   pthread_cond_init(&w->cond, NULL);
   pthread_mutex_lock(&n->strong_mu);
@@ -63,7 +63,9 @@ int strong_await(void *ctx, uint32_t wait_ms, dw_lsn *lsn) {
   pthread_mutex_unlock(&n->strong_mu);
   bool done = strong_poll(n, &w, lsn);
   strong_end(n, &w);
-  return done ? DW_OK : dw_fail(DW_STALE, "the primary did not tell its commit_lsn within %u ms", wait_ms);
+  return done ? DW_OK
+              : dw_fail(DW_STALE, "cannot serve a strong read: the primary did not report its commit_lsn within %u ms",
+                        wait_ms);
 }
 
 void strong_stop(void *ctx) {

@@ -1,9 +1,10 @@
-/* An anchor: how far a node's audit log had come, and its hash there (docs/operations/security/audit.md). Followers tell theirs upwards in
- * heartbeats, and the primary's daemon writes them into the log. Pure.
+/* An anchor is a checkpoint of a node's audit log: a position and the hash at that position
+ * (docs/operations/security/audit.md). Followers send anchors upstream in heartbeats, and the primary's daemon
+ * writes them to the log. No I/O.
  *
  *   node id 8   directory 8   run 8   file 4   line 4   SHA-256 32
  *
- * It is valid if and only if node id, file and line are not 0. */
+ * An anchor is valid if and only if the node id, file and line are nonzero. */
 #ifndef DW_REPLICATION_ANCHOR_H
 #define DW_REPLICATION_ANCHOR_H
 
@@ -12,12 +13,12 @@
 #include <stdint.h>
 
 #define ANCHOR_BYTES 64u
-#define ANCHORS_MAX 63u /* so many fit one heartbeat */
+#define ANCHORS_MAX 63u /* The number that fit in one heartbeat. */
 
 struct anchor {
   uint64_t node_id;
-  uint64_t directory; /* the first bytes of its incarnation: a wiped directory has another audit log */
-  uint64_t run;       /* drawn when the daemon starts: what it says takes the place of nothing that an earlier one said */
+  uint64_t directory; /* The first bytes of the node's incarnation, because a wiped directory starts a new audit log. */
+  uint64_t run;       /* Random for each start of the daemon, so that an anchor never replaces one from an earlier run. */
   uint32_t file, line;
   uint8_t sha[32];
 };
@@ -31,7 +32,8 @@ struct anchors {
   uint32_t count;
   struct anchor at[ANCHORS_MAX];
 };
-/* Of each run the furthest is kept. What finds no room is left out: nodes say theirs again every second. */
+/* Adds an anchor, keeping only the latest position of each run. If the set is full, the anchor is dropped; nodes
+ * resend theirs every second. */
 void anchors_add(struct anchors *, const struct anchor *);
 
 #endif

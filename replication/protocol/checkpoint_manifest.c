@@ -23,7 +23,8 @@ bool ckpt_name_ok(const char *name) {
 
 /* Room is doubled as files come, so a lying count allocates nothing. */
 static int add(struct ckpt_manifest *m, const char *name, uint64_t bytes) {
-  if (m->count >= CKPT_MAX_FILES) return dw_fail(DW_UNSUPPORTED, "checkpoint of more than %u files", CKPT_MAX_FILES);
+  if (m->count >= CKPT_MAX_FILES)
+    return dw_fail(DW_UNSUPPORTED, "a checkpoint cannot have more than %u files", CKPT_MAX_FILES);
   if ((m->count & (m->count - 1)) == 0) { /* 0, 1, 2, 4, 8...: full */
     size_t cap = m->count ? 2 * (size_t)m->count : 1;
     struct ckpt_file *grown = realloc(m->files, cap * sizeof *grown);
@@ -39,9 +40,10 @@ static int add(struct ckpt_manifest *m, const char *name, uint64_t bytes) {
 }
 
 int ckpt_manifest_add(struct ckpt_manifest *m, const char *name, uint64_t bytes) {
-  if (!ckpt_name_ok(name)) return dw_fail(DW_INVALID, "checkpoint file name '%.80s' can't be sent", name);
+  if (!ckpt_name_ok(name))
+    return dw_fail(DW_INVALID, "cannot send the checkpoint: the file name '%.80s' is not allowed", name);
   if (bytes > INT64_MAX || m->total_bytes > INT64_MAX - bytes)
-    return dw_fail(DW_INVALID, "checkpoint file %s: impossible size", name);
+    return dw_fail(DW_INVALID, "checkpoint file %s has an invalid size", name);
   return add(m, name, bytes);
 }
 
@@ -49,7 +51,7 @@ int ckpt_manifest_encode(struct buf *b, const struct ckpt_manifest *m) {
   size_t n = HEAD_BYTES + (m->format > 1 ? 4 : 0), tail = m->hashes ? sizeof m->files->hash.b : 0;
   for (uint32_t i = 0; i < m->count; i++) n += 9 + strlen(m->files[i].name) + tail;
   if (n > MSG_MANIFEST_BYTES)
-    return dw_fail(DW_UNSUPPORTED, "checkpoint manifest of %zu bytes, %u are allowed", n, MSG_MANIFEST_BYTES);
+    return dw_fail(DW_UNSUPPORTED, "the checkpoint manifest has %zu bytes; the limit is %u", n, MSG_MANIFEST_BYTES);
   int rc = buf_reserve(b, n);
   if (rc) return rc;
   uint8_t *p = b->data + b->len;
@@ -85,7 +87,8 @@ static int check_unique(const struct ckpt_manifest *m) {
   qsort(names, m->count, sizeof *names, by_name);
   int rc = DW_OK;
   for (uint32_t i = 1; rc == DW_OK && i < m->count; i++)
-    if (strcmp(names[i - 1], names[i]) == 0) rc = dw_fail(DW_CORRUPT, "checkpoint manifest names %s twice", names[i]);
+    if (strcmp(names[i - 1], names[i]) == 0)
+      rc = dw_fail(DW_CORRUPT, "the checkpoint manifest lists %s twice", names[i]);
   free(names);
   return rc;
 }
@@ -94,36 +97,38 @@ static int decode_files(const uint8_t *p, const uint8_t *end, uint32_t count, st
   const size_t tail = m->hashes ? sizeof m->files->hash.b : 0;
   for (uint32_t i = 0; i < count; i++) {
     if (end - p < 9 || (size_t)(end - p) - 9 < p[8] + tail)
-      return dw_fail(DW_CORRUPT, "checkpoint manifest: file %u is cut off", i);
+      return dw_fail(DW_CORRUPT, "checkpoint manifest: the entry for file %u is truncated", i);
     char name[256] = {0};
     memcpy(name, p + 9, p[8]);
     uint64_t bytes = get_u64(p);
     if (strlen(name) != p[8] || !ckpt_name_ok(name))
       return dw_fail(DW_CORRUPT, "checkpoint manifest: file %u has a name that is not allowed", i);
     if (bytes > INT64_MAX || m->total_bytes > INT64_MAX - bytes)
-      return dw_fail(DW_CORRUPT, "checkpoint manifest: file %s has an impossible size", name);
+      return dw_fail(DW_CORRUPT, "checkpoint manifest: file %s has an invalid size", name);
     int rc = add(m, name, bytes);
     if (rc) return rc;
     memcpy(m->files[i].hash.b, p + 9 + p[8], tail);
     p += 9 + p[8] + tail;
   }
   m->format = end - p >= 4 ? get_u32(p) : 1;
-  return m->format ? DW_OK : dw_fail(DW_CORRUPT, "checkpoint manifest: format 0");
+  return m->format ? DW_OK : dw_fail(DW_CORRUPT, "checkpoint manifest: invalid store format 0");
 }
 
 int ckpt_manifest_decode(const void *in, size_t n, struct ckpt_manifest *out) {
   const uint8_t *p = in;
   struct ckpt_manifest m = {0};
-  if (n < HEAD_BYTES || n > MSG_MANIFEST_BYTES) return dw_fail(DW_CORRUPT, "checkpoint manifest of %zu bytes", n);
+  if (n < HEAD_BYTES || n > MSG_MANIFEST_BYTES)
+    return dw_fail(DW_CORRUPT, "checkpoint manifest: invalid length of %zu bytes", n);
   memcpy(m.id.b, p, 16);
   m.pos.lsn = get_u64(p + 16);
   m.pos.epoch = get_u64(p + 24);
   memcpy(m.pos.chain.b, p + 32, 16);
   uint32_t count = get_u32(p + 56);
-  if (hash128_zero(&m.id)) return dw_fail(DW_CORRUPT, "checkpoint manifest without an id");
+  if (hash128_zero(&m.id)) return dw_fail(DW_CORRUPT, "checkpoint manifest: the checkpoint id is missing");
   if (get_u32(p + 60) > WITH_HASHES) return dw_fail(DW_CORRUPT, "checkpoint manifest: unknown flags");
   m.hashes = get_u32(p + 60) == WITH_HASHES;
-  if (count == 0 || count > CKPT_MAX_FILES) return dw_fail(DW_CORRUPT, "checkpoint manifest of %u files", count);
+  if (count == 0 || count > CKPT_MAX_FILES)
+    return dw_fail(DW_CORRUPT, "checkpoint manifest: invalid file count %u", count);
   int rc = decode_files(p + HEAD_BYTES, p + n, count, &m);
   if (rc == DW_OK && m.total_bytes != get_u64(p + 48))
     rc = dw_fail(DW_CORRUPT, "checkpoint manifest: sizes do not add up to the total");

@@ -1,24 +1,25 @@
-/* Who does the other end of a link say that it is? Looks at the headers of its frames before any state machine gets them. Pure.
+/* Extracts the node id that the peer claims from its frame headers, before any state machine sees the frames. No
+ * I/O.
  *
- * An id is claimed by the sender of HELLO, WELCOME, FENCE and FENCED, whose decoders take no other in the body, and by that of a
- * REFUSE that has one; the machines hold all other frames to those. FETCH claims nothing: its id is only logged, and is that of
- * whoever began the damaged file.
- */
+ * The sender field is a claim in HELLO, WELCOME, FENCE and FENCED, whose decoders require the same id in the body,
+ * and in a REFUSE if the field is nonzero. The state machines check all other frames against that id. FETCH makes no
+ * claim: its id comes from the damaged log file and is only logged. */
 #ifndef DW_REPLICATION_CLAIMS_H
 #define DW_REPLICATION_CLAIMS_H
 
 #include "replication/protocol/message.h"
 
-struct claims { /* zero-initialise */
+struct claims { /* Must be zero-initialized. */
   uint8_t header[MSG_HEADER_BYTES];
-  size_t have; /* of it */
-  size_t skip; /* what is left of a body */
+  size_t have; /* Bytes of `header` received so far. */
+  size_t skip; /* Bytes left in the current body. */
 };
 
-typedef int (*claim_fn)(void *arg, enum msg_type, uint64_t node_id); /* not DW_OK: it is refused */
+typedef int (*claim_fn)(void *arg, enum msg_type, uint64_t node_id); /* Returns an error to refuse the claim. */
 
-/* DW_OK: these bytes may be passed on, for `judge` has agreed to the claim of every header that they complete. Else its error, or why
- * they are no frames; none of them may be passed on, nor any later ones. */
+/* Scans the next `n` bytes of the stream and calls `judge` for each claim in a completed header. Returns DW_OK if
+ * the bytes may be passed on. Otherwise returns the error from `judge` or a framing error; neither these bytes nor
+ * any later ones may then be passed on. */
 int claims_scan(struct claims *, const void *, size_t n, claim_fn judge, void *arg);
 
 #endif

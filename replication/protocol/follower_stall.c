@@ -10,7 +10,7 @@ void hindrance_synced(struct hindrance *h, uint64_t took_ns) {
 
 void hindrance_applier(struct hindrance *h, uint64_t commit_lsn, uint64_t applied_lsn, bool store_waits,
                        uint64_t now_ns) {
-  /* commit_lsn falls where the log is cut. */
+  /* commit_lsn can decrease when the log is truncated. */
   const bool behind = h->sums.told && applied_lsn < h->commit_lsn && applied_lsn < commit_lsn;
   if (behind && now_ns > h->looked_ns) *(store_waits ? &h->sums.disk_ns : &h->sums.apply_ns) += now_ns - h->looked_ns;
   h->sums.told = true;

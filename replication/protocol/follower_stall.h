@@ -1,14 +1,15 @@
-/* What holds a follower up, as only it can tell: two sums of time that it sends along with its probes (docs/internals/protocol.md).
+/* Measures how long a follower is stalled by its disk and by its applier. The follower sends both totals with its
+ * probes (docs/internals/protocol.md).
  *
- * A follower's loop reads nothing while it syncs, so to its primary a slow disk looks like a slow link. Nor does the time in
- * syncs tell them apart: whatever arrives during one forms the next group, so a follower that keeps up with ease may be
- * syncing all the time. A round (appends, then one sync) counts against the disk only if it was long, or if it was slow and
- * so much had come for it that the connection's buffers may have been full.
+ * A follower does not read from its socket while it syncs, so the primary cannot tell a slow disk from a slow
+ * network. Total sync time does not tell them apart either: data that arrives during one sync forms the next group,
+ * so a follower that keeps up easily may be syncing all the time. A round (appends followed by one sync) therefore
+ * counts as a disk stall only if it was long, or if it was slow and had enough input to fill the socket buffers.
  *
- * The applier is looked at now and then. It has been behind since the last look if it has not applied what was committed then.
+ * The applier is sampled periodically. It counts as stalled since the previous sample if it has not yet applied what
+ * was committed at that time.
  *
- * Pure; reads no clock of its own.
- */
+ * No I/O. The caller supplies the time. */
 #ifndef DW_REPLICATION_HINDRANCE_H
 #define DW_REPLICATION_HINDRANCE_H
 
@@ -16,20 +17,21 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define HINDRANCE_LONG_NS 200000000u /* a commit takes up to three rounds to be shown: shorter ones make no lag of a second */
+/* A commit becomes visible within three rounds, so shorter rounds cannot cause a lag of one second. */
+#define HINDRANCE_LONG_NS 200000000u
 #define HINDRANCE_SLOW_NS 20000000u
 #define HINDRANCE_FULL_BYTES 524288u
 
-/* Both only rise, within one connection. */
+/* Both totals only increase during a connection. */
 struct hindrance_told {
-  bool told; /* false: an older release */
+  bool told; /* False if the follower runs an older release. */
   uint64_t disk_ns, apply_ns;
 };
 
 struct hindrance {
   struct hindrance_told sums;
   uint64_t round_ns, round_bytes;
-  uint64_t looked_ns, commit_lsn; /* at the applier */
+  uint64_t looked_ns, commit_lsn; /* As of the previous applier sample. */
 };
 
 static inline void hindrance_input(struct hindrance *h, size_t bytes) {
@@ -39,7 +41,8 @@ static inline void hindrance_appended(struct hindrance *h, uint64_t took_ns) {
   h->round_ns += took_ns;
 }
 void hindrance_synced(struct hindrance *, uint64_t took_ns);
-/* store_waits: for its merges, and so for the disk. Nothing is told before the first look. */
+/* Records an applier sample. `store_waits` means that the store is waiting for compaction, which counts as a disk
+ * stall. No totals are reported before the first sample. */
 void hindrance_applier(struct hindrance *, uint64_t commit_lsn, uint64_t applied_lsn, bool store_waits, uint64_t now_ns);
 
 #endif

@@ -84,7 +84,10 @@ void frame_header_encode(const struct frame_header *h, uint8_t out[MSG_HEADER_BY
 
 int frame_header_decode(const uint8_t in[MSG_HEADER_BYTES], struct frame_header *h) {
   if (get_u32(in) != MSG_MAGIC)
-    return dw_fail(DW_CORRUPT, "not a dabbawal peer: it sent magic %08x, not %08x", get_u32(in), MSG_MAGIC);
+    return dw_fail(
+        DW_CORRUPT,
+        "the peer does not speak the dabbawal replication protocol: its magic number is %08x instead of %08x",
+        get_u32(in), MSG_MAGIC);
   if (get_u64(in + 40) != hash64(in, 40)) return dw_fail(DW_CORRUPT, "frame header checksum does not match");
   if (get_u32(in + 12) != 0) return dw_fail(DW_UNSUPPORTED, "unknown frame flags %08x", get_u32(in + 12));
   *h = (struct frame_header){.version = get_u16(in + 4),
@@ -136,12 +139,15 @@ static int check_header(const struct frame_reader *r, const uint8_t *in, struct 
   if (rc) return rc;
   uint32_t min, max;
   if (!msg_bounds(h->type, &min, &max)) return dw_fail(DW_UNSUPPORTED, "unknown message type %u", h->type);
-  if (!(r->accept & MSG_BIT(h->type))) return dw_fail(DW_CORRUPT, "%s is out of place here", msg_name(h->type));
+  if (!(r->accept & MSG_BIT(h->type)))
+    return dw_fail(DW_CORRUPT, "protocol error: unexpected %s message", msg_name(h->type));
   if (h->body_len < min || h->body_len > max)
-    return dw_fail(DW_CORRUPT, "%s of %u bytes, %u to %u are allowed", msg_name(h->type), h->body_len, min, max);
+    return dw_fail(DW_CORRUPT, "protocol error: the %s message has %u bytes; expected %u to %u", msg_name(h->type),
+                   h->body_len, min, max);
   unsigned want = any_version(h->type) ? 0 : r->version;
   if (h->version != want)
-    return dw_fail(DW_UNSUPPORTED, "%s in protocol version %u, expected %u", msg_name(h->type), h->version, want);
+    return dw_fail(DW_UNSUPPORTED, "protocol error: the %s message has protocol version %u; expected %u",
+                   msg_name(h->type), h->version, want);
   return DW_OK;
 }
 

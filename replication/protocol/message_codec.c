@@ -10,7 +10,7 @@
 #include "replication/protocol/node_name.h"
 
 static int bad(const struct frame *f, const char *what) {
-  return dw_fail(DW_CORRUPT, "%s: %s", msg_name(f->h.type), what);
+  return dw_fail(DW_CORRUPT, "invalid %s message: %s", msg_name(f->h.type), what);
 }
 
 static bool all_zero(const uint8_t *p, size_t n) {
@@ -35,13 +35,13 @@ static struct hash128 get_hash(const uint8_t *p) {
 /* At `at`, if the body reaches that far: an older node's does not. */
 static int get_formats(const struct frame *f, size_t at, struct msg_formats *m) {
   if (f->h.body_len < at + MSG_FORMATS_BYTES) return DW_OK;
-  return msg_formats_decode(f->body + at, m) ? DW_OK : bad(f, "impossible formats");
+  return msg_formats_decode(f->body + at, m) ? DW_OK : bad(f, "invalid data format numbers");
 }
 
 /* Bulk: how many bytes later versions put behind the prefix, which says it at `at`. */
 static int get_growth(const struct frame *f, size_t prefix, size_t at, size_t *growth) {
   *growth = get_u16(f->body + at);
-  return *growth <= f->h.body_len - prefix ? DW_OK : bad(f, "it ends before its bulk");
+  return *growth <= f->h.body_len - prefix ? DW_OK : bad(f, "the extension is longer than the message");
 }
 
 /* Text that will be shown: control characters are a peer's attempt to forge log lines. */
@@ -111,12 +111,12 @@ static int get_epochs(const struct frame *f, struct msg_hello *m) {
   if (f->h.body_len < HELLO_EPOCHS_AT) return DW_OK;
   m->epoch_count = get_u32(p + HELLO_LONG_BYTES);
   if (m->epoch_count > MSG_HELLO_EPOCHS || f->h.body_len < HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES)
-    return bad(f, "impossible number of epochs");
+    return bad(f, "invalid number of epochs");
   uint64_t before = m->tail.epoch < UINT64_MAX ? m->tail.epoch + 1 : UINT64_MAX;
   for (uint32_t i = 0; i < m->epoch_count; i++) {
     const uint8_t *e = p + HELLO_EPOCHS_AT + i * HELLO_EPOCH_BYTES;
     m->epochs[i] = (struct msg_epoch){get_u64(e), get_u64(e + 8), get_u64(e + 16)};
-    if (m->epochs[i].epoch == 0 || m->epochs[i].epoch >= before) return bad(f, "epochs that are not in order");
+    if (m->epochs[i].epoch == 0 || m->epochs[i].epoch >= before) return bad(f, "the epochs are out of order");
     before = m->epochs[i].epoch;
   }
   return DW_OK;
@@ -124,10 +124,12 @@ static int get_epochs(const struct frame *f, struct msg_hello *m) {
 
 /* HELLO and FETCH begin with what their sender speaks: there in every version, and judged first. */
 static int check_versions(const struct frame *f, uint16_t min, uint16_t max) {
-  if (min == 0 || min > max) return bad(f, "impossible version range");
+  if (min == 0 || min > max) return bad(f, "invalid protocol version range");
   if (max < MSG_VERSION_MIN || min > MSG_VERSION_MAX)
-    return dw_fail(DW_UNSUPPORTED, "protocol versions %u to %u are spoken there, %u to %u here", min, max,
-                   MSG_VERSION_MIN, MSG_VERSION_MAX);
+    return dw_fail(
+        DW_UNSUPPORTED,
+        "no common protocol version: the connecting node supports %u to %u, and the listening node supports %u to %u",
+        min, max, MSG_VERSION_MIN, MSG_VERSION_MAX);
   return DW_OK;
 }
 
@@ -158,10 +160,12 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS) return bad(f, "heartbeat interval out of bounds");
   size_t region = strnlen(m->region, MSG_REGION_BYTES);
   if (region == MSG_REGION_BYTES) return bad(f, "region is not terminated");
-  if (!all_zero(p + 168 + region, MSG_REGION_BYTES - region)) return bad(f, "bytes behind the end of the region");
-  if (m->applied.lsn > m->tail.lsn || m->at.lsn > m->tail.lsn) return bad(f, "position beyond the log's own end");
-  if (m->applied.epoch > m->tail.epoch || m->at.epoch > m->tail.epoch) return bad(f, "epoch beyond the log's own");
-  if (hash128_zero(&m->cluster_id) && m->tail.lsn) return bad(f, "a log without a cluster id");
+  if (!all_zero(p + 168 + region, MSG_REGION_BYTES - region)) return bad(f, "nonzero bytes after the region name");
+  if (m->applied.lsn > m->tail.lsn || m->at.lsn > m->tail.lsn)
+    return bad(f, "a position is past the end of the sender's log");
+  if (m->applied.epoch > m->tail.epoch || m->at.epoch > m->tail.epoch)
+    return bad(f, "an epoch is newer than the sender's log");
+  if (hash128_zero(&m->cluster_id) && m->tail.lsn) return bad(f, "the sender has a log but no cluster id");
   if ((rc = get_epochs(f, m)) ||
       (rc = get_formats(f, HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES, &m->formats)))
     return rc;
@@ -173,10 +177,10 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   m->member.formats = m->formats;
   if (f->h.body_len >= hello_name_at(m) + DW_NAME_BYTES) node_name_decode(p + hello_name_at(m), m->member.name);
   m->member.delayed = f->h.body_len >= HELLO_LONG_BYTES && get_u32(p + HELLO_FLAGS_AT) & HELLO_DELAYED;
-  if (m->member.settings.mode) return bad(f, "settings where none belong");
+  if (m->member.settings.mode) return bad(f, "the settings in the member entry are not zero");
   if (f->h.body_len >= HELLO_LONG_BYTES && !msg_settings_decode(p + HELLO_SETTINGS_AT, &m->member.settings))
-    return bad(f, "impossible settings");
-  return m->member.node_id == m->node_id ? DW_OK : bad(f, "it speaks of another node");
+    return bad(f, "invalid replication settings");
+  return m->member.node_id == m->node_id ? DW_OK : bad(f, "the member entry has a different node id");
 }
 
 /* ---- WELCOME ------------------------------------------------------------------------------- */
@@ -213,14 +217,16 @@ int msg_get_welcome(const struct frame *f, struct msg_welcome *m) {
                             .tail_lsn = get_u64(p + 64),
                             .pos = wal_pos_get(p + 72)};
   if (m->version < MSG_VERSION_MIN || m->version > MSG_VERSION_MAX)
-    return dw_fail(DW_UNSUPPORTED, "WELCOME chose protocol version %u, not offered", m->version);
-  if (m->follows < FOLLOWS_STREAM || m->follows > FOLLOWS_BOOTSTRAP) return bad(f, "unknown continuation");
+    return dw_fail(DW_UNSUPPORTED,
+                   "the upstream node chose protocol version %u in WELCOME, which this node does not support",
+                   m->version);
+  if (m->follows < FOLLOWS_STREAM || m->follows > FOLLOWS_BOOTSTRAP) return bad(f, "unknown resume mode");
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
   if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS) return bad(f, "heartbeat interval out of bounds");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
   if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
-  if (m->epoch != f->h.epoch) return bad(f, "epoch is not the frame's");
-  if (m->pos.lsn > m->tail_lsn) return bad(f, "position beyond the log's own end");
+  if (m->epoch != f->h.epoch) return bad(f, "the epoch differs from the frame header");
+  if (m->pos.lsn > m->tail_lsn) return bad(f, "the position is past the end of the sender's log");
   return DW_OK;
 }
 
@@ -240,9 +246,9 @@ int msg_get_refuse(const struct frame *f, struct msg_refuse *m) {
   const uint8_t *p = f->body;
   *m = (struct msg_refuse){.code = get_u16(p), .lsn = get_u64(p + 8)};
   uint32_t n = get_u32(p + 4);
-  if (m->code == DW_OK || m->code > DW_FENCED) return bad(f, "unknown code");
+  if (m->code == DW_OK || m->code > DW_FENCED) return bad(f, "unknown error code");
   if (!all_zero(p + 2, 2)) return bad(f, "reserved bytes are not zero");
-  if (n > MSG_TEXT_BYTES || n > f->h.body_len - 16) return bad(f, "text length does not fit");
+  if (n > MSG_TEXT_BYTES || n > f->h.body_len - 16) return bad(f, "invalid text length");
   memcpy(m->text, p + 16, n);
   m->text[n] = 0;
   if (strlen(m->text) != n) return bad(f, "NUL in the text");
@@ -262,7 +268,7 @@ int msg_get_blocks(const struct frame *f, struct msg_blocks *m) {
                            .blocks = p + MSG_BLOCKS_PREFIX_BYTES + growth,
                            .bytes = f->h.body_len - MSG_BLOCKS_PREFIX_BYTES - growth};
   if (get_u16(p + 14) != 0) return bad(f, "reserved bytes are not zero");
-  if (m->count == 0 || m->count > m->bytes / WAL_BLOCK_HEADER_BYTES) return bad(f, "impossible number of blocks");
+  if (m->count == 0 || m->count > m->bytes / WAL_BLOCK_HEADER_BYTES) return bad(f, "invalid number of blocks");
   return DW_OK;
 }
 
@@ -277,20 +283,21 @@ int msg_get_packed(const struct frame *f, struct msg_packed *m) {
                            .chain = get_hash(p + 16),
                            .pack = p + MSG_PACKED_PREFIX_BYTES + growth,
                            .bytes = f->h.body_len - MSG_PACKED_PREFIX_BYTES - growth};
-  if (m->count == 0 || m->count > WAL_PACK_BLOCKS) return bad(f, "impossible number of blocks");
-  if (m->plain > WAL_PACK_BYTES) return bad(f, "impossible number of bytes");
+  if (m->count == 0 || m->count > WAL_PACK_BLOCKS) return bad(f, "invalid number of blocks");
+  if (m->plain > WAL_PACK_BYTES) return bad(f, "invalid uncompressed size");
   return DW_OK;
 }
 
 int msg_blocks_next(const struct msg_blocks *m, size_t *off, const uint8_t **block, size_t *n) {
   size_t left = m->bytes - *off;
-  if (left < WAL_BLOCK_HEADER_BYTES) return dw_fail(DW_CORRUPT, "BLOCKS: a block is cut off");
+  if (left < WAL_BLOCK_HEADER_BYTES) return dw_fail(DW_CORRUPT, "invalid BLOCKS message: a block is truncated");
   struct block_header h;
   int rc = block_header_decode(m->blocks + *off, &h);
   if (rc) return dw_fail_prefix(rc, "BLOCKS");
   size_t bytes = block_total_bytes(&h);
   if (bytes > left)
-    return dw_fail(DW_CORRUPT, "BLOCKS: the block of LSN %llu is cut off", (unsigned long long)h.first_lsn);
+    return dw_fail(DW_CORRUPT, "invalid BLOCKS message: the block at LSN %llu is truncated",
+                   (unsigned long long)h.first_lsn);
   *block = m->blocks + *off;
   *n = bytes;
   *off += bytes;
@@ -409,8 +416,8 @@ int msg_get_fetch(const struct frame *f, struct msg_fetch *m) {
   if (!all_zero(p + 80, 8)) return bad(f, "reserved bytes are not zero");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
   if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
-  if (m->id == 0) return bad(f, "id is zero");
-  if (m->upto < m->from.lsn) return bad(f, "it ends before it begins");
+  if (m->id == 0) return bad(f, "the request id is zero");
+  if (m->upto < m->from.lsn) return bad(f, "the LSN range ends before it begins");
   return DW_OK;
 }
 
@@ -426,10 +433,11 @@ int msg_get_fetched(const struct frame *f, struct msg_fetched *m) {
                             .blocks = p + MSG_FETCHED_PREFIX_BYTES + growth,
                             .bytes = f->h.body_len - MSG_FETCHED_PREFIX_BYTES - growth};
   if (m->version < MSG_VERSION_MIN || m->version > MSG_VERSION_MAX)
-    return dw_fail(DW_UNSUPPORTED, "FETCHED chose protocol version %u, not offered", m->version);
+    return dw_fail(DW_UNSUPPORTED, "the peer chose protocol version %u in FETCHED, which this node does not support",
+                   m->version);
   if (!all_zero(p + 32, 16)) return bad(f, "reserved bytes are not zero");
   if (m->count > m->bytes / WAL_BLOCK_HEADER_BYTES || (m->count == 0 && m->bytes))
-    return bad(f, "impossible number of blocks");
+    return bad(f, "invalid number of blocks");
   return DW_OK;
 }
 
@@ -479,13 +487,13 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
   m->durable = wal_pos_get(p + 112);
   if (f->h.body_len >= FENCE_BYTES + 8) m->epoch_hash = get_u64(p + FENCE_BYTES);
   if (p[5] > 1 || !all_zero(p + 6, 2) || !all_zero(p + 144, 16)) return bad(f, "reserved bytes are not zero");
-  if (!get_text(p + 48, m->address, MSG_ADDRESS_BYTES)) return bad(f, "the address does not end");
-  if (m->what > FENCE_PAUSE) return bad(f, "unknown question");
+  if (!get_text(p + 48, m->address, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
+  if (m->what > FENCE_PAUSE) return bad(f, "unknown request type");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
   if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
-  if (m->id == 0) return bad(f, "id is zero");
+  if (m->id == 0) return bad(f, "the request id is zero");
   if ((m->what == FENCE_ASK || m->what == FENCE_PAUSE) != (m->epoch == 0))
-    return bad(f, "an epoch where none belongs, or none");
+    return bad(f, "the epoch is missing, or not allowed for this request type");
   return get_formats(f, FENCE_BYTES + 8, &m->formats);
 }
 
@@ -535,14 +543,16 @@ int msg_get_fenced(const struct frame *f, struct msg_fenced *m) {
                            .staleness_ms = get_u64(p + 128)};
   size_t n = get_u32(p + 12);
   if (m->version < MSG_VERSION_MIN || m->version > MSG_VERSION_MAX)
-    return dw_fail(DW_UNSUPPORTED, "FENCED chose protocol version %u, not offered", m->version);
+    return dw_fail(DW_UNSUPPORTED, "the peer chose protocol version %u in FENCED, which this node does not support",
+                   m->version);
   if ((p[4] & ~7u) || !all_zero(p + 5, 3) || !all_zero(p + 200, 16)) return bad(f, "reserved bytes are not zero");
-  if (n > MSG_TEXT_BYTES || n > f->h.body_len - 216u) return bad(f, "length of the text does not fit");
-  if (m->verdict > FENCE_REFUSED) return bad(f, "unknown verdict");
+  if (n > MSG_TEXT_BYTES || n > f->h.body_len - 216u) return bad(f, "invalid text length");
+  if (m->verdict > FENCE_REFUSED) return bad(f, "unknown result code");
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
   if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
-  if ((m->promised_epoch == 0) != (m->promised_node == 0)) return bad(f, "half a promise");
-  if (!get_text(p + 136, m->primary, MSG_ADDRESS_BYTES)) return bad(f, "the address does not end");
+  if ((m->promised_epoch == 0) != (m->promised_node == 0))
+    return bad(f, "only one of the promised epoch and the promised node is set");
+  if (!get_text(p + 136, m->primary, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   memcpy(m->text, p + 216, n);
   printable(m->text);
   return get_formats(f, 216 + n, &m->formats);
@@ -566,7 +576,7 @@ int msg_get_ckpt_want(const struct frame *f, struct msg_ckpt_want *m) {
   const uint8_t *p = f->body;
   *m = (struct msg_ckpt_want){.id = get_hash(p), .count = get_u32(p + 16), .offsets = p + 24};
   if (get_u32(p + 20) != 0) return bad(f, "reserved bytes are not zero");
-  if (f->h.body_len < 24 + 8 * (uint64_t)m->count) return bad(f, "length does not fit the number of files");
+  if (f->h.body_len < 24 + 8 * (uint64_t)m->count) return bad(f, "the length does not match the number of files");
   return DW_OK;
 }
 
@@ -580,12 +590,12 @@ int msg_get_ckpt_chunk(const struct frame *f, struct msg_ckpt_chunk *m) {
                                .offset = get_u64(p + 8),
                                .data = p + MSG_CHUNK_PREFIX_BYTES + growth};
   if (m->bytes == 0 || m->bytes > MSG_CHUNK_BYTES || m->bytes != f->h.body_len - MSG_CHUNK_PREFIX_BYTES - growth)
-    return bad(f, "length does not fit");
+    return bad(f, "invalid length");
   if (!all_zero(p + 34, 6)) return bad(f, "reserved bytes are not zero");
   struct hash128 want = get_hash(p + 16), got = hash128(m->data, m->bytes);
   if (!hash128_eq(&want, &got))
-    return dw_fail(DW_CORRUPT, "CKPT_CHUNK of file %u at %llu: data does not match its hash", m->file,
-                   (unsigned long long)m->offset);
+    return dw_fail(DW_CORRUPT, "the received chunk of checkpoint file %u at offset %llu does not match its hash",
+                   m->file, (unsigned long long)m->offset);
   return DW_OK;
 }
 

@@ -10,7 +10,7 @@
 #include "replication/util/address.h"
 
 static int bad(const char *what) {
-  return dw_fail(DW_CORRUPT, "member: %s", what);
+  return dw_fail(DW_CORRUPT, "invalid cluster member data: %s", what);
 }
 
 static bool zero(const uint8_t *p, size_t n) {
@@ -77,10 +77,10 @@ int msg_member_decode(const uint8_t in[MSG_MEMBER_BYTES], struct msg_member *m) 
   m->priority = get_u32(in + 12);
   if (m->node_id == 0) return bad("node id is zero");
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad("unknown role");
-  if (!msg_settings_decode(in + 9, &m->settings)) return bad("impossible settings");
+  if (!msg_settings_decode(in + 9, &m->settings)) return bad("invalid replication settings");
   if (!get_text(in + 16, m->client, MSG_ADDRESS_BYTES) || !get_text(in + 80, m->listen, MSG_ADDRESS_BYTES) ||
       !get_text(in + 144, m->region, MSG_REGION_BYTES))
-    return bad("a text is not terminated, or has bytes behind its end");
+    return bad("a string is not terminated, or is followed by nonzero bytes");
   only_an_address(m->client);
   only_an_address(m->listen);
   for (char *c = m->region; *c; c++)
@@ -123,10 +123,10 @@ static int get_more(const struct frame *f, struct msg_members *m) {
   if (f->h.body_len < at + 4) return DW_OK;
   const uint32_t each = get_u32(f->body + at);
   if (each < MSG_FORMATS_BYTES || each > MSG_GROWTH_BYTES || f->h.body_len - at - 4 < (size_t)m->count * each)
-    return bad("what the list adds to its entries does not fit their number");
+    return bad("the size of the extension does not match the number of members");
   for (uint32_t i = 0; i < m->count; i++) {
     const uint8_t *more = f->body + at + 4 + (size_t)i * each;
-    if (!msg_formats_decode(more, &m->member[i].formats)) return bad("impossible formats");
+    if (!msg_formats_decode(more, &m->member[i].formats)) return bad("invalid data format numbers");
     m->member[i].delayed = each > MSG_FORMATS_BYTES && more[MSG_FORMATS_BYTES] & MEMBER_DELAYED;
     if (each >= MEMBER_MORE_BYTES) node_name_decode(more + MEMBER_NAME_AT, m->member[i].name);
   }
@@ -139,15 +139,15 @@ int msg_get_members(const struct frame *f, struct msg_members *m) {
   uint32_t count = get_u32(f->body);
   if (get_u32(f->body + 4) != 0) return bad("reserved bytes of the list are not zero");
   if (count == 0 || count > MSG_MEMBERS_MAX || f->h.body_len < 8 + count * MSG_MEMBER_BYTES)
-    return bad("the list's length does not fit their number");
+    return bad("the length does not match the number of members");
   for (uint32_t i = 0; i < count; i++) {
     int rc = msg_member_decode(f->body + 8 + i * MSG_MEMBER_BYTES, &m->member[i]);
     if (rc) return rc;
     primaries += m->member[i].role == DW_PRIMARY;
     for (uint32_t k = 0; k < i; k++)
-      if (m->member[k].node_id == m->member[i].node_id) return bad("a node is there twice");
+      if (m->member[k].node_id == m->member[i].node_id) return bad("a node is listed twice");
   }
-  if (primaries > 1) return bad("there are two primaries");
+  if (primaries > 1) return bad("more than one primary is listed");
   m->count = count;
   return get_more(f, m);
 }

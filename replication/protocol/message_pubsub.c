@@ -1,4 +1,4 @@
-/* The bodies of NEWS and NEWS_TAKEN. What the stream is that they carry: pubsub_item.h. */
+/* Encodes and decodes NEWS and NEWS_TAKEN, which carry the Pub/Sub stream described in pubsub_item.h. */
 #include "replication/protocol/message.h"
 
 int msg_put_news(struct buf *b, const struct msg_sender *s, const struct msg_news *m) {
@@ -11,7 +11,7 @@ int msg_put_news(struct buf *b, const struct msg_sender *s, const struct msg_new
 int msg_get_news(const struct frame *f, struct msg_news *m) {
   *m = (struct msg_news){.piece = f->body + 4, .bytes = get_u32(f->body)};
   if (!m->bytes || m->bytes > NEWS_PIECE || m->bytes > f->h.body_len - 4)
-    return dw_fail(DW_CORRUPT, "NEWS: length does not fit");
+    return dw_fail(DW_CORRUPT, "invalid NEWS (Pub/Sub) message: invalid length");
   return DW_OK;
 }
 

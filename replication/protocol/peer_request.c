@@ -7,7 +7,7 @@
 
 static void fail(struct inquiry *q, int code, const char *why) {
   if (q->state == INQUIRY_FAILED) return;
-  snprintf(q->text, sizeof q->text, "%s", *why ? why : "it gave no reason"); /* a REFUSE may be silent */
+  snprintf(q->text, sizeof q->text, "%s", *why ? why : "the peer gave no reason"); /* A REFUSE may have no text. */
   q->code = code;
   q->state = INQUIRY_FAILED;
 }
@@ -24,13 +24,13 @@ void inquiry_free(struct inquiry *q) {
 
 void inquiry_put(struct inquiry *q, int rc, struct buf *b) {
   q->state = INQUIRY_ASKED;
-  if (rc || outq_push_buf(&q->out, b)) fail(q, DW_NO_MEMORY, "no memory for a question");
+  if (rc || outq_push_buf(&q->out, b)) fail(q, DW_NO_MEMORY, "out of memory while building a request");
   buf_free(b);
 }
 
 void inquiry_input(struct inquiry *q, const void *p, size_t n, inquiry_take_fn take, void *arg) {
   if (q->state == INQUIRY_FAILED) return;
-  if (frame_reader_feed(&q->in, p, n)) fail(q, DW_NO_MEMORY, "no memory for what it sends");
+  if (frame_reader_feed(&q->in, p, n)) fail(q, DW_NO_MEMORY, "out of memory while receiving from the peer");
   struct frame frame;
   while (q->state == INQUIRY_ASKED || q->state == INQUIRY_IDLE) {
     int rc = frame_reader_next(&q->in, &frame);
@@ -48,11 +48,12 @@ void inquiry_input(struct inquiry *q, const void *p, size_t n, inquiry_take_fn t
 }
 
 void inquiry_eof(struct inquiry *q, const char *why) {
-  fail(q, DW_IO, why && *why ? why : "it closed the connection without an answer");
+  fail(q, DW_IO, why && *why ? why : "the peer closed the connection without answering");
 }
 
 int inquiry_check(const struct inquiry *q, uint64_t id, const struct hash128 *cluster_id) {
-  if (q->state != INQUIRY_ASKED || id != q->id) return dw_fail(DW_CORRUPT, "an answer to no question");
-  if (!hash128_eq(cluster_id, &q->cluster_id)) return dw_fail(DW_DIVERGED, "it is of another cluster");
+  if (q->state != INQUIRY_ASKED || id != q->id)
+    return dw_fail(DW_CORRUPT, "the peer sent a response that matches no request");
+  if (!hash128_eq(cluster_id, &q->cluster_id)) return dw_fail(DW_DIVERGED, "the peer belongs to a different cluster");
   return DW_OK;
 }

@@ -1,8 +1,7 @@
-/* One question at a time to a peer, on a connection of its own: what fencer.h and fetcher.h have in common. Pure.
+/* Sends one request at a time to a peer on a dedicated connection. Shared by fencer.h and fetcher.h. No I/O.
  *
- *   IDLE --inquiry_put--> ASKED --the answer--> ANSWERED --taken--> IDLE
- *                              --REFUSE, garbage, end--> FAILED, for good
- */
+ *   IDLE --peer_request_put--> ASKED --response--> ANSWERED --response taken--> IDLE
+ *                              ASKED --REFUSE, invalid data or EOF--> FAILED (final) */
 #ifndef DW_REPLICATION_INQUIRY_H
 #define DW_REPLICATION_INQUIRY_H
 
@@ -14,24 +13,27 @@ enum inquiry_state { INQUIRY_IDLE, INQUIRY_ASKED, INQUIRY_ANSWERED, INQUIRY_FAIL
 struct inquiry {
   enum inquiry_state state;
   struct hash128 cluster_id;
-  uint16_t answer; /* the type of its frame, MSG_* */
+  uint16_t answer; /* The MSG_* type of the expected response. */
   struct frame_reader in;
   struct outq out;
-  uint64_t id;      /* of the last question */
-  int code;         /* FAILED: the peer's or ours, and why */
-  uint64_t refuser; /* FAILED: the node that refused; 0: it was not that */
+  uint64_t id;      /* The id of the last request. */
+  int code;         /* If FAILED: the peer's or a local error code. `text` has the reason. */
+  uint64_t refuser; /* If FAILED: the id of the node that refused, or 0. */
   char text[MSG_TEXT_BYTES + 32];
 };
 
 void inquiry_init(struct inquiry *, const struct hash128 *cluster_id, uint16_t answer);
 void inquiry_free(struct inquiry *);
-/* ASKED from here on. rc: of encoding the question into `b`, which is emptied. An error fails it, for want of memory. */
+/* Queues the request in `b`, frees `b` and enters ASKED. `rc` is the result of encoding the request; if it is an
+ * error, the request fails with DW_NO_MEMORY. */
 void inquiry_put(struct inquiry *, int rc, struct buf *b);
-/* What came from the peer. The answer goes to `take`, which returns what is wrong with it, or makes it ANSWERED. */
+/* peer_request_input processes bytes from the peer and passes the response frame to `take`. That function either
+ * sets the state to ANSWERED or returns an error. */
 typedef int (*inquiry_take_fn)(void *arg, const struct frame *);
 void inquiry_input(struct inquiry *, const void *, size_t n, inquiry_take_fn take, void *arg);
 void inquiry_eof(struct inquiry *, const char *why);
-/* For `take`: DW_CORRUPT, DW_DIVERGED if it does not answer the question that is open, or is of another cluster. */
+/* For use in `take`. Returns DW_CORRUPT if the response does not match the open request, and DW_DIVERGED if it comes
+ * from another cluster. */
 int inquiry_check(const struct inquiry *, uint64_t id, const struct hash128 *cluster_id);
 
 #endif

@@ -4,8 +4,10 @@
 #include "wal/base/status.h"
 
 int news_check(const struct news *m) {
-  if (m->channel_n > NEWS_CHANNEL_MAX) return dw_fail(DW_INVALID, "a channel has %u bytes at most", NEWS_CHANNEL_MAX);
-  if (m->text_n > NEWS_TEXT_MAX) return dw_fail(DW_INVALID, "a message has %u bytes at most", NEWS_TEXT_MAX);
+  if (m->channel_n > NEWS_CHANNEL_MAX)
+    return dw_fail(DW_INVALID, "the channel name is too long; the limit is %u bytes", NEWS_CHANNEL_MAX);
+  if (m->text_n > NEWS_TEXT_MAX)
+    return dw_fail(DW_INVALID, "the message is too long; the limit is %u bytes", NEWS_TEXT_MAX);
   return DW_OK;
 }
 
@@ -35,7 +37,7 @@ int news_next(const struct buf *items, size_t *at, struct news *m) {
   const uint8_t *p = items->data + *at;
   *m = (struct news){.lsn = get_u64(p), .text_n = get_u32(p + 8), .channel_n = get_u16(p + 12), .hops = p[14]};
   if (m->text_n > NEWS_TEXT_MAX || m->channel_n > NEWS_CHANNEL_MAX || p[15])
-    return dw_fail(DW_CORRUPT, "NEWS: an impossible item");
+    return dw_fail(DW_CORRUPT, "received an invalid Pub/Sub message in a NEWS frame");
   if (left - NEWS_HEAD_BYTES < m->channel_n + m->text_n) return DW_NOT_FOUND;
   m->channel = p + NEWS_HEAD_BYTES;
   m->text = m->channel + m->channel_n;
@@ -43,8 +45,8 @@ int news_next(const struct buf *items, size_t *at, struct news *m) {
   return DW_OK;
 }
 
-/* Lets go of the first `done` bytes once they are half of all, so that no byte is moved often. Returns how many went.
- */
+/* Discards the first `done` bytes once they make up half of the buffer, so that bytes are rarely moved. Returns the
+ * number discarded. */
 static size_t compact(struct buf *items, size_t done) {
   if (!done || done < items->len - done) return 0;
   if (done == items->len)
@@ -74,7 +76,8 @@ void news_out_sent(struct news_out *o, size_t n) {
 }
 
 int news_out_taken(struct news_out *o, uint64_t bytes) {
-  if (bytes < o->taken || bytes > o->sent) return dw_fail(DW_CORRUPT, "NEWS_TAKEN of what was not under way");
+  if (bytes < o->taken || bytes > o->sent)
+    return dw_fail(DW_CORRUPT, "protocol error: NEWS_TAKEN acknowledges Pub/Sub data that is not outstanding");
   o->taken = bytes;
   return DW_OK;
 }
@@ -88,7 +91,8 @@ void news_out_free(struct news_out *o) {
 int news_in_piece(struct news_in *in, const uint8_t *piece, size_t n) {
   struct news m;
   in->got += n;
-  if (in->got - in->taken > NEWS_WINDOW) return dw_fail(DW_CORRUPT, "NEWS beyond the window");
+  if (in->got - in->taken > NEWS_WINDOW)
+    return dw_fail(DW_CORRUPT, "protocol error: the peer sent more Pub/Sub data than the flow control window allows");
   if (in->deaf) return DW_OK;
   int rc = buf_append(&in->items, piece, n);
   in->deaf = rc != DW_OK;
@@ -96,7 +100,7 @@ int news_in_piece(struct news_in *in, const uint8_t *piece, size_t n) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* Only whole items count as held: a large one has to be able to arrive. */
+/* Only complete items count against the window. Otherwise a large item could never arrive. */
 bool news_in_confirm(struct news_in *in) {
   if (in->deaf || in->got - in->taken < NEWS_WINDOW / 4 || in->whole - in->at >= NEWS_WINDOW) return false;
   in->taken = in->got;

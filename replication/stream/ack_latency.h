@@ -1,17 +1,20 @@
-/* How long a follower takes to acknowledge what is sent to it, at one ack level.
+/* Measures how long a follower takes to acknowledge blocks, at one acknowledgement level.
  *
- * Each shipment of blocks is timed, also those that leave while earlier ones wait: so a stall weighs as much as it has held up. Any
- * number may be under way, in bounded memory: a shipment goes with the one before it, and is timed from when that left until both
- * are acknowledged, if they are closer together than a sixteenth of the oldest one's wait. So a duration is never too short, and
- * too long by about a sixteenth of the longest at most. All zeros is the beginning. Pure.
- */
+ * Every shipment of blocks is timed, including those sent while earlier ones are unacknowledged, so a stall is
+ * weighted by the number of shipments that it delays. To bound memory, a shipment is merged with the previous one if
+ * they are closer together than 1/16 of the oldest shipment's wait. Merged shipments are timed from the first send
+ * to the last acknowledgement. A duration is therefore never too short, and too long by at most about 1/16 of the
+ * longest one.
+ *
+ * No I/O. A zeroed struct is ready for use. */
 #ifndef DW_REPLICATION_ACK_TIMES_H
 #define DW_REPLICATION_ACK_TIMES_H
 
 #include "dabbawal.h"
 #include "wal/base/histogram.h"
 
-#define ACK_TIMES_WAITING 256u /* enough for a wait that grows from 20 us to a minute; beyond, all go with the last one */
+/* Enough for a wait that grows from 20 us to a minute. Further shipments are merged into the last entry. */
+#define ACK_TIMES_WAITING 256u
 
 struct ack_times {
   struct ack_awaited {
@@ -22,7 +25,7 @@ struct ack_times {
   struct latency took;
 };
 
-void ack_times_sent(struct ack_times *, dw_lsn last, uint64_t now_ns); /* LSNs do not fall */
+void ack_times_sent(struct ack_times *, dw_lsn last, uint64_t now_ns); /* `last` must not decrease between calls. */
 void ack_times_acked(struct ack_times *, dw_lsn upto, uint64_t now_ns);
 
 #endif

@@ -48,7 +48,8 @@ static void bound_absent(struct ack_quorum *q) {
 static int add(struct ack_quorum *q, struct quorum_follower **out) {
   size_t connected = 0;
   for (size_t i = 0; i < q->count; i++) connected += q->followers[i].conn != NULL;
-  if (connected >= QUORUM_MAX) return dw_fail(DW_NO_SPACE, "%u followers are connected already", QUORUM_MAX);
+  if (connected >= QUORUM_MAX)
+    return dw_fail(DW_NO_SPACE, "the limit of %u connected followers has been reached", QUORUM_MAX);
   if (q->count == q->cap) {
     size_t cap = q->cap ? 2 * q->cap : 8;
     struct quorum_follower *grown = realloc(q->followers, cap * sizeof *grown);
@@ -80,18 +81,19 @@ int quorum_admit(struct ack_quorum *q, void *conn, const struct msg_hello *h, co
   struct quorum_follower *f = by_node(q, h->node_id);
   bool same = f && hash128_eq(&f->incarnation, &h->incarnation);
   if (f && f->conn && f->conn != conn && !same)
-    return dw_fail(DW_LOCKED, "node id %llu is connected from %s with another data directory",
+    return dw_fail(DW_LOCKED,
+                   "a follower with node id %llu and a different data directory is already connected from %s",
                    (unsigned long long)h->node_id, f->address);
   if (f && f->conn && f->conn != conn && is_copy(f, now_ns))
-    return dw_fail(
-        DW_LOCKED,
-        "node %llu is connected from %s and from here: one's data directory is a copy of the other's; stop the "
-        "copy, and give it an identity of its own: dabbawal new-identity DIR",
-        (unsigned long long)h->node_id, f->address);
+    return dw_fail(DW_LOCKED,
+                   "two followers have node id %llu (the other is at %s) because a data directory was copied; stop the "
+                   "copy and run 'dabbawal new-identity DIR' on it",
+                   (unsigned long long)h->node_id, f->address);
   if (f && !f->conn) { /* an absent one needs a free place like a new one */
     size_t connected = 0;
     for (size_t i = 0; i < q->count; i++) connected += q->followers[i].conn != NULL;
-    if (connected >= QUORUM_MAX) return dw_fail(DW_NO_SPACE, "%u followers are connected already", QUORUM_MAX);
+    if (connected >= QUORUM_MAX)
+      return dw_fail(DW_NO_SPACE, "the limit of %u connected followers has been reached", QUORUM_MAX);
   }
   if (!f) {
     int rc = add(q, &f);

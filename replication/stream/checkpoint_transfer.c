@@ -28,14 +28,14 @@ static void skip_held(struct ckpt_sender *s) {
 }
 
 int ckpt_sender_want(struct ckpt_sender *s, const struct msg_ckpt_want *w) {
-  if (s->want) return dw_fail(DW_CORRUPT, "CKPT_WANT: a second one");
+  if (s->want) return dw_fail(DW_CORRUPT, "protocol error: received a second CKPT_WANT");
   if (!hash128_eq(&w->id, &s->manifest.id) || w->count != s->manifest.count)
-    return dw_fail(DW_CORRUPT, "CKPT_WANT: it is about another checkpoint");
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_WANT refers to a different checkpoint");
   for (uint32_t i = 0; i < w->count; i++) {
     uint64_t off = msg_want_offset(w, i);
     if (off != CKPT_HELD && off > s->manifest.files[i].bytes)
-      return dw_fail(DW_CORRUPT, "CKPT_WANT: offset %llu of %s, which has %llu bytes", (ull)off,
-                     s->manifest.files[i].name, (ull)s->manifest.files[i].bytes);
+      return dw_fail(DW_CORRUPT, "protocol error: CKPT_WANT requests offset %llu of %s, which has only %llu bytes",
+                     (ull)off, s->manifest.files[i].name, (ull)s->manifest.files[i].bytes);
   }
   s->want = malloc((w->count + 1) * sizeof *s->want);
   if (!s->want) return dw_fail_nomem((w->count + 1) * sizeof *s->want);
@@ -45,7 +45,9 @@ int ckpt_sender_want(struct ckpt_sender *s, const struct msg_ckpt_want *w) {
 }
 
 int ckpt_sender_ack(struct ckpt_sender *s, uint64_t bytes) {
-  if (bytes > s->sent) return dw_fail(DW_CORRUPT, "CKPT_ACK of %llu bytes, %llu were sent", (ull)bytes, (ull)s->sent);
+  if (bytes > s->sent)
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_ACK acknowledges %llu bytes, but only %llu were sent", (ull)bytes,
+                   (ull)s->sent);
   if (bytes > s->acked) s->acked = bytes;
   return DW_OK;
 }
@@ -106,8 +108,9 @@ static void settle(struct ckpt_receiver *r) {
 int ckpt_receiver_want(struct ckpt_receiver *r, const uint64_t *offsets) {
   for (uint32_t i = 0; i < r->manifest.count; i++)
     if (offsets[i] != CKPT_HELD && offsets[i] > r->manifest.files[i].bytes)
-      return dw_fail(DW_INVALID, "%s: %llu bytes held of %llu", r->manifest.files[i].name, (ull)offsets[i],
-                     (ull)r->manifest.files[i].bytes);
+      return dw_fail(DW_INVALID,
+                     "the partly received checkpoint file %s has %llu bytes, more than its full size of %llu",
+                     r->manifest.files[i].name, (ull)offsets[i], (ull)r->manifest.files[i].bytes);
   free(r->want);
   r->want = malloc((r->manifest.count + 1) * sizeof *r->want);
   if (!r->want) return dw_fail_nomem((r->manifest.count + 1) * sizeof *r->want);
@@ -121,7 +124,8 @@ int ckpt_receiver_want(struct ckpt_receiver *r, const uint64_t *offsets) {
 int ckpt_receiver_chunk(struct ckpt_receiver *r, const struct msg_ckpt_chunk *c) {
   if (!r->want || r->file >= r->manifest.count || c->file != r->file || c->offset != r->offset ||
       c->bytes > r->manifest.files[r->file].bytes - r->offset)
-    return dw_fail(DW_CORRUPT, "CKPT_CHUNK: file %u at %llu is not what comes next", c->file, (ull)c->offset);
+    return dw_fail(DW_CORRUPT, "protocol error: the CKPT_CHUNK for file %u at offset %llu is out of order", c->file,
+                   (ull)c->offset);
   r->offset += c->bytes;
   r->received += c->bytes;
   return DW_OK;
@@ -129,14 +133,16 @@ int ckpt_receiver_chunk(struct ckpt_receiver *r, const struct msg_ckpt_chunk *c)
 
 int ckpt_receiver_file_end(struct ckpt_receiver *r, const struct msg_ckpt_file_end *e) {
   if (!r->want || r->file >= r->manifest.count || e->file != r->file || r->offset != r->manifest.files[r->file].bytes)
-    return dw_fail(DW_CORRUPT, "CKPT_FILE_END of file %u comes too early", e->file);
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_FILE_END arrived before file %u was complete", e->file);
   r->file++;
   settle(r);
   return DW_OK;
 }
 
 int ckpt_receiver_done(const struct ckpt_receiver *r, const struct hash128 *id) {
-  if (!hash128_eq(id, &r->manifest.id)) return dw_fail(DW_CORRUPT, "CKPT_DONE: it is about another checkpoint");
-  if (!r->want || r->file < r->manifest.count) return dw_fail(DW_CORRUPT, "CKPT_DONE: files are missing");
+  if (!hash128_eq(id, &r->manifest.id))
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_DONE refers to a different checkpoint");
+  if (!r->want || r->file < r->manifest.count)
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_DONE arrived while checkpoint files are still missing");
   return DW_OK;
 }

@@ -62,10 +62,11 @@ static int take_block(struct fetcher *f, const uint8_t *bytes, size_t n) {
   if (rc) return rc;
   const struct block_header *h = &b->h;
   if (h->first_lsn != f->from.lsn + 1 || h->epoch < f->from.epoch || !block_chain_ok(b->bytes, &f->from.chain))
-    rc = dw_fail(DW_DIVERGED, "it sent a block of LSN %llu that does not follow LSN %llu", (ull)h->first_lsn,
-                 (ull)f->from.lsn);
+    rc = dw_fail(DW_DIVERGED, "the peer sent a block at LSN %llu that does not continue the log after LSN %llu",
+                 (ull)h->first_lsn, (ull)f->from.lsn);
   else if (block_last_lsn(h) > f->upto)
-    rc = dw_fail(DW_CORRUPT, "it sent LSN %llu, asked for was up to LSN %llu", (ull)block_last_lsn(h), (ull)f->upto);
+    rc = dw_fail(DW_CORRUPT, "the peer sent LSN %llu, but the request ended at LSN %llu", (ull)block_last_lsn(h),
+                 (ull)f->upto);
   if (rc) {
     wal_block_unref(b);
     return rc;
@@ -91,7 +92,8 @@ static int on_fetched(void *arg, const struct frame *frame) {
     rc = msg_blocks_next(&all, &off, &bytes, &n);
     if (rc == DW_OK) rc = take_block(f, bytes, n);
   }
-  if (rc == DW_OK && off != m.bytes) rc = dw_fail(DW_CORRUPT, "FETCHED: bytes behind the last block");
+  if (rc == DW_OK && off != m.bytes)
+    rc = dw_fail(DW_CORRUPT, "invalid FETCHED message: extra bytes after the last block");
   if (rc == DW_OK) f->q.state = INQUIRY_ANSWERED;
   return rc;
 }
@@ -102,7 +104,9 @@ void fetcher_input(struct fetcher *f, const void *p, size_t n) {
 }
 
 void fetcher_eof(struct fetcher *f, const char *why) {
-  inquiry_eof(&f->q, why && *why ? why : "it closed the connection without an answer: does it know how to repair?");
+  inquiry_eof(&f->q, why && *why
+                         ? why
+                         : "the peer closed the connection without answering; its release may not support log repair");
   drop_blocks(f);
 }
 

@@ -1,4 +1,4 @@
-/* Why followers are not connected, or have lost their last connection: beside dw_status.followers, which has no room for it. */
+/* The reason why each follower's last connection ended. Supplements dw_status.followers. */
 #ifndef DW_REPLICATION_FOLLOWER_REASONS_H
 #define DW_REPLICATION_FOLLOWER_REASONS_H
 
@@ -15,7 +15,7 @@
 
 struct follower_reason {
   uint64_t node_id;
-  char why[FOLLOWER_WHY_BYTES]; /* "": nothing to say */
+  char why[FOLLOWER_WHY_BYTES]; /* "" if there is no reason to report. */
 };
 
 struct follower_reasons {

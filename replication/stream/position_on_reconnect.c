@@ -131,16 +131,21 @@ static int part(const struct position_log *log, const struct msg_hello *h, const
 static int case_g(const struct position_log *log, const struct msg_hello *h, struct position_decision *d) {
   char text[MSG_TEXT_BYTES];
   if (h->rejoin)
-    return part(log, h, "it has applied what is not on this history, and parts with it to rejoin", 'G', NULL, d);
+    return part(
+        log, h,
+        "the follower is rejoining: it has applied commits that the primary lacks, so a checkpoint replaces its data",
+        'G', NULL, d);
   dw_lsn p = parted_after(log, &h->applied);
   if (h->applied.lsn > log->tail.lsn)
     snprintf(text, sizeof text,
-             "node %llu has applied up to LSN %llu, this log ends at LSN %llu: it holds commits that "
-             "are not here",
+             "node %llu has applied up to LSN %llu, but the primary's log ends at LSN %llu: the follower has commits "
+             "that the primary lacks",
              (ull)h->node_id, (ull)h->applied.lsn, (ull)log->tail.lsn);
   else
-    snprintf(text, sizeof text, "node %llu has applied up to LSN %llu, histories part after LSN %llu at the latest",
-             (ull)h->node_id, (ull)h->applied.lsn, (ull)p);
+    snprintf(
+        text, sizeof text,
+        "node %llu has applied up to LSN %llu, but its log diverges from the primary's log after LSN %llu or earlier",
+        (ull)h->node_id, (ull)h->applied.lsn, (ull)p);
   return refuse(d, 'G', DW_DIVERGED, p + 1, text);
 }
 
@@ -152,22 +157,24 @@ static bool at_or_before(const struct wal_pos *a, const struct wal_pos *b) {
 static int case_a(const struct position_log *log, const struct msg_hello *h, struct position_decision *d) {
   struct wal_pos genesis = wal_genesis(&log->cluster_id);
   if (!hash128_zero(&h->cluster_id) && !hash128_eq(&h->tail.chain, &genesis.chain))
-    return refuse(d, 'A', DW_DIVERGED, 1, "an empty log that does not begin where this cluster's begins");
+    return refuse(d, 'A', DW_DIVERGED, 1,
+                  "the follower's log is empty, but its initial hash does not match this cluster");
   int rc = find_boundary(log, &genesis);
   if (rc == DW_NOT_FOUND)
-    return decide(d, POSITION_BOOTSTRAP, 'A', &genesis, "new, and the log's beginning is trimmed");
+    return decide(d, POSITION_BOOTSTRAP, 'A', &genesis,
+                  "the new follower needs a checkpoint, because the start of the log has been trimmed");
   if (rc) return rc;
-  return decide(d, POSITION_STREAM, 'A', &genesis, "from the beginning");
+  return decide(d, POSITION_STREAM, 'A', &genesis, "streaming from the start of the log");
 }
 
 /* `at` is a boundary of ours. */
 static int case_d(const struct position_log *log, const struct msg_hello *h, struct position_decision *d) {
   if (h->at.lsn == h->tail.lsn && hash128_eq(&h->at.chain, &h->tail.chain))
-    return decide(d, POSITION_STREAM, 'D', &h->at, "from its end");
+    return decide(d, POSITION_STREAM, 'D', &h->at, "streaming from the end of the follower's log");
   int rc = applied_is_ours(log, &h->applied);
   if (rc && rc != DW_DIVERGED) return rc;
   if (rc == DW_DIVERGED || !at_or_before(&h->applied, &h->at)) return case_g(log, h, d);
-  return decide(d, POSITION_TRUNCATE, 'D', &h->at, "unapplied tail to be dropped");
+  return decide(d, POSITION_TRUNCATE, 'D', &h->at, "the follower must drop the unapplied end of its log");
 }
 
 static int case_ef(const struct position_log *log, const struct msg_hello *h, bool trimmed,
@@ -175,14 +182,17 @@ static int case_ef(const struct position_log *log, const struct msg_hello *h, bo
   int rc = applied_is_ours(log, &h->applied);
   if (rc == DW_DIVERGED) return case_g(log, h, d);
   if (rc) return rc;
-  if (trimmed) return part(log, h, "its end is below the oldest log held", 'E', &h->applied, d);
+  if (trimmed)
+    return part(log, h, "the follower is too far behind: the log that it needs has been trimmed", 'E', &h->applied, d);
   struct wal_pos p;
   rc = common_at_most(log, h->at.epoch, h->at.lsn, &p);
   if (rc == DW_NOT_FOUND)
-    return part(log, h, "its tail is not on this history, the parting is trimmed", 'F', &h->applied, d);
+    return part(log, h, "the follower needs a checkpoint: its log diverges at a position that has been trimmed", 'F',
+                &h->applied, d);
   if (rc) return rc;
   if (!at_or_before(&h->applied, &p)) return case_g(log, h, d);
-  return decide(d, POSITION_TRUNCATE, 'F', &p, "unapplied tail that is not on this history to be dropped");
+  return decide(d, POSITION_TRUNCATE, 'F', &p,
+                "the follower must drop the unapplied end of its log, which diverges from the primary's log");
 }
 
 /* Its last epoch is one that we have begun in our present term, and we know nothing of it: our directory is a copy from
@@ -198,10 +208,10 @@ static bool older_copy(const struct position_log *log, const struct msg_hello *h
 static int case_c(const struct position_log *log, const struct msg_hello *h, struct position_decision *d) {
   char text[MSG_TEXT_BYTES];
   const bool copy = older_copy(log, h);
-  snprintf(text, sizeof text, "node %llu has followed epoch %llu, this primary is at epoch %llu: %s", (ull)h->node_id,
-           (ull)h->tail.epoch, (ull)log->tail.epoch,
-           copy ? "its directory is an older copy of the one that began it, and begins an epoch above it now"
-                : "it is not the newest primary");
+  snprintf(text, sizeof text, "node %llu has followed epoch %llu, but the primary is at epoch %llu: %s",
+           (ull)h->node_id, (ull)h->tail.epoch, (ull)log->tail.epoch,
+           copy ? "the primary was started from an older copy of its data directory and is now starting a higher epoch"
+                : "a newer primary has replaced this one");
   refuse(d, 'C', copy ? DW_STALE : DW_DIVERGED, copy ? 0 : parted_after(log, &h->tail) + 1, text);
   if (copy) d->above = h->tail.epoch;
   return DW_OK;
@@ -213,7 +223,9 @@ static int decide_case(const struct position_log *log, const struct msg_hello *h
   bool beyond = h->tail.epoch > log->tail.epoch || (h->tail.epoch == log->tail.epoch && longer);
   if (hash128_zero(&h->cluster_id) || (h->tail.lsn == 0 && h->tail.epoch == 0)) return case_a(log, h, d);
   if (log->relay && beyond) {
-    snprintf(text, sizeof text, "this follower is behind: it ends at LSN %llu (epoch %llu), node %llu at %llu (%llu)",
+    snprintf(text, sizeof text,
+             "the upstream node is itself a follower and is behind: its log ends at LSN %llu (epoch %llu), but node "
+             "%llu is at LSN %llu (epoch %llu)",
              (ull)log->tail.lsn, (ull)log->tail.epoch, (ull)h->node_id, (ull)h->tail.lsn, (ull)h->tail.epoch);
     return refuse(d, 'B', DW_STALE, 0, text);
   }

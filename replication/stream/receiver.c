@@ -128,7 +128,7 @@ void recv_end_detail(struct receiver *r, int code, bool tell) {
 void receiver_connect_failed(struct receiver *r, const char *why, uint64_t now_ns) {
   recv_clock(r, now_ns);
   if (r->phase != RP_DIALLING) return;
-  recv_end(r, DW_IO, false, "can't connect: %s", why && *why ? why : "unknown reason");
+  recv_end(r, DW_IO, false, "cannot connect: %s", why && *why ? why : "unknown reason");
 }
 
 void receiver_connected(struct receiver *r, const struct receiver_position *pos, uint64_t now_ns) {
@@ -157,7 +157,9 @@ void receiver_connected(struct receiver *r, const struct receiver_position *pos,
 
 void recv_hello(struct receiver *r) {
   if (++r->rounds > RECV_TRUNCATE_ROUNDS) {
-    recv_end(r, DW_DIVERGED, true, "no common position found in %d rounds", RECV_TRUNCATE_ROUNDS);
+    recv_end(r, DW_DIVERGED, true,
+             "found no common position in the primary's and the follower's logs after %d attempts",
+             RECV_TRUNCATE_ROUNDS);
     return;
   }
   struct msg_hello h = {.version_min = MSG_VERSION_MIN,
@@ -221,14 +223,14 @@ bool recv_answer(struct receiver *r, enum recv_store which, int rc, const char *
   if (!recv_talking(r)) return false; /* the connection that asked is gone */
   if (rc == DW_OK) return true;
   static const char *const what[] = {"",
-                                     "adopting the cluster",
-                                     "appending",
-                                     "syncing",
-                                     "cutting the log",
-                                     "parting with what only this node has",
+                                     "joining the cluster",
+                                     "appending to the log",
+                                     "syncing the log",
+                                     "truncating the log",
+                                     "saving the follower's diverged commits",
                                      "preparing for a checkpoint",
                                      "writing a checkpoint",
-                                     "checking a checkpoint file",
+                                     "verifying a checkpoint file",
                                      "installing a checkpoint"};
   recv_end(r, rc == DW_DIVERGED || rc == DW_UNSUPPORTED ? rc : DW_CLOSED, true, "%s failed: %s", what[which],
            text && *text ? text : dw_rc_name(rc));
@@ -249,15 +251,16 @@ static void check_time(struct receiver *r) {
     r->connect_wanted = true;
     r->in_ns = r->now_ns;
   } else if (r->phase == RP_DIALLING && r->now_ns - r->in_ns >= limit) {
-    recv_end(r, DW_TIMEOUT, false, "no connection within %u ms", r->cfg.peer_timeout_ms);
+    recv_end(r, DW_TIMEOUT, false, "could not connect within %u ms", r->cfg.peer_timeout_ms);
   }
   if (!recv_talking(r)) return;
   if (!receiver_wants_input(r)) r->in_ns = r->now_ns; /* the silence is ours */
   if (r->now_ns - r->in_ns >= limit)
-    recv_end(r, DW_TIMEOUT, false, "silent for %llu ms%s", (unsigned long long)((r->now_ns - r->in_ns) / 1000000),
-             r->heard ? "" : ", from the beginning" RECV_WRONG_PORT);
+    recv_end(r, DW_TIMEOUT, false, "received nothing from the primary for %llu ms%s",
+             (unsigned long long)((r->now_ns - r->in_ns) / 1000000),
+             r->heard ? "" : " after connecting" RECV_WRONG_PORT);
   else if (r->out.bytes && r->now_ns - r->out_ns >= limit)
-    recv_end(r, DW_TIMEOUT, false, "took none of %zu waiting bytes for %llu ms", r->out.bytes,
+    recv_end(r, DW_TIMEOUT, false, "the primary has not read any of %zu pending bytes for %llu ms", r->out.bytes,
              (unsigned long long)((r->now_ns - r->out_ns) / 1000000));
 }
 
@@ -338,7 +341,8 @@ void receiver_input(struct receiver *r, const void *p, size_t n, uint64_t now_ns
   if (!recv_talking(r)) return;
   if (n) r->in_ns = r->now_ns;
   hindrance_input(&r->hindrance, n);
-  if (frame_reader_feed(&r->in, p, n)) recv_end(r, DW_NO_MEMORY, false, "no memory for what it sends");
+  if (frame_reader_feed(&r->in, p, n))
+    recv_end(r, DW_NO_MEMORY, false, "out of memory while receiving from the primary");
   recv_advance(r);
 }
 
@@ -351,7 +355,7 @@ void receiver_drained(struct receiver *r, size_t n, uint64_t now_ns) {
 
 void receiver_eof(struct receiver *r, const char *why, uint64_t now_ns) {
   recv_clock(r, now_ns);
-  recv_end(r, DW_IO, false, "%s", why && *why ? why : "closed the connection");
+  recv_end(r, DW_IO, false, "%s", why && *why ? why : "the primary closed the connection");
   r->linger_ns = r->now_ns; /* nothing more can get out */
 }
 
@@ -362,7 +366,8 @@ void receiver_fence(struct receiver *r, uint64_t epoch, uint64_t node_id, uint64
   uint64_t theirs = r->peer_epoch > r->welcome.epoch ? r->peer_epoch : r->welcome.epoch;
   if (r->phase == RP_CLOSING && theirs < epoch) r->at_archive = false; /* it would be on the word of an older primary */
   if (recv_talking(r) && r->welcome.node_id && theirs < epoch)
-    recv_end(r, DW_FENCED, true, "epoch %llu was promised to node %llu, this stream is of epoch %llu",
+    recv_end(r, DW_FENCED, true,
+             "the follower has promised epoch %llu to node %llu, so it stops replicating epoch %llu",
              (unsigned long long)epoch, (unsigned long long)node_id, (unsigned long long)theirs);
 }
 

@@ -34,7 +34,7 @@ static int on_answer(struct receiver *r, const struct frame *f) {
   msg_get_probe_answer(f, &m);
   uint64_t before = receiver_fresh_as_of(r);
   if (!staleness_asked(&r->stale, m.id))
-    return dw_fail(DW_CORRUPT, "PROBE_ANSWER to probe %llu, which was never sent", (ull)m.id);
+    return dw_fail(DW_CORRUPT, "protocol error: received an answer to probe %llu, which was never sent", (ull)m.id);
   if (!staleness_answered(&r->stale, m.id, m.commit_lsn)) return DW_OK; /* forgotten: the table was full */
   if (receiver_fresh_as_of(r) != before) r->fresh_changed = true;
   r->acks_awaited = false; /* a reader may wait for what it says is committed */
@@ -53,11 +53,13 @@ static int on_answer(struct receiver *r, const struct frame *f) {
 static void on_refuse(struct receiver *r, const struct frame *f) {
   struct msg_refuse m;
   if (msg_get_refuse(f, &m)) {
-    recv_end(r, DW_CORRUPT, false, "a REFUSE that can't be read");
+    recv_end(r, DW_CORRUPT, false, "protocol error: the primary sent an invalid REFUSE message");
     return;
   }
   if (m.lsn)
     recv_end(r, m.code, false, "refused (%s, since LSN %llu): %s", dw_rc_name(m.code), (ull)m.lsn, m.text);
+  else if (m.code == DW_STALE) /* temporary, and routine during a switchover */
+    recv_end(r, m.code, false, "%s", m.text);
   else
     recv_end(r, m.code, false, "refused (%s): %s", dw_rc_name(m.code), m.text);
 }
@@ -86,7 +88,7 @@ static int on_news(struct receiver *r, const struct frame *f) {
   int rc = msg_get_news(f, &m);
   if (rc == DW_OK) rc = news_in_piece(&r->published, m.piece, m.bytes);
   if (rc != DW_NO_MEMORY) return rc;
-  recv_log(r, DW_LOG_ERROR, "no memory for what is published there: no more of it is heard on this connection");
+  recv_log(r, DW_LOG_ERROR, "out of memory: Pub/Sub messages from the primary are dropped until the next connection");
   return DW_OK;
 }
 
@@ -109,18 +111,19 @@ static int dispatch(struct receiver *r, const struct frame *f) {
     recv_commit(r, lsn);
     return DW_OK;
   case MSG_REFUSE: on_refuse(r, f); return DW_OK;
-  default: return dw_fail(DW_CORRUPT, "%s can't come from a primary", msg_name(f->h.type));
+  default: return dw_fail(DW_CORRUPT, "protocol error: unexpected %s message from the primary", msg_name(f->h.type));
   }
 }
 
 static void on_frame(struct receiver *r, const struct frame *f) {
   if (r->welcome.node_id && f->h.sender != r->welcome.node_id) {
-    recv_end(r, DW_CORRUPT, true, "a frame of node %llu on the connection to node %llu", (ull)f->h.sender,
-             (ull)r->welcome.node_id);
+    recv_end(r, DW_CORRUPT, true, "protocol error: received a frame from node %llu on the connection to node %llu",
+             (ull)f->h.sender, (ull)r->welcome.node_id);
     return;
   }
   if (f->h.epoch < r->peer_epoch) {
-    recv_end(r, DW_DIVERGED, true, "its epoch went back from %llu to %llu", (ull)r->peer_epoch, (ull)f->h.epoch);
+    recv_end(r, DW_DIVERGED, true, "the primary's epoch went back from %llu to %llu", (ull)r->peer_epoch,
+             (ull)f->h.epoch);
     return;
   }
   int rc = dispatch(r, f);

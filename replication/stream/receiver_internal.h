@@ -141,7 +141,7 @@ void recv_log(struct receiver *, int level, const char *fmt, ...) __attribute__(
 /* Ends the connection; tell: a REFUSE goes out first. */
 /* Whoever has not said a word that a primary says may be somebody else. A RESP port is silent, or answers with an error:
  * that depends on what the first bytes look like to it. */
-#define RECV_WRONG_PORT ": is this a node's --listen port, not its --resp or --http?"
+#define RECV_WRONG_PORT "; check that the address is a node's --listen port, not its --resp or --http port"
 void recv_end(struct receiver *, int code, bool tell, const char *fmt, ...) __attribute__((format(printf, 4, 5)));
 void recv_end_detail(struct receiver *, int code, bool tell); /* with this thread's detail message */
 bool recv_push(struct receiver *, int rc, struct buf *); /* rc of the encoder; takes the buffer */

@@ -64,12 +64,16 @@ void recv_start_stream(struct receiver *r) {
 
 static int check_continues(const struct receiver *r, const struct wal_block *b) {
   if (b->h.epoch < r->expect.epoch)
-    return dw_fail(DW_DIVERGED, "a block of epoch %llu after epoch %llu: it is not the newest primary", (ull)b->h.epoch,
-                   (ull)r->expect.epoch);
+    return dw_fail(DW_DIVERGED,
+                   "received a block of epoch %llu after epoch %llu: a newer primary has replaced the sender",
+                   (ull)b->h.epoch, (ull)r->expect.epoch);
   if (b->h.first_lsn != r->expect.lsn + 1)
-    return dw_fail(DW_CORRUPT, "a block of LSN %llu after LSN %llu", (ull)b->h.first_lsn, (ull)r->expect.lsn);
+    return dw_fail(DW_CORRUPT, "received an out-of-order block: LSN %llu after LSN %llu", (ull)b->h.first_lsn,
+                   (ull)r->expect.lsn);
   if (!block_chain_ok(b->bytes, &r->expect.chain))
-    return dw_fail(DW_CORRUPT, "the block of LSN %llu does not continue this log (chain hash)", (ull)b->h.first_lsn);
+    return dw_fail(DW_CORRUPT,
+                   "the block at LSN %llu does not continue the follower's log: the chain hash does not match",
+                   (ull)b->h.first_lsn);
   return DW_OK;
 }
 
@@ -77,11 +81,10 @@ static int check_continues(const struct receiver *r, const struct wal_block *b) 
 static bool leave_unread(struct receiver *r, const struct wal_block *b) {
   const uint8_t reads = msg_reads(&r->cfg.formats);
   if (b->h.version <= reads) return false;
-  snprintf(
-      r->unread, sizeof r->unread,
-      "the log is of format %u from LSN %llu on, this release reads format %u at most: upgrade this node; it keeps "
-      "what it has",
-      b->h.version, (ull)b->h.first_lsn, reads);
+  snprintf(r->unread, sizeof r->unread,
+           "the log uses format %u from LSN %llu on, but the follower reads only up to format %u; upgrade the "
+           "follower. Its data is kept",
+           b->h.version, (ull)b->h.first_lsn, reads);
   return true;
 }
 
@@ -136,7 +139,8 @@ int recv_on_blocks(struct receiver *r, const struct frame *f) {
     if (rc == DW_OK) rc = take_block(r, b);
   }
   if (rc) return rc;
-  if (off != m.bytes) return dw_fail(DW_CORRUPT, "BLOCKS: %zu bytes too many", m.bytes - off);
+  if (off != m.bytes)
+    return dw_fail(DW_CORRUPT, "invalid BLOCKS message: %zu extra bytes after the last block", m.bytes - off);
   took_blocks(r, m.commit_lsn);
   return DW_OK;
 }

@@ -16,36 +16,44 @@ typedef unsigned long long ull;
 static int check_identity(const struct receiver *r, const struct msg_welcome *w) {
   if (w->node_id == r->cfg.node_id) {
     if (hash128_eq(&w->incarnation, &r->cfg.incarnation))
-      return dw_fail(DW_INVALID, "connected to itself (node id %llu)", (ull)w->node_id);
-    return dw_fail(DW_LOCKED, "the other side has the same node id %llu", (ull)w->node_id);
+      return dw_fail(DW_INVALID, "the follower connected to itself (node id %llu)", (ull)w->node_id);
+    return dw_fail(DW_LOCKED, "the primary and the follower have the same node id %llu", (ull)w->node_id);
   }
   if (r->welcome.node_id && (w->node_id != r->welcome.node_id || !hash128_eq(&w->cluster_id, &r->welcome.cluster_id)))
-    return dw_fail(DW_CORRUPT, "WELCOME of another node on the same connection");
+    return dw_fail(DW_CORRUPT, "protocol error: received WELCOME from a different node on the same connection");
   if (r->pos.has_cluster && !hash128_eq(&w->cluster_id, &r->pos.cluster_id)) {
     char theirs[33], ours[33];
     hash128_hex(&w->cluster_id, theirs);
     hash128_hex(&r->pos.cluster_id, ours);
-    return dw_fail(DW_DIVERGED, "it is of cluster %s, this directory of cluster %s", theirs, ours);
+    return dw_fail(DW_DIVERGED,
+                   "the primary belongs to cluster %s, but the follower's data directory belongs to cluster %s", theirs,
+                   ours);
   }
   if (w->epoch < r->pos.tail.epoch)
-    return dw_fail(DW_DIVERGED, "it is at epoch %llu, this log has followed epoch %llu: it is not the newest primary",
-                   (ull)w->epoch, (ull)r->pos.tail.epoch);
+    return dw_fail(
+        DW_DIVERGED,
+        "the primary is at epoch %llu, but the follower has followed epoch %llu: a newer primary has replaced this one",
+        (ull)w->epoch, (ull)r->pos.tail.epoch);
   if (w->epoch < r->cfg.min_epoch)
-    return dw_fail(DW_FENCED, "it is at epoch %llu, this node has promised epoch %llu to node %llu", (ull)w->epoch,
-                   (ull)r->cfg.min_epoch, (ull)r->cfg.min_node);
+    return dw_fail(DW_FENCED, "the primary is at epoch %llu, but the follower has promised epoch %llu to node %llu",
+                   (ull)w->epoch, (ull)r->cfg.min_epoch, (ull)r->cfg.min_node);
   /* A stream of such an epoch would outlast every promise of this node, and its acks with it. */
   uint64_t known = r->pos.tail.epoch > r->cfg.min_epoch ? r->pos.tail.epoch : r->cfg.min_epoch;
   if (known && !epoch_plausible(w->epoch, known))
-    return dw_fail(DW_INVALID, "it says that it is at epoch %llu, which can't be: the highest known here is %llu",
-                   (ull)w->epoch, (ull)known);
+    return dw_fail(
+        DW_INVALID,
+        "the primary reports epoch %llu, which is implausibly far above the follower's highest known epoch, %llu",
+        (ull)w->epoch, (ull)known);
   return DW_OK;
 }
 
 static int on_stream(struct receiver *r, const struct msg_welcome *w) {
   struct wal_pos from = r->pos.has_cluster ? r->pos.tail : wal_genesis(&w->cluster_id);
   if (w->pos.lsn != from.lsn || !hash128_eq(&w->pos.chain, &from.chain))
-    return dw_fail(DW_CORRUPT, "it offers blocks after LSN %llu, this log ends at LSN %llu", (ull)w->pos.lsn,
-                   (ull)from.lsn);
+    return dw_fail(
+        DW_CORRUPT,
+        "the primary offers blocks after LSN %llu, which does not match the end of the follower's log at LSN %llu",
+        (ull)w->pos.lsn, (ull)from.lsn);
   if (r->pos.has_cluster)
     recv_start_stream(r);
   else
@@ -55,10 +63,12 @@ static int on_stream(struct receiver *r, const struct msg_welcome *w) {
 
 static int on_truncate(struct receiver *r, const struct msg_welcome *w) {
   if (!r->pos.has_cluster || w->pos.lsn > r->pos.tail.lsn)
-    return dw_fail(DW_CORRUPT, "told to cut back to LSN %llu, this log ends at LSN %llu", (ull)w->pos.lsn,
-                   (ull)r->pos.tail.lsn);
+    return dw_fail(DW_CORRUPT, "the primary requested truncation to LSN %llu, but the follower's log ends at LSN %llu",
+                   (ull)w->pos.lsn, (ull)r->pos.tail.lsn);
   if (wal_pos_before(&w->pos, &r->pos.applied)) /* an epoch record uses no LSN */
-    return dw_fail(DW_DIVERGED, "told to cut back to LSN %llu of epoch %llu, but LSN %llu is applied here (epoch %llu)",
+    return dw_fail(DW_DIVERGED,
+                   "the primary requested truncation to LSN %llu of epoch %llu, but the follower has already applied "
+                   "LSN %llu (epoch %llu)",
                    (ull)w->pos.lsn, (ull)w->pos.epoch, (ull)r->pos.applied.lsn, (ull)r->pos.applied.epoch);
   r->cut = w->pos;
   recv_ask(r, RS_TRUNCATE);
@@ -71,7 +81,8 @@ static bool leaves_for_archive(struct receiver *r) {
       r->archive_turns >= RECV_ARCHIVE_TURNS)
     return false;
   r->archive_turns++;
-  recv_end(r, DW_STALE, true, "looks for the log behind LSN %llu in the archive before it takes a checkpoint",
+  recv_end(r, DW_STALE, true,
+           "the follower will search the archive for the log after LSN %llu before it copies a checkpoint",
            (ull)r->pos.tail.lsn);
   return r->at_archive = true;
 }
@@ -90,10 +101,11 @@ static int on_bootstrap(struct receiver *r, const struct msg_welcome *w) {
     if (!leaves_for_archive(r)) r->phase = RP_BOOTSTRAPPING;
     return DW_OK;
   }
-  if (!r->pos.has_cluster) return dw_fail(DW_CORRUPT, "told where histories part, but there is no log here");
+  if (!r->pos.has_cluster)
+    return dw_fail(DW_CORRUPT, "protocol error: the primary reported a divergence point, but the follower has no log");
   if (wal_pos_before(&w->pos, &r->pos.applied) && !recv_may_rejoin(r))
-    return dw_fail(DW_DIVERGED, "histories part after LSN %llu, but LSN %llu is applied here", (ull)w->pos.lsn,
-                   (ull)r->pos.applied.lsn);
+    return dw_fail(DW_DIVERGED, "the logs diverge after LSN %llu, but the follower has already applied LSN %llu",
+                   (ull)w->pos.lsn, (ull)r->pos.applied.lsn);
   r->cut = w->pos;
   recv_ask(r, RS_PART);
   return DW_OK;
@@ -106,7 +118,9 @@ int recv_on_welcome(struct receiver *r, const struct frame *f) {
   if (rc) return rc;
   if (r->seek.rounds && (w.node_id != r->seek.node_id || w.epoch != r->seek.epoch)) {
     r->seek.rounds = 0;
-    return dw_fail(DW_STALE, "it is another one than whom this node had asked where histories part: asks anew");
+    return dw_fail(
+        DW_STALE,
+        "the upstream node or its epoch changed during the search for the log divergence point; restarting the search");
   }
   r->welcome = w;
   r->in.version = r->me.version = w.version;
@@ -124,7 +138,7 @@ void receiver_adopted(struct receiver *r, int rc, const struct receiver_position
   if (recv_answer(r, RS_ADOPT, rc, text, now_ns)) {
     r->pos = *pos;
     if (pos->tail.lsn != r->welcome.pos.lsn || !hash128_eq(&pos->tail.chain, &r->welcome.pos.chain))
-      recv_end(r, DW_CLOSED, true, "the adopted log does not begin at the cluster's genesis");
+      recv_end(r, DW_CLOSED, true, "the follower's new log does not start at the cluster's initial position");
     else
       recv_start_stream(r);
   }
@@ -137,10 +151,13 @@ static void seek_older(struct receiver *r, const struct wal_pos *at) {
   r->seek = (struct recv_seek){rounds, *at, r->pos.tail.chain, r->welcome.node_id, r->welcome.epoch};
   if (rounds > RECV_TRUNCATE_ROUNDS) {
     r->seek.rounds = 0;
-    recv_end(r, DW_DIVERGED, true, "no common position found in %d rounds", RECV_TRUNCATE_ROUNDS);
+    recv_end(r, DW_DIVERGED, true,
+             "found no common position in the primary's and the follower's logs after %d attempts",
+             RECV_TRUNCATE_ROUNDS);
     return;
   }
-  recv_end(r, DW_STALE, true, "histories part before LSN %llu of epoch %llu: asks about LSN %llu of epoch %llu next",
+  recv_end(r, DW_STALE, true,
+           "the logs diverge before LSN %llu of epoch %llu; the follower will try LSN %llu of epoch %llu next",
            (ull)r->cut.lsn, (ull)r->cut.epoch, (ull)at->lsn, (ull)at->epoch);
   r->retry_ns = r->now_ns + RECV_BACKOFF_MIN_NS;
 }
@@ -163,7 +180,7 @@ void receiver_truncated(struct receiver *r, int rc, const struct receiver_positi
                         const char *text, uint64_t now_ns) {
   if (rc == DW_NOT_FOUND && !at) {
     rc = DW_DIVERGED;
-    text = "the boundary to cut back to is not in this log, and no older one is held";
+    text = "the requested position is not in the follower's log, and the earlier log has been trimmed";
   }
   bool older = rc == DW_NOT_FOUND;
   if (recv_answer(r, RS_TRUNCATE, older ? DW_OK : rc, text, now_ns)) {
@@ -171,8 +188,8 @@ void receiver_truncated(struct receiver *r, int rc, const struct receiver_positi
       r->at = *at;
     } else {
       if (r->pos.tail.lsn > pos->tail.lsn)
-        recv_log(r, DW_LOG_WARN, "dropped an unapplied tail: LSN %llu to %llu", (ull)pos->tail.lsn + 1,
-                 (ull)r->pos.tail.lsn);
+        recv_log(r, DW_LOG_WARN, "dropped LSN %llu to %llu from the end of this node's log; they had not been applied",
+                 (ull)pos->tail.lsn + 1, (ull)r->pos.tail.lsn);
       r->pos = *pos;
       r->at = pos->tail;
       r->me.epoch = pos->tail.epoch;
@@ -186,25 +203,24 @@ void receiver_truncated(struct receiver *r, int rc, const struct receiver_positi
 
 int recv_on_manifest(struct receiver *r, const struct frame *f) {
   struct ckpt_manifest m = {0};
-  if (r->ckpt.active) return dw_fail(DW_CORRUPT, "CKPT_MANIFEST: a second one");
+  if (r->ckpt.active) return dw_fail(DW_CORRUPT, "protocol error: received a second CKPT_MANIFEST");
   int rc = msg_get_ckpt_manifest(f, &m);
   if (rc) return rc;
   if (m.format > msg_reads(&r->cfg.formats)) {
-    rc = dw_fail(
-        DW_UNSUPPORTED,
-        "its checkpoint at LSN %llu is of format %u, this release reads format %u at most: upgrade this node; it "
-        "keeps what it has",
-        (ull)m.pos.lsn, m.format, msg_reads(&r->cfg.formats));
+    rc = dw_fail(DW_UNSUPPORTED,
+                 "the checkpoint at LSN %llu uses format %u, but the follower reads only up to format %u; upgrade the "
+                 "follower. Its data is kept",
+                 (ull)m.pos.lsn, m.format, msg_reads(&r->cfg.formats));
     ckpt_manifest_free(&m);
     return rc;
   }
   if (!r->parted && (m.pos.lsn < r->pos.applied.lsn || m.pos.epoch < r->pos.applied.epoch)) {
-    rc = dw_fail(DW_DIVERGED, "its checkpoint is of LSN %llu, but LSN %llu is applied here", (ull)m.pos.lsn,
-                 (ull)r->pos.applied.lsn);
+    rc = dw_fail(DW_DIVERGED, "the primary's checkpoint is at LSN %llu, but the follower has already applied LSN %llu",
+                 (ull)m.pos.lsn, (ull)r->pos.applied.lsn);
     ckpt_manifest_free(&m);
     return rc;
   }
-  recv_log(r, DW_LOG_INFO, "taking a checkpoint at LSN %llu: %u files, %llu bytes", (ull)m.pos.lsn, m.count,
+  recv_log(r, DW_LOG_INFO, "receiving a checkpoint at LSN %llu: %u files, %llu bytes", (ull)m.pos.lsn, m.count,
            (ull)m.total_bytes);
   ckpt_receiver_init(&r->ckpt, &m);
   recv_ask(r, RS_BEGIN);

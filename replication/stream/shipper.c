@@ -30,7 +30,7 @@ bool ship_push(struct shipper *s, struct buf *b) {
   if (s->out.bytes == 0) s->out_ns = s->now_ns;
   if (outq_push_buf(&s->out, b) == DW_OK) return true;
   buf_free(b);
-  ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+  ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
   return false;
 }
 
@@ -61,12 +61,12 @@ void ship_end_detail(struct shipper *s, int code) {
 }
 
 int ship_check_cluster(const struct shipper *s, const struct hash128 *cluster_id, const char *who) {
-  if (hash128_zero(&s->cfg.cluster_id)) return dw_fail(DW_STALE, "this follower has no data of its own yet");
+  if (hash128_zero(&s->cfg.cluster_id)) return dw_fail(DW_STALE, "the node is a follower that has no data yet");
   if (hash128_eq(cluster_id, &s->cfg.cluster_id)) return DW_OK;
   char theirs[33], ours[33];
   hash128_hex(cluster_id, theirs);
   hash128_hex(&s->cfg.cluster_id, ours);
-  return dw_fail(DW_DIVERGED, "%s of cluster %s, this is cluster %s", who, theirs, ours);
+  return dw_fail(DW_DIVERGED, "%s cluster %s, but the receiving node belongs to cluster %s", who, theirs, ours);
 }
 
 void ship_accept(struct shipper *s) {
@@ -141,15 +141,16 @@ static void check_time(struct shipper *s) {
   /* The silence is ours; the check on the output stands guard. */
   if (!shipper_wants_input(s) || s->fetch != ASK_NO || s->fence != ASK_NO) s->in_ns = s->now_ns;
   if (!s->have_hello && !s->have_fetch && !s->have_fence && s->now_ns - s->born_ns >= limit)
-    ship_end(s, DW_TIMEOUT, 0, false, "no HELLO within %u ms", s->cfg.peer_timeout_ms);
+    ship_end(s, DW_TIMEOUT, 0, false, "the peer sent no handshake (HELLO) within %u ms", s->cfg.peer_timeout_ms);
   else if (s->now_ns - s->in_ns >= limit)
-    ship_end(s, DW_TIMEOUT, 0, false, "silent for %llu ms", (unsigned long long)((s->now_ns - s->in_ns) / 1000000));
+    ship_end(s, DW_TIMEOUT, 0, false, "received nothing from the peer for %llu ms",
+             (unsigned long long)((s->now_ns - s->in_ns) / 1000000));
   else if (s->out.bytes && s->now_ns - s->out_ns >= limit)
-    ship_end(s, DW_TIMEOUT, 0, false, "took none of %zu waiting bytes for %llu ms", s->out.bytes,
+    ship_end(s, DW_TIMEOUT, 0, false, "the peer has not read any of %zu pending bytes for %llu ms", s->out.bytes,
              (unsigned long long)((s->now_ns - s->out_ns) / 1000000));
   else if (s->phase == SHIP_BOOTSTRAPPING && s->have_ckpt && s->chunk == ASK_NO &&
            s->now_ns - s->moved_ns >= bootstrap_patience_ns(s))
-    ship_end(s, DW_TIMEOUT, 0, true, "the bootstrap has not moved for %llu ms",
+    ship_end(s, DW_TIMEOUT, 0, true, "the checkpoint transfer has made no progress for %llu ms",
              (unsigned long long)((s->now_ns - s->moved_ns) / 1000000));
 }
 
@@ -198,7 +199,8 @@ void shipper_input(struct shipper *s, const void *p, size_t n, uint64_t now_ns) 
   ship_clock(s, now_ns);
   if (!ship_open(s)) return;
   if (n) s->in_ns = s->now_ns;
-  if (frame_reader_feed(&s->in, p, n)) ship_end(s, DW_NO_MEMORY, 0, false, "no memory for what it sends");
+  if (frame_reader_feed(&s->in, p, n))
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory while receiving from the peer");
   advance(s);
 }
 
@@ -245,7 +247,7 @@ bool shipper_packing(const struct shipper *s) {
 
 void shipper_eof(struct shipper *s, const char *why, uint64_t now_ns) {
   ship_clock(s, now_ns);
-  ship_end(s, DW_OK, 0, false, "%s", why && *why ? why : "closed the connection");
+  ship_end(s, DW_OK, 0, false, "%s", why && *why ? why : "the peer closed the connection");
   s->linger_ns = s->now_ns; /* nothing more can get out */
 }
 

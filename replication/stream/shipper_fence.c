@@ -9,13 +9,15 @@
 
 void ship_on_fence(struct shipper *s, const struct frame *f) {
   struct msg_fence m;
-  int rc = s->have_hello ? dw_fail(DW_CORRUPT, "FENCE on a follower's connection") : msg_get_fence(f, &m);
-  if (rc == DW_OK && s->fence != ASK_NO) rc = dw_fail(DW_CORRUPT, "FENCE before the last one was answered");
+  int rc = s->have_hello ? dw_fail(DW_CORRUPT, "protocol error: received FENCE on a follower's connection")
+                         : msg_get_fence(f, &m);
+  if (rc == DW_OK && s->fence != ASK_NO)
+    rc = dw_fail(DW_CORRUPT, "protocol error: received FENCE before the previous one was answered");
   if (rc == DW_OK && s->have_fence && m.node_id != s->fence_msg.node_id)
-    rc = dw_fail(DW_CORRUPT, "another node's FENCE on the same connection");
+    rc = dw_fail(DW_CORRUPT, "protocol error: received FENCE from a different node on the same connection");
   if (rc == DW_OK && m.node_id == s->cfg.node_id)
-    rc = dw_fail(DW_INVALID, "connected to itself (node id %llu)", (unsigned long long)m.node_id);
-  if (rc == DW_OK) rc = ship_check_cluster(s, &m.cluster_id, "the candidate is");
+    rc = dw_fail(DW_INVALID, "the node connected to itself (node id %llu)", (unsigned long long)m.node_id);
+  if (rc == DW_OK) rc = ship_check_cluster(s, &m.cluster_id, "the candidate belongs to");
   if (rc) {
     ship_end_detail(s, rc);
     return;
@@ -39,7 +41,7 @@ void shipper_fence_answer(struct shipper *s, const struct msg_fenced *answer, ui
     m.incarnation = s->cfg.incarnation;
     m.id = s->fence_msg.id;
     if (msg_put_fenced(&b, &s->me, &m))
-      ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
     else
       ship_push(s, &b);
   }

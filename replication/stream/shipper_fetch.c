@@ -8,11 +8,13 @@
 
 void ship_on_fetch(struct shipper *s, const struct frame *f) {
   struct msg_fetch m;
-  int rc = s->have_hello ? dw_fail(DW_CORRUPT, "FETCH on a follower's connection") : msg_get_fetch(f, &m);
-  if (rc == DW_OK && s->fetch != ASK_NO) rc = dw_fail(DW_CORRUPT, "FETCH before the last one was answered");
+  int rc = s->have_hello ? dw_fail(DW_CORRUPT, "protocol error: received FETCH on a follower's connection")
+                         : msg_get_fetch(f, &m);
+  if (rc == DW_OK && s->fetch != ASK_NO)
+    rc = dw_fail(DW_CORRUPT, "protocol error: received FETCH before the previous one was answered");
   if (rc == DW_OK && s->have_fetch && m.node_id != s->fetch_msg.node_id)
-    rc = dw_fail(DW_CORRUPT, "another node's FETCH on the same connection");
-  if (rc == DW_OK) rc = ship_check_cluster(s, &m.cluster_id, "the blocks asked for are");
+    rc = dw_fail(DW_CORRUPT, "protocol error: received FETCH from a different node on the same connection");
+  if (rc == DW_OK) rc = ship_check_cluster(s, &m.cluster_id, "the requested blocks belong to");
   if (rc) {
     ship_end_detail(s, rc);
     return;
@@ -48,7 +50,7 @@ void shipper_fetched(struct shipper *s, int rc, struct wal_block **blocks, size_
     size_t bytes = 0;
     for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
     s->fetch_ns = s->now_ns + bytes * 1000000000ull / SHIP_FETCH_BYTES_PER_S;
-    if (push_answer(s, blocks, n, bytes)) ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+    if (push_answer(s, blocks, n, bytes)) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
   }
   for (size_t i = 0; i < n; i++) wal_block_unref(blocks[i]);
   shipper_tick(s, now_ns);

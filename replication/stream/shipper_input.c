@@ -34,7 +34,7 @@ static void on_hello(struct shipper *s, const struct frame *f) {
   }
   bool again = s->have_hello;
   if (again && (h.node_id != s->hello.node_id || !hash128_eq(&h.incarnation, &s->hello.incarnation))) {
-    ship_end(s, DW_CORRUPT, 0, true, "another node's HELLO on the same connection");
+    ship_end(s, DW_CORRUPT, 0, true, "protocol error: received HELLO from a different node on the same connection");
     return;
   }
   s->hello = h;
@@ -43,21 +43,23 @@ static void on_hello(struct shipper *s, const struct frame *f) {
   if (h.node_id == s->cfg.node_id) {
     bool self = hash128_eq(&h.incarnation, &s->cfg.incarnation);
     ship_end(s, self ? DW_INVALID : DW_LOCKED, 0, true,
-             self
-                 ? "connected to itself (node id %llu), or with a copy of its data directory: dabbawal new-identity DIR"
-                 : "node id %llu is taken by the node that serves here",
+             self ? "node %llu connected to itself or to a copy of its data directory; for a copy, stop it and run "
+                    "'dabbawal new-identity DIR'"
+                  : "the follower and the upstream node have the same node id %llu",
              (ull)h.node_id);
   } else if (h.role == DW_PRIMARY) {
-    ship_end(s, DW_INVALID, 0, true, "node %llu is a primary itself and can't follow", (ull)h.node_id);
+    ship_end(s, DW_INVALID, 0, true, "node %llu is a primary and cannot follow another node", (ull)h.node_id);
   } else if (hash128_zero(&s->cfg.cluster_id)) {
-    ship_end(s, DW_STALE, 0, true, "this follower has no data of its own yet");
+    ship_end(s, DW_STALE, 0, true, "the upstream node is a follower that has no data yet");
   } else if (!hash128_zero(&h.cluster_id) && !hash128_eq(&h.cluster_id, &s->cfg.cluster_id)) {
     char theirs[33], ours[33];
     hash128_hex(&h.cluster_id, theirs);
     hash128_hex(&s->cfg.cluster_id, ours);
-    ship_end(s, DW_DIVERGED, 1, true, "node %llu is of cluster %s, this is cluster %s", (ull)h.node_id, theirs, ours);
+    ship_end(s, DW_DIVERGED, 1, true, "node %llu belongs to cluster %s, but the upstream node belongs to cluster %s",
+             (ull)h.node_id, theirs, ours);
   } else if (++s->rounds > SHIP_MAX_ROUNDS) {
-    ship_end(s, DW_DIVERGED, 0, true, "no common position found in %u rounds", SHIP_MAX_ROUNDS);
+    ship_end(s, DW_DIVERGED, 0, true,
+             "found no common position in the primary's and the follower's logs after %u attempts", SHIP_MAX_ROUNDS);
   } else {
     s->me.version = h.version_max < MSG_VERSION_MAX ? h.version_max : MSG_VERSION_MAX;
     s->phase = SHIP_LOCATING;
@@ -80,7 +82,7 @@ static bool send_welcome(struct shipper *s, enum msg_follows follows, const stru
                           .pos = *pos};
   struct buf b = {0};
   if (msg_put_welcome(&b, &s->me, &w)) {
-    ship_end(s, DW_NO_MEMORY, 0, false, "no memory for WELCOME");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for WELCOME");
     return false;
   }
   s->in.version = s->me.version;
@@ -109,7 +111,8 @@ void shipper_located(struct shipper *s, int rc, const struct position_decision *
   s->locate = ASK_NO;
   if (s->phase != SHIP_LOCATING) return;
   if (rc) {
-    ship_end(s, DW_CLOSED, 0, true, "can't tell where to continue: %s", text ? text : dw_rc_name(rc));
+    ship_end(s, DW_CLOSED, 0, true, "cannot determine where the follower should resume: %s",
+             text ? text : dw_rc_name(rc));
     return;
   }
   if (d->kind != POSITION_STREAM && d->kind != POSITION_REFUSE) /* a refusal is the end, and that is said */
@@ -155,7 +158,7 @@ static void on_ack(struct shipper *s, const struct frame *f) {
 static void on_probe(struct shipper *s, const struct frame *f) {
   struct msg_probe m;
   if (msg_get_probe(f, &m)) {
-    ship_end(s, DW_CORRUPT, 0, true, "PROBE: reserved bytes are not zero");
+    ship_end(s, DW_CORRUPT, 0, true, "invalid PROBE message: reserved bytes are not zero");
     return;
   }
   if (m.hops >= MSG_MAX_HOPS) return; /* it runs in a circle; unanswered, it confirms nothing */
@@ -169,7 +172,7 @@ void shipper_probe_answer(struct shipper *s, const struct msg_probe *p, dw_lsn s
   struct msg_probe_answer m = {.id = p->id, .mono_ns = p->mono_ns, .commit_lsn = strong_lsn, .clock = *clock};
   struct buf b = {0};
   if (msg_put_probe_answer(&b, &s->me, &m))
-    ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
   else
     ship_push(s, &b);
 }
@@ -193,7 +196,7 @@ static int on_want(struct shipper *s, const struct frame *f) {
   struct msg_ckpt_want w;
   int rc = msg_get_ckpt_want(f, &w);
   if (rc) return rc;
-  if (!s->have_ckpt) return dw_fail(DW_CORRUPT, "CKPT_WANT before the manifest");
+  if (!s->have_ckpt) return dw_fail(DW_CORRUPT, "protocol error: received CKPT_WANT before the manifest was sent");
   return ckpt_sender_want(&s->ckpt, &w);
 }
 
@@ -207,7 +210,7 @@ static int on_installed(struct shipper *s, const struct frame *f) {
   struct hash128 id;
   msg_get_id(f, &id);
   if (!s->done_sent || !hash128_eq(&id, &s->ckpt.manifest.id))
-    return dw_fail(DW_CORRUPT, "CKPT_INSTALLED of what was not sent");
+    return dw_fail(DW_CORRUPT, "protocol error: received CKPT_INSTALLED for a checkpoint that was not sent");
   ship_log(s, DW_LOG_INFO, "installed the checkpoint at LSN %llu (%llu bytes)", (ull)s->ckpt.manifest.pos.lsn,
            (ull)s->ckpt.manifest.total_bytes);
   s->drop = true;
@@ -229,26 +232,26 @@ static bool is_ours(const struct shipper *s) {
 static void on_refuse(struct shipper *s, const struct frame *f) {
   struct msg_refuse m;
   if (msg_get_refuse(f, &m)) {
-    ship_end(s, DW_CORRUPT, 0, false, "a REFUSE that can't be read");
+    ship_end(s, DW_CORRUPT, 0, false, "protocol error: the peer sent an invalid REFUSE message");
     return;
   }
   if (m.code == DW_FENCED && m.lsn && f->h.epoch > s->tail.epoch && is_ours(s)) {
     s->heard_epoch = f->h.epoch;
     s->heard_node = m.lsn;
   }
-  ship_end(s, m.code, 0, false, "it refuses: %s", m.text);
+  ship_end(s, m.code, 0, false, "the peer ended the connection: %s", m.text);
 }
 
 static void on_frame(struct shipper *s, const struct frame *f) {
   int rc = DW_OK;
   if (s->have_hello && f->h.sender != s->hello.node_id) {
-    ship_end(s, DW_CORRUPT, 0, true, "a frame of node %llu on the connection of node %llu", (ull)f->h.sender,
-             (ull)s->hello.node_id);
+    ship_end(s, DW_CORRUPT, 0, true, "protocol error: received a frame from node %llu on the connection of node %llu",
+             (ull)f->h.sender, (ull)s->hello.node_id);
     return;
   }
   if (s->phase == SHIP_STREAMING && f->h.epoch > s->tail.epoch && f->h.type != MSG_REFUSE) {
-    ship_end(s, DW_DIVERGED, 0, true, "node %llu is at epoch %llu, this log at %llu", (ull)s->hello.node_id,
-             (ull)f->h.epoch, (ull)s->tail.epoch);
+    ship_end(s, DW_DIVERGED, 0, true, "node %llu is at epoch %llu, but the upstream node is only at epoch %llu",
+             (ull)s->hello.node_id, (ull)f->h.epoch, (ull)s->tail.epoch);
     return;
   }
   switch (f->h.type) {

@@ -91,19 +91,18 @@ void ship_refuse_unread(struct shipper *s) {
   if (s->phase != SHIP_STREAMING || !s->unread) return;
   const bool has_all = s->said_durable != LSN_UNSAID && s->said_durable >= s->sent.lsn;
   if (!has_all && s->now_ns - s->unread_ns < ship_timeout_ns(s)) return;
-  ship_end(
-      s, DW_UNSUPPORTED, s->unread, true,
-      "the log is of format %u from LSN %llu on, node %llu reads format %u at most: upgrade it; it keeps what it has",
-      s->unread_format, (ull)s->unread, (ull)s->hello.node_id, msg_reads(&s->hello.formats));
+  ship_end(s, DW_UNSUPPORTED, s->unread, true,
+           "the log uses format %u from LSN %llu on, but node %llu reads only up to format %u; upgrade that node. Its "
+           "data is kept",
+           s->unread_format, (ull)s->unread, (ull)s->hello.node_id, msg_reads(&s->hello.formats));
 }
 
 int shipper_reads(const struct msg_hello *h, uint32_t format, dw_lsn lsn) {
   if (format <= msg_reads(&h->formats)) return DW_OK;
-  return dw_fail(
-      DW_UNSUPPORTED,
-      "the data at LSN %llu is of format %u, node %llu reads format %u at most: upgrade it; it keeps what it "
-      "has",
-      (ull)lsn, format, (ull)h->node_id, msg_reads(&h->formats));
+  return dw_fail(DW_UNSUPPORTED,
+                 "the data at LSN %llu uses format %u, but node %llu reads only up to format %u; upgrade that node. "
+                 "Its data is kept",
+                 (ull)lsn, format, (ull)h->node_id, msg_reads(&h->formats));
 }
 
 void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t n, bool at_end, bool live,
@@ -113,11 +112,11 @@ void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t
   s->news_went = false;
   if (s->phase == SHIP_STREAMING) {
     if (rc) {
-      ship_end(s, DW_CLOSED, 0, true, "can't read the log after LSN %llu: %s", (ull)s->sent.lsn,
+      ship_end(s, DW_CLOSED, 0, true, "the upstream node cannot read its log after LSN %llu: %s", (ull)s->sent.lsn,
                text ? text : dw_rc_name(rc));
     } else {
       const size_t fit = readable(s, blocks, n);
-      if (fit && push_blocks(s, blocks, fit)) ship_end(s, DW_NO_MEMORY, 0, false, "no memory for blocks");
+      if (fit && push_blocks(s, blocks, fit)) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for blocks");
       if (n && !at_end) s->want_log = true;
       s->live = live && !s->unread;
       if (ship_open(s)) ship_set_state(s, s->live ? DW_PEER_STREAMING : DW_PEER_CATCHING_UP);
@@ -133,7 +132,7 @@ void ship_tell_commit(struct shipper *s) {
   if (s->out.bytes > SHIP_SMALL_BYTES) return;
   struct buf b = {0};
   if (msg_put_commit(&b, &s->me, s->commit))
-    ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
   else if (ship_push(s, &b))
     s->told_commit = s->commit;
 }
@@ -149,7 +148,7 @@ void ship_tell_members(struct shipper *s) {
     m.member[i].settings = (struct node_settings){0};
   s->members_due = false;
   if (msg_put_members(&b, &s->me, &m))
-    ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
   else
     ship_push(s, &b);
 }
@@ -184,7 +183,8 @@ void shipper_checkpoint(struct shipper *s, int rc, struct ckpt_manifest *m, cons
     return;
   }
   if (rc) {
-    ship_end(s, DW_CLOSED, 0, true, "no checkpoint to start from: %s", text ? text : dw_rc_name(rc));
+    ship_end(s, DW_CLOSED, 0, true, "the upstream node cannot create a checkpoint for the follower: %s",
+             text ? text : dw_rc_name(rc));
     shipper_tick(s, now_ns);
     return;
   }
@@ -215,7 +215,7 @@ void shipper_chunk(struct shipper *s, int rc, const void *data, const char *text
   s->chunk = ASK_NO;
   if (s->phase != SHIP_BOOTSTRAPPING || !s->have_ckpt) return;
   if (rc) {
-    ship_end(s, DW_CLOSED, 0, true, "the checkpoint can't be read: %s", text ? text : dw_rc_name(rc));
+    ship_end(s, DW_CLOSED, 0, true, "the upstream node cannot read its checkpoint: %s", text ? text : dw_rc_name(rc));
     shipper_tick(s, now_ns);
     return;
   }
@@ -228,7 +228,7 @@ void shipper_chunk(struct shipper *s, int rc, const void *data, const char *text
     const uint8_t *p = (const uint8_t *)data + skip;
     struct buf b = {0};
     if (buf_reserve(&b, MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES + n - skip)) {
-      ship_end(s, DW_NO_MEMORY, 0, false, "no memory for a chunk");
+      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a chunk");
     } else {
       msg_chunk_head(&s->me, file, off + skip, p, n - skip, b.data);
       memcpy(b.data + MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES, p, n - skip);
@@ -268,6 +268,6 @@ void ship_move_checkpoint(struct shipper *s) {
     case CKPT_FILE_END: rc = push_file_end(s); break;
     case CKPT_DONE: rc = push_done(s); break;
     }
-    if (rc) ship_end(s, DW_NO_MEMORY, 0, false, "no memory for the checkpoint");
+    if (rc) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for the checkpoint");
   }
 }

@@ -9,12 +9,13 @@
 #include "replication/node/node.h"
 #include "replication/stream/fetcher.h"
 
-/* A checkpoint is quicker where there is more log than this, and than so many times the store. */
+/* A checkpoint is faster if the log to read exceeds both WORTH_BYTES and WORTH_STORES times the size of the store. */
 #define WORTH_BYTES ((uint64_t)1 << 30)
 #define WORTH_STORES 4
-#define ALIVE_INTERVALS 6 /* an archive with so young a commit is being written: what it lacks may come */
-/* Log that is not applied can't be trimmed. Reading pauses after so much until what came before it is, unless nothing
- * is being applied. */
+/* If the archive's newest commit is at most this many archive intervals old, the missing log may still arrive. */
+#define ALIVE_INTERVALS 6
+/* Unapplied log cannot be trimmed. After reading this many bytes, the reader waits until the previous batch has been
+ * applied, unless apply makes no progress. */
 #define LEAD_BYTES ((uint64_t)128 << 20)
 #define STANDS_NS 1000000000ull
 #define OUT_IOVECS 4
@@ -31,7 +32,7 @@ struct catch_up {
   struct wal_pos from;
   dw_lsn reached, goal;
 
-  /* the job's, while one runs */
+  /* Owned by the job while one is running. */
   struct bucket *bucket;
   struct backlog backlog;
   int rc;
@@ -55,9 +56,9 @@ static void end(struct catch_up *c, enum recv_archive outcome) {
 
 static void give_up(struct catch_up *c, enum recv_archive outcome, const char *why) {
   engine_log(c->n->e, outcome == RECV_ARCHIVE_CANNOT ? DW_LOG_WARN : DW_LOG_INFO,
-             "the archive does not serve behind LSN %" PRIu64 ", so %s: %s", c->reached,
-             outcome == RECV_ARCHIVE_CANNOT ? "this node takes a checkpoint, unless the primary has the rest"
-                                            : "the primary is asked again",
+             "cannot catch up from the archive after LSN %" PRIu64 " (%s): %s", c->reached,
+             outcome == RECV_ARCHIVE_CANNOT ? "will copy a checkpoint, unless the primary has the rest of the log"
+                                            : "will try the primary again",
              why);
   end(c, outcome);
 }
@@ -72,7 +73,7 @@ static enum recv_archive later_if_alive(const struct catch_up *c) {
 static void start_job(struct catch_up *c, enum step step, void (*run)(void *), void (*done)(void *)) {
   c->step = step;
   c->job = transport_work(c->n->t, run, done, c) == DW_OK;
-  if (!c->job) give_up(c, RECV_ARCHIVE_LATER, "no memory");
+  if (!c->job) give_up(c, RECV_ARCHIVE_LATER, "out of memory");
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
@@ -88,7 +89,7 @@ static int append(struct catch_up *c) {
   for (size_t i = 0; i < b->count; i++) {
     const struct block_header *h = &b->blocks[i]->h;
     if (h->version > msg_reads(&c->n->members.self.formats))
-      return dw_fail(DW_UNSUPPORTED, "LSN %" PRIu64 " is of format %u, which this release does not read", h->first_lsn,
+      return dw_fail(DW_UNSUPPORTED, "LSN %" PRIu64 " uses format %u, which this release cannot read", h->first_lsn,
                      h->version);
     c->lead_bytes += block_total_bytes(h);
   }
@@ -108,8 +109,8 @@ static void read_done(void *arg) {
   } else if ((c->rc = append(c))) {
     give_up(c, c->rc == DW_UNSUPPORTED ? RECV_ARCHIVE_CANNOT : RECV_ARCHIVE_LATER, dw_error_keep().text);
   } else if (c->reached == c->goal) {
-    engine_log(c->n->e, DW_LOG_INFO, "has read LSN %" PRIu64 " to %" PRIu64 " from the archive", c->from.lsn + 1,
-               c->goal);
+    engine_log(c->n->e, DW_LOG_INFO, "finished reading LSN %" PRIu64 " to %" PRIu64 " from the archive",
+               c->from.lsn + 1, c->goal);
     end(c, RECV_ARCHIVE_READ);
   } else if (c->lead_bytes >= LEAD_BYTES) {
     c->awaited = c->next_awaited, c->next_awaited = c->reached, c->lead_bytes = 0;
@@ -162,7 +163,7 @@ static void ask(struct catch_up *c) {
       .connected = on_connected, .input = on_input, .drained = on_drained, .eof = on_eof};
   const struct fetcher_config config = {.node_id = c->n->members.self.node_id, .cluster_id = c->cluster};
   if (fetcher_create(&config, &c->fetcher) || !(c->conn = link_connect(c->n, c->n->primary, &events, c))) {
-    give_up(c, RECV_ARCHIVE_LATER, "no memory");
+    give_up(c, RECV_ARCHIVE_LATER, "out of memory");
     return;
   }
   fetcher_ask(c->fetcher, &c->backlog.end, c->backlog.end.lsn);
@@ -184,19 +185,21 @@ static void send_question(struct catch_up *c) {
 static void await_answer(struct catch_up *c, uint64_t now_ns) {
   send_question(c);
   if (now_ns >= c->until_ns && fetcher_state(c->fetcher) == INQUIRY_ASKED)
-    fetcher_eof(c->fetcher, "it does not answer");
+    fetcher_eof(c->fetcher, "the primary did not answer");
   if (fetcher_state(c->fetcher) == INQUIRY_ASKED) return;
   link_close(c->conn);
   c->conn = NULL;
   if (fetcher_state(c->fetcher) == INQUIRY_ANSWERED) {
-    engine_log(c->n->e, DW_LOG_INFO, "reads LSN %" PRIu64 " to %" PRIu64 " from %s, where the primary's log goes on",
+    engine_log(c->n->e, DW_LOG_INFO,
+               "reading LSN %" PRIu64 " to %" PRIu64 " from the archive %s; the primary has the log after that",
                c->from.lsn + 1, c->goal, c->bucket->url);
     start_job(c, READING, read_run, read_done);
     return;
   }
   const char *text;
   const int code = fetcher_error(c->fetcher, &text);
-  dw_fail(code, "it ends with LSN %" PRIu64 ", and the primary does not say that its log goes on from there: %s",
+  dw_fail(code,
+          "the archive ends at LSN %" PRIu64 ", and the primary did not confirm that its log continues from there: %s",
           c->goal, text);
   give_up(c, code == DW_NOT_FOUND || code == DW_DIVERGED ? later_if_alive(c) : RECV_ARCHIVE_LATER,
           dw_error_keep().text);
@@ -210,7 +213,7 @@ struct sizing {
   uint64_t bytes;
 };
 
-/* Files come and go meanwhile: it is an estimate. */
+/* The result is an estimate, because files are created and deleted during the listing. */
 static int add_size(void *arg, const char *name, bool is_dir) {
   struct sizing *s = arg;
   struct env_file *file;
@@ -223,14 +226,15 @@ static int add_size(void *arg, const char *name, bool is_dir) {
   return 0;
 }
 
-/* A checkpoint would take its delay from a delayed follower. */
+/* A delayed follower always uses the archive, because a checkpoint would cancel its delay. */
 static int check_worth(struct catch_up *c) {
   struct sizing store = {.env = c->n->env};
   if (c->backlog.bytes <= WORTH_BYTES || c->n->opt->apply_delay_ms) return DW_OK;
   if (engine_store_dir(c->n->e, store.dir, sizeof store.dir) == DW_OK)
     (void)store.env->ops->list(store.env, store.dir, add_size, &store);
   if (c->backlog.bytes / WORTH_STORES <= store.bytes) return DW_OK;
-  return dw_fail(DW_UNSUPPORTED, "%" PRIu64 " MB of log would have to be read for a store of %" PRIu64 " MB",
+  return dw_fail(DW_UNSUPPORTED,
+                 "a checkpoint is faster than reading %" PRIu64 " MB of log for a store of %" PRIu64 " MB",
                  c->backlog.bytes / 1000000, store.bytes / 1000000);
 }
 
@@ -255,7 +259,7 @@ static void open_done(void *arg) {
     ask(c);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- lifecycle ------------------------------------------------------------------------------- */
 
 struct catch_up *catch_up_start(struct node *n, uint64_t primary_epoch) {
   struct engine_identity id;
@@ -299,7 +303,7 @@ void catch_up_destroy(struct catch_up *c) {
 
 void catch_up_describe(const struct catch_up *c, char *text, size_t cap) {
   if (c->goal)
-    snprintf(text, cap, "reads the archive: at LSN %" PRIu64 " of %" PRIu64, c->reached, c->goal);
+    snprintf(text, cap, "catching up from the archive: at LSN %" PRIu64 " of %" PRIu64, c->reached, c->goal);
   else
-    snprintf(text, cap, "looks into the archive for the log behind LSN %" PRIu64, c->reached);
+    snprintf(text, cap, "searching the archive for the log after LSN %" PRIu64, c->reached);
 }

@@ -42,8 +42,8 @@ void bootstrap_expire(struct node *n, uint64_t now_ns) {
     const dw_lsn at = ckpt_out_pos(c->out).lsn;
     if (c->user || (now_ns < c->expires_ns && c->cuts == n->cuts && at >= n->crowded)) continue;
     if (now_ns != UINT64_MAX && c->cuts == n->cuts)
-      engine_log(n->e, DW_LOG_INFO, "dropped the checkpoint at LSN %llu: %s", (unsigned long long)at,
-                 at >= n->crowded ? "its follower did not come back" : "the disk is full");
+      engine_log(n->e, DW_LOG_INFO, "deleted the checkpoint at LSN %llu that was kept for a follower: %s",
+                 (unsigned long long)at, at >= n->crowded ? "the follower did not reconnect" : "the disk is full");
     drop(n, c, now_ns != UINT64_MAX);
   }
 }
@@ -123,7 +123,7 @@ static void make_done(void *arg) {
   }
   if (out && keep(p, out) != DW_OK) {
     j->rc = DW_NO_MEMORY;
-    snprintf(j->why, sizeof j->why, "no memory");
+    snprintf(j->why, sizeof j->why, "out of memory");
     ckpt_out_drop(out);
   }
   answer(p, j->rc, j->why);
@@ -143,7 +143,7 @@ static void make_new(struct peer *p, bool hashes) {
     p->jobs++;
   } else {
     p->job.engine = NULL;
-    answer(p, rc, "no memory");
+    answer(p, rc, "out of memory");
   }
 }
 
@@ -177,8 +177,8 @@ void bootstrap_make(struct peer *p, const struct hash128 *resume, bool hashes) {
     c->user = p;
     p->ckpt = c;
     p->pin = ckpt_out_pos(c->out).lsn;
-    engine_log(n->e, DW_LOG_INFO, "follower %s: resumes the checkpoint at LSN %llu", shipper_peer_name(p->ship),
-               (unsigned long long)p->pin);
+    engine_log(n->e, DW_LOG_INFO, "follower %s: resuming the transfer of the checkpoint at LSN %llu",
+               shipper_peer_name(p->ship), (unsigned long long)p->pin);
     answer(p, DW_OK, "");
     return;
   }

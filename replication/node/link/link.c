@@ -1,10 +1,10 @@
-/* The bytes of a link: see link.h. */
+/* Sends and receives the bytes of a link. See link.h. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/node/link/link_internal.h"
 
-/* ---- life ----------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
 struct node_link *link_new(struct node *n, const char *address) {
   struct node_link *l = calloc(1, sizeof *l);
@@ -22,7 +22,7 @@ void link_accepted(void *node, struct tp_conn *conn, const char *peer) {
   struct node *n = node;
   struct node_link *l = n->stopping ? NULL : link_new(n, peer);
   if (!l) {
-    if (!n->stopping) engine_log(n->e, DW_LOG_WARN, "%s: refused, no memory", peer);
+    if (!n->stopping) engine_log(n->e, DW_LOG_WARN, "refused a connection from %s: out of memory", peer);
     conn_close(conn);
     return;
   }
@@ -89,7 +89,7 @@ void link_end(struct node_link *l, const char *why) {
     l->ev->eof(l->owner, why);
 }
 
-/* One attempt: it is short, and nothing else is on its way. Strangers are not told who we are. */
+/* Makes a single attempt, because the frame is short and nothing else is queued. The node id is sent only over TLS. */
 static void say_refuse(struct node_link *l, int code, const char *why) {
   struct msg_refuse m = {.code = (uint16_t)code};
   struct buf frame = {0};
@@ -180,7 +180,7 @@ static void on_drained(void *link, size_t n) {
     l->wire_sent += n;
     if (link_push(l, &why)) link_end(l, why);
     if (!l->conn || l->ended || l->phase == LINK_MEETING || !all_is_out(l)) return;
-    n = settle(l); /* also 0: the owner may have waited behind the end of the handshake */
+    n = settle(l); /* Report even 0 bytes: the owner may be waiting for the end of the handshake to be sent. */
   }
   l->ev->drained(l->owner, n);
 }
@@ -227,7 +227,7 @@ static void on_input(void *link, const void *bytes, size_t n) {
     meet_input(l, bytes, n);
   } else if (!l->heard && !l->dialled && tls_sniff(bytes, n) == TLS_IS_TLS) {
     (void)conn_send_now(l->conn, &(struct iovec){TLS_NOT_HERE, TLS_NOT_HERE_BYTES}, 1);
-    link_end(l, "it speaks TLS, and this node has no certificates (--tls-dir)");
+    link_end(l, "the peer uses TLS, but this node has no certificates (--tls-dir)");
   } else {
     l->heard |= n;
     l->ev->input(l->owner, bytes, n);

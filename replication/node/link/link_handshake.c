@@ -1,8 +1,7 @@
-/* A link until its other end is known: see link.h.
+/* Handles a link until the peer is authenticated. See link.h.
  *
- * The loop only collects bytes. Whatever TLS makes of them is computed by workers, LINK_HANDSHAKES at once, and the
- * connection is not read meanwhile. No byte of a stranger reaches anything but tls_sniff and tls_input.
- */
+ * The loop only collects bytes. Workers run the TLS computations, at most LINK_HANDSHAKES at once, and the
+ * connection is not read meanwhile. Bytes from an unauthenticated peer reach only tls_sniff and tls_input. */
 #include <stdio.h>
 
 #include "replication/node/link/link_internal.h"
@@ -11,7 +10,7 @@ static bool is_meeting(const struct node_link *l) {
   return l->conn && !l->ended && l->phase == LINK_MEETING;
 }
 
-/* Sentences name the host alone: the port that somebody comes from is another one each time. */
+/* Messages show only the host, because the source port differs for each connection. */
 static struct address address_of(const struct node_link *l) {
   struct address a;
   if (address_parse(l->address, &a) || !a.host[0]) snprintf(a.host, sizeof a.host, "localhost");
@@ -22,11 +21,11 @@ static bool begin_tls(struct node_link *l) {
   const struct address a = address_of(l);
   const enum tls_role role = l->dialled ? TLS_TO_NODE : l->n->opt->may_follow ? TLS_FROM_FOLLOWER : TLS_FROM_NODE;
   if (tls_new(l->n->trust->tls, role, a.host, l->dialled ? a.host : NULL, &l->tls) == DW_OK) return true;
-  link_end(l, "no memory for TLS");
+  link_end(l, "out of memory for TLS");
   return false;
 }
 
-/* ---- how it ends ---------------------------------------------------------------------------- */
+/* ---- outcomes ------------------------------------------------------------------------------ */
 
 static void hand_over(struct node_link *l, enum link_phase phase, struct buf *first) {
   l->phase = phase;
@@ -38,7 +37,7 @@ static void hand_over(struct node_link *l, enum link_phase phase, struct buf *fi
   buf_free(&l->step.in), buf_free(&l->step.plain), buf_free(&l->step.said);
 }
 
-/* Only where the other end has not begun with TLS at all: a certificate that is refused never leads to a plain link. */
+/* Called only if the peer never started TLS. A rejected certificate never leads to an unencrypted link. */
 static void peer_is_plain(struct node_link *l, const char *why) {
   if (l->n->trust->required) {
     trust_note(l, why);
@@ -47,7 +46,7 @@ static void peer_is_plain(struct node_link *l, const char *why) {
   }
   struct tp_conn *again = transport_connect(l->n->t, l->address, &link_events, l);
   if (!again) {
-    link_end(l, "no memory for a connection");
+    link_end(l, "out of memory for a connection");
     return;
   }
   conn_close(l->conn);
@@ -60,12 +59,12 @@ void meet_eof(struct node_link *l, const char *why) {
   const struct address a = address_of(l);
   char text[500];
   if (!is_meeting(l)) return;
-  if (l->dialled && !l->heard) { /* as releases do that know no TLS */
-    snprintf(text, sizeof text, "%s does not speak TLS on this port, or is stopping: %s", a.host, why);
+  if (l->dialled && !l->heard) { /* Releases without TLS support close the connection like this. */
+    snprintf(text, sizeof text, "%s does not use TLS on this port, or is shutting down: %s", a.host, why);
     peer_is_plain(l, text);
     return;
   }
-  snprintf(text, sizeof text, "%s broke off the handshake of TLS: %s", a.host, why);
+  snprintf(text, sizeof text, "%s aborted the TLS handshake: %s", a.host, why);
   link_end(l, text);
 }
 
@@ -93,13 +92,13 @@ static void step_run(void *link) { /* worker */
 static void step_done(void *link) {
   struct node_link *l = link;
   struct link_step *s = &l->step;
-  const char *why = "no memory for TLS";
+  const char *why = "out of memory for TLS";
   s->running = false;
   l->n->trust->steps--;
   transport_pump_again(l->n->t);
   if (!is_meeting(l)) return;
   l->answered |= s->said.len > 0;
-  conn_read(l->conn, true); /* first: then a write that fails leaves the other end's last words to be read */
+  conn_read(l->conn, true); /* Enable reading first, so that the peer's alert can still be read if the write fails. */
   const bool pushed = buf_append(&l->later, s->said.data, s->said.len) == DW_OK && link_push(l, &why) == DW_OK;
   s->said.len = 0;
   if (s->rc && !(tls_ready(l->tls) && tls_failure(l->tls) == TLS_GOODBYE)) {
@@ -107,7 +106,7 @@ static void step_done(void *link) {
   } else if (!pushed) {
     link_end(l, why);
   } else if (tls_ready(l->tls)) {
-    int rc = tls_recheck(l->tls); /* by the lists of now, not those of its first byte */
+    int rc = tls_recheck(l->tls); /* The CA and revocation lists may have changed during the handshake. */
     if (!rc) rc = trust_guest(l);
     if (rc)
       link_refuse(l, rc, true);
@@ -116,7 +115,7 @@ static void step_done(void *link) {
   }
 }
 
-/* Whom we have dialled, then who is half way, then who has waited longest. */
+/* Prefers outgoing links, then handshakes in progress, then the longest wait. */
 static struct node_link *next_due(const struct trust *t) {
   struct node_link *best = NULL;
   for (struct node_link *l = t->links; l; l = l->next)
@@ -131,7 +130,7 @@ static void start_steps(struct node *n) {
     l->step.due = false;
     l->step.running = transport_work(n->t, step_run, step_done, l) == DW_OK;
     n->trust->steps += l->step.running;
-    if (!l->step.running) link_end(l, "no memory for TLS");
+    if (!l->step.running) link_end(l, "out of memory for TLS");
   }
 }
 
@@ -141,8 +140,8 @@ static void set_deadline(struct node_link *l) {
   l->deadline_ns = node_now(l->n) + l->n->opt->peer_timeout_ms * 1000000ull;
 }
 
-/* The oldest of the larger kind goes: so neither a crowd that is silent nor one that stops half way pushes out a node
- * that is quick. */
+/* Evicts the oldest link of the larger group: silent links or started handshakes. A flood of either kind then cannot
+ * evict a node that completes its handshake quickly. */
 static void make_room(struct trust *t) {
   struct node_link *oldest[2] = {0};
   unsigned count[2] = {0};
@@ -168,15 +167,17 @@ void meet_connected(struct node_link *l) {
   l->step.due = begin_tls(l);
 }
 
-/* False: there is nothing for TLS. */
+/* Returns true if the bytes should be passed to TLS. */
 static bool look_at_first_bytes(struct node_link *l) {
   const enum tls_sniffed speaks = tls_sniff(l->step.in.data, l->step.in.len);
   if (speaks != TLS_IS_PLAIN) return speaks == TLS_IS_TLS && begin_tls(l);
   if (l->n->trust->required)
-    link_refuse(l,
-                dw_fail(DW_INVALID, "%s sent plain bytes to a port that wants TLS: it needs a certificate (--tls-dir)",
-                        address_of(l).host),
-                true);
+    link_refuse(
+        l,
+        dw_fail(DW_INVALID,
+                "%s sent unencrypted data to a port that requires TLS; give that node a certificate (--tls-dir)",
+                address_of(l).host),
+        true);
   else
     hand_over(l, LINK_PLAIN, &l->step.in);
   return false;
@@ -185,12 +186,12 @@ static bool look_at_first_bytes(struct node_link *l) {
 void meet_input(struct node_link *l, const void *bytes, size_t n) {
   l->heard += n;
   if (buf_append(&l->step.in, bytes, n)) {
-    link_end(l, "no memory for TLS");
+    link_end(l, "out of memory for TLS");
     return;
   }
   if (!l->tls && !look_at_first_bytes(l)) return;
   if (l->heard > TLS_HANDSHAKE_BYTES) {
-    link_refuse(l, dw_fail(DW_INVALID, "the handshake of %s is longer than 64 KiB", address_of(l).host), false);
+    link_refuse(l, dw_fail(DW_INVALID, "the TLS handshake from %s is longer than 64 KiB", address_of(l).host), false);
     return;
   }
   conn_read(l->conn, false);
@@ -199,7 +200,7 @@ void meet_input(struct node_link *l, const void *bytes, size_t n) {
 
 static void too_slow(struct node_link *l) {
   char why[400];
-  snprintf(why, sizeof why, "%s has not finished a handshake of TLS within %u ms", address_of(l).host,
+  snprintf(why, sizeof why, "%s did not finish the TLS handshake within %u ms", address_of(l).host,
            l->n->opt->peer_timeout_ms);
   (l->dialled ? trust_note : trust_refused)(l, why);
   link_end(l, why);

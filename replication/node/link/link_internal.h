@@ -1,8 +1,8 @@
-/* What link.c (bytes), link_handshake.c (until the other end is known) and trust.c (whom to believe) share. Loop thread, unless stated.
+/* State shared by link.c (I/O), link_handshake.c (handshakes) and trust.c (authorization). Loop thread only, unless
+ * stated otherwise.
  *
- * A node without TLS has no `trust`: its links are in no list, and are freed when they are closed. With it they stay in its list until
- * the next sweep, so that no callback and no worker loses its footing.
- */
+ * A node without TLS has no `trust`, and its links are freed when they are closed. With TLS, a closed link stays in
+ * trust->links until the next sweep, so that callbacks and workers never see a freed link. */
 #ifndef DW_REPLICATION_NODE_LINK_INTERNAL_H
 #define DW_REPLICATION_NODE_LINK_INTERNAL_H
 
@@ -15,7 +15,7 @@
 
 enum link_phase { LINK_PLAIN, LINK_MEETING, LINK_SEALED };
 
-/* One step of a handshake. While `running` it and the link's `tls` are a worker's. */
+/* One step of a handshake. While `running` is set, a worker owns the step and the link's `tls`. */
 struct link_step {
   bool due, running;
   struct buf in, plain, said;
@@ -26,35 +26,35 @@ struct link_step {
 struct node_link {
   struct node_link *next;
   struct node *n;
-  struct tp_conn *conn;         /* NULL: closed */
-  const struct conn_events *ev; /* NULL: a stranger, of whom no owner knows */
+  struct tp_conn *conn;         /* NULL once closed. */
+  const struct conn_events *ev; /* NULL for an unauthenticated link that has no owner yet. */
   void *owner;
   enum link_phase phase;
-  bool dialled, up, ended; /* up: TCP stands; ended: the owner was told */
-  bool answered;           /* meeting: its hello was whole, and we have computed for it */
-  size_t heard;            /* bytes, before it was sealed */
-  uint64_t deadline_ns;    /* of the meeting; 0: it has not begun */
+  bool dialled, up, ended; /* up: TCP is connected. ended: the owner has been notified of the end. */
+  bool answered;           /* The peer's TLS hello was complete and has been answered. */
+  size_t heard;            /* Bytes received before the link was encrypted. */
+  uint64_t deadline_ns;    /* The handshake deadline, or 0 if the handshake has not begun. */
   struct link_step step;
   struct tls *tls;
   struct claims claims;
-  uint64_t node_id; /* that it has claimed; 0: none yet */
-  struct buf wire;  /* ciphertext on its way out; stays in place while the transport writes */
-  struct buf later; /* what TLS has said meanwhile */
+  uint64_t node_id; /* The id that the peer has claimed, or 0. */
+  struct buf wire;  /* Outgoing ciphertext. It must not move while the transport writes it. */
+  struct buf later; /* TLS output produced while `wire` is being written. */
   size_t wire_sent;
-  size_t owed; /* plain bytes that count as sent when `wire` is out */
+  size_t owed; /* Plaintext bytes to report as sent once `wire` has been written. */
   char address[ADDRESS_BYTES];
 };
 
 struct trust {
   struct tls_context *tls;
   bool required;
-  struct node_link *links; /* the newest first */
-  unsigned steps;          /* that run */
-  struct buf plain;        /* of one read, for all links */
+  struct node_link *links; /* Newest first. */
+  unsigned steps;          /* The number of running handshake steps. */
+  struct buf plain;        /* The plaintext of one read; shared by all links. */
   uint64_t review_ns, reviewed_trust, warned_ns;
   struct repeats told;
   uint64_t lines_ns;
-  unsigned lines; /* about refusals, in this second */
+  unsigned lines; /* Refusals logged in the current second. */
   char *dir;
   struct {
     bool running, failed;
@@ -65,7 +65,7 @@ struct trust {
   } save;
 
   pthread_mutex_t mu;
-  struct bound_ids bound; /* mu */
+  struct bound_ids bound; /* Guarded by mu. */
   struct audit *_Atomic audit;
   _Atomic uint64_t refused;
   _Atomic uint32_t plain_links;
@@ -76,11 +76,12 @@ struct trust {
 extern const struct conn_events link_events;
 struct node_link *link_new(struct node *, const char *address);
 void link_sweep(struct trust *);
-int link_push(struct node_link *, const char **why); /* writes on at `wire` and `later`. DW_IO */
+int link_push(struct node_link *, const char **why); /* Continues writing `wire` and `later`. Returns DW_IO on failure. */
 void link_deliver(struct node_link *, const void *plain, size_t n);
-/* With a sentence for the owner, who closes it; a stranger is closed here. */
+/* Reports the end and its reason to the owner, which closes the link. A link without an owner is closed here. */
 void link_end(struct node_link *, const char *why);
-/* The same, by this thread's message, and on record. tell: in a REFUSE to the other end, too; only between two frames. */
+/* Like link_end, but uses this thread's error message and records the refusal. If `tell` is set, also sends a REFUSE
+ * to the peer; this is allowed only between frames. */
 void link_refuse(struct node_link *, int code, bool tell);
 
 /* ---- link_handshake.c ---------------------------------------------------------------------------- */
@@ -89,13 +90,13 @@ void meet_accepted(struct node_link *);
 void meet_connected(struct node_link *);
 void meet_input(struct node_link *, const void *, size_t n);
 void meet_eof(struct node_link *, const char *why);
-uint64_t meet_pump(struct node *, uint64_t now_ns); /* when the next one runs out of time */
+uint64_t meet_pump(struct node *, uint64_t now_ns); /* Returns the earliest handshake deadline. */
 
 /* ---- trust.c -------------------------------------------------------------------------------- */
 
-int trust_guest(struct node_link *); /* DW_OK: it is none, or may follow */
+int trust_guest(struct node_link *); /* Returns DW_OK if the peer is a node, or a client that may follow. */
 int trust_claim(void *link, enum msg_type, uint64_t node_id);
-void trust_refused(struct node_link *, const char *why); /* log, count, audit */
-void trust_note(struct node_link *, const char *why);    /* the log alone */
+void trust_refused(struct node_link *, const char *why); /* Logs, counts and audits a refusal. */
+void trust_note(struct node_link *, const char *why);    /* Only logs it. */
 
 #endif

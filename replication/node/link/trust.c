@@ -1,8 +1,7 @@
 /* See trust.h.
  *
- * A binding holds from the moment of the claim, and a worker writes the file right after: a disk that is full or hangs
- * keeps no node out. What a crash takes within that moment is bound again at the next contact.
- */
+ * A binding takes effect when the id is claimed, and a worker writes the file afterwards, so a full or hung disk
+ * does not lock nodes out. A binding that is lost in a crash is made again at the next connection. */
 #include "replication/node/link/trust.h"
 
 #include <stdio.h>
@@ -15,7 +14,7 @@
 #define FILE_NAME "BOUND"
 #define SECOND_NS 1000000000ull
 #define WARN_NS (86400 * SECOND_NS)
-#define REFUSAL_LINES 10u /* a second */
+#define REFUSAL_LINES 10u /* per second */
 
 typedef unsigned long long ull;
 
@@ -38,8 +37,10 @@ static int load_bound(struct node *n) {
   int rc = path ? n->env->ops->exists(n->env, path, &there) : DW_NO_MEMORY;
   if (!rc && there) rc = env_read_file(n->env, path, BOUND_IDS_FILE_BYTES, &bytes, &size);
   if (!rc && there && (rc = bound_ids_decode(bytes, size, &n->trust->bound)))
-    dw_fail_prefix(rc, "which certificate has which node id is not known (remove the file to have them bound anew): %s",
-                   path);
+    dw_fail_prefix(
+        rc,
+        "cannot read the file that binds node ids to certificates (delete it to bind them again as nodes connect): %s",
+        path);
   free(bytes);
   free(path);
   return rc;
@@ -66,7 +67,7 @@ static void save_done(void *node) {
   struct node *n = node;
   struct trust *t = n->trust;
   if (t->save.rc && !t->save.failed)
-    engine_log(n->e, DW_LOG_WARN, "which certificate has which node id can't be noted, will be tried again: %s",
+    engine_log(n->e, DW_LOG_WARN, "cannot save the file that binds node ids to certificates; will retry: %s",
                t->save.why.text);
   t->save.running = false;
   t->save.failed = t->save.rc != DW_OK;
@@ -79,7 +80,7 @@ static void save_soon(struct node *n) {
     t->save.running = transport_work(n->t, save_run, save_done, n) == DW_OK;
 }
 
-/* ---- the record ----------------------------------------------------------------------------- */
+/* ---- logging and auditing ------------------------------------------------------------------ */
 
 static const char *holder_of(const struct node_link *l) {
   return l->tls && !l->step.running && tls_peer(l->tls)->who.name[0] ? tls_peer(l->tls)->who.name : NULL;
@@ -90,14 +91,15 @@ static void record(struct node_link *l, struct audit_event event) {
   audit_record(l->n->trust->audit, &event);
 }
 
-/* Who is refused comes again and again, and strangers are many. */
+/* Rate-limited, because refused peers keep retrying and there may be many of them. */
 void trust_note(struct node_link *l, const char *why) {
   struct trust *t = l->n->trust;
   const uint64_t now = node_now(l->n);
   if (now - t->lines_ns >= SECOND_NS) t->lines_ns = now, t->lines = 0;
   if (t->lines >= REFUSAL_LINES || repeats_again(&t->told, hash64(why, strlen(why)) | 1, why, now)) return;
   t->lines++;
-  engine_log(l->n->e, DW_LOG_WARN, "no link %s %s: %s", l->dialled ? "to" : "from", l->address, why);
+  engine_log(l->n->e, DW_LOG_WARN, "replication connection %s %s failed: %s", l->dialled ? "to" : "from", l->address,
+             why);
 }
 
 void trust_refused(struct node_link *l, const char *why) {
@@ -111,17 +113,17 @@ void trust_audit(dw_engine *e, struct audit *audit) {
   if (n && n->trust) n->trust->audit = audit;
 }
 
-/* ---- who may -------------------------------------------------------------------------------- */
+/* ---- authorization ------------------------------------------------------------------------- */
 
 int trust_guest(struct node_link *l) {
   const struct cert_name *who = &tls_peer(l->tls)->who;
   const dw_options *opt = l->n->opt;
   if (who->kind == CERT_NODE || (opt->may_follow && who->name[0] && opt->may_follow(opt->may_follow_arg, who->name)))
     return DW_OK;
-  return dw_fail(
-      DW_INVALID,
-      "the certificate of \"%s\" is a client's, not a node's%s, and that user lacks the right to follow (replicate)",
-      who->name, who->cluster[0] ? "" : " (--tls-nodes)");
+  return dw_fail(DW_INVALID,
+                 "\"%s\" has a client certificate instead of a node certificate%s, and that user does not have the "
+                 "replicate permission",
+                 who->name, who->cluster[0] ? "" : " (--tls-nodes)");
 }
 
 static struct bound_id bound_id_of(uint64_t node_id, const struct cert_name *who) {
@@ -145,14 +147,14 @@ static int bind_id(struct node_link *l, uint64_t node_id) {
   if (!news) return rc;
   char what[160];
   snprintf(what, sizeof what, "node id %llu is bound to the certificate of \"%s\"", (ull)node_id, claim.name);
-  engine_log(n->e, DW_LOG_INFO, "%s: %s", l->address, what);
+  engine_log(n->e, DW_LOG_INFO, "%s (connection with %s)", what, l->address);
   record(l, (struct audit_event){
                 .kind = claim.kind == CERT_NODE ? AUDIT_ACTION : AUDIT_LOG_IN, .event = "node-bound", .what = what});
   save_soon(n);
   return rc;
 }
 
-/* A node that has only been met without TLS is not bound yet, and no client may take its place. */
+/* A node that has connected only without TLS has no binding yet, but a client must not take its id. */
 static bool is_a_node(const struct node *n, uint64_t node_id) {
   if (peer_ids_has(&n->ids, node_id) || members_find(&n->members.list, node_id)) return true;
   for (const struct peer *p = n->peers; p; p = p->next)
@@ -164,15 +166,16 @@ int trust_claim(void *link, enum msg_type type, uint64_t node_id) {
   struct node_link *l = link;
   const bool guest = link_is_guest(l);
   if (guest && type != MSG_HELLO && type != MSG_REFUSE)
-    return dw_fail(DW_INVALID, "the certificate of \"%s\" is a client's: it may follow, and not send %s", holder_of(l),
-                   msg_name(type));
+    return dw_fail(DW_INVALID, "\"%s\" has a client certificate, which allows following but not sending %s",
+                   holder_of(l), msg_name(type));
   if (l->node_id && l->node_id != node_id)
-    return dw_fail(DW_CORRUPT, "%s of node %llu on the link of node %llu", msg_name(type), (ull)node_id,
-                   (ull)l->node_id);
+    return dw_fail(DW_CORRUPT, "protocol error: received %s from node %llu on the connection of node %llu",
+                   msg_name(type), (ull)node_id, (ull)l->node_id);
   if (l->node_id) return DW_OK;
   if (guest && is_a_node(l->n, node_id))
-    return dw_fail(DW_LOCKED, "node id %llu is a node's, and the certificate of \"%s\" is a client's", (ull)node_id,
-                   holder_of(l));
+    return dw_fail(DW_LOCKED,
+                   "node id %llu belongs to a cluster node, so \"%s\" cannot use it with a client certificate",
+                   (ull)node_id, holder_of(l));
   const int rc = bind_id(l, node_id);
   if (rc) return rc;
   l->node_id = node_id;
@@ -188,14 +191,16 @@ bool trust_forget(struct node *n, uint64_t node_id) {
   const bool was = bound_ids_forget(&t->bound, node_id);
   pthread_mutex_unlock(&t->mu);
   if (was)
-    engine_log(n->e, DW_LOG_WARN,
-               "node id %llu is bound to no certificate any more: the next one that claims it has it", (ull)node_id);
+    engine_log(
+        n->e, DW_LOG_WARN,
+        "node id %llu is no longer bound to a certificate; it will be bound to the next certificate that claims it",
+        (ull)node_id);
   return was;
 }
 
-/* ---- now and then --------------------------------------------------------------------------- */
+/* ---- periodic checks ----------------------------------------------------------------------- */
 
-/* Lists change, rights are taken away, and a node may have claimed a guest's id. */
+/* Certificates may have been revoked, permissions removed, or a guest's id claimed by a node. */
 static void review_links(struct trust *t) {
   for (struct node_link *l = t->links; l; l = l->next) {
     if (!l->conn || l->ended || l->phase != LINK_SEALED) continue;
@@ -215,9 +220,10 @@ static void warn_of_end(struct node *n, uint64_t now_ns) {
   t->warned_ns = now_ns;
   if (facts.days_left < 0)
     engine_log(n->e, DW_LOG_ERROR,
-               "this node's certificate has expired: no new connection will accept it until it is renewed");
+               "this node's TLS certificate has expired; new connections will fail until it is renewed");
   else
-    engine_log(n->e, DW_LOG_WARN, "this node's certificate has %lld days left: renew it", (long long)facts.days_left);
+    engine_log(n->e, DW_LOG_WARN, "this node's TLS certificate expires in %lld days; renew it",
+               (long long)facts.days_left);
 }
 
 uint64_t trust_pump(struct node *n, uint64_t now_ns, bool tick) {
@@ -253,9 +259,9 @@ void trust_status(struct node *n, dw_status *s) {
   memcpy(s->tls_problem, facts.problem, sizeof facts.problem);
 }
 
-/* ---- life ----------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
-static void files_changed(void *node, bool trouble, const char *line) { /* the context's thread */
+static void files_changed(void *node, bool trouble, const char *line) { /* Runs on the TLS context's thread. */
   const struct node *n = node;
   engine_log(n->e, trouble ? DW_LOG_ERROR : DW_LOG_INFO, "%s", line);
 }
@@ -263,12 +269,15 @@ static void files_changed(void *node, bool trouble, const char *line) { /* the c
 static void say_how(struct node *n) {
   struct tls_facts facts;
   tls_context_facts(n->trust->tls, &facts);
-  engine_log(n->e, n->trust->required ? DW_LOG_INFO : DW_LOG_WARN, "TLS between nodes as \"%s\" is %s", facts.own.name,
-             n->trust->required ? "required" : "optional: whoever comes without it is believed as before");
+  engine_log(n->e, n->trust->required ? DW_LOG_INFO : DW_LOG_WARN,
+             "this node's certificate is \"%s\"; TLS between nodes is %s", facts.own.name,
+             n->trust->required ? "required"
+                                : "optional, so nodes that connect without TLS are accepted without authentication");
   if (facts.problem[0]) engine_log(n->e, DW_LOG_ERROR, "%s", facts.problem);
   if (n->opt->listen && facts.own.kind != CERT_NODE)
-    engine_log(n->e, DW_LOG_WARN, "the certificate of \"%s\" is not a node's, so other nodes will refuse it%s",
-               facts.own.name, facts.own.cluster[0] ? "" : ": name all nodes in --tls-nodes");
+    engine_log(n->e, DW_LOG_WARN,
+               "the certificate of \"%s\" is not a node certificate, so other nodes will refuse it%s", facts.own.name,
+               facts.own.cluster[0] ? "" : "; list all nodes in --tls-nodes");
 }
 
 int trust_create(struct node *n) {

@@ -1,6 +1,6 @@
-/* Whom a node with TLS believes: its certificates, the ids that are bound to those of others (replication/tls/cert_binding.h, DIR/BOUND), and
- * which clients may follow. Its links (link.h) ask here. All of these do nothing for a node without TLS.
- */
+/* Decides which peers a node with TLS trusts. It holds the node's certificates and the bindings of node ids to
+ * certificates (replication/tls/cert_binding.h, DIR/BOUND), and checks which clients may follow. Links (link.h)
+ * consult it. All functions do nothing on a node without TLS. */
 #ifndef DW_REPLICATION_NODE_TRUST_H
 #define DW_REPLICATION_NODE_TRUST_H
 
@@ -11,14 +11,18 @@
 struct audit;
 struct node;
 
-int trust_create(struct node *);   /* before the loop runs. Errors of tls_context_open; DW_CORRUPT: DIR/BOUND */
-void trust_destroy(struct node *); /* after it has ended */
-/* Loop thread: handshakes go on, links end that are no longer trusted. Returns when it is due again, besides ticks. */
+/* Call before the loop starts. Returns the errors of tls_context_open, or DW_CORRUPT for a damaged DIR/BOUND. */
+int trust_create(struct node *);
+void trust_destroy(struct node *); /* Call after the loop has ended. */
+/* Advances handshakes and ends links that are no longer trusted. Returns the time of the next required call, apart
+ * from ticks. Loop thread only. */
 uint64_t trust_pump(struct node *, uint64_t now_ns, bool tick);
 
 /* Any thread. */
 void trust_status(struct node *, dw_status *);
-bool trust_forget(struct node *, uint64_t node_id); /* the next certificate that claims it has it. False: it was not bound */
-void trust_audit(dw_engine *, struct audit *);      /* where refusals and bindings go from now on; it outlives the engine */
+/* Unbinds the id, so that the next certificate to claim it gets it. Returns false if it was not bound. */
+bool trust_forget(struct node *, uint64_t node_id);
+/* Sets the audit log for refusals and bindings. It must outlive the engine. */
+void trust_audit(dw_engine *, struct audit *);
 
 #endif

@@ -67,7 +67,7 @@ void asker_dial(struct asker *a) {
   fencer_init(&a->f, &(struct msg_sender){.epoch = pos.tail.epoch, .node_id = id.node_id}, &id.cluster_id);
   a->dialled = true;
   a->conn = link_connect(n, a->address, &asker_events, a);
-  if (!a->conn) fencer_eof(&a->f, "no memory for a connection");
+  if (!a->conn) fencer_eof(&a->f, "out of memory for a connection");
 }
 
 static void flush(struct asker *a) {

@@ -29,7 +29,8 @@ int change_role_begin(struct node *n, struct role_request *r) {
     n->asked = r;
   }
   pthread_mutex_unlock(&n->role_mu);
-  if (busy) return dw_fail(DW_LOCKED, "another change of this node's role is under way");
+  if (busy)
+    return dw_fail(DW_LOCKED, "another role change is in progress on this node; try again when it has finished");
   node_wake(n, WAKE_ROLE);
   return DW_OK;
 }
@@ -55,7 +56,9 @@ static int role_wait(dw_engine *e, struct role_request *r) {
   if (rc) return rc;
   struct node *n = engine_replication(e);
   if (engine_refuse_read_only(e)) return DW_READ_ONLY;
-  if (!n) return dw_fail(DW_INVALID, "this engine has no replication: it was opened without listen, primary and peers");
+  if (!n)
+    return dw_fail(DW_INVALID,
+                   "replication is not enabled: the engine was opened without the listen, primary or peers option");
   rc = change_role_begin(n, r);
   if (rc) return rc;
   pthread_mutex_lock(&n->role_mu);
@@ -84,7 +87,7 @@ int dw_promote(dw_engine *e, const dw_promote_options *opt) {
 static int take_address(struct role_request *r, const char *primary) {
   int rc = address_check_peer(primary);
   if (rc == DW_OK && strlen(primary) >= sizeof r->primary)
-    rc = dw_fail(DW_INVALID, "'%s' is longer than %d bytes", primary, DW_ADDRESS_BYTES - 1);
+    rc = dw_fail(DW_INVALID, "the address '%s' is longer than %d bytes", primary, DW_ADDRESS_BYTES - 1);
   if (rc == DW_OK) snprintf(r->primary, sizeof r->primary, "%s", primary);
   return rc;
 }
@@ -141,7 +144,7 @@ void change_role_resume(struct node *n) {
   if (follow_create(n) == DW_OK) return;
   char why[300];
   dw_error_copy(why, sizeof why);
-  engine_log(n->e, DW_LOG_ERROR, "can't follow %s just now: %s", n->primary, why);
+  engine_log(n->e, DW_LOG_ERROR, "cannot start following %s; will retry: %s", n->primary, why);
   follow_destroy(n);
   n->resume_ns = node_now(n) + ROLE_RESUME_NS;
 }
@@ -172,7 +175,8 @@ static void note_told(struct node *n, bool by_operator, const char *primary) {
   if (rc == DW_OK)
     n->was_told = keep;
   else
-    engine_log(n->e, DW_LOG_WARN, "whom it follows can't be noted, and will be forgotten with the next start: %s",
+    engine_log(n->e, DW_LOG_WARN,
+               "cannot save the new role and primary, so the change will be lost at the next restart: %s",
                dw_last_error());
 }
 
@@ -181,13 +185,13 @@ static void follow_now(struct node *n) {
   n->hands_over_to = n->handed_over_epoch = 0;
   if (n->role == DW_PRIMARY) {
     n->role = DW_FOLLOWER;
-    role_changed(n, "this node is a follower now: come back in a moment");
+    role_changed(n, "the upstream node has become a follower; reconnect shortly");
   }
   snprintf(n->primary, sizeof n->primary, "%s", c->primary);
   n->rejoin = c->rejoin;
   n->alone = !n->primary[0];
   note_told(n, c->request != NULL, n->primary);
-  engine_log(n->e, DW_LOG_INFO, "follows %s from now on", n->primary[0] ? n->primary : "nobody");
+  engine_log(n->e, DW_LOG_INFO, "now following %s", n->primary[0] ? n->primary : "no primary");
   change_role_resume(n); /* or again later: it is no more to the asker than a primary that can't be reached */
   change_role_answer(n, DW_OK, "");
 }
@@ -218,7 +222,7 @@ static void promote_done(void *arg) {
   engine_identity(n->e, &id);
   if (id.role == DW_PRIMARY) { /* also if it was fenced in the same moment */
     n->role = DW_PRIMARY;
-    role_changed(n, "this node is the primary now: come back in a moment");
+    role_changed(n, "the upstream node has become the primary; reconnect shortly");
     /* Without peers nobody could tell it after a restart, while others were told to follow it. */
     note_told(n, !n->opt->peers && n->settings_of_open.role == DW_FOLLOWER, NULL);
   }
@@ -232,7 +236,7 @@ static void start_job(struct node *n, void (*run)(void *), void (*done)(void *))
   int rc = transport_work(n->t, run, done, c);
   if (rc == DW_OK) return;
   c->rc = rc;
-  snprintf(c->why, sizeof c->why, "no memory");
+  snprintf(c->why, sizeof c->why, "out of memory");
   done(c);
 }
 
@@ -264,7 +268,7 @@ static void look_ahead(struct node *n, enum ring_state state) {
   n->role_change.step = state == RING_OPEN ? ROLE_LOOKING_AHEAD : ROLE_ENDING_STREAM;
   if (state == RING_FOUND) {
     dw_error_copy(why, sizeof why);
-    engine_log(n->e, DW_LOG_WARN, "does not follow as it was told: %s", why);
+    engine_log(n->e, DW_LOG_WARN, "refused the request to follow another node: %s", why);
     change_role_answer(n, DW_INVALID, why);
   }
   if (state != RING_OPEN) ring_end(n);
@@ -289,7 +293,8 @@ static void take_request(struct node *n, uint64_t now_ns) {
     bool as_before = r->rejoin && !r->primary[0] && n->role == DW_FOLLOWER;
     snprintf(c->primary, sizeof c->primary, "%s", as_before ? n->primary : r->primary);
     if (r->rejoin && !c->primary[0])
-      change_role_answer(n, DW_INVALID, "no primary is named, and none is followed");
+      change_role_answer(n, DW_INVALID,
+                         "cannot rejoin: no address was given, and this node is not following a primary");
     else
       look_ahead(n, ring_begin(n, c->primary, now_ns));
   }

@@ -63,30 +63,25 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
   struct engine_positions pos;
   engine_promised(n->e, &now);
   engine_positions(n->e, &pos);
-  if (n->stopping) return dw_fail(DW_CLOSED, "this node is stopping");
-  if (pos.tail.epoch == 0) return dw_fail(DW_STALE, "this node has no data yet");
-  if (n->serve_blocked) return dw_fail(DW_STALE, "this node's log is being cut or replaced");
+  if (n->stopping) return dw_fail(DW_CLOSED, "the voting node is shutting down");
+  if (pos.tail.epoch == 0) return dw_fail(DW_STALE, "the voting node has no data yet");
+  if (n->serve_blocked) return dw_fail(DW_STALE, "the voting node's log is being truncated or replaced");
   if (!begun && !ask->force && pos.lacks)
     return dw_fail(DW_STALE,
-                   "this node lacks commits that it had before it rejoined: it promises nothing until they have "
-                   "come again");
+                   "the voting node cannot vote until it has received the commits that it dropped when it rejoined");
   /* Who lacks something of ours can't win with our promise: then nothing is disturbed for it. */
   if (!begun && !ask->force && promotion_has_more(&pos.tail, &ask->durable))
-    return dw_fail(
-        DW_STALE,
-        "this node has more: its log ends at LSN %llu of epoch %llu, the candidate's at LSN %llu of epoch %llu",
-        (ull)pos.tail.lsn, (ull)pos.tail.epoch, (ull)ask->durable.lsn, (ull)ask->durable.epoch);
+    return dw_fail(DW_STALE,
+                   "the voting node is ahead, at LSN %llu (epoch %llu); the candidate is at LSN %llu (epoch %llu)",
+                   (ull)pos.tail.lsn, (ull)pos.tail.epoch, (ull)ask->durable.lsn, (ull)ask->durable.epoch);
   if (!begun && !ask->force && another_epoch(n, ask, &pos.tail))
-    return dw_fail(
-        DW_DIVERGED,
-        "this node's history is another one, in which epoch %llu has the same number: only a forced promotion "
-        "chooses between them",
-        (ull)pos.tail.epoch);
+    return dw_fail(DW_DIVERGED,
+                   "the voting node has another history for epoch %llu; only a forced promotion can override it",
+                   (ull)pos.tail.epoch);
   uint64_t known = now.epoch > pos.tail.epoch ? now.epoch : pos.tail.epoch;
   bool would = epoch > pos.tail.epoch && (epoch > now.epoch || (epoch == now.epoch && node_id == now.node_id)) &&
                epoch_plausible(epoch, known);
-  if (would && !promote_yield(n, epoch, node_id))
-    return dw_fail(DW_LOCKED, "this node is just beginning an epoch of its own");
+  if (would && !promote_yield(n, epoch, node_id)) return dw_fail(DW_LOCKED, "the voting node is being promoted itself");
   int rc = DW_OK;
   if (would && n->follow) follow_fence(n, epoch, node_id);
   if (would && n->role == DW_FOLLOWER) rc = engine_replica_sync(n->e, NULL);
@@ -97,8 +92,9 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
     return dw_fail_again(rc, &why);
   }
   if (!begun && !ask->force) handed_over(n, epoch, node_id);
-  engine_log(n->e, DW_LOG_WARN, "epoch %llu is promised to node %s (%s)", (ull)epoch, node_label(n, node_id).text,
-             address);
+  engine_log(n->e, ask->force ? DW_LOG_WARN : DW_LOG_INFO,
+             "promised epoch %llu to node %s (%s); this node no longer accepts writes from older epochs", (ull)epoch,
+             node_label(n, node_id).text, address);
   n->report_urgent = true;
   return DW_OK;
 }
@@ -114,7 +110,7 @@ static int promise_at_rest(struct peer *p, const struct msg_fence *ask, const ch
     n->hands_over_until_ns = node_now(n) + FENCE_REST_NS;
     engine_pause(n->e, n->hands_over_until_ns, writing);
   }
-  int rc = *writing ? dw_fail(DW_STALE, "this primary has writes in progress") : promise(n, ask, false, address);
+  int rc = *writing ? dw_fail(DW_STALE, "the primary still has writes in progress") : promise(n, ask, false, address);
   if (!rc) p->asked_pause = false; /* a pause is for one epoch */
   if (!rc || !pauses) return rc;
   const struct dw_message why = dw_error_keep();
@@ -147,14 +143,14 @@ static int begun(struct peer *p, const struct msg_fence *ask, const char *addres
   engine_positions(n->e, &pos);
   bool own = n->role == DW_PRIMARY && ask->epoch == pos.tail.epoch; /* whoever else says that he has begun it lies */
   if (ask->epoch < now.epoch || ask->epoch < pos.tail.epoch || own)
-    return dw_fail(DW_FENCED, "this node knows epoch %llu already",
+    return dw_fail(DW_FENCED, "the voting node already knows of epoch %llu",
                    (ull)(now.epoch > pos.tail.epoch ? now.epoch : pos.tail.epoch));
   int rc = ask->epoch > pos.tail.epoch ? promise(n, ask, true, address) : DW_OK;
   /* An old primary whose log may hold more waits to be told (dw_follow, dw_rejoin), unless it is to rejoin by itself;
    * one that handed over has nothing more. */
   bool follows = n->role == DW_FOLLOWER || ask->epoch == n->handed_over_epoch || n->opt->auto_rejoin;
   if (rc == DW_OK && follows && address[0] && !change_role_follow_told(n, address))
-    rc = dw_fail(DW_LOCKED, "another change of this node's role is under way");
+    rc = dw_fail(DW_LOCKED, "another role change is in progress on the voting node");
   return rc;
 }
 
@@ -186,9 +182,12 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
     int rc = ask->what == FENCE_PROMISE ? promise_at_rest(p, ask, address, &m.writing) : begun(p, ask, address);
     m.verdict = rc ? FENCE_REFUSED : FENCE_PROMISED;
     if (rc) dw_error_copy(m.text, MSG_TEXT_BYTES);
+    /* In a switchover the candidate asks again until the paused primary has finished its writes. */
+    const bool retries = rc == DW_STALE && p->asked_pause;
     if (rc)
-      engine_log(n->e, DW_LOG_WARN, "node %s (%s) asked for epoch %llu, refused: %s", node_label(n, ask->node_id).text,
-                 p->address, (ull)ask->epoch, m.text);
+      engine_log(n->e, retries ? DW_LOG_INFO : DW_LOG_WARN, "%s the request of node %s (%s) for epoch %llu: %s",
+                 retries ? "postponed" : "refused", node_label(n, ask->node_id).text, address[0] ? address : p->address,
+                 (ull)ask->epoch, m.text);
   }
   fill(n, &m);
   shipper_fence_answer(p->ship, &m, node_now(n));
@@ -204,10 +203,12 @@ void fence_heard(struct node *n, uint64_t epoch, uint64_t node_id) {
   char why[300];
   dw_error_copy(why, sizeof why);
   if (rc == DW_INVALID) { /* nobody can have promised that */
-    engine_log(n->e, DW_LOG_WARN, "a follower says that it has promised a newer epoch, which is not believed: %s", why);
+    engine_log(n->e, DW_LOG_WARN, "ignoring a follower's report that it has promised a newer epoch: %s", why);
     return;
   }
-  engine_log(n->e, DW_LOG_ERROR, "a follower has promised epoch %llu to node %llu, but this primary can't note it: %s",
-             (ull)epoch, (ull)node_id, why);
+  engine_log(n->e, DW_LOG_ERROR,
+             "a follower has promised epoch %llu to node %s; this primary cannot save that to disk and stops accepting "
+             "writes: %s",
+             (ull)epoch, node_label(n, node_id).text, why);
   engine_cease(n->e); /* what it can't note it knows all the same */
 }

@@ -1,13 +1,12 @@
-/* Before a node follows somebody: does that one follow this node, by itself or through others? Then all of them would
- * have nobody who writes.
+/* Checks, before a node follows another, whether the target already follows this node directly or indirectly. Such a
+ * cycle would have no primary.
  *
- *   ask `primary` who it is -- a primary, or nobody's follower --> go on
- *                           -- this node -----------------------> a ring
- *                           -- a follower: of whom? ask that one, and so on
+ *   query the target -- a primary, or follows no node --> no cycle
+ *                    -- this node ----------------------> cycle
+ *                    -- a follower ---------------------> query its upstream node, and so on
  *
- * Who does not answer within a second is no reason to refuse: it may be about to start. Where a lease decides who leads
- * nobody is asked: whoever has it may not be the primary yet.
- */
+ * The check passes if it has not finished within a second, because the target may be about to start. It is skipped
+ * under automatic failover, where the lease holder may not be the primary yet. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +22,7 @@ struct ring {
   struct asker a;
   unsigned hops;
   uint64_t until_ns;
-  char first[DW_ADDRESS_BYTES]; /* whom this node is to follow */
+  char first[DW_ADDRESS_BYTES]; /* The address that this node was asked to follow. */
 };
 
 static bool is_own_address(const struct node *n, const char *address) {
@@ -32,13 +31,12 @@ static bool is_own_address(const struct node *n, const char *address) {
 
 static enum ring_state found(const struct ring *r) {
   if (r->hops == 0)
-    dw_fail(DW_INVALID, "%s is this node itself: nothing was changed", r->first);
+    dw_fail(DW_INVALID, "cannot follow %s: that is this node's own address. Nothing was changed", r->first);
   else
-    dw_fail(
-        DW_INVALID,
-        "%s follows this node%s, so nobody would be the primary: nothing was changed. To change their roles: dabbawal "
-        "switchover",
-        r->first, r->hops > 1 ? " through others" : "");
+    dw_fail(DW_INVALID,
+            "cannot follow %s: it follows this node%s, so there would be no primary. Nothing was changed. To swap the "
+            "roles, use 'dabbawal switchover'",
+            r->first, r->hops > 1 ? " through other nodes" : "");
   return RING_FOUND;
 }
 

@@ -25,7 +25,7 @@ static int check(const char *address) {
 static int decode(const uint8_t *in, size_t n, struct told *t) {
   if (n != FILE_BYTES || memcmp(in, magic, sizeof magic) != 0 || get_u64(in + n - 8) != hash64(in, n - 8))
     return dw_fail(DW_CORRUPT, "not a FOLLOW file, or its checksum is wrong");
-  if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "format version %u", get_u32(in + 8));
+  if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "unsupported format version %u", get_u32(in + 8));
   *t = (struct told){.role = get_u32(in + 12) & SET_FOLLOWER ? DW_FOLLOWER : DW_PRIMARY,
                      .promoted = (get_u32(in + 12) & PROMOTED) != 0,
                      .moved = (get_u32(in + 12) & MOVED) != 0};
@@ -41,11 +41,11 @@ int told_load(struct env *env, const char *dir, const dw_options *opt, struct to
   char *path = path_join(dir, "FOLLOW");
   if (!path) return DW_NO_MEMORY;
   int rc = env->ops->exists(env, path, &there);
-  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s is not there", path);
+  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", path);
   if (rc == DW_OK) rc = env_read_file(env, path, 4096, &bytes, &n);
   if (rc == DW_OK && (rc = decode(bytes, n, t))) dw_fail_prefix(rc, "%s", path);
   if (rc == DW_OK && (t->role != opt->role || strcmp(t->setting, opt->primary ? opt->primary : "") != 0))
-    rc = dw_fail(DW_NOT_FOUND, "the settings are others since");
+    rc = dw_fail(DW_NOT_FOUND, "the configured role or primary has changed since the FOLLOW file was written");
   free(bytes);
   free(path);
   return rc;

@@ -1,8 +1,8 @@
-/* Whom this node was told to follow, or that it was promoted: the file DIR/FOLLOW. What an operator or a new primary has said holds over restarts, until the settings that it
- * overrules are changed: then those count. Byte table: docs/internals/data-directory.md.
+/* Reads and writes DIR/FOLLOW, which records the node to follow, or that this node was promoted. An instruction from
+ * an operator or a new primary overrides the configured role and primary across restarts, until those settings are
+ * changed. The format is in docs/internals/data-directory.md.
  *
- * Where a lease decides who leads it is neither written nor read.
- */
+ * The file is not used under automatic failover. */
 #ifndef DW_REPLICATION_TOLD_H
 #define DW_REPLICATION_TOLD_H
 
@@ -12,16 +12,18 @@
 #include "wal/base/env.h"
 
 struct told {
-  char primary[DW_ADDRESS_BYTES]; /* "": nobody */
-  bool promoted;                  /* it is to be the primary */
-  bool moved;                     /* by a new primary, not by an operator: whoever is the primary is meant */
-  dw_role role;                   /* the settings at that time: of the role ... */
-  char setting[DW_ADDRESS_BYTES]; /* ... and of `primary`, "" for none */
+  char primary[DW_ADDRESS_BYTES]; /* The address to follow, or "" for none. */
+  bool promoted;                  /* The node starts as the primary. */
+  bool moved;                     /* Set by a new primary instead of an operator, so the node follows the current primary. */
+  dw_role role;                   /* The configured role when the file was written. */
+  char setting[DW_ADDRESS_BYTES]; /* The configured `primary` at that time, or "". */
 };
 
-/* DW_NOT_FOUND: nothing holds (any more). DW_CORRUPT, DW_IO...: nobody can tell. */
+/* Returns DW_NOT_FOUND if the file is missing or the settings have changed. Any other error, such as DW_CORRUPT or
+ * DW_IO, means that the saved state is unknown. */
 int told_load(struct env *, const char *dir, const dw_options *, struct told *);
-int told_save(struct env *, const char *dir, const dw_options *, const char *primary, bool moved); /* NULL: it was promoted */
-int told_drop(struct env *, const char *dir); /* DW_OK if there is nothing */
+/* A NULL `primary` records a promotion. */
+int told_save(struct env *, const char *dir, const dw_options *, const char *primary, bool moved);
+int told_drop(struct env *, const char *dir); /* Deletes the file. Returns DW_OK if it does not exist. */
 
 #endif

@@ -123,7 +123,9 @@ static void found(struct look *k, size_t i) {
     if (rc) {
       char why[300];
       dw_error_copy(why, sizeof why);
-      engine_log(n->e, DW_LOG_ERROR, "%s (node %llu) is the primary of epoch %llu, but this one can't note it: %s",
+      engine_log(n->e, DW_LOG_ERROR,
+                 "%s (node %llu) is the primary of epoch %llu; this node cannot save that to disk and stops accepting "
+                 "writes: %s",
                  p->address, (ull)seen->node_id, (ull)seen->epoch, why);
       engine_cease(n->e);
       return;
@@ -133,7 +135,7 @@ static void found(struct look *k, size_t i) {
   /* As when the news of it comes (fence.c): who handed over to this epoch has nothing that it lacks. */
   if (n->role == DW_PRIMARY && !n->opt->auto_rejoin && seen->epoch != n->handed_over_epoch) return;
   if (n->follow && strcmp(n->primary, p->address) == 0) return;
-  engine_log(n->e, DW_LOG_WARN, "the primary of epoch %llu is node %s (%s)", (ull)seen->epoch,
+  engine_log(n->e, DW_LOG_INFO, "found the primary of epoch %llu: node %s (%s)", (ull)seen->epoch,
              node_label(n, seen->node_id).text, p->address);
   (void)change_role_follow_told(n, p->address); /* if another change is under way: in the next round */
 }

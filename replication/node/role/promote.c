@@ -94,15 +94,15 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
   struct engine_positions pos;
   engine_positions(n->e, &pos);
   if (n->role == DW_PRIMARY)
-    return dw_fail(DW_INVALID, pos.fenced ? "this node is a fenced primary: let it follow first"
-                                          : "this node is the primary already");
-  if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "this follower has no data yet");
+    return dw_fail(DW_INVALID, pos.fenced ? "cannot promote a fenced primary; make it follow the current primary first"
+                                          : "this node is already the primary");
+  if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "cannot promote this follower: it has no data yet");
   if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
-    return dw_fail(DW_STALE, "this node lacks commits that it had before it rejoined, until they have come again");
+    return dw_fail(DW_STALE,
+                   "cannot promote this node until it has received the commits that it dropped when it rejoined");
   if (!n->opt->peers && !opt->force)
-    return dw_fail(
-        DW_INVALID,
-        "no peers are named (option peers), so nobody can be asked for a promise: name the other nodes, or force it");
+    return dw_fail(DW_INVALID, "cannot promote this node: no peers are configured, so no other node can vote. List the "
+                               "other nodes in the peers option, or force the promotion");
   return engine_sound(n->e); /* else the old primary would be fenced for nothing */
 }
 
@@ -124,12 +124,13 @@ static void unpromise(struct node *n) {
   if (!c->promised || !promotion_lonely(&c->p) || now.epoch != promotion_epoch(&c->p) || now.node_id != c->id.node_id)
     return;
   if (engine_unpromise(n->e, now.epoch, &c->before))
-    engine_log(n->e, DW_LOG_WARN, "what this node promised itself stands: %s", dw_last_error());
+    engine_log(n->e, DW_LOG_WARN, "cannot withdraw this node's vote for itself after the failed promotion: %s",
+               dw_last_error());
 }
 
 static void failed(struct node *n, int code, const char *why) {
   unpromise(n);
-  engine_log(n->e, DW_LOG_WARN, "not promoted (%s): %s", dw_rc_name(code), why);
+  engine_log(n->e, DW_LOG_WARN, "promotion failed (%s): %s", dw_rc_name(code), why);
   change_role_answer(n, code, why);
   finish(n);
 }
@@ -150,7 +151,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
   int rc = check_start(n, opt, cfg.mode);
   /* The lease that it was asked for under may be another's by now. */
   if (rc == DW_OK && opt->min_term && now_ns > r->asked_ns + cfg.timeout_ns)
-    rc = dw_fail(DW_TIMEOUT, "its time was over before it could begin: nothing has changed");
+    rc = dw_fail(DW_TIMEOUT, "the promotion timed out before it could start. Nothing was changed");
   if (rc == DW_OK) rc = n->env->ops->random(n->env, &cfg.draw, sizeof cfg.draw);
   if (rc == DW_OK && !(c = calloc(1, sizeof *c))) rc = dw_fail_nomem(sizeof *c);
   if (rc) {
@@ -168,8 +169,9 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
   cfg.peers = c->count;
   promotion_start(&c->p, &cfg, &self, now_ns);
   for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
-  engine_log(n->e, DW_LOG_WARN, "asks %zu peers to be promoted%s: %zu promises are needed", c->count,
-             opt->force ? ", forced" : "", promotion_need(&cfg));
+  engine_log(n->e, opt->force ? DW_LOG_WARN : DW_LOG_INFO,
+             "starting promotion with %zu peers%s; promises (votes) needed: %zu", c->count,
+             opt->force ? " (forced)" : "", promotion_need(&cfg));
   transport_pump_again(n->t);
 }
 

@@ -10,7 +10,7 @@
 _Static_assert(DW_ACK_DURABLE == DW_ACK_RECEIVED + 1 && DW_ACK_APPLIED == DW_ACK_RECEIVED + 2, "levels in this order");
 
 struct ack_meter {
-  struct ack_meter *next; /* report_mu */
+  struct ack_meter *next; /* Guarded by report_mu. */
   uint64_t node_id;
   struct ack_times levels[ACK_LEVELS];
 };

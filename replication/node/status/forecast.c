@@ -1,6 +1,5 @@
-/* Drives the watches of followers' lags (lag_diagnosis.h) whenever the report is renewed, so at least at every tick,
- * and gathers what replication/health/forecast.h shows.
- */
+/* Samples each follower's lag (lag_diagnosis.h) whenever the status report is refreshed, which is at least once per
+ * tick. Implements replication/health/forecast.h. */
 #include "replication/node/node.h"
 
 static bool gets_log(dw_peer_state state) {
@@ -19,7 +18,7 @@ void outlook_follower(struct peer *p, const dw_follower_status *f, const struct 
                                   .heard = p->heard};
     lag_watch_see(&p->lag, &look, f->lag_ms * 1000000);
   } else if (p->lag.count) {
-    p->lag = (struct lag_watch){0}; /* a checkpoint moves its marks at no rate */
+    p->lag = (struct lag_watch){0}; /* Installing a checkpoint makes the LSNs jump, which would distort the rates. */
   }
   to->at[to->count++] =
       (struct follower_outlook){.node_id = f->node_id, .lag = lag_watch_judge(&p->lag, f->state, delayed)};

@@ -1,8 +1,7 @@
-/* What is wrong with a primary's writes, and whether another node could take over, in the log: once when it begins,
- * once when it ends. What else health.h knows is said by whoever meets it.
+/* Logs problems with a primary's writes and with failover readiness, once when each begins and once when it ends.
+ * The other problems in health.h are logged where they occur.
  *
- * A node that has just been opened, or has another role, waits for the others for a moment: that is no news.
- */
+ * After a start or a role change, the other nodes need a moment to connect, so nothing is logged for SETTLE_NS. */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,8 +14,8 @@
 static const struct {
   uint32_t problem;
   const char *over;
-} told[] = {{DW_PROBLEM_FEW_FOLLOWERS, "writes are taken again: enough followers are connected"},
-            {DW_PROBLEM_IN_DOUBT, "writes are acknowledged again"}};
+} told[] = {{DW_PROBLEM_FEW_FOLLOWERS, "writes are accepted again: enough followers are connected"},
+            {DW_PROBLEM_IN_DOUBT, "followers are acknowledging writes again"}};
 
 static void look_at_writes(struct node *n, bool settled) {
   struct health_facts facts = {0};
@@ -46,7 +45,8 @@ static const struct quorum_follower *as_follower(const struct node *n, uint64_t 
   return NULL;
 }
 
-/* The primary is not connected to a peer behind a relay: it has said so since it was last seen here. */
+/* The primary has no connection to a peer that follows a relay. Such a peer counts as present if it has reported its
+ * relay since it was last connected here. */
 bool health_elsewhere(const struct node *n, uint64_t node_id) {
   if (n->role == DW_FOLLOWER) return members_find(&n->members.list, node_id) != NULL;
   const struct quorum_follower *q = as_follower(n, node_id);
@@ -91,7 +91,7 @@ void quorum_report_get(dw_engine *e, struct quorum_report *out) {
 static void look(struct node *n, struct takeover *out) {
   struct takeover_peer peer[PEER_IDS_MAX];
   const struct msg_member *primary = members_primary(&n->members.list);
-  const dw_peer_state state = n->report.primary_state; /* this thread alone writes it */
+  const dw_peer_state state = n->report.primary_state; /* Only this thread writes it, so no lock is needed. */
   struct node_settings all;
   members_careful(n, &all);
   const struct acks_asked lately = engine_acks_asked(n->e);
@@ -121,7 +121,7 @@ static void look(struct node *n, struct takeover *out) {
   note_quorum(n, &in, lately.most_synced);
 }
 
-/* A node that is only restarted is no news either. */
+/* Waits SETTLE_NS before it warns, so that a quick restart of a peer is not logged. */
 static void look_at_takeover(struct node *n, uint64_t now_ns) {
   struct takeover now;
   look(n, &now);
@@ -146,7 +146,7 @@ void health_pump(struct node *n, uint64_t now_ns) {
     n->judged_as = n->role;
     n->problems = n->was_well = 0;
     n->alone_since_ns = 0;
-    if (n->ids.named) peer_ids_newcomer(&n->ids, now_ns); /* who is there now? */
+    if (n->ids.named) peer_ids_newcomer(&n->ids, now_ns); /* Query all peers again. */
   }
   look_at_writes(n, now_ns - n->role_since_ns >= SETTLE_NS);
   look_at_takeover(n, now_ns);
@@ -154,7 +154,7 @@ void health_pump(struct node *n, uint64_t now_ns) {
 
 int dw_failover_ready(dw_engine *e, char *text, uint32_t cap) {
   VISIT;
-  if (!e && text) snprintf(text, cap, "there is no engine: the pointer is NULL");
+  if (!e && text) snprintf(text, cap, "the engine pointer is NULL");
   if (!e) return 0;
   struct node *n = engine_ours(e) ? NULL : engine_replication(e);
   if (text && cap) text[0] = '\0';

@@ -207,7 +207,7 @@ uint32_t dw_problems(dw_engine *e, char *text, uint32_t cap) {
   } *all = !e || engine_ours(e) ? NULL : malloc(sizeof *all);
   if (text && cap) text[0] = '\0';
   if (!all || !e) {
-    if (!e && text) snprintf(text, cap, "there is no engine: the pointer is NULL");
+    if (!e && text) snprintf(text, cap, "the engine pointer is NULL");
     free(all);
     return e ? 0 : DW_PROBLEM_LOG_STOPPED;
   }
@@ -240,7 +240,8 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
       memcpy(address, r->followers[i].address, sizeof address);
   pthread_mutex_unlock(&n->report_mu);
   if (address[0])
-    return dw_fail(DW_INVALID, "node %llu is connected from %s: stop it first", (unsigned long long)node_id, address);
+    return dw_fail(DW_INVALID, "cannot forget node %llu: it is still connected from %s. Stop it first",
+                   (unsigned long long)node_id, address);
   const bool was_bound = trust_forget(n, node_id); /* also of one that stands in `peers`: it is being replaced */
   rc = engine_known_forget(e, node_id);
   if (rc) return was_bound ? DW_OK : rc;
@@ -250,6 +251,6 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
   if (i < r->follower_count)
     memmove(&r->followers[i], &r->followers[i + 1], (--r->follower_count - i) * sizeof *r->followers);
   pthread_mutex_unlock(&n->report_mu);
-  engine_log(e, DW_LOG_INFO, "node %llu is expected as a follower no more", (unsigned long long)node_id);
+  engine_log(e, DW_LOG_INFO, "forgot node %llu; it is no longer expected as a follower", (unsigned long long)node_id);
   return DW_OK;
 }
