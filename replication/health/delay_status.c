@@ -24,7 +24,7 @@ static void duration(uint64_t ms, char out[24]) {
 }
 
 void delay_status_say(const dw_status *s, char out[DELAY_STATUS_BYTES]) {
-  char delay[24], left[24], when[48] = "", hold[128] = "", early[160] = "";
+  char delay[24], left[24], when[56] = "", hold[128] = "", early[160] = "";
   out[0] = '\0';
   if (!s->apply_delay_ms) return;
   duration(s->apply_delay_ms, delay);

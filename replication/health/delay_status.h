@@ -9,7 +9,7 @@
 bool delay_status_has(const dw_status *, uint64_t node_id); /* Returns true if the member is a delayed follower. */
 
 /* Formats one line with this node's delay, applied position and stop point. Writes "" if the node is not delayed. */
-#define DELAY_STATUS_BYTES 400
+#define DELAY_STATUS_BYTES 480
 void delay_status_say(const dw_status *, char out[DELAY_STATUS_BYTES]);
 
 #endif

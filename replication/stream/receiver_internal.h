@@ -60,7 +60,6 @@ struct receiver {
   uint64_t retry_ns;
   unsigned failures;
   bool refused;         /* the last end was a refusal */
-  bool close_wanted;    /* RECV_CLOSE to be taken */
   bool connect_wanted;
   int end_code;
   char end_text[MSG_TEXT_BYTES + 1];

@@ -92,9 +92,10 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
     return dw_fail_again(rc, &why);
   }
   if (!begun && !ask->force) handed_over(n, epoch, node_id);
-  engine_log(n->e, ask->force ? DW_LOG_WARN : DW_LOG_INFO,
-             "promised epoch %llu to node %s (%s); this node no longer accepts writes from older epochs", (ull)epoch,
-             node_label(n, node_id).text, address);
+  if (epoch != now.epoch) /* FENCE_BEGUN repeats the promise */
+    engine_log(n->e, ask->force ? DW_LOG_WARN : DW_LOG_INFO,
+               "promised epoch %llu to node %s (%s); this node no longer accepts writes from older epochs", (ull)epoch,
+               node_label(n, node_id).text, address);
   n->report_urgent = true;
   return DW_OK;
 }
