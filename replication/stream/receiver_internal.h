@@ -60,7 +60,6 @@ struct receiver {
   uint64_t retry_ns;
   unsigned failures;
   bool refused;         /* the last end was a refusal */
-  bool close_wanted;    /* RECV_CLOSE to be taken */
   bool connect_wanted;
   int end_code;
   char end_text[MSG_TEXT_BYTES + 1];
@@ -141,7 +140,7 @@ void recv_log(struct receiver *, int level, const char *fmt, ...) __attribute__(
 /* Ends the connection; tell: a REFUSE goes out first. */
 /* Whoever has not said a word that a primary says may be somebody else. A RESP port is silent, or answers with an error:
  * that depends on what the first bytes look like to it. */
-#define RECV_WRONG_PORT ": is this a node's --listen port, not its --resp or --http?"
+#define RECV_WRONG_PORT "; check that the address is a node's --listen port, not its --resp or --http port"
 void recv_end(struct receiver *, int code, bool tell, const char *fmt, ...) __attribute__((format(printf, 4, 5)));
 void recv_end_detail(struct receiver *, int code, bool tell); /* with this thread's detail message */
 bool recv_push(struct receiver *, int rc, struct buf *); /* rc of the encoder; takes the buffer */
