@@ -4,6 +4,8 @@
  * and applies it to an ordered key-value store. A commit has a log sequence number (LSN): 1 for the
  * first, +1 for each next one. Followers hold the same bytes under the same LSNs.
  *
+ * The API reference is docs/reference/c-api.md.
+ *
  * CONVENTIONS, said once and true for every function below unless its own comment says otherwise
  *
  *   Errors        Functions that can fail return an int of the DW_* codes; DW_OK is 0. After any other
@@ -136,7 +138,7 @@ typedef enum {
                   may commit a moment later, so a write that rests on such a read may undo it */
   DW_SETTLED   /* primary only: as DW_STRONG, and nothing is in doubt any more of what was when the read began: writes that
                   were answered so, and the tail that was found at open or promotion. Read with it what the next write
-                  rests on (docs/concepts/guarantees.md has a transfer). Followers answer DW_STALE */
+                  rests on (docs/guides/embedding.md has a transfer example). Followers answer DW_STALE */
 } dw_consistency;
 
 typedef struct {
@@ -235,7 +237,8 @@ typedef struct {
    * old data, say so, wait for dw_rejoin. 1: rejoin by itself; besides, a primary that is fenced follows the new one by
    * itself, which it finds among `peers`. docs/concepts/failover.md */
   int auto_rejoin;
-  uint32_t priority;          /* default 100: among followers that have the same log the highest is promoted; 0: never */
+  uint32_t priority;          /* default 100: among followers that have the same log the highest is promoted.
+                                 0: automatic failover never promotes this node, but dw_promote can */
   uint64_t scrub_bytes_per_s; /* default 4 MiB: how fast the background scrub reads the log's old segments; 0: never */
   uint64_t scrub_interval_ms; /* default 24 h, from the beginning of one pass to that of the next */
   dw_log_fn log;              /* NULL: warnings and errors go to stderr, if there is one */
@@ -320,7 +323,7 @@ typedef struct {
 typedef struct {
   uint64_t node_id;
   dw_role role;
-  uint32_t priority;                     /* 0: never to be promoted */
+  uint32_t priority;                     /* 0: never promoted by automatic failover */
   char client_address[DW_ADDRESS_BYTES]; /* "": unknown, or it serves no clients */
   char address[DW_ADDRESS_BYTES];        /* where nodes connect, "": it does not listen */
   char region[DW_REGION_BYTES];
@@ -511,7 +514,8 @@ DW_API int dw_hold_at(dw_engine *, const dw_hold *);
  * their answer may be called back a moment after this returns. What such a log holds beyond the new primary's history is
  * dealt with when they meet. Any thread. DW_INVALID (not an address; this node itself, or one that follows it: nobody would
  * be the primary), DW_CLOSED; DW_IO, DW_NO_SPACE: a primary could not
- * note that it follows, and goes on; after NULL it stays fenced: ask again. */
+ * note that it follows, and goes on; after NULL it stays fenced: ask again. Also DW_LOCKED (another role change is in
+ * progress), DW_READ_ONLY (opened read-only) and DW_INVALID (opened without `listen`, `primary` and `peers`). */
 DW_API int dw_follow(dw_engine *, const char *primary);
 
 /* dw_follow for a node that has applied what `primary` lacks (it was refused with DW_DIVERGED): its data gives way.
@@ -527,8 +531,9 @@ DW_API int dw_rejoin(dw_engine *, const char *primary);
 /* On DW_OK the write is logged, as durable and acknowledged as asked, and visible to reads here.
  * `lsn` (may be NULL) is always written: the LSN if the write was logged or may have been, else 0.
  * Errors: DW_READ_ONLY, DW_INVALID, DW_NO_SPACE, DW_NO_MEMORY, DW_NOT_ENOUGH_FOLLOWERS (all: certainly not done);
- * DW_TIMEOUT, DW_CLOSED, DW_IO: in doubt if an LSN came with it, certainly not done if it is 0. After DW_TIMEOUT ask
- * again with dw_wait; after the others the next dw_open finds the write or does not. While the store has an error of
+ * DW_TIMEOUT, DW_FENCED, DW_CLOSED, DW_IO: in doubt if an LSN came with it, certainly not done if it is 0. After DW_TIMEOUT ask
+ * again with dw_wait. After DW_FENCED the write survives only if the next primary has it. After DW_CLOSED and DW_IO
+ * the next dw_open finds the write or does not. While the store has an error of
  * its own writes are refused with it (DW_NO_SPACE, DW_IO, DW_CORRUPT, LSN 0) until it takes them again. If it does not by
  * itself the engine opens it anew, at first after a second, then after longer pauses, up to a minute; reads go on. */
 DW_API int dw_put(dw_engine *, const dw_write_options *, const void *key, size_t klen, const void *val, size_t vlen,
@@ -809,7 +814,8 @@ typedef struct {
 /* Puts a consistent checkpoint of this node, primary or follower, into the archive at `url` (file:///DIR or s3://BUCKET/PREFIX), while
  * reads and writes go on. Blocks until it is there; after any error the archive restores what it did before, and the next call goes on
  * with what has arrived. result may be NULL. DW_INVALID (the URL; a follower that has no data yet), DW_READ_ONLY (opened for reading
- * only), DW_CLOSED, and DW_IO, DW_TIMEOUT, DW_NO_SPACE of the archive or of this node's disk. */
+ * only), DW_CLOSED, and DW_IO, DW_TIMEOUT, DW_NO_SPACE of the archive or of this node's disk. DW_CORRUPT: data in this
+ * node's checkpoint or in the archive is damaged. */
 DW_API int dw_backup(dw_engine *, const char *url, const dw_backup_options *, dw_backup_result *result);
 /* Both structs grow at their ends, as dw_options and dw_status do; a macro hands over their sizes. The plain name knows the fields up to
  * `progress_arg` and `replay_ms`. */
@@ -834,7 +840,8 @@ DW_API uint32_t dw_uncounted_followers(dw_engine *, uint64_t *node_ids, uint32_t
 /* dw_status.followers has whoever is to follow this primary, connected or not: nodes that `peers` names, and any other that has
  * followed it (or the primary before it) within retain_ms. This takes one off at once that will not come again; no log is kept
  * for it any more. Ask all nodes that may be promoted. DW_NOT_FOUND (unknown here), DW_INVALID (it is connected, or stands in
- * `peers`). With TLS it also frees the id for a certificate of another name; then it is DW_OK for one that stands in `peers`, too. */
+ * `peers`). With TLS it also frees the id for a certificate of another name; then it is DW_OK for one that stands in `peers`, too.
+ * Returns DW_READ_ONLY if the engine was opened read-only. */
 DW_API int dw_forget(dw_engine *, uint64_t node_id);
 
 /* What older releases can't read is written only once all nodes have said that they read it: the followers that are expected,
