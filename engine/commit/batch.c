@@ -25,7 +25,7 @@ int batch_check_value(const void *val, size_t vlen) {
 static inline int add(struct buf *body, const struct batch_record *r) {
   const size_t need = 1 + 5 + 1 + r->klen + 5 + r->hlen + r->vlen;
   if (body->len + need > DW_MAX_BATCH_BYTES)
-    return dw_fail(DW_INVALID, "batch would exceed %u bytes", DW_MAX_BATCH_BYTES);
+    return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
   int rc = buf_reserve(body, need);
   if (rc) return rc;
   uint8_t *p = body->data + body->len;

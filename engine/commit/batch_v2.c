@@ -14,7 +14,7 @@ static int add_to(dw_batch *b, const struct batch_record *r) {
 }
 
 static int check(uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen) {
-  if (ns == NS_SYSTEM) return dw_fail(DW_INVALID, "namespace 0 is the store's own");
+  if (ns == NS_SYSTEM) return dw_fail(DW_INVALID, "namespace 0 is reserved for the store's internal records");
   int rc = batch_check_key(key, klen);
   return rc ? rc : batch_check_value(val, vlen);
 }
@@ -36,7 +36,9 @@ int batch_put_in(dw_batch *b, uint8_t ns, const void *key, size_t klen, const vo
 
 int batch_put_head(dw_batch *b, uint64_t tag, uint8_t ns, const void *key, size_t klen, const struct value_head *head,
                    const void *val, size_t vlen) {
-  if (!tag) return dw_fail(DW_INVALID, "a value with a header: this cluster has none yet");
+  if (!tag)
+    return dw_fail(DW_INVALID, "cannot store a value with metadata, such as an expiry time: the cluster has not been "
+                               "upgraded to data format 2");
   if (b->tag == tag) return put(b, ns, key, klen, head, val, vlen);
   int rc = check(ns, key, klen, val, vlen);
   if (rc == DW_OK) rc = batch_fit_own(b, tag);
@@ -58,7 +60,7 @@ int batch_delete_range(dw_batch *b, uint8_t ns, const dw_range *range) {
   int rc = check(ns, r.key, r.klen, NULL, 0);
   if (rc == DW_OK && range->to && range->to_len) rc = check(ns, range->to, range->to_len, NULL, 0);
   if (rc) return rc;
-  if (range->to) { /* nothing is before an end that is not behind the beginning */
+  if (range->to) { /* the range is empty unless its end is after its start */
     const size_t n = r.klen < r.vlen ? r.klen : r.vlen;
     const int c = n ? memcmp(r.key, r.val, n) : 0;
     if (c > 0 || (c == 0 && r.klen >= r.vlen)) return DW_OK;
@@ -71,15 +73,16 @@ int batch_extend(dw_batch *b, uint8_t type, const void *val, size_t n) {
   struct wal_ext x;
   size_t at = 0, next = 0;
   if (n > WAL_MAX_EXTENSION_BYTES || b->ext_bytes + 3 + n > WAL_MAX_EXTENSION_BYTES)
-    return dw_fail(DW_INVALID, "a commit's extension has at most %u bytes", WAL_MAX_EXTENSION_BYTES);
+    return dw_fail(DW_INVALID, "the metadata of a commit would exceed the limit of %u bytes", WAL_MAX_EXTENSION_BYTES);
   while (b->ext_bytes && commit_next_ext(&old, &next, &x) == DW_OK && x.type <= (type & ~EXT_MUST)) {
-    if (x.type == (type & ~EXT_MUST)) return dw_fail(DW_INVALID, "a commit has extension %u already", x.type);
+    if (x.type == (type & ~EXT_MUST))
+      return dw_fail(DW_INVALID, "the commit already has a metadata item of type %u", x.type);
     at = next;
   }
   uint8_t head[6] = {type};
   const size_t head_n = 1 + varint32_put(head + 1, (uint32_t)n), more = head_n + n;
   if (b->body.len + more > DW_MAX_BATCH_BYTES)
-    return dw_fail(DW_INVALID, "batch would exceed %u bytes", DW_MAX_BATCH_BYTES);
+    return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
   int rc = buf_reserve(&b->body, more);
   if (rc) return rc;
   uint8_t *p = b->body.data + at;
@@ -92,7 +95,7 @@ int batch_extend(dw_batch *b, uint8_t type, const void *val, size_t n) {
   return DW_OK;
 }
 
-/* ---- values that look as if they had a header -------------------------------------------------------- */
+/* ---- escaping values that begin with the value tag ---- */
 
 static size_t length_at(const uint8_t **p) {
   size_t n = 0;
@@ -103,7 +106,8 @@ static size_t length_at(const uint8_t **p) {
   }
 }
 
-/* Every commit is looked at, so this takes for granted what body_next_op checks: the bytes are this process's own. */
+/* Returns true if no value needs escaping. This runs for every commit, so it skips the checks of body_next_op. That
+ * is safe because this process encoded the bytes. */
 static bool fits(const dw_batch *b, uint64_t tag) {
   if (!b->body.len) return true; /* its data may be NULL */
   const uint8_t *p = b->body.data + b->ext_bytes, *end = b->body.data + b->body.len;
@@ -124,7 +128,7 @@ int batch_fit_copy(const dw_batch **batch, uint64_t tag, dw_batch *room) {
   uint8_t head[VALUE_HEAD_BYTES];
   size_t at = b->ext_bytes;
   struct wal_op op;
-  if (b->tag) return dw_fail(DW_INVALID, "nothing was done: the batch was made for another cluster");
+  if (b->tag) return dw_fail(DW_INVALID, "nothing was written: the batch was built for a different cluster");
   if (fits(b, tag)) return DW_OK;
   *room = (dw_batch){.ops = b->ops, .ext_bytes = b->ext_bytes, .kind = b->kind, .tag = tag};
   int rc = buf_reserve(&room->body, b->body.len + 64);

@@ -1,10 +1,11 @@
-/* What a batch can hold in a cluster that has format 2 (engine_upgrade), beside users' puts and deletes.
+/* Batch operations that require format 2 (engine_upgrade): namespaces, range deletes, value headers and commit
+ * extensions.
  *
- * A value that begins with the cluster's value tag would be taken for one with a header: so a user's gets an empty one, when a batch
- * knows the tag as it is added, else when the batch is written (batch_fit). That holds for the keys of every namespace.
+ * A user's value that begins with the cluster's value tag would be mistaken for a value with a header. Such a value
+ * is escaped with an empty header, in every namespace. This happens when the value is added if the batch already
+ * knows the tag, and otherwise when the batch is written (batch_escape).
  *
- * All return DW_OK, DW_INVALID (sizes) or DW_NO_MEMORY; the batch is as it was then.
- */
+ * All functions return DW_OK, DW_INVALID (a size limit) or DW_NO_MEMORY. An error leaves the batch unchanged. */
 #ifndef DW_BATCH_NEWER_H
 #define DW_BATCH_NEWER_H
 
@@ -13,21 +14,25 @@
 
 int batch_put_in(dw_batch *, uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen);
 int batch_delete_in(dw_batch *, uint8_t ns, const void *key, size_t klen);
-/* What is there in the namespace when it is applied, and what the batch itself has put before; NULL is all of it. For many keys
- * use several: each is applied in one piece, as a delete for every key, unless it is all of a database (apply_v2.h). */
+/* Deletes the keys that are in the range when the batch is applied, including earlier puts of this batch. NULL means
+ * the whole namespace. Split a range with many keys: each range is applied atomically, as one delete for each key,
+ * unless it covers a whole database (apply_v2.h). */
 int batch_delete_range(dw_batch *, uint8_t ns, const dw_range *);
-/* tag: the cluster's, not 0. From now on the batch can be written there only. */
+/* Adds a put with a value header. `tag` is the cluster's value tag and must not be 0. Afterwards the batch can be
+ * written only to that cluster. */
 int batch_put_head(dw_batch *, uint64_t tag, uint8_t ns, const void *key, size_t klen, const struct value_head *,
                    const void *val, size_t vlen);
-/* An item of the commit's extension: EXT_*, with EXT_MUST where who does not know it may not go on. Each type once. */
+/* Adds an item to the commit's extension. `type` is an EXT_* value, with EXT_MUST set if a reader that does not know
+ * the type must stop. Each type may occur once. */
 int batch_extend(dw_batch *, uint8_t type, const void *val, size_t n);
 
-/* Makes *b the batch as it is stored where the value tag is `tag`: itself, or a copy in *room (zeroed before), which is to be freed
- * with buf_free(&room->body) in any case. DW_INVALID also for a batch of another cluster. */
+/* Escapes the values for a cluster whose value tag is `tag`. If any value needs it, builds a copy in *room and
+ * points *b at the copy. The caller zeroes *room first and always frees it with buf_free(&room->body). Also returns
+ * DW_INVALID for a batch of another cluster. */
 int batch_fit_copy(const dw_batch **b, uint64_t tag, dw_batch *room);
 static inline int batch_fit(const dw_batch **b, uint64_t tag, dw_batch *room) {
   return tag == (*b)->tag || (*b)->built ? DW_OK : batch_fit_copy(b, tag, room);
 }
-int batch_fit_own(dw_batch *, uint64_t tag); /* likewise, in place */
+int batch_fit_own(dw_batch *, uint64_t tag); /* Like batch_escape, but changes the batch itself. */
 
 #endif

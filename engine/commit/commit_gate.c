@@ -178,7 +178,7 @@ unsigned gate_advance(struct commit_gate *g, uint64_t now_ns) {
 const char *gate_unnamed(const struct commit_gate *g, char out[GATE_UNNAMED_BYTES]) {
   out[0] = '\0';
   if (g->marks.unnamed)
-    snprintf(out, GATE_UNNAMED_BYTES, "; node %llu does not count: name it in --peers of all nodes",
+    snprintf(out, GATE_UNNAMED_BYTES, "; acks of node %llu are ignored: add it to --peers on all nodes",
              (unsigned long long)g->marks.unnamed_node);
   return out;
 }

@@ -61,8 +61,8 @@ void engine_acks(dw_engine *e, const struct ack_marks *marks) {
   engine_wake(engine_take_acks(e, marks));
 }
 
-/* The first LSN for which a writer still waits who has asked for mode sync: an OK would tell him that followers have
- * it. */
+/* Returns the lowest LSN for which a writer in sync mode is still waiting. An OK would tell that writer that
+ * followers have the write. */
 static dw_lsn awaited_in_sync(const dw_engine *e) {
   dw_lsn first = UINT64_MAX;
   for (const struct write_request *r = e->writers.pending.head; r; r = r->next) {
@@ -75,13 +75,13 @@ static dw_lsn awaited_in_sync(const dw_engine *e) {
 void tuning_let_go(dw_engine *e, uint64_t now_ns) {
   const dw_mode mode = tuning_commits(&e->tuned).mode;
   if (mode == DW_SYNC || !gate_waits_by_default(&e->gate)) return;
-  /* Without its lease a primary commits nothing but what followers confirm. */
+  /* A primary without a lease commits only what followers acknowledge. */
   if (!is_primary(e) || e->tenure.fenced || e->tenure.restrict_acks || lease_writes_over(e)) return;
   const uint64_t commits = gate_let_go(&e->gate, mode, awaited_in_sync(e), now_ns);
   if (!commits) return;
   engine_log(e, DW_LOG_WARN,
-             "the mode is not sync any more: %llu writes in doubt above LSN %llu stand without the acknowledgements "
-             "that they had waited for",
+             "the replication mode is no longer sync: committing %llu in-doubt writes after LSN %llu without the "
+             "follower acknowledgements that they were waiting for",
              (unsigned long long)commits, (unsigned long long)e->gate.commit);
   pipeline_advance(e);
 }

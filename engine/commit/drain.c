@@ -1,9 +1,8 @@
-/* Waiting for all that came before: dw_drain for the answers, dw_sync for the disk.
+/* Waits for earlier writes: dw_drain until they are answered, and dw_sync until they are on disk.
  *
- * Accepted writes are numbered, and counted until they are answered; an asynchronous one until its callback has
- * returned. A dw_drain begins with that count, and each answer to a write up to the last number that there was takes
- * one off. So what is accepted meanwhile neither waits nor is waited for.
- */
+ * Each accepted write gets a number and counts as unanswered until it is answered; an asynchronous write counts until
+ * its callback returns. dw_drain records that count and the latest number. Each answer to a write up to that number
+ * lowers its count. Writes that are accepted later are neither blocked nor waited for. */
 #include "engine/commit/drain.h"
 
 #include "engine/commit/pipeline.h"
@@ -11,7 +10,7 @@
 #include "wal/base/status.h"
 
 struct drain {
-  struct drain *next; /* on the stacks of those who wait */
+  struct drain *next; /* each entry is on the stack of a waiting thread */
   uint64_t upto, left;
 };
 
@@ -33,7 +32,10 @@ int dw_drain(dw_engine *e, uint32_t timeout_ms) {
   VISIT;
   if (!e) return dw_fail_null("dw_drain", "the engine");
   if (engine_ours(e)) return DW_INVALID;
-  if (pipeline_in_callback()) return dw_fail(DW_INVALID, "dw_drain in a callback would wait for that callback");
+  if (pipeline_in_callback())
+    return dw_fail(
+        DW_INVALID,
+        "dw_drain cannot be called from a write callback, because it would wait for that callback to return");
   uint64_t until_ns = engine_now_ns(e) + timeout_ms * 1000000ull;
   const unsigned call = engine_call_begin(e);
   pthread_mutex_lock(&e->mu);
@@ -46,7 +48,7 @@ int dw_drain(dw_engine *e, uint32_t timeout_ms) {
   pthread_mutex_unlock(&e->mu);
   engine_call_end(e, call);
   if (!d.left) return DW_OK;
-  return dw_fail(DW_TIMEOUT, "%llu of the writes that were accepted before are not answered yet: they go on",
+  return dw_fail(DW_TIMEOUT, "dw_drain timed out: %llu earlier writes have not completed yet and are still in progress",
                  (unsigned long long)d.left);
 }
 
@@ -54,7 +56,7 @@ void settle_synced(dw_engine *e, int rc, struct request_list *done) {
   if (rc && !e->trouble.failed_rc) {
     engine_stop(e, rc, done);
   } else if (rc == DW_OK) {
-    struct wal_stat st; /* as it is now: a follower's log may have been cut since it was synced */
+    struct wal_stat st; /* read the current state: a follower's log may have been truncated since the sync */
     wal_stat(e->wal, &st);
     gate_local(&e->gate, 0, st.durable_lsn, engine_now_ns(e));
     pipeline_advance(e);
@@ -62,7 +64,8 @@ void settle_synced(dw_engine *e, int rc, struct request_list *done) {
   }
 }
 
-/* wal_sync shares what others are syncing. A hang is told by the background sync, which then waits behind this one. */
+/* wal_sync shares a sync with other threads. If the disk hangs, the background sync blocks behind this one and
+ * reports the hang. */
 int dw_sync(dw_engine *e, dw_lsn *synced) {
   VISIT;
   if (!e) return dw_fail_null("dw_sync", "the engine");

@@ -1,12 +1,11 @@
-/* For how long have writes been in doubt?
+/* Measures how long writes have been in doubt.
  *
- * They are the LSNs above commit_lsn, up to the last one that was answered in doubt or found in the log at an opening. No
- * write carries the time of its answer, so one of them is remembered with the time at which it was first seen in doubt; when
- * that one commits, the newest takes its place. The oldest write in doubt has been so for at least that long, and exactly
- * that long where nothing commits.
+ * The writes in doubt are those above commit_lsn, up to the last one that was answered as in doubt or found in the log
+ * at open. Writes do not record when they were answered, so the timer tracks one of them and the time at which it was
+ * first seen in doubt. When that write commits, the newest one takes its place. The result is a lower bound for the
+ * oldest write in doubt, and is exact while nothing commits.
  *
- * Pure. All zero has seen nothing.
- */
+ * The module does no I/O. Zero-initialize the struct. */
 #ifndef DW_ENGINE_DOUBT_WATCH_H
 #define DW_ENGINE_DOUBT_WATCH_H
 
@@ -16,7 +15,8 @@ struct doubt_watch {
   uint64_t epoch, lsn, since_ns;
 };
 
-/* last: the highest LSN that has been in doubt in this epoch. Returns the time in ns; 0 also where none is in doubt. */
+/* Updates the timer and returns the time in ns, or 0 if no write is in doubt. `last` is the highest LSN that has
+ * been in doubt in this epoch. */
 static inline uint64_t doubt_watch(struct doubt_watch *w, uint64_t epoch, uint64_t commit, uint64_t last, uint64_t now_ns) {
   if (w->epoch != epoch || w->lsn <= commit || w->lsn > last || now_ns < w->since_ns)
     *w = (struct doubt_watch){epoch, last, now_ns};

@@ -1,13 +1,11 @@
-/* What is done for a large commit before its turn.
+/* Prepares a large commit before it is queued.
  *
- * To make the block of 50 MB, that is to copy, compress and hash it, takes tenths of a second, and so long would every
- * other writer wait if the log leader did it. So the writer makes it before its request is queued, and the leader has
- * no more to do than to write it.
+ * Copying, compressing and hashing a block of 50 MB takes tenths of a second. If the log leader did that, all other
+ * writers would wait. So the writer builds the block first, and the leader only appends it.
  *
- * The store takes such a commit into memory in a moment, but not the next one before the last is in its files. Who
- * applied it would wait for that, and with him all others. So its writer waits here, for as long as it would for its
- * answer; after that it takes its turn all the same.
- */
+ * The store accepts one large commit into memory quickly, but blocks the next until the first is flushed. That would
+ * stall the applying thread and every write after it. So the writer waits here until the store is ready. When the
+ * write's timeout has passed, it queues the request anyway. */
 #include "engine/commit/large_write.h"
 
 #include <stdlib.h>
@@ -20,7 +18,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 
-#define LOOK_NS 5000000u /* so often it is looked whether the store is ready */
+#define LOOK_NS 5000000u /* interval between checks whether the store is ready */
 
 bool engine_takes_now(dw_engine *e, const dw_batch *b) {
   struct store_ref *s = store_ref_get(e);
@@ -42,13 +40,13 @@ static void await_store(dw_engine *e, const struct write_request *r) {
   }
 }
 
-/* Without memory the leader tries again, and says so. */
+/* If memory runs out here, the log leader tries again and reports the error. */
 void write_ahead(dw_engine *e, struct write_request *r) {
   (void)log_build(e, r, 1, &r->built);
   await_store(e, r);
 }
 
-/* With what is not only operations; its memory goes as soon as the block is there. */
+/* Builds the block of a batch that needs format 2 or records a user id, then frees the batch's body. */
 static void build_newer(dw_engine *e, dw_batch *b) {
   const struct write_request r = {.body = b->body.data,
                                   .body_bytes = (uint32_t)b->body.len,
@@ -62,18 +60,18 @@ static void build_newer(dw_engine *e, dw_batch *b) {
   b->body.cap = 0;
 }
 
-/* In the batch's own memory: many of these may wait for their turn at a time, and to copy it takes longer than all
- * else. */
+/* Builds the block in the batch's own buffer. Many large batches may be waiting at once, and a copy would take
+ * longer than all the other work. */
 void engine_write_ahead(dw_engine *e, dw_batch *b) {
   uint8_t head[COMMIT_HEAD_BYTES];
   if (b->body.len < WRITE_AHEAD_BYTES || b->built) return;
-  if (batch_fit_own(b, atomic_load(&e->value_tag))) return; /* whoever writes it says why */
+  if (batch_fit_own(b, atomic_load(&e->value_tag))) return; /* the write reports the error later */
   if (b->kind != BATCH_PLAIN || write_user(e)) {
     build_newer(e, b);
     return;
   }
   const size_t n = commit_head(head, b->ops, (uint32_t)b->body.len), before = WAL_BLOCK_HEADER_BYTES + n;
-  const size_t exact = WAL_TAKE_BYTES(n + b->body.len); /* it may have grown to much more */
+  const size_t exact = WAL_TAKE_BYTES(n + b->body.len); /* the buffer may have grown far beyond this */
   uint8_t *memory = realloc(b->body.data, exact);
   if (!memory) return;
   b->body.data = memory;

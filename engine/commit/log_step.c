@@ -37,7 +37,8 @@ static int refuse_newer(const dw_engine *e, const struct write_request *r) {
   if (r->kind == BATCH_STEP || (r->kind == BATCH_PLAIN && !r->need.regions && !r->user) ||
       engine_format(e) >= BATCH_NEWER_BLOCK)
     return DW_OK;
-  return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
+  return dw_fail(DW_UNSUPPORTED, "nothing was written: this write requires data format 2, but the cluster still uses "
+                                 "format 1; see `dabbawal upgrade`");
 }
 
 /* What "certainly not done" promises is checked right before logging. past_lease: the lease has ended meanwhile. mu
@@ -102,7 +103,7 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   const struct write_request *r = first;
   for (uint32_t i = 0; i < commits; i++, r = r->next) {
     if (r->user && r->ext_bytes + WRITER_ITEM_BYTES > WAL_MAX_EXTENSION_BYTES) /* no reader would take the block */
-      return dw_fail(DW_INVALID, "nothing was logged: a commit's extension has no room for who wrote it");
+      return dw_fail(DW_INVALID, "nothing was written: the commit's metadata is too large to also record the user id");
     bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITER_ITEM_BYTES : 0);
   }
   if (bytes > sizeof small) {
@@ -207,7 +208,7 @@ static void in_doubt(struct request_list *group, const struct run *runs, size_t 
   struct write_request *r = group->head;
   for (size_t i = 0; i < n_runs; i++)
     for (uint32_t k = 0; k < runs[i].commits; k++, r = r->next) r->lsn = runs[i].block->h.first_lsn + k;
-  dw_fail_prefix(DW_IO, "in doubt: the log failed while writing LSN %llu and up",
+  dw_fail_prefix(DW_IO, "the write is in doubt (it may or may not be stored): appending to the WAL failed at LSN %llu",
                  (unsigned long long)runs[0].block->h.first_lsn);
 }
 
@@ -234,7 +235,7 @@ static void decided(dw_engine *e, struct exact_turn *turn, int rc, struct reques
     r->state = REQUEST_LOGGED;
     if (rc && r->after > turn->written) {
       if (rc != DW_IO) r->lsn = 0; /* else what it repeats may be in the log */
-      dw_fail(rc, "%s: %s", r->lsn ? "in doubt" : "nothing was done", why);
+      dw_fail(rc, "%s: %s", r->lsn ? "the write is in doubt" : "nothing was written", why);
       pipeline_finish(e, r, rc, done);
     } else if (r->after <= e->applied.lsn && (!r->lsn || gate_acked(&e->gate, &r->need, r->lsn))) {
       pipeline_decided(e, r, done);
@@ -323,7 +324,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
     (void)room_refused(e, rc, true);
-    dw_fail_prefix(rc, "nothing was logged");
+    dw_fail_prefix(rc, "nothing was written");
   }
 
   pthread_mutex_lock(&e->mu);
@@ -355,7 +356,8 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   if (e->trouble.failed_rc)
     pipeline_fail_all(e, DW_CLOSED, e->trouble.failed, done); /* it stopped while we wrote */
   else if (e->tenure.fenced)
-    pipeline_fail_all(e, DW_FENCED, "this primary was fenced while it was logged", done);
+    pipeline_fail_all(e, DW_FENCED, "this node lost the primary role (it was fenced) while it was appending to the WAL",
+                      done);
   if (ships) {
     const struct replication_ops *rops = e->rops;
     void *ctx = e->rctx;

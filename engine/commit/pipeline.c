@@ -86,9 +86,10 @@ void pipeline_fail_all(dw_engine *e, int rc, const char *why, struct request_lis
       /* The codes that mean "nothing was done" are not for what was logged, nor for what only shared its fate. */
       if (rc != DW_CLOSED && rc != DW_FENCED) rc = DW_IO;
       if (r->lsn)
-        dw_fail(rc, "in doubt: logged under LSN %llu, then: %s", (unsigned long long)r->lsn, why);
+        dw_fail(rc, "the write is in doubt (logged at LSN %llu, may still commit): %s", (unsigned long long)r->lsn,
+                why);
       else
-        dw_fail(rc, "not done: %s", why);
+        dw_fail(rc, "nothing was written: %s", why);
       pipeline_finish(e, r, rc, done);
     }
   }
@@ -100,7 +101,7 @@ void engine_stop(dw_engine *e, int rc, struct request_list *done) {
   if (!e->trouble.failed_rc) {
     e->trouble.failed_rc = rc;
     snprintf(e->trouble.failed, sizeof e->trouble.failed, "%s", why);
-    engine_log(e, DW_LOG_ERROR, "engine stopped, reopen it: %s", why);
+    engine_log(e, DW_LOG_ERROR, "the engine stopped after an error and must be reopened: %s", why);
   }
   pipeline_fail_all(e, rc, why, done);
   pipeline_moved(e);
@@ -129,11 +130,13 @@ void pipeline_advance(dw_engine *e) {
   char unnamed[GATE_UNNAMED_BYTES];
   if (events & GATE_DEGRADED)
     engine_log(e, DW_LOG_WARN,
-               "degraded to async at LSN %llu: no acks within the time-out (%u followers connected%s); commits go on "
-               "without acks and are counted",
+               "semi-sync replication degraded to async at LSN %llu: followers did not acknowledge in time (%u "
+               "followers connected%s); writes now commit without acknowledgements",
                (unsigned long long)e->gate.commit, e->gate.marks.connected, gate_unnamed(&e->gate, unnamed));
   if (events & GATE_RECOVERED && !e->gate.degraded_pairs)
-    engine_log(e, DW_LOG_INFO, "semi-sync again at LSN %llu: followers have caught up, %llu commits went without acks",
+    engine_log(e, DW_LOG_INFO,
+               "semi-sync replication resumed at LSN %llu: followers have caught up; %llu commits in total were made "
+               "without acknowledgements",
                (unsigned long long)e->gate.commit, (unsigned long long)commits);
   if (e->gate.commit != before && e->rops) e->rops->commit_moved(e->rctx, before < e->awaited_applied_lsn);
 }

@@ -74,7 +74,7 @@ void request_list_join(struct request_list *l, struct request_list *behind) {
   request_list_init(behind);
 }
 
-/* The LSN that goes with an answer: with an error it means that the write may be in the log. */
+/* With an error code, a nonzero LSN means that the write may be in the log. */
 dw_lsn request_lsn(const struct write_request *r) {
   switch (r->rc) {
   case DW_OK:
@@ -86,8 +86,8 @@ dw_lsn request_lsn(const struct write_request *r) {
   }
 }
 
-/* A semi-sync write is answered by degrading at its time-out, so its own patience ends a little later; it runs out only
- * behind a sync write that waits. */
+/* A semi-sync write is answered when its block times out and degrades to async, so the request's own deadline is a
+ * little later. That deadline is reached only if an earlier sync write is still waiting. */
 #define SEMI_SYNC_GRACE_NS 500000000ull
 
 uint64_t request_deadline(const struct write_request *r, uint64_t now) {

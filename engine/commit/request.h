@@ -1,4 +1,5 @@
-/* A write on its way, and the lists on which it waits: for the log leader, for commit and apply, for followers (pipeline.c). */
+/* A write request, and the lists on which requests wait for the log leader, for commit and apply, or for followers
+ * (pipeline.c). `mu` is the engine's mutex (core/internal.h). */
 #ifndef DW_REQUEST_H
 #define DW_REQUEST_H
 
@@ -10,66 +11,75 @@
 
 enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE };
 
-/* One write on its way. A synchronous one lives on its writer's stack, an asynchronous one on the heap with its
- * body behind it. All fields under `mu`, except that the log leader reads body and need of those it has TAKEN, and that
- * `signal` is atomic: see request_wait.c. */
+/* One write in progress. A synchronous request is on its writer's stack. An asynchronous one is on the heap, usually
+ * followed by its body. `mu` guards all fields, with two exceptions: the log leader reads `body` and `need` of the
+ * requests that it has taken, and `signal` is atomic (request_wait.c). */
 struct write_request {
   struct write_request *next;
   const uint8_t *body;
-  uint8_t *own; /* the body, where it is to be freed with an asynchronous request */
+  uint8_t *own; /* the body, if an asynchronous request must free it; otherwise NULL */
   uint32_t body_bytes, ops;
-  uint32_t ext_bytes;   /* so many of the body's are before the operations */
+  uint32_t ext_bytes;   /* bytes of the body that precede the operations */
   enum batch_kind kind;
-  uint32_t user;        /* write_user.h; 0: nobody */
-  struct wal_block *built; /* large: its block, until the log leader takes that over; or NULL */
+  uint32_t user;        /* user id (write_user.h), or 0 */
+  struct wal_block *built; /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
   uint64_t queued_ns, timeout_ns, deadline_ns;
   enum request_state state;
-  uint64_t number; /* drain.c's */
+  uint64_t number; /* sequence number for drain.c */
   dw_lsn lsn;
-  dw_lsn after; /* logged or decided: answered once this is applied */
+  dw_lsn after; /* once logged or decided, the request is answered when this LSN is applied */
 
-  /* conditional_write.c's */
-  exact_decide_fn decide; /* says what is to be written when its turn has come; NULL: the body is */
-  void *plan;             /* its argument */
-  bool made;              /* the body was put together by the log leader: it stands at made_at of his `bodies`, for this turn only */
-  bool decided;           /* nothing is logged, and this is the answer: */
+  /* Used by conditional_write.c. */
+  exact_decide_fn decide; /* determines what to write, just before logging; NULL writes `body` */
+  void *plan;             /* the argument of `decide` */
+  bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
+  bool decided;           /* nothing is logged, and `verdict` is the result */
   int verdict;
   size_t made_at;
 
   int rc;
   char error[256];
-  dw_commit_fn fn; /* NULL: synchronous */
+  dw_commit_fn fn; /* NULL for a synchronous request */
   void *arg;
-  atomic_uint signal; /* synchronous only, as the next two */
-  atomic_uint *bell;  /* the engine's: where this writer sleeps, with the others of its group */
+  atomic_uint signal; /* this and the next two fields are for synchronous requests only */
+  atomic_uint *bell;  /* the engine's futex word on which this writer's group sleeps */
   uint32_t bell_bit;
 };
 
-/* request_wait.c: how a synchronous writer sleeps and is woken. Nobody may touch a request after SIGNAL_DONE. */
+/* Sleeping and waking of synchronous writers (request_wait.c). After SIGNAL_DONE only the writer may touch its
+ * request. */
 enum request_signal { SIGNAL_NONE, SIGNAL_LOOK, SIGNAL_DONE, SIGNAL_ASLEEP };
 struct request_list;
-void request_look(struct write_request *);     /* a role may be free; mu held */
-struct sleeper request_call(struct write_request *); /* the same, but engine_wake is still to be called, without mu */
-void requests_done(struct request_list *done); /* they are answered; without mu. Empties the list */
-/* Without mu: returns when signalled or at the deadline. True: the request is answered, `mu` is not needed. */
+/* Wakes the writer because a role may be free. Requires mu. */
+void request_look(struct write_request *);
+/* Like request_notify, but the caller passes the result to engine_wake after releasing mu. */
+struct sleeper request_call(struct write_request *);
+/* Wakes the writers of answered requests and empties the list. Call it without mu. */
+void requests_done(struct request_list *done);
+/* Sleeps until the request is signalled or the monotonic deadline passes. If `soon` is set, spins briefly first.
+ * Call it without mu. Returns true if the request is answered; the writer can then read the result without mu. */
 bool request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
 bool request_done(struct write_request *);
 
 struct request_list {
   struct write_request *head, **tail;
-  size_t count, bytes, deciding; /* the last: so many have a `decide` */
+  size_t count, bytes, deciding; /* `deciding` counts the requests that have a `decide` function */
 };
-void request_list_take(struct request_list *into, struct request_list *from); /* in place of what it had; `from` is empty then */
+/* Overwrites `into` with the contents of `from`, and empties `from`. */
+void request_list_take(struct request_list *into, struct request_list *from);
 void request_list_init(struct request_list *);
 void request_list_push(struct request_list *, struct write_request *);
 void request_list_push_first(struct request_list *, struct write_request *);
-void request_list_insert(struct request_list *, struct write_request *); /* before those that are answered after more is applied */
+/* Inserts the request before the first one that has a higher `after`. */
+void request_list_insert(struct request_list *, struct write_request *);
 struct write_request *request_list_pop(struct request_list *);
 bool request_list_remove(struct request_list *, struct write_request *);
-void request_list_join(struct request_list *, struct request_list *behind); /* `behind` is empty then */
+void request_list_join(struct request_list *, struct request_list *behind); /* appends `behind` and empties it */
 
-dw_lsn request_lsn(const struct write_request *); /* answered: the LSN that goes with it, 0: certainly not done */
-uint64_t request_deadline(const struct write_request *, uint64_t now_ns); /* of its answer, if it is queued, or logged, now */
+/* Returns the LSN to report for an answered request. With an error, 0 means that nothing was written. */
+dw_lsn request_lsn(const struct write_request *);
+/* Returns the time at which a request that is queued or logged at `now_ns` times out. */
+uint64_t request_deadline(const struct write_request *, uint64_t now_ns);
 
 #endif

@@ -31,11 +31,14 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
                              uint64_t *timeout_ns) {
   static const dw_write_options defaults;
   if (!wo) wo = &defaults;
-  if ((unsigned)wo->mode > DW_SYNC) return dw_fail(DW_INVALID, "write option mode is %d", (int)wo->mode);
-  if ((unsigned)wo->ack > DW_ACK_APPLIED) return dw_fail(DW_INVALID, "write option ack is %d", (int)wo->ack);
+  if ((unsigned)wo->mode > DW_SYNC)
+    return dw_fail(DW_INVALID, "write option mode has the invalid value %d", (int)wo->mode);
+  if ((unsigned)wo->ack > DW_ACK_APPLIED)
+    return dw_fail(DW_INVALID, "write option ack has the invalid value %d", (int)wo->ack);
   if ((unsigned)wo->durability > DW_DURABILITY_DISK)
-    return dw_fail(DW_INVALID, "write option durability is %d", (int)wo->durability);
-  if (wo->acks > DW_MAX_ACKS) return dw_fail(DW_INVALID, "write option acks is %u, at most %u", wo->acks, DW_MAX_ACKS);
+    return dw_fail(DW_INVALID, "write option durability has the invalid value %d", (int)wo->durability);
+  if (wo->acks > DW_MAX_ACKS)
+    return dw_fail(DW_INVALID, "write option acks is %u, but must be at most %u", wo->acks, DW_MAX_ACKS);
   const struct tuned_commits usual = tuning_commits(&e->tuned);
   *need = (struct block_need){0};
   need->mode = (uint8_t)(wo->mode ? wo->mode : usual.mode);
@@ -50,7 +53,7 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
 
 static int refuse_follower(const dw_engine *e) {
   if (e->read_only) return engine_refuse_read_only(e);
-  return dw_fail(DW_READ_ONLY, "this node is a follower%s%s: write at the primary", e->opt.primary ? " of " : "",
+  return dw_fail(DW_READ_ONLY, "this node is a follower%s%s: send writes to the primary", e->opt.primary ? " of " : "",
                  e->opt.primary ? e->opt.primary : "");
 }
 
@@ -61,29 +64,33 @@ static bool confirmed_by(const struct block_need *need, uint32_t acks) {
 
 int write_refuse_past_lease(const dw_engine *e, const struct block_need *need) {
   if (e->tenure.writes_acks && confirmed_by(need, e->tenure.writes_acks)) return DW_OK;
-  return dw_fail(DW_FENCED, "nothing was done: this primary's lease has ended");
+  return dw_fail(DW_FENCED, "nothing was written: this primary's leadership lease has expired");
 }
 
 int write_refuse_few(const dw_engine *e, const struct block_need *need) {
   char unnamed[GATE_UNNAMED_BYTES];
-  return dw_fail(DW_NOT_ENOUGH_FOLLOWERS, "sync mode asks for %u followers, %u connected: nothing was logged%s",
-                 need->acks, e->gate.marks.connected, gate_unnamed(&e->gate, unnamed));
+  return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                 "nothing was written: sync mode requires %u followers, but %u are connected%s", need->acks,
+                 e->gate.marks.connected, gate_unnamed(&e->gate, unnamed));
 }
 
 /* Reasons to refuse before anything is queued. mu held. */
 static int refuse_now(dw_engine *e, const struct block_need *need) {
   if (e->stopping) return dw_fail(DW_CLOSED, "the engine is closing");
-  if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
+  if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped after an error: %s", e->trouble.failed);
   if (e->tenure.handed_over && e->tenure.paused_until_ns) return DW_OK; /* it is held, and refused later (role.c) */
-  if (e->tenure.fenced) return role_refuse_fenced(e, "nothing was done, this primary is fenced");
+  if (e->tenure.fenced)
+    return role_refuse_fenced(e, "nothing was written because this node is no longer the primary (it is fenced)");
   if (!is_primary(e)) return refuse_follower(e);
   if (!confirmed_by(need, e->tenure.restrict_acks) && e->tenure.restrict_acks)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
-                   "the coordinator is out of reach: only sync writes with %u acks are taken; certainly not done",
+                   "nothing was written: while the failover coordinator (etcd) is unreachable, the primary accepts "
+                   "only sync writes that wait for at least %u followers to have them on disk",
                    e->tenure.restrict_acks);
   if (lease_writes_over(e) && write_refuse_past_lease(e, need)) return DW_FENCED;
   if (e->trouble.store_error_rc)
-    return dw_fail(e->trouble.store_error_rc, "nothing was logged: the store refuses writes: %s", e->trouble.failed);
+    return dw_fail(e->trouble.store_error_rc, "nothing was written: the store is refusing writes: %s",
+                   e->trouble.failed);
   if (need->mode == DW_SYNC && e->gate.marks.connected < need->acks && !role_awaits_followers(e, need))
     return write_refuse_few(e, need);
   return DW_OK;
@@ -100,7 +107,9 @@ int engine_settled(dw_engine *e, const dw_write_options *wo) {
   pthread_mutex_lock(&e->mu);
   rc = refuse_now(e, &need);
   if (rc == DW_OK)
-    rc = dw_fail(DW_STALE, "earlier writes are in doubt: the log ends at LSN %llu, applied is LSN %llu",
+    rc = dw_fail(DW_STALE,
+                 "earlier writes are still in doubt (logged, but not confirmed): the WAL ends at LSN %llu and is "
+                 "applied up to LSN %llu; try again",
                  (unsigned long long)e->gate.written, (unsigned long long)e->applied.lsn);
   pthread_mutex_unlock(&e->mu);
   return rc;
@@ -120,19 +129,23 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     request_list_remove(&e->writers.queue, r);
     if (e->writers.waiting == r) e->writers.waiting = NULL;
     pthread_cond_broadcast(&e->writers.space_cond);
-    rc = dw_fail(DW_TIMEOUT, "withdrawn from the queue, nothing was logged: the log did not get to it in time");
+    rc = dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
   } else if (r->state == REQUEST_LOGGED && !shows_soon(e, r)) {
     if (!request_list_remove(&e->writers.pending, r)) request_list_remove(&e->writers.lingering, r);
     char unnamed[GATE_UNNAMED_BYTES];
-    const char *late = r->lsn > e->applied.lsn ? "this node's store" : "a follower that it waits for";
+    const char *late = r->lsn > e->applied.lsn ? "this node's store" : "a required follower";
     if (!r->lsn)
-      rc = dw_fail(DW_TIMEOUT, "nothing was done: what it stands on, LSN %llu, is in doubt, commit_lsn is %llu",
+      rc = dw_fail(DW_TIMEOUT,
+                   "nothing was written: timed out waiting for an earlier write that this one depends on (LSN %llu) "
+                   "and that is still in doubt; the last committed LSN is %llu",
                    (unsigned long long)r->after, (unsigned long long)e->gate.commit);
     else if (r->lsn <= e->gate.commit)
-      rc = dw_fail(DW_TIMEOUT, "committed under LSN %llu, but %s has not applied it in time",
+      rc = dw_fail(DW_TIMEOUT, "the write was committed at LSN %llu, but %s did not apply it before the timeout",
                    (unsigned long long)r->lsn, late);
     else
-      rc = dw_fail(DW_TIMEOUT, "in doubt: logged under LSN %llu, commit_lsn is %llu, %u followers connected%s",
+      rc = dw_fail(DW_TIMEOUT,
+                   "the write timed out and is in doubt (logged at LSN %llu, may still commit): the last committed LSN "
+                   "is %llu, %u followers connected%s",
                    (unsigned long long)r->lsn, (unsigned long long)e->gate.commit, e->gate.marks.connected,
                    gate_unnamed(&e->gate, unnamed));
   } else {
@@ -363,7 +376,9 @@ int exact_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, con
 static int refuse_full(dw_engine *e, const struct block_need *need) {
   int rc = refuse_now(e, need);
   if (rc || !pipeline_full(e)) return rc;
-  return dw_fail(DW_WOULD_BLOCK, "nothing was queued: %zu writes wait for the log, %zu bytes of answers for callbacks",
+  return dw_fail(DW_WOULD_BLOCK,
+                 "nothing was queued because the write queue is full: %zu writes are waiting for the WAL, and %zu "
+                 "bytes of finished writes are waiting for their callbacks; try again",
                  e->writers.queue.count, (size_t)e->writers.unheard_bytes);
 }
 
@@ -392,7 +407,7 @@ enum body_kind {
 
 static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, enum body_kind kind,
                        const struct exact_write *x, dw_commit_fn fn, void *arg) {
-  if (!fn) return dw_fail(DW_INVALID, "a write without a callback: its answer would be lost");
+  if (!fn) return dw_fail(DW_INVALID, "an asynchronous write requires a callback, but the callback is NULL");
   int rc = engine_ours(e);
   if (rc) return rc;
   if (!is_primary(e)) return refuse_follower(e);
@@ -519,32 +534,38 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
   int rc = engine_ours(e);
   if (rc == DW_OK) rc = need_from_options(e, wo, &need, &timeout_ns);
   if (rc) return rc;
-  if (lsn == 0) return dw_fail(DW_INVALID, "LSN 0 is no commit");
+  if (lsn == 0) return dw_fail(DW_INVALID, "cannot wait for LSN 0: the first commit has LSN 1");
   uint64_t deadline = engine_now_ns(e) + (e->read_only ? 0 : timeout_ns);
   pthread_mutex_lock(&e->mu);
   const bool primary = is_primary(e);
   const uint64_t epoch = e->tenure.epoch;
   bool extended = false;
   if (primary && lsn > e->gate.written)
-    rc = dw_fail(DW_NOT_FOUND, "LSN %llu was never logged here, the log ends at %llu", (unsigned long long)lsn,
+    rc = dw_fail(DW_NOT_FOUND, "LSN %llu is not in this node's WAL, which ends at LSN %llu", (unsigned long long)lsn,
                  (unsigned long long)e->gate.written);
   while (rc == DW_OK) {
     if (primary && (!is_primary(e) || e->tenure.epoch != epoch)) { /* under this number others may write now */
-      rc = dw_fail(DW_FENCED, "LSN %llu of epoch %llu is in doubt: this node is no primary of that epoch any more",
+      rc = dw_fail(DW_FENCED,
+                   "the write at LSN %llu of epoch %llu is in doubt (it may or may not commit): this node is no longer "
+                   "the primary of that epoch",
                    (unsigned long long)lsn, (unsigned long long)epoch);
     } else if (e->applied.lsn >= lsn && (!is_primary(e) || gate_acked(&e->gate, &need, lsn))) {
       break;
     } else if (e->tenure.fenced) {
-      rc = role_refuse_fenced(e, "in doubt, this primary is fenced");
+      rc = role_refuse_fenced(
+          e,
+          "the write is in doubt (it may or may not commit) because this node is no longer the primary (it is fenced)");
     } else if (e->trouble.failed_rc || e->stopping) {
-      rc = dw_fail(DW_CLOSED, "LSN %llu is in doubt: %s", (unsigned long long)lsn,
-                   e->trouble.failed_rc ? e->trouble.failed : "the engine is closing");
+      rc = dw_fail(DW_CLOSED, "the write at LSN %llu is in doubt (it may or may not commit): %s",
+                   (unsigned long long)lsn, e->trouble.failed_rc ? e->trouble.failed : "the engine is closing");
     } else if (engine_now_ns(e) >= deadline && lsn <= e->gate.commit && lsn > e->applied.lsn && !extended) {
       deadline += timeout_ns; /* as shows_soon */
       extended = true;
     } else if (engine_now_ns(e) >= deadline) {
-      rc = dw_fail(DW_TIMEOUT, "LSN %llu is still in doubt: commit_lsn is %llu, applied %llu", (unsigned long long)lsn,
-                   (unsigned long long)e->gate.commit, (unsigned long long)e->applied.lsn);
+      rc = dw_fail(DW_TIMEOUT,
+                   "timed out waiting for LSN %llu, which is still in doubt: this node has committed up to LSN %llu "
+                   "and applied up to LSN %llu",
+                   (unsigned long long)lsn, (unsigned long long)e->gate.commit, (unsigned long long)e->applied.lsn);
     } else {
       pipeline_wait_moved(e, deadline);
     }

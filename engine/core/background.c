@@ -219,7 +219,7 @@ static void say_hang(dw_engine *e) {
   char why[160] = "";
   bool hangs = disk_hangs_now(e, why, sizeof why);
   if (hangs && !e->trouble.disk_hung) engine_log(e, DW_LOG_ERROR, "%s", why);
-  if (!hangs && e->trouble.disk_hung) engine_log(e, DW_LOG_WARN, "the disk answers again");
+  if (!hangs && e->trouble.disk_hung) engine_log(e, DW_LOG_WARN, "the disk is responding again");
   e->trouble.disk_hung = hangs;
 }
 
@@ -314,10 +314,12 @@ static void poll_store(dw_engine *e, bool has_log) {
   int rc = ref->store->ops->marker(ref->store, true, &persisted);
   pthread_mutex_lock(&e->mu);
   if (health.background_errors > e->trouble.health.background_errors)
-    engine_log(e, DW_LOG_ERROR, "the store reports a background error (%llu so far)",
+    engine_log(e, DW_LOG_ERROR, "the key-value store (RocksDB) reported a background error (%llu so far)",
                (unsigned long long)health.background_errors);
   if (health.write_stopped && !e->trouble.health.write_stopped)
-    engine_log(e, DW_LOG_WARN, "the store has stopped writes to catch up: commits wait");
+    engine_log(e, DW_LOG_WARN,
+               "the key-value store (RocksDB) has stalled writes until its flushes and compactions catch up; commits "
+               "are waiting");
   e->trouble.health = health;
   exact_rest(e, engine_now_ns(e));
   if (rc == DW_OK) e->persisted_lsn = persisted.lsn;

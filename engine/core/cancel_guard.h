@@ -1,9 +1,8 @@
-/* The program's thread in the engine.
+/* Defers thread cancellation until a public function returns.
  *
- * Every public function that may wait, or hold a lock or a role, begins with VISIT: a thread that is cancelled meanwhile ends when the
- * function has returned, not in the middle, where everybody else would wait for what it held for ever. And RocksDB's C++
- * below does not survive to be unwound.
- */
+ * Every public function that may wait, or hold a lock or a role, begins with CANCEL_GUARD. Without it, a cancelled
+ * thread could end while it holds something that other threads then wait for forever. RocksDB's C++ code also does
+ * not survive the stack unwinding of a cancellation. */
 #ifndef DW_VISIT_H
 #define DW_VISIT_H
 

@@ -1,9 +1,9 @@
-/* What a daemon has to say in the engine that it runs, and other programs have not (docs/operations/security/README.md).
+/* Hooks that a daemon installs in its engine. Programs that embed the library have none.
  *
- * A cluster that a daemon begins is *closed*: it serves other machines only where it has security settings. That stands
- * in its id, so every node has it with its first byte of data, of whatever release it is, and so has every copy of a
- * directory. A cluster is closed if and only if the last 6 bytes of its id are the first 6 of the XXH3-128 of the 10 before.
- */
+ * A cluster that a daemon creates is in protected mode: it serves other machines only if it has security settings
+ * (docs/operations/security/README.md). The mode is encoded in the cluster id, so it reaches every node, of any
+ * release, together with the first data, and it is part of every copy of a directory. A cluster is protected if and
+ * only if the last 6 bytes of its id equal the first 6 bytes of the XXH3-128 hash of the first 10. */
 #ifndef DW_HOST_H
 #define DW_HOST_H
 
@@ -12,27 +12,28 @@
 #include "dabbawal.h"
 #include "wal/base/hash.h"
 
-void cluster_id_close(struct hash128 *); /* one that was drawn at random */
+void cluster_id_close(struct hash128 *); /* Marks a randomly generated id as protected. */
 bool cluster_id_closed(const struct hash128 *);
 
-struct host_warnings { /* sentences; "": none */
+struct host_warnings { /* Complete sentences. An empty string means no warning. */
   char security[300], audit[300];
 };
 
-struct host_replay { /* how far the log is replayed while the engine opens; any thread may look */
+struct host_replay { /* Progress of the log replay while the engine opens. Any thread may read it. */
   _Atomic dw_lsn lsn, end;
 };
 
 struct engine_host {
-  bool closes; /* a cluster that begins here */
-  /* Before a directory without a cluster takes one: DW_OK, or the error that it fails with. Any of the engine's threads. */
+  bool closes; /* A cluster that this engine creates is in protected mode. */
+  /* Called before a directory without a cluster joins one. Returns DW_OK, or the error with which joining fails. Any
+   * of the engine's threads may call it. */
   int (*may_join)(void *arg, const struct hash128 *cluster_id);
-  void (*warnings)(void *arg, struct host_warnings *); /* for the status; any thread */
+  void (*warnings)(void *arg, struct host_warnings *); /* Fills in warnings for the status. Any thread. */
   void *arg;
-  struct host_replay *replay; /* NULL: nobody looks */
+  struct host_replay *replay; /* Receives the replay progress. May be NULL. */
 };
 
-/* These ask the engine's host, if it has one. */
+/* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */
 int host_may_join(dw_engine *, const struct hash128 *cluster_id);
 void host_warnings_get(dw_engine *, struct host_warnings *);
 void host_replayed(dw_engine *, dw_lsn lsn, dw_lsn end);

@@ -17,13 +17,14 @@ bool disk_asked(const struct disk_calls *d) {
 }
 
 bool disk_hangs(const struct disk_calls *d, uint64_t now_ns, bool store_waits, char *why, size_t cap) {
-  static const char *const what[] = {"a write to the log",   "a sync of the log", "a background sync of the log",
-                                     "a write to the store", "a write of NODE",   "a write of one byte to LOCK"};
+  static const char *const what[] = {"a write to the log",           "a sync of the log",
+                                     "a background sync of the log", "a write to the store",
+                                     "a write to the NODE file",     "a small write to the LOCK file"};
   for (size_t i = 0; i < DISK_CALLS; i++) {
     uint64_t since = atomic_load_explicit(&d->since_ns[i], memory_order_relaxed);
     if (!since || now_ns < since || now_ns - since < DISK_HANG_NS || (i == DISK_APPLY && store_waits)) continue;
     if (why)
-      snprintf(why, cap, "the disk does not answer: %s has been under way for %llu s", what[i],
+      snprintf(why, cap, "the disk is not responding: %s has been in progress for %llu s", what[i],
                (unsigned long long)((now_ns - since) / 1000000000u));
     return true;
   }

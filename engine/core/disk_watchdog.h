@@ -1,7 +1,7 @@
-/* What the disk was asked for and has not answered yet: a disk that hangs fails no call, it just does not return.
+/* Detects a hung disk. A call to such a disk does not fail; it never returns.
  *
- * Whoever calls notes when he began; anybody may look, without a lock and without touching the disk. Pure.
- */
+ * A thread records the start time of each disk call. Any other thread can check these times without a lock and
+ * without touching the disk. The module does no I/O, and all times are monotonic. */
 #ifndef DW_DISK_CALLS_H
 #define DW_DISK_CALLS_H
 
@@ -10,24 +10,24 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A busy disk keeps a sync waiting for some seconds now and then, and then the same primary goes on: it is the better one all the
- * same. docs/concepts/failover.md, "A disk that hangs", says what becomes of one that takes longer. */
+/* A call that takes this long counts as hung. A busy disk sometimes delays a sync for a few seconds, and keeping the
+ * primary is then better than a failover. docs/concepts/failover.md describes what happens after this limit. */
 #define DISK_HANG_NS 8000000000ull
 
-/* Each by one thread at a time. */
+/* Kinds of disk calls. Only one thread at a time makes a call of each kind. */
 enum disk_call { DISK_APPEND, DISK_SYNC, DISK_SYNC_LATER, DISK_APPLY, DISK_NODE, DISK_TOUCH, DISK_CALLS };
 
 struct disk_calls {
-  atomic_uint_fast64_t since_ns[DISK_CALLS]; /* 0: none under way */
+  atomic_uint_fast64_t since_ns[DISK_CALLS]; /* Start times; 0 if no such call is in progress. */
 };
 
 void disk_call_begin(struct disk_calls *, enum disk_call, uint64_t now_ns);
 void disk_call_end(struct disk_calls *, enum disk_call);
 
-bool disk_asked(const struct disk_calls *); /* is any under way? */
+bool disk_asked(const struct disk_calls *); /* Returns true if any call is in progress. */
 
-/* Has a call been under way for DISK_HANG_NS? `why` says which one; may be NULL. store_waits: the store holds writes back
- * to catch up, so that one of them takes long means nothing. */
+/* Returns true if a call has been in progress for DISK_HANG_NS, and describes that call in `why`, which may be NULL.
+ * Set `store_waits` while the store stalls writes on purpose; a slow store write is then ignored. */
 bool disk_hangs(const struct disk_calls *, uint64_t now_ns, bool store_waits, char *why, size_t cap);
 
 #endif

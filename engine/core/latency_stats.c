@@ -5,8 +5,8 @@
 
 _Static_assert(DW_SYNC - DW_ASYNC + 1 == METER_MODES, "a histogram for each mode");
 
-/* What is refused, or has nothing to write, would make commits look quicker; what has waited in vain must not go
- * unseen. */
+/* Writes that were refused or wrote nothing are left out, because they would make commits look faster. Timeouts
+ * always count. */
 void meters_answered(dw_engine *e, const struct write_request *r) {
   if ((!r->lsn || r->decided) && r->rc != DW_TIMEOUT) return;
   const uint64_t now = r->rc == DW_OK ? e->meters.now_ns : engine_now_ns(e);

@@ -1,8 +1,8 @@
-/* How long commits, syncs and applying take, and how the store fares (docs/reference/metrics.md).
+/* Latency histograms for commits, syncs and store writes, and store statistics (docs/reference/metrics.md).
  *
- * Only a daemon shows any of it, so only an engine with a host (daemon_hooks.h) measures. Commits and applying are timed by readings of the
- * clock that are taken anyway, under the lock that is held anyway. It outlives logs and stores that are replaced.
- */
+ * Only daemons export these, so only an engine with daemon hooks (daemon_hooks.h) measures them. Commits and store
+ * writes are timed with clock readings that the engine takes anyway, under a lock that it already holds. The
+ * statistics are kept when the log or the store is replaced. `mu` is the engine's mutex (internal.h). */
 #ifndef DW_METERS_H
 #define DW_METERS_H
 
@@ -12,28 +12,29 @@
 #include "engine/store/block_cache_stats.h"
 #include "wal/base/histogram.h"
 
-#define METER_MODES 3u /* dw_mode, from DW_ASYNC on */
+#define METER_MODES 3u /* one for each dw_mode, starting at DW_ASYNC */
 
-/* The engine's. */
+/* Part of struct dw_engine. */
 struct meters {
   bool on;                             /* constant after engine_open */
-  uint64_t now_ns;                     /* mu; read just before requests are completed */
-  struct latency commits[METER_MODES]; /* mu, to add */
-  struct latency applies;              /* likewise */
-  struct latency syncs;                /* the log's */
-  struct block_counts blocks;          /* the store's */
+  uint64_t now_ns;                     /* clock reading from just before requests are completed; guarded by mu */
+  struct latency commits[METER_MODES]; /* updates require mu */
+  struct latency applies;              /* updates require mu */
+  struct latency syncs;                /* updated by the log */
+  struct block_counts blocks;          /* updated by the store */
 };
 
 struct write_request;
-void meters_answered(dw_engine *, const struct write_request *); /* if they are on; mu held */
+/* Records the latency of an answered request. */
+void meters_answered(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
 
-/* For whoever shows them. */
+/* A copy of the statistics, for export. */
 struct meter_readings {
   struct latency_counts commits[METER_MODES], applies, syncs;
   uint64_t block_hits, block_misses;
-  uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* as the store was last asked */
+  uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* from the last poll of the store */
 };
 bool meters_on(const dw_engine *);
-void meters_read(dw_engine *, struct meter_readings *); /* any thread; waits neither for the disk nor for the store */
+void meters_read(dw_engine *, struct meter_readings *); /* Any thread. Does not wait for the disk or the store. */
 
 #endif

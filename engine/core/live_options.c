@@ -29,7 +29,9 @@ int engine_tune(dw_engine *e, const dw_options *wanted) {
   const int rc = options_settle(&o);
   if (rc) return rc;
   if (!tuning_takes_mode(e->opt.mode, o.mode))
-    return dw_fail(DW_INVALID, "this node was opened in mode async, and stays in it until it is opened anew");
+    return dw_fail(
+        DW_INVALID,
+        "cannot change the mode: this node was started in async mode, and leaving async mode requires a restart");
   pthread_mutex_lock(&e->mu);
   tuning_store(&e->tuned, &o);
   commit_retune(e);

@@ -1,10 +1,11 @@
-/* The options of an engine that change while it is open. engine_options() goes on saying what it was opened with; for the
- * fields below the engine goes by these alone. Any thread reads them, without a lock.
+/* Options that can change while an engine is open. For these fields the engine uses only the values here;
+ * engine_options() keeps returning the values from dw_open. Any thread may read them without a lock.
  *
- * THE MODE. A promotion counts promises by the mode and acks that nodes were OPENED with, and that is what they tell each
- * other (quorum_settings.h). The mode here is only what a write gets that asks for none, so a change is no more than what any
- * write may ask for by itself, and what was acknowledged before is guarded as before. Hence two limits: acks do not change,
- * and an engine that was opened in mode async stays so, since its promotions may count on no acknowledgement at all. */
+ * Changing the mode is safe for this reason. A promotion counts promises using the mode and `acks` that the nodes were
+ * opened with, which are also the values that they report to each other (quorum_settings.h). The mode here is only the
+ * default for writes that specify none. A change therefore does nothing that a single write could not request, and
+ * earlier acknowledged writes stay protected. Two limits follow: `acks` cannot change, and an engine that was opened in
+ * async mode must stay in it, because its promotions may assume that no write was acknowledged. */
 #ifndef DW_ENGINE_TUNING_H
 #define DW_ENGINE_TUNING_H
 
@@ -13,8 +14,8 @@
 
 #include "dabbawal.h"
 
-struct tuning { /* as in dw_options */
-  atomic_uint commits; /* tuning_commits: in one word, so that no write gets half of a change */
+struct tuning { /* The fields have the same meaning as in dw_options. */
+  atomic_uint commits; /* Mode, ack and durability in one word, so that a write never sees half of a change. */
   _Atomic uint32_t ack_timeout_ms, sync_interval_ms, priority;
   atomic_int zstd_level;
   _Atomic uint64_t retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes;
@@ -35,12 +36,13 @@ static inline bool tuning_takes_mode(dw_mode opened, dw_mode wanted) { return op
 
 const struct tuning *engine_tuning(const dw_engine *);
 
-/* Takes the fields of struct tuning from `wanted`, and ignores the others. Any thread; waits for no disk. Writes that have
- * begun keep what they asked for. DW_INVALID: a value is out of bounds, or the mode is not taken; nothing has changed. */
+/* Applies the fields of struct live_options from `wanted` and ignores the others. Writes in progress keep their
+ * settings. Any thread may call it, and it does not wait for the disk. Returns DW_INVALID, and changes nothing, if a
+ * value is out of range or the mode change is not allowed. */
 int engine_tune(dw_engine *, const dw_options *wanted);
 
-/* ---- for the engine itself ---- */
+/* ---- internal to the engine ---- */
 
-void tuning_store(struct tuning *, const dw_options *); /* checked ones */
+void tuning_store(struct tuning *, const dw_options *); /* The options must be validated. */
 
 #endif

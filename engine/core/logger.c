@@ -1,4 +1,4 @@
-/* What the engine says, to the embedder's log function or to stderr. */
+/* Sends the engine's log messages to the application's log function, or to stderr. */
 #include "engine/core/logger.h"
 
 #include <fcntl.h>
@@ -13,9 +13,9 @@
 #include "wal/base/dir_handle.h"
 #include "wal/base/status.h"
 
-/* A program that has closed its stderr has something else under that number sooner or later: a file or a connection of
- * the engine, perhaps. The latter are closed at exec, as a real stderr hardly ever is, unless it was opened as a file.
- */
+/* Returns false if the descriptor is probably no longer stderr. After a program closes stderr, the number can be
+ * reused for one of the engine's files or sockets. Those have FD_CLOEXEC set, which a real stderr rarely has unless
+ * it was opened as a file. */
 static bool is_stderr(int fd) {
   struct stat st;
   int flags = fcntl(fd, F_GETFD);
@@ -23,7 +23,7 @@ static bool is_stderr(int fd) {
   return !(flags & FD_CLOEXEC) || S_ISREG(st.st_mode) || S_ISCHR(st.st_mode);
 }
 
-/* For who gave no log function: warnings and errors. */
+/* Prints a warning or an error when the application has set no log function. */
 static bool to_stderr(dw_log_level level, const char *text) {
   char line[LOG_LINE_BYTES + 32];
   int fd = fileno(stderr);
@@ -32,7 +32,7 @@ static bool to_stderr(dw_log_level level, const char *text) {
   return write(fd, line, (size_t)n) == n;
 }
 
-/* On its own, since a call that hangs outlives the engine. */
+/* Allocated separately, because a call that hangs can outlive the engine. */
 struct host {
   dw_log_fn fn; /* NULL: stderr */
   void *arg;

@@ -10,30 +10,30 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-/* Before each text in the ring. */
+/* Precedes each line in the ring buffer. */
 struct head {
   uint64_t wall_ns;
   uint32_t bytes; /* NUDGE: no text follows */
   uint32_t level;
-  uint64_t lost_before; /* lines, between the last one in the ring and this */
+  uint64_t lost_before; /* lines dropped between the previous entry and this one */
 };
 #define NUDGE UINT32_MAX
-#define STAYS_NS 1000000000u /* the thread, for the next line */
+#define STAYS_NS 1000000000u /* how long an idle thread waits for another line */
 
 struct log_queue {
   struct env *env;
   _Atomic dw_log_level least;
   struct log_sink sink;
-  pthread_mutex_t mu; /* never held while the log is written */
+  pthread_mutex_t mu; /* never held while the sink is called */
   pthread_cond_t wake, moved;
   pthread_t thread;
-  /* all below: mu */
+  /* mu guards the fields below. */
   bool started, over, busy, ended, abandoned;
-  bool past;       /* `thread` has ended for want of lines, and is to be joined */
-  size_t at, used; /* of the ring */
-  uint64_t unsaid; /* lost since the last line that found room */
+  bool past;       /* `thread` has exited because it was idle, and must be joined */
+  size_t at, used; /* read offset and used bytes of the ring */
+  uint64_t unsaid; /* lines dropped since the last one that was queued */
   uint64_t lost;
-  uint64_t owed; /* the thread's: lost before the next line that is handed over */
+  uint64_t owed; /* dropped lines to report before the next line; only the thread uses it */
   char ring[LOG_QUEUE_BYTES];
 };
 
@@ -58,7 +58,7 @@ static bool idle(const struct log_queue *q) {
   return !q->used && !q->unsaid && !q->busy;
 }
 
-/* ---- handing over; mu held, dropped while the log has the line --------------------------------------- */
+/* ---- calling the sink; mu held, but released during the call ---- */
 
 static bool hand_over(struct log_queue *q, const struct log_line *line) {
   q->busy = true;
@@ -73,7 +73,8 @@ static void say_lost(struct log_queue *q, uint64_t wall_ns) {
   char text[100];
   if (!q->owed) return;
   uint64_t owed = q->owed;
-  snprintf(text, sizeof text, "%llu lines of the log were lost here: it did not take them", (unsigned long long)owed);
+  snprintf(text, sizeof text, "%llu log messages were dropped here because the log output was too slow or failed",
+           (unsigned long long)owed);
   if (hand_over(q, &(struct log_line){DW_LOG_WARN, wall_ns, text})) q->owed -= owed;
 }
 
@@ -93,7 +94,7 @@ static void next_line(struct log_queue *q) {
   q->lost++;
 }
 
-/* False: there is nothing to hand over. */
+/* Returns false if there is nothing to pass to the sink. */
 static bool step(struct log_queue *q) {
   if (q->used) {
     next_line(q);
@@ -137,13 +138,13 @@ static void *log_thread(void *arg) {
   return NULL;
 }
 
-/* mu held; the thread has let go of it for the last time. */
+/* Requires mu. Joining cannot deadlock, because the thread does not take mu again. */
 static void join_past(struct log_queue *q) {
   if (q->past) pthread_join(q->thread, NULL);
   q->past = false;
 }
 
-/* mu held. Where no thread can be had just now the next line tries again, and log_queue_close does without. */
+/* Requires mu. If the thread cannot be started, the next line tries again, and logger_queue_close works without it. */
 static void wake(struct log_queue *q) {
   if (q->started) {
     pthread_cond_signal(&q->wake);
@@ -153,7 +154,7 @@ static void wake(struct log_queue *q) {
   q->started = thread_start(&q->thread, log_thread, q, "dw-line") == DW_OK;
 }
 
-/* ---- for everybody ----------------------------------------------------------------------------------- */
+/* ---- interface ---- */
 
 int log_queue_create(struct env *env, dw_log_level least, const struct log_sink *sink, struct log_queue **out) {
   struct log_queue *q = malloc(sizeof *q);
@@ -233,7 +234,7 @@ bool log_queue_close(struct log_queue *q, uint32_t timeout_ms) {
   q->abandoned = q->started && !q->ended;
   bool abandoned = q->abandoned, started = q->started;
   pthread_t thread = q->thread;
-  pthread_mutex_unlock(&q->mu); /* abandoned, it may be gone from here on */
+  pthread_mutex_unlock(&q->mu); /* if the queue is abandoned, the thread may free it from here on */
   if (abandoned) pthread_detach(thread);
   if (abandoned) return false;
   if (started) pthread_join(thread, NULL);

@@ -1,11 +1,10 @@
-/* Lines on their way to a log whose reader may be slow, or hang.
+/* A bounded queue between threads that log messages and a log destination (the sink) that may be slow or hang.
  *
- * Whoever has something to say copies it into a bounded queue, which takes no longer than that, whatever locks it holds. A thread,
- * which is there while there are lines, hands the lines over, one at a time and in order, outside all locks. What finds no room,
- * or is refused by the log, is lost: counted, and said in its place once the log takes lines again.
+ * Logging only copies the line into the queue, so the caller may hold any lock. A thread, which exists only while there
+ * are lines, passes them to the sink one at a time, in order, with no lock held. A line is dropped if the queue is full
+ * or the sink fails. Dropped lines are counted, and a notice takes their place when the sink works again.
  *
- * An engine has a queue of its own, unless its log function is log_queue_line: then it shares the one that is log_arg.
- */
+ * Each engine has its own queue, unless its log function is logger_queue_add. It then shares the queue in log_arg. */
 #ifndef DW_ENGINE_LOG_QUEUE_H
 #define DW_ENGINE_LOG_QUEUE_H
 
@@ -15,37 +14,40 @@
 #include "dabbawal.h"
 #include "wal/base/env.h"
 
-#define LOG_LINE_BYTES 2048u      /* what is longer is cut */
+#define LOG_LINE_BYTES 2048u      /* longer lines are truncated */
 #define LOG_QUEUE_BYTES (256u << 10)
-#define LOG_CLOSE_MS 2000u        /* how long the end waits for a reader that hangs */
+#define LOG_CLOSE_MS 2000u        /* how long closing waits for a sink that hangs */
 
 struct log_queue;
 
 struct log_line {
   dw_log_level level;
-  uint64_t wall_ns; /* when it was said */
-  const char *text; /* NULL: there is none, log_queue_nudge asked for a call */
+  uint64_t wall_ns; /* when the line was queued */
+  const char *text; /* NULL if the call was requested by logger_queue_nudge */
 };
 struct log_sink {
-  bool (*line)(void *arg, const struct log_line *); /* false: it could not be written */
-  void (*done)(void *arg);                          /* no call will follow: frees it. NULL: nothing to do */
+  bool (*line)(void *arg, const struct log_line *); /* Returns false if the line could not be written. */
+  void (*done)(void *arg);                          /* Called last, to free `arg`. May be NULL. */
   void *arg;
 };
 
-/* Lines below `least` are left out. DW_NO_MEMORY: the sink's arg is the caller's. */
+/* Creates a queue that ignores lines below the level `least`. On DW_NO_MEMORY the caller still owns the sink's
+ * `arg`. */
 int log_queue_create(struct env *, dw_log_level least, const struct log_sink *, struct log_queue **);
-void log_queue_level(struct log_queue *, dw_log_level least); /* any thread */
+void log_queue_level(struct log_queue *, dw_log_level least); /* Changes that level. Any thread. */
 
-/* A dw_log_fn; arg: the queue. Any thread, any lock held; never waits for the log. */
+/* Queues a line. This is a dw_log_fn whose argument is the queue. Any thread may call it, with any lock held. It
+ * never waits for the sink. */
 void log_queue_line(void *queue, dw_log_level, const char *line);
+/* Requests a call of the sink without text. Does nothing if the queue is full. */
 void log_queue_nudge(struct log_queue *);
-uint64_t log_queue_lost(struct log_queue *); /* lines, so far */
+uint64_t log_queue_lost(struct log_queue *); /* Returns the number of lines dropped so far. */
 
-/* Waits until the log has taken everything, but no longer than that. False: it has not. */
+/* Waits until all queued lines have been passed to the sink. Returns false on timeout. */
 bool log_queue_flush(struct log_queue *, uint32_t timeout_ms);
 
-/* Hands over what is left and frees the queue. NULL is fine. False: the log has not taken it in time. Then the sink is done when
- * the call that hangs comes back. */
+/* Passes the remaining lines to the sink and frees the queue. Accepts NULL. Returns false on timeout; the sink's
+ * `done` is then called when the hung call returns. */
 bool log_queue_close(struct log_queue *, uint32_t timeout_ms);
 
 #endif

@@ -51,12 +51,14 @@ void(dw_options_init)(dw_options *o) {
 
 int options_whole(dw_options *whole, const dw_options *given, size_t size) {
   if (size < FIRST_BYTES)
-    return dw_fail(DW_INVALID, "dw_options of %zu bytes: they have at least %zu", size, FIRST_BYTES);
+    return dw_fail(DW_INVALID, "the size given for dw_options is %zu bytes, but must be at least %zu", size,
+                   FIRST_BYTES);
   defaults(whole);
   for (size_t i = sizeof *whole; i < size; i++)
     if (((const char *)given)[i])
       return dw_fail(DW_UNSUPPORTED,
-                     "an option is set that this library (%s) does not have: the program was built with a newer one",
+                     "the program sets an option that this version of the library (%s) does not support; use the newer "
+                     "library that the program was built with",
                      dw_version());
   memcpy(whole, given, size < sizeof *whole ? size : sizeof *whole);
   return DW_OK;
@@ -68,7 +70,7 @@ size_t options_first_bytes(void) {
 
 static int check_range(const char *name, uint64_t value, uint64_t min, uint64_t max) {
   if (value >= min && value <= max) return DW_OK;
-  return dw_fail(DW_INVALID, "option %s is %llu: %llu to %llu allowed", name, (unsigned long long)value,
+  return dw_fail(DW_INVALID, "option %s is %llu, but must be between %llu and %llu", name, (unsigned long long)value,
                  (unsigned long long)min, (unsigned long long)max);
 }
 
@@ -103,7 +105,7 @@ static int options_check(const dw_options *o) {
     if (rc) return rc;
   }
   if (o->zstd_level < -5 || o->zstd_level > 19)
-    return dw_fail(DW_INVALID, "option zstd_level is %d: -5 to 19 allowed", o->zstd_level);
+    return dw_fail(DW_INVALID, "option zstd_level is %d, but must be between -5 and 19", o->zstd_level);
   if (o->region && strlen(o->region) >= DW_REGION_BYTES)
     return dw_fail(DW_INVALID, "option region is longer than %d bytes", DW_REGION_BYTES - 1);
   if (o->client_address && strlen(o->client_address) >= DW_ADDRESS_BYTES)
@@ -111,7 +113,10 @@ static int options_check(const dw_options *o) {
   if (o->max_bytes_prefix && strlen(o->max_bytes_prefix) > DW_MAX_PREFIX_BYTES)
     return dw_fail(DW_INVALID, "option max_bytes_prefix is longer than %u bytes", DW_MAX_PREFIX_BYTES);
   if (o->primary && o->role == DW_PRIMARY)
-    return dw_fail(DW_INVALID, "option primary is set ('%s'), but role is DW_PRIMARY", o->primary);
+    return dw_fail(
+        DW_INVALID,
+        "option primary is set ('%s'), but role is DW_PRIMARY; set role to DW_FOLLOWER or leave primary unset",
+        o->primary);
   return DW_OK;
 }
 

@@ -11,7 +11,7 @@
 #define TAG_AT 8
 
 static const uint8_t key[] = {NS_CLUSTER, 'f', 'o', 'r', 'm', 'a', 't'};
-_Static_assert(sizeof key == sizeof CLUSTER_FORMAT_KEY, "the key in wal/format.h");
+_Static_assert(sizeof key == sizeof CLUSTER_FORMAT_KEY, "the key must match CLUSTER_FORMAT_KEY in wal/format.h");
 
 bool format_key_is(const struct wal_op *op) {
   return op->type == OP_PUT && op->klen == sizeof key && memcmp(op->key, key, sizeof key) == 0;
@@ -23,8 +23,10 @@ int format_key_read(const void *val, size_t n, uint64_t *tag) {
   *tag = 0;
   if (n == CLUSTER_FORMAT_BYTES && format == FORMAT && get_u32(p + 4) == 0) memcpy(tag, p + TAG_AT, sizeof *tag);
   return *tag ? DW_OK
-              : dw_fail(DW_UNSUPPORTED, "the cluster has gone over to format %u, this release reads up to %u", format,
-                        FORMAT);
+              : dw_fail(DW_UNSUPPORTED,
+                        "the cluster has been upgraded to data format %u, but this release supports only formats up to "
+                        "%u; install a newer release",
+                        format, FORMAT);
 }
 
 static int see(void *tag, const char *val, size_t n) {

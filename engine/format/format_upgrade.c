@@ -1,13 +1,14 @@
-/* The step from format 1 to format 2: one commit, which says so and draws the cluster's value tag
- * (docs/operations/deploy/upgrading.md).
+/* Upgrades a cluster from format 1 to format 2. The upgrade is one commit, which records the format and a random
+ * value tag (docs/operations/deploy/upgrading.md). The steps are:
  *
- *   key there already? -> earlier writes settled? -> does everybody read it (format_upgrade_policy.h)? -> log the step,
- * wait for it
+ *   1. Return if the store already has the format key.
+ *   2. Wait until no earlier write is in doubt.
+ *   3. Check that all nodes can read format 2 (format_upgrade_policy.h).
+ *   4. Log the upgrade commit and wait for it.
  *
- * Two steps in one log would be two tags. So there is one at a time, and none while a write is in doubt: an earlier
- * step may be among those, of this node or of the primary before it. Once they are settled the store has what they
- * wrote.
- */
+ * Two upgrade commits in one log would define two tags. So only one upgrade runs at a time, and none starts while a
+ * write is in doubt, because that write could be an upgrade by this node or by the previous primary. Once those writes
+ * are resolved, the store shows their result. */
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,27 +24,25 @@ static int settle(dw_engine *e) {
   int rc = engine_settled(e, NULL);
   if (rc != DW_STALE) return rc;
   rc = read_consistent(e, &(dw_read_options){.consistency = DW_SETTLED});
-  return rc ? dw_fail_prefix(rc, "format 2 has not begun yet, nothing was written") : DW_OK;
+  return rc ? dw_fail_prefix(rc, "nothing was written: the upgrade to data format 2 could not start") : DW_OK;
 }
 
 static int ask_all(dw_engine *e, bool finish) {
   struct upgrade_verdict v;
   char who[UPGRADE_TEXT_BYTES];
   if (e->reads < BATCH_NEWER_BLOCK)
-    return dw_fail(DW_UNSUPPORTED, "nothing was written: this node itself reads no more than format %u", e->reads);
+    return dw_fail(DW_UNSUPPORTED, "nothing was written: this node supports only data formats up to %u", e->reads);
   known_judge(e, finish, &v);
   if (finish && tuning_commits(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
-    return dw_fail(
-        DW_NOT_ENOUGH_FOLLOWERS,
-        "nothing was written: sync mode waits for %u followers, but only %u nodes are known that read format 2: "
-        "no write would end any more",
-        e->opt.acks, v.readers);
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "cannot upgrade to data format 2: sync mode requires %u followers, but only %u other nodes are "
+                   "known to support format 2, so no write could complete afterwards. Nothing was written",
+                   e->opt.acks, v.readers);
   if (v.may) return DW_OK;
-  return dw_fail(
-      DW_UNSUPPORTED,
-      "nothing was written: log and store stay in format 1 until all nodes read format 2, or until `dabbawal "
-      "upgrade finish`; held up by %s",
-      upgrade_holders(&v, who));
+  return dw_fail(DW_UNSUPPORTED,
+                 "nothing was written: the cluster stays on data format 1 until all nodes support format 2 or you run "
+                 "`dabbawal upgrade finish`; waiting for %s",
+                 upgrade_holders(&v, who));
 }
 
 static int draw_tag(dw_engine *e, uint8_t tag[8]) {
@@ -53,7 +52,7 @@ static int draw_tag(dw_engine *e, uint8_t tag[8]) {
   return rc;
 }
 
-/* Free its body in any case. */
+/* Builds the upgrade commit. The caller frees the batch's body, also after an error. */
 static int make_step(dw_engine *e, dw_batch *b) {
   uint8_t val[CLUSTER_FORMAT_BYTES] = {0};
   put_u32(val, BATCH_NEWER_BLOCK);
@@ -77,16 +76,16 @@ static bool done(const dw_engine *e) {
 
 enum {
   UPGRADE_NONE,
-  UPGRADE_ASKED,  /* for a moment */
-  UPGRADE_EARLY,  /* answered before its asker is back, who alone ends his turn */
-  UPGRADE_QUEUED, /* whoever queues a write now is behind it */
-  UPGRADE_WAITED  /* a thread waits for what is in doubt, and then for the step */
+  UPGRADE_ASKED,  /* a thread is queueing the upgrade commit; this is brief */
+  UPGRADE_EARLY,  /* the commit was answered before that thread finished; only that thread resets the state */
+  UPGRADE_QUEUED, /* the commit is queued, so any write that is queued now follows it */
+  UPGRADE_WAITED  /* a thread waits for the writes in doubt, and then for the upgrade commit */
 };
 
 static int enter(dw_engine *e, int how) {
   int none = UPGRADE_NONE;
   if (atomic_compare_exchange_strong(&e->upgrading, &none, how)) return DW_OK;
-  return dw_fail(DW_STALE, "nothing was written: the step to format 2 is under way, ask again");
+  return dw_fail(DW_STALE, "nothing was written: the upgrade to data format 2 is in progress; try again");
 }
 
 int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
@@ -105,7 +104,8 @@ int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
   if (rc == DW_OK && !done(e)) rc = write_step(e, &step);
   if (lsn) *lsn = step;
   if (rc == DW_OK && step)
-    engine_log(e, DW_LOG_INFO, "log and store are of format 2 from LSN %llu on: older releases can't read what follows",
+    engine_log(e, DW_LOG_INFO,
+               "upgraded to data format 2 at LSN %llu; older releases cannot read data written from now on",
                (unsigned long long)step);
   if (entered) atomic_store(&e->upgrading, UPGRADE_NONE);
   pthread_mutex_unlock(&e->upgrade_mu);
@@ -140,10 +140,10 @@ static int queue_step(dw_engine *e, const struct asked *a) {
   return rc;
 }
 
-/* It has entered as UPGRADE_ASKED. */
+/* The caller has set the state to UPGRADE_STARTING. */
 static int ask(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
   int rc = engine_settled(e, NULL), asked = UPGRADE_ASKED;
-  if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "log and store are of format 2 already");
+  if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "the cluster already uses data format 2");
   if (rc == DW_OK) rc = ask_all(e, finish);
   if (rc == DW_OK) rc = queue_step(e, &(struct asked){e, fn, arg});
   if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
@@ -164,17 +164,18 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
       sched_yield();
       continue;
     }
-    if (state == UPGRADE_NONE && enter(e, UPGRADE_ASKED)) continue; /* somebody else was faster */
+    if (state == UPGRADE_NONE && enter(e, UPGRADE_ASKED)) continue; /* another thread was faster */
     int rc = state == UPGRADE_NONE ? ask(e, false, NULL, NULL) : DW_STALE;
     if (rc == DW_OK) return DW_OK;
     if (rc == DW_INVALID && done(e)) return DW_OK;
     if (state == UPGRADE_WAITED && atomic_load(&e->upgrading) != state) continue;
     if (rc != DW_STALE && rc != DW_WOULD_BLOCK) return rc;
     if (!may_wait)
-      return dw_fail(DW_WOULD_BLOCK, "nothing was done: format 2 can't begin while earlier writes are in doubt");
+      return dw_fail(DW_WOULD_BLOCK, "nothing was written: this write requires data format 2, and the upgrade cannot "
+                                     "start while earlier writes are in doubt; try again");
     rc = engine_upgrade(e, false, NULL);
     if (rc == DW_STALE && (done(e) || atomic_load(&e->upgrading) == UPGRADE_QUEUED)) return DW_OK;
-    return rc == DW_STALE ? dw_fail_prefix(DW_TIMEOUT, "nothing was done") : rc;
+    return rc == DW_STALE ? dw_fail_prefix(DW_TIMEOUT, "the write was not performed") : rc;
   }
   return DW_OK;
 }

@@ -18,7 +18,7 @@ static void ask(const struct upgrade_question *q, struct upgrade_verdict *v, con
   v->node[v->count++].behind = holds && who->reads >= q->format;
 }
 
-/* As `peers` names it, as far as the list has room for names. */
+/* Returns true if the peer with this address in `peers` has ever answered. Known addresses may be truncated. */
 static bool answered(const struct known_nodes *l, const char *name, size_t n) {
   if (n > KNOWN_ADDRESS_BYTES - 1) n = KNOWN_ADDRESS_BYTES - 1;
   for (uint32_t i = 0; i < l->count; i++)
@@ -65,19 +65,19 @@ const char *upgrade_holders(const struct upgrade_verdict *v, char out[UPGRADE_TE
   const char *at = who->address[0] ? who->address : "address unknown";
   char more[40] = "";
   out[0] = '\0';
-  if (v->holders > 1) snprintf(more, sizeof more, ", and %u more", v->holders - 1);
+  if (v->holders > 1) snprintf(more, sizeof more, ", and %u more nodes", v->holders - 1);
   if (v->holders && !who->node_id)
-    snprintf(out, UPGRADE_TEXT_BYTES, "the node at %s, which has never answered%s", at, more);
+    snprintf(out, UPGRADE_TEXT_BYTES, "the node at %s, which has never responded%s", at, more);
   else if (v->holders && !who->reads)
-    snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which has not said that it reads more than format 1%s",
+    snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which has not reported support for format 2%s",
              (unsigned long long)who->node_id, at, more);
   else if (v->holders && who->behind)
-    snprintf(out, UPGRADE_TEXT_BYTES, "a follower of node %llu (%s), whose status names it%s",
+    snprintf(out, UPGRADE_TEXT_BYTES, "a follower of node %llu (%s); see that node's status%s",
              (unsigned long long)who->node_id, at, more);
   else if (v->holders)
-    snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which reads no more than format %u%s",
+    snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which supports only formats up to %u%s",
              (unsigned long long)who->node_id, at, who->reads, more);
   else if (v->unsure)
-    snprintf(out, UPGRADE_TEXT_BYTES, "followers that this directory may have had before they were noted");
+    snprintf(out, UPGRADE_TEXT_BYTES, "possible unknown followers from before this node kept a list of its followers");
   return out;
 }

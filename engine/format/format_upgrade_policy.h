@@ -1,46 +1,47 @@
-/* May this cluster's log begin to hold what only newer releases read? Pure: the list of whom this node has met, and the time, are
- * given.
+/* Decides whether a cluster may upgrade to a format that only newer releases can read. The module does no I/O: the
+ * caller supplies the known-nodes list and the time.
  *
- * It may if everybody who may have to read it has said that he does: whoever is expected to follow the primary, there or not, and
- * every node that `peers` names, also one that has never answered. Where it is not known whom the directory's followers were, there
- * may be one. An operator who knows better says "finish"; then nobody is asked.
- */
+ * The upgrade is allowed once every node that may have to read the log has reported support for the format. That
+ * includes every expected follower, connected or not, and every node in `peers`, even one that has never answered. If
+ * the directory's earlier followers are unknown, one of them may still exist, which also blocks the upgrade. An
+ * operator can skip these checks with `finish`. */
 #ifndef DW_UPGRADE_JUDGE_H
 #define DW_UPGRADE_JUDGE_H
 
 #include "engine/role/known_nodes.h"
 
 struct upgrade_question {
-  uint8_t format;                 /* that is to begin */
-  bool finish;                    /* nobody is asked */
-  bool unsure;                    /* there may be followers that this node does not know of */
-  const char *peers;              /* dw_options.peers; NULL: none */
-  const char *listen;             /* this node's own address, which may stand among them; NULL: none */
+  uint8_t format;                 /* the target format */
+  bool finish;                    /* no node can block the upgrade */
+  bool unsure;                    /* there may be followers that this node does not know */
+  const char *peers;              /* dw_options.peers, or NULL */
+  const char *listen;             /* this node's own address, which may occur in `peers`; or NULL */
   const struct known_nodes *known;
-  uint64_t wall_ns, retain_ms;    /* as known_node_expected has them */
+  uint64_t wall_ns, retain_ms;    /* arguments for known_node_expected */
 };
 
 struct upgrade_node {
-  uint64_t node_id;                  /* 0: it has never answered */
-  char address[KNOWN_ADDRESS_BYTES]; /* "": unknown */
-  uint8_t reads;                     /* itself; 0: it has not said */
-  bool holds;                        /* the step up */
-  bool behind;                       /* likewise, but only because somebody who follows it does not read it */
+  uint64_t node_id;                  /* 0 if the node has never answered */
+  char address[KNOWN_ADDRESS_BYTES]; /* empty if unknown */
+  uint8_t reads;                     /* the newest format that the node itself supports; 0 if not reported */
+  bool holds;                        /* the node blocks the upgrade */
+  bool behind;                       /* it blocks only because one of its own followers lacks support */
 };
 
 #define UPGRADE_NODES_MAX 130u
 struct upgrade_verdict {
   bool may;
-  bool unsure;      /* likewise holds it up */
-  uint32_t holders; /* nodes that do */
-  uint32_t readers; /* nodes that have said that they read it */
-  uint32_t count;   /* of those asked, at most so many: who holds it up comes first */
+  bool unsure;      /* possible unknown followers block the upgrade */
+  uint32_t holders; /* number of nodes that block the upgrade */
+  uint32_t readers; /* number of nodes that have reported support for the format */
+  uint32_t count;   /* entries in `node`; blocking nodes come first */
   struct upgrade_node node[UPGRADE_NODES_MAX];
 };
 
 void upgrade_judge(const struct upgrade_question *, struct upgrade_verdict *);
 
-/* "node 8123 (db3:7400), which has not said what it reads, and 2 more"; "" if it may. Returns out. */
+/* Describes what blocks the upgrade, such as "the node at db3:7400, which has never responded". The text is empty if
+ * the upgrade is allowed. Returns `out`. */
 #define UPGRADE_TEXT_BYTES 240u
 const char *upgrade_holders(const struct upgrade_verdict *, char out[UPGRADE_TEXT_BYTES]);
 

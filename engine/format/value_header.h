@@ -1,11 +1,14 @@
-/* How a stored value shows that it has a header: it begins with the cluster's value tag, 8 random bytes that were drawn when
- * format 2 began. What was stored before can't begin with them but by a chance of one in 2^64, and what is stored later and
- * does gets an empty header. So a get compares 8 bytes that it copies anyway, nothing old is rewritten, and the log, the store
- * and every cache in between go on handling plain puts.
+/* The optional header of a stored value, which holds metadata such as the expiry time.
+ *
+ * A value has a header if it begins with the cluster's value tag: 8 random bytes that were generated at the upgrade to
+ * format 2. An older value begins with them only with a probability of 1 in 2^64, and a newer user value that does is
+ * given an empty header. So a get only compares 8 bytes that it copies anyway, old data is never rewritten, and the
+ * log, the store and the caches still handle ordinary puts.
  *
  *   value  := tag:8  type:u8  n:u8  fields:n  bytes
- *   fields := deadline:u64  first_reserved:u64            a missing field is 0; a release skips the fields that it does not know
- */
+ *   fields := deadline:u64  first_reserved:u64
+ *
+ * A missing field is 0. A reader skips fields that it does not know. */
 #ifndef DW_VALUE_H
 #define DW_VALUE_H
 
@@ -14,36 +17,37 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VALUE_HEAD_BYTES 26u /* at most, as written here; a read one has up to 265 */
+#define VALUE_HEAD_BYTES 26u /* the largest header that this release writes; one that it reads can have 265 bytes */
 
-enum { VALUE_BYTES = 0 }; /* types; others are to come */
+enum { VALUE_BYTES = 0 }; /* value types; this is the only one so far */
 
 struct value_head {
   uint8_t type;
-  uint64_t deadline_ms;    /* since the Unix epoch; 0: none */
-  uint64_t first_reserved; /* of a counter: the LSN of the first reservation in its lifetime (reservations.h); 0: none */
+  uint64_t deadline_ms;    /* expiry time since the Unix epoch, or 0 for none */
+  uint64_t first_reserved; /* for a counter, the LSN of its first reservation (reservations.h), or 0 */
 };
 
 static inline bool value_needs_head(const struct value_head *head) {
   return head->deadline_ms || head->first_reserved;
 }
 
-/* A value lives through the millisecond of its deadline, so it has all the time that it was given. */
+/* Returns true if the value has expired. A value is still valid during the millisecond of its expiry time, so that
+ * it gets its full TTL. */
 static inline bool deadline_passed(uint64_t deadline_ms, uint64_t now_ms) {
   return deadline_ms && now_ms > deadline_ms;
 }
 
-/* Does it begin with the tag? tag 0: the cluster has none yet. */
+/* Returns true if the value begins with the tag. A tag of 0 means that the cluster has none yet. */
 static inline bool value_tagged(uint64_t tag, const void *val, size_t n) {
   return tag && n >= sizeof tag && memcmp(val, &tag, sizeof tag) == 0;
 }
 
-/* Bytes of the header of a stored value, 0 if it has none; *head (may be NULL) says what is in it. */
+/* Parses a stored value's header into *head, which may be NULL. Returns the header's length, or 0 if there is none. */
 size_t value_head_get(uint64_t tag, const void *val, size_t n, struct value_head *head);
 static inline size_t value_head_bytes(uint64_t tag, const void *val, size_t n) {
   return value_tagged(tag, val, n) ? value_head_get(tag, val, n, NULL) : 0;
 }
-/* What to store in front of a value; bytes written. */
+/* Encodes the header that precedes a value. Returns its length. */
 size_t value_head_put(uint64_t tag, const struct value_head *, uint8_t out[VALUE_HEAD_BYTES]);
 
 #endif

@@ -1,17 +1,18 @@
-/* dabbawal for C++17 and later: dabbawal.h with destructors, exceptions and std::string_view.
+/* The dabbawal API for C++17 and later. It wraps dabbawal.h with destructors, exceptions and std::string_view.
  *
  *   dabbawal::engine db("/var/lib/app");
  *   db.put("city", "Mumbai");
  *   if (auto city = db.get("city")) std::cout << *city << '\n';
  *   for (auto [key, value] : db.prefix("user:")) std::cout << key << " is " << value << '\n';
  *
- * Each function does what dabbawal.h says of the dw_ function of its name: times, threads and promises stand there.
+ * Each function behaves like the corresponding dw_ function. See dabbawal.h for timeouts, thread safety and
+ * guarantees.
  *
- *   Errors      are thrown as dabbawal::error. Each function that throws has a sibling try_* that returns a result instead; in a
- *               program that is built with -fno-exceptions the siblings are all there is.
- *   Lifetimes   Iterators and snapshots go before their engine, as locals that are declared after it do. Values may outlive it.
- *   The rest    of dabbawal.h takes handle(): dabbawal::check(dw_follow(db.handle(), "db2:7400"));
- */
+ *   Errors      Functions throw dabbawal::error. Each has a try_* variant that returns a result instead. With
+ *               -fno-exceptions only these variants exist.
+ *   Lifetimes   Destroy iterators and snapshots before their engine, for example by declaring them after it. Values
+ *               may outlive the engine.
+ *   C API       Pass handle() to any other function: dabbawal::check(dw_follow(db.handle(), "db2:7400")); */
 #ifndef DABBAWAL_HPP
 #define DABBAWAL_HPP
 
@@ -33,13 +34,13 @@
 
 namespace dabbawal {
 
-/* A code other than DW_OK, and what() there is to say about it. */
+/* An error code (never DW_OK). what() returns its name and the detailed message. */
 class error : public std::runtime_error {
 public:
   explicit error(int code, dw_lsn lsn = 0, const char *detail = dw_last_error())
       : std::runtime_error(std::string(dw_rc_name(code)) + ": " + detail), code_(code), lsn_(lsn) {}
   int code() const noexcept { return code_; }
-  dw_lsn lsn() const noexcept { return lsn_; } /* of a write that is in doubt: ask again with wait(); else 0 */
+  dw_lsn lsn() const noexcept { return lsn_; } /* The LSN of a write in doubt, to pass to wait(); otherwise 0. */
   bool in_doubt() const noexcept { return lsn_ != 0; }
 
 private:
@@ -47,7 +48,7 @@ private:
   dw_lsn lsn_;
 };
 
-/* What a try_ function returns: a T or an error. */
+/* The return type of the try_ functions. It holds either a T or an error. */
 template <class T = std::monostate> class [[nodiscard]] result {
 public:
   result(T value = T()) : outcome_(std::in_place_index<0>, std::move(value)) {}
@@ -57,7 +58,7 @@ public:
   const T &operator*() const & noexcept { return *std::get_if<0>(&outcome_); }
   T operator*() && noexcept { return std::move(*std::get_if<0>(&outcome_)); }
   T *operator->() noexcept { return std::get_if<0>(&outcome_); }
-  const dabbawal::error &error() const noexcept { return *std::get_if<1>(&outcome_); } /* only where there is one */
+  const dabbawal::error &error() const noexcept { return *std::get_if<1>(&outcome_); } /* Requires an error. */
 #ifdef __cpp_exceptions
   T &value() & {
     if (!*this) throw error();
@@ -70,7 +71,7 @@ private:
   std::variant<T, dabbawal::error> outcome_;
 };
 
-/* For the functions of dabbawal.h that have no other name here. */
+/* Converts the return code of a dabbawal.h function that has no wrapper here. */
 inline result<> try_check(int rc) {
   return rc == DW_OK ? result<>() : error(rc);
 }
@@ -85,22 +86,23 @@ template <auto destroy> struct destroyer {
   template <class T> void operator()(T *object) const noexcept { static_cast<void>(destroy(object)); }
 };
 template <class T, auto destroy> using owned = std::unique_ptr<T, destroyer<destroy>>;
-/* Options as the call that this stands in wants them. */
+/* Converts options to the C type. The pointer is valid until the end of the calling expression. */
 inline const dw_write_options *in_c(const dw_write_options &how) noexcept { return &how; }
 inline const dw_read_options *in_c(const dw_read_options &how) noexcept { return &how; }
-/* What a call has made, or its error. By reference: the call that gives rc writes it. */
+/* Returns the object that a C call created, or its error. `object` is a reference because the call that produces
+ * `rc` writes it. */
 template <class T, class Made> result<T> made(int rc, const Made &object) {
   if (rc != DW_OK) return error(rc);
   return T(object);
 }
 } // namespace detail
 
-/* dw_options with its defaults: options o; o.listen = "127.0.0.1:7400"; */
+/* dw_options, initialized with the defaults: options o; o.listen = "127.0.0.1:7400"; */
 struct options : dw_options {
   options() noexcept { dw_options_init(this); }
 };
 
-/* The same names and meanings as in dw_write_options and dw_read_options. From C++20 on also in place:
+/* The fields match dw_write_options and dw_read_options. C++20 also allows designated initializers:
  *   db.put("paid", "100", {.mode = DW_SYNC, .acks = 2}); */
 struct write_options {
   dw_mode mode = DW_MODE_DEFAULT;
@@ -119,10 +121,10 @@ struct read_options {
   operator dw_read_options() const noexcept { return {consistency, max_staleness_ms, min_lsn, wait_ms}; }
 };
 
-/* A value read; owns its bytes. */
+/* A value that was read. It owns its bytes. */
 class value {
 public:
-  explicit value(dw_value raw) noexcept : raw_(raw) {} /* takes it over */
+  explicit value(dw_value raw) noexcept : raw_(raw) {} /* Takes ownership. */
   value(value &&other) noexcept : raw_(std::exchange(other.raw_, dw_value())) {}
   value &operator=(value &&other) noexcept {
     std::swap(raw_, other.raw_);
@@ -134,7 +136,7 @@ public:
   std::size_t size() const noexcept { return raw_.size; }
   std::string str() const { return std::string(raw_.data, raw_.size); }
   operator std::string_view() const & noexcept { return {raw_.data, raw_.size}; }
-  operator std::string_view() const && = delete; /* it would outlive its bytes: keep the value, or take str() */
+  operator std::string_view() const && = delete; /* The view would dangle. Keep the value, or use str(). */
 
   friend bool operator==(const value &a, std::string_view b) noexcept { return std::string_view(a) == b; }
   friend bool operator!=(const value &a, std::string_view b) noexcept { return std::string_view(a) != b; }
@@ -159,7 +161,7 @@ template <class T> std::optional<T> or_none(result<T> found) {
 #endif
 } // namespace detail
 
-/* A new name for a write: batch::name, engine::outcome. */
+/* Creates an idempotency token for batch::name and engine::outcome. */
 inline result<dw_token> try_make_token() {
   dw_token made{};
   return detail::made<dw_token>(dw_token_make(&made), made);
@@ -168,27 +170,28 @@ inline result<dw_token> try_make_token() {
 inline dw_token make_token() { return try_make_token().value(); }
 #endif
 
-/* For counters that may come to any number. */
+/* Bounds that allow a counter to take any value. */
 inline constexpr dw_bounds any_number = {INT64_MIN, INT64_MAX};
-/* After a batch with adds, in the thread that wrote it or in its callback: the numbers that they have come to. */
+/* Returns the new counter values after a batch with add() operations. Call it in the thread that wrote the batch, or
+ * in the batch's callback. */
 inline std::vector<std::int64_t> added() {
   std::vector<std::int64_t> all(dw_added(nullptr, 0));
   dw_added(all.data(), static_cast<std::uint32_t>(all.size()));
   return all;
 }
 
-/* Writes that happen together or not at all. A put or erase that fails is remembered: write() then answers with it, and writes
- * nothing. */
+/* A set of writes that is applied atomically. If adding an operation fails, the batch keeps the error; write() then
+ * reports it and writes nothing. */
 class batch {
 public:
   batch() : raw_(dw_batch_create()) {
-    if (!raw_) failed_ = error(DW_NO_MEMORY, 0, "no memory for a batch");
+    if (!raw_) failed_ = error(DW_NO_MEMORY, 0, "out of memory while creating a batch");
   }
   batch &put(std::string_view key, std::string_view value) {
     if (!failed_) keep(dw_batch_put(raw_.get(), key.data(), key.size(), value.data(), value.size()));
     return *this;
   }
-  /* Values that end: after so long, or then. */
+  /* These put a value that expires: put_for after a TTL, and put_until at a Unix time in milliseconds. */
   batch &put_for(std::string_view key, std::string_view value, std::uint64_t life_ms) {
     if (!failed_) keep(dw_batch_put_for(raw_.get(), key.data(), key.size(), value.data(), value.size(), life_ms));
     return *this;
@@ -205,7 +208,7 @@ public:
     if (!failed_) keep(dw_batch_add(raw_.get(), key.data(), key.size(), delta, &within));
     return *this;
   }
-  /* However often a write of this name is sent, it happens once. */
+  /* Sets the idempotency token. A write with this token takes effect at most once, however often it is sent. */
   batch &name(const dw_token &token) {
     if (!failed_) keep(dw_batch_token(raw_.get(), &token));
     return *this;
@@ -227,13 +230,13 @@ private:
   std::optional<error> failed_;
 };
 
-/* Entries in the order of their keys, at one point in time. In range-for, or step by step:
+/* Iterates in key order over a consistent view of the data. Use it in a range-based for loop, or step by step:
  *   for (it.seek_last(); it.valid(); it.prev()) ...
- * What key() and value() point to, and what range-for hands out, stays until the next step. */
+ * The views from key(), value() and the loop are valid until the iterator moves. */
 class iterator {
 public:
-  explicit iterator(dw_iter *raw) noexcept : raw_(raw) {} /* takes it over */
-  /* From now on `check` hears how a range-for has ended. Without one ask status(). */
+  explicit iterator(dw_iter *raw) noexcept : raw_(raw) {} /* Takes ownership. */
+  /* Calls `check` with the final status when a range-based for loop reaches the end. Without `check`, call status(). */
   iterator(iterator &&other, void (*check)(int rc)) noexcept : raw_(std::move(other.raw_)), check_(check) {}
 
   void seek(std::string_view key) noexcept { dw_iter_seek(raw_.get(), key.data(), key.size()); }
@@ -244,7 +247,7 @@ public:
   bool valid() const noexcept { return dw_iter_valid(raw_.get()) != 0; }
   std::string_view key() const noexcept { return view(dw_iter_key); }
   std::string_view value() const noexcept { return view(dw_iter_value); }
-  result<> status() const { return try_check(dw_iter_status(raw_.get())); } /* once it is not valid: the end, or an error */
+  result<> status() const { return try_check(dw_iter_status(raw_.get())); } /* Tells an error from the normal end. */
 
   class position {
   public:
@@ -291,7 +294,7 @@ private:
 
 class transaction;
 
-/* A node: its directory, open. Any number of threads may use it at once. */
+/* An open data directory. Any number of threads may use it concurrently. */
 class engine {
 public:
 #ifdef __cpp_exceptions
@@ -299,49 +302,53 @@ public:
   static engine open_read_only(const std::string &dir, const dw_options &how = options()) {
     return try_open_read_only(dir, how).value();
   }
-  /* Iterators and snapshots must be gone. The destructor closes as well, but can't say what went wrong. */
+  /* Destroy all iterators and snapshots first. The destructor also closes the engine, but cannot report errors. */
   void close() { try_close().value(); }
 
-  /* Writing: each returns its LSN. */
+  /* Each of these writes returns its LSN. */
   dw_lsn put(std::string_view key, std::string_view value, const write_options &how = {}) {
     return try_put(key, value, how).value();
   }
   dw_lsn erase(std::string_view key, const write_options &how = {}) { return try_erase(key, how).value(); }
   dw_lsn write(const batch &all, const write_options &how = {}) { return try_write(all, how).value(); }
-  /* To a counter, which is decimal text: returns what it has come to. */
+  /* Adds `delta` to a counter, which is stored as decimal text. Returns the new value. */
   std::int64_t add(std::string_view key, std::int64_t delta, const dw_bounds &within = any_number, const write_options &how = {}) {
     return try_add(key, delta, within, how).value();
   }
-  /* So much of a counter, for a time: until then confirm it, or it goes back. */
+  /* Reserves `amount` from a counter. The amount returns to the counter unless confirm() is called within `hold_ms`. */
   dw_lsn reserve(const dw_token &id, std::string_view key, std::int64_t amount, std::uint64_t hold_ms, const write_options &how = {}) {
     return try_reserve(id, key, amount, hold_ms, how).value();
   }
   dw_lsn confirm(const dw_token &id, const write_options &how = {}) { return try_confirm(id, how).value(); }
   dw_lsn cancel(const dw_token &id, const write_options &how = {}) { return try_cancel(id, how).value(); }
   void wait(dw_lsn lsn, const write_options &how = {}) { try_wait(lsn, how).value(); }
-  /* What became of the write of this name: its LSN; none: it never happened, and can't any more. */
+  /* Returns the LSN of the write with this idempotency token. Returns no value if the write did not happen; it can
+   * then no longer happen. */
   std::optional<dw_lsn> outcome(const dw_token &name, const write_options &how = {}) {
     return detail::or_none(try_outcome(name, how));
   }
-  /* Returns once the batch is queued. done(result<dw_lsn>) is called as dw_commit_fn says. An exception that leaves it ends the
-   * program, as one that leaves a std::thread does. */
+  /* Returns once the batch is queued. done(result<dw_lsn>) is called as described for dw_commit_fn. An exception
+   * that escapes from `done` terminates the program, as with std::thread. */
   template <class F> void write_async(const batch &all, F done, const write_options &how = {}) {
     try_write_async(all, std::move(done), how).value();
   }
-  void drain(std::uint32_t timeout_ms) { try_drain(timeout_ms).value(); } /* before the end: what close() cuts short is in doubt */
+  /* Waits for all earlier writes. Call it before close(), which leaves unfinished writes in doubt. */
+  void drain(std::uint32_t timeout_ms) { try_drain(timeout_ms).value(); }
   dw_lsn sync() { return try_sync().value(); }
 
-  /* db.transact([&](dabbawal::transaction &t) { ... }): commits what the function has written, and calls it again if others have
-   * written what it read. An exception that leaves it ends the transaction, and nothing is done. */
+  /* Runs a transaction: db.transact([&](dabbawal::transaction &t) { ... }). Commits the function's writes, and calls
+   * the function again if another writer changed what it read. If the function throws, the transaction ends and
+   * nothing is written. */
   template <class F> dw_lsn transact(F body, const write_options &how = {});
 
-  /* Reading: one key, several at one moment, a range. */
+  /* These read one key, its expiry time, or several keys from one consistent view. */
   std::optional<value> get(std::string_view key, const read_options &how = {}) const { return detail::or_none(try_get(key, how)); }
   std::uint64_t deadline(std::string_view key, const read_options &how = {}) const { return try_deadline(key, how).value(); }
   std::vector<std::optional<value>> get_many(const std::vector<std::string_view> &keys, const read_options &how = {}) const {
     return try_get_many(keys, how).value();
   }
-  /* for (auto [key, value] : db.range("a", "c")): from "a" on, before "c". Either may be {}: open on that side. */
+  /* Iterates from `from` up to, but not including, `to`. Pass {} to leave either end open.
+   *   for (auto [key, value] : db.range("a", "c")) ... */
   iterator range(std::string_view from = {}, std::string_view to = {}, const read_options &how = {}) const {
     return iterator(try_range(from, to, how).value(), check);
   }
@@ -364,7 +371,7 @@ public:
     dw_lsn lsn = 0;
     return written(dw_put(handle(), detail::in_c(how), key.data(), key.size(), value.data(), value.size(), &lsn), lsn);
   }
-  result<std::uint64_t> try_deadline(std::string_view key, const read_options &how = {}) const { /* 0: it has none */
+  result<std::uint64_t> try_deadline(std::string_view key, const read_options &how = {}) const { /* 0: no expiry */
     std::uint64_t ms = 0;
     int rc = dw_get_deadline(handle(), detail::in_c(how), key.data(), key.size(), nullptr, &ms);
     if (rc != DW_OK) return error(rc, 0);
@@ -400,7 +407,7 @@ public:
     dw_lsn lsn = 0;
     return written(dw_cancel(handle(), detail::in_c(how), &id, &lsn), lsn);
   }
-  result<dw_lsn> try_outcome(const dw_token &name, const write_options &how = {}) { /* never: DW_NOT_FOUND */
+  result<dw_lsn> try_outcome(const dw_token &name, const write_options &how = {}) { /* DW_NOT_FOUND: not written */
     dw_lsn lsn = 0;
     return written(dw_outcome(handle(), detail::in_c(how), &name, &lsn), lsn);
   }
@@ -408,11 +415,12 @@ public:
   template <class F> result<> try_write_async(const batch &all, F done, const write_options &how = {}) {
     return queue(dw_write_async, all, std::move(done), how);
   }
-  /* Where write_async waits for room this is DW_WOULD_BLOCK, which is no exception: so it has no sibling. */
+  /* Like try_write_async, but returns DW_WOULD_BLOCK instead of waiting for space in the queue. That is a normal
+   * result, so there is no throwing variant. */
   template <class F> result<> write_try(const batch &all, F done, const write_options &how = {}) {
     return queue(dw_write_try, all, std::move(done), how);
   }
-  /* Here the function returns a code: DW_OK commits. */
+  /* Like transact, but the function returns a code. DW_OK commits the transaction. */
   template <class F> result<dw_lsn> try_transact(F body, const write_options &how = {});
   result<> try_drain(std::uint32_t timeout_ms) { return try_check(dw_drain(handle(), timeout_ms)); }
   result<dw_lsn> try_sync() {
@@ -420,7 +428,7 @@ public:
     return written(dw_sync(handle(), &synced), synced);
   }
 
-  result<value> try_get(std::string_view key, const read_options &how = {}) const { /* without one: DW_NOT_FOUND */
+  result<value> try_get(std::string_view key, const read_options &how = {}) const { /* DW_NOT_FOUND: no such key */
     dw_value raw{};
     return detail::found(dw_get(handle(), detail::in_c(how), key.data(), key.size(), &raw), raw);
   }
@@ -455,7 +463,7 @@ public:
     dw_status_get(handle(), &now);
     return now;
   }
-  explicit engine(dw_engine *raw) noexcept : raw_(raw) {} /* takes it over */
+  explicit engine(dw_engine *raw) noexcept : raw_(raw) {} /* Takes ownership. */
   dw_engine *handle() const noexcept { return raw_.get(); }
 
 private:
@@ -472,13 +480,13 @@ private:
     auto kept = std::make_unique<F>(std::move(done));
     int rc = call(handle(), detail::in_c(how), all.handle(), answer<F>, kept.get());
     if (rc != DW_OK) return error(rc);
-    static_cast<void>(kept.release()); /* answer() has it */
+    static_cast<void>(kept.release()); /* answer() owns it now */
     return {};
   }
   detail::owned<dw_engine, dw_close> raw_;
 };
 
-/* One point in time for several reads, by any threads; dw_snapshot_create says what it costs to keep one. */
+/* A consistent view for several reads, from any threads. dw_snapshot_create describes the cost of keeping one open. */
 class snapshot {
 public:
 #ifdef __cpp_exceptions
@@ -503,15 +511,16 @@ public:
     return detail::made<iterator>(dw_snapshot_iter(raw_.get(), &range, &raw), raw);
   }
 
-  dw_lsn lsn() const noexcept { return dw_snapshot_lsn(raw_.get()); } /* all up to here is in it, and nothing behind */
-  explicit snapshot(dw_snapshot *raw) noexcept : raw_(raw) {}         /* takes it over */
+  dw_lsn lsn() const noexcept { return dw_snapshot_lsn(raw_.get()); } /* The last commit that the snapshot contains. */
+  explicit snapshot(dw_snapshot *raw) noexcept : raw_(raw) {}         /* Takes ownership. */
 
 private:
   detail::owned<dw_snapshot, dw_snapshot_destroy> raw_;
 };
 
-/* Reads at one point, and writes that happen only if nobody else has written what was read. engine::transact makes it, commits it and
- * tries again; who begins one himself does that himself: after commit() has answered DW_CONFLICT with a new one. */
+/* An optimistic transaction. It reads from a consistent view, and commits only if no other writer has changed what
+ * it read. engine::transact creates, commits and retries it for you. If you create one yourself and commit() reports
+ * DW_CONFLICT, retry with a new transaction. */
 class transaction {
 public:
 #ifdef __cpp_exceptions
@@ -547,9 +556,9 @@ public:
     return lsn;
   }
 
-  explicit transaction(dw_txn *raw) noexcept : raw_(raw) {} /* takes it over */
+  explicit transaction(dw_txn *raw) noexcept : raw_(raw) {} /* Takes ownership. */
   dw_txn *handle() const noexcept { return raw_.get(); }
-  dw_txn *release() noexcept { return raw_.release(); } /* it is the caller's again */
+  dw_txn *release() noexcept { return raw_.release(); } /* Passes ownership to the caller. */
 
 private:
   detail::owned<dw_txn, dw_txn_destroy> raw_;
@@ -568,7 +577,7 @@ template <class F> result<dw_lsn> engine::try_transact(F body, const write_optio
 
 #ifdef __cpp_exceptions
 template <class F> dw_lsn engine::transact(F body, const write_options &how) {
-  std::exception_ptr thrown; /* it can't go through C */
+  std::exception_ptr thrown; /* an exception must not propagate through C code */
   const auto answer = try_transact(
       [&](transaction &t) {
         thrown = nullptr;
