@@ -124,8 +124,8 @@ void apply_refused(dw_engine *e, int rc) {
   if (!first || rc == DW_CLOSED)
     return; /* closed: the process exits, and nobody has to know that this goes no further */
   reopen_refused(e);
-  engine_log(e, DW_LOG_ERROR, "applying stopped before LSN %llu, will be tried again%s: %s",
-             (unsigned long long)e->applied.lsn + 1, passes ? "" : ", with the store opened anew if need be",
+  engine_log(e, DW_LOG_ERROR, "applying commits to the store stopped before LSN %llu; will retry%s: %s",
+             (unsigned long long)e->applied.lsn + 1, passes ? "" : " and reopen the store if necessary",
              e->trouble.failed);
 }
 
@@ -133,7 +133,7 @@ void apply_newer_release(dw_engine *e) {
   e->trouble.log_newer = true;
   dw_error_copy(e->trouble.failed, sizeof e->trouble.failed);
   engine_log(e, DW_LOG_ERROR,
-             "applying waits before LSN %llu for a newer release of this program; nothing is lost, reads go on: %s",
+             "this node needs a newer release to apply the log from LSN %llu. No data is lost, and reads continue: %s",
              (unsigned long long)e->applied.lsn + 1, e->trouble.failed);
 }
 
@@ -175,7 +175,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
     apply_newer_release(e);
   } else if (result.repairable) {
     dw_error_copy(e->trouble.failed, sizeof e->trouble.failed);
-    engine_log(e, DW_LOG_ERROR, "the log is damaged at LSN %llu, applying waits for its repair: %s",
+    engine_log(e, DW_LOG_ERROR, "the log is damaged at LSN %llu; no commits are applied until it is repaired: %s",
                (unsigned long long)e->applied.lsn + 1, e->trouble.failed);
     e->trouble.log_damaged = true;
     background_scrub(e);
@@ -213,11 +213,14 @@ int apply_anew(dw_engine *e, struct store *to, struct wal_pos *at, const struct 
     if (rc == DW_OK) rc = apply_batch_write(to, &b);
     if (rc == DW_OK) *at = b.end;
     if (rc == DW_OK && atomic_load(&e->stop_asking))
-      rc = dw_fail(DW_CLOSED, "given up for a checkpoint, or the engine closes");
+      rc = dw_fail(DW_CLOSED,
+                   "log replay was cancelled because a checkpoint is being installed or the engine is closing");
     apply_batch_free(&b);
   }
   if (rc == DW_OK && !hash128_eq(&at->chain, &end->chain))
-    rc = dw_fail(DW_CORRUPT, "the log leads the store's files to LSN %llu, applied is LSN %llu",
+    rc = dw_fail(DW_CORRUPT,
+                 "replaying the log into the reopened store ended at LSN %llu, which does not match the applied "
+                 "position, LSN %llu",
                  (unsigned long long)at->lsn, (unsigned long long)end->lsn);
   const struct dw_message why = dw_error_keep();
   wal_cursor_close(c);

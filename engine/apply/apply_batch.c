@@ -17,7 +17,7 @@ static void *on_heap(const struct apply_batch *b, void *list) {
   return b->few && (uintptr_t)list - (uintptr_t)b->few < sizeof *b->few ? NULL : list;
 }
 
-/* One of the batch's lists. */
+/* Grows one of the batch's arrays, and moves it from the stack to the heap if necessary. */
 static int grow(const struct apply_batch *b, void **p, size_t *cap, size_t need, size_t size) {
   if (need <= *cap) return DW_OK;
   size_t cap2 = *cap ? *cap : 16;
@@ -47,7 +47,7 @@ void apply_batch_free(struct apply_batch *b) {
   free(b->epochs);
 }
 
-/* Those up to `last`. */
+/* Adds the block's commits up to LSN `last`. */
 static int add_commits(struct apply_batch *b, const struct wal_block *block, const uint8_t *raw, size_t n,
                        dw_lsn last) {
   uint64_t ops;
@@ -61,7 +61,7 @@ static int add_commits(struct apply_batch *b, const struct wal_block *block, con
   for (dw_lsn lsn = block->h.first_lsn; lsn <= last && payload_next_commit(raw, n, &off, &c) == DW_OK; lsn++)
     b->bodies[b->bodies_n++] = (struct store_body){c.body, c.body_bytes, c.op_count};
   if (block->h.version == WAL_BLOCK_PLAIN) return DW_OK;
-  struct newer newer = b->newer;
+  struct v2_summary newer = b->newer;
   rc = newer_look(&newer, b->bodies, first, b->bodies_n);
   if (rc)
     b->bodies_n = first;
@@ -78,8 +78,9 @@ static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
   return rc;
 }
 
-/* The payload of the batch's last block. A large batch is read in the order of its keys, which is all over its memory:
- * in small pages each record would cost a walk through the page tables, and each page a fault. */
+/* Returns the decompressed payload of the batch's last block. A large batch uses huge pages, because it is read in
+ * key order, which is random in memory. With small pages each record would cost a page table walk, and each page a
+ * fault. */
 static int unpack(struct apply_batch *b, const uint8_t **raw, size_t *n) {
   const struct wal_block *block = b->blocks[b->n - 1];
   if (!b->many.data && b->raw_bytes > APPLY_MAX_BYTES && !block->raw && block->h.codec != BLOCK_RAW) {
@@ -94,7 +95,7 @@ static int unpack(struct apply_batch *b, const uint8_t **raw, size_t *n) {
   return rc;
 }
 
-/* With its commits up to `last`. Takes the reference to `block` in any case. */
+/* Adds a block with its commits up to LSN `last`. Takes the reference to `block`, even on failure. */
 static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last) {
   size_t cap = b->cap;
   int rc = grow(b, (void **)&b->blocks, &cap, b->n + 1, sizeof(struct wal_block *));
@@ -127,8 +128,8 @@ static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last
   return DW_OK;
 }
 
-/* The last block, which was not added, is written by a newer release. What comes before it is applied first: the cursor
- * goes back to where this batch ends. */
+/* Removes the last block, which needs a newer release, so that the blocks before it are applied first. Moves the
+ * cursor back to the end of the batch. */
 static int batch_end_before(struct wal *w, struct wal_cursor **c, struct apply_batch *b) {
   wal_block_unref(b->blocks[--b->n]);
   buf_free(&b->scratch[b->n]);
@@ -141,7 +142,7 @@ static bool ends_with_epoch(const struct apply_batch *b) {
   return b->n && b->blocks[b->n - 1]->h.kind == BLOCK_EPOCH;
 }
 
-/* They wait with the commits behind them. */
+/* Removes trailing epoch records, which must wait for the commits that follow them. */
 static void batch_drop_epochs(struct apply_batch *b, const struct wal_pos *from) {
   for (; ends_with_epoch(b); b->epochs_n--) {
     b->stored_bytes -= block_total_bytes(&b->blocks[--b->n]->h);
@@ -152,8 +153,8 @@ static void batch_drop_epochs(struct apply_batch *b, const struct wal_pos *from)
   b->end = last ? (struct wal_pos){block_last_lsn(last), last->epoch, last->chain} : *from;
 }
 
-/* Adds what the delay lets through of a block, whose reference it takes. Where that is not all, the cursor, which
- * stands behind it, is closed. */
+/* Adds as much of the block as the delay allows, and takes its reference. If that is not the whole block, closes the
+ * cursor, which has already passed it. */
 static int batch_offer(struct wal_cursor **c, struct apply_batch *b, const struct wal_pos *from,
                        struct wal_block *block, const struct delay *delay) {
   const struct delay_block head = {block->h.first_lsn, block_last_lsn(&block->h), block->h.wall_ns};
@@ -178,16 +179,15 @@ int apply_batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batch
                         dw_lsn limit, const struct delay *delay, size_t max, struct store *to) {
   b->end = *from;
   while ((b->raw_bytes < max || ends_with_epoch(b)) && !b->stopped) {
-    if (b->n && b->end.lsn >= limit) break; /* the cursor would say so, under the log's lock */
+    if (b->n && b->end.lsn >= limit) break; /* saves a cursor call, which takes the log's lock */
     struct wal_block *block;
     int rc = wal_cursor_next_committed(*c, limit, &block);
-    if (rc == DW_NOT_FOUND || (rc && b->n))
-      return DW_OK; /* an error behind good blocks is met again by the next read */
+    if (rc == DW_NOT_FOUND || (rc && b->n)) return DW_OK; /* the next read meets an error after good blocks again */
     if (rc) return rc;
-    /* The cursor has verified it; that nothing is ever left out is worth a second look. */
+    /* The cursor has verified this, but a skipped block would lose data, so check again. */
     const struct wal_pos *at = b->n ? &b->end : from;
     if (block->h.first_lsn != at->lsn + 1 || !block_chain_ok(block->bytes, &at->chain)) {
-      rc = dw_fail(DW_CORRUPT, "block of LSN %llu does not continue what is applied, LSN %llu",
+      rc = dw_fail(DW_CORRUPT, "the block of LSN %llu does not follow the last applied position, LSN %llu",
                    (unsigned long long)block->h.first_lsn, (unsigned long long)at->lsn);
       wal_block_unref(block);
       return rc;
@@ -200,7 +200,7 @@ int apply_batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batch
   return DW_OK;
 }
 
-/* The epoch records as the store has them, and the time. */
+/* The batch's operations in NS_SYSTEM: epoch records, the time bound and the record of a partly applied block. */
 struct system_ops {
   struct wal_op *ops;
   size_t n;
@@ -245,14 +245,14 @@ static int write_ranged(struct store *store, const struct apply_batch *b, const 
   return rc;
 }
 
-/* The time as one body more, for which there is room: with a system op a store writes out all that it holds in memory,
- * and the writer who applies waits for that. */
+/* Writes the time bound as one more body, for which add_commits reserved a slot. A system operation would make the
+ * store write out all of its buffered data while the applying writer waits. */
 static int write_timed(struct store *store, const struct apply_batch *b) {
   uint8_t record[32], time[8];
   struct buf body = {.data = record, .cap = sizeof record};
   struct wal_op op;
   block_time_system_op(b->upto, time, &op);
-  assert(op.klen + op.vlen + 11 <= sizeof record); /* so that it stays there */
+  assert(op.klen + op.vlen + 11 <= sizeof record); /* so that `body` is never reallocated */
   int rc = batch_add_record(
       &body,
       &(struct batch_record){
@@ -276,7 +276,7 @@ int apply_batch_write(struct store *store, const struct apply_batch *b) {
 struct store_file *apply_batch_make(struct store *store, const struct apply_batch *b) {
   struct system_ops system;
   struct store_file *file = NULL;
-  if (b->newer.ranged) return NULL; /* what it deletes is known when all that comes before is in the store */
+  if (b->newer.ranged) return NULL; /* a range's keys are known only once all earlier writes are in the store */
   if (system_ops_make(&system, b) == DW_OK)
     file = store->ops->make(store, b->bodies, b->bodies_n, system.ops, system.n, &b->end);
   system_ops_free(&system);

@@ -1,13 +1,12 @@
-/* One store write's worth of the log: blocks are read through a cursor, unpacked and checked, and their bodies go to the
- * store with the marker. For apply.c, which says when.
+/* A batch is the part of the log that goes into one store write. Its blocks are read through a cursor, decompressed
+ * and validated. Their bodies are written to the store together with the applied position. apply.c decides when.
  *
- * An epoch record is applied with the first commit behind it. Who begins an epoch may die before anybody writes in it;
- * a record that stands alone can be cut like any other unapplied tail, where an applied one would make a node that
- * lacks nothing part with its whole store.
+ * An epoch record is applied with the first commit after it. A node that begins an epoch may die before any write in
+ * that epoch. An unapplied record can then be truncated like any other tail, while an applied one would force a node
+ * that lacks no data to replace its whole store.
  *
- * A delayed follower's batch ends before the first block that has to wait (delay.h), or with a part of the block in
- * which it is held: then the marker stays before that block (delay_file.h).
- */
+ * On a delayed follower a batch ends before the first block that must wait (delay.h). If the hold is inside a block,
+ * the batch ends with a part of that block, and the applied position stays before the block (delay_file.h). */
 #ifndef DW_APPLY_BATCH_H
 #define DW_APPLY_BATCH_H
 
@@ -16,7 +15,7 @@
 #include "engine/apply/delay_file.h"
 #include "engine/core/engine.h"
 
-/* Most batches are a block or two: their lists stand on the stack. */
+/* Stack storage for a batch's arrays. Most batches have only one or two blocks. */
 #define FEW_BLOCKS 8u
 #define FEW_BODIES 64u
 struct few {
@@ -26,40 +25,40 @@ struct few {
 };
 
 struct apply_batch {
-  const struct few *few; /* where its lists began; NULL: on the heap */
+  const struct few *few; /* the arrays' initial storage; NULL if they start on the heap */
   struct wal_block **blocks;
-  struct buf *scratch; /* per block: its decompressed payload, if it was not at hand */
+  struct buf *scratch; /* per block: a buffer for its payload, if that had to be decompressed */
   size_t n, cap;
-  struct buf many; /* the same for the blocks of a large batch, one behind the other: see unpack */
+  struct buf many; /* one buffer for all payloads of a large batch; see decompress_last */
   struct store_body *bodies;
   size_t bodies_n, bodies_cap;
   struct epoch_record *epochs;
   size_t epochs_n, epochs_cap;
   size_t raw_bytes, stored_bytes;
   struct acks_asked asked;
-  struct newer newer;
+  struct v2_summary newer;
   struct wal_pos end;
-  uint64_t time;        /* the blocks' highest */
-  uint64_t upto;        /* the store is to note that no block's is higher; 0: it knows */
-  uint64_t commit_time; /* the highest of those that have commits */
-  bool stopped;         /* by the delay, at this block: */
+  uint64_t time;        /* the highest block time, in ns */
+  uint64_t upto;        /* new upper bound on block times for the store to record; 0 if the old one still holds */
+  uint64_t commit_time; /* the highest time of a block that has commits */
+  bool stopped;         /* the delay stopped the batch at `next` */
   struct delay_block next;
-  struct delay_part part; /* what it has of that one */
+  struct delay_part part; /* the part of `next` that is in the batch */
 };
 
-/* What only the store write needed; the epochs and the counts stay. */
+/* Frees what only the store write needed. The epochs and the counts remain, and the caller then frees `epochs`. */
 void apply_batch_drop_blocks(struct apply_batch *b);
 void apply_batch_free(struct apply_batch *b);
-/* Up to about `max` bytes of what follows on `from`, where the cursor stands, in the log; for `to`, which then knows
- * the cluster's value tag: before anything of what comes behind it is written, or made ready. DW_UNSUPPORTED: a newer
- * release has written what comes next. */
+/* Collects about `max` bytes of log after `from`, up to LSN `limit`. The cursor must be at `from`. If the batch sets
+ * the cluster's value tag, `to` gets the tag at once, before any later data is written or prepared. Returns
+ * DW_UNSUPPORTED if the next block needs a newer release. */
 int apply_batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batch *b, const struct wal_pos *from,
                         dw_lsn limit, const struct delay *delay, size_t max, struct store *to);
-/* upto: what the store notes already. */
+/* Sets b->upto if the batch is later than `upto`, the time bound that the store has recorded. */
 void apply_batch_time(struct apply_batch *b, uint64_t upto);
-/* The store stands where the batch begins. */
+/* Writes the batch atomically. The store's applied position must be the start of the batch. */
 int apply_batch_write(struct store *store, const struct apply_batch *b);
-/* NULL: it has to be written the ordinary way. */
+/* Builds a table file from the batch. Returns NULL if the batch must be written with apply_batch_write instead. */
 struct store_file *apply_batch_make(struct store *store, const struct apply_batch *b);
 
 #endif

@@ -1,10 +1,11 @@
 /* See apply_v2.h.
  *
- * Each key is deleted once, however many ranges of a batch cover it: `put` has those that were put and not deleted
- * since, `gone` the ranges in which the store's are deleted already (from -> to, none touching another).
+ * Each key is deleted once, however many ranges of a batch cover it. `put` holds the keys that were put and not
+ * deleted since. `gone` holds the ranges whose stored keys are already deleted, as a map from start to end; no two
+ * of them touch.
  *
- * A body with a range becomes several: what is before it, where it stands; the deletes; what is behind.
- */
+ * A body with a range delete is split into the operations before it (not copied), the point deletes and the
+ * operations after it. */
 #include "engine/apply/apply_v2.h"
 
 #include <stdlib.h>
@@ -13,7 +14,7 @@
 #include "engine/store/memory/treap.h"
 #include "wal/base/status.h"
 
-/* A database that has so much is not deleted key by key. */
+/* A database of this size is not deleted key by key. */
 #define MUCH_KEYS 10000u
 #define MUCH_BYTES (1u << 20)
 
@@ -21,7 +22,7 @@ bool newer_is_flush(const struct wal_op *op) {
   return op->type == OP_DELETE_RANGE && ns_is_database(op->key[0]) && op->klen == 2 && !op->key[1] && op->vlen == 1;
 }
 
-int newer_look(struct newer *w, const struct store_body *bodies, size_t first, size_t n) {
+int newer_look(struct v2_summary *w, const struct store_body *bodies, size_t first, size_t n) {
   for (size_t i = first; i < n; i++) {
     size_t off = 0;
     struct wal_op op;
@@ -75,7 +76,7 @@ static int add_delete(struct resolving *r, uint8_t ns, const void *key, size_t k
   uint8_t head[8] = {OP_DELETE};
   size_t n = 1 + varint32_put(head + 1, (uint32_t)klen + 1);
   head[n++] = ns;
-  int rc = *ops == UINT32_MAX ? dw_fail(DW_INVALID, "a range of more than %u keys", *ops) : DW_OK;
+  int rc = *ops == UINT32_MAX ? dw_fail(DW_INVALID, "cannot delete a range of more than %u keys", *ops) : DW_OK;
   if (rc == DW_OK) rc = buf_append(&r->out->deletes, head, n);
   if (rc == DW_OK) rc = buf_append(&r->out->deletes, key, klen);
   if (rc == DW_OK) ++*ops;
@@ -98,7 +99,7 @@ static int delete_stored(struct resolving *r, struct key from, struct key to, ui
   return rc;
 }
 
-/* What lies in no range that is gone. */
+/* Deletes the stored keys of the range that `gone` does not cover yet. */
 static int delete_rest(struct resolving *r, struct key from, struct key to, uint32_t *ops) {
   const struct treap_node *n = treap_find(r->keys->gone, from.p, from.n);
   if (!n) n = treap_before(r->keys->gone, from.p, from.n);
@@ -113,9 +114,9 @@ static int delete_rest(struct resolving *r, struct key from, struct key to, uint
   return rc;
 }
 
-/* `gone` has it from now on, as one with those that it touches. */
+/* Adds the range to `gone`, merged with the ranges that it touches. */
 static int note_gone(struct resolving *r, struct key from, struct key to) {
-  struct treap_node *before = treap_ref(r->keys->gone); /* the keys are there until the end */
+  struct treap_node *before = treap_ref(r->keys->gone); /* keeps the nodes' keys alive */
   const struct treap_node *n = treap_before(before, from.p, from.n);
   int rc = DW_OK;
   if (n && cmp(end_of(n), from) >= 0) from = key_of(n);
@@ -141,7 +142,8 @@ static int delete_put(struct resolving *r, struct key from, struct key to, uint3
   return rc;
 }
 
-/* The deletes are a body whose place is known when all are there: `data` is NULL until then. */
+/* Adds the range's point deletes as one body. Its `data` stays NULL until v2_resolve ends, because the buffer may
+ * move. */
 static int resolve_range(struct resolving *r, const struct wal_op *op) {
   const struct key from = {op->key, op->klen}, to = {op->val, op->vlen};
   const size_t at = r->out->deletes.len;
@@ -149,14 +151,14 @@ static int resolve_range(struct resolving *r, const struct wal_op *op) {
   int rc = delete_rest(r, from, to, &ops);
   if (rc == DW_OK) rc = delete_put(r, from, to, &ops);
   if (rc == DW_OK) rc = note_gone(r, from, to);
-  /* A store write without operations is no cheap one. */
+  /* A store write without operations is expensive, so add one harmless delete. */
   if (rc == DW_OK && !ops && r->keys->store) rc = add_delete(r, from.p[0], from.p + 1, from.n - 1, &ops);
   return rc ? rc : add_body(r->out, NULL, r->out->deletes.len - at, ops);
 }
 
 /* ---- all of a database --------------------------------------------------------------------- */
 
-/* What was deleted or overwritten counts, too, as long as files have it: its space is to come back as well. */
+/* Deleted and overwritten data counts too while it is still in files, because its space should also be freed. */
 static int holds_much(struct store *store, uint8_t ns, bool *much) {
   static const uint8_t end[] = {0xff, 0xff, 0xff, 0xff};
   struct store_iter *it;
@@ -178,7 +180,7 @@ static int holds_much(struct store *store, uint8_t ns, bool *much) {
   return rc;
 }
 
-/* Leaves the store's keys to the store, if that is cheaper: `record` is the operation as it stands in its body. */
+/* Passes the delete of a whole database to the store, if that is cheaper. `record` is the encoded operation. */
 static int pass_flush(struct resolving *r, const struct wal_op *op, const uint8_t *record, size_t n) {
   const struct key from = {op->key, op->klen}, to = {op->val, op->vlen};
   const struct treap_node *gone = treap_find(r->keys->gone, from.p, from.n);

@@ -1,10 +1,13 @@
-/* What blocks of version 2 bring that a store does not know, for the apply leader (apply_batch.c).
+/* Translates the operations of version 2 blocks that a store does not support. Used by the apply leader
+ * (apply_batch.c).
  *
- * A range that is deleted stands in the log as its two ends. Stores, their caches and table files know keys only, so whoever
- * applies it makes deletes of it: of all keys that are there at that point, in the store at its boundary or put by what comes
- * before in the same batch. So a batch with a range can be made ready only when everything before it is in the store.
+ * The log stores a range delete as its two ends. Stores, their caches and table files handle only single keys, so
+ * the applier expands the range into point deletes. These cover the keys in the store and the keys that earlier
+ * operations of the same batch have put. A batch with a range delete can therefore be prepared only once all earlier
+ * batches are in the store.
  *
- * But a range that is all of a database, and of one that holds much, stays as it is for a store that has `write_emptying`. */
+ * The exception is a range that covers a whole large database. It is passed unchanged to a store that has
+ * `write_emptying`. */
 #ifndef DW_APPLY_NEWER_H
 #define DW_APPLY_NEWER_H
 
@@ -14,18 +17,20 @@
 struct treap_node;
 struct wal_op;
 
-bool newer_is_flush(const struct wal_op *); /* a range that is all of a database */
+bool newer_is_flush(const struct wal_op *); /* true if the operation deletes a whole database */
 
-struct newer {
-  size_t ranged; /* bodies of the batch, up to the last one that deletes a range; 0: none does */
-  bool flushes;  /* one of these is all of a database */
+struct v2_summary {
+  size_t ranged; /* number of bodies up to and including the last with a range delete; 0 if none */
+  bool flushes;  /* one of the ranges covers a whole database */
   bool users;    /* a key of NS_USERS changes */
-  uint64_t tag;  /* the cluster goes over to format 2 with this value tag; 0: not in this batch */
+  uint64_t tag;  /* the value tag of an upgrade to format 2 in this batch; 0 if there is none */
 };
-/* Looks at the bodies of one block, those from `first` on of the batch's n. DW_UNSUPPORTED. */
-int newer_look(struct newer *, const struct store_body *bodies, size_t first, size_t n);
+/* Adds bodies[first] to bodies[n - 1], which are those of one block, to the summary. Returns DW_UNSUPPORTED if they
+ * need a newer release. */
+int newer_look(struct v2_summary *, const struct store_body *bodies, size_t first, size_t n);
 
-/* What has become of the keys since `store` stood still; to be set first, NULL: nothing was there. */
+/* Tracks the puts and range deletes that are not in `store` yet. Set `store` before the first use; NULL means an
+ * empty store. */
 struct newer_keys {
   struct store *store;
   struct treap_node *put, *gone;
@@ -36,9 +41,10 @@ struct newer_bodies {
   struct store_body *bodies;
   size_t n, cap;
   struct buf deletes;
-  bool empties; /* they are for `write_emptying` */
+  bool empties; /* the bodies must be written with `write_emptying` */
 };
-/* The next bodies, the first `ranged` of them without ranges but those: they point into those given. Free `out` in any case. */
+/* Copies the n bodies to `out`, and expands the range deletes in the first `ranged` of them. The results point into
+ * the given bodies. Free `out` even on failure. */
 int newer_resolve(struct newer_keys *, const struct store_body *bodies, size_t n, size_t ranged,
                   struct newer_bodies *out);
 void newer_bodies_free(struct newer_bodies *);

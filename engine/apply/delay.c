@@ -22,7 +22,7 @@ void delay_applied(struct delay *d, dw_lsn lsn, uint64_t time) {
   d->met = false;
   if (lsn > d->shown_lsn) d->shown_lsn = lsn;
   if (time > d->shown_ns) d->shown_ns = time;
-  if (time) d->latest_ns = d->shown_ns; /* times never fall: what was unsure lies before it */
+  if (time) d->latest_ns = d->shown_ns; /* times never decrease, so this exact time replaces the estimate */
 }
 
 void delay_stopped_at(struct delay *d, const struct delay_block *b) {
@@ -59,11 +59,11 @@ enum delay_verdict delay_judge(const struct delay *d, const struct delay_block *
 
 static int too_late(const struct delay *d, const dw_hold *asked) {
   const bool exact = d->shown_ns == d->latest_ns;
-  return dw_fail(DW_STALE, "too late for %s: this node shows LSN %llu already, %s %s, and takes nothing back. %s",
-                 delay_hold_text(asked).text, (ull)d->shown_lsn,
-                 exact ? "committed at" : "which came with a checkpoint of no later than",
-                 moment_text(d->latest_ns).text,
-                 d->hold.kind ? "The hold that it had stays" : "It is not held, and goes on applying");
+  return dw_fail(
+      DW_STALE, "too late to hold at %s: this node has already applied LSN %llu, %s %s, and cannot undo commits. %s",
+      delay_hold_text(asked).text, (ull)d->shown_lsn, exact ? "committed at" : "from a checkpoint taken no later than",
+      moment_text(d->latest_ns).text,
+      d->hold.kind ? "The previous hold stays in effect" : "The node is not held and continues to apply commits");
 }
 
 int delay_judge_hold(const struct delay *d, const dw_hold *asked, dw_hold *out) {
@@ -74,7 +74,7 @@ int delay_judge_hold(const struct delay *d, const dw_hold *asked, dw_hold *out) 
   case DW_HOLD_LSN: return asked->at < d->shown_lsn ? too_late(d, asked) : DW_OK;
   case DW_HOLD_TIME: return asked->at < d->latest_ns ? too_late(d, asked) : DW_OK;
   }
-  return dw_fail(DW_INVALID, "the kind of the hold is %d", (int)asked->kind);
+  return dw_fail(DW_INVALID, "invalid dw_hold.kind %d", (int)asked->kind);
 }
 
 bool delay_hold_reached(const struct delay *d, dw_lsn commit_lsn) {

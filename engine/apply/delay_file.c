@@ -8,7 +8,7 @@
 #include "wal/base/bytes.h"
 
 #define VERSION 1u
-#define PART_KEY "\0part" /* in NS_SYSTEM. It means nothing once the marker has passed it, so it is never deleted */
+#define PART_KEY "\0part" /* in NS_SYSTEM; ignored once the applied position has passed it, so it is never deleted */
 
 static const char magic[8] = {'D', 'W', 'D', 'E', 'L', 'A', 'Y', '\n'};
 
@@ -27,12 +27,13 @@ int delay_note_decode(const uint8_t *in, size_t n, struct delay_note *out) {
   if (n < DELAY_NOTE_BYTES || memcmp(in, magic, sizeof magic) != 0) return dw_fail(DW_CORRUPT, "not a DELAY file");
   if (get_u64(in + n - 8) != hash64(in, n - 8)) return dw_fail(DW_CORRUPT, "checksum mismatch");
   if (get_u32(in + 8) > VERSION)
-    return dw_fail(DW_UNSUPPORTED, "format version %u, this program knows up to %u", get_u32(in + 8), VERSION);
+    return dw_fail(DW_UNSUPPORTED, "the file has format version %u, but this release reads only up to version %u",
+                   get_u32(in + 8), VERSION);
   *out = (struct delay_note){.delay_ms = get_u64(in + 24),
                              .hold = {.kind = (dw_hold_kind)in[12], .at_once = in[13], .at = get_u64(in + 16)}};
   const bool hold_fits = in[12] == DW_HOLD_NONE ? !in[13] && !out->hold.at : in[12] <= DW_HOLD_TIME && in[13] <= 1;
   if (n != DELAY_NOTE_BYTES || !get_u32(in + 8) || get_u16(in + 14) || !out->delay_ms || !hold_fits)
-    return dw_fail(DW_CORRUPT, "a field has a value that it can't have");
+    return dw_fail(DW_CORRUPT, "the file has an invalid size or field value");
   return DW_OK;
 }
 
@@ -42,7 +43,10 @@ int delay_note_load(struct env *env, const char *dir, struct delay_note *out) {
   size_t n = 0;
   int rc = path ? env_read_file(env, path, 4096, &bytes, &n) : DW_NO_MEMORY;
   if (rc == DW_OK && (rc = delay_note_decode(bytes, n, out)))
-    dw_fail_prefix(rc, "%s, which says where this node is held (without that file it goes on applying)", path);
+    dw_fail_prefix(rc,
+                   "cannot read %s, which stores this delayed follower's hold (if you delete the file, the node "
+                   "resumes applying commits)",
+                   path);
   free(bytes);
   free(path);
   return rc;
@@ -71,8 +75,9 @@ static int see_part(void *arg, const char *val, size_t n) {
   const uint8_t *p = (const uint8_t *)val;
   struct delay_part *part = arg;
   if (n == DELAY_PART_BYTES) *part = (struct delay_part){get_u64(p), get_u64(p + 8), wal_pos_get(p + 16)};
-  return part->lsn && part->lsn < part->end.lsn ? DW_OK
-                                                : dw_fail(DW_CORRUPT, "the store's record of a hold is not valid");
+  return part->lsn && part->lsn < part->end.lsn
+             ? DW_OK
+             : dw_fail(DW_CORRUPT, "the store's record of a block that was partly applied for a hold is invalid");
 }
 
 static int looked(int rc, dw_lsn marker, struct delay_part *part) {

@@ -1,10 +1,10 @@
-/* See delay_run.h. The maint job looks at the clock, every 50 ms while the log has more than is applied, and calls the
- * applier when the block that it stopped at is due: so even a busy follower applies in few, large batches.
+/* See delay_run.h. While the log has unapplied commits, the maintenance job checks the clock every 50 ms, and wakes
+ * the applier when the block at which it stopped is due. So even a busy follower applies few, large batches.
  *
- * The log needs no care of its own: what the store has not persisted is never trimmed (retention.h).
+ * The log needs no special retention, because what the store has not persisted is never trimmed (retention.h).
  *
- * Who changes the hold, or DIR/DELAY, has the apply role: between the look at what is shown and the hold nothing is
- * applied. */
+ * A thread that changes the hold or DIR/DELAY holds the apply role, so nothing is applied between checking the
+ * applied position and setting the hold. */
 #include "engine/apply/delay_run.h"
 
 #include <stdio.h>
@@ -27,7 +27,7 @@ static bool lags(const dw_engine *e) {
   return e->opt.apply_delay_ms && !is_primary(e);
 }
 
-/* mu held, or nobody else about. */
+/* Requires mu, except at open. */
 static void look_at_clocks(dw_engine *e) {
   const uint64_t mono = engine_now_ns(e);
   const uint64_t log_ns = block_time_of_primary(e, mono);
@@ -38,7 +38,7 @@ static void show_time(dw_engine *e) {
   atomic_store_explicit(&e->delay.shown_ms, e->delay.machine.shown_ns / MS, memory_order_relaxed);
 }
 
-/* A store notes its time only roughly. */
+/* Resets the state machine for a new store. A store records its time only approximately. */
 static void take_store(dw_engine *e) {
   const uint64_t most = e->stored_time || !e->applied.lsn ? e->stored_time : block_time_last(e);
   const uint64_t least = e->stored_time > STORE_TIME_AHEAD_NS ? e->stored_time - STORE_TIME_AHEAD_NS : 0;
@@ -48,11 +48,11 @@ static void take_store(dw_engine *e) {
 
 void delay_note_shown(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
   const struct wal_pos at = {part->lsn ? part->lsn : applied->lsn, applied->epoch, applied->chain};
-  (void)applied_note_write(e->env, e->lock, &at); /* else they find an earlier point, which was true as well */
+  (void)applied_note_write(e->env, e->lock, &at); /* on failure readers find an earlier position, which is also valid */
   e->delay.note_is_old = false;
 }
 
-/* The apply role held, not mu. */
+/* Writes DIR/DELAY, or removes it if `wanted` is false. Requires the apply role; mu must not be held. */
 static int save_note(dw_engine *e, bool wanted, const dw_hold *hold) {
   const struct delay_note note = {e->opt.apply_delay_ms, *hold};
   disk_begin(e, DISK_APPLY);
@@ -66,8 +66,8 @@ static int save_note(dw_engine *e, bool wanted, const dw_hold *hold) {
 
 static int refuse_held(const dw_engine *e, const char *how) {
   return dw_fail(DW_INVALID,
-                 "%s is held at %s, and would apply all of its log %s: open it as a follower with --apply-delay, or "
-                 "release it (dabbawal hold %s --release). Nothing was changed",
+                 "%s is a delayed follower that is held at %s, and opening it %s would apply its whole log. Open it as "
+                 "a follower with --apply-delay, or release the hold (dabbawal hold %s --release). Nothing was changed",
                  e->dir, delay_hold_text(&e->delay.machine.hold).text, how, e->dir);
 }
 
@@ -78,14 +78,16 @@ int delay_open(dw_engine *e, bool noted) {
   if (rc) return rc;
   *d = (struct delay){.delay_ns = e->opt.apply_delay_ms * MS, .hold = note.hold, .lifted = is_primary(e)};
   if (d->hold.kind && !d->delay_ns) return refuse_held(e, "without a delay");
-  if (d->hold.kind && d->lifted && !e->opt.peers) return refuse_held(e, "as a primary"); /* else its history decides */
+  /* with peers, the epoch history decides the role later */
+  if (d->hold.kind && d->lifted && !e->opt.peers) return refuse_held(e, "as a primary");
   if (noted && !d->delay_ns)
-    engine_log(e, DW_LOG_WARN, "it lagged on purpose, and has no delay now: all that is committed is applied");
+    engine_log(e, DW_LOG_WARN,
+               "this node was a delayed follower but now has no apply delay, so all committed writes are applied");
   e->delay.noted = noted;
   return noted && d->delay_ns && note.delay_ms != e->opt.apply_delay_ms ? save_note(e, true, &d->hold) : DW_OK;
 }
 
-/* Of the block that ends with the store's last commit; 0: the log does not have it, or it can't be read. */
+/* Returns the time of the block that ends with the store's last commit, or 0 if that block is missing or unreadable. */
 static uint64_t time_of_applied(dw_engine *e) {
   struct wal_pos before;
   struct wal_cursor *c;
@@ -102,7 +104,8 @@ static uint64_t time_of_applied(dw_engine *e) {
   return time;
 }
 
-/* What the last opening has noted that it shows (applied_lsn_file.h), if that is of this log. */
+/* Returns the applied LSN that the previous run published (applied_lsn_file.h), or 0 if it does not belong to this
+ * log. */
 static dw_lsn shown_before(dw_engine *e) {
   struct wal_pos noted, ours;
   if (!applied_note_read(e->env, e->dir, &noted) || noted.lsn <= e->applied.lsn) return 0;
@@ -130,7 +133,8 @@ int delay_after_open(dw_engine *e) {
   const struct delay *d = &e->delay.machine;
   if (delay_lags(d))
     engine_log(e, d->hold.kind ? DW_LOG_WARN : DW_LOG_INFO,
-               "lags on purpose: commits are applied %.10g s after their time%s%s; its priority is %u",
+               "this node is a delayed follower: it applies commits %.10g s after their commit time%s%s; its failover "
+               "priority is %u",
                (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
                d->hold.kind ? delay_hold_text(&d->hold).text : "", e->tuned.priority);
   if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_note_shown(e, &e->applied, &e->delay.part);
@@ -139,7 +143,8 @@ int delay_after_open(dw_engine *e) {
 
 /* ---- running ---------------------------------------------------------------------------------- */
 
-/* After a demotion, a promotion that failed, or a checkpoint. mu held; dropped and retaken. */
+/* Rewrites the state files after a demotion, a failed promotion or a checkpoint. Requires mu, and releases it
+ * meanwhile. */
 static void note_again(dw_engine *e) {
   const dw_hold hold = e->delay.machine.hold;
   apply_role_take(e);
@@ -147,7 +152,8 @@ static void note_again(dw_engine *e) {
   delay_note_shown(e, &e->applied, &e->delay.part);
   const int rc = e->delay.noted ? DW_OK : save_note(e, true, &hold);
   if (rc && !e->delay.note_failed)
-    engine_log(e, DW_LOG_WARN, "can't note that this node lags, will be tried again: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN, "cannot write the DELAY file that marks this node as a delayed follower; will retry: %s",
+               dw_last_error());
   e->delay.note_failed = rc != DW_OK;
   pthread_mutex_lock(&e->mu);
   apply_role_release(e);
@@ -162,7 +168,9 @@ void delay_step(dw_engine *e) {
   if (pipeline_can_apply(e)) background_apply(e);
   if (!e->delay.said_reached && delay_hold_reached(d, e->gate.commit)) {
     e->delay.said_reached = true;
-    engine_log(e, DW_LOG_WARN, "has come to its hold at %s: it shows LSN %llu, and its log grows until it is released",
+    engine_log(e, DW_LOG_WARN,
+               "this delayed follower has reached its hold at %s and stopped applying after LSN %llu. Its log grows "
+               "until the hold is released",
                delay_hold_text(&d->hold).text, (ull)d->shown_lsn);
   }
   pthread_mutex_unlock(&e->mu);
@@ -194,10 +202,11 @@ uint64_t engine_primary_heard(dw_engine *e) {
   return heard_ns ? heard_ns : UINT64_MAX;
 }
 
-/* Also while it has all that is committed: its deadlines come as late as its commits do. */
+/* Refuses even when all commits are applied, because key expiry is delayed as well. */
 int delay_refuse_read(const dw_engine *e, dw_consistency level) {
   if (!lags(e) || (level != DW_BOUNDED && level != DW_STRONG)) return DW_OK;
-  return dw_fail(DW_STALE, "this node lags on purpose, by %.10g s, and serves no %s reads: ask another one",
+  return dw_fail(DW_STALE,
+                 "this node is a delayed follower (%.10g s behind) and does not serve %s reads; use another node",
                  (double)e->opt.apply_delay_ms / 1e3, level == DW_BOUNDED ? "bounded" : "strong");
 }
 
@@ -224,11 +233,12 @@ void delay_status(dw_engine *e, dw_status *s, size_t size) {
 /* mu held. */
 static int may_hold(const dw_engine *e) {
   if (is_primary(e) || e->delay.machine.lifted)
-    return dw_fail(DW_INVALID, "this node is the primary, or becoming it: only a delayed follower can be held");
+    return dw_fail(DW_INVALID, "this node is, or is becoming, the primary; only a delayed follower can be held");
   if (!e->opt.apply_delay_ms)
-    return dw_fail(DW_INVALID, "this follower applies each commit at once: only one with --apply-delay can be held");
+    return dw_fail(DW_INVALID, "this follower has no apply delay; only a follower with --apply-delay can be held");
   if (e->delay.installing)
-    return dw_fail(DW_STALE, "too late: this node is just installing a checkpoint, which brings the primary's present");
+    return dw_fail(DW_STALE,
+                   "too late to set a hold: this node is installing a checkpoint of the primary's current data");
   return e->stopping ? dw_fail(DW_CLOSED, "the engine is closing") : DW_OK;
 }
 
@@ -238,22 +248,24 @@ static bool stops_no_later(const struct delay *d, const dw_hold *hold) {
   return hold->kind == d->hold.kind && hold->at <= d->hold.at;
 }
 
-/* Where it can't be noted, a hold that lets no more through is taken all the same: the mistake is on its way. mu held.
- */
+/* `saved` is the result of writing DIR/DELAY. If that failed, a hold that stops no later than the current one still
+ * takes effect, because the unwanted commit may be applied soon. Requires mu. */
 static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
   struct delay *d = &e->delay.machine;
   if (saved && !stops_no_later(d, hold))
-    return dw_fail_prefix(saved, "the hold is as it was, though a restart may find the new one");
+    return dw_fail_prefix(saved, "cannot save the hold, so it is unchanged, although a restart may load the new one");
   if (hold->kind)
-    engine_log(e, DW_LOG_WARN, "is to be held at %s%s; it shows LSN %llu", delay_hold_text(hold).text,
-               hold->at_once ? ", without the delay up to there" : "", (ull)d->shown_lsn);
+    engine_log(e, DW_LOG_WARN, "hold set: this delayed follower will stop applying at %s%s; it has applied LSN %llu",
+               delay_hold_text(hold).text, hold->at_once ? ", and ignores the delay until then" : "",
+               (ull)d->shown_lsn);
   else if (d->hold.kind)
-    engine_log(e, DW_LOG_WARN, "is released from its hold at %s", delay_hold_text(&d->hold).text);
+    engine_log(e, DW_LOG_WARN, "the hold at %s is released; this delayed follower resumes applying commits",
+               delay_hold_text(&d->hold).text);
   d->hold = *hold;
   e->delay.said_reached = false;
   if (!saved) return DW_OK;
   e->delay.noted = false; /* delay_step tries again */
-  return dw_fail_prefix(saved, "it is held, but would not be after a restart");
+  return dw_fail_prefix(saved, "the hold is in effect, but it could not be saved and would not survive a restart");
 }
 
 static int change_hold(dw_engine *e, const dw_hold *asked) {
@@ -261,12 +273,12 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
   pthread_mutex_lock(&e->mu);
   int rc = may_hold(e);
   if (rc == DW_OK && !e->threads && e->apply_busy)
-    rc = dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
+    rc = dw_fail(DW_LOCKED, "another engine operation is in progress; try again");
   if (rc) {
     pthread_mutex_unlock(&e->mu);
     return rc;
   }
-  e->delay.wanted++; /* else an applier with a backlog never lets go */
+  e->delay.wanted++; /* otherwise an applier with a backlog never releases the role */
   apply_role_take(e);
   e->delay.wanted--;
   if ((rc = may_hold(e)) == DW_OK && (rc = delay_judge_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
@@ -303,13 +315,13 @@ void delay_apply_due(dw_engine *e) {
   pipeline_wake(&done);
 }
 
-/* ---- what ends it ----------------------------------------------------------------------------- */
+/* ---- promotion and checkpoints ---- */
 
 static int refuse_while_held(const dw_engine *e, int rc, const char *what) {
   const dw_hold *hold = &e->delay.machine.hold;
-  if (e->delay.holding) return dw_fail(rc, "this node's hold is just being changed, and %s", what);
+  if (e->delay.holding) return dw_fail(rc, "this delayed follower's hold is being changed, and %s", what);
   if (!hold->kind) return DW_OK;
-  return dw_fail(rc, "this node is held at %s, and %s: release it first (dabbawal hold --release)",
+  return dw_fail(rc, "this delayed follower is held at %s, and %s. Release the hold first (dabbawal hold --release)",
                  delay_hold_text(hold).text, what);
 }
 
@@ -319,12 +331,13 @@ bool delay_awaits_checkpoint(const dw_engine *e) {
 }
 
 int delay_refuse_promotion(const dw_engine *e) {
-  return refuse_while_held(e, DW_INVALID, "a promotion applies all of its log");
+  return refuse_while_held(e, DW_INVALID, "a promotion would apply its whole log");
 }
 
 void delay_lift(dw_engine *e, bool lifted) {
   if (lifted && delay_lags(&e->delay.machine))
-    engine_log(e, DW_LOG_WARN, "is being promoted: LSN %llu to %llu are applied now, without the delay",
+    engine_log(e, DW_LOG_WARN,
+               "this delayed follower is being promoted, and applies LSN %llu to %llu now without the delay",
                (ull)shown_lsn(e) + 1, (ull)e->gate.written);
   e->delay.machine.lifted = lifted;
 }
@@ -334,7 +347,7 @@ int delay_before_epoch(dw_engine *e) {
 }
 
 static int refuse_install(const dw_engine *e) {
-  return refuse_while_held(e, DW_UNSUPPORTED, "a checkpoint would replace what it shows with the primary's present");
+  return refuse_while_held(e, DW_UNSUPPORTED, "a checkpoint would replace its data with the primary's current data");
 }
 
 int engine_takes_checkpoint(dw_engine *e) {
@@ -355,10 +368,10 @@ void delay_install_end(dw_engine *e, bool installed) {
   if (installed) e->delay.part = (struct delay_part){0};
   if (!installed || !e->opt.apply_delay_ms) return;
   take_store(e);
-  e->delay.note_is_old = true; /* it may name a higher LSN, of another history */
+  e->delay.note_is_old = true; /* the published position may be a higher LSN of another history */
   engine_log(e, DW_LOG_WARN,
-             "a checkpoint brings the present, whatever the delay: this node shows LSN %llu, and can't be held before "
-             "that. It is the whole delay behind again from %s on",
+             "installing a checkpoint bypassed the apply delay: this node is now at LSN %llu and cannot be held at an "
+             "earlier point. The full delay applies again from %s",
              (ull)e->applied.lsn,
              moment_text((e->delay.machine.latest_ns + e->delay.machine.delay_ns) / 1000000000u * 1000000000u).text);
 }
@@ -368,7 +381,7 @@ int delay_refuse_checkpoint(struct store *copy, const struct wal_pos *pos) {
   const int rc = delay_part_load(copy, pos->lsn, &part);
   if (rc || !part.lsn) return rc;
   return dw_fail(DW_STALE,
-                 "this node was held at LSN %llu, inside the block of LSN %llu to %llu: it gives no checkpoint until "
-                 "it has applied all of that block",
+                 "cannot create a checkpoint: a hold stopped this node at LSN %llu, inside the block of LSN %llu to "
+                 "%llu. The node must first apply that whole block",
                  (ull)part.lsn, (ull)pos->lsn + 1, (ull)part.end.lsn);
 }

@@ -1,4 +1,5 @@
-/* The engine's hold on delay.h: clocks, DIR/DELAY, and what else has to know that this node lags. */
+/* Drives the state machine of delay.h in an engine: reads the clocks, maintains DIR/DELAY, and tells other modules
+ * what a delayed follower must refuse. `mu` is the engine's mutex (core/internal.h). */
 #ifndef DW_DELAY_RUN_H
 #define DW_DELAY_RUN_H
 
@@ -7,51 +8,57 @@
 #include "engine/apply/delay.h"
 #include "engine/apply/delay_file.h"
 
-/* All under mu but what says so. */
+/* Guarded by mu unless stated otherwise. */
 struct delay_run {
   struct delay machine;
-  struct delay_part part;        /* changed by who has the apply role, too */
-  bool noted, note_failed;       /* the apply role's: DIR/DELAY is there; it could not be changed, and that was said */
-  bool note_is_old;              /* the apply role's: delay_note_shown was of a store that a checkpoint has replaced */
-  unsigned wanted;               /* so many wait for the apply role, to change the hold */
-  bool holding, installing;      /* a hold is being changed, a checkpoint installed: not both */
-  bool said_reached;             /* of this hold */
-  uint64_t heard_ns;             /* a primary that was asked then has answered; 0: none has */
-  atomic_uint_fast64_t shown_ms; /* the time that reads go by; without mu */
+  struct delay_part part;        /* changing it also requires the apply role */
+  bool noted, note_failed;       /* apply role: DIR/DELAY exists; a failure to write it has been logged */
+  bool note_is_old;              /* apply role: a checkpoint has replaced the store since delay_publish_applied */
+  unsigned wanted;               /* number of threads that wait for the apply role to change the hold */
+  bool holding, installing;      /* a hold is being changed; a checkpoint is being installed; never both */
+  bool said_reached;             /* reaching the current hold has been logged */
+  uint64_t heard_ns;             /* when the last request that a primary answered was sent; 0 if none */
+  atomic_uint_fast64_t shown_ms; /* the time that reads use for expiry; read without mu */
 };
 
-/* ---- opening: nobody else about ---- */
-/* Before the store is opened. noted: DIR/DELAY is there. DW_INVALID: it is held, and no delay is set. */
+/* ---- At open, before other threads use the engine. ---- */
+/* Call before the store is opened. `noted` tells whether DIR/DELAY exists. Returns DW_INVALID if the node is held
+ * but has no delay configured, or is opened as a primary without peers. */
 int delay_open(dw_engine *, bool noted);
-/* The role is decided, the store and the log are open. Raises *commit to what has been shown. DW_INVALID: a held primary. */
+/* Call when the role is decided and the store and log are open. Raises *commit to cover a partly applied block.
+ * Returns DW_INVALID if a held node would be primary. */
 int delay_before_replay(dw_engine *, dw_lsn *commit);
-int delay_after_open(dw_engine *); /* DIR/DELAY is as it should be */
+int delay_after_open(dw_engine *); /* creates or removes DIR/DELAY to match the role and options */
 
-/* ---- running ---- */
-void delay_step(dw_engine *); /* the maint job, without mu: time has passed */
-/* A batch is in the store. time: of its latest commit, 0: it has none. part: NULL if it ends with a whole block. mu held. */
+/* ---- While running. ---- */
+void delay_step(dw_engine *); /* periodic work for the maintenance job; call without mu */
+/* Reports that a batch is in the store. `time` is that of its latest commit, or 0 if it has none. `part` is NULL if
+ * the batch ends with a whole block. Requires mu. */
 void delay_took(dw_engine *, uint64_t time, const struct delay_part *part);
-/* For who reads the directory, and for the next opening (applied_lsn_file.h): written before a batch shows, so that nobody who has seen a
- * hold reached finds less there. The apply role held, not mu. */
+/* Publishes the applied position for read-only opens and for the next open (applied_lsn_file.h). Call it before the
+ * batch becomes visible, so that a client that has seen the hold reached never finds less in the directory. Requires
+ * the apply role; mu must not be held. */
 void delay_note_shown(dw_engine *, const struct wal_pos *applied, const struct delay_part *);
-int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE where lagging rules that level out; without mu */
-void delay_status(dw_engine *, dw_status *, size_t status_size); /* without mu */
+int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE if the delay rules out that level; no lock */
+void delay_status(dw_engine *, dw_status *, size_t status_size); /* call without mu */
 
-/* For an engine without threads, without mu: applies what is committed and due. Unlike engine_step it runs no maintenance, which
- * would trim the log by the caller's options instead of the node's. dw_status shows how far it came. */
+/* Applies what is committed and due, in an engine without threads. Call it without mu. Unlike engine_step it runs no
+ * maintenance, which would trim the log by the caller's options instead of the node's. dw_status shows the progress. */
 void delay_apply_due(dw_engine *);
 
-/* ---- what ends it: mu held ---- */
-/* Its log has parted from the primary's, and a checkpoint is to replace it: what it showed of that log now would be taken back. */
+/* ---- Promotion and checkpoints. These require mu. ---- */
+/* Returns true if the log has diverged from the primary's and a checkpoint will replace it. Commits applied from
+ * that log now would be undone. */
 bool delay_awaits_checkpoint(const dw_engine *);
-int delay_refuse_promotion(const dw_engine *); /* DW_INVALID: it is held */
-void delay_lift(dw_engine *, bool lifted);     /* it is to become a primary; or it follows after all, or again */
-int delay_before_epoch(dw_engine *);           /* lifted; the apply role held, NOT mu */
-/* DW_UNSUPPORTED: it is held. Else no hold is taken until delay_install_end. */
+int delay_refuse_promotion(const dw_engine *); /* DW_INVALID if the node is held */
+void delay_lift(dw_engine *, bool lifted);     /* true when a promotion starts; false if it fails, or at demotion */
+int delay_before_epoch(dw_engine *);           /* removes DIR/DELAY after delay_lift; requires the apply role, NOT mu */
+/* Returns DW_UNSUPPORTED if the node is held. Otherwise no hold can be set until delay_install_end. */
 int delay_install_begin(dw_engine *);
 void delay_install_end(dw_engine *, bool installed);
 
-/* DW_STALE: a store that stands at `pos` has a part of the next block, too, and so is no checkpoint. */
+/* Returns DW_STALE if the store at `pos` also contains a part of the next block, so that it cannot serve as a
+ * checkpoint. */
 int delay_refuse_checkpoint(struct store *copy, const struct wal_pos *pos);
 
 #endif

@@ -1,5 +1,6 @@
-/* See applied_lsn_file.h. The bytes are the store's marker's, with its checksum. It is never synced: after a power cut
- * it may be of any time, and tells the truth all the same, since it names its boundary by chain hash. */
+/* See applied_lsn_file.h. The record has the encoding and checksum of the store's applied position. It is never
+ * synced. After a power failure it may be outdated, but it cannot mislead, because it identifies its position by
+ * chain hash. */
 #include "engine/lifecycle/applied_lsn_file.h"
 
 #include <stdlib.h>
@@ -7,7 +8,7 @@
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
 
-#define NOTE_AT 64u /* lease_end.c writes a byte at the beginning */
+#define NOTE_AT 64u /* byte offset in LOCK; lease_end.c writes to offset 0 */
 
 int applied_note_write(struct env *env, struct env_file *lock, const struct wal_pos *pos) {
   uint8_t bytes[STORE_MARKER_BYTES];

@@ -15,7 +15,9 @@
 #include "wal/base/status.h"
 
 static int checkpoint_path(dw_engine *e, const char *name, char *path, size_t cap) {
-  if (!*name || strchr(name, '/') || *name == '.') return dw_fail(DW_INVALID, "checkpoint name '%s'", name);
+  if (!*name || strchr(name, '/') || *name == '.')
+    return dw_fail(DW_INVALID, "invalid checkpoint name '%s': it must not be empty, contain '/' or start with '.'",
+                   name);
   int n = snprintf(path, cap, "%s/checkpoints/%s", engine_dir(e), name);
   return n > 0 && (size_t)n < cap ? DW_OK : dw_fail(DW_INVALID, "checkpoint path too long");
 }
@@ -54,7 +56,7 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
     char why[400];
     dw_error_copy(why, sizeof why);
     (void)env_remove_tree(env, out->path);
-    return dw_fail(rc, "checkpoint %s: %s", name, why);
+    return dw_fail(rc, "cannot create checkpoint %s: %s", name, why);
   }
   return DW_OK;
 }

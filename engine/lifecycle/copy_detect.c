@@ -58,7 +58,7 @@ static bool load(struct env *env, const char *dir, struct place_note *p) {
   return valid;
 }
 
-/* Into the file that is there: it is its numbers that are noted. */
+/* Overwrites the file in place, because the record holds this file's own inode number. */
 static int store(struct env *env, struct env_file *f, const struct place_note *p) {
   uint8_t bytes[PLACE_MAX_BYTES];
   const size_t n = place_encode(p, bytes);
@@ -70,18 +70,18 @@ static int store(struct env *env, struct env_file *f, const struct place_note *p
 
 struct place_verdict {
   char copy_of[ENV_WHERE_BYTES];
-  bool news;                  /* no earlier opening has known it */
-  bool beside, original_runs; /* the original is on this machine, with the same identity; and it is open */
+  bool news;                  /* no earlier open detected the copy */
+  bool beside, original_runs; /* the original is on this machine with the same identity; it is also open */
 };
 
-/* Not every way to look at a file tells when it was made. */
+/* Birth times are compared only if both are available. */
 static bool same_files(const struct env_place *a, const struct env_place *b) {
   return a->dir_inode == b->dir_inode && a->inode == b->inode &&
          (a->birth_ns == b->birth_ns || !a->birth_ns || !b->birth_ns);
 }
 
-/* Does another directory of this identity stand at `where`, on this machine? `now` is in our own file by then: so if
- * that one has it too, it is ours under a second name. */
+/* Returns true if `where` is another directory on this machine with the same identity. Our own PLACE file already
+ * holds `now`. If the file at `where` holds it too, `where` is only a second path to our directory. */
 static bool stands_at(struct env *env, const char *where, const struct place_note *now) {
   const size_t host = strcspn(now->here.where, "/");
   struct node_file node;
@@ -99,7 +99,7 @@ static bool runs_at(struct env *env, const char *where) {
   return runs;
 }
 
-/* The same files at another path: moved, unless they are at the old one, too. */
+/* The same inodes at a new path mean that the directory was moved, unless they also still exist at the old path. */
 static bool is_snapshot(struct env *env, const struct place_note *was, const struct place_note *now) {
   struct env_place there;
   const char *where = was->here.where;
@@ -139,20 +139,21 @@ static int look(struct env *env, const char *dir, const struct node_file *node, 
   return rc;
 }
 
-/* ---- what follows ----------------------------------------------------------------------------- */
+/* ---- acting on the result ---- */
 
 static int become_another(dw_engine *e, struct place_verdict *v) {
   const ull old = e->node.node_id;
   int rc = node_file_renew(e->env, &e->node, e->opt.node_id);
   if (rc == DW_OK) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc) return rc;
-  engine_log(e, DW_LOG_WARN, "%s is a copy of %s, which is running as node %llu: this one is node %llu from now on",
-             e->dir, v->copy_of, old, (ull)e->node.node_id);
-  (void)look(e->env, e->dir, &e->node, v); /* or at the next open */
+  engine_log(e, DW_LOG_WARN,
+             "%s is a copy of %s, which is running as node %llu. The copy now has a new identity, node %llu", e->dir,
+             v->copy_of, old, (ull)e->node.node_id);
+  (void)look(e->env, e->dir, &e->node, v); /* on failure the next open does it */
   return DW_OK;
 }
 
-/* A copy that is only looked at may be put back as the node later. */
+/* A copy that is opened only for inspection keeps its identity, because it may replace the original later. */
 static bool meets_others(const dw_options *o) {
   return o->primary || o->peers || o->listen;
 }
@@ -161,19 +162,21 @@ int place_open(dw_engine *e) {
   struct place_verdict v = {0};
   if (!e->env->ops->place) return DW_OK;
   if (look(e->env, e->dir, &e->node, &v) != DW_OK)
-    engine_log(e, DW_LOG_WARN, "a copy of this directory may not know that it is one: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN, "cannot update the PLACE file, so copies of this data directory may not be detected: %s",
+               dw_last_error());
   if (v.original_runs && !is_primary(e) && meets_others(&e->opt) && e->opt.node_id != e->node.node_id)
     return become_another(e, &v);
   snprintf(e->copy_of, sizeof e->copy_of, "%.255s", v.copy_of);
   if (v.beside)
     engine_log(e, DW_LOG_WARN,
-               "%s is a copy of %s, which is %s: only one of them may be node %llu. To run both, stop this one and "
-               "give it an identity of its own: dabbawal new-identity DIR",
-               e->dir, v.copy_of, v.original_runs ? "running" : "still there", (ull)e->node.node_id);
+               "%s is a copy of %s, which is %s. Only one of them may be node %llu. To run both, stop this node and "
+               "give it a new identity: dabbawal new-identity DIR",
+               e->dir, v.copy_of, v.original_runs ? "running" : "still on this machine", (ull)e->node.node_id);
   else if (v.news)
     engine_log(e, DW_LOG_WARN,
-               "%s is a copy of %s, or was moved from another file system. It goes on as node %llu, without whatever "
-               "that has taken or promised since. If the original runs, too: dabbawal new-identity DIR",
+               "%s is a copy of %s, or was moved from another file system. It continues as node %llu, without any "
+               "writes or election promises that the original has made since. If the original is also running, run: "
+               "dabbawal new-identity DIR",
                e->dir, v.copy_of, (ull)e->node.node_id);
   return DW_OK;
 }

@@ -1,11 +1,13 @@
-/* A copy of a data directory knows that it is one. docs/operations/backup/copying.md has what follows from it, and the bytes.
+/* Detects that a data directory is a copy of another one. docs/operations/backup/copying.md describes the
+ * consequences, and docs/internals/archive-format.md has the byte layout of DIR/PLACE.
  *
- * DIR/PLACE says where it was written, and by which numbers the file system knows that very file and its folder. A copy
- * has other numbers. A snapshot has the same, and is known where the original still stands at the noted path.
+ * DIR/PLACE records the directory's location and the inode numbers of that file and of the directory. A copy has
+ * other inode numbers. A file system snapshot has the same ones, and is detected if the original is still at the
+ * recorded path.
  *
- * A directory that was moved to another file system looks just like a copy. So to be one is only said, and never keeps
- * a directory from opening. Something is done only where the original is running beside it, and two nodes of one
- * identity are certain: a follower takes one of its own. */
+ * A directory that was moved to another file system looks like a copy. So a detected copy causes only a warning, and
+ * never prevents opening. The exception is a follower whose original is running on the same machine: two nodes would
+ * certainly share one identity, so the follower takes a new one. */
 #ifndef DW_PLACE_H
 #define DW_PLACE_H
 
@@ -15,15 +17,15 @@
 #define PLACE_MAX_BYTES (72u + 2 * ENV_WHERE_BYTES)
 
 struct place_note {
-  struct hash128 incarnation; /* of NODE: once that has another one, the note says nothing */
+  struct hash128 incarnation; /* from NODE; the record is ignored once NODE has another incarnation */
   struct env_place here;
-  char copy_of[ENV_WHERE_BYTES]; /* "HOST:PATH"; "": it is none */
+  char copy_of[ENV_WHERE_BYTES]; /* "HOST:PATH" of the original; "" if this is not a copy */
 };
 size_t place_encode(const struct place_note *, uint8_t out[PLACE_MAX_BYTES]);
-bool place_decode(const uint8_t *in, size_t n, struct place_note *); /* false: it counts as not there */
+bool place_decode(const uint8_t *in, size_t n, struct place_note *); /* false if invalid; treat the file as missing */
 
-/* At open, once NODE is known: brings DIR/PLACE up to date, without waiting for the disk; says what it has found, and takes a new
- * identity where that is due. Fails only where NODE can't be written then. */
+/* Call at open, after NODE is loaded. Updates DIR/PLACE without syncing it, logs what it finds, and takes a new
+ * identity if necessary. Fails only if the new identity cannot be written to NODE. */
 int place_open(dw_engine *);
 
 #endif

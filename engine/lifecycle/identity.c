@@ -68,12 +68,13 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *node) {
   if (get_u32(in + 12) != n || get_u64(in + n - 8) != hash64(in, n - 8))
     return dw_fail(DW_CORRUPT, "checksum mismatch");
   if (get_u32(in + 8) > NODE_FILE_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "format version %u, this program knows up to %u", get_u32(in + 8),
-                   NODE_FILE_VERSION);
-  if (n != NODE_FILE_BYTES || get_u32(in + 8) == 0) return dw_fail(DW_CORRUPT, "size or version is wrong");
+    return dw_fail(DW_UNSUPPORTED, "the file has format version %u, but this release reads only up to version %u",
+                   get_u32(in + 8), NODE_FILE_VERSION);
+  if (n != NODE_FILE_BYTES || get_u32(in + 8) == 0)
+    return dw_fail(DW_CORRUPT, "the file's size or format version is invalid");
   bool reserved = get_u32(in + 60) != 0 || in[96] > 1;
   for (size_t i = 97; i < 104; i++) reserved |= in[i] != 0;
-  if (reserved) return dw_fail(DW_CORRUPT, "reserved bytes are set");
+  if (reserved) return dw_fail(DW_CORRUPT, "the file's reserved bytes are not zero");
   memcpy(node->cluster_id.b, in + 16, 16);
   memcpy(node->incarnation.b, in + 32, 16);
   node->node_id = get_u64(in + 48);
@@ -85,11 +86,13 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *node) {
   node->follows = in[96] != 0;
   node->lacks_lsn = get_u64(in + 104);
   node->lacks_epoch = get_u64(in + 112);
-  if (node->node_id == 0 || node->generation == 0) return dw_fail(DW_CORRUPT, "node id or generation is 0");
+  if (node->node_id == 0 || node->generation == 0) return dw_fail(DW_CORRUPT, "the file's node id or generation is 0");
   if ((node->promised_epoch == 0) != (node->promised_node == 0))
-    return dw_fail(DW_CORRUPT, "a promise without an epoch or without a node");
-  if ((node->lacks_lsn == 0) != (node->lacks_epoch == 0)) return dw_fail(DW_CORRUPT, "half a position");
-  if ((node->lacks_epoch != 0) != (get_u32(in + 8) > 1)) return dw_fail(DW_CORRUPT, "fields of another version");
+    return dw_fail(DW_CORRUPT, "the file's election promise lacks its epoch or its node id");
+  if ((node->lacks_lsn == 0) != (node->lacks_epoch == 0))
+    return dw_fail(DW_CORRUPT, "the file's record of missing log data lacks its LSN or its epoch");
+  if ((node->lacks_epoch != 0) != (get_u32(in + 8) > 1))
+    return dw_fail(DW_CORRUPT, "the file's fields do not match its format version");
   return DW_OK;
 }
 

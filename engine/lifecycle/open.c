@@ -153,10 +153,12 @@ static void keep_others_out(dw_engine *e, bool there, bool new) {
   bool changed = false;
   if (!e->env->ops->keep_others_out) return;
   if (e->env->ops->keep_others_out(e->env, e->dir, !there, &changed))
-    engine_log(e, DW_LOG_WARN, "other users of this machine can read data: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN,
+               "cannot restrict access to the data directory, so other users of this machine can read the data: %s",
+               dw_last_error());
   else if (changed)
-    engine_log(e, new ? DW_LOG_INFO : DW_LOG_WARN, "%s was open to other users of this machine: it is not any more",
-               e->dir);
+    engine_log(e, new ? DW_LOG_INFO : DW_LOG_WARN,
+               "%s was accessible to other users of this machine; their permissions have been removed", e->dir);
 }
 
 /* LOCK and NODE. *there: the directory was, before. */
@@ -219,7 +221,7 @@ static int open_store(dw_engine *e, bool loading) {
   int rc = dir && log ? wal_exists(e->env, log, &log_exists) : DW_NO_MEMORY;
   if (rc == DW_OK && log_exists) wal_free_reserve(e->env, log); /* a full disk may leave no other space to open */
   if (rc == DW_OK) rc = open_store_as(e, dir, log_exists, loading, &store);
-  if (rc == DW_NOT_FOUND) rc = dw_fail_prefix(DW_CORRUPT, "the log is there, but the store is gone");
+  if (rc == DW_NOT_FOUND) rc = dw_fail_prefix(DW_CORRUPT, "the log exists, but the store is missing");
   struct store_ref *ref = rc == DW_OK ? store_ref_create(e->env, store, dir) : NULL;
   if (rc == DW_OK && !ref) {
     e->sops->close(store);
@@ -281,13 +283,14 @@ static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   uint64_t start = engine_now_ns(e);
   rc = replay(e, commit);
   if (rc == DW_NOT_FOUND)
-    rc = dw_fail(DW_CORRUPT, "%s: the log starts at LSN %llu, but the store ends at LSN %llu: what is between is gone",
+    rc = dw_fail(DW_CORRUPT,
+                 "%s: the log starts at LSN %llu, but the store ends at LSN %llu; the commits between them are missing",
                  e->dir, (unsigned long long)rec->oldest_lsn, (unsigned long long)e->applied.lsn);
   if (rc == DW_UNSUPPORTED && is_primary(e))
-    return dw_fail_prefix(rc,
-                          "%s: its log goes on with what only a newer release can apply, so it can't be primary; "
-                          "nothing was changed",
-                          e->dir);
+    return dw_fail_prefix(
+        rc,
+        "%s: cannot open as primary: the log contains data that only a newer release can apply. Nothing was changed",
+        e->dir);
   if (rc == DW_UNSUPPORTED) {
     apply_newer_release(e);
     rc = DW_OK;
@@ -350,10 +353,11 @@ static int open_or_repair(dw_engine *e, const struct wal_pos *base, const struct
     if (rc != DW_CORRUPT && rc != DW_IO) return rc; /* DW_IO: perhaps a sector that can't be read any more */
     if (round == 0) dw_error_copy(first, sizeof first);
     bool peers = e->source && e->source->count;
-    if (!peers) return rc == DW_IO ? rc : dw_fail(rc, "%s; no peer is named to repair it from", first);
+    if (!peers) return rc == DW_IO ? rc : dw_fail(rc, "%s; no peer is configured to repair the log from", first);
     if (round < REPAIR_ROUNDS && repair_log(e, reach, deadline, why, sizeof why) == DW_OK) continue;
     if (rc == DW_IO && !why[0]) return dw_fail(rc, "%s", first);
-    return dw_fail(rc, "%.250s; repair: %s", first, why[0] ? why : "nothing was found that a peer could give");
+    return dw_fail(rc, "%.250s; repair failed: %s", first,
+                   why[0] ? why : "found no damage that data from a peer could fix");
   }
 }
 
@@ -486,7 +490,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
 
 int engine_ours(const dw_engine *e) {
   if (e->forks == atomic_load_explicit(&forked_times, memory_order_relaxed)) return DW_OK;
-  return dw_fail(DW_INVALID, "this engine is the parent's: it was open when this process was forked");
+  return dw_fail(DW_INVALID, "this engine was opened before fork() and can be used only in the parent process");
 }
 
 void dw_stop(dw_engine *e) {
@@ -559,7 +563,9 @@ int engine_close(dw_engine *e) {
   if (e->source && e->source->destroy) e->source->destroy(e->source->ctx);
   if (e->wal) rc = wal_close(e->wal);
   const unsigned left = held_end_all(e->holders);
-  if (left) engine_log(e, DW_LOG_INFO, "closed with %u iterators and snapshots open: they have ended", left);
+  if (left)
+    engine_log(e, DW_LOG_INFO,
+               "the engine was closed with %u iterators and snapshots still open; they can no longer be read", left);
   store_ref_put(e->store);
   reopen_close(e);
   if (e->lock) e->env->ops->unlock(e->lock);

@@ -1,14 +1,13 @@
-/* What an opening does beside that of the store.
+/* Syncs that run in parallel with opening the store.
  *
- * RocksDB syncs five to ten files and folders, one after the other, before it is open. What does not need the store is
- * synced meanwhile by a second thread (without threads: before):
+ * RocksDB syncs five to ten files and directories in sequence before it is open. Meanwhile a second thread syncs
+ * what does not depend on the store. An engine without threads does this first.
  *
- *   a directory without a log    its name in its parent; in it those of store and log, and KNOWN
- *   one that has a log           the names in the log's folder
- *   a primary's, too             the number of its next epoch, as taken
+ *   data directory without a log   its entry in its parent, the entries of the store and the log, and KNOWN
+ *   data directory with a log      the entries of the log's directory
+ *   a primary with a log, also     NODE, with the number of the next epoch reserved
  *
- * What did not succeed is done again where it is due, and reported there.
- */
+ * A step that fails here is repeated where its result is needed, and the error is reported there. */
 #include "engine/lifecycle/open_parallel_sync.h"
 
 #include <stdlib.h>
@@ -18,7 +17,7 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-/* With peers it may turn out that this node follows now: then it begins none. */
+/* Returns the epoch to reserve, or 0. A node with peers reserves none, because it may turn out to be a follower. */
 static uint64_t next_epoch(dw_engine *e) {
   const struct node_file *n = &e->node;
   uint32_t draw = 0;
@@ -67,10 +66,10 @@ int open_beside_end(struct open_beside *b, bool there, int rc) {
   if (b->threaded) pthread_join(b->thread, NULL);
   free(b->log);
   e->log_named = b->log_named;
-  if (b->node.own_epoch) e->node.own_epoch = b->node.own_epoch; /* perhaps it stands there all the same */
+  if (b->node.own_epoch) e->node.own_epoch = b->node.own_epoch; /* NODE may hold it even if the save failed */
   if (b->noted) e->noted_epoch = b->node.own_epoch;
   if (rc || b->has_log || b->named) return rc;
-  /* One that somebody else made in a place that we may not open is theirs to sync. */
+  /* If the directory already existed, we may lack permission to open its parent. Its creator must sync it. */
   rc = env_sync_parent(e->env, e->name);
   return there ? DW_OK : rc;
 }

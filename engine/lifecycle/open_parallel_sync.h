@@ -15,7 +15,7 @@ struct open_beside {
   pthread_t thread;
 };
 
-/* After a success the caller must call open_beside_end. */
+/* After a success the caller must call parallel_sync_end. */
 int open_beside_begin(dw_engine *, struct open_beside *);
 /* Waits for the syncs. `there` tells whether the data directory existed before this open. `rc` is the result of the
  * caller's own work, and is returned if it is an error. */

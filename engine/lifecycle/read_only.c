@@ -1,16 +1,14 @@
-/* dw_open_read_only: a data directory as it is, beside its writer or alone, without changing anything in it.
+/* dw_open_read_only: opens a data directory without changing it, whether or not a writer has it open.
  *
- *   NODE -> the store's files, all held open -> what the log has behind them, in memory (wal_overlay.c)
+ *   NODE -> the store's files, all held open -> the log after them, in memory (wal_overlay.c)
  *
- * This is what an open after a crash at this moment would show, but nothing is repaired, cut or written, and no lock is
- * taken. The writer goes on meanwhile: it removes table files that it has merged and log that is in files by then, and
- * a bootstrap replaces both. Any of that is met as a file that is not there or as a log that does not go on where the
- * store ends, and then all of it is looked at once more. What is still wrong after several looks is damage.
+ * The result is what an open would show after a crash at this moment. Nothing is repaired, truncated or written, and
+ * no lock is taken. Meanwhile the writer deletes compacted table files and flushed log segments, and a bootstrap
+ * replaces both. Each of these shows up as a missing file, or as a log that does not continue where the store ends,
+ * and the whole open is then retried. An error that persists over several attempts is damage.
  *
- * The log may end in commits that wait for followers. A running writer notes what it shows of them
- * (applied_lsn_file.h), so it is given the time to do so once. Whether there is one its lock tells, which is only
- * looked at.
- */
+ * The log may end in commits that wait for followers. A running writer publishes which of them it has applied
+ * (applied_lsn_file.h), so the open waits once for that update. It detects the writer by testing the writer's lock. */
 #include "engine/lifecycle/read_only.h"
 
 #include <stdlib.h>
@@ -33,8 +31,8 @@
 #include "wal/base/status.h"
 
 #define LOOKS 60
-#define SAME_LOOKS 3              /* damage looks the same each time, a directory that changes does not */
-#define FIRST_PAUSE_NS 4000000ull /* then twice as long each time that it looks the same */
+#define SAME_LOOKS 3              /* damage repeats the same error; a changing directory does not */
+#define FIRST_PAUSE_NS 4000000ull /* doubles each time the same error repeats */
 
 int engine_refuse_read_only(const dw_engine *e) {
   return e->read_only ? dw_fail(DW_READ_ONLY, "%s is open for reading only", e->name) : DW_OK;
@@ -56,7 +54,7 @@ static int open_files(dw_engine *e, struct store **out) {
   rc = path ? wal_exists(e->env, path, &log) : DW_NO_MEMORY;
   free(path);
   if (rc) return rc;
-  return log ? dw_fail(DW_CORRUPT, "%s: the log is there, but the store is gone", e->name)
+  return log ? dw_fail(DW_CORRUPT, "%s: the log exists, but the store is missing", e->name)
              : dw_fail(DW_NOT_FOUND, "%s has no data yet", e->name);
 }
 
@@ -75,7 +73,7 @@ static int read_log(dw_engine *e, struct log_view *log) {
   return rc;
 }
 
-/* Of a delayed follower no more is read than it shows: by its note, or by its store, should that be further. */
+/* Limits the read to what a delayed follower has applied: its published position, or its store's if that is later. */
 static int find_delay(dw_engine *e, struct log_view *log) {
   struct delay_note note;
   struct delay_part part;
@@ -87,7 +85,7 @@ static int find_delay(dw_engine *e, struct log_view *log) {
   return rc;
 }
 
-/* Takes over the store. */
+/* Makes the store and the overlay visible to readers. Takes ownership of the store. */
 static int show(dw_engine *e, const struct log_view *log) {
   struct store *view;
   int rc = store_view_create(log->store, log->runs, log->count, &log->end, &view);
@@ -99,7 +97,7 @@ static int show(dw_engine *e, const struct log_view *log) {
   }
   e->store = ref;
   format_shown(e);
-  if (!log->lags || !log->time) block_time_noted(e, e->stored_time); /* else its time is known exactly */
+  if (!log->lags || !log->time) block_time_noted(e, e->stored_time); /* otherwise the exact time is known */
   block_time_seen(e, log->time);
   e->applied = log->end;
   e->persisted_lsn = log->from.lsn;
@@ -114,7 +112,7 @@ static int show(dw_engine *e, const struct log_view *log) {
   return DW_OK;
 }
 
-/* DW_TIMEOUT: with some patience there may be more to see. */
+/* Makes one attempt. If `patient`, returns DW_TIMEOUT when a short wait may reveal more commits. */
 static int look(dw_engine *e, bool patient) {
   struct store *files = NULL;
   struct log_view log = {.env = e->env};
@@ -122,7 +120,7 @@ static int look(dw_engine *e, bool patient) {
   if (rc == DW_OK) rc = open_files(e, &files);
   if (rc || !files) return rc;
   log.store = files;
-  (void)applied_note_read(e->env, e->dir, &log.applied); /* before the log, which then has it */
+  (void)applied_note_read(e->env, e->dir, &log.applied); /* read it first, so that the log contains that position */
   rc = format_key_find(files);
   if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
   if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
@@ -136,7 +134,8 @@ static int look(dw_engine *e, bool patient) {
   if (rc == DW_OK) rc = read_log(e, &log);
   if (rc == DW_OK && patient && log.undecided) {
     log_view_drop(&log);
-    rc = dw_fail(DW_TIMEOUT, "commits up to LSN %llu wait for followers", (unsigned long long)log.log_end.lsn);
+    rc = dw_fail(DW_TIMEOUT, "commits up to LSN %llu are waiting for follower acknowledgements",
+                 (unsigned long long)log.log_end.lsn);
   }
   if (rc == DW_OK) return show(e, &log);
   const struct dw_message why = dw_error_keep();
@@ -175,11 +174,12 @@ int open_to_read(dw_engine *e) {
   bool there = false;
   e->read_only = true;
   int rc = e->env->ops->exists(e->env, e->name, &there);
-  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s is not there", e->name);
+  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
   if (rc) return rc;
   if ((rc = look_until_it_fits(e))) return rc;
-  if (parting_count(e)) engine_log(e, DW_LOG_WARN, "what is in DIR/diverged is not known: %s", dw_last_error());
+  if (parting_count(e))
+    engine_log(e, DW_LOG_WARN, "cannot list the diverged commits in DIR/diverged: %s", dw_last_error());
   key_count_step(e);
   return DW_OK;
 }
@@ -188,10 +188,10 @@ int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
   VISIT;
   const struct engine_config config = {.read_only = true};
   dw_options used;
-  if (!out) return dw_fail(DW_INVALID, "dw_open_read_only: nowhere to put the engine");
+  if (!out) return dw_fail(DW_INVALID, "dw_open_read_only: the output pointer must not be NULL");
   dw_options_init(&used);
   used.role = DW_FOLLOWER;
-  if (opt) { /* fields that every version of it has, since nobody says how large it is */
+  if (opt) { /* the struct's size is unknown, so read only fields that every version has */
     used.block_cache_bytes = opt->block_cache_bytes;
     used.log = opt->log;
     used.log_arg = opt->log_arg;

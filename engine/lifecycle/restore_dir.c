@@ -1,5 +1,5 @@
-/* See restore_dir.h. DIR/restore-unfinished/work is a follower's data directory: an engine is opened there for each
- * round, and at the end once as the new cluster's primary, whose first epoch makes it the one to go on. */
+/* See restore_dir.h. DIR/restore-unfinished/work is a follower's data directory. An engine is opened there for each
+ * round. At the end it is opened once as the new cluster's primary, which begins that cluster's first epoch. */
 #include "engine/lifecycle/restore_dir.h"
 
 #include <stdio.h>
@@ -15,14 +15,15 @@
 
 #define PATH_BYTES 3100
 #define STORE "store-000001"
-/* In REBUILD_FOLDER. Holds the position of the store, and exists only between rounds, while the store is closed. */
+/* In RESTORE_DIR_UNFINISHED. Holds the position of the store, and exists only between rounds, while the store is
+ * closed. */
 #define RESUME_FILE "RESUME"
-#define GROUP_BLOCKS 512u /* to one write of the log */
+#define GROUP_BLOCKS 512u /* per write to the log */
 #define GROUP_BYTES (1u << 20)
 
 typedef unsigned long long ull;
 
-/* What is moved from the work to DIR, in this order: with the last one DIR is a data directory. */
+/* The entries that are moved from the work directory to DIR, in this order. The last one makes DIR a data directory. */
 static const char *const results[] = {STORE, "wal-000001", "KNOWN", "NODE"};
 #define RESULTS (sizeof results / sizeof *results)
 
@@ -31,9 +32,9 @@ struct rebuild {
   struct env_file *lock;
   char dir[PATH_BYTES], folder[PATH_BYTES + 32], work[PATH_BYTES + 64], store[PATH_BYTES + 96], log[PATH_BYTES + 96];
   struct node_file node;
-  struct wal *wal;       /* of this round; NULL: nothing was appended in it */
-  struct wal_pos stored; /* where the store stands */
-  dw_lsn last_lsn;       /* appended */
+  struct wal *wal;       /* this round's log; NULL if nothing was appended yet */
+  struct wal_pos stored; /* the store's applied position */
+  dw_lsn last_lsn;       /* the last LSN that was appended */
   uint64_t round_bytes, round_max;
   struct wal_block *group[GROUP_BLOCKS];
   size_t group_n, group_bytes;
@@ -78,10 +79,11 @@ int rebuild_check(struct env *env, const char *dir) {
   if (rc == DW_OK && there) rc = env->ops->list(env, dir, note_entry, &c);
   if (rc) return rc;
   if (c.node || (c.results && !c.unfinished))
-    return dw_fail(DW_INVALID, "%s holds the data of a node, and is left as it is: name a new or an empty directory",
+    return dw_fail(DW_INVALID, "%s already holds a node's data. Nothing was changed; use a new or empty directory",
                    dir);
   if (c.foreign[0])
-    return dw_fail(DW_INVALID, "%s holds '%s', and is left as it is: name a new or an empty directory", dir, c.foreign);
+    return dw_fail(DW_INVALID, "%s is not empty: it contains '%s'. Nothing was changed; use a new or empty directory",
+                   dir, c.foreign);
   return DW_OK;
 }
 
@@ -90,7 +92,7 @@ struct pruning {
   const char *dir;
   bool (*keep)(const void *arg, const char *name);
   const void *arg;
-  bool keeps_directories; /* else files */
+  bool keeps_directories; /* `keep` applies to directories if true, to files if false */
   int rc;
 };
 
@@ -123,7 +125,7 @@ static int write_resume_file(struct rebuild *r) {
   return env_write_file_atomic(r->env, r->folder, RESUME_FILE, bytes, sizeof bytes);
 }
 
-/* Damage does no harm: rebuild_start compares the position with that of the store. */
+/* Damage does no harm: restore_dir_start compares the position with that of the store. */
 static void read_resume_file(struct rebuild *r) {
   uint8_t *bytes = NULL;
   size_t n = 0;
@@ -150,12 +152,13 @@ static int take_directory(struct rebuild *r) {
   if (rc == DW_OK) rc = ops->mkdir(r->env, r->dir);
   if (rc == DW_OK) rc = ops->lock(r->env, path_in(r->dir, "LOCK").text, &lock);
   if (rc) return rc;
-  if ((rc = rebuild_check(r->env, r->dir))) { /* who had the lock before may have made a node of it */
+  if ((rc = rebuild_check(r->env, r->dir))) { /* the previous lock holder may have created a node here */
     ops->unlock(lock);
     return rc;
   }
   r->lock = lock;
-  if (ops->keep_others_out) (void)ops->keep_others_out(r->env, r->dir, !there, &changed); /* else the node warns */
+  if (ops->keep_others_out)
+    (void)ops->keep_others_out(r->env, r->dir, !there, &changed); /* on failure the node warns at open */
   rc = ops->mkdir(r->env, r->folder);
   if (rc == DW_OK) rc = ops->sync_dir(r->env, r->dir);
   if (rc == DW_OK && !there) rc = env_sync_parent(r->env, r->dir);
@@ -243,14 +246,15 @@ int rebuild_start(struct rebuild *r, const struct hash128 *cluster, uint64_t nod
   s->ops->close(s);
   r->last_lsn = pos->lsn;
   if (r->stored.lsn != pos->lsn || !hash128_eq(&r->stored.chain, &pos->chain))
-    return dw_fail(DW_CORRUPT, "the base stands at LSN %llu, epoch %llu, and its manifest says LSN %llu, epoch %llu",
+    return dw_fail(DW_CORRUPT,
+                   "the base backup's data is at LSN %llu, epoch %llu, but its manifest says LSN %llu, epoch %llu",
                    (ull)r->stored.lsn, (ull)r->stored.epoch, (ull)pos->lsn, (ull)pos->epoch);
   return node_file_save(r->env, r->work, &r->node);
 }
 
 /* ---- rounds ----------------------------------------------------------------------------------- */
 
-/* A log that begins where the store stands. */
+/* Opens a log that begins at the store's applied position. */
 static int open_log(struct rebuild *r, uint64_t segment_bytes) {
   const struct wal_options wo = {.env = r->env,
                                  .cluster_id = r->node.cluster_id,
@@ -300,7 +304,7 @@ static int close_engine(dw_engine *e, int rc) {
   return rc ? dw_fail_again(rc, &why) : closed;
 }
 
-/* The opening has replayed what later blocks call committed. The last few are left. */
+/* Applies the last few blocks. The open has replayed only those that a later block marks as committed. */
 static int apply_rest(struct rebuild *r, dw_engine *e) {
   const dw_read_options all = {.consistency = DW_SESSION, .min_lsn = r->last_lsn, .wait_ms = 100};
   dw_snapshot *at = NULL;
@@ -316,7 +320,8 @@ static int apply_rest(struct rebuild *r, dw_engine *e) {
   if (rc == DW_OK) rc = ref->store->ops->marker(ref->store, true, &r->stored);
   store_ref_put(ref);
   if (rc == DW_OK && r->stored.lsn != r->last_lsn)
-    rc = dw_fail(DW_IO, "%s holds LSN %llu after LSN %llu was applied", r->store, (ull)r->stored.lsn, (ull)r->last_lsn);
+    rc = dw_fail(DW_IO, "the store %s is at LSN %llu, although LSN %llu was applied to it", r->store,
+                 (ull)r->stored.lsn, (ull)r->last_lsn);
   return rc;
 }
 
@@ -336,7 +341,7 @@ int rebuild_append(struct rebuild *r, struct wal_block *b) {
   r->group[r->group_n++] = wal_block_ref(b);
   r->group_bytes += block_total_bytes(&b->h);
   r->last_lsn = block_last_lsn(&b->h);
-  /* Never behind an epoch's record: it is applied with the commit that follows it. */
+  /* A round never ends with an epoch record, because the record is applied with the commit that follows it. */
   if (b->h.kind == BLOCK_COMMITS && r->round_bytes + r->group_bytes >= r->round_max) {
     const int rc = end_round(r);
     return rc ? rc : write_resume_file(r);
@@ -356,7 +361,8 @@ int rebuild_append_part(struct rebuild *r, const struct wal_block *whole, uint32
   if (rc == DW_OK && !r->wal) rc = open_log(r, WAL_MIN_SEGMENT_BYTES);
   if (rc == DW_OK) rc = wal_block_raw(whole, &scratch, &raw, &n);
   for (uint32_t i = 0; rc == DW_OK && i < commits; i++) rc = payload_next_commit(raw, n, &end, &commit);
-  if (rc == DW_NOT_FOUND) rc = dw_fail(DW_CORRUPT, "block of LSN %llu: it lacks commits", (ull)like.first_lsn);
+  if (rc == DW_NOT_FOUND)
+    rc = dw_fail(DW_CORRUPT, "the block of LSN %llu has fewer commits than expected", (ull)like.first_lsn);
   if (rc == DW_OK) rc = wal_block_create(&like, raw, end, 0, &part);
   if (rc == DW_OK) rc = wal_append(r->wal, &part, 1, like.epoch, r->last_lsn);
   r->last_lsn += commits;
@@ -378,7 +384,8 @@ static int set_time(struct rebuild *r, struct rebuild_end *end) {
   return rc;
 }
 
-/* Without the file it would pass for a directory of an older release, whose followers are waited for. */
+/* Writes an empty KNOWN file. Without it the directory would look like that of an older release, and the node would
+ * wait for unknown followers. */
 static int know_nobody(struct rebuild *r) {
   struct known_nodes *nobody = calloc(1, sizeof *nobody);
   const int rc = nobody ? known_nodes_save(r->env, r->work, nobody) : dw_fail_nomem(sizeof *nobody);

@@ -1,13 +1,14 @@
-/* Making a data directory of a checkpoint's files and the log behind it.
+/* Builds a data directory from the files of a checkpoint and the log that follows it. The order of calls is:
  *
- *   rebuild_begin -> [rebuild_keep_files, the caller fills rebuild_store()] -> rebuild_start -> rebuild_append ... -> rebuild_finish
+ *   1. restore_dir_begin
+ *   2. unless resuming: restore_dir_keep_files, then fill the directory that restore_dir_store returns
+ *   3. restore_dir_start, restore_dir_append for each block, restore_dir_finish
  *
- * All work is done in DIR/restore-unfinished, and DIR gets its NODE file last. Until then every release refuses to open
- * it, as a directory that is not ours, and rebuild_begin takes it up again. Blocks are replayed as at the opening of a node,
- * in rounds, so that beside the store the disk holds one round of log.
+ * All work is done in DIR/restore-unfinished, and DIR gets its NODE file last. Until then every release refuses to
+ * open DIR as a data directory, and restore_dir_begin can resume the work. Blocks are replayed as at open, in
+ * rounds, so the disk needs space only for the store and one round of log.
  *
- * One thread at a time. After an error only rebuild_close is of use.
- */
+ * Not thread-safe. After an error, call only restore_dir_close. */
 #ifndef DW_REBUILD_H
 #define DW_REBUILD_H
 
@@ -18,35 +19,39 @@
 
 struct rebuild;
 
-/* Is `dir` missing, empty, or what an unfinished one has left? DW_INVALID says what is there. Changes nothing. */
+/* Succeeds if `dir` is missing, is empty or holds an unfinished restore. Otherwise returns DW_INVALID with a message
+ * that says what it holds. Changes nothing. */
 int rebuild_check(struct env *, const char *dir);
-/* Errors: rebuild_check's, DW_LOCKED, the disk's. */
+/* Creates and locks `dir`. Returns the errors of restore_dir_check, DW_LOCKED or an I/O error. */
 int rebuild_begin(struct env *, const char *dir, uint64_t round_bytes, struct rebuild **);
-/* NULL is fine. Unless it has finished, it deletes its work but for the folder that says so. `keep_store` keeps the store
- * for the next rebuild_begin. */
+/* Frees the object; accepts NULL. An unfinished restore deletes its work, except for the directory that marks it as
+ * unfinished. `keep_store` keeps the store for the next restore_dir_begin. */
 void rebuild_close(struct rebuild *, bool keep_store);
 
-const char *rebuild_store(const struct rebuild *); /* a directory, with whatever an earlier attempt left in it */
-/* True if the earlier attempt closed the store at the end of a round. rebuild_start may then be called with *pos. */
+const char *rebuild_store(const struct rebuild *); /* the store's directory; may hold an earlier attempt's files */
+/* Returns true if an earlier attempt closed the store at the end of a round. restore_dir_start may then be called
+ * with *pos. */
 bool rebuild_resumable(const struct rebuild *, struct wal_pos *pos);
 /* Otherwise call this first. It deletes every file of the store that `keep` rejects; the contents of the others are
  * arbitrary. */
 int rebuild_keep_files(struct rebuild *, bool (*keep)(const void *arg, const char *name), const void *arg);
-/* The files are there, and synced; none at the cluster's genesis. DW_CORRUPT: the store does not stand at `pos`. node_id 0: one
- * is drawn. */
+/* Call when the store's files are in place and synced. A restore from the start of the cluster's log needs no files.
+ * If node_id is 0, a random id is generated. Returns DW_CORRUPT if the store is not at `pos`. */
 int rebuild_start(struct rebuild *, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos);
-/* The next block, which is committed; it is borrowed. DW_DIVERGED, here or later: it does not follow the one before. */
+/* Appends the next committed block. The caller keeps its reference. If the block does not follow the previous one,
+ * this call or a later one returns DW_DIVERGED. */
 int rebuild_append(struct rebuild *, struct wal_block *);
-/* The first `commits` of the next block, as a block that no other history has. Nothing may follow it. */
+/* Appends the first `commits` commits of the next block, as a new block that is in no other history. Nothing may be
+ * appended after it. */
 int rebuild_append_part(struct rebuild *, const struct wal_block *, uint32_t commits);
 
 struct rebuild_end {
-  uint64_t time_ns; /* in: the moment that it is of; no commit in it is later */
-  bool rejoin;      /* in: a follower of the old cluster; else the primary of a new one */
-  bool stands;      /* in: its time may stand (time_freeze.h); out: it does */
-  struct hash128 cluster; /* out, as the next two */
+  uint64_t time_ns; /* in: the recovery target time; no restored commit is later */
+  bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
+  bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
+  struct hash128 cluster; /* out, like the next two fields */
   uint64_t node_id;
-  struct wal_pos pos; /* behind the last commit */
+  struct wal_pos pos; /* the position after the last commit */
 };
 int rebuild_finish(struct rebuild *, struct rebuild_end *);
 

@@ -1,21 +1,21 @@
-/* A store that takes no more writes is opened anew, beside its readers.
+/* Reopens a store that no longer accepts writes, while its readers continue.
  *
- * After an error in the background (a disk that fails for a moment) RocksDB refuses every write until it is opened
- * again. It can't be closed first: readers and iterators are in it, and what it has in memory is newer than its files.
- * So another store is made of those files, gets from the log what they lack, as after a crash, and takes the old one's
- * place once both show the same:
+ * After a background error, such as a brief disk failure, RocksDB refuses every write until it is reopened. It
+ * cannot be closed first: readers and iterators use it, and its memory holds newer data than its files. So a second
+ * store is created from those files. It replays what they lack from the log, as after a crash, and replaces the old
+ * store once both have the same content:
  *
- *   store-000001       refuses writes; readers go on there, and whoever holds an iterator to its end
- *     | copy: what its files hold, mostly by links
- *   store-000001.new --> store-000001.1 --log up to what is applied--> the store; the old one goes with its last user
+ *   store-000001       refuses writes; reads and open iterators continue here
+ *     | copy its files, mostly as hard links
+ *   store-000001.new --> store-000001.1 --replay up to the applied LSN--> the new store
  *
- * After a crash on the way the one with the highest number holds (identity.h): so before it has its name the log is
- * kept from its marker on (`keep`), until it is the store, or is gone again.
+ * The old store is deleted with its last reference. After a crash, the store with the highest number is used
+ * (identity.h). The log is therefore retained from the copy's applied position (`keep`), from before the copy gets
+ * its name until it becomes the store or is removed.
  *
- * Not for want of memory: there the store goes on by itself, and another one would need more. On a full disk only when
- * disk_reserve.c asks for it, after it has released space. What fails is tried again after pauses that grow; they do so
- * as well if the store works for a moment only.
- */
+ * Lack of memory does not cause a reopen: the store recovers by itself, and a second one would need more memory. A
+ * full disk causes one only when disk_reserve.c asks for it, after releasing space. Failed attempts are retried with
+ * growing pauses. The pauses also grow if the store works only briefly. */
 #include "engine/lifecycle/store_reopen.h"
 
 #include <stdlib.h>
@@ -31,7 +31,7 @@
 
 #define PAUSE_MIN_NS 1000000000ull /* RocksDB overcomes some errors by itself */
 #define PAUSE_MAX_NS 60000000000ull
-#define WELL_PAUSES 10 /* of those without an error, and the next one is the first again */
+#define WELL_PAUSES 10 /* this many pauses without an error reset the pause to its minimum */
 
 /* Guarded by the engine's mutex. */
 struct reopen {
@@ -75,12 +75,12 @@ void reopen_refused(dw_engine *e) {
 
 void reopen_works(dw_engine *e) {
   e->reopen->well_ns = engine_now_ns(e);
-  engine_log(e, DW_LOG_INFO, "the store takes writes again, after %.1f s",
+  engine_log(e, DW_LOG_INFO, "the store accepts writes again after %.1f s",
              (double)(e->reopen->well_ns - e->reopen->since_ns) / 1e9);
 }
 
-/* One that had no file descriptor left to write its memory to files does not go on by itself, though there may be some
- * again. */
+/* Returns true if reopening can clear the store's error. This includes a flush that ran out of file descriptors:
+ * RocksDB does not recover from that by itself, even when descriptors become available. */
 static bool mendable(const dw_engine *e) {
   const int rc = e->trouble.store_error_rc; /* DW_CLOSED: the process exits */
   if (room_wants_reopen(e)) return true;
@@ -94,15 +94,16 @@ bool reopen_due(dw_engine *e) {
   return engine_now_ns(e) >= e->reopen->next_ns;
 }
 
-/* The store in the making. */
+/* The state of one attempt. */
 struct making {
   struct store_ref *old, *made;
   uint32_t generation, number;
-  char *tmp, *dir;              /* `dir` from when it is complete on */
-  struct wal_pos from, at, end; /* replay */
+  char *tmp, *dir;              /* the copy is renamed from `tmp` to `dir` once it is complete */
+  struct wal_pos from, at, end; /* the replay's start, progress and target */
 };
 
-/* No trimming under way goes by what was known before. mu held; dropped and retaken. */
+/* Waits for the maintenance job, so that no log trimming still uses old limits. Requires mu, and releases it while
+ * waiting. */
 static void await_maint(dw_engine *e) {
   e->log_users.installing++;
   while (e->log_users.maint_busy) pipeline_wait_moved(e, UINT64_MAX);
@@ -110,7 +111,7 @@ static void await_maint(dw_engine *e) {
   pipeline_moved(e);
 }
 
-/* Durably: what has a name for good must not be found in part. */
+/* Removes the copy. It is first renamed durably, so that a crash cannot leave a partial store under the final name. */
 static int remove_made(dw_engine *e, const struct making *m) {
   bool there = false;
   int rc = env_remove_tree(e->env, m->tmp);
@@ -134,7 +135,7 @@ static int keep_log(dw_engine *e, struct making *m) {
 
 static int make_store(dw_engine *e, struct making *m) {
   struct store *store = NULL;
-  int rc = remove_made(e, m); /* what an attempt before may have left */
+  int rc = remove_made(e, m); /* left over from an earlier attempt */
   if (rc == DW_OK) rc = keep_log(e, m);
   if (rc == DW_OK) rc = m->old->store->ops->copy(m->old->store, m->tmp);
   if (rc == DW_OK) rc = e->env->ops->rename(e->env, m->tmp, m->dir);
@@ -153,7 +154,7 @@ static int make_store(dw_engine *e, struct making *m) {
   return apply_anew(e, store, &m->at, &m->end);
 }
 
-/* mu and the apply role held, maint kept away. */
+/* Requires mu and the apply role. The maintenance job must not be running. */
 static void replace(dw_engine *e, struct making *m) {
   m->old = store_replace(e, m->made);
   m->old->doomed = true;
@@ -162,7 +163,7 @@ static void replace(dw_engine *e, struct making *m) {
   e->reopen->keeps = false;
   e->persisted_lsn = m->from.lsn;
   e->trouble.errors_outlived = 0; /* of the old store */
-  engine_log(e, DW_LOG_INFO, "opened the store anew and replayed LSN %llu to %llu", (unsigned long long)m->from.lsn + 1,
+  engine_log(e, DW_LOG_INFO, "reopened the store and replayed LSN %llu to %llu", (unsigned long long)m->from.lsn + 1,
              (unsigned long long)m->end.lsn);
   apply_works(e);
 }
@@ -175,16 +176,16 @@ static void give_up(dw_engine *e, struct making *m) {
   m->made = NULL;
   const bool gone = m->tmp && m->dir && remove_made(e, m) == DW_OK;
   pthread_mutex_lock(&e->mu);
-  if (gone) e->reopen->keeps = false; /* else the next step sees to it, or the next open takes what is there */
-  if (!e->stopping) engine_log(e, DW_LOG_WARN, "the store can't be opened anew, will be tried again: %s", why);
+  if (gone) e->reopen->keeps = false; /* otherwise the next step removes the copy, or the next open uses it */
+  if (!e->stopping) engine_log(e, DW_LOG_WARN, "cannot reopen the store; will retry: %s", why);
   pthread_mutex_unlock(&e->mu);
 }
 
 void reopen_step(dw_engine *e) {
   struct reopen *r = e->reopen;
   const bool for_space = room_wants_reopen(e);
-  const bool mend = mendable(e); /* else what an attempt has left is to go */
-  apply_role_take(e);            /* nothing is applied meanwhile, and nobody else replaces store or log */
+  const bool mend = mendable(e); /* if false, only clean up after an earlier attempt */
+  apply_role_take(e);            /* stops applying, and keeps other threads from replacing the store or log */
   struct making m = {.old = e->store, .generation = e->node.generation, .number = r->number + 1, .end = e->applied};
   pthread_mutex_unlock(&e->mu);
 

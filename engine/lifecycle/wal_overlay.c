@@ -3,16 +3,17 @@
  *   store's files  |  known committed     |  ?               |  being written
  *                from                 known                log_end
  *
- * Known committed is what a block behind says so of (its commit_lsn), and what the writer shows. Above that it is as
- * after a crash of the writer (role.c): in a log whose last epoch this node has begun, commits that need no followers
- * stand by themselves, in order; the first block that waits for followers ends it, whoever has acknowledged it. Once
- * the writer is gone semi-sync ones stand as well, for they may have been answered. On a follower nothing of it counts.
+ * A commit is known to be committed if a later block says so in its commit_lsn, or if the writer has published it as
+ * applied. Later commits are treated as after a crash of the writer (role.c). If this node began the log's last
+ * epoch, commits that need no followers count as committed, up to the first block that waits for followers, even if
+ * they have acknowledged it. Once the writer has exited, semi-sync commits count too, because clients may have
+ * received OK for them. On a follower none of the later commits count.
  *
- * Of a delayed follower it is what that shows, and the rest of its log, which may be large, is not read.
+ * For a delayed follower the overlay ends at its applied position. The rest of its log may be large and is not read.
  *
- * Each block has to follow the one before it by LSN and chain hash, the first one the store's boundary. So what was
- * cut, trimmed or recycled while it was read, and a log of another history, is met as a hole and not taken for data.
- */
+ * Each block must follow the previous one by LSN and chain hash, starting at the store's applied position. So a log
+ * that was truncated, trimmed or recycled during the read, or that belongs to another history, appears as a gap and
+ * is never returned as data. */
 #include "engine/lifecycle/wal_overlay.h"
 
 #include <stdlib.h>
@@ -30,11 +31,11 @@ typedef unsigned long long ull;
 
 struct reading {
   struct log_view *v;
-  struct wal_pos at;       /* behind the last block */
-  bool reached;            /* the store's boundary */
-  bool enough;             /* of a delayed follower's log */
-  dw_lsn known;            /* committed */
-  struct wal_block **held; /* not known to be: a ring would do, but there are few */
+  struct wal_pos at;       /* the position after the last block read */
+  bool reached;            /* the read has reached the store's applied position */
+  bool enough;             /* stop reading a delayed follower's log */
+  dw_lsn known;            /* the highest LSN known to be committed */
+  struct wal_block **held; /* blocks not yet known to be committed; too few to need a ring buffer */
   size_t held_count, held_cap;
   struct run_bytes *in; /* the run that is being filled */
   size_t len, cap;
@@ -49,11 +50,12 @@ struct reading {
 static int run_end(struct reading *r) {
   struct log_view *v = r->v;
   if (!r->ops) return DW_OK;
-  if (v->count == LOG_VIEW_RUNS) return dw_fail(DW_NO_MEMORY, "the log has too much that is not in the store yet");
+  if (v->count == LOG_VIEW_RUNS)
+    return dw_fail(DW_NO_MEMORY, "the log holds more unflushed data than a read-only open can load into memory");
   int rc = run_make(r->in, 0, r->len, (uint32_t)r->ops, &r->sort, &v->runs[v->count]);
   if (rc) return rc;
   v->count++;
-  run_bytes_unref(r->in); /* the run has them */
+  run_bytes_unref(r->in); /* the run has its own reference */
   r->in = NULL;
   r->len = r->cap = 0;
   r->ops = 0;
@@ -89,7 +91,7 @@ static int append(struct reading *r, const struct store_body *bodies, size_t n) 
   return rc;
 }
 
-/* What came before is put in front of the files: there a range finds its keys. */
+/* Layers the operations read so far over the store's files, so that a range delete can find all of its keys. */
 static int begin_ranges(struct reading *r) {
   struct log_view *v = r->v;
   struct store *files = v->store;
@@ -102,11 +104,11 @@ static int begin_ranges(struct reading *r) {
   return rc;
 }
 
-/* A block of version 2, or any behind one that deletes a range. */
+/* Adds a version 2 block, or any block after one that deletes a range. */
 static int take_newer(struct reading *r, uint32_t commits, const uint8_t *raw, size_t n) {
   struct store_body *bodies = calloc(commits, sizeof *bodies);
   struct newer_bodies made = {0};
-  struct newer newer = {0};
+  struct v2_summary newer = {0};
   struct wal_commit c;
   size_t off = 0, count = 0;
   if (!bodies) return dw_fail_nomem(commits * sizeof *bodies);
@@ -126,13 +128,13 @@ static int take_newer(struct reading *r, uint32_t commits, const uint8_t *raw, s
   return rc;
 }
 
-/* What follows is shown by nobody who runs this release: a node stops there, too. */
+/* Ends the overlay before data that needs a newer release. A node of this release also stops applying there. */
 static int end_before_newer(struct reading *r) {
   dw_error_copy(r->v->newer, sizeof r->v->newer);
   return DW_OK;
 }
 
-/* A block is committed: its commits up to `last` are shown. */
+/* Adds the commits of a committed block, up to LSN `last`. */
 static int take(struct reading *r, const struct wal_block *b, dw_lsn last) {
   const uint8_t *raw;
   size_t n, off = 0;
@@ -164,7 +166,7 @@ static int take(struct reading *r, const struct wal_block *b, dw_lsn last) {
 
 /* ---- blocks ----------------------------------------------------------------------------------- */
 
-/* The first n of those held are committed. */
+/* Adds the first n pending blocks, which are committed. */
 static int take_held(struct reading *r, size_t n) {
   int rc = DW_OK;
   for (size_t i = 0; i < n; i++) {
@@ -177,7 +179,8 @@ static int take_held(struct reading *r, size_t n) {
   return rc;
 }
 
-/* An epoch's record counts with the first commit behind it. */
+/* Adds the pending blocks that are known to be committed. An epoch record is added only with the commit that follows
+ * it. */
 static int take_known(struct reading *r) {
   size_t n = 0;
   for (size_t i = 0; i < r->held_count && block_last_lsn(&r->held[i]->h) <= r->known; i++)
@@ -194,7 +197,7 @@ static int take_applied(struct reading *r) {
   return DW_OK;
 }
 
-/* Asked when the log has been read: whoever comes later has written nothing of it. */
+/* Call after reading the log. A writer that starts later has written none of the blocks that were read. */
 static bool writer_is_gone(const struct log_view *v) {
   bool there = true;
   return v->env->ops->locked && v->env->ops->locked(v->env, v->lock, &there) == DW_OK && !there;
@@ -232,12 +235,13 @@ static bool same_place(const struct wal_pos *a, const struct wal_pos *b) {
 
 static int does_not_follow(const struct reading *r, const char *path, dw_lsn lsn) {
   return dw_fail(DW_CORRUPT,
-                 "%s: LSN %llu does not follow LSN %llu, where the store ends: the log between is gone, or of "
-                 "another history",
+                 "%s: LSN %llu does not follow LSN %llu, where the store ends. The log between them is missing or "
+                 "belongs to another history",
                  path, (ull)lsn, (ull)r->at.lsn);
 }
 
-/* The first block that a delayed follower does not show whole. Where it shows a part, its note has the chain before. */
+/* Handles the first block that a delayed follower has not fully applied. If it applied a part, its published
+ * position has the chain hash of the previous block. */
 static int take_part(struct reading *r, const struct wal_block *b) {
   const struct wal_pos *shown = &r->v->applied;
   r->enough = true;
@@ -254,7 +258,7 @@ static int next_block(struct reading *r, const char *path, const struct wal_bloc
   struct epoch_record epoch;
   if (r->v->lags && follows && end.lsn > r->v->applied.lsn) return take_part(r, b);
   if (h->wall_ns > r->v->time && (h->commit_count || !r->v->lags)) r->v->time = h->wall_ns;
-  if (!r->reached && !follows) { /* what the store has already */
+  if (!r->reached && !follows) { /* the store already has this block */
     r->reached = same_place(&end, &r->at);
     return h->first_lsn > r->at.lsn + 1 ? does_not_follow(r, path, h->first_lsn) : DW_OK;
   }
@@ -276,13 +280,14 @@ static int on_block(void *arg, const char *path, uint64_t off, const struct wal_
 
 /* ---- the log ---------------------------------------------------------------------------------- */
 
-/* No block follows on the store's boundary. */
+/* Checks the end of the log in case no block followed the store's applied position. */
 static int check_end(const struct reading *r, const char *dir, const struct wal_inspect_report *rep) {
   if (r->reached || same_place(&r->at, &rep->last)) return DW_OK;
-  /* After a power cut, with commits that were not synced: then the log goes on at the store. */
+  /* A power failure can lose unsynced commits that the store has. The log then resumes at the store's position. */
   if (wal_pos_before(&rep->last, &r->at) && !rep->same_boot) return DW_OK;
   return dw_fail(DW_CORRUPT,
-                 "%s: the log ends at LSN %llu, the store at LSN %llu of another history, or of a log that is gone",
+                 "%s: the log ends at LSN %llu and does not contain the store's position, LSN %llu. The store belongs "
+                 "to another history, or part of the log is missing",
                  dir, (ull)rep->last.lsn, (ull)r->at.lsn);
 }
 
@@ -292,9 +297,9 @@ static int read_log(struct reading *r, const char *dir) {
   int rc = wal_inspect(r->v->env, dir, &how, &rep);
   if (r->rc || r->enough) return r->rc;
   if (rc == DW_CORRUPT && rep.power_cut) rc = DW_OK;
-  if (rc == DW_NOT_FOUND && r->at.lsn == 0) return DW_OK; /* it is being made */
+  if (rc == DW_NOT_FOUND && r->at.lsn == 0) return DW_OK; /* the log is still being created */
   if (rc == DW_UNSUPPORTED) return end_before_newer(r);
-  if (rc) return rc == DW_NOT_FOUND ? dw_fail_prefix(DW_CORRUPT, "the log is gone") : rc;
+  if (rc) return rc == DW_NOT_FOUND ? dw_fail_prefix(DW_CORRUPT, "the log is missing") : rc;
   return check_end(r, dir, &rep);
 }
 

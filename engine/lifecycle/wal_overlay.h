@@ -1,40 +1,41 @@
-/* What only the log holds, read beside its writer: the committed part of what follows the store's files, as
- * operations in memory. Nothing is written, nothing repaired. */
+/* Loads the committed log that follows the store's files into memory, as sorted runs of operations. It works while
+ * another process writes the log. Nothing is written or repaired. */
 #ifndef DW_LOG_VIEW_H
 #define DW_LOG_VIEW_H
 
 #include "engine/store/run.h"
 #include "wal/base/env.h"
 
-#define LOG_VIEW_RUNS 128u /* of 256 MiB */
+#define LOG_VIEW_RUNS 128u /* each holds up to 256 MiB */
 
 struct log_view {
-  /* To be set before. */
+  /* Inputs. */
   struct env *env;
-  struct wal_pos from; /* where the store stands */
-  struct store *store; /* its files; with what was in the log before a range was deleted in front of them, if it was. NULL after an
-                        * error that has closed them */
-  /* Who wrote: a primary's commits that wait for nobody are committed as soon as they are in its log. */
-  uint64_t node_id, last_owner; /* of this directory; of the last epoch that the store knows, 0: none */
-  bool follows;                 /* it has followed since */
+  struct wal_pos from; /* the store's applied position */
+  /* The store's files. If the log deletes a range, this is replaced by a view that also has the operations before
+   * that delete. NULL after an error that closed the store. */
+  struct store *store;
+  /* These identify the writer. A primary's commits that need no followers are committed as soon as they are logged. */
+  uint64_t node_id, last_owner; /* this directory's node; the node that began the store's last epoch, or 0 */
+  bool follows;                 /* the node has become a follower since that epoch */
   uint64_t promised_epoch;
-  const char *lock;       /* the writer's, as long as it is there */
-  struct wal_pos applied; /* what its writer says that it shows (applied_lsn_file.h); zeros: nothing */
-  bool lags;              /* on purpose: what is behind `applied`, which may lie inside a block, is neither shown nor read */
-  /* What log_view_read finds. */
-  struct wal_pos end; /* last boundary that is committed */
+  const char *lock;       /* path of the lock file that a running writer holds */
+  struct wal_pos applied; /* the writer's published position (applied_lsn_file.h); all zeros if none */
+  bool lags;              /* a delayed follower: nothing is read after `applied`, which may be inside a block */
+  /* Results of wal_overlay_read. */
+  struct wal_pos end; /* the last committed position */
   struct wal_pos log_end;
-  uint64_t time; /* the highest of its blocks, ns; where it lags: of those that are shown */
-  char newer[300]; /* what comes behind `end` only a newer release reads: its message; "": nothing does */
-  bool undecided; /* between the two there are commits nobody says whether they have what they wait for */
+  uint64_t time; /* the highest block time in ns; on a delayed follower, among the applied blocks */
+  char newer[300]; /* the error message if the data after `end` needs a newer release; otherwise "" */
+  bool undecided; /* commits between `end` and `log_end` may or may not have their acknowledgements */
   unsigned count;
-  struct run *runs[LOG_VIEW_RUNS]; /* the caller's */
+  struct run *runs[LOG_VIEW_RUNS]; /* owned by the caller */
 };
 
-/* Reads the log in `dir`. DW_CORRUPT: it is damaged, or does not go on where the store stands. Beside a writer that
- * may be what it has changed meanwhile: open the store again, and look again. DW_UNSUPPORTED, DW_NO_MEMORY, DW_IO.
- * With an error there are no runs. */
+/* Reads the log in `dir`. Returns DW_CORRUPT if the log is damaged or does not continue at the store's position. A
+ * running writer can cause that too, so reopen the store and retry. Other errors are DW_UNSUPPORTED, DW_NO_MEMORY
+ * and DW_IO. There are no runs after an error. */
 int log_view_read(struct log_view *, const char *dir);
-void log_view_drop(struct log_view *); /* the runs */
+void log_view_drop(struct log_view *); /* releases the runs */
 
 #endif

@@ -12,10 +12,10 @@
 
 #define MET_FILE "ARCHIVE"
 #define MET_MAX_BYTES 4096u
-#define KEPT_SEGMENTS                                                                                                  \
-  4u /* at least, however little retain_bytes is: a node needs some seconds to learn what is archived */
+/* The minimum, even if retain_bytes is smaller: a node needs a few seconds to learn what is archived. */
+#define KEPT_SEGMENTS 4u
 
-/* In intervals. All other nodes have had their turn within two. */
+/* In archive intervals. Every other node gets a chance to archive within two intervals. */
 #define GAP_AFTER 3u
 #define BEHIND_AFTER 6u
 
@@ -32,7 +32,7 @@ int engine_committed_log(dw_engine *e, struct committed_log *out) {
   uint32_t followers;
   engine_known_count(e, &followers, NULL);
   pthread_mutex_lock(&e->mu);
-  int rc = e->wal ? DW_OK : dw_fail(DW_NOT_FOUND, "this follower has no cluster yet");
+  int rc = e->wal ? DW_OK : dw_fail(DW_NOT_FOUND, "this follower has not joined a cluster yet");
   if (rc == DW_OK) {
     struct wal_stat st;
     wal_stat(e->wal, &st);
@@ -50,7 +50,7 @@ int engine_committed_log(dw_engine *e, struct committed_log *out) {
   return rc;
 }
 
-/* *end: behind the last block that was taken. */
+/* Reads from *end, and advances it past the last block of commits that `take` accepted. */
 static int read_blocks(struct wal *wal, dw_lsn commit_lsn, struct wal_pos *end,
                        int (*take)(void *, const struct wal_block *), void *arg) {
   struct wal_cursor *cursor;
@@ -65,7 +65,7 @@ static int read_blocks(struct wal *wal, dw_lsn commit_lsn, struct wal_pos *end,
   return rc == DW_NOT_FOUND ? DW_OK : rc == DW_DIVERGED ? DW_STALE : rc;
 }
 
-/* A follower's tail may have been cut, and written anew, since the commit mark was looked at. mu held. */
+/* A follower's tail may have been truncated and rewritten since the commit LSN was read. Requires mu. */
 static bool still_committed(const dw_engine *e, const struct wal_pos *pos) {
   const size_t n = epochs_before(e, pos->lsn);
   return pos->lsn <= e->gate.commit && (n == 0 || e->epochs.records[n - 1].epoch == pos->epoch);
@@ -76,7 +76,7 @@ int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(
   pthread_mutex_lock(&e->mu);
   if (e->log_users.installing || !e->wal) {
     pthread_mutex_unlock(&e->mu);
-    return dw_fail(DW_STALE, "the log is being replaced");
+    return dw_fail(DW_STALE, "cannot read the log while the node replaces its log or store; try again");
   }
   e->log_users.syncers++;
   struct wal *wal = e->wal;
@@ -86,14 +86,14 @@ int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(
   int rc = read_blocks(wal, commit_lsn, &end, take, arg);
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK && end.lsn > from->lsn && !still_committed(e, &end))
-    rc = dw_fail(DW_STALE, "the log has been cut before LSN %" PRIu64, end.lsn);
+    rc = dw_fail(DW_STALE, "during the read, the log was truncated before LSN %" PRIu64, end.lsn);
   e->log_users.syncers--;
   pipeline_moved(e);
   pthread_mutex_unlock(&e->mu);
   return rc;
 }
 
-/* ---- what the archiver says ------------------------------------------------------------------ */
+/* ---- reports from the archiver ---- */
 
 void engine_archived(dw_engine *e, const struct archived *now) {
   pthread_mutex_lock(&e->mu);
@@ -142,7 +142,7 @@ void archiving_keep(dw_engine *e, struct retention_in *in) {
   pthread_mutex_unlock(&e->mu);
 }
 
-/* An archiver that hangs in a call does not see that commits have begun to wait. */
+/* Also starts the lag timer, because an archiver that hangs in a call cannot see that commits are waiting. */
 void archiving_note_room(dw_engine *e, const struct retention_in *in, const struct room *room) {
   struct archiving *a = &e->archiving;
   if (!e->opt.archive) return;
@@ -162,9 +162,8 @@ static void say_gap(dw_engine *e, dw_status *s) {
     return;
   s->archive_gaps++;
   snprintf(s->archive_gap, sizeof s->archive_gap,
-           "LSN %" PRIu64 " to %" PRIu64
-           " have left this node's log, and are not archived: unless another node has them, "
-           "they can't be restored",
+           "LSN %" PRIu64 " to %" PRIu64 " were trimmed from this node's log before they were archived. They cannot be "
+           "restored unless another node has them",
            a->archived.lsn + 1, st.oldest.lsn);
 }
 

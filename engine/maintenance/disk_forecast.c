@@ -4,7 +4,7 @@
 #include <string.h>
 
 #define STEPS (DISK_TREND_BUCKETS - 1)
-#define UNEVEN 8 /* the smallest step may be so much smaller than the usual one */
+#define UNEVEN 8 /* the smallest step may be this many times smaller than the typical one */
 
 static uint64_t bucket_ns(unsigned scale) {
   return DISK_TREND_BUCKET_NS << 2 * scale;
@@ -12,7 +12,7 @@ static uint64_t bucket_ns(unsigned scale) {
 
 static void see(struct disk_scale *s, uint64_t left, uint64_t passed) {
   if (passed > 1) {
-    s->closed = 0; /* nobody has looked for a whole bucket */
+    s->closed = 0; /* a whole bucket passed without a sample */
   } else if (passed && s->closed == DISK_TREND_BUCKETS) {
     memmove(s->at, s->at + 1, DISK_TREND_BUCKETS * sizeof *s->at);
   } else if (passed) {
@@ -24,7 +24,7 @@ static void see(struct disk_scale *s, uint64_t left, uint64_t passed) {
 }
 
 void disk_trend_see(struct disk_trend *t, uint64_t left, uint64_t total, uint64_t now_ns) {
-  /* Some file systems share a pool, and say a slightly different size each time. */
+  /* File systems that share a pool report a slightly different size each time. */
   const bool anew = total > t->total + t->total / 16 || total < t->total - t->total / 16 || now_ns < t->seen_ns;
   if (anew) t->began_ns = t->seen_ns = now_ns;
   for (unsigned i = 0; i < DISK_TREND_SCALES; i++) {
@@ -35,7 +35,8 @@ void disk_trend_see(struct disk_trend *t, uint64_t left, uint64_t total, uint64_
   t->seen_ns = now_ns;
 }
 
-/* By how much the tips fall from bucket to bucket, the largest and the smallest step left out; 0: not steadily. */
+/* Returns the average fall of the peaks per bucket, without the largest and smallest step. Returns 0 if the fall is
+ * not steady. */
 static double usual_step(const struct disk_scale *s) {
   if (s->closed < DISK_TREND_BUCKETS || s->at[s->closed].most > s->at[s->closed - 1].most) return 0;
   uint64_t smallest = UINT64_MAX, largest = 0;
@@ -49,7 +50,7 @@ static double usual_step(const struct disk_scale *s) {
   return (double)smallest * UNEVEN >= usual ? usual : 0;
 }
 
-/* Has the disk been as full as that, and come back, twice? Once may have been somebody who made room. */
+/* Returns true if free space has recovered from this level twice. A single recovery may have been a manual cleanup. */
 static bool comes_back(const struct disk_scale *s, uint64_t left) {
   unsigned times = 0;
   for (unsigned i = 0; i < s->closed; i++) {

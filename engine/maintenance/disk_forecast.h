@@ -1,21 +1,22 @@
-/* When will the disk be full?
+/* Predicts when the disk will be full.
  *
- * What is left of a disk is a sawtooth: segments come and go, the store flushes, a merge holds its input and its output at
- * once. A line through it says anything. So time is cut into buckets, of each the most that was left is kept (the teeth's
- * tips: what stays used whatever is tidied up), and only tips that fall in every one of the last buckets are growth:
+ * Free space follows a sawtooth: segments are created and deleted, the store flushes, and a compaction holds its
+ * input and output at the same time. A line fitted through it would be meaningless. So time is divided into buckets,
+ * and each bucket records its peak free space, which reflects the data that remains after all cleanup. Usage counts
+ * as growing only if the peak falls in every recent bucket:
  *
- *   left  |\  |\
+ *   free  |\  |\
  *         | \ | \ |\  |\
- *         |  \|  \| \ | \ |\        tips fall by about the same each time: growth
- *                    \|  \| \       the next trough is what has to fit
+ *         |  \|  \| \ | \ |\        the peaks fall by about the same amount each time: growth
+ *                    \|  \| \       the disk is full when a trough reaches zero
  *
- * A file that is copied there once is one step, and no growth. Teeth have any width, so there are buckets of seven lengths,
- * from 10 s to 11 h; the earliest end that any of them sees counts. The flank of a tooth that is wider than all buckets of one
- * length looks like growth to them. Therefore they foresee no more than DISK_TREND_REACH times as far as they have watched,
- * and nothing at a level from which longer buckets have seen the disk come back twice.
+ * A file that is copied to the disk once is a single step, not growth. Teeth can have any width, so there are seven
+ * bucket lengths, from 10 s to 11 h, and the earliest prediction wins. The slope of a tooth that is wider than all
+ * buckets of one length looks like growth at that length. So each length predicts at most DISK_TREND_REACH times as
+ * far as it has observed, and predicts nothing at a level from which longer buckets have seen the disk recover
+ * twice.
  *
- * Pure. It is fed by time, at least every few seconds; asking changes nothing. All zero has seen nothing.
- */
+ * Pure. Add a sample at least every few seconds. Queries do not change the state. All zeros is the initial state. */
 #ifndef DW_ENGINE_DISK_TREND_H
 #define DW_ENGINE_DISK_TREND_H
 
@@ -23,16 +24,16 @@
 #include <stdint.h>
 
 #define DISK_TREND_SCALES 7u
-#define DISK_TREND_BUCKETS 6u               /* of each length, besides the one that is being filled */
-#define DISK_TREND_BUCKET_NS 10000000000ull /* the shortest; each next one is four times as long */
+#define DISK_TREND_BUCKETS 6u               /* per length, in addition to the one being filled */
+#define DISK_TREND_BUCKET_NS 10000000000ull /* the shortest length; each is four times the previous one */
 #define DISK_TREND_REACH 32u
-#define DISK_TREND_BLIND_NS (DISK_TREND_BUCKETS * DISK_TREND_BUCKET_NS) /* before that nothing is foreseen */
+#define DISK_TREND_BLIND_NS (DISK_TREND_BUCKETS * DISK_TREND_BUCKET_NS) /* there is no forecast before this time */
 
 struct disk_trend {
-  uint64_t total; /* of the disk; 0: nothing was seen */
+  uint64_t total; /* the disk's size in bytes; 0 before the first sample */
   uint64_t began_ns, seen_ns;
   struct disk_scale {
-    unsigned closed; /* buckets; the one behind them is being filled */
+    unsigned closed; /* number of completed buckets; at[closed] is being filled */
     struct disk_bucket {
       uint64_t least, most;
     } at[DISK_TREND_BUCKETS + 1]; /* oldest first */
@@ -40,14 +41,15 @@ struct disk_trend {
 };
 
 struct disk_forecast {
-  bool grows; /* steadily, towards an end that is within reach: else the next two are 0 */
+  bool grows; /* usage grows steadily and fills the disk within the forecast range; if false, the next two are 0 */
   uint64_t bytes_per_hour, full_in_ms;
   uint64_t watched_ms;
 };
 
-/* So many bytes are left of a disk of `total`, which is not 0. A disk of another size begins anew. */
+/* Records that `left` bytes of `total` are free. `total` must not be 0. A change of the disk's size resets the
+ * history. */
 void disk_trend_see(struct disk_trend *, uint64_t left, uint64_t total, uint64_t now_ns);
-/* As of the last look. */
+/* Returns the forecast as of the last sample. */
 struct disk_forecast disk_trend_foresee(const struct disk_trend *);
 
 #endif

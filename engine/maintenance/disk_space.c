@@ -1,14 +1,13 @@
-/* Room on the disk: carries out what retention.c decides, and says what holds the disk when there is none.
+/* Manages disk space. Carries out the decisions of retention.c, and reports what uses the disk when it is full.
  *
- *   every 50 ms    prepares a file for the next segment, if one is wanted
- *   every 250 ms   looks at disk, log and store; flushes the store, trims the log, names who is to be let go
- *   ... and where nothing is written every 5 s; every second if the log has something that can go
- *   with each look  keeps the reserve for a full disk, and has the store free the space of deleted keys
- * (disk_reserve.c) a refusal      gets its message here: how much has to be freed, and what is there
+ *   every 50 ms     prepares a file for the next segment, if one is needed
+ *   every 250 ms    measures the disk, log and store; flushes the store; trims the log; picks the follower to
+ *                   disconnect; maintains the reserve and frees the space of deleted keys (disk_reserve.c)
+ *   when idle       does the same every 5 s, or every second if part of the log can be trimmed
+ *   on a refusal    builds the error message: how much space must be freed, and what uses the disk
  *
- * All by the maint job (without threads: by engine_step) but for the refusals, which log leader, appliers and
- * receivers meet.
- */
+ * The maintenance job does this work (engine_step does if there are no threads). Refusals are handled by the thread
+ * that meets them: the log leader, an applier or a receiver. */
 #include "engine/maintenance/disk_space.h"
 
 #include <stdio.h>
@@ -26,11 +25,11 @@
 #include "wal/base/status.h"
 
 #define IDLE_NS 5000000000ull
-#define LOOK_NS 250000000u /* between two, while something is written */
+#define LOOK_NS 250000000u /* between measurements while there are writes */
 #define ASK_AGAIN_NS 10000000000ull
 #define PREPARE_AGAIN_NS 1000000000u
 #define FLUSH_SLACK_BYTES (256u << 10) /* for a table file's index and the store's list of files */
-#define REFUSED_NS 1000000000u         /* a refusal counts for so long if none follows */
+#define REFUSED_NS 1000000000u         /* a refusal stays in effect this long unless another follows */
 
 int room_create(dw_engine *e) {
   e->room = calloc(1, sizeof *e->room);
@@ -39,20 +38,20 @@ int room_create(dw_engine *e) {
   return DW_OK;
 }
 
-/* All segments: what is kept is counted from the newest back, so a part of the list would not do. */
+/* Returns all segments, because retention counts back from the newest one. The caller frees the array. */
 static struct wal_segment_info *list_segments(dw_engine *e, size_t *n) {
   for (size_t cap = wal_segments(e->wal, NULL, 0) + 16;; cap = *n + 16) {
     struct wal_segment_info *segments = malloc(cap * sizeof *segments);
-    if (!segments) return NULL; /* another time */
+    if (!segments) return NULL; /* the next step tries again */
     *n = wal_segments(e->wal, segments, cap);
     if (*n <= cap) return segments;
     free(segments);
   }
 }
 
-/* Up to where the log is not needed for replay. An epoch record shares its LSN with the commit before it: as long as
- * the store may have persisted that commit and not the record, the segment that ends with the record must stay, or the
- * log would begin behind the store's boundary. */
+/* Returns the LSN up to which replay does not need the log. An epoch record shares its LSN with the commit before
+ * it. While the store may have persisted that commit but not the record, the segment that ends with the record must
+ * stay. Otherwise the log would begin after the store's applied position. */
 static dw_lsn not_needed(dw_engine *e, const struct wal_pos *persisted) {
   pthread_mutex_lock(&e->mu);
   bool record_behind = persisted->epoch < e->tenure.epoch;
@@ -60,11 +59,12 @@ static dw_lsn not_needed(dw_engine *e, const struct wal_pos *persisted) {
   return persisted->lsn && record_behind ? persisted->lsn - 1 : persisted->lsn;
 }
 
-/* ---- what is said --------------------------------------------------------------------------- */
+/* ---- reporting ---- */
 
 static void look_at_disk(dw_engine *e, struct room_in *in) {
   struct env_space disk = {.free_bytes = UINT64_MAX};
-  if (e->env->ops->disk_space) (void)e->env->ops->disk_space(e->env, e->dir, &disk); /* else it is not known */
+  if (e->env->ops->disk_space)
+    (void)e->env->ops->disk_space(e->env, e->dir, &disk); /* on failure the space stays unknown */
   in->free = disk.free_bytes;
   in->total = disk.total_bytes;
 }
@@ -96,23 +96,23 @@ int room_refused(dw_engine *e, int rc, bool by_log) {
   }
   describe(e, &in, text, sizeof text);
   pthread_mutex_unlock(&e->mu);
-  if (first) engine_log(e, DW_LOG_ERROR, "the log can't grow and takes no writes: %s (%s)", text, why);
+  if (first) engine_log(e, DW_LOG_ERROR, "writes are refused because the log has no disk space: %s (%s)", text, why);
   return dw_fail(rc, "%s", text);
 }
 
-/* There is a file for the next segment, or none is wanted. */
+/* Call when the file for the next segment exists or is not needed. */
 static void log_has_room(dw_engine *e) {
   e->room->disk_full = false;
   pthread_mutex_lock(&e->mu);
   bool over = e->room->log_refused && !room_deletes_only(e) && engine_now_ns(e) - e->room->refused_ns >= REFUSED_NS;
   if (over) e->room->log_refused = false;
   pthread_mutex_unlock(&e->mu);
-  if (over) engine_log(e, DW_LOG_INFO, "the disk has room again, the log can grow");
+  if (over) engine_log(e, DW_LOG_INFO, "the disk has free space again, and the log accepts writes");
 }
 
-/* ---- what is done ---------------------------------------------------------------------------- */
+/* ---- actions ---- */
 
-/* On a full disk this fails for as long as it is full: said once, tried every second. */
+/* On a full disk this keeps failing. The failure is logged once, and the call is retried every second. */
 void room_prepare(dw_engine *e) {
   if (!wal_wants_prepare(e->wal)) {
     log_has_room(e);
@@ -121,13 +121,13 @@ void room_prepare(dw_engine *e) {
   if (engine_now_ns(e) < e->room->next_prepare_ns) return;
   int rc = wal_prepare(e->wal);
   bool failed = rc != DW_OK;
-  e->room->disk_full =
-      rc == DW_NO_SPACE && e->room->prepare_failed; /* twice in a row: a compaction may have had the space */
+  /* Only the second failure in a row counts: a compaction may have held the space briefly. */
+  e->room->disk_full = rc == DW_NO_SPACE && e->room->prepare_failed;
   if (failed) {
     char why[200];
     dw_error_copy(why, sizeof why);
     if (!e->room->prepare_failed)
-      engine_log(e, DW_LOG_WARN, "preparing the next log segment, will be tried again: %s", why);
+      engine_log(e, DW_LOG_WARN, "cannot prepare the next log segment; will retry: %s", why);
     e->room->next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
   }
   e->room->prepare_failed = failed;
@@ -149,11 +149,12 @@ static void flush_store(dw_engine *e, struct store *store) {
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->room->flush_failed) engine_log(e, DW_LOG_WARN, "the store can't be flushed, will be tried again: %s", why);
+  if (!e->room->flush_failed) engine_log(e, DW_LOG_WARN, "cannot flush the store; will retry: %s", why);
   e->room->flush_failed = true;
 }
 
-/* The pace of a burst is forgotten within minutes, or sooner on an idle node, whose large spare segments then go. */
+/* Tracks the log's write rate. A burst's rate decays within minutes, or sooner on an idle node, which then drops its
+ * large spare segments. */
 static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
   struct disk_room *r = e->room;
   const uint64_t now = engine_now_ns(e), grown = st->end_bytes > r->end_bytes ? st->end_bytes - r->end_bytes : 0;
@@ -182,7 +183,7 @@ static bool idle(const struct disk_room *r) {
   return r->looked_ns - r->grew_ns >= IDLE_NS;
 }
 
-/* What was asked for takes its time: until then it is not asked for again, or there would be a file for each look. */
+/* A flush takes time. It is not requested again meanwhile, or every measurement would create a table file. */
 static void flush_if_due(dw_engine *e, struct store *store, const struct store_health *health,
                          const struct retention_in *in, bool lacking) {
   struct disk_room *r = e->room;
@@ -192,7 +193,7 @@ static void flush_if_due(dw_engine *e, struct store *store, const struct store_h
   dw_lsn applied = e->applied_lsn;
   for (size_t i = 0; i + 1 < in->n && in->segments[i].last_lsn <= applied; i++)
     if (in->segments[i].last_lsn > in->persisted) f.closed += in->segments[i].bytes;
-  const bool behind = health->write_stopped || health->delayed_write_rate; /* it would let us wait, too */
+  const bool behind = health->write_stopped || health->delayed_write_rate; /* a flush request would block too */
   if (!retention_flush_due(&f) || health->flush_pending || behind) return;
   r->asked_lsn = applied;
   r->asked_ns = r->looked_ns;
@@ -207,11 +208,11 @@ static void trim(dw_engine *e, dw_lsn lsn) {
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->room->trim_failed) engine_log(e, DW_LOG_WARN, "trimming the log, will be tried again: %s", why);
+  if (!e->room->trim_failed) engine_log(e, DW_LOG_WARN, "cannot trim the log; will retry: %s", why);
   e->room->trim_failed = true;
 }
 
-/* Those who followed the primary before a promotion come here next, and have never been met. */
+/* After a promotion the old primary's followers will connect to this node, which has not seen them yet. */
 static bool promoted_lately(dw_engine *e) {
   const uint64_t now = e->env->ops->wall_ns(e->env);
   uint64_t since = 0;
@@ -222,8 +223,8 @@ static bool promoted_lately(dw_engine *e) {
   return since && (now < since || now - since < e->tuned.retain_ms * 1000000ull);
 }
 
-/* How much log others may come for. Where nobody does, a follower still keeps about as much as its primary needs for
- * replay, which may have to be repaired from here. */
+/* Returns how much log to retain for other nodes. A follower that has no followers still retains about as much as
+ * its primary needs for replay, because the primary may have to repair its log from here. */
 static uint64_t retain_bytes(dw_engine *e) {
   const uint64_t most = e->tuned.retain_bytes, replay = 2 * e->opt.memtable_bytes;
   if (e->opt.peers || known_followers(e)) return most;
@@ -271,11 +272,12 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
   in.pinned = e->room->pin_lsn;
   dw_lsn lsn = retention_trim_lsn(&in);
   pthread_mutex_unlock(&e->mu);
-  const bool full = e->room->disk_full || disk.store_refused; /* whoever met it first: then the other one rests */
+  const bool full =
+      e->room->disk_full || disk.store_refused; /* the log or the store; once one fails, the other is idle */
   const bool spares = full && !lsn && room.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
   pthread_mutex_lock(&e->mu);
-  /* Who holds the oldest segment, and only then if nothing else can go: the next one's turn comes when that was not
-   * enough. */
+  /* Only if nothing else can be freed, report the oldest segment so that the follower that pins it is disconnected.
+   * The next segment follows if that is not enough. */
   e->room->crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
   e->room->in = disk;
   retention_share(&in, &e->room->share);

@@ -35,7 +35,7 @@ bool room_can_shrink_log(const dw_engine *);
 /* Returns true if the maintenance job must look again soon: space or a segment is lacking, or a flush that was
  * requested less than flush_ns ago has not finished. The engine must have a log. */
 bool room_busy(const dw_engine *, uint64_t flush_ns);
-/* Clears the result of engine_pin_log until room_keep computes it again. */
+/* Clears the result of engine_pin_log until disk_space_step computes it again. */
 void room_clear_crowded(dw_engine *);
 /* Tell whether the reserve needs the store to be reopened, and report that an attempt was made. */
 bool room_wants_reopen(const dw_engine *);

@@ -1,8 +1,8 @@
-/* What lies ahead of an engine, beside dw_status: its disk, its writes in doubt, other nodes' clocks (docs/monitoring/forecasts.md).
+/* Forecasts and diagnostics in addition to dw_status: disk usage, writes in doubt and the clocks of other nodes. See
+ * docs/monitoring/forecasts.md.
  *
- * The engine's own jobs keep watch (disk_forecast.h, in_doubt_timer.h), so the answers do not depend on who asks how often.
- * Any thread may ask; nobody waits for the disk.
- */
+ * The engine's own jobs take the samples (disk_forecast.h, in_doubt_timer.h), so the results do not depend on how
+ * often they are queried. The queries may be called from any thread and do no I/O. */
 #ifndef DW_ENGINE_OUTLOOK_H
 #define DW_ENGINE_OUTLOOK_H
 
@@ -10,19 +10,19 @@
 #include "engine/maintenance/disk_forecast.h"
 
 struct disk_outlook {
-  uint64_t total_bytes; /* 0: nothing is known */
+  uint64_t total_bytes; /* 0 if the disk has not been measured */
   uint64_t free_bytes;
-  uint64_t left_bytes; /* until writes are refused: with the log that gives way, without the store's reserve */
+  uint64_t left_bytes; /* until writes are refused; includes log that can be trimmed, excludes the store's reserve */
   uint64_t store_bytes;
-  uint64_t replay_bytes, connected_bytes, absent_bytes; /* of the log: struct retention_share */
+  uint64_t replay_bytes, connected_bytes, absent_bytes; /* the log's size by purpose; see struct retention_share */
   bool full; /* writes are refused now */
   bool only_store_full; /* dw_status.failed is set, and only because the store has no space */
   struct disk_forecast forecast;
 };
 
 struct doubt_outlook {
-  dw_lsn first_lsn, last_lsn; /* logged here, and not committed; 0: there are none */
-  uint64_t for_ms;            /* at least */
+  dw_lsn first_lsn, last_lsn; /* logged on this node but not committed; 0 if there are none */
+  uint64_t for_ms;            /* a lower bound for how long they have been in doubt */
   bool since_open;            /* the first one was in the log when this node was opened or promoted */
 };
 static inline uint64_t doubt_writes(const struct doubt_outlook *d) {
@@ -31,18 +31,19 @@ static inline uint64_t doubt_writes(const struct doubt_outlook *d) {
 
 void engine_disk_outlook(dw_engine *, struct disk_outlook *);
 void engine_doubt_outlook(dw_engine *, struct doubt_outlook *);
-/* That node's wall clock less this one's. False: it was not heard lately. */
+/* Sets *ms to that node's wall clock minus this node's. Returns false if the node has not been heard from recently. */
 bool engine_clock_ahead(dw_engine *, uint64_t node_id, int64_t *ms);
 
-/* What a follower's applier is at. False: it has no thread, and moves only when it is told to. */
+/* The progress of a follower's applier. engine_applier_progress returns false if the engine has no threads, because
+ * the applier then runs only on request. */
 struct applier_look {
   dw_lsn commit_lsn, applied_lsn;
-  bool store_waits; /* the store holds writes back until it has merged its files */
+  bool store_waits; /* the store stalls writes until its compactions catch up, or has failed */
 };
 bool engine_applier_look(dw_engine *, struct applier_look *);
 
-/* For the engine's jobs; mu held. */
-void outlook_see_disk(dw_engine *, uint64_t free_for_log); /* struct disk_room was just updated */
+/* For the engine's jobs. Both require mu. */
+void outlook_see_disk(dw_engine *, uint64_t free_for_log); /* call after updating struct disk_space */
 void outlook_tick(dw_engine *, uint64_t now_ns);
 
 #endif

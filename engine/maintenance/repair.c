@@ -43,14 +43,14 @@ static int ask_peers(struct attempt *a, const struct block_ask *ask, struct wal_
   for (size_t i = 0; s && i < s->count; i++) {
     size_t peer = (a->peer + i) % s->count;
     if (a->useless >> peer & 1) continue;
-    if (time_is_up(a)) return dw_fail(DW_TIMEOUT, "no time left");
+    if (time_is_up(a)) return dw_fail(DW_TIMEOUT, "the log repair timed out or was cancelled");
     if (s->fetch(s->ctx, peer, ask, a->run->stop, blocks, n) == DW_OK) {
       a->peer = peer;
       return DW_OK;
     }
     give_up_on(a, peer);
   }
-  return dw_fail(DW_NOT_FOUND, "%s", s && s->count ? a->result->why : "no peer is named to repair from");
+  return dw_fail(DW_NOT_FOUND, "%s", s && s->count ? a->result->why : "no peer is configured to repair the log from");
 }
 
 /* DW_DIVERGED: what the peers gave does not lead to what survived. */

@@ -148,13 +148,14 @@ void room_describe(const struct room_in *in, const struct retention_share *share
   int n = 0;
   if (share->connected)
     n = snprintf(followers, sizeof followers, ", %llu for connected followers", mb(share->connected));
-  if (share->absent) snprintf(followers + n, sizeof followers - (size_t)n, ", %llu for absent ones", mb(share->absent));
+  if (share->absent)
+    snprintf(followers + n, sizeof followers - (size_t)n, ", %llu for offline followers", mb(share->absent));
   if (in->free != UINT64_MAX) {
     const uint64_t used = in->total - least(in->free, in->total);
     snprintf(others, sizeof others, ", other files %llu MB", mb(used > ours ? used - ours : 0));
   }
   if (room.needed)
-    n = snprintf(out, cap, "No space left for %.64s: %llu MB more have to be free", dir, mb(room.needed));
+    n = snprintf(out, cap, "No space left for %.64s: free %llu MB more", dir, mb(room.needed));
   else
     n = snprintf(out, cap, "%.110s; try again once there is space", why);
   if (n > 0 && (size_t)n < cap)

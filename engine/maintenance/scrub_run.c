@@ -77,14 +77,14 @@ void scrub_log_damage(dw_engine *e, const struct wal_damage *d) {
   for (uint64_t i = 0; wal_damage_describe(d, i, line, sizeof line); i++)
     engine_log(e, DW_LOG_ERROR, "the log is damaged: %s", line);
   if (d->holes > WAL_HOLES_SHOWN)
-    engine_log(e, DW_LOG_ERROR, "the log is damaged: %s: %llu more places", d->name,
+    engine_log(e, DW_LOG_ERROR, "the log is damaged: %s has %llu more damaged ranges", d->name,
                (unsigned long long)(d->holes - WAL_HOLES_SHOWN));
 }
 
 void scrub_log_repair(dw_engine *e, const struct wal_damage *d, const struct repair_result *r) {
   say_result(e, "repaired %s: %llu blocks%s%s", d->name, (unsigned long long)r->blocks, r->from[0] ? " from " : "",
              r->from);
-  engine_log(e, DW_LOG_WARN, "repaired %s: %llu blocks (%llu bytes) put back%s%s", d->name,
+  engine_log(e, DW_LOG_WARN, "repaired log segment %s: restored %llu blocks (%llu bytes)%s%s", d->name,
              (unsigned long long)r->blocks, (unsigned long long)r->bytes, r->from[0] ? " from " : "", r->from);
 }
 
@@ -159,8 +159,8 @@ static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node
     char why[400];
     dw_error_copy(why, sizeof why);
     put_off(e, seq, lost_to(&d));
-    say_result(e, "%s is damaged and can't be repaired: %s", d.name, why);
-    engine_log(e, fresh ? DW_LOG_ERROR : DW_LOG_DEBUG, "%s can't be repaired, will be tried again: %s", d.name, why);
+    say_result(e, "%s is damaged and cannot be repaired: %s", d.name, why);
+    engine_log(e, fresh ? DW_LOG_ERROR : DW_LOG_DEBUG, "cannot repair log segment %s; will retry: %s", d.name, why);
   }
 }
 
@@ -204,8 +204,8 @@ static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node,
   } else if (rc) {
     char why[300];
     dw_error_copy(why, sizeof why);
-    engine_log(e, DW_LOG_WARN, "the scrub can't read a segment of the log: %s", why);
-    say_result(e, "can't read: %s", why);
+    engine_log(e, DW_LOG_WARN, "the scrub cannot read a log segment: %s", why);
+    say_result(e, "cannot read a log segment: %s", why);
   }
 }
 

@@ -47,11 +47,13 @@ static bool all_zero(const uint8_t *p, size_t n) {
 }
 
 int diverged_header_decode(const uint8_t *p, size_t n, struct diverged_header *h) {
-  if (n < DIVERGED_HEADER_BYTES || memcmp(p, MAGIC, 8) != 0) return dw_fail(DW_CORRUPT, "not a diverged file");
+  if (n < DIVERGED_HEADER_BYTES || memcmp(p, MAGIC, 8) != 0) return dw_fail(DW_CORRUPT, "not a diverged-commits file");
   if (get_u64(p + SUM_AT) != hash64(p, SUM_AT))
-    return dw_fail(DW_CORRUPT, "diverged file: the header's checksum is wrong");
+    return dw_fail(DW_CORRUPT, "the diverged-commits file has a header checksum mismatch");
   if (get_u32(p + 8) > VERSION)
-    return dw_fail(DW_UNSUPPORTED, "diverged file of version %u, %u is known here", get_u32(p + 8), VERSION);
+    return dw_fail(DW_UNSUPPORTED,
+                   "the diverged-commits file has format version %u, but this release reads only up to version %u",
+                   get_u32(p + 8), VERSION);
   *h = (struct diverged_header){.node_id = get_u64(p + 48),
                                 .peer_id = get_u64(p + 56),
                                 .wall_ns = get_u64(p + 64),
@@ -68,12 +70,13 @@ int diverged_header_decode(const uint8_t *p, size_t n, struct diverged_header *h
   memcpy(&h->value_tag, p + TAG_AT, sizeof h->value_tag);
   if (get_u32(p + 8) != (h->value_tag ? VERSION : PLAIN) || get_u32(p + 12) != DIVERGED_HEADER_BYTES || p[193] > 1 ||
       !all_zero(p + 194, TAG_AT - 194) || !all_zero(p + TAG_AT + 8, SUM_AT - TAG_AT - 8))
-    return dw_fail(DW_CORRUPT, "diverged file: reserved bytes are not as they should be");
+    return dw_fail(DW_CORRUPT,
+                   "the diverged-commits file has an invalid header: its version, size or reserved bytes are wrong");
   if (h->reason != DIVERGED_CUT && h->reason != DIVERGED_REJOIN)
-    return dw_fail(DW_CORRUPT, "diverged file: unknown reason");
+    return dw_fail(DW_CORRUPT, "the diverged-commits file has an unknown reason code in its header");
   if (h->end.lsn < h->from.lsn || h->commits != h->end.lsn - h->from.lsn ||
       h->blocks > h->bytes / WAL_BLOCK_HEADER_BYTES)
-    return dw_fail(DW_CORRUPT, "diverged file: impossible counts");
+    return dw_fail(DW_CORRUPT, "the diverged-commits file has inconsistent block and commit counts in its header");
   return DW_OK;
 }
 
@@ -94,13 +97,13 @@ static int read_header(struct diverged_file *f) {
   int rc = f->env->ops->open(f->env, f->path, ENV_READ, &f->file);
   if (rc == DW_OK) rc = f->env->ops->size(f->file, &size);
   if (rc) return rc;
-  if (size < sizeof bytes) return dw_fail(DW_CORRUPT, "%s: not a diverged file", f->path);
+  if (size < sizeof bytes) return dw_fail(DW_CORRUPT, "%s: not a diverged-commits file", f->path);
   rc = env_pread_exact(f->env, f->file, f->path, 0, bytes, sizeof bytes);
   if (rc == DW_OK && (rc = diverged_header_decode(bytes, sizeof bytes, &f->h)))
     return dw_fail_prefix(rc, "%s", f->path);
   if (rc == DW_OK && size - sizeof bytes != f->h.bytes)
-    rc = dw_fail(DW_CORRUPT, "%s: %llu bytes of blocks, there should be %llu", f->path, (ull)(size - sizeof bytes),
-                 (ull)f->h.bytes);
+    rc = dw_fail(DW_CORRUPT, "%s: the file holds %llu bytes of blocks, but its header says %llu", f->path,
+                 (ull)(size - sizeof bytes), (ull)f->h.bytes);
   f->off = DIVERGED_HEADER_BYTES;
   f->end = size;
   f->at = f->h.from;
@@ -133,7 +136,8 @@ static int check_end(const struct diverged_file *f) {
   if (f->blocks == f->h.blocks && f->commits == f->h.commits && f->at.lsn == end->lsn && f->at.epoch == end->epoch &&
       hash128_eq(&f->at.chain, &end->chain))
     return dw_fail(DW_NOT_FOUND, "end of %s", f->path);
-  return dw_fail(DW_CORRUPT, "%s: it does not end where its header says", f->path);
+  return dw_fail(DW_CORRUPT, "%s: the blocks in the file do not end at the log position that its header gives",
+                 f->path);
 }
 
 /* Does b continue what was read? */
@@ -146,12 +150,13 @@ static int check_order(const struct diverged_file *f, const struct wal_block *b)
 static int read_block(struct diverged_file *f, struct wal_block **out) {
   uint8_t head[WAL_BLOCK_HEADER_BYTES], *bytes = NULL;
   struct block_header h;
-  if (f->end - f->off < sizeof head) return dw_fail(DW_CORRUPT, "a block is cut off");
+  if (f->end - f->off < sizeof head) return dw_fail(DW_CORRUPT, "the file ends in the middle of a block header");
   int rc = env_pread_exact(f->env, f->file, f->path, f->off, head, sizeof head);
   if (rc == DW_OK) rc = block_header_decode(head, &h);
   if (rc) return rc;
   size_t n = block_total_bytes(&h);
-  if (n > f->end - f->off) return dw_fail(DW_CORRUPT, "the block of LSN %llu is cut off", (ull)h.first_lsn);
+  if (n > f->end - f->off)
+    return dw_fail(DW_CORRUPT, "the file ends in the middle of the block of LSN %llu", (ull)h.first_lsn);
   if (!(bytes = malloc(n))) return dw_fail_nomem(n);
   rc = env_pread_exact(f->env, f->file, f->path, f->off, bytes, n);
   if (rc == DW_OK) rc = wal_block_parse(bytes, n, out);

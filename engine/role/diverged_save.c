@@ -38,8 +38,8 @@ static int begin_at(struct save *s, struct diverged_header *h, struct wal_cursor
   /* Not ours: where our history leaves the peer's lies before it, and only the peer can tell. Unless all that it may be
    * was trimmed: then nothing of what is left is common. */
   if (rc == DW_DIVERGED && (rc = wal_boundary_at_most(s->log, h->parted.epoch, h->parted.lsn, &h->from)) == DW_OK)
-    return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is no boundary of this log", (ull)h->parted.lsn,
-                   (ull)h->parted.epoch);
+    return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
+                   (ull)h->parted.lsn, (ull)h->parted.epoch);
   for (int again = 0; rc == DW_NOT_FOUND && again < 4; again++) { /* trimmed: what is left */
     struct wal_stat st;
     wal_stat(s->log, &st);
@@ -104,7 +104,10 @@ static int choose_name(struct save *s, const struct diverged_header *h, uint64_t
       snprintf(name, DIVERGED_NAME_BYTES, "%llu-%llu-%u.blocks", (ull)epoch, (ull)h->from.lsn + 1, i);
     rc = look_at(s, name, h, end);
   }
-  return rc == DW_LOCKED ? dw_fail(DW_IO, "%s: no name is left for %s", s->dir, name) : rc;
+  return rc == DW_LOCKED
+             ? dw_fail(DW_IO, "%s: all numbered file names up to %s are in use; move old files out of this directory",
+                       s->dir, name)
+             : rc;
 }
 
 /* ---- writing ----------------------------------------------------------------------------------- */
@@ -175,7 +178,8 @@ static int write_sidecar(struct save *s) {
       s->out->name, epoch, (ull)h->from.lsn + 1, (ull)h->end.lsn, (ull)h->commits, (ull)h->blocks, (ull)h->bytes,
       h->complete ? "true" : "false", h->reason == DIVERGED_REJOIN ? "rejoin" : "tail cut", (ull)h->wall_ns, cluster,
       (ull)h->node_id, (ull)h->peer_id, peer, (ull)h->parted.lsn, (ull)h->parted.epoch, chain);
-  if (n < 0 || (size_t)n >= sizeof text) return dw_fail(DW_IO, "%s: the sidecar's text is too long", s->out->name);
+  if (n < 0 || (size_t)n >= sizeof text)
+    return dw_fail(DW_IO, "%s: the JSON summary of this file is too long", s->out->name);
   snprintf(name, sizeof name, "%.*s.json", (int)(strlen(s->out->name) - strlen(".blocks")), s->out->name);
   if (s->out->was_there) {
     char *path = path_join(s->dir, name);
@@ -225,5 +229,5 @@ int diverged_save(struct env *env, const char *dir, struct wal *log, const struc
     wal_cursor_close(c);
   }
   free(s.dir);
-  return rc ? dw_fail_prefix(rc, "keeping what only this node has") : DW_OK;
+  return rc ? dw_fail_prefix(rc, "cannot save the diverged commits that only this node has") : DW_OK;
 }

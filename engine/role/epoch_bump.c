@@ -1,8 +1,9 @@
-/* A primary that finds out that its directory is an older copy, put back from a backup: a follower has an epoch that
- * this node has begun, in this very term, and does not know. The numbers of a term are drawn, so it may be the higher
- * one, and nobody goes back to a lower epoch. So one more begins above it, in a primary that goes on serving: the log
- * role is taken between two groups, the epoch's record appended and synced, as when a primary opens.
- */
+/* Starts a higher epoch on a running primary whose data directory was restored from an older copy.
+ *
+ * The primary finds this out when a follower reports an epoch of the current term that this node began but has no
+ * record of. Epoch numbers within a term are random, so the follower's epoch may be the higher one, and no node goes
+ * back to a lower epoch. The primary therefore begins an epoch above it, and keeps serving: it takes the log role
+ * between two groups, then appends and syncs the epoch record as it does at open. */
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/role/epochs.h"
@@ -11,19 +12,21 @@
 
 typedef unsigned long long ull;
 
-/* Whoever speaks of an epoch without being believed must not use up the term: this much is left for openings. */
+/* A peer's unverified claim must not use up the term. This many epoch numbers are kept for later opens. */
 #define TERM_ROOM_LEFT (1u << 20)
 
 static int check_above(const dw_engine *e, uint64_t above) {
   if (!is_primary(e) || e->tenure.fenced || e->trouble.failed_rc)
-    return dw_fail(DW_INVALID, "this node is no primary that could begin an epoch");
+    return dw_fail(DW_INVALID, "cannot begin a new epoch: this node is not a primary, or it is fenced or has failed");
   if (epoch_term(above) != epoch_term(e->tenure.epoch) || (above & UINT32_MAX) > UINT32_MAX - TERM_ROOM_LEFT)
-    return dw_fail(DW_INVALID, "no opening of this primary gets beyond epoch %llu: its own is %llu", (ull)above,
-                   (ull)e->tenure.epoch);
+    return dw_fail(DW_INVALID,
+                   "cannot begin an epoch above %llu: that epoch is in another term or too near the end of the term "
+                   "(this primary's epoch is %llu)",
+                   (ull)above, (ull)e->tenure.epoch);
   return DW_OK;
 }
 
-/* The log role held, not mu. */
+/* Begins an epoch above `last`. Requires the log role; mu must not be held. */
 static int begin_behind(dw_engine *e, uint64_t last, dw_lsn commit) {
   uint32_t draw = 0;
   int rc = e->env->ops->random(e->env, &draw, sizeof draw);
@@ -38,10 +41,10 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
   pthread_mutex_lock(&e->mu);
   int rc = check_above(e, above);
   if (rc == DW_OK && !e->threads && e->writers.log_busy)
-    rc = dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
+    rc = dw_fail(DW_LOCKED, "another engine operation is in progress; try again");
   if (rc == DW_OK && e->tenure.epoch <= above) {
     log_role_take(e);
-    rc = check_above(e, above); /* a good while may have passed */
+    rc = check_above(e, above); /* the state may have changed during the wait */
     const dw_lsn commit = e->gate.commit;
     const uint64_t taken = epochs_last_taken(e);
     const bool begins = rc == DW_OK && e->tenure.epoch <= above;
@@ -51,11 +54,10 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
     if (begins && rc) role_not_begun(e, rc, &done);
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);
     if (begins && rc == DW_OK)
-      engine_log(
-          e, DW_LOG_WARN,
-          "epoch %llu begins: a follower has epoch %llu, which this node began and does not know. This directory "
-          "is an older copy, what was written since is not here",
-          (ull)e->tenure.epoch, (ull)above);
+      engine_log(e, DW_LOG_WARN,
+                 "starting epoch %llu: a follower has epoch %llu, which this node began but has no record of. This "
+                 "data directory is an older copy and lacks the writes made since it was copied",
+                 (ull)e->tenure.epoch, (ull)above);
     log_role_release(e);
   }
   pthread_mutex_unlock(&e->mu);

@@ -126,7 +126,7 @@ int epochs_load(dw_engine *e, struct store *store, struct epoch_list *l) {
   }
   if (rc == DW_OK) rc = store->ops->iter_status(it);
   store->ops->iter_destroy(it);
-  return rc ? dw_fail_prefix(rc, "%s: epoch history", e->dir) : DW_OK;
+  return rc ? dw_fail_prefix(rc, "%s: cannot load the epoch history", e->dir) : DW_OK;
 }
 
 uint64_t epochs_last(const dw_engine *e) {
@@ -174,7 +174,7 @@ int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_lsn commit_lsn
     pthread_mutex_unlock(&e->mu);
   }
   wal_block_unref(block);
-  return rc ? dw_fail_prefix(rc, "starting epoch %llu", (unsigned long long)rec.epoch) : DW_OK;
+  return rc ? dw_fail_prefix(rc, "cannot start epoch %llu", (unsigned long long)rec.epoch) : DW_OK;
 }
 
 uint64_t engine_epoch_hash(dw_engine *e, uint64_t epoch) {

@@ -10,7 +10,7 @@
 
 #define HEAD_BYTES 24u
 #define ENTRY_BYTES 128u
-#define ENTRY_BYTES_MAX 4096u /* a later version's entries may be longer: what they add is passed over */
+#define ENTRY_BYTES_MAX 4096u /* a later version may write longer entries; the extra bytes are ignored */
 #define FILE_VERSION 1u
 
 enum { IS_FOLLOWER = 1, IS_PEER = 2, IS_MEMBER = 4 };
@@ -65,16 +65,21 @@ static int decode(const uint8_t *in, size_t n, struct known_nodes *l) {
   if (n < HEAD_BYTES + 8 || memcmp(in, known_magic, 8) != 0) return dw_fail(DW_CORRUPT, "not a KNOWN file");
   if (get_u64(in + n - 8) != hash64(in, n - 8)) return dw_fail(DW_CORRUPT, "checksum mismatch");
   if (get_u32(in + 8) > FILE_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "format version %u, this program knows up to %u", get_u32(in + 8), FILE_VERSION);
+    return dw_fail(DW_UNSUPPORTED, "the file has format version %u, but this release reads only up to version %u",
+                   get_u32(in + 8), FILE_VERSION);
   l->unsure = get_u32(in + 20) != 0;
   uint32_t count = get_u32(in + 12), entry = get_u32(in + 16);
   if (count > KNOWN_NODES_MAX || entry < ENTRY_BYTES || entry > ENTRY_BYTES_MAX ||
       n != HEAD_BYTES + (size_t)count * entry + 8)
-    return dw_fail(DW_CORRUPT, "%u entries of %u bytes do not fit", count, entry);
+    return dw_fail(
+        DW_CORRUPT,
+        "the header declares %u entries of %u bytes, which exceeds the limits or does not match the file size", count,
+        entry);
   for (uint32_t i = 0; i < count; i++) {
     struct known_node k;
     decode_entry(in + HEAD_BYTES + (size_t)i * entry, &k);
-    if (k.node_id == 0 || known_nodes_find(l, k.node_id)) return dw_fail(DW_CORRUPT, "node id 0, or the same twice");
+    if (k.node_id == 0 || known_nodes_find(l, k.node_id))
+      return dw_fail(DW_CORRUPT, "the file lists node id 0, or lists a node id twice");
     l->node[l->count++] = k;
   }
   return DW_OK;
@@ -89,7 +94,7 @@ int known_nodes_load(struct env *env, const char *dir, struct known_nodes *l) {
   char *path = path_join(dir, "KNOWN");
   if (!path) return DW_NO_MEMORY;
   int rc = env->ops->exists(env, path, &there);
-  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s is not there", path);
+  if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", path);
   if (rc == DW_OK)
     rc = env_read_file(env, path, HEAD_BYTES + (size_t)KNOWN_NODES_MAX * ENTRY_BYTES_MAX + 8, &bytes, &n);
   if (rc == DW_OK && (rc = decode(bytes, n, l))) {

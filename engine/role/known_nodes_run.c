@@ -1,10 +1,10 @@
-/* The list of known_nodes.h in an open engine: in memory under a lock of its own, in DIR/KNOWN soon after.
+/* Keeps the list of known nodes (known_nodes.h) of an open engine in memory, and saves it to DIR/KNOWN soon after a
+ * change.
  *
- * Whoever tells of a node never waits for a disk: the file is written by the maint job (without threads: by
- * engine_step) and once more by engine_close. It is written when somebody new came, or is somebody else now, but not
- * more than once a second, so that a crowd of strangers costs little; where only the times have gone on, every few
- * minutes. What a crash takes is met again.
- */
+ * A thread that updates the list never waits for the disk. The maintenance job writes the file (engine_step does if
+ * there are no threads), and engine_close writes it once more. A new or changed node is saved at most once per
+ * second, so a flood of unknown nodes costs little. If only last-seen times changed, the file is saved every few
+ * minutes. Entries that a crash loses are added again when the nodes reconnect. */
 #include "engine/role/known_nodes_run.h"
 
 #include <stdio.h>
@@ -59,14 +59,16 @@ bool known_first_save_pending(dw_engine *e) {
 int known_open(dw_engine *e) {
   struct known *k = e->known;
   int rc = known_nodes_load(e->env, e->dir, &k->list);
-  if (rc == DW_NO_MEMORY) return rc; /* the file may be sound */
+  if (rc == DW_NO_MEMORY) return rc; /* the file itself may be valid */
   if ((rc && !k->changed) || k->list.unsure) k->unsure_ns = engine_now_ns(e);
   if (rc && rc != DW_NOT_FOUND)
-    engine_log(e, DW_LOG_WARN, "whom this node has met before is not known until they come again: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN, "cannot read the list of known nodes; nodes will be added again as they reconnect: %s",
+               dw_last_error());
   return DW_OK;
 }
 
-/* Another one of the same node id has nothing of the old one but its roles. k->mu held. */
+/* Returns the node's entry, updated as seen now. A new incarnation of a node id inherits the entry's roles. Requires
+ * k->mu. */
 static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation) {
   struct known *k = e->known;
   if (!known_nodes_find(&k->list, node_id)) k->changed = true;
@@ -80,7 +82,7 @@ static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash1
   return n;
 }
 
-/* Unlocks; what has changed is to be in the file soon. */
+/* Releases k->mu, and wakes the maintenance job if the list must be saved. */
 static void done_with(dw_engine *e) {
   const bool changed = e->known->changed;
   pthread_mutex_unlock(&e->known->mu);
@@ -168,7 +170,8 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
   if (!n)
     rc = dw_fail(DW_NOT_FOUND, "no follower %llu is known here", (unsigned long long)node_id);
   else if (n->peer && e->opt.peers)
-    rc = dw_fail(DW_INVALID, "node %llu stands in --peers (%s): take it out of the list on all nodes",
+    rc = dw_fail(DW_INVALID,
+                 "cannot forget node %llu: it is listed in --peers (%s). Remove it from --peers on all nodes",
                  (unsigned long long)node_id, n->address);
   if (rc == DW_OK) {
     known_nodes_forget(&k->list, node_id);
@@ -242,8 +245,8 @@ void engine_known_nodes(dw_engine *e, struct known_nodes *out) {
   pthread_mutex_unlock(&e->known->mu);
 }
 
-/* A directory that an older program has written may have followers that are away. Who has not come for as long as log
- * is kept needs none of it: then there is nobody but who is known, and that is noted. */
+/* A directory written by an older release may have disconnected followers that are not listed. A follower that stays
+ * away for longer than the retention time no longer needs the log, so after that time the list is saved as complete. */
 bool known_followers(dw_engine *e) {
   struct known *k = e->known;
   bool any = false;
@@ -305,7 +308,7 @@ void known_save(dw_engine *e, bool closing) {
   if (rc) {
     char why[300];
     dw_error_copy(why, sizeof why);
-    if (!k->failed) engine_log(e, DW_LOG_WARN, "whom this node has met can't be noted, will be tried again: %s", why);
+    if (!k->failed) engine_log(e, DW_LOG_WARN, "cannot save the list of known nodes; will retry: %s", why);
     pthread_mutex_lock(&k->mu);
     k->changed = true;
     pthread_mutex_unlock(&k->mu);

@@ -28,7 +28,8 @@ static int count_one(void *arg, const char *name, int rc, const struct diverged_
   char why[300];
   if (rc) {
     dw_error_copy(why, sizeof why);
-    engine_log(c->e, DW_LOG_ERROR, "%s/%s/%s: its commits are not counted: %s", c->e->dir, DIVERGED_DIR, name, why);
+    engine_log(c->e, DW_LOG_ERROR, "cannot read %s/%s/%s, so the count of diverged commits does not include it: %s",
+               c->e->dir, DIVERGED_DIR, name, why);
   }
   c->files++;
   c->commits += h->commits;
@@ -59,13 +60,13 @@ static void say(dw_engine *e, const struct engine_parting *p, const struct diver
   const struct diverged_header *h = &s->header;
   const char *peer = p->peer && *p->peer ? p->peer : "address unknown";
   engine_log(e, DW_LOG_ERROR,
-             "histories parted after LSN %llu: %llu commits, LSN %llu to %llu, are not in the history of node %llu "
-             "(%s); %s in "
-             "%s/%s/%s",
+             "logs diverged after LSN %llu: %llu commits, LSN %llu to %llu, are not in the history of node %llu (%s); "
+             "%s in %s/%s/%s",
              (ull)p->at.lsn, (ull)h->commits, (ull)h->from.lsn + 1, (ull)h->end.lsn, (ull)p->peer_id, peer,
-             s->was_there ? "they were kept already" : "they are kept", e->dir, DIVERGED_DIR, s->name);
+             s->was_there ? "they were already saved" : "they are saved", e->dir, DIVERGED_DIR, s->name);
   if (!h->complete)
-    engine_log(e, DW_LOG_ERROR, "%s/%s/%s is not complete: the log had been trimmed up to LSN %llu already", e->dir,
+    engine_log(e, DW_LOG_ERROR,
+               "%s/%s/%s lacks the earliest diverged commits: the log had already been trimmed up to LSN %llu", e->dir,
                DIVERGED_DIR, s->name, (ull)h->from.lsn);
 }
 
@@ -85,7 +86,8 @@ int parting_keep(dw_engine *e, const struct engine_parting *p, struct engine_par
     const struct dw_message why = dw_error_keep();
     (void)recount(e, &counts); /* the file may be there: it was its sidecar that failed */
     engine_log(e, DW_LOG_ERROR,
-               "histories parted after LSN %llu, but what only this node has can't be kept, so it stays as it is: %s",
+               "logs diverged after LSN %llu, but the commits that only this node has cannot be saved, so its log is "
+               "left unchanged: %s",
                (ull)p->at.lsn, why.text);
     return dw_fail_again(rc, &why);
   }
@@ -97,16 +99,16 @@ int parting_keep(dw_engine *e, const struct engine_parting *p, struct engine_par
 }
 
 int engine_part(dw_engine *e, const struct engine_parting *p, struct engine_parted *out) {
-  if (is_primary(e)) return dw_fail(DW_INVALID, "this node is a primary: it parts with nothing");
-  if (!e->wal) return dw_fail(DW_INVALID, "this follower has no cluster yet");
+  if (is_primary(e))
+    return dw_fail(DW_INVALID, "this node is a primary; only a follower can set aside diverged commits");
+  if (!e->wal) return dw_fail(DW_INVALID, "this follower has not joined a cluster yet");
   struct engine_parted kept = {0};
   int rc = parting_keep(e, p, &kept);
   if (rc == DW_OK && !kept.complete && !p->incomplete_will_do)
-    rc = dw_fail(
-        DW_DIVERGED,
-        "what only this node has can't be kept completely: its log had been trimmed behind LSN %llu, where histories "
-        "parted. Rejoining by command takes that as it is",
-        (ull)p->at.lsn);
+    rc = dw_fail(DW_DIVERGED,
+                 "cannot save all commits that only this node has: its log was trimmed past LSN %llu, where the logs "
+                 "diverged. Run `dabbawal rejoin` to accept the loss",
+                 (ull)p->at.lsn);
   if (rc) return rc;
   struct wal_stat st;
   wal_stat(e->wal, &st);
@@ -130,8 +132,9 @@ int parting_check_install(dw_engine *e, const struct wal_pos *pos) {
   dw_lsn applied = e->applied.lsn;
   pthread_mutex_unlock(&e->mu);
   if (!back || kept) return DW_OK;
-  return dw_fail(DW_DIVERGED, "LSN %llu is applied here, and what lies beyond LSN %llu was not kept", (ull)applied,
-                 (ull)pos->lsn);
+  return dw_fail(DW_DIVERGED,
+                 "this node has applied LSN %llu, and its commits after the checkpoint's LSN %llu have not been saved",
+                 (ull)applied, (ull)pos->lsn);
 }
 
 /* Who sends a checkpoint may go by the numbers of epochs, as older versions do, and two histories may have taken the
@@ -147,8 +150,8 @@ int parting_check_history(dw_engine *e, const struct epoch_list *theirs) {
   if (!parts) return DW_OK;
   return dw_fail(
       DW_DIVERGED,
-      "it is of another history, which has an epoch of the same number: LSN %llu (epoch %llu) is applied here "
-      "and was not kept. A primary of this version says where histories part",
+      "the checkpoint is from a diverged history that reuses an epoch number, and this node's data up to LSN %llu "
+      "(epoch %llu) has not been saved. Upgrade the primary so that it reports the divergence point",
       (ull)stays.lsn, (ull)stays.epoch);
 }
 
@@ -175,18 +178,17 @@ int parting_carry(dw_engine *e, const struct wal_pos *pos, struct wal *to, uint6
   }
   if (rc == DW_NOT_FOUND && will_do) {
     engine_log(e, DW_LOG_WARN,
-               "LSN %llu to %llu are in both histories, but not in this log any more: until they come again "
-               "one node less has them, and this one promises nothing",
+               "LSN %llu to %llu are part of the cluster's history but are no longer in this node's log. Until this "
+               "node receives them again, they have one copy fewer and this node does not vote in promotions",
                (ull)pos->lsn + 1, (ull)end.lsn);
     *lacks = end;
     return DW_OK;
   }
   if (rc == DW_NOT_FOUND)
-    return dw_fail(
-        DW_DIVERGED,
-        "the checkpoint is of LSN %llu, histories parted after LSN %llu, and this log has been trimmed between "
-        "them: a later one will do, or rejoining by command",
-        (ull)pos->lsn, (ull)end.lsn);
+    return dw_fail(DW_DIVERGED,
+                   "the checkpoint is at LSN %llu and the logs diverged after LSN %llu, but this node has trimmed the "
+                   "log between them. Wait for a later checkpoint, or run `dabbawal rejoin`",
+                   (ull)pos->lsn, (ull)end.lsn);
   if (rc) return rc;
   while (rc == DW_OK && !hash128_eq(&at.chain, &end.chain)) {
     rc = wal_cursor_next(c, end.lsn, &b);

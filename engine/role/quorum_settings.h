@@ -1,19 +1,20 @@
-/* The settings that a promotion goes by, as nodes tell them to each other, and how those of several nodes count
- * together. Pure. */
+/* The quorum settings that nodes report to each other for promotions, and how to combine those of several nodes.
+ * Pure. */
 #ifndef DW_NODE_SETTINGS_H
 #define DW_NODE_SETTINGS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-struct node_settings { /* compared as bytes */
-  uint8_t mode;        /* dw_mode; 0: not told, and nothing else is */
-  uint8_t acks;        /* followers that its writes wait for as a primary; in mode async not looked at */
-  uint8_t peers;       /* how many other nodes it names */
+struct node_settings { /* compared with memcmp */
+  uint8_t mode;        /* a dw_mode; 0 means that no settings were reported */
+  uint8_t acks;        /* follower acknowledgements that the node requires as a primary; ignored in async mode */
+  uint8_t peers;       /* number of other nodes in its `peers` */
 };
 
-/* Makes `all` so careful that its acks meet the promises of both: fewer acks need more promises, and mode async, where
- * nobody waits for any, takes nothing away from the other's. */
+/* Merges `one` into `all` so that a promotion based on `all` is safe for both. The smaller `acks` wins, because
+ * fewer acknowledgements require more promises. Async mode waits for no follower, so it never overrides another
+ * mode. */
 void node_settings_join(struct node_settings *all, const struct node_settings *one);
 bool node_settings_eq(const struct node_settings *, const struct node_settings *);
 

@@ -36,8 +36,8 @@ static int check_running(dw_engine *e) {
 }
 
 static int check_follower(dw_engine *e) {
-  if (is_primary(e)) return dw_fail(DW_INVALID, "this node is a primary: it takes no log from peers");
-  if (!e->wal) return dw_fail(DW_INVALID, "this follower has no cluster yet");
+  if (is_primary(e)) return dw_fail(DW_INVALID, "this node is a primary and does not accept log data from peers");
+  if (!e->wal) return dw_fail(DW_INVALID, "this follower has not joined a cluster yet");
   return check_running(e);
 }
 
@@ -148,12 +148,12 @@ static int check_unapplied(dw_engine *e, const struct wal_pos *pos) {
     if (rc != DW_NOT_FOUND) return rc;
     rc = wal_cursor_open(e->wal, pos, &c);
     if (rc == DW_DIVERGED)
-      return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is no boundary of this log", (unsigned long long)pos->lsn,
-                     (unsigned long long)pos->epoch);
+      return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
+                     (unsigned long long)pos->lsn, (unsigned long long)pos->epoch);
     if (rc) return rc;
     wal_cursor_close(c);
   }
-  return dw_fail(DW_DIVERGED, "asked to drop the log beyond LSN %llu, but LSN %llu is applied already",
+  return dw_fail(DW_DIVERGED, "cannot truncate the log after LSN %llu: LSN %llu is already applied",
                  (unsigned long long)pos->lsn, (unsigned long long)shown_lsn(e));
 }
 
@@ -162,7 +162,7 @@ static int check_boundary(dw_engine *e, const struct wal_pos *pos) {
   struct wal_cursor *c;
   int rc = wal_cursor_open(e->wal, pos, &c);
   if (rc == DW_OK) wal_cursor_close(c);
-  return rc == DW_DIVERGED ? dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a boundary of this log",
+  return rc == DW_DIVERGED ? dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
                                      (unsigned long long)pos->lsn, (unsigned long long)pos->epoch)
                            : rc;
 }
@@ -189,7 +189,8 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
       engine_log(e, DW_LOG_WARN, "dropped the unapplied log tail, LSN %llu to %llu: the primary's history differs",
                  (unsigned long long)pos->lsn + 1, (unsigned long long)from);
     else
-      engine_log(e, DW_LOG_INFO, "dropped an epoch that it had begun itself behind LSN %llu: no commits are in it",
+      engine_log(e, DW_LOG_INFO,
+                 "removed an empty epoch that this node had begun after LSN %llu; no commits were dropped",
                  (unsigned long long)from);
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
@@ -231,14 +232,15 @@ static int adopt_log(dw_engine *e) {
 }
 
 int engine_adopt_cluster(dw_engine *e, const struct hash128 *cluster_id) {
-  if (is_primary(e)) return dw_fail(DW_INVALID, "a primary does not adopt a cluster");
+  if (is_primary(e)) return dw_fail(DW_INVALID, "a primary cannot join another cluster");
   if (!hash128_zero(&e->node.cluster_id)) {
     bool ours_too = hash128_eq(&e->node.cluster_id, cluster_id);
     if (ours_too) return e->wal ? DW_OK : adopt_log(e); /* its log could not be made the last time */
     char ours[33], theirs[33];
     hash128_hex(&e->node.cluster_id, ours);
     hash128_hex(cluster_id, theirs);
-    return dw_fail(DW_DIVERGED, "foreign cluster: %s belongs to cluster %s, the primary to %s", e->dir, ours, theirs);
+    return dw_fail(DW_DIVERGED, "foreign cluster: %s belongs to cluster %s, but the primary belongs to cluster %s",
+                   e->dir, ours, theirs);
   }
   int rc = host_may_join(e, cluster_id);
   if (rc) return rc;
@@ -332,7 +334,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   store_marker_at_genesis(&marker, &in->node.cluster_id);
   if (marker.lsn != pos->lsn || marker.epoch != pos->epoch || !hash128_eq(&marker.chain, &pos->chain))
     return dw_fail(DW_CORRUPT,
-                   "the received checkpoint stands at LSN %llu, epoch %llu, announced was LSN %llu, epoch %llu",
+                   "the received checkpoint is at LSN %llu, epoch %llu, but the sender announced LSN %llu, epoch %llu",
                    (unsigned long long)marker.lsn, (unsigned long long)marker.epoch, (unsigned long long)pos->lsn,
                    (unsigned long long)pos->epoch);
   rc = epochs_load(e, store, &in->epochs);
@@ -362,7 +364,7 @@ static int install_name(dw_engine *e, struct install *in) {
     in->named = true;
     struct request_list done;
     request_list_init(&done);
-    dw_fail_prefix(DW_IO, "%s; and naming the old generation again failed", why.text);
+    dw_fail_prefix(DW_IO, "%s; restoring the previous NODE file also failed", why.text);
     pthread_mutex_lock(&e->mu);
     engine_stop(e, DW_IO, &done);
     pthread_mutex_unlock(&e->mu);
@@ -385,7 +387,7 @@ static int install_failed(dw_engine *e, struct install *in, int rc, const struct
     if (built[i] && !in->named) (void)env_remove_tree(e->env, built[i]); /* or at the next open */
     free(built[i]);
   }
-  return dw_fail(rc, "installing the checkpoint of LSN %llu: %s", (unsigned long long)pos->lsn, why);
+  return dw_fail(rc, "cannot install the checkpoint of LSN %llu: %s", (unsigned long long)pos->lsn, why);
 }
 
 /* Swaps the running engine over. mu and the apply role held, maint kept away. */

@@ -106,9 +106,8 @@ static void tail_enter(dw_engine *e, struct log_tail *t) {
   stir(e);
   if (e->gate.degraded_commits)
     engine_log(e, DW_LOG_WARN,
-               "%llu commits at the log's end may have been answered without the acknowledgements that they ask for: "
-               "they stand, "
-               "counted as degraded",
+               "%llu commits at the end of the log may have been confirmed to clients without the required follower "
+               "acknowledgements; they are kept and counted as degraded",
                (ull)e->gate.degraded_commits);
   if (e->gate.count)
     engine_log(e, DW_LOG_WARN, "%llu commits above commit_lsn %llu are pending until followers acknowledge them",
@@ -191,7 +190,8 @@ static void cease(dw_engine *e, const char *what, struct request_list *done) {
 /* By a promise. mu held. */
 static void fence(dw_engine *e, struct request_list *done) {
   engine_log(e, DW_LOG_ERROR,
-             "fenced: epoch %llu was promised to node %llu (%s), ours is %llu: nothing is acknowledged any more",
+             "fenced: this node promised epoch %llu to node %llu (%s), and its own epoch is %llu. It no longer "
+             "acknowledges writes",
              (ull)e->node.promised_epoch, (ull)e->node.promised_node,
              e->tenure.fence_address[0] ? e->tenure.fence_address : "address unknown", (ull)e->tenure.epoch);
   e->tenure.handed_over = e->tenure.paused_until_ns && !writes_in_progress(e);
@@ -225,7 +225,7 @@ void engine_cease(dw_engine *e) {
   e->tenure.ceased = is_primary(e); /* also where it is fenced only as long as it tries to become a follower */
   if (is_primary(e) && !e->tenure.fenced) {
     engine_log(e, DW_LOG_ERROR,
-               "nothing is acknowledged any more, until this node follows somebody or is opened again");
+               "this primary no longer acknowledges writes until it becomes a follower or is restarted");
     cease(e, "this primary was told to stop", &done);
   }
   pthread_mutex_unlock(&e->mu);
@@ -244,7 +244,8 @@ void role_forget_lack(dw_engine *e, const struct wal_pos *end) {
   if (!node.lacks_epoch || role_lacks(&node, end)) return;
   node.lacks_lsn = node.lacks_epoch = 0;
   if (role_save_node(e, &node) != DW_OK)
-    engine_log(e, DW_LOG_WARN, "can't note that nothing is lacking any more: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN, "cannot record in the NODE file that the missing part of the log was received again: %s",
+               dw_last_error());
 }
 
 /* node_mu held. */
@@ -258,15 +259,18 @@ static int save_node(dw_engine *e, const struct node_file *node) {
 /* May `epoch` be promised to `node_id`? mu held. */
 static int check_promise(const dw_engine *e, uint64_t epoch, uint64_t node_id) {
   const struct node_file *n = &e->node;
-  if (epoch == 0 || node_id == 0) return dw_fail(DW_INVALID, "a promise needs an epoch and a node");
+  if (epoch == 0 || node_id == 0)
+    return dw_fail(DW_INVALID, "a request for an election promise must have a nonzero epoch and node id");
   if (epoch < n->promised_epoch || (epoch == n->promised_epoch && node_id != n->promised_node))
-    return dw_fail(DW_FENCED, "epoch %llu was promised to node %llu already", (ull)n->promised_epoch,
+    return dw_fail(DW_FENCED, "this node has already promised epoch %llu to node %llu", (ull)n->promised_epoch,
                    (ull)n->promised_node);
   if (epoch <= e->tenure.epoch)
-    return dw_fail(DW_FENCED, "this node's log is at epoch %llu already", (ull)e->tenure.epoch);
+    return dw_fail(DW_FENCED, "the requested epoch is too old: this node's log is already at epoch %llu",
+                   (ull)e->tenure.epoch);
   uint64_t known = n->promised_epoch > e->tenure.epoch ? n->promised_epoch : e->tenure.epoch;
   if (!epoch_plausible(epoch, known))
-    return dw_fail(DW_INVALID, "epoch %llu can't be: the highest that this node knows is %llu", (ull)epoch, (ull)known);
+    return dw_fail(DW_INVALID, "epoch %llu is implausibly far above %llu, the highest epoch that this node knows",
+                   (ull)epoch, (ull)known);
   return DW_OK;
 }
 
@@ -310,8 +314,10 @@ int engine_unpromise(dw_engine *e, uint64_t epoch, const struct engine_promise *
   pthread_mutex_unlock(&e->mu);
   int rc = DW_OK;
   if (!own || begun || before->epoch >= epoch)
-    rc = dw_fail(DW_INVALID, "epoch %llu is not this node's to give up: promised is %llu to node %llu", (ull)epoch,
-                 (ull)node.promised_epoch, (ull)node.promised_node);
+    rc = dw_fail(DW_INVALID,
+                 "cannot withdraw the candidacy for epoch %llu: the epoch has begun or is not this node's (the current "
+                 "promise is epoch %llu to node %llu)",
+                 (ull)epoch, (ull)node.promised_epoch, (ull)node.promised_node);
   node.promised_epoch = before->epoch;
   node.promised_node = before->node_id;
   if (rc == DW_OK) rc = role_save_node(e, &node);
@@ -386,13 +392,13 @@ int role_decide(dw_engine *e, const struct wal_recovery *rec) {
   bool spent = epoch_next_opening(epochs_last_taken(e), 0) == 0;
   bool primary = owner == e->node.node_id && !candidate && !e->node.follows && !spent;
   if (primary == is_primary(e)) return DW_OK;
-  engine_log(e, DW_LOG_WARN, "opens as %s, whatever the settings say: epoch %llu was begun by %s",
+  engine_log(e, DW_LOG_WARN, "opening as %s instead of the configured role: the last epoch, %llu, was begun by %s",
              primary ? "primary" : "a follower", (ull)rec->end.epoch,
-             owner != e->node.node_id ? "another one"
-             : candidate              ? "this node, which has asked for a newer one since and did not begin it"
-             : spent                  ? "this node, but its term has no epoch left: it has to be promoted"
-             : primary                ? "this node"
-                                      : "this node, which follows since then");
+             owner != e->node.node_id ? "another node"
+             : candidate ? "this node, but it has since been a candidate for a newer epoch that it did not begin"
+             : spent     ? "this node, but its term has no epoch numbers left, so the node must be promoted"
+             : primary   ? "this node"
+                         : "this node, but it has since become a follower");
   atomic_store(&e->role, primary ? DW_PRIMARY : DW_FOLLOWER);
   return DW_OK;
 }
@@ -445,8 +451,8 @@ int role_open(dw_engine *e, const struct wal_recovery *rec) {
   }
   if (epoch == 0)
     return dw_fail(DW_INVALID,
-                   "%s: term %llu has no epoch left for one more opening as primary: open it as a follower, and "
-                   "promote that. Nothing is lost",
+                   "%s: cannot open as primary: term %llu has no epoch numbers left. Open the node as a follower and "
+                   "promote it. No data is lost",
                    e->dir, (ull)epoch_term(epochs_last_taken(e)));
   if (epoch != e->noted_epoch) rc = role_save(e, epoch, false);
   block_time_begin(e);
@@ -493,7 +499,7 @@ static int catch_up(dw_engine *e, struct request_list *done) {
       return dw_fail(e->trouble.failed_rc   ? DW_CLOSED
                      : e->trouble.log_newer ? DW_UNSUPPORTED
                                             : DW_IO,
-                     "LSN %llu is committed, but can't be applied: %s", (ull)e->applied.lsn + 1,
+                     "LSN %llu is committed but cannot be applied: %s", (ull)e->applied.lsn + 1,
                      e->trouble.failed[0] ? e->trouble.failed : "the log is damaged");
     }
   }
@@ -504,27 +510,28 @@ static int catch_up(dw_engine *e, struct request_list *done) {
 int engine_sound(dw_engine *e) {
   char hang[160];
   pthread_mutex_lock(&e->mu);
-  int rc = e->trouble.failed_rc ? dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed)
-           : e->trouble.store_error_rc
-               ? dw_fail(e->trouble.store_error_rc, "this node can't apply what is committed: %s", e->trouble.failed)
-           : e->trouble.log_damaged
-               ? dw_fail(DW_CORRUPT, "this node's log is damaged and not repaired yet: %s", e->trouble.failed)
-           : e->trouble.log_newer
-               ? dw_fail(DW_UNSUPPORTED, "this node's release can't apply what is committed: %s", e->trouble.failed)
-           : disk_hangs_now(e, hang, sizeof hang) ? dw_fail(DW_IO, "%s", hang)
-                                                  : delay_refuse_promotion(e);
+  int rc =
+      e->trouble.failed_rc ? dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed)
+      : e->trouble.store_error_rc
+          ? dw_fail(e->trouble.store_error_rc, "this node cannot apply committed writes: %s", e->trouble.failed)
+      : e->trouble.log_damaged
+          ? dw_fail(DW_CORRUPT, "this node's log is damaged and not repaired yet: %s", e->trouble.failed)
+      : e->trouble.log_newer
+          ? dw_fail(DW_UNSUPPORTED, "this node needs a newer release to apply committed writes: %s", e->trouble.failed)
+      : disk_hangs_now(e, hang, sizeof hang) ? dw_fail(DW_IO, "%s", hang)
+                                             : delay_refuse_promotion(e);
   pthread_mutex_unlock(&e->mu);
   return rc;
 }
 
 static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
-  if (is_primary(e)) return dw_fail(DW_INVALID, "this node is a fenced primary: let it follow first");
+  if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
   if (!e->wal) return dw_fail(DW_INVALID, "this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
   if (e->node.promised_epoch != epoch || e->node.promised_node != e->node.node_id || epoch <= e->tenure.epoch)
-    return dw_fail(DW_FENCED, "epoch %llu is not this node's to begin: promised is %llu to node %llu", (ull)epoch,
-                   (ull)e->node.promised_epoch, (ull)e->node.promised_node);
+    return dw_fail(DW_FENCED, "this node cannot begin epoch %llu: its current promise is epoch %llu to node %llu",
+                   (ull)epoch, (ull)e->node.promised_epoch, (ull)e->node.promised_node);
   return delay_refuse_promotion(e);
 }
 
@@ -594,7 +601,7 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
   if (!is_primary(e)) delay_lift(e, false);
   if (rc == DW_OK && e->node.promised_epoch > epoch) { /* somebody was faster while our record was written */
     fence(e, &done);
-    rc = role_refuse_fenced(e, "promoted, and fenced at once");
+    rc = role_refuse_fenced(e, "this node was promoted, but a newer promotion fenced it immediately");
   } else if (rc == DW_OK) {
     if (e->rops) { /* the epoch's record, and what of the tail is committed by it */
       e->rops->log_grew(e->rctx, true);
@@ -602,7 +609,8 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
     }
     pipeline_advance(e);
     pipeline_kick(e);
-    engine_log(e, DW_LOG_WARN, "primary now: epoch %llu (term %llu) begins behind LSN %llu, commit_lsn %llu",
+    engine_log(e, DW_LOG_WARN,
+               "this node is now the primary: epoch %llu (term %llu) begins after LSN %llu, commit_lsn %llu",
                (ull)epoch, (ull)epoch_term(epoch), (ull)e->gate.written, (ull)e->gate.commit);
   }
   pthread_mutex_unlock(&e->mu);
@@ -620,13 +628,13 @@ int engine_demote(dw_engine *e) {
   }
   if (!e->threads && (e->writers.log_busy || e->apply_busy)) { /* the caller is inside of it */
     pthread_mutex_unlock(&e->mu);
-    return dw_fail(DW_LOCKED, "a step of the engine is under way: try again");
+    return dw_fail(DW_LOCKED, "another engine operation is in progress; try again");
   }
   const dw_lsn shown = atomic_load(&e->commit_lsn);
   const bool before = e->tenure.fenced;
   stop_acknowledging(e); /* a group that is being logged just now is answered DW_FENCED too */
   e->tenure.paused_until_ns = 0;
-  pipeline_fail_all(e, DW_FENCED, "this node becomes a follower", &done);
+  pipeline_fail_all(e, DW_FENCED, "this node is becoming a follower", &done);
   pipeline_wake_queuers(e);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done); /* whoever is logging may wait for a disk that hangs; their answers do not */
@@ -650,8 +658,8 @@ int engine_demote(dw_engine *e) {
   delay_lift(e, false);
   e->tenure.fenced = e->tenure.ceased = e->tenure.handed_over = false;
   apply_role_release(e);
-  engine_log(e, DW_LOG_WARN, "follower now: the log ends at LSN %llu, applied is LSN %llu", (ull)e->gate.written,
-             (ull)e->applied.lsn);
+  engine_log(e, DW_LOG_WARN, "this node is now a follower: its log ends at LSN %llu, and it has applied LSN %llu",
+             (ull)e->gate.written, (ull)e->applied.lsn);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
   return DW_OK;

@@ -1,20 +1,21 @@
-/* Has another node gone on as primary since this one wrote its log?
+/* Checks whether another node has become primary since this node wrote its log.
  *
- * A primary that opens again takes for committed what it may have answered. If it has a successor by now, that is what
- * the successor lacks, and once it is in the store only a new copy of the store mends it. So whoever is named as a peer
- * is asked first, by the same question as for blocks to repair a log with: what stands in yours behind my last commit?
+ * A primary that restarts treats the writes that it may have acknowledged as committed. A successor may lack those
+ * writes, and once they are in the store, only a new copy of the store can remove them. So the primary first asks
+ * each peer for the blocks that follow its last commit, with the request that log repair uses.
  *
- * Nobody's word is proof, nor is silence: at worst the tail waits for acknowledgements, or stands, without need.
- */
+ * Neither an answer nor silence is proof. At worst, the log's tail waits for acknowledgements needlessly, or is kept
+ * needlessly. */
 #include "engine/role/successor_check.h"
 
 #include <stdlib.h>
 
 #include "engine/core/internal.h"
 
-#define QUESTIONS 64 /* to a peer: each is answered by some blocks */
+#define QUESTIONS 64 /* maximum requests per peer; each returns several blocks */
 
-/* The next blocks behind ask->from, which moves on. */
+/* Fetches the blocks after ask->from and advances it. Sets *newer if one has a newer epoch. Returns true to ask
+ * again. */
 static bool goes_on(dw_engine *e, size_t peer, struct block_ask *ask, bool *newer) {
   struct wal_block **blocks = NULL;
   size_t n = 0;
