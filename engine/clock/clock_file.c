@@ -25,7 +25,7 @@ static bool uses_note(dw_engine *e) {
   return e->lock && !e->opt.apply_delay_ms && engine_format(e) >= BATCH_NEWER_BLOCK;
 }
 
-/* False if the system does not tell it. */
+/* Returns false if the system does not provide a boot id. */
 static bool boot_id(dw_engine *e, uint8_t id[16]) {
   return e->env->ops->boot_id && e->env->ops->boot_id(e->env, id);
 }

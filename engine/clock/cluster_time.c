@@ -1,5 +1,6 @@
-/* The engine's hold on commit_clock.h: its readings of clocks, its lock, its lines in the log. The lock is taken last,
- * by whoever writes the log and by replication's threads, and never held over I/O. */
+/* Connects commit_clock.h and primary_clock.h to the engine: reads the system clocks, does the locking and logs
+ * warnings. The log writer and the replication threads take the lock after all other locks, and never hold it during
+ * I/O. */
 #include "engine/clock/cluster_time.h"
 
 #include <stdio.h>
@@ -31,7 +32,7 @@ void block_time_destroy(dw_engine *e) {
   free(e->time);
 }
 
-/* For readers, until its millisecond is over. The lock held. */
+/* Caches the time for lock-free readers until the current millisecond ends. Requires the lock. */
 static void show(struct block_time *t, uint64_t time, uint64_t mono) {
   if (t->stands) time = t->stands;
   if (time / MS == atomic_load_explicit(&t->now_ms, memory_order_relaxed) &&
@@ -62,7 +63,7 @@ uint64_t block_time_go_on(dw_engine *e) {
   const uint64_t stood = e->time->stands, mono = engine_now_ns(e);
   if (stood) {
     e->time->stands = 0;
-    block_clock_seen(&e->time->clock, stood + 1, mono); /* the next block is later, whatever the clocks say */
+    block_clock_seen(&e->time->clock, stood + 1, mono); /* the next block must be later, whatever the clocks show */
     block_clock_begin(&e->time->clock, mono, e->time->clock.others_exist);
     atomic_store_explicit(&e->time->now_until_ns, 0, memory_order_release);
   }
@@ -87,7 +88,7 @@ void block_time_noted(dw_engine *e, uint64_t upto) {
   pthread_mutex_unlock(&e->time->mu);
 }
 
-/* A primary asks as it does for a block: so no later block is earlier than what a read went by. */
+/* A primary advances its clock as it does for a block, so no later block has an earlier time than a read has used. */
 uint64_t block_time_now_ms(dw_engine *e) {
   if (e->opt.apply_delay_ms && !is_primary(e)) return atomic_load_explicit(&e->delay.shown_ms, memory_order_relaxed);
   const uint64_t mono = engine_now_ns(e);
@@ -177,7 +178,7 @@ void engine_clock_heard(dw_engine *e, uint64_t node_id, uint64_t wall_ns, uint64
   pthread_mutex_unlock(&e->time->mu);
 }
 
-#define TIME_KEY "\0time" /* in NS_SYSTEM; releases that do not know it leave it alone */
+#define TIME_KEY "\0time" /* in NS_SYSTEM; older releases ignore the key */
 
 void block_time_system_op(uint64_t upto, uint8_t val[8], struct wal_op *op) {
   put_u64(val, upto);
@@ -188,14 +189,14 @@ int block_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
   uint64_t stands = 0;
   int rc = standing_store_time(store, upto);
   if (rc == DW_OK) rc = standing_load(store, &stands);
-  if (rc) return dw_fail_prefix(rc, "%s: the time of its last block", e->dir);
+  if (rc) return dw_fail_prefix(rc, "%s: cannot read the time of the last commit from the store", e->dir);
   pthread_mutex_lock(&e->time->mu);
   e->time->stands = e->time->clock.highest > stands ? 0 : stands;
   pthread_mutex_unlock(&e->time->mu);
   return DW_OK;
 }
 
-/* "2026-12-20 12:00:00" */
+/* A UTC time as text, such as "2026-12-20 12:00:00". */
 struct when {
   char text[40];
 };
@@ -212,23 +213,25 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
   const struct when wall = when(n->wall), expected = when(n->expected), time = when(n->time);
   switch (n->source) {
   case CLOCK_OWN:
-    snprintf(out, cap, "this node's clock jumped from %s to %s UTC: commits follow it", expected.text, wall.text);
+    snprintf(out, cap, "this node's clock jumped from %s to %s UTC; commit timestamps now use the new time",
+             expected.text, wall.text);
     break;
   case CLOCK_PARTLY:
-    snprintf(
-        out, cap,
-        "this node's clock jumped from %s to %s UTC and no other node confirms it: commits are of %s. If it is right, "
-        "open this node again",
-        expected.text, wall.text, time.text);
+    snprintf(out, cap,
+             "this node's clock jumped from %s to %s UTC and no other node confirms the jump, so commits are "
+             "timestamped %s. If the new time is correct, restart this node",
+             expected.text, wall.text, time.text);
     break;
   case CLOCK_OTHERS:
-    snprintf(out, cap, "this node's clock says %s UTC, by others it is %s: commits go by those", wall.text,
-             expected.text);
+    snprintf(out, cap,
+             "this node's clock shows %s UTC, but the other nodes' clocks show %s; commit timestamps use the other "
+             "nodes' time",
+             wall.text, expected.text);
     break;
   default:
     snprintf(out, cap,
-             "this node's clock says %s UTC, which does not go with the log, whose last commit is of %s: commits go on "
-             "from there until a clock is right",
+             "this node's clock shows %s UTC, which is inconsistent with the last commit in the log (%s); commit "
+             "timestamps continue from that commit until a reliable clock is available",
              wall.text, time.text);
   }
 }
@@ -236,11 +239,11 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
 uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
   struct block_clock_news news = {0};
   pthread_mutex_lock(&e->time->mu);
-  /* Another thread was quicker: the time between the two must not pass twice. */
+  /* Another thread read the clock later but got the lock first. Do not count the interval twice. */
   if (mono < e->time->clock.highest_mono) mono = e->time->clock.highest_mono;
   const uint64_t time =
       e->time->stands ? e->time->stands : block_clock_stamp(&e->time->clock, e->env->ops->wall_ns(e->env), mono, &news);
-  e->time->primary = (struct primary_clock){.time = time, .mono = mono}; /* for when it follows */
+  e->time->primary = (struct primary_clock){.time = time, .mono = mono}; /* needed if this node becomes a follower */
   show(e->time, time, mono);
   pthread_mutex_unlock(&e->time->mu);
   if (news.any) {
@@ -259,7 +262,8 @@ void block_time_trouble(dw_engine *e, char *why, size_t cap) {
   pthread_mutex_unlock(&e->time->mu);
   if (stands)
     snprintf(why, cap,
-             "time stands at %s, to which this cluster was restored: no deadline comes until `dabbawal go-on`",
+             "the cluster's clock is frozen at %s, the time to which the cluster was restored; nothing expires until "
+             "you run `dabbawal go-on`",
              moment_text(stands).text);
   else if (now.any)
     say(&now, why, cap);

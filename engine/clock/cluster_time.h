@@ -5,7 +5,7 @@
 
 #include "engine/core/engine.h"
 
-/* Allocates the clock's state. Returns DW_NO_MEMORY on failure. block_time_destroy is safe after a failure. */
+/* Allocates the clock's state. Returns DW_NO_MEMORY on failure. cluster_time_destroy is safe after a failure. */
 int block_time_create(dw_engine *);
 void block_time_destroy(dw_engine *);
 
@@ -20,7 +20,7 @@ void block_time_noted(dw_engine *, uint64_t upto);
 
 /* Implements dw_now_ms. */
 uint64_t block_time_now_ms(dw_engine *);
-/* Like block_time_now_ms, but returns 0 in format 1, which has no TTLs. */
+/* Like cluster_time_now_ms, but returns 0 in format 1, which has no TTLs. */
 uint64_t block_time_judge(dw_engine *);
 /* Returns the timestamp of the last block, or 0 if there is none. */
 uint64_t block_time_last(dw_engine *);

@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#define LOST_NS (2 * BLOCK_CLOCK_ALONE_NS) /* a sound log may be ahead of sound clocks by what was followed alone */
+#define LOST_NS (2 * BLOCK_CLOCK_ALONE_NS) /* an unconfirmed jump may have put a valid log ahead of correct clocks */
 
-#define DRIFT 1000 /* clocks that are not steered are off by less than one part in so many */
+#define DRIFT 1000 /* a clock without NTP drifts by less than one part in DRIFT */
 
 static uint64_t apart(uint64_t a, uint64_t b) {
   return a > b ? a - b : b - a;
@@ -49,7 +49,7 @@ static uint64_t expected(const struct block_clock *c, uint64_t mono) {
 }
 
 void block_clock_heard(struct block_clock *c, uint64_t node_id, uint64_t wall, uint64_t round_trip, uint64_t mono) {
-  if (round_trip > BLOCK_CLOCK_APART_NS) return; /* it says too little of the present */
+  if (round_trip > BLOCK_CLOCK_APART_NS) return; /* the reading is too imprecise */
   unsigned i = 0, oldest = 0;
   while (i < c->others_n && c->others[i].node_id != node_id) {
     if (c->others[i].mono < c->others[oldest].mono) oldest = i;
@@ -60,11 +60,11 @@ void block_clock_heard(struct block_clock *c, uint64_t node_id, uint64_t wall, u
   if (c->anchored && apart(c->others[i].wall, expected(c, mono)) > BLOCK_CLOCK_APART_NS) c->doubted = true;
 }
 
-/* ---- who is right ----------------------------------------------------------------------------- */
+/* ---- choosing the trusted time ---------------------------------------------------------------- */
 
 struct ballot {
   uint64_t at[BLOCK_CLOCK_NODES + 2]; /* ascending */
-  unsigned n, lost;                   /* lost: had no say */
+  unsigned n, lost;                   /* lost: clocks that are too far behind to vote */
 };
 
 static bool has_say(const struct block_clock *c, uint64_t time) {
@@ -81,7 +81,7 @@ static void vote(struct ballot *b, const struct block_clock *c, uint64_t time) {
   b->at[i] = time;
 }
 
-/* Counts this node's clock and those heard; returns how many were heard. */
+/* Collects the votes of this node's clock and of recent readings. Returns the number of other nodes' readings. */
 static unsigned ask_all(const struct block_clock *c, uint64_t wall, uint64_t mono, struct ballot *b) {
   unsigned heard = 0;
   b->n = b->lost = 0;
@@ -108,7 +108,7 @@ static uint64_t nobody(struct block_clock *c) {
   return 0;
 }
 
-/* Nobody else is heard. */
+/* Chooses the time when there is no recent reading from another node. */
 static uint64_t judge_alone(struct block_clock *c, uint64_t wall, uint64_t mono) {
   if (!c->anchored) {
     const bool leaps = c->others_exist && c->floor && wall > plus(c->floor, BLOCK_CLOCK_LEAP_NS);
@@ -116,7 +116,7 @@ static uint64_t judge_alone(struct block_clock *c, uint64_t wall, uint64_t mono)
     return anchor(c, CLOCK_OWN, wall, mono);
   }
   const uint64_t should = expected(c, mono);
-  if (c->source == CLOCK_OTHERS || !has_say(c, wall)) { /* it is known to be wrong, not only to have jumped */
+  if (c->source == CLOCK_OTHERS || !has_say(c, wall)) { /* the clock is known to be wrong; it has not merely jumped */
     c->source = CLOCK_OTHERS;
     return should;
   }
@@ -128,12 +128,12 @@ static uint64_t judge_alone(struct block_clock *c, uint64_t wall, uint64_t mono)
   return wall > should ? plus(should, BLOCK_CLOCK_ALONE_NS) : minus(should, BLOCK_CLOCK_ALONE_NS);
 }
 
-/* What time it is; 0: nobody knows. */
+/* Returns the trusted time, or 0 if no clock can be trusted. */
 static uint64_t judge(struct block_clock *c, uint64_t wall, uint64_t mono) {
   struct ballot b;
   c->doubted = false;
   if (ask_all(c, wall, mono, &b) == 0) return judge_alone(c, wall, mono);
-  /* While it runs the monotonic clock has the casting vote; an opening has none, there the lower one counts. */
+  /* The monotonic clock breaks ties, except shortly after an open or a promotion, when the lower median is used. */
   const bool opens = minus(mono, c->began_mono) < BLOCK_CLOCK_OPENING_NS;
   if (b.lost > b.n) return nobody(c);
   if (c->anchored && !opens && b.n % 2 == 0) vote(&b, c, expected(c, mono));
@@ -142,7 +142,7 @@ static uint64_t judge(struct block_clock *c, uint64_t wall, uint64_t mono) {
                                                     : anchor(c, CLOCK_OTHERS, right, mono);
 }
 
-/* Clocks that are not steered drift apart, and are put right in small steps: the anchor follows by a thousandth. */
+/* Clocks drift and are corrected in small steps, so the anchor follows the wall clock by up to 0.1% of elapsed time. */
 static void drift(struct block_clock *c, uint64_t wall, uint64_t mono) {
   const uint64_t passed = minus(mono, c->anchor_mono), should = expected(c, mono), off = apart(wall, should);
   if (passed < 1000000000u) return;
@@ -151,7 +151,7 @@ static void drift(struct block_clock *c, uint64_t wall, uint64_t mono) {
   c->anchor_mono = mono;
 }
 
-/* ---- a block ---------------------------------------------------------------------------------- */
+/* ---- timestamping a block --------------------------------------------------------------------- */
 
 static void tell(struct block_clock *c, const struct block_clock_news *now, uint64_t mono,
                  struct block_clock_news *out) {

@@ -1,70 +1,72 @@
-/* The time that the blocks of a log carry. Deadlines are measured by it, so it may not be what some clock says just now:
+/* Chooses the timestamps of log blocks. TTLs are measured against these timestamps, so a wrong wall clock must not be
+ * trusted blindly. The rules:
  *
- *   it never falls           it is at least that of the block before, wherever that was written. Old logs, whose times may
- *                            fall, count as their highest time so far
- *   at the first block       of an opening or a promotion this node's wall clock counts, unless other nodes' clocks
- *                            contradict it: then the lower median of all. A weekend switched off is no contradiction
- *   from then on             the wall clock counts as long as the monotonic one agrees. A jump counts if other nodes' clocks
- *                            agree; where none is heard it is followed by an hour at most, up or down, in all
- *   where time is ahead      of what counts it goes on, a tenth slower, until that has caught up: so deadlines end even if a log
- *                            had been told that it was 2038
+ *  - Time never decreases. A block is at least as late as the previous block, whichever node wrote that one. In old
+ *    logs, whose timestamps may decrease, the highest timestamp so far counts.
+ *  - The first block after an open or a promotion uses this node's wall clock. If other nodes' clocks contradict it,
+ *    the lower median of all clocks is used. A gap alone, such as a weekend of downtime, is not a contradiction.
+ *  - Later blocks use the wall clock while it agrees with the monotonic clock. A jump is accepted if other nodes'
+ *    clocks confirm it. If no other clock is known, jumps are followed by at most one hour in total, up or down.
+ *  - If the log is ahead of the trusted time, timestamps advance 10% slower until the trusted time catches up. Keys
+ *    therefore still expire after a faulty clock has moved the log to 2038.
  *
- * Clocks that stand before the time that the log had at the opening have lost theirs (1970): they have no say. If those are
- * most of all, it is the log that is ahead, and nobody is believed before there is somebody who is not behind it.
+ * A clock that is well behind the log's time at open is assumed to have been reset (to 1970, say) and gets no vote. If
+ * most clocks are behind, the log itself is ahead, and no clock is trusted until enough clocks have caught up with it.
  *
- * Pure: readings of clocks are events. All times in ns, wall clocks' since 1970. One thread at a time.
- */
+ * This module does no I/O: the caller passes in clock readings. All times are in ns; wall times count from the Unix
+ * epoch. Not thread-safe. */
 #ifndef DW_BLOCK_CLOCK_H
 #define DW_BLOCK_CLOCK_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Clocks that are further apart contradict each other. What keeps clocks together (NTP) leaves milliseconds between them, and
- * speeds the monotonic one up and down with the other; a clock's word may be seconds on its way. */
+/* Two clocks that differ by more than this contradict each other. NTP keeps clocks within milliseconds and adjusts
+ * the rate of the monotonic clock too, but a reading from another node may be seconds old when it arrives. */
 #define BLOCK_CLOCK_APART_NS 10000000000ull
-/* A jump that nobody else vouches for is followed so far. Clocks that are put right by hand or once a day, and hours that
- * were mistaken for another zone's, are within that; and a deadline that is wrong by an hour will still come. */
+/* The furthest that an unconfirmed jump is followed. This covers clocks that are corrected by hand or once a day,
+ * and a time zone that is off by one hour. A key whose expiry is wrong by an hour still expires. */
 #define BLOCK_CLOCK_ALONE_NS 3600000000000ull
-/* What another node's clock has said counts for so long. */
+/* How long a reading of another node's clock stays valid. */
 #define BLOCK_CLOCK_HEARD_NS 600000000000ull
-/* So long after it began an opening may still be contradicted: others connect within seconds. */
+/* For this long after an open or a promotion, other nodes can overrule the initial time. They connect within
+ * seconds. */
 #define BLOCK_CLOCK_OPENING_NS 60000000000ull
-/* Where there are other nodes, and none was heard yet, a time that is further ahead of the log's last one has to wait for
- * them so long: it could never be taken back. */
+/* If the cluster has other nodes but none has reported its clock yet, a time more than LEAP_NS after the last block
+ * is ignored for PATIENCE_NS, because such a leap can never be undone. */
 #define BLOCK_CLOCK_LEAP_NS (30 * 86400000000000ull)
 #define BLOCK_CLOCK_PATIENCE_NS 5000000000ull
 
-#define BLOCK_CLOCK_NODES 16u /* whose clocks are remembered: the last ones that were heard */
+#define BLOCK_CLOCK_NODES 16u /* only the most recently reported clocks are kept */
 
-/* Whose time the last block has. */
+/* The source of the last block's timestamp. */
 enum block_clock_source {
-  CLOCK_NONE,   /* nobody's: it goes on from the log's last one */
+  CLOCK_NONE,   /* no clock is trusted; time continues from the previous block */
   CLOCK_OWN,    /* this node's wall clock */
-  CLOCK_PARTLY, /* it has jumped, and is followed only so far */
-  CLOCK_OTHERS  /* other nodes' clocks, or the monotonic one that they agree with */
+  CLOCK_PARTLY, /* this node's wall clock, which jumped and is followed only up to the limit */
+  CLOCK_OTHERS  /* other nodes' clocks, or the monotonic clock when they agree with it */
 };
 
-/* Something to say: this node's clock has jumped, or counts no more or again. */
+/* An event to log, if `any` is set: this node's clock jumped, stopped being trusted, or is trusted again. */
 struct block_clock_news {
   bool any;
   enum block_clock_source source;
-  uint64_t wall;     /* what this node's clock says */
-  uint64_t expected; /* what it should say by the monotonic clock or other nodes' */
-  uint64_t time;     /* what the block has got */
+  uint64_t wall;     /* this node's wall clock */
+  uint64_t expected; /* the correct time according to the monotonic clock or other nodes */
+  uint64_t time;     /* the block's timestamp */
 };
-#define BLOCK_CLOCK_QUIET_NS 60000000000ull /* between two news: some clocks jump all the time */
+#define BLOCK_CLOCK_QUIET_NS 60000000000ull /* minimum time between events; some clocks jump constantly */
 
 struct block_clock {
-  uint64_t highest, highest_mono; /* time of the last block, and when it was noted */
-  uint64_t began_mono, floor;     /* of this opening or promotion, and the log's time then */
+  uint64_t highest, highest_mono; /* the last block's timestamp, and when it was recorded */
+  uint64_t began_mono, floor;     /* when the open or promotion happened, and the log's time then */
   bool others_exist;
   enum block_clock_source source;
 
-  bool anchored; /* at anchor_mono it was anchor_wall, as far as is known */
-  bool doubted;  /* another node's clock has contradicted that since it was last judged */
+  bool anchored; /* the trusted time at anchor_mono was anchor_wall */
+  bool doubted;  /* another node's clock has contradicted the anchor since the last vote */
   uint64_t anchor_wall, anchor_mono;
-  uint64_t last_wall, last_mono; /* the last reading; 0: none since it began */
+  uint64_t last_wall, last_mono; /* the last reading; 0 if there was none since commit_clock_begin */
 
   struct heard_clock {
     uint64_t node_id, wall, mono;
@@ -76,16 +78,17 @@ struct block_clock {
   bool told;
 };
 
-/* An opening or a promotion: the next block is the first one. others: there are other nodes, heard or not. What was heard
- * stays. All zero is a clock that has seen nothing. */
+/* Call this at an open or a promotion, before the first block. `others` says whether the cluster has other nodes,
+ * reachable or not. Readings from other nodes are kept. A zeroed struct is a valid initial state. */
 void block_clock_begin(struct block_clock *, uint64_t mono, bool others);
-/* A block with this time stands in the log. */
+/* Reports that the log contains a block with this timestamp. */
 void block_clock_seen(struct block_clock *, uint64_t time, uint64_t mono);
-/* Another node's wall clock said `wall` between `round_trip` ago and now. */
+/* Reports that another node's wall clock showed `wall` at some point during the last `round_trip` ns. */
 void block_clock_heard(struct block_clock *, uint64_t node_id, uint64_t wall, uint64_t round_trip, uint64_t mono);
-/* The time of a block that is written now. */
+/* Returns the timestamp for a block that is written now, and fills in the event to log, if any. */
 uint64_t block_clock_stamp(struct block_clock *, uint64_t wall, uint64_t mono, struct block_clock_news *);
-/* How it is now: `any` if this node's clock did not count for the last block, and would not for another one. */
+/* Describes the current state without changing it. Sets `any` if this node's clock was not used for the last block
+ * and would not be used for the next one. */
 void block_clock_look(const struct block_clock *, uint64_t wall, uint64_t mono, struct block_clock_news *);
 
 #endif

@@ -1,8 +1,8 @@
 /* See primary_clock.h. */
 #include "engine/clock/primary_clock.h"
 
-#define DRIFT 1000u               /* monotonic clocks are off by less than one part in so many */
-#define DRIFT_MAX_NS 100000000ull /* who has not heard for minutes is not to end every lock at once */
+#define DRIFT 1000u               /* monotonic clocks drift by less than one part in DRIFT */
+#define DRIFT_MAX_NS 100000000ull /* so that a promotion after a long silence does not expire every lock */
 
 static uint64_t plus(uint64_t a, uint64_t b) {
   return a + b < a ? UINT64_MAX : a + b;
@@ -26,14 +26,14 @@ uint64_t primary_clock_latest(const struct primary_clock *c, uint64_t mono) {
 void primary_clock_told(struct primary_clock *c, uint64_t time, uint64_t round_trip, uint64_t mono) {
   const uint64_t before = primary_clock_now(c, mono), most = plus(plus(time, round_trip), PRIMARY_CLOCK_HOLD_NS);
   const uint64_t latest = primary_clock_latest(c, mono);
-  if (latest >= time && latest - time < round_trip) round_trip = latest - time; /* a slow answer tells nothing new */
+  if (latest >= time && latest - time < round_trip) round_trip = latest - time; /* a slow reply adds no uncertainty */
   *c = (struct primary_clock){.time = time, .mono = mono, .unsure = round_trip, .held = before <= most ? before : 0};
 }
 
 void primary_clock_block(struct primary_clock *c, uint64_t time, uint64_t mono) {
   if (time <= plus(c->time, since(c, mono))) return;
   const uint64_t latest = primary_clock_latest(c, mono);
-  if (latest >= time) c->unsure = latest - time; /* else that clock has jumped */
+  if (latest >= time) c->unsure = latest - time; /* otherwise the primary's clock has jumped */
   c->time = time;
   c->mono = mono;
 }

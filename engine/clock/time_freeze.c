@@ -1,4 +1,4 @@
-/* See time_freeze.h. What the clock does meanwhile is in cluster_time.c. */
+/* See time_freeze.h. cluster_time.c implements the frozen clock itself. */
 #include "engine/clock/time_freeze.h"
 
 #include "engine/clock/cluster_time.h"
@@ -6,8 +6,8 @@
 #include "engine/expiry/sweep.h"
 #include "wal/base/bytes.h"
 
-#define STANDS_KEY "\0stands" /* in NS_SYSTEM; releases that do not know it go on from now */
-#define WENT_ON_KEY "went-on" /* in NS_CLUSTER: u64, the time at which it stood. Nothing reads it */
+#define STANDS_KEY "\0stands" /* in NS_SYSTEM; older releases ignore the key and use the current time */
+#define WENT_ON_KEY "went-on" /* in NS_CLUSTER: the frozen time as a u64. Nothing reads it */
 
 static int see_time(void *arg, const char *val, size_t n) {
   if (n == 8) *(uint64_t *)arg = get_u64(val);
@@ -60,11 +60,13 @@ int standing_set(struct store *s, const struct wal_pos *pos, uint64_t time_ns, b
   return s->ops->write(s, NULL, 0, ops, 2, pos);
 }
 
-/* The commit is written each time: after one that was refused or ended in doubt the caller asks again. */
+/* Always writes the commit, even if the clock already runs, because the caller retries after a commit that was
+ * rejected or is in doubt. */
 static int go_on(dw_engine *e, dw_lsn *lsn) {
   uint8_t stood[8];
-  if (engine_role(e) != DW_PRIMARY) return dw_fail(DW_READ_ONLY, "this node is a follower: tell the primary to go on");
-  if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK; /* it has no deadlines, so it has never stood */
+  if (engine_role(e) != DW_PRIMARY)
+    return dw_fail(DW_READ_ONLY, "cannot resume expiry on a follower; send the request to the primary");
+  if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK; /* format 1 has no TTLs, so its clock is never frozen */
   dw_batch *batch = dw_batch_create();
   if (!batch) return DW_NO_MEMORY;
   put_u64(stood, block_time_go_on(e));

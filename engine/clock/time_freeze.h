@@ -1,24 +1,26 @@
-/* The time of a restored cluster stands still, so that what had a deadline at the restored moment can be looked at, and
- * saved, before it is gone. Reads, commits and the search for what has ended all go by that moment.
+/* Freezes the clock of a restored cluster, so that keys with a TTL can be inspected and saved before they expire.
+ * Reads, commits and the expiry sweep all use the time of the restore target.
  *
- * The store notes it, beside the time that none of its blocks is later than. Time stands if and only if the two are equal
- * and the log has no later block either. So it holds on every node that gets its data from there, over restarts and
- * failovers; and one commit with the present time (dw_go_on) ends it everywhere, for good.
- */
+ * The store records the frozen time next to its upper bound for block timestamps. The clock is frozen if and only if
+ * the two are equal and the log has no later block. The freeze therefore applies to every node that is seeded from this
+ * store, and survives restarts and failovers. One commit with the current time (dw_go_on) ends it permanently on all
+ * nodes. */
 #ifndef DW_STANDING_H
 #define DW_STANDING_H
 
 #include "engine/store/store.h"
 
-/* No block that the store has applied is later. 0: it does not say. */
+/* Reads the store's time bound: no applied block is later. Sets *time_ns to 0 if the store has none. */
 int standing_store_time(struct store *, uint64_t *time_ns);
-/* The time at which it stands, as far as the store can tell; 0: it goes on. Its value tag has been found. */
+/* Reads the frozen time from the store, or 0 if the clock is not frozen. The store's value tag must already be
+ * loaded. */
 int standing_load(struct store *, uint64_t *time_ns);
-/* For a restored store at `pos`, whose commits are no later than time_ns: makes that its time. *stands is in: it may, and
- * out: it does, for there are deadlines or reservations. */
+/* Sets the time bound of a restored store at `pos`, whose commits are no later than time_ns. On input, *frozen says
+ * whether the clock may be frozen. On output it says whether it is, which requires that the store has TTLs or
+ * reservations. */
 int standing_set(struct store *, const struct wal_pos *pos, uint64_t time_ns, bool *stands);
 
-/* No commit that this engine has applied is later; close to the time of the last one. */
+/* Returns a time that is close to the last applied commit, and not earlier than any applied commit. */
 uint64_t engine_time_bound(dw_engine *);
 
 #endif

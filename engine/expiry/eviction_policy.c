@@ -5,8 +5,8 @@
 
 #include "engine/format/value_header.h"
 
-#define HURRY_PART 16u /* of the lid: so much was put that it looks at once */
-#define REST_TIMES 20u /* else after so many times as long as the last look took */
+#define HURRY_PART 16u /* measure at once after 1/16 of the limit has been put */
+#define REST_TIMES 20u /* otherwise pause for this multiple of the last scan's duration */
 #define REST_NS 100000000u
 
 uint64_t lid_rank(dw_evict order, uint64_t deadline_ms, uint64_t now_ms, uint32_t used, uint64_t hash) {
@@ -22,8 +22,8 @@ uint64_t lid_next(const struct lid *l, uint64_t put) {
   return put - l->put > l->max_bytes / HURRY_PART ? 0 : l->again_ns;
 }
 
-/* What is put may replace what was there, so it counts only where too much was found. A lid that was lowered is no
- * writer's doing. */
+/* Puts may replace existing values, so they count only after a measurement has exceeded the limit. Writers are not
+ * throttled merely because the limit was lowered. */
 bool lid_behind(const struct lid *l, uint64_t put) {
   return l->over && put > l->max_bytes / 2 && l->bytes + (put - l->put) > l->max_bytes + l->max_bytes / 4;
 }
@@ -41,8 +41,8 @@ void lid_begin(struct lid *l, uint64_t put, uint64_t now_ns) {
   l->stride = 1;
 }
 
-/* One sample of each `stride` bytes. Of two that become one the rank's hash keeps either: always the first would fall
- * in step with keys that take turns. */
+/* Takes one sample per `stride` bytes. When the array is full, keeps one sample of each pair, chosen by the hash in
+ * the rank. Always keeping the first would be biased if kinds of keys alternate. */
 static void sample(struct lid *l, uint64_t rank, uint64_t bytes) {
   l->seen += bytes;
   l->over |= l->seen > l->max_bytes;
@@ -56,7 +56,7 @@ static void sample(struct lid *l, uint64_t rank, uint64_t bytes) {
 }
 
 bool lid_see(struct lid *l, uint64_t rank, uint64_t bytes) {
-  if (bytes > low_mark(l)) rank = 0; /* else all others would go, and then it too */
+  if (bytes > low_mark(l)) rank = 0; /* evict an oversized value first, not after all other keys */
   if (l->phase == LID_MEASURES) sample(l, rank, bytes);
   if (l->phase != LID_EVICTS || !l->excess || rank > l->rank) return false;
   l->excess -= bytes < l->excess ? bytes : l->excess;

@@ -1,10 +1,12 @@
-/* A size that is kept (dw_options.max_bytes): when to look, and what has to go.
+/* Decides when to evict keys and which ones, to enforce dw_options.max_bytes.
  *
- *   RESTS --what was there + what was put since may be too much--> MEASURES --it is--> EVICTS --> RESTS
+ *   IDLE --last size + new puts may exceed the limit--> MEASURING --over the limit--> EVICTING --> IDLE
  *
- * To know the size at every moment each put would have to read the value that it replaces. So it is measured, by a pass over
- * the keys, which also draws samples of their ranks; a second pass takes the lowest ones, down to nine tenths, so that passes
- * cost in proportion to what is written. Pure. All zero but for max_bytes is one that knows nothing yet. */
+ * Tracking the exact size would make every put read the value that it replaces. Instead, one scan measures the size and
+ * samples the keys' ranks. A second scan evicts the lowest ranks until the size is 90% of the limit, which keeps the
+ * cost of scanning proportional to the bytes written.
+ *
+ * This module does no I/O. To initialize the struct, zero it and set max_bytes. */
 #ifndef DW_LID_H
 #define DW_LID_H
 
@@ -17,27 +19,30 @@
 struct lid {
   uint64_t max_bytes;
   enum { LID_RESTS, LID_MEASURES, LID_EVICTS } phase;
-  bool known, over;  /* over: the last pass that could tell has found too much */
-  uint64_t bytes;    /* as measured, less what was evicted since; while it measures: at most, when that began */
-  uint64_t put;      /* bytes ever put, when the last measuring began */
-  uint64_t began_ns; /* likewise */
-  uint64_t again_ns; /* for a few puts it does not look sooner */
+  bool known, over;  /* known: `bytes` is valid. over: the latest measurement exceeded the limit */
+  uint64_t bytes;    /* the measured size minus evictions; during a measurement, an upper bound at its start */
+  uint64_t put;      /* the total bytes put when the last measurement began */
+  uint64_t began_ns; /* when the last measurement began */
+  uint64_t again_ns; /* the earliest next measurement, unless many bytes are put */
 
-  uint64_t seen, stride; /* measuring: bytes so far; each sample stands for so many of them */
+  uint64_t seen, stride; /* while measuring: the bytes scanned, and the bytes that each sample represents */
   uint32_t n;
   uint64_t samples[LID_SAMPLES];
 
-  uint64_t excess, rank; /* evicting: so many bytes still, of no higher rank */
+  uint64_t excess, rank; /* while evicting: the bytes left to evict, and the highest rank to evict */
 };
 
-/* The lowest go first. used: when it was read or written last, by any count that rises; the hash orders equal ones. */
+/* Returns a key's rank. The lowest ranks are evicted first. `used` is the key's last read or write, on any
+ * increasing scale. The hash breaks ties. */
 uint64_t lid_rank(dw_evict, uint64_t deadline_ms, uint64_t now_ms, uint32_t used, uint64_t hash);
-/* When there is something to do; UINT64_MAX: not before more is put. put: bytes ever put. */
+/* Returns the monotonic time of the next work, or UINT64_MAX if there is none until more is put. `put` is the total
+ * number of bytes ever put. */
 uint64_t lid_next(const struct lid *, uint64_t put);
-bool lid_behind(const struct lid *, uint64_t put); /* writes come faster than it evicts: they have to wait for it */
+bool lid_behind(const struct lid *, uint64_t put); /* true if writes outpace eviction and must be throttled */
+/* Starts a measurement. */
 void lid_begin(struct lid *, uint64_t put, uint64_t now_ns);
-bool lid_see(struct lid *, uint64_t rank, uint64_t bytes); /* the pass's next record. True: it has to go */
-void lid_evicted(struct lid *, uint64_t bytes);            /* some of those have gone */
-void lid_passed(struct lid *, uint64_t now_ns);            /* the pass has seen all */
+bool lid_see(struct lid *, uint64_t rank, uint64_t bytes); /* takes the scan's next record; true means evict it */
+void lid_evicted(struct lid *, uint64_t bytes);            /* reports that selected records were deleted */
+void lid_passed(struct lid *, uint64_t now_ns);            /* reports the end of a scan */
 
 #endif

@@ -22,7 +22,7 @@ static void join(struct due_span *into, const struct due_span *s) {
   if (s->due_ms < into->due_ms) into->due_ms = s->due_ms;
 }
 
-/* Bits that all keys of a span and the next one begin with. */
+/* Returns the length in bits of the prefix that all keys of this span and the next one share. */
 static unsigned in_common(const struct due_span *s) {
   for (unsigned i = 0; i < DUE_KEY_BYTES; i++) {
     const unsigned differ = s[0].first.bytes[i] ^ s[1].last.bytes[i];
@@ -31,8 +31,8 @@ static unsigned in_common(const struct due_span *s) {
   return KEY_BITS;
 }
 
-/* Joins the nearer half of all pairs, each span once. Pairs across namespaces are the furthest, and far fewer than
- * half. */
+/* Merges the closest half of the neighbouring pairs, each span at most once. Pairs in different namespaces are never
+ * merged: they are the furthest apart, and far fewer than half. */
 static void make_room(struct due_map *m) {
   uint16_t pairs[KEY_BITS + 1] = {0};
   unsigned least = KEY_BITS;

@@ -1,4 +1,4 @@
-/* See sweep.h. Here: the job, and the write that deletes. */
+/* The sweep's background job and the write that deletes keys. See sweep.h. */
 #include "engine/expiry/sweep.h"
 
 #include <stdlib.h>
@@ -13,7 +13,9 @@
 
 #define AGAIN_NS 1000000000ull /* after an error */
 #define NONE_WENT_NS 100000000u
-#define BEHIND_STEPS 8u /* at once, for each group or two that writers get */
+#define BEHIND_STEPS                                                                                                   \
+  8u /* the step size multiplier while writers are throttled; they get one or two groups per step                      \
+      */
 
 int sweep_open(dw_engine *e) {
   if (!(e->sweep = calloc(1, sizeof *e->sweep))) return dw_fail_nomem(sizeof *e->sweep);
@@ -68,9 +70,9 @@ void sweep_applied(dw_engine *e, const struct store_body *bodies, size_t n) {
 
 /* ---- finding ----------------------------------------------------------------------------------------- */
 
-/* In sweep.doomed, one after the other. */
+/* A key to delete. These are stored consecutively in sweep.candidates. */
 struct doomed {
-  struct sweep_record record; /* without `key`: the buffer moves */
+  struct sweep_record record; /* `key` is set on each access, because the buffer may move */
   bool goes;
   char key[];
 };
@@ -140,7 +142,8 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
   return out->ops && exact_format(v) >= BATCH_NEWER_BLOCK ? batch_extend(out, EXT_SWEPT, NULL, 0) : DW_OK;
 }
 
-/* What has stayed is looked at again: the write that stood in the way may come to nothing. */
+/* Accounts for a finished write. Keys that were not deleted go back into the expiry map, because the conflicting
+ * write may never commit. */
 static void settle(dw_engine *e, int rc) {
   struct sweep *s = e->sweep;
   uint64_t expired = 0, evicted = 0;
@@ -181,7 +184,8 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 
 /* ---- the job ----------------------------------------------------------------------------------------- */
 
-/* Is it this node's to do? A new tenure knows nothing of what was written before. */
+/* Returns true if this node is the active primary. Resets the sweep in a new epoch, because earlier writes were not
+ * tracked. */
 static bool ours(dw_engine *e) {
   struct sweep *s = e->sweep;
   pthread_mutex_lock(&e->mu);
@@ -203,13 +207,14 @@ static void hold_back(dw_engine *e, bool held) {
   pthread_mutex_unlock(&e->mu);
 }
 
-/* behind: its write is sent even if it is empty, for with it comes the writers' turn. */
+/* If `behind` is true, the write is submitted even when it is empty, because it gives the throttled writers their
+ * turn. */
 static void step(dw_engine *e, bool behind) {
   struct sweep *s = e->sweep;
   s->budget = behind ? BEHIND_STEPS * SWEEP_STEP_WORK : SWEEP_STEP_WORK;
   s->work = s->useful = 0;
   s->now_ms = block_time_judge(e);
-  s->point = applied_point(e); /* changes are noted from its first write on, which may be in vain for that */
+  s->point = applied_point(e); /* tracking starts with the first write, so that write may delete nothing */
   struct store_ref *ref = store_ref_get(e);
   int rc = s->lids_turn ? sweep_lid_step(e, ref->store) : sweep_due_step(e, ref->store);
   store_ref_put(ref);

@@ -1,12 +1,15 @@
-/* The primary deletes what is past its deadline, and what has no room under the lid. Readers wait for neither.
+/* The sweep runs on the primary. It deletes expired keys, and evicts keys when the size limit is exceeded. Readers
+ * never wait for it.
  *
- *   applier --puts--> expiry_map.h --sweep_due.c--\
- *           \-bytes-> eviction_policy.h ------sweep_lid.c---+--> keys --> one exact write: each goes unless it has changed since it was seen
+ *   applier --puts---> expiry_map.h ------> sweep_expired.c --+
+ *           \-bytes--> eviction_policy.h -> sweep_evict.c ----+--> keys --> one conditional write
  *
- * One write of a few thousand keys is on its way at a time, and the log leader reads nothing for it, so writers hardly notice.
- * Only where they outrun the lid do they wait: then the log and longer steps take turns.
- * Nothing of this is stored: whoever opens or is promoted looks wherever deadlines have been (ttl.h), and measures.
- */
+ * The write deletes each key unless the key has changed since the scan. One write of a few thousand keys is in progress
+ * at a time, and the log leader does not read the store for it, so it barely delays other writers. Writers are
+ * throttled only if they outpace eviction; they then alternate with longer sweep steps.
+ *
+ * The sweep has no persistent state. After an open or a promotion, it scans all ranges that have had TTLs (ttl.h) and
+ * measures the size again. */
 #ifndef DW_SWEEP_H
 #define DW_SWEEP_H
 
@@ -14,65 +17,66 @@
 #include "engine/expiry/eviction_policy.h"
 #include "engine/expiry/expiry_map.h"
 
-int sweep_open(dw_engine *);   /* DW_NO_MEMORY */
-void sweep_close(dw_engine *); /* nothing is on its way any more */
-void sweep_applied(dw_engine *, const struct store_body *, size_t n); /* a primary's apply role: the store has them */
-void sweep_run(void *engine); /* one step, if it is time to; the crew's job. Without mu */
-void sweep_call(dw_engine *); /* without mu: something may have come for that job */
+int sweep_open(dw_engine *);   /* returns DW_NO_MEMORY on failure */
+void sweep_close(dw_engine *); /* no sweep write may be in progress */
+void sweep_applied(dw_engine *, const struct store_body *, size_t n); /* called by the primary's applier */
+void sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
+void sweep_call(dw_engine *); /* wakes that job. Call it without the engine's mutex */
 void sweep_status(dw_engine *, dw_status *);
 
 /* Reports that a key, given with its namespace, was read. Does nothing without a size limit. Any thread may call it. */
 void sweep_read(dw_engine *, const uint8_t *key, size_t klen);
 
-/* ---- among its files --------------------------------------------------------------------------------- */
+/* ---- internal to engine/expiry/ ---------------------------------------------------------------------- */
 
-#define SWEEP_STEP_WORK 8192u /* records that one step looks at; a KiB counts as one more */
+#define SWEEP_STEP_WORK 8192u /* the records that one step scans; each KiB counts as one more record */
 
-/* A pass over a range, in as many steps as it takes. */
+/* A scan of a range that can span several steps. */
 struct sweep_walk {
   uint8_t ns;
-  struct buf from; /* the next key; empty: the range's first */
+  struct buf from; /* the next key; empty at the start of the range */
 };
 struct sweep_record {
   uint8_t ns;
   const char *key;
   size_t klen;
-  uint64_t deadline_ms, bytes; /* of key and value */
+  uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value */
 };
 
 struct sweep {
-  pthread_mutex_t mu;  /* taken last, never held over I/O */
-  struct due_map *due; /* mu; NULL: no deadline was met */
-  bool unknown;        /* mu; it does not have all that the store has */
+  pthread_mutex_t mu;  /* taken after all other locks and never held during I/O */
+  struct due_map *due; /* guarded by mu; NULL until the first TTL is seen */
+  bool unknown;        /* guarded by mu; the store may have TTLs that `due` lacks */
 
-  atomic_uint_fast64_t put_bytes; /* under the lid, ever; the applier's to raise, as the next */
-  atomic_uint tick;               /* rises with them */
-  atomic_uint *used;              /* the tick at which keys of this hash were read or written last */
+  atomic_uint_fast64_t put_bytes; /* the total bytes put that count towards the limit; the applier updates it */
+  atomic_uint tick;               /* a logical clock that advances with put_bytes */
+  atomic_uint *used;              /* by key hash: the tick of the last read or write */
   size_t used_mask, prefix_n;
   atomic_uint_fast64_t expired, evicted, lid_bytes; /* for the status */
 
-  atomic_bool writing; /* the rest is the write's then, else the job's */
+  atomic_bool writing; /* if set, the write in progress owns the fields below; otherwise the job does */
   uint64_t epoch, again_ns;
-  uint64_t now_ms, budget, work, useful; /* of the step */
-  dw_point point;                /* it has seen all up to there */
-  struct buf doomed;             /* sweep.c's */
+  uint64_t now_ms, budget, work, useful; /* for the current step */
+  dw_point point;                /* the scan has seen all writes up to this position */
+  struct buf doomed;             /* the keys to delete; private to sweep.c */
   bool lids_turn;
 
-  struct due_span span; /* taken from the map; due_ms 0: none */
+  struct due_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
   struct sweep_walk due_walk;
   uint64_t due_again_ns;
 
-  struct lid *lid; /* NULL: there is none */
+  struct lid *lid; /* NULL if there is no size limit */
   struct sweep_walk lid_walk;
 };
 
-/* Goes on, as far as the step's work reaches; what `goes` says so of is deleted. With DW_OK `from` is empty if it has ended. */
+/* Continues a scan until the step's budget is used. Queues a record for deletion if `should_delete` returns true.
+ * After DW_OK, the walk's `from` is empty if the scan is complete. */
 int sweep_walk(struct sweep *, struct store *, struct sweep_walk *, dw_range,
                bool (*goes)(void *arg, const struct sweep_record *), void *arg);
 
 /* sweep_expired.c */
-void sweep_due_note(struct sweep *, const struct sweep_record *); /* mu held */
-uint64_t sweep_due_next(dw_engine *);                             /* monotonic; UINT64_MAX: never */
+void sweep_due_note(struct sweep *, const struct sweep_record *); /* requires the sweep's mu */
+uint64_t sweep_due_next(dw_engine *);                             /* a monotonic time; UINT64_MAX if nothing is due */
 int sweep_due_step(dw_engine *, struct store *);
 
 /* sweep_evict.c */

@@ -1,7 +1,8 @@
-/* Drives eviction_policy.h: its passes over all databases, and what is known of when keys were used.
+/* Runs the scans of eviction_policy.h over all databases, and tracks when keys were last used.
  *
- * That is a table by the keys' hashes, without the keys: two that share a place both count as the later one. Its time
- * is how much has been put, so a read looks at no clock, and writes to the table only if that has moved on. */
+ * Last use is stored in a table that is indexed by key hash and holds no keys. Keys that share a slot all get the
+ * latest time. Time is measured in bytes put, so a read needs no clock, and writes to the table only if the tick has
+ * advanced. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,7 +14,7 @@
 #define BYTES_A_PLACE 32u
 #define LEAST_PLACES 4096u
 #define MOST_PLACES (1u << 22)
-#define TICKS 256u /* while as much is put as the lid holds */
+#define TICKS 256u /* ticks for each max_bytes of puts */
 
 int sweep_lid_open(dw_engine *e) {
   struct sweep *s = e->sweep;
@@ -33,7 +34,7 @@ static uint64_t hash_of(const struct sweep_record *r) {
   return hash64(r->key, r->klen) + r->ns;
 }
 
-/* False: it is not under the lid. */
+/* Marks the key as recently used. Returns false if the size limit does not apply to it. */
 static bool use(dw_engine *e, const struct sweep_record *r) {
   struct sweep *s = e->sweep;
   if (s->prefix_n && (r->klen < s->prefix_n || memcmp(r->key, e->opt.max_bytes_prefix, s->prefix_n) != 0)) return false;
@@ -78,7 +79,7 @@ int sweep_lid_step(dw_engine *e, struct store *store) {
   }
   for (; ns_is_database(w->ns); w->ns = w->ns == NS_USER ? NS_DATABASE_1 : (uint8_t)(w->ns + 1)) {
     const int rc = sweep_walk(s, store, w, range, has_no_room, e);
-    if (rc) s->lid->known = false, s->lid->phase = LID_RESTS; /* where it stands is lost: nothing may count twice */
+    if (rc) s->lid->known = false, s->lid->phase = LID_RESTS; /* start over, so that nothing counts twice */
     if (rc || w->from.len) return rc;
   }
   w->ns = NS_USER;

@@ -1,8 +1,9 @@
-/* Finds what is past its deadline: takes the spans that are due from the map, walks them, and notes what lives on.
+/* Finds expired keys. Takes the due spans from the expiry map, scans them, and adds the unexpired keys back to the map.
  *
- * A span is taken before the store is looked at, and the applier notes a put after the store has it: so each value is
- * seen here or is in the map again. Where an eighth of what it passes has ended it goes on at once; for the rest it
- * pauses, so that looking in vain takes a few hundredths of a processor. */
+ * A span is removed from the map before the store is scanned, and the applier adds a put to the map after the store has
+ * it. So every value is either seen by the scan or is in the map again. If at least 1/8 of the scanned records have
+ * expired, the next step starts at once. Otherwise the sweep pauses, so fruitless scans use a few percent of one
+ * CPU. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,12 +12,12 @@
 #include "engine/expiry/sweep.h"
 #include "engine/expiry/ttl.h"
 
-#define WORTH 8u             /* records that may be passed for one that goes */
-#define VAIN_NS 20000u       /* of pause for each one more */
-#define GATHER_NS 100000000u /* when all is done: what ends meanwhile shares a commit */
-#define SPAN_WORK 4u         /* what it takes to begin a span, as records */
-#define SPAN_RECORDS 512u    /* of a span that is noted anew */
-#define SPAN_GAP 16u         /* so many in a row without a deadline end it */
+#define WORTH 8u             /* records that may be scanned per expired record without a pause */
+#define VAIN_NS 20000u       /* the pause for each further record */
+#define GATHER_NS 100000000u /* the pause when nothing is due, so that keys that expire meanwhile share a commit */
+#define SPAN_WORK 4u         /* the cost of starting a span, in records */
+#define SPAN_RECORDS 512u    /* the maximum number of records in a span that is added back */
+#define SPAN_GAP 16u         /* this many consecutive records without a TTL end such a span */
 #define LOOK_MS 3600000u
 
 /* mu held. */
@@ -36,7 +37,7 @@ void sweep_due_note(struct sweep *s, const struct sweep_record *r) {
   note(s, &span);
 }
 
-/* Into the map, if it is one, and it is none afterwards. */
+/* Adds the span to the map unless it is empty (due_ms is 0), then clears it. */
 static void give_back(struct sweep *s, struct due_span *span) {
   if (!span->due_ms) return;
   pthread_mutex_lock(&s->mu);
@@ -53,7 +54,7 @@ static bool swap_unknown(struct sweep *s, bool unknown) {
   return was;
 }
 
-/* All keys that may have a deadline are due. */
+/* Marks every range that may contain a TTL as due. */
 static int read_hints(struct sweep *s, struct store *store) {
   struct store_iter *it;
   int rc = store->ops->iter_create(store, NS_DEADLINES, &it);
@@ -61,7 +62,7 @@ static int read_hints(struct sweep *s, struct store *store) {
   for (it->ops->iter_first(it); it->ops->iter_valid(it); it->ops->iter_next(it)) {
     size_t n;
     const uint8_t *hint = (const uint8_t *)it->ops->iter_key(it, &n);
-    if (n != DEADLINE_HINT_BYTES || !ns_is_database(hint[0])) continue; /* a newer release's */
+    if (n != DEADLINE_HINT_BYTES || !ns_is_database(hint[0])) continue; /* written by a newer release */
     struct due_span span = {.first = {{hint[0], hint[1]}}, .last = {{hint[0], hint[1]}}, .due_ms = 1};
     memset(span.last.bytes + n, UINT8_MAX, DUE_KEY_BYTES - n);
     give_back(s, &span);
@@ -87,8 +88,8 @@ static bool take(struct sweep *s) {
 
 struct living {
   struct sweep *s;
-  struct due_key seen;  /* last */
-  struct due_span span; /* of those that live on; due_ms 0: none yet */
+  struct due_key seen;  /* the last key scanned */
+  struct due_span span; /* covers the unexpired keys; empty if its due_ms is 0 */
   uint32_t records, gap;
 };
 
@@ -118,10 +119,10 @@ static int walk_span(struct sweep *s, struct store *store) {
   }
   if (rc == DW_OK) {
     due_key_make(&next, w->ns, w->from.data, w->from.len);
-    if (memcmp(&next, &l.seen, sizeof next) == 0) return DW_OK; /* the map can't tell the rest from what is done */
+    if (memcmp(&next, &l.seen, sizeof next) == 0) return DW_OK; /* the map cannot tell these two keys apart */
     s->span.first = next;
   }
-  s->span.due_ms = s->now_ms - 1; /* behind all others that are due */
+  s->span.due_ms = s->now_ms - 1; /* after all other spans that are due */
   give_back(s, &s->span);
   return rc;
 }

@@ -37,13 +37,15 @@ int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *ke
   return rc ? rc : batch_put_head(out, out->tag, ns, key, klen, &head, val, vlen);
 }
 
-/* A batch belongs to no engine, so it knows neither tag nor time: the header is made in the log's order. */
+/* A batch is not tied to an engine, so it knows neither the value tag nor the time. The log leader builds the
+ * header. */
 static int put_ending(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, bool relative,
                       uint64_t ms) {
-  if (!b) return dw_fail_null("a put with a deadline", "the batch");
+  if (!b) return dw_fail_null("put with an expiry time", "the batch");
   if (ms == 0 || ms > DW_MAX_DEADLINE_MS)
-    return dw_fail(DW_INVALID, "%s of %llu ms: 1 to %llu are allowed", relative ? "a lifetime" : "a deadline",
-                   (unsigned long long)ms, (unsigned long long)DW_MAX_DEADLINE_MS);
+    return dw_fail(DW_INVALID, "%s of %llu ms is out of range; it must be between 1 and %llu",
+                   relative ? "a TTL" : "an expiry time", (unsigned long long)ms,
+                   (unsigned long long)DW_MAX_DEADLINE_MS);
   const struct plan_end end = {b->ops, relative, ms};
   struct plan *p = plan_of(b);
   if (!p) return DW_NO_MEMORY;
@@ -83,7 +85,7 @@ struct asked {
 
 static int see(void *arg, const char *val, size_t n) {
   struct asked *a = arg;
-  store_free_copy(a->copy.val); /* of an attempt before */
+  store_free_copy(a->copy.val); /* left by an earlier attempt */
   a->copy.val = NULL;
   return a->copies ? store_copy_value(&a->copy, val, n) : DW_OK;
 }
@@ -99,7 +101,8 @@ int dw_get_deadline(dw_engine *e, const dw_read_options *ro, const void *key, si
                     uint64_t *deadline_ms) {
   VISIT;
   struct asked a = {.key = key, .klen = klen, .copies = out != NULL};
-  if (!e || !deadline_ms) return dw_fail_null("dw_get_deadline", e ? "the place for the deadline" : "the engine");
+  if (!e || !deadline_ms)
+    return dw_fail_null("dw_get_deadline", e ? "the output pointer for the expiry time" : "the engine");
   const int rc = engine_at_point(e, ro, 1, look, &a);
   if (rc) {
     store_free_copy(a.copy.val);

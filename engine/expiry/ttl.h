@@ -1,9 +1,10 @@
-/* Values that end. The deadline stands in the value's header (value_header.h); readers hide what is past it, and the primary
- * deletes it (sweep.h). There is no index of deadlines: a session that is renewed with each click would leave an entry for
- * each. All that the store has besides says where a new primary has to look:
+/* Values with a TTL. The expiry time is stored in the value's header (value_header.h). Readers hide expired values, and
+ * the primary deletes them (sweep.h).
  *
- *   NS_DEADLINES   namespace:u8 first:u8 -> nothing     keys that begin with this byte have had deadlines
- */
+ * There is no index of expiry times, because a key that is renewed often would leave one entry per renewal. The store
+ * holds only hints that tell a new primary where to scan:
+ *
+ *   NS_DEADLINES   namespace:u8 first:u8 -> nothing     some key that begins with this byte has had a TTL */
 #ifndef DW_DEADLINE_H
 #define DW_DEADLINE_H
 
@@ -11,20 +12,20 @@
 
 #define DEADLINE_HINT_BYTES 2u
 
-/* In the log's order, with the errors of exact_look and batch_put_in. The put is the last operation of `out` then.
- * deadline_ms 0: it has none. */
+/* Adds a put to `out` from a decide function, plus a hint if one is needed. The put becomes the last operation of
+ * `out`. A deadline_ms of 0 means no TTL. Returns the errors of write_view_get and batch_put_in. */
 int deadline_put(struct exact_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,
                  size_t vlen, uint64_t deadline_ms);
-/* What deadline_put adds besides, for a put with a deadline that was made before its turn (batch_put_head). */
+/* Adds only the hint. Use it for a put with a TTL that was built in advance with batch_put_head. */
 int deadline_announce(struct exact_view *, dw_batch *out, uint8_t ns, const void *key);
-/* Likewise by any thread, in format 2, for a batch that takes no turn: it adds nothing once the store has it. */
+/* Like ttl_add_hint, for a plain batch in format 2. Adds nothing if the store has the hint. Any thread may call it. */
 int deadline_announce_ahead(dw_engine *, dw_batch *, uint8_t ns, const void *key);
-uint64_t deadline_tag(const dw_engine *); /* for batch_put_head; 0: the cluster has format 1 */
+uint64_t deadline_tag(const dw_engine *); /* the value tag for batch_put_head; 0 in format 1 */
 
-/* Of a batch's plan: its operation number `op` is a put that ends. */
+/* An entry in a batch's plan: operation number `op` is a put with a TTL. */
 struct plan_end {
   uint32_t op;
-  bool relative; /* so long after its commit */
+  bool relative; /* `ms` counts from the commit time instead of the Unix epoch */
   uint64_t ms;
 };
 

@@ -1,20 +1,20 @@
-/* May a read be answered with what is applied here, or has it to wait?
+/* Decides whether a read can be served from this node's applied data, or must wait.
  *
- * A consistency level is a condition on what this node has applied; once it holds, what is read afterwards is at
- * least that fresh, because applying only goes forward:
- *   EVENTUAL  none
- *   BOUNDED   staleness (replication's probes; on a primary how long a commit has been unapplied) <= max_staleness_ms
+ * Each consistency level is a condition on what this node has applied. Applying only moves forward, so once the
+ * condition holds, every later read is at least that fresh:
+ *   EVENTUAL  no condition
+ *   BOUNDED   staleness <= max_staleness_ms. A follower measures it with probes; on a primary it is how long a commit
+ *             has been waiting to be applied
  *   SESSION   applied >= min_lsn
- *   STRONG    applied >= the primary's commit_lsn, asked for after the read began
- *   SETTLED   primary: applied >= that, and >= the last write that was answered in doubt before the read began
+ *   STRONG    applied >= the primary's commit_lsn, obtained after the read began
+ *   SETTLED   primary only: as STRONG, and applied >= the last write reported as in doubt before the read began
  *
- * Whether it holds already is seen without `mu`: what moves is published in atomics, each after what makes it true.
- * Only who has to wait takes the lock.
+ * The fast path does not take `mu`: each LSN is published in an atomic after the state that it describes. Only readers
+ * that must wait take the lock.
  *
- * A primary that was restarted does not know what of the tail that waits for followers had been committed before,
- * answered OK and read. Until that is decided, a read that must miss nothing waits for all of it, here and, through the
- * answers to probes, on followers.
- */
+ * A restarted primary does not know which writes in its unacknowledged log tail were already committed, acknowledged
+ * and read. Until that is resolved, strong reads wait for the whole tail. Probe replies make followers wait for it
+ * too. */
 #include "engine/read/consistency.h"
 
 #include "engine/commit/pipeline.h"
@@ -24,9 +24,9 @@
 
 /* What a read waits for. */
 struct read_goal {
-  dw_lsn lsn;            /* applied at least this */
-  uint64_t staleness_ns; /* UINT64_MAX: any */
-  bool settled;          /* lsn is above commit_lsn: what is there has been answered in doubt */
+  dw_lsn lsn;            /* the minimum applied LSN */
+  uint64_t staleness_ns; /* UINT64_MAX if there is no bound */
+  bool settled;          /* also wait for writes that were reported as in doubt */
 };
 
 /* mu held. */
@@ -41,7 +41,7 @@ static uint64_t staleness_now(dw_engine *e, uint64_t now) {
 
 static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness) {
   if (e->tenure.fenced) {
-    role_refuse_fenced(e, "this primary is fenced, fresher data is elsewhere");
+    role_refuse_fenced(e, "this primary is fenced, so another node may have newer data");
     return dw_fail_prefix(DW_STALE, "stale");
   }
   if (goal->staleness_ns != UINT64_MAX) {
@@ -51,16 +51,22 @@ static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness)
     return dw_fail(DW_STALE, "staleness_ms=%llu bound_ms=%llu", (unsigned long long)(staleness / 1000000u),
                    (unsigned long long)(goal->staleness_ns / 1000000u));
   }
-  if (goal->lsn == UINT64_MAX) return dw_fail(DW_STALE, "this node has no lease as primary just now");
+  if (goal->lsn == UINT64_MAX)
+    return dw_fail(DW_STALE,
+                   "this primary does not currently hold its lease, so it cannot guarantee an up-to-date read");
   if (goal->settled)
-    return dw_fail(DW_STALE, "writes up to LSN %llu are in doubt, applied is LSN %llu", (unsigned long long)goal->lsn,
-                   (unsigned long long)e->applied.lsn);
+    return dw_fail(DW_STALE,
+                   "cannot serve a settled read: writes up to LSN %llu are still in doubt, and this node has applied "
+                   "up to LSN %llu",
+                   (unsigned long long)goal->lsn, (unsigned long long)e->applied.lsn);
   return dw_fail(DW_STALE, "applied_lsn=%llu wanted_lsn=%llu%s", (unsigned long long)shown_lsn(e),
-                 (unsigned long long)goal->lsn, delay_lags(&e->delay.machine) ? ": this node lags on purpose" : "");
+                 (unsigned long long)goal->lsn,
+                 delay_lags(&e->delay.machine) ? ": this follower is configured to delay applying writes" : "");
 }
 
-/* Waits until the goal holds or the deadline has passed. */
 static dw_lsn primary_goal(dw_engine *e, bool settled);
+
+/* Waits until the goal holds or the deadline has passed. */
 static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
   int rc = DW_OK;
   pthread_mutex_lock(&e->mu);
@@ -68,10 +74,10 @@ static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
     uint64_t now = engine_now_ns(e);
     uint64_t staleness = goal->staleness_ns == UINT64_MAX ? 0 : staleness_now(e, now);
     if (goal->lsn == UINT64_MAX && is_primary(e))
-      goal->lsn = primary_goal(e, goal->settled); /* the lease has come meanwhile */
+      goal->lsn = primary_goal(e, goal->settled); /* the lease may have been acquired meanwhile */
     if (shown_lsn(e) >= goal->lsn && staleness <= goal->staleness_ns) break;
     if (now >= deadline || e->stopping || e->tenure.fenced ||
-        !e->threads) { /* without threads nothing moves while we wait */
+        !e->threads) { /* without threads, waiting cannot make progress */
       rc = stale(e, goal, staleness);
       break;
     }
@@ -85,9 +91,9 @@ static bool applied_reaches(dw_engine *e, dw_lsn lsn) {
   return atomic_load_explicit(&e->applied_lsn, memory_order_acquire) >= lsn;
 }
 
-/* Primary: ever_committed without mu; UINT64_MAX where others commit now (fenced, no lease, or no primary any more,
- * which a reader that has seen us as primary finds here). Loaded before what is applied: so what comes of the
- * comparison was true when the first of the two was loaded. */
+/* Returns a primary's ever_committed without taking mu. Returns UINT64_MAX if another node may be committing: this
+ * node is fenced, has no lease, or was demoted after the reader checked its role. Call it before loading the applied
+ * LSN, so that the comparison is valid as of this call. */
 static dw_lsn strong_lsn(dw_engine *e) {
   dw_lsn commit = atomic_load_explicit(&e->commit_lsn, memory_order_acquire);
   dw_lsn recovered = atomic_load_explicit(&e->tenure.recovered_lsn, memory_order_acquire);
@@ -108,7 +114,6 @@ static uint64_t bound_ns(const dw_read_options *ro) {
   return ro->max_staleness_ms > UINT64_MAX / 2000000u ? UINT64_MAX / 2 : ro->max_staleness_ms * 1000000u;
 }
 
-/* Does it hold already, as far as can be told without waiting? */
 bool read_holds_now(dw_engine *e, const dw_read_options *ro) {
   if (!ro || ro->consistency == DW_EVENTUAL) return true;
   switch (ro->consistency) {
@@ -139,16 +144,22 @@ int read_consistent(dw_engine *e, const dw_read_options *ro) {
       goal.lsn = primary_goal(e, goal.settled);
       break;
     }
-    if (goal.settled) return dw_fail(DW_STALE, "this node is a follower: what is in doubt its primary knows alone");
+    if (goal.settled)
+      return dw_fail(
+          DW_STALE,
+          "only the primary can serve a settled read, because a follower does not know which writes are in doubt");
     pthread_mutex_lock(&e->mu);
     const struct replication_ops *rops = e->rops;
     void *rctx = e->rctx;
     pthread_mutex_unlock(&e->mu);
-    if (!rops) return dw_fail(DW_STALE, "no link to the primary to ask for its commit_lsn");
+    if (!rops)
+      return dw_fail(
+          DW_STALE,
+          "cannot serve a strong read: this follower has no connection to the primary to ask for its commit LSN");
     int rc = rops->strong_point(rctx, (uint32_t)(wait_ns / 1000000u), &goal.lsn);
     if (rc) return rc;
     break;
-  default: return dw_fail(DW_INVALID, "read option consistency is %d", (int)ro->consistency);
+  default: return dw_fail(DW_INVALID, "invalid consistency level %d in the read options", (int)ro->consistency);
   }
   return wait_for(e, &goal, start + wait_ns);
 }

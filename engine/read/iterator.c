@@ -1,8 +1,7 @@
-/* Iterators: a reference to the store as it was when they were made, and a place in it.
+/* Public iterators. Each holds a reference to the store, and sees the data as of its creation.
  *
- * Where an iterator stands is noted after each move, so that to ask for it goes nowhere; it holds until the next move,
- * or until the engine is closed (open_handles.h).
- */
+ * The current key and value are cached after each move, so the accessors do not call the store. They stay valid until
+ * the next move, or until the engine is closed (open_handles.h). */
 #include "engine/read/iterator.h"
 
 #include <stdlib.h>
@@ -18,13 +17,13 @@
 #include "wal/base/status.h"
 
 struct dw_iter {
-  struct held held; /* first */
+  struct held held; /* must be first */
   struct store_ref *ref;
   struct store_iter *it;
   dw_point point;
-  uint64_t now_ms, deadline_ms; /* when it was made; of the value */
+  uint64_t now_ms, deadline_ms; /* the iterator's creation time; the current value's expiry time */
   bool valid;
-  int wrong; /* the last seek's argument */
+  int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
   size_t klen, vlen;
 };
@@ -34,17 +33,17 @@ struct dw_iter {
 int range_check(const dw_range *range, dw_range *out) {
   *out = range ? *range : (dw_range){0};
   if ((!out->from && out->from_len) || (!out->to && out->to_len))
-    return dw_fail(DW_INVALID, "an end of the range has a length, but is NULL");
+    return dw_fail(DW_INVALID, "a range bound is NULL but its length is not 0");
   if (out->from_len > DW_MAX_KEY_BYTES + 1 || out->to_len > DW_MAX_KEY_BYTES + 1)
-    return dw_fail(DW_INVALID, "an end of the range is longer than keys can be: %u bytes", DW_MAX_KEY_BYTES);
+    return dw_fail(DW_INVALID, "a range bound is longer than the maximum key size of %u bytes", DW_MAX_KEY_BYTES);
   if (out->from && out->to && key_cmp(out->from, out->from_len, out->to, out->to_len) > 0) {
-    out->to = out->from; /* none */
+    out->to = out->from; /* an empty range */
     out->to_len = out->from_len;
   }
   return DW_OK;
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and destroying --------------------------------------------------------------- */
 
 static void give_back(struct held *held) {
   dw_iter *i = (dw_iter *)held;
@@ -91,7 +90,7 @@ int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range
 int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
                 dw_iter **out) {
   dw_range r;
-  if (!e || !out) return dw_fail(DW_INVALID, "dw_iter_create: no engine, or nowhere to put the iterator");
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_iter_create: the engine and the output pointer must not be NULL");
   int rc = range_check(range, &r);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
@@ -107,9 +106,10 @@ int dw_iter_create(dw_engine *e, const dw_read_options *ro, dw_iter **out) {
 
 int dw_iter_create_prefix(dw_engine *e, const dw_read_options *ro, const void *prefix, size_t len, dw_iter **out) {
   VISIT;
-  if (len && !prefix) return dw_fail(DW_INVALID, "the prefix has a length, but is NULL");
+  if (len && !prefix) return dw_fail(DW_INVALID, "the prefix is NULL but its length is not 0");
   if (len > DW_MAX_KEY_BYTES)
-    return dw_fail(DW_INVALID, "a prefix of %zu bytes: keys are 1 to %u bytes", len, DW_MAX_KEY_BYTES);
+    return dw_fail(DW_INVALID, "the prefix of %zu bytes is longer than the maximum key size of %u bytes", len,
+                   DW_MAX_KEY_BYTES);
   if (!len) return dw_iter_create_range(e, ro, NULL, out);
   uint8_t *end = malloc(len);
   if (!end) return dw_fail_nomem(len);
@@ -132,7 +132,7 @@ static bool begin(dw_iter *i) {
   return i && held_use(&i->held);
 }
 
-/* False: it is past its deadline. */
+/* Caches the current record. Returns false if it has expired. */
 static bool take_record(dw_iter *i) {
   const uint64_t tag = store_value_tag(i->ref->store);
   struct value_head head;
@@ -194,7 +194,7 @@ dw_point dw_iter_point(const dw_iter *i) {
   return i ? i->point : (dw_point){0};
 }
 
-/* ---- where it stands ----------------------------------------------------------------------- */
+/* ---- accessors ----------------------------------------------------------------------------- */
 
 int dw_iter_valid(const dw_iter *i) {
   return i && i->valid && !i->wrong && !held_over(&i->held);
@@ -219,11 +219,13 @@ uint64_t dw_iter_deadline(const dw_iter *i) {
 
 int dw_iter_status(const dw_iter *i) {
   VISIT;
-  if (!i) return dw_fail(DW_INVALID, "no iterator");
-  if (i->wrong) return dw_fail(DW_INVALID, "dw_iter_seek: the key has a length, but is NULL");
+  if (!i) return dw_fail(DW_INVALID, "dw_iter_status: the iterator is NULL");
+  if (i->wrong) return dw_fail(DW_INVALID, "dw_iter_seek: the key is NULL but its length is not 0");
   struct held *held = (struct held *)(uintptr_t)&i->held; /* counting a use changes nothing that the caller sees */
   if (!held_use(held))
-    return dw_fail(DW_CLOSED, "the iterator has ended: its engine was closed, or is that of the parent process");
+    return dw_fail(
+        DW_CLOSED,
+        "the iterator is no longer valid: its engine was closed, or was opened by the parent of this forked process");
   int rc = i->it->ops->iter_status(i->it);
   held_rest_alone(held);
   return rc;

@@ -1,20 +1,18 @@
-/* How many keys there are.
+/* Counts keys as readers see them.
  *
- * RocksDB's own estimate counts what its files and memtables hold: a key that is written again and again counts each
- * time, a deleted one is subtracted whether it was there or not. So keys are counted here as readers see them. Few are
- * counted all; for many
+ * RocksDB's own estimate counts the entries in its files and memtables. It counts an overwritten key once per write,
+ * and subtracts a delete even if the key did not exist. This file counts a small store exactly, and samples a large
+ * one:
  *
  *   first key |----a----|--b--|-------c-------|--d--| last key
  *              ##        ##    ##              ##
  *
- * the keys are divided into spans that take about the same space in the files (`divide`), the beginning (#) of each
- * span is walked through, and a span has as many keys as its beginning, times how much more space it takes. Overwritten
- * values and deletions take space in both alike. What is in memory in front of the files is asked for a sample of its
- * keys whether the files have them.
+ * `divide` splits the keys into spans that use about the same space in the files. The start (#) of each span is
+ * scanned, and its key count is scaled up by the ratio of the span's space to the scanned space. Overwritten values and
+ * tombstones inflate both sizes equally. For the write buffer, a sample of its keys is looked up in the files to
+ * estimate how many are new.
  *
- * The engine has it done by the scrub job whenever something was written, and rarely enough that it takes one
- * two-hundredth of a processor's time, and a tenth of the disk's.
- */
+ * The scrub job recounts after writes, but rarely enough to use at most 0.5% of one CPU and 10% of the disk's time. */
 #include "engine/read/key_count.h"
 
 #include <stdlib.h>
@@ -27,20 +25,20 @@
 #include "wal/base/status.h"
 
 #define SPANS 64u
-#define SPAN_KEYS 500u          /* walked through in each */
-#define SPAN_BYTES (128u << 10) /* likewise, keys and values */
-#define ALL_BYTES (32u << 20)   /* ... in all of them: values may be large */
-#define EXACT_BYTES (16u << 20) /* ... and where all keys are counted */
-#define MEASUREMENTS 400u       /* of a part's space, to find the spans */
-#define EDGE_BYTES 1024u        /* of a key; those that are equal so far can't be divided */
+#define SPAN_KEYS 500u          /* the most keys to scan in each span */
+#define SPAN_BYTES (128u << 10) /* the most bytes to scan in each span */
+#define ALL_BYTES (32u << 20)   /* the most bytes to scan in all spans; values may be large */
+#define EXACT_BYTES (16u << 20) /* the most bytes to scan for an exact count */
+#define MEASUREMENTS 400u       /* the most attempts to split a span */
+#define EDGE_BYTES 1024u        /* keys with a common prefix of this length cannot be split */
 #define UNDIVIDED_KEYS 1000000u
-#define STRIDE 29u /* odd: so all spans have their turn, scattered */
-#define SURVEYS 4u /* at most, while files change */
+#define STRIDE 29u /* odd, so every span is visited once, in scattered order */
+#define SURVEYS 4u /* the most attempts while the files keep changing */
 #define REST_CPU 200u
 #define REST_WALL 10u
 #define RETRY_NS 1000000000u
 #define FIRST_WAIT_NS 20000000u
-#define FEW_BYTES (256u << 10) /* counted sooner than a thread comes to it */
+#define FEW_BYTES (256u << 10) /* a smaller store is counted faster than a thread can be woken */
 
 struct edge {
   size_t n;
@@ -51,12 +49,12 @@ struct survey {
   struct store_iter *it;
   const atomic_bool *stop;
   size_t read;                 /* bytes of keys and values */
-  struct edge edge[SPANS + 1]; /* span i: from edge i to edge i + 1, the last one to the end */
+  struct edge edge[SPANS + 1]; /* span i runs from edge i to edge i + 1; the last one is open-ended */
   uint64_t space[SPANS];
   uint32_t spans;
   uint64_t tag;
   struct sample {
-    double keys, ending, deadlines_ms; /* walked through; those with a deadline, and the sum of these */
+    double keys, ending, deadlines_ms; /* keys scanned, those with a TTL, and the sum of their expiry times */
   } seen;
 };
 
@@ -64,7 +62,7 @@ static uint64_t space_between(const struct survey *s, const struct edge *a, cons
   return s->it->ops->iter_space(s->it, a->key, a->n, b->key, b->n);
 }
 
-/* Where the iterator stands; of a long key the beginning. */
+/* Copies the iterator's current key, truncated to EDGE_BYTES. */
 static void edge_here(const struct survey *s, struct edge *e) {
   const char *key = s->it->ops->iter_key(s->it, &e->n);
   if (e->n > EDGE_BYTES) e->n = EDGE_BYTES;
@@ -77,7 +75,7 @@ static uint64_t number_at(const struct edge *e, size_t at) {
   return v;
 }
 
-/* Half-way between two keys, which need not be one that exists. False: they are too close. */
+/* Computes the key halfway between two keys; it need not exist. Returns false if they are too close. */
 static bool middle(const struct edge *a, const struct edge *b, struct edge *out) {
   size_t same = 0;
   while (same < a->n && same < b->n && a->key[same] == b->key[same]) same++;
@@ -97,7 +95,7 @@ static uint32_t widest(const struct survey *s) {
   return best;
 }
 
-/* Halves the span that takes most, again and again. Where one half has nothing the other one is all of it. */
+/* Repeatedly halves the largest span. If one half is empty, moves the edge instead of adding a span. */
 static void divide(struct survey *s) {
   for (uint32_t tries = 0; tries < MEASUREMENTS && s->spans < SPANS && !atomic_load(s->stop); tries++) {
     const uint32_t i = widest(s);
@@ -105,7 +103,7 @@ static void divide(struct survey *s) {
     if (!s->space[i] || !middle(&s->edge[i], &s->edge[i + 1], &half)) return;
     uint64_t before = space_between(s, &s->edge[i], &half), behind = space_between(s, &half, &s->edge[i + 1]);
     if (!before && i) {
-      s->edge[i] = half; /* the one before has this nothing too */
+      s->edge[i] = half; /* the previous span absorbs the empty half */
     } else if (!behind && i + 1 < s->spans) {
       s->edge[i + 1] = half;
     } else {
@@ -119,7 +117,7 @@ static void divide(struct survey *s) {
   }
 }
 
-/* From where the iterator stands; true: to the end, which is `to`, or that of all keys. */
+/* Scans from the current position. Returns true if it reached `to`, or the last key if `to` is NULL. */
 static bool walk(struct survey *s, const struct edge *to, uint64_t max_keys, size_t max_bytes, uint64_t *keys) {
   const struct store_ops *ops = s->it->ops;
   size_t bytes = 0, klen, vlen;
@@ -148,12 +146,12 @@ static double count_span(struct survey *s, uint32_t i) {
     return (double)keys;
   struct edge here;
   edge_here(s, &here);
-  /* Both now: the files may have been merged since the spans were made, and take a fraction of the space. */
+  /* Measure both now, because a compaction may have shrunk the files since the spans were chosen. */
   const uint64_t walked = space_between(s, &s->edge[i], &here), all = space_between(s, &s->edge[i], &s->edge[i + 1]);
   return walked && walked < all ? (double)keys * (double)all / (double)walked : (double)keys;
 }
 
-/* Where large values have used up what may be read, the other spans are taken to be as these. */
+/* If large values use up the read budget, extrapolates from the spans that were scanned. */
 static double count_spans(struct survey *s) {
   double keys = 0, space = 0, all = 0;
   for (uint32_t i = 0; i < s->spans; i++) all += (double)s->space[i];
@@ -167,7 +165,7 @@ static double count_spans(struct survey *s) {
   return keys;
 }
 
-/* Of keys in files, from the first one on. */
+/* Estimates the number of keys in the files. */
 static double estimate(struct survey *s) {
   const struct store_ops *ops = s->it->ops;
   uint64_t keys;
@@ -177,16 +175,16 @@ static double estimate(struct survey *s) {
   ops->iter_last(s->it);
   if (!ops->iter_valid(s->it)) return 0;
   edge_here(s, &s->edge[1]);
-  if (s->edge[1].n < EDGE_BYTES) s->edge[1].key[s->edge[1].n++] = 0; /* behind the last one */
+  if (s->edge[1].n < EDGE_BYTES) s->edge[1].key[s->edge[1].n++] = 0; /* just after the last key */
   s->spans = 1;
   s->space[0] = space_between(s, &s->edge[0], &s->edge[1]);
   if (s->space[0]) {
-    s->seen = (struct sample){0}; /* the first keys do not speak for all */
+    s->seen = (struct sample){0}; /* the first keys are not representative */
     divide(s);
     return count_spans(s);
   }
-  ops->iter_first(
-      s->it); /* in RocksDB's memtable, so there can't be very many; or all keys have a long beginning in common */
+  /* The keys are in RocksDB's memtable, so there are few of them, or they all share a long prefix. */
+  ops->iter_first(s->it);
   (void)walk(s, NULL, UNDIVIDED_KEYS, ALL_BYTES, &keys);
   return (double)keys;
 }
@@ -219,7 +217,8 @@ static int survey_once(struct store *store, uint8_t ns, const atomic_bool *stop,
     it->ops->iter_destroy(it);
   }
   free(s);
-  return rc == DW_OK && atomic_load(stop) ? dw_fail(DW_CLOSED, "the count was given up") : rc;
+  return rc == DW_OK && atomic_load(stop) ? dw_fail(DW_CLOSED, "counting the keys was cancelled before it finished")
+                                          : rc;
 }
 
 static uint64_t file_bytes(struct store *store) {
@@ -228,8 +227,8 @@ static uint64_t file_bytes(struct store *store) {
   return health.sst_bytes;
 }
 
-/* An iterator keeps its files, but space is measured in those of the moment: where these differ an estimate may be
- * twice too high. */
+/* Retries if the files change. An iterator pins its files, but space is measured in the current ones. If the two
+ * differ, the estimate may be twice too high. */
 static int survey(struct store *store, uint8_t ns, const atomic_bool *stop, struct database_count *out) {
   for (unsigned i = 1;; i++) {
     const uint64_t before = file_bytes(store);
@@ -245,7 +244,7 @@ int key_count(struct store *store, uint8_t ns, const atomic_bool *stop, uint64_t
   return rc;
 }
 
-/* ---- the engine's ---------------------------------------------------------------------------- */
+/* ---- the engine's cached count --------------------------------------------------------------- */
 
 /* Guarded by the engine's mutex. */
 struct key_count {
@@ -285,7 +284,7 @@ bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
   return known;
 }
 
-/* Of this thread: on a busy machine a moment's work takes long. */
+/* Returns this thread's CPU time. Elapsed time would overstate the cost on a busy machine. */
 static uint64_t cpu_ns(void) {
   struct timespec t;
   return clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t) ? 0 : (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
@@ -311,7 +310,7 @@ void key_count_step(dw_engine *e) {
   uint64_t keys = 0;
   if (due) {
     const uint64_t cpu = cpu_ns();
-    const unsigned databases = store_value_tag(ref->store) ? DATABASES : 1; /* format 1 has no others */
+    const unsigned databases = store_value_tag(ref->store) ? DATABASES : 1; /* format 1 has only one database */
     struct database_count found[DATABASES] = {0};
     int rc = DW_OK;
     for (unsigned db = 0; rc == DW_OK && db < databases; db++) {

@@ -1,4 +1,4 @@
-/* How many keys a store has, without a walk through all of them. */
+/* Counts or estimates the keys in a store without scanning all of them. */
 #ifndef DW_KEY_COUNT_H
 #define DW_KEY_COUNT_H
 
@@ -6,20 +6,21 @@
 
 #include "engine/store/store.h"
 
-/* So many are counted one by one; of more, parts are, and the rest follows from how much space it takes. */
+/* Up to this many keys are counted exactly. Larger counts are estimated from samples and from the space used. */
 #define KEY_COUNT_EXACT 20000u
 
-/* The keys of one namespace, as they are when it begins. Takes some ten milliseconds at most, unless the disk is slow or there
- * are long stretches of deleted keys. DW_OK, an error of the store, or DW_CLOSED: *stop became true. Any thread. */
+/* Counts the keys of one namespace as of the start of the call. Takes a few tens of milliseconds at most, unless the
+ * disk is slow or there are long runs of deleted keys. Returns DW_OK, the store's error, or DW_CLOSED if *stop
+ * became true. Any thread may call it. */
 int key_count(struct store *, uint8_t ns, const atomic_bool *stop, uint64_t *keys);
-int key_count_now(dw_engine *, uint8_t ns, const atomic_bool *stop, uint64_t *keys); /* the same, of an engine's store */
+int key_count_now(dw_engine *, uint8_t ns, const atomic_bool *stop, uint64_t *keys); /* for an engine's store */
 
 struct database_count {
-  uint64_t keys;             /* that are stored: also those that have expired and are not deleted yet */
-  uint64_t ending;           /* of them, with a deadline; of many keys: by their share among those that were walked through */
-  uint64_t mean_deadline_ms; /* of these */
+  uint64_t keys;             /* includes expired keys that are not deleted yet */
+  uint64_t ending;           /* the keys that have a TTL; estimated from a sample if there are many */
+  uint64_t mean_deadline_ms; /* their mean expiry time */
 };
-/* As they were counted some seconds ago. False: not yet. */
+/* Returns the cached counts, which may be some seconds old. Returns false before the first count. */
 bool key_count_databases(dw_engine *, struct database_count out[DATABASES]);
 
 /* ---- The engine's cached count. `mu` is the engine's mutex (core/internal.h). ---- */

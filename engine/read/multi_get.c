@@ -1,10 +1,9 @@
-/* Several reads at one consistent point: engine_at_point, dw_get_many.
+/* Reads several keys at one consistent position: engine_at_point and dw_get_many.
  *
- * A snapshot of the store has one point, but to make it costs more than a few gets, and it searches what is in memory
- * where a get has an index. So up to POINT_LOOKS keys are looked up in the store as it is (store.h: point_begin), and
- * again if that has moved on meanwhile. For more keys, the last time, and in stores that have nothing quicker, there is
- * the snapshot.
- */
+ * A snapshot is consistent, but creating one costs more than a few gets, and it searches the write buffer where a get
+ * uses an index. So up to MAX_POINT_KEYS keys are read from the live store (point_begin in store.h), and the reads are
+ * retried if the store has changed meanwhile. A snapshot is used for more keys, for the last attempt, and for stores
+ * that lack point_begin. */
 #include <stdlib.h>
 
 #include "engine/clock/cluster_time.h"
@@ -14,18 +13,18 @@
 #include "wal/base/status.h"
 
 #define POINT_TRIES 3
-#define POINT_LOOKS 1024u /* meanwhile no memory of recent writes is used again */
+#define POINT_LOOKS 1024u /* the write buffer cannot reuse memory during these reads */
 
 struct engine_point {
   dw_engine *e;
   const dw_read_options *ro;
   bool by_snapshot;
-  struct store *store; /* NULL: nothing has been looked at yet */
+  struct store *store; /* NULL before the first read */
   unsigned ticket;
   struct store_point at;
-  struct store_ref *ref; /* these two: of a snapshot */
+  struct store_ref *ref; /* `ref` and `snap` are used only with a snapshot */
   struct store_snap *snap;
-  struct read_plain plain; /* of the last look; its time stays */
+  struct read_plain plain; /* the state of the last read; now_ms is kept across reads */
 };
 
 static int begin(struct engine_point *p) {
@@ -47,7 +46,7 @@ static int begin(struct engine_point *p) {
   return rc;
 }
 
-/* False: what was read is not of one point. */
+/* Returns false if the reads were not consistent and must be retried. */
 static bool end(struct engine_point *p) {
   if (!p->store) return true;
   if (p->by_snapshot) {
@@ -102,7 +101,7 @@ uint64_t engine_point_now_ms(struct engine_point *p) {
 /* ---- dw_get_many --------------------------------------------------------------------------- */
 
 struct many {
-  size_t n, done; /* done: values that are ours */
+  size_t n, done; /* done: how many values must be released on failure */
   const void *const *keys;
   const size_t *klens;
   dw_value *values;
@@ -122,7 +121,7 @@ static void look_ahead(const struct many *m, dw_engine *e) {
 
 static int get_each(struct engine_point *p, void *arg) {
   struct many *m = arg;
-  release(m); /* of an attempt before */
+  release(m); /* left by an earlier attempt */
   for (; m->done < m->n; m->done++) {
     const size_t i = m->done;
     if (i % LOOK_AHEAD == 0) look_ahead(m, p->e);
@@ -142,7 +141,8 @@ int dw_get_many(dw_engine *e, const dw_read_options *ro, size_t n, const void *c
   VISIT;
   struct many m = {.n = n, .keys = keys, .klens = klens, .values = values, .rcs = rcs};
   if (!e || (n && (!keys || !klens || !values || !rcs)))
-    return dw_fail(DW_INVALID, "dw_get_many: no engine, keys, or place for values and results");
+    return dw_fail(DW_INVALID,
+                   "dw_get_many: the engine and the arrays of keys, key lengths, values and results must not be NULL");
   int rc = engine_at_point(e, ro, n, get_each, &m);
   if (rc) release(&m);
   return rc;

@@ -10,9 +10,9 @@ struct held_list {
   pthread_mutex_t mu; /* guards the rest */
   pthread_cond_t given;
   struct held *first;
-  unsigned giving; /* so many owners are giving back just now */
-  unsigned shells; /* begun, and not let go by their owners */
-  bool closed;     /* the engine is gone: the last shell frees the list */
+  unsigned giving; /* the number of owners that are running `release` now */
+  unsigned shells; /* the number of registered handles, including revoked ones */
+  bool closed;     /* the engine is closed; the last handle frees the list */
 };
 
 struct held_list *held_list_create(void) {
@@ -26,7 +26,7 @@ struct held_list *held_list_create(void) {
   return l;
 }
 
-/* mu held; lets go of it. */
+/* Unlocks mu, and frees the list if it is no longer needed. */
 static void leave(struct held_list *l) {
   const bool last = l->closed && !l->shells;
   pthread_mutex_unlock(&l->mu);
@@ -79,7 +79,7 @@ unsigned held_end_all(struct held_list *l) {
       unlink_held(h);
       h->give_back(h);
       n++;
-    } else { /* in use, which may need the list: a snapshot makes an iterator */
+    } else { /* the handle is in use, and that use may need the lock: a snapshot can create an iterator */
       pthread_mutex_unlock(&l->mu);
       sched_yield();
       pthread_mutex_lock(&l->mu);

@@ -1,15 +1,15 @@
-/* What iterators and snapshots hold of an engine, so that it can be closed under them.
+/* Tracks open iterators, snapshots and transactions, so that the engine can be closed while they exist.
  *
- * A program may have lost sight of an iterator when it closes the engine, or leave it to a garbage collector to destroy it
- * some time. The store can't be closed before, nor its directory be let go. So each of them stands in the engine's list, and
- * engine_close ends what is left there: gives back what it has of the store, and leaves its owner an empty shell.
+ * A program may leak an iterator, or leave it to a garbage collector. The store cannot be closed, nor its directory
+ * unlocked, while such a handle refers to it. So every handle is in the engine's list. engine_close revokes the handles
+ * that remain: it releases their store resources, and the owners are left with empty handles that they can still
+ * destroy.
  *
- *   owner   held_use .. held_rest     around each use: false, it has ended
- *           held_let_go               at the end; frees nothing of the owner's own memory
- *   engine  held_end_all              waits for uses under way, and for those that are just being let go
+ *   owner   handle_enter .. handle_leave   around each use; handle_enter returns false if the handle was revoked
+ *           handle_unregister              at the end; it does not free the owner's memory
+ *   engine  handle_list_close              waits for uses and handle_unregister calls that are in progress
  *
- * The list outlives the engine for as long as there is a shell.
- */
+ * The list outlives the engine until its last handle is unregistered. */
 #ifndef DW_HELD_H
 #define DW_HELD_H
 
@@ -25,20 +25,22 @@ struct held {
   struct held_list *in;
   struct held *prev, *next;
   void (*give_back)(struct held *);
-  atomic_uint uses; /* under way; and HELD_OVER */
-  unsigned forks;   /* forked_times when it began */
+  atomic_uint uses; /* the number of uses in progress, plus the HANDLE_REVOKED bit */
+  unsigned forks;   /* forked_times at registration */
 };
 #define HELD_OVER (1u << 31)
 
-struct held_list *held_list_create(void); /* NULL: no memory */
-/* Ends what is left and lets go of the list, which takes no more; returns how many there were. NULL is fine. */
+struct held_list *held_list_create(void); /* returns NULL if out of memory */
+/* Revokes the remaining handles and gives up the list, to which nothing may be added afterwards. Returns the number
+ * of revoked handles. Accepts NULL. */
 unsigned held_end_all(struct held_list *);
 
-/* give_back: called once, in the owner's thread or in the one that closes the engine. */
+/* Adds a handle to the list. `release` is called once, by the owner's thread or by the thread that closes the
+ * engine. */
 void held_begin(struct held *, struct held_list *, void (*give_back)(struct held *));
 void held_let_go(struct held *);
 
-/* The parent's, in a forked child: there is nothing here to use, nor to give it back to. */
+/* Returns true in a forked child if the parent created the handle. The child must neither use nor release it. */
 static inline bool held_inherited(const struct held *h) {
   return h->forks != atomic_load_explicit(&forked_times, memory_order_relaxed);
 }
@@ -48,7 +50,7 @@ static inline bool held_over(const struct held *h) {
 static inline void held_rest(struct held *h) {
   atomic_fetch_sub_explicit(&h->uses, 1, memory_order_release);
 }
-/* For what one thread uses at a time: nobody else counts while it does. */
+/* A cheaper handle_leave for handles that only one thread uses at a time. */
 static inline void held_rest_alone(struct held *h) {
   atomic_store_explicit(&h->uses, 0, memory_order_release);
 }

@@ -120,7 +120,7 @@ void read_give(dw_value *out, const struct store_copy *copy) {
 int dw_get(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out) {
   VISIT;
   struct store_copy copy = {0};
-  if (!e || !out) return dw_fail(DW_INVALID, "dw_get: no engine, or nowhere to put the value");
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_get: the engine and the output pointer must not be NULL");
   int rc = engine_look(e, ro, NS_USER, key, klen, store_copy_value, &copy);
   if (rc == DW_OK) read_give(out, &copy);
   return rc;
@@ -133,7 +133,8 @@ dw_point engine_read_point(dw_engine *e) {
 
 int dw_get_at(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out, dw_point *at) {
   VISIT;
-  if (!e || !at) return dw_fail(DW_INVALID, "dw_get_at: no engine, or nowhere to put the point");
+  if (!e || !at)
+    return dw_fail(DW_INVALID, "dw_get_at: the engine and the output pointer for the read position must not be NULL");
   exact_ask(e);
   int rc = read_consistent(e, ro);
   if (rc) return rc;
@@ -161,7 +162,8 @@ int dw_get_into(dw_engine *e, const dw_read_options *ro, const void *key, size_t
   VISIT;
   struct into into = {buf, cap, 0};
   if (!e || !vlen || (cap && !buf))
-    return dw_fail(DW_INVALID, "dw_get_into: no engine, or nowhere to put the value or its length");
+    return dw_fail(DW_INVALID,
+                   "dw_get_into: the engine, the buffer and the output pointer for the length must not be NULL");
   int rc = engine_look(e, ro, NS_USER, key, klen, see_into, &into);
   if (rc == DW_OK) *vlen = into.n;
   return rc;

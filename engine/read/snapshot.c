@@ -1,4 +1,4 @@
-/* Snapshots: one point of the store for reads by any threads. */
+/* Snapshots: consistent views of the store that any number of threads may read. */
 #include "engine/read/snapshot.h"
 
 #include <stdlib.h>
@@ -20,11 +20,11 @@
 #include "wal/base/status.h"
 
 struct dw_snapshot {
-  struct held held; /* first */
+  struct held held; /* must be first */
   struct snap_point at;
 };
 
-/* ---- a point of the store ------------------------------------------------------------------ */
+/* ---- a consistent view of the store -------------------------------------------------------- */
 
 static int take(struct snap_point *p) {
   struct store *store = p->ref->store;
@@ -68,7 +68,7 @@ int snap_point_adopt(const struct snap_point *p, struct held_list *in, struct st
   return iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and destroying --------------------------------------------------------------- */
 
 static void give_back(struct held *held) {
   snap_point_drop(&((dw_snapshot *)held)->at);
@@ -89,7 +89,7 @@ static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
 
 int dw_snapshot_create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
   VISIT;
-  if (!e || !out) return dw_fail(DW_INVALID, "dw_snapshot_create: no engine, or nowhere to put the snapshot");
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_snapshot_create: the engine and the output pointer must not be NULL");
   const unsigned call = engine_call_begin(e);
   int rc = create(e, ro, out);
   engine_call_end(e, call);
@@ -111,14 +111,14 @@ dw_point dw_snapshot_point(const dw_snapshot *s) {
   return s ? s->at.point : (dw_point){0};
 }
 
-/* ---- with what is logged and not applied ---------------------------------------------------- */
+/* ---- snapshots that include logged but unapplied writes ------------------------------------- */
 
 /* Every writer waits while the changes are copied and sorted. With more than this it is cheaper to wait for the store.
  */
 #define OVERLAY_CHANGES 4096u
 #define OVERLAY_BYTES (64u << 10)
 
-/* Appends the changes after `lsn` as operations; of a value only its header. */
+/* Appends the changes after `lsn` as operations. Only the header of each value is copied. */
 static int logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, dw_lsn lsn, dw_batch *out,
                        dw_lsn *waits_for) {
   const uint64_t tag = engine_value_tag(e);
@@ -165,7 +165,7 @@ int snapshot_of_logged_keys(dw_engine *e, const struct changes *logged, uint8_t 
   if (run) {
     const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
     rc = store_over_snap(s->at.snap, &pos, &run, 1, &s->at.snap);
-    if (rc) { /* that has destroyed the store's snapshot */
+    if (rc) { /* the failed call has destroyed the store's snapshot */
       store_ref_put(s->at.ref);
       s->at.ref = NULL;
     }
@@ -185,14 +185,16 @@ int snapshot_of_logged_keys(dw_engine *e, const struct changes *logged, uint8_t 
 /* ---- reads --------------------------------------------------------------------------------- */
 
 static int over(void) {
-  return dw_fail(DW_CLOSED, "the snapshot has ended: its engine was closed, or is that of the parent process");
+  return dw_fail(
+      DW_CLOSED,
+      "the snapshot is no longer valid: its engine was closed, or was opened by the parent of this forked process");
 }
 
 int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out) {
   VISIT;
   struct read_key k;
   struct store_copy copy = {0};
-  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_get: no snapshot, or nowhere to put the value");
+  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_get: the snapshot and the output pointer must not be NULL");
   int rc = read_key(&k, NS_USER, key, klen);
   if (rc) return rc;
   rc = held_use(&s->held) ? DW_OK : over();
@@ -213,7 +215,7 @@ int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
 int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
   struct store_iter *it;
   dw_range r;
-  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_iter: no snapshot, or nowhere to put the iterator");
+  if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_iter: the snapshot and the output pointer must not be NULL");
   int rc = range_check(range, &r);
   if (rc) return rc;
   if (!held_use(&s->held)) return over();

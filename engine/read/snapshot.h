@@ -24,8 +24,8 @@ int snap_point_adopt(const struct snap_point *, struct held_list *, struct store
 
 struct changes;
 /* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied. See
- * exact_key_snapshot. Requires the log role. Returns DW_WOULD_BLOCK if the LSN in *waits_for must be applied first,
- * DW_NO_MEMORY, or the store's error. */
+ * write_view_key_snapshot. Requires the log role. Returns DW_WOULD_BLOCK if the LSN in *waits_for must be applied
+ * first, DW_NO_MEMORY, or the store's error. */
 int snapshot_of_logged_keys(dw_engine *, const struct changes *logged, uint8_t ns, dw_lsn *waits_for,
                             dw_snapshot **out);
 

@@ -8,11 +8,11 @@
 
 #define ASK_BYTES (4u << 20)
 
-/* Each record counts as, little endian:
+/* Each record is hashed in this little-endian form:
  *
- *   klen:u32 database:u32 vlen:u32 ends:u32 [deadline:u64, if ends is 1] key value
+ *   klen:u32 database:u32 vlen:u32 has_ttl:u32 [deadline:u64, if has_ttl is 1] key value
  *
- * In database 0 and without a deadline that is what releases that know neither hash. */
+ * For a record in database 0 without a TTL, this matches what releases without databases and TTLs hash. */
 void store_sum_add(struct hash_stream *h, unsigned db, const char *key, size_t klen, const char *val, size_t vlen,
                    uint64_t deadline_ms) {
   uint8_t head[24];

@@ -39,7 +39,7 @@ struct plan *plan_of(dw_batch *b) {
   return b->plan;
 }
 
-/* ---- its own operations ------------------------------------------------------------------------------ */
+/* ---- the batch's own operations ---------------------------------------------------------------------- */
 
 static int copy_until(struct plan_own *own, uint32_t ops, dw_batch *out) {
   const size_t from = own->at;
@@ -76,7 +76,7 @@ int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
   return copy_until(own, ops, out);
 }
 
-/* ---- what came of the last write --------------------------------------------------------------------- */
+/* ---- the result of this thread's last write ---------------------------------------------------------- */
 
 static _Thread_local struct plan_result last = {.failed = UINT32_MAX};
 
@@ -136,7 +136,7 @@ int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_l
 }
 
 struct async_run {
-  struct run run; /* first */
+  struct run run; /* must be first */
   struct plan plan;
   dw_commit_fn fn;
   void *arg;
@@ -152,7 +152,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 
 int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, bool tries, dw_commit_fn fn,
                      void *arg) {
-  if (!fn) return dw_fail(DW_INVALID, "a write without a callback: its answer would be lost");
+  if (!fn) return dw_fail(DW_INVALID, "the callback of an asynchronous write must not be NULL");
   int rc = needs_format_2(b->plan) ? engine_format_ahead(e, false) : DW_OK;
   if (rc) return rc;
   struct async_run *a = calloc(1, sizeof *a);

@@ -1,5 +1,7 @@
-/* What a batch asks for beside its operations: conditions, adds to counters, deadlines, a name. Made when the first one is asked for; evaluated in the log's order by
- * plan_decide (conditional_write.h), and what comes of it is for the thread that is answered, as its error message is. */
+/* A batch's plan holds everything besides its plain operations: conditions, counter increments, TTLs, an idempotency
+ * token and a transaction's read set. It is allocated on first use. The log leader evaluates it as a conditional
+ * write (conditional_write.h). Like the error message, the result is stored in the thread that receives the write's
+ * result. */
 #ifndef DW_PLAN_H
 #define DW_PLAN_H
 
@@ -9,32 +11,33 @@
 struct txn_reads;
 
 struct plan {
-  struct txn_reads *reads; /* of a transaction: nobody has written there since. NULL: it has read nothing */
-  struct buf conditions; /* condition.c's */
+  struct txn_reads *reads; /* a transaction's read set, which must be unchanged; NULL if nothing was read */
+  struct buf conditions; /* encoded by condition.c */
   uint32_t conditions_n;
-  struct buf adds; /* counter.c's */
+  struct buf adds; /* encoded by counter.c */
   uint32_t adds_n;
-  struct buf ends; /* ttl.h: struct plan_end, in order */
+  struct buf ends; /* an array of struct plan_ttl (ttl.h), in operation order */
   bool named;
-  dw_token token; /* token.c's */
+  dw_token token; /* valid if has_token is set */
 };
-void plan_free(struct plan *); /* NULL is fine */
-struct plan *plan_of(dw_batch *); /* makes it; NULL: no memory, and says so */
+void plan_free(struct plan *); /* accepts NULL */
+struct plan *plan_of(dw_batch *); /* creates the plan if needed; if out of memory, sets the error and returns NULL */
 
 struct plan_result {
-  uint32_t failed; /* condition, counted from 0; UINT32_MAX: none did */
+  uint32_t failed; /* the index of the condition that failed; UINT32_MAX if none did */
   uint32_t added_n;
-  int64_t added[DW_MAX_ADDED]; /* what the counters stand at; after a DW_CONFLICT the last is the one that is in the way */
+  int64_t added[DW_MAX_ADDED]; /* the counters' values; after DW_CONFLICT, the last is the one that failed */
 };
-void plan_result_show(const struct plan_result *); /* to this thread */
-/* Likewise, of a write that was answered so: of one that is certainly not done, but for conflicts, no numbers stay. */
+void plan_result_show(const struct plan_result *); /* publishes the result to the calling thread */
+/* Like plan_result_publish, for a write that returned `rc` and this LSN. Drops the counter values if the write
+ * definitely failed, unless the error is DW_CONFLICT. */
 void plan_result_answer(struct plan_result *, int rc, dw_lsn);
 
-/* A batch with a plan, as dw_write and the asynchronous calls. */
+/* Implement dw_write and its asynchronous variants for a batch that has a plan. */
 int plan_write(dw_engine *, const dw_write_options *, const dw_batch *, dw_lsn *);
 int plan_write_async(dw_engine *, const dw_write_options *, const dw_batch *, bool tries, dw_commit_fn fn, void *arg);
 
-/* The batch's own operations (exact_own), which go into `out` piece by piece, and get their deadlines on the way. */
+/* A cursor that copies the batch's own operations (write_view_batch) to `out` in parts, and adds their TTLs. */
 struct plan_own {
   const struct plan *plan;
   struct exact_view *view;
@@ -42,11 +45,11 @@ struct plan_own {
   size_t n, at, ends_at;
   uint32_t ops;
 };
-int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* until so many are there */
+int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `ops` operations in total */
 
-/* condition.c */
-int conditions_hold(const struct plan *, struct exact_view *, uint32_t *failed); /* DW_OK, DW_CONFLICT, an error */
-/* counter.c: the batch's own operations go into `out` as well, in their order */
+/* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
+int conditions_hold(const struct plan *, struct exact_view *, uint32_t *failed);
+/* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */
 int adds_apply(const struct plan *, struct exact_view *, dw_batch *out, struct plan_result *);
 
 #endif

@@ -1,7 +1,6 @@
-/* Conditions of a batch. Each is written down as
+/* The conditions of a batch. Each is encoded in the plan as
  *
- *   kind:u8  klen:varint key  [value: vlen:varint bytes | unchanged: epoch:u64 lsn:u64]
- */
+ *   kind:u8  klen:varint key  [value: vlen:varint bytes | unchanged: epoch:u64 lsn:u64] */
 #include <string.h>
 
 #include "engine/commit/batch.h"
@@ -57,11 +56,11 @@ int dw_batch_if_value(dw_batch *b, const void *key, size_t klen, const void *val
   return add(b, "dw_batch_if_value", VALUE, key, klen, val, vlen, NULL);
 }
 int dw_batch_if_unchanged(dw_batch *b, const void *key, size_t klen, const dw_point *at) {
-  if (!at) return dw_fail_null("dw_batch_if_unchanged", "the point");
+  if (!at) return dw_fail_null("dw_batch_if_unchanged", "the read position");
   return add(b, "dw_batch_if_unchanged", UNCHANGED, key, klen, NULL, 0, at);
 }
 
-/* ---- holding ----------------------------------------------------------------------------------------- */
+/* ---- checking ---------------------------------------------------------------------------------------- */
 
 static const uint8_t *take_bytes(const uint8_t *p, const uint8_t **out, uint32_t *n) {
   p += varint32_get(p, 5, n);
@@ -69,7 +68,7 @@ static const uint8_t *take_bytes(const uint8_t *p, const uint8_t **out, uint32_t
   return p + *n;
 }
 
-/* It was written by `add`. */
+/* Decodes one condition. The input comes from `add`, so it needs no validation. */
 static const uint8_t *take(const uint8_t *p, struct condition *c) {
   *c = (struct condition){.kind = *p};
   p = take_bytes(p + 1, &c->key, &c->klen);
@@ -82,16 +81,17 @@ static const uint8_t *take(const uint8_t *p, struct condition *c) {
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
   const struct condition *c = arg;
   (void)head;
-  if (c->kind == ABSENT) return dw_fail(DW_CONFLICT, "nothing was done: the key is there");
+  if (c->kind == ABSENT) return dw_fail(DW_CONFLICT, "nothing was done: the key already exists");
   if (c->kind == PRESENT || (n == c->vlen && (n == 0 || memcmp(val, c->val, n) == 0))) return DW_OK;
-  return dw_fail(DW_CONFLICT, "nothing was done: the key has another value, of %zu bytes", n);
+  return dw_fail(DW_CONFLICT, "nothing was done: the key's current value (%zu bytes) differs from the expected value",
+                 n);
 }
 
 static int holds(struct exact_view *v, struct condition *c) {
   if (c->kind == UNCHANGED) return exact_unchanged(v, NS_USER, c->key, c->klen, &c->point);
   int rc = exact_look(v, NS_USER, c->key, c->klen, see, c);
   if (rc != DW_NOT_FOUND) return rc;
-  return c->kind == ABSENT ? DW_OK : dw_fail(DW_CONFLICT, "nothing was done: the key is not there");
+  return c->kind == ABSENT ? DW_OK : dw_fail(DW_CONFLICT, "nothing was done: the key does not exist");
 }
 
 int conditions_hold(const struct plan *p, struct exact_view *v, uint32_t *failed) {

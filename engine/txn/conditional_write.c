@@ -1,4 +1,4 @@
-/* See conditional_write.h. All but the writing at the end is the log role's, without mu. */
+/* See conditional_write.h. Writes are evaluated by the holder of the log role, without the engine's mutex. */
 #include "engine/txn/conditional_write.h"
 
 #include <stdlib.h>
@@ -29,26 +29,26 @@ struct exact {
   uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
 };
 
-#define LOGGED_BYTES ((size_t)32 << 20) /* of memory at most, for the keys that were logged lately */
-#define KEPT_VALUE_BYTES 4096u          /* for a larger one a write waits until the store has it */
+#define LOGGED_BYTES ((size_t)32 << 20) /* the memory limit for tracking recent writes */
+#define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
 #define SLOW_GROUP_NS 20000000u
-#define USED_NS 600000000000ull /* nobody asks for so long: forgotten */
+#define USED_NS 600000000000ull /* tracking stops after this long without use */
 
 struct exact_view {
   dw_engine *e;
   const struct exact_turn *turn;
   const struct write_request *request;
-  const struct request_list *kept; /* what is logged before it, of this group */
-  dw_lsn lsn;                      /* its own, if it is logged */
-  struct changes *said;            /* what `out` has, as far as it was looked at */
-  size_t said_bytes;               /* of its operations */
-  bool unsettled;                  /* it has seen what is logged and not applied yet */
+  const struct request_list *kept; /* the earlier requests of this group that will be logged */
+  dw_lsn lsn;                      /* this write's LSN, if it is logged */
+  struct changes *said;            /* an index of the operations in `out`, built on demand */
+  size_t said_bytes;               /* how many bytes of operations that index covers */
+  bool unsettled;                  /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
-  bool reads_group; /* exact_read_from_group */
+  bool reads_group; /* set by write_view_read_from_group */
   dw_lsn repeats;
-  dw_lsn waits_for; /* not 0: it can't be decided before this is applied */
-  bool next_group;  /* or it goes into the next one */
+  dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */
+  bool next_group;  /* the write does not fit, and moves to the next group */
 };
 
 /* ---- what is logged -------------------------------------------------------------------------------- */
@@ -70,7 +70,7 @@ static int record_block(struct changes *t, const struct wal_block *b, struct buf
   return rc;
 }
 
-/* What is in the log and not in the store. */
+/* Tracks the writes that are in the log but not yet in the store. */
 static int record_tail(dw_engine *e, struct changes *t, const struct exact_turn *turn) {
   struct wal_cursor *c;
   struct wal_block *b;
@@ -87,8 +87,8 @@ static int record_tail(dw_engine *e, struct changes *t, const struct exact_turn 
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* The end is another one after an append that was refused, and where others have written the log; the epoch after each
- * of these that ends at the same LSN. */
+/* Rebuilds `logged` if it does not match the log. The log's end differs after a failed append, or if another primary
+ * has written. The epoch reveals such a change if the log happens to end at the same LSN. */
 static int know_the_log(dw_engine *e, const struct exact_turn *turn) {
   struct exact *x = e->exact;
   if (x->on && x->end == turn->written && x->epoch == turn->epoch) return DW_OK;
@@ -97,7 +97,7 @@ static int know_the_log(dw_engine *e, const struct exact_turn *turn) {
   if (!x->logged) return dw_fail_nomem(1);
   changes_clear(x->logged, turn->applied.lsn);
   int rc = record_tail(e, x->logged, turn);
-  if (rc) return dw_fail_prefix(rc, "can't read what is logged and not applied yet");
+  if (rc) return dw_fail_prefix(rc, "cannot read the unapplied writes from the log");
   x->on = true;
   x->end = turn->written;
   memset(x->hinted, 0, sizeof x->hinted);
@@ -150,7 +150,7 @@ static dw_lsn applied_now(const struct exact_view *v) {
 
 static int not_yet(struct exact_view *v, dw_lsn lsn) {
   v->waits_for = lsn;
-  return dw_fail(DW_WOULD_BLOCK, "what it stands on, LSN %llu, is not applied yet", (unsigned long long)lsn);
+  return dw_fail(DW_WOULD_BLOCK, "this write depends on LSN %llu, which is not applied yet", (unsigned long long)lsn);
 }
 
 struct seeing {
@@ -172,7 +172,7 @@ static int see_change(const struct changes *t, const struct change *c, struct se
   return see_stored(s, (const char *)changes_value(t, c), c->vlen);
 }
 
-/* What this write itself has said so far; its values are all kept. */
+/* Looks up the key among the operations in `out`. This index keeps values of any size. */
 static int find_said(struct exact_view *v, const uint8_t *key, size_t klen, const struct change **c) {
   const dw_batch *out = &v->e->exact->out;
   struct wal_op op;
@@ -183,13 +183,13 @@ static int find_said(struct exact_view *v, const uint8_t *key, size_t klen, cons
   size_t at = out->ext_bytes + v->said_bytes;
   while (body_next_op(out->body.data, out->body.len, &at, &op) == DW_OK) changes_add(v->said, v->lsn, &op);
   v->said_bytes = out->body.len - out->ext_bytes;
-  if (changes_floor(v->said)) return dw_fail_nomem(out->body.len); /* it has forgotten some */
+  if (changes_floor(v->said)) return dw_fail_nomem(out->body.len); /* the index has dropped entries */
   *c = changes_find(v->said, key, klen);
   return DW_OK;
 }
 
-/* A value too large for `changes` is still in its request while that is in the current group. Reading it from there
- * saves ending the group, which costs a sync. False: it is not available. */
+/* A value that is too large to track is still in its request while that request is in the current group. Reading it
+ * from there avoids ending the group, which costs a sync. Returns false if the value is not available. */
 static bool find_in_group(const struct exact_view *v, const struct change *c, const uint8_t *key, struct wal_op *put) {
   if (!v->reads_group || c->lsn <= v->turn->written) return false;
   const struct write_request *r = v->kept->head;
@@ -250,7 +250,7 @@ static int see_nothing(void *arg, const struct value_head *head, const char *val
   return DW_OK;
 }
 
-/* Hints are never deleted, so one that is logged is remembered; not one that this write may yet take back. */
+/* Hints are never deleted, so a logged hint is cached. A hint in `out` is not, because this write may still fail. */
 int exact_hinted(struct exact_view *v, const uint8_t hint[2]) {
   const uint8_t key[] = {NS_DEADLINES, hint[0], hint[1]};
   const uint32_t bit = 1u << hint[0] % 32;
@@ -261,7 +261,7 @@ int exact_hinted(struct exact_view *v, const uint8_t hint[2]) {
   return rc;
 }
 
-/* Is this point one of our history? Where an epoch ends the next one's record says. */
+/* Returns true if the position is part of this node's log. An epoch ends where the next epoch's record starts. */
 static bool in_history(struct exact_view *v, const dw_point *p) {
   dw_engine *e = v->e;
   if (p->epoch == v->turn->epoch) return p->lsn < v->lsn;
@@ -279,19 +279,21 @@ static bool in_history(struct exact_view *v, const dw_point *p) {
 
 static int changed(struct exact_view *v, dw_lsn lsn) {
   if (lsn > applied_now(v)) v->unsettled = true;
-  return dw_fail(DW_CONFLICT, "nothing was done: it has changed since it was read, with LSN %llu",
+  return dw_fail(DW_CONFLICT, "nothing was done: the data was modified at LSN %llu, after it was read",
                  (unsigned long long)lsn);
 }
 
-/* DW_CONFLICT: nobody knows any more what has changed since. */
+/* Returns DW_CONFLICT unless all writes since the position are still tracked. */
 static int reaches_back(struct exact_view *v, const dw_point *p) {
   if (!in_history(v, p))
     return dw_fail(DW_CONFLICT,
-                   "nothing was done: it was read in epoch %llu at LSN %llu, which this history does not have",
+                   "nothing was done: the data was read in epoch %llu at LSN %llu, a position that is not in this "
+                   "primary's log. Read the data again",
                    (unsigned long long)p->epoch, (unsigned long long)p->lsn);
   if (p->lsn >= changes_floor(v->e->exact->logged)) return DW_OK;
   return dw_fail(DW_CONFLICT,
-                 "nothing was done: it was read at LSN %llu, changes are known from LSN %llu on: read it again",
+                 "nothing was done: the data was read at LSN %llu, but conflicts can only be detected from LSN %llu "
+                 "onward. Read the data again",
                  (unsigned long long)p->lsn, (unsigned long long)changes_floor(v->e->exact->logged) + 1);
 }
 
@@ -342,7 +344,7 @@ dw_lsn exact_lsn(const struct exact_view *v) {
 
 void exact_repeats(struct exact_view *v, dw_lsn lsn) {
   v->repeats = lsn;
-  v->unsettled = false; /* its answer stands on that write alone */
+  v->unsettled = false; /* the result depends only on that write */
 }
 
 void exact_may_be_slow(struct exact_view *v) {
@@ -369,18 +371,21 @@ const struct tuning *exact_tuning(const struct exact_view *v) {
   return &v->e->tuned;
 }
 
-/* The step may stand in the log, and show as soon as it is applied. */
+/* The format upgrade may already be logged. It takes effect when it is applied. */
 int exact_await_format(struct exact_view *v) {
   static const uint8_t key[] = {NS_CLUSTER, 'f', 'o', 'r', 'm', 'a', 't'};
   const struct change *c = changes_find(v->e->exact->logged, key, sizeof key);
   if (c) return not_yet(v, c->lsn);
-  if (exact_tag(v)) return not_yet(v, v->turn->written); /* it has shown just now */
-  return dw_fail(DW_UNSUPPORTED, "nothing was logged: this cluster's log is still of format 1 (dabbawal upgrade)");
+  if (exact_tag(v)) return not_yet(v, v->turn->written); /* the upgrade has just taken effect */
+  return dw_fail(
+      DW_UNSUPPORTED,
+      "nothing was logged: this write needs log format 2, but the cluster still uses format 1. Run `dabbawal upgrade`");
 }
 
-/* ---- the log leader's turn ------------------------------------------------------------------------- */
+/* ---- evaluating a group ---------------------------------------------------------------------------- */
 
-/* Of one that was made ready before its turn the operations may stand in its block alone. */
+/* Returns the request's own operations. For a large write that was prepared in advance, they may exist only in its
+ * block. */
 static int own_body(dw_engine *e, const struct write_request *r, const uint8_t **body, size_t *n) {
   const uint8_t *raw;
   size_t raw_n, at = 0;
@@ -396,8 +401,8 @@ static int own_body(dw_engine *e, const struct write_request *r, const uint8_t *
   return DW_OK;
 }
 
-/* A group goes into one block, which has room for so much (log_step.c), and what is decided may be more than what was
- * asked for. */
+/* Returns true if `bytes` more would not fit in the group's block (log_step.c). A decide function can make a write
+ * larger than it was in the queue. */
 static bool crowded(const struct request_list *kept, size_t bytes) {
   return kept->count && kept->bytes + bytes > GROUP_MAX_BYTES;
 }
@@ -408,8 +413,7 @@ int exact_own(struct exact_view *v, const uint8_t **body, size_t *n) {
   return v->request->ops ? own_body(v->e, v->request, body, n) : DW_OK;
 }
 
-/* Puts together what the request brought and what was decided, in `bodies`, at the place that is returned in
- * r->made_at. */
+/* Combines the request's own operations with the decided ones. Appends the result to `bodies`, at offset r->made_at. */
 static int make_body(dw_engine *e, struct exact_view *v, struct write_request *r) {
   struct exact *x = e->exact;
   const dw_batch *out = &x->out;
@@ -419,7 +423,8 @@ static int make_body(dw_engine *e, struct exact_view *v, struct write_request *r
   if (rc == DW_OK && own_n + out->body.len > DW_MAX_BATCH_BYTES)
     rc = dw_fail(DW_INVALID, "nothing was done: the commit would exceed %u bytes", DW_MAX_BATCH_BYTES);
   if (rc == DW_OK && r->ext_bytes && out->ext_bytes)
-    rc = dw_fail(DW_INVALID, "nothing was done: the write has an extension, and what was decided has one, too");
+    rc = dw_fail(DW_INVALID, "nothing was done: the batch and its conditional part both carry commit metadata (an "
+                             "extension), but only one may");
   v->next_group = rc == DW_OK && crowded(v->kept, own_n + out->body.len);
   if (v->next_group) return DW_OK;
   const size_t from = x->bodies.len, ext = r->ext_bytes;
@@ -443,7 +448,7 @@ static int make_body(dw_engine *e, struct exact_view *v, struct write_request *r
   return DW_OK;
 }
 
-/* DW_OK: it is to be logged, unless *ends. */
+/* Runs the decide function. After DW_OK, the request must be logged unless *ends is true. */
 static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, bool *ends) {
   struct exact *x = e->exact;
   dw_batch_clear(&x->out);
@@ -455,7 +460,7 @@ static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, b
     *ends = true;
     return DW_OK;
   }
-  if (!x->out.ops && !x->out.ext_bytes && !v->drop) return DW_OK; /* as it is */
+  if (!x->out.ops && !x->out.ext_bytes && !v->drop) return DW_OK; /* log the request unchanged */
   if (x->out.kind != BATCH_PLAIN && exact_format(v) < BATCH_NEWER_BLOCK) return exact_await_format(v);
   return make_body(e, v, r);
 }
@@ -463,7 +468,8 @@ static int decide(dw_engine *e, struct exact_view *v, struct write_request *r, b
 static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn after) {
   r->decided = true;
   r->verdict = rc;
-  /* A refusal only waits for the earlier write; with that LSN it would get the same answer. */
+  /* A rejected write only waits for the earlier write. It must not carry that LSN, or it would get that write's
+   * result. */
   r->lsn = rc ? 0 : repeats;
   r->after = after > repeats ? after : repeats;
   r->error[0] = '\0';
@@ -476,7 +482,7 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn) {
   if (body || own_body(e, r, &body, &n) == DW_OK)
     record_body(e->exact->logged, lsn, body, n);
   else
-    changes_clear(e->exact->logged, lsn); /* no memory to unpack it: who looks waits until the store has it */
+    changes_clear(e->exact->logged, lsn); /* no memory to decompress it; lookups wait until it is applied */
 }
 
 void exact_decide(dw_engine *e, struct exact_turn *t) {

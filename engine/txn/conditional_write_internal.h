@@ -1,4 +1,4 @@
-/* What the log leader (log_step.c) and the deciding of exact writes (conditional_write.c) hand each other. */
+/* The interface between the log leader (log_step.c) and the evaluation of conditional writes (conditional_write.c). */
 #ifndef DW_EXACT_TURN_H
 #define DW_EXACT_TURN_H
 
@@ -6,19 +6,19 @@
 #include "engine/core/engine.h"
 
 struct exact_turn {
-  /* set by the leader, under mu */
-  struct request_list *group; /* in: all that were taken; out: those to be logged */
+  /* The leader sets these while it holds the engine's mutex. */
+  struct request_list *group; /* in: the requests taken from the queue; out: the requests to log */
   struct wal_pos applied;
-  dw_lsn written;             /* the log's end */
+  dw_lsn written;             /* the last LSN in the log */
   uint64_t epoch, now_ns, wall_ns;
 
-  struct request_list decided; /* nothing is logged of them; `after` says when they may be answered, 0: now */
-  struct request_list later;   /* back into the queue, in front of it, until waits_for is applied */
+  struct request_list decided; /* not logged; each is answered once its `after` is committed, or at once if that is 0 */
+  struct request_list later;   /* go back to the front of the queue until waits_for is applied */
   dw_lsn waits_for;
 };
 
-/* Has the leader anything to decide or to note? */
+/* Returns true if the group has conditional writes, or if recent writes must be tracked. */
 bool exact_concerns(const dw_engine *, const struct request_list *group);
-void exact_decide(dw_engine *, struct exact_turn *); /* the log role's, without mu */
+void exact_decide(dw_engine *, struct exact_turn *); /* requires the log role; call it without the engine's mutex */
 
 #endif

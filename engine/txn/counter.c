@@ -1,7 +1,6 @@
-/* See counter.h. Adds of a batch are written down as
+/* See counter.h. Each increment in a batch's plan is encoded as
  *
- *   after:u32 (so many operations were in the batch)  delta:i64  min:i64  max:i64  klen:varint key
- */
+ *   after:u32 (the number of operations before it)  delta:i64  min:i64  max:i64  klen:varint key */
 #include "engine/txn/counter.h"
 
 #include <inttypes.h>
@@ -28,7 +27,7 @@ bool counter_parse(const char *text, size_t n, int64_t *value) {
   return true;
 }
 
-/* ---- in the log's order ------------------------------------------------------------------------------ */
+/* ---- for decide functions ---------------------------------------------------------------------------- */
 
 struct standing {
   int64_t value;
@@ -38,15 +37,15 @@ struct standing {
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
   struct standing *s = arg;
   if (head->type != VALUE_BYTES || !counter_parse(val, n, &s->value))
-    return dw_fail(DW_INVALID, "nothing was done: the key's value is no 64-bit number");
+    return dw_fail(DW_INVALID, "nothing was done: the key's value is not a 64-bit integer");
   s->head = *head;
   return DW_OK;
 }
 
 static int refuse(int64_t value, int64_t delta, const dw_bounds *b) {
   return dw_fail(DW_CONFLICT,
-                 "nothing was done: it stands at %" PRId64 ", and with %+" PRId64 " it would leave %" PRId64
-                 " to %" PRId64,
+                 "nothing was done: the counter is %" PRId64 ", and adding %+" PRId64
+                 " would take it outside the range %" PRId64 " to %" PRId64,
                  value, delta, b->min, b->max);
 }
 
@@ -61,7 +60,7 @@ static int change(struct exact_view *v, dw_batch *out, uint8_t ns, const void *k
   struct standing s = {0};
   char text[COUNTER_TEXT_BYTES];
   int64_t sum;
-  if (notes->n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a write adds to at most %u counters", DW_MAX_ADDS);
+  if (notes->n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a write can increment at most %u counters", DW_MAX_ADDS);
   int rc = exact_look(v, ns, key, klen, see, &s);
   if (rc == DW_NOT_FOUND) s.value = 0, s.head = (struct value_head){0};
   if (rc && rc != DW_NOT_FOUND) return rc;
@@ -95,7 +94,7 @@ int counter_note(struct exact_view *v, dw_batch *out, const struct counter_notes
   return batch_extend(out, EXT_ADDED, notes->added, notes->bytes);
 }
 
-/* ---- of a batch -------------------------------------------------------------------------------------- */
+/* ---- increments in a batch --------------------------------------------------------------------------- */
 
 #define ADD_HEAD_BYTES 28u
 
@@ -108,7 +107,8 @@ struct add {
 
 static int check_bounds(const dw_bounds *b) {
   if (!b || b->min <= b->max) return DW_OK;
-  return dw_fail(DW_INVALID, "bounds of %" PRId64 " to %" PRId64 ": nothing lies between them", b->min, b->max);
+  return dw_fail(DW_INVALID, "invalid counter bounds: the minimum %" PRId64 " is greater than the maximum %" PRId64,
+                 b->min, b->max);
 }
 
 int dw_batch_add(dw_batch *b, const void *key, size_t klen, int64_t delta, const dw_bounds *bounds) {
@@ -118,7 +118,7 @@ int dw_batch_add(dw_batch *b, const void *key, size_t klen, int64_t delta, const
   if (rc == DW_OK) rc = check_bounds(bounds);
   struct plan *p = rc == DW_OK ? plan_of(b) : NULL;
   if (!p) return rc ? rc : DW_NO_MEMORY;
-  if (p->adds_n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a batch adds to at most %u counters", DW_MAX_ADDS);
+  if (p->adds_n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a batch can increment at most %u counters", DW_MAX_ADDS);
   if (!bounds) bounds = &unbounded;
   put_u32(head, b->ops);
   put_u64(head + 4, (uint64_t)delta);
@@ -134,7 +134,7 @@ int dw_batch_add(dw_batch *b, const void *key, size_t klen, int64_t delta, const
   return rc;
 }
 
-/* It was written by dw_batch_add. */
+/* Decodes one increment. The input comes from dw_batch_add, so it needs no validation. */
 static const uint8_t *take(const uint8_t *p, struct add *a) {
   *a = (struct add){.after = get_u32(p),
                     .delta = (int64_t)get_u64(p + 4),
@@ -171,7 +171,7 @@ int adds_apply(const struct plan *p, struct exact_view *v, dw_batch *out, struct
   return rc ? rc : counter_note(v, out, &notes);
 }
 
-/* ---- one alone --------------------------------------------------------------------------------------- */
+/* ---- dw_add ------------------------------------------------------------------------------------------ */
 
 struct one {
   const void *key;

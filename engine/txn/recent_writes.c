@@ -16,11 +16,11 @@ struct changes {
   size_t max_bytes;
   uint32_t value_bytes;
   dw_lsn floor;
-  struct change *list; /* numbers first to end - 1, each at number % cap */
-  uint64_t *buckets;   /* cap of them: the newest one's number; NONE, or one that has left */
+  struct change *list; /* entries `first` to `end` - 1, each at index number % cap */
+  uint64_t *buckets;   /* `cap` buckets, each with its newest entry's number, a dropped number, or NONE */
   uint64_t first, end, cap;
-  uint64_t ranges; /* the newest range's number, which has the link to the one before it; NONE */
-  uint8_t *bytes;  /* places from `tail` to `head`, each at place % room */
+  uint64_t ranges; /* the number of the newest range delete, which links to the previous one; or NONE */
+  uint8_t *bytes;  /* positions `tail` to `head`, each at index position % ring_bytes */
   uint64_t tail, head, room;
 };
 
@@ -86,7 +86,7 @@ static uint32_t bytes_of(const struct change *c) {
   return c->klen + (c->kept ? c->vlen : 0);
 }
 
-/* The oldest leaves. Changes of one LSN come and go together as far as the floor says. */
+/* Drops the oldest entry. The floor rises to its LSN, which also invalidates the other entries of that LSN. */
 static void drop_oldest(struct changes *t) {
   const struct change *c = change_at(t, t->first++);
   t->floor = c->lsn;
@@ -94,7 +94,7 @@ static void drop_oldest(struct changes *t) {
   if (t->ranges != NONE && t->ranges < t->first) t->ranges = NONE;
 }
 
-/* Where n bytes can stand in one piece; a piece never goes round the ring's end. */
+/* Returns the position at which n bytes fit contiguously. An entry never wraps around the end of the ring. */
 static uint64_t place_for(const struct changes *t, uint64_t n) {
   const uint64_t left = t->room - wrap(t->head, t->room);
   return n <= left ? t->head : t->head + left;
@@ -104,7 +104,7 @@ static bool fits(const struct changes *t, uint32_t n) {
   return t->cap && t->end - t->first < t->cap && n <= t->room && place_for(t, n) + n - t->tail <= t->room;
 }
 
-/* Each search passes all ranges. So one that is deleted again and again, as by FLUSHDB, is linked once. */
+/* Every lookup checks all range deletes, so a range that is deleted repeatedly, as by FLUSHDB, is linked only once. */
 static void unlink_same_range(struct changes *t, const struct change *c) {
   uint64_t *link = &t->ranges;
   for (unsigned i = 0; i < RANGES_COMPARED && *link != NONE && *link >= t->first; i++) {
@@ -126,7 +126,7 @@ static void link_in(struct changes *t, uint64_t number) {
   *from = number;
 }
 
-/* The same changes in more memory. False: there is none, or it would be too much. */
+/* Moves the entries to larger arrays. Returns false if out of memory, or if that would exceed max_bytes. */
 static bool grow(struct changes *t, uint64_t cap, uint64_t room) {
   if (memory_of(cap, room) > t->max_bytes) return false;
   struct changes g = *t;
@@ -160,7 +160,7 @@ static void make_room(struct changes *t, uint32_t n) {
     if (t->cap && t->end - t->first == t->cap) cap *= 2;
     while (room < n || (t->cap && cap == t->cap && room == t->room)) room *= 2;
     if (grow(t, cap, room)) continue;
-    if (t->first == t->end) return; /* no memory for even one */
+    if (t->first == t->end) return; /* not even one entry fits */
     drop_oldest(t);
   }
 }
@@ -187,7 +187,7 @@ const uint8_t *changes_value(const struct changes *t, const struct change *c) {
   return bytes_at(t, c->at) + c->klen;
 }
 
-/* Its end is the next namespace where there is no key. */
+/* A range without an upper bound ends at the start of the next namespace. */
 static bool range_has(const struct changes *t, const struct change *c, const void *key, size_t klen) {
   return key_cmp(bytes_at(t, c->at), c->klen, key, klen) <= 0 && key_cmp(key, klen, changes_value(t, c), c->vlen) < 0;
 }

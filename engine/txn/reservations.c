@@ -1,4 +1,4 @@
-/* Reservations as their owners know them, and their records. See reservations.h. */
+/* The public reservation calls and the record format. See reservations.h. */
 #include "engine/txn/reservations.h"
 
 #include <string.h>
@@ -32,7 +32,8 @@ size_t reservation_due_key(const struct reservation *r, uint8_t key[RESERVATION_
 int reservation_read(const char *val, size_t n, struct reservation *r) {
   const uint8_t *p = (const uint8_t *)val;
   if (n <= HEAD_BYTES || *p < RESERVATION_HELD || *p > RESERVATION_EXPIRED)
-    return dw_fail(DW_UNSUPPORTED, "nothing was done: a reservation that only a newer release can read");
+    return dw_fail(DW_UNSUPPORTED,
+                   "nothing was done: the reservation was stored by a newer release, and this release cannot read it");
   r->state = *p;
   r->due_ms = get_u64(p + 1);
   r->amount = (int64_t)get_u64(p + 9);
@@ -102,14 +103,15 @@ int reservation_end(dw_engine *e, struct exact_view *v, dw_batch *out, struct re
                     enum reservation_state state, struct counter_notes *notes) {
   uint8_t key[RESERVATION_DUE_BYTES];
   int rc = state == RESERVATION_CONFIRMED ? DW_OK : give_back(v, out, r, notes);
-  /* Somebody has made the counter something else: it gets nothing back, and the others do not wait for it. */
+  /* The counter was replaced by a value that cannot take the refund. Skip the refund, so that other expiries
+   * proceed. */
   if (state == RESERVATION_EXPIRED && (rc == DW_INVALID || rc == DW_CONFLICT)) rc = DW_OK;
   if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   if (rc) return rc;
   const uint64_t now = exact_now_ms(v), made = token_ms(r->id);
   r->state = state;
   r->ended = exact_lsn(v);
-  r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* then the id is too old to be new: can_be_new */
+  r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* by then, can_be_new rejects the id as too old */
   return put(e, v, out, r);
 }
 
@@ -142,7 +144,7 @@ struct asked {
   size_t klen;
   int64_t amount;
   uint64_t hold_ms;
-  enum reservation_state end; /* for who ends one */
+  enum reservation_state end; /* the new state, when confirming or cancelling */
   struct plan_result result;
   const struct exact_write *also;
 };
@@ -156,18 +158,20 @@ static int can_be_new(struct exact_view *v, const dw_token *id) {
   const uint64_t made = token_ms(id->bytes), now = exact_now_ms(v);
   if (made > now + RESERVATION_AHEAD_MS)
     return dw_fail(DW_STALE,
-                   "nothing was done: the id is of a time %llu s ahead of the cluster's, up to %llu s are allowed",
+                   "nothing was done: the timestamp in the reservation id is %llu s ahead of the cluster's clock, and "
+                   "the limit is %llu s. Check the client's clock",
                    (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000);
   if (made + RESERVATION_KEPT_MS > now) return token_not_given_up(v, id);
   return dw_fail(DW_STALE,
-                 "nothing was done now; whether it was before nobody can tell: the id is %llu s old, and reservations "
-                 "are remembered for %llu s after their end",
+                 "nothing was done now, and the outcome of any earlier attempt is unknown: the reservation id is %llu "
+                 "s old, and reservations are remembered for only %llu s after they end",
                  (ull)(now - made) / 1000, RESERVATION_KEPT_MS / 1000);
 }
 
 static int again(struct exact_view *v, struct asked *a, const struct reservation *r) {
   if (r->amount != a->amount || r->key.len != a->klen || memcmp(r->key.data, a->key, a->klen) != 0)
-    return dw_fail(DW_INVALID, "nothing was done: this id has reserved something else, with LSN %llu",
+    return dw_fail(DW_INVALID,
+                   "nothing was done: this reservation id was already used for a different key or amount, at LSN %llu",
                    (ull)r->reserved);
   show_left(a, r->left);
   exact_repeats(v, r->reserved);
@@ -181,7 +185,7 @@ static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct 
   int rc = can_be_new(v, a->id);
   if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_head, &head);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: a counter with a deadline can't be reserved of");
+  if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: cannot reserve from a counter that has a TTL");
   rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
   if (rc == DW_OK || rc == DW_CONFLICT) show_left(a, r->left);
   if (rc == DW_OK) rc = buf_append(&r->key, a->key, a->klen);
@@ -209,8 +213,7 @@ static int decide_reserve(void *arg, struct exact_view *v, dw_batch *out) {
 
 static int check_id(const dw_token *id) {
   if (token_valid(id)) return DW_OK;
-  return dw_fail(DW_INVALID,
-                 "this is no id of a reservation: it has to be a UUID of version 7, which begins with its time");
+  return dw_fail(DW_INVALID, "invalid reservation id: it must be a version 7 (time-ordered) UUID");
 }
 
 static int run(struct asked *a, const dw_write_options *wo, exact_decide_fn decide, dw_lsn *lsn) {
@@ -229,9 +232,10 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
   int rc = check_id(id);
   if (rc == DW_OK) rc = batch_check_key(key, klen);
   if (rc == DW_OK && amount < 1)
-    rc = dw_fail(DW_INVALID, "%lld can't be reserved: it has to be 1 or more", (long long)amount);
+    rc = dw_fail(DW_INVALID, "cannot reserve an amount of %lld: the amount must be at least 1", (long long)amount);
   if (rc == DW_OK && (hold_ms < 1 || hold_ms > DW_MAX_HOLD_MS))
-    rc = dw_fail(DW_INVALID, "reserved for %llu ms: it has to be 1 to %llu", (ull)hold_ms, (ull)DW_MAX_HOLD_MS);
+    rc = dw_fail(DW_INVALID, "cannot hold a reservation for %llu ms: the duration must be between 1 and %llu ms",
+                 (ull)hold_ms, (ull)DW_MAX_HOLD_MS);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   if (engine_role(e) == DW_PRIMARY) rc = engine_format_ahead(e, true);
@@ -250,8 +254,8 @@ int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, con
 
 static int refuse(const struct reservation *r) {
   static const char *const what[] = {[RESERVATION_HELD] = "has expired",
-                                     [RESERVATION_CONFIRMED] = "was confirmed",
-                                     [RESERVATION_CANCELLED] = "was cancelled",
+                                     [RESERVATION_CONFIRMED] = "was already confirmed",
+                                     [RESERVATION_CANCELLED] = "was already cancelled",
                                      [RESERVATION_EXPIRED] = "has expired"};
   return dw_fail(DW_CONFLICT, "nothing was done: the reservation %s", what[r->state]);
 }
@@ -263,12 +267,12 @@ static int decide_end(void *arg, struct exact_view *v, dw_batch *out) {
   int rc = reservation_look(v, a->id->bytes, &r);
   const bool confirms = a->end == RESERVATION_CONFIRMED;
   if (rc == DW_NOT_FOUND) {
-    rc = dw_fail(rc, "nothing was done: there is no such reservation, or it has ended more than a day ago");
+    rc = dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
   } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && exact_now_ms(v) >= r.due_ms)) {
     rc = reservation_end(a->e, v, out, &r, a->end, &notes);
     if (rc == DW_OK) rc = counter_note(v, out, &notes);
   } else if (rc == DW_OK && (r.state == a->end || (!confirms && r.state == RESERVATION_EXPIRED))) {
-    exact_repeats(v, r.ended); /* to whom it was cancelled for it makes no difference that it had expired */
+    exact_repeats(v, r.ended); /* cancelling an expired reservation succeeds: the effect is the same */
   } else if (rc == DW_OK) {
     rc = refuse(&r);
   }

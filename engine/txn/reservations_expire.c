@@ -1,15 +1,14 @@
-/* What is reserved and not confirmed in time goes back, and what has ended a day ago is forgotten: by the primary,
- * whichever it is then.
+/* Refunds reservations that were not confirmed in time, and deletes records one day after they ended. The current
+ * primary does this.
  *
- *   maint job: is anything due? --> the first ones in the store --> one exact write for all --> answered: more?
+ *   maintenance job --> read the earliest due records from the store --> one conditional write --> repeat
  *
- * The store tells what may be due; the write looks again, in the log's order, at each record and at the time, so a
- * confirmation that was logged a moment before counts. One group at a time is on its way, and the job waits for none.
- * Whoever opens or is promoted looks at once.
+ * The store only supplies candidates. The write checks each record and the time again in log order, so a confirmation
+ * that was logged just before still wins. One write is in progress at a time, and the job does not wait for it. A node
+ * checks at once after an open or a promotion.
  *
- * What has gone leaves deletions behind, which a store passes slowly. So the search begins behind all that was due by
- * some block's time, once everything is applied that was logged until then: what is logged later is due later.
- */
+ * Deleted records leave tombstones, which are slow to scan. So the scan starts at an earlier block's timestamp, once
+ * everything that was logged up to that block is applied and handled. Anything that is logged later is due later. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,7 +39,7 @@ int reservations_create(dw_engine *e) {
 #define GROUP 200u
 #define AGAIN_NS 1000000000ull /* after a write that failed, or changed nothing */
 
-_Static_assert(GROUP <= DW_MAX_ADDS, "each may go back to another counter");
+_Static_assert(GROUP <= DW_MAX_ADDS, "each reservation in a group may be refunded to a different counter");
 
 struct due {
   uint64_t ms;
@@ -64,7 +63,7 @@ void reservations_note(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
   sooner(&e->reservations->next_ms, due_ms);
 }
 
-/* ---- giving back ------------------------------------------------------------------------------------- */
+/* ---- refunding --------------------------------------------------------------------------------------- */
 
 static int give_back(dw_engine *e, struct exact_view *v, dw_batch *out, const struct due *d,
                      struct counter_notes *notes) {
@@ -77,7 +76,7 @@ static int give_back(dw_engine *e, struct exact_view *v, dw_batch *out, const st
       rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, notes);
   }
   buf_free(&r.key);
-  return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* a newer release's: the others do not wait for it */
+  return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* skip records of a newer release */
 }
 
 static int decide(void *arg, struct exact_view *v, dw_batch *out) {
@@ -97,7 +96,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   stir(e);
 }
 
-/* ---- looking ----------------------------------------------------------------------------------------- */
+/* ---- finding due records ----------------------------------------------------------------------------- */
 
 static uint64_t due_of(const char *key, size_t n) {
   uint64_t ms = 0;
@@ -105,7 +104,8 @@ static uint64_t due_of(const char *key, size_t n) {
   return ms;
 }
 
-/* Up to a group's worth of what is due; *next is when more is, UINT64_MAX: nothing more is there. */
+/* Collects up to GROUP due records. Sets *next to the due time of the next record, or to UINT64_MAX if there is
+ * none. */
 static int find_due(struct store *store, uint64_t from_ms, uint64_t now_ms, struct due_group *g, uint64_t *next) {
   const struct reservation first = {.due_ms = from_ms};
   uint8_t from[RESERVATION_DUE_BYTES];
@@ -118,7 +118,7 @@ static int find_due(struct store *store, uint64_t from_ms, uint64_t now_ms, stru
     size_t n;
     const char *key = it->ops->iter_key(it, &n);
     const uint64_t ms = due_of(key, n);
-    if (n != RESERVATION_DUE_BYTES) continue; /* a newer release's */
+    if (n != RESERVATION_DUE_BYTES) continue; /* written by a newer release */
     if (ms > now_ms || g->n == GROUP) {
       *next = ms;
       break;
@@ -131,8 +131,8 @@ static int find_due(struct store *store, uint64_t from_ms, uint64_t now_ms, stru
   return rc;
 }
 
-/* Everything that was logged when it was marked is applied now, and was seen: what was due by then is in the group, or
- * gone. */
+/* Advances the start of the scan once everything that was logged at the mark is applied and scanned. Every record
+ * that was due by then is either in the group or gone. */
 static void move_on(struct reservations *r, const struct due_group *g, uint64_t block_ms, dw_lsn logged,
                     dw_lsn applied) {
   if (g->n == GROUP || applied < r->mark_lsn) return;
@@ -144,8 +144,8 @@ static void move_on(struct reservations *r, const struct due_group *g, uint64_t 
 static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
   struct reservations *r = e->reservations;
   uint64_t next;
-  const uint64_t block_ms = block_time_last(e) / 1000000u; /* before it is asked what is logged */
-  atomic_store(&r->next_ms, UINT64_MAX);                   /* who notes something from here on makes it sooner */
+  const uint64_t block_ms = block_time_last(e) / 1000000u; /* must be read before r->lsn */
+  atomic_store(&r->next_ms, UINT64_MAX);                   /* reservations_schedule may lower it from here on */
   const dw_lsn logged = atomic_load(&r->lsn), applied = atomic_load(&e->applied_lsn);
   struct store_ref *ref = store_ref_get(e);
   int rc = find_due(ref->store, r->from_ms, now_ms, g, &next);
@@ -161,7 +161,8 @@ static bool writes_here(const dw_engine *e) {
   return is_primary(e) && !e->tenure.fenced && engine_format(e) >= BATCH_NEWER_BLOCK;
 }
 
-/* A new tenure knows nothing of what was logged before. */
+/* Returns true if this node is the active primary. Restarts the scan in a new epoch, because earlier writes were not
+ * tracked. */
 static bool ours(dw_engine *e) {
   struct reservations *r = e->reservations;
   pthread_mutex_lock(&e->mu);
@@ -185,7 +186,7 @@ void reservations_step(dw_engine *e) {
   if (g) g->e = e, g->n = 0;
   int rc = g ? look(e, now_ms, g) : DW_NO_MEMORY;
   if (rc == DW_OK && g->n) {
-    sooner(&r->next_ms, now_ms); /* until they are gone */
+    sooner(&r->next_ms, now_ms); /* keep checking until they are gone */
     atomic_store(&r->busy, true);
     rc = exact_write_async(e, NULL, NULL, &(struct exact_write){decide, g}, true, answered, g);
     if (rc == DW_OK) return;

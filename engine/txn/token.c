@@ -1,4 +1,4 @@
-/* Tokens of writes: made, asked for, noted. See token_internal.h. */
+/* Creates, checks and records idempotency tokens. See token_internal.h. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,7 +29,7 @@ int dw_token_make(dw_token *t) {
 
 static int check(const dw_token *t) {
   if (token_valid(t)) return DW_OK;
-  return dw_fail(DW_INVALID, "this is no token: it has to be a UUID of version 7, which begins with its time");
+  return dw_fail(DW_INVALID, "invalid idempotency token: it must be a version 7 (time-ordered) UUID");
 }
 
 int dw_batch_token(dw_batch *b, const dw_token *t) {
@@ -42,7 +42,7 @@ int dw_batch_token(dw_batch *b, const dw_token *t) {
   return DW_OK;
 }
 
-/* ---- its record -------------------------------------------------------------------------------------- */
+/* ---- token records ----------------------------------------------------------------------------------- */
 
 #define FIXED_BYTES 9u /* kind and LSN */
 #define RESULTS (sizeof((struct plan_result *)0)->added / sizeof(int64_t))
@@ -54,7 +54,8 @@ int token_record_see(void *arg, const char *val, size_t n) {
   const size_t len = n > FIXED_BYTES ? varint32_get(p + FIXED_BYTES, n - FIXED_BYTES, &added) : 0;
   if (!len || (*p != TOKEN_DONE && *p != TOKEN_GIVEN_UP) || added > RESULTS ||
       n - FIXED_BYTES - len < 8 * (size_t)added)
-    return dw_fail(DW_UNSUPPORTED, "nothing was done: what the store has of this token only a newer release can read");
+    return dw_fail(DW_UNSUPPORTED, "nothing was done: the record of this idempotency token was stored by a newer "
+                                   "release, and this release cannot read it");
   *r = (struct token_record){.kind = *p, .lsn = get_u64(p + 1), .result = {.failed = UINT32_MAX, .added_n = added}};
   p += FIXED_BYTES + len;
   for (uint32_t i = 0; i < added; i++) r->result.added[i] = (int64_t)get_u64(p + 8 * i);
@@ -97,7 +98,7 @@ static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const str
   return rc;
 }
 
-/* ---- tokens that are given up ------------------------------------------------------------------------ */
+/* ---- revoked tokens ---------------------------------------------------------------------------------- */
 
 static const char given_up_key[] = CLUSTER_GIVEN_UP_KEY;
 
@@ -107,7 +108,7 @@ static int see_token(void *arg, const struct value_head *head, const char *val, 
   return DW_OK;
 }
 
-/* All zero if none was given up. */
+/* Sets *highest to all zero if no token was ever revoked. */
 static int highest_given_up(struct exact_view *v, dw_token *highest) {
   *highest = (dw_token){0};
   const int rc = exact_look(v, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, see_token, highest->bytes);
@@ -123,11 +124,13 @@ static int give_up(struct exact_view *v, const dw_token *t, dw_batch *out) {
 }
 
 static int refuse_given_up(const struct token_record *r) {
-  return dw_fail(DW_CONFLICT, "nothing was done: the token was given up when dw_outcome asked for it, with LSN %llu",
+  return dw_fail(DW_CONFLICT,
+                 "nothing was done: the idempotency token was revoked at LSN %llu, when dw_outcome reported that its "
+                 "write had not happened. Use a new token",
                  (ull)r->lsn);
 }
 
-/* The id of a reservation may be a day old, and the table may have forgotten it long before. */
+/* A reservation id may be a day old, so its token record may have been removed long ago. */
 int token_not_given_up(struct exact_view *v, const dw_token *t) {
   struct token_record r;
   dw_token floor, highest;
@@ -137,19 +140,20 @@ int token_not_given_up(struct exact_view *v, const dw_token *t) {
   if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
   rc = token_floor(v, &floor);
   if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
-  return dw_fail(DW_STALE, "nothing was done: the id is older than the tokens that are remembered, and dw_outcome may "
-                           "have given it up. Use a new id");
+  return dw_fail(DW_STALE, "nothing was done: the reservation id is older than the oldest remembered idempotency "
+                           "token, so dw_outcome may have revoked it. Use a new id");
 }
 
-/* ---- its time ---------------------------------------------------------------------------------------- */
+/* ---- token age --------------------------------------------------------------------------------------- */
 
-/* There is no record of it: can it be new? */
+/* For a token without a record: returns DW_OK if it is certain that the token is unused and its time is acceptable. */
 static int can_be_new(struct exact_view *v, const dw_token *t) {
   const uint64_t ms = token_ms(t->bytes), now = exact_now_ms(v), keep = exact_tuning(v)->token_ms;
   dw_token floor;
   if (ms > now + TOKEN_AHEAD_MS)
     return dw_fail(DW_STALE,
-                   "nothing was done: the token is of a time %llu s ahead of the cluster's, up to %u s are allowed",
+                   "nothing was done: the timestamp in the idempotency token is %llu s ahead of the cluster's clock, "
+                   "and the limit is %u s. Check the client's clock",
                    (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000);
   if (ms + TOKEN_LEAST_MS > now) return DW_OK;
   int rc = token_floor(v, &floor);
@@ -157,8 +161,8 @@ static int can_be_new(struct exact_view *v, const dw_token *t) {
   if (ms + keep >= now && memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return DW_OK;
   const uint64_t reach = now - token_ms(floor.bytes) < keep ? now - token_ms(floor.bytes) : keep;
   return dw_fail(DW_STALE,
-                 "nothing was done now; whether it was before nobody can tell: the token is %llu s old, and tokens are "
-                 "remembered for %llu s",
+                 "nothing was done now, and the outcome of any earlier attempt is unknown: the idempotency token is "
+                 "%llu s old, and tokens are remembered for only %llu s",
                  (ull)((now - ms) / 1000), (ull)(reach / 1000));
 }
 
@@ -200,8 +204,8 @@ struct question {
   bool done;
 };
 
-/* A reservation is a write with a token, too. Its record is not in the table, so that a program may use one id for a
- * reservation and for the payment that goes with it. */
+/* A reservation also counts as a write with a token. Its record is outside the token table, so that a program can
+ * use one id for both a reservation and the related payment. */
 static int look_for_write(struct exact_view *v, const dw_token *t, struct token_record *r) {
   struct reservation held = {.state = 0};
   const int rc = look(v, t, r, NULL);
@@ -225,7 +229,7 @@ static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
     return rc ? rc : give_up(v, q->token, out);
   }
   if (rc) return rc;
-  exact_repeats(v, r.lsn); /* of a token that was given up: the answer waits for that to be committed */
+  exact_repeats(v, r.lsn); /* for a revoked token, the reply waits until the revocation is committed */
   q->done = r.kind == TOKEN_DONE;
   q->result = r.result;
   return DW_OK;
@@ -234,11 +238,14 @@ static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
 static int answer(const struct question *q, int rc, dw_lsn at) {
   plan_result_show(&q->result);
   if (rc || q->done) return rc;
-  return dw_fail(DW_NOT_FOUND, "it never happened, and can't any more: the token is given up with LSN %llu", (ull)at);
+  return dw_fail(
+      DW_NOT_FOUND,
+      "no write with this idempotency token has happened, and none can now: the token was revoked at LSN %llu",
+      (ull)at);
 }
 
 struct async_question {
-  struct question q; /* first */
+  struct question q; /* must be first */
   dw_token token;
   dw_commit_fn fn;
   void *arg;

@@ -1,10 +1,9 @@
-/* The table of tokens, kept small: see token_internal.h.
+/* Limits the size of the token table. See token_internal.h.
  *
- * Every node counts them now and then, for its status. A primary takes off the oldest: those that are older than
- * token_ms, and more where all together take more than token_bytes, but none of the last minute. It does so piece by
- * piece, each a commit of its own that deletes a stretch and moves the floor behind it. Nothing of this has to be known
- * when a store is opened.
- */
+ * Every node counts the tokens periodically for its status. The primary removes tokens that are older than token_ms,
+ * and further old ones if the table exceeds token_bytes, but never tokens from the last minute. It works in chunks.
+ * Each chunk is one commit that deletes a range and raises the floor past it. No state is needed when a store is
+ * opened. */
 #include "engine/txn/token_gc.h"
 
 #include <stdlib.h>
@@ -32,20 +31,21 @@ int token_table_create(dw_engine *e) {
   return e->tokens ? DW_OK : dw_fail_nomem(sizeof *e->tokens);
 }
 
-#define PIECE 10000u             /* so many go at once: whoever applies it makes deletes of them */
-#define PAUSE_NS 20000000u       /* between two pieces */
-#define LOOK_NS 1000000000u      /* between two looks, and two counts, unless those take long */
-#define COUNT_REST 200u          /* of a count's time, */
-#define REST_MAX_NS 10000000000u /* but many come meanwhile */
-#define SAMPLE 256u              /* tokens, for what one takes */
-#define RECORD_BYTES 27u         /* of one that gave nothing */
+#define PIECE 10000u             /* tokens per chunk; the applier expands the range into single deletes */
+#define PAUSE_NS 20000000u       /* between chunks */
+#define LOOK_NS 1000000000u      /* the minimum time between checks, and between counts */
+#define COUNT_REST 200u          /* the pause after a count, as a multiple of its duration */
+#define REST_MAX_NS 10000000000u /* the longest such pause, because tokens accumulate meanwhile */
+#define SAMPLE 256u              /* tokens sampled to estimate the record size */
+#define RECORD_BYTES 27u         /* the size of a record without counter values */
 
 static const char floor_key[] = CLUSTER_TOKENS_KEY;
 #define FLOOR_KEY_BYTES (sizeof floor_key - 1)
 
 static int take_floor(dw_token *floor, const char *val, size_t n) {
   if (n != TOKEN_BYTES)
-    return dw_fail(DW_UNSUPPORTED, "where the table of tokens begins only a newer release can read");
+    return dw_fail(DW_UNSUPPORTED, "the lower bound of the idempotency token table was stored by a newer release, and "
+                                   "this release cannot read it");
   memcpy(floor->bytes, val, TOKEN_BYTES);
   return DW_OK;
 }
@@ -61,7 +61,7 @@ int token_floor(struct exact_view *v, dw_token *floor) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-/* ---- taking a piece off ------------------------------------------------------------------------------ */
+/* ---- removing a chunk -------------------------------------------------------------------------------- */
 
 static int decide(void *arg, struct exact_view *v, dw_batch *out) {
   const struct token_table *t = arg;
@@ -99,12 +99,12 @@ static void take_off(dw_engine *e, struct token_table *t) {
   pthread_mutex_unlock(&e->mu);
 }
 
-/* ---- looking ----------------------------------------------------------------------------------------- */
+/* ---- finding old tokens ------------------------------------------------------------------------------ */
 
 struct survey {
   dw_token floor, to;
   uint64_t count, record_bytes;
-  uint32_t take; /* so many, up to `to` */
+  uint32_t take; /* the number of tokens to remove, all before `to` */
 };
 
 static int see_stored_floor(void *arg, const char *val, size_t n) {
@@ -129,20 +129,24 @@ int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
     const int looked = look_at_floor(ref->store, &floor);
     const bool old = memcmp(t->bytes, floor.bytes, TOKEN_BYTES) < 0 ||
                      token_ms(t->bytes) + e->tuned.token_ms < block_time_last(e) / 1000000u;
-    rc = looked ? looked : old ? dw_fail(DW_STALE, "the token is too old") : rc;
+    rc = looked ? looked
+         : old  ? dw_fail(DW_STALE, "the idempotency token is too old: its outcome is no longer remembered")
+                : rc;
   }
   store_ref_put(ref);
   *lsn = rc == DW_OK ? r.lsn : 0;
-  return rc == DW_OK && r.kind == TOKEN_GIVEN_UP ? dw_fail(DW_CONFLICT, "the token was given up") : rc;
+  return rc == DW_OK && r.kind == TOKEN_GIVEN_UP
+             ? dw_fail(DW_CONFLICT, "the idempotency token was revoked by dw_outcome, so no write with it can succeed")
+             : rc;
 }
 
-/* The token behind this one. */
+/* Advances the token to the next possible value. */
 static void step_over(dw_token *t) {
   for (int i = TOKEN_BYTES - 1; i >= 0 && ++t->bytes[i] == 0; i--) {
   }
 }
 
-/* The oldest ones, and how many of them have to go. */
+/* Scans the oldest tokens and determines how many to remove. */
 static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, struct survey *s) {
   const struct store_ops *ops = it->ops;
   const uint64_t keep = e->tuned.token_ms, room = e->tuned.token_bytes;
@@ -156,7 +160,8 @@ static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, str
   }
   s->record_bytes = seen ? bytes / seen : RECORD_BYTES;
   if (s->count * s->record_bytes > room)
-    excess = s->count - room / s->record_bytes * 15 / 16; /* not at each one that comes */
+    excess = s->count -
+             room / s->record_bytes * 15 / 16; /* go below the limit, so the next token does not exceed it again */
   const uint64_t slack = excess ? 0 : keep / 64;
   for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && s->take < PIECE; ops->iter_next(it)) {
     const uint8_t *key = (const uint8_t *)ops->iter_key(it, &klen);

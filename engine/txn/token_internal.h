@@ -1,35 +1,38 @@
-/* Idempotency tokens: a write has a name, and the store remembers what became of it, in the same commit.
+/* Idempotency tokens. A write carries a token, and the same commit records the write's result under that token.
  *
  *   NS_TOKENS   token:16                 -> kind:u8 lsn:u64 added_n:varint added_n * value:u64  extra
  *   NS_CLUSTER  CLUSTER_TOKENS_KEY       -> floor:16
- *   NS_CLUSTER  CLUSTER_GIVEN_UP_KEY     -> the highest token that dw_outcome has given up:16
+ *   NS_CLUSTER  CLUSTER_GIVEN_UP_KEY     -> the highest token that dw_outcome has revoked:16
  *
  * `extra` is the rest of the record. It belongs to the Redis front end (replication/server/resp/exec/token_reply.c).
  *
- * Tokens begin with their time, so the oldest stand first. The table reaches back to the floor: what stood before it is gone, and was
- * deleted in the commit that moved it. A token below the floor may have been used or not: nobody can tell, so it is refused. Time is
- * that of the log's blocks, which never falls, so all nodes judge alike.
- */
+ * dw_outcome revokes a token that has no record, so that a delayed write with that token can no longer succeed.
+ *
+ * Tokens begin with a timestamp, so the oldest sort first. Records below the floor were deleted by the commit that
+ * raised the floor. It is unknown whether a token below the floor was used, so it is rejected. Ages are measured
+ * against block timestamps, which never decrease, so all nodes reach the same decision. */
 #ifndef DW_TOKENS_H
 #define DW_TOKENS_H
 
 #include "engine/txn/batch_plan.h"
 
 #define TOKEN_BYTES 16u
-#define TOKEN_LEAST_MS 60000u    /* so far back the table reaches however many there are; the floor is never younger */
-#define TOKEN_AHEAD_MS 3600000u  /* a token may be so much later than the log's time: clients' clocks differ */
+#define TOKEN_LEAST_MS 60000u    /* the minimum retention, however many tokens there are */
+#define TOKEN_AHEAD_MS 3600000u  /* how far a token may be ahead of cluster time, to allow for clock skew */
 
-/* ---- for what is decided in the log's order (token.c) ------------------------------------------------ */
+/* ---- for decide functions (token.c) ------------------------------------------------------------------ */
 
-/* Has the write of this name been there? *repeats: it has, and *result is what it gave. Else DW_OK: it is new; DW_CONFLICT: it was given up;
- * DW_STALE: nobody can tell. For a repeat the record's extra bytes are appended to `extra`, unless that is NULL. */
+/* Checks whether a write with this token has already happened. If so, sets *repeats, copies that write's result to
+ * *result, and appends the record's extra bytes to `extra` unless that is NULL. Returns DW_OK for a retry or a new
+ * token, DW_CONFLICT if the token was revoked, and DW_STALE if it is too old or too far in the future. */
 int token_ask(struct exact_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
 /* Records the write under its token. `extra` may be NULL. */
 int token_note(struct exact_view *, const dw_token *, const struct plan_result *, const struct buf *extra, dw_batch *out);
-/* As token_note, unless the token has a record or is too old. Unlike token_ask it does not make the write a repeat. */
+/* Like token_record_write, but does nothing if the token has a record or is too old. Unlike token_check, it does not
+ * mark the write as a retry. */
 int token_note_if_free(struct exact_view *, const dw_token *, const struct plan_result *, dw_batch *out, bool *added);
-/* For the id of a new reservation. DW_CONFLICT: dw_outcome has said that it never happened. DW_STALE: it may have said so, and the
- * record is gone. */
+/* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
+ * may have revoked it but the record is gone. */
 int token_not_given_up(struct exact_view *, const dw_token *);
 
 enum { TOKEN_DONE = 1, TOKEN_GIVEN_UP = 2 };
@@ -39,15 +42,15 @@ struct token_record {
   struct plan_result result;
   size_t extra_at; /* offset of the extra bytes in the stored value */
 };
-int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn; DW_UNSUPPORTED */
+int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn; may return DW_UNSUPPORTED */
 
 /* ---- the table (token_gc.c) ------------------------------------------------------------------------ */
 
 struct store;
 
-/* Where the table begins, as it was seen by the exact_look of whoever asks; all 0: nothing was ever taken from it. */
+/* Reads the floor through the view. The floor is all zero if no token was ever removed. */
 int token_floor(struct exact_view *, dw_token *);
-/* Is it a UUID of version 7? */
+/* Returns true if the token is a version 7 UUID. */
 static inline bool token_valid(const dw_token *t) {
   return t->bytes[6] >> 4 == 7 && t->bytes[8] >> 6 == 2;
 }

@@ -1,14 +1,12 @@
-/* Transactions: reads at one point, writes that happen only if nobody else has written what was read.
+/* Optimistic transactions. All reads see one snapshot, and the commit succeeds only if no other write has changed what
+ * was read.
  *
- *   begin     nothing but memory: no lock, nothing in the log, nobody waits for one that is never ended
- *   get, iter the first one takes a point of the store (snapshot.c); own writes lie over it (txn_write_set.h)
- *   commit    the batch, with what was read (txn_read_set.h) as one more condition of its plan: the log leader decides
- * (conditional_write.h)
+ *   begin      only allocates memory. It takes no lock and logs nothing, so an abandoned transaction blocks no writer
+ *   get, iter  the first read takes a snapshot (snapshot.c). Own writes are overlaid on it (txn_write_set.h)
+ *   commit     submits the batch with the read set (txn_read_set.h) as a condition (conditional_write.h)
  *
- * So they are as if each had run alone, at the moment at which it stands in the log. One that writes nothing is as if
- * it had run at its point, and asks nobody. What the point keeps of the store is given back at the end, or when the
- * engine is closed.
- */
+ * Transactions are therefore serializable in log order. A read-only transaction is serialized at its snapshot and needs
+ * no validation. The snapshot is released when the transaction is destroyed or the engine is closed. */
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
@@ -25,17 +23,17 @@
 #include "wal/base/status.h"
 
 struct dw_txn {
-  struct held held; /* first */
+  struct held held; /* must be first */
   dw_engine *e;
   dw_read_options how;
   bool ended;
-  struct snap_point at; /* from the first read on, as the next */
+  struct snap_point at; /* `at` and `reads` are set by the first read */
   struct txn_reads *reads;
   struct txn_writes writes;
   dw_batch batch;
 };
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and destroying --------------------------------------------------------------- */
 
 static void give_back(struct held *held) {
   snap_point_drop(&((dw_txn *)held)->at);
@@ -43,7 +41,7 @@ static void give_back(struct held *held) {
 
 int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
   VISIT;
-  if (!e || !out) return dw_fail(DW_INVALID, "dw_txn_begin: no engine, or nowhere to put the transaction");
+  if (!e || !out) return dw_fail(DW_INVALID, "dw_txn_begin: the engine and the output pointer must not be NULL");
   int rc = engine_ours(e);
   if (rc) return rc;
   dw_txn *t = calloc(1, sizeof *t);
@@ -71,12 +69,15 @@ dw_batch *dw_txn_batch(dw_txn *t) {
   return t ? &t->batch : NULL;
 }
 
-/* Until held_rest_alone the engine stays. */
+/* After DW_OK, the engine stays open until handle_leave_exclusive. */
 static int use(dw_txn *t) {
   if (t->ended)
-    return dw_fail(DW_INVALID, "the transaction has been committed, or its commit was refused: begin another");
+    return dw_fail(DW_INVALID,
+                   "the transaction has already been committed, or its commit was rejected; begin a new transaction");
   if (held_use(&t->held)) return DW_OK;
-  return dw_fail(DW_CLOSED, "the transaction has ended: its engine was closed, or is that of the parent process");
+  return dw_fail(
+      DW_CLOSED,
+      "the transaction is no longer valid: its engine was closed, or was opened by the parent of this forked process");
 }
 
 /* ---- reads --------------------------------------------------------------------------------- */
@@ -111,7 +112,7 @@ int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
   VISIT;
   struct read_key k;
   struct store_copy copy = {0};
-  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_get: no transaction, or nowhere to put the value");
+  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_get: the transaction and the output pointer must not be NULL");
   int rc = read_key(&k, NS_USER, key, klen);
   if (rc) return rc;
   if ((rc = use(t)) == DW_OK) {
@@ -136,7 +137,7 @@ static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
 int dw_txn_iter(dw_txn *t, const dw_range *range, dw_iter **out) {
   VISIT;
   dw_range r;
-  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_iter: no transaction, or nowhere to put the iterator");
+  if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_iter: the transaction and the output pointer must not be NULL");
   int rc = range_check(range, &r);
   if (rc == DW_OK) rc = use(t);
   if (rc) return rc;
@@ -162,9 +163,9 @@ int dw_txn_delete(dw_txn *t, const void *key, size_t klen) {
   return dw_batch_delete(&t->batch, key, klen);
 }
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- committing ---------------------------------------------------------------------------- */
 
-/* What was read goes with the batch, as it is now. */
+/* Freezes the read set and attaches it to the batch. */
 static int close_reads(dw_txn *t) {
   if (!t->reads) return DW_OK;
   struct plan *p = plan_of(&t->batch);
@@ -194,7 +195,7 @@ int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
 }
 
 static int commit_async(dw_txn *t, const dw_write_options *wo, bool tries, dw_commit_fn fn, void *arg) {
-  if (!fn) return dw_fail(DW_INVALID, "a commit without a callback: its answer would be lost");
+  if (!fn) return dw_fail(DW_INVALID, "the callback of an asynchronous commit must not be NULL");
   int rc = use(t);
   if (rc) return rc;
   const bool any = writes(t);
@@ -217,13 +218,13 @@ int dw_txn_commit_try(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, vo
   return t ? commit_async(t, wo, true, fn, arg) : dw_fail_null("dw_txn_commit_try", "the transaction");
 }
 
-/* ---- again and again ----------------------------------------------------------------------- */
+/* ---- retrying ------------------------------------------------------------------------------ */
 
 #define PAUSE_NS 50000u /* about as long as a commit that does not wait for a disk */
-#define PAUSES 8u       /* it doubles so often */
+#define PAUSES 8u       /* the maximum number of times that the pause doubles */
 
-/* What stood in the way is committed, so the second attempt comes at once. Of those that meet again and again each
- * draws how long it waits, from a time that grows. */
+/* The first retry is immediate, because the conflicting write is already committed. Later retries use exponential
+ * backoff with random jitter. */
 static void pause_before(dw_engine *e, unsigned attempt) {
   uint32_t drawn = 0;
   struct env *env = engine_env(e);

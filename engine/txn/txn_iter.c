@@ -1,10 +1,9 @@
-/* An iterator of a transaction, which notes what it passes: txn_read_set.h.
+/* A transaction's iterator, which adds the ranges that it scans to the read set (txn_read_set.h).
  *
  *        from                 to
- *          |  k   k   k   k   |  k       sought `from`, then three steps: nobody may have written between the two bars
+ *          |  k   k   k   k   |  k       after a seek to `from` and three steps, a write between the bars is a conflict
  *
- * A seek that finds nothing, and a step over the end, have seen that there is nothing up to the end of the range.
- */
+ * A seek that finds nothing, or a step past the last key, has read everything up to the end of the iterator's range. */
 #include <stdlib.h>
 
 #include "engine/store/store.h"
@@ -16,8 +15,8 @@ struct watch {
   struct store_iter *under;
   struct txn_reads *reads;
   struct passage *passed;
-  struct buf from, to; /* the range */
-  bool open;           /* it has no end */
+  struct buf from, to; /* the iterator's range */
+  bool open;           /* the range has no upper bound */
 };
 
 static const struct store_ops watch_ops;
@@ -35,7 +34,7 @@ static const char *here(const struct watch *w, size_t *n) {
   return w->under->ops->iter_valid(w->under) ? w->under->ops->iter_key(w->under, n) : NULL;
 }
 
-/* It reaches from here on ahead to where `under` stands. */
+/* Extends the scanned range forward to the current position of `under`. */
 static void reach_ahead(struct watch *w) {
   struct passage *s = w->passed;
   size_t n;

@@ -8,7 +8,7 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-#define LISTED_KEYS 16u /* so many are searched one by one */
+#define LISTED_KEYS 16u /* up to this many keys are searched linearly */
 #define FIRST_RANGES 32u
 #define OPEN UINT32_MAX
 
@@ -20,7 +20,7 @@ struct key_read {
 
 struct range_read {
   size_t from, to;       /* in `bounds` */
-  uint32_t from_n, to_n; /* to_n OPEN: to the end of all keys */
+  uint32_t from_n, to_n; /* to_n is OPEN if there is no upper bound */
 };
 
 struct txn_reads {
@@ -31,15 +31,15 @@ struct txn_reads {
   struct buf bytes;
   struct key_read *keys;
   uint32_t keys_n, keys_cap;
-  uint32_t *table; /* of places in keys, and 1; 0: free. Twice keys_cap, from LISTED_KEYS on */
+  uint32_t *table; /* 2 * keys_cap slots with an index into `keys` plus 1, or 0 if free. NULL up to LISTED_KEYS */
 
   struct buf bounds;
-  struct range_read *ranges; /* sorted and apart up to tidy_n */
+  struct range_read *ranges; /* the first merged_n are sorted and disjoint */
   size_t ranges_n, ranges_cap, tidy_n;
   struct passage *passages;
 };
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and destroying --------------------------------------------------------------- */
 
 struct txn_reads *reads_create(const dw_point *at) {
   struct txn_reads *r = calloc(1, sizeof *r);
@@ -95,7 +95,7 @@ static bool is_key(const struct txn_reads *r, uint32_t i, uint64_t hash, const u
   return k->hash == hash && k->klen == klen && memcmp(r->bytes.data + k->at, key, klen) == 0;
 }
 
-/* Where in the table it stands, or would. */
+/* Returns the key's slot in the hash table, or the free slot where it belongs. */
 static uint32_t *slot_of(const struct txn_reads *r, uint64_t hash, const uint8_t *key, size_t klen) {
   const uint32_t mask = 2 * r->keys_cap - 1;
   uint32_t at = (uint32_t)hash & mask;
@@ -144,12 +144,12 @@ static const uint8_t *bound(const struct txn_reads *r, size_t at) {
   return r->bounds.data ? r->bounds.data + at : (const uint8_t *)"";
 }
 
-/* Of the range's end against a key; an open one is behind all. */
+/* Compares the range's end with a key. An open end is after every key. */
 static int end_cmp(const struct txn_reads *r, const struct range_read *a, const uint8_t *key, size_t n) {
   return a->to_n == OPEN ? 1 : key_cmp(bound(r, a->to), a->to_n, key, n);
 }
 
-/* Bottom up, by hand: qsort would not tell the comparison where the bounds stand. */
+/* A bottom-up merge sort. qsort cannot pass the buffer of bounds to its comparison function. */
 static void sort_ranges(const struct txn_reads *r, struct range_read *from, struct range_read *room, size_t n) {
   for (size_t width = 1; width < n; width *= 2) {
     for (size_t low = 0; low < n; low += 2 * width) {
@@ -165,7 +165,7 @@ static void sort_ranges(const struct txn_reads *r, struct range_read *from, stru
   }
 }
 
-/* Sorts them, and makes one of those that meet. Their bounds move together. */
+/* Sorts the ranges, merges those that touch, and compacts their bounds. */
 static void tidy_ranges(struct txn_reads *r) {
   struct buf bounds = {0};
   size_t n = 0;
@@ -185,7 +185,7 @@ static void tidy_ranges(struct txn_reads *r) {
     else if (last->to_n != OPEN && (next.to_n == OPEN || end_cmp(r, last, bound(r, next.to), next.to_n) < 0))
       last->to = next.to, last->to_n = next.to_n;
   }
-  for (size_t i = 0; i < n; i++) { /* it has room for all */
+  for (size_t i = 0; i < n; i++) { /* the space is reserved, so the appends cannot fail */
     struct range_read *a = &r->ranges[i];
     *a = (struct range_read){.from = bounds.len, .from_n = room[i].from_n, .to_n = room[i].to_n};
     (void)buf_append(&bounds, bound(r, room[i].from), a->from_n);
@@ -202,7 +202,7 @@ static bool room_for_range(struct txn_reads *r) {
   if (r->ranges_n < r->ranges_cap) return true;
   tidy_ranges(r);
   if (r->everything) return false;
-  if (r->ranges_n < r->ranges_cap / 2) return true; /* else they would be sorted for each that comes */
+  if (r->ranges_n < r->ranges_cap / 2) return true; /* otherwise grow, to avoid a sort for every new range */
   const size_t cap = r->ranges_cap ? 2 * r->ranges_cap : FIRST_RANGES;
   struct range_read *ranges = realloc(r->ranges, cap * sizeof *ranges);
   if (!ranges) return false;
@@ -247,7 +247,8 @@ void reads_fold(struct txn_reads *r, struct passage *s) {
 
 void reads_close(struct txn_reads *r, bool closed) {
   if (closed) {
-    for (struct passage *s = r->passages; s; s = s->next) { /* its iterator may go on if nothing comes of the write */
+    for (struct passage *s = r->passages; s;
+         s = s->next) { /* the iterator may continue if the commit is not submitted */
       const bool begun = s->begun;
       reads_fold(r, s);
       s->begun = begun;
@@ -257,12 +258,12 @@ void reads_close(struct txn_reads *r, bool closed) {
   r->closed = closed;
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- validating ---------------------------------------------------------------------------- */
 
-/* Is there a range that has a key of [from, to)? to NULL: that has `from`. */
+/* Returns true if a range in the set overlaps [from, to), or contains `from` if `to` is NULL. */
 static bool meets_range(const struct txn_reads *r, const uint8_t *from, size_t from_n, const uint8_t *to, size_t to_n) {
   size_t low = 0, high = r->ranges_n;
-  while (low < high) { /* the first that ends behind `from` */
+  while (low < high) { /* find the first range that ends after `from` */
     const size_t middle = low + (high - low) / 2;
     if (end_cmp(r, &r->ranges[middle], from, from_n) > 0)
       high = middle;
@@ -274,7 +275,7 @@ static bool meets_range(const struct txn_reads *r, const uint8_t *from, size_t f
   return to ? c < 0 : c <= 0;
 }
 
-/* A range that was deleted; its end may be where the next namespace begins. */
+/* Returns true if a deleted range overlaps the set. Its end may be the start of the next namespace. */
 static bool deletes_read(const struct txn_reads *r, const uint8_t *from, size_t from_n, const uint8_t *to,
                          size_t to_n) {
   for (uint32_t i = 0; i < r->keys_n; i++) {

@@ -1,8 +1,9 @@
-/* What a transaction has read, so that the log leader can ask whether others have written there since: keys, and ranges, in which
- * keys count that were not there. Both take memory for what was read once, however often; ranges that meet become one.
+/* The keys and ranges that a transaction has read. The log leader checks them for conflicting writes. A range also
+ * covers keys that did not exist. Repeated reads use no extra memory, and ranges that touch are merged.
  *
- * The transaction's thread fills it, until it is closed; then whoever decides the write reads it. Where there is no memory to
- * note a key or range, all keys count as read: that costs a conflict, no wrong answer. */
+ * The transaction's thread fills the set until it is closed. After that, the thread that evaluates the write reads it.
+ * If there is no memory to record a read, all keys count as read. That may cause a false conflict, but never misses
+ * one. */
 #ifndef DW_TXN_READS_H
 #define DW_TXN_READS_H
 
@@ -13,34 +14,38 @@
 
 struct txn_reads;
 
-struct txn_reads *reads_create(const dw_point *at); /* one owner; NULL: no memory, and says so */
+/* Returns a set with one reference. If out of memory, sets the error and returns NULL. */
+struct txn_reads *reads_create(const dw_point *at);
 struct txn_reads *reads_ref(struct txn_reads *);
-void reads_unref(struct txn_reads *); /* NULL is fine */
+void reads_unref(struct txn_reads *); /* accepts NULL */
 
-void reads_key(struct txn_reads *, const uint8_t *key, size_t klen); /* with its namespace */
-/* All from `from` on, before `to`, which is open if NULL; users' keys. */
+void reads_key(struct txn_reads *, const uint8_t *key, size_t klen); /* the key includes its namespace */
+/* Adds the range [from, to) of user keys. If `to` is NULL, the range has no upper bound. */
 void reads_range(struct txn_reads *, const void *from, size_t from_n, const void *to, size_t to_n);
-/* Nothing is noted from now on, or things are again. */
+/* Closes or reopens the set. A closed set ignores further reads. */
 void reads_close(struct txn_reads *, bool closed);
-size_t reads_bytes(const struct txn_reads *); /* of memory in use */
+size_t reads_bytes(const struct txn_reads *); /* the memory in use */
 
-/* DW_OK: nobody has written there since. DW_CONFLICT: somebody has, or nobody can tell any more. */
+/* Returns DW_OK if nothing in the set was written since it was read. Returns DW_CONFLICT if something was, or if
+ * that can no longer be determined. */
 int reads_hold(const struct txn_reads *, struct exact_view *);
 
-/* `it`, of users' keys in the range, noting what it passes: from where a seek began up to where the steps have led. Takes `it` over,
- * also where it fails (DW_NO_MEMORY), and is an owner. txn_iter.c */
+/* Wraps `it`, an iterator over a range of user keys, so that everything from a seek to the current position is added
+ * to the set. Takes ownership of `it`, even on failure (DW_NO_MEMORY). The wrapper holds a reference to the set.
+ * Implemented in txn_iter.c. */
 int reads_watch(struct txn_reads *, const dw_range *, struct store_iter *it, struct store_iter **out);
 
-/* What an iterator has passed since its last seek. It stays here: the iterator may be gone, and who ends it be another thread. */
+/* The range that an iterator has scanned since its last seek. The read set owns it, because the iterator may be
+ * destroyed first, possibly by another thread. */
 struct passage {
   struct passage *next;
-  atomic_bool left; /* its iterator is gone */
+  atomic_bool left; /* the iterator was destroyed */
   struct buf from, to;
-  bool begun, open; /* open: to the end of all keys */
+  bool begun, open; /* open: the range has no upper bound */
 };
-struct passage *reads_passage(struct txn_reads *); /* a new one, the reads'; NULL: no memory */
-void reads_fold(struct txn_reads *, struct passage *); /* it ends, and may begin anew */
+struct passage *reads_passage(struct txn_reads *); /* returns an unused scan; NULL if out of memory */
+void reads_fold(struct txn_reads *, struct passage *); /* adds the scan to the set and resets it */
 bool reads_closed(const struct txn_reads *);
-void reads_everything(struct txn_reads *); /* there is no memory to say what */
+void reads_everything(struct txn_reads *); /* marks all keys as read, when out of memory */
 
 #endif

@@ -3,7 +3,7 @@
 
 #include "wal/base/status.h"
 
-#define UNSORTED_OPS 8u /* so many at the end are searched one by one */
+#define UNSORTED_OPS 8u /* up to this many trailing operations are searched linearly */
 
 static void drop(struct txn_writes *w, unsigned to) {
   while (w->n > to) run_unref(w->run[--w->n]);
@@ -14,7 +14,7 @@ void txn_writes_free(struct txn_writes *w) {
   buf_free(&w->scratch);
 }
 
-/* It may have been emptied since, and filled again. */
+/* Resets the index if the batch has been cleared since the last call. */
 static void follow(struct txn_writes *w, const dw_batch *b) {
   if (w->clears == b->clears && w->to) return;
   drop(w, 0);

@@ -1,5 +1,6 @@
-/* What a transaction has written so far, in key order, for its own reads: runs (store/run.h) of the batch's operations. Few, since one
- * that is not twice as long as what comes is made anew with it; and none while nobody reads. */
+/* A sorted index of a transaction's own writes, so that its reads can see them. It consists of sorted runs
+ * (store/run.h) of the batch's operations, built only when the transaction reads. A run is merged with the new
+ * operations unless it is at least twice as long, so there are few runs. */
 #ifndef DW_TXN_WRITES_H
 #define DW_TXN_WRITES_H
 
@@ -9,17 +10,18 @@
 #define TXN_RUNS 32u
 
 struct txn_writes {
-  struct run *run[TXN_RUNS]; /* the oldest first */
-  size_t from[TXN_RUNS];     /* where each one's operations begin in the batch, */
-  uint32_t before[TXN_RUNS]; /* and how many come before */
+  struct run *run[TXN_RUNS]; /* oldest first */
+  size_t from[TXN_RUNS];     /* the offset of each run's first operation in the batch */
+  uint32_t before[TXN_RUNS]; /* the number of operations before each run */
   unsigned n;
-  size_t to; /* so far they reach */
+  size_t to; /* the offset in the batch up to which the runs reach */
   uint32_t ops, clears;
   struct buf scratch;
 };
 
-int txn_writes_sort(struct txn_writes *, const dw_batch *); /* all of the batch is in runs; DW_NO_MEMORY */
-/* The last operation on the key, which has its namespace. DW_NOT_FOUND; DW_NO_MEMORY. */
+/* Brings the runs up to date with the whole batch. Returns DW_NO_MEMORY on failure. */
+int txn_writes_sort(struct txn_writes *, const dw_batch *);
+/* Finds the last operation on a key, which includes its namespace. Returns DW_OK, DW_NOT_FOUND or DW_NO_MEMORY. */
 int txn_writes_find(struct txn_writes *, const dw_batch *, const uint8_t *key, size_t klen, struct wal_op *);
 void txn_writes_free(struct txn_writes *);
 
