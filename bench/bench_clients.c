@@ -55,7 +55,7 @@ static void send_all(int fd, const void *p, size_t n) {
 }
 
 static void say(struct client *c, const void *p, size_t n) {
-  if (c->tls && n) must(tls_seal(c->tls, &(struct iovec){(void *)p, n}, 1, n, &c->wire, &n));
+  if (c->tls && n) must(tls_encrypt(c->tls, &(struct iovec){(void *)p, n}, 1, n, &c->wire, &n));
   send_all(c->fd, c->tls ? c->wire.data : p, c->tls ? c->wire.len : n);
   c->wire.len = 0;
 }
@@ -151,7 +151,7 @@ static void begin(void) {
   snprintf(server.log, sizeof server.log, "%s/log", server.dir);
   snprintf(certs, sizeof certs, "%s/certs", server.dir);
   snprintf(own, sizeof own, "%s/certs/node-n", server.dir);
-  snprintf(ca, sizeof ca, "%s/certs/" TLS_FILE_AUTHORITY, server.dir);
+  snprintf(ca, sizeof ca, "%s/certs/" TLS_FILE_CA, server.dir);
   snprintf(data, sizeof data, "%s/data", server.dir);
   snprintf(resp, sizeof resp, "127.0.0.1:%u", server.port = program_port());
   await_success((const char *const[]){tool, "certs", "init", "--dir", certs, NULL});

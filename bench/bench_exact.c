@@ -64,9 +64,9 @@ static int see_number(void *arg, const struct value_head *head, const char *val,
   return DW_OK;
 }
 
-static int count_up(void *key, struct exact_view *v, dw_batch *out) {
+static int count_up(void *key, struct write_view *v, dw_batch *out) {
   uint64_t n = 0;
-  int rc = exact_look(v, NS_USER, key, strlen(key), see_number, &n);
+  int rc = write_view_get(v, NS_USER, key, strlen(key), see_number, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   n++;
   return dw_batch_put(out, key, strlen(key), &n, sizeof n);
@@ -79,7 +79,7 @@ static void count(void *ctx, const struct record *r) {
   if (!own[0]) snprintf(own, sizeof own, "%lx", (unsigned long)pthread_self());
   char key[32];
   snprintf(key, sizeof key, "%s", c->key ? c->key : own);
-  int rc = exact_write(c->put.engine, &c->put.options, NULL, &(struct exact_write){count_up, key}, NULL);
+  int rc = conditional_write(c->put.engine, &c->put.options, NULL, &(struct conditional_write){count_up, key}, NULL);
   if (rc) bench_die("counting: %s: %s", dw_rc_name(rc), dw_last_error());
 }
 

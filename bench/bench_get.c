@@ -153,7 +153,7 @@ static void open_rocks(struct place *in) {
 }
 
 /* Both are opened anew after loading: so all is in files, and in memory what reads bring there. */
-static void place_open(struct place *in) {
+static void copy_detect_open(struct place *in) {
   char dir[BENCH_PATH_BYTES];
   bench_progress("loading %llu records", (unsigned long long)in->n);
   load_keys(in);
@@ -193,7 +193,7 @@ static void compare(struct place *in, enum whose with, int threads, double reach
   snprintf(name, sizeof name, "get, %s, %d thread%s, over %s", in->fits ? "keys fit" : "5x the cache", threads,
            threads > 1 ? "s" : "", with == LMDB ? "LMDB" : "RocksDB");
   if (!bench_wants(name)) return;
-  if (!in->engine) place_open(in);
+  if (!in->engine) copy_detect_open(in);
   bench_compare(&(struct bench_case){.line = reach > 0 ? "p" : "",
                                      .name = name,
                                      .unit = "gets/s",

@@ -126,14 +126,14 @@ static void fill(struct bucket *bucket, struct feed *f) {
   buf_free(&index);
 }
 
-static void read_to(struct catalogue *c, const struct history_target *target) {
-  struct history h;
+static void read_to(struct catalog *c, const struct timeline_target *target) {
+  struct timeline h;
   struct archive_reader *reader;
   struct wal_block *b;
-  int rc = history_find(c, target, &h);
+  int rc = timeline_find(c, target, &h);
   CHECK(rc != DW_CONFLICT || h.choice_count > 1);
   if (rc == DW_OK) {
-    CHECK(h.span_count > 0 && (target->kind != HISTORY_TO_TIME || h.stop_ns <= target->value));
+    CHECK(h.span_count > 0 && (target->kind != TIMELINE_TO_TIME || h.stop_ns <= target->value));
     struct wal_pos at = h.spans[0].from;
     CHECK(archive_reader_open(c, &h, &at, &reader) == DW_OK);
     for (; (rc = archive_reader_next(reader, &b)) == DW_OK; at = archive_reader_pos(reader)) {
@@ -143,29 +143,29 @@ static void read_to(struct catalogue *c, const struct history_target *target) {
     CHECK(rc != DW_NOT_FOUND || (at.lsn == h.stop_lsn && at.epoch == h.stop_epoch));
     archive_reader_close(reader);
   }
-  history_free(&h);
+  timeline_free(&h);
 }
 
 static void fuzz_whole(struct feed *f) {
   struct mem_env *disk = mem_env_create();
-  struct catalogue c = {0}, before = {0};
+  struct catalog c = {0}, before = {0};
   struct bucket *bucket;
   const uint8_t point = feed_u8(f), epoch = feed_u8(f) % 8;
   mem_env_put(disk, "/mnt/other", "", 0);
   CHECK(bucket_open(mem_env_env(disk), "file:///mnt/a", &bucket) == DW_OK && bucket_begin(bucket) == DW_OK);
   fill(bucket, f);
-  CHECK(catalogue_load(&c, bucket, &cluster, 0) == DW_OK && catalogue_load(&before, bucket, &cluster, 0) == DW_OK);
-  read_to(&c, &(struct history_target){HISTORY_TO_END, 0, epoch});
-  read_to(&c, &(struct history_target){HISTORY_TO_LSN, point % 64, epoch});
-  read_to(&c, &(struct history_target){HISTORY_TO_TIME, point * HOUR_NS / 4 + 1, epoch});
+  CHECK(catalog_load(&c, bucket, &cluster, 0) == DW_OK && catalog_load(&before, bucket, &cluster, 0) == DW_OK);
+  read_to(&c, &(struct timeline_target){TIMELINE_TO_END, 0, epoch});
+  read_to(&c, &(struct timeline_target){TIMELINE_TO_LSN, point % 64, epoch});
+  read_to(&c, &(struct timeline_target){TIMELINE_TO_TIME, point * HOUR_NS / 4 + 1, epoch});
   CHECK(merge_round(&c, &(struct merge_limits){2048, 3, point & 1}) == DW_OK);
-  CHECK(catalogue_load(&c, bucket, &cluster, 0) == DW_OK);
+  CHECK(catalog_load(&c, bucket, &cluster, 0) == DW_OK);
   for (size_t i = 0; i < before.object_count; i++) {
     const struct object_header *h = &before.objects[i].h;
-    CHECK(!before.objects[i].usable || catalogue_find(&c, h->to.epoch, h->to.lsn) != CATALOGUE_NONE);
+    CHECK(!before.objects[i].usable || catalog_find(&c, h->to.epoch, h->to.lsn) != CATALOG_NONE);
   }
-  catalogue_free(&c);
-  catalogue_free(&before);
+  catalog_free(&c);
+  catalog_free(&before);
   bucket_close(bucket);
   mem_env_destroy(disk);
 }

@@ -9,12 +9,12 @@
 static void check_pieces(const struct base *b) {
   uint64_t bytes = 0;
   uint32_t count = 0;
-  for (struct base_piece p = {0}; base_next_piece(b, &p); bytes += p.bytes) {
-    CHECK(p.number == count++ && p.number < b->pieces && p.bytes <= BASE_PIECE_BYTES);
+  for (struct base_chunk p = {0}; base_next_chunk(b, &p); bytes += p.bytes) {
+    CHECK(p.number == count++ && p.number < b->chunks && p.bytes <= BASE_CHUNK_BYTES);
     CHECK(p.offset + p.bytes <= b->copy.files[p.file].bytes && ckpt_name_ok(b->copy.files[p.file].name));
-    CHECK(bucket_name_valid(base_piece_name(&b->cluster, &b->set, &b->hashes[p.number]).text));
+    CHECK(bucket_name_valid(base_chunk_name(&b->cluster, &b->set, &b->hashes[p.number]).text));
   }
-  CHECK(count == b->pieces && bytes == b->copy.total_bytes);
+  CHECK(count == b->chunks && bytes == b->copy.total_bytes);
 }
 
 static void try_manifest(const uint8_t *data, size_t size) {
@@ -25,7 +25,7 @@ static void try_manifest(const uint8_t *data, size_t size) {
   CHECK(base_encode(&b, &bytes) == DW_OK && bytes.len <= size); /* the list of files may have a later version's end */
   CHECK(base_decode(bytes.data, bytes.len, &again) == DW_OK);
   CHECK(memcmp(bytes.data + 16, data + 16, 72) == 0 &&
-        memcmp(b.hashes, again.hashes, b.pieces * sizeof *b.hashes) == 0);
+        memcmp(b.hashes, again.hashes, b.chunks * sizeof *b.hashes) == 0);
   CHECK(strcmp(base_manifest_name(&b).text, base_manifest_name(&again).text) == 0);
   base_free(&b);
   base_free(&again);
@@ -34,11 +34,12 @@ static void try_manifest(const uint8_t *data, size_t size) {
 
 static void try_text(const char *text) {
   struct base_set set;
-  struct keep_rule rule;
+  struct retention_policy rule;
   if (base_set_parse(text, &set))
     CHECK(strncmp(strrchr(base_unfinished_name(&(struct hash128){0}, &set).text, '/') + 1, text, 32) == 0);
-  if (keep_parse(text, &rule) == DW_OK)
-    CHECK(rule.hours <= 24 * KEEP_MAX && rule.weeks <= KEEP_MAX && rule.months <= KEEP_MAX && rule.years <= KEEP_MAX);
+  if (retention_parse(text, &rule) == DW_OK)
+    CHECK(rule.hours <= 24 * RETENTION_MAX && rule.weeks <= RETENTION_MAX && rule.months <= RETENTION_MAX &&
+          rule.years <= RETENTION_MAX);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {

@@ -46,8 +46,8 @@ static void check_diagnosis(const struct diagnosis *d, FILE *out) {
     if (n->remove.safety == SAFETY_YES) CHECK(n->status);
   }
   doctor_answer(d, true, "2", "db3:6400", &q);
-  doctor_say(out, &(struct style){.columns = 60}, d);
-  doctor_say_answer(out, &(struct style){0}, &q);
+  doctor_print(out, &(struct style){.columns = 60}, d);
+  doctor_print_answer(out, &(struct style){0}, &q);
   char *json = doctor_json(d, &q);
   cJSON *back = cJSON_Parse(json);
   CHECK(field_object(back, "verdict"));
@@ -73,11 +73,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                   .status = status,
                                   .config = next_line(&f),
                                   .by_http = count == 3,
-                                  .password_kept = count == 4};
-    if (status) top_view_take(&view, cJSON_Duplicate(status, true), 1000 * count);
+                                  .password_withheld = count == 4};
+    if (status) top_view_update(&view, cJSON_Duplicate(status, true), 1000 * count);
     top_draw(out, &view, &(struct top_screen){.columns = 70, .rows = 30, .utf8 = true}, 9000);
   }
-  struct diagnosis *d = doctor_judge(asked, count, " --user me");
+  struct diagnosis *d = doctor_diagnose(asked, count, " --user me");
   CHECK(d);
   check_diagnosis(d, out);
   fclose(out);

@@ -50,7 +50,7 @@ static void stop(void) {
 
 /* The client has the same files, and so shows a certificate that is good and names no user. */
 static void open_tls(void) {
-  static const char *const names[] = {TLS_FILE_AUTHORITY, TLS_FILE_CERT, TLS_FILE_KEY};
+  static const char *const names[] = {TLS_FILE_CA, TLS_FILE_CERT, TLS_FILE_KEY};
   char dir[300], path[320];
   snprintf(dir, sizeof dir, "%s/dw-fuzz-door-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
   CHECK(mkdtemp(dir));

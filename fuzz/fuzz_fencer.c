@@ -33,7 +33,7 @@ static void ask(struct talk *t, struct feed *in) {
   struct msg_fence m = {.what = feed_u8(in) % 4, .durable = {.lsn = feed_u8(in), .epoch = 3}};
   if (m.what == FENCE_PROMISE || m.what == FENCE_BEGUN) m.epoch = 1ull + feed_u32(in);
   uint64_t before = t->f.q.id;
-  bool idle = t->f.q.state == INQUIRY_IDLE;
+  bool idle = t->f.q.state == PEER_REQUEST_IDLE;
   fencer_ask(&t->f, &m);
   CHECK(t->f.q.id == before + idle);
 }
@@ -74,7 +74,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   fencer_init(&t.f, &(struct msg_sender){.epoch = 2, .node_id = 9}, &t.cluster);
   frame_reader_init(&t.reader, UINT32_MAX);
   for (unsigned i = 0; feed_left(&in) && i < 100; i++) {
-    bool failed = t.f.q.state == INQUIRY_FAILED;
+    bool failed = t.f.q.state == PEER_REQUEST_FAILED;
     uint8_t op = feed_u8(&in);
     switch (op % 4) {
     case 0: ask(&t, &in); break;
@@ -84,9 +84,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
       if (op > 200) fencer_eof(&t.f, "fuzz");
     }
     drain(&t);
-    if (failed) CHECK(t.f.q.state == INQUIRY_FAILED);
-    if (t.f.q.state == INQUIRY_FAILED) CHECK(t.f.q.code != DW_OK && t.f.q.text[0]);
-    if (t.f.q.state != INQUIRY_ANSWERED) continue;
+    if (failed) CHECK(t.f.q.state == PEER_REQUEST_FAILED);
+    if (t.f.q.state == PEER_REQUEST_FAILED) CHECK(t.f.q.code != DW_OK && t.f.q.text[0]);
+    if (t.f.q.state != PEER_REQUEST_ANSWERED) continue;
     const struct msg_fenced *m = fencer_take(&t.f);
     CHECK(m->id == t.f.q.id && m->id == t.asked.id && hash128_eq(&m->cluster_id, &t.cluster));
   }

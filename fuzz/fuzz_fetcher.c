@@ -34,7 +34,7 @@ static void drain(struct talk *t) {
 }
 
 static void ask(struct talk *t, struct feed *in) {
-  if (fetcher_state(t->f) != INQUIRY_IDLE) return;
+  if (fetcher_state(t->f) != PEER_REQUEST_IDLE) return;
   t->from = memlog_bound(&t->log, feed_u8(in) % (t->log.n + 1));
   t->upto = t->from.lsn + feed_u8(in) % 16;
   fetcher_ask(t->f, &t->from, t->upto);
@@ -43,7 +43,7 @@ static void ask(struct talk *t, struct feed *in) {
 static void take(struct talk *t) {
   struct wal_block **blocks;
   size_t n;
-  if (fetcher_state(t->f) != INQUIRY_ANSWERED) return;
+  if (fetcher_state(t->f) != PEER_REQUEST_ANSWERED) return;
   fetcher_take(t->f, &blocks, &n);
   struct wal_pos at = t->from;
   for (size_t i = 0; i < n; i++) {
@@ -54,7 +54,7 @@ static void take(struct talk *t) {
     wal_block_unref(blocks[i]);
   }
   free(blocks);
-  CHECK(fetcher_state(t->f) == INQUIRY_IDLE);
+  CHECK(fetcher_state(t->f) == PEER_REQUEST_IDLE);
 }
 
 /* An answer made of the log's blocks, near what was asked for; or any frame. */
@@ -108,7 +108,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   frame_reader_init(&t.reader, UINT32_MAX);
   CHECK(fetcher_create(&cfg, &t.f) == DW_OK);
   for (unsigned i = 0; feed_left(&in) && i < 100; i++) {
-    enum inquiry_state before = fetcher_state(t.f);
+    enum peer_request_state before = fetcher_state(t.f);
     uint8_t op = feed_u8(&in);
     switch (op % 5) {
     case 0: ask(&t, &in); break;
@@ -120,8 +120,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
       break;
     }
     drain(&t);
-    if (before == INQUIRY_FAILED) CHECK(fetcher_state(t.f) == INQUIRY_FAILED);
-    if (fetcher_state(t.f) == INQUIRY_FAILED) CHECK(fetcher_error(t.f, &text) != DW_OK && text);
+    if (before == PEER_REQUEST_FAILED) CHECK(fetcher_state(t.f) == PEER_REQUEST_FAILED);
+    if (fetcher_state(t.f) == PEER_REQUEST_FAILED) CHECK(fetcher_error(t.f, &text) != DW_OK && text);
   }
   fetcher_destroy(t.f);
   memlog_free(&t.log);

@@ -8,10 +8,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   char *text = strndup((const char *)data, size);
   uint64_t ns, again;
   CHECK(text);
-  const int rc = moment_parse(text, &ns);
+  const int rc = rfc3339_parse(text, &ns);
   if (rc == DW_OK) {
-    const struct moment m = moment_text(ns);
-    CHECK(moment_parse(m.text, &again) == DW_OK && again == ns);
+    const struct rfc3339_text m = rfc3339_format(ns);
+    CHECK(rfc3339_parse(m.text, &again) == DW_OK && again == ns);
   } else {
     CHECK(rc == DW_INVALID && text_is_utf8(dw_last_error(), strlen(dw_last_error())));
   }

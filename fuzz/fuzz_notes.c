@@ -6,11 +6,11 @@
 
 static void look(const uint8_t *data, size_t size) {
   uint8_t again[PLACE_MAX_BYTES];
-  struct delay_note delay;
-  struct place_note place;
-  if (delay_note_decode(data, size, &delay) == DW_OK) {
-    delay_note_encode(&delay, again);
-    CHECK(size == DELAY_NOTE_BYTES && memcmp(again, data, size) == 0);
+  struct delay_file delay;
+  struct place_file place;
+  if (delay_file_decode(data, size, &delay) == DW_OK) {
+    delay_file_encode(&delay, again);
+    CHECK(size == DELAY_FILE_BYTES && memcmp(again, data, size) == 0);
   }
   if (place_decode(data, size, &place)) CHECK(place_encode(&place, again) == size && memcmp(again, data, size) == 0);
 }

@@ -267,7 +267,7 @@ static void drive(struct talk *t) {
       break;
     }
     case RECV_MEMBERS: CHECK(a.members->count && a.members->count <= MSG_MEMBERS_MAX); break;
-    case RECV_NEWS: CHECK(a.news.len >= NEWS_HEAD_BYTES); break;
+    case RECV_NEWS: CHECK(a.news.len >= PUBSUB_HEAD_BYTES); break;
     case RECV_LOG: CHECK(a.log.text); break;
     case RECV_CLOSE:
       CHECK(t->connected || a.close.code);

@@ -35,7 +35,7 @@ static void hear(struct end *e, const uint8_t *p, size_t n, size_t piece) {
     uint8_t *copy = exact_copy(p, step);
     if (!e->rc && (e->rc = tls_input(e->tls, copy, step, &e->plain, &e->wire)))
       CHECK(strstr(dw_last_error(), "the peer"));
-    CHECK((e->rc != DW_OK) == (tls_failure(e->tls) != TLS_FINE));
+    CHECK((e->rc != DW_OK) == (tls_failure(e->tls) != TLS_NO_FAILURE));
     free(copy);
     p += step, n -= step;
   } while (n);

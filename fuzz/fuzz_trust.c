@@ -7,20 +7,20 @@
 
 static void mark(uint8_t *p, size_t n) {
   struct cert_name who, again;
-  char text[CERT_MARK_BYTES];
-  if (!cert_mark_parse((char *)p, n, &who)) return;
-  CHECK(cert_mark_format(who.cluster, who.kind, who.name, text) == DW_OK && strlen(text) <= n);
-  CHECK(cert_mark_parse(text, strlen(text), &again));
+  char text[CERT_URI_BYTES];
+  if (!cert_uri_parse((char *)p, n, &who)) return;
+  CHECK(cert_uri_format(who.cluster, who.kind, who.name, text) == DW_OK && strlen(text) <= n);
+  CHECK(cert_uri_parse(text, strlen(text), &again));
   CHECK(who.kind == again.kind && strcmp(who.name, again.name) == 0 && strcmp(who.cluster, again.cluster) == 0);
 }
 
 static void bound(uint8_t *p, size_t n) {
-  struct bound_ids ids;
+  struct cert_bindings ids;
   struct buf again = {0};
   if (n >= 8) put_u64(p + n - 8, hash64(p, n - 8));
-  if (bound_ids_decode(p, n, &ids)) return;
-  CHECK(bound_ids_encode(&ids, &again) == DW_OK && again.len == n && memcmp(again.data, p, n) == 0);
-  buf_free(&again), bound_ids_free(&ids);
+  if (cert_bindings_decode(p, n, &ids)) return;
+  CHECK(cert_bindings_encode(&ids, &again) == DW_OK && again.len == n && memcmp(again.data, p, n) == 0);
+  buf_free(&again), cert_bindings_free(&ids);
 }
 
 static int note(void *list, enum msg_type type, uint64_t node_id) {

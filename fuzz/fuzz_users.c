@@ -48,16 +48,16 @@ static void check_told(const struct user_record *u, const struct words *keys) {
   struct buf told = {0};
   const uint8_t *word;
   size_t n;
-  CHECK(tell_user(u, true, &told) == DW_OK);
+  CHECK(acl_format_user(u, true, &told) == DW_OK);
   struct feed f = {told.data + strlen("user x "), told.len - strlen("user x ")};
   user_begin(&again, "x", 1, u->id);
   while (next_word(&f, &word, &n)) CHECK(word[0] == '#' || rule_apply(&again, word, n, &tools, catalog()) == DW_OK);
   CHECK(again.flags == u->flags);
   for (size_t i = 0; i < catalog()->count; i++)
     CHECK(command_denied(&again, &catalog()->at[i]) == command_denied(u, &catalog()->at[i]));
-  for (unsigned right = 1; right < RIGHTS_ALL; right *= 2) CHECK(user_has(&again, right) == user_has(u, right));
+  for (unsigned right = 1; right < PERMS_ALL; right *= 2) CHECK(user_has(&again, right) == user_has(u, right));
   for (size_t i = 0; i < keys->count; i++) {
-    for (unsigned rights = RIGHT_READ; rights <= READ_AND_WRITE; rights++)
+    for (unsigned rights = PERM_READ; rights <= READ_AND_WRITE; rights++)
       CHECK(user_may_key(&again, rights, keys->at[i], keys->n[i]) == user_may_key(u, rights, keys->at[i], keys->n[i]));
     CHECK(user_may_channel(&again, keys->at[i], keys->n[i], false) ==
           user_may_channel(u, keys->at[i], keys->n[i], false));
@@ -68,7 +68,7 @@ static void check_told(const struct user_record *u, const struct words *keys) {
 static void check_walk(const struct user_record *u, const struct words *keys) {
   uint8_t next[PATTERN_MAX];
   bool may[WORDS_MAX];
-  for (size_t i = 0; i < keys->count; i++) may[i] = user_may_key(u, RIGHT_READ, keys->at[i], keys->n[i]);
+  for (size_t i = 0; i < keys->count; i++) may[i] = user_may_key(u, PERM_READ, keys->at[i], keys->n[i]);
   for (size_t i = 0; i < keys->count; i++) {
     const int skip = may[i] ? 0 : user_skip_keys(u, keys->at[i], keys->n[i], next);
     CHECK(skip <= 0 || key_cmp(next, (size_t)skip, keys->at[i], keys->n[i]) > 0);
@@ -86,7 +86,7 @@ static void check_fallback(const struct user_record *u) {
   for (size_t i = 0; fallback.flags & USER_ON && i < catalog()->count; i++) {
     const struct acl_command *c = &catalog()->at[i];
     const bool lacks_keys = c->needs == NEEDS_ALL_KEYS && !user_may_every_key(&fallback, c->rights);
-    CHECK(!command_denied(u, c) || lacks_keys || !command_within_rights(&fallback, c));
+    CHECK(!command_denied(u, c) || lacks_keys || !command_within_permissions(&fallback, c));
   }
   CHECK(user_encode(&fallback, &val) == DW_OK && user_decode("x", 1, val.data, val.len, &read) == DW_OK);
   val.len = 0;
@@ -122,7 +122,7 @@ static void as_record(const uint8_t *data, size_t size, const struct words *keys
   }
   if (user_decode("x", 1, data, size, &u) != DW_OK) return;
   CHECK(user_encode(&u, &out) == DW_OK && same_bytes(&out, data, size));
-  CHECK(tell_user(&u, true, &out) == DW_OK);
+  CHECK(acl_format_user(&u, true, &out) == DW_OK);
   check_walk(&u, keys);
   buf_free(&out);
 }

@@ -76,8 +76,8 @@ hits=$(grep -nE '\bpthread_create\(' -r engine wal replication --include='*.c' |
 
 # Public functions that wait or lock are no cancellation points (engine/core/cancel_guard.h).
 hits=$(grep -hEA2 '^[a-z].*\bdw_[a-z_]+\(dw_(engine|iter) \*' -r engine replication/node --include='*.c' | grep -vE '^static|^--' |
-  awk '/^[a-z]/ { if (name && !visit) print name; name = $0; visit = 0 } /^  VISIT;/ { visit = 1 } END { if (name && !visit) print name }')
-[ -z "$hits" ] || complain "public functions without VISIT (engine/core/cancel_guard.h):"$'\n'"$hits"
+  awk '/^[a-z]/ { if (name && !visit) print name; name = $0; visit = 0 } /^  CANCEL_GUARD;/ { visit = 1 } END { if (name && !visit) print name }')
+[ -z "$hits" ] || complain "public functions without CANCEL_GUARD (engine/core/cancel_guard.h):"$'\n'"$hits"
 
 # Each fuzz target begins with a corpus and a dictionary.
 for target in $(printf '%s\n' fuzz/fuzz_*.c | sed 's/.*fuzz_//; s/\.c$//'); do

@@ -40,7 +40,7 @@ struct apply_result {
   bool repairable; /* damage in an old segment, and peers to repair it from: waits for the scrub job */
                    /* neither: the log could not be read, fatal */
   struct apply_batch batch;
-  struct few few;
+  struct apply_batch_storage apply_batch_storage;
 };
 
 /* Room for the batch's epochs, before the store has them. */
@@ -56,12 +56,12 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
                        struct apply_result *out) {
   out->rc = DW_OK;
   out->again = out->repairable = false;
-  out->batch = (struct apply_batch){.few = &out->few,
-                                    .blocks = out->few.blocks,
-                                    .scratch = out->few.scratch,
-                                    .cap = FEW_BLOCKS,
-                                    .bodies = out->few.bodies,
-                                    .bodies_cap = FEW_BODIES};
+  out->batch = (struct apply_batch){.apply_batch_storage = &out->apply_batch_storage,
+                                    .blocks = out->apply_batch_storage.blocks,
+                                    .scratch = out->apply_batch_storage.scratch,
+                                    .cap = STACK_BLOCKS,
+                                    .bodies = out->apply_batch_storage.bodies,
+                                    .bodies_cap = STACK_BODIES};
   if (!e->apply_cursor) out->rc = cursor_reset(e);
   if (out->rc == DW_OK)
     out->rc = apply_batch_collect(e->wal, &e->apply_cursor, &out->batch, &e->applied, limit, delay, max_bytes,
@@ -78,7 +78,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
     if (out->batch.newer.users) atomic_fetch_add(&e->users_changes, 1);
     disk_end(e, DISK_APPLY);
     out->again = out->rc != DW_OK;
-    if (out->rc == DW_OK && delay_lags(delay)) delay_note_shown(e, &out->batch.end, &out->batch.part);
+    if (out->rc == DW_OK && delay_lags(delay)) delay_publish_applied(e, &out->batch.end, &out->batch.part);
     if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
   }
   if (out->rc == DW_OK) return;
@@ -96,7 +96,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
   if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
   e->applied = b->end;
-  delay_took(e, b->commit_time, b->part.lsn ? &b->part : NULL);
+  delay_batch_applied(e, b->commit_time, b->part.lsn ? &b->part : NULL);
   applied_show(e);
   wal_applied(e->wal, b->end.lsn);
   e->unapplied_bytes -= b->stored_bytes < e->unapplied_bytes ? b->stored_bytes : e->unapplied_bytes;
@@ -150,7 +150,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
 
   struct apply_result result;
   apply_once(e, limit, &delay, max_bytes, start, &result);
-  if (result.again) (void)room_refused(e, result.rc, false);
+  if (result.again) (void)disk_space_refused(e, result.rc, false);
   apply_batch_drop_blocks(&result.batch);
 
   pthread_mutex_lock(&e->mu);
@@ -161,9 +161,9 @@ void apply_step(dw_engine *e, struct request_list *done) {
   if (result.rc == DW_OK && result.batch.n) {
     apply_took(e, &result.batch);
     if (e->applied.lsn >= limit) e->behind_since_ns = start;
-    e->meters.now_ns = engine_now_ns(e);
-    if (e->meters.on) latency_add(&e->meters.applies, start, e->meters.now_ns, 1);
-    acks_lately_note(&e->acks_lately, &result.batch.asked, e->meters.now_ns);
+    e->latency_stats.now_ns = engine_now_ns(e);
+    if (e->latency_stats.on) latency_add(&e->latency_stats.applies, start, e->latency_stats.now_ns, 1);
+    recent_acks_add(&e->recent_acks, &result.batch.asked, e->latency_stats.now_ns);
     apply_works(e);
     pipeline_applied(e, done);
     if (e->rops) e->rops->applied_moved(e->rctx);
@@ -198,7 +198,7 @@ void apply_role_release(dw_engine *e) {
   pipeline_moved(e);
 }
 
-int apply_anew(dw_engine *e, struct store *to, struct wal_pos *at, const struct wal_pos *end) {
+int apply_to_new_store(dw_engine *e, struct store *to, struct wal_pos *at, const struct wal_pos *end) {
   struct wal_cursor *c;
   int rc = wal_cursor_open(e->wal, at, &c);
   if (rc) return rc;
@@ -301,7 +301,7 @@ static void *replay_thread(void *arg) {
     more = rc == DW_OK && batch.n;
     if (replay_await_turn(r, number)) {
       if (more) rc = replay_write(r->e, &batch, file);
-      if (more && rc == DW_OK) host_replayed(r->e, batch.end.lsn, r->limit);
+      if (more && rc == DW_OK) daemon_hooks_report_replay(r->e, batch.end.lsn, r->limit);
       replay_end_turn(r, rc);
     } else {
       if (file) r->e->store->store->ops->drop(file);
@@ -324,7 +324,7 @@ int apply_until(dw_engine *e, dw_lsn limit, uint64_t batches) {
   pthread_mutex_init(&r.read_mu, NULL);
   pthread_mutex_init(&r.mu, NULL);
   pthread_cond_init(&r.moved, NULL);
-  host_replayed(e, e->applied.lsn, limit);
+  daemon_hooks_report_replay(e, e->applied.lsn, limit);
   pthread_t other;
   bool two = e->threads && thread_start(&other, replay_thread, &r, "dw-replay") == DW_OK;
   replay_thread(&r);

@@ -1,7 +1,7 @@
 /* Applies committed blocks to the store. One thread at a time does so: the thread that holds the apply role.
  * `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_APPLY_APPLY_H
-#define DW_APPLY_APPLY_H
+#ifndef DW_ENGINE_APPLY_APPLY_H
+#define DW_ENGINE_APPLY_APPLY_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"
@@ -33,6 +33,6 @@ void format_shown(dw_engine *);
 int apply_until(dw_engine *, dw_lsn limit, uint64_t batches);
 /* Applies the log from *at to `end` to a store that has no readers yet, and advances *at. Requires the apply role, and
  * mu must not be held. Returns DW_CLOSED if the engine closes or its log is about to be replaced. */
-int apply_anew(dw_engine *, struct store *, struct wal_pos *at, const struct wal_pos *end);
+int apply_to_new_store(dw_engine *, struct store *, struct wal_pos *at, const struct wal_pos *end);
 
 #endif

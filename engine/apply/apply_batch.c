@@ -14,7 +14,9 @@
 #include "wal/base/status.h"
 
 static void *on_heap(const struct apply_batch *b, void *list) {
-  return b->few && (uintptr_t)list - (uintptr_t)b->few < sizeof *b->few ? NULL : list;
+  return b->apply_batch_storage && (uintptr_t)list - (uintptr_t)b->apply_batch_storage < sizeof *b->apply_batch_storage
+             ? NULL
+             : list;
 }
 
 /* Grows one of the batch's arrays, and moves it from the stack to the heap if necessary. */
@@ -62,7 +64,7 @@ static int add_commits(struct apply_batch *b, const struct wal_block *block, con
     b->bodies[b->bodies_n++] = (struct store_body){c.body, c.body_bytes, c.op_count};
   if (block->h.version == WAL_BLOCK_PLAIN) return DW_OK;
   struct v2_summary newer = b->newer;
-  rc = newer_look(&newer, b->bodies, first, b->bodies_n);
+  rc = v2_summarize(&newer, b->bodies, first, b->bodies_n);
   if (rc)
     b->bodies_n = first;
   else
@@ -81,7 +83,7 @@ static int add_epoch(struct apply_batch *b, const uint8_t *raw, size_t n) {
 /* Returns the decompressed payload of the batch's last block. A large batch uses huge pages, because it is read in
  * key order, which is random in memory. With small pages each record would cost a page table walk, and each page a
  * fault. */
-static int unpack(struct apply_batch *b, const uint8_t **raw, size_t *n) {
+static int decompress_last(struct apply_batch *b, const uint8_t **raw, size_t *n) {
   const struct wal_block *block = b->blocks[b->n - 1];
   if (!b->many.data && b->raw_bytes > APPLY_MAX_BYTES && !block->raw && block->h.codec != BLOCK_RAW) {
     b->many.data = pages_new(REPLAY_MAX_BYTES);
@@ -109,12 +111,12 @@ static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last
   b->n++;
   const uint8_t *raw;
   size_t n;
-  rc = unpack(b, &raw, &n);
+  rc = decompress_last(b, &raw, &n);
   if (rc == DW_OK) rc = block->h.kind == BLOCK_EPOCH ? add_epoch(b, raw, n) : add_commits(b, block, raw, n, last);
   if (rc)
     return dw_fail_prefix(rc, "block of LSN %llu (%u commits)", (unsigned long long)block->h.first_lsn,
                           block->h.commit_count);
-  if (block->h.kind == BLOCK_COMMITS) acks_asked_add(&b->asked, &block->h.need);
+  if (block->h.kind == BLOCK_COMMITS) acks_required_add(&b->asked, &block->h.need);
   b->raw_bytes += n;
   if (block->h.wall_ns > b->time) b->time = block->h.wall_ns;
   if (block->h.kind == BLOCK_COMMITS && block->h.wall_ns > b->commit_time) b->commit_time = block->h.wall_ns;
@@ -159,7 +161,7 @@ static int batch_offer(struct wal_cursor **c, struct apply_batch *b, const struc
                        struct wal_block *block, const struct delay *delay) {
   const struct delay_block head = {block->h.first_lsn, block_last_lsn(&block->h), block->h.wall_ns};
   const enum delay_verdict verdict =
-      delay_lags(delay) && block->h.kind == BLOCK_COMMITS ? delay_judge(delay, &head) : DELAY_WHOLE;
+      delay_lags(delay) && block->h.kind == BLOCK_COMMITS ? delay_check_block(delay, &head) : DELAY_WHOLE;
   if (verdict == DELAY_WHOLE) return batch_add(b, block, head.last_lsn);
   if (verdict == DELAY_PART) {
     const int rc = batch_add(b, block, delay->hold.at);
@@ -224,7 +226,7 @@ static int system_ops_make(struct system_ops *s, const struct apply_batch *b) {
   int rc = s->ops && s->keys && s->vals ? DW_OK : dw_fail_nomem(n * sizeof *s->ops);
   for (; rc == DW_OK && s->n < b->epochs_n; s->n++)
     rc = epoch_system_op(&b->epochs[s->n], s->keys[s->n], s->vals[s->n], &s->ops[s->n]);
-  if (rc == DW_OK && b->upto) block_time_system_op(b->upto, s->time, &s->ops[s->n++]);
+  if (rc == DW_OK && b->upto) cluster_time_bound_op(b->upto, s->time, &s->ops[s->n++]);
   if (rc == DW_OK && b->part.lsn) delay_part_op(&b->part, s->part, &s->ops[s->n++]);
   return rc;
 }
@@ -234,14 +236,14 @@ void apply_batch_time(struct apply_batch *b, uint64_t upto) {
 }
 
 static int write_ranged(struct store *store, const struct apply_batch *b, const struct system_ops *system) {
-  struct newer_keys keys = {.store = store};
-  struct newer_bodies made;
-  int rc = newer_resolve(&keys, b->bodies, b->bodies_n, b->newer.ranged, &made);
+  struct v2_keys keys = {.store = store};
+  struct v2_bodies made;
+  int rc = v2_resolve(&keys, b->bodies, b->bodies_n, b->newer.ranged, &made);
   if (rc == DW_OK)
     rc = (made.empties ? store->ops->write_emptying : store->ops->write)(store, made.bodies, made.n, system->ops,
                                                                          system->n, &b->end);
-  newer_bodies_free(&made);
-  newer_keys_free(&keys);
+  v2_bodies_free(&made);
+  v2_keys_free(&keys);
   return rc;
 }
 
@@ -251,7 +253,7 @@ static int write_timed(struct store *store, const struct apply_batch *b) {
   uint8_t record[32], time[8];
   struct buf body = {.data = record, .cap = sizeof record};
   struct wal_op op;
-  block_time_system_op(b->upto, time, &op);
+  cluster_time_bound_op(b->upto, time, &op);
   assert(op.klen + op.vlen + 11 <= sizeof record); /* so that `body` is never reallocated */
   int rc = batch_add_record(
       &body,

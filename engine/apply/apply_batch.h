@@ -7,8 +7,8 @@
  *
  * On a delayed follower a batch ends before the first block that must wait (delay.h). If the hold is inside a block,
  * the batch ends with a part of that block, and the applied position stays before the block (delay_file.h). */
-#ifndef DW_APPLY_BATCH_H
-#define DW_APPLY_BATCH_H
+#ifndef DW_ENGINE_APPLY_APPLY_BATCH_H
+#define DW_ENGINE_APPLY_APPLY_BATCH_H
 
 #include "engine/apply/apply_v2.h"
 #include "engine/apply/delay.h"
@@ -16,16 +16,16 @@
 #include "engine/core/engine.h"
 
 /* Stack storage for a batch's arrays. Most batches have only one or two blocks. */
-#define FEW_BLOCKS 8u
-#define FEW_BODIES 64u
-struct few {
-  struct wal_block *blocks[FEW_BLOCKS];
-  struct buf scratch[FEW_BLOCKS];
-  struct store_body bodies[FEW_BODIES];
+#define STACK_BLOCKS 8u
+#define STACK_BODIES 64u
+struct apply_batch_storage {
+  struct wal_block *blocks[STACK_BLOCKS];
+  struct buf scratch[STACK_BLOCKS];
+  struct store_body bodies[STACK_BODIES];
 };
 
 struct apply_batch {
-  const struct few *few; /* the arrays' initial storage; NULL if they start on the heap */
+  const struct apply_batch_storage *apply_batch_storage; /* the arrays' initial storage; NULL if they start on the heap */
   struct wal_block **blocks;
   struct buf *scratch; /* per block: a buffer for its payload, if that had to be decompressed */
   size_t n, cap;
@@ -35,7 +35,7 @@ struct apply_batch {
   struct epoch_record *epochs;
   size_t epochs_n, epochs_cap;
   size_t raw_bytes, stored_bytes;
-  struct acks_asked asked;
+  struct acks_required asked;
   struct v2_summary newer;
   struct wal_pos end;
   uint64_t time;        /* the highest block time, in ns */

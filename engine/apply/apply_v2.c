@@ -15,20 +15,20 @@
 #include "wal/base/status.h"
 
 /* A database of this size is not deleted key by key. */
-#define MUCH_KEYS 10000u
-#define MUCH_BYTES (1u << 20)
+#define LARGE_KEYS 10000u
+#define LARGE_BYTES (1u << 20)
 
-bool newer_is_flush(const struct wal_op *op) {
+bool v2_is_flush(const struct wal_op *op) {
   return op->type == OP_DELETE_RANGE && ns_is_database(op->key[0]) && op->klen == 2 && !op->key[1] && op->vlen == 1;
 }
 
-int newer_look(struct v2_summary *w, const struct store_body *bodies, size_t first, size_t n) {
+int v2_summarize(struct v2_summary *w, const struct store_body *bodies, size_t first, size_t n) {
   for (size_t i = first; i < n; i++) {
     size_t off = 0;
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
       if (op.type == OP_DELETE_RANGE) w->ranged = i + 1;
-      w->flushes |= newer_is_flush(&op);
+      w->flushes |= v2_is_flush(&op);
       w->users |= op.key[0] == NS_USERS;
       int rc = format_key_is(&op) ? format_key_read(op.val, op.vlen, &w->tag) : DW_OK;
       if (rc) return rc;
@@ -38,8 +38,8 @@ int newer_look(struct v2_summary *w, const struct store_body *bodies, size_t fir
 }
 
 struct resolving {
-  struct newer_keys *keys;
-  struct newer_bodies *out;
+  struct v2_keys *keys;
+  struct v2_bodies *out;
 };
 
 struct key {
@@ -57,7 +57,7 @@ static struct key end_of(const struct treap_node *n) {
   return (struct key){n->entry->data + n->entry->klen, n->entry->vlen};
 }
 
-static int add_body(struct newer_bodies *out, const uint8_t *data, size_t n, uint32_t ops) {
+static int add_body(struct v2_bodies *out, const uint8_t *data, size_t n, uint32_t ops) {
   if (!ops) return DW_OK;
   if (out->n == out->cap) {
     const size_t cap = out->cap ? 2 * out->cap : 16;
@@ -159,7 +159,7 @@ static int resolve_range(struct resolving *r, const struct wal_op *op) {
 /* ---- all of a database --------------------------------------------------------------------- */
 
 /* Deleted and overwritten data counts too while it is still in files, because its space should also be freed. */
-static int holds_much(struct store *store, uint8_t ns, bool *much) {
+static int is_large(struct store *store, uint8_t ns, bool *much) {
   static const uint8_t end[] = {0xff, 0xff, 0xff, 0xff};
   struct store_iter *it;
   int64_t added;
@@ -167,13 +167,13 @@ static int holds_much(struct store *store, uint8_t ns, bool *much) {
   int rc = store->ops->iter_create(store, ns, &it);
   if (rc) return rc;
   const struct store_iter *files = it->ops->iter_settled(it, &added);
-  *much = files->ops->iter_space(files, "", 0, end, sizeof end) >= MUCH_BYTES;
+  *much = files->ops->iter_space(files, "", 0, end, sizeof end) >= LARGE_BYTES;
   if (!*much) it->ops->iter_first(it);
   for (; !*much && it->ops->iter_valid(it); it->ops->iter_next(it)) {
     it->ops->iter_key(it, &klen);
     it->ops->iter_value(it, &vlen);
     bytes += klen + vlen;
-    *much = ++keys >= MUCH_KEYS || bytes >= MUCH_BYTES;
+    *much = ++keys >= LARGE_KEYS || bytes >= LARGE_BYTES;
   }
   rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
@@ -187,7 +187,7 @@ static int pass_flush(struct resolving *r, const struct wal_op *op, const uint8_
   struct store *store = r->keys->store;
   bool much = false;
   if (!store || !store->ops->write_emptying || (gone && cmp(end_of(gone), to) >= 0)) return DW_OK;
-  int rc = holds_much(store, from.p[0], &much);
+  int rc = is_large(store, from.p[0], &much);
   if (rc || !much) return rc;
   r->out->empties = true;
   rc = add_body(r->out, record, n, 1);
@@ -208,7 +208,7 @@ static int resolve_body(struct resolving *r, const struct store_body *b) {
       continue;
     }
     rc = add_body(r->out, b->data + from, at - from, ops);
-    if (rc == DW_OK && newer_is_flush(&op)) rc = pass_flush(r, &op, b->data + at, off - at);
+    if (rc == DW_OK && v2_is_flush(&op)) rc = pass_flush(r, &op, b->data + at, off - at);
     if (rc == DW_OK) rc = resolve_range(r, &op);
     from = off;
     ops = 0;
@@ -216,11 +216,10 @@ static int resolve_body(struct resolving *r, const struct store_body *b) {
   return rc ? rc : add_body(r->out, b->data + from, b->n - from, ops);
 }
 
-int newer_resolve(struct newer_keys *keys, const struct store_body *bodies, size_t n, size_t ranged,
-                  struct newer_bodies *out) {
+int v2_resolve(struct v2_keys *keys, const struct store_body *bodies, size_t n, size_t ranged, struct v2_bodies *out) {
   struct resolving r = {keys, out};
   int rc = DW_OK;
-  *out = (struct newer_bodies){0};
+  *out = (struct v2_bodies){0};
   for (size_t i = 0; rc == DW_OK && i < n; i++)
     rc = i < ranged ? resolve_body(&r, &bodies[i]) : add_body(out, bodies[i].data, bodies[i].n, bodies[i].op_count);
   const uint8_t *at = out->deletes.data;
@@ -232,12 +231,12 @@ int newer_resolve(struct newer_keys *keys, const struct store_body *bodies, size
   return rc;
 }
 
-void newer_keys_free(struct newer_keys *k) {
+void v2_keys_free(struct v2_keys *k) {
   treap_unref(k->put);
   treap_unref(k->gone);
 }
 
-void newer_bodies_free(struct newer_bodies *b) {
+void v2_bodies_free(struct v2_bodies *b) {
   free(b->bodies);
   buf_free(&b->deletes);
 }

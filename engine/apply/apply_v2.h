@@ -8,8 +8,8 @@
  *
  * The exception is a range that covers a whole large database. It is passed unchanged to a store that has
  * `write_emptying`. */
-#ifndef DW_APPLY_NEWER_H
-#define DW_APPLY_NEWER_H
+#ifndef DW_ENGINE_APPLY_APPLY_V2_H
+#define DW_ENGINE_APPLY_APPLY_V2_H
 
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
@@ -17,7 +17,7 @@
 struct treap_node;
 struct wal_op;
 
-bool newer_is_flush(const struct wal_op *); /* true if the operation deletes a whole database */
+bool v2_is_flush(const struct wal_op *); /* true if the operation deletes a whole database */
 
 struct v2_summary {
   size_t ranged; /* number of bodies up to and including the last with a range delete; 0 if none */
@@ -27,17 +27,17 @@ struct v2_summary {
 };
 /* Adds bodies[first] to bodies[n - 1], which are those of one block, to the summary. Returns DW_UNSUPPORTED if they
  * need a newer release. */
-int newer_look(struct v2_summary *, const struct store_body *bodies, size_t first, size_t n);
+int v2_summarize(struct v2_summary *, const struct store_body *bodies, size_t first, size_t n);
 
 /* Tracks the puts and range deletes that are not in `store` yet. Set `store` before the first use; NULL means an
  * empty store. */
-struct newer_keys {
+struct v2_keys {
   struct store *store;
   struct treap_node *put, *gone;
 };
-void newer_keys_free(struct newer_keys *);
+void v2_keys_free(struct v2_keys *);
 
-struct newer_bodies {
+struct v2_bodies {
   struct store_body *bodies;
   size_t n, cap;
   struct buf deletes;
@@ -45,8 +45,8 @@ struct newer_bodies {
 };
 /* Copies the n bodies to `out`, and expands the range deletes in the first `ranged` of them. The results point into
  * the given bodies. Free `out` even on failure. */
-int newer_resolve(struct newer_keys *, const struct store_body *bodies, size_t n, size_t ranged,
-                  struct newer_bodies *out);
-void newer_bodies_free(struct newer_bodies *);
+int v2_resolve(struct v2_keys *, const struct store_body *bodies, size_t n, size_t ranged,
+                  struct v2_bodies *out);
+void v2_bodies_free(struct v2_bodies *);
 
 #endif

@@ -46,7 +46,7 @@ static bool old_enough(const struct delay *d, uint64_t time) {
   return d->now_ns >= d->delay_ns && time <= d->now_ns - d->delay_ns;
 }
 
-enum delay_verdict delay_judge(const struct delay *d, const struct delay_block *b) {
+enum delay_verdict delay_check_block(const struct delay *d, const struct delay_block *b) {
   if (!delay_lags(d)) return DELAY_WHOLE;
   const dw_hold *h = &d->hold;
   if (h->kind == DW_HOLD_TIME && b->time > h->at) return DELAY_WAIT;
@@ -62,11 +62,11 @@ static int too_late(const struct delay *d, const dw_hold *asked) {
   return dw_fail(
       DW_STALE, "too late to hold at %s: this node has already applied LSN %llu, %s %s, and cannot undo commits. %s",
       delay_hold_text(asked).text, (ull)d->shown_lsn, exact ? "committed at" : "from a checkpoint taken no later than",
-      moment_text(d->latest_ns).text,
+      rfc3339_format(d->latest_ns).text,
       d->hold.kind ? "The previous hold stays in effect" : "The node is not held and continues to apply commits");
 }
 
-int delay_judge_hold(const struct delay *d, const dw_hold *asked, dw_hold *out) {
+int delay_check_hold(const struct delay *d, const dw_hold *asked, dw_hold *out) {
   *out = (dw_hold){.kind = asked->kind, .at_once = asked->at_once != 0, .at = asked->at};
   switch (asked->kind) {
   case DW_HOLD_NONE: *out = (dw_hold){0}; return DW_OK;
@@ -91,7 +91,7 @@ uint64_t delay_short_ns(const struct delay *d) {
 struct hold_text delay_hold_text(const dw_hold *h) {
   struct hold_text t;
   if (h->kind == DW_HOLD_TIME)
-    snprintf(t.text, sizeof t.text, "%s", moment_text(h->at).text);
+    snprintf(t.text, sizeof t.text, "%s", rfc3339_format(h->at).text);
   else
     snprintf(t.text, sizeof t.text, "LSN %llu", (ull)h->at);
   return t;

@@ -15,8 +15,8 @@
  *
  * Pure: clock readings are events. All times are in ns. All zeros is a node without a delay. delay_run.c is the
  * driver. */
-#ifndef DW_DELAY_H
-#define DW_DELAY_H
+#ifndef DW_ENGINE_APPLY_DELAY_H
+#define DW_ENGINE_APPLY_DELAY_H
 
 #include "dabbawal.h"
 #include "wal/format.h"
@@ -64,12 +64,12 @@ void delay_replaced(struct delay *, dw_lsn lsn, uint64_t least_ns, uint64_t most
 
 /* ---- decisions ---- */
 enum delay_verdict { DELAY_WAIT, DELAY_WHOLE, DELAY_PART /* up to LSN hold.at */ };
-enum delay_verdict delay_judge(const struct delay *, const struct delay_block *);
+enum delay_verdict delay_check_block(const struct delay *, const struct delay_block *);
 /* Returns false if the applier must wait, however much is committed. */
-static inline bool delay_lets_apply(const struct delay *d) { return !d->met || delay_judge(d, &d->next) != DELAY_WAIT; }
+static inline bool delay_lets_apply(const struct delay *d) { return !d->met || delay_check_block(d, &d->next) != DELAY_WAIT; }
 /* Validates the requested hold and resolves DW_HOLD_HERE. Returns DW_INVALID, or DW_STALE if the node is already
  * past that point. The message then gives the node's position. */
-int delay_judge_hold(const struct delay *, const dw_hold *asked, dw_hold *out);
+int delay_check_hold(const struct delay *, const dw_hold *asked, dw_hold *out);
 
 /* ---- queries ---- */
 bool delay_hold_reached(const struct delay *, dw_lsn commit_lsn);

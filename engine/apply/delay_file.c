@@ -12,8 +12,8 @@
 
 static const char magic[8] = {'D', 'W', 'D', 'E', 'L', 'A', 'Y', '\n'};
 
-void delay_note_encode(const struct delay_note *n, uint8_t out[DELAY_NOTE_BYTES]) {
-  memset(out, 0, DELAY_NOTE_BYTES);
+void delay_file_encode(const struct delay_file *n, uint8_t out[DELAY_FILE_BYTES]) {
+  memset(out, 0, DELAY_FILE_BYTES);
   memcpy(out, magic, sizeof magic);
   put_u32(out + 8, VERSION);
   out[12] = (uint8_t)n->hold.kind;
@@ -23,26 +23,26 @@ void delay_note_encode(const struct delay_note *n, uint8_t out[DELAY_NOTE_BYTES]
   put_u64(out + 32, hash64(out, 32));
 }
 
-int delay_note_decode(const uint8_t *in, size_t n, struct delay_note *out) {
-  if (n < DELAY_NOTE_BYTES || memcmp(in, magic, sizeof magic) != 0) return dw_fail(DW_CORRUPT, "not a DELAY file");
+int delay_file_decode(const uint8_t *in, size_t n, struct delay_file *out) {
+  if (n < DELAY_FILE_BYTES || memcmp(in, magic, sizeof magic) != 0) return dw_fail(DW_CORRUPT, "not a DELAY file");
   if (get_u64(in + n - 8) != hash64(in, n - 8)) return dw_fail(DW_CORRUPT, "checksum mismatch");
   if (get_u32(in + 8) > VERSION)
     return dw_fail(DW_UNSUPPORTED, "the file has format version %u, but this release reads only up to version %u",
                    get_u32(in + 8), VERSION);
-  *out = (struct delay_note){.delay_ms = get_u64(in + 24),
+  *out = (struct delay_file){.delay_ms = get_u64(in + 24),
                              .hold = {.kind = (dw_hold_kind)in[12], .at_once = in[13], .at = get_u64(in + 16)}};
   const bool hold_fits = in[12] == DW_HOLD_NONE ? !in[13] && !out->hold.at : in[12] <= DW_HOLD_TIME && in[13] <= 1;
-  if (n != DELAY_NOTE_BYTES || !get_u32(in + 8) || get_u16(in + 14) || !out->delay_ms || !hold_fits)
+  if (n != DELAY_FILE_BYTES || !get_u32(in + 8) || get_u16(in + 14) || !out->delay_ms || !hold_fits)
     return dw_fail(DW_CORRUPT, "the file has an invalid size or field value");
   return DW_OK;
 }
 
-int delay_note_load(struct env *env, const char *dir, struct delay_note *out) {
-  char *path = path_join(dir, DELAY_NOTE_NAME);
+int delay_file_load(struct env *env, const char *dir, struct delay_file *out) {
+  char *path = path_join(dir, DELAY_FILE_NAME);
   uint8_t *bytes = NULL;
   size_t n = 0;
   int rc = path ? env_read_file(env, path, 4096, &bytes, &n) : DW_NO_MEMORY;
-  if (rc == DW_OK && (rc = delay_note_decode(bytes, n, out)))
+  if (rc == DW_OK && (rc = delay_file_decode(bytes, n, out)))
     dw_fail_prefix(rc,
                    "cannot read %s, which stores this delayed follower's hold (if you delete the file, the node "
                    "resumes applying commits)",
@@ -52,13 +52,13 @@ int delay_note_load(struct env *env, const char *dir, struct delay_note *out) {
   return rc;
 }
 
-int delay_note_save(struct env *env, const char *dir, const struct delay_note *n) {
-  uint8_t bytes[DELAY_NOTE_BYTES];
+int delay_file_save(struct env *env, const char *dir, const struct delay_file *n) {
+  uint8_t bytes[DELAY_FILE_BYTES];
   if (n) {
-    delay_note_encode(n, bytes);
-    return env_write_file_atomic(env, dir, DELAY_NOTE_NAME, bytes, sizeof bytes);
+    delay_file_encode(n, bytes);
+    return env_write_file_atomic(env, dir, DELAY_FILE_NAME, bytes, sizeof bytes);
   }
-  char *path = path_join(dir, DELAY_NOTE_NAME);
+  char *path = path_join(dir, DELAY_FILE_NAME);
   const int rc = path ? env->ops->unlink(env, path) : DW_NO_MEMORY;
   free(path);
   return rc && rc != DW_NOT_FOUND ? rc : env->ops->sync_dir(env, dir);

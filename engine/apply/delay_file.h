@@ -5,23 +5,23 @@
  * When a block is applied in part, a record is written to the store together with the block's first commits. The
  * store's applied position stays before that block. Applying the whole block again later is safe, because logged
  * writes never depend on existing values. */
-#ifndef DW_DELAY_NOTE_H
-#define DW_DELAY_NOTE_H
+#ifndef DW_ENGINE_APPLY_DELAY_FILE_H
+#define DW_ENGINE_APPLY_DELAY_FILE_H
 
 #include "engine/store/store.h"
 #include "wal/base/env.h"
 
-#define DELAY_NOTE_NAME "DELAY"
-#define DELAY_NOTE_BYTES 40u
+#define DELAY_FILE_NAME "DELAY"
+#define DELAY_FILE_BYTES 40u
 
-struct delay_note {
+struct delay_file {
   uint64_t delay_ms;
   dw_hold hold;
 };
-void delay_note_encode(const struct delay_note *, uint8_t out[DELAY_NOTE_BYTES]);
-int delay_note_decode(const uint8_t *in, size_t n, struct delay_note *); /* DW_CORRUPT, DW_UNSUPPORTED */
-int delay_note_load(struct env *, const char *dir, struct delay_note *); /* DW_NOT_FOUND if the file is missing */
-int delay_note_save(struct env *, const char *dir, const struct delay_note *); /* durable; NULL removes the file */
+void delay_file_encode(const struct delay_file *, uint8_t out[DELAY_FILE_BYTES]);
+int delay_file_decode(const uint8_t *in, size_t n, struct delay_file *); /* DW_CORRUPT, DW_UNSUPPORTED */
+int delay_file_load(struct env *, const char *dir, struct delay_file *); /* DW_NOT_FOUND if the file is missing */
+int delay_file_save(struct env *, const char *dir, const struct delay_file *); /* durable; NULL removes the file */
 
 #define DELAY_PART_BYTES (16u + WAL_POS_BYTES)
 struct delay_part {

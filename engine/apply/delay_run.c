@@ -28,9 +28,9 @@ static bool lags(const dw_engine *e) {
 }
 
 /* Requires mu, except at open. */
-static void look_at_clocks(dw_engine *e) {
+static void read_clocks(dw_engine *e) {
   const uint64_t mono = engine_now_ns(e);
-  const uint64_t log_ns = block_time_of_primary(e, mono);
+  const uint64_t log_ns = cluster_time_of_primary(e, mono);
   delay_tick(&e->delay.machine, log_ns, e->env->ops->wall_ns(e->env), mono);
 }
 
@@ -40,23 +40,24 @@ static void show_time(dw_engine *e) {
 
 /* Resets the state machine for a new store. A store records its time only approximately. */
 static void take_store(dw_engine *e) {
-  const uint64_t most = e->stored_time || !e->applied.lsn ? e->stored_time : block_time_last(e);
+  const uint64_t most = e->stored_time || !e->applied.lsn ? e->stored_time : cluster_time_last(e);
   const uint64_t least = e->stored_time > STORE_TIME_AHEAD_NS ? e->stored_time - STORE_TIME_AHEAD_NS : 0;
   delay_replaced(&e->delay.machine, e->applied.lsn, least, most);
   show_time(e);
 }
 
-void delay_note_shown(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
+void delay_publish_applied(dw_engine *e, const struct wal_pos *applied, const struct delay_part *part) {
   const struct wal_pos at = {part->lsn ? part->lsn : applied->lsn, applied->epoch, applied->chain};
-  (void)applied_note_write(e->env, e->lock, &at); /* on failure readers find an earlier position, which is also valid */
+  (void)applied_lsn_file_write(e->env, e->lock,
+                               &at); /* on failure readers find an earlier position, which is also valid */
   e->delay.note_is_old = false;
 }
 
 /* Writes DIR/DELAY, or removes it if `wanted` is false. Requires the apply role; mu must not be held. */
-static int save_note(dw_engine *e, bool wanted, const dw_hold *hold) {
-  const struct delay_note note = {e->opt.apply_delay_ms, *hold};
+static int save_delay_file(dw_engine *e, bool wanted, const dw_hold *hold) {
+  const struct delay_file note = {e->opt.apply_delay_ms, *hold};
   disk_begin(e, DISK_APPLY);
-  const int rc = delay_note_save(e->env, e->dir, wanted ? &note : NULL);
+  const int rc = delay_file_save(e->env, e->dir, wanted ? &note : NULL);
   disk_end(e, DISK_APPLY);
   if (rc == DW_OK) e->delay.noted = wanted;
   return rc;
@@ -73,8 +74,8 @@ static int refuse_held(const dw_engine *e, const char *how) {
 
 int delay_open(dw_engine *e, bool noted) {
   struct delay *d = &e->delay.machine;
-  struct delay_note note = {0};
-  const int rc = noted ? delay_note_load(e->env, e->dir, &note) : DW_OK;
+  struct delay_file note = {0};
+  const int rc = noted ? delay_file_load(e->env, e->dir, &note) : DW_OK;
   if (rc) return rc;
   *d = (struct delay){.delay_ns = e->opt.apply_delay_ms * MS, .hold = note.hold, .lifted = is_primary(e)};
   if (d->hold.kind && !d->delay_ns) return refuse_held(e, "without a delay");
@@ -84,7 +85,7 @@ int delay_open(dw_engine *e, bool noted) {
     engine_log(e, DW_LOG_WARN,
                "this node was a delayed follower but now has no apply delay, so all committed writes are applied");
   e->delay.noted = noted;
-  return noted && d->delay_ns && note.delay_ms != e->opt.apply_delay_ms ? save_note(e, true, &d->hold) : DW_OK;
+  return noted && d->delay_ns && note.delay_ms != e->opt.apply_delay_ms ? save_delay_file(e, true, &d->hold) : DW_OK;
 }
 
 /* Returns the time of the block that ends with the store's last commit, or 0 if that block is missing or unreadable. */
@@ -108,7 +109,7 @@ static uint64_t time_of_applied(dw_engine *e) {
  * log. */
 static dw_lsn shown_before(dw_engine *e) {
   struct wal_pos noted, ours;
-  if (!applied_note_read(e->env, e->dir, &noted) || noted.lsn <= e->applied.lsn) return 0;
+  if (!applied_lsn_file_read(e->env, e->dir, &noted) || noted.lsn <= e->applied.lsn) return 0;
   const bool found = wal_boundary_at_most(e->wal, noted.epoch, noted.lsn, &ours) == DW_OK;
   return found && hash128_eq(&ours.chain, &noted.chain) ? noted.lsn : 0;
 }
@@ -125,7 +126,7 @@ int delay_before_replay(dw_engine *e, dw_lsn *commit) {
   delay_applied(d, part->lsn, part->lsn ? part->time : time_of_applied(e));
   show_time(e);
   d->shown_before = shown_before(e);
-  look_at_clocks(e);
+  read_clocks(e);
   return DW_OK;
 }
 
@@ -137,20 +138,20 @@ int delay_after_open(dw_engine *e) {
                "priority is %u",
                (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
                d->hold.kind ? delay_hold_text(&d->hold).text : "", e->tuned.priority);
-  if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_note_shown(e, &e->applied, &e->delay.part);
-  return e->delay.noted == delay_lags(d) ? DW_OK : save_note(e, delay_lags(d), &d->hold);
+  if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_publish_applied(e, &e->applied, &e->delay.part);
+  return e->delay.noted == delay_lags(d) ? DW_OK : save_delay_file(e, delay_lags(d), &d->hold);
 }
 
 /* ---- running ---------------------------------------------------------------------------------- */
 
 /* Rewrites the state files after a demotion, a failed promotion or a checkpoint. Requires mu, and releases it
  * meanwhile. */
-static void note_again(dw_engine *e) {
+static void rewrite_state_files(dw_engine *e) {
   const dw_hold hold = e->delay.machine.hold;
   apply_role_take(e);
   pthread_mutex_unlock(&e->mu);
-  delay_note_shown(e, &e->applied, &e->delay.part);
-  const int rc = e->delay.noted ? DW_OK : save_note(e, true, &hold);
+  delay_publish_applied(e, &e->applied, &e->delay.part);
+  const int rc = e->delay.noted ? DW_OK : save_delay_file(e, true, &hold);
   if (rc && !e->delay.note_failed)
     engine_log(e, DW_LOG_WARN, "cannot write the DELAY file that marks this node as a delayed follower; will retry: %s",
                dw_last_error());
@@ -163,11 +164,11 @@ void delay_step(dw_engine *e) {
   const struct delay *d = &e->delay.machine;
   if (!lags(e)) return;
   pthread_mutex_lock(&e->mu);
-  if (!e->apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) note_again(e);
-  look_at_clocks(e);
+  if (!e->apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) rewrite_state_files(e);
+  read_clocks(e);
   if (pipeline_can_apply(e)) background_apply(e);
-  if (!e->delay.said_reached && delay_hold_reached(d, e->gate.commit)) {
-    e->delay.said_reached = true;
+  if (!e->delay.reached_logged && delay_hold_reached(d, e->gate.commit)) {
+    e->delay.reached_logged = true;
     engine_log(e, DW_LOG_WARN,
                "this delayed follower has reached its hold at %s and stopped applying after LSN %llu. Its log grows "
                "until the hold is released",
@@ -176,7 +177,7 @@ void delay_step(dw_engine *e) {
   pthread_mutex_unlock(&e->mu);
 }
 
-void delay_took(dw_engine *e, uint64_t time, const struct delay_part *part) {
+void delay_batch_applied(dw_engine *e, uint64_t time, const struct delay_part *part) {
   if (part)
     e->delay.part = *part;
   else if (e->delay.part.lsn && e->delay.part.lsn <= e->applied.lsn)
@@ -216,7 +217,7 @@ void delay_status(dw_engine *e, dw_status *s, size_t size) {
   if (e->rops && e->rops->delayed) e->rops->delayed(e->rctx, s);
   if (lags(e)) {
     const uint64_t mono = engine_now_ns(e), heard = e->delay.heard_ns;
-    look_at_clocks(e);
+    read_clocks(e);
     s->apply_delay_ms = e->opt.apply_delay_ms;
     s->applied_time_ms = d->shown_ns / MS;
     if (size >= offsetof(dw_status, applied_time_ns) + sizeof s->applied_time_ns) s->applied_time_ns = d->shown_ns;
@@ -262,7 +263,7 @@ static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
     engine_log(e, DW_LOG_WARN, "the hold at %s is released; this delayed follower resumes applying commits",
                delay_hold_text(&d->hold).text);
   d->hold = *hold;
-  e->delay.said_reached = false;
+  e->delay.reached_logged = false;
   if (!saved) return DW_OK;
   e->delay.noted = false; /* delay_step tries again */
   return dw_fail_prefix(saved, "the hold is in effect, but it could not be saved and would not survive a restart");
@@ -281,11 +282,11 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
   e->delay.wanted++; /* otherwise an applier with a backlog never releases the role */
   apply_role_take(e);
   e->delay.wanted--;
-  if ((rc = may_hold(e)) == DW_OK && (rc = delay_judge_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
+  if ((rc = may_hold(e)) == DW_OK && (rc = delay_check_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
     e->delay.holding = true;
     pthread_mutex_unlock(&e->mu);
-    if (e->delay.note_is_old) delay_note_shown(e, &e->applied, &e->delay.part);
-    rc = save_note(e, true, &hold);
+    if (e->delay.note_is_old) delay_publish_applied(e, &e->applied, &e->delay.part);
+    rc = save_delay_file(e, true, &hold);
     pthread_mutex_lock(&e->mu);
     e->delay.holding = false;
     rc = take_hold(e, &hold, rc);
@@ -296,7 +297,7 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
 }
 
 int dw_hold_at(dw_engine *e, const dw_hold *hold) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_hold_at", "the engine");
   int rc = engine_ours(e);
   if (rc || (rc = engine_refuse_read_only(e))) return rc;
@@ -343,7 +344,7 @@ void delay_lift(dw_engine *e, bool lifted) {
 }
 
 int delay_before_epoch(dw_engine *e) {
-  return e->delay.noted ? save_note(e, false, &(dw_hold){0}) : DW_OK;
+  return e->delay.noted ? save_delay_file(e, false, &(dw_hold){0}) : DW_OK;
 }
 
 static int refuse_install(const dw_engine *e) {
@@ -373,7 +374,7 @@ void delay_install_end(dw_engine *e, bool installed) {
              "installing a checkpoint bypassed the apply delay: this node is now at LSN %llu and cannot be held at an "
              "earlier point. The full delay applies again from %s",
              (ull)e->applied.lsn,
-             moment_text((e->delay.machine.latest_ns + e->delay.machine.delay_ns) / 1000000000u * 1000000000u).text);
+             rfc3339_format((e->delay.machine.latest_ns + e->delay.machine.delay_ns) / 1000000000u * 1000000000u).text);
 }
 
 int delay_refuse_checkpoint(struct store *copy, const struct wal_pos *pos) {

@@ -1,7 +1,7 @@
 /* Drives the state machine of delay.h in an engine: reads the clocks, maintains DIR/DELAY, and tells other modules
  * what a delayed follower must refuse. `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_DELAY_RUN_H
-#define DW_DELAY_RUN_H
+#ifndef DW_ENGINE_APPLY_DELAY_RUN_H
+#define DW_ENGINE_APPLY_DELAY_RUN_H
 
 #include <stdatomic.h>
 
@@ -16,7 +16,7 @@ struct delay_run {
   bool note_is_old;              /* apply role: a checkpoint has replaced the store since delay_publish_applied */
   unsigned wanted;               /* number of threads that wait for the apply role to change the hold */
   bool holding, installing;      /* a hold is being changed; a checkpoint is being installed; never both */
-  bool said_reached;             /* reaching the current hold has been logged */
+  bool reached_logged;             /* reaching the current hold has been logged */
   uint64_t heard_ns;             /* when the last request that a primary answered was sent; 0 if none */
   atomic_uint_fast64_t shown_ms; /* the time that reads use for expiry; read without mu */
 };
@@ -34,11 +34,11 @@ int delay_after_open(dw_engine *); /* creates or removes DIR/DELAY to match the 
 void delay_step(dw_engine *); /* periodic work for the maintenance job; call without mu */
 /* Reports that a batch is in the store. `time` is that of its latest commit, or 0 if it has none. `part` is NULL if
  * the batch ends with a whole block. Requires mu. */
-void delay_took(dw_engine *, uint64_t time, const struct delay_part *part);
+void delay_batch_applied(dw_engine *, uint64_t time, const struct delay_part *part);
 /* Publishes the applied position for read-only opens and for the next open (applied_lsn_file.h). Call it before the
  * batch becomes visible, so that a client that has seen the hold reached never finds less in the directory. Requires
  * the apply role; mu must not be held. */
-void delay_note_shown(dw_engine *, const struct wal_pos *applied, const struct delay_part *);
+void delay_publish_applied(dw_engine *, const struct wal_pos *applied, const struct delay_part *);
 int delay_refuse_read(const dw_engine *, dw_consistency); /* DW_STALE if the delay rules out that level; no lock */
 void delay_status(dw_engine *, dw_status *, size_t status_size); /* call without mu */
 

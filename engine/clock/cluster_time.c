@@ -20,21 +20,21 @@
 
 #define MS 1000000u
 
-int block_time_create(dw_engine *e) {
+int cluster_time_create(dw_engine *e) {
   e->time = calloc(1, sizeof *e->time);
   if (!e->time) return dw_fail_nomem(sizeof *e->time);
   pthread_mutex_init(&e->time->mu, NULL);
   return DW_OK;
 }
 
-void block_time_destroy(dw_engine *e) {
+void cluster_time_destroy(dw_engine *e) {
   if (e->time) pthread_mutex_destroy(&e->time->mu);
   free(e->time);
 }
 
 /* Caches the time for lock-free readers until the current millisecond ends. Requires the lock. */
-static void show(struct block_time *t, uint64_t time, uint64_t mono) {
-  if (t->stands) time = t->stands;
+static void publish(struct cluster_time *t, uint64_t time, uint64_t mono) {
+  if (t->frozen) time = t->frozen;
   if (time / MS == atomic_load_explicit(&t->now_ms, memory_order_relaxed) &&
       mono < atomic_load_explicit(&t->now_until_ns, memory_order_relaxed))
     return;
@@ -42,109 +42,110 @@ static void show(struct block_time *t, uint64_t time, uint64_t mono) {
   atomic_store_explicit(&t->now_until_ns, mono + MS - time % MS, memory_order_release);
 }
 
-static void show_heard(dw_engine *e, uint64_t mono) {
-  if (!is_primary(e)) show(e->time, primary_clock_now(&e->time->primary, mono), mono);
+static void publish_estimate(dw_engine *e, uint64_t mono) {
+  if (!is_primary(e)) publish(e->time, primary_clock_now(&e->time->primary, mono), mono);
 }
 
-void block_time_begin(dw_engine *e) {
+void cluster_time_begin(dw_engine *e) {
   const bool others = e->opt.peers || known_followers(e);
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (e->time->stands) e->time->primary = (struct primary_clock){.time = e->time->stands, .mono = mono};
+  if (e->time->frozen) e->time->primary = (struct primary_clock){.time = e->time->frozen, .mono = mono};
   if (!is_primary(e) && engine_format(e) >= BATCH_NEWER_BLOCK)
-    block_clock_seen(&e->time->clock, primary_clock_latest(&e->time->primary, mono), mono);
-  if (e->time->noted > e->time->clock.highest) block_clock_seen(&e->time->clock, e->time->noted, mono);
-  block_clock_begin(&e->time->clock, mono, others);
+    commit_clock_seen(&e->time->clock, primary_clock_latest(&e->time->primary, mono), mono);
+  if (e->time->store_bound > e->time->clock.highest) commit_clock_seen(&e->time->clock, e->time->store_bound, mono);
+  commit_clock_begin(&e->time->clock, mono, others);
   pthread_mutex_unlock(&e->time->mu);
 }
 
-uint64_t block_time_go_on(dw_engine *e) {
+uint64_t cluster_time_resume(dw_engine *e) {
   pthread_mutex_lock(&e->time->mu);
-  const uint64_t stood = e->time->stands, mono = engine_now_ns(e);
-  if (stood) {
-    e->time->stands = 0;
-    block_clock_seen(&e->time->clock, stood + 1, mono); /* the next block must be later, whatever the clocks show */
-    block_clock_begin(&e->time->clock, mono, e->time->clock.others_exist);
+  const uint64_t frozen_at = e->time->frozen, mono = engine_now_ns(e);
+  if (frozen_at) {
+    e->time->frozen = 0;
+    commit_clock_seen(&e->time->clock, frozen_at + 1,
+                      mono); /* the next block must be later, whatever the clocks show */
+    commit_clock_begin(&e->time->clock, mono, e->time->clock.others_exist);
     atomic_store_explicit(&e->time->now_until_ns, 0, memory_order_release);
   }
   pthread_mutex_unlock(&e->time->mu);
-  return stood;
+  return frozen_at;
 }
 
-void block_time_seen(dw_engine *e, uint64_t wall_ns) {
+void cluster_time_seen(dw_engine *e, uint64_t wall_ns) {
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (wall_ns > e->time->stands) e->time->stands = 0;
-  block_clock_seen(&e->time->clock, wall_ns, mono);
+  if (wall_ns > e->time->frozen) e->time->frozen = 0;
+  commit_clock_seen(&e->time->clock, wall_ns, mono);
   primary_clock_block(&e->time->primary, wall_ns, mono);
-  show_heard(e, mono);
+  publish_estimate(e, mono);
   pthread_mutex_unlock(&e->time->mu);
 }
 
-void block_time_noted(dw_engine *e, uint64_t upto) {
-  block_time_seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0);
+void cluster_time_set_bound(dw_engine *e, uint64_t upto) {
+  cluster_time_seen(e, upto > STORE_TIME_AHEAD_NS ? upto - STORE_TIME_AHEAD_NS : 0);
   pthread_mutex_lock(&e->time->mu);
-  e->time->noted = upto;
+  e->time->store_bound = upto;
   pthread_mutex_unlock(&e->time->mu);
 }
 
 /* A primary advances its clock as it does for a block, so no later block has an earlier time than a read has used. */
-uint64_t block_time_now_ms(dw_engine *e) {
+uint64_t cluster_time_now_ms(dw_engine *e) {
   if (e->opt.apply_delay_ms && !is_primary(e)) return atomic_load_explicit(&e->delay.shown_ms, memory_order_relaxed);
   const uint64_t mono = engine_now_ns(e);
   if (!e->read_only && mono >= atomic_load_explicit(&e->time->now_until_ns, memory_order_acquire)) {
-    if (is_primary(e)) return block_time_stamp(e, mono) / MS;
+    if (is_primary(e)) return cluster_time_stamp(e, mono) / MS;
     pthread_mutex_lock(&e->time->mu);
-    show_heard(e, engine_now_ns(e));
+    publish_estimate(e, engine_now_ns(e));
     pthread_mutex_unlock(&e->time->mu);
   }
   return atomic_load_explicit(&e->time->now_ms, memory_order_relaxed);
 }
 
-uint64_t block_time_judge(dw_engine *e) {
-  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_now_ms(e) : 0;
+uint64_t cluster_time_expiry_ms(dw_engine *e) {
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? cluster_time_now_ms(e) : 0;
 }
 
 uint64_t dw_now_ms(dw_engine *e) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e || engine_ours(e)) return 0;
   const unsigned call = engine_call_begin(e);
-  const uint64_t now_ms = block_time_now_ms(e);
+  const uint64_t now_ms = cluster_time_now_ms(e);
   engine_call_end(e, call);
   return now_ms;
 }
 
 uint64_t engine_log_time(dw_engine *e) {
-  return engine_format(e) >= BATCH_NEWER_BLOCK ? block_time_stamp(e, engine_now_ns(e)) : 0;
+  return engine_format(e) >= BATCH_NEWER_BLOCK ? cluster_time_stamp(e, engine_now_ns(e)) : 0;
 }
 
 void engine_log_time_heard(dw_engine *e, uint64_t time_ns, uint64_t round_trip_ns) {
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
-  if (time_ns < e->time->noted) e->time->noted = time_ns;
-  primary_clock_told(&e->time->primary, time_ns, round_trip_ns, mono);
-  show_heard(e, mono);
+  if (time_ns < e->time->store_bound) e->time->store_bound = time_ns;
+  primary_clock_report(&e->time->primary, time_ns, round_trip_ns, mono);
+  publish_estimate(e, mono);
   pthread_mutex_unlock(&e->time->mu);
 }
 
-uint64_t block_time_last(dw_engine *e) {
+uint64_t cluster_time_last(dw_engine *e) {
   pthread_mutex_lock(&e->time->mu);
   const uint64_t last = e->time->clock.highest;
   pthread_mutex_unlock(&e->time->mu);
   return last;
 }
 
-uint64_t block_time_about(dw_engine *e) {
+uint64_t cluster_time_estimate(dw_engine *e) {
   const uint64_t wall = e->env->ops->wall_ns(e->env), mono = engine_now_ns(e);
   pthread_mutex_lock(&e->time->mu);
-  const struct block_clock *c = &e->time->clock;
+  const struct commit_clock *c = &e->time->clock;
   const uint64_t on = c->highest && mono > c->highest_mono ? c->highest + (mono - c->highest_mono) : c->highest;
-  const uint64_t stands = e->time->stands;
+  const uint64_t frozen = e->time->frozen;
   pthread_mutex_unlock(&e->time->mu);
-  return stands ? stands : wall > on ? wall : on;
+  return frozen ? frozen : wall > on ? wall : on;
 }
 
-uint64_t block_time_of_primary(dw_engine *e, uint64_t mono_ns) {
+uint64_t cluster_time_of_primary(dw_engine *e, uint64_t mono_ns) {
   pthread_mutex_lock(&e->time->mu);
   const uint64_t time = primary_clock_now(&e->time->primary, mono_ns);
   pthread_mutex_unlock(&e->time->mu);
@@ -153,19 +154,19 @@ uint64_t block_time_of_primary(dw_engine *e, uint64_t mono_ns) {
 
 uint64_t engine_time_bound(dw_engine *e) {
   pthread_mutex_lock(&e->time->mu);
-  const uint64_t bound = e->time->noted > e->time->clock.highest ? e->time->noted : e->time->clock.highest;
+  const uint64_t bound = e->time->store_bound > e->time->clock.highest ? e->time->store_bound : e->time->clock.highest;
   pthread_mutex_unlock(&e->time->mu);
   return bound;
 }
 
 bool engine_clock_ahead(dw_engine *e, uint64_t node_id, int64_t *ms) {
-  const struct block_clock *c = &e->time->clock;
+  const struct commit_clock *c = &e->time->clock;
   bool heard = false;
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e), wall = e->env->ops->wall_ns(e->env);
   for (unsigned i = 0; i < c->others_n && !heard; i++) {
     const uint64_t ago = mono - c->others[i].mono;
-    heard = c->others[i].node_id == node_id && ago < BLOCK_CLOCK_HEARD_NS;
+    heard = c->others[i].node_id == node_id && ago < COMMIT_CLOCK_PEER_VALID_NS;
     if (heard) *ms = (int64_t)(c->others[i].wall / 1000000 + ago / 1000000) - (int64_t)(wall / 1000000);
   }
   pthread_mutex_unlock(&e->time->mu);
@@ -174,24 +175,24 @@ bool engine_clock_ahead(dw_engine *e, uint64_t node_id, int64_t *ms) {
 
 void engine_clock_heard(dw_engine *e, uint64_t node_id, uint64_t wall_ns, uint64_t round_trip_ns) {
   pthread_mutex_lock(&e->time->mu);
-  block_clock_heard(&e->time->clock, node_id, wall_ns, round_trip_ns, engine_now_ns(e));
+  commit_clock_report_peer(&e->time->clock, node_id, wall_ns, round_trip_ns, engine_now_ns(e));
   pthread_mutex_unlock(&e->time->mu);
 }
 
 #define TIME_KEY "\0time" /* in NS_SYSTEM; older releases ignore the key */
 
-void block_time_system_op(uint64_t upto, uint8_t val[8], struct wal_op *op) {
+void cluster_time_bound_op(uint64_t upto, uint8_t val[8], struct wal_op *op) {
   put_u64(val, upto);
   *op = (struct wal_op){OP_PUT, (const uint8_t *)TIME_KEY, sizeof TIME_KEY - 1, val, 8};
 }
 
-int block_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
-  uint64_t stands = 0;
-  int rc = standing_store_time(store, upto);
-  if (rc == DW_OK) rc = standing_load(store, &stands);
+int cluster_time_load(dw_engine *e, struct store *store, uint64_t *upto) {
+  uint64_t frozen = 0;
+  int rc = time_freeze_read_bound(store, upto);
+  if (rc == DW_OK) rc = time_freeze_load(store, &frozen);
   if (rc) return dw_fail_prefix(rc, "%s: cannot read the time of the last commit from the store", e->dir);
   pthread_mutex_lock(&e->time->mu);
-  e->time->stands = e->time->clock.highest > stands ? 0 : stands;
+  e->time->frozen = e->time->clock.highest > frozen ? 0 : frozen;
   pthread_mutex_unlock(&e->time->mu);
   return DW_OK;
 }
@@ -209,7 +210,7 @@ static struct when when(uint64_t wall_ns) {
   return w;
 }
 
-static void say(const struct block_clock_news *n, char *out, size_t cap) {
+static void describe_event(const struct commit_clock_event *n, char *out, size_t cap) {
   const struct when wall = when(n->wall), expected = when(n->expected), time = when(n->time);
   switch (n->source) {
   case CLOCK_OWN:
@@ -236,37 +237,38 @@ static void say(const struct block_clock_news *n, char *out, size_t cap) {
   }
 }
 
-uint64_t block_time_stamp(dw_engine *e, uint64_t mono) {
-  struct block_clock_news news = {0};
+uint64_t cluster_time_stamp(dw_engine *e, uint64_t mono) {
+  struct commit_clock_event event = {0};
   pthread_mutex_lock(&e->time->mu);
   /* Another thread read the clock later but got the lock first. Do not count the interval twice. */
   if (mono < e->time->clock.highest_mono) mono = e->time->clock.highest_mono;
-  const uint64_t time =
-      e->time->stands ? e->time->stands : block_clock_stamp(&e->time->clock, e->env->ops->wall_ns(e->env), mono, &news);
+  const uint64_t time = e->time->frozen
+                            ? e->time->frozen
+                            : commit_clock_stamp(&e->time->clock, e->env->ops->wall_ns(e->env), mono, &event);
   e->time->primary = (struct primary_clock){.time = time, .mono = mono}; /* needed if this node becomes a follower */
-  show(e->time, time, mono);
+  publish(e->time, time, mono);
   pthread_mutex_unlock(&e->time->mu);
-  if (news.any) {
+  if (event.any) {
     char line[300];
-    say(&news, line, sizeof line);
+    describe_event(&event, line, sizeof line);
     engine_log(e, DW_LOG_WARN, "%s", line);
   }
   return time;
 }
 
-void block_time_trouble(dw_engine *e, char *why, size_t cap) {
-  struct block_clock_news now;
+void cluster_time_describe_problem(dw_engine *e, char *why, size_t cap) {
+  struct commit_clock_event now;
   pthread_mutex_lock(&e->time->mu);
-  block_clock_look(&e->time->clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
-  const uint64_t stands = e->time->stands;
+  commit_clock_state(&e->time->clock, e->env->ops->wall_ns(e->env), engine_now_ns(e), &now);
+  const uint64_t frozen = e->time->frozen;
   pthread_mutex_unlock(&e->time->mu);
-  if (stands)
+  if (frozen)
     snprintf(why, cap,
              "the cluster's clock is frozen at %s, the time to which the cluster was restored; nothing expires until "
              "you run `dabbawal go-on`",
-             moment_text(stands).text);
+             rfc3339_format(frozen).text);
   else if (now.any)
-    say(&now, why, cap);
+    describe_event(&now, why, cap);
   else
     why[0] = '\0';
 }

@@ -19,21 +19,22 @@ uint64_t primary_clock_now(const struct primary_clock *c, uint64_t mono) {
 
 uint64_t primary_clock_latest(const struct primary_clock *c, uint64_t mono) {
   const uint64_t passed = since(c, mono), drift = passed / DRIFT < DRIFT_MAX_NS ? passed / DRIFT : DRIFT_MAX_NS;
-  const uint64_t latest = plus(plus(c->time, passed), plus(c->unsure, drift));
+  const uint64_t latest = plus(plus(c->time, passed), plus(c->uncertainty, drift));
   return latest > c->held ? latest : c->held;
 }
 
-void primary_clock_told(struct primary_clock *c, uint64_t time, uint64_t round_trip, uint64_t mono) {
+void primary_clock_report(struct primary_clock *c, uint64_t time, uint64_t round_trip, uint64_t mono) {
   const uint64_t before = primary_clock_now(c, mono), most = plus(plus(time, round_trip), PRIMARY_CLOCK_HOLD_NS);
   const uint64_t latest = primary_clock_latest(c, mono);
   if (latest >= time && latest - time < round_trip) round_trip = latest - time; /* a slow reply adds no uncertainty */
-  *c = (struct primary_clock){.time = time, .mono = mono, .unsure = round_trip, .held = before <= most ? before : 0};
+  *c = (struct primary_clock){
+      .time = time, .mono = mono, .uncertainty = round_trip, .held = before <= most ? before : 0};
 }
 
 void primary_clock_block(struct primary_clock *c, uint64_t time, uint64_t mono) {
   if (time <= plus(c->time, since(c, mono))) return;
   const uint64_t latest = primary_clock_latest(c, mono);
-  if (latest >= time) c->unsure = latest - time; /* otherwise the primary's clock has jumped */
+  if (latest >= time) c->uncertainty = latest - time; /* otherwise the primary's clock has jumped */
   c->time = time;
   c->mono = mono;
 }

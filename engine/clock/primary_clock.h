@@ -6,8 +6,8 @@
  *
  * This module does no I/O: the caller passes in clock readings. All times are in ns. A zeroed struct has no
  * estimate. */
-#ifndef DW_PRIMARY_CLOCK_H
-#define DW_PRIMARY_CLOCK_H
+#ifndef DW_ENGINE_CLOCK_PRIMARY_CLOCK_H
+#define DW_ENGINE_CLOCK_PRIMARY_CLOCK_H
 
 #include <stdint.h>
 
@@ -17,12 +17,12 @@
 
 struct primary_clock {
   uint64_t time, mono; /* at monotonic time `mono`, the primary's clock showed at least `time` */
-  uint64_t unsure;     /* and at most `time` + `uncertainty` */
+  uint64_t uncertainty;     /* and at most `time` + `uncertainty` */
   uint64_t held;       /* the highest time that reads may already have used */
 };
 
 /* Reports that the primary's clock showed `time` at some point during the last `round_trip` ns. */
-void primary_clock_told(struct primary_clock *, uint64_t time, uint64_t round_trip, uint64_t mono);
+void primary_clock_report(struct primary_clock *, uint64_t time, uint64_t round_trip, uint64_t mono);
 /* Reports a block's timestamp. The block may be of any age. */
 void primary_clock_block(struct primary_clock *, uint64_t time, uint64_t mono);
 uint64_t primary_clock_now(const struct primary_clock *, uint64_t mono); /* the lower bound; 0 if it is unknown */

@@ -41,7 +41,7 @@ int batch_put_head(dw_batch *b, uint64_t tag, uint8_t ns, const void *key, size_
                                "upgraded to data format 2");
   if (b->tag == tag) return put(b, ns, key, klen, head, val, vlen);
   int rc = check(ns, key, klen, val, vlen);
-  if (rc == DW_OK) rc = batch_fit_own(b, tag);
+  if (rc == DW_OK) rc = batch_escape_in_place(b, tag);
   return rc ? rc : put(b, ns, key, klen, head, val, vlen);
 }
 
@@ -108,7 +108,7 @@ static size_t length_at(const uint8_t **p) {
 
 /* Returns true if no value needs escaping. This runs for every commit, so it skips the checks of body_next_op. That
  * is safe because this process encoded the bytes. */
-static bool fits(const dw_batch *b, uint64_t tag) {
+static bool needs_no_escaping(const dw_batch *b, uint64_t tag) {
   if (!b->body.len) return true; /* its data may be NULL */
   const uint8_t *p = b->body.data + b->ext_bytes, *end = b->body.data + b->body.len;
   while (p < end) {
@@ -123,13 +123,13 @@ static bool fits(const dw_batch *b, uint64_t tag) {
   return true;
 }
 
-int batch_fit_copy(const dw_batch **batch, uint64_t tag, dw_batch *room) {
+int batch_escape_copy(const dw_batch **batch, uint64_t tag, dw_batch *room) {
   const dw_batch *b = *batch;
   uint8_t head[VALUE_HEAD_BYTES];
   size_t at = b->ext_bytes;
   struct wal_op op;
   if (b->tag) return dw_fail(DW_INVALID, "nothing was written: the batch was built for a different cluster");
-  if (fits(b, tag)) return DW_OK;
+  if (needs_no_escaping(b, tag)) return DW_OK;
   *room = (dw_batch){.ops = b->ops, .ext_bytes = b->ext_bytes, .kind = b->kind, .tag = tag};
   int rc = buf_reserve(&room->body, b->body.len + 64);
   if (rc == DW_OK && at) rc = buf_append(&room->body, b->body.data, at);
@@ -143,10 +143,10 @@ int batch_fit_copy(const dw_batch **batch, uint64_t tag, dw_batch *room) {
   return rc;
 }
 
-int batch_fit_own(dw_batch *b, uint64_t tag) {
+int batch_escape_in_place(dw_batch *b, uint64_t tag) {
   dw_batch room = {0};
   const dw_batch *fit = b;
-  int rc = batch_fit(&fit, tag, &room);
+  int rc = batch_escape(&fit, tag, &room);
   if (rc == DW_OK && fit == &room) {
     buf_free(&b->body);
     room.plan = b->plan;

@@ -6,8 +6,8 @@
  * knows the tag, and otherwise when the batch is written (batch_escape).
  *
  * All functions return DW_OK, DW_INVALID (a size limit) or DW_NO_MEMORY. An error leaves the batch unchanged. */
-#ifndef DW_BATCH_NEWER_H
-#define DW_BATCH_NEWER_H
+#ifndef DW_ENGINE_COMMIT_BATCH_V2_H
+#define DW_ENGINE_COMMIT_BATCH_V2_H
 
 #include "engine/commit/batch.h"
 #include "engine/format/value_header.h"
@@ -29,10 +29,10 @@ int batch_extend(dw_batch *, uint8_t type, const void *val, size_t n);
 /* Escapes the values for a cluster whose value tag is `tag`. If any value needs it, builds a copy in *room and
  * points *b at the copy. The caller zeroes *room first and always frees it with buf_free(&room->body). Also returns
  * DW_INVALID for a batch of another cluster. */
-int batch_fit_copy(const dw_batch **b, uint64_t tag, dw_batch *room);
-static inline int batch_fit(const dw_batch **b, uint64_t tag, dw_batch *room) {
-  return tag == (*b)->tag || (*b)->built ? DW_OK : batch_fit_copy(b, tag, room);
+int batch_escape_copy(const dw_batch **b, uint64_t tag, dw_batch *room);
+static inline int batch_escape(const dw_batch **b, uint64_t tag, dw_batch *room) {
+  return tag == (*b)->tag || (*b)->built ? DW_OK : batch_escape_copy(b, tag, room);
 }
-int batch_fit_own(dw_batch *, uint64_t tag); /* Like batch_escape, but changes the batch itself. */
+int batch_escape_in_place(dw_batch *, uint64_t tag); /* Like batch_escape, but changes the batch itself. */
 
 #endif

@@ -15,7 +15,7 @@ void commit_reset(dw_engine *e, dw_lsn commit) {
   gate_init(&e->gate, commit, catch_up_ns(e));
 }
 
-void commit_retune(dw_engine *e) {
+void commit_update_timeout(dw_engine *e) {
   e->gate.catch_up_ns = catch_up_ns(e);
 }
 
@@ -72,8 +72,8 @@ static dw_lsn awaited_in_sync(const dw_engine *e) {
   return first;
 }
 
-void tuning_let_go(dw_engine *e, uint64_t now_ns) {
-  const dw_mode mode = tuning_commits(&e->tuned).mode;
+void commit_release_in_doubt(dw_engine *e, uint64_t now_ns) {
+  const dw_mode mode = live_commit_defaults(&e->tuned).mode;
   if (mode == DW_SYNC || !gate_waits_by_default(&e->gate)) return;
   /* A primary without a lease commits only what followers acknowledge. */
   if (!is_primary(e) || e->tenure.fenced || e->tenure.restrict_acks || lease_writes_over(e)) return;

@@ -1,7 +1,7 @@
 /* Updates an open engine's commit gate (commit_gate.h). Other folders read the gate, but change it only through these
  * functions. They require the engine's mutex, except at open. */
-#ifndef DW_COMMIT_COMMIT_GATE_RUN_H
-#define DW_COMMIT_COMMIT_GATE_RUN_H
+#ifndef DW_ENGINE_COMMIT_COMMIT_GATE_RUN_H
+#define DW_ENGINE_COMMIT_COMMIT_GATE_RUN_H
 
 #include "engine/core/engine.h"
 
@@ -17,9 +17,9 @@ void commit_follow(dw_engine *);
  * now. `answered` is described at struct gate_entry. */
 void commit_take_tail(dw_engine *, struct commit_gate *tail, bool answered);
 /* Applies a changed acknowledgement timeout. */
-void commit_retune(dw_engine *);
+void commit_update_timeout(dw_engine *);
 /* For the tick. After the mode has changed from sync, writes in doubt that got that mode from the settings would block
  * all later writes. Once their writers have been answered they use the current mode, as they would after a restart. */
-void tuning_let_go(dw_engine *, uint64_t now_ns);
+void commit_release_in_doubt(dw_engine *, uint64_t now_ns);
 
 #endif

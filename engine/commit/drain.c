@@ -29,7 +29,7 @@ void drain_answered(dw_engine *e, uint64_t number, size_t n) {
 }
 
 int dw_drain(dw_engine *e, uint32_t timeout_ms) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_drain", "the engine");
   if (engine_ours(e)) return DW_INVALID;
   if (pipeline_in_callback())
@@ -52,7 +52,7 @@ int dw_drain(dw_engine *e, uint32_t timeout_ms) {
                  (unsigned long long)d.left);
 }
 
-void settle_synced(dw_engine *e, int rc, struct request_list *done) {
+void commit_sync_finished(dw_engine *e, int rc, struct request_list *done) {
   if (rc && !e->trouble.failed_rc) {
     engine_stop(e, rc, done);
   } else if (rc == DW_OK) {
@@ -67,7 +67,7 @@ void settle_synced(dw_engine *e, int rc, struct request_list *done) {
 /* wal_sync shares a sync with other threads. If the disk hangs, the background sync blocks behind this one and
  * reports the hang. */
 int dw_sync(dw_engine *e, dw_lsn *synced) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_sync", "the engine");
   if (engine_ours(e)) return DW_INVALID;
   if (engine_refuse_read_only(e)) return DW_READ_ONLY;
@@ -84,7 +84,7 @@ int dw_sync(dw_engine *e, dw_lsn *synced) {
     rc = wal_sync(e->wal, &durable);
     pthread_mutex_lock(&e->mu);
     e->log_users.syncers--;
-    settle_synced(e, rc, &done);
+    commit_sync_finished(e, rc, &done);
     pipeline_moved(e);
   }
   pthread_mutex_unlock(&e->mu);

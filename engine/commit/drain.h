@@ -1,6 +1,6 @@
 /* Tracks unanswered writes for dw_drain. All functions require the engine's mutex. */
-#ifndef DW_COMMIT_DRAIN_H
-#define DW_COMMIT_DRAIN_H
+#ifndef DW_ENGINE_COMMIT_DRAIN_H
+#define DW_ENGINE_COMMIT_DRAIN_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"
@@ -10,6 +10,6 @@ void drain_accepted(dw_engine *, struct write_request *);
  * any dw_drain that is waiting. */
 void drain_answered(dw_engine *, uint64_t number, size_t n);
 /* Handles the result `rc` of wal_sync. */
-void settle_synced(dw_engine *, int rc, struct request_list *done);
+void commit_sync_finished(dw_engine *, int rc, struct request_list *done);
 
 #endif

@@ -18,7 +18,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 
-#define LOOK_NS 5000000u /* interval between checks whether the store is ready */
+#define POLL_NS 5000000u /* interval between checks whether the store is ready */
 
 bool engine_takes_now(dw_engine *e, const dw_batch *b) {
   struct store_ref *s = store_ref_get(e);
@@ -30,24 +30,24 @@ bool engine_takes_now(dw_engine *e, const dw_batch *b) {
 static void await_store(dw_engine *e, const struct write_request *r) {
   const dw_batch b = {.body.len = r->body_bytes};
   const uint64_t until = engine_now_ns(e) + r->timeout_ns;
-  bool goes_on = e->threads;
-  while (goes_on && !engine_takes_now(e, &b)) {
+  bool keep_waiting = e->threads;
+  while (keep_waiting && !engine_takes_now(e, &b)) {
     const uint64_t now = engine_now_ns(e);
     pthread_mutex_lock(&e->mu);
-    goes_on = now < until && !e->stopping && !e->trouble.failed_rc && !e->trouble.store_error_rc && is_primary(e);
-    if (goes_on) pipeline_wait_moved(e, now + LOOK_NS);
+    keep_waiting = now < until && !e->stopping && !e->trouble.failed_rc && !e->trouble.store_error_rc && is_primary(e);
+    if (keep_waiting) pipeline_wait_moved(e, now + POLL_NS);
     pthread_mutex_unlock(&e->mu);
   }
 }
 
 /* If memory runs out here, the log leader tries again and reports the error. */
-void write_ahead(dw_engine *e, struct write_request *r) {
+void large_write_prepare(dw_engine *e, struct write_request *r) {
   (void)log_build(e, r, 1, &r->built);
   await_store(e, r);
 }
 
 /* Builds the block of a batch that needs format 2 or records a user id, then frees the batch's body. */
-static void build_newer(dw_engine *e, dw_batch *b) {
+static void build_v2(dw_engine *e, dw_batch *b) {
   const struct write_request r = {.body = b->body.data,
                                   .body_bytes = (uint32_t)b->body.len,
                                   .ops = b->ops,
@@ -64,10 +64,10 @@ static void build_newer(dw_engine *e, dw_batch *b) {
  * longer than all the other work. */
 void engine_write_ahead(dw_engine *e, dw_batch *b) {
   uint8_t head[COMMIT_HEAD_BYTES];
-  if (b->body.len < WRITE_AHEAD_BYTES || b->built) return;
-  if (batch_fit_own(b, atomic_load(&e->value_tag))) return; /* the write reports the error later */
+  if (b->body.len < LARGE_WRITE_BYTES || b->built) return;
+  if (batch_escape_in_place(b, atomic_load(&e->value_tag))) return; /* the write reports the error later */
   if (b->kind != BATCH_PLAIN || write_user(e)) {
-    build_newer(e, b);
+    build_v2(e, b);
     return;
   }
   const size_t n = commit_head(head, b->ops, (uint32_t)b->body.len), before = WAL_BLOCK_HEADER_BYTES + n;

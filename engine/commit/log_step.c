@@ -86,7 +86,7 @@ static uint8_t *put_commit(uint8_t *p, const struct write_request *r) {
   const uint32_t body_bytes = r->body_bytes - r->ext_bytes;
   *p++ = r->ext_bytes || r->user ? COMMIT_EXTENDED : 0;
   if (r->user) {
-    p = writer_put_extension(p, r->body, r->ext_bytes, r->user);
+    p = write_user_put_extension(p, r->body, r->ext_bytes, r->user);
   } else if (r->ext_bytes) {
     p += varint32_put(p, r->ext_bytes);
     memcpy(p, r->body, r->ext_bytes);
@@ -102,9 +102,9 @@ int log_build(dw_engine *e, const struct write_request *first, uint32_t commits,
   size_t bytes = 0, n = 0;
   const struct write_request *r = first;
   for (uint32_t i = 0; i < commits; i++, r = r->next) {
-    if (r->user && r->ext_bytes + WRITER_ITEM_BYTES > WAL_MAX_EXTENSION_BYTES) /* no reader would take the block */
+    if (r->user && r->ext_bytes + WRITE_USER_ITEM_BYTES > WAL_MAX_EXTENSION_BYTES) /* no reader would take the block */
       return dw_fail(DW_INVALID, "nothing was written: the commit's metadata is too large to also record the user id");
-    bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITER_ITEM_BYTES : 0);
+    bytes += r->body_bytes + COMMIT_HEAD_BYTES + (r->user ? WRITE_USER_ITEM_BYTES : 0);
   }
   if (bytes > sizeof small) {
     if (!(memory = malloc(WAL_TAKE_BYTES(bytes)))) return dw_fail_nomem(bytes);
@@ -157,7 +157,7 @@ static size_t add_to_runs(struct run *runs, size_t n, struct write_request *r) {
 /* On a full disk each write is a group of its own, because a refusal applies to the whole group and deletes must get
  * through. mu held. */
 static size_t group_max_count(const dw_engine *e) {
-  return room_needs_reserve(e) ? 1 : GROUP_MAX_COUNT;
+  return disk_space_needs_reserve(e) ? 1 : GROUP_MAX_COUNT;
 }
 
 /* Takes up to a group's worth from the queue, split into runs. mu held. */
@@ -218,16 +218,16 @@ static void fail_group(dw_engine *e, struct request_list *group, int rc, struct 
 }
 
 /* Exact writes are decided, so the group has fewer, and no more runs than before. */
-static size_t decide(dw_engine *e, struct exact_turn *turn, struct run *runs) {
+static size_t decide(dw_engine *e, struct conditional_group *turn, struct run *runs) {
   size_t n = 0;
-  exact_decide(e, turn);
+  conditional_writes_decide(e, turn);
   for (struct write_request *r = turn->group->head; r; r = r->next) n = add_to_runs(runs, n, r);
   return n;
 }
 
 /* rc: of the append. What was decided behind a write of this group that is not in the log was decided wrongly. mu held.
  */
-static void decided(dw_engine *e, struct exact_turn *turn, int rc, struct request_list *done) {
+static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct request_list *done) {
   struct write_request *r;
   char why[400];
   if (rc) dw_error_copy(why, sizeof why);
@@ -270,7 +270,7 @@ static void hold_next(dw_engine *e, uint64_t now) {
   hold_begin(&e->writers.hold, e->writers.queue.count, e->writers.pending.count, acked ? WORTH_LOCAL : WORTH_ACKED,
              now);
   e->writers.hold_timer = NULL;
-  if (e->writers.hold.target && e->writers.queue.head) request_look(e->writers.queue.head); /* becomes the timer */
+  if (e->writers.hold.target && e->writers.queue.head) request_notify(e->writers.queue.head); /* becomes the timer */
 }
 
 static int append(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
@@ -303,14 +303,15 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   const size_t bytes = group.bytes;
   dw_lsn commit = e->gate.commit;
   uint64_t epoch = e->tenure.epoch;
-  const bool deletes_only = room_deletes_only(e);
-  const bool exact = exact_concerns(e, &group);
-  struct exact_turn turn;
+  const bool deletes_only = disk_space_deletes_only(e);
+  const bool exact = conditional_writes_active(e, &group);
+  struct conditional_group turn;
   if (exact)
-    turn = (struct exact_turn){.group = &group, .applied = e->applied, .written = e->gate.written, .epoch = epoch};
+    turn =
+        (struct conditional_group){.group = &group, .applied = e->applied, .written = e->gate.written, .epoch = epoch};
   pthread_mutex_unlock(&e->mu);
 
-  const uint64_t start = engine_now_ns(e), wall = block_time_stamp(e, start);
+  const uint64_t start = engine_now_ns(e), wall = cluster_time_stamp(e, start);
   if (exact) {
     turn.now_ns = start;
     turn.wall_ns = wall;
@@ -323,7 +324,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   if (rc == DW_OK && n) rc = append(e, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
-    (void)room_refused(e, rc, true);
+    (void)disk_space_refused(e, rc, true);
     dw_fail_prefix(rc, "nothing was written");
   }
 

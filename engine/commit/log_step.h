@@ -1,6 +1,6 @@
 /* Group commit: turns queued requests into log blocks. `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_COMMIT_LOG_STEP_H
-#define DW_COMMIT_LOG_STEP_H
+#ifndef DW_ENGINE_COMMIT_LOG_STEP_H
+#define DW_ENGINE_COMMIT_LOG_STEP_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"

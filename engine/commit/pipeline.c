@@ -38,7 +38,7 @@ bool pipeline_full(const dw_engine *e) {
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
   r->rc = rc;
   r->state = REQUEST_DONE;
-  if (e->meters.on) meters_answered(e, r);
+  if (e->latency_stats.on) latency_stats_add_commit(e, r);
   if (rc == DW_OK)
     e->commits++;
   else
@@ -123,7 +123,7 @@ void pipeline_advance(dw_engine *e) {
   if (e->tenure.fenced) return; /* what is committed is decided elsewhere now */
   dw_lsn before = e->gate.commit;
   uint64_t commits = e->gate.degraded_commits, now = engine_now_ns(e);
-  e->meters.now_ns = now;
+  e->latency_stats.now_ns = now;
   unsigned events = gate_advance(&e->gate, now);
   if (before <= e->applied.lsn) e->behind_since_ns = now;
   if (is_primary(e)) atomic_store_explicit(&e->commit_lsn, e->gate.commit, memory_order_release);
@@ -175,10 +175,11 @@ struct sleeper pipeline_call(dw_engine *e) {
     if (e->writers.queue.head->fn)
       background_log(e);
     else
-      request_look(e->writers.queue.head);
+      request_notify(e->writers.queue.head);
   }
   if (pipeline_can_apply(e)) {
-    if (e->writers.pending.head && !e->writers.pending.head->fn) return request_call(e->writers.pending.head);
+    if (e->writers.pending.head && !e->writers.pending.head->fn)
+      return request_notify_deferred(e->writers.pending.head);
     background_apply(e);
   }
   return (struct sleeper){0};

@@ -2,8 +2,8 @@
  *
  * All functions require the engine's mutex `mu` (core/internal.h) unless their comment says otherwise. A `done` list
  * collects answered requests. The caller passes it to pipeline_wake after releasing mu. */
-#ifndef DW_COMMIT_PIPELINE_H
-#define DW_COMMIT_PIPELINE_H
+#ifndef DW_ENGINE_COMMIT_PIPELINE_H
+#define DW_ENGINE_COMMIT_PIPELINE_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"

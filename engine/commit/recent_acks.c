@@ -3,34 +3,34 @@
 
 #include "dabbawal.h"
 
-void acks_asked_join(struct acks_asked *a, const struct acks_asked *b) {
+void acks_required_merge(struct acks_required *a, const struct acks_required *b) {
   if (!b->any) return;
   if (!a->any || b->least < a->least) a->least = b->least;
   if (b->most_synced > a->most_synced) a->most_synced = b->most_synced;
   a->any = true;
 }
 
-void acks_asked_add(struct acks_asked *a, const struct block_need *need) {
-  const struct acks_asked one = {.any = true,
-                                 .least = need->mode == DW_ASYNC ? 0 : need->acks,
-                                 .most_synced = need->mode == DW_SYNC ? need->acks : 0};
-  acks_asked_join(a, &one);
+void acks_required_add(struct acks_required *a, const struct block_need *need) {
+  const struct acks_required one = {.any = true,
+                                    .least = need->mode == DW_ASYNC ? 0 : need->acks,
+                                    .most_synced = need->mode == DW_SYNC ? need->acks : 0};
+  acks_required_merge(a, &one);
 }
 
-void acks_lately_note(struct acks_lately *l, const struct acks_asked *asked, uint64_t now_ns) {
+void recent_acks_add(struct recent_acks *l, const struct acks_required *asked, uint64_t now_ns) {
   if (!asked->any) return;
-  if (now_ns - l->since_ns >= ACKS_ASKED_NS) {
-    l->before = now_ns - l->since_ns < 2 * ACKS_ASKED_NS ? l->now : (struct acks_asked){0};
-    l->now = (struct acks_asked){0};
+  if (now_ns - l->since_ns >= RECENT_ACKS_WINDOW_NS) {
+    l->before = now_ns - l->since_ns < 2 * RECENT_ACKS_WINDOW_NS ? l->now : (struct acks_required){0};
+    l->now = (struct acks_required){0};
     l->since_ns = now_ns;
   }
-  acks_asked_join(&l->now, asked);
+  acks_required_merge(&l->now, asked);
 }
 
-struct acks_asked acks_lately_asked(const struct acks_lately *l, uint64_t now_ns) {
-  struct acks_asked asked = {0};
+struct acks_required recent_acks_get(const struct recent_acks *l, uint64_t now_ns) {
+  struct acks_required asked = {0};
   const uint64_t age = now_ns - l->since_ns;
-  if (age < 2 * ACKS_ASKED_NS) asked = l->now;
-  if (age < ACKS_ASKED_NS) acks_asked_join(&asked, &l->before);
+  if (age < 2 * RECENT_ACKS_WINDOW_NS) asked = l->now;
+  if (age < RECENT_ACKS_WINDOW_NS) acks_required_merge(&asked, &l->before);
   return asked;
 }

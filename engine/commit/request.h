@@ -1,7 +1,7 @@
 /* A write request, and the lists on which requests wait for the log leader, for commit and apply, or for followers
  * (pipeline.c). `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_REQUEST_H
-#define DW_REQUEST_H
+#ifndef DW_ENGINE_COMMIT_REQUEST_H
+#define DW_ENGINE_COMMIT_REQUEST_H
 
 #include <stdatomic.h>
 
@@ -31,7 +31,7 @@ struct write_request {
   dw_lsn after; /* once logged or decided, the request is answered when this LSN is applied */
 
   /* Used by conditional_write.c. */
-  exact_decide_fn decide; /* determines what to write, just before logging; NULL writes `body` */
+  write_decide_fn decide; /* determines what to write, just before logging; NULL writes `body` */
   void *plan;             /* the argument of `decide` */
   bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
   bool decided;           /* nothing is logged, and `verdict` is the result */
@@ -49,12 +49,12 @@ struct write_request {
 
 /* Sleeping and waking of synchronous writers (request_wait.c). After SIGNAL_DONE only the writer may touch its
  * request. */
-enum request_signal { SIGNAL_NONE, SIGNAL_LOOK, SIGNAL_DONE, SIGNAL_ASLEEP };
+enum request_signal { SIGNAL_NONE, SIGNAL_NOTIFIED, SIGNAL_DONE, SIGNAL_ASLEEP };
 struct request_list;
 /* Wakes the writer because a role may be free. Requires mu. */
-void request_look(struct write_request *);
+void request_notify(struct write_request *);
 /* Like request_notify, but the caller passes the result to engine_wake after releasing mu. */
-struct sleeper request_call(struct write_request *);
+struct sleeper request_notify_deferred(struct write_request *);
 /* Wakes the writers of answered requests and empties the list. Call it without mu. */
 void requests_done(struct request_list *done);
 /* Sleeps until the request is signalled or the monotonic deadline passes. If `soon` is set, spins briefly first.

@@ -3,7 +3,7 @@
  * One atomic word per request says what has happened to it, instead of a condition variable: an answered writer leaves
  * without taking the engine's mutex again, so a group of thirty is not thirty threads that queue for it.
  *
- *   NONE --wait--> ASLEEP --request_look--> LOOK --wait--> NONE     a role may be free
+ *   NONE --wait--> ASLEEP --request_notify--> LOOK --wait--> NONE     a role may be free
  *                         --requests_done-> DONE                    answered: final
  *
  * Where it sleeps (a futex) is a bell that it shares with the writers who were queued with it and will be answered with
@@ -50,8 +50,8 @@ static void ring(atomic_uint *bell, uint32_t bits) {
   futex(bell, FUTEX_WAKE_BITSET, INT_MAX, NULL, bits);
 }
 
-struct sleeper request_call(struct write_request *r) {
-  const bool asleep = atomic_exchange(&r->signal, SIGNAL_LOOK) == SIGNAL_ASLEEP;
+struct sleeper request_notify_deferred(struct write_request *r) {
+  const bool asleep = atomic_exchange(&r->signal, SIGNAL_NOTIFIED) == SIGNAL_ASLEEP;
   return (struct sleeper){asleep ? r->bell : NULL, r->bell_bit};
 }
 
@@ -59,8 +59,8 @@ void engine_wake(struct sleeper s) {
   if (s.bell) ring(s.bell, s.bits);
 }
 
-void request_look(struct write_request *r) {
-  engine_wake(request_call(r));
+void request_notify(struct write_request *r) {
+  engine_wake(request_notify_deferred(r));
 }
 
 void requests_done(struct request_list *done) {
@@ -108,7 +108,7 @@ bool request_wait(struct env *env, struct write_request *r, bool soon, uint64_t 
   unsigned v = soon ? spin(r) : atomic_load_explicit(&r->signal, memory_order_acquire);
   if (v == SIGNAL_NONE) v = sleep_until(env, r, deadline_ns);
   if (v == SIGNAL_DONE) return true;
-  if (v == SIGNAL_LOOK) atomic_compare_exchange_strong(&r->signal, &v, SIGNAL_NONE);
+  if (v == SIGNAL_NOTIFIED) atomic_compare_exchange_strong(&r->signal, &v, SIGNAL_NONE);
   return false;
 }
 

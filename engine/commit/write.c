@@ -39,7 +39,7 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
     return dw_fail(DW_INVALID, "write option durability has the invalid value %d", (int)wo->durability);
   if (wo->acks > DW_MAX_ACKS)
     return dw_fail(DW_INVALID, "write option acks is %u, but must be at most %u", wo->acks, DW_MAX_ACKS);
-  const struct tuned_commits usual = tuning_commits(&e->tuned);
+  const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   *need = (struct block_need){0};
   need->mode = (uint8_t)(wo->mode ? wo->mode : usual.mode);
   need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
@@ -261,7 +261,7 @@ static void serve(dw_engine *e, struct write_request *r) {
 }
 
 uint32_t write_user(dw_engine *e) {
-  return writer_of_thread && engine_format(e) >= BATCH_NEWER_BLOCK ? writer_of_thread : 0;
+  return write_user_of_thread && engine_format(e) >= BATCH_NEWER_BLOCK ? write_user_of_thread : 0;
 }
 
 /* A large one, before it is queued; not for nothing, if it would be refused. */
@@ -269,12 +269,12 @@ static int prepare_large(dw_engine *e, struct write_request *r) {
   pthread_mutex_lock(&e->mu);
   int rc = refuse_now(e, &r->need);
   pthread_mutex_unlock(&e->mu);
-  if (rc == DW_OK) write_ahead(e, r);
+  if (rc == DW_OK) large_write_prepare(e, r);
   return rc;
 }
 
-static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct exact_write *x,
-                          dw_lsn *lsn) {
+static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_batch *b,
+                          const struct conditional_write *x, dw_lsn *lsn) {
   if (lsn) *lsn = 0;
   int rc = engine_ours(e);
   if (rc) return rc;
@@ -290,7 +290,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   rc = need_from_options(e, wo, &r.need, &r.timeout_ns);
   if (rc) return rc;
   if (b->ops == 0 && !x) return DW_OK;
-  if (b->body.len >= WRITE_AHEAD_BYTES && (rc = prepare_large(e, &r))) return rc;
+  if (b->body.len >= LARGE_WRITE_BYTES && (rc = prepare_large(e, &r))) return rc;
   r.queued_ns = engine_now_ns(e);
   r.deadline_ns = request_deadline(&r, r.queued_ns);
 
@@ -308,9 +308,9 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   stir(e);
   if (r.need.durability != DW_DURABILITY_DISK) hold_cancel(&e->writers.hold);
   if (answered_soon(&r)) gather(e, &r);
-  const uint32_t user = writer_act_for(0); /* what it starts while it serves others is not his */
+  const uint32_t user = write_user_set(0); /* what it starts while it serves others is not his */
   serve(e, &r);
-  writer_act_for(user);
+  write_user_set(user);
   if (r.built) wal_block_unref(r.built);
   rc = r.rc;
   if (rc && r.error[0]) dw_fail(rc, "%s", r.error);
@@ -323,11 +323,11 @@ static uint64_t value_tag(const dw_engine *e) {
   return atomic_load_explicit(&e->value_tag, memory_order_acquire);
 }
 
-static int write_batch(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct exact_write *x,
+static int write_batch(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct conditional_write *x,
                        dw_lsn *lsn) {
   const unsigned call = engine_call_begin(e);
   dw_batch room = {0};
-  int rc = batch_fit(&b, value_tag(e), &room);
+  int rc = batch_escape(&b, value_tag(e), &room);
   if (rc == DW_OK) rc = write_and_wait(e, wo, b, x, lsn);
   buf_free(&room.body);
   engine_call_end(e, call);
@@ -336,7 +336,7 @@ static int write_batch(dw_engine *e, const dw_write_options *wo, const dw_batch 
 
 int dw_put(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, const void *val, size_t vlen,
            dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_put", "the engine");
   uint8_t small[1024];
@@ -350,7 +350,7 @@ int dw_put(dw_engine *e, const dw_write_options *wo, const void *key, size_t kle
 }
 
 int dw_delete(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_delete", "the engine");
   struct buf body = {0};
@@ -361,13 +361,14 @@ int dw_delete(dw_engine *e, const dw_write_options *wo, const void *key, size_t 
 }
 
 int dw_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e || !b) return dw_fail_null("dw_write", e ? "the batch" : "the engine");
   return b->plan ? plan_write(e, wo, b, lsn) : write_batch(e, wo, b, NULL, lsn);
 }
 
-int exact_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct exact_write *x, dw_lsn *lsn) {
+int conditional_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct conditional_write *x,
+                      dw_lsn *lsn) {
   static const dw_batch nothing;
   return write_batch(e, wo, b ? b : &nothing, x, lsn);
 }
@@ -406,7 +407,7 @@ enum body_kind {
 };
 
 static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, enum body_kind kind,
-                       const struct exact_write *x, dw_commit_fn fn, void *arg) {
+                       const struct conditional_write *x, dw_commit_fn fn, void *arg) {
   if (!fn) return dw_fail(DW_INVALID, "an asynchronous write requires a callback, but the callback is NULL");
   int rc = engine_ours(e);
   if (rc) return rc;
@@ -447,7 +448,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   if (behind) memcpy(r + 1, b->body.data, behind);
   /* A callback never waits here: it runs in the thread that makes room, and each answer leaves room for one. */
   const bool may_wait = e->threads && !tries && kind != BODY_FIRST && !pipeline_in_callback();
-  if (kind == BODY_PREPARED && behind >= WRITE_AHEAD_BYTES && may_wait && (rc = prepare_large(e, r))) {
+  if (kind == BODY_PREPARED && behind >= LARGE_WRITE_BYTES && may_wait && (rc = prepare_large(e, r))) {
     free(r);
     return rc;
   }
@@ -475,9 +476,9 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
 }
 
 static int write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, enum body_kind kind,
-                       const struct exact_write *x, dw_commit_fn fn, void *arg) {
+                       const struct conditional_write *x, dw_commit_fn fn, void *arg) {
   dw_batch room = {0};
-  int rc = batch_fit(&b, value_tag(e), &room);
+  int rc = batch_escape(&b, value_tag(e), &room);
   if (rc == DW_OK) rc = queue_async(e, wo, b, kind, x, fn, arg);
   buf_free(&room.body);
   return rc;
@@ -494,12 +495,12 @@ static int call_async(const char *name, dw_engine *e, const dw_write_options *wo
 }
 
 int dw_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_commit_fn fn, void *arg) {
-  VISIT;
+  CANCEL_GUARD;
   return call_async("dw_write_async", e, wo, b, BODY_PREPARED, fn, arg);
 }
 
 int dw_write_try(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_commit_fn fn, void *arg) {
-  VISIT;
+  CANCEL_GUARD;
   return call_async("dw_write_try", e, wo, b, BODY_TRIED, fn, arg);
 }
 
@@ -507,8 +508,8 @@ int engine_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   return write_async(e, wo, b, BODY_COPIED, NULL, fn, arg);
 }
 
-int exact_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct exact_write *x,
-                      bool tries, dw_commit_fn fn, void *arg) {
+int conditional_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b,
+                            const struct conditional_write *x, bool tries, dw_commit_fn fn, void *arg) {
   static const dw_batch nothing;
   const unsigned call = engine_call_begin(e);
   int rc = write_async(e, wo, b ? b : &nothing, tries ? BODY_TRIED : BODY_PREPARED, x, fn, arg);
@@ -516,13 +517,13 @@ int exact_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *
   return rc;
 }
 
-int exact_write_first(dw_engine *e, const struct exact_write *x, dw_commit_fn fn, void *arg) {
+int conditional_write_first(dw_engine *e, const struct conditional_write *x, dw_commit_fn fn, void *arg) {
   static const dw_batch nothing;
   return queue_async(e, NULL, &nothing, BODY_FIRST, x, fn, arg);
 }
 
 int engine_write_taking(dw_engine *e, const dw_write_options *wo, dw_batch *b, dw_commit_fn fn, void *arg) {
-  int rc = batch_fit_own(b, value_tag(e));
+  int rc = batch_escape_in_place(b, value_tag(e));
   if (rc == DW_OK) rc = queue_async(e, wo, b, BODY_TAKEN, NULL, fn, arg);
   if (rc == DW_OK) *b = (dw_batch){0};
   return rc;
@@ -575,7 +576,7 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
 }
 
 int dw_wait(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_wait", "the engine");
   const unsigned call = engine_call_begin(e);
   int rc = await_lsn(e, lsn, wo);

@@ -1,6 +1,6 @@
 /* Admission and timeouts of writes. `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_COMMIT_WRITE_H
-#define DW_COMMIT_WRITE_H
+#ifndef DW_ENGINE_COMMIT_WRITE_H
+#define DW_ENGINE_COMMIT_WRITE_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"

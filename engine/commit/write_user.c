@@ -6,11 +6,11 @@
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
-_Thread_local uint32_t writer_of_thread;
+_Thread_local uint32_t write_user_of_thread;
 
-uint8_t *writer_put_extension(uint8_t *p, const uint8_t *items, uint32_t n, uint32_t user) {
+uint8_t *write_user_put_extension(uint8_t *p, const uint8_t *items, uint32_t n, uint32_t user) {
   const struct wal_commit c = {.ext = items, .ext_bytes = n};
-  uint8_t item[WRITER_ITEM_BYTES] = {EXT_USER};
+  uint8_t item[WRITE_USER_ITEM_BYTES] = {EXT_USER};
   struct wal_ext x;
   size_t before = 0, next = 0;
   while (next < n && commit_next_ext(&c, &next, &x) == DW_OK && x.type < EXT_USER) before = next;
@@ -21,7 +21,7 @@ uint8_t *writer_put_extension(uint8_t *p, const uint8_t *items, uint32_t n, uint
   return mempcpy(p, items + before, n - before);
 }
 
-uint32_t writer_of_commit(const struct wal_commit *c) {
+uint32_t write_user_of_commit(const struct wal_commit *c) {
   struct wal_ext x;
   uint32_t user = 0;
   for (size_t at = 0; commit_next_ext(c, &at, &x) == DW_OK;)

@@ -48,7 +48,7 @@
 
 #define TICK_BUSY_NS 20000000u
 #define TICK_IDLE_NS 100000000u
-#define MAINT_NS APPLIED_NOTE_NS
+#define MAINT_NS APPLIED_LSN_FILE_NS
 #define STAND_BY_NS 250000000u  /* for more to log or to apply */
 #define REST_NS 5000000000u     /* between two looks where nothing happens */
 #define GIVE_WAY_NS 1000000000u /* ... but the log holds what has to go as soon as others fill the disk */
@@ -72,7 +72,7 @@ static void call(dw_engine *e, struct standby *s) {
     pthread_cond_signal(&s->cond);
   } else if (e->background.manned) {
     s->there = true;
-    crew_call(&s->job);
+    thread_pool_schedule(&s->job);
   }
 }
 
@@ -199,12 +199,12 @@ static void apply_run(void *arg) {
 
 void background_stir(dw_engine *e) {
   const unsigned rested = atomic_exchange(&e->background.rests, 0);
-  if (rested & BACKGROUND_TICK) crew_call(&e->background.tick);
-  if (rested & BACKGROUND_MAINT) crew_call(&e->background.maint);
+  if (rested & BACKGROUND_TICK) thread_pool_schedule(&e->background.tick);
+  if (rested & BACKGROUND_MAINT) thread_pool_schedule(&e->background.maint);
 }
 
 void background_scrub(dw_engine *e) {
-  if (e->background.scrub.run) crew_call(&e->background.scrub);
+  if (e->background.scrub.run) thread_pool_schedule(&e->background.scrub);
 }
 
 /* When a job is to look again. Only the second look that finds nothing is the last one for a while: what begins without
@@ -230,9 +230,9 @@ static void background_tick(dw_engine *e, struct request_list *done) {
   pipeline_advance(e);
   pipeline_complete(e, done);
   write_time_outs(e, now, done);
-  tuning_let_go(e, now);
+  commit_release_in_doubt(e, now);
   if (e->stopping) pipeline_fail_all(e, DW_CLOSED, "the engine is closing", done);
-  outlook_tick(e, now);
+  forecast_tick(e, now);
   role_expire_pause(e, now);
   struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
   if (now - last->at_ns >= LAG_SAMPLE_NS && e->gate.commit != last->commit) {
@@ -247,7 +247,7 @@ static bool tick_quiet(const dw_engine *e) {
   const struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
   return !e->writers.log_busy && !e->apply_busy && !e->log_users.maint_busy && !e->tenure.paused_until_ns &&
          !e->stopping && !e->trouble.disk_hung && !e->gate.degraded_pairs && last->commit == e->gate.commit &&
-         !disk_asked(&e->disk);
+         !disk_call_in_progress(&e->disk);
 }
 
 static void tick_run(void *arg) {
@@ -263,21 +263,21 @@ static void tick_run(void *arg) {
   const uint64_t soon = engine_now_ns(e) + (busy ? TICK_BUSY_NS : TICK_IDLE_NS);
   const uint64_t next = next_look(e, BACKGROUND_TICK, !busy && tick_quiet(e), soon, UINT64_MAX);
   pthread_mutex_unlock(&e->mu);
-  crew_call_at(&e->background.tick, e->env, next);
+  thread_pool_schedule_at(&e->background.tick, e->env, next);
 }
 
 /* fdatasync of what OS-durable writes left to the kernel. */
 static void sync_if_due(dw_engine *e) {
   uint64_t now = engine_now_ns(e);
   if (now - e->background.last_sync_ns < e->tuned.sync_interval_ms * 1000000ull) return;
-  disk_call_begin(&e->disk, DISK_SYNC_LATER, now); /* stirs nobody: at rest there is nothing to sync */
+  disk_call_begin(&e->disk, DISK_BACKGROUND_SYNC, now); /* stirs nobody: at rest there is nothing to sync */
   int rc = wal_sync(e->wal, NULL);
-  disk_end(e, DISK_SYNC_LATER);
+  disk_end(e, DISK_BACKGROUND_SYNC);
   struct request_list done;
   request_list_init(&done);
   pthread_mutex_lock(&e->mu);
   e->background.last_sync_ns = now;
-  settle_synced(e, rc, &done);
+  commit_sync_finished(e, rc, &done);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
 }
@@ -295,7 +295,7 @@ static void try_store(dw_engine *e, struct store *store, const struct store_heal
   struct wal_pos at;
   int rc = store->ops->marker(store, false, &at);
   if (rc == DW_OK) rc = store->ops->write(store, NULL, 0, NULL, 0, &at);
-  rc = room_refused(e, rc, false);
+  rc = disk_space_refused(e, rc, false);
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK) {
     e->trouble.errors_outlived = health->background_errors;
@@ -321,7 +321,7 @@ static void poll_store(dw_engine *e, bool has_log) {
                "the key-value store (RocksDB) has stalled writes until its flushes and compactions catch up; commits "
                "are waiting");
   e->trouble.health = health;
-  exact_rest(e, engine_now_ns(e));
+  conditional_writes_trim(e, engine_now_ns(e));
   if (rc == DW_OK) e->persisted_lsn = persisted.lsn;
   if (e->trouble.store_error_rc) { /* try again; the apply leader reports if it still fails */
     e->trouble.store_retry = true;
@@ -332,9 +332,9 @@ static void poll_store(dw_engine *e, bool has_log) {
   if (reopen_due(e)) background_apply(e);
   const struct wal_pos *keep = reopen_keeps_log(e);
   if (keep && keep->lsn <= persisted.lsn) persisted = *keep;
-  room_clear_crowded(e);
+  disk_space_clear_crowded(e);
   pthread_mutex_unlock(&e->mu);
-  if (has_log && rc == DW_OK) room_keep(e, ref->store, &health, &persisted);
+  if (has_log && rc == DW_OK) disk_space_step(e, ref->store, &health, &persisted);
   store_ref_put(ref);
 }
 
@@ -348,18 +348,18 @@ static void note_applied(dw_engine *e) {
   pthread_mutex_unlock(&e->mu);
   if (said || hash128_eq(&at.chain, &e->background.noted.chain)) return;
   disk_begin(e, DISK_TOUCH);
-  if (applied_note_write(e->env, e->lock, &at) == DW_OK) e->background.noted = at; /* else the next time */
+  if (applied_lsn_file_write(e->env, e->lock, &at) == DW_OK) e->background.noted = at; /* else the next time */
   disk_end(e, DISK_TOUCH);
 }
 
 void background_maintain(dw_engine *e, bool has_log) {
   if (has_log) {
     sync_if_due(e);
-    room_prepare(e);
+    disk_space_prepare_segment(e);
   }
   delay_step(e);
   note_applied(e);
-  clock_note_save(e, false);
+  clock_file_save(e, false);
   uint64_t now = engine_now_ns(e);
   if (now - e->background.last_poll_ns >= STORE_POLL_NS) {
     e->background.last_poll_ns = now;
@@ -383,7 +383,7 @@ static bool maint_quiet(dw_engine *e) {
     return false;
   if (known_unsaved(e)) return false;
   if (!e->wal || e->trouble.failed_rc) return true;
-  const bool busy = room_busy(e, REST_NS);
+  const bool busy = disk_space_busy(e, REST_NS);
   struct wal_stat st;
   wal_stat(e->wal, &st);
   return !busy && st.durable_lsn >= st.end.lsn;
@@ -391,7 +391,7 @@ static bool maint_quiet(dw_engine *e) {
 
 static uint64_t maint_next(dw_engine *e) {
   const uint64_t now = engine_now_ns(e), sync = e->background.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
-  const bool syncs = e->wal && !e->log_users.installing && !e->trouble.failed_rc, yields = room_can_shrink_log(e);
+  const bool syncs = e->wal && !e->log_users.installing && !e->trouble.failed_rc, yields = disk_space_can_shrink_log(e);
   const uint64_t soon = syncs && sync < now + MAINT_NS ? sync : now + MAINT_NS;
   const uint64_t every = yields ? GIVE_WAY_NS : REST_NS, touch = lease_next_touch(e), due = reservations_next(e);
   uint64_t late = now - now % every + every; /* all engines at once */
@@ -416,31 +416,31 @@ static void maint_run(void *arg) {
   uint64_t count = key_count_next(e);
   if (tokens < count) count = tokens;
   pthread_mutex_unlock(&e->mu);
-  crew_call_at(&e->background.scrub, e->env, count);
-  crew_call_at(&e->background.maint, e->env, next);
-  sweep_call(e);
+  thread_pool_schedule_at(&e->background.scrub, e->env, count);
+  thread_pool_schedule_at(&e->background.maint, e->env, next);
+  sweep_wake(e);
 }
 
 /* ---- all of them -------------------------------------------------------------------------------- */
 
 int background_start(dw_engine *e) {
   struct background *b = &e->background;
-  int rc = crew_join(store_thread_uncounted);
+  int rc = thread_pool_acquire(store_thread_uncounted);
   if (rc) return rc;
-  b->log.job = (struct crew_job){.run = log_run, .arg = e};
-  b->apply.job = (struct crew_job){.run = apply_run, .arg = e};
-  b->tick = (struct crew_job){.run = tick_run, .arg = e};
-  b->maint = (struct crew_job){.run = maint_run, .arg = e};
-  b->scrub = (struct crew_job){.run = scrub_run, .arg = e};
-  b->sweep = (struct crew_job){.run = sweep_run, .arg = e};
+  b->log.job = (struct thread_pool_job){.run = log_run, .arg = e};
+  b->apply.job = (struct thread_pool_job){.run = apply_run, .arg = e};
+  b->tick = (struct thread_pool_job){.run = tick_run, .arg = e};
+  b->maint = (struct thread_pool_job){.run = maint_run, .arg = e};
+  b->scrub = (struct thread_pool_job){.run = scrub_run, .arg = e};
+  b->sweep = (struct thread_pool_job){.run = sweep_run, .arg = e};
   pthread_mutex_lock(&e->mu);
   b->manned = true;
   background_log(e);
   background_apply(e);
   pthread_mutex_unlock(&e->mu);
-  crew_call(&b->scrub);
-  crew_call(&b->tick);
-  crew_call(&b->maint);
+  thread_pool_schedule(&b->scrub);
+  thread_pool_schedule(&b->tick);
+  thread_pool_schedule(&b->maint);
   return DW_OK;
 }
 
@@ -453,9 +453,9 @@ void background_stop(dw_engine *e) {
   pthread_cond_broadcast(&b->apply.cond);
   pthread_mutex_unlock(&e->mu);
   if (!manned) return;
-  struct crew_job *jobs[] = {&b->log.job, &b->apply.job, &b->tick, &b->maint, &b->scrub, &b->sweep};
-  for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) crew_dismiss(jobs[i]);
-  crew_leave();
+  struct thread_pool_job *jobs[] = {&b->log.job, &b->apply.job, &b->tick, &b->maint, &b->scrub, &b->sweep};
+  for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) thread_pool_cancel(jobs[i]);
+  thread_pool_release();
 }
 
 void engine_tick(dw_engine *e) {

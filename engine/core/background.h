@@ -1,6 +1,6 @@
 /* The engine's background jobs. `mu` is the engine's mutex (internal.h). */
-#ifndef DW_CORE_BACKGROUND_H
-#define DW_CORE_BACKGROUND_H
+#ifndef DW_ENGINE_CORE_BACKGROUND_H
+#define DW_ENGINE_CORE_BACKGROUND_H
 
 #include "engine/core/engine.h"
 

@@ -3,29 +3,29 @@
 
 #include "engine/core/internal.h"
 
-#define DRAWN_BYTES 10u
+#define RANDOM_BYTES 10u
 
-void cluster_id_close(struct hash128 *id) {
-  const struct hash128 sign = hash128(id->b, DRAWN_BYTES);
-  memcpy(id->b + DRAWN_BYTES, sign.b, sizeof id->b - DRAWN_BYTES);
+void cluster_id_protect(struct hash128 *id) {
+  const struct hash128 sign = hash128(id->b, RANDOM_BYTES);
+  memcpy(id->b + RANDOM_BYTES, sign.b, sizeof id->b - RANDOM_BYTES);
 }
 
-bool cluster_id_closed(const struct hash128 *id) {
-  struct hash128 closed = *id;
-  cluster_id_close(&closed);
-  return hash128_eq(&closed, id);
+bool cluster_id_is_protected(const struct hash128 *id) {
+  struct hash128 protected_id = *id;
+  cluster_id_protect(&protected_id);
+  return hash128_eq(&protected_id, id);
 }
 
-int host_may_join(dw_engine *e, const struct hash128 *cluster_id) {
+int daemon_hooks_may_join(dw_engine *e, const struct hash128 *cluster_id) {
   return e->host ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
 }
 
-void host_warnings_get(dw_engine *e, struct host_warnings *w) {
+void daemon_hooks_get_warnings(dw_engine *e, struct daemon_warnings *w) {
   w->security[0] = w->audit[0] = 0;
   if (e->host) e->host->warnings(e->host->arg, w);
 }
 
-void host_replayed(dw_engine *e, dw_lsn lsn, dw_lsn end) {
+void daemon_hooks_report_replay(dw_engine *e, dw_lsn lsn, dw_lsn end) {
   if (!e->host || !e->host->replay) return;
   e->host->replay->lsn = lsn;
   e->host->replay->end = end;

@@ -4,38 +4,38 @@
  * (docs/operations/security/README.md). The mode is encoded in the cluster id, so it reaches every node, of any
  * release, together with the first data, and it is part of every copy of a directory. A cluster is protected if and
  * only if the last 6 bytes of its id equal the first 6 bytes of the XXH3-128 hash of the first 10. */
-#ifndef DW_HOST_H
-#define DW_HOST_H
+#ifndef DW_ENGINE_CORE_DAEMON_HOOKS_H
+#define DW_ENGINE_CORE_DAEMON_HOOKS_H
 
 #include <stdatomic.h>
 
 #include "dabbawal.h"
 #include "wal/base/hash.h"
 
-void cluster_id_close(struct hash128 *); /* Marks a randomly generated id as protected. */
-bool cluster_id_closed(const struct hash128 *);
+void cluster_id_protect(struct hash128 *); /* Marks a randomly generated id as protected. */
+bool cluster_id_is_protected(const struct hash128 *);
 
-struct host_warnings { /* Complete sentences. An empty string means no warning. */
+struct daemon_warnings { /* Complete sentences. An empty string means no warning. */
   char security[300], audit[300];
 };
 
-struct host_replay { /* Progress of the log replay while the engine opens. Any thread may read it. */
+struct replay_progress { /* Progress of the log replay while the engine opens. Any thread may read it. */
   _Atomic dw_lsn lsn, end;
 };
 
-struct engine_host {
-  bool closes; /* A cluster that this engine creates is in protected mode. */
+struct daemon_hooks {
+  bool protects; /* A cluster that this engine creates is in protected mode. */
   /* Called before a directory without a cluster joins one. Returns DW_OK, or the error with which joining fails. Any
    * of the engine's threads may call it. */
   int (*may_join)(void *arg, const struct hash128 *cluster_id);
-  void (*warnings)(void *arg, struct host_warnings *); /* Fills in warnings for the status. Any thread. */
+  void (*warnings)(void *arg, struct daemon_warnings *); /* Fills in warnings for the status. Any thread. */
   void *arg;
-  struct host_replay *replay; /* Receives the replay progress. May be NULL. */
+  struct replay_progress *replay; /* Receives the replay progress. May be NULL. */
 };
 
 /* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */
-int host_may_join(dw_engine *, const struct hash128 *cluster_id);
-void host_warnings_get(dw_engine *, struct host_warnings *);
-void host_replayed(dw_engine *, dw_lsn lsn, dw_lsn end);
+int daemon_hooks_may_join(dw_engine *, const struct hash128 *cluster_id);
+void daemon_hooks_get_warnings(dw_engine *, struct daemon_warnings *);
+void daemon_hooks_report_replay(dw_engine *, dw_lsn lsn, dw_lsn end);
 
 #endif

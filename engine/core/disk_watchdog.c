@@ -2,21 +2,21 @@
 
 #include <stdio.h>
 
-void disk_call_begin(struct disk_calls *d, enum disk_call call, uint64_t now_ns) {
+void disk_call_begin(struct disk_watchdog *d, enum disk_call call, uint64_t now_ns) {
   atomic_store_explicit(&d->since_ns[call], now_ns ? now_ns : 1, memory_order_relaxed);
 }
 
-void disk_call_end(struct disk_calls *d, enum disk_call call) {
+void disk_call_end(struct disk_watchdog *d, enum disk_call call) {
   atomic_store_explicit(&d->since_ns[call], 0, memory_order_relaxed);
 }
 
-bool disk_asked(const struct disk_calls *d) {
+bool disk_call_in_progress(const struct disk_watchdog *d) {
   for (size_t i = 0; i < DISK_CALLS; i++)
     if (atomic_load_explicit(&d->since_ns[i], memory_order_relaxed)) return true;
   return false;
 }
 
-bool disk_hangs(const struct disk_calls *d, uint64_t now_ns, bool store_waits, char *why, size_t cap) {
+bool disk_hangs(const struct disk_watchdog *d, uint64_t now_ns, bool store_waits, char *why, size_t cap) {
   static const char *const what[] = {"a write to the log",           "a sync of the log",
                                      "a background sync of the log", "a write to the store",
                                      "a write to the NODE file",     "a small write to the LOCK file"};

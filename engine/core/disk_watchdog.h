@@ -2,8 +2,8 @@
  *
  * A thread records the start time of each disk call. Any other thread can check these times without a lock and
  * without touching the disk. The module does no I/O, and all times are monotonic. */
-#ifndef DW_DISK_CALLS_H
-#define DW_DISK_CALLS_H
+#ifndef DW_ENGINE_CORE_DISK_WATCHDOG_H
+#define DW_ENGINE_CORE_DISK_WATCHDOG_H
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -15,19 +15,19 @@
 #define DISK_HANG_NS 8000000000ull
 
 /* Kinds of disk calls. Only one thread at a time makes a call of each kind. */
-enum disk_call { DISK_APPEND, DISK_SYNC, DISK_SYNC_LATER, DISK_APPLY, DISK_NODE, DISK_TOUCH, DISK_CALLS };
+enum disk_call { DISK_APPEND, DISK_SYNC, DISK_BACKGROUND_SYNC, DISK_APPLY, DISK_NODE, DISK_TOUCH, DISK_CALLS };
 
-struct disk_calls {
+struct disk_watchdog {
   atomic_uint_fast64_t since_ns[DISK_CALLS]; /* Start times; 0 if no such call is in progress. */
 };
 
-void disk_call_begin(struct disk_calls *, enum disk_call, uint64_t now_ns);
-void disk_call_end(struct disk_calls *, enum disk_call);
+void disk_call_begin(struct disk_watchdog *, enum disk_call, uint64_t now_ns);
+void disk_call_end(struct disk_watchdog *, enum disk_call);
 
-bool disk_asked(const struct disk_calls *); /* Returns true if any call is in progress. */
+bool disk_call_in_progress(const struct disk_watchdog *); /* Returns true if any call is in progress. */
 
 /* Returns true if a call has been in progress for DISK_HANG_NS, and describes that call in `why`, which may be NULL.
  * Set `store_waits` while the store stalls writes on purpose; a slow store write is then ignored. */
-bool disk_hangs(const struct disk_calls *, uint64_t now_ns, bool store_waits, char *why, size_t cap);
+bool disk_hangs(const struct disk_watchdog *, uint64_t now_ns, bool store_waits, char *why, size_t cap);
 
 #endif

@@ -51,7 +51,7 @@ struct engine_config {
   const struct block_source *source; /* whom a damaged log is repaired from; copied. NULL: nobody. On any error of
                                         engine_open it stays the caller's, else engine_close calls its destroy */
   const char *const *own_files; /* in a new directory: what the program keeps there itself, by name, ended by NULL; or NULL */
-  const struct engine_host *host; /* borrowed until it is closed; or NULL */
+  const struct daemon_hooks *host; /* borrowed until it is closed; or NULL */
   bool threads; /* false: no thread is started; the simulator calls engine_step() and uses dw_write_async */
   bool read_only; /* as dw_open_read_only; without threads. Of `env` it calls nothing that writes */
   uint8_t reads;  /* the newest format that it reads, to play an earlier release in a cluster of several; 0: ENGINE_READS */
@@ -81,7 +81,7 @@ int engine_outcome_async(dw_engine *, const dw_write_options *, const dw_token *
 /* What this node's store has of a write with this token: DW_OK and its LSN, DW_NOT_FOUND, DW_CONFLICT (it was given up), DW_STALE (too old). */
 int engine_token_look(dw_engine *, const dw_token *, dw_lsn *lsn);
 /* Who reads what, and who holds the step up; where it is done, nobody. Never blocks on disk or network. */
-void engine_upgrade_look(dw_engine *, struct upgrade_verdict *);
+void engine_upgrade_look(dw_engine *, struct upgrade_decision *);
 
 /* What a program has handed over as `size` bytes, with the defaults of fields that it does not know. DW_INVALID, DW_UNSUPPORTED. */
 int options_whole(dw_options *whole, const dw_options *given, size_t size);
@@ -395,7 +395,7 @@ struct engine_condition {
 };
 void engine_condition(dw_engine *, struct engine_condition *);
 /* What writes have asked for of late; a degraded primary's have waited for nobody. */
-struct acks_asked engine_acks_asked(dw_engine *);
+struct acks_required engine_acks_asked(dw_engine *);
 
 /* How long commit `lsn` has been waiting, in ns: the age of the oldest commit above `applied` (0: none).
  * Coarse (about a heartbeat). */

@@ -78,11 +78,11 @@ struct lag_sample {
 struct background {
   bool manned; /* mu; jobs may be called */
   struct standby {
-    struct crew_job job;
+    struct thread_pool_job job;
     pthread_cond_t cond;
     bool there; /* mu; a thread looks for work, or is about to */
   } log, apply;
-  struct crew_job tick, maint, scrub, sweep;
+  struct thread_pool_job tick, maint, scrub, sweep;
   atomic_uint rests; /* BACKGROUND_*: which of them look again only when they are called, or much later */
   /* Only the maintenance job uses the rest. */
   dw_lsn quiet_lsn; /* the log's end when it last looked */
@@ -169,19 +169,19 @@ struct dw_engine {
   struct env *env;
   const struct store_ops *sops;
   bool threads;
-  unsigned forks; /* forked_times then */
+  unsigned forks; /* fork_guard_count then */
   bool read_only; /* dw_open_read_only: a follower of nobody, without a log, whose store never moves */
   char *name; /* of the directory, as it was given */
   char *dir;  /* the way to it: struct env_ops' hold_dir. Messages show the name in place of it */
   bool held;
   char copy_of[256]; /* copy_detect.h */
-  struct log_queue *log; /* NULL, without threads: lines go straight to opt.log */
+  struct logger_queue *log; /* NULL, without threads: lines go straight to opt.log */
   dw_options opt; /* strings are ours; opt.role is what it was opened as */
-  struct tuning tuned; /* not constant: holds in place of the same fields of `opt` */
+  struct live_options tuned; /* not constant: holds in place of the same fields of `opt` */
   struct env_file *lock;
   struct block_source source_copy;
   const struct block_source *source; /* NULL: nobody to repair from */
-  const struct engine_host *host;    /* NULL: none */
+  const struct daemon_hooks *host;    /* NULL: none */
   uint8_t reads;                     /* the newest format */
   size_t replay_bytes;               /* of a batch at open */
 
@@ -194,14 +194,14 @@ struct dw_engine {
   struct store_ref *_Atomic store; /* after open, store_replace alone changes it; see store_ref.c */
   atomic_uint_fast64_t users_changes; /* engine_users_changes */
   struct readers readers;          /* of it */
-  struct held_list *holders;       /* of it, by iterators and snapshots */
+  struct handle_list *holders;       /* of it, by iterators and snapshots */
   struct readers calls;            /* see engine_call_begin */
   struct large_values *large;      /* in it */
   pthread_mutex_t retire_mu;       /* one at a time waits for them; taken without mu */
 
   struct wal *wal; /* see engine_wal */
   struct wal_cursor *apply_cursor; /* the apply leader's */
-  struct disk_calls disk; /* what it owes an answer to */
+  struct disk_watchdog disk; /* what it owes an answer to */
 
   pthread_mutex_t mu;
   const struct replication_ops *rops; /* mu */
@@ -218,18 +218,18 @@ struct dw_engine {
   struct parting parting;
   struct background background;
   struct delay_run delay;
-  struct meters meters;
-  struct doubt_watch doubt_watch; /* mu; forecast.c */
+  struct latency_stats latency_stats;
+  struct in_doubt_timer in_doubt_timer; /* mu; forecast.c */
 
   /* State that is private to one module. The pointers are constant after engine_open. */
-  struct block_time *time;           /* clock/cluster_time.h */
+  struct cluster_time *time;           /* clock/cluster_time.h */
   struct sweep *sweep;               /* expiry/sweep.h */
   struct reopen *reopen;             /* lifecycle/store_reopen.h */
-  struct disk_room *room;            /* maintenance/disk_space.h */
+  struct disk_space_state *space;            /* maintenance/disk_space.h */
   struct scrub *scrub;               /* maintenance/scrub_run.h */
   struct key_count *key_count;       /* read/key_count.h */
   struct known *known;               /* role/known_nodes_run.h */
-  struct exact *exact;               /* txn/conditional_write.h */
+  struct conditional_writes *conditional_writes;               /* txn/conditional_write.h */
   struct reservations *reservations; /* txn/reservations.h */
   struct token_table *tokens;        /* txn/token_gc.h */
 
@@ -238,7 +238,7 @@ struct dw_engine {
   struct wal_pos applied;     /* boundary that the store holds */
   dw_lsn persisted_lsn;       /* the store's files hold everything up to here */
   uint64_t stored_time;       /* no block in the store is later; guarded by the apply role, not by mu */
-  struct acks_lately acks_lately; /* of what was applied */
+  struct recent_acks recent_acks; /* of what was applied */
   uint64_t commits;           /* answered DW_OK or applied, since open */
   uint64_t unapplied_bytes;   /* stored bytes appended since open and not yet applied: bounded, then writers wait */
   uint64_t behind_since_ns;   /* while applied < commit: what is not applied was committed after this */

@@ -3,8 +3,8 @@
  * Only daemons export these, so only an engine with daemon hooks (daemon_hooks.h) measures them. Commits and store
  * writes are timed with clock readings that the engine takes anyway, under a lock that it already holds. The
  * statistics are kept when the log or the store is replaced. `mu` is the engine's mutex (internal.h). */
-#ifndef DW_METERS_H
-#define DW_METERS_H
+#ifndef DW_ENGINE_CORE_LATENCY_STATS_H
+#define DW_ENGINE_CORE_LATENCY_STATS_H
 
 #include <stdbool.h>
 
@@ -12,13 +12,13 @@
 #include "engine/store/block_cache_stats.h"
 #include "wal/base/histogram.h"
 
-#define METER_MODES 3u /* one for each dw_mode, starting at DW_ASYNC */
+#define LATENCY_MODES 3u /* one for each dw_mode, starting at DW_ASYNC */
 
 /* Part of struct dw_engine. */
-struct meters {
+struct latency_stats {
   bool on;                             /* constant after engine_open */
   uint64_t now_ns;                     /* clock reading from just before requests are completed; guarded by mu */
-  struct latency commits[METER_MODES]; /* updates require mu */
+  struct latency commits[LATENCY_MODES]; /* updates require mu */
   struct latency applies;              /* updates require mu */
   struct latency syncs;                /* updated by the log */
   struct block_counts blocks;          /* updated by the store */
@@ -26,15 +26,15 @@ struct meters {
 
 struct write_request;
 /* Records the latency of an answered request. */
-void meters_answered(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
+void latency_stats_add_commit(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
 
 /* A copy of the statistics, for export. */
-struct meter_readings {
-  struct latency_counts commits[METER_MODES], applies, syncs;
+struct latency_snapshot {
+  struct latency_counts commits[LATENCY_MODES], applies, syncs;
   uint64_t block_hits, block_misses;
   uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* from the last poll of the store */
 };
-bool meters_on(const dw_engine *);
-void meters_read(dw_engine *, struct meter_readings *); /* Any thread. Does not wait for the disk or the store. */
+bool latency_stats_enabled(const dw_engine *);
+void latency_stats_read(dw_engine *, struct latency_snapshot *); /* Any thread. Does not wait for the disk or the store. */
 
 #endif

@@ -5,11 +5,11 @@
 #include "engine/core/options.h"
 #include "wal/base/status.h"
 
-const struct tuning *engine_tuning(const dw_engine *e) {
+const struct live_options *engine_live_options(const dw_engine *e) {
   return &e->tuned;
 }
 
-void tuning_store(struct tuning *t, const dw_options *o) {
+void live_options_store(struct live_options *t, const dw_options *o) {
   t->commits = (unsigned)o->mode | (unsigned)o->ack << 8 | (unsigned)o->durability << 16;
   t->ack_timeout_ms = o->ack_timeout_ms;
   t->sync_interval_ms = o->sync_interval_ms;
@@ -23,18 +23,18 @@ void tuning_store(struct tuning *t, const dw_options *o) {
   t->token_bytes = o->token_bytes;
 }
 
-int engine_tune(dw_engine *e, const dw_options *wanted) {
+int engine_set_live_options(dw_engine *e, const dw_options *wanted) {
   dw_options o = *wanted;
   o.apply_delay_ms = e->opt.apply_delay_ms; /* the priority depends on it */
-  const int rc = options_settle(&o);
+  const int rc = options_normalize(&o);
   if (rc) return rc;
-  if (!tuning_takes_mode(e->opt.mode, o.mode))
+  if (!live_options_allow_mode(e->opt.mode, o.mode))
     return dw_fail(
         DW_INVALID,
         "cannot change the mode: this node was started in async mode, and leaving async mode requires a restart");
   pthread_mutex_lock(&e->mu);
-  tuning_store(&e->tuned, &o);
-  commit_retune(e);
+  live_options_store(&e->tuned, &o);
+  commit_update_timeout(e);
   stir(e);
   background_scrub(e);
   pthread_mutex_unlock(&e->mu);

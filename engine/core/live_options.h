@@ -6,43 +6,43 @@
  * default for writes that specify none. A change therefore does nothing that a single write could not request, and
  * earlier acknowledged writes stay protected. Two limits follow: `acks` cannot change, and an engine that was opened in
  * async mode must stay in it, because its promotions may assume that no write was acknowledged. */
-#ifndef DW_ENGINE_TUNING_H
-#define DW_ENGINE_TUNING_H
+#ifndef DW_ENGINE_CORE_LIVE_OPTIONS_H
+#define DW_ENGINE_CORE_LIVE_OPTIONS_H
 
 #include <stdatomic.h>
 #include <stdbool.h>
 
 #include "dabbawal.h"
 
-struct tuning { /* The fields have the same meaning as in dw_options. */
+struct live_options { /* The fields have the same meaning as in dw_options. */
   atomic_uint commits; /* Mode, ack and durability in one word, so that a write never sees half of a change. */
   _Atomic uint32_t ack_timeout_ms, sync_interval_ms, priority;
   atomic_int zstd_level;
   _Atomic uint64_t retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes;
 };
 
-struct tuned_commits {
+struct commit_defaults {
   dw_mode mode;
   dw_ack ack;
   dw_durability durability;
 };
 
-static inline struct tuned_commits tuning_commits(const struct tuning *t) {
+static inline struct commit_defaults live_commit_defaults(const struct live_options *t) {
   const unsigned all = atomic_load_explicit(&t->commits, memory_order_relaxed);
-  return (struct tuned_commits){(dw_mode)(all & 255), (dw_ack)(all >> 8 & 255), (dw_durability)(all >> 16)};
+  return (struct commit_defaults){(dw_mode)(all & 255), (dw_ack)(all >> 8 & 255), (dw_durability)(all >> 16)};
 }
 
-static inline bool tuning_takes_mode(dw_mode opened, dw_mode wanted) { return opened != DW_ASYNC || wanted == DW_ASYNC; }
+static inline bool live_options_allow_mode(dw_mode opened, dw_mode wanted) { return opened != DW_ASYNC || wanted == DW_ASYNC; }
 
-const struct tuning *engine_tuning(const dw_engine *);
+const struct live_options *engine_live_options(const dw_engine *);
 
 /* Applies the fields of struct live_options from `wanted` and ignores the others. Writes in progress keep their
  * settings. Any thread may call it, and it does not wait for the disk. Returns DW_INVALID, and changes nothing, if a
  * value is out of range or the mode change is not allowed. */
-int engine_tune(dw_engine *, const dw_options *wanted);
+int engine_set_live_options(dw_engine *, const dw_options *wanted);
 
 /* ---- internal to the engine ---- */
 
-void tuning_store(struct tuning *, const dw_options *); /* The options must be validated. */
+void live_options_store(struct live_options *, const dw_options *); /* The options must be validated. */
 
 #endif

@@ -19,7 +19,7 @@
 static bool is_stderr(int fd) {
   struct stat st;
   int flags = fcntl(fd, F_GETFD);
-  if (flags < 0 || fstat(fd, &st) || held_dir_has(fd)) return false;
+  if (flags < 0 || fstat(fd, &st) || dir_handle_contains(fd)) return false;
   return !(flags & FD_CLOEXEC) || S_ISREG(st.st_mode) || S_ISCHR(st.st_mode);
 }
 
@@ -33,41 +33,41 @@ static bool to_stderr(dw_log_level level, const char *text) {
 }
 
 /* Allocated separately, because a call that hangs can outlive the engine. */
-struct host {
+struct log_target {
   dw_log_fn fn; /* NULL: stderr */
   void *arg;
 };
 
 static bool take_line(void *arg, const struct log_line *line) {
-  const struct host *host = arg;
-  if (!host->fn) return to_stderr(line->level, line->text);
-  host->fn(host->arg, line->level, line->text);
+  const struct log_target *log_target = arg;
+  if (!log_target->fn) return to_stderr(line->level, line->text);
+  log_target->fn(log_target->arg, line->level, line->text);
   return true;
 }
 
-int log_open(dw_engine *e) {
+int logger_open(dw_engine *e) {
   if (!e->threads) return DW_OK;
-  if (e->opt.log == log_queue_line) {
+  if (e->opt.log == logger_queue_add) {
     e->log = e->opt.log_arg;
     return DW_OK;
   }
-  struct host *host = malloc(sizeof *host);
-  if (!host) return dw_fail_nomem(sizeof *host);
-  *host = (struct host){e->opt.log, e->opt.log_arg};
-  struct log_sink sink = {.line = take_line, .done = free, .arg = host};
-  int rc = log_queue_create(e->env, host->fn ? DW_LOG_DEBUG : DW_LOG_WARN, &sink, &e->log);
-  if (rc) free(host);
+  struct log_target *log_target = malloc(sizeof *log_target);
+  if (!log_target) return dw_fail_nomem(sizeof *log_target);
+  *log_target = (struct log_target){e->opt.log, e->opt.log_arg};
+  struct log_sink sink = {.line = take_line, .done = free, .arg = log_target};
+  int rc = logger_queue_create(e->env, log_target->fn ? DW_LOG_DEBUG : DW_LOG_WARN, &sink, &e->log);
+  if (rc) free(log_target);
   return rc;
 }
 
-void log_close(dw_engine *e) {
-  if (e->log && e->opt.log != log_queue_line) (void)log_queue_close(e->log, LOG_CLOSE_MS);
+void logger_close(dw_engine *e) {
+  if (e->log && e->opt.log != logger_queue_add) (void)logger_queue_close(e->log, LOG_CLOSE_MS);
 }
 
-static void say(dw_engine *e, int level, char *line, size_t cap) {
-  held_dir_names(line, cap);
+static void emit(dw_engine *e, int level, char *line, size_t cap) {
+  dir_handle_restore_names(line, cap);
   if (e->log)
-    log_queue_line(e->log, (dw_log_level)level, line);
+    logger_queue_add(e->log, (dw_log_level)level, line);
   else if (e->opt.log)
     e->opt.log(e->opt.log_arg, (dw_log_level)level, line);
   else if (level >= DW_LOG_WARN)
@@ -80,13 +80,13 @@ void engine_log(dw_engine *e, int level, const char *fmt, ...) {
   va_start(ap, fmt);
   vsnprintf(line, sizeof line, fmt, ap);
   va_end(ap);
-  say(e, level, line, sizeof line);
+  emit(e, level, line, sizeof line);
 }
 
 uint64_t engine_log_lost(dw_engine *e) {
-  return e->log ? log_queue_lost(e->log) : 0;
+  return e->log ? logger_queue_lost(e->log) : 0;
 }
 
 void engine_log_flush(dw_engine *e, uint32_t timeout_ms) {
-  if (e->log) (void)log_queue_flush(e->log, timeout_ms);
+  if (e->log) (void)logger_queue_flush(e->log, timeout_ms);
 }

@@ -18,9 +18,9 @@ struct head {
   uint64_t lost_before; /* lines dropped between the previous entry and this one */
 };
 #define NUDGE UINT32_MAX
-#define STAYS_NS 1000000000u /* how long an idle thread waits for another line */
+#define IDLE_EXIT_NS 1000000000u /* how long an idle thread waits for another line */
 
-struct log_queue {
+struct logger_queue {
   struct env *env;
   _Atomic dw_log_level least;
   struct log_sink sink;
@@ -28,39 +28,39 @@ struct log_queue {
   pthread_cond_t wake, moved;
   pthread_t thread;
   /* mu guards the fields below. */
-  bool started, over, busy, ended, abandoned;
-  bool past;       /* `thread` has exited because it was idle, and must be joined */
-  size_t at, used; /* read offset and used bytes of the ring */
-  uint64_t unsaid; /* lines dropped since the last one that was queued */
+  bool started, closing, busy, ended, abandoned;
+  bool exited;      /* `thread` has exited because it was idle, and must be joined */
+  size_t at, used;  /* read offset and used bytes of the ring */
+  uint64_t dropped; /* lines dropped since the last one that was queued */
   uint64_t lost;
-  uint64_t owed; /* dropped lines to report before the next line; only the thread uses it */
-  char ring[LOG_QUEUE_BYTES];
+  uint64_t unreported; /* dropped lines to report before the next line; only the thread uses it */
+  char ring[LOGGER_QUEUE_BYTES];
 };
 
 /* ---- the ring; mu held ------------------------------------------------------------------------------ */
 
-static void ring_put(struct log_queue *q, const void *data, size_t n) {
-  size_t at = (q->at + q->used) % LOG_QUEUE_BYTES, first = n < LOG_QUEUE_BYTES - at ? n : LOG_QUEUE_BYTES - at;
+static void ring_put(struct logger_queue *q, const void *data, size_t n) {
+  size_t at = (q->at + q->used) % LOGGER_QUEUE_BYTES, first = n < LOGGER_QUEUE_BYTES - at ? n : LOGGER_QUEUE_BYTES - at;
   memcpy(q->ring + at, data, first);
   memcpy(q->ring, (const char *)data + first, n - first);
   q->used += n;
 }
 
-static void ring_take(struct log_queue *q, void *data, size_t n) {
-  size_t first = n < LOG_QUEUE_BYTES - q->at ? n : LOG_QUEUE_BYTES - q->at;
+static void ring_take(struct logger_queue *q, void *data, size_t n) {
+  size_t first = n < LOGGER_QUEUE_BYTES - q->at ? n : LOGGER_QUEUE_BYTES - q->at;
   memcpy(data, q->ring + q->at, first);
   memcpy((char *)data + first, q->ring, n - first);
-  q->at = (q->at + n) % LOG_QUEUE_BYTES;
+  q->at = (q->at + n) % LOGGER_QUEUE_BYTES;
   q->used -= n;
 }
 
-static bool idle(const struct log_queue *q) {
-  return !q->used && !q->unsaid && !q->busy;
+static bool idle(const struct logger_queue *q) {
+  return !q->used && !q->dropped && !q->busy;
 }
 
 /* ---- calling the sink; mu held, but released during the call ---- */
 
-static bool hand_over(struct log_queue *q, const struct log_line *line) {
+static bool call_sink(struct logger_queue *q, const struct log_line *line) {
   q->busy = true;
   pthread_mutex_unlock(&q->mu);
   bool taken = q->sink.line(q->sink.arg, line);
@@ -69,16 +69,16 @@ static bool hand_over(struct log_queue *q, const struct log_line *line) {
   return taken;
 }
 
-static void say_lost(struct log_queue *q, uint64_t wall_ns) {
+static void report_lost(struct logger_queue *q, uint64_t wall_ns) {
   char text[100];
-  if (!q->owed) return;
-  uint64_t owed = q->owed;
+  if (!q->unreported) return;
+  uint64_t unreported = q->unreported;
   snprintf(text, sizeof text, "%llu log messages were dropped here because the log output was too slow or failed",
-           (unsigned long long)owed);
-  if (hand_over(q, &(struct log_line){DW_LOG_WARN, wall_ns, text})) q->owed -= owed;
+           (unsigned long long)unreported);
+  if (call_sink(q, &(struct log_line){DW_LOG_WARN, wall_ns, text})) q->unreported -= unreported;
 }
 
-static void next_line(struct log_queue *q) {
+static void next_line(struct logger_queue *q) {
   struct head h;
   char text[LOG_LINE_BYTES];
   ring_take(q, &h, sizeof h);
@@ -87,28 +87,28 @@ static void next_line(struct log_queue *q) {
     ring_take(q, text, h.bytes);
     text[h.bytes] = 0;
   }
-  q->owed += h.lost_before;
-  say_lost(q, h.wall_ns);
-  if (q->abandoned || hand_over(q, &(struct log_line){(dw_log_level)h.level, h.wall_ns, nudge ? NULL : text})) return;
-  q->owed++;
+  q->unreported += h.lost_before;
+  report_lost(q, h.wall_ns);
+  if (q->abandoned || call_sink(q, &(struct log_line){(dw_log_level)h.level, h.wall_ns, nudge ? NULL : text})) return;
+  q->unreported++;
   q->lost++;
 }
 
 /* Returns false if there is nothing to pass to the sink. */
-static bool step(struct log_queue *q) {
+static bool step(struct logger_queue *q) {
   if (q->used) {
     next_line(q);
-  } else if (q->unsaid) {
-    q->owed += q->unsaid;
-    q->unsaid = 0;
-    say_lost(q, q->env->ops->wall_ns(q->env));
+  } else if (q->dropped) {
+    q->unreported += q->dropped;
+    q->dropped = 0;
+    report_lost(q, q->env->ops->wall_ns(q->env));
   } else {
     return false;
   }
   return true;
 }
 
-static void dispose(struct log_queue *q) {
+static void dispose(struct logger_queue *q) {
   if (q->sink.done) q->sink.done(q->sink.arg);
   pthread_cond_destroy(&q->wake);
   pthread_cond_destroy(&q->moved);
@@ -117,16 +117,16 @@ static void dispose(struct log_queue *q) {
 }
 
 static void *log_thread(void *arg) {
-  struct log_queue *q = arg;
+  struct logger_queue *q = arg;
   pthread_mutex_lock(&q->mu);
   while (!q->abandoned) {
     if (step(q)) continue;
     pthread_cond_broadcast(&q->moved);
-    if (q->over) break;
-    const uint64_t until = q->env->ops->mono_ns(q->env) + STAYS_NS;
-    if (env_cond_wait(q->env, &q->wake, &q->mu, until) || q->over || !idle(q)) continue;
+    if (q->closing) break;
+    const uint64_t until = q->env->ops->mono_ns(q->env) + IDLE_EXIT_NS;
+    if (env_cond_wait(q->env, &q->wake, &q->mu, until) || q->closing || !idle(q)) continue;
     q->started = false;
-    q->past = true;
+    q->exited = true;
     pthread_mutex_unlock(&q->mu);
     return NULL;
   }
@@ -139,27 +139,27 @@ static void *log_thread(void *arg) {
 }
 
 /* Requires mu. Joining cannot deadlock, because the thread does not take mu again. */
-static void join_past(struct log_queue *q) {
-  if (q->past) pthread_join(q->thread, NULL);
-  q->past = false;
+static void join_exited(struct logger_queue *q) {
+  if (q->exited) pthread_join(q->thread, NULL);
+  q->exited = false;
 }
 
 /* Requires mu. If the thread cannot be started, the next line tries again, and logger_queue_close works without it. */
-static void wake(struct log_queue *q) {
+static void wake(struct logger_queue *q) {
   if (q->started) {
     pthread_cond_signal(&q->wake);
     return;
   }
-  join_past(q);
+  join_exited(q);
   q->started = thread_start(&q->thread, log_thread, q, "dw-line") == DW_OK;
 }
 
 /* ---- interface ---- */
 
-int log_queue_create(struct env *env, dw_log_level least, const struct log_sink *sink, struct log_queue **out) {
-  struct log_queue *q = malloc(sizeof *q);
+int logger_queue_create(struct env *env, dw_log_level least, const struct log_sink *sink, struct logger_queue **out) {
+  struct logger_queue *q = malloc(sizeof *q);
   if (!q) return dw_fail_nomem(sizeof *q);
-  memset(q, 0, offsetof(struct log_queue, ring)); /* the ring's memory is not touched before it is used */
+  memset(q, 0, offsetof(struct logger_queue, ring)); /* the ring's memory is not touched before it is used */
   q->env = env;
   q->least = least;
   q->sink = *sink;
@@ -170,28 +170,28 @@ int log_queue_create(struct env *env, dw_log_level least, const struct log_sink 
   return DW_OK;
 }
 
-static void add(struct log_queue *q, const char *text, struct head h) {
+static void add(struct logger_queue *q, const char *text, struct head h) {
   size_t n = text ? h.bytes : 0;
   pthread_mutex_lock(&q->mu);
-  if (q->used + sizeof h + n <= LOG_QUEUE_BYTES) {
-    h.lost_before = q->unsaid;
-    q->unsaid = 0;
+  if (q->used + sizeof h + n <= LOGGER_QUEUE_BYTES) {
+    h.lost_before = q->dropped;
+    q->dropped = 0;
     ring_put(q, &h, sizeof h);
     if (n) ring_put(q, text, n);
   } else if (text) {
-    q->unsaid++;
+    q->dropped++;
     q->lost++;
   }
   wake(q);
   pthread_mutex_unlock(&q->mu);
 }
 
-void log_queue_level(struct log_queue *q, dw_log_level least) {
+void logger_queue_set_level(struct logger_queue *q, dw_log_level least) {
   q->least = least;
 }
 
-void log_queue_line(void *queue, dw_log_level level, const char *line) {
-  struct log_queue *q = queue;
+void logger_queue_add(void *queue, dw_log_level level, const char *line) {
+  struct logger_queue *q = queue;
   if (level < q->least) return;
   add(q, line,
       (struct head){.wall_ns = q->env->ops->wall_ns(q->env),
@@ -199,18 +199,18 @@ void log_queue_line(void *queue, dw_log_level level, const char *line) {
                     .level = (uint32_t)level});
 }
 
-void log_queue_nudge(struct log_queue *q) {
+void logger_queue_nudge(struct logger_queue *q) {
   add(q, NULL, (struct head){.bytes = NUDGE});
 }
 
-uint64_t log_queue_lost(struct log_queue *q) {
+uint64_t logger_queue_lost(struct logger_queue *q) {
   pthread_mutex_lock(&q->mu);
   uint64_t lost = q->lost;
   pthread_mutex_unlock(&q->mu);
   return lost;
 }
 
-bool log_queue_flush(struct log_queue *q, uint32_t timeout_ms) {
+bool logger_queue_flush(struct logger_queue *q, uint32_t timeout_ms) {
   uint64_t until = q->env->ops->mono_ns(q->env) + timeout_ms * 1000000ull;
   pthread_mutex_lock(&q->mu);
   if (!idle(q)) wake(q);
@@ -221,16 +221,16 @@ bool log_queue_flush(struct log_queue *q, uint32_t timeout_ms) {
   return done;
 }
 
-bool log_queue_close(struct log_queue *q, uint32_t timeout_ms) {
+bool logger_queue_close(struct logger_queue *q, uint32_t timeout_ms) {
   if (!q) return true;
   uint64_t until = q->env->ops->mono_ns(q->env) + timeout_ms * 1000000ull;
   pthread_mutex_lock(&q->mu);
-  q->over = true;
+  q->closing = true;
   if (!idle(q) || q->started) wake(q);
   bool in_time = true, more = !q->started;
   while (q->started && !q->ended && in_time) in_time = env_cond_wait(q->env, &q->moved, &q->mu, until);
   while (more) more = step(q);
-  join_past(q);
+  join_exited(q);
   q->abandoned = q->started && !q->ended;
   bool abandoned = q->abandoned, started = q->started;
   pthread_t thread = q->thread;

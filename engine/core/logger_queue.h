@@ -5,8 +5,8 @@
  * or the sink fails. Dropped lines are counted, and a notice takes their place when the sink works again.
  *
  * Each engine has its own queue, unless its log function is logger_queue_add. It then shares the queue in log_arg. */
-#ifndef DW_ENGINE_LOG_QUEUE_H
-#define DW_ENGINE_LOG_QUEUE_H
+#ifndef DW_ENGINE_CORE_LOGGER_QUEUE_H
+#define DW_ENGINE_CORE_LOGGER_QUEUE_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -15,10 +15,10 @@
 #include "wal/base/env.h"
 
 #define LOG_LINE_BYTES 2048u      /* longer lines are truncated */
-#define LOG_QUEUE_BYTES (256u << 10)
+#define LOGGER_QUEUE_BYTES (256u << 10)
 #define LOG_CLOSE_MS 2000u        /* how long closing waits for a sink that hangs */
 
-struct log_queue;
+struct logger_queue;
 
 struct log_line {
   dw_log_level level;
@@ -33,21 +33,21 @@ struct log_sink {
 
 /* Creates a queue that ignores lines below the level `least`. On DW_NO_MEMORY the caller still owns the sink's
  * `arg`. */
-int log_queue_create(struct env *, dw_log_level least, const struct log_sink *, struct log_queue **);
-void log_queue_level(struct log_queue *, dw_log_level least); /* Changes that level. Any thread. */
+int logger_queue_create(struct env *, dw_log_level least, const struct log_sink *, struct logger_queue **);
+void logger_queue_set_level(struct logger_queue *, dw_log_level least); /* Changes that level. Any thread. */
 
 /* Queues a line. This is a dw_log_fn whose argument is the queue. Any thread may call it, with any lock held. It
  * never waits for the sink. */
-void log_queue_line(void *queue, dw_log_level, const char *line);
+void logger_queue_add(void *queue, dw_log_level, const char *line);
 /* Requests a call of the sink without text. Does nothing if the queue is full. */
-void log_queue_nudge(struct log_queue *);
-uint64_t log_queue_lost(struct log_queue *); /* Returns the number of lines dropped so far. */
+void logger_queue_nudge(struct logger_queue *);
+uint64_t logger_queue_lost(struct logger_queue *); /* Returns the number of lines dropped so far. */
 
 /* Waits until all queued lines have been passed to the sink. Returns false on timeout. */
-bool log_queue_flush(struct log_queue *, uint32_t timeout_ms);
+bool logger_queue_flush(struct logger_queue *, uint32_t timeout_ms);
 
 /* Passes the remaining lines to the sink and frees the queue. Accepts NULL. Returns false on timeout; the sink's
  * `done` is then called when the hung call returns. */
-bool log_queue_close(struct log_queue *, uint32_t timeout_ms);
+bool logger_queue_close(struct logger_queue *, uint32_t timeout_ms);
 
 #endif

@@ -137,7 +137,7 @@ static int copy_string(const char **s) {
   return *s ? DW_OK : dw_fail_nomem(n);
 }
 
-int options_settle(dw_options *o) {
+int options_normalize(dw_options *o) {
   if (o->mode == DW_MODE_DEFAULT) o->mode = DW_ASYNC;
   if (o->ack == DW_ACK_DEFAULT) o->ack = DW_ACK_DURABLE;
   if (o->durability == DW_DURABILITY_DEFAULT) o->durability = DW_DURABILITY_DISK;
@@ -151,7 +151,7 @@ int options_copy(dw_options *dst, const dw_options *src) {
   dw_options o;
   dw_options_init(&o);
   if (src) o = *src;
-  int rc = options_settle(&o);
+  int rc = options_normalize(&o);
   if (rc) return rc;
   for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
     rc = copy_string(string_of(&o, i));

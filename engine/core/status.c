@@ -53,7 +53,7 @@ const struct store_ops *engine_store_ops(const dw_engine *e) {
 bool engine_has_threads(const dw_engine *e) {
   return e->threads;
 }
-struct held_list *engine_holders(const dw_engine *e) {
+struct handle_list *engine_holders(const dw_engine *e) {
   return e->holders;
 }
 uint64_t engine_value_tag(const dw_engine *e) {
@@ -156,7 +156,7 @@ static dw_lsn doubt_lsn(dw_engine *e) {
 void engine_condition(dw_engine *e, struct engine_condition *c) {
   *c = (struct engine_condition){0};
   c->lease_over = engine_lease_over(e);
-  if (is_primary(e)) block_time_trouble(e, c->clock, sizeof c->clock);
+  if (is_primary(e)) cluster_time_describe_problem(e, c->clock, sizeof c->clock);
   pthread_mutex_lock(&e->mu);
   c->stopped = e->trouble.failed_rc != DW_OK;
   c->store_rc = e->trouble.store_error_rc;
@@ -164,9 +164,9 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   c->newer = e->trouble.log_newer;
   snprintf(c->why, sizeof c->why, "%s", e->trouble.failed);
   c->hangs = !c->stopped && disk_hangs_now(e, c->why, sizeof c->why);
-  const char *no_space = room_refusal(e);
+  const char *no_space = disk_space_refusal(e);
   if (no_space) snprintf(c->no_space, sizeof c->no_space, "%s", no_space);
-  const dw_mode mode = tuning_commits(&e->tuned).mode;
+  const dw_mode mode = live_commit_defaults(&e->tuned).mode;
   if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
     c->lacking = e->opt.acks - e->gate.marks.connected;
     (void)gate_unnamed(&e->gate, c->unnamed);
@@ -177,10 +177,10 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   pthread_mutex_unlock(&e->mu);
 }
 
-struct acks_asked engine_acks_asked(dw_engine *e) {
+struct acks_required engine_acks_asked(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
-  struct acks_asked asked = acks_lately_asked(&e->acks_lately, engine_now_ns(e));
-  if (is_primary(e) && e->gate.degraded_pairs) acks_asked_join(&asked, &(struct acks_asked){.any = true});
+  struct acks_required asked = recent_acks_get(&e->recent_acks, engine_now_ns(e));
+  if (is_primary(e) && e->gate.degraded_pairs) acks_required_merge(&asked, &(struct acks_required){.any = true});
   pthread_mutex_unlock(&e->mu);
   return asked;
 }
@@ -199,7 +199,7 @@ static void status_cache(dw_engine *e, dw_status *s) {
 }
 
 int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e || !s) return dw_fail_null("dw_status_get", e ? "the status" : "the engine");
   if (size < FIRST_BYTES)
     return dw_fail(DW_INVALID, "the size given for dw_status is %zu bytes, but must be at least %zu", size,
@@ -217,7 +217,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   s->promised_epoch = e->node.promised_epoch;
   s->promised_node = e->node.promised_node;
   s->fenced = e->tenure.fenced;
-  const struct tuned_commits usual = tuning_commits(&e->tuned);
+  const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   s->mode = usual.mode;
   s->ack = usual.ack;
   s->acks = e->opt.acks;
@@ -239,7 +239,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   scrub_status(e, s);
   s->diverged_files = e->parting.diverged_files;
   s->diverged_commits = e->parting.diverged_commits;
-  const char *no_space = room_refusal(e);
+  const char *no_space = disk_space_refusal(e);
   snprintf(s->error, sizeof s->error, "%s", !e->trouble.failed[0] && no_space ? no_space : e->trouble.failed);
   if (!s->failed && disk_hangs_now(e, s->error, sizeof s->error)) s->failed = 1;
   if (e->opt.primary && !e->rops) snprintf(s->primary, sizeof s->primary, "%s", e->opt.primary);

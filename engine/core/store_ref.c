@@ -74,6 +74,6 @@ struct store_ref *store_ref_get(dw_engine *e) {
 void store_ref_put(struct store_ref *ref) {
   if (!ref || atomic_fetch_sub_explicit(&ref->refs, 1, memory_order_acq_rel) != 1) return;
   ref->store->ops->close(ref->store);
-  if (ref->doomed) (void)env_remove_tree(ref->env, ref->dir); /* else removed at the next open */
+  if (ref->delete_on_release) (void)env_remove_tree(ref->env, ref->dir); /* else removed at the next open */
   free(ref);
 }

@@ -1,6 +1,6 @@
 /* Reference counting for the engine's store, which a bootstrap or a reopen can replace while readers use it. */
-#ifndef DW_CORE_STORE_REF_H
-#define DW_CORE_STORE_REF_H
+#ifndef DW_ENGINE_CORE_STORE_REF_H
+#define DW_ENGINE_CORE_STORE_REF_H
 
 #include "engine/core/engine.h"
 
@@ -9,7 +9,7 @@ struct store_ref {
   atomic_uint refs;
   struct store *store;
   struct env *env;
-  bool doomed; /* the last reference removes the store's directory */
+  bool delete_on_release; /* the last reference removes the store's directory */
   char dir[];
 };
 

@@ -11,7 +11,7 @@ struct engine_test_state engine_test_state(dw_engine *e) {
                                           .syncers = e->log_users.syncers,
                                           .maint_busy = e->log_users.maint_busy,
                                           .known_save_pending = known_first_save_pending(e),
-                                          .pin_lsn = e->room->pin_lsn};
+                                          .pin_lsn = e->space->pin_lsn};
   pthread_mutex_unlock(&e->mu);
   return state;
 }

@@ -1,6 +1,6 @@
 /* Internal engine state that tests wait for or check. The product does not use this header. */
-#ifndef DW_CORE_TESTING_H
-#define DW_CORE_TESTING_H
+#ifndef DW_ENGINE_CORE_TESTING_H
+#define DW_ENGINE_CORE_TESTING_H
 
 #include "engine/core/engine.h"
 

@@ -10,8 +10,8 @@
  *
  * The sweep has no persistent state. After an open or a promotion, it scans all ranges that have had TTLs (ttl.h) and
  * measures the size again. */
-#ifndef DW_SWEEP_H
-#define DW_SWEEP_H
+#ifndef DW_ENGINE_EXPIRY_SWEEP_H
+#define DW_ENGINE_EXPIRY_SWEEP_H
 
 #include "engine/core/engine.h"
 #include "engine/expiry/eviction_policy.h"
@@ -21,7 +21,7 @@ int sweep_open(dw_engine *);   /* returns DW_NO_MEMORY on failure */
 void sweep_close(dw_engine *); /* no sweep write may be in progress */
 void sweep_applied(dw_engine *, const struct store_body *, size_t n); /* called by the primary's applier */
 void sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
-void sweep_call(dw_engine *); /* wakes that job. Call it without the engine's mutex */
+void sweep_wake(dw_engine *); /* wakes that job. Call it without the engine's mutex */
 void sweep_status(dw_engine *, dw_status *);
 
 /* Reports that a key, given with its namespace, was read. Does nothing without a size limit. Any thread may call it. */
@@ -45,43 +45,43 @@ struct sweep_record {
 
 struct sweep {
   pthread_mutex_t mu;  /* taken after all other locks and never held during I/O */
-  struct due_map *due; /* guarded by mu; NULL until the first TTL is seen */
+  struct expiry_map *due; /* guarded by mu; NULL until the first TTL is seen */
   bool unknown;        /* guarded by mu; the store may have TTLs that `due` lacks */
 
   atomic_uint_fast64_t put_bytes; /* the total bytes put that count towards the limit; the applier updates it */
   atomic_uint tick;               /* a logical clock that advances with put_bytes */
   atomic_uint *used;              /* by key hash: the tick of the last read or write */
   size_t used_mask, prefix_n;
-  atomic_uint_fast64_t expired, evicted, lid_bytes; /* for the status */
+  atomic_uint_fast64_t expired, evicted, measured_size; /* for the status */
 
   atomic_bool writing; /* if set, the write in progress owns the fields below; otherwise the job does */
   uint64_t epoch, again_ns;
   uint64_t now_ms, budget, work, useful; /* for the current step */
   dw_point point;                /* the scan has seen all writes up to this position */
-  struct buf doomed;             /* the keys to delete; private to sweep.c */
-  bool lids_turn;
+  struct buf candidates;             /* the keys to delete; private to sweep.c */
+  bool eviction_turn;
 
-  struct due_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
+  struct expiry_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
   struct sweep_walk due_walk;
   uint64_t due_again_ns;
 
-  struct lid *lid; /* NULL if there is no size limit */
-  struct sweep_walk lid_walk;
+  struct eviction *eviction; /* NULL if there is no size limit */
+  struct sweep_walk eviction_walk;
 };
 
 /* Continues a scan until the step's budget is used. Queues a record for deletion if `should_delete` returns true.
  * After DW_OK, the walk's `from` is empty if the scan is complete. */
 int sweep_walk(struct sweep *, struct store *, struct sweep_walk *, dw_range,
-               bool (*goes)(void *arg, const struct sweep_record *), void *arg);
+               bool (*should_delete)(void *arg, const struct sweep_record *), void *arg);
 
 /* sweep_expired.c */
-void sweep_due_note(struct sweep *, const struct sweep_record *); /* requires the sweep's mu */
-uint64_t sweep_due_next(dw_engine *);                             /* a monotonic time; UINT64_MAX if nothing is due */
-int sweep_due_step(dw_engine *, struct store *);
+void sweep_expired_add(struct sweep *, const struct sweep_record *); /* requires the sweep's mu */
+uint64_t sweep_expired_next(dw_engine *);                             /* a monotonic time; UINT64_MAX if nothing is due */
+int sweep_expired_step(dw_engine *, struct store *);
 
 /* sweep_evict.c */
-int sweep_lid_open(dw_engine *);
-void sweep_lid_put(dw_engine *, const struct sweep_record *);
-int sweep_lid_step(dw_engine *, struct store *);
+int sweep_evict_open(dw_engine *);
+void sweep_evict_put(dw_engine *, const struct sweep_record *);
+int sweep_evict_step(dw_engine *, struct store *);
 
 #endif

@@ -11,21 +11,21 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-#define BYTES_A_PLACE 32u
-#define LEAST_PLACES 4096u
-#define MOST_PLACES (1u << 22)
+#define BYTES_PER_SLOT 32u
+#define MIN_SLOTS 4096u
+#define MAX_SLOTS (1u << 22)
 #define TICKS 256u /* ticks for each max_bytes of puts */
 
-int sweep_lid_open(dw_engine *e) {
+int sweep_evict_open(dw_engine *e) {
   struct sweep *s = e->sweep;
-  size_t places = LEAST_PLACES;
-  while (places < MOST_PLACES && places < e->opt.max_bytes / BYTES_A_PLACE) places *= 2;
-  s->used = calloc(places, sizeof *s->used);
-  s->lid = calloc(1, sizeof *s->lid);
-  if (!s->used || !s->lid) return dw_fail_nomem(places * sizeof *s->used);
-  s->used_mask = places - 1;
+  size_t slots = MIN_SLOTS;
+  while (slots < MAX_SLOTS && slots < e->opt.max_bytes / BYTES_PER_SLOT) slots *= 2;
+  s->used = calloc(slots, sizeof *s->used);
+  s->eviction = calloc(1, sizeof *s->eviction);
+  if (!s->used || !s->eviction) return dw_fail_nomem(slots * sizeof *s->used);
+  s->used_mask = slots - 1;
   s->prefix_n = e->opt.max_bytes_prefix ? strlen(e->opt.max_bytes_prefix) : 0;
-  s->lid->max_bytes = e->opt.max_bytes;
+  s->eviction->max_bytes = e->opt.max_bytes;
   atomic_init(&s->tick, 1);
   return DW_OK;
 }
@@ -38,10 +38,9 @@ static uint64_t hash_of(const struct sweep_record *r) {
 static bool use(dw_engine *e, const struct sweep_record *r) {
   struct sweep *s = e->sweep;
   if (s->prefix_n && (r->klen < s->prefix_n || memcmp(r->key, e->opt.max_bytes_prefix, s->prefix_n) != 0)) return false;
-  atomic_uint *place = &s->used[hash_of(r) & s->used_mask];
+  atomic_uint *slot = &s->used[hash_of(r) & s->used_mask];
   const unsigned tick = atomic_load_explicit(&s->tick, memory_order_relaxed);
-  if (atomic_load_explicit(place, memory_order_relaxed) != tick)
-    atomic_store_explicit(place, tick, memory_order_relaxed);
+  if (atomic_load_explicit(slot, memory_order_relaxed) != tick) atomic_store_explicit(slot, tick, memory_order_relaxed);
   return true;
 }
 
@@ -50,39 +49,40 @@ void sweep_read(dw_engine *e, const uint8_t *key, size_t klen) {
   if (ns_is_database(*key)) use(e, &(struct sweep_record){.ns = *key, .key = (const char *)key + 1, .klen = klen - 1});
 }
 
-void sweep_lid_put(dw_engine *e, const struct sweep_record *r) {
+void sweep_evict_put(dw_engine *e, const struct sweep_record *r) {
   struct sweep *s = e->sweep;
   if (!use(e, r)) return;
   const uint64_t put = atomic_fetch_add(&s->put_bytes, r->bytes) + r->bytes;
   atomic_store_explicit(&s->tick, (unsigned)(1 + put / (1 + e->opt.max_bytes / TICKS)), memory_order_relaxed);
 }
 
-static bool has_no_room(void *arg, const struct sweep_record *r) {
+static bool should_evict(void *arg, const struct sweep_record *r) {
   const dw_engine *e = arg;
   struct sweep *s = e->sweep;
   const uint64_t hash = hash_of(r);
   const unsigned used = atomic_load_explicit(&s->used[hash & s->used_mask], memory_order_relaxed);
-  return lid_see(s->lid, lid_rank(e->opt.evict, r->deadline_ms, s->now_ms, used, hash), r->bytes);
+  return eviction_visit(s->eviction, eviction_rank(e->opt.evict, r->deadline_ms, s->now_ms, used, hash), r->bytes);
 }
 
-int sweep_lid_step(dw_engine *e, struct store *store) {
+int sweep_evict_step(dw_engine *e, struct store *store) {
   struct sweep *s = e->sweep;
-  struct sweep_walk *w = &s->lid_walk;
+  struct sweep_walk *w = &s->eviction_walk;
   uint8_t end[DW_MAX_PREFIX_BYTES];
   if (s->prefix_n) memcpy(end, e->opt.max_bytes_prefix, s->prefix_n);
   const size_t end_n = prefix_end(end, s->prefix_n);
   const dw_range range = {e->opt.max_bytes_prefix, s->prefix_n, end_n ? end : NULL, end_n};
-  if (s->lid->phase == LID_RESTS) {
-    lid_begin(s->lid, atomic_load(&s->put_bytes), engine_now_ns(e));
+  if (s->eviction->phase == EVICTION_IDLE) {
+    eviction_begin(s->eviction, atomic_load(&s->put_bytes), engine_now_ns(e));
     w->ns = NS_USER;
     w->from.len = 0;
   }
   for (; ns_is_database(w->ns); w->ns = w->ns == NS_USER ? NS_DATABASE_1 : (uint8_t)(w->ns + 1)) {
-    const int rc = sweep_walk(s, store, w, range, has_no_room, e);
-    if (rc) s->lid->known = false, s->lid->phase = LID_RESTS; /* start over, so that nothing counts twice */
+    const int rc = sweep_walk(s, store, w, range, should_evict, e);
+    if (rc)
+      s->eviction->known = false, s->eviction->phase = EVICTION_IDLE; /* start over, so that nothing counts twice */
     if (rc || w->from.len) return rc;
   }
   w->ns = NS_USER;
-  lid_passed(s->lid, engine_now_ns(e));
+  eviction_scan_done(s->eviction, engine_now_ns(e));
   return DW_OK;
 }

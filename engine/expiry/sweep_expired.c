@@ -12,36 +12,36 @@
 #include "engine/expiry/sweep.h"
 #include "engine/expiry/ttl.h"
 
-#define WORTH 8u             /* records that may be scanned per expired record without a pause */
-#define VAIN_NS 20000u       /* the pause for each further record */
-#define GATHER_NS 100000000u /* the pause when nothing is due, so that keys that expire meanwhile share a commit */
-#define SPAN_WORK 4u         /* the cost of starting a span, in records */
-#define SPAN_RECORDS 512u    /* the maximum number of records in a span that is added back */
-#define SPAN_GAP 16u         /* this many consecutive records without a TTL end such a span */
+#define SCANS_PER_EXPIRY 8u   /* records that may be scanned per expired record without a pause */
+#define WASTED_SCAN_NS 20000u /* the pause for each further record */
+#define GATHER_NS 100000000u  /* the pause when nothing is due, so that keys that expire meanwhile share a commit */
+#define SPAN_WORK 4u          /* the cost of starting a span, in records */
+#define SPAN_RECORDS 512u     /* the maximum number of records in a span that is added back */
+#define SPAN_GAP 16u          /* this many consecutive records without a TTL end such a span */
 #define LOOK_MS 3600000u
 
 /* mu held. */
-static void note(struct sweep *s, const struct due_span *span) {
+static void add_span(struct sweep *s, const struct expiry_span *span) {
   if (!s->due && (s->due = malloc(sizeof *s->due))) s->due->n = 0;
   if (s->due)
-    due_map_note(s->due, span);
+    expiry_map_add(s->due, span);
   else
     s->unknown = true;
 }
 
-void sweep_due_note(struct sweep *s, const struct sweep_record *r) {
-  struct due_span span;
-  due_key_make(&span.first, r->ns, r->key, r->klen);
+void sweep_expired_add(struct sweep *s, const struct sweep_record *r) {
+  struct expiry_span span;
+  expiry_key_make(&span.first, r->ns, r->key, r->klen);
   span.last = span.first;
   span.due_ms = r->deadline_ms;
-  note(s, &span);
+  add_span(s, &span);
 }
 
 /* Adds the span to the map unless it is empty (due_ms is 0), then clears it. */
-static void give_back(struct sweep *s, struct due_span *span) {
+static void return_span(struct sweep *s, struct expiry_span *span) {
   if (!span->due_ms) return;
   pthread_mutex_lock(&s->mu);
-  note(s, span);
+  add_span(s, span);
   pthread_mutex_unlock(&s->mu);
   span->due_ms = 0;
 }
@@ -62,10 +62,10 @@ static int read_hints(struct sweep *s, struct store *store) {
   for (it->ops->iter_first(it); it->ops->iter_valid(it); it->ops->iter_next(it)) {
     size_t n;
     const uint8_t *hint = (const uint8_t *)it->ops->iter_key(it, &n);
-    if (n != DEADLINE_HINT_BYTES || !ns_is_database(hint[0])) continue; /* written by a newer release */
-    struct due_span span = {.first = {{hint[0], hint[1]}}, .last = {{hint[0], hint[1]}}, .due_ms = 1};
-    memset(span.last.bytes + n, UINT8_MAX, DUE_KEY_BYTES - n);
-    give_back(s, &span);
+    if (n != TTL_HINT_BYTES || !ns_is_database(hint[0])) continue; /* written by a newer release */
+    struct expiry_span span = {.first = {{hint[0], hint[1]}}, .last = {{hint[0], hint[1]}}, .due_ms = 1};
+    memset(span.last.bytes + n, UINT8_MAX, EXPIRY_KEY_BYTES - n);
+    return_span(s, &span);
   }
   rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
@@ -75,29 +75,29 @@ static int read_hints(struct sweep *s, struct store *store) {
 static bool take(struct sweep *s) {
   if (s->span.due_ms) return true;
   pthread_mutex_lock(&s->mu);
-  const struct due_span *first = s->due ? due_map_earliest(s->due) : NULL;
+  const struct expiry_span *first = s->due ? expiry_map_earliest(s->due) : NULL;
   if (first && deadline_passed(first->due_ms, s->now_ms)) {
     s->span = *first;
     s->due_walk.ns = first->first.bytes[0];
     s->due_walk.from.len = 0;
-    due_map_remove(s->due, first);
+    expiry_map_remove(s->due, first);
   }
   pthread_mutex_unlock(&s->mu);
   return s->span.due_ms != 0;
 }
 
-struct living {
+struct survivors {
   struct sweep *s;
-  struct due_key seen;  /* the last key scanned */
-  struct due_span span; /* covers the unexpired keys; empty if its due_ms is 0 */
+  struct expiry_key seen;  /* the last key scanned */
+  struct expiry_span span; /* covers the unexpired keys; empty if its due_ms is 0 */
   uint32_t records, gap;
 };
 
-static bool has_ended(void *arg, const struct sweep_record *r) {
-  struct living *l = arg;
-  due_key_make(&l->seen, r->ns, r->key, r->klen);
+static bool has_expired(void *arg, const struct sweep_record *r) {
+  struct survivors *l = arg;
+  expiry_key_make(&l->seen, r->ns, r->key, r->klen);
   if (deadline_passed(r->deadline_ms, l->s->now_ms)) return true;
-  if (++l->records > SPAN_RECORDS || ++l->gap > SPAN_GAP) give_back(l->s, &l->span);
+  if (++l->records > SPAN_RECORDS || ++l->gap > SPAN_GAP) return_span(l->s, &l->span);
   if (!r->deadline_ms) return false;
   if (!l->span.due_ms) l->span.first = l->seen, l->span.due_ms = UINT64_MAX, l->records = 0;
   if (r->deadline_ms < l->span.due_ms) l->span.due_ms = r->deadline_ms;
@@ -108,43 +108,43 @@ static bool has_ended(void *arg, const struct sweep_record *r) {
 
 static int walk_span(struct sweep *s, struct store *store) {
   struct sweep_walk *w = &s->due_walk;
-  struct living l = {.s = s};
-  struct due_key end, next;
-  const int rc = sweep_walk(s, store, w, due_span_range(&s->span, &end), has_ended, &l);
+  struct survivors l = {.s = s};
+  struct expiry_key end, next;
+  const int rc = sweep_walk(s, store, w, expiry_span_range(&s->span, &end), has_expired, &l);
   s->work += SPAN_WORK;
-  give_back(s, &l.span);
+  return_span(s, &l.span);
   if (rc == DW_OK && !w->from.len) {
     s->span.due_ms = 0;
     return DW_OK;
   }
   if (rc == DW_OK) {
-    due_key_make(&next, w->ns, w->from.data, w->from.len);
+    expiry_key_make(&next, w->ns, w->from.data, w->from.len);
     if (memcmp(&next, &l.seen, sizeof next) == 0) return DW_OK; /* the map cannot tell these two keys apart */
     s->span.first = next;
   }
   s->span.due_ms = s->now_ms - 1; /* after all other spans that are due */
-  give_back(s, &s->span);
+  return_span(s, &s->span);
   return rc;
 }
 
-int sweep_due_step(dw_engine *e, struct store *store) {
+int sweep_expired_step(dw_engine *e, struct store *store) {
   struct sweep *s = e->sweep;
   int rc = swap_unknown(s, false) ? read_hints(s, store) : DW_OK;
   if (rc) swap_unknown(s, true);
   while (rc == DW_OK && s->work < SWEEP_STEP_WORK && take(s)) rc = walk_span(s, store);
-  const uint64_t vain = s->work > WORTH * s->useful ? s->work - WORTH * s->useful : 0;
-  s->due_again_ns = engine_now_ns(e) + vain * VAIN_NS + (s->work < SWEEP_STEP_WORK ? GATHER_NS : 0);
+  const uint64_t wasted = s->work > SCANS_PER_EXPIRY * s->useful ? s->work - SCANS_PER_EXPIRY * s->useful : 0;
+  s->due_again_ns = engine_now_ns(e) + wasted * WASTED_SCAN_NS + (s->work < SWEEP_STEP_WORK ? GATHER_NS : 0);
   return rc;
 }
 
-uint64_t sweep_due_next(dw_engine *e) {
+uint64_t sweep_expired_next(dw_engine *e) {
   struct sweep *s = e->sweep;
   pthread_mutex_lock(&s->mu);
-  const struct due_span *first = s->due ? due_map_earliest(s->due) : NULL;
+  const struct expiry_span *first = s->due ? expiry_map_earliest(s->due) : NULL;
   const uint64_t due_ms = s->unknown || s->span.due_ms ? 0 : first ? first->due_ms : UINT64_MAX;
   pthread_mutex_unlock(&s->mu);
   if (due_ms == UINT64_MAX) return UINT64_MAX;
-  const uint64_t now_ms = block_time_judge(e), left_ms = due_ms < now_ms ? 0 : due_ms - now_ms + 1;
+  const uint64_t now_ms = cluster_time_expiry_ms(e), left_ms = due_ms < now_ms ? 0 : due_ms - now_ms + 1;
   const uint64_t due_ns = engine_now_ns(e) + (left_ms < LOOK_MS ? left_ms : LOOK_MS) * 1000000u;
   return due_ns > s->due_again_ns ? due_ns : s->due_again_ns;
 }

@@ -7,9 +7,9 @@
 #include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 
-int deadline_announce(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key) {
-  const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
-  const int rc = exact_hinted(v, hint);
+int ttl_add_hint(struct write_view *v, dw_batch *out, uint8_t ns, const void *key) {
+  const uint8_t hint[TTL_HINT_BYTES] = {ns, *(const uint8_t *)key};
+  const int rc = write_view_find_hint(v, hint);
   return rc == DW_NOT_FOUND ? batch_put_in(out, NS_DEADLINES, hint, sizeof hint, NULL, 0) : rc;
 }
 
@@ -18,53 +18,53 @@ static int see_hint(void *arg, const char *val, size_t n) {
   return DW_OK;
 }
 
-int deadline_announce_ahead(dw_engine *e, dw_batch *b, uint8_t ns, const void *key) {
-  const uint8_t hint[DEADLINE_HINT_BYTES] = {ns, *(const uint8_t *)key};
+int ttl_add_hint_to_batch(dw_engine *e, dw_batch *b, uint8_t ns, const void *key) {
+  const uint8_t hint[TTL_HINT_BYTES] = {ns, *(const uint8_t *)key};
   if (engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK) return DW_OK;
   return batch_put_in(b, NS_DEADLINES, hint, sizeof hint, NULL, 0);
 }
 
-uint64_t deadline_tag(const dw_engine *e) {
+uint64_t ttl_value_tag(const dw_engine *e) {
   return engine_format(e) < BATCH_NEWER_BLOCK ? 0 : engine_value_tag(e);
 }
 
-int deadline_put(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,
-                 size_t vlen, uint64_t deadline_ms) {
+int ttl_put(struct write_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen,
+            uint64_t deadline_ms) {
   const struct value_head head = {.deadline_ms = deadline_ms};
   if (!deadline_ms) return batch_put_in(out, ns, key, klen, val, vlen);
-  int rc = out->tag ? batch_check_key(key, klen) : exact_await_format(v);
-  if (rc == DW_OK) rc = deadline_announce(v, out, ns, key);
+  int rc = out->tag ? batch_check_key(key, klen) : write_view_require_format_2(v);
+  if (rc == DW_OK) rc = ttl_add_hint(v, out, ns, key);
   return rc ? rc : batch_put_head(out, out->tag, ns, key, klen, &head, val, vlen);
 }
 
 /* A batch is not tied to an engine, so it knows neither the value tag nor the time. The log leader builds the
  * header. */
-static int put_ending(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, bool relative,
-                      uint64_t ms) {
+static int put_with_ttl(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, bool relative,
+                        uint64_t ms) {
   if (!b) return dw_fail_null("put with an expiry time", "the batch");
   if (ms == 0 || ms > DW_MAX_DEADLINE_MS)
     return dw_fail(DW_INVALID, "%s of %llu ms is out of range; it must be between 1 and %llu",
                    relative ? "a TTL" : "an expiry time", (unsigned long long)ms,
                    (unsigned long long)DW_MAX_DEADLINE_MS);
-  const struct plan_end end = {b->ops, relative, ms};
+  const struct plan_ttl end = {b->ops, relative, ms};
   struct plan *p = plan_of(b);
   if (!p) return DW_NO_MEMORY;
-  int rc = buf_reserve(&p->ends, sizeof end);
+  int rc = buf_reserve(&p->ttls, sizeof end);
   if (rc == DW_OK) rc = dw_batch_put(b, key, klen, val, vlen);
-  return rc ? rc : buf_append(&p->ends, &end, sizeof end);
+  return rc ? rc : buf_append(&p->ttls, &end, sizeof end);
 }
 
 int dw_batch_put_until(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, uint64_t deadline_ms) {
-  return put_ending(b, key, klen, val, vlen, false, deadline_ms);
+  return put_with_ttl(b, key, klen, val, vlen, false, deadline_ms);
 }
 
 int dw_batch_put_for(dw_batch *b, const void *key, size_t klen, const void *val, size_t vlen, uint64_t life_ms) {
-  return put_ending(b, key, klen, val, vlen, true, life_ms);
+  return put_with_ttl(b, key, klen, val, vlen, true, life_ms);
 }
 
 int dw_put_for(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, const void *val, size_t vlen,
                uint64_t life_ms, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   dw_batch b = {0};
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_put_for", "the engine");
@@ -99,7 +99,7 @@ static int look(struct engine_point *p, void *arg) {
 
 int dw_get_deadline(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out,
                     uint64_t *deadline_ms) {
-  VISIT;
+  CANCEL_GUARD;
   struct asked a = {.key = key, .klen = klen, .copies = out != NULL};
   if (!e || !deadline_ms)
     return dw_fail_null("dw_get_deadline", e ? "the output pointer for the expiry time" : "the engine");

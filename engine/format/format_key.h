@@ -1,7 +1,7 @@
 /* The store record that marks a cluster's upgrade to format 2 (CLUSTER_FORMAT_KEY in wal/format.h). It contains the
  * value tag. Once the record exists, stored values may have a header that begins with that tag (value_header.h). */
-#ifndef DW_FORMAT_KEY_H
-#define DW_FORMAT_KEY_H
+#ifndef DW_ENGINE_FORMAT_FORMAT_KEY_H
+#define DW_ENGINE_FORMAT_FORMAT_KEY_H
 
 #include "engine/store/store.h"
 

@@ -20,20 +20,20 @@
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 
-static int settle(dw_engine *e) {
+static int wait_for_in_doubt_writes(dw_engine *e) {
   int rc = engine_settled(e, NULL);
   if (rc != DW_STALE) return rc;
   rc = read_consistent(e, &(dw_read_options){.consistency = DW_SETTLED});
   return rc ? dw_fail_prefix(rc, "nothing was written: the upgrade to data format 2 could not start") : DW_OK;
 }
 
-static int ask_all(dw_engine *e, bool finish) {
-  struct upgrade_verdict v;
+static int check_nodes(dw_engine *e, bool finish) {
+  struct upgrade_decision v;
   char who[UPGRADE_TEXT_BYTES];
   if (e->reads < BATCH_NEWER_BLOCK)
     return dw_fail(DW_UNSUPPORTED, "nothing was written: this node supports only data formats up to %u", e->reads);
-  known_judge(e, finish, &v);
-  if (finish && tuning_commits(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
+  known_check_upgrade(e, finish, &v);
+  if (finish && live_commit_defaults(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "cannot upgrade to data format 2: sync mode requires %u followers, but only %u other nodes are "
                    "known to support format 2, so no write could complete afterwards. Nothing was written",
@@ -42,10 +42,10 @@ static int ask_all(dw_engine *e, bool finish) {
   return dw_fail(DW_UNSUPPORTED,
                  "nothing was written: the cluster stays on data format 1 until all nodes support format 2 or you run "
                  "`dabbawal upgrade finish`; waiting for %s",
-                 upgrade_holders(&v, who));
+                 upgrade_describe_blockers(&v, who));
 }
 
-static int draw_tag(dw_engine *e, uint8_t tag[8]) {
+static int generate_tag(dw_engine *e, uint8_t tag[8]) {
   static const uint8_t none[8];
   int rc = DW_OK;
   while (rc == DW_OK && memcmp(tag, none, sizeof none) == 0) rc = e->env->ops->random(e->env, tag, sizeof none);
@@ -53,18 +53,18 @@ static int draw_tag(dw_engine *e, uint8_t tag[8]) {
 }
 
 /* Builds the upgrade commit. The caller frees the batch's body, also after an error. */
-static int make_step(dw_engine *e, dw_batch *b) {
+static int build_upgrade(dw_engine *e, dw_batch *b) {
   uint8_t val[CLUSTER_FORMAT_BYTES] = {0};
   put_u32(val, BATCH_NEWER_BLOCK);
-  int rc = draw_tag(e, val + 8);
+  int rc = generate_tag(e, val + 8);
   if (rc == DW_OK) rc = batch_put_in(b, NS_CLUSTER, CLUSTER_FORMAT_KEY, strlen(CLUSTER_FORMAT_KEY), val, sizeof val);
   b->kind = BATCH_STEP;
   return rc;
 }
 
-static int write_step(dw_engine *e, dw_lsn *lsn) {
+static int write_upgrade(dw_engine *e, dw_lsn *lsn) {
   dw_batch b = {0};
-  int rc = make_step(e, &b);
+  int rc = build_upgrade(e, &b);
   if (rc == DW_OK) rc = dw_write(e, NULL, &b, lsn);
   buf_free(&b.body);
   return rc;
@@ -76,10 +76,10 @@ static bool done(const dw_engine *e) {
 
 enum {
   UPGRADE_NONE,
-  UPGRADE_ASKED,  /* a thread is queueing the upgrade commit; this is brief */
-  UPGRADE_EARLY,  /* the commit was answered before that thread finished; only that thread resets the state */
-  UPGRADE_QUEUED, /* the commit is queued, so any write that is queued now follows it */
-  UPGRADE_WAITED  /* a thread waits for the writes in doubt, and then for the upgrade commit */
+  UPGRADE_STARTING, /* a thread is queueing the upgrade commit; this is brief */
+  UPGRADE_EARLY,    /* the commit was answered before that thread finished; only that thread resets the state */
+  UPGRADE_QUEUED,   /* the commit is queued, so any write that is queued now follows it */
+  UPGRADE_WAITED    /* a thread waits for the writes in doubt, and then for the upgrade commit */
 };
 
 static int enter(dw_engine *e, int how) {
@@ -96,12 +96,12 @@ int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   pthread_mutex_lock(&e->upgrade_mu);
-  while (atomic_load(&e->upgrading) == UPGRADE_ASKED) sched_yield();
+  while (atomic_load(&e->upgrading) == UPGRADE_STARTING) sched_yield();
   rc = enter(e, UPGRADE_WAITED);
   const bool entered = rc == DW_OK;
-  if (rc == DW_OK) rc = settle(e);
-  if (rc == DW_OK && !done(e)) rc = ask_all(e, finish);
-  if (rc == DW_OK && !done(e)) rc = write_step(e, &step);
+  if (rc == DW_OK) rc = wait_for_in_doubt_writes(e);
+  if (rc == DW_OK && !done(e)) rc = check_nodes(e, finish);
+  if (rc == DW_OK && !done(e)) rc = write_upgrade(e, &step);
   if (lsn) *lsn = step;
   if (rc == DW_OK && step)
     engine_log(e, DW_LOG_INFO,
@@ -122,18 +122,18 @@ struct asked {
 static void answered(void *arg, int rc, dw_lsn lsn) {
   const struct asked a = *(struct asked *)arg;
   free(arg);
-  int asked = UPGRADE_ASKED;
+  int asked = UPGRADE_STARTING;
   if (!atomic_compare_exchange_strong(&a.e->upgrading, &asked, UPGRADE_EARLY))
     atomic_store(&a.e->upgrading, UPGRADE_NONE);
   if (a.fn) a.fn(a.arg, rc, lsn);
 }
 
-static int queue_step(dw_engine *e, const struct asked *a) {
+static int queue_upgrade(dw_engine *e, const struct asked *a) {
   dw_batch b = {0};
   struct asked *copy = malloc(sizeof *copy);
   if (!copy) return dw_fail_nomem(sizeof *copy);
   *copy = *a;
-  int rc = make_step(e, &b);
+  int rc = build_upgrade(e, &b);
   if (rc == DW_OK) rc = (a->fn ? dw_write_async : dw_write_try)(e, NULL, &b, answered, copy);
   if (rc) free(copy);
   buf_free(&b.body);
@@ -141,31 +141,31 @@ static int queue_step(dw_engine *e, const struct asked *a) {
 }
 
 /* The caller has set the state to UPGRADE_STARTING. */
-static int ask(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
-  int rc = engine_settled(e, NULL), asked = UPGRADE_ASKED;
+static int start_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
+  int rc = engine_settled(e, NULL), asked = UPGRADE_STARTING;
   if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "the cluster already uses data format 2");
-  if (rc == DW_OK) rc = ask_all(e, finish);
-  if (rc == DW_OK) rc = queue_step(e, &(struct asked){e, fn, arg});
+  if (rc == DW_OK) rc = check_nodes(e, finish);
+  if (rc == DW_OK) rc = queue_upgrade(e, &(struct asked){e, fn, arg});
   if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
     atomic_store(&e->upgrading, UPGRADE_NONE);
   return rc;
 }
 
 int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
-  const int rc = enter(e, UPGRADE_ASKED);
-  return rc ? rc : ask(e, finish, fn, arg);
+  const int rc = enter(e, UPGRADE_STARTING);
+  return rc ? rc : start_async(e, finish, fn, arg);
 }
 
 int engine_format_ahead(dw_engine *e, bool may_wait) {
   while (!done(e)) {
     const int state = atomic_load(&e->upgrading);
     if (state == UPGRADE_QUEUED) return DW_OK;
-    if (state == UPGRADE_ASKED || state == UPGRADE_EARLY) {
+    if (state == UPGRADE_STARTING || state == UPGRADE_EARLY) {
       sched_yield();
       continue;
     }
-    if (state == UPGRADE_NONE && enter(e, UPGRADE_ASKED)) continue; /* another thread was faster */
-    int rc = state == UPGRADE_NONE ? ask(e, false, NULL, NULL) : DW_STALE;
+    if (state == UPGRADE_NONE && enter(e, UPGRADE_STARTING)) continue; /* another thread was faster */
+    int rc = state == UPGRADE_NONE ? start_async(e, false, NULL, NULL) : DW_STALE;
     if (rc == DW_OK) return DW_OK;
     if (rc == DW_INVALID && done(e)) return DW_OK;
     if (state == UPGRADE_WAITED && atomic_load(&e->upgrading) != state) continue;
@@ -181,11 +181,11 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
 }
 
 int dw_upgrade_finish(dw_engine *e, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_upgrade_finish", "the engine");
   return engine_upgrade(e, true, lsn);
 }
 
-void engine_upgrade_look(dw_engine *e, struct upgrade_verdict *out) {
-  known_judge(e, done(e), out);
+void engine_upgrade_look(dw_engine *e, struct upgrade_decision *out) {
+  known_check_upgrade(e, done(e), out);
 }

@@ -6,11 +6,11 @@
 
 #define SEPARATORS ", \t\n"
 
-static void ask(const struct upgrade_question *q, struct upgrade_verdict *v, const struct upgrade_node *who,
-                uint8_t all_read, bool holders) {
+static void check_node(const struct upgrade_input *q, struct upgrade_decision *v, const struct upgrade_node *who,
+                       uint8_t all_read, bool blockers) {
   const bool holds = !q->finish && all_read < q->format;
-  if (holds != holders) return;
-  v->holders += holds;
+  if (holds != blockers) return;
+  v->blockers += holds;
   v->readers += who->reads >= q->format;
   if (v->count == UPGRADE_NODES_MAX) return;
   v->node[v->count] = *who;
@@ -30,51 +30,51 @@ static bool is(const char *address, const char *name, size_t n) {
   return address && strncmp(address, name, n) == 0 && !address[n];
 }
 
-static void ask_strangers(const struct upgrade_question *q, struct upgrade_verdict *v, bool holders) {
+static void check_unanswered_peers(const struct upgrade_input *q, struct upgrade_decision *v, bool blockers) {
   const char *at = q->peers ? q->peers : "";
   while (*(at += strspn(at, SEPARATORS))) {
     const size_t n = strcspn(at, SEPARATORS);
     struct upgrade_node who = {0};
     snprintf(who.address, sizeof who.address, "%.*s", (int)n, at);
-    if (!is(q->listen, at, n) && !answered(q->known, at, n)) ask(q, v, &who, 0, holders);
+    if (!is(q->listen, at, n) && !answered(q->known, at, n)) check_node(q, v, &who, 0, blockers);
     at += n;
   }
 }
 
-static void ask_known(const struct upgrade_question *q, struct upgrade_verdict *v, bool holders) {
+static void check_known_nodes(const struct upgrade_input *q, struct upgrade_decision *v, bool blockers) {
   for (uint32_t i = 0; i < q->known->count; i++) {
     const struct known_node *k = &q->known->node[i];
     if (!known_node_expected(k, q->wall_ns, q->retain_ms, q->peers != NULL)) continue;
     struct upgrade_node who = {.node_id = k->node_id, .reads = k->reads};
     memcpy(who.address, k->address, sizeof who.address);
-    ask(q, v, &who, k->all_read, holders);
+    check_node(q, v, &who, k->all_read, blockers);
   }
 }
 
-void upgrade_judge(const struct upgrade_question *q, struct upgrade_verdict *v) {
-  *v = (struct upgrade_verdict){.unsure = q->unsure && !q->finish};
-  for (int holders = 1; holders >= 0; holders--) {
-    ask_known(q, v, holders);
-    ask_strangers(q, v, holders);
+void upgrade_evaluate(const struct upgrade_input *q, struct upgrade_decision *v) {
+  *v = (struct upgrade_decision){.unsure = q->unsure && !q->finish};
+  for (int blockers = 1; blockers >= 0; blockers--) {
+    check_known_nodes(q, v, blockers);
+    check_unanswered_peers(q, v, blockers);
   }
-  v->may = !v->holders && !v->unsure;
+  v->may = !v->blockers && !v->unsure;
 }
 
-const char *upgrade_holders(const struct upgrade_verdict *v, char out[UPGRADE_TEXT_BYTES]) {
+const char *upgrade_describe_blockers(const struct upgrade_decision *v, char out[UPGRADE_TEXT_BYTES]) {
   const struct upgrade_node *who = &v->node[0];
   const char *at = who->address[0] ? who->address : "address unknown";
   char more[40] = "";
   out[0] = '\0';
-  if (v->holders > 1) snprintf(more, sizeof more, ", and %u more nodes", v->holders - 1);
-  if (v->holders && !who->node_id)
+  if (v->blockers > 1) snprintf(more, sizeof more, ", and %u more nodes", v->blockers - 1);
+  if (v->blockers && !who->node_id)
     snprintf(out, UPGRADE_TEXT_BYTES, "the node at %s, which has never responded%s", at, more);
-  else if (v->holders && !who->reads)
+  else if (v->blockers && !who->reads)
     snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which has not reported support for format 2%s",
              (unsigned long long)who->node_id, at, more);
-  else if (v->holders && who->behind)
+  else if (v->blockers && who->behind)
     snprintf(out, UPGRADE_TEXT_BYTES, "a follower of node %llu (%s); see that node's status%s",
              (unsigned long long)who->node_id, at, more);
-  else if (v->holders)
+  else if (v->blockers)
     snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which supports only formats up to %u%s",
              (unsigned long long)who->node_id, at, who->reads, more);
   else if (v->unsure)

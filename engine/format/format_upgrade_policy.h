@@ -5,12 +5,12 @@
  * includes every expected follower, connected or not, and every node in `peers`, even one that has never answered. If
  * the directory's earlier followers are unknown, one of them may still exist, which also blocks the upgrade. An
  * operator can skip these checks with `finish`. */
-#ifndef DW_UPGRADE_JUDGE_H
-#define DW_UPGRADE_JUDGE_H
+#ifndef DW_ENGINE_FORMAT_FORMAT_UPGRADE_POLICY_H
+#define DW_ENGINE_FORMAT_FORMAT_UPGRADE_POLICY_H
 
 #include "engine/role/known_nodes.h"
 
-struct upgrade_question {
+struct upgrade_input {
   uint8_t format;                 /* the target format */
   bool finish;                    /* no node can block the upgrade */
   bool unsure;                    /* there may be followers that this node does not know */
@@ -29,20 +29,20 @@ struct upgrade_node {
 };
 
 #define UPGRADE_NODES_MAX 130u
-struct upgrade_verdict {
+struct upgrade_decision {
   bool may;
   bool unsure;      /* possible unknown followers block the upgrade */
-  uint32_t holders; /* number of nodes that block the upgrade */
+  uint32_t blockers; /* number of nodes that block the upgrade */
   uint32_t readers; /* number of nodes that have reported support for the format */
   uint32_t count;   /* entries in `node`; blocking nodes come first */
   struct upgrade_node node[UPGRADE_NODES_MAX];
 };
 
-void upgrade_judge(const struct upgrade_question *, struct upgrade_verdict *);
+void upgrade_evaluate(const struct upgrade_input *, struct upgrade_decision *);
 
 /* Describes what blocks the upgrade, such as "the node at db3:7400, which has never responded". The text is empty if
  * the upgrade is allowed. Returns `out`. */
 #define UPGRADE_TEXT_BYTES 240u
-const char *upgrade_holders(const struct upgrade_verdict *, char out[UPGRADE_TEXT_BYTES]);
+const char *upgrade_describe_blockers(const struct upgrade_decision *, char out[UPGRADE_TEXT_BYTES]);
 
 #endif

@@ -9,8 +9,8 @@
  *   fields := deadline:u64  first_reserved:u64
  *
  * A missing field is 0. A reader skips fields that it does not know. */
-#ifndef DW_VALUE_H
-#define DW_VALUE_H
+#ifndef DW_ENGINE_FORMAT_VALUE_HEADER_H
+#define DW_ENGINE_FORMAT_VALUE_HEADER_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -8,21 +8,21 @@
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store.h"
 
-#define NOTE_AT 64u /* byte offset in LOCK; lease_end.c writes to offset 0 */
+#define RECORD_OFFSET 64u /* byte offset in LOCK; lease_end.c writes to offset 0 */
 
-int applied_note_write(struct env *env, struct env_file *lock, const struct wal_pos *pos) {
+int applied_lsn_file_write(struct env *env, struct env_file *lock, const struct wal_pos *pos) {
   uint8_t bytes[STORE_MARKER_BYTES];
   store_marker_encode(pos, bytes);
-  return env_pwrite(env, lock, NOTE_AT, bytes, sizeof bytes);
+  return env_pwrite(env, lock, RECORD_OFFSET, bytes, sizeof bytes);
 }
 
-bool applied_note_read(struct env *env, const char *dir, struct wal_pos *pos) {
+bool applied_lsn_file_read(struct env *env, const char *dir, struct wal_pos *pos) {
   uint8_t bytes[STORE_MARKER_BYTES];
   struct env_file *f = NULL;
   size_t got = 0;
   char *path = path_join(dir, "LOCK");
   bool read = path && env->ops->open(env, path, ENV_READ, &f) == DW_OK &&
-              env->ops->pread(f, NOTE_AT, bytes, sizeof bytes, &got) == DW_OK && got == sizeof bytes;
+              env->ops->pread(f, RECORD_OFFSET, bytes, sizeof bytes, &got) == DW_OK && got == sizeof bytes;
   if (f) env->ops->close(f);
   free(path);
   return read && store_marker_decode(bytes, sizeof bytes, pos) == DW_OK;

@@ -19,7 +19,7 @@ static const char magic[8] = {'D', 'W', 'P', 'L', 'A', 'C', 'E', '\n'};
 
 /* ---- the file --------------------------------------------------------------------------------- */
 
-size_t place_encode(const struct place_note *p, uint8_t out[PLACE_MAX_BYTES]) {
+size_t place_encode(const struct place_file *p, uint8_t out[PLACE_MAX_BYTES]) {
   const size_t where = strlen(p->here.where), of = strlen(p->copy_of), n = HEAD_BYTES + where + of;
   memcpy(out, magic, sizeof magic);
   put_u32(out + 8, VERSION);
@@ -35,19 +35,19 @@ size_t place_encode(const struct place_note *p, uint8_t out[PLACE_MAX_BYTES]) {
   return n + 8;
 }
 
-bool place_decode(const uint8_t *in, size_t n, struct place_note *p) {
+bool place_decode(const uint8_t *in, size_t n, struct place_file *p) {
   if (n < HEAD_BYTES + 8 || memcmp(in, magic, sizeof magic) != 0 || get_u32(in + 8) != VERSION) return false;
   const size_t where = get_u16(in + 12), of = get_u16(in + 14);
   if (!where || where >= ENV_WHERE_BYTES || of >= ENV_WHERE_BYTES || n != HEAD_BYTES + where + of + 8) return false;
   if (get_u64(in + n - 8) != hash64(in, n - 8) || memchr(in + HEAD_BYTES, 0, where + of)) return false;
-  *p = (struct place_note){.here = {get_u64(in + 32), get_u64(in + 40), get_u64(in + 48), ""}};
+  *p = (struct place_file){.here = {get_u64(in + 32), get_u64(in + 40), get_u64(in + 48), ""}};
   memcpy(p->incarnation.b, in + 16, 16);
   memcpy(p->here.where, in + HEAD_BYTES, where);
   memcpy(p->copy_of, in + HEAD_BYTES + where, of);
   return true;
 }
 
-static bool load(struct env *env, const char *dir, struct place_note *p) {
+static bool load(struct env *env, const char *dir, struct place_file *p) {
   char *path = path_join(dir, NAME);
   uint8_t *bytes = NULL;
   size_t n = 0;
@@ -59,7 +59,7 @@ static bool load(struct env *env, const char *dir, struct place_note *p) {
 }
 
 /* Overwrites the file in place, because the record holds this file's own inode number. */
-static int store(struct env *env, struct env_file *f, const struct place_note *p) {
+static int store(struct env *env, struct env_file *f, const struct place_file *p) {
   uint8_t bytes[PLACE_MAX_BYTES];
   const size_t n = place_encode(p, bytes);
   const int rc = env_pwrite(env, f, 0, bytes, n);
@@ -68,10 +68,10 @@ static int store(struct env *env, struct env_file *f, const struct place_note *p
 
 /* ---- is it a copy? ---------------------------------------------------------------------------- */
 
-struct place_verdict {
+struct copy_status {
   char copy_of[ENV_WHERE_BYTES];
-  bool news;                  /* no earlier open detected the copy */
-  bool beside, original_runs; /* the original is on this machine with the same identity; it is also open */
+  bool newly_detected;                   /* no earlier open detected the copy */
+  bool original_is_local, original_runs; /* the original is on this machine with the same identity; it is also open */
 };
 
 /* Birth times are compared only if both are available. */
@@ -82,10 +82,10 @@ static bool same_files(const struct env_place *a, const struct env_place *b) {
 
 /* Returns true if `where` is another directory on this machine with the same identity. Our own PLACE file already
  * holds `now`. If the file at `where` holds it too, `where` is only a second path to our directory. */
-static bool stands_at(struct env *env, const char *where, const struct place_note *now) {
+static bool original_exists_at(struct env *env, const char *where, const struct place_file *now) {
   const size_t host = strcspn(now->here.where, "/");
   struct node_file node;
-  struct place_note theirs;
+  struct place_file theirs;
   if (strncmp(where, now->here.where, host + 1) != 0 || strcmp(where, now->here.where) == 0) return false;
   return node_file_load(env, where + host, &node) == DW_OK && hash128_eq(&node.incarnation, &now->incarnation) &&
          load(env, where + host, &theirs) && strcmp(theirs.here.where, now->here.where) != 0;
@@ -100,33 +100,33 @@ static bool runs_at(struct env *env, const char *where) {
 }
 
 /* The same inodes at a new path mean that the directory was moved, unless they also still exist at the old path. */
-static bool is_snapshot(struct env *env, const struct place_note *was, const struct place_note *now) {
+static bool is_snapshot(struct env *env, const struct place_file *was, const struct place_file *now) {
   struct env_place there;
   const char *where = was->here.where;
-  return stands_at(env, where, now) && env->ops->place(env, where + strcspn(where, "/"), NAME, &there) == DW_OK &&
-         same_files(&there, &was->here);
+  return original_exists_at(env, where, now) &&
+         env->ops->place(env, where + strcspn(where, "/"), NAME, &there) == DW_OK && same_files(&there, &was->here);
 }
 
-static int compare(struct env *env, struct env_file *f, const struct place_note *was, struct place_note *now,
-                   struct place_verdict *v) {
+static int compare(struct env *env, struct env_file *f, const struct place_file *was, struct place_file *now,
+                   struct copy_status *v) {
   const bool same = same_files(&was->here, &now->here);
   int rc = DW_OK;
-  v->news = !same;
+  v->newly_detected = !same;
   memcpy(now->copy_of, same ? was->copy_of : was->here.where, sizeof now->copy_of);
   if (!same || strcmp(was->here.where, now->here.where) != 0) rc = store(env, f, now);
   if (rc == DW_OK && same && is_snapshot(env, was, now)) {
-    v->news = true;
+    v->newly_detected = true;
     memcpy(now->copy_of, was->here.where, sizeof now->copy_of);
     rc = store(env, f, now);
   }
   memcpy(v->copy_of, now->copy_of, sizeof v->copy_of);
-  v->beside = rc == DW_OK && v->copy_of[0] && stands_at(env, v->copy_of, now);
-  v->original_runs = v->beside && runs_at(env, v->copy_of);
+  v->original_is_local = rc == DW_OK && v->copy_of[0] && original_exists_at(env, v->copy_of, now);
+  v->original_runs = v->original_is_local && runs_at(env, v->copy_of);
   return rc;
 }
 
-static int look(struct env *env, const char *dir, const struct node_file *node, struct place_verdict *v) {
-  struct place_note was, now = {.incarnation = node->incarnation};
+static int look(struct env *env, const char *dir, const struct node_file *node, struct copy_status *v) {
+  struct place_file was, now = {.incarnation = node->incarnation};
   struct env_file *f;
   const bool known = load(env, dir, &was) && hash128_eq(&was.incarnation, &node->incarnation);
   char *path = path_join(dir, NAME);
@@ -141,7 +141,7 @@ static int look(struct env *env, const char *dir, const struct node_file *node, 
 
 /* ---- acting on the result ---- */
 
-static int become_another(dw_engine *e, struct place_verdict *v) {
+static int take_new_identity(dw_engine *e, struct copy_status *v) {
   const ull old = e->node.node_id;
   int rc = node_file_renew(e->env, &e->node, e->opt.node_id);
   if (rc == DW_OK) rc = node_file_save(e->env, e->dir, &e->node);
@@ -158,21 +158,21 @@ static bool meets_others(const dw_options *o) {
   return o->primary || o->peers || o->listen;
 }
 
-int place_open(dw_engine *e) {
-  struct place_verdict v = {0};
+int copy_detect_open(dw_engine *e) {
+  struct copy_status v = {0};
   if (!e->env->ops->place) return DW_OK;
   if (look(e->env, e->dir, &e->node, &v) != DW_OK)
     engine_log(e, DW_LOG_WARN, "cannot update the PLACE file, so copies of this data directory may not be detected: %s",
                dw_last_error());
   if (v.original_runs && !is_primary(e) && meets_others(&e->opt) && e->opt.node_id != e->node.node_id)
-    return become_another(e, &v);
+    return take_new_identity(e, &v);
   snprintf(e->copy_of, sizeof e->copy_of, "%.255s", v.copy_of);
-  if (v.beside)
+  if (v.original_is_local)
     engine_log(e, DW_LOG_WARN,
                "%s is a copy of %s, which is %s. Only one of them may be node %llu. To run both, stop this node and "
                "give it a new identity: dabbawal new-identity DIR",
                e->dir, v.copy_of, v.original_runs ? "running" : "still on this machine", (ull)e->node.node_id);
-  else if (v.news)
+  else if (v.newly_detected)
     engine_log(e, DW_LOG_WARN,
                "%s is a copy of %s, or was moved from another file system. It continues as node %llu, without any "
                "writes or election promises that the original has made since. If the original is also running, run: "

@@ -8,24 +8,24 @@
  * A directory that was moved to another file system looks like a copy. So a detected copy causes only a warning, and
  * never prevents opening. The exception is a follower whose original is running on the same machine: two nodes would
  * certainly share one identity, so the follower takes a new one. */
-#ifndef DW_PLACE_H
-#define DW_PLACE_H
+#ifndef DW_ENGINE_LIFECYCLE_COPY_DETECT_H
+#define DW_ENGINE_LIFECYCLE_COPY_DETECT_H
 
 #include "dabbawal.h"
 #include "engine/lifecycle/identity.h"
 
 #define PLACE_MAX_BYTES (72u + 2 * ENV_WHERE_BYTES)
 
-struct place_note {
+struct place_file {
   struct hash128 incarnation; /* from NODE; the record is ignored once NODE has another incarnation */
   struct env_place here;
   char copy_of[ENV_WHERE_BYTES]; /* "HOST:PATH" of the original; "" if this is not a copy */
 };
-size_t place_encode(const struct place_note *, uint8_t out[PLACE_MAX_BYTES]);
-bool place_decode(const uint8_t *in, size_t n, struct place_note *); /* false if invalid; treat the file as missing */
+size_t place_encode(const struct place_file *, uint8_t out[PLACE_MAX_BYTES]);
+bool place_decode(const uint8_t *in, size_t n, struct place_file *); /* false if invalid; treat the file as missing */
 
 /* Call at open, after NODE is loaded. Updates DIR/PLACE without syncing it, logs what it finds, and takes a new
  * identity if necessary. Fails only if the new identity cannot be written to NODE. */
-int place_open(dw_engine *);
+int copy_detect_open(dw_engine *);
 
 #endif

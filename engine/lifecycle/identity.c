@@ -190,7 +190,7 @@ static int find_leftover(void *arg, const char *name, bool is_dir) {
   struct clean_scan *scan = arg;
   uint32_t generation, number;
   char rest;
-  scan->delayed |= strcmp(name, DELAY_NOTE_NAME) == 0;
+  scan->delayed |= strcmp(name, DELAY_FILE_NAME) == 0;
   if (!is_dir) return 0;
   bool leftover = strcmp(name, "checkpoints") == 0;
   if (store_name_parse(name, &generation, &number))

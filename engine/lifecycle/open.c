@@ -65,9 +65,9 @@ static void wal_damaged(void *arg) {
 static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool loading, struct store **out) {
   struct store_options so = {.env = e->env,
                              .large = e->large,
-                             .counts = e->meters.on ? &e->meters.blocks : NULL,
+                             .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,
                              .loading = loading,
-                             .pause_compactions = room_pauses_compactions(e),
+                             .pause_compactions = disk_space_pauses_compactions(e),
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .record_cache_bytes = e->opt.record_cache_bytes,
                              .memtable_bytes = e->opt.memtable_bytes,
@@ -99,7 +99,7 @@ int engine_open_wal(dw_engine *e, const struct node_file *of, const struct wal_p
   char *dir = path_generation(e->dir, "wal", of->generation);
   if (!dir) return DW_NO_MEMORY;
   uint64_t most;
-  const uint64_t segment_bytes = room_segment_bytes(e, &most);
+  const uint64_t segment_bytes = disk_space_segment_bytes(e, &most);
   struct wal_options wo = {.env = e->env,
                            .cluster_id = of->cluster_id,
                            .node_id = of->node_id,
@@ -110,7 +110,7 @@ int engine_open_wal(dw_engine *e, const struct node_file *of, const struct wal_p
                            .must_reach = *must_reach,
                            .sync_later = is_primary(e), /* open_log does, mostly with its epoch's record */
                            .names_synced = e->log_named,
-                           .sync_times = e->meters.on ? &e->meters.syncs : NULL,
+                           .sync_times = e->latency_stats.on ? &e->latency_stats.syncs : NULL,
                            .log = wal_log,
                            .damaged = wal_damaged,
                            .log_arg = e};
@@ -191,7 +191,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
    * has a cluster, nothing else syncs NODE. And a promise in NODE is confirmed to a candidate that asks again. */
   const bool needs_sync = hash128_zero(&e->node.cluster_id) || e->node.promised_epoch > e->node.own_epoch;
   if (rc == DW_OK && needs_sync && !new) rc = e->env->ops->sync_dir(e->env, e->dir);
-  if (rc == DW_OK && !new) rc = place_open(e);
+  if (rc == DW_OK && !new) rc = copy_detect_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
     return dw_fail(DW_INVALID, "%s belongs to node id %llu, not %llu", e->dir, (unsigned long long)e->node.node_id,
@@ -199,12 +199,12 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (is_primary(e) && hash128_zero(&e->node.cluster_id)) {
     save = true;
     rc = e->env->ops->random(e->env, e->node.cluster_id.b, 16);
-    if (e->host && e->host->closes) cluster_id_close(&e->node.cluster_id);
+    if (e->host && e->host->protects) cluster_id_protect(&e->node.cluster_id);
   }
   if (rc == DW_OK) keep_others_out(e, *there, new);
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc == DW_OK && save) known_mark_new(e);
-  if (rc == DW_OK && new) rc = place_open(e); /* behind NODE, without which nothing may stand there */
+  if (rc == DW_OK && new) rc = copy_detect_open(e); /* behind NODE, without which nothing may stand there */
   bool delayed = false;
   if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
   if (rc == DW_OK) rc = delay_open(e, delayed);
@@ -231,7 +231,7 @@ static int open_store(dw_engine *e, bool loading) {
   if (rc == DW_OK) format_shown(e);
   if (rc == DW_OK) rc = e->sops->marker(store, true, &e->applied);
   if (rc == DW_OK) rc = epochs_load(e, store, &e->epochs);
-  if (rc == DW_OK) rc = block_time_load(e, store, &e->stored_time);
+  if (rc == DW_OK) rc = cluster_time_load(e, store, &e->stored_time);
   free(dir);
   free(log);
   return rc;
@@ -270,8 +270,8 @@ static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
   const bool none = !rec->blocks || rec->which == WAL_REC_STORE_AHEAD; /* that the store has last */
-  block_time_seen(e, rec->max_wall_ns);
-  if (none) block_time_noted(e, e->stored_time);
+  cluster_time_seen(e, rec->max_wall_ns);
+  if (none) cluster_time_set_bound(e, e->stored_time);
   dw_lsn commit = rec->max_commit_lsn > e->applied.lsn ? rec->max_commit_lsn : e->applied.lsn;
   if ((rc = delay_before_replay(e, &commit))) return rc;
   if (commit > rec->end.lsn) commit = rec->end.lsn;
@@ -388,13 +388,13 @@ static int init_state(dw_engine *e) {
   atomic_init(&e->fresh_as_of, UINT64_MAX);
   role_init(e);
   pipeline_init(e);
-  int rc = block_time_create(e);
+  int rc = cluster_time_create(e);
   if (rc == DW_OK) rc = reopen_create(e);
-  if (rc == DW_OK) rc = room_create(e);
+  if (rc == DW_OK) rc = disk_space_create(e);
   if (rc == DW_OK) rc = scrub_create(e);
   if (rc == DW_OK) rc = key_count_create(e);
   if (rc == DW_OK) rc = known_create(e);
-  if (rc == DW_OK) rc = exact_create(e);
+  if (rc == DW_OK) rc = conditional_writes_create(e);
   if (rc == DW_OK) rc = reservations_create(e);
   if (rc == DW_OK) rc = token_table_create(e);
   return rc;
@@ -403,13 +403,13 @@ static int init_state(dw_engine *e) {
 static void free_engine(dw_engine *e) {
   free(e->tokens);
   free(e->reservations);
-  exact_destroy(e);
+  conditional_writes_destroy(e);
   known_destroy(e);
   free(e->key_count);
   free(e->scrub);
-  free(e->room);
+  free(e->space);
   free(e->reopen);
-  block_time_destroy(e);
+  cluster_time_destroy(e);
   pipeline_destroy(e);
   large_values_free(e->large);
   pthread_cond_destroy(&e->moved_cond);
@@ -428,15 +428,15 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   if (rc == DW_OK && there) reserve_open(e);
   if (rc == DW_OK) rc = known_open(e);
   if (rc == DW_OK) rc = parting_count(e);
-  struct open_beside beside;
-  if (rc == DW_OK) rc = open_beside_begin(e, &beside);
+  struct parallel_sync beside;
+  if (rc == DW_OK) rc = parallel_sync_begin(e, &beside);
   if (rc) return rc;
-  rc = open_beside_end(&beside, there, open_store(e, false));
+  rc = parallel_sync_end(&beside, there, open_store(e, false));
   if (rc == DW_OK) rc = open_log(e);
   if (rc == DW_OK) rc = delay_after_open(e);
-  if (rc == DW_OK) clock_note_load(e);
+  if (rc == DW_OK) clock_file_load(e);
   if (rc == DW_OK) e->background.last_sync_ns = engine_now_ns(e);
-  if (rc == DW_OK && e->threads) key_count_few(e);
+  if (rc == DW_OK && e->threads) key_count_if_small(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);
   if (rc == DW_OK && e->threads) key_count_await(e);
   return rc;
@@ -448,13 +448,13 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   if (!e) return dw_fail_nomem(sizeof *e);
   e->env = config && config->env ? config->env : env_posix();
   e->host = config ? config->host : NULL;
-  e->meters.on = e->host != NULL;
+  e->latency_stats.on = e->host != NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
   e->replay_bytes = config && config->replay_bytes ? config->replay_bytes : REPLAY_MAX_BYTES;
   atomic_init(&e->format, 1);
   atomic_init(&e->value_tag, 0);
-  e->forks = atomic_load(&forked_times);
+  e->forks = atomic_load(&fork_guard_count);
   e->sops = config && config->store ? config->store : e->threads ? store_front() : store_rocksdb();
   if (config && config->source) {
     e->source_copy = *config->source;
@@ -467,12 +467,12 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
     free_engine(e);
     return rc;
   }
-  tuning_store(&e->tuned, &e->opt);
+  live_options_store(&e->tuned, &e->opt);
   atomic_init(&e->role, (int)e->opt.role);
   e->name = strdup(dir);
   scrub_init(e);
-  rc = e->name ? log_open(e) : dw_fail_nomem(strlen(dir));
-  if (rc == DW_OK && !(e->holders = held_list_create())) rc = DW_NO_MEMORY;
+  rc = e->name ? logger_open(e) : dw_fail_nomem(strlen(dir));
+  if (rc == DW_OK && !(e->holders = handle_list_create())) rc = DW_NO_MEMORY;
   if (rc == DW_OK) rc = sweep_open(e);
   if (rc == DW_OK && config && config->read_only)
     rc = open_to_read(e);
@@ -489,12 +489,12 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
 }
 
 int engine_ours(const dw_engine *e) {
-  if (e->forks == atomic_load_explicit(&forked_times, memory_order_relaxed)) return DW_OK;
+  if (e->forks == atomic_load_explicit(&fork_guard_count, memory_order_relaxed)) return DW_OK;
   return dw_fail(DW_INVALID, "this engine was opened before fork() and can be used only in the parent process");
 }
 
 void dw_stop(dw_engine *e) {
-  VISIT;
+  CANCEL_GUARD;
   struct request_list done;
   if (!e || engine_ours(e)) return;
   request_list_init(&done);
@@ -557,12 +557,12 @@ int engine_close(dw_engine *e) {
 
   int rc = DW_OK;
   if (e->lock) known_save(e, true);
-  clock_note_save(e, true);
+  clock_file_save(e, true);
   wal_cursor_close(e->apply_cursor);
   scrub_drop(e);
   if (e->source && e->source->destroy) e->source->destroy(e->source->ctx);
   if (e->wal) rc = wal_close(e->wal);
-  const unsigned left = held_end_all(e->holders);
+  const unsigned left = handle_list_close(e->holders);
   if (left)
     engine_log(e, DW_LOG_INFO,
                "the engine was closed with %u iterators and snapshots still open; they can no longer be read", left);
@@ -572,7 +572,7 @@ int engine_close(dw_engine *e) {
   sweep_close(e);
   free(e->epochs.records);
   let_go_directory(e);
-  log_close(e);
+  logger_close(e);
   options_free(&e->opt);
   free_engine(e);
   return rc;

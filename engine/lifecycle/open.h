@@ -1,6 +1,6 @@
 /* The steps of opening that read-only open, reopen and bootstrap also use. */
-#ifndef DW_LIFECYCLE_OPEN_H
-#define DW_LIFECYCLE_OPEN_H
+#ifndef DW_ENGINE_LIFECYCLE_OPEN_H
+#define DW_ENGINE_LIFECYCLE_OPEN_H
 
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"

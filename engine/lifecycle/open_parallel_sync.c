@@ -27,7 +27,7 @@ static uint64_t next_epoch(dw_engine *e) {
 }
 
 static void *work(void *arg) {
-  struct open_beside *b = arg;
+  struct parallel_sync *b = arg;
   dw_engine *e = b->e;
   if (b->has_log) {
     b->log_named = e->env->ops->sync_dir(e->env, b->log) == DW_OK;
@@ -46,8 +46,8 @@ static bool make_folders(dw_engine *e, const char *log) {
   return made;
 }
 
-int open_beside_begin(dw_engine *e, struct open_beside *b) {
-  *b = (struct open_beside){.e = e, .log = path_generation(e->dir, "wal", e->node.generation), .node = e->node};
+int parallel_sync_begin(dw_engine *e, struct parallel_sync *b) {
+  *b = (struct parallel_sync){.e = e, .log = path_generation(e->dir, "wal", e->node.generation), .node = e->node};
   int rc = b->log ? wal_exists(e->env, b->log, &b->has_log) : DW_NO_MEMORY;
   if (rc) {
     free(b->log);
@@ -61,7 +61,7 @@ int open_beside_begin(dw_engine *e, struct open_beside *b) {
   return DW_OK;
 }
 
-int open_beside_end(struct open_beside *b, bool there, int rc) {
+int parallel_sync_end(struct parallel_sync *b, bool there, int rc) {
   dw_engine *e = b->e;
   if (b->threaded) pthread_join(b->thread, NULL);
   free(b->log);

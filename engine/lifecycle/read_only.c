@@ -30,8 +30,8 @@
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"
 
-#define LOOKS 60
-#define SAME_LOOKS 3              /* damage repeats the same error; a changing directory does not */
+#define MAX_ATTEMPTS 60
+#define MAX_SAME_ERRORS 3         /* damage repeats the same error; a changing directory does not */
 #define FIRST_PAUSE_NS 4000000ull /* doubles each time the same error repeats */
 
 int engine_refuse_read_only(const dw_engine *e) {
@@ -58,7 +58,7 @@ static int open_files(dw_engine *e, struct store **out) {
              : dw_fail(DW_NOT_FOUND, "%s has no data yet", e->name);
 }
 
-static int read_log(dw_engine *e, struct log_view *log) {
+static int read_log(dw_engine *e, struct wal_overlay *log) {
   if (hash128_zero(&e->node.cluster_id)) { /* a follower that waits for its first primary */
     log->end = log->log_end = log->from;
     return DW_OK;
@@ -66,7 +66,7 @@ static int read_log(dw_engine *e, struct log_view *log) {
   char *dir = path_generation(e->dir, "wal", e->node.generation);
   char *lock = path_join(e->dir, "LOCK");
   log->lock = lock;
-  int rc = dir && lock ? log_view_read(log, dir) : DW_NO_MEMORY;
+  int rc = dir && lock ? wal_overlay_read(log, dir) : DW_NO_MEMORY;
   log->lock = NULL;
   free(lock);
   free(dir);
@@ -74,10 +74,10 @@ static int read_log(dw_engine *e, struct log_view *log) {
 }
 
 /* Limits the read to what a delayed follower has applied: its published position, or its store's if that is later. */
-static int find_delay(dw_engine *e, struct log_view *log) {
-  struct delay_note note;
+static int find_delay(dw_engine *e, struct wal_overlay *log) {
+  struct delay_file note;
   struct delay_part part;
-  int rc = delay_note_load(e->env, e->dir, &note);
+  int rc = delay_file_load(e->env, e->dir, &note);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
   log->lags = true;
   rc = delay_part_load(log->store, log->from.lsn, &part);
@@ -86,9 +86,9 @@ static int find_delay(dw_engine *e, struct log_view *log) {
 }
 
 /* Makes the store and the overlay visible to readers. Takes ownership of the store. */
-static int show(dw_engine *e, const struct log_view *log) {
+static int show(dw_engine *e, const struct wal_overlay *log) {
   struct store *view;
-  int rc = store_view_create(log->store, log->runs, log->count, &log->end, &view);
+  int rc = readonly_overlay_create(log->store, log->runs, log->count, &log->end, &view);
   if (rc) return rc;
   struct store_ref *ref = store_ref_create(e->env, view, e->dir);
   if (!ref) {
@@ -97,8 +97,8 @@ static int show(dw_engine *e, const struct log_view *log) {
   }
   e->store = ref;
   format_shown(e);
-  if (!log->lags || !log->time) block_time_noted(e, e->stored_time); /* otherwise the exact time is known */
-  block_time_seen(e, log->time);
+  if (!log->lags || !log->time) cluster_time_set_bound(e, e->stored_time); /* otherwise the exact time is known */
+  cluster_time_seen(e, log->time);
   e->applied = log->end;
   e->persisted_lsn = log->from.lsn;
   role_log_recovered(e, &log->log_end);
@@ -113,18 +113,18 @@ static int show(dw_engine *e, const struct log_view *log) {
 }
 
 /* Makes one attempt. If `patient`, returns DW_TIMEOUT when a short wait may reveal more commits. */
-static int look(dw_engine *e, bool patient) {
+static int try_open(dw_engine *e, bool patient) {
   struct store *files = NULL;
-  struct log_view log = {.env = e->env};
+  struct wal_overlay log = {.env = e->env};
   int rc = node_file_load(e->env, e->dir, &e->node);
   if (rc == DW_OK) rc = open_files(e, &files);
   if (rc || !files) return rc;
   log.store = files;
-  (void)applied_note_read(e->env, e->dir, &log.applied); /* read it first, so that the log contains that position */
+  (void)applied_lsn_file_read(e->env, e->dir, &log.applied); /* read it first, so that the log contains that position */
   rc = format_key_find(files);
   if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
   if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
-  if (rc == DW_OK) rc = block_time_load(e, files, &e->stored_time);
+  if (rc == DW_OK) rc = cluster_time_load(e, files, &e->stored_time);
   store_marker_at_genesis(&log.from, &e->node.cluster_id);
   log.node_id = e->node.node_id;
   log.follows = e->node.follows;
@@ -133,7 +133,7 @@ static int look(dw_engine *e, bool patient) {
   if (rc == DW_OK) rc = find_delay(e, &log);
   if (rc == DW_OK) rc = read_log(e, &log);
   if (rc == DW_OK && patient && log.undecided) {
-    log_view_drop(&log);
+    wal_overlay_drop(&log);
     rc = dw_fail(DW_TIMEOUT, "commits up to LSN %llu are waiting for follower acknowledgements",
                  (unsigned long long)log.log_end.lsn);
   }
@@ -151,19 +151,19 @@ static void pause_for(dw_engine *e, uint64_t ns) {
   pthread_mutex_unlock(&e->mu);
 }
 
-static int look_until_it_fits(dw_engine *e) {
+static int open_with_retries(dw_engine *e) {
   char before[500] = "", why[500];
   bool patient = true;
   int rc, same = 0;
-  for (int looks = 1; (rc = look(e, patient)) != DW_OK; looks++) {
+  for (int looks = 1; (rc = try_open(e, patient)) != DW_OK; looks++) {
     if (rc == DW_TIMEOUT) {
       patient = false;
-      pause_for(e, 2 * APPLIED_NOTE_NS);
+      pause_for(e, 2 * APPLIED_LSN_FILE_NS);
       continue;
     }
     dw_error_copy(why, sizeof why);
     same = strcmp(why, before) == 0 ? same + 1 : 0;
-    if ((rc != DW_CORRUPT && rc != DW_IO) || same == SAME_LOOKS || looks >= LOOKS) return rc;
+    if ((rc != DW_CORRUPT && rc != DW_IO) || same == MAX_SAME_ERRORS || looks >= MAX_ATTEMPTS) return rc;
     memcpy(before, why, sizeof before);
     pause_for(e, FIRST_PAUSE_NS << same);
   }
@@ -177,7 +177,7 @@ int open_to_read(dw_engine *e) {
   if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
   if (rc) return rc;
-  if ((rc = look_until_it_fits(e))) return rc;
+  if ((rc = open_with_retries(e))) return rc;
   if (parting_count(e))
     engine_log(e, DW_LOG_WARN, "cannot list the diverged commits in DIR/diverged: %s", dw_last_error());
   key_count_step(e);
@@ -185,7 +185,7 @@ int open_to_read(dw_engine *e) {
 }
 
 int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
-  VISIT;
+  CANCEL_GUARD;
   const struct engine_config config = {.read_only = true};
   dw_options used;
   if (!out) return dw_fail(DW_INVALID, "dw_open_read_only: the output pointer must not be NULL");

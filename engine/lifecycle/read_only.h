@@ -1,6 +1,6 @@
 /* Opens a data directory without locking or changing it (dw_open_read_only). */
-#ifndef DW_LIFECYCLE_READ_ONLY_H
-#define DW_LIFECYCLE_READ_ONLY_H
+#ifndef DW_ENGINE_LIFECYCLE_READ_ONLY_H
+#define DW_ENGINE_LIFECYCLE_READ_ONLY_H
 
 #include "dabbawal.h"
 

@@ -27,7 +27,7 @@ typedef unsigned long long ull;
 static const char *const results[] = {STORE, "wal-000001", "KNOWN", "NODE"};
 #define RESULTS (sizeof results / sizeof *results)
 
-struct rebuild {
+struct restore_dir {
   struct env *env;
   struct env_file *lock;
   char dir[PATH_BYTES], folder[PATH_BYTES + 32], work[PATH_BYTES + 64], store[PATH_BYTES + 96], log[PATH_BYTES + 96];
@@ -62,7 +62,7 @@ static int note_entry(void *arg, const char *name, bool is_dir) {
   bool result = false;
   for (size_t i = 0; i < RESULTS; i++) result |= strcmp(name, results[i]) == 0;
   c->node |= strcmp(name, "NODE") == 0;
-  if (is_dir && strcmp(name, REBUILD_FOLDER) == 0)
+  if (is_dir && strcmp(name, RESTORE_DIR_UNFINISHED) == 0)
     c->unfinished = true;
   else if (result)
     c->results = true;
@@ -71,7 +71,7 @@ static int note_entry(void *arg, const char *name, bool is_dir) {
   return 0;
 }
 
-int rebuild_check(struct env *env, const char *dir) {
+int restore_dir_check(struct env *env, const char *dir) {
   struct contents c = {0};
   bool there = false;
   if (!*dir || strlen(dir) > 2900) return dw_fail(DW_INVALID, "data directory path is empty or too long");
@@ -114,19 +114,19 @@ static bool is_named(const void *wanted, const char *name) {
   return strcmp(wanted, name) == 0;
 }
 
-static int remove_resume_file(struct rebuild *r) {
+static int remove_resume_file(struct restore_dir *r) {
   const int rc = r->env->ops->unlink(r->env, path_in(r->folder, RESUME_FILE).text);
   return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : r->env->ops->sync_dir(r->env, r->folder);
 }
 
-static int write_resume_file(struct rebuild *r) {
+static int write_resume_file(struct restore_dir *r) {
   uint8_t bytes[WAL_POS_BYTES];
   wal_pos_put(bytes, &r->stored);
   return env_write_file_atomic(r->env, r->folder, RESUME_FILE, bytes, sizeof bytes);
 }
 
 /* Damage does no harm: restore_dir_start compares the position with that of the store. */
-static void read_resume_file(struct rebuild *r) {
+static void read_resume_file(struct restore_dir *r) {
   uint8_t *bytes = NULL;
   size_t n = 0;
   r->resumable = env_read_file(r->env, path_in(r->folder, RESUME_FILE).text, WAL_POS_BYTES, &bytes, &n) == DW_OK &&
@@ -135,7 +135,7 @@ static void read_resume_file(struct rebuild *r) {
   free(bytes);
 }
 
-static int remove_results(struct rebuild *r, bool keep_store) {
+static int remove_results(struct restore_dir *r, bool keep_store) {
   int rc = keep_store ? prune((struct pruning){r->env, r->work, is_named, STORE, true, DW_OK}) : remove_resume_file(r);
   if (rc == DW_OK && !keep_store) rc = env_remove_tree(r->env, r->work);
   if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, STORE).text);
@@ -144,7 +144,7 @@ static int remove_results(struct rebuild *r, bool keep_store) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int take_directory(struct rebuild *r) {
+static int take_directory(struct restore_dir *r) {
   const struct env_ops *ops = r->env->ops;
   bool there = false, changed;
   struct env_file *lock = NULL;
@@ -152,7 +152,7 @@ static int take_directory(struct rebuild *r) {
   if (rc == DW_OK) rc = ops->mkdir(r->env, r->dir);
   if (rc == DW_OK) rc = ops->lock(r->env, path_in(r->dir, "LOCK").text, &lock);
   if (rc) return rc;
-  if ((rc = rebuild_check(r->env, r->dir))) { /* the previous lock holder may have created a node here */
+  if ((rc = restore_dir_check(r->env, r->dir))) { /* the previous lock holder may have created a node here */
     ops->unlock(lock);
     return rc;
   }
@@ -168,31 +168,31 @@ static int take_directory(struct rebuild *r) {
   return rc ? rc : ops->mkdir(r->env, r->store);
 }
 
-int rebuild_begin(struct env *env, const char *dir, uint64_t round_bytes, struct rebuild **out) {
-  int rc = rebuild_check(env, dir);
+int restore_dir_begin(struct env *env, const char *dir, uint64_t round_bytes, struct restore_dir **out) {
+  int rc = restore_dir_check(env, dir);
   if (rc) return rc;
-  struct rebuild *r = calloc(1, sizeof *r);
+  struct restore_dir *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
   r->env = env;
   r->round_max = round_bytes;
   snprintf(r->dir, sizeof r->dir, "%s", dir);
-  snprintf(r->folder, sizeof r->folder, "%s/" REBUILD_FOLDER, dir);
-  snprintf(r->work, sizeof r->work, "%s/" REBUILD_FOLDER "/work", dir);
-  snprintf(r->store, sizeof r->store, "%s/" REBUILD_FOLDER "/work/" STORE, dir);
-  snprintf(r->log, sizeof r->log, "%s/" REBUILD_FOLDER "/work/wal-000001", dir);
+  snprintf(r->folder, sizeof r->folder, "%s/" RESTORE_DIR_UNFINISHED, dir);
+  snprintf(r->work, sizeof r->work, "%s/" RESTORE_DIR_UNFINISHED "/work", dir);
+  snprintf(r->store, sizeof r->store, "%s/" RESTORE_DIR_UNFINISHED "/work/" STORE, dir);
+  snprintf(r->log, sizeof r->log, "%s/" RESTORE_DIR_UNFINISHED "/work/wal-000001", dir);
   if ((rc = take_directory(r)))
-    rebuild_close(r, false);
+    restore_dir_close(r, false);
   else
     *out = r;
   return rc;
 }
 
-static void drop_group(struct rebuild *r) {
+static void drop_group(struct restore_dir *r) {
   while (r->group_n) wal_block_unref(r->group[--r->group_n]);
   r->group_bytes = 0;
 }
 
-void rebuild_close(struct rebuild *r, bool keep_store) {
+void restore_dir_close(struct restore_dir *r, bool keep_store) {
   if (!r) return;
   const struct dw_message why = dw_error_keep();
   drop_group(r);
@@ -203,16 +203,16 @@ void rebuild_close(struct rebuild *r, bool keep_store) {
   (void)dw_fail_again(DW_IO, &why);
 }
 
-const char *rebuild_store(const struct rebuild *r) {
+const char *restore_dir_store(const struct restore_dir *r) {
   return r->store;
 }
 
-bool rebuild_resumable(const struct rebuild *r, struct wal_pos *pos) {
+bool restore_dir_resumable(const struct restore_dir *r, struct wal_pos *pos) {
   *pos = r->stored;
   return r->resumable;
 }
 
-int rebuild_keep_files(struct rebuild *r, bool (*keep)(const void *arg, const char *name), const void *arg) {
+int restore_dir_keep_files(struct restore_dir *r, bool (*keep)(const void *arg, const char *name), const void *arg) {
   const int rc = remove_resume_file(r);
   r->resumable = false;
   return rc ? rc : prune((struct pruning){r->env, r->store, keep, arg, false, DW_OK});
@@ -220,7 +220,7 @@ int rebuild_keep_files(struct rebuild *r, bool (*keep)(const void *arg, const ch
 
 /* ---- the store, by itself --------------------------------------------------------------------- */
 
-static int open_store(struct rebuild *r, bool must_exist, struct store **out) {
+static int open_store(struct restore_dir *r, bool must_exist, struct store **out) {
   const struct store_options so = {.env = r->env, .block_cache_bytes = 1u << 20, .must_exist = must_exist};
   int rc = store_rocksdb()->open(r->store, &so, out);
   if (rc) return rc;
@@ -231,7 +231,8 @@ static int open_store(struct rebuild *r, bool must_exist, struct store **out) {
   return rc;
 }
 
-int rebuild_start(struct rebuild *r, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos) {
+int restore_dir_start(struct restore_dir *r, const struct hash128 *cluster, uint64_t node_id,
+                      const struct wal_pos *pos) {
   struct store *s;
   r->node = (struct node_file){.cluster_id = *cluster,
                                .node_id = node_id,
@@ -255,7 +256,7 @@ int rebuild_start(struct rebuild *r, const struct hash128 *cluster, uint64_t nod
 /* ---- rounds ----------------------------------------------------------------------------------- */
 
 /* Opens a log that begins at the store's applied position. */
-static int open_log(struct rebuild *r, uint64_t segment_bytes) {
+static int open_log(struct restore_dir *r, uint64_t segment_bytes) {
   const struct wal_options wo = {.env = r->env,
                                  .cluster_id = r->node.cluster_id,
                                  .node_id = r->node.node_id,
@@ -269,13 +270,13 @@ static int open_log(struct rebuild *r, uint64_t segment_bytes) {
   return wal_open(r->log, &wo, &rec, &r->wal);
 }
 
-static int close_log(struct rebuild *r) {
+static int close_log(struct restore_dir *r) {
   struct wal *wal = r->wal;
   r->wal = NULL;
   return wal_close(wal);
 }
 
-static int write_group(struct rebuild *r) {
+static int write_group(struct restore_dir *r) {
   int rc = r->wal || !r->group_n ? DW_OK : open_log(r, 4u << 20);
   if (rc == DW_OK && r->group_n) rc = wal_append_sealed(r->wal, r->group, r->group_n);
   r->round_bytes += r->group_bytes;
@@ -283,18 +284,18 @@ static int write_group(struct rebuild *r) {
   return rc;
 }
 
-static void say_nothing(void *arg, dw_log_level level, const char *line) {
+static void discard_log_line(void *arg, dw_log_level level, const char *line) {
   (void)arg, (void)level, (void)line;
 }
 
-static int open_engine(struct rebuild *r, dw_role role, dw_engine **out) {
+static int open_engine(struct restore_dir *r, dw_role role, dw_engine **out) {
   /* A primary without threads deletes nothing that has expired. */
   const struct engine_config config = {.env = r->env, .threads = role == DW_FOLLOWER};
   dw_options opt;
   dw_options_init_sized(&opt, sizeof opt);
   opt.role = role;
   opt.scrub_bytes_per_s = 0;
-  opt.log = say_nothing;
+  opt.log = discard_log_line;
   return engine_open(r->work, &opt, &config, out);
 }
 
@@ -305,7 +306,7 @@ static int close_engine(dw_engine *e, int rc) {
 }
 
 /* Applies the last few blocks. The open has replayed only those that a later block marks as committed. */
-static int apply_rest(struct rebuild *r, dw_engine *e) {
+static int apply_rest(struct restore_dir *r, dw_engine *e) {
   const dw_read_options all = {.consistency = DW_SESSION, .min_lsn = r->last_lsn, .wait_ms = 100};
   dw_snapshot *at = NULL;
   int rc;
@@ -326,7 +327,7 @@ static int apply_rest(struct rebuild *r, dw_engine *e) {
 }
 
 /* Afterwards the store has all commits, and there is no log. */
-static int end_round(struct rebuild *r) {
+static int end_round(struct restore_dir *r) {
   dw_engine *e = NULL;
   int rc = write_group(r);
   if (rc || !r->wal) return rc;
@@ -337,7 +338,7 @@ static int end_round(struct rebuild *r) {
   return rc ? rc : env_remove_tree(r->env, r->log);
 }
 
-int rebuild_append(struct rebuild *r, struct wal_block *b) {
+int restore_dir_append(struct restore_dir *r, struct wal_block *b) {
   r->group[r->group_n++] = wal_block_ref(b);
   r->group_bytes += block_total_bytes(&b->h);
   r->last_lsn = block_last_lsn(&b->h);
@@ -349,7 +350,7 @@ int rebuild_append(struct rebuild *r, struct wal_block *b) {
   return r->group_n == GROUP_BLOCKS || r->group_bytes >= GROUP_BYTES ? write_group(r) : DW_OK;
 }
 
-int rebuild_append_part(struct rebuild *r, const struct wal_block *whole, uint32_t commits) {
+int restore_dir_append_part(struct restore_dir *r, const struct wal_block *whole, uint32_t commits) {
   struct buf scratch = {0};
   struct wal_block *part = NULL;
   struct block_header like = whole->h;
@@ -373,12 +374,12 @@ int rebuild_append_part(struct rebuild *r, const struct wal_block *whole, uint32
 
 /* ---- the end ---------------------------------------------------------------------------------- */
 
-static int set_time(struct rebuild *r, struct rebuild_end *end) {
+static int set_time(struct restore_dir *r, struct restore_dir_end *end) {
   struct store *s;
   int rc = open_store(r, true, &s);
   if (rc) return rc;
   end->stands = end->stands && !end->rejoin && r->stored.lsn;
-  if (r->stored.lsn) rc = standing_set(s, &r->stored, end->time_ns, &end->stands);
+  if (r->stored.lsn) rc = time_freeze_set(s, &r->stored, end->time_ns, &end->stands);
   if (rc == DW_OK) rc = s->ops->flush(s, true);
   s->ops->close(s);
   return rc;
@@ -386,28 +387,28 @@ static int set_time(struct rebuild *r, struct rebuild_end *end) {
 
 /* Writes an empty KNOWN file. Without it the directory would look like that of an older release, and the node would
  * wait for unknown followers. */
-static int know_nobody(struct rebuild *r) {
+static int write_empty_known_file(struct restore_dir *r) {
   struct known_nodes *nobody = calloc(1, sizeof *nobody);
   const int rc = nobody ? known_nodes_save(r->env, r->work, nobody) : dw_fail_nomem(sizeof *nobody);
   free(nobody);
   return rc;
 }
 
-static int make_node(struct rebuild *r, struct rebuild_end *end) {
+static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   dw_engine *e = NULL;
-  const bool closed = cluster_id_closed(&r->node.cluster_id);
+  const bool closed = cluster_id_is_protected(&r->node.cluster_id);
   int rc = end->rejoin ? DW_OK : r->env->ops->random(r->env, r->node.cluster_id.b, sizeof r->node.cluster_id.b);
-  if (closed) cluster_id_close(&r->node.cluster_id);
+  if (closed) cluster_id_protect(&r->node.cluster_id);
   if (rc == DW_OK) rc = set_time(r, end);
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
-  if (rc == DW_OK) rc = know_nobody(r);
+  if (rc == DW_OK) rc = write_empty_known_file(r);
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);
   return rc ? rc : close_engine(e, DW_OK);
 }
 
-static int publish(struct rebuild *r) {
+static int publish(struct restore_dir *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < RESULTS; i++) {
     rc = r->env->ops->rename(r->env, path_in(r->work, results[i]).text, path_in(r->dir, results[i]).text);
@@ -417,7 +418,7 @@ static int publish(struct rebuild *r) {
   return rc ? rc : env_remove_tree(r->env, r->folder);
 }
 
-int rebuild_finish(struct rebuild *r, struct rebuild_end *end) {
+int restore_dir_finish(struct restore_dir *r, struct restore_dir_end *end) {
   int rc = end_round(r);
   if (rc == DW_OK) rc = remove_resume_file(r);
   if (rc == DW_OK) rc = make_node(r, end);

@@ -9,43 +9,43 @@
  * rounds, so the disk needs space only for the store and one round of log.
  *
  * Not thread-safe. After an error, call only restore_dir_close. */
-#ifndef DW_REBUILD_H
-#define DW_REBUILD_H
+#ifndef DW_ENGINE_LIFECYCLE_RESTORE_DIR_H
+#define DW_ENGINE_LIFECYCLE_RESTORE_DIR_H
 
 #include "wal/wal.h"
 
-#define REBUILD_FOLDER "restore-unfinished"
-#define REBUILD_ROUND_BYTES (512u << 20)
+#define RESTORE_DIR_UNFINISHED "restore-unfinished"
+#define RESTORE_DIR_ROUND_BYTES (512u << 20)
 
-struct rebuild;
+struct restore_dir;
 
 /* Succeeds if `dir` is missing, is empty or holds an unfinished restore. Otherwise returns DW_INVALID with a message
  * that says what it holds. Changes nothing. */
-int rebuild_check(struct env *, const char *dir);
+int restore_dir_check(struct env *, const char *dir);
 /* Creates and locks `dir`. Returns the errors of restore_dir_check, DW_LOCKED or an I/O error. */
-int rebuild_begin(struct env *, const char *dir, uint64_t round_bytes, struct rebuild **);
+int restore_dir_begin(struct env *, const char *dir, uint64_t round_bytes, struct restore_dir **);
 /* Frees the object; accepts NULL. An unfinished restore deletes its work, except for the directory that marks it as
  * unfinished. `keep_store` keeps the store for the next restore_dir_begin. */
-void rebuild_close(struct rebuild *, bool keep_store);
+void restore_dir_close(struct restore_dir *, bool keep_store);
 
-const char *rebuild_store(const struct rebuild *); /* the store's directory; may hold an earlier attempt's files */
+const char *restore_dir_store(const struct restore_dir *); /* the store's directory; may hold an earlier attempt's files */
 /* Returns true if an earlier attempt closed the store at the end of a round. restore_dir_start may then be called
  * with *pos. */
-bool rebuild_resumable(const struct rebuild *, struct wal_pos *pos);
+bool restore_dir_resumable(const struct restore_dir *, struct wal_pos *pos);
 /* Otherwise call this first. It deletes every file of the store that `keep` rejects; the contents of the others are
  * arbitrary. */
-int rebuild_keep_files(struct rebuild *, bool (*keep)(const void *arg, const char *name), const void *arg);
+int restore_dir_keep_files(struct restore_dir *, bool (*keep)(const void *arg, const char *name), const void *arg);
 /* Call when the store's files are in place and synced. A restore from the start of the cluster's log needs no files.
  * If node_id is 0, a random id is generated. Returns DW_CORRUPT if the store is not at `pos`. */
-int rebuild_start(struct rebuild *, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos);
+int restore_dir_start(struct restore_dir *, const struct hash128 *cluster, uint64_t node_id, const struct wal_pos *pos);
 /* Appends the next committed block. The caller keeps its reference. If the block does not follow the previous one,
  * this call or a later one returns DW_DIVERGED. */
-int rebuild_append(struct rebuild *, struct wal_block *);
+int restore_dir_append(struct restore_dir *, struct wal_block *);
 /* Appends the first `commits` commits of the next block, as a new block that is in no other history. Nothing may be
  * appended after it. */
-int rebuild_append_part(struct rebuild *, const struct wal_block *, uint32_t commits);
+int restore_dir_append_part(struct restore_dir *, const struct wal_block *, uint32_t commits);
 
-struct rebuild_end {
+struct restore_dir_end {
   uint64_t time_ns; /* in: the recovery target time; no restored commit is later */
   bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
   bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
@@ -53,6 +53,6 @@ struct rebuild_end {
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */
 };
-int rebuild_finish(struct rebuild *, struct rebuild_end *);
+int restore_dir_finish(struct restore_dir *, struct restore_dir_end *);
 
 #endif

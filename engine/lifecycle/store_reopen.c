@@ -81,21 +81,21 @@ void reopen_works(dw_engine *e) {
 
 /* Returns true if reopening can clear the store's error. This includes a flush that ran out of file descriptors:
  * RocksDB does not recover from that by itself, even when descriptors become available. */
-static bool mendable(const dw_engine *e) {
+static bool reopen_can_fix(const dw_engine *e) {
   const int rc = e->trouble.store_error_rc; /* DW_CLOSED: the process exits */
-  if (room_wants_reopen(e)) return true;
+  if (disk_space_wants_reopen(e)) return true;
   if (rc == DW_NO_MEMORY) return e->trouble.health.background_errors > e->trouble.errors_outlived;
   return rc && rc != DW_NO_SPACE && rc != DW_CLOSED;
 }
 
 bool reopen_due(dw_engine *e) {
-  if (!mendable(e) && !e->reopen->keeps) return false;
+  if (!reopen_can_fix(e) && !e->reopen->keeps) return false;
   if (e->apply_busy || e->trouble.failed_rc || e->trouble.log_damaged || e->stopping || !e->wal) return false;
   return engine_now_ns(e) >= e->reopen->next_ns;
 }
 
 /* The state of one attempt. */
-struct making {
+struct reopen_attempt {
   struct store_ref *old, *made;
   uint32_t generation, number;
   char *tmp, *dir;              /* the copy is renamed from `tmp` to `dir` once it is complete */
@@ -112,7 +112,7 @@ static void await_maint(dw_engine *e) {
 }
 
 /* Removes the copy. It is first renamed durably, so that a crash cannot leave a partial store under the final name. */
-static int remove_made(dw_engine *e, const struct making *m) {
+static int remove_made(dw_engine *e, const struct reopen_attempt *m) {
   bool there = false;
   int rc = env_remove_tree(e->env, m->tmp);
   if (rc == DW_OK) rc = e->env->ops->exists(e->env, m->dir, &there);
@@ -121,7 +121,7 @@ static int remove_made(dw_engine *e, const struct making *m) {
   return rc == DW_OK && there ? env_remove_tree(e->env, m->tmp) : rc;
 }
 
-static int keep_log(dw_engine *e, struct making *m) {
+static int keep_log(dw_engine *e, struct reopen_attempt *m) {
   struct wal_pos persisted;
   int rc = m->old->store->ops->marker(m->old->store, true, &persisted);
   if (rc) return rc;
@@ -133,7 +133,7 @@ static int keep_log(dw_engine *e, struct making *m) {
   return DW_OK;
 }
 
-static int make_store(dw_engine *e, struct making *m) {
+static int make_store(dw_engine *e, struct reopen_attempt *m) {
   struct store *store = NULL;
   int rc = remove_made(e, m); /* left over from an earlier attempt */
   if (rc == DW_OK) rc = keep_log(e, m);
@@ -151,13 +151,13 @@ static int make_store(dw_engine *e, struct making *m) {
   if (rc) return rc;
   store_marker_at_genesis(&m->from, &e->node.cluster_id);
   m->at = m->from;
-  return apply_anew(e, store, &m->at, &m->end);
+  return apply_to_new_store(e, store, &m->at, &m->end);
 }
 
 /* Requires mu and the apply role. The maintenance job must not be running. */
-static void replace(dw_engine *e, struct making *m) {
+static void replace(dw_engine *e, struct reopen_attempt *m) {
   m->old = store_replace(e, m->made);
-  m->old->doomed = true;
+  m->old->delete_on_release = true;
   m->made = NULL;
   e->reopen->number = m->number;
   e->reopen->keeps = false;
@@ -169,7 +169,7 @@ static void replace(dw_engine *e, struct making *m) {
 }
 
 /* Keeps this thread's message. */
-static void give_up(dw_engine *e, struct making *m) {
+static void give_up(dw_engine *e, struct reopen_attempt *m) {
   char why[400];
   dw_error_copy(why, sizeof why);
   store_ref_put(m->made);
@@ -183,21 +183,22 @@ static void give_up(dw_engine *e, struct making *m) {
 
 void reopen_step(dw_engine *e) {
   struct reopen *r = e->reopen;
-  const bool for_space = room_wants_reopen(e);
-  const bool mend = mendable(e); /* if false, only clean up after an earlier attempt */
-  apply_role_take(e);            /* stops applying, and keeps other threads from replacing the store or log */
-  struct making m = {.old = e->store, .generation = e->node.generation, .number = r->number + 1, .end = e->applied};
+  const bool for_space = disk_space_wants_reopen(e);
+  const bool fixable = reopen_can_fix(e); /* if false, only clean up after an earlier attempt */
+  apply_role_take(e);                     /* stops applying, and keeps other threads from replacing the store or log */
+  struct reopen_attempt m = {
+      .old = e->store, .generation = e->node.generation, .number = r->number + 1, .end = e->applied};
   pthread_mutex_unlock(&e->mu);
 
   m.tmp = path_store_new(e->dir, m.generation);
   m.dir = path_store(e->dir, m.generation, m.number);
-  int rc = !m.tmp || !m.dir ? DW_NO_MEMORY : mend ? make_store(e, &m) : remove_made(e, &m);
+  int rc = !m.tmp || !m.dir ? DW_NO_MEMORY : fixable ? make_store(e, &m) : remove_made(e, &m);
   if (rc) give_up(e, &m);
 
   pthread_mutex_lock(&e->mu);
   struct store_ref *old = NULL;
-  if (rc == DW_OK && !mend) r->keeps = false;
-  if (rc == DW_OK && mend) {
+  if (rc == DW_OK && !fixable) r->keeps = false;
+  if (rc == DW_OK && fixable) {
     e->log_users.installing++;
     await_maint(e);
     replace(e, &m);
@@ -205,7 +206,7 @@ void reopen_step(dw_engine *e) {
     background_scrub(e);
     old = m.old;
   }
-  if (for_space) room_reopen_tried(e);
+  if (for_space) disk_space_reopen_tried(e);
   if (!r->pause_ns) r->pause_ns = PAUSE_MIN_NS;
   r->pause_ns = 2 * r->pause_ns < PAUSE_MAX_NS ? 2 * r->pause_ns : PAUSE_MAX_NS;
   r->next_ns = engine_now_ns(e) + r->pause_ns;

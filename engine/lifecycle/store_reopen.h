@@ -1,6 +1,6 @@
 /* Replaces a store that no longer accepts writes. The functions require the engine's mutex, except at open and close. */
-#ifndef DW_LIFECYCLE_STORE_REOPEN_H
-#define DW_LIFECYCLE_STORE_REOPEN_H
+#ifndef DW_ENGINE_LIFECYCLE_STORE_REOPEN_H
+#define DW_ENGINE_LIFECYCLE_STORE_REOPEN_H
 
 #include "engine/core/engine.h"
 

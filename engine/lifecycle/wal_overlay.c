@@ -30,7 +30,7 @@
 typedef unsigned long long ull;
 
 struct reading {
-  struct log_view *v;
+  struct wal_overlay *v;
   struct wal_pos at;       /* the position after the last block read */
   bool reached;            /* the read has reached the store's applied position */
   bool enough;             /* stop reading a delayed follower's log */
@@ -40,7 +40,7 @@ struct reading {
   struct run_bytes *in; /* the run that is being filled */
   size_t len, cap;
   uint64_t ops;
-  struct newer_keys keys; /* since the first block that deletes a range */
+  struct v2_keys keys; /* since the first block that deletes a range */
   struct buf raw, sort;
   int rc;
 };
@@ -48,9 +48,9 @@ struct reading {
 /* ---- operations ------------------------------------------------------------------------------- */
 
 static int run_end(struct reading *r) {
-  struct log_view *v = r->v;
+  struct wal_overlay *v = r->v;
   if (!r->ops) return DW_OK;
-  if (v->count == LOG_VIEW_RUNS)
+  if (v->count == WAL_OVERLAY_RUNS)
     return dw_fail(DW_NO_MEMORY, "the log holds more unflushed data than a read-only open can load into memory");
   int rc = run_make(r->in, 0, r->len, (uint32_t)r->ops, &r->sort, &v->runs[v->count]);
   if (rc) return rc;
@@ -62,7 +62,7 @@ static int run_end(struct reading *r) {
   return DW_OK;
 }
 
-static int make_room(struct reading *r, size_t bytes) {
+static int ensure_capacity(struct reading *r, size_t bytes) {
   if (r->len && r->len + bytes > RUN_MAX_BYTES) {
     int rc = run_end(r);
     if (rc) return rc;
@@ -82,7 +82,7 @@ static int make_room(struct reading *r, size_t bytes) {
 static int append(struct reading *r, const struct store_body *bodies, size_t n) {
   size_t bytes = 0;
   for (size_t i = 0; i < n; i++) bytes += bodies[i].n;
-  int rc = make_room(r, bytes);
+  int rc = ensure_capacity(r, bytes);
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
     memcpy(r->in->data + r->len, bodies[i].data, bodies[i].n);
     r->len += bodies[i].n;
@@ -93,37 +93,37 @@ static int append(struct reading *r, const struct store_body *bodies, size_t n) 
 
 /* Layers the operations read so far over the store's files, so that a range delete can find all of its keys. */
 static int begin_ranges(struct reading *r) {
-  struct log_view *v = r->v;
+  struct wal_overlay *v = r->v;
   struct store *files = v->store;
   int rc = run_end(r);
   if (rc) return rc;
   v->store = NULL;
-  rc = store_view_create(files, v->runs, v->count, &v->end, &v->store);
+  rc = readonly_overlay_create(files, v->runs, v->count, &v->end, &v->store);
   v->count = 0;
   r->keys.store = v->store;
   return rc;
 }
 
 /* Adds a version 2 block, or any block after one that deletes a range. */
-static int take_newer(struct reading *r, uint32_t commits, const uint8_t *raw, size_t n) {
+static int take_v2(struct reading *r, uint32_t commits, const uint8_t *raw, size_t n) {
   struct store_body *bodies = calloc(commits, sizeof *bodies);
-  struct newer_bodies made = {0};
+  struct v2_bodies made = {0};
   struct v2_summary newer = {0};
   struct wal_commit c;
   size_t off = 0, count = 0;
   if (!bodies) return dw_fail_nomem(commits * sizeof *bodies);
   while (count < commits && payload_next_commit(raw, n, &off, &c) == DW_OK)
     bodies[count++] = (struct store_body){c.body, c.body_bytes, c.op_count};
-  int rc = newer_look(&newer, bodies, 0, count);
+  int rc = v2_summarize(&newer, bodies, 0, count);
   if (rc == DW_OK && newer.tag) atomic_store_explicit(&r->v->store->value_tag, newer.tag, memory_order_relaxed);
   if (rc == DW_OK && newer.ranged && !r->keys.store) rc = begin_ranges(r);
   if (rc == DW_OK && r->keys.store) {
-    rc = newer_resolve(&r->keys, bodies, count, count, &made);
+    rc = v2_resolve(&r->keys, bodies, count, count, &made);
     if (rc == DW_OK) rc = append(r, made.bodies, made.n);
   } else if (rc == DW_OK) {
     rc = append(r, bodies, count);
   }
-  newer_bodies_free(&made);
+  v2_bodies_free(&made);
   free(bodies);
   return rc;
 }
@@ -150,7 +150,7 @@ static int take(struct reading *r, const struct wal_block *b, dw_lsn last) {
   int rc = wal_block_raw(b, &r->raw, &raw, &n);
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, &ops);
   const bool newer = b->h.version != WAL_BLOCK_PLAIN || r->keys.store;
-  if (rc == DW_OK) rc = newer ? take_newer(r, commits, raw, n) : make_room(r, n);
+  if (rc == DW_OK) rc = newer ? take_v2(r, commits, raw, n) : ensure_capacity(r, n);
   if (rc) dw_fail_prefix(rc, "block of LSN %llu", (ull)b->h.first_lsn);
   if (rc == DW_UNSUPPORTED) return end_before_newer(r);
   if (rc) return rc;
@@ -198,13 +198,13 @@ static int take_applied(struct reading *r) {
 }
 
 /* Call after reading the log. A writer that starts later has written none of the blocks that were read. */
-static bool writer_is_gone(const struct log_view *v) {
+static bool writer_is_gone(const struct wal_overlay *v) {
   bool there = true;
   return v->env->ops->locked && v->env->ops->locked(v->env, v->lock, &there) == DW_OK && !there;
 }
 
-static int take_what_stands_by_itself(struct reading *r) {
-  const struct log_view *v = r->v;
+static int take_implicitly_committed(struct reading *r) {
+  const struct wal_overlay *v = r->v;
   size_t n = 0;
   if (!r->held_count || v->follows || v->lags || v->last_owner != v->node_id) return DW_OK;
   const int most = v->promised_epoch <= r->at.epoch && writer_is_gone(v) ? DW_SEMI_SYNC : DW_ASYNC;
@@ -303,14 +303,14 @@ static int read_log(struct reading *r, const char *dir) {
   return check_end(r, dir, &rep);
 }
 
-int log_view_read(struct log_view *v, const char *dir) {
+int wal_overlay_read(struct wal_overlay *v, const char *dir) {
   struct reading r = {.v = v, .at = v->from, .known = v->from.lsn};
   v->end = v->from;
   v->newer[0] = '\0';
   v->count = 0;
   int rc = read_log(&r, dir);
   if (rc == DW_OK) rc = take_applied(&r);
-  if (rc == DW_OK) rc = take_what_stands_by_itself(&r);
+  if (rc == DW_OK) rc = take_implicitly_committed(&r);
   if (rc == DW_OK) rc = run_end(&r);
   v->log_end = r.at;
   v->undecided = false;
@@ -320,13 +320,13 @@ int log_view_read(struct log_view *v, const char *dir) {
   }
   free(r.held);
   run_bytes_unref(r.in);
-  newer_keys_free(&r.keys);
+  v2_keys_free(&r.keys);
   buf_free(&r.raw);
   buf_free(&r.sort);
-  if (rc) log_view_drop(v);
+  if (rc) wal_overlay_drop(v);
   return rc;
 }
 
-void log_view_drop(struct log_view *v) {
+void wal_overlay_drop(struct wal_overlay *v) {
   while (v->count) run_unref(v->runs[--v->count]);
 }

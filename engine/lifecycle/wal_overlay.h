@@ -1,14 +1,14 @@
 /* Loads the committed log that follows the store's files into memory, as sorted runs of operations. It works while
  * another process writes the log. Nothing is written or repaired. */
-#ifndef DW_LOG_VIEW_H
-#define DW_LOG_VIEW_H
+#ifndef DW_ENGINE_LIFECYCLE_WAL_OVERLAY_H
+#define DW_ENGINE_LIFECYCLE_WAL_OVERLAY_H
 
 #include "engine/store/run.h"
 #include "wal/base/env.h"
 
-#define LOG_VIEW_RUNS 128u /* each holds up to 256 MiB */
+#define WAL_OVERLAY_RUNS 128u /* each holds up to 256 MiB */
 
-struct log_view {
+struct wal_overlay {
   /* Inputs. */
   struct env *env;
   struct wal_pos from; /* the store's applied position */
@@ -29,13 +29,13 @@ struct log_view {
   char newer[300]; /* the error message if the data after `end` needs a newer release; otherwise "" */
   bool undecided; /* commits between `end` and `log_end` may or may not have their acknowledgements */
   unsigned count;
-  struct run *runs[LOG_VIEW_RUNS]; /* owned by the caller */
+  struct run *runs[WAL_OVERLAY_RUNS]; /* owned by the caller */
 };
 
 /* Reads the log in `dir`. Returns DW_CORRUPT if the log is damaged or does not continue at the store's position. A
  * running writer can cause that too, so reopen the store and retry. Other errors are DW_UNSUPPORTED, DW_NO_MEMORY
  * and DW_IO. There are no runs after an error. */
-int log_view_read(struct log_view *, const char *dir);
-void log_view_drop(struct log_view *); /* releases the runs */
+int wal_overlay_read(struct wal_overlay *, const char *dir);
+void wal_overlay_drop(struct wal_overlay *); /* releases the runs */
 
 #endif

@@ -133,7 +133,7 @@ int engine_note_archive_met(dw_engine *e) {
 
 /* ---- retention and status -------------------------------------------------------------------- */
 
-void archiving_keep(dw_engine *e, struct retention_in *in) {
+void archiving_retention(dw_engine *e, struct retention_in *in) {
   if (!e->opt.archive) return;
   const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
   in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
@@ -143,16 +143,16 @@ void archiving_keep(dw_engine *e, struct retention_in *in) {
 }
 
 /* Also starts the lag timer, because an archiver that hangs in a call cannot see that commits are waiting. */
-void archiving_note_room(dw_engine *e, const struct retention_in *in, const struct room *room) {
+void archiving_record_space(dw_engine *e, const struct retention_in *in, const struct space *space) {
   struct archiving *a = &e->archiving;
   if (!e->opt.archive) return;
-  a->headroom_bytes = retention_headroom(in, room);
-  a->bytes_per_s = e->room->bytes_per_s;
+  a->headroom_bytes = retention_headroom(in, space);
+  a->bytes_per_s = e->space->bytes_per_s;
   if (!a->archived.since_ns && e->gate.commit > a->archived.lsn) a->archived.since_ns = in->now_ns;
 }
 
 /* mu held. */
-static void say_gap(dw_engine *e, dw_status *s) {
+static void report_gap(dw_engine *e, dw_status *s) {
   const struct archiving *a = &e->archiving;
   struct wal_stat st = {0};
   if (e->wal) wal_stat(e->wal, &st);
@@ -186,6 +186,6 @@ void archiving_status(dw_engine *e, dw_status *s, size_t size) {
     memcpy(s->archive_loss, a->gaps.loss, sizeof s->archive_loss);
     memcpy(s->archive_maintenance_error, a->gaps.error, sizeof s->archive_maintenance_error);
   }
-  say_gap(e, s);
+  report_gap(e, s);
   pthread_mutex_unlock(&e->mu);
 }

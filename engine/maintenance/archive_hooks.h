@@ -1,8 +1,8 @@
 /* The engine's support for the archiver (replication/archive/). The engine provides its committed log, retains log
  * that is not archived yet, and reports the archive's status. The functions may be called from any thread, and none
  * waits for the archive. */
-#ifndef DW_ENGINE_ARCHIVING_H
-#define DW_ENGINE_ARCHIVING_H
+#ifndef DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
+#define DW_ENGINE_MAINTENANCE_ARCHIVE_HOOKS_H
 
 #include "dabbawal.h"
 #include "wal/wal.h"
@@ -68,10 +68,10 @@ struct archiving { /* guarded by the engine's mutex, except for `archiver` */
   void *archiver;
 };
 struct retention_in;
-struct room;
-void archiving_keep(dw_engine *, struct retention_in *); /* fills in the archive's retention fields */
+struct space;
+void archiving_retention(dw_engine *, struct retention_in *); /* fills in the archive's retention fields */
 /* for the maintenance job; requires mu */
-void archiving_note_room(dw_engine *, const struct retention_in *, const struct room *);
+void archiving_record_space(dw_engine *, const struct retention_in *, const struct space *);
 void archiving_status(dw_engine *, dw_status *, size_t status_size);
 
 #endif

@@ -23,13 +23,13 @@ static void see(struct disk_scale *s, uint64_t left, uint64_t passed) {
   if (passed || left > b->most) b->most = left;
 }
 
-void disk_trend_see(struct disk_trend *t, uint64_t left, uint64_t total, uint64_t now_ns) {
+void disk_trend_add_sample(struct disk_trend *t, uint64_t left, uint64_t total, uint64_t now_ns) {
   /* File systems that share a pool report a slightly different size each time. */
-  const bool anew = total > t->total + t->total / 16 || total < t->total - t->total / 16 || now_ns < t->seen_ns;
-  if (anew) t->began_ns = t->seen_ns = now_ns;
+  const bool restart = total > t->total + t->total / 16 || total < t->total - t->total / 16 || now_ns < t->seen_ns;
+  if (restart) t->began_ns = t->seen_ns = now_ns;
   for (unsigned i = 0; i < DISK_TREND_SCALES; i++) {
     const uint64_t passed = (now_ns - t->began_ns) / bucket_ns(i) - (t->seen_ns - t->began_ns) / bucket_ns(i);
-    see(&t->scale[i], left, anew ? UINT64_MAX : passed);
+    see(&t->scale[i], left, restart ? UINT64_MAX : passed);
   }
   t->total = total;
   t->seen_ns = now_ns;
@@ -67,7 +67,7 @@ static bool is_a_tooth(const struct disk_trend *t, unsigned scale, uint64_t left
   return false;
 }
 
-struct disk_forecast disk_trend_foresee(const struct disk_trend *t) {
+struct disk_forecast disk_trend_forecast(const struct disk_trend *t) {
   struct disk_forecast f = {.watched_ms = (t->seen_ns - t->began_ns) / 1000000};
   for (unsigned i = 0; i < DISK_TREND_SCALES; i++) {
     const struct disk_scale *s = &t->scale[i];

@@ -17,8 +17,8 @@
  * twice.
  *
  * Pure. Add a sample at least every few seconds. Queries do not change the state. All zeros is the initial state. */
-#ifndef DW_ENGINE_DISK_TREND_H
-#define DW_ENGINE_DISK_TREND_H
+#ifndef DW_ENGINE_MAINTENANCE_DISK_FORECAST_H
+#define DW_ENGINE_MAINTENANCE_DISK_FORECAST_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -48,8 +48,8 @@ struct disk_forecast {
 
 /* Records that `left` bytes of `total` are free. `total` must not be 0. A change of the disk's size resets the
  * history. */
-void disk_trend_see(struct disk_trend *, uint64_t left, uint64_t total, uint64_t now_ns);
+void disk_trend_add_sample(struct disk_trend *, uint64_t left, uint64_t total, uint64_t now_ns);
 /* Returns the forecast as of the last sample. */
-struct disk_forecast disk_trend_foresee(const struct disk_trend *);
+struct disk_forecast disk_trend_forecast(const struct disk_trend *);
 
 #endif

@@ -20,11 +20,11 @@ void reserve_open(dw_engine *e) {
   if (!e->sops->reclaim) return;
   const uint64_t held = reserve_file_size(e->env, e->dir);
   if (!held || free_bytes(e) >= held + e->opt.memtable_bytes) {
-    e->room->reserve.held = held;
+    e->space->reserve.held = held;
     return;
   }
   (void)reserve_file_release(e->env, e->dir, held);
-  e->room->reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
+  e->space->reserve.pause_compactions = true; /* a compaction at open would take the space that replay needs */
 }
 
 /* Returns the size that the file has afterwards. */
@@ -38,8 +38,8 @@ static uint64_t resize(dw_engine *e, uint64_t held, uint64_t size) {
 }
 
 void reserve_step(dw_engine *e, struct store *store, const struct store_health *health, uint64_t log_end_bytes,
-                  struct room_in *disk) {
-  struct reserve *r = &e->room->reserve;
+                  struct space_in *disk) {
+  struct reserve *r = &e->space->reserve;
   if (!store->ops->reclaim || disk->free == UINT64_MAX) return;
   struct reserve_in in = {.now_ns = engine_now_ns(e),
                           .held = reserve_file_size(e->env, e->dir), /* other threads shrink it, too */
@@ -98,7 +98,7 @@ static bool adds_data(struct wal_block **blocks, size_t n) {
 }
 
 bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
-  struct reserve *r = &e->room->reserve;
+  struct reserve *r = &e->space->reserve;
   if (!e->sops->reclaim) return false;
   const struct dw_message why = dw_error_keep();
   const bool adds = adds_data(blocks, n);

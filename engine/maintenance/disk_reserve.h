@@ -1,7 +1,7 @@
 /* The reserve file DIR/RESERVE: disk space that is set aside so that deletes work on a full disk. disk_reserve_policy.h
  * explains the policy. An engine whose store cannot compact on request (store_ops.reclaim) has no reserve. */
-#ifndef DW_RESERVE_H
-#define DW_RESERVE_H
+#ifndef DW_ENGINE_MAINTENANCE_DISK_RESERVE_H
+#define DW_ENGINE_MAINTENANCE_DISK_RESERVE_H
 
 #include "engine/core/engine.h"
 #include "engine/maintenance/disk_reserve_policy.h"
@@ -17,7 +17,7 @@ struct reserve {
 /* Before the store is opened. If the disk is nearly full, releases the reserve, because opening writes files. */
 void reserve_open(dw_engine *);
 /* For the maintenance job, without mu: resizes the file and drives the store. Adds its results to *disk. */
-void reserve_step(dw_engine *, struct store *, const struct store_health *, uint64_t log_end_bytes, struct room_in *disk);
+void reserve_step(dw_engine *, struct store *, const struct store_health *, uint64_t log_end_bytes, struct space_in *disk);
 /* For the log's appender, without mu, after DW_NO_SPACE. True: these blocks may use the reserve, so repeat the append
  * once. Keeps this thread's error message. */
 bool reserve_borrow(dw_engine *, struct wal_block **, size_t n);

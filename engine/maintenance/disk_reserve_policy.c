@@ -30,7 +30,7 @@ static uint64_t wanted_bytes(const struct reserve_in *in) {
 }
 
 /* Could a compaction fail for lack of space? */
-static bool disk_is_short(const struct room_in *disk) {
+static bool disk_is_short(const struct space_in *disk) {
   return disk->free < disk->memtable_bytes + 2 * least(disk->store_bytes, MAX_BYTES);
 }
 
@@ -87,10 +87,10 @@ static void start_attempt(struct reserve_plan *p, const struct reserve_in *in, s
 
 /* The file never takes the space that the next log segment needs. Small differences are ignored. */
 static void resize(struct reserve_plan *p, const struct reserve_in *in, uint64_t wanted, struct reserve_out *out) {
-  struct room room;
-  room_judge(in->disk, &room);
+  struct space space;
+  disk_space_evaluate(in->disk, &space);
   const uint64_t segment = in->disk->segment_bytes, goal = p->lent ? least(p->owed_to, wanted) : wanted;
-  const uint64_t spare = minus(room.for_log, p->lent ? segment : 2 * segment);
+  const uint64_t spare = minus(space.for_log, p->lent ? segment : 2 * segment);
   if (wanted < in->held / 2 || (p->lent && wanted < in->held))
     out->size = wanted;
   else if (goal > in->held + (p->lent ? 0 : in->held / 8))

@@ -10,8 +10,8 @@
  * compaction's input, however little the output would be. Only a new handle forgets that error. Its automatic compactions
  * stay paused until an attempt succeeds, because each failure fills the disk for a moment.
  */
-#ifndef DW_RESERVE_PLAN_H
-#define DW_RESERVE_PLAN_H
+#ifndef DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H
+#define DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H
 
 #include "engine/maintenance/retention.h"
 #include "engine/store/store.h"
@@ -37,7 +37,7 @@ struct reserve_in {
   uint64_t log_end_bytes; /* grows with each append */
   bool daemon;            /* a daemon keeps a reserve even if it has no data, for its state files */
   bool reopening;         /* the reopen that was asked for has not finished */
-  const struct room_in *disk;
+  const struct space_in *disk;
   const struct store_health *store;
 };
 

@@ -31,10 +31,10 @@
 #define FLUSH_SLACK_BYTES (256u << 10) /* for a table file's index and the store's list of files */
 #define REFUSED_NS 1000000000u         /* a refusal stays in effect this long unless another follows */
 
-int room_create(dw_engine *e) {
-  e->room = calloc(1, sizeof *e->room);
-  if (!e->room) return dw_fail_nomem(sizeof *e->room);
-  e->room->pin_lsn = UINT64_MAX;
+int disk_space_create(dw_engine *e) {
+  e->space = calloc(1, sizeof *e->space);
+  if (!e->space) return dw_fail_nomem(sizeof *e->space);
+  e->space->pin_lsn = UINT64_MAX;
   return DW_OK;
 }
 
@@ -61,7 +61,7 @@ static dw_lsn not_needed(dw_engine *e, const struct wal_pos *persisted) {
 
 /* ---- reporting ---- */
 
-static void look_at_disk(dw_engine *e, struct room_in *in) {
+static void measure_disk(dw_engine *e, struct space_in *in) {
   struct env_space disk = {.free_bytes = UINT64_MAX};
   if (e->env->ops->disk_space)
     (void)e->env->ops->disk_space(e->env, e->dir, &disk); /* on failure the space stays unknown */
@@ -70,29 +70,29 @@ static void look_at_disk(dw_engine *e, struct room_in *in) {
 }
 
 /* mu held. */
-static void describe(dw_engine *e, const struct room_in *in, char *out, size_t cap) {
-  room_describe(in, &e->room->share, e->name, e->room->why, out, cap);
-  if (e->room->log_refused) snprintf(e->room->text, sizeof e->room->text, "%s", out);
+static void describe(dw_engine *e, const struct space_in *in, char *out, size_t cap) {
+  disk_space_describe(in, &e->space->share, e->name, e->space->why, out, cap);
+  if (e->space->log_refused) snprintf(e->space->text, sizeof e->space->text, "%s", out);
   if (e->trouble.store_error_rc == DW_NO_SPACE && !e->trouble.failed_rc)
     snprintf(e->trouble.failed, sizeof e->trouble.failed, "%s", out);
 }
 
-int room_refused(dw_engine *e, int rc, bool by_log) {
+int disk_space_refused(dw_engine *e, int rc, bool by_log) {
   if (rc != DW_NO_SPACE) return rc;
   char why[200], text[256];
   dw_error_copy(why, sizeof why);
   pthread_mutex_lock(&e->mu);
-  struct room_in in = e->room->in;
-  memcpy(e->room->why, why, sizeof why);
+  struct space_in in = e->space->in;
+  memcpy(e->space->why, why, sizeof why);
   pthread_mutex_unlock(&e->mu);
-  look_at_disk(e, &in);
+  measure_disk(e, &in);
   in.log_refused |= by_log;
   in.store_refused |= !by_log;
   pthread_mutex_lock(&e->mu);
-  bool first = by_log && !e->room->log_refused;
+  bool first = by_log && !e->space->log_refused;
   if (by_log) {
-    e->room->log_refused = true;
-    e->room->refused_ns = engine_now_ns(e);
+    e->space->log_refused = true;
+    e->space->refused_ns = engine_now_ns(e);
   }
   describe(e, &in, text, sizeof text);
   pthread_mutex_unlock(&e->mu);
@@ -101,11 +101,12 @@ int room_refused(dw_engine *e, int rc, bool by_log) {
 }
 
 /* Call when the file for the next segment exists or is not needed. */
-static void log_has_room(dw_engine *e) {
-  e->room->disk_full = false;
+static void log_has_space(dw_engine *e) {
+  e->space->disk_full = false;
   pthread_mutex_lock(&e->mu);
-  bool over = e->room->log_refused && !room_deletes_only(e) && engine_now_ns(e) - e->room->refused_ns >= REFUSED_NS;
-  if (over) e->room->log_refused = false;
+  bool over =
+      e->space->log_refused && !disk_space_deletes_only(e) && engine_now_ns(e) - e->space->refused_ns >= REFUSED_NS;
+  if (over) e->space->log_refused = false;
   pthread_mutex_unlock(&e->mu);
   if (over) engine_log(e, DW_LOG_INFO, "the disk has free space again, and the log accepts writes");
 }
@@ -113,24 +114,24 @@ static void log_has_room(dw_engine *e) {
 /* ---- actions ---- */
 
 /* On a full disk this keeps failing. The failure is logged once, and the call is retried every second. */
-void room_prepare(dw_engine *e) {
+void disk_space_prepare_segment(dw_engine *e) {
   if (!wal_wants_prepare(e->wal)) {
-    log_has_room(e);
+    log_has_space(e);
     return;
   }
-  if (engine_now_ns(e) < e->room->next_prepare_ns) return;
+  if (engine_now_ns(e) < e->space->next_prepare_ns) return;
   int rc = wal_prepare(e->wal);
   bool failed = rc != DW_OK;
   /* Only the second failure in a row counts: a compaction may have held the space briefly. */
-  e->room->disk_full = rc == DW_NO_SPACE && e->room->prepare_failed;
+  e->space->disk_full = rc == DW_NO_SPACE && e->space->prepare_failed;
   if (failed) {
     char why[200];
     dw_error_copy(why, sizeof why);
-    if (!e->room->prepare_failed)
+    if (!e->space->prepare_failed)
       engine_log(e, DW_LOG_WARN, "cannot prepare the next log segment; will retry: %s", why);
-    e->room->next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
+    e->space->next_prepare_ns = engine_now_ns(e) + PREPARE_AGAIN_NS;
   }
-  e->room->prepare_failed = failed;
+  e->space->prepare_failed = failed;
 }
 
 static void note_flushing(dw_engine *e, bool flushing) {
@@ -144,19 +145,19 @@ static void flush_store(dw_engine *e, struct store *store) {
   const int rc = store->ops->flush(store, false);
   note_flushing(e, false);
   if (rc == DW_OK) {
-    e->room->flush_failed = false;
+    e->space->flush_failed = false;
     return;
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->room->flush_failed) engine_log(e, DW_LOG_WARN, "cannot flush the store; will retry: %s", why);
-  e->room->flush_failed = true;
+  if (!e->space->flush_failed) engine_log(e, DW_LOG_WARN, "cannot flush the store; will retry: %s", why);
+  e->space->flush_failed = true;
 }
 
 /* Tracks the log's write rate. A burst's rate decays within minutes, or sooner on an idle node, which then drops its
  * large spare segments. */
-static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
-  struct disk_room *r = e->room;
+static void measure_write_rate(dw_engine *e, const struct wal_stat *st) {
+  struct disk_space_state *r = e->space;
   const uint64_t now = engine_now_ns(e), grown = st->end_bytes > r->end_bytes ? st->end_bytes - r->end_bytes : 0;
   const uint64_t pace = r->looked_ns ? grown * 1000 / ((now - r->looked_ns) / 1000000 + 1) : 0;
   for (uint64_t ns = now - r->looked_ns; r->looked_ns && ns >= LOOK_NS && r->bytes_per_s >= 256; ns -= LOOK_NS)
@@ -168,25 +169,25 @@ static void look_at_pace(dw_engine *e, const struct wal_stat *st) {
   r->looked_ns = now;
 }
 
-uint64_t room_segment_bytes(dw_engine *e, uint64_t *most) {
+uint64_t disk_space_segment_bytes(dw_engine *e, uint64_t *most) {
   struct store_ref *ref = store_ref_get(e);
   struct store_health health = {0};
   ref->store->ops->health(ref->store, &health);
   store_ref_put(ref);
-  struct room_in disk = {0};
-  look_at_disk(e, &disk);
+  struct space_in disk = {0};
+  measure_disk(e, &disk);
   *most = retention_segment_bytes(e->opt.segment_bytes, 0, disk.total, UINT64_MAX, 0);
   return retention_segment_bytes(e->opt.segment_bytes, 0, disk.total, health.sst_bytes, 0);
 }
 
-static bool idle(const struct disk_room *r) {
+static bool idle(const struct disk_space_state *r) {
   return r->looked_ns - r->grew_ns >= IDLE_NS;
 }
 
 /* A flush takes time. It is not requested again meanwhile, or every measurement would create a table file. */
 static void flush_if_due(dw_engine *e, struct store *store, const struct store_health *health,
                          const struct retention_in *in, bool lacking) {
-  struct disk_room *r = e->room;
+  struct disk_space_state *r = e->space;
   if (in->persisted < r->asked_lsn && r->looked_ns - r->asked_ns < ASK_AGAIN_NS) return;
   struct flush_in f = {
       .buffered = health->memtable_bytes, .memtable_bytes = e->opt.memtable_bytes, .idle = idle(r), .lacking = lacking};
@@ -203,17 +204,17 @@ static void flush_if_due(dw_engine *e, struct store *store, const struct store_h
 static void trim(dw_engine *e, dw_lsn lsn) {
   dw_lsn oldest;
   if (wal_trim(e->wal, lsn, &oldest) == DW_OK) {
-    e->room->trim_failed = false;
+    e->space->trim_failed = false;
     return;
   }
   char why[300];
   dw_error_copy(why, sizeof why);
-  if (!e->room->trim_failed) engine_log(e, DW_LOG_WARN, "cannot trim the log; will retry: %s", why);
-  e->room->trim_failed = true;
+  if (!e->space->trim_failed) engine_log(e, DW_LOG_WARN, "cannot trim the log; will retry: %s", why);
+  e->space->trim_failed = true;
 }
 
 /* After a promotion the old primary's followers will connect to this node, which has not seen them yet. */
-static bool promoted_lately(dw_engine *e) {
+static bool promoted_recently(dw_engine *e) {
   const uint64_t now = e->env->ops->wall_ns(e->env);
   uint64_t since = 0;
   pthread_mutex_lock(&e->mu);
@@ -228,11 +229,12 @@ static bool promoted_lately(dw_engine *e) {
 static uint64_t retain_bytes(dw_engine *e) {
   const uint64_t most = e->tuned.retain_bytes, replay = 2 * e->opt.memtable_bytes;
   if (e->opt.peers || known_followers(e)) return most;
-  if (is_primary(e)) return promoted_lately(e) ? most : 0;
+  if (is_primary(e)) return promoted_recently(e) ? most : 0;
   return most < replay ? most : replay;
 }
 
-void room_keep(dw_engine *e, struct store *store, const struct store_health *health, const struct wal_pos *persisted) {
+void disk_space_step(dw_engine *e, struct store *store, const struct store_health *health,
+                     const struct wal_pos *persisted) {
   size_t n = 0;
   struct wal_segment_info *segments = list_segments(e, &n);
   if (!segments) return;
@@ -244,52 +246,52 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
                             .retain_bytes = retain_bytes(e),
                             .retain_ns = e->tuned.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
-  archiving_keep(e, &in);
-  struct room_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};
-  struct room room;
+  archiving_retention(e, &in);
+  struct space_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};
+  struct space space;
   struct wal_stat log;
   wal_stat(e->wal, &log);
-  look_at_disk(e, &disk);
-  look_at_pace(e, &log);
-  if (idle(e->room)) wal_drop_blocks(e->wal);
+  measure_disk(e, &disk);
+  measure_write_rate(e, &log);
+  if (idle(e->space)) wal_drop_blocks(e->wal);
   disk.segment_bytes = retention_segment_bytes(e->opt.segment_bytes, log.segment_bytes, disk.total,
-                                               health->sst_bytes + log.log_bytes, e->room->bytes_per_s);
+                                               health->sst_bytes + log.log_bytes, e->space->bytes_per_s);
   wal_resize(e->wal, disk.segment_bytes);
   pthread_mutex_lock(&e->mu);
-  disk.log_refused = e->room->disk_full || e->room->log_refused;
+  disk.log_refused = e->space->disk_full || e->space->log_refused;
   disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
   pthread_mutex_unlock(&e->mu);
   reserve_step(e, store, health, log.end_bytes, &disk);
-  room_judge(&disk, &room);
-  wal_room(e->wal, room.for_log);
-  in.lacking = room.lacking;
+  disk_space_evaluate(&disk, &space);
+  wal_room(e->wal, space.for_log);
+  in.lacking = space.lacking;
   /* A flush that runs out of space would stop the store, and deletes with it. */
   const bool flush_fits = !store->ops->reclaim || disk.free > health->memtable_bytes + FLUSH_SLACK_BYTES;
-  if (flush_fits) flush_if_due(e, store, health, &in, room.lacking && !disk.store_refused);
+  if (flush_fits) flush_if_due(e, store, health, &in, space.lacking && !disk.store_refused);
 
   dw_lsn unpinned = retention_trim_lsn(&in);
   pthread_mutex_lock(&e->mu);
-  in.pinned = e->room->pin_lsn;
+  in.pinned = e->space->pin_lsn;
   dw_lsn lsn = retention_trim_lsn(&in);
   pthread_mutex_unlock(&e->mu);
   const bool full =
-      e->room->disk_full || disk.store_refused; /* the log or the store; once one fails, the other is idle */
-  const bool spares = full && !lsn && room.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
+      e->space->disk_full || disk.store_refused; /* the log or the store; once one fails, the other is idle */
+  const bool spares = full && !lsn && space.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
   pthread_mutex_lock(&e->mu);
   /* Only if nothing else can be freed, report the oldest segment so that the follower that pins it is disconnected.
    * The next segment follows if that is not enough. */
-  e->room->crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
-  e->room->in = disk;
-  retention_share(&in, &e->room->share);
-  archiving_note_room(e, &in, &room);
-  outlook_see_disk(e, room.for_log);
+  e->space->crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
+  e->space->in = disk;
+  retention_share(&in, &e->space->share);
+  archiving_record_space(e, &in, &space);
+  forecast_record_disk(e, space.for_log);
   if (disk.log_refused || disk.store_refused) {
     char text[256];
     describe(e, &disk, text, sizeof text);
   }
-  const bool unreported = room_deletes_only(e) && !e->room->log_refused;
+  const bool unreported = disk_space_deletes_only(e) && !e->space->log_refused;
   pthread_mutex_unlock(&e->mu);
-  if (unreported) (void)room_refused(e, reserve_refuse(e), true);
+  if (unreported) (void)disk_space_refused(e, reserve_refuse(e), true);
   if (lsn) trim(e, lsn);
   free(segments);
 }
@@ -298,46 +300,46 @@ void room_keep(dw_engine *e, struct store *store, const struct store_health *hea
 
 dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
   pthread_mutex_lock(&e->mu);
-  e->room->pin_lsn = lsn;
-  dw_lsn crowded = e->room->crowded_lsn;
+  e->space->pin_lsn = lsn;
+  dw_lsn crowded = e->space->crowded_lsn;
   pthread_mutex_unlock(&e->mu);
   return crowded;
 }
 
-void room_clear_crowded(dw_engine *e) {
-  e->room->crowded_lsn = 0;
+void disk_space_clear_crowded(dw_engine *e) {
+  e->space->crowded_lsn = 0;
 }
 
-const char *room_refusal(const dw_engine *e) {
-  return e->room->log_refused ? e->room->text : NULL;
+const char *disk_space_refusal(const dw_engine *e) {
+  return e->space->log_refused ? e->space->text : NULL;
 }
 
-bool room_deletes_only(const dw_engine *e) {
-  return reserve_deletes_only(&e->room->reserve.plan);
+bool disk_space_deletes_only(const dw_engine *e) {
+  return reserve_deletes_only(&e->space->reserve.plan);
 }
 
-bool room_needs_reserve(const dw_engine *e) {
-  return room_deletes_only(e) || (e->room->log_refused && e->room->reserve.held);
+bool disk_space_needs_reserve(const dw_engine *e) {
+  return disk_space_deletes_only(e) || (e->space->log_refused && e->space->reserve.held);
 }
 
-bool room_can_shrink_log(const dw_engine *e) {
-  return e->room->share.absent || e->room->share.connected;
+bool disk_space_can_shrink_log(const dw_engine *e) {
+  return e->space->share.absent || e->space->share.connected;
 }
 
-bool room_busy(const dw_engine *e, uint64_t flush_ns) {
-  const struct disk_room *r = e->room;
+bool disk_space_busy(const dw_engine *e, uint64_t flush_ns) {
+  const struct disk_space_state *r = e->space;
   const bool flushing = r->asked_lsn > e->persisted_lsn && r->looked_ns - r->asked_ns < flush_ns;
   return flushing || r->log_refused || r->disk_full || r->prepare_failed || wal_wants_prepare(e->wal);
 }
 
-bool room_pauses_compactions(const dw_engine *e) {
-  return e->room->reserve.pause_compactions;
+bool disk_space_pauses_compactions(const dw_engine *e) {
+  return e->space->reserve.pause_compactions;
 }
 
-bool room_wants_reopen(const dw_engine *e) {
-  return e->room->reserve.reopen;
+bool disk_space_wants_reopen(const dw_engine *e) {
+  return e->space->reserve.reopen;
 }
 
-void room_reopen_tried(dw_engine *e) {
-  e->room->reserve.reopen = false;
+void disk_space_reopen_tried(dw_engine *e) {
+  e->space->reserve.reopen = false;
 }

@@ -1,14 +1,14 @@
 /* The state behind disk_space.h, for the files of engine/maintenance/. */
-#ifndef DW_MAINTENANCE_DISK_SPACE_INTERNAL_H
-#define DW_MAINTENANCE_DISK_SPACE_INTERNAL_H
+#ifndef DW_ENGINE_MAINTENANCE_DISK_SPACE_INTERNAL_H
+#define DW_ENGINE_MAINTENANCE_DISK_SPACE_INTERNAL_H
 
 #include "engine/maintenance/disk_forecast.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/retention.h"
 
-struct disk_room {
+struct disk_space_state {
   /* Guarded by the engine's mutex. */
-  struct room_in in; /* the last measurement */
+  struct space_in in; /* the last measurement */
   struct retention_share share;
   uint64_t left; /* bytes until writes are refused */
   struct disk_trend trend;

@@ -80,11 +80,11 @@ void retention_share(const struct retention_in *in, struct retention_share *out)
     *(i < may ? &out->absent : i < persisted ? &out->connected : &out->log) += in->segments[i].bytes;
 }
 
-uint64_t retention_headroom(const struct retention_in *in, const struct room *room) {
+uint64_t retention_headroom(const struct retention_in *in, const struct space *space) {
   uint64_t waiting = 0, yields = 0;
   for (size_t i = 0; i < in->n; i++) *(unarchived(in, &in->segments[i]) ? &waiting : &yields) += in->segments[i].bytes;
   const uint64_t by_bound = in->archive_bytes - least(waiting, in->archive_bytes);
-  return least(by_bound, least(room->spare, by_bound) + yields - least(room->lacking, yields));
+  return least(by_bound, least(space->spare, by_bound) + yields - least(space->lacking, yields));
 }
 
 /* The store flushes by itself when enough has come, and each flush by request makes more files to merge. But where
@@ -115,13 +115,13 @@ uint64_t retention_segment_bytes(uint64_t most, uint64_t now, uint64_t disk_byte
 
 /* After it has met a full disk RocksDB asks for a memtable's worth of room before it goes on, and for twice what it is
  * about to merge. */
-static uint64_t store_needs(const struct room_in *in) {
+static uint64_t store_needs(const struct space_in *in) {
   return in->memtable_bytes + 2 * least(in->store_bytes, in->memtable_bytes);
 }
 
-void room_judge(const struct room_in *in, struct room *out) {
+void disk_space_evaluate(const struct space_in *in, struct space *out) {
   const bool refused = in->log_refused || in->store_refused;
-  *out = (struct room){.for_log = UINT64_MAX, .lacking = refused, .spare = UINT64_MAX}; /* at least one segment goes */
+  *out = (struct space){.for_log = UINT64_MAX, .lacking = refused, .spare = UINT64_MAX}; /* at least one segment goes */
   if (in->free == UINT64_MAX) return;
   /* A small disk is not kept empty for the store's sake. */
   const uint64_t floor =
@@ -139,10 +139,10 @@ static unsigned long long mb(uint64_t bytes) {
   return bytes / 1000000 + (bytes % 1000000 != 0);
 }
 
-void room_describe(const struct room_in *in, const struct retention_share *share, const char *dir, const char *why,
-                   char *out, size_t cap) {
-  struct room room;
-  room_judge(in, &room);
+void disk_space_describe(const struct space_in *in, const struct retention_share *share, const char *dir,
+                         const char *why, char *out, size_t cap) {
+  struct space space;
+  disk_space_evaluate(in, &space);
   const uint64_t log = share->log + share->connected + share->absent, ours = log + in->store_bytes + in->reserve_bytes;
   char followers[80] = "", others[40] = "";
   int n = 0;
@@ -154,8 +154,8 @@ void room_describe(const struct room_in *in, const struct retention_share *share
     const uint64_t used = in->total - least(in->free, in->total);
     snprintf(others, sizeof others, ", other files %llu MB", mb(used > ours ? used - ours : 0));
   }
-  if (room.needed)
-    n = snprintf(out, cap, "No space left for %.64s: free %llu MB more", dir, mb(room.needed));
+  if (space.needed)
+    n = snprintf(out, cap, "No space left for %.64s: free %llu MB more", dir, mb(space.needed));
   else
     n = snprintf(out, cap, "%.110s; try again once there is space", why);
   if (n > 0 && (size_t)n < cap)

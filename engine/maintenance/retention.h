@@ -1,6 +1,6 @@
 /* Decides how much log to retain, and what to free when the disk fills up. Pure. retention.c explains the policy. */
-#ifndef DW_RETENTION_H
-#define DW_RETENTION_H
+#ifndef DW_ENGINE_MAINTENANCE_RETENTION_H
+#define DW_ENGINE_MAINTENANCE_RETENTION_H
 
 #include "wal/wal.h"
 
@@ -42,26 +42,26 @@ uint64_t retention_segment_bytes(uint64_t most, uint64_t now, uint64_t disk_byte
 
 /* ---- disk space ---- */
 
-struct room_in {
+struct space_in {
   uint64_t free, total; /* bytes of the disk; `free` is UINT64_MAX if unknown */
   uint64_t segment_bytes, memtable_bytes, store_bytes;
   uint64_t reserve_bytes, reserve_owed; /* size of the reserve file; the part of `free` that must go back into it */
   bool log_refused, store_refused; /* a write failed for lack of space, whatever `free` says */
 };
-struct room {
+struct space {
   uint64_t for_log; /* bytes that new log files may use; the store needs the rest, or the log could never be trimmed */
   uint64_t lacking; /* bytes to free by deleting log that is not needed now */
   uint64_t spare;   /* bytes that can be used before `lacking` becomes nonzero */
   uint64_t needed;  /* after a refusal: bytes to free before writes resume; 0 if they are about to resume */
 };
-void room_judge(const struct room_in *, struct room *);
+void disk_space_evaluate(const struct space_in *, struct space *);
 
 /* Returns how many bytes the log can grow before unarchived log is deleted. */
-uint64_t retention_headroom(const struct retention_in *, const struct room *);
+uint64_t retention_headroom(const struct retention_in *, const struct space *);
 
 /* Formats "No space left for DIR: free 41 MB more; log 176 MB (...), ...". If the disk appears to have space, the
  * text starts with `why`, the system's error message, instead. 255 characters are enough. */
-void room_describe(const struct room_in *, const struct retention_share *, const char *dir, const char *why, char *out,
+void disk_space_describe(const struct space_in *, const struct retention_share *, const char *dir, const char *why, char *out,
                    size_t cap);
 
 #endif

@@ -264,5 +264,5 @@ void scrub_run(void *arg) {
     next = e->wal ? scrub_next(&e->scrub->pace, &e->scrub->list) : UINT64_MAX; /* who brings a log calls */
   }
   pthread_mutex_unlock(&e->mu);
-  crew_call_at(&e->background.scrub, e->env, next);
+  thread_pool_schedule_at(&e->background.scrub, e->env, next);
 }

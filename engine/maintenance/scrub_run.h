@@ -1,7 +1,7 @@
 /* The scrub job, which checks old log segments and repairs them from peers. `mu` is the engine's mutex
  * (core/internal.h). */
-#ifndef DW_MAINTENANCE_SCRUB_RUN_H
-#define DW_MAINTENANCE_SCRUB_RUN_H
+#ifndef DW_ENGINE_MAINTENANCE_SCRUB_RUN_H
+#define DW_ENGINE_MAINTENANCE_SCRUB_RUN_H
 
 #include "engine/core/engine.h"
 

@@ -1,6 +1,6 @@
 /* Decides whether a read may be answered at the consistency level that it asks for. */
-#ifndef DW_READ_CONSISTENCY_H
-#define DW_READ_CONSISTENCY_H
+#ifndef DW_ENGINE_READ_CONSISTENCY_H
+#define DW_ENGINE_READ_CONSISTENCY_H
 
 #include "engine/core/engine.h"
 

@@ -17,7 +17,7 @@
 #include "wal/base/status.h"
 
 struct dw_iter {
-  struct held held; /* must be first */
+  struct open_handle open_handle; /* must be first */
   struct store_ref *ref;
   struct store_iter *it;
   dw_point point;
@@ -45,13 +45,13 @@ int range_check(const dw_range *range, dw_range *out) {
 
 /* ---- creating and destroying --------------------------------------------------------------- */
 
-static void give_back(struct held *held) {
-  dw_iter *i = (dw_iter *)held;
+static void release(struct open_handle *open_handle) {
+  dw_iter *i = (dw_iter *)open_handle;
   i->it->ops->iter_destroy(i->it);
   store_ref_put(i->ref);
 }
 
-int iter_adopt(struct held_list *in, struct store_ref *ref, struct store_iter *it, const dw_point *point,
+int iter_adopt(struct handle_list *in, struct store_ref *ref, struct store_iter *it, const dw_point *point,
                uint64_t now_ms, dw_iter **out) {
   dw_iter *i = calloc(1, sizeof *i);
   if (!i) {
@@ -63,7 +63,7 @@ int iter_adopt(struct held_list *in, struct store_ref *ref, struct store_iter *i
   i->it = it;
   i->point = *point;
   i->now_ms = now_ms;
-  held_begin(&i->held, in, give_back);
+  handle_register(&i->open_handle, in, release);
   *out = i;
   return DW_OK;
 }
@@ -74,7 +74,7 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
   int rc = read_consistent(e, ro);
   if (rc) return rc;
   const dw_point point = engine_applied_point(e);
-  const uint64_t now_ms = stored ? 0 : block_time_judge(e);
+  const uint64_t now_ms = stored ? 0 : cluster_time_expiry_ms(e);
   struct store_ref *ref = store_ref_get(e);
   rc = ref->store->ops->iter_range(ref->store, ns, range, &it);
   if (rc == DW_OK) return iter_adopt(engine_holders(e), ref, it, &point, now_ms, out);
@@ -83,7 +83,7 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
 }
 
 int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range *range, dw_iter **out) {
-  VISIT;
+  CANCEL_GUARD;
   return engine_iter(e, ro, NS_USER, range, false, out);
 }
 
@@ -100,12 +100,12 @@ int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_ra
 }
 
 int dw_iter_create(dw_engine *e, const dw_read_options *ro, dw_iter **out) {
-  VISIT;
+  CANCEL_GUARD;
   return dw_iter_create_range(e, ro, NULL, out);
 }
 
 int dw_iter_create_prefix(dw_engine *e, const dw_read_options *ro, const void *prefix, size_t len, dw_iter **out) {
-  VISIT;
+  CANCEL_GUARD;
   if (len && !prefix) return dw_fail(DW_INVALID, "the prefix is NULL but its length is not 0");
   if (len > DW_MAX_KEY_BYTES)
     return dw_fail(DW_INVALID, "the prefix of %zu bytes is longer than the maximum key size of %u bytes", len,
@@ -120,16 +120,16 @@ int dw_iter_create_prefix(dw_engine *e, const dw_read_options *ro, const void *p
 }
 
 void dw_iter_destroy(dw_iter *i) {
-  VISIT;
-  if (!i || held_inherited(&i->held)) return;
-  held_let_go(&i->held);
+  CANCEL_GUARD;
+  if (!i || handle_inherited(&i->open_handle)) return;
+  handle_unregister(&i->open_handle);
   free(i);
 }
 
 /* ---- moves --------------------------------------------------------------------------------- */
 
 static bool begin(dw_iter *i) {
-  return i && held_use(&i->held);
+  return i && handle_enter(&i->open_handle);
 }
 
 /* Caches the current record. Returns false if it has expired. */
@@ -153,38 +153,38 @@ static void end(dw_iter *i, enum way way) {
   struct store_iter *it = i->it;
   while ((i->valid = it->ops->iter_valid(it)) && !take_record(i))
     (way == FORWARDS ? it->ops->iter_next : it->ops->iter_prev)(it);
-  held_rest_alone(&i->held);
+  handle_leave_exclusive(&i->open_handle);
 }
 
 void dw_iter_seek(dw_iter *i, const void *key, size_t klen) {
-  VISIT;
+  CANCEL_GUARD;
   if (!begin(i)) return;
   i->wrong = !key && klen;
   if (!i->wrong) i->it->ops->iter_seek(i->it, key, klen);
   end(i, FORWARDS);
 }
 void dw_iter_seek_first(dw_iter *i) {
-  VISIT;
+  CANCEL_GUARD;
   if (!begin(i)) return;
   i->wrong = 0;
   i->it->ops->iter_first(i->it);
   end(i, FORWARDS);
 }
 void dw_iter_seek_last(dw_iter *i) {
-  VISIT;
+  CANCEL_GUARD;
   if (!begin(i)) return;
   i->wrong = 0;
   i->it->ops->iter_last(i->it);
   end(i, BACKWARDS);
 }
 void dw_iter_next(dw_iter *i) {
-  VISIT;
+  CANCEL_GUARD;
   if (!dw_iter_valid(i) || !begin(i)) return;
   i->it->ops->iter_next(i->it);
   end(i, FORWARDS);
 }
 void dw_iter_prev(dw_iter *i) {
-  VISIT;
+  CANCEL_GUARD;
   if (!dw_iter_valid(i) || !begin(i)) return;
   i->it->ops->iter_prev(i->it);
   end(i, BACKWARDS);
@@ -197,7 +197,7 @@ dw_point dw_iter_point(const dw_iter *i) {
 /* ---- accessors ----------------------------------------------------------------------------- */
 
 int dw_iter_valid(const dw_iter *i) {
-  return i && i->valid && !i->wrong && !held_over(&i->held);
+  return i && i->valid && !i->wrong && !handle_revoked(&i->open_handle);
 }
 
 static const char *part(const dw_iter *i, const char *bytes, size_t n, size_t *out) {
@@ -218,15 +218,16 @@ uint64_t dw_iter_deadline(const dw_iter *i) {
 }
 
 int dw_iter_status(const dw_iter *i) {
-  VISIT;
+  CANCEL_GUARD;
   if (!i) return dw_fail(DW_INVALID, "dw_iter_status: the iterator is NULL");
   if (i->wrong) return dw_fail(DW_INVALID, "dw_iter_seek: the key is NULL but its length is not 0");
-  struct held *held = (struct held *)(uintptr_t)&i->held; /* counting a use changes nothing that the caller sees */
-  if (!held_use(held))
+  struct open_handle *open_handle =
+      (struct open_handle *)(uintptr_t)&i->open_handle; /* counting a use changes nothing that the caller sees */
+  if (!handle_enter(open_handle))
     return dw_fail(
         DW_CLOSED,
         "the iterator is no longer valid: its engine was closed, or was opened by the parent of this forked process");
   int rc = i->it->ops->iter_status(i->it);
-  held_rest_alone(held);
+  handle_leave_exclusive(open_handle);
   return rc;
 }

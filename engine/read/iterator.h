@@ -1,6 +1,6 @@
 /* Creates public iterators from store iterators. */
-#ifndef DW_READ_ITERATOR_H
-#define DW_READ_ITERATOR_H
+#ifndef DW_ENGINE_READ_ITERATOR_H
+#define DW_ENGINE_READ_ITERATOR_H
 
 #include "engine/core/store_ref.h"
 #include "engine/read/open_handles.h"
@@ -9,7 +9,7 @@
  * DW_INVALID for a malformed range. */
 int range_check(const dw_range *, dw_range *out);
 /* Takes ownership of the store reference and the store iterator, also on failure. */
-int iter_adopt(struct held_list *, struct store_ref *, struct store_iter *, const dw_point *, uint64_t now_ms,
+int iter_adopt(struct handle_list *, struct store_ref *, struct store_iter *, const dw_point *, uint64_t now_ms,
                dw_iter **);
 
 #endif

@@ -333,7 +333,7 @@ void key_count_step(dw_engine *e) {
   store_ref_put(ref);
 }
 
-void key_count_few(dw_engine *e) {
+void key_count_if_small(dw_engine *e) {
   struct store_health health = {0};
   e->store->store->ops->health(e->store->store, &health);
   if (health.sst_bytes + health.memtable_bytes <= FEW_BYTES) key_count_step(e);

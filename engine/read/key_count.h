@@ -1,6 +1,6 @@
 /* Counts or estimates the keys in a store without scanning all of them. */
-#ifndef DW_KEY_COUNT_H
-#define DW_KEY_COUNT_H
+#ifndef DW_ENGINE_READ_KEY_COUNT_H
+#define DW_ENGINE_READ_KEY_COUNT_H
 
 #include <stdatomic.h>
 
@@ -36,7 +36,7 @@ void key_count_expire(dw_engine *);
 /* Returns the number of keys in all databases, or `estimate` before the first count. Requires mu. */
 uint64_t key_count_total(const dw_engine *, uint64_t estimate);
 /* At open, before the background jobs start: counts at once if the store is small. */
-void key_count_few(dw_engine *);
+void key_count_if_small(dw_engine *);
 /* At open, after the background jobs have started: waits briefly for the first count. */
 void key_count_await(dw_engine *);
 

@@ -13,7 +13,7 @@
 #include "wal/base/status.h"
 
 #define POINT_TRIES 3
-#define POINT_LOOKS 1024u /* the write buffer cannot reuse memory during these reads */
+#define MAX_POINT_KEYS 1024u /* the write buffer cannot reuse memory during these reads */
 
 struct engine_point {
   dw_engine *e;
@@ -62,7 +62,7 @@ static bool end(struct engine_point *p) {
 int engine_at_point(dw_engine *e, const dw_read_options *ro, size_t keys,
                     int (*reads)(struct engine_point *, void *arg), void *arg) {
   const unsigned call = engine_call_begin(e);
-  for (int left = keys <= POINT_LOOKS ? POINT_TRIES : 0;; left--) {
+  for (int left = keys <= MAX_POINT_KEYS ? POINT_TRIES : 0;; left--) {
     struct engine_point p = {.e = e, .ro = ro, .by_snapshot = left == 0, .plain.asks = e};
     int rc = reads(&p, arg);
     if (!end(&p)) continue;
@@ -94,7 +94,7 @@ dw_lsn engine_point_first_reserved(const struct engine_point *p) {
 }
 
 uint64_t engine_point_now_ms(struct engine_point *p) {
-  if (p->plain.asks) p->plain.now_ms = block_time_now_ms(p->e), p->plain.asks = NULL;
+  if (p->plain.asks) p->plain.now_ms = cluster_time_now_ms(p->e), p->plain.asks = NULL;
   return p->plain.now_ms;
 }
 
@@ -138,7 +138,7 @@ static int get_each(struct engine_point *p, void *arg) {
 
 int dw_get_many(dw_engine *e, const dw_read_options *ro, size_t n, const void *const *keys, const size_t *klens,
                 dw_value *values, int *rcs) {
-  VISIT;
+  CANCEL_GUARD;
   struct many m = {.n = n, .keys = keys, .klens = klens, .values = values, .rcs = rcs};
   if (!e || (n && (!keys || !klens || !values || !rcs)))
     return dw_fail(DW_INVALID,

@@ -10,8 +10,8 @@
  *   engine  handle_list_close              waits for uses and handle_unregister calls that are in progress
  *
  * The list outlives the engine until its last handle is unregistered. */
-#ifndef DW_HELD_H
-#define DW_HELD_H
+#ifndef DW_ENGINE_READ_OPEN_HANDLES_H
+#define DW_ENGINE_READ_OPEN_HANDLES_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,45 +19,45 @@
 
 #include "wal/base/fork_guard.h"
 
-struct held_list;
+struct handle_list;
 
-struct held {
-  struct held_list *in;
-  struct held *prev, *next;
-  void (*give_back)(struct held *);
+struct open_handle {
+  struct handle_list *in;
+  struct open_handle *prev, *next;
+  void (*release)(struct open_handle *);
   atomic_uint uses; /* the number of uses in progress, plus the HANDLE_REVOKED bit */
-  unsigned forks;   /* forked_times at registration */
+  unsigned forks;   /* fork_guard_count at registration */
 };
-#define HELD_OVER (1u << 31)
+#define HANDLE_REVOKED (1u << 31)
 
-struct held_list *held_list_create(void); /* returns NULL if out of memory */
+struct handle_list *handle_list_create(void); /* returns NULL if out of memory */
 /* Revokes the remaining handles and gives up the list, to which nothing may be added afterwards. Returns the number
  * of revoked handles. Accepts NULL. */
-unsigned held_end_all(struct held_list *);
+unsigned handle_list_close(struct handle_list *);
 
 /* Adds a handle to the list. `release` is called once, by the owner's thread or by the thread that closes the
  * engine. */
-void held_begin(struct held *, struct held_list *, void (*give_back)(struct held *));
-void held_let_go(struct held *);
+void handle_register(struct open_handle *, struct handle_list *, void (*release)(struct open_handle *));
+void handle_unregister(struct open_handle *);
 
 /* Returns true in a forked child if the parent created the handle. The child must neither use nor release it. */
-static inline bool held_inherited(const struct held *h) {
-  return h->forks != atomic_load_explicit(&forked_times, memory_order_relaxed);
+static inline bool handle_inherited(const struct open_handle *h) {
+  return h->forks != atomic_load_explicit(&fork_guard_count, memory_order_relaxed);
 }
-static inline bool held_over(const struct held *h) {
-  return atomic_load_explicit(&h->uses, memory_order_acquire) & HELD_OVER;
+static inline bool handle_revoked(const struct open_handle *h) {
+  return atomic_load_explicit(&h->uses, memory_order_acquire) & HANDLE_REVOKED;
 }
-static inline void held_rest(struct held *h) {
+static inline void handle_leave(struct open_handle *h) {
   atomic_fetch_sub_explicit(&h->uses, 1, memory_order_release);
 }
 /* A cheaper handle_leave for handles that only one thread uses at a time. */
-static inline void held_rest_alone(struct held *h) {
+static inline void handle_leave_exclusive(struct open_handle *h) {
   atomic_store_explicit(&h->uses, 0, memory_order_release);
 }
-static inline bool held_use(struct held *h) {
-  if (held_inherited(h)) return false;
-  if (!(atomic_fetch_add_explicit(&h->uses, 1, memory_order_acquire) & HELD_OVER)) return true;
-  held_rest(h);
+static inline bool handle_enter(struct open_handle *h) {
+  if (handle_inherited(h)) return false;
+  if (!(atomic_fetch_add_explicit(&h->uses, 1, memory_order_acquire) & HANDLE_REVOKED)) return true;
+  handle_leave(h);
   return false;
 }
 

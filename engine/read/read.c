@@ -49,7 +49,7 @@ void read_key_free(struct read_key *k) {
 __attribute__((noinline)) static int see_headed(struct read_plain *p, const char *val, size_t n) {
   struct value_head head;
   const size_t skip = value_head_get(store_value_tag(p->store), val, n, &head);
-  if (head.deadline_ms && p->asks) p->now_ms = block_time_now_ms(p->asks), p->asks = NULL;
+  if (head.deadline_ms && p->asks) p->now_ms = cluster_time_now_ms(p->asks), p->asks = NULL;
   if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
   p->deadline_ms = head.deadline_ms;
   p->first_reserved = head.first_reserved;
@@ -118,7 +118,7 @@ void read_give(dw_value *out, const struct store_copy *copy) {
 }
 
 int dw_get(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out) {
-  VISIT;
+  CANCEL_GUARD;
   struct store_copy copy = {0};
   if (!e || !out) return dw_fail(DW_INVALID, "dw_get: the engine and the output pointer must not be NULL");
   int rc = engine_look(e, ro, NS_USER, key, klen, store_copy_value, &copy);
@@ -127,15 +127,15 @@ int dw_get(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen
 }
 
 dw_point engine_read_point(dw_engine *e) {
-  exact_ask(e);
+  conditional_writes_track(e);
   return applied_point(e);
 }
 
 int dw_get_at(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out, dw_point *at) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e || !at)
     return dw_fail(DW_INVALID, "dw_get_at: the engine and the output pointer for the read position must not be NULL");
-  exact_ask(e);
+  conditional_writes_track(e);
   int rc = read_consistent(e, ro);
   if (rc) return rc;
   const dw_point point = applied_point(e); /* first: what is read may be newer, never older */
@@ -159,7 +159,7 @@ static int see_into(void *arg, const char *val, size_t n) {
 
 int dw_get_into(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, void *buf, size_t cap,
                 size_t *vlen) {
-  VISIT;
+  CANCEL_GUARD;
   struct into into = {buf, cap, 0};
   if (!e || !vlen || (cap && !buf))
     return dw_fail(DW_INVALID,

@@ -1,6 +1,6 @@
 /* The building blocks of gets, which snapshots, iterators and transactions also use. */
-#ifndef DW_READ_READ_H
-#define DW_READ_READ_H
+#ifndef DW_ENGINE_READ_READ_H
+#define DW_ENGINE_READ_READ_H
 
 #include "engine/core/engine.h"
 

@@ -20,7 +20,7 @@
 #include "wal/base/status.h"
 
 struct dw_snapshot {
-  struct held held; /* must be first */
+  struct open_handle open_handle; /* must be first */
   struct snap_point at;
 };
 
@@ -42,7 +42,7 @@ static int take(struct snap_point *p) {
 int snap_point_take(dw_engine *e, const dw_read_options *ro, struct snap_point *out) {
   int rc = read_consistent(e, ro);
   if (rc) return rc;
-  struct snap_point p = {.ref = store_ref_get(e), .now_ms = block_time_judge(e), .e = e};
+  struct snap_point p = {.ref = store_ref_get(e), .now_ms = cluster_time_expiry_ms(e), .e = e};
   if ((rc = take(&p)))
     store_ref_put(p.ref);
   else
@@ -63,15 +63,15 @@ int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t 
   return p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, &plain);
 }
 
-int snap_point_adopt(const struct snap_point *p, struct held_list *in, struct store_iter *it, dw_iter **out) {
+int snap_point_adopt(const struct snap_point *p, struct handle_list *in, struct store_iter *it, dw_iter **out) {
   atomic_fetch_add_explicit(&p->ref->refs, 1, memory_order_relaxed);
   return iter_adopt(in, p->ref, it, &p->point, p->now_ms, out);
 }
 
 /* ---- creating and destroying --------------------------------------------------------------- */
 
-static void give_back(struct held *held) {
-  snap_point_drop(&((dw_snapshot *)held)->at);
+static void release(struct open_handle *open_handle) {
+  snap_point_drop(&((dw_snapshot *)open_handle)->at);
 }
 
 static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
@@ -82,13 +82,13 @@ static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
     free(s);
     return rc;
   }
-  held_begin(&s->held, engine_holders(e), give_back);
+  handle_register(&s->open_handle, engine_holders(e), release);
   *out = s;
   return DW_OK;
 }
 
 int dw_snapshot_create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e || !out) return dw_fail(DW_INVALID, "dw_snapshot_create: the engine and the output pointer must not be NULL");
   const unsigned call = engine_call_begin(e);
   int rc = create(e, ro, out);
@@ -97,9 +97,9 @@ int dw_snapshot_create(dw_engine *e, const dw_read_options *ro, dw_snapshot **ou
 }
 
 void dw_snapshot_destroy(dw_snapshot *s) {
-  VISIT;
-  if (!s || held_inherited(&s->held)) return;
-  held_let_go(&s->held);
+  CANCEL_GUARD;
+  if (!s || handle_inherited(&s->open_handle)) return;
+  handle_unregister(&s->open_handle);
   free(s);
 }
 
@@ -119,14 +119,14 @@ dw_point dw_snapshot_point(const dw_snapshot *s) {
 #define OVERLAY_BYTES (64u << 10)
 
 /* Appends the changes after `lsn` as operations. Only the header of each value is copied. */
-static int logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, dw_lsn lsn, dw_batch *out,
+static int logged_keys(dw_engine *e, const struct recent_writes *logged, uint8_t ns, dw_lsn lsn, dw_batch *out,
                        dw_lsn *waits_for) {
   const uint64_t tag = engine_value_tag(e);
-  const size_t count = changes_behind(logged, lsn);
+  const size_t count = recent_writes_count_since(logged, lsn);
   const uint8_t *key;
-  bool possible = count <= OVERLAY_CHANGES && changes_floor(logged) <= lsn;
+  bool possible = count <= OVERLAY_CHANGES && recent_writes_floor(logged) <= lsn;
   for (size_t i = count; possible && i-- > 0;) {
-    const struct change *c = changes_last(logged, i, &key);
+    const struct recent_write *c = recent_writes_newest(logged, i, &key);
     struct batch_record op = {c->type, ns, key + 1, c->klen - 1, .val = key + c->klen};
     struct value_head head;
     if (c->type != OP_DELETE_RANGE && key[0] != ns) continue;
@@ -138,7 +138,7 @@ static int logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, d
     out->ops++;
   }
   if (possible) return DW_OK;
-  *waits_for = count ? changes_last(logged, 0, &key)->lsn : changes_floor(logged);
+  *waits_for = count ? recent_writes_newest(logged, 0, &key)->lsn : recent_writes_floor(logged);
   return DW_WOULD_BLOCK;
 }
 
@@ -153,7 +153,7 @@ static int sorted_run(const dw_batch *b, struct run **out) {
   return rc;
 }
 
-int snapshot_of_logged_keys(dw_engine *e, const struct changes *logged, uint8_t ns, dw_lsn *waits_for,
+int snapshot_of_logged_keys(dw_engine *e, const struct recent_writes *logged, uint8_t ns, dw_lsn *waits_for,
                             dw_snapshot **out) {
   dw_snapshot *s = calloc(1, sizeof *s);
   dw_batch keys = {0};
@@ -177,7 +177,7 @@ int snapshot_of_logged_keys(dw_engine *e, const struct changes *logged, uint8_t 
     free(s);
     return rc;
   }
-  held_begin(&s->held, engine_holders(e), give_back);
+  handle_register(&s->open_handle, engine_holders(e), release);
   *out = s;
   return DW_OK;
 }
@@ -191,16 +191,16 @@ static int over(void) {
 }
 
 int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out) {
-  VISIT;
+  CANCEL_GUARD;
   struct read_key k;
   struct store_copy copy = {0};
   if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_get: the snapshot and the output pointer must not be NULL");
   int rc = read_key(&k, NS_USER, key, klen);
   if (rc) return rc;
-  rc = held_use(&s->held) ? DW_OK : over();
+  rc = handle_enter(&s->open_handle) ? DW_OK : over();
   if (rc == DW_OK) {
     rc = snap_point_get(&s->at, &k, klen, &copy);
-    held_rest(&s->held);
+    handle_leave(&s->open_handle);
   }
   read_key_free(&k);
   if (rc == DW_OK) read_give(out, &copy);
@@ -208,7 +208,7 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
 }
 
 int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
-  VISIT;
+  CANCEL_GUARD;
   return engine_snapshot_iter(s, NS_USER, range, false, out);
 }
 
@@ -218,11 +218,11 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (!s || !out) return dw_fail(DW_INVALID, "dw_snapshot_iter: the snapshot and the output pointer must not be NULL");
   int rc = range_check(range, &r);
   if (rc) return rc;
-  if (!held_use(&s->held)) return over();
+  if (!handle_enter(&s->open_handle)) return over();
   struct snap_point at = s->at;
   if (stored) at.now_ms = 0;
   rc = at.snap->ops->snap_iter(at.snap, ns, &r, &it);
-  if (rc == DW_OK) rc = snap_point_adopt(&at, s->held.in, it, out);
-  held_rest(&s->held);
+  if (rc == DW_OK) rc = snap_point_adopt(&at, s->open_handle.in, it, out);
+  handle_leave(&s->open_handle);
   return rc;
 }

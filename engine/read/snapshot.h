@@ -1,6 +1,6 @@
 /* A consistent view of the store, for snapshots, multi-gets and transactions. */
-#ifndef DW_READ_SNAPSHOT_H
-#define DW_READ_SNAPSHOT_H
+#ifndef DW_ENGINE_READ_SNAPSHOT_H
+#define DW_ENGINE_READ_SNAPSHOT_H
 
 #include "engine/core/store_ref.h"
 #include "engine/read/open_handles.h"
@@ -20,13 +20,13 @@ int snap_point_take(dw_engine *, const dw_read_options *, struct snap_point *);
 void snap_point_drop(struct snap_point *);
 int snap_point_get(const struct snap_point *, const struct read_key *, size_t klen, struct store_copy *);
 /* Like iter_adopt, for a store iterator that was created on this view. */
-int snap_point_adopt(const struct snap_point *, struct held_list *, struct store_iter *, dw_iter **out);
+int snap_point_adopt(const struct snap_point *, struct handle_list *, struct store_iter *, dw_iter **out);
 
-struct changes;
+struct recent_writes;
 /* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied. See
  * write_view_key_snapshot. Requires the log role. Returns DW_WOULD_BLOCK if the LSN in *waits_for must be applied
  * first, DW_NO_MEMORY, or the store's error. */
-int snapshot_of_logged_keys(dw_engine *, const struct changes *logged, uint8_t ns, dw_lsn *waits_for,
+int snapshot_of_logged_keys(dw_engine *, const struct recent_writes *logged, uint8_t ns, dw_lsn *waits_for,
                             dw_snapshot **out);
 
 #endif

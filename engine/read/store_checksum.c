@@ -13,8 +13,8 @@
  *   klen:u32 database:u32 vlen:u32 has_ttl:u32 [deadline:u64, if has_ttl is 1] key value
  *
  * For a record in database 0 without a TTL, this matches what releases without databases and TTLs hash. */
-void store_sum_add(struct hash_stream *h, unsigned db, const char *key, size_t klen, const char *val, size_t vlen,
-                   uint64_t deadline_ms) {
+void store_checksum_add(struct hash_stream *h, unsigned db, const char *key, size_t klen, const char *val, size_t vlen,
+                        uint64_t deadline_ms) {
   uint8_t head[24];
   put_u32(head, (uint32_t)klen);
   put_u32(head + 4, db);
@@ -26,7 +26,7 @@ void store_sum_add(struct hash_stream *h, unsigned db, const char *key, size_t k
   hash_stream_update(h, val, vlen);
 }
 
-static int add_database(struct hash_stream *h, struct store *s, unsigned db, int (*go_on)(void *), void *arg,
+static int add_database(struct hash_stream *h, struct store *s, unsigned db, int (*progress)(void *), void *arg,
                         uint64_t *records) {
   struct store_iter *it;
   size_t unasked = 0;
@@ -37,27 +37,28 @@ static int add_database(struct hash_stream *h, struct store *s, unsigned db, int
     struct value_head head;
     const char *key = it->ops->iter_key(it, &klen), *val = it->ops->iter_value(it, &vlen);
     const size_t skip = value_head_get(store_value_tag(s), val, vlen, &head);
-    store_sum_add(h, db, key, klen, val + skip, vlen - skip, head.deadline_ms);
+    store_checksum_add(h, db, key, klen, val + skip, vlen - skip, head.deadline_ms);
     if ((unasked += 64 + klen + vlen) < ASK_BYTES) continue;
     unasked = 0;
-    rc = go_on(arg);
+    rc = progress(arg);
   }
   if (rc == DW_OK) rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
   return rc;
 }
 
-int store_sum_of(struct env *env, const char *dir, int (*go_on)(void *), void *arg, struct store_sum *out) {
+int store_checksum_of(struct env *env, const char *dir, int (*progress)(void *), void *arg,
+                      struct store_checksum *out) {
   const struct store_options so = {
       .env = env, .block_cache_bytes = 1u << 20, .memtable_bytes = 1u << 20, .read_only = true, .must_exist = true};
   struct store *s;
   int rc = store_rocksdb()->open(dir, &so, &s);
   if (rc) return rc;
   struct hash_stream *h = hash_stream_create();
-  *out = (struct store_sum){0};
+  *out = (struct store_checksum){0};
   rc = h ? format_key_find(s) : dw_fail_nomem(0);
-  if (rc == DW_OK) rc = standing_store_time(s, &out->time_ns);
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = add_database(h, s, db, go_on, arg, &out->records);
+  if (rc == DW_OK) rc = time_freeze_read_bound(s, &out->time_ns);
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = add_database(h, s, db, progress, arg, &out->records);
   if (rc == DW_OK) out->hash = hash_stream_digest(h);
   hash_stream_destroy(h);
   s->ops->close(s);

@@ -13,12 +13,12 @@
 typedef unsigned long long ull;
 
 /* A peer's unverified claim must not use up the term. This many epoch numbers are kept for later opens. */
-#define TERM_ROOM_LEFT (1u << 20)
+#define TERM_RESERVED_EPOCHS (1u << 20)
 
 static int check_above(const dw_engine *e, uint64_t above) {
   if (!is_primary(e) || e->tenure.fenced || e->trouble.failed_rc)
     return dw_fail(DW_INVALID, "cannot begin a new epoch: this node is not a primary, or it is fenced or has failed");
-  if (epoch_term(above) != epoch_term(e->tenure.epoch) || (above & UINT32_MAX) > UINT32_MAX - TERM_ROOM_LEFT)
+  if (epoch_term(above) != epoch_term(e->tenure.epoch) || (above & UINT32_MAX) > UINT32_MAX - TERM_RESERVED_EPOCHS)
     return dw_fail(DW_INVALID,
                    "cannot begin an epoch above %llu: that epoch is in another term or too near the end of the term "
                    "(this primary's epoch is %llu)",
@@ -27,7 +27,7 @@ static int check_above(const dw_engine *e, uint64_t above) {
 }
 
 /* Begins an epoch above `last`. Requires the log role; mu must not be held. */
-static int begin_behind(dw_engine *e, uint64_t last, dw_lsn commit) {
+static int begin_after(dw_engine *e, uint64_t last, dw_lsn commit) {
   uint32_t draw = 0;
   int rc = e->env->ops->random(e->env, &draw, sizeof draw);
   uint64_t epoch = epoch_next_opening(last, draw);
@@ -49,7 +49,7 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
     const uint64_t taken = epochs_last_taken(e);
     const bool begins = rc == DW_OK && e->tenure.epoch <= above;
     pthread_mutex_unlock(&e->mu);
-    if (begins) rc = begin_behind(e, above > taken ? above : taken, commit);
+    if (begins) rc = begin_after(e, above > taken ? above : taken, commit);
     pthread_mutex_lock(&e->mu);
     if (begins && rc) role_not_begun(e, rc, &done);
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);

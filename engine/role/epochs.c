@@ -155,7 +155,7 @@ int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_lsn commit_lsn
   epoch_record_encode(&rec, raw);
   struct block_header like = {.kind = BLOCK_EPOCH,
                               .need = {.mode = DW_ASYNC, .ack = DW_ACK_DURABLE, .durability = DW_DURABILITY_DISK},
-                              .wall_ns = block_time_last(e), /* nobody may have said yet whether the clock is right */
+                              .wall_ns = cluster_time_last(e), /* nobody may have said yet whether the clock is right */
                               .origin_id = e->node.node_id};
   struct wal_block *block = NULL;
   pthread_mutex_lock(&e->mu); /* a promotion has onlookers */

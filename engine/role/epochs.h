@@ -1,6 +1,6 @@
 /* The history of epochs: which node began each epoch, and at which LSN. */
-#ifndef DW_ROLE_EPOCHS_H
-#define DW_ROLE_EPOCHS_H
+#ifndef DW_ENGINE_ROLE_EPOCHS_H
+#define DW_ENGINE_ROLE_EPOCHS_H
 
 #include "engine/core/engine.h"
 

@@ -8,8 +8,8 @@
  *
  * Other nodes do not depend on the list. A lost or damaged file is rewritten, and callers must assume the safe
  * answer until the nodes have been seen again. The functions do no locking. */
-#ifndef DW_KNOWN_NODES_H
-#define DW_KNOWN_NODES_H
+#ifndef DW_ENGINE_ROLE_KNOWN_NODES_H
+#define DW_ENGINE_ROLE_KNOWN_NODES_H
 
 #include <stdbool.h>
 #include <stddef.h>

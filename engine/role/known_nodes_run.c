@@ -69,7 +69,7 @@ int known_open(dw_engine *e) {
 
 /* Returns the node's entry, updated as seen now. A new incarnation of a node id inherits the entry's roles. Requires
  * k->mu. */
-static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation) {
+static struct known_node *record_seen(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation) {
   struct known *k = e->known;
   if (!known_nodes_find(&k->list, node_id)) k->changed = true;
   struct known_node *n = known_nodes_put(&k->list, node_id);
@@ -83,7 +83,7 @@ static struct known_node *met(dw_engine *e, uint64_t node_id, const struct hash1
 }
 
 /* Releases k->mu, and wakes the maintenance job if the list must be saved. */
-static void done_with(dw_engine *e) {
+static void unlock_and_wake(dw_engine *e) {
   const bool changed = e->known->changed;
   pthread_mutex_unlock(&e->known->mu);
   if (changed) stir(e);
@@ -97,33 +97,33 @@ void engine_known_follower(dw_engine *e, uint64_t node_id, const struct hash128 
   struct known *k = e->known;
   if (!node_id) return;
   pthread_mutex_lock(&k->mu);
-  struct known_node *n = met(e, node_id, incarnation);
+  struct known_node *n = record_seen(e, node_id, incarnation);
   k->changed |= !n->follower;
   n->follower = true;
   if (!n->peer) set_address(n, address);
-  done_with(e);
+  unlock_and_wake(e);
 }
 
 void engine_known_peer(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
   struct known *k = e->known;
   if (!node_id) return;
   pthread_mutex_lock(&k->mu);
-  struct known_node *n = met(e, node_id, incarnation);
+  struct known_node *n = record_seen(e, node_id, incarnation);
   k->changed |= !n->peer || strncmp(n->address, address, sizeof n->address - 1) != 0;
   n->peer = true;
   set_address(n, address);
-  done_with(e);
+  unlock_and_wake(e);
 }
 
 void engine_known_member(dw_engine *e, uint64_t node_id, const char *address) {
   struct known *k = e->known;
   if (!node_id || node_id == e->node.node_id) return;
   pthread_mutex_lock(&k->mu);
-  struct known_node *n = met(e, node_id, NULL);
+  struct known_node *n = record_seen(e, node_id, NULL);
   k->changed |= !n->member;
   n->member = true;
   if (!n->peer && !n->follower) set_address(n, address);
-  done_with(e);
+  unlock_and_wake(e);
 }
 
 void engine_known_applied(dw_engine *e, uint64_t node_id, dw_lsn applied) {
@@ -147,7 +147,7 @@ void engine_known_reads(dw_engine *e, uint64_t node_id, uint8_t reads, uint8_t a
     n->all_read = all_read;
     k->changed = true;
   }
-  done_with(e);
+  unlock_and_wake(e);
 }
 
 size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
@@ -177,7 +177,7 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
     known_nodes_forget(&k->list, node_id);
     k->changed = true;
   }
-  done_with(e);
+  unlock_and_wake(e);
   return rc;
 }
 
@@ -193,7 +193,7 @@ bool engine_known_settings(dw_engine *e, uint64_t node_id, const struct node_set
     k->changed |= !node_settings_eq(&next, &n->settings);
     n->settings = next;
   }
-  done_with(e);
+  unlock_and_wake(e);
   return holds;
 }
 
@@ -215,7 +215,7 @@ static void drop(dw_engine *e, uint64_t node_id, bool follower, bool peer) {
     if (!n->follower && !n->peer && !n->member) known_nodes_forget(&k->list, node_id);
     k->changed = true;
   }
-  done_with(e);
+  unlock_and_wake(e);
 }
 
 void engine_known_no_follower(dw_engine *e, uint64_t node_id) {
@@ -261,19 +261,19 @@ bool known_followers(dw_engine *e) {
   return any;
 }
 
-void known_judge(dw_engine *e, bool finish, struct upgrade_verdict *out) {
+void known_check_upgrade(dw_engine *e, bool finish, struct upgrade_decision *out) {
   struct known *k = e->known;
   const bool unsure = e->opt.listen && known_followers(e);
-  struct upgrade_question q = {.format = ENGINE_READS,
-                               .finish = finish,
-                               .peers = e->opt.peers,
-                               .listen = e->opt.listen,
-                               .known = &k->list,
-                               .wall_ns = e->env->ops->wall_ns(e->env),
-                               .retain_ms = e->tuned.retain_ms};
+  struct upgrade_input q = {.format = ENGINE_READS,
+                            .finish = finish,
+                            .peers = e->opt.peers,
+                            .listen = e->opt.listen,
+                            .known = &k->list,
+                            .wall_ns = e->env->ops->wall_ns(e->env),
+                            .retain_ms = e->tuned.retain_ms};
   pthread_mutex_lock(&k->mu);
   q.unsure = unsure && k->unsure_ns;
-  upgrade_judge(&q, out);
+  upgrade_evaluate(&q, out);
   pthread_mutex_unlock(&k->mu);
 }
 

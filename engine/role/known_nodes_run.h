@@ -1,6 +1,6 @@
 /* An open engine's list of known nodes (known_nodes.h). The list has its own lock. */
-#ifndef DW_ROLE_KNOWN_NODES_RUN_H
-#define DW_ROLE_KNOWN_NODES_RUN_H
+#ifndef DW_ENGINE_ROLE_KNOWN_NODES_RUN_H
+#define DW_ENGINE_ROLE_KNOWN_NODES_RUN_H
 
 #include "engine/core/engine.h"
 
@@ -25,6 +25,6 @@ bool known_first_save_pending(dw_engine *);
 /* Returns true if any node has, or may have, followed this one. */
 bool known_followers(dw_engine *);
 /* Evaluates whether the known nodes allow the upgrade to the newest format. */
-void known_judge(dw_engine *, bool finish, struct upgrade_verdict *);
+void known_check_upgrade(dw_engine *, bool finish, struct upgrade_decision *);
 
 #endif

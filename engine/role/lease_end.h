@@ -1,6 +1,6 @@
 /* The end of a primary's lease. `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_ROLE_LEASE_END_H
-#define DW_ROLE_LEASE_END_H
+#ifndef DW_ENGINE_ROLE_LEASE_END_H
+#define DW_ENGINE_ROLE_LEASE_END_H
 
 #include "engine/core/engine.h"
 

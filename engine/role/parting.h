@@ -1,6 +1,6 @@
 /* Saves the commits that only this node has, before its log is cut or replaced. */
-#ifndef DW_ROLE_PARTING_H
-#define DW_ROLE_PARTING_H
+#ifndef DW_ENGINE_ROLE_PARTING_H
+#define DW_ENGINE_ROLE_PARTING_H
 
 #include "engine/role/epochs.h"
 

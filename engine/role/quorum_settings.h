@@ -1,7 +1,7 @@
 /* The quorum settings that nodes report to each other for promotions, and how to combine those of several nodes.
  * Pure. */
-#ifndef DW_NODE_SETTINGS_H
-#define DW_NODE_SETTINGS_H
+#ifndef DW_ENGINE_ROLE_QUORUM_SETTINGS_H
+#define DW_ENGINE_ROLE_QUORUM_SETTINGS_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -76,7 +76,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   rc = wal_append_sealed(e->wal, blocks, n);
   if (rc == DW_NO_SPACE && reserve_borrow(e, blocks, n)) rc = wal_append_sealed(e->wal, blocks, n);
   disk_end(e, DISK_APPEND);
-  if (rc) return replica_failed(e, room_refused(e, rc, true));
+  if (rc) return replica_failed(e, disk_space_refused(e, rc, true));
   const struct block_header *last = &blocks[n - 1]->h;
   dw_lsn commit = 0;
   bool awaited = false;
@@ -87,7 +87,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
     awaited |= blocks[i]->h.need.mode != DW_ASYNC;
     bytes += block_total_bytes(&blocks[i]->h);
   }
-  block_time_seen(e, time);
+  cluster_time_seen(e, time);
   pthread_mutex_lock(&e->mu);
   commit_log_reached(e, block_last_lsn(last), 0, engine_now_ns(e));
   e->tenure.epoch = last->epoch;
@@ -242,7 +242,7 @@ int engine_adopt_cluster(dw_engine *e, const struct hash128 *cluster_id) {
     return dw_fail(DW_DIVERGED, "foreign cluster: %s belongs to cluster %s, but the primary belongs to cluster %s",
                    e->dir, ours, theirs);
   }
-  int rc = host_may_join(e, cluster_id);
+  int rc = daemon_hooks_may_join(e, cluster_id);
   if (rc) return rc;
   pthread_mutex_lock(&e->node_mu);
   struct node_file node = e->node;
@@ -338,7 +338,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
                    (unsigned long long)marker.lsn, (unsigned long long)marker.epoch, (unsigned long long)pos->lsn,
                    (unsigned long long)pos->epoch);
   rc = epochs_load(e, store, &in->epochs);
-  if (rc == DW_OK) rc = block_time_load(e, store, &in->time);
+  if (rc == DW_OK) rc = cluster_time_load(e, store, &in->time);
   if (rc == DW_OK) rc = parting_check_history(e, &in->epochs);
   if (rc) return rc;
   struct wal_recovery rec;
@@ -400,14 +400,14 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->wal = in->wal;
   in->wal = old_wal;
   in->store = old_store;
-  old_store->doomed = true;
+  old_store->delete_on_release = true;
   struct epoch_list old_epochs = e->epochs;
   e->epochs = in->epochs;
   in->epochs = old_epochs;
   e->node = in->node;
   e->applied = *pos;
   e->stored_time = in->time;
-  block_time_noted(e, in->time);
+  cluster_time_set_bound(e, in->time);
   delay_install_end(e, true);
   applied_show(e);
   e->persisted_lsn = e->known_commit = pos->lsn;
@@ -430,7 +430,7 @@ int engine_install(dw_engine *e, const struct hash128 *cluster_id, const struct 
   int rc = delay_install_begin(e);
   pthread_mutex_unlock(&e->mu);
   if (rc == DW_OK) rc = check_running(e);
-  if (rc == DW_OK) rc = host_may_join(e, cluster_id);
+  if (rc == DW_OK) rc = daemon_hooks_may_join(e, cluster_id);
   if (rc == DW_OK) rc = parting_check_install(e, pos);
   if (rc == DW_OK) rc = install_names(e, &in, cluster_id);
   if (rc == DW_OK) rc = install_build(e, &in, pos);

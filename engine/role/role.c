@@ -34,7 +34,7 @@ typedef unsigned long long ull;
 /* What a block above commit_lsn waits for. ours: this node had it as the primary that it goes on as. So what needed no
  * followers, or not for ever, may have been answered and read here, and settings that ask for more come too late. */
 static struct block_need tail_need(const dw_engine *e, const struct block_header *h, bool ours) {
-  const struct tuned_commits usual = tuning_commits(&e->tuned);
+  const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   struct block_need need = h->need;
   if (need.from_default)
     need = (struct block_need){.mode = (uint8_t)usual.mode,
@@ -145,7 +145,7 @@ int role_queue_tail(dw_engine *e) {
   struct log_tail tail = {0};
   int rc = same_primary(e, &tail.ours);
   if (rc == DW_OK) rc = tail_read(e, &tail);
-  if (rc == DW_OK && tail.ours && tail.semi_sync && role_succeeded(e)) {
+  if (rc == DW_OK && tail.ours && tail.semi_sync && role_has_successor(e)) {
     tail_free(&tail);
     tail = (struct log_tail){0};
     rc = tail_read(e, &tail);
@@ -455,7 +455,7 @@ int role_open(dw_engine *e, const struct wal_recovery *rec) {
                    "promote it. No data is lost",
                    e->dir, (ull)epoch_term(epochs_last_taken(e)));
   if (epoch != e->noted_epoch) rc = role_save(e, epoch, false);
-  block_time_begin(e);
+  cluster_time_begin(e);
   return rc ? rc : epoch_start(e, epoch, reason, e->gate.commit);
 }
 
@@ -546,7 +546,7 @@ static int begin_epoch(dw_engine *e, uint64_t epoch, dw_lsn commit, bool followe
   if (rc == DW_OK) rc = delay_before_epoch(e);
   if (rc == DW_OK) rc = tail_read(e, &tail);
   if (rc == DW_OK) rc = role_save(e, epoch, false);
-  block_time_begin(e);
+  cluster_time_begin(e);
   if (rc == DW_OK && (rc = epoch_start(e, epoch, EPOCH_PROMOTED, commit))) {
     const struct dw_message why = dw_error_keep();
     (void)role_save(e, 0, followed); /* else its history would call it a primary, once others have newer epochs */

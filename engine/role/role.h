@@ -1,7 +1,7 @@
 /* Leadership: promises, fencing, promotion and demotion. Other folders read the engine's `tenure`, but change it only
  * through these functions. `mu` and `node_mu` are the engine's mutexes (core/internal.h). */
-#ifndef DW_ROLE_ROLE_H
-#define DW_ROLE_ROLE_H
+#ifndef DW_ENGINE_ROLE_ROLE_H
+#define DW_ENGINE_ROLE_ROLE_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"

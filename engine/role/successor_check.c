@@ -12,11 +12,11 @@
 
 #include "engine/core/internal.h"
 
-#define QUESTIONS 64 /* maximum requests per peer; each returns several blocks */
+#define MAX_REQUESTS 64 /* maximum requests per peer; each returns several blocks */
 
 /* Fetches the blocks after ask->from and advances it. Sets *newer if one has a newer epoch. Returns true to ask
  * again. */
-static bool goes_on(dw_engine *e, size_t peer, struct block_ask *ask, bool *newer) {
+static bool fetch_next(dw_engine *e, size_t peer, struct block_ask *ask, bool *newer) {
   struct wal_block **blocks = NULL;
   size_t n = 0;
   if (e->source->fetch(e->source->ctx, peer, ask, &e->stop_asking, &blocks, &n)) return false;
@@ -30,12 +30,12 @@ static bool goes_on(dw_engine *e, size_t peer, struct block_ask *ask, bool *newe
   return n && !*newer;
 }
 
-bool role_succeeded(dw_engine *e) {
+bool role_has_successor(dw_engine *e) {
   bool newer = false;
   const size_t peers = e->source ? e->source->count : 0;
   for (size_t i = 0; i < peers && !newer; i++) {
     struct block_ask ask = {e->node.cluster_id, e->node.node_id, e->applied, e->gate.written};
-    for (int k = 0; k < QUESTIONS && goes_on(e, i, &ask, &newer); k++) {
+    for (int k = 0; k < MAX_REQUESTS && fetch_next(e, i, &ask, &newer); k++) {
     }
   }
   if (peers && e->source->rest) e->source->rest(e->source->ctx);

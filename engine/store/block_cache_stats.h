@@ -1,7 +1,7 @@
 /* Hit and miss counts of RocksDB's block cache for point reads. They are estimated from a sample of the reads
  * (rocksdb_stats.c). Any thread may add to them. */
-#ifndef DW_STORE_BLOCK_COUNTS_H
-#define DW_STORE_BLOCK_COUNTS_H
+#ifndef DW_ENGINE_STORE_BLOCK_CACHE_STATS_H
+#define DW_ENGINE_STORE_BLOCK_CACHE_STATS_H
 
 #include <stdatomic.h>
 

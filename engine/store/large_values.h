@@ -9,8 +9,8 @@
  *
  * The functions are thread-safe and lock-free. Except in large_values_save, NULL acts as an empty table that ignores
  * updates. */
-#ifndef DW_LARGE_VALUES_H
-#define DW_LARGE_VALUES_H
+#ifndef DW_ENGINE_STORE_LARGE_VALUES_H
+#define DW_ENGINE_STORE_LARGE_VALUES_H
 
 #include <stdbool.h>
 #include <stddef.h>

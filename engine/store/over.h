@@ -1,7 +1,7 @@
 /* Overlay iterators and snapshots, which merge a store with sorted runs of operations that have not yet been written
  * to it. */
-#ifndef DW_STORE_OVER_H
-#define DW_STORE_OVER_H
+#ifndef DW_ENGINE_STORE_OVER_H
+#define DW_ENGINE_STORE_OVER_H
 
 #include "engine/store/run.h"
 

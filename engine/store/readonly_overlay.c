@@ -20,7 +20,7 @@ static struct view *view_of(struct store *s) {
   return (struct view *)s;
 }
 
-static void let_go(struct store *under, struct run *const *runs, unsigned n) {
+static void release_layers(struct store *under, struct run *const *runs, unsigned n) {
   for (unsigned i = 0; i < n; i++) run_unref(runs[i]);
   under->ops->close(under);
 }
@@ -68,15 +68,15 @@ static int view_snap_create(struct store *s, struct store_snap **out) {
 
 static void view_close(struct store *s) {
   if (!s) return;
-  let_go(view_of(s)->under, view_of(s)->runs, view_of(s)->count);
+  release_layers(view_of(s)->under, view_of(s)->runs, view_of(s)->count);
   free(s);
 }
 
-int store_view_create(struct store *under, struct run *const *runs, unsigned n, const struct wal_pos *end,
-                      struct store **out) {
+int readonly_overlay_create(struct store *under, struct run *const *runs, unsigned n, const struct wal_pos *end,
+                            struct store **out) {
   struct view *v = malloc(sizeof *v + n * sizeof(struct run *));
   if (!v) {
-    let_go(under, runs, n);
+    release_layers(under, runs, n);
     return dw_fail_nomem(sizeof *v);
   }
   *v = (struct view){.base = {.ops = &view_ops}, .under = under, .end = *end, .count = n};

@@ -22,7 +22,7 @@
 
 struct block_counts;
 struct large_values;
-struct part;
+struct memtable;
 struct store;
 struct store_file;
 struct store_iter;
@@ -83,7 +83,7 @@ struct store_cache_state {
 struct store_point {
   unsigned ticket;
   uint64_t sent;
-  struct part *active, *full;
+  struct memtable *active, *full;
   uint32_t visible;
 };
 

@@ -11,19 +11,19 @@
 #include "wal/base/status.h"
 
 static void plan_clear(struct plan *p) {
-  reads_unref(p->reads);
+  read_set_unref(p->reads);
   buf_free(&p->conditions);
   buf_free(&p->adds);
-  buf_free(&p->ends);
+  buf_free(&p->ttls);
 }
 
 static int plan_copy(struct plan *to, const struct plan *from) {
   *to = *from;
-  to->conditions = to->adds = to->ends = (struct buf){0};
-  if (from->reads) to->reads = reads_ref(from->reads);
+  to->conditions = to->adds = to->ttls = (struct buf){0};
+  if (from->reads) to->reads = read_set_ref(from->reads);
   int rc = from->conditions_n ? buf_append(&to->conditions, from->conditions.data, from->conditions.len) : DW_OK;
   if (rc == DW_OK && from->adds_n) rc = buf_append(&to->adds, from->adds.data, from->adds.len);
-  if (rc == DW_OK && from->ends.len) rc = buf_append(&to->ends, from->ends.data, from->ends.len);
+  if (rc == DW_OK && from->ttls.len) rc = buf_append(&to->ttls, from->ttls.data, from->ttls.len);
   return rc;
 }
 
@@ -53,24 +53,24 @@ static int copy_until(struct plan_own *own, uint32_t ops, dw_batch *out) {
   return DW_OK;
 }
 
-static int copy_ending(struct plan_own *own, const struct plan_end *end, dw_batch *out) {
+static int copy_with_ttl(struct plan_own *own, const struct plan_ttl *end, dw_batch *out) {
   struct wal_op op;
   const int rc = body_next_op(own->body, own->n, &own->at, &op);
   if (rc) return rc;
   own->ops++;
-  const uint64_t ms = end->ms + (end->relative ? exact_now_ms(own->view) : 0);
+  const uint64_t ms = end->ms + (end->relative ? write_view_now_ms(own->view) : 0);
   const size_t head = value_head_bytes(out->tag, op.val, op.vlen);
-  return deadline_put(own->view, out, op.key[0], op.key + 1, op.klen - 1, op.val + head, op.vlen - head,
-                      ms < DW_MAX_DEADLINE_MS ? ms : DW_MAX_DEADLINE_MS);
+  return ttl_put(own->view, out, op.key[0], op.key + 1, op.klen - 1, op.val + head, op.vlen - head,
+                 ms < DW_MAX_DEADLINE_MS ? ms : DW_MAX_DEADLINE_MS);
 }
 
 int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
-  struct plan_end end;
-  for (; own->ends_at < own->plan->ends.len; own->ends_at += sizeof end) {
-    memcpy(&end, own->plan->ends.data + own->ends_at, sizeof end);
+  struct plan_ttl end;
+  for (; own->ends_at < own->plan->ttls.len; own->ends_at += sizeof end) {
+    memcpy(&end, own->plan->ttls.data + own->ends_at, sizeof end);
     if (end.op >= ops) break;
     int rc = copy_until(own, end.op, out);
-    if (rc == DW_OK) rc = copy_ending(own, &end, out);
+    if (rc == DW_OK) rc = copy_with_ttl(own, &end, out);
     if (rc) return rc;
   }
   return copy_until(own, ops, out);
@@ -80,13 +80,13 @@ int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
 
 static _Thread_local struct plan_result last = {.failed = UINT32_MAX};
 
-void plan_result_show(const struct plan_result *r) {
+void plan_result_publish(const struct plan_result *r) {
   last = *r;
 }
 
-void plan_result_answer(struct plan_result *r, int rc, dw_lsn lsn) {
+void plan_result_finish(struct plan_result *r, int rc, dw_lsn lsn) {
   if (rc && rc != DW_CONFLICT && !lsn) r->added_n = 0;
-  plan_result_show(r);
+  plan_result_publish(r);
 }
 
 uint32_t dw_failed_condition(void) {
@@ -106,21 +106,21 @@ struct run {
   struct plan_result result;
 };
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct run *r = arg;
   const struct plan *p = r->plan;
   bool repeats = false;
   r->result = (struct plan_result){.failed = UINT32_MAX};
-  int rc = p->named ? token_ask(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
+  int rc = p->has_token ? token_check(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
   if (rc || repeats) return rc;
-  if (p->reads && (rc = reads_hold(p->reads, v))) return rc;
-  rc = conditions_hold(p, v, &r->result.failed);
+  if (p->reads && (rc = read_set_validate(p->reads, v))) return rc;
+  rc = conditions_check(p, v, &r->result.failed);
   if (rc == DW_OK) rc = adds_apply(p, v, out, &r->result);
-  return rc || !p->named ? rc : token_note(v, &p->token, &r->result, NULL, out);
+  return rc || !p->has_token ? rc : token_record_write(v, &p->token, &r->result, NULL, out);
 }
 
 static bool needs_format_2(const struct plan *p) {
-  return p->named || p->ends.len;
+  return p->has_token || p->ttls.len;
 }
 
 int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
@@ -128,9 +128,9 @@ int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_l
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
   int rc = needs_format_2(b->plan) ? engine_format_ahead(e, true) : DW_OK;
-  if (rc == DW_OK) rc = exact_write(e, wo, b, &(struct exact_write){decide, &r}, &at);
+  if (rc == DW_OK) rc = conditional_write(e, wo, b, &(struct conditional_write){decide, &r}, &at);
   engine_call_end(e, call);
-  plan_result_answer(&r.result, rc, at);
+  plan_result_finish(&r.result, rc, at);
   if (lsn) *lsn = at;
   return rc;
 }
@@ -144,7 +144,7 @@ struct async_run {
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
   struct async_run *a = arg;
-  plan_result_answer(&a->run.result, rc, lsn);
+  plan_result_finish(&a->run.result, rc, lsn);
   a->fn(a->arg, rc, lsn);
   plan_clear(&a->plan);
   free(a);
@@ -160,7 +160,7 @@ int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b
   *a = (struct async_run){.fn = fn, .arg = arg};
   a->run.plan = &a->plan;
   rc = plan_copy(&a->plan, b->plan);
-  if (rc == DW_OK) rc = exact_write_async(e, wo, b, &(struct exact_write){decide, a}, tries, answered, a);
+  if (rc == DW_OK) rc = conditional_write_async(e, wo, b, &(struct conditional_write){decide, a}, tries, answered, a);
   if (rc) {
     plan_clear(&a->plan);
     free(a);

@@ -2,8 +2,8 @@
  * token and a transaction's read set. It is allocated on first use. The log leader evaluates it as a conditional
  * write (conditional_write.h). Like the error message, the result is stored in the thread that receives the write's
  * result. */
-#ifndef DW_PLAN_H
-#define DW_PLAN_H
+#ifndef DW_ENGINE_TXN_BATCH_PLAN_H
+#define DW_ENGINE_TXN_BATCH_PLAN_H
 
 #include "engine/txn/conditional_write.h"
 #include "wal/base/bytes.h"
@@ -16,8 +16,8 @@ struct plan {
   uint32_t conditions_n;
   struct buf adds; /* encoded by counter.c */
   uint32_t adds_n;
-  struct buf ends; /* an array of struct plan_ttl (ttl.h), in operation order */
-  bool named;
+  struct buf ttls; /* an array of struct plan_ttl (ttl.h), in operation order */
+  bool has_token;
   dw_token token; /* valid if has_token is set */
 };
 void plan_free(struct plan *); /* accepts NULL */
@@ -28,10 +28,10 @@ struct plan_result {
   uint32_t added_n;
   int64_t added[DW_MAX_ADDED]; /* the counters' values; after DW_CONFLICT, the last is the one that failed */
 };
-void plan_result_show(const struct plan_result *); /* publishes the result to the calling thread */
+void plan_result_publish(const struct plan_result *); /* publishes the result to the calling thread */
 /* Like plan_result_publish, for a write that returned `rc` and this LSN. Drops the counter values if the write
  * definitely failed, unless the error is DW_CONFLICT. */
-void plan_result_answer(struct plan_result *, int rc, dw_lsn);
+void plan_result_finish(struct plan_result *, int rc, dw_lsn);
 
 /* Implement dw_write and its asynchronous variants for a batch that has a plan. */
 int plan_write(dw_engine *, const dw_write_options *, const dw_batch *, dw_lsn *);
@@ -40,7 +40,7 @@ int plan_write_async(dw_engine *, const dw_write_options *, const dw_batch *, bo
 /* A cursor that copies the batch's own operations (write_view_batch) to `out` in parts, and adds their TTLs. */
 struct plan_own {
   const struct plan *plan;
-  struct exact_view *view;
+  struct write_view *view;
   const uint8_t *body;
   size_t n, at, ends_at;
   uint32_t ops;
@@ -48,8 +48,8 @@ struct plan_own {
 int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `ops` operations in total */
 
 /* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
-int conditions_hold(const struct plan *, struct exact_view *, uint32_t *failed);
+int conditions_check(const struct plan *, struct write_view *, uint32_t *failed);
 /* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */
-int adds_apply(const struct plan *, struct exact_view *, dw_batch *out, struct plan_result *);
+int adds_apply(const struct plan *, struct write_view *, dw_batch *out, struct plan_result *);
 
 #endif

@@ -87,14 +87,14 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
                  n);
 }
 
-static int holds(struct exact_view *v, struct condition *c) {
-  if (c->kind == UNCHANGED) return exact_unchanged(v, NS_USER, c->key, c->klen, &c->point);
-  int rc = exact_look(v, NS_USER, c->key, c->klen, see, c);
+static int holds(struct write_view *v, struct condition *c) {
+  if (c->kind == UNCHANGED) return write_view_check_unchanged(v, NS_USER, c->key, c->klen, &c->point);
+  int rc = write_view_get(v, NS_USER, c->key, c->klen, see, c);
   if (rc != DW_NOT_FOUND) return rc;
   return c->kind == ABSENT ? DW_OK : dw_fail(DW_CONFLICT, "nothing was done: the key does not exist");
 }
 
-int conditions_hold(const struct plan *p, struct exact_view *v, uint32_t *failed) {
+int conditions_check(const struct plan *p, struct write_view *v, uint32_t *failed) {
   const uint8_t *at = p->conditions.data;
   for (uint32_t i = 0; i < p->conditions_n; i++) {
     struct condition c;

@@ -13,13 +13,13 @@
  *
  * Recently logged keys are tracked in recent_writes.h, but only while conditional writes are in use. The first such
  * write loads the unapplied part of the log. It is loaded again after a failed append, a new epoch or a promotion. */
-#ifndef DW_EXACT_H
-#define DW_EXACT_H
+#ifndef DW_ENGINE_TXN_CONDITIONAL_WRITE_H
+#define DW_ENGINE_TXN_CONDITIONAL_WRITE_H
 
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
 
-struct exact_view;
+struct write_view;
 
 /* Decides what a write does. It fills `out`, which starts empty. The write's own operations are logged before those of
  * `out`, unless the function calls write_view_drop_batch. Returns DW_OK, or an error code with its message to reject
@@ -28,86 +28,86 @@ struct exact_view;
  * The function may run on any thread, but calls never overlap and never follow the write's completion. It must be fast,
  * because all writers wait for it. It may be called more than once; the last call counts. It may use the engine only
  * through write_view_*, and must return their errors unchanged, because one of them means "call me again later". */
-typedef int (*exact_decide_fn)(void *arg, struct exact_view *, dw_batch *out);
+typedef int (*write_decide_fn)(void *arg, struct write_view *, dw_batch *out);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
 /* write_view_get looks up a key and passes its value to `see` without copying it. The value is valid until `see`
  * returns. `head` is the value's header, all zero if it has none. The lookup includes the operations in `out`, and
  * treats expired keys as missing. Returns the result of `see`, DW_NOT_FOUND, or an error. */
-typedef int (*exact_see_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
-int exact_look(struct exact_view *, uint8_t ns, const void *key, size_t klen, exact_see_fn see, void *arg);
+typedef int (*write_view_value_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
+int write_view_get(struct write_view *, uint8_t ns, const void *key, size_t klen, write_view_value_fn see, void *arg);
 /* Makes write_view_get read large values from earlier writes of the same group, instead of waiting until they are
  * applied. */
-void exact_read_from_group(struct exact_view *);
+void write_view_read_from_group(struct write_view *);
 /* Creates a snapshot of the keys and expiry times of one namespace, as write_view_get sees them but without `out`.
  * Its values are not valid. It shows uncommitted writes, so read it only after this write has completed with the
  * result that `decide` returned. The caller destroys it. */
-int exact_key_snapshot(struct exact_view *, uint8_t ns, dw_snapshot **out);
+int write_view_key_snapshot(struct write_view *, uint8_t ns, dw_snapshot **out);
 /* Looks up a TTL hint (ttl.h) like write_view_get, usually from a cache. */
-int exact_hinted(struct exact_view *, const uint8_t hint[2]);
+int write_view_find_hint(struct write_view *, const uint8_t hint[2]);
 /* Returns DW_OK if the key has not changed since the read position. Returns DW_CONFLICT if it has, or if that can no
  * longer be determined. */
-int exact_unchanged(struct exact_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
+int write_view_check_unchanged(struct write_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
 /* Like write_view_check_unchanged, for a key that was missing or expired at that position. Deleting such a key is
  * not a change. */
-int exact_still_missing(struct exact_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
+int write_view_check_still_missing(struct write_view *, uint8_t ns, const void *key, size_t klen, const dw_point *);
 /* Sets *n to the number of operations logged since the position. Returns DW_CONFLICT if they are no longer tracked.
  * A caller with a large read set uses this to choose the cheaper check. */
-int exact_behind(struct exact_view *, const dw_point *, size_t *n);
-struct exact_change {
+int write_view_count_since(struct write_view *, const dw_point *, size_t *n);
+struct logged_op {
   uint64_t hash; /* hash64 of the key */
   const uint8_t *key, *to; /* both include the namespace. If `to` is not NULL, the range [key, to) was deleted */
   size_t klen, to_n;
 };
 /* Returns DW_CONFLICT if `conflicts` returns true for an operation logged since the position, or if those operations
  * are no longer tracked. */
-int exact_none_behind(struct exact_view *, const dw_point *, bool (*concerns)(void *arg, const struct exact_change *), void *arg);
+int write_view_check_since(struct write_view *, const dw_point *, bool (*conflicts)(void *arg, const struct logged_op *), void *arg);
 /* Returns the LSN that this write gets if it is logged. */
-dw_lsn exact_lsn(const struct exact_view *);
+dw_lsn write_view_lsn(const struct write_view *);
 /* Marks this write as a retry of the write at this LSN. Nothing is logged, and the result carries that LSN. */
-void exact_repeats(struct exact_view *, dw_lsn);
+void write_view_mark_retry(struct write_view *, dw_lsn);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this
  * one move to the next group. */
-void exact_may_be_slow(struct exact_view *);
+void write_view_end_group_if_slow(struct write_view *);
 /* Discards the write's own operations. */
-void exact_drop(struct exact_view *);
+void write_view_drop_batch(struct write_view *);
 /* Returns the write's own operations (wal/format.h), to inspect them or to interleave them with others. They are
  * valid until `decide` returns. write_view_get does not see them. */
-int exact_own(struct exact_view *, const uint8_t **body, size_t *n);
+int write_view_batch(struct write_view *, const uint8_t **body, size_t *n);
 /* Return the log format and the value tag. In format 1, `out` may contain only puts and deletes of user keys. */
-unsigned exact_format(const struct exact_view *);
-uint64_t exact_tag(const struct exact_view *);
+unsigned write_view_format(const struct write_view *);
+uint64_t write_view_tag(const struct write_view *);
 /* Call this if the write needs format 2 but `out` has no value tag, and return its error. The write is retried if
  * the upgrade is already logged, and rejected otherwise. */
-int exact_await_format(struct exact_view *);
+int write_view_require_format_2(struct write_view *);
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
-uint64_t exact_now_ms(const struct exact_view *);
-const struct tuning *exact_tuning(const struct exact_view *); /* the engine's live options */
+uint64_t write_view_now_ms(const struct write_view *);
+const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */
 
 /* ---- writing --------------------------------------------------------------------------------------- */
 
-struct exact_write {
-  exact_decide_fn decide;
+struct conditional_write {
+  write_decide_fn decide;
   void *arg; /* owned by the caller; must stay valid until the write completes */
 };
 /* Like dw_write and engine_write_async, with a decide function. An error from `decide` is returned with LSN 0. The
  * batch holds the write's own operations and may be NULL. DW_OK with LSN 0 means that there was nothing to write. */
-int exact_write(dw_engine *, const dw_write_options *, const dw_batch *, const struct exact_write *, dw_lsn *);
+int conditional_write(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *, dw_lsn *);
 /* If `tries` is true, behaves like dw_write_try. */
-int exact_write_async(dw_engine *, const dw_write_options *, const dw_batch *, const struct exact_write *, bool tries, dw_commit_fn fn, void *arg);
+int conditional_write_async(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *, bool tries, dw_commit_fn fn, void *arg);
 /* Like conditional_write_async, but goes to the front of the queue even if the queue is full. Only for the engine's
  * own writes, one at a time. */
-int exact_write_first(dw_engine *, const struct exact_write *, dw_commit_fn fn, void *arg);
+int conditional_write_first(dw_engine *, const struct conditional_write *, dw_commit_fn fn, void *arg);
 
 /* ---- for the engine itself ------------------------------------------------------------------------- */
 
 /* Allocates the module's state. Returns DW_NO_MEMORY on failure. conditional_writes_destroy is safe after a failure. */
-int exact_create(dw_engine *);
-void exact_destroy(dw_engine *);
+int conditional_writes_create(dw_engine *);
+void conditional_writes_destroy(dw_engine *);
 /* Starts tracking recent writes. Call it before a read that a conditional write will depend on. */
-void exact_ask(dw_engine *);
+void conditional_writes_track(dw_engine *);
 /* Frees memory that has not been used recently. Requires the engine's mutex. */
-void exact_rest(dw_engine *, uint64_t now_ns);
+void conditional_writes_trim(dw_engine *, uint64_t now_ns);
 
 #endif

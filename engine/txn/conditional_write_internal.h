@@ -1,11 +1,11 @@
 /* The interface between the log leader (log_step.c) and the evaluation of conditional writes (conditional_write.c). */
-#ifndef DW_EXACT_TURN_H
-#define DW_EXACT_TURN_H
+#ifndef DW_ENGINE_TXN_CONDITIONAL_WRITE_INTERNAL_H
+#define DW_ENGINE_TXN_CONDITIONAL_WRITE_INTERNAL_H
 
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"
 
-struct exact_turn {
+struct conditional_group {
   /* The leader sets these while it holds the engine's mutex. */
   struct request_list *group; /* in: the requests taken from the queue; out: the requests to log */
   struct wal_pos applied;
@@ -18,7 +18,7 @@ struct exact_turn {
 };
 
 /* Returns true if the group has conditional writes, or if recent writes must be tracked. */
-bool exact_concerns(const dw_engine *, const struct request_list *group);
-void exact_decide(dw_engine *, struct exact_turn *); /* requires the log role; call it without the engine's mutex */
+bool conditional_writes_active(const dw_engine *, const struct request_list *group);
+void conditional_writes_decide(dw_engine *, struct conditional_group *); /* requires the log role; call it without the engine's mutex */
 
 #endif

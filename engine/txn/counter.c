@@ -29,13 +29,13 @@ bool counter_parse(const char *text, size_t n, int64_t *value) {
 
 /* ---- for decide functions ---------------------------------------------------------------------------- */
 
-struct standing {
+struct counter_state {
   int64_t value;
   struct value_head head;
 };
 
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
-  struct standing *s = arg;
+  struct counter_state *s = arg;
   if (head->type != VALUE_BYTES || !counter_parse(val, n, &s->value))
     return dw_fail(DW_INVALID, "nothing was done: the key's value is not a 64-bit integer");
   s->head = *head;
@@ -49,19 +49,19 @@ static int refuse(int64_t value, int64_t delta, const dw_bounds *b) {
                  value, delta, b->min, b->max);
 }
 
-void counter_noted(struct counter_notes *notes, uint32_t op, int64_t delta) {
+void counter_record_delta(struct counter_deltas *notes, uint32_t op, int64_t delta) {
   if (notes->n == DW_MAX_ADDS) return;
   notes->bytes += added_put(notes->added + notes->bytes, &(struct wal_added){op, delta});
   notes->n++;
 }
 
-static int change(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
-                  const dw_bounds *bounds, int64_t *value, struct counter_notes *notes, bool reserves) {
-  struct standing s = {0};
+static int change(struct write_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
+                  const dw_bounds *bounds, int64_t *value, struct counter_deltas *notes, bool reserves) {
+  struct counter_state s = {0};
   char text[COUNTER_TEXT_BYTES];
   int64_t sum;
   if (notes->n == DW_MAX_ADDS) return dw_fail(DW_INVALID, "a write can increment at most %u counters", DW_MAX_ADDS);
-  int rc = exact_look(v, ns, key, klen, see, &s);
+  int rc = write_view_get(v, ns, key, klen, see, &s);
   if (rc == DW_NOT_FOUND) s.value = 0, s.head = (struct value_head){0};
   if (rc && rc != DW_NOT_FOUND) return rc;
   *value = s.value;
@@ -70,27 +70,27 @@ static int change(struct exact_view *v, dw_batch *out, uint8_t ns, const void *k
     return refuse(s.value, delta, bounds);
   *value = sum;
   const size_t n = (size_t)snprintf(text, sizeof text, "%" PRId64, sum);
-  if (reserves && !s.head.first_reserved) s.head.first_reserved = exact_lsn(v);
-  rc = value_needs_head(&s.head) ? batch_put_head(out, exact_tag(v), ns, key, klen, &s.head, text, n)
+  if (reserves && !s.head.first_reserved) s.head.first_reserved = write_view_lsn(v);
+  rc = value_needs_head(&s.head) ? batch_put_head(out, write_view_tag(v), ns, key, klen, &s.head, text, n)
                                  : batch_put_in(out, ns, key, klen, text, n);
-  if (rc == DW_OK) counter_noted(notes, out->ops - 1, delta);
+  if (rc == DW_OK) counter_record_delta(notes, out->ops - 1, delta);
   return rc;
 }
 
-int counter_add(struct exact_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
-                const dw_bounds *bounds, int64_t *value, struct counter_notes *notes) {
+int counter_add(struct write_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
+                const dw_bounds *bounds, int64_t *value, struct counter_deltas *notes) {
   return change(v, out, ns, key, klen, delta, bounds, value, notes, false);
 }
 
-int counter_reserve(struct exact_view *v, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left,
-                    struct counter_notes *notes) {
+int counter_reserve(struct write_view *v, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left,
+                    struct counter_deltas *notes) {
   static const dw_bounds stock = {0, INT64_MAX};
-  if (!out->tag) return exact_await_format(v);
+  if (!out->tag) return write_view_require_format_2(v);
   return change(v, out, NS_USER, key, klen, -amount, &stock, left, notes, true);
 }
 
-int counter_note(struct exact_view *v, dw_batch *out, const struct counter_notes *notes) {
-  if (!notes->n || exact_format(v) < BATCH_NEWER_BLOCK) return DW_OK;
+int counter_write_deltas(struct write_view *v, dw_batch *out, const struct counter_deltas *notes) {
+  if (!notes->n || write_view_format(v) < BATCH_NEWER_BLOCK) return DW_OK;
   return batch_extend(out, EXT_ADDED, notes->added, notes->bytes);
 }
 
@@ -150,13 +150,13 @@ static void show(struct plan_result *r, uint32_t i, int64_t value) {
   r->added_n = i + 1;
 }
 
-int adds_apply(const struct plan *p, struct exact_view *v, dw_batch *out, struct plan_result *result) {
-  struct counter_notes notes = {.n = 0};
+int adds_apply(const struct plan *p, struct write_view *v, dw_batch *out, struct plan_result *result) {
+  struct counter_deltas notes = {.n = 0};
   struct plan_own own = {.plan = p, .view = v};
   const uint8_t *at = p->adds.data;
-  if (!p->adds_n && !p->ends.len) return DW_OK;
-  int rc = exact_own(v, &own.body, &own.n);
-  if (own.n) exact_drop(v);
+  if (!p->adds_n && !p->ttls.len) return DW_OK;
+  int rc = write_view_batch(v, &own.body, &own.n);
+  if (own.n) write_view_drop_batch(v);
   for (uint32_t i = 0; rc == DW_OK && i < p->adds_n; i++) {
     struct add a;
     int64_t value = 0;
@@ -168,7 +168,7 @@ int adds_apply(const struct plan *p, struct exact_view *v, dw_batch *out, struct
     if (rc == DW_CONFLICT || rc == DW_INVALID) dw_fail_prefix(rc, "add %u", i);
   }
   if (rc == DW_OK) rc = plan_copy_own(&own, UINT32_MAX, out);
-  return rc ? rc : counter_note(v, out, &notes);
+  return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 
 /* ---- dw_add ------------------------------------------------------------------------------------------ */
@@ -181,26 +181,26 @@ struct one {
   struct plan_result result;
 };
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct one *o = arg;
-  struct counter_notes notes = {.n = 0};
+  struct counter_deltas notes = {.n = 0};
   o->result = (struct plan_result){.failed = UINT32_MAX};
   int rc = counter_add(v, out, NS_USER, o->key, o->klen, o->delta, o->bounds, &o->result.added[0], &notes);
   o->result.added_n = rc == DW_OK || rc == DW_CONFLICT;
-  return rc ? rc : counter_note(v, out, &notes);
+  return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 
 int dw_add(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, int64_t delta,
            const dw_bounds *bounds, int64_t *value, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   struct one o = {key, klen, delta, bounds, {.failed = UINT32_MAX}};
   dw_lsn at = 0;
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_add", "the engine");
   int rc = batch_check_key(key, klen);
   if (rc == DW_OK) rc = check_bounds(bounds);
-  if (rc == DW_OK) rc = exact_write(e, wo, NULL, &(struct exact_write){decide, &o}, &at);
-  plan_result_answer(&o.result, rc, at);
+  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide, &o}, &at);
+  plan_result_finish(&o.result, rc, at);
   if (lsn) *lsn = at;
   if (value && o.result.added_n) *value = o.result.added[0];
   return rc;

@@ -12,20 +12,20 @@
 #define NONE UINT64_MAX
 #define RANGES_COMPARED 64u
 
-struct changes {
+struct recent_writes {
   size_t max_bytes;
   uint32_t value_bytes;
   dw_lsn floor;
-  struct change *list; /* entries `first` to `end` - 1, each at index number % cap */
-  uint64_t *buckets;   /* `cap` buckets, each with its newest entry's number, a dropped number, or NONE */
+  struct recent_write *list; /* entries `first` to `end` - 1, each at index number % cap */
+  uint64_t *buckets;         /* `cap` buckets, each with its newest entry's number, a dropped number, or NONE */
   uint64_t first, end, cap;
   uint64_t ranges; /* the number of the newest range delete, which links to the previous one; or NONE */
   uint8_t *bytes;  /* positions `tail` to `head`, each at index position % ring_bytes */
-  uint64_t tail, head, room;
+  uint64_t tail, head, ring_bytes;
 };
 
-struct changes *changes_create(size_t max_bytes, uint32_t value_bytes) {
-  struct changes *t = calloc(1, sizeof *t);
+struct recent_writes *recent_writes_create(size_t max_bytes, uint32_t value_bytes) {
+  struct recent_writes *t = calloc(1, sizeof *t);
   if (!t) return NULL;
   t->max_bytes = max_bytes;
   t->value_bytes = value_bytes;
@@ -33,23 +33,23 @@ struct changes *changes_create(size_t max_bytes, uint32_t value_bytes) {
   return t;
 }
 
-static void forget_memory(struct changes *t) {
+static void forget_memory(struct recent_writes *t) {
   free(t->list);
   free(t->buckets);
   free(t->bytes);
   t->list = NULL;
   t->buckets = NULL;
   t->bytes = NULL;
-  t->cap = t->room = 0;
+  t->cap = t->ring_bytes = 0;
 }
 
-void changes_destroy(struct changes *t) {
+void recent_writes_destroy(struct recent_writes *t) {
   if (!t) return;
   forget_memory(t);
   free(t);
 }
 
-void changes_clear(struct changes *t, dw_lsn floor) {
+void recent_writes_clear(struct recent_writes *t, dw_lsn floor) {
   t->floor = floor;
   t->first = t->end = 0;
   t->tail = t->head = 0;
@@ -57,16 +57,16 @@ void changes_clear(struct changes *t, dw_lsn floor) {
   for (uint64_t i = 0; i < t->cap; i++) t->buckets[i] = NONE;
 }
 
-dw_lsn changes_floor(const struct changes *t) {
+dw_lsn recent_writes_floor(const struct recent_writes *t) {
   return t->floor;
 }
 
-static size_t memory_of(uint64_t cap, uint64_t room) {
-  return cap * (sizeof(struct change) + sizeof(uint64_t)) + room;
+static size_t memory_of(uint64_t cap, uint64_t ring_bytes) {
+  return cap * (sizeof(struct recent_write) + sizeof(uint64_t)) + ring_bytes;
 }
 
-size_t changes_bytes(const struct changes *t) {
-  return memory_of(t->cap, t->room);
+size_t recent_writes_bytes(const struct recent_writes *t) {
+  return memory_of(t->cap, t->ring_bytes);
 }
 
 /* n % size, without a division: both sizes are powers of two. */
@@ -74,41 +74,41 @@ static uint64_t wrap(uint64_t n, uint64_t size) {
   return n & (size - 1);
 }
 
-static struct change *change_at(const struct changes *t, uint64_t number) {
+static struct recent_write *change_at(const struct recent_writes *t, uint64_t number) {
   return &t->list[wrap(number, t->cap)];
 }
 
-static const uint8_t *bytes_at(const struct changes *t, uint64_t place) {
-  return t->bytes + wrap(place, t->room);
+static const uint8_t *bytes_at(const struct recent_writes *t, uint64_t place) {
+  return t->bytes + wrap(place, t->ring_bytes);
 }
 
-static uint32_t bytes_of(const struct change *c) {
+static uint32_t bytes_of(const struct recent_write *c) {
   return c->klen + (c->kept ? c->vlen : 0);
 }
 
 /* Drops the oldest entry. The floor rises to its LSN, which also invalidates the other entries of that LSN. */
-static void drop_oldest(struct changes *t) {
-  const struct change *c = change_at(t, t->first++);
+static void drop_oldest(struct recent_writes *t) {
+  const struct recent_write *c = change_at(t, t->first++);
   t->floor = c->lsn;
   t->tail = t->first == t->end ? t->head : change_at(t, t->first)->at;
   if (t->ranges != NONE && t->ranges < t->first) t->ranges = NONE;
 }
 
 /* Returns the position at which n bytes fit contiguously. An entry never wraps around the end of the ring. */
-static uint64_t place_for(const struct changes *t, uint64_t n) {
-  const uint64_t left = t->room - wrap(t->head, t->room);
+static uint64_t place_for(const struct recent_writes *t, uint64_t n) {
+  const uint64_t left = t->ring_bytes - wrap(t->head, t->ring_bytes);
   return n <= left ? t->head : t->head + left;
 }
 
-static bool fits(const struct changes *t, uint32_t n) {
-  return t->cap && t->end - t->first < t->cap && n <= t->room && place_for(t, n) + n - t->tail <= t->room;
+static bool fits(const struct recent_writes *t, uint32_t n) {
+  return t->cap && t->end - t->first < t->cap && n <= t->ring_bytes && place_for(t, n) + n - t->tail <= t->ring_bytes;
 }
 
 /* Every lookup checks all range deletes, so a range that is deleted repeatedly, as by FLUSHDB, is linked only once. */
-static void unlink_same_range(struct changes *t, const struct change *c) {
+static void unlink_same_range(struct recent_writes *t, const struct recent_write *c) {
   uint64_t *link = &t->ranges;
   for (unsigned i = 0; i < RANGES_COMPARED && *link != NONE && *link >= t->first; i++) {
-    struct change *old = change_at(t, *link);
+    struct recent_write *old = change_at(t, *link);
     if (old->klen == c->klen && old->vlen == c->vlen &&
         memcmp(bytes_at(t, old->at), bytes_at(t, c->at), bytes_of(c)) == 0) {
       *link = old->older;
@@ -118,8 +118,8 @@ static void unlink_same_range(struct changes *t, const struct change *c) {
   }
 }
 
-static void link_in(struct changes *t, uint64_t number) {
-  struct change *c = change_at(t, number);
+static void link_in(struct recent_writes *t, uint64_t number) {
+  struct recent_write *c = change_at(t, number);
   uint64_t *from = c->type == OP_DELETE_RANGE ? &t->ranges : &t->buckets[wrap(c->hash, t->cap)];
   if (c->type == OP_DELETE_RANGE) unlink_same_range(t, c);
   c->older = *from;
@@ -127,24 +127,24 @@ static void link_in(struct changes *t, uint64_t number) {
 }
 
 /* Moves the entries to larger arrays. Returns false if out of memory, or if that would exceed max_bytes. */
-static bool grow(struct changes *t, uint64_t cap, uint64_t room) {
-  if (memory_of(cap, room) > t->max_bytes) return false;
-  struct changes g = *t;
+static bool grow(struct recent_writes *t, uint64_t cap, uint64_t ring_bytes) {
+  if (memory_of(cap, ring_bytes) > t->max_bytes) return false;
+  struct recent_writes g = *t;
   g.cap = cap;
-  g.room = room;
+  g.ring_bytes = ring_bytes;
   g.list = malloc(cap * sizeof *g.list);
   g.buckets = malloc(cap * sizeof *g.buckets);
-  g.bytes = malloc(room);
+  g.bytes = malloc(ring_bytes);
   if (!g.list || !g.buckets || !g.bytes) {
     forget_memory(&g);
     return false;
   }
-  changes_clear(&g, t->floor);
-  for (uint64_t i = t->first; t->room && i < t->end; i++) {
-    struct change c = *change_at(t, i);
+  recent_writes_clear(&g, t->floor);
+  for (uint64_t i = t->first; t->ring_bytes && i < t->end; i++) {
+    struct recent_write c = *change_at(t, i);
     const uint8_t *from = bytes_at(t, c.at);
     c.at = place_for(&g, bytes_of(&c));
-    memcpy(g.bytes + c.at % room, from, bytes_of(&c));
+    memcpy(g.bytes + c.at % ring_bytes, from, bytes_of(&c));
     g.head = c.at + bytes_of(&c);
     *change_at(&g, g.end) = c;
     link_in(&g, g.end++);
@@ -154,51 +154,52 @@ static bool grow(struct changes *t, uint64_t cap, uint64_t room) {
   return true;
 }
 
-static void make_room(struct changes *t, uint32_t n) {
+static void make_space(struct recent_writes *t, uint32_t n) {
   while (!fits(t, n)) {
-    uint64_t cap = t->cap ? t->cap : FIRST_CHANGES, room = t->room ? t->room : FIRST_BYTES;
+    uint64_t cap = t->cap ? t->cap : FIRST_CHANGES, ring_bytes = t->ring_bytes ? t->ring_bytes : FIRST_BYTES;
     if (t->cap && t->end - t->first == t->cap) cap *= 2;
-    while (room < n || (t->cap && cap == t->cap && room == t->room)) room *= 2;
-    if (grow(t, cap, room)) continue;
+    while (ring_bytes < n || (t->cap && cap == t->cap && ring_bytes == t->ring_bytes)) ring_bytes *= 2;
+    if (grow(t, cap, ring_bytes)) continue;
     if (t->first == t->end) return; /* not even one entry fits */
     drop_oldest(t);
   }
 }
 
-void changes_add(struct changes *t, dw_lsn lsn, const struct wal_op *op) {
-  struct change c = {.lsn = lsn, .klen = op->klen, .vlen = op->vlen, .type = op->type};
+void recent_writes_add(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op) {
+  struct recent_write c = {.lsn = lsn, .klen = op->klen, .vlen = op->vlen, .type = op->type};
   c.kept = op->type == OP_DELETE_RANGE || (op->type == OP_PUT && op->vlen <= t->value_bytes);
   c.hash = op->type == OP_DELETE_RANGE ? 0 : hash64(op->key, op->klen);
-  make_room(t, bytes_of(&c));
+  make_space(t, bytes_of(&c));
   if (!fits(t, bytes_of(&c))) {
-    changes_clear(t, lsn);
+    recent_writes_clear(t, lsn);
     return;
   }
   c.at = place_for(t, bytes_of(&c));
-  memcpy(t->bytes + wrap(c.at, t->room), op->key, op->klen);
-  if (c.kept && op->vlen) memcpy(t->bytes + wrap(c.at, t->room) + op->klen, op->val, op->vlen);
+  memcpy(t->bytes + wrap(c.at, t->ring_bytes), op->key, op->klen);
+  if (c.kept && op->vlen) memcpy(t->bytes + wrap(c.at, t->ring_bytes) + op->klen, op->val, op->vlen);
   if (t->first == t->end) t->tail = c.at;
   t->head = c.at + bytes_of(&c);
   *change_at(t, t->end) = c;
   link_in(t, t->end++);
 }
 
-const uint8_t *changes_value(const struct changes *t, const struct change *c) {
+const uint8_t *recent_writes_value(const struct recent_writes *t, const struct recent_write *c) {
   return bytes_at(t, c->at) + c->klen;
 }
 
 /* A range without an upper bound ends at the start of the next namespace. */
-static bool range_has(const struct changes *t, const struct change *c, const void *key, size_t klen) {
-  return key_cmp(bytes_at(t, c->at), c->klen, key, klen) <= 0 && key_cmp(key, klen, changes_value(t, c), c->vlen) < 0;
+static bool range_has(const struct recent_writes *t, const struct recent_write *c, const void *key, size_t klen) {
+  return key_cmp(bytes_at(t, c->at), c->klen, key, klen) <= 0 &&
+         key_cmp(key, klen, recent_writes_value(t, c), c->vlen) < 0;
 }
 
-const struct change *changes_find_skipping_deletes(const struct changes *t, const void *key, size_t klen,
-                                                   dw_lsn since) {
+const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *t, const void *key,
+                                                               size_t klen, dw_lsn since) {
   if (t->first == t->end) return NULL;
   const uint64_t hash = hash64(key, klen);
   uint64_t i = t->buckets[wrap(hash, t->cap)], r = t->ranges;
   while (i != NONE && i >= t->first) {
-    const struct change *c = change_at(t, i);
+    const struct recent_write *c = change_at(t, i);
     if (c->hash == hash && c->klen == klen && memcmp(bytes_at(t, c->at), key, klen) == 0 &&
         (c->type != OP_DELETE || c->lsn <= since))
       break;
@@ -206,18 +207,18 @@ const struct change *changes_find_skipping_deletes(const struct changes *t, cons
   }
   const bool found = i != NONE && i >= t->first;
   while (r != NONE && r >= t->first && (!found || r > i)) {
-    const struct change *c = change_at(t, r);
+    const struct recent_write *c = change_at(t, r);
     if (range_has(t, c, key, klen)) return c;
     r = c->older;
   }
   return found ? change_at(t, i) : NULL;
 }
 
-const struct change *changes_find(const struct changes *t, const void *key, size_t klen) {
-  return changes_find_skipping_deletes(t, key, klen, UINT64_MAX);
+const struct recent_write *recent_writes_find(const struct recent_writes *t, const void *key, size_t klen) {
+  return recent_writes_find_skipping_deletes(t, key, klen, UINT64_MAX);
 }
 
-size_t changes_behind(const struct changes *t, dw_lsn since) {
+size_t recent_writes_count_since(const struct recent_writes *t, dw_lsn since) {
   uint64_t low = t->first, high = t->end;
   while (low < high) {
     const uint64_t middle = low + (high - low) / 2;
@@ -229,8 +230,8 @@ size_t changes_behind(const struct changes *t, dw_lsn since) {
   return t->end - low;
 }
 
-const struct change *changes_last(const struct changes *t, size_t i, const uint8_t **key) {
-  const struct change *c = change_at(t, t->end - 1 - i);
+const struct recent_write *recent_writes_newest(const struct recent_writes *t, size_t i, const uint8_t **key) {
+  const struct recent_write *c = change_at(t, t->end - 1 - i);
   *key = bytes_at(t, c->at);
   return c;
 }

@@ -9,14 +9,14 @@
  * rises. Each entry is in a hash bucket and links to the previous entry of that bucket, so the first match is the
  * newest. Dropped entries need not be unlinked, because a link to an entry older than the oldest one ends the
  * search. */
-#ifndef DW_CHANGES_H
-#define DW_CHANGES_H
+#ifndef DW_ENGINE_TXN_RECENT_WRITES_H
+#define DW_ENGINE_TXN_RECENT_WRITES_H
 
 #include "wal/format.h"
 
-struct changes;
+struct recent_writes;
 
-struct change {
+struct recent_write {
   dw_lsn lsn;
   uint64_t hash;
   uint64_t older; /* the sequence number of the previous entry in the bucket */
@@ -28,26 +28,26 @@ struct change {
 
 /* Creates an index that starts small and grows to at most max_bytes in total. Values larger than value_bytes are not
  * stored. Returns NULL if out of memory. */
-struct changes *changes_create(size_t max_bytes, uint32_t value_bytes);
-void changes_destroy(struct changes *);
+struct recent_writes *recent_writes_create(size_t max_bytes, uint32_t value_bytes);
+void recent_writes_destroy(struct recent_writes *);
 /* Drops all entries. From now on, the index tracks the writes after `floor`. */
-void changes_clear(struct changes *, dw_lsn floor);
+void recent_writes_clear(struct recent_writes *, dw_lsn floor);
 /* Adds an operation. LSNs must not decrease. If memory is short, drops old entries instead of failing. */
-void changes_add(struct changes *, dw_lsn, const struct wal_op *);
-dw_lsn changes_floor(const struct changes *); /* writes up to this LSN are not tracked */
-size_t changes_bytes(const struct changes *); /* the memory in use */
+void recent_writes_add(struct recent_writes *, dw_lsn, const struct wal_op *);
+dw_lsn recent_writes_floor(const struct recent_writes *); /* writes up to this LSN are not tracked */
+size_t recent_writes_bytes(const struct recent_writes *); /* the memory in use */
 
 /* Returns the newest write to this key, which includes its namespace byte. The result may be a range delete that
  * covers the key. Returns NULL if there is none after the floor. The entry and its bytes are valid until the next
  * add. */
-const struct change *changes_find(const struct changes *, const void *key, size_t klen);
+const struct recent_write *recent_writes_find(const struct recent_writes *, const void *key, size_t klen);
 /* Like recent_writes_find, but skips deletes of this single key that are later than `since`. */
-const struct change *changes_find_skipping_deletes(const struct changes *, const void *key, size_t klen, dw_lsn since);
-const uint8_t *changes_value(const struct changes *, const struct change *); /* only if `kept` is set */
+const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *, const void *key, size_t klen, dw_lsn since);
+const uint8_t *recent_writes_value(const struct recent_writes *, const struct recent_write *); /* only if `kept` is set */
 
-size_t changes_behind(const struct changes *, dw_lsn since); /* the number of entries after `since` */
+size_t recent_writes_count_since(const struct recent_writes *, dw_lsn since); /* the number of entries after `since` */
 /* Returns the i-th newest entry, counting from 0, and its key. The value follows the key if it is kept. Both are
  * valid until the next add. */
-const struct change *changes_last(const struct changes *, size_t i, const uint8_t **key);
+const struct recent_write *recent_writes_newest(const struct recent_writes *, size_t i, const uint8_t **key);
 
 #endif

@@ -49,13 +49,13 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
   return reservation_read(val, n, arg);
 }
 
-int reservation_look(struct exact_view *v, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *r) {
+int reservation_get(struct write_view *v, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *r) {
   uint8_t key[1 + RESERVATION_ID_BYTES];
   memcpy(r->id, id, RESERVATION_ID_BYTES);
-  return exact_look(v, NS_RESERVATIONS, key, id_key(id, key), see, r);
+  return write_view_get(v, NS_RESERVATIONS, key, id_key(id, key), see, r);
 }
 
-static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct reservation *r) {
+static int put(dw_engine *e, struct write_view *v, dw_batch *out, const struct reservation *r) {
   uint8_t head[HEAD_BYTES], key[RESERVATION_DUE_BYTES];
   struct buf val = {0};
   const bool bound = r->state == RESERVATION_HELD;
@@ -70,7 +70,7 @@ static int put(dw_engine *e, struct exact_view *v, dw_batch *out, const struct r
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, id_key(r->id, key), val.data, val.len);
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key), "\1", bound ? 1 : 0);
   buf_free(&val);
-  if (rc == DW_OK) reservations_note(e, exact_lsn(v), r->due_ms);
+  if (rc == DW_OK) reservations_schedule(e, write_view_lsn(v), r->due_ms);
   return rc;
 }
 
@@ -87,30 +87,30 @@ static int see_bound(void *arg, const struct value_head *head, const char *val, 
 }
 
 /* Only the counter that the amount was taken from gets it back, not a later one under the same key. */
-static int give_back(struct exact_view *v, dw_batch *out, const struct reservation *r, struct counter_notes *notes) {
+static int refund(struct write_view *v, dw_batch *out, const struct reservation *r, struct counter_deltas *notes) {
   uint8_t key[RESERVATION_DUE_BYTES];
   struct value_head head = {0};
   int64_t left;
   bool bound = false;
-  int rc = exact_look(v, NS_USER, r->key.data, r->key.len, see_head, &head);
+  int rc = write_view_get(v, NS_USER, r->key.data, r->key.len, see_head, &head);
   if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
-    rc = exact_look(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
+    rc = write_view_get(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
   if (rc || bound) return rc == DW_NOT_FOUND ? DW_OK : rc;
   return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
-int reservation_end(dw_engine *e, struct exact_view *v, dw_batch *out, struct reservation *r,
-                    enum reservation_state state, struct counter_notes *notes) {
+int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
+                    enum reservation_state state, struct counter_deltas *notes) {
   uint8_t key[RESERVATION_DUE_BYTES];
-  int rc = state == RESERVATION_CONFIRMED ? DW_OK : give_back(v, out, r, notes);
+  int rc = state == RESERVATION_CONFIRMED ? DW_OK : refund(v, out, r, notes);
   /* The counter was replaced by a value that cannot take the refund. Skip the refund, so that other expiries
    * proceed. */
   if (state == RESERVATION_EXPIRED && (rc == DW_INVALID || rc == DW_CONFLICT)) rc = DW_OK;
   if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   if (rc) return rc;
-  const uint64_t now = exact_now_ms(v), made = token_ms(r->id);
+  const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);
   r->state = state;
-  r->ended = exact_lsn(v);
+  r->ended = write_view_lsn(v);
   r->due_ms = (made > now ? made : now) + RESERVATION_KEPT_MS; /* by then, can_be_new rejects the id as too old */
   return put(e, v, out, r);
 }
@@ -146,7 +146,7 @@ struct asked {
   uint64_t hold_ms;
   enum reservation_state end; /* the new state, when confirming or cancelling */
   struct plan_result result;
-  const struct exact_write *also;
+  const struct conditional_write *also;
 };
 
 static void show_left(struct asked *a, int64_t left) {
@@ -154,36 +154,36 @@ static void show_left(struct asked *a, int64_t left) {
   a->result.added_n = 1;
 }
 
-static int can_be_new(struct exact_view *v, const dw_token *id) {
-  const uint64_t made = token_ms(id->bytes), now = exact_now_ms(v);
+static int can_be_new(struct write_view *v, const dw_token *id) {
+  const uint64_t made = token_ms(id->bytes), now = write_view_now_ms(v);
   if (made > now + RESERVATION_AHEAD_MS)
     return dw_fail(DW_STALE,
                    "nothing was done: the timestamp in the reservation id is %llu s ahead of the cluster's clock, and "
                    "the limit is %llu s. Check the client's clock",
                    (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000);
-  if (made + RESERVATION_KEPT_MS > now) return token_not_given_up(v, id);
+  if (made + RESERVATION_KEPT_MS > now) return token_check_not_revoked(v, id);
   return dw_fail(DW_STALE,
                  "nothing was done now, and the outcome of any earlier attempt is unknown: the reservation id is %llu "
                  "s old, and reservations are remembered for only %llu s after they end",
                  (ull)(now - made) / 1000, RESERVATION_KEPT_MS / 1000);
 }
 
-static int again(struct exact_view *v, struct asked *a, const struct reservation *r) {
+static int again(struct write_view *v, struct asked *a, const struct reservation *r) {
   if (r->amount != a->amount || r->key.len != a->klen || memcmp(r->key.data, a->key, a->klen) != 0)
     return dw_fail(DW_INVALID,
                    "nothing was done: this reservation id was already used for a different key or amount, at LSN %llu",
                    (ull)r->reserved);
   show_left(a, r->left);
-  exact_repeats(v, r->reserved);
+  write_view_mark_retry(v, r->reserved);
   return DW_OK;
 }
 
-static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct reservation *r) {
-  struct counter_notes notes = {.n = 0};
-  const uint64_t now = exact_now_ms(v);
+static int reserve(struct write_view *v, dw_batch *out, struct asked *a, struct reservation *r) {
+  struct counter_deltas notes = {.n = 0};
+  const uint64_t now = write_view_now_ms(v);
   struct value_head head = {0};
   int rc = can_be_new(v, a->id);
-  if (rc == DW_OK) rc = exact_look(v, NS_USER, a->key, a->klen, see_head, &head);
+  if (rc == DW_OK) rc = write_view_get(v, NS_USER, a->key, a->klen, see_head, &head);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (head.deadline_ms) return dw_fail(DW_INVALID, "nothing was done: cannot reserve from a counter that has a TTL");
   rc = counter_reserve(v, out, a->key, a->klen, a->amount, &r->left, &notes);
@@ -193,16 +193,16 @@ static int reserve(struct exact_view *v, dw_batch *out, struct asked *a, struct 
   r->state = RESERVATION_HELD;
   r->due_ms = now + a->hold_ms;
   r->amount = a->amount;
-  r->reserved = exact_lsn(v);
+  r->reserved = write_view_lsn(v);
   rc = put(a->e, v, out, r);
-  return rc ? rc : counter_note(v, out, &notes);
+  return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 
-static int decide_reserve(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide_reserve(void *arg, struct write_view *v, dw_batch *out) {
   struct asked *a = arg;
   struct reservation r = {.state = 0};
   a->result = (struct plan_result){.failed = UINT32_MAX};
-  int rc = reservation_look(v, a->id->bytes, &r);
+  int rc = reservation_get(v, a->id->bytes, &r);
   if (rc == DW_OK)
     rc = again(v, a, &r);
   else if (rc == DW_NOT_FOUND)
@@ -216,16 +216,16 @@ static int check_id(const dw_token *id) {
   return dw_fail(DW_INVALID, "invalid reservation id: it must be a version 7 (time-ordered) UUID");
 }
 
-static int run(struct asked *a, const dw_write_options *wo, exact_decide_fn decide, dw_lsn *lsn) {
+static int run(struct asked *a, const dw_write_options *wo, write_decide_fn decide, dw_lsn *lsn) {
   dw_lsn at = 0;
-  int rc = exact_write(a->e, wo, NULL, &(struct exact_write){decide, a}, &at);
-  plan_result_answer(&a->result, rc, at);
+  int rc = conditional_write(a->e, wo, NULL, &(struct conditional_write){decide, a}, &at);
+  plan_result_finish(&a->result, rc, at);
   if (lsn) *lsn = at;
   return rc;
 }
 
 int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
-                     int64_t amount, uint64_t hold_ms, const struct exact_write *also, dw_lsn *lsn) {
+                     int64_t amount, uint64_t hold_ms, const struct conditional_write *also, dw_lsn *lsn) {
   struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}, also};
   if (lsn) *lsn = 0;
   if (!e || !id) return dw_fail_null("dw_reserve", e ? "the id" : "the engine");
@@ -246,7 +246,7 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
 
 int dw_reserve(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
                int64_t amount, uint64_t hold_ms, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   return reservation_take(e, wo, id, key, klen, amount, hold_ms, NULL, lsn);
 }
 
@@ -260,19 +260,19 @@ static int refuse(const struct reservation *r) {
   return dw_fail(DW_CONFLICT, "nothing was done: the reservation %s", what[r->state]);
 }
 
-static int decide_end(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide_end(void *arg, struct write_view *v, dw_batch *out) {
   struct asked *a = arg;
   struct reservation r = {.state = 0};
-  struct counter_notes notes = {.n = 0};
-  int rc = reservation_look(v, a->id->bytes, &r);
+  struct counter_deltas notes = {.n = 0};
+  int rc = reservation_get(v, a->id->bytes, &r);
   const bool confirms = a->end == RESERVATION_CONFIRMED;
   if (rc == DW_NOT_FOUND) {
     rc = dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
-  } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && exact_now_ms(v) >= r.due_ms)) {
+  } else if (rc == DW_OK && r.state == RESERVATION_HELD && !(confirms && write_view_now_ms(v) >= r.due_ms)) {
     rc = reservation_end(a->e, v, out, &r, a->end, &notes);
-    if (rc == DW_OK) rc = counter_note(v, out, &notes);
+    if (rc == DW_OK) rc = counter_write_deltas(v, out, &notes);
   } else if (rc == DW_OK && (r.state == a->end || (!confirms && r.state == RESERVATION_EXPIRED))) {
-    exact_repeats(v, r.ended); /* cancelling an expired reservation succeeds: the effect is the same */
+    write_view_mark_retry(v, r.ended); /* cancelling an expired reservation succeeds: the effect is the same */
   } else if (rc == DW_OK) {
     rc = refuse(&r);
   }
@@ -281,7 +281,7 @@ static int decide_end(void *arg, struct exact_view *v, dw_batch *out) {
 }
 
 int reservation_finish(dw_engine *e, const dw_write_options *wo, const dw_token *id, enum reservation_state how,
-                       const struct exact_write *also, dw_lsn *lsn) {
+                       const struct conditional_write *also, dw_lsn *lsn) {
   struct asked a = {.e = e, .id = id, .end = how, .result = {.failed = UINT32_MAX}, .also = also};
   const char *call = how == RESERVATION_CONFIRMED ? "dw_confirm" : "dw_cancel";
   if (lsn) *lsn = 0;
@@ -291,11 +291,11 @@ int reservation_finish(dw_engine *e, const dw_write_options *wo, const dw_token 
 }
 
 int dw_confirm(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   return reservation_finish(e, wo, id, RESERVATION_CONFIRMED, NULL, lsn);
 }
 
 int dw_cancel(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   return reservation_finish(e, wo, id, RESERVATION_CANCELLED, NULL, lsn);
 }

@@ -18,8 +18,8 @@
  * only if the field is set and is not later than the reservation, so deletes and plain puts need not look for
  * reservations. Reservations made by release 3a33994 are not bound, and are refunded to whichever counter has the
  * key. */
-#ifndef DW_RESERVATIONS_H
-#define DW_RESERVATIONS_H
+#ifndef DW_ENGINE_TXN_RESERVATIONS_H
+#define DW_ENGINE_TXN_RESERVATIONS_H
 
 #include "engine/txn/counter.h"
 
@@ -43,11 +43,11 @@ struct reservation {
 int reservation_read(const char *val, size_t n, struct reservation *);
 /* Looks up a reservation from a decide function. Returns DW_NOT_FOUND, DW_UNSUPPORTED if a newer release wrote the
  * record, or an error of write_view_get. */
-int reservation_look(struct exact_view *, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *);
+int reservation_get(struct write_view *, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *);
 /* Ends a held reservation. Refunds the amount unless the new state is CONFIRMED, and returns the errors of
  * counter_add. */
-int reservation_end(dw_engine *, struct exact_view *, dw_batch *out, struct reservation *, enum reservation_state,
-                    struct counter_notes *);
+int reservation_end(dw_engine *, struct write_view *, dw_batch *out, struct reservation *, enum reservation_state,
+                    struct counter_deltas *);
 int reservation_forget(dw_batch *out, const struct reservation *);
 /* builds the key from due_ms and id */
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]);
@@ -59,16 +59,16 @@ int reservation_confirmed(dw_engine *, const dw_token *id, dw_lsn *);
 /* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after the step has
  * succeeded or was found to be a repeat, and an error from it refuses the whole write. */
 int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen, int64_t amount,
-                     uint64_t hold_ms, const struct exact_write *also, dw_lsn *);
+                     uint64_t hold_ms, const struct conditional_write *also, dw_lsn *);
 int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id, enum reservation_state,
-                       const struct exact_write *also, dw_lsn *);
+                       const struct conditional_write *also, dw_lsn *);
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 
 /* Allocates the module's state, which the engine releases with free. Returns DW_NO_MEMORY on failure. */
 int reservations_create(dw_engine *);
 /* Reports that the commit about to be logged at this LSN makes a record due at due_ms. Requires the log role. */
-void reservations_note(dw_engine *, dw_lsn, uint64_t due_ms);
+void reservations_schedule(dw_engine *, dw_lsn, uint64_t due_ms);
 /* Expires the reservations that are due. The maintenance job calls it without the engine's mutex. */
 void reservations_step(dw_engine *);
 /* Returns the monotonic time of the next work, or UINT64_MAX if none is known. Requires the engine's mutex. */

@@ -58,18 +58,18 @@ static void sooner(atomic_uint_fast64_t *at, uint64_t ms) {
   }
 }
 
-void reservations_note(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
+void reservations_schedule(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
   atomic_store(&e->reservations->lsn, lsn);
   sooner(&e->reservations->next_ms, due_ms);
 }
 
 /* ---- refunding --------------------------------------------------------------------------------------- */
 
-static int give_back(dw_engine *e, struct exact_view *v, dw_batch *out, const struct due *d,
-                     struct counter_notes *notes) {
+static int refund(dw_engine *e, struct write_view *v, dw_batch *out, const struct due *d,
+                  struct counter_deltas *notes) {
   struct reservation r = {.state = 0};
-  int rc = reservation_look(v, d->id, &r);
-  if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= exact_now_ms(v)) {
+  int rc = reservation_get(v, d->id, &r);
+  if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= write_view_now_ms(v)) {
     if (r.state != RESERVATION_HELD)
       rc = reservation_forget(out, &r);
     else
@@ -79,12 +79,12 @@ static int give_back(dw_engine *e, struct exact_view *v, dw_batch *out, const st
   return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* skip records of a newer release */
 }
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct due_group *g = arg;
-  struct counter_notes notes = {.n = 0};
+  struct counter_deltas notes = {.n = 0};
   int rc = DW_OK;
-  for (uint32_t i = 0; rc == DW_OK && i < g->n; i++) rc = give_back(g->e, v, out, &g->due[i], &notes);
-  return rc ? rc : counter_note(v, out, &notes);
+  for (uint32_t i = 0; rc == DW_OK && i < g->n; i++) rc = refund(g->e, v, out, &g->due[i], &notes);
+  return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
@@ -144,8 +144,8 @@ static void move_on(struct reservations *r, const struct due_group *g, uint64_t 
 static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
   struct reservations *r = e->reservations;
   uint64_t next;
-  const uint64_t block_ms = block_time_last(e) / 1000000u; /* must be read before r->lsn */
-  atomic_store(&r->next_ms, UINT64_MAX);                   /* reservations_schedule may lower it from here on */
+  const uint64_t block_ms = cluster_time_last(e) / 1000000u; /* must be read before r->lsn */
+  atomic_store(&r->next_ms, UINT64_MAX);                     /* reservations_schedule may lower it from here on */
   const dw_lsn logged = atomic_load(&r->lsn), applied = atomic_load(&e->applied_lsn);
   struct store_ref *ref = store_ref_get(e);
   int rc = find_due(ref->store, r->from_ms, now_ms, g, &next);
@@ -163,7 +163,7 @@ static bool writes_here(const dw_engine *e) {
 
 /* Returns true if this node is the active primary. Restarts the scan in a new epoch, because earlier writes were not
  * tracked. */
-static bool ours(dw_engine *e) {
+static bool is_active_primary(dw_engine *e) {
   struct reservations *r = e->reservations;
   pthread_mutex_lock(&e->mu);
   const bool primary = writes_here(e);
@@ -179,8 +179,8 @@ static bool ours(dw_engine *e) {
 
 void reservations_step(dw_engine *e) {
   struct reservations *r = e->reservations;
-  if (!ours(e) || atomic_load(&r->busy) || engine_now_ns(e) < atomic_load(&r->again_ns)) return;
-  const uint64_t now_ms = block_time_about(e) / 1000000u;
+  if (!is_active_primary(e) || atomic_load(&r->busy) || engine_now_ns(e) < atomic_load(&r->again_ns)) return;
+  const uint64_t now_ms = cluster_time_estimate(e) / 1000000u;
   if (atomic_load(&r->next_ms) > now_ms) return;
   struct due_group *g = malloc(sizeof *g);
   if (g) g->e = e, g->n = 0;
@@ -188,7 +188,7 @@ void reservations_step(dw_engine *e) {
   if (rc == DW_OK && g->n) {
     sooner(&r->next_ms, now_ms); /* keep checking until they are gone */
     atomic_store(&r->busy, true);
-    rc = exact_write_async(e, NULL, NULL, &(struct exact_write){decide, g}, true, answered, g);
+    rc = conditional_write_async(e, NULL, NULL, &(struct conditional_write){decide, g}, true, answered, g);
     if (rc == DW_OK) return;
     atomic_store(&r->busy, false);
   }
@@ -200,7 +200,7 @@ uint64_t reservations_next(dw_engine *e) {
   struct reservations *r = e->reservations;
   const uint64_t next_ms = atomic_load(&r->next_ms), again_ns = atomic_load(&r->again_ns);
   if (!writes_here(e) || atomic_load(&r->busy) || next_ms == UINT64_MAX) return UINT64_MAX;
-  const uint64_t now_ms = block_time_about(e) / 1000000u, now_ns = engine_now_ns(e),
+  const uint64_t now_ms = cluster_time_estimate(e) / 1000000u, now_ns = engine_now_ns(e),
                  left_ms = next_ms > now_ms ? next_ms - now_ms : 0;
   const uint64_t due_ns = left_ms < DW_MAX_HOLD_MS ? now_ns + left_ms * 1000000u : UINT64_MAX;
   return due_ns > again_ns ? due_ns : again_ns;

@@ -13,7 +13,7 @@
 typedef unsigned long long ull;
 
 int dw_token_make(dw_token *t) {
-  VISIT;
+  CANCEL_GUARD;
   if (!t) return dw_fail_null("dw_token_make", "the token");
   struct env *env = env_posix();
   dw_token made;
@@ -38,7 +38,7 @@ int dw_batch_token(dw_batch *b, const dw_token *t) {
   struct plan *p = rc == DW_OK ? plan_of(b) : NULL;
   if (!p) return rc ? rc : DW_NO_MEMORY;
   p->token = *t;
-  p->named = true;
+  p->has_token = true;
   return DW_OK;
 }
 
@@ -52,8 +52,7 @@ int token_record_see(void *arg, const char *val, size_t n) {
   const uint8_t *p = (const uint8_t *)val;
   uint32_t added = 0;
   const size_t len = n > FIXED_BYTES ? varint32_get(p + FIXED_BYTES, n - FIXED_BYTES, &added) : 0;
-  if (!len || (*p != TOKEN_DONE && *p != TOKEN_GIVEN_UP) || added > RESULTS ||
-      n - FIXED_BYTES - len < 8 * (size_t)added)
+  if (!len || (*p != TOKEN_DONE && *p != TOKEN_REVOKED) || added > RESULTS || n - FIXED_BYTES - len < 8 * (size_t)added)
     return dw_fail(DW_UNSUPPORTED, "nothing was done: the record of this idempotency token was stored by a newer "
                                    "release, and this release cannot read it");
   *r = (struct token_record){.kind = *p, .lsn = get_u64(p + 1), .result = {.failed = UINT32_MAX, .added_n = added}};
@@ -76,17 +75,17 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
   return buf_append(l->extra, val + l->record->extra_at, n - l->record->extra_at);
 }
 
-static int look(struct exact_view *v, const dw_token *t, struct token_record *r, struct buf *extra) {
+static int look(struct write_view *v, const dw_token *t, struct token_record *r, struct buf *extra) {
   *r = (struct token_record){0};
-  return exact_look(v, NS_TOKENS, t->bytes, TOKEN_BYTES, see, &(struct lookup){r, extra});
+  return write_view_get(v, NS_TOKENS, t->bytes, TOKEN_BYTES, see, &(struct lookup){r, extra});
 }
 
-static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const struct plan_result *result,
+static int note(struct write_view *v, const dw_token *t, uint8_t kind, const struct plan_result *result,
                 const struct buf *extra, dw_batch *out) {
   uint8_t val[FIXED_BYTES + 5 + 8 * RESULTS];
   const uint32_t added = result ? result->added_n : 0;
   val[0] = kind;
-  put_u64(val + 1, exact_lsn(v));
+  put_u64(val + 1, write_view_lsn(v));
   size_t n = FIXED_BYTES + varint32_put(val + FIXED_BYTES, added);
   for (uint32_t i = 0; i < added; i++, n += 8) put_u64(val + n, (uint64_t)result->added[i]);
   if (!extra) return batch_put_in(out, NS_TOKENS, t->bytes, TOKEN_BYTES, val, n);
@@ -100,7 +99,7 @@ static int note(struct exact_view *v, const dw_token *t, uint8_t kind, const str
 
 /* ---- revoked tokens ---------------------------------------------------------------------------------- */
 
-static const char given_up_key[] = CLUSTER_GIVEN_UP_KEY;
+static const char revoked_key[] = CLUSTER_GIVEN_UP_KEY;
 
 static int see_token(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)head;
@@ -109,21 +108,21 @@ static int see_token(void *arg, const struct value_head *head, const char *val, 
 }
 
 /* Sets *highest to all zero if no token was ever revoked. */
-static int highest_given_up(struct exact_view *v, dw_token *highest) {
+static int highest_revoked(struct write_view *v, dw_token *highest) {
   *highest = (dw_token){0};
-  const int rc = exact_look(v, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, see_token, highest->bytes);
+  const int rc = write_view_get(v, NS_CLUSTER, revoked_key, sizeof revoked_key - 1, see_token, highest->bytes);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int give_up(struct exact_view *v, const dw_token *t, dw_batch *out) {
+static int revoke_token(struct write_view *v, const dw_token *t, dw_batch *out) {
   dw_token highest;
-  int rc = highest_given_up(v, &highest);
+  int rc = highest_revoked(v, &highest);
   if (rc == DW_OK && memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0)
-    rc = batch_put_in(out, NS_CLUSTER, given_up_key, sizeof given_up_key - 1, t->bytes, TOKEN_BYTES);
-  return rc ? rc : note(v, t, TOKEN_GIVEN_UP, NULL, NULL, out);
+    rc = batch_put_in(out, NS_CLUSTER, revoked_key, sizeof revoked_key - 1, t->bytes, TOKEN_BYTES);
+  return rc ? rc : note(v, t, TOKEN_REVOKED, NULL, NULL, out);
 }
 
-static int refuse_given_up(const struct token_record *r) {
+static int refuse_revoked(const struct token_record *r) {
   return dw_fail(DW_CONFLICT,
                  "nothing was done: the idempotency token was revoked at LSN %llu, when dw_outcome reported that its "
                  "write had not happened. Use a new token",
@@ -131,12 +130,12 @@ static int refuse_given_up(const struct token_record *r) {
 }
 
 /* A reservation id may be a day old, so its token record may have been removed long ago. */
-int token_not_given_up(struct exact_view *v, const dw_token *t) {
+int token_check_not_revoked(struct write_view *v, const dw_token *t) {
   struct token_record r;
   dw_token floor, highest;
   int rc = look(v, t, &r, NULL);
-  if (rc != DW_NOT_FOUND) return rc == DW_OK && r.kind == TOKEN_GIVEN_UP ? refuse_given_up(&r) : rc;
-  rc = highest_given_up(v, &highest);
+  if (rc != DW_NOT_FOUND) return rc == DW_OK && r.kind == TOKEN_REVOKED ? refuse_revoked(&r) : rc;
+  rc = highest_revoked(v, &highest);
   if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
   rc = token_floor(v, &floor);
   if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
@@ -147,15 +146,15 @@ int token_not_given_up(struct exact_view *v, const dw_token *t) {
 /* ---- token age --------------------------------------------------------------------------------------- */
 
 /* For a token without a record: returns DW_OK if it is certain that the token is unused and its time is acceptable. */
-static int can_be_new(struct exact_view *v, const dw_token *t) {
-  const uint64_t ms = token_ms(t->bytes), now = exact_now_ms(v), keep = exact_tuning(v)->token_ms;
+static int can_be_new(struct write_view *v, const dw_token *t) {
+  const uint64_t ms = token_ms(t->bytes), now = write_view_now_ms(v), keep = write_view_options(v)->token_ms;
   dw_token floor;
   if (ms > now + TOKEN_AHEAD_MS)
     return dw_fail(DW_STALE,
                    "nothing was done: the timestamp in the idempotency token is %llu s ahead of the cluster's clock, "
                    "and the limit is %u s. Check the client's clock",
                    (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000);
-  if (ms + TOKEN_LEAST_MS > now) return DW_OK;
+  if (ms + TOKEN_MIN_KEEP_MS > now) return DW_OK;
   int rc = token_floor(v, &floor);
   if (rc) return rc;
   if (ms + keep >= now && memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return DW_OK;
@@ -168,26 +167,26 @@ static int can_be_new(struct exact_view *v, const dw_token *t) {
 
 /* ---- deciding ---------------------------------------------------------------------------------------- */
 
-int token_ask(struct exact_view *v, const dw_token *t, struct plan_result *result, struct buf *extra, bool *repeats) {
+int token_check(struct write_view *v, const dw_token *t, struct plan_result *result, struct buf *extra, bool *repeats) {
   struct token_record r;
   int rc = look(v, t, &r, extra);
   *repeats = false;
   if (rc == DW_NOT_FOUND) return can_be_new(v, t);
   if (rc) return rc;
-  if (r.kind == TOKEN_GIVEN_UP) return refuse_given_up(&r);
+  if (r.kind == TOKEN_REVOKED) return refuse_revoked(&r);
   *repeats = true;
   *result = r.result;
-  exact_repeats(v, r.lsn);
+  write_view_mark_retry(v, r.lsn);
   return DW_OK;
 }
 
-int token_note(struct exact_view *v, const dw_token *t, const struct plan_result *result, const struct buf *extra,
-               dw_batch *out) {
+int token_record_write(struct write_view *v, const dw_token *t, const struct plan_result *result,
+                       const struct buf *extra, dw_batch *out) {
   return note(v, t, TOKEN_DONE, result, extra, out);
 }
 
-int token_note_if_free(struct exact_view *v, const dw_token *t, const struct plan_result *result, dw_batch *out,
-                       bool *added) {
+int token_record_write_if_unused(struct write_view *v, const dw_token *t, const struct plan_result *result,
+                                 dw_batch *out, bool *added) {
   struct token_record r;
   int rc = look(v, t, &r, NULL);
   *added = false;
@@ -206,11 +205,11 @@ struct question {
 
 /* A reservation also counts as a write with a token. Its record is outside the token table, so that a program can
  * use one id for both a reservation and the related payment. */
-static int look_for_write(struct exact_view *v, const dw_token *t, struct token_record *r) {
+static int look_for_write(struct write_view *v, const dw_token *t, struct token_record *r) {
   struct reservation held = {.state = 0};
   const int rc = look(v, t, r, NULL);
   if (rc == DW_OK ? r->kind == TOKEN_DONE : rc != DW_NOT_FOUND) return rc;
-  const int reserved = reservation_look(v, t->bytes, &held);
+  const int reserved = reservation_get(v, t->bytes, &held);
   buf_free(&held.key);
   if (reserved) return reserved == DW_NOT_FOUND ? rc : reserved;
   *r = (struct token_record){
@@ -218,7 +217,7 @@ static int look_for_write(struct exact_view *v, const dw_token *t, struct token_
   return DW_OK;
 }
 
-static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide_outcome(void *arg, struct write_view *v, dw_batch *out) {
   struct question *q = arg;
   struct token_record r;
   q->done = false;
@@ -226,17 +225,17 @@ static int decide_outcome(void *arg, struct exact_view *v, dw_batch *out) {
   int rc = look_for_write(v, q->token, &r);
   if (rc == DW_NOT_FOUND) {
     rc = can_be_new(v, q->token);
-    return rc ? rc : give_up(v, q->token, out);
+    return rc ? rc : revoke_token(v, q->token, out);
   }
   if (rc) return rc;
-  exact_repeats(v, r.lsn); /* for a revoked token, the reply waits until the revocation is committed */
+  write_view_mark_retry(v, r.lsn); /* for a revoked token, the reply waits until the revocation is committed */
   q->done = r.kind == TOKEN_DONE;
   q->result = r.result;
   return DW_OK;
 }
 
 static int answer(const struct question *q, int rc, dw_lsn at) {
-  plan_result_show(&q->result);
+  plan_result_publish(&q->result);
   if (rc || q->done) return rc;
   return dw_fail(
       DW_NOT_FOUND,
@@ -265,13 +264,13 @@ int engine_outcome_async(dw_engine *e, const dw_write_options *wo, const dw_toke
   if (!a) return dw_fail_nomem(sizeof *a);
   *a = (struct async_question){.token = *t, .fn = fn, .arg = arg};
   a->q.token = &a->token;
-  rc = exact_write_async(e, wo, NULL, &(struct exact_write){decide_outcome, a}, false, answered, a);
+  rc = conditional_write_async(e, wo, NULL, &(struct conditional_write){decide_outcome, a}, false, answered, a);
   if (rc) free(a);
   return rc;
 }
 
 int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e || !t) return dw_fail_null("dw_outcome", e ? "the token" : "the engine");
   struct question q = {.token = t, .result = {.failed = UINT32_MAX}};
@@ -279,7 +278,7 @@ int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_l
   const unsigned call = engine_call_begin(e);
   int rc = check(t);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
-  if (rc == DW_OK) rc = exact_write(e, wo, NULL, &(struct exact_write){decide_outcome, &q}, &at);
+  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide_outcome, &q}, &at);
   engine_call_end(e, call);
   if (q.done && lsn) *lsn = at;
   return answer(&q, rc, at);

@@ -31,7 +31,7 @@ int token_table_create(dw_engine *e) {
   return e->tokens ? DW_OK : dw_fail_nomem(sizeof *e->tokens);
 }
 
-#define PIECE 10000u             /* tokens per chunk; the applier expands the range into single deletes */
+#define CHUNK_TOKENS 10000u      /* tokens per chunk; the applier expands the range into single deletes */
 #define PAUSE_NS 20000000u       /* between chunks */
 #define LOOK_NS 1000000000u      /* the minimum time between checks, and between counts */
 #define COUNT_REST 200u          /* the pause after a count, as a multiple of its duration */
@@ -55,20 +55,20 @@ static int see_floor(void *arg, const struct value_head *head, const char *val, 
   return take_floor(arg, val, n);
 }
 
-int token_floor(struct exact_view *v, dw_token *floor) {
+int token_floor(struct write_view *v, dw_token *floor) {
   *floor = (dw_token){0};
-  const int rc = exact_look(v, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, see_floor, floor);
+  const int rc = write_view_get(v, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, see_floor, floor);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 /* ---- removing a chunk -------------------------------------------------------------------------------- */
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct token_table *t = arg;
   dw_token floor;
   int rc = token_floor(v, &floor);
   if (rc || memcmp(floor.bytes, t->to.bytes, TOKEN_BYTES) >= 0) return rc;
-  if (token_ms(t->to.bytes) + TOKEN_LEAST_MS > exact_now_ms(v)) return DW_OK;
+  if (token_ms(t->to.bytes) + TOKEN_MIN_KEEP_MS > write_view_now_ms(v)) return DW_OK;
   rc = batch_delete_range(out, NS_TOKENS, &(dw_range){floor.bytes, TOKEN_BYTES, t->to.bytes, TOKEN_BYTES});
   return rc ? rc : batch_put_in(out, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, t->to.bytes, TOKEN_BYTES);
 }
@@ -86,13 +86,13 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   t->next_ns = next;
   const bool manned = e->background.manned;
   pthread_mutex_unlock(&e->mu);
-  if (manned) crew_call_at(&e->background.scrub, e->env, next);
+  if (manned) thread_pool_schedule_at(&e->background.scrub, e->env, next);
 }
 
-static void take_off(dw_engine *e, struct token_table *t) {
+static void remove_chunk(dw_engine *e, struct token_table *t) {
   const dw_write_options soon = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS};
-  const struct exact_write x = {decide, t};
-  if (exact_write_async(e, &soon, NULL, &x, true, answered, e) == DW_OK) return;
+  const struct conditional_write x = {decide, t};
+  if (conditional_write_async(e, &soon, NULL, &x, true, answered, e) == DW_OK) return;
   pthread_mutex_lock(&e->mu);
   t->taking = 0;
   t->next_ns = engine_now_ns(e) + LOOK_NS;
@@ -128,14 +128,14 @@ int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
   if (rc == DW_NOT_FOUND) {
     const int looked = look_at_floor(ref->store, &floor);
     const bool old = memcmp(t->bytes, floor.bytes, TOKEN_BYTES) < 0 ||
-                     token_ms(t->bytes) + e->tuned.token_ms < block_time_last(e) / 1000000u;
+                     token_ms(t->bytes) + e->tuned.token_ms < cluster_time_last(e) / 1000000u;
     rc = looked ? looked
          : old  ? dw_fail(DW_STALE, "the idempotency token is too old: its outcome is no longer remembered")
                 : rc;
   }
   store_ref_put(ref);
   *lsn = rc == DW_OK ? r.lsn : 0;
-  return rc == DW_OK && r.kind == TOKEN_GIVEN_UP
+  return rc == DW_OK && r.kind == TOKEN_REVOKED
              ? dw_fail(DW_CONFLICT, "the idempotency token was revoked by dw_outcome, so no write with it can succeed")
              : rc;
 }
@@ -149,7 +149,7 @@ static void step_over(dw_token *t) {
 /* Scans the oldest tokens and determines how many to remove. */
 static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, struct survey *s) {
   const struct store_ops *ops = it->ops;
-  const uint64_t keep = e->tuned.token_ms, room = e->tuned.token_bytes;
+  const uint64_t keep = e->tuned.token_ms, max_bytes = e->tuned.token_bytes;
   uint64_t excess = 0, bytes = 0, seen = 0;
   size_t klen, vlen;
   for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && seen < SAMPLE;
@@ -159,15 +159,16 @@ static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, str
     bytes += 1 + klen + vlen;
   }
   s->record_bytes = seen ? bytes / seen : RECORD_BYTES;
-  if (s->count * s->record_bytes > room)
+  if (s->count * s->record_bytes > max_bytes)
     excess = s->count -
-             room / s->record_bytes * 15 / 16; /* go below the limit, so the next token does not exceed it again */
+             max_bytes / s->record_bytes * 15 / 16; /* go below the limit, so the next token does not exceed it again */
   const uint64_t slack = excess ? 0 : keep / 64;
-  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && s->take < PIECE; ops->iter_next(it)) {
+  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && s->take < CHUNK_TOKENS;
+       ops->iter_next(it)) {
     const uint8_t *key = (const uint8_t *)ops->iter_key(it, &klen);
     if (klen != TOKEN_BYTES) break;
     const uint64_t ms = token_ms(key);
-    if (ms + TOKEN_LEAST_MS >= now_ms) break;
+    if (ms + TOKEN_MIN_KEEP_MS >= now_ms) break;
     if (s->take >= excess && ms + keep + (s->take ? 0 : slack) >= now_ms) break;
     memcpy(s->to.bytes, key, TOKEN_BYTES);
     s->take++;
@@ -181,7 +182,7 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
   if (rc == DW_OK && counts) rc = key_count(store, NS_TOKENS, &e->stop_asking, &s->count);
   if (rc == DW_OK) rc = store->ops->iter_create(store, NS_TOKENS, &it);
   if (rc) return rc;
-  walk(e, it, block_time_last(e) / 1000000u, s);
+  walk(e, it, cluster_time_last(e) / 1000000u, s);
   rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
   return rc;
@@ -223,12 +224,12 @@ void token_table_step(dw_engine *e) {
   }
   const bool takes = t->taking;
   pthread_mutex_unlock(&e->mu);
-  if (takes) take_off(e, t);
+  if (takes) remove_chunk(e, t);
 }
 
 void token_table_status(dw_engine *e, dw_status *s) {
   const struct token_table *t = e->tokens;
-  const uint64_t now = block_time_last(e) / 1000000u;
+  const uint64_t now = cluster_time_last(e) / 1000000u;
   pthread_mutex_lock(&e->mu);
   s->tokens = t->count;
   s->token_reach_ms =

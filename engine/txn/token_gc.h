@@ -1,6 +1,6 @@
 /* Removes old idempotency tokens. `mu` is the engine's mutex (core/internal.h). */
-#ifndef DW_TXN_TOKEN_GC_H
-#define DW_TXN_TOKEN_GC_H
+#ifndef DW_ENGINE_TXN_TOKEN_GC_H
+#define DW_ENGINE_TXN_TOKEN_GC_H
 
 #include "engine/core/engine.h"
 

@@ -11,13 +11,13 @@
  * Tokens begin with a timestamp, so the oldest sort first. Records below the floor were deleted by the commit that
  * raised the floor. It is unknown whether a token below the floor was used, so it is rejected. Ages are measured
  * against block timestamps, which never decrease, so all nodes reach the same decision. */
-#ifndef DW_TOKENS_H
-#define DW_TOKENS_H
+#ifndef DW_ENGINE_TXN_TOKEN_INTERNAL_H
+#define DW_ENGINE_TXN_TOKEN_INTERNAL_H
 
 #include "engine/txn/batch_plan.h"
 
 #define TOKEN_BYTES 16u
-#define TOKEN_LEAST_MS 60000u    /* the minimum retention, however many tokens there are */
+#define TOKEN_MIN_KEEP_MS 60000u    /* the minimum retention, however many tokens there are */
 #define TOKEN_AHEAD_MS 3600000u  /* how far a token may be ahead of cluster time, to allow for clock skew */
 
 /* ---- for decide functions (token.c) ------------------------------------------------------------------ */
@@ -25,17 +25,17 @@
 /* Checks whether a write with this token has already happened. If so, sets *repeats, copies that write's result to
  * *result, and appends the record's extra bytes to `extra` unless that is NULL. Returns DW_OK for a retry or a new
  * token, DW_CONFLICT if the token was revoked, and DW_STALE if it is too old or too far in the future. */
-int token_ask(struct exact_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
+int token_check(struct write_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
 /* Records the write under its token. `extra` may be NULL. */
-int token_note(struct exact_view *, const dw_token *, const struct plan_result *, const struct buf *extra, dw_batch *out);
+int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra, dw_batch *out);
 /* Like token_record_write, but does nothing if the token has a record or is too old. Unlike token_check, it does not
  * mark the write as a retry. */
-int token_note_if_free(struct exact_view *, const dw_token *, const struct plan_result *, dw_batch *out, bool *added);
+int token_record_write_if_unused(struct write_view *, const dw_token *, const struct plan_result *, dw_batch *out, bool *added);
 /* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
  * may have revoked it but the record is gone. */
-int token_not_given_up(struct exact_view *, const dw_token *);
+int token_check_not_revoked(struct write_view *, const dw_token *);
 
-enum { TOKEN_DONE = 1, TOKEN_GIVEN_UP = 2 };
+enum { TOKEN_DONE = 1, TOKEN_REVOKED = 2 };
 struct token_record {
   uint8_t kind;
   dw_lsn lsn;
@@ -49,7 +49,7 @@ int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn
 struct store;
 
 /* Reads the floor through the view. The floor is all zero if no token was ever removed. */
-int token_floor(struct exact_view *, dw_token *);
+int token_floor(struct write_view *, dw_token *);
 /* Returns true if the token is a version 7 UUID. */
 static inline bool token_valid(const dw_token *t) {
   return t->bytes[6] >> 4 == 7 && t->bytes[8] >> 6 == 2;

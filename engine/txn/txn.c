@@ -23,7 +23,7 @@
 #include "wal/base/status.h"
 
 struct dw_txn {
-  struct held held; /* must be first */
+  struct open_handle open_handle; /* must be first */
   dw_engine *e;
   dw_read_options how;
   bool ended;
@@ -35,12 +35,12 @@ struct dw_txn {
 
 /* ---- creating and destroying --------------------------------------------------------------- */
 
-static void give_back(struct held *held) {
-  snap_point_drop(&((dw_txn *)held)->at);
+static void release(struct open_handle *open_handle) {
+  snap_point_drop(&((dw_txn *)open_handle)->at);
 }
 
 int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e || !out) return dw_fail(DW_INVALID, "dw_txn_begin: the engine and the output pointer must not be NULL");
   int rc = engine_ours(e);
   if (rc) return rc;
@@ -49,16 +49,16 @@ int dw_txn_begin(dw_engine *e, const dw_read_options *ro, dw_txn **out) {
   t->e = e;
   if (ro) t->how = *ro;
   t->batch.tag = engine_value_tag(e);
-  held_begin(&t->held, engine_holders(e), give_back);
+  handle_register(&t->open_handle, engine_holders(e), release);
   *out = t;
   return DW_OK;
 }
 
 void dw_txn_destroy(dw_txn *t) {
-  VISIT;
-  if (!t || held_inherited(&t->held)) return;
-  held_let_go(&t->held);
-  reads_unref(t->reads);
+  CANCEL_GUARD;
+  if (!t || handle_inherited(&t->open_handle)) return;
+  handle_unregister(&t->open_handle);
+  read_set_unref(t->reads);
   txn_writes_free(&t->writes);
   plan_free(t->batch.plan);
   buf_free(&t->batch.body);
@@ -74,7 +74,7 @@ static int use(dw_txn *t) {
   if (t->ended)
     return dw_fail(DW_INVALID,
                    "the transaction has already been committed, or its commit was rejected; begin a new transaction");
-  if (held_use(&t->held)) return DW_OK;
+  if (handle_enter(&t->open_handle)) return DW_OK;
   return dw_fail(
       DW_CLOSED,
       "the transaction is no longer valid: its engine was closed, or was opened by the parent of this forked process");
@@ -85,11 +85,11 @@ static int use(dw_txn *t) {
 static int take_point(dw_txn *t) {
   if (t->at.ref) return DW_OK;
   const unsigned call = engine_call_begin(t->e);
-  exact_ask(t->e);
+  conditional_writes_track(t->e);
   int rc = snap_point_take(t->e, &t->how, &t->at);
   engine_call_end(t->e, call);
   if (rc) return rc;
-  if ((t->reads = reads_create(&t->at.point))) return DW_OK;
+  if ((t->reads = read_set_create(&t->at.point))) return DW_OK;
   snap_point_drop(&t->at);
   return DW_NO_MEMORY;
 }
@@ -104,12 +104,12 @@ static int get(dw_txn *t, const struct read_key *k, size_t klen, struct store_co
   }
   if (rc == DW_NOT_FOUND) rc = take_point(t);
   if (rc) return rc;
-  reads_key(t->reads, k->internal, klen + 1);
+  read_set_add_key(t->reads, k->internal, klen + 1);
   return snap_point_get(&t->at, k, klen, copy);
 }
 
 int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
-  VISIT;
+  CANCEL_GUARD;
   struct read_key k;
   struct store_copy copy = {0};
   if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_get: the transaction and the output pointer must not be NULL");
@@ -117,7 +117,7 @@ int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
   if (rc) return rc;
   if ((rc = use(t)) == DW_OK) {
     rc = get(t, &k, klen, &copy);
-    held_rest_alone(&t->held);
+    handle_leave_exclusive(&t->open_handle);
   }
   read_key_free(&k);
   if (rc == DW_OK) read_give(out, &copy);
@@ -130,19 +130,19 @@ static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
   if (rc == DW_OK && t->batch.ops) rc = txn_writes_sort(&t->writes, &t->batch);
   if (rc == DW_OK) rc = t->at.snap->ops->snap_iter(t->at.snap, NS_USER, range, &it);
   if (rc == DW_OK && t->batch.ops) rc = store_over_create(it, NS_USER, range, t->writes.run, t->writes.n, &it);
-  if (rc == DW_OK) rc = reads_watch(t->reads, range, it, &it);
-  return rc ? rc : snap_point_adopt(&t->at, t->held.in, it, out);
+  if (rc == DW_OK) rc = read_set_wrap_iter(t->reads, range, it, &it);
+  return rc ? rc : snap_point_adopt(&t->at, t->open_handle.in, it, out);
 }
 
 int dw_txn_iter(dw_txn *t, const dw_range *range, dw_iter **out) {
-  VISIT;
+  CANCEL_GUARD;
   dw_range r;
   if (!t || !out) return dw_fail(DW_INVALID, "dw_txn_iter: the transaction and the output pointer must not be NULL");
   int rc = range_check(range, &r);
   if (rc == DW_OK) rc = use(t);
   if (rc) return rc;
   rc = iterate(t, &r, out);
-  held_rest_alone(&t->held);
+  handle_leave_exclusive(&t->open_handle);
   return rc;
 }
 
@@ -170,8 +170,8 @@ static int close_reads(dw_txn *t) {
   if (!t->reads) return DW_OK;
   struct plan *p = plan_of(&t->batch);
   if (!p) return DW_NO_MEMORY;
-  if (!p->reads) p->reads = reads_ref(t->reads);
-  reads_close(t->reads, true);
+  if (!p->reads) p->reads = read_set_ref(t->reads);
+  read_set_close(t->reads, true);
   return DW_OK;
 }
 
@@ -180,16 +180,16 @@ static bool writes(const dw_txn *t) {
 }
 
 int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   dw_lsn at = 0;
   if (lsn) *lsn = 0;
   if (!t) return dw_fail_null("dw_txn_commit", "the transaction");
   int rc = use(t);
   if (rc) return rc;
   if (writes(t) && (rc = close_reads(t)) == DW_OK) rc = dw_write(t->e, wo, &t->batch, &at);
-  held_rest_alone(&t->held);
+  handle_leave_exclusive(&t->open_handle);
   t->ended = rc == DW_OK || rc == DW_CONFLICT || at;
-  if (!t->ended && t->reads) reads_close(t->reads, false);
+  if (!t->ended && t->reads) read_set_close(t->reads, false);
   if (lsn) *lsn = at;
   return rc;
 }
@@ -201,20 +201,20 @@ static int commit_async(dw_txn *t, const dw_write_options *wo, bool tries, dw_co
   const bool any = writes(t);
   if (any && (rc = close_reads(t)) == DW_OK)
     rc = tries ? dw_write_try(t->e, wo, &t->batch, fn, arg) : dw_write_async(t->e, wo, &t->batch, fn, arg);
-  held_rest_alone(&t->held);
+  handle_leave_exclusive(&t->open_handle);
   t->ended = rc == DW_OK;
-  if (rc && t->reads) reads_close(t->reads, false);
+  if (rc && t->reads) read_set_close(t->reads, false);
   if (!any) fn(arg, DW_OK, 0);
   return rc;
 }
 
 int dw_txn_commit_async(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, void *arg) {
-  VISIT;
+  CANCEL_GUARD;
   return t ? commit_async(t, wo, false, fn, arg) : dw_fail_null("dw_txn_commit_async", "the transaction");
 }
 
 int dw_txn_commit_try(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, void *arg) {
-  VISIT;
+  CANCEL_GUARD;
   return t ? commit_async(t, wo, true, fn, arg) : dw_fail_null("dw_txn_commit_try", "the transaction");
 }
 
@@ -226,11 +226,11 @@ int dw_txn_commit_try(dw_txn *t, const dw_write_options *wo, dw_commit_fn fn, vo
 /* The first retry is immediate, because the conflicting write is already committed. Later retries use exponential
  * backoff with random jitter. */
 static void pause_before(dw_engine *e, unsigned attempt) {
-  uint32_t drawn = 0;
+  uint32_t jitter = 0;
   struct env *env = engine_env(e);
-  if (attempt < 2 || !engine_has_threads(e) || env->ops->random(env, &drawn, sizeof drawn)) return;
+  if (attempt < 2 || !engine_has_threads(e) || env->ops->random(env, &jitter, sizeof jitter)) return;
   const unsigned doubled = attempt - 2 < PAUSES ? attempt - 2 : PAUSES;
-  const uint64_t until = env->ops->mono_ns(env) + drawn % ((uint64_t)PAUSE_NS << doubled);
+  const uint64_t until = env->ops->mono_ns(env) + jitter % ((uint64_t)PAUSE_NS << doubled);
   pthread_mutex_t mu = PTHREAD_MUTEX_INITIALIZER;
   pthread_cond_t cond = PTHREAD_COND_INITIALIZER;
   pthread_mutex_lock(&mu);
@@ -252,13 +252,13 @@ static int attempt_once(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, 
 }
 
 int dw_transact(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *arg, dw_lsn *lsn) {
-  VISIT;
+  CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e || !fn) return dw_fail_null("dw_transact", e ? "the function" : "the engine");
   int rc = engine_ours(e);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : engine_tuning(e)->ack_timeout_ms;
+  const uint64_t ms = wo && wo->timeout_ms ? wo->timeout_ms : engine_live_options(e)->ack_timeout_ms;
   struct env *env = engine_env(e);
   const uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;
   for (unsigned attempt = 1;; attempt++) {

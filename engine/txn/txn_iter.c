@@ -14,7 +14,7 @@ struct watch {
   struct store_iter base;
   struct store_iter *under;
   struct txn_reads *reads;
-  struct passage *passed;
+  struct range_scan *passed;
   struct buf from, to; /* the iterator's range */
   bool open;           /* the range has no upper bound */
 };
@@ -27,7 +27,7 @@ static struct watch *watch_of(struct store_iter *it) {
 
 static void set(const struct watch *w, struct buf *b, const void *key, size_t n, bool behind) {
   b->len = 0;
-  if (buf_append(b, key, n) || (behind && buf_append(b, "", 1))) reads_everything(w->reads);
+  if (buf_append(b, key, n) || (behind && buf_append(b, "", 1))) read_set_add_all(w->reads);
 }
 
 static const char *here(const struct watch *w, size_t *n) {
@@ -36,7 +36,7 @@ static const char *here(const struct watch *w, size_t *n) {
 
 /* Extends the scanned range forward to the current position of `under`. */
 static void reach_ahead(struct watch *w) {
-  struct passage *s = w->passed;
+  struct range_scan *s = w->passed;
   size_t n;
   const char *key = here(w, &n);
   if (!key) {
@@ -48,7 +48,7 @@ static void reach_ahead(struct watch *w) {
 }
 
 static void reach_back(struct watch *w) {
-  struct passage *s = w->passed;
+  struct range_scan *s = w->passed;
   size_t n;
   const char *key = here(w, &n);
   if (!key)
@@ -58,8 +58,8 @@ static void reach_back(struct watch *w) {
 }
 
 static bool begin(struct watch *w) {
-  if (reads_closed(w->reads)) return false;
-  reads_fold(w->reads, w->passed);
+  if (read_set_closed(w->reads)) return false;
+  read_set_end_scan(w->reads, w->passed);
   w->passed->begun = true;
   w->passed->open = false;
   return true;
@@ -69,7 +69,7 @@ static void watch_seek(struct store_iter *it, const void *key, size_t klen) {
   struct watch *w = watch_of(it);
   w->under->ops->iter_seek(w->under, key, klen);
   if (!begin(w)) return;
-  struct passage *s = w->passed;
+  struct range_scan *s = w->passed;
   const bool inside = key_cmp(key, klen, w->from.data, w->from.len) > 0;
   set(w, &s->from, inside ? key : w->from.data, inside ? klen : w->from.len, false);
   s->to.len = 0;
@@ -99,13 +99,13 @@ static void watch_last(struct store_iter *it) {
 static void watch_next(struct store_iter *it) {
   struct watch *w = watch_of(it);
   w->under->ops->iter_next(w->under);
-  if (!reads_closed(w->reads)) reach_ahead(w);
+  if (!read_set_closed(w->reads)) reach_ahead(w);
 }
 
 static void watch_prev(struct store_iter *it) {
   struct watch *w = watch_of(it);
   w->under->ops->iter_prev(w->under);
-  if (!reads_closed(w->reads)) reach_back(w);
+  if (!read_set_closed(w->reads)) reach_back(w);
 }
 
 static bool watch_valid(const struct store_iter *it) {
@@ -132,11 +132,11 @@ static void watch_destroy(struct store_iter *it) {
   buf_free(&w->from);
   buf_free(&w->to);
   if (w->passed) atomic_store_explicit(&w->passed->left, true, memory_order_release);
-  reads_unref(w->reads);
+  read_set_unref(w->reads);
   free(w);
 }
 
-int reads_watch(struct txn_reads *r, const dw_range *range, struct store_iter *it, struct store_iter **out) {
+int read_set_wrap_iter(struct txn_reads *r, const dw_range *range, struct store_iter *it, struct store_iter **out) {
   struct watch *w = calloc(1, sizeof *w);
   if (!w) {
     it->ops->iter_destroy(it);
@@ -145,8 +145,8 @@ int reads_watch(struct txn_reads *r, const dw_range *range, struct store_iter *i
   w->base.ops = &watch_ops;
   w->under = it;
   w->open = !range->to;
-  w->reads = reads_ref(r);
-  w->passed = reads_passage(r);
+  w->reads = read_set_ref(r);
+  w->passed = read_set_new_scan(r);
   int rc = w->passed ? DW_OK : dw_fail_nomem(sizeof *w->passed);
   if (rc == DW_OK) rc = buf_append(&w->from, range->from, range->from_len);
   if (rc == DW_OK && range->to) rc = buf_append(&w->to, range->to, range->to_len);

@@ -35,13 +35,13 @@ struct txn_reads {
 
   struct buf bounds;
   struct range_read *ranges; /* the first merged_n are sorted and disjoint */
-  size_t ranges_n, ranges_cap, tidy_n;
-  struct passage *passages;
+  size_t ranges_n, ranges_cap, merged_n;
+  struct range_scan *scans;
 };
 
 /* ---- creating and destroying --------------------------------------------------------------- */
 
-struct txn_reads *reads_create(const dw_point *at) {
+struct txn_reads *read_set_create(const dw_point *at) {
   struct txn_reads *r = calloc(1, sizeof *r);
   if (!r) {
     dw_fail_nomem(sizeof *r);
@@ -52,14 +52,14 @@ struct txn_reads *reads_create(const dw_point *at) {
   return r;
 }
 
-struct txn_reads *reads_ref(struct txn_reads *r) {
+struct txn_reads *read_set_ref(struct txn_reads *r) {
   atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
   return r;
 }
 
-void reads_unref(struct txn_reads *r) {
+void read_set_unref(struct txn_reads *r) {
   if (!r || atomic_fetch_sub_explicit(&r->refs, 1, memory_order_acq_rel) > 1) return;
-  for (struct passage *s = r->passages, *next; s; s = next) {
+  for (struct range_scan *s = r->scans, *next; s; s = next) {
     next = s->next;
     buf_free(&s->from);
     buf_free(&s->to);
@@ -73,18 +73,18 @@ void reads_unref(struct txn_reads *r) {
   free(r);
 }
 
-bool reads_closed(const struct txn_reads *r) {
+bool read_set_closed(const struct txn_reads *r) {
   return r->closed;
 }
 
-void reads_everything(struct txn_reads *r) {
+void read_set_add_all(struct txn_reads *r) {
   r->everything = true;
 }
 
-size_t reads_bytes(const struct txn_reads *r) {
+size_t read_set_bytes(const struct txn_reads *r) {
   size_t n = r->bytes.cap + r->bounds.cap + r->keys_cap * sizeof *r->keys + r->ranges_cap * sizeof *r->ranges;
   if (r->table) n += 2 * (size_t)r->keys_cap * sizeof *r->table;
-  for (const struct passage *s = r->passages; s; s = s->next) n += sizeof *s + s->from.cap + s->to.cap;
+  for (const struct range_scan *s = r->scans; s; s = s->next) n += sizeof *s + s->from.cap + s->to.cap;
   return n;
 }
 
@@ -125,7 +125,7 @@ static bool grow_keys(struct txn_reads *r) {
   return true;
 }
 
-void reads_key(struct txn_reads *r, const uint8_t *key, size_t klen) {
+void read_set_add_key(struct txn_reads *r, const uint8_t *key, size_t klen) {
   const uint64_t hash = hash64(key, klen);
   if (r->closed || r->everything || has_key(r, hash, key, klen)) return;
   const size_t at = r->bytes.len;
@@ -150,7 +150,7 @@ static int end_cmp(const struct txn_reads *r, const struct range_read *a, const 
 }
 
 /* A bottom-up merge sort. qsort cannot pass the buffer of bounds to its comparison function. */
-static void sort_ranges(const struct txn_reads *r, struct range_read *from, struct range_read *room, size_t n) {
+static void sort_ranges(const struct txn_reads *r, struct range_read *from, struct range_read *scratch, size_t n) {
   for (size_t width = 1; width < n; width *= 2) {
     for (size_t low = 0; low < n; low += 2 * width) {
       const size_t middle = low + width < n ? low + width : n, high = low + 2 * width < n ? low + 2 * width : n;
@@ -158,49 +158,49 @@ static void sort_ranges(const struct txn_reads *r, struct range_read *from, stru
       for (size_t i = low; i < high; i++) {
         const bool first = b == high || (a < middle && key_cmp(bound(r, from[a].from), from[a].from_n,
                                                                bound(r, from[b].from), from[b].from_n) <= 0);
-        room[i] = from[first ? a++ : b++];
+        scratch[i] = from[first ? a++ : b++];
       }
     }
-    memcpy(from, room, n * sizeof *from);
+    memcpy(from, scratch, n * sizeof *from);
   }
 }
 
 /* Sorts the ranges, merges those that touch, and compacts their bounds. */
-static void tidy_ranges(struct txn_reads *r) {
+static void merge_ranges(struct txn_reads *r) {
   struct buf bounds = {0};
   size_t n = 0;
-  if (r->tidy_n == r->ranges_n) return;
-  struct range_read *room = malloc(r->ranges_n * sizeof *room);
-  if (!room || buf_reserve(&bounds, r->bounds.len)) {
-    free(room);
+  if (r->merged_n == r->ranges_n) return;
+  struct range_read *scratch = malloc(r->ranges_n * sizeof *scratch);
+  if (!scratch || buf_reserve(&bounds, r->bounds.len)) {
+    free(scratch);
     r->everything = true;
     return;
   }
-  sort_ranges(r, r->ranges, room, r->ranges_n);
+  sort_ranges(r, r->ranges, scratch, r->ranges_n);
   for (size_t i = 0; i < r->ranges_n; i++) {
     const struct range_read next = r->ranges[i];
-    struct range_read *last = n ? &room[n - 1] : NULL;
+    struct range_read *last = n ? &scratch[n - 1] : NULL;
     if (!last || end_cmp(r, last, bound(r, next.from), next.from_n) < 0)
-      room[n++] = next;
+      scratch[n++] = next;
     else if (last->to_n != OPEN && (next.to_n == OPEN || end_cmp(r, last, bound(r, next.to), next.to_n) < 0))
       last->to = next.to, last->to_n = next.to_n;
   }
   for (size_t i = 0; i < n; i++) { /* the space is reserved, so the appends cannot fail */
     struct range_read *a = &r->ranges[i];
-    *a = (struct range_read){.from = bounds.len, .from_n = room[i].from_n, .to_n = room[i].to_n};
-    (void)buf_append(&bounds, bound(r, room[i].from), a->from_n);
+    *a = (struct range_read){.from = bounds.len, .from_n = scratch[i].from_n, .to_n = scratch[i].to_n};
+    (void)buf_append(&bounds, bound(r, scratch[i].from), a->from_n);
     a->to = bounds.len;
-    if (a->to_n != OPEN) (void)buf_append(&bounds, bound(r, room[i].to), a->to_n);
+    if (a->to_n != OPEN) (void)buf_append(&bounds, bound(r, scratch[i].to), a->to_n);
   }
-  free(room);
+  free(scratch);
   buf_free(&r->bounds);
   r->bounds = bounds;
-  r->ranges_n = r->tidy_n = n;
+  r->ranges_n = r->merged_n = n;
 }
 
-static bool room_for_range(struct txn_reads *r) {
+static bool reserve_range(struct txn_reads *r) {
   if (r->ranges_n < r->ranges_cap) return true;
-  tidy_ranges(r);
+  merge_ranges(r);
   if (r->everything) return false;
   if (r->ranges_n < r->ranges_cap / 2) return true; /* otherwise grow, to avoid a sort for every new range */
   const size_t cap = r->ranges_cap ? 2 * r->ranges_cap : FIRST_RANGES;
@@ -211,9 +211,9 @@ static bool room_for_range(struct txn_reads *r) {
   return true;
 }
 
-void reads_range(struct txn_reads *r, const void *from, size_t from_n, const void *to, size_t to_n) {
+void read_set_add_range(struct txn_reads *r, const void *from, size_t from_n, const void *to, size_t to_n) {
   if (r->closed || r->everything || (to && key_cmp(from, from_n, to, to_n) >= 0)) return;
-  if (!room_for_range(r) || buf_reserve(&r->bounds, from_n + (to ? to_n : 0))) {
+  if (!reserve_range(r) || buf_reserve(&r->bounds, from_n + (to ? to_n : 0))) {
     r->everything = true;
     return;
   }
@@ -224,36 +224,36 @@ void reads_range(struct txn_reads *r, const void *from, size_t from_n, const voi
   if (to) (void)buf_append(&r->bounds, to, to_n);
 }
 
-struct passage *reads_passage(struct txn_reads *r) {
-  struct passage *s = r->passages;
+struct range_scan *read_set_new_scan(struct txn_reads *r) {
+  struct range_scan *s = r->scans;
   while (s && !atomic_load_explicit(&s->left, memory_order_acquire)) s = s->next;
   if (s) {
-    reads_fold(r, s);
+    read_set_end_scan(r, s);
     atomic_store_explicit(&s->left, false, memory_order_relaxed);
     return s;
   }
   s = calloc(1, sizeof *s);
   if (!s) return NULL;
-  s->next = r->passages;
-  r->passages = s;
+  s->next = r->scans;
+  r->scans = s;
   return s;
 }
 
-void reads_fold(struct txn_reads *r, struct passage *s) {
+void read_set_end_scan(struct txn_reads *r, struct range_scan *s) {
   const uint8_t *to = s->to.data ? s->to.data : (const uint8_t *)"";
-  if (s->begun) reads_range(r, s->from.data, s->from.len, s->open ? NULL : to, s->to.len);
+  if (s->begun) read_set_add_range(r, s->from.data, s->from.len, s->open ? NULL : to, s->to.len);
   s->begun = false;
 }
 
-void reads_close(struct txn_reads *r, bool closed) {
+void read_set_close(struct txn_reads *r, bool closed) {
   if (closed) {
-    for (struct passage *s = r->passages; s;
+    for (struct range_scan *s = r->scans; s;
          s = s->next) { /* the iterator may continue if the commit is not submitted */
       const bool begun = s->begun;
-      reads_fold(r, s);
+      read_set_end_scan(r, s);
       s->begun = begun;
     }
-    tidy_ranges(r);
+    merge_ranges(r);
   }
   r->closed = closed;
 }
@@ -287,28 +287,28 @@ static bool deletes_read(const struct txn_reads *r, const uint8_t *from, size_t 
   return meets_range(r, from + 1, from_n - 1, to + 1, to_n - 1);
 }
 
-static bool concerns(void *arg, const struct exact_change *c) {
+static bool conflicts(void *arg, const struct logged_op *c) {
   const struct txn_reads *r = arg;
   if (c->to) return deletes_read(r, c->key, c->klen, c->to, c->to_n);
   if (r->keys_n && has_key(r, c->hash, c->key, c->klen)) return true;
   return r->ranges_n && *c->key == NS_USER && meets_range(r, c->key + 1, c->klen - 1, NULL, 0);
 }
 
-static bool any(void *arg, const struct exact_change *c) {
+static bool any(void *arg, const struct logged_op *c) {
   (void)arg;
   return *c->key == NS_USER;
 }
 
-int reads_hold(const struct txn_reads *r, struct exact_view *v) {
+int read_set_validate(const struct txn_reads *r, struct write_view *v) {
   size_t behind;
-  int rc = exact_behind(v, &r->at, &behind);
+  int rc = write_view_count_since(v, &r->at, &behind);
   if (rc || !behind) return rc;
-  if (r->everything) return exact_none_behind(v, &r->at, any, NULL);
-  if (r->ranges_n || behind < r->keys_n) return exact_none_behind(v, &r->at, concerns, (void *)(uintptr_t)r);
+  if (r->everything) return write_view_check_since(v, &r->at, any, NULL);
+  if (r->ranges_n || behind < r->keys_n) return write_view_check_since(v, &r->at, conflicts, (void *)(uintptr_t)r);
   for (uint32_t i = 0; i < r->keys_n && rc == DW_OK; i++) {
     const struct key_read *k = &r->keys[i];
     const uint8_t *key = r->bytes.data + k->at;
-    rc = exact_unchanged(v, *key, key + 1, k->klen - 1, &r->at);
+    rc = write_view_check_unchanged(v, *key, key + 1, k->klen - 1, &r->at);
   }
   return rc;
 }

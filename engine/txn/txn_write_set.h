@@ -1,8 +1,8 @@
 /* A sorted index of a transaction's own writes, so that its reads can see them. It consists of sorted runs
  * (store/run.h) of the batch's operations, built only when the transaction reads. A run is merged with the new
  * operations unless it is at least twice as long, so there are few runs. */
-#ifndef DW_TXN_WRITES_H
-#define DW_TXN_WRITES_H
+#ifndef DW_ENGINE_TXN_TXN_WRITE_SET_H
+#define DW_ENGINE_TXN_TXN_WRITE_SET_H
 
 #include "engine/commit/batch.h"
 #include "engine/store/run.h"

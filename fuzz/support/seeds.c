@@ -384,7 +384,8 @@ static void news(void) {
   struct buf b = {0};
   add(&b, "\7\0", 2);
   for (uint8_t i = 0; i < 5; i++)
-    CHECK(news_put(&b, &(struct news){i, i, (const uint8_t *)"jobs", (const uint8_t *)"ready", i, i}) == DW_OK);
+    CHECK(pubsub_item_put(&b, &(struct pubsub_item){i, i, (const uint8_t *)"jobs", (const uint8_t *)"ready", i, i}) ==
+          DW_OK);
   seed("news", "items", &b);
   buf_free(&b);
 }

@@ -17,12 +17,12 @@
 #define FAILURES_REPORTED                                                                                              \
   3u /* failed rounds in a row before the status shows an error, so that a short outage is not reported */
 
-void keeper_free(struct keeper *k) {
-  catalogue_free(&k->recent);
+void archive_maintenance_free(struct archive_maintenance *k) {
+  catalog_free(&k->recent);
   loss_watch_free(&k->watch);
 }
 
-static void note_loss(struct keeper *k, const char *what) {
+static void note_loss(struct archive_maintenance *k, const char *what) {
   engine_log(k->engine, DW_LOG_ERROR, "archive %s: %s", k->bucket->url, what);
   if (!k->unrecorded[0]) snprintf(k->unrecorded, sizeof k->unrecorded, "%s", what);
   k->based = false;
@@ -32,29 +32,30 @@ static void note_loss(struct keeper *k, const char *what) {
 
 /* Returns a hash that changes when the recent log changes in a way that affects restorability, and also once a day.
  * check_inventory covers the older log. */
-static uint64_t looks_like(const struct keeper *k) {
-  const struct catalogue *c = &k->recent;
-  const struct catalogue_run *newest = c->run_count ? &c->runs[c->run_count - 1] : &(struct catalogue_run){0};
-  const uint64_t parts[] = {c->amiss, c->fault_count, c->run_count, k->turn.epoch, newest->last_ns / ARCHIVE_DAY_NS};
+static uint64_t recent_log_hash(const struct archive_maintenance *k) {
+  const struct catalog *c = &k->recent;
+  const struct catalog_run *newest = c->run_count ? &c->runs[c->run_count - 1] : &(struct catalog_run){0};
+  const uint64_t parts[] = {c->holes_hash, c->fault_count, c->run_count, k->turn.epoch,
+                            newest->last_ns / ARCHIVE_DAY_NS};
   return hash64(parts, sizeof parts);
 }
 
 /* Whether usable log leads from `pos` to the end of the timeline. A base backup that is ahead of the archived log
  * counts too: either the log will reach it, or a new gap will be found. */
-static bool leads_on(const struct catalogue *c, const struct history *h, const struct wal_pos *pos) {
+static bool log_continues(const struct catalog *c, const struct timeline *h, const struct wal_pos *pos) {
   uint64_t objects, bytes;
   if (pos->lsn > h->stop_lsn && pos->epoch >= h->stop_epoch) return true;
-  return history_has(h, pos) && history_cost(c, h, pos, &objects, &bytes) == DW_OK;
+  return timeline_has(h, pos) && timeline_cost(c, h, pos, &objects, &bytes) == DW_OK;
 }
 
 /* `base_fault`: why the newest base backup cannot be used, or "". */
-static void say_unrestorable(struct keeper *k, const struct catalogue *c, const struct history *h,
+static void say_unrestorable(struct archive_maintenance *k, const struct catalog *c, const struct timeline *h,
                              const char *base_fault) {
   const struct wal_pos *begin = &h->spans[0].from;
-  const struct catalogue_gap *gap = c->gap_count ? &c->gaps[c->gap_count - 1] : NULL;
+  const struct catalog_gap *gap = c->gap_count ? &c->gaps[c->gap_count - 1] : NULL;
   uint64_t objects, bytes;
   char why[190] = "no base backup matches the newest archived log";
-  const int rc = history_cost(c, h, begin, &objects, &bytes);
+  const int rc = timeline_cost(c, h, begin, &objects, &bytes);
   if (rc == DW_OK && begin->lsn == 0) return; /* the log is complete from the first commit */
   if (base_fault[0])
     snprintf(why, sizeof why, "%s", base_fault);
@@ -67,11 +68,11 @@ static void say_unrestorable(struct keeper *k, const struct catalogue *c, const 
 
 /* Sets k->based and k->base if the backup and the log after it are complete and readable. `h` is NULL if no log is
  * archived. */
-static int try_base(struct keeper *k, struct catalogue *c, const struct history *h, const struct base_info *base,
-                    char fault[static 160]) {
-  if (h && !leads_on(c, h, &base->pos)) return DW_OK;
-  int rc = h ? history_probe(c, h, &base->pos, COLD_PROBES) : DW_OK;
-  if (rc || (h && !leads_on(c, h, &base->pos))) return rc;
+static int try_base(struct archive_maintenance *k, struct catalog *c, const struct timeline *h,
+                    const struct base_info *base, char fault[static 160]) {
+  if (h && !log_continues(c, h, &base->pos)) return DW_OK;
+  int rc = h ? timeline_probe(c, h, &base->pos, COLD_PROBES) : DW_OK;
+  if (rc || (h && !log_continues(c, h, &base->pos))) return rc;
   bool unreadable;
   rc = bases_check_readable(k->bucket, base, COLD_PROBES, &unreadable);
   k->based = rc == DW_OK;
@@ -83,13 +84,14 @@ static int try_base(struct keeper *k, struct catalogue *c, const struct history 
 }
 
 /* Stops at the first broken base backup, because a new one is needed then. This limits the number of requests. */
-static int choose_base(struct keeper *k, struct catalogue *c, const struct history *h, const struct bases *bases) {
+static int choose_base(struct archive_maintenance *k, struct catalog *c, const struct timeline *h,
+                       const struct bases *bases) {
   char fault[160] = "";
   int rc = DW_OK;
   k->based = false;
   for (size_t i = bases->count; rc == DW_OK && !k->based && !fault[0] && i-- > 0;)
     rc = try_base(k, c, h, &bases->all[i], fault);
-  if (rc == DW_OK && h && !k->based) rc = history_probe(c, h, &h->spans[0].from, COLD_PROBES);
+  if (rc == DW_OK && h && !k->based) rc = timeline_probe(c, h, &h->spans[0].from, COLD_PROBES);
   if (rc) return rc;
   k->base_from = h ? h->stop_lsn : 0;
   k->gaps.open[0] = '\0';
@@ -97,22 +99,22 @@ static int choose_base(struct keeper *k, struct catalogue *c, const struct histo
   return DW_OK;
 }
 
-static int judge_history(struct keeper *k, const struct bases *bases) {
-  struct catalogue c = {0};
-  struct history h = {0};
-  const dw_lsn from_lsn = bases->count ? bases->all[bases->count - 1].pos.lsn : CATALOGUE_RECENT;
-  int rc = catalogue_load(&c, k->bucket, &k->recent.cluster, from_lsn);
+static int check_timeline(struct archive_maintenance *k, const struct bases *bases) {
+  struct catalog c = {0};
+  struct timeline h = {0};
+  const dw_lsn from_lsn = bases->count ? bases->all[bases->count - 1].pos.lsn : CATALOG_RECENT;
+  int rc = catalog_load(&c, k->bucket, &k->recent.cluster, from_lsn);
   uint64_t epoch = 0;
   for (size_t i = 0; i < c.run_count && !(epoch && epoch == k->turn.epoch); i++) epoch = c.runs[i].to.epoch;
-  if (rc == DW_OK && epoch) rc = history_find(&c, &(struct history_target){.epoch = epoch}, &h);
+  if (rc == DW_OK && epoch) rc = timeline_find(&c, &(struct timeline_target){.epoch = epoch}, &h);
   if (rc == DW_OK) rc = choose_base(k, &c, epoch ? &h : NULL, bases);
-  history_free(&h);
-  catalogue_free(&c);
+  timeline_free(&h);
+  catalog_free(&c);
   return rc;
 }
 
 /* Retention deletes a base backup only when a newer one exists, so any other deletion is a loss. */
-static int check_relied_base(struct keeper *k, const struct bases *bases) {
+static int check_relied_base(struct archive_maintenance *k, const struct bases *bases) {
   char what[LOSS_TEXT_BYTES];
   if (k->based) return DW_OK;
   for (size_t i = 0; i < bases->count; i++)
@@ -127,18 +129,18 @@ static int check_relied_base(struct keeper *k, const struct bases *bases) {
   return DW_OK;
 }
 
-static int judge(struct keeper *k) {
+static int judge(struct archive_maintenance *k) {
   const struct archive_gaps before = k->gaps;
   struct bases bases;
   int rc = DW_OK;
-  if (!k->based || k->judged_as != looks_like(k)) {
+  if (!k->based || k->checked_hash != recent_log_hash(k)) {
     if ((rc = bases_list(k->bucket, &k->recent.cluster, NULL, NULL, &bases))) return rc;
     k->unread_lsn = bases.unread_lsn;
-    rc = judge_history(k, &bases);
+    rc = check_timeline(k, &bases);
     if (rc == DW_OK) rc = check_relied_base(k, &bases);
     bases_free(&bases);
     if (rc) return rc;
-    k->judged_as = looks_like(k);
+    k->checked_hash = recent_log_hash(k);
   }
   k->gaps.recent = 0;
   for (size_t i = 0; i < k->recent.gap_count; i++) k->gaps.recent += !k->recent.gaps[i].removed;
@@ -154,7 +156,7 @@ static int judge(struct keeper *k) {
 
 /* Lists the log and the chunks of one base backup. The larger these listings are, the rarer it runs, so the average
  * number of requests does not grow with the archive. */
-static int check_inventory(struct keeper *k) {
+static int check_inventory(struct archive_maintenance *k) {
   char what[LOSS_TEXT_BYTES];
   const bool due = k->rounds >= k->next_inventory_round;
   int rc = loss_watch_step(&k->watch, &k->recent, &k->turn.tip, due, what);
@@ -162,7 +164,7 @@ static int check_inventory(struct keeper *k) {
   k->log_lost = what[0];
   if (k->log_lost) note_loss(k, what);
   if (!due) return DW_OK;
-  const uint64_t pages = (k->watch.listed + k->base.bytes / BASE_PIECE_BYTES) / LISTING_PAGE;
+  const uint64_t pages = (k->watch.listed + k->base.bytes / BASE_CHUNK_BYTES) / LISTING_PAGE;
   k->next_inventory_round = k->rounds + CHECK_ROUNDS * (1 + pages);
   if (!k->based) return DW_OK;
   rc = bases_check_readable(k->bucket, &k->base, COLD_PROBES, NULL);
@@ -170,14 +172,14 @@ static int check_inventory(struct keeper *k) {
   return rc == DW_CORRUPT || rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static void show_loss(struct keeper *k, const char *what) {
+static void show_loss(struct archive_maintenance *k, const char *what) {
   k->gaps.loss[0] = '\0';
   if (what[0])
     snprintf(k->gaps.loss, sizeof k->gaps.loss, "%.159s; to acknowledge the loss, delete %s from the archive", what,
              loss_record_name(&k->turn.cluster).text);
 }
 
-static int check_marker(struct keeper *k) {
+static int check_marker(struct archive_maintenance *k) {
   if (k->rounds < k->next_marker_round) return DW_OK;
   const int rc = loss_marker_missing(k->bucket, &k->marker_missing);
   if (rc == DW_OK && k->marker_missing && !k->unrecorded[0])
@@ -186,7 +188,7 @@ static int check_marker(struct keeper *k) {
 }
 
 /* The marker is put back only after the record is written, so that a crash cannot hide the loss. */
-static int sync_loss_record(struct keeper *k) {
+static int sync_loss_record(struct archive_maintenance *k) {
   struct env *env = engine_env(k->engine);
   char what[LOSS_TEXT_BYTES];
   int rc = DW_OK;
@@ -208,7 +210,7 @@ static int sync_loss_record(struct keeper *k) {
 /* ---- a round --------------------------------------------------------------------------------- */
 
 /* Backs off after a success too, so that a persistent fault cannot fill the archive with base backups. */
-static int make_base(struct keeper *k) {
+static int make_base(struct archive_maintenance *k) {
   struct env *env = engine_env(k->engine);
   struct engine_positions at;
   dw_backup_result result;
@@ -236,7 +238,7 @@ static int make_base(struct keeper *k) {
 }
 
 /* A failed base backup is retried only after a pause, and the rounds in between must not clear its error. */
-static void report_round(struct keeper *k, int rc) {
+static void report_round(struct archive_maintenance *k, int rc) {
   if (rc == DW_CLOSED) return;
   const struct dw_message why = dw_error_keep();
   if (rc && !k->failures)
@@ -249,22 +251,22 @@ static void report_round(struct keeper *k, int rc) {
   engine_archive_gaps(k->engine, &k->gaps);
 }
 
-bool keeper_round(struct keeper *k, const struct keeper_turn *turn) {
+bool archive_maintenance_round(struct archive_maintenance *k, const struct archiver_state *turn) {
   struct env *env = engine_env(k->engine);
   const struct merge_limits limits = {OBJECT_CLOSE_BYTES, MERGE_MANY,
                                       (uint32_t)(env->ops->wall_ns(env) / ARCHIVE_DAY_NS)};
   k->turn = *turn;
   k->rounds++;
   k->log_lost = false;
-  int rc = catalogue_load(&k->recent, k->bucket, &turn->cluster, CATALOGUE_RECENT);
+  int rc = catalog_load(&k->recent, k->bucket, &turn->cluster, CATALOG_RECENT);
   if (rc == DW_OK) rc = check_inventory(k);
   if (rc == DW_OK) rc = check_marker(k);
   if (rc == DW_OK) rc = judge(k);
   if (rc == DW_OK) rc = sync_loss_record(k);
   if (k->unrecorded[0] && !k->gaps.loss[0]) show_loss(k, k->unrecorded);
   engine_archive_gaps(k->engine, &k->gaps); /* a base backup can take hours */
-  if (rc == DW_OK && turn->tends && !k->based) rc = make_base(k);
-  if (rc == DW_OK && turn->tends) rc = merge_round(&k->recent, &limits);
+  if (rc == DW_OK && turn->should_maintain && !k->based) rc = make_base(k);
+  if (rc == DW_OK && turn->should_maintain) rc = merge_round(&k->recent, &limits);
   if (k->based) k->base_back_off_ns = k->next_base_ns = 0;
   report_round(k, rc);
   return k->log_lost;

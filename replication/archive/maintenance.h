@@ -9,30 +9,30 @@
  * of the last base backup.
  *
  * Not thread-safe. */
-#ifndef DW_ARCHIVE_KEEPER_H
-#define DW_ARCHIVE_KEEPER_H
+#ifndef DW_ARCHIVE_MAINTENANCE_H
+#define DW_ARCHIVE_MAINTENANCE_H
 
 #include "engine/maintenance/archive_hooks.h"
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/loss_detect.h"
 
 /* The state of the node's archiver at the start of a round. */
-struct keeper_turn {
+struct archiver_state {
   struct hash128 cluster;
   uint64_t epoch; /* the epoch in which the archived log of this node's timeline ends; 0 if there is none */
-  bool tends;     /* this node merges objects and makes base backups */
+  bool should_maintain;     /* this node merges objects and makes base backups */
   struct object_header tip; /* the result of archiver_tip */
 };
 
 /* Zero-initialize, then set `engine` and `bucket`. */
-struct keeper {
+struct archive_maintenance {
   dw_engine *engine;     /* borrowed */
   struct bucket *bucket; /* borrowed */
-  struct catalogue recent;
-  struct keeper_turn turn;
+  struct catalog recent;
+  struct archiver_state turn;
   struct archive_gaps gaps;
   bool based;         /* a usable base backup exists on the newest timeline */
-  uint64_t judged_as; /* a hash of the archive's state when `based` was computed */
+  uint64_t checked_hash; /* a hash of the archive's state when `based` was computed */
   dw_lsn base_from;   /* the lowest LSN at which a new base backup is useful */
   uint64_t next_base_ns, base_back_off_ns;
   struct base_info base; /* the backup that `based` refers to; its name is empty if there is none */
@@ -48,7 +48,7 @@ struct keeper {
 
 /* Runs one round. It may block for as long as a base backup takes; bucket_cancel interrupts it. Failures are logged
  * and retried in the next round. Returns true if it found that archived log was deleted. */
-bool keeper_round(struct keeper *, const struct keeper_turn *);
-void keeper_free(struct keeper *);
+bool archive_maintenance_round(struct archive_maintenance *, const struct archiver_state *);
+void archive_maintenance_free(struct archive_maintenance *);
 
 #endif

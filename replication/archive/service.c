@@ -14,16 +14,16 @@
 
 struct service {
   struct env *env;
-  struct archiver_drive drive; /* used only by the archiver thread */
-  struct keeper keeper;        /* used only by the maintenance thread */
-  pthread_t archiver_thread, keeper_thread;
+  struct archiver_runner drive;                   /* used only by the archiver thread */
+  struct archive_maintenance archive_maintenance; /* used only by the maintenance thread */
+  pthread_t archiver_thread, maintenance_thread;
   uint64_t round_ns;
 
   pthread_mutex_t mu;
   pthread_cond_t changed;
   bool stopping, archiver_ended; /* guarded by mu */
   /* Guarded by mu. What the archiver thread passes to the maintenance thread. */
-  struct keeper_turn turn;
+  struct archiver_state turn;
   bool met, round_wanted;
   bool log_lost; /* guarded by mu; maintenance found a loss, so the archiver must find the end of the archive again */
 };
@@ -33,12 +33,13 @@ static uint64_t now_ns(const struct service *s) {
 }
 
 /* The caller holds mu. */
-static void tell_keeper(struct service *s, uint64_t *beginnings) {
-  struct archiver_drive *d = &s->drive;
+static void notify_maintenance(struct service *s, uint64_t *beginnings) {
+  struct archiver_runner *d = &s->drive;
   if (s->log_lost) archiver_forget(&d->machine);
   s->log_lost = false;
-  s->turn = (struct keeper_turn){d->log.cluster, d->machine.archived.epoch,
-                                 archiver_tends(&d->machine, &d->log, now_ns(s)), archiver_tip(&d->machine)};
+  s->turn =
+      (struct archiver_state){d->log.cluster, d->machine.archived.epoch,
+                              archiver_should_maintain(&d->machine, &d->log, now_ns(s)), archiver_tip(&d->machine)};
   if (*beginnings == d->beginnings && (s->met || !d->machine.archived.known)) return;
   *beginnings = d->beginnings;
   s->met = s->round_wanted = true;
@@ -49,15 +50,15 @@ static void *run_archiver(void *arg) {
   struct service *s = arg;
   uint64_t beginnings = 0;
   for (bool stopping = false; !stopping;) {
-    const uint64_t next_ns = archiver_drive_step(&s->drive);
+    const uint64_t next_ns = archiver_runner_step(&s->drive);
     pthread_mutex_lock(&s->mu);
-    tell_keeper(s, &beginnings);
+    notify_maintenance(s, &beginnings);
     while (!s->stopping && next_ns && env_cond_wait(s->env, &s->changed, &s->mu, next_ns)) continue;
     stopping = s->stopping;
     pthread_mutex_unlock(&s->mu);
   }
   archiver_hurry(&s->drive.machine);
-  while (archiver_drive_step(&s->drive) == 0) continue;
+  while (archiver_runner_step(&s->drive) == 0) continue;
   pthread_mutex_lock(&s->mu);
   s->archiver_ended = true;
   pthread_cond_broadcast(&s->changed);
@@ -65,16 +66,16 @@ static void *run_archiver(void *arg) {
   return NULL;
 }
 
-static void *run_keeper(void *arg) {
+static void *run_maintenance(void *arg) {
   struct service *s = arg;
   pthread_mutex_lock(&s->mu);
   for (uint64_t next_ns = UINT64_MAX;;) {
     while (!s->stopping && !s->round_wanted && env_cond_wait(s->env, &s->changed, &s->mu, next_ns)) continue;
     if (s->stopping) break;
-    const struct keeper_turn turn = s->turn;
+    const struct archiver_state turn = s->turn;
     s->round_wanted = false;
     pthread_mutex_unlock(&s->mu);
-    const bool lost = keeper_round(&s->keeper, &turn);
+    const bool lost = archive_maintenance_round(&s->archive_maintenance, &turn);
     next_ns = now_ns(s) + s->round_ns;
     pthread_mutex_lock(&s->mu);
     s->log_lost |= lost;
@@ -85,17 +86,17 @@ static void *run_keeper(void *arg) {
 }
 
 static void service_free(struct service *s) {
-  archiver_drive_free(&s->drive);
-  keeper_free(&s->keeper);
+  archiver_runner_free(&s->drive);
+  archive_maintenance_free(&s->archive_maintenance);
   bucket_close(s->drive.bucket);
-  bucket_close(s->keeper.bucket);
+  bucket_close(s->archive_maintenance.bucket);
   pthread_cond_destroy(&s->changed);
   pthread_mutex_destroy(&s->mu);
   free(s);
 }
 
-static void stop_keeper(struct service *s) {
-  bucket_cancel(s->keeper.bucket);
+static void stop_maintenance(struct service *s) {
+  bucket_cancel(s->archive_maintenance.bucket);
   pthread_mutex_lock(&s->mu);
   s->stopping = true;
   pthread_cond_broadcast(&s->changed);
@@ -103,10 +104,10 @@ static void stop_keeper(struct service *s) {
 }
 
 static int start_threads(struct service *s) {
-  int rc = thread_start(&s->keeper_thread, run_keeper, s, "dw-keeper");
+  int rc = thread_start(&s->maintenance_thread, run_maintenance, s, "dw-keeper");
   if (rc || (rc = thread_start(&s->archiver_thread, run_archiver, s, "dw-archiver")) == DW_OK) return rc;
-  stop_keeper(s);
-  pthread_join(s->keeper_thread, NULL);
+  stop_maintenance(s);
+  pthread_join(s->maintenance_thread, NULL);
   return rc;
 }
 
@@ -121,13 +122,13 @@ int archive_service_start(dw_engine *e) {
   s->env = engine_env(e);
   s->round_ns =
       ROUND_INTERVALS * config.interval_ns < ROUND_MOST_NS ? ROUND_INTERVALS * config.interval_ns : ROUND_MOST_NS;
-  s->keeper.engine = e;
+  s->archive_maintenance.engine = e;
   pthread_mutex_init(&s->mu, NULL);
   pthread_cond_init(&s->changed, NULL);
   int rc = s->env->ops->random(s->env, &config.draw, sizeof config.draw);
   if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &bucket);
-  archiver_drive_init(&s->drive, e, bucket, &config);
-  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &s->keeper.bucket);
+  archiver_runner_init(&s->drive, e, bucket, &config);
+  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &s->archive_maintenance.bucket);
   if (rc == DW_OK) rc = start_threads(s);
   if (rc) {
     service_free(s);
@@ -140,14 +141,14 @@ int archive_service_start(dw_engine *e) {
 void archive_service_stop(dw_engine *e) {
   struct service *s = engine_archiver(e);
   if (!s) return;
-  stop_keeper(s);
+  stop_maintenance(s);
   const uint64_t until_ns = now_ns(s) + LAST_PUT_NS;
   pthread_mutex_lock(&s->mu);
   while (!s->archiver_ended && env_cond_wait(s->env, &s->changed, &s->mu, until_ns)) continue;
   pthread_mutex_unlock(&s->mu);
   bucket_cancel(s->drive.bucket);
   pthread_join(s->archiver_thread, NULL);
-  pthread_join(s->keeper_thread, NULL);
+  pthread_join(s->maintenance_thread, NULL);
   service_free(s);
   engine_set_archiver(e, NULL);
 }

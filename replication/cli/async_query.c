@@ -25,7 +25,7 @@ static double clock_ms(clockid_t clock) {
   return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
 }
 
-uint64_t errand_now_ms(void) {
+uint64_t async_query_now_ms(void) {
   return (uint64_t)clock_ms(CLOCK_MONOTONIC);
 }
 
@@ -34,7 +34,7 @@ static _Noreturn void run(int fd, const char *address, const struct dial_access 
   struct buf text = {0};
   bool by_http = false;
   char kind;
-  if (ask_status(address, access, timeout_ms, &text, &by_http) != DW_OK) {
+  if (status_query_fetch(address, access, timeout_ms, &text, &by_http) != DW_OK) {
     dprintf(fd, "%c%s%c", FAILED, dw_last_error(), 0);
     _exit(0);
   }
@@ -44,18 +44,18 @@ static _Noreturn void run(int fd, const char *address, const struct dial_access 
   _exit(0);
 }
 
-static void fail(struct errand *e) {
+static void fail(struct async_query *e) {
   text_clean(e->error, sizeof e->error, dw_last_error());
 }
 
-void errand_start(struct errand *e, const char *address, const struct dial_access *access, unsigned timeout_ms,
-                  bool config) {
+void async_query_start(struct async_query *e, const char *address, const struct dial_access *access,
+                       unsigned timeout_ms, bool config) {
   const pid_t parent = getpid();
   int fds[2];
-  *e = (struct errand){.fd = -1,
-                       .sent_ms = clock_ms(CLOCK_REALTIME),
-                       .until_ms = errand_now_ms() + timeout_ms,
-                       .timeout_ms = timeout_ms};
+  *e = (struct async_query){.fd = -1,
+                            .sent_ms = clock_ms(CLOCK_REALTIME),
+                            .until_ms = async_query_now_ms() + timeout_ms,
+                            .timeout_ms = timeout_ms};
   text_clean(e->address, sizeof e->address, address);
   if (pipe2(fds, O_CLOEXEC)) {
     dw_fail_errno(errno, "cannot query %s: pipe", address);
@@ -79,12 +79,12 @@ void errand_start(struct errand *e, const char *address, const struct dial_acces
   close(fds[1]);
 }
 
-int errand_wait_ms(const struct errand *e) {
-  const uint64_t now_ms = errand_now_ms();
+int async_query_wait_ms(const struct async_query *e) {
+  const uint64_t now_ms = async_query_now_ms();
   return e->fd < 0 ? -1 : e->until_ms > now_ms ? (int)(e->until_ms - now_ms) : 0;
 }
 
-static void end_child(struct errand *e, bool ended) {
+static void end_child(struct async_query *e, bool ended) {
   if (!ended) kill(e->child, SIGKILL);
   while (waitpid(e->child, NULL, 0) < 0 && errno == EINTR) continue;
   close(e->fd);
@@ -93,7 +93,7 @@ static void end_child(struct errand *e, bool ended) {
 
 /* Ends the query and keeps every answer that arrived complete. If none did, dw_last_error() must already hold the
  * reason. */
-static void finish(struct errand *e, bool ended) {
+static void finish(struct async_query *e, bool ended) {
   const char *text = (const char *)e->got.data, *zero = text ? memchr(text, 0, e->got.len) : NULL;
   end_child(e, ended);
   if (zero && text[0] == FAILED) {
@@ -101,14 +101,14 @@ static void finish(struct errand *e, bool ended) {
   } else if (zero && text[0]) {
     const size_t more = e->got.len - (size_t)(zero + 1 - text);
     e->by_http = text[0] == BY_HTTP;
-    e->status = ask_parse(e->address, text + 1);
-    if (e->status && memchr(zero + 1, 0, more)) e->config = ask_json(zero + 1);
+    e->status = status_query_parse(e->address, text + 1);
+    if (e->status && memchr(zero + 1, 0, more)) e->config = status_query_parse_json(zero + 1);
   }
   if (!e->status) fail(e);
   buf_free(&e->got);
 }
 
-void errand_pump(struct errand *e) {
+void async_query_pump(struct async_query *e) {
   char bytes[16384];
   ssize_t n = -1;
   int rc = DW_OK;
@@ -120,12 +120,12 @@ void errand_pump(struct errand *e) {
   }
   if (rc == DW_OK && n == 0)
     rc = dw_fail(DW_IO, "cannot query %s: the child process exited without a result", e->address);
-  if (rc == DW_OK && errand_wait_ms(e) == 0)
+  if (rc == DW_OK && async_query_wait_ms(e) == 0)
     rc = dw_fail(DW_TIMEOUT, "%s did not answer within %.1f s", e->address, e->timeout_ms / 1000.0);
   if (rc) finish(e, n == 0);
 }
 
-void errand_free(struct errand *e) {
+void async_query_free(struct async_query *e) {
   if (e->fd >= 0) end_child(e, false);
   cJSON_Delete(e->status);
   cJSON_Delete(e->config);

@@ -2,22 +2,22 @@
  *
  * The query runs in a child process, because a thread cannot be interrupted while it waits for a name server or for
  * a node that replies very slowly. Since the module forks, the calling program must be single-threaded. */
-#ifndef DW_CLI_ERRAND_H
-#define DW_CLI_ERRAND_H
+#ifndef DW_CLI_ASYNC_QUERY_H
+#define DW_CLI_ASYNC_QUERY_H
 
 #include <sys/types.h>
 
 #include "replication/cli/status_query.h"
 
-#define ERRAND_ERROR_BYTES 600u
+#define ASYNC_QUERY_ERROR_BYTES 600u
 
-struct errand {
+struct async_query {
   char address[300];
   int fd; /* poll it while the query runs; -1 once the results below are final */
 
   cJSON *status, *config; /* owned by the query; NULL if not received */
   bool by_http;
-  char error[ERRAND_ERROR_BYTES]; /* why status is NULL; includes the address */
+  char error[ASYNC_QUERY_ERROR_BYTES]; /* why status is NULL; includes the address */
   double sent_ms, came_ms;        /* local wall clock; the node built its status in this interval */
 
   pid_t child;
@@ -28,11 +28,11 @@ struct errand {
 
 /* Starts to query the node's status and, if `config` is true, its settings. If the query cannot be started, it is
  * finished on return and `error` is set. Always call async_query_free afterwards. */
-void errand_start(struct errand *, const char *address, const struct dial_access *, unsigned timeout_ms, bool config);
-int errand_wait_ms(const struct errand *); /* timeout for poll(); -1 if the query has finished */
-void errand_pump(struct errand *);         /* reads available data; does not block */
-void errand_free(struct errand *);         /* kills the child if it still runs, and frees the results */
+void async_query_start(struct async_query *, const char *address, const struct dial_access *, unsigned timeout_ms, bool config);
+int async_query_wait_ms(const struct async_query *); /* timeout for poll(); -1 if the query has finished */
+void async_query_pump(struct async_query *);         /* reads available data; does not block */
+void async_query_free(struct async_query *);         /* kills the child if it still runs, and frees the results */
 
-uint64_t errand_now_ms(void); /* monotonic clock */
+uint64_t async_query_now_ms(void); /* monotonic clock */
 
 #endif

@@ -18,7 +18,7 @@
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 10000u
-#define MOST_PAGES 2000u /* per node; enough for two centuries of hourly checkpoints */
+#define PAGES_MAX 2000u /* per node; enough for two centuries of hourly checkpoints */
 
 typedef unsigned long long ull;
 
@@ -79,7 +79,7 @@ static void ask_node(struct gathered *g, const char *address) {
     snprintf(words, sizeof words, "DW.ANCHORS %llu%s%s", (ull)g->node.node_id, cursor[0] ? " " : "", cursor);
     rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
     if (rc == DW_OK) rc = take_page(g, &text, cursor);
-    if (rc == DW_OK && ++pages > MOST_PAGES)
+    if (rc == DW_OK && ++pages > PAGES_MAX)
       rc = dw_fail(DW_CORRUPT, "the node's list of audit log checkpoints does not end");
     buf_free(&text);
   } while (rc == DW_OK && cursor[0]);
@@ -122,11 +122,11 @@ static void ask_members(struct gathered *g, const char *dir) {
 
 /* ---- verifying ------------------------------------------------------------------------------------------ */
 
-static void say_finding(void *arg, const char *sentence) {
+static void print_finding(void *arg, const char *sentence) {
   cli_wrong("audit", "%s: %s", (const char *)arg, sentence);
 }
 
-static void say_sound(const struct audit_check *c, const struct gathered *g) {
+static void print_success(const struct audit_check *c, const struct gathered *g) {
   char sha[AUDIT_SHA_HEX];
   audit_hex(c->sha, sizeof c->sha, sha);
   printf("sound: %llu lines in %llu files, %llu torn by crashes, last sha256 %s\n", (ull)c->lines, (ull)c->files,
@@ -160,10 +160,10 @@ static int verify_dir(const char *dir, const char *with, uint64_t from) {
   struct audit_check c = {.anchors = (struct anchor *)g.anchors.data,
                           .anchor_count = g.anchors.len / sizeof(struct anchor),
                           .from = from,
-                          .found = say_finding,
+                          .found = print_finding,
                           .arg = (void *)dir};
   const int rc = audit_check_dir(dir, &c);
-  if (rc == DW_OK && !c.findings) say_sound(&c, &g);
+  if (rc == DW_OK && !c.findings) print_success(&c, &g);
   buf_free(&g.anchors);
   if (rc) return cli_fail("audit", EXIT_RUNTIME, "%s", dw_last_error());
   return c.findings ? EXIT_BAD_DATA : g.silent ? EXIT_RUNTIME : EXIT_OK;

@@ -14,7 +14,7 @@
 #define TIMEOUT_MS 10000u
 #define VALUE_WIDTH 24 /* a longer value shifts the rest of its line to the right */
 
-struct wish {
+struct request {
   const char *rest[1 + OPTIONS_MAX]; /* the node, then NAME or NAME=VALUE */
   size_t count, values;
   bool reset, reload, changed, json;
@@ -39,7 +39,7 @@ static int ask(const char *address, size_t argc, const void *const *argv, const 
   return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());
 }
 
-static int change(const char *address, const struct wish *w) {
+static int change(const char *address, const struct request *w) {
   const char *verb = w->reload ? "RELOAD" : w->reset ? "RESET" : "SET";
   const void *argv[2 + 2 * OPTIONS_MAX] = {"DW.CONFIG", verb};
   size_t argl[2 + 2 * OPTIONS_MAX] = {9, strlen(verb)}, argc = 2;
@@ -73,7 +73,7 @@ static bool names(const char *arg, const cJSON *setting) {
                           : strlen(name) == n && strncasecmp(arg, name, n) == 0;
 }
 
-static bool all_known(const struct wish *w, const cJSON *settings) {
+static bool all_known(const struct request *w, const cJSON *settings) {
   bool good = true;
   for (size_t i = 1; i < w->count; i++) {
     const cJSON *one;
@@ -90,7 +90,7 @@ static bool all_known(const struct wish *w, const cJSON *settings) {
   return good;
 }
 
-static bool wanted(const struct wish *w, const cJSON *setting) {
+static bool wanted(const struct request *w, const cJSON *setting) {
   bool named = w->count == 1;
   for (size_t i = 1; i < w->count; i++) named |= names(w->rest[i], setting);
   if (strcmp(text_of(setting, "source", ""), "default") != 0 || field_true(setting, "waits_for_restart")) return named;
@@ -138,7 +138,7 @@ static void show_table(const cJSON *top, const cJSON *settings) {
   if (error) printf("THE LAST RELOAD FAILED and changed nothing: %s\n", error);
 }
 
-static int show_chosen(const struct wish *w, cJSON *top, cJSON *settings) {
+static int show_chosen(const struct request *w, cJSON *top, cJSON *settings) {
   if (!all_known(w, settings)) return EXIT_RUNTIME;
   for (cJSON *one = settings->child, *next; one; one = next) {
     next = one->next;
@@ -152,7 +152,7 @@ static int show_chosen(const struct wish *w, cJSON *top, cJSON *settings) {
   return EXIT_OK;
 }
 
-static int show(const char *address, const struct wish *w) {
+static int show(const char *address, const struct request *w) {
   struct buf text = {0};
   int code = ask(address, 2, (const void *const[]){"DW.CONFIG", "SHOW"}, (const size_t[]){9, 4}, &text);
   cJSON *top = code ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
@@ -166,7 +166,7 @@ static int show(const char *address, const struct wish *w) {
   return code;
 }
 
-static bool take_wish(int argc, char **argv, struct wish *w) {
+static bool parse_request(int argc, char **argv, struct request *w) {
   const struct cli_option options[] = {{"--reset", NULL, &w->reset},
                                        {"--reload", NULL, &w->reload},
                                        {"--changed", NULL, &w->changed},
@@ -185,8 +185,8 @@ static bool take_wish(int argc, char **argv, struct wish *w) {
 }
 
 int cli_config(int argc, char **argv) {
-  struct wish w = {0};
-  if (!take_wish(argc, argv, &w)) return EXIT_CONFIG;
+  struct request w = {0};
+  if (!parse_request(argc, argv, &w)) return EXIT_CONFIG;
   char *address = cli_node(w.rest[0]);
   if (!address) return cli_fail("config", EXIT_CONFIG, "%s", dw_last_error());
   int code = w.values || w.reset || w.reload ? change(address, &w) : EXIT_OK;

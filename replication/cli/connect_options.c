@@ -92,7 +92,7 @@ int cli_access_get(struct dial_access *out) {
 }
 
 void cli_access_install(void) {
-  dial_set_usual(cli_access_get);
+  dial_set_default(cli_access_get);
 }
 
 /* Text without a '/' is treated as an address if it parses as one, even if a directory of that name (say, 6400)

@@ -2,8 +2,8 @@
  *
  * cli_arguments parses the options. They are evaluated only when replication/server/resp/client/dial.h opens a
  * connection, so a command that contacts no node reads no TLS files and prompts for no password. Not thread-safe. */
-#ifndef DW_CLI_ACCESS_H
-#define DW_CLI_ACCESS_H
+#ifndef DW_CLI_CONNECT_OPTIONS_H
+#define DW_CLI_CONNECT_OPTIONS_H
 
 #include "replication/cli/cli.h"
 #include "replication/server/resp/client/dial.h"

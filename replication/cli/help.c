@@ -17,7 +17,7 @@ static const struct cli_command *overview_line(FILE *f, const struct cli_command
   const struct cli_command *end = c;
   while (end->name && strcmp(end->name, c->name) == 0) end++;
   if (end - c <= 3) {
-    prose_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
+    text_wrap_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
     return c + 1;
   }
   fprintf(f, "  %s %s\n", c->name, cli_command_subs(c).text);
@@ -31,10 +31,10 @@ void help_overview(FILE *f) {
     for (const struct cli_command *c = g->commands; c->name;) c = overview_line(f, c);
   }
   fputs("\nMore\n", f);
-  prose_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");
-  prose_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS and login options of all commands");
-  prose_entry(f, "help", "all", SUMMARY_COLUMN, "show all commands and exit codes, like man dabbawal");
-  prose_entry(f, "-V,", "--version", SUMMARY_COLUMN, "print the version");
+  text_wrap_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");
+  text_wrap_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS and login options of all commands");
+  text_wrap_entry(f, "help", "all", SUMMARY_COLUMN, "show all commands and exit codes, like man dabbawal");
+  text_wrap_entry(f, "-V,", "--version", SUMMARY_COLUMN, "print the version");
 }
 
 /* Returns whether the command has options that its usage line does not already show. */
@@ -56,11 +56,11 @@ void help_usage(FILE *f, const struct cli_command *c, const char *first, const c
 
 static void list(const struct cli_flag *flags, int column) {
   if (flags->name) putchar('\n');
-  for (; flags->name; flags++) prose_entry(stdout, flags->name, flags->arg, column, flags->text);
+  for (; flags->name; flags++) text_wrap_entry(stdout, flags->name, flags->arg, column, flags->text);
 }
 
 static void about_access(void) {
-  prose_wrap(stdout, "", "", cli_access_text);
+  text_wrap(stdout, "", "", cli_access_text);
   list(cli_access_flags, FLAG_COLUMN);
 }
 
@@ -73,7 +73,7 @@ static unsigned about_commands(const char *name, const char *sub) {
     if (shown++) putchar('\n');
     help_usage(stdout, c, "usage: ", "       ");
     putchar('\n');
-    prose_wrap(stdout, "  ", "  ", c->text);
+    text_wrap(stdout, "  ", "  ", c->text);
     list(c->flags, FLAG_COLUMN);
     traits |= c->traits;
   }

@@ -6,12 +6,12 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-static volatile sig_atomic_t wished;
+static volatile sig_atomic_t received_signal;
 static int event = -1;
 
 static void on_signal(int sig) {
   int kept = errno;
-  wished = sig;
+  received_signal = sig;
   (void)!write(event, &(uint64_t){1}, 8);
   errno = kept;
 }
@@ -21,7 +21,7 @@ static void take(int sig) {
   if (sigaction(sig, NULL, &old) == 0 && old.sa_handler != SIG_IGN) sigaction(sig, &now, NULL);
 }
 
-int interrupt_take(void) {
+int interrupt_install(void) {
   event = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   take(SIGINT);
   take(SIGTERM);
@@ -29,5 +29,5 @@ int interrupt_take(void) {
 }
 
 int interrupt_signal(void) {
-  return wished;
+  return received_signal;
 }

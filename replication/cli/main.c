@@ -13,7 +13,7 @@
 
 /* Turns a failed write to stdout into a failing exit code. Otherwise a user might delete data in the belief that the
  * redirected output is a complete copy. */
-static int said(int code) {
+static int check_stdout(int code) {
   if (!ferror(stdout) && fflush(stdout) == 0) return code;
   fprintf(stderr, "dabbawal: cannot write to standard output: %s\n", strerror(errno));
   return code ? code : EXIT_RUNTIME;
@@ -38,7 +38,7 @@ static int help(int argc, char **argv) {
 }
 
 int main(int argc, char **argv) {
-  standard_fds_take(); /* never released */
+  standard_fds_reserve(); /* never released */
   cli_access_install();
   if (argc < 2) {
     help_overview(stderr);
@@ -53,5 +53,5 @@ int main(int argc, char **argv) {
   const struct cli_command *c = cli_command_find(argv[1], NULL);
   if (!c) return help_unknown(argv[1]);
   code = c->run(argc - 1, argv + 1);
-  return c->traits & CLI_ACTS ? code : said(code);
+  return c->traits & CLI_ACTS ? code : check_stdout(code);
 }

@@ -47,7 +47,7 @@ static int take_answer(const struct dial *d, struct buf *answer) {
   return dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->address, text, said, dial_advice(d, said));
 }
 
-static int ask_http(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *body) {
+static int fetch_by_http(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *body) {
   struct dial d;
   struct buf request = {0};
   int rc = dial_open(&d, address, access, timeout_ms);
@@ -76,40 +76,40 @@ static int make_line(struct buf *json) {
 }
 
 /* Tries RESP first, and falls back to HTTP if the reply is not RESP or the connection is closed. */
-int ask_status(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *json,
-               bool *by_http) {
+int status_query_fetch(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *json,
+                       bool *by_http) {
   char kind = 0;
   json->len = 0;
   int rc = resp_call_as(address, access, timeout_ms, "DW.STATUS", &kind, json);
   *by_http = rc == DW_CORRUPT || rc == DW_CLOSED;
-  if (*by_http) rc = ask_http(address, access, timeout_ms, json);
+  if (*by_http) rc = fetch_by_http(address, access, timeout_ms, json);
   return rc ? rc : make_line(json);
 }
 
 /* Limits the size of arrays and objects, because callers compare lists in quadratic time. cJSON limits the depth. */
-static bool is_modest(const cJSON *o) {
+static bool is_within_limits(const cJSON *o) {
   size_t count = 0;
   for (const cJSON *one = o->child; one; one = one->next)
-    if (++count > ELEMENTS_MAX || !is_modest(one)) return false;
+    if (++count > ELEMENTS_MAX || !is_within_limits(one)) return false;
   return true;
 }
 
-cJSON *ask_json(const char *json) {
+cJSON *status_query_parse_json(const char *json) {
   cJSON *o = cJSON_ParseWithOpts(json, NULL, true);
-  if (o && is_modest(o)) return o;
+  if (o && is_within_limits(o)) return o;
   cJSON_Delete(o);
   return NULL;
 }
 
-cJSON *ask_parse(const char *address, const char *json) {
-  cJSON *o = ask_json(json);
+cJSON *status_query_parse(const char *address, const char *json) {
+  cJSON *o = status_query_parse_json(json);
   if (field_is_status(o)) return o;
   cJSON_Delete(o);
   dw_fail(DW_CORRUPT, "%s: the reply is not a dabbawal node status", address);
   return NULL;
 }
 
-void ask_options(char out[COMMAND_BYTES]) {
+void status_query_options(char out[COMMAND_BYTES]) {
   out[0] = '\0';
   for (size_t i = 0; i < cli_access_option_count; i++) {
     const struct cli_option *o = &cli_access_options[i];

@@ -16,7 +16,7 @@
 #define TIMEOUT_MS 30000u
 #define WORDS_MAX (20u + COMMAND_RULES_BYTES / 4) /* a command rule takes at least 4 bytes */
 
-struct asked {
+struct request {
   char *node;
   const char *name, *keys, *channels, *password_file, *commands;
   unsigned rights;
@@ -41,7 +41,7 @@ static void begin(struct words *w, const char *subcommand, const char *name) {
 }
 
 /* Sends the command and wipes it, since it may contain a password. `text` receives the reply and may be NULL. */
-static int send_words(const struct asked *a, struct words *w, char *kind, struct buf *text) {
+static int send_words(const struct request *a, struct words *w, char *kind, struct buf *text) {
   const void *argv[WORDS_MAX];
   size_t argl[WORDS_MAX];
   struct buf ignored = {0};
@@ -52,7 +52,7 @@ static int send_words(const struct asked *a, struct words *w, char *kind, struct
   return rc ? cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
-static int change(const struct asked *a, struct words *w) {
+static int change(const struct request *a, struct words *w) {
   char kind;
   const int code = send_words(a, w, &kind, NULL);
   if (code == EXIT_OK) printf("OK\n");
@@ -61,7 +61,7 @@ static int change(const struct asked *a, struct words *w) {
 
 /* Fails unless the user's existence matches `there`. ACL SETUSER both creates and updates, so without this check a
  * typo could create a new user or change an existing one. */
-static int expect(const struct asked *a, bool there) {
+static int expect(const struct request *a, bool there) {
   struct words w;
   char kind = 0;
   begin(&w, "GETUSER", a->name);
@@ -71,7 +71,7 @@ static int expect(const struct asked *a, bool there) {
                   there ? "" : " already");
 }
 
-static int add_password(const struct asked *a, struct words *w) {
+static int add_password(const struct request *a, struct words *w) {
   struct secret password, again;
   int rc = a->password_file ? secret_from_file(a->password_file, &password)
                             : secret_from_environment("DABBAWAL_NEW_PASSWORD", &password);
@@ -95,7 +95,7 @@ static void add_rights(struct words *w, const char *sign, unsigned rights) {
     if (rights & right) add(w, sign, category_at(i, NULL));
 }
 
-static void add_grant(const struct asked *a, struct words *w) {
+static void add_grant(const struct request *a, struct words *w) {
   static const char *const signs[] = {"", "%R~", "%W~", "~"};
   const bool all = a->rights & READ_AND_WRITE && !a->keys && !a->channels;
   add_rights(w, "+@", a->rights);
@@ -105,7 +105,7 @@ static void add_grant(const struct asked *a, struct words *w) {
 
 /* ---- the commands ------------------------------------------------------------------------------------ */
 
-static int user_add(const struct asked *a) {
+static int user_add(const struct request *a) {
   struct words w;
   int code = expect(a, false);
   begin(&w, "SETUSER", a->name);
@@ -116,7 +116,7 @@ static int user_add(const struct asked *a) {
 }
 
 /* +@write would undo -flushall. A grant must not do that, so the user's command rules are stated again after it. */
-static int add_command_rules(const struct asked *a, struct words *w) {
+static int add_command_rules(const struct request *a, struct words *w) {
   struct words ask;
   struct buf text = {0};
   char kind;
@@ -136,7 +136,7 @@ static int add_command_rules(const struct asked *a, struct words *w) {
   return code;
 }
 
-static int user_grant(const struct asked *a) {
+static int user_grant(const struct request *a) {
   struct words w;
   int code = expect(a, true);
   begin(&w, "SETUSER", a->name);
@@ -146,22 +146,22 @@ static int user_grant(const struct asked *a) {
 }
 
 /* Revoking a permission also removes its patterns; otherwise a later grant would bring them back. */
-static int user_revoke(const struct asked *a) {
+static int user_revoke(const struct request *a) {
   static const char *const signs[] = {"", "-%R~", "-%W~", "-~"};
   const bool whole = !a->keys && !a->channels;
   struct words w;
   const int code = expect(a, true);
   begin(&w, "SETUSER", a->name);
   add_rights(&w, "-@", whole ? a->rights : a->rights & ~(unsigned)READ_AND_WRITE);
-  if (whole && a->rights & RIGHT_READ) add(&w, "", "resetreadkeys");
-  if (whole && a->rights & RIGHT_WRITE) add(&w, "", "resetwritekeys");
+  if (whole && a->rights & PERM_READ) add(&w, "", "resetreadkeys");
+  if (whole && a->rights & PERM_WRITE) add(&w, "", "resetwritekeys");
   if (whole && (a->rights & READ_AND_WRITE) == READ_AND_WRITE) add(&w, "", "resetchannels");
   if (a->keys) add(&w, signs[a->rights & READ_AND_WRITE], a->keys);
   if (a->channels) add(&w, "-&", a->channels);
   return code ? code : change(a, &w);
 }
 
-static int change_commands(const struct asked *a, const char *sign) {
+static int change_commands(const struct request *a, const char *sign) {
   struct words w;
   char name[ACL_COMMAND_NAME_BYTES];
   begin(&w, "SETUSER", a->name);
@@ -180,15 +180,15 @@ static int change_commands(const struct asked *a, const char *sign) {
   return code ? code : change(a, &w);
 }
 
-static int user_deny(const struct asked *a) {
+static int user_deny(const struct request *a) {
   return change_commands(a, "-");
 }
 
-static int user_allow(const struct asked *a) {
+static int user_allow(const struct request *a) {
   return change_commands(a, "+");
 }
 
-static int user_password(const struct asked *a) {
+static int user_password(const struct request *a) {
   struct words w;
   int code = expect(a, true);
   begin(&w, "SETUSER", a->name);
@@ -197,14 +197,14 @@ static int user_password(const struct asked *a) {
   return code ? code : change(a, &w);
 }
 
-static int user_delete(const struct asked *a) {
+static int user_delete(const struct request *a) {
   struct words w;
   const int code = expect(a, true);
   begin(&w, "DELUSER", a->name);
   return code ? code : change(a, &w);
 }
 
-static int user_list(const struct asked *a) {
+static int user_list(const struct request *a) {
   struct buf text = {0};
   struct words w;
   char kind;
@@ -239,7 +239,7 @@ static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
   }
 }
 
-static bool check_words(const struct asked *a) {
+static bool check_words(const struct request *a) {
   const char *const patterns[] = {a->keys, a->channels};
   if (a->name && !user_name_valid(a->name, strlen(a->name)))
     return cli_wrong("user", "a user name must have 1 to %u visible ASCII characters and must not start with '('",
@@ -255,7 +255,7 @@ static bool check_words(const struct asked *a) {
 }
 
 int cli_user(int argc, char **argv) {
-  struct asked a = {0};
+  struct request a = {0};
   const struct cli_option options[] = {{"--keys", &a.keys, NULL},
                                        {"--channels", &a.channels, NULL},
                                        {"--no-password", NULL, &a.no_password},
@@ -263,7 +263,7 @@ int cli_user(int argc, char **argv) {
                                        {"--keep", NULL, &a.keep}};
   static const struct {
     const char *name;
-    int (*run)(const struct asked *);
+    int (*run)(const struct request *);
     size_t least, most, first_option, options;
   } verbs[] = {{"add", user_add, 2, 3, 0, 4},       {"grant", user_grant, 3, 3, 0, 2},
                {"revoke", user_revoke, 3, 3, 0, 2}, {"password", user_password, 2, 2, 3, 2},
@@ -278,9 +278,9 @@ int cli_user(int argc, char **argv) {
   if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
                      verbs[v].least, verbs[v].most, &n))
     return EXIT_CONFIG;
-  const unsigned all = verbs[v].run != user_revoke ? RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE
+  const unsigned all = verbs[v].run != user_revoke ? PERMS_ALL & ~(unsigned)PERM_REPLICATE
                        : a.keys || a.channels      ? READ_AND_WRITE
-                                                   : RIGHTS_ALL;
+                                                   : PERMS_ALL;
   a.name = rest[1];
   if (verbs[v].run == user_deny || verbs[v].run == user_allow) a.commands = rest[2];
   if ((rest[2] && !a.commands && !parse_rights(rest[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-static void add(struct takeover *t, size_t *at, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-static void add(struct takeover *t, size_t *at, const char *fmt, ...) {
+static void add(struct failover_readiness *t, size_t *at, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+static void add(struct failover_readiness *t, size_t *at, const char *fmt, ...) {
   va_list ap;
   if (*at >= sizeof t->text) return;
   va_start(ap, fmt);
@@ -18,10 +18,10 @@ static void add(struct takeover *t, size_t *at, const char *fmt, ...) {
 /* Limits the list of names, so that the conclusion at the end of the text fits. */
 #define NAMED_MAX 3u
 
-static void name_missing(const struct takeover_in *in, struct takeover *t, size_t *at) {
+static void name_missing(const struct failover_readiness_input *in, struct failover_readiness *t, size_t *at) {
   unsigned named = 0, more = 0;
   for (size_t i = 0; i < in->peers; i++) {
-    const struct takeover_peer *p = &in->peer[i];
+    const struct failover_readiness_peer *p = &in->peer[i];
     if (p->there || p->primary) continue;
     if (named == NAMED_MAX) {
       more++;
@@ -41,7 +41,7 @@ static void name_missing(const struct takeover_in *in, struct takeover *t, size_
 }
 
 /* A write is certain to survive a promotion only if it is on enough followers to overlap every set of voters. */
-static void name_uncovered(const struct takeover_in *in, struct takeover *t, size_t *at) {
+static void name_uncovered(const struct failover_readiness_input *in, struct failover_readiness *t, size_t *at) {
   const size_t covered = in->peers + 1 > in->need ? in->peers + 1 - in->need : 0;
   if (in->least_acks >= covered) return;
   if (covered == 1)
@@ -50,18 +50,18 @@ static void name_uncovered(const struct takeover_in *in, struct takeover *t, siz
     add(t, at, "; a failover may lose writes that wait for fewer than %zu followers", covered);
 }
 
-void takeover_judge(const struct takeover_in *in, struct takeover *t) {
+void failover_readiness_check(const struct failover_readiness_input *in, struct failover_readiness *t) {
   size_t at = 0, givers = in->follower;
-  *t = (struct takeover){.state = TAKEOVER_READY};
+  *t = (struct failover_readiness){.state = READINESS_READY};
   for (size_t i = 0; i < in->peers; i++) givers += in->peer[i].there && !in->peer[i].primary && !in->peer[i].self;
   if (!in->peers) {
-    t->state = TAKEOVER_UNNAMED;
+    t->state = READINESS_NO_PEERS;
     add(t, &at, "no --peers are configured: a promotion cannot collect votes, so it needs --force");
   } else if (in->blind) {
-    t->state = TAKEOVER_BLIND;
+    t->state = READINESS_UNKNOWN;
     add(t, &at, "unknown: this node is not connected to the primary");
   } else if (givers < in->need) {
-    t->state = TAKEOVER_NO;
+    t->state = READINESS_NOT_READY;
     name_missing(in, t, &at);
     add(t, &at,
         "; one more loss and nobody can take over: a promotion needs %zu promises (votes), and only %zu are available",

@@ -5,8 +5,8 @@
  * primary has every write that was acknowledged by enough followers to include one of the nodes that promise. An
  * individual write may wait for fewer followers, whatever the nodes' settings are; the result mentions this.
  */
-#ifndef DW_REPLICATION_TAKEOVER_H
-#define DW_REPLICATION_TAKEOVER_H
+#ifndef DW_ELECTION_FAILOVER_READINESS_H
+#define DW_ELECTION_FAILOVER_READINESS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -14,10 +14,10 @@
 
 #include "dabbawal.h"
 
-#define TAKEOVER_TEXT_BYTES 400u
+#define READINESS_TEXT_BYTES 400u
 
 /* One for each address in `peers`. */
-struct takeover_peer {
+struct failover_readiness_peer {
   const char *address;
   uint64_t node_id; /* the node at this address; 0 if none has ever answered */
   bool self;        /* the address leads to this node, which does not know it as its own */
@@ -26,8 +26,8 @@ struct takeover_peer {
   const char *name; /* NULL: it has none, or it is not known */
 };
 
-struct takeover_in {
-  const struct takeover_peer *peer;
+struct failover_readiness_input {
+  const struct failover_readiness_peer *peer;
   size_t peers;
   bool follower;      /* this node gives a promise itself */
   bool blind;         /* no primary is telling this follower which nodes are available */
@@ -36,11 +36,11 @@ struct takeover_in {
   uint32_t least_acks; /* fewest acknowledgements that a write waits for; 0 if some do not wait */
 };
 
-struct takeover {
-  enum { TAKEOVER_UNNAMED, TAKEOVER_BLIND, TAKEOVER_NO, TAKEOVER_READY } state; /* UNNAMED: `peers` is not set */
-  char text[TAKEOVER_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
+struct failover_readiness {
+  enum { READINESS_NO_PEERS, READINESS_UNKNOWN, READINESS_NOT_READY, READINESS_READY } state; /* UNNAMED: `peers` is not set */
+  char text[READINESS_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
 };
 
-void takeover_judge(const struct takeover_in *, struct takeover *);
+void failover_readiness_check(const struct failover_readiness_input *, struct failover_readiness *);
 
 #endif

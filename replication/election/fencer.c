@@ -3,15 +3,15 @@
 
 void fencer_init(struct fencer *f, const struct msg_sender *me, const struct hash128 *cluster_id) {
   *f = (struct fencer){.me = *me};
-  inquiry_init(&f->q, cluster_id, MSG_FENCED);
+  peer_request_init(&f->q, cluster_id, MSG_FENCED);
 }
 
 void fencer_free(struct fencer *f) {
-  inquiry_free(&f->q);
+  peer_request_free(&f->q);
 }
 
 void fencer_ask(struct fencer *f, const struct msg_fence *ask) {
-  if (f->q.state != INQUIRY_IDLE) return;
+  if (f->q.state != PEER_REQUEST_IDLE) return;
   struct msg_fence m = *ask;
   struct buf b = {0};
   m.version_min = MSG_VERSION_MIN;
@@ -19,29 +19,29 @@ void fencer_ask(struct fencer *f, const struct msg_fence *ask) {
   m.cluster_id = f->q.cluster_id;
   m.node_id = f->me.node_id;
   m.id = ++f->q.id;
-  inquiry_put(&f->q, msg_put_fence(&b, &f->me, &m), &b);
+  peer_request_put(&f->q, msg_put_fence(&b, &f->me, &m), &b);
 }
 
 static int on_fenced(void *arg, const struct frame *frame) {
   struct fencer *f = arg;
   struct msg_fenced m;
   int rc = msg_get_fenced(frame, &m);
-  if (rc == DW_OK) rc = inquiry_check(&f->q, m.id, &m.cluster_id);
+  if (rc == DW_OK) rc = peer_request_check(&f->q, m.id, &m.cluster_id);
   if (rc) return rc;
   f->answer = m;
-  f->q.state = INQUIRY_ANSWERED;
+  f->q.state = PEER_REQUEST_ANSWERED;
   return DW_OK;
 }
 
 void fencer_input(struct fencer *f, const void *p, size_t n) {
-  inquiry_input(&f->q, p, n, on_fenced, f);
+  peer_request_input(&f->q, p, n, on_fenced, f);
 }
 
 void fencer_eof(struct fencer *f, const char *why) {
-  inquiry_eof(&f->q, why);
+  peer_request_eof(&f->q, why);
 }
 
 const struct msg_fenced *fencer_take(struct fencer *f) {
-  f->q.state = INQUIRY_IDLE;
+  f->q.state = PEER_REQUEST_IDLE;
   return &f->answer;
 }

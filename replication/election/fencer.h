@@ -5,7 +5,7 @@
 #include "replication/protocol/peer_request.h"
 
 struct fencer {
-  struct inquiry q;
+  struct peer_request q;
   struct msg_sender me;
   struct msg_fenced answer;
 };

@@ -6,9 +6,9 @@
 #define MB 1000000u
 #define DEFAULT_QUOTA (2048ull << 20) /* etcd's default; older versions do not report the quota */
 
-static void say(const struct failover_health *h, dw_log_level level, const char *fmt, ...)
+static void say(const struct coordinator_health *h, dw_log_level level, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
-static void say(const struct failover_health *h, dw_log_level level, const char *fmt, ...) {
+static void say(const struct coordinator_health *h, dw_log_level level, const char *fmt, ...) {
   char line[1000];
   va_list ap;
   va_start(ap, fmt);
@@ -17,7 +17,7 @@ static void say(const struct failover_health *h, dw_log_level level, const char 
   if (h->log) h->log(h->log_arg, level, line);
 }
 
-static void no_writes(struct failover_health *h, int rc, const char *why) {
+static void no_writes(struct coordinator_health *h, int rc, const char *why) {
   h->doubt = DW_OK;
   if (h->no_write == rc) return;
   h->no_write = rc;
@@ -30,7 +30,7 @@ static void no_writes(struct failover_health *h, int rc, const char *why) {
     say(h, DW_LOG_ERROR, "coordinator: etcd is reachable but rejects writes, so failover is not possible: %s", why);
 }
 
-static void failed(struct failover_health *h, bool adds, int rc, const char *why) {
+static void failed(struct coordinator_health *h, bool adds, int rc, const char *why) {
   if (h->silent) return;
   if (adds) { /* the coordinator may be down altogether; the next answer tells */
     h->doubt = rc;
@@ -42,7 +42,7 @@ static void failed(struct failover_health *h, bool adds, int rc, const char *why
   say(h, DW_LOG_WARN, "coordinator: %s", why);
 }
 
-void failover_health_heard(struct failover_health *h, enum failover_action_kind kind, int rc, const char *why) {
+void coordinator_health_record(struct coordinator_health *h, enum failover_action_kind kind, int rc, const char *why) {
   bool adds = kind == FO_GRANT || kind == FO_PUBLISH || kind == FO_TAKE || kind == FO_RECORD;
   if (kind == FO_PROBE) return;
   if (rc && rc != DW_NOT_FOUND && rc != DW_NO_SPACE) {
@@ -64,7 +64,7 @@ void failover_health_heard(struct failover_health *h, enum failover_action_kind 
 
 /* etcd does not tell clients whether auto-compaction is on. It does tell its size, and whether it was ever
  * compacted. */
-void failover_health_surveyed(struct failover_health *h, const struct coord_survey *s) {
+void coordinator_health_surveyed(struct coordinator_health *h, const struct coord_survey *s) {
   uint64_t quota = s->quota_bytes ? s->quota_bytes : DEFAULT_QUOTA;
   h->survey = *s;
   if (s->full) no_writes(h, DW_NO_SPACE, "its database is full");
@@ -93,7 +93,7 @@ void failover_health_surveyed(struct failover_health *h, const struct coord_surv
   h->said_size = much;
 }
 
-void failover_health_report(const struct failover_health *h, struct failover_report *r) {
+void coordinator_health_report(const struct coordinator_health *h, struct failover_report *r) {
   r->reachable = h->heard && !h->silent;
   r->writable = r->reachable && !h->no_write;
   r->never_compacted = h->survey.never_compacted;

@@ -1,14 +1,14 @@
 /* Tracks the coordinator's health from its answers, and logs one line when a problem starts and one when it ends. It
  * distinguishes two problems: the coordinator is unreachable, or it answers but rejects writes. In the second case
  * the primary can still renew its lease, but no node can take over. No I/O and no locking. */
-#ifndef DW_CMD_FAILOVER_HEALTH_H
-#define DW_CMD_FAILOVER_HEALTH_H
+#ifndef DW_FAILOVER_COORDINATOR_HEALTH_H
+#define DW_FAILOVER_COORDINATOR_HEALTH_H
 
 #include "dabbawal.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/machine.h"
 
-struct failover_health {
+struct coordinator_health {
   dw_log_fn log; /* may be NULL */
   void *log_arg;
   bool heard;   /* the coordinator has answered at least once */
@@ -21,9 +21,9 @@ struct failover_health {
 };
 
 /* Records the result of a request. `rc` and `why` are as in struct failover_answer. */
-void failover_health_heard(struct failover_health *, enum failover_action_kind, int rc, const char *why);
-void failover_health_surveyed(struct failover_health *, const struct coord_survey *);
+void coordinator_health_record(struct coordinator_health *, enum failover_action_kind, int rc, const char *why);
+void coordinator_health_surveyed(struct coordinator_health *, const struct coord_survey *);
 /* Overwrites the report's health fields. The failover machine's own values change with every answer. */
-void failover_health_report(const struct failover_health *, struct failover_report *);
+void coordinator_health_report(const struct coordinator_health *, struct failover_report *);
 
 #endif

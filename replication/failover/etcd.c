@@ -47,7 +47,7 @@ struct etcd {
   unsigned endpoints, current;
   CURL *curl;
   struct curl_slist *headers, *addresses; /* addresses: of the current endpoint, if it has a name */
-  struct names *names;
+  struct resolver *resolver;
   struct buf ask, answer;
   bool tls;
   char *user, *password_file; /* NULL: none */
@@ -85,8 +85,8 @@ static uint64_t now_ms(void) {
 static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
   const char *name = c->endpoint[c->current];
   struct name_addresses found;
-  char line[ADDRESS_BYTES + NAMES_ADDRESSES * (INET6_ADDRSTRLEN + 3)], host[INET6_ADDRSTRLEN];
-  int rc = names_find(c->names, name, timeout_ms, &found);
+  char line[ADDRESS_BYTES + RESOLVER_ADDRESSES * (INET6_ADDRSTRLEN + 3)], host[INET6_ADDRSTRLEN];
+  int rc = resolver_find(c->resolver, name, timeout_ms, &found);
   if (rc) return dw_fail_prefix(rc == DW_INVALID ? DW_IO : rc, "etcd at %s", name);
   size_t n = (size_t)snprintf(line, sizeof line, "%s", name);
   for (unsigned i = 0; i < found.count; i++)
@@ -339,7 +339,7 @@ static void etcd_destroy(struct coordinator *base) {
   if (c->curl) curl_easy_cleanup(c->curl);
   curl_slist_free_all(c->headers);
   curl_slist_free_all(c->addresses);
-  names_destroy(c->names);
+  resolver_destroy(c->resolver);
   buf_free(&c->ask);
   buf_free(&c->answer);
   free(c->user);
@@ -388,8 +388,8 @@ static void curl_start(void) {
 static int start_curl(struct etcd *c) {
   pthread_once(&curl_once, curl_start);
   c->curl = curl_easy_init();
-  c->names = names_create(NAMES_AGAIN_MS);
-  if (!c->curl || !c->names) return dw_fail_nomem(0);
+  c->resolver = resolver_create(RESOLVER_REFRESH_MS);
+  if (!c->curl || !c->resolver) return dw_fail_nomem(0);
   curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(c->curl, CURLOPT_POST, 1L);
   curl_easy_setopt(c->curl, CURLOPT_PROXY, "");

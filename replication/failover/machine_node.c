@@ -38,7 +38,7 @@ void failover_see(const dw_status *s, const struct uncounted *u, struct failover
   snprintf(st->following, sizeof st->following, "%s", s->role == DW_FOLLOWER ? s->primary : "");
 }
 
-void failover_see_disk(const struct disk_outlook *d, struct failover_status *st) {
+void failover_see_disk(const struct disk_usage_report *d, struct failover_status *st) {
   if (!d->total_bytes) return;
   const bool enough = d->left_bytes >= ENOUGH_SPACE_BYTES || d->left_bytes >= d->total_bytes / 10;
   st->space = enough ? FO_SPACE_OK : FO_SPACE_LOW;

@@ -12,7 +12,7 @@ void failover_see_closed(bool has_data, uint64_t epoch, struct failover_status *
 void failover_see(const dw_status *, const struct uncounted *, struct failover_status *);
 
 /* Adds the state of the disk to the result of failover_see. */
-void failover_see_disk(const struct disk_outlook *, struct failover_status *);
+void failover_see_disk(const struct disk_usage_report *, struct failover_status *);
 
 /* Opening may take an hour, as long as the thread that does it gets on: one that waits for a disk that hangs uses no
  * processor. cpu_ns: what that thread has used so far. True: it has stood still for DISK_HANG_NS. Starts with zeros. */

@@ -1,7 +1,7 @@
 /* Reads a password from a file, the environment or the terminal. Arguments are not supported, because `ps` shows
  * them. */
-#ifndef DW_CMD_SECRET_H
-#define DW_CMD_SECRET_H
+#ifndef DW_FAILOVER_PASSWORD_INPUT_H
+#define DW_FAILOVER_PASSWORD_INPUT_H
 
 #define SECRET_BYTES 1025u
 

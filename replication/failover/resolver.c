@@ -25,7 +25,7 @@ struct name {
   char why[400];
 };
 
-struct names {
+struct resolver {
   pthread_mutex_t mu;
   pthread_cond_t heard;
   unsigned refs; /* the owner, and each lookup */
@@ -34,7 +34,7 @@ struct names {
 };
 
 struct lookup {
-  struct names *n;
+  struct resolver *n;
   struct name *name;
 };
 
@@ -44,13 +44,13 @@ static uint64_t now_ns(void) {
 
 static void take(struct name_addresses *out, const struct addrinfo *found) {
   *out = (struct name_addresses){0};
-  for (; found && out->count < NAMES_ADDRESSES; found = found->ai_next) {
+  for (; found && out->count < RESOLVER_ADDRESSES; found = found->ai_next) {
     memcpy(&out->at[out->count], found->ai_addr, found->ai_addrlen);
     out->len[out->count++] = found->ai_addrlen;
   }
 }
 
-static void unlock_unref(struct names *n) {
+static void unlock_unref(struct resolver *n) {
   bool last = --n->refs == 0;
   pthread_mutex_unlock(&n->mu);
   if (!last) return;
@@ -78,7 +78,7 @@ static void *lookup_main(void *arg) {
   return NULL;
 }
 
-static void look_up(struct names *n, struct name *name) { /* mu */
+static void look_up(struct resolver *n, struct name *name) { /* mu */
   pthread_t t;
   struct lookup *l = malloc(sizeof *l);
   if (l) *l = (struct lookup){n, name};
@@ -96,7 +96,7 @@ static void look_up(struct names *n, struct name *name) { /* mu */
 }
 
 /* Returns the entry for `address`, reusing the least recently used one if needed. NULL if all entries are busy. */
-static struct name *entry(struct names *n, const char *address) { /* mu */
+static struct name *entry(struct resolver *n, const char *address) { /* mu */
   struct name *old = NULL;
   for (unsigned i = 0; i < NAMES_MAX; i++) {
     struct name *e = &n->name[i];
@@ -116,7 +116,7 @@ static bool is_number(const struct address *a, struct name_addresses *out) {
   return true;
 }
 
-int names_find(struct names *n, const char *address, unsigned wait_ms, struct name_addresses *out) {
+int resolver_find(struct resolver *n, const char *address, unsigned wait_ms, struct name_addresses *out) {
   struct address a;
   int rc = address_parse(address, &a);
   if (rc || is_number(&a, out)) return rc;
@@ -136,8 +136,8 @@ int names_find(struct names *n, const char *address, unsigned wait_ms, struct na
   return rc;
 }
 
-struct names *names_create(unsigned again_ms) {
-  struct names *n = calloc(1, sizeof *n);
+struct resolver *resolver_create(unsigned again_ms) {
+  struct resolver *n = calloc(1, sizeof *n);
   if (!n) return NULL;
   n->refs = 1;
   n->again_ms = again_ms;
@@ -146,7 +146,7 @@ struct names *names_create(unsigned again_ms) {
   return n;
 }
 
-void names_destroy(struct names *n) {
+void resolver_destroy(struct resolver *n) {
   if (!n) return;
   pthread_mutex_lock(&n->mu);
   unlock_unref(n);

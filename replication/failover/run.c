@@ -32,7 +32,7 @@ enum promotion { PROMOTION_NONE, PROMOTION_RUNS, PROMOTION_DONE };
 struct failover_run {
   struct failover_run_options opt;
   struct coordinator *coordinator;
-  struct names *names; /* of leaders */
+  struct resolver *resolver; /* of leaders */
   char prefix[COORD_KEY_BYTES];
   pthread_t thread, promoter;
 
@@ -41,7 +41,7 @@ struct failover_run {
   struct failover_status status;
   struct failover_view view;
   dw_status *engine_status;
-  struct failover_health health;
+  struct coordinator_health health;
   bool said_not_demoted;
   struct failover_opening opening;
 
@@ -126,8 +126,8 @@ static void take_status(struct failover_run *r) {
     uncounted_get(e, &u);
     failover_see(r->engine_status, &u, &r->status);
     r->status.promised_epoch = r->engine_status->promised_epoch;
-    struct disk_outlook disk;
-    engine_disk_outlook(e, &disk);
+    struct disk_usage_report disk;
+    engine_disk_usage(e, &disk);
     failover_see_disk(&disk, &r->status);
   }
   r->status.hangs = e ? engine_disk_hangs(e) : opening_hangs(r);
@@ -298,7 +298,7 @@ static bool refuses(const struct sockaddr *a, socklen_t len) {
 /* Only if all its addresses do. */
 static bool probe(struct failover_run *r, const char *address) {
   struct name_addresses found;
-  if (names_find(r->names, address, PROBE_MS, &found) != DW_OK) return false;
+  if (resolver_find(r->resolver, address, PROBE_MS, &found) != DW_OK) return false;
   bool all = found.count > 0;
   for (unsigned i = 0; i < found.count && all; i++) all = refuses((struct sockaddr *)&found.at[i], found.len[i]);
   return all;
@@ -384,7 +384,7 @@ static int look(struct failover_run *r, unsigned timeout_ms) {
   coord_entries_free(&list);
   if (rc == DW_NOT_FOUND) rc = DW_IO; /* of the whole service, not of a lease */
   struct name_addresses soon;         /* known by the time that it has to be probed, whatever name servers do then */
-  if (rc == DW_OK && r->view.has_leader) (void)names_find(r->names, r->view.leader.address, 0, &soon);
+  if (rc == DW_OK && r->view.has_leader) (void)resolver_find(r->resolver, r->view.leader.address, 0, &soon);
   return rc;
 }
 
@@ -408,13 +408,13 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
   answer.ttl_ns = ttl_ms * MS;
   answer.idle_ns = idle_ms * MS;
   if (answer.rc) answer.why = dw_last_error();
-  failover_health_heard(&r->health, a->kind, answer.rc, answer.why);
+  coordinator_health_record(&r->health, a->kind, answer.rc, answer.why);
   if (a->kind == FO_SURVEY && answer.rc == DW_OK) {
     if (survey.status_denied && !r->health.survey.status_denied)
       say(r, DW_LOG_INFO,
           "coordinator: etcd shows its status only to the role root. Failover works, but this node cannot warn about "
           "etcd's size, version or compaction");
-    failover_health_surveyed(&r->health, &survey);
+    coordinator_health_surveyed(&r->health, &survey);
     answer.done = !survey.full;
   }
   failover_answer(r->machine, now_ns(), &answer);
@@ -478,7 +478,7 @@ static bool hear(struct failover_run *r) {
   if (engine_of(r)) engine_lease(engine_of(r), failover_serves_until(r->machine), writes, acks);
   struct failover_report report;
   failover_report(r->machine, now_ns(), &report);
-  failover_health_report(&r->health, &report);
+  coordinator_health_report(&r->health, &report);
   pthread_mutex_lock(&r->mu);
   r->report = report;
   pthread_mutex_unlock(&r->mu);
@@ -514,17 +514,17 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   struct failover_run *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
   r->opt = *o;
-  r->health = (struct failover_health){.log = o->log, .log_arg = o->log_arg};
+  r->health = (struct coordinator_health){.log = o->log, .log_arg = o->log_arg};
   pthread_mutex_init(&r->mu, NULL);
   pthread_cond_init(&r->wake, NULL);
   pthread_cond_init(&r->decided, NULL);
   pthread_cond_init(&r->followed, NULL);
   int rc = failover_prefix(o->cluster, r->prefix);
   if (rc == DW_OK) rc = coordinator_open_with(o->url, &o->access, &r->coordinator);
-  r->names = names_create(NAMES_AGAIN_MS);
+  r->resolver = resolver_create(RESOLVER_REFRESH_MS);
   r->machine = failover_create(&r->opt.machine);
   r->engine_status = malloc(sizeof *r->engine_status);
-  if (rc == DW_OK && (!r->machine || !r->engine_status || !r->names)) rc = dw_fail_nomem(sizeof *r->engine_status);
+  if (rc == DW_OK && (!r->machine || !r->engine_status || !r->resolver)) rc = dw_fail_nomem(sizeof *r->engine_status);
   if (rc == DW_OK) rc = thread_start(&r->thread, run_main, r, "dw-failover");
   if (rc) {
     const struct dw_message why = dw_error_keep();
@@ -623,7 +623,7 @@ void failover_run_free(struct failover_run *r) {
   if (!r) return;
   failover_destroy(r->machine);
   if (r->coordinator) r->coordinator->ops->destroy(r->coordinator);
-  names_destroy(r->names);
+  resolver_destroy(r->resolver);
   free(r->engine_status);
   pthread_cond_destroy(&r->wake);
   pthread_cond_destroy(&r->decided);

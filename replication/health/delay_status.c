@@ -23,13 +23,13 @@ static void duration(uint64_t ms, char out[24]) {
     snprintf(out, 24, "%.3g s", (double)ms / 1000);
 }
 
-void delay_status_say(const dw_status *s, char out[DELAY_STATUS_BYTES]) {
+void delay_status_format(const dw_status *s, char out[DELAY_STATUS_BYTES]) {
   char delay[24], left[24], when[56] = "", hold[128] = "", early[160] = "";
   out[0] = '\0';
   if (!s->apply_delay_ms) return;
   duration(s->apply_delay_ms, delay);
   duration(s->delay_short_ms, left);
-  if (s->applied_time_ms) snprintf(when, sizeof when, " (committed %s)", moment_text(s->applied_time_ns).text);
+  if (s->applied_time_ms) snprintf(when, sizeof when, " (committed %s)", rfc3339_format(s->applied_time_ns).text);
   if (s->hold.kind)
     snprintf(hold, sizeof hold, "; %s at %s", s->hold_reached ? "replay is HELD" : "replay will be held",
              delay_hold_text(&s->hold).text);

@@ -1,6 +1,6 @@
 /* Helpers for reading the delayed-follower fields of a dw_status. No I/O. */
-#ifndef DW_REPLICATION_DELAY_STATUS_H
-#define DW_REPLICATION_DELAY_STATUS_H
+#ifndef DW_HEALTH_DELAY_STATUS_H
+#define DW_HEALTH_DELAY_STATUS_H
 
 #include <stdbool.h>
 
@@ -10,6 +10,6 @@ bool delay_status_has(const dw_status *, uint64_t node_id); /* Returns true if t
 
 /* Formats one line with this node's delay, applied position and stop point. Writes "" if the node is not delayed. */
 #define DELAY_STATUS_BYTES 480
-void delay_status_say(const dw_status *, char out[DELAY_STATUS_BYTES]);
+void delay_status_format(const dw_status *, char out[DELAY_STATUS_BYTES]);
 
 #endif

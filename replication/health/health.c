@@ -99,7 +99,7 @@ static void judge_archive(const dw_status *s, struct health *h) {
     add(h, DW_PROBLEM_ARCHIVE_MAINTENANCE, "archive maintenance keeps failing: %s", s->archive_maintenance_error);
 }
 
-void health_judge(const dw_status *s, const struct health_facts *f, struct health *h) {
+void health_evaluate(const dw_status *s, const struct health_facts *f, struct health *h) {
   *h = (struct health){0};
   judge_disk(s, &f->engine, h);
   if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);

@@ -20,8 +20,8 @@
  * Load balancers use the primary check, and they close all connections to a node that fails it, including those of
  * readers. The check therefore fails only if another node could serve the clients better. That is not the case for a
  * full disk or for missing followers. */
-#ifndef DW_REPLICATION_HEALTH_H
-#define DW_REPLICATION_HEALTH_H
+#ifndef DW_HEALTH_HEALTH_H
+#define DW_HEALTH_HEALTH_H
 
 #include "engine/core/engine.h"
 
@@ -42,7 +42,7 @@ struct health {
 };
 
 void health_facts_get(dw_engine *, struct health_facts *);
-void health_judge(const dw_status *, const struct health_facts *, struct health *);
+void health_evaluate(const dw_status *, const struct health_facts *, struct health *);
 
 const char *health_name(unsigned bit);                         /* Returns a static name such as "disk-full". */
 /* Returns the reason for the most serious problem among the bits in `of`, or "". */

@@ -18,8 +18,8 @@
  * Rates cover the last five seconds. A trend is reported only if the last ten seconds agree with it.
  *
  * No I/O. The caller supplies the time, and queries do not change the state. A zeroed struct has no samples. */
-#ifndef DW_REPLICATION_LAG_WATCH_H
-#define DW_REPLICATION_LAG_WATCH_H
+#ifndef DW_HEALTH_LAG_DIAGNOSIS_H
+#define DW_HEALTH_LAG_DIAGNOSIS_H
 
 #include "dabbawal.h"
 #include "replication/protocol/follower_stall.h"
@@ -43,26 +43,26 @@ enum lag_cause {
 enum lag_trend { LAG_TREND_UNKNOWN, LAG_CATCHES_UP, LAG_STAYS_BEHIND };
 
 /* The contents of the follower's latest probe. */
-struct lag_heard {
+struct lag_probe {
   uint64_t its_ns; /* The follower's monotonic clock. */
-  struct hindrance_told hindrance;
+  struct stall_totals stall;
 };
 
-struct lag_look {
+struct lag_watch_sample {
   uint64_t at_ns;
   dw_lsn tail, commit;     /* on this node */
   dw_lsn durable, applied; /* on the follower */
-  struct lag_heard heard;
+  struct lag_probe heard;
 };
 
 struct lag_watch {
-  struct lag_look seen[LAG_WATCH_SAMPLES]; /* ring buffer */
+  struct lag_watch_sample seen[LAG_WATCH_SAMPLES]; /* ring buffer */
   unsigned count, next;
   bool behind;
   uint64_t since_ns; /* If `behind`: approximately when the follower fell behind. */
 };
 
-struct lag_verdict {
+struct lag_diagnosis {
   enum lag_cause cause;
   bool has_rates;
   uint64_t applies_per_s;
@@ -73,13 +73,13 @@ struct lag_verdict {
 
 /* Records a sample. Call at any frequency while the follower streams or catches up. `lag_ns` is the age of the
  * oldest commit that the follower lacks, which may predate the first sample. */
-void lag_watch_see(struct lag_watch *, const struct lag_look *, uint64_t lag_ns);
+void lag_watch_record(struct lag_watch *, const struct lag_watch_sample *, uint64_t lag_ns);
 /* Returns the diagnosis. The watch may be NULL if the follower is not connected. */
-struct lag_verdict lag_watch_judge(const struct lag_watch *, dw_peer_state, bool delayed);
+struct lag_diagnosis lag_watch_diagnose(const struct lag_watch *, dw_peer_state, bool delayed);
 
 const char *lag_cause_name(enum lag_cause); /* Returns a static name: "no", "network" and so on. */
 #define LAG_TEXT_BYTES 240u
 /* Formats full sentences, or "" if the follower is not behind. */
-void lag_verdict_say(const struct lag_verdict *, char text[LAG_TEXT_BYTES]);
+void lag_diagnosis_format(const struct lag_diagnosis *, char text[LAG_TEXT_BYTES]);
 
 #endif

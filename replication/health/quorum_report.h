@@ -1,7 +1,7 @@
 /* The numbers that a node uses to decide whether writes and promotions have enough nodes. They supplement dw_status,
  * so that a tool can work out the effect of stopping a node. */
-#ifndef DW_REPLICATION_QUORUM_REPORT_H
-#define DW_REPLICATION_QUORUM_REPORT_H
+#ifndef DW_HEALTH_QUORUM_REPORT_H
+#define DW_HEALTH_QUORUM_REPORT_H
 
 #include "replication/membership/peer_ids.h"
 

@@ -24,9 +24,9 @@ void sample_settings(FILE *f) {
     if (o->group) fprintf(f, "\n#### %s ####\n", o->group);
     if (!facts.setting) continue;
     fputc('\n', f);
-    prose_wrap(f, "# ", "# ", o->help);
+    text_wrap(f, "# ", "# ", o->help);
     sample_terms(o, true, text, sizeof text);
-    prose_wrap(f, "# ", "# ", text);
+    text_wrap(f, "# ", "# ", text);
     fprintf(f, "#%s =%s%s\n", o->name, facts.usual[0] ? " " : "", facts.usual);
   }
 }

@@ -80,7 +80,7 @@ bool peer_ids_answered(struct peer_ids *p, size_t i, uint64_t node_id, const str
   struct peer_id *a = &p->at[i];
   a->told_ns = a->asked_ns;
   a->wait_ns = 0;
-  ended(a, now_ns, PEER_IDS_REST_NS);
+  ended(a, now_ns, PEER_IDS_REFRESH_NS);
   return peer_ids_met(p, i, node_id, incarnation);
 }
 
@@ -105,15 +105,15 @@ uint64_t peer_ids_next(const struct peer_ids *p) {
 
 /* ---- decisions ------------------------------------------------------------------------------ */
 
-enum peer_word peer_ids_word(const struct peer_ids *p, uint64_t node_id, const struct hash128 *incarnation,
-                             uint64_t came_ns, uint64_t now_ns) {
-  if (!p->named) return WORD_COUNTS;
+enum ack_standing peer_ids_ack_standing(const struct peer_ids *p, uint64_t node_id, const struct hash128 *incarnation,
+                                        uint64_t came_ns, uint64_t now_ns) {
+  if (!p->named) return ACKS_COUNTED;
   bool all_told = true;
   for (size_t i = 0; i < p->count; i++) {
-    if (is(&p->at[i], node_id, incarnation)) return WORD_COUNTS;
+    if (is(&p->at[i], node_id, incarnation)) return ACKS_COUNTED;
     all_told &= p->at[i].known && p->at[i].told_ns >= came_ns;
   }
-  return all_told || over(came_ns, p->timeout_ns, now_ns) ? WORD_NAUGHT : WORD_OPEN;
+  return all_told || over(came_ns, p->timeout_ns, now_ns) ? ACKS_IGNORED : ACKS_UNDECIDED;
 }
 
 bool peer_ids_has(const struct peer_ids *p, uint64_t node_id) {

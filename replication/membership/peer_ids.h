@@ -14,8 +14,8 @@
  *
  * An undecided follower cannot acknowledge a write, but it counts as connected, so the write waits briefly instead
  * of being refused. Each address is queried at startup, when an undecided follower connects, and periodically. */
-#ifndef DW_REPLICATION_PEER_IDS_H
-#define DW_REPLICATION_PEER_IDS_H
+#ifndef DW_MEMBERSHIP_PEER_IDS_H
+#define DW_MEMBERSHIP_PEER_IDS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -26,9 +26,9 @@
 
 #define PEER_IDS_MAX 64u
 #define PEER_IDS_GAP_NS 20000000ull     /* The minimum interval between queries to one address. */
-#define PEER_IDS_REST_NS 60000000000ull /* The interval after a query that was answered. */
+#define PEER_IDS_REFRESH_NS 60000000000ull /* The interval after a query that was answered. */
 
-enum peer_word { WORD_COUNTS, WORD_OPEN, WORD_NAUGHT };
+enum ack_standing { ACKS_COUNTED, ACKS_UNDECIDED, ACKS_IGNORED };
 
 struct peer_id {
   char address[DW_ADDRESS_BYTES];
@@ -72,7 +72,7 @@ bool peer_ids_silent(struct peer_ids *, size_t i, uint64_t refuser, uint64_t now
 uint64_t peer_ids_next(const struct peer_ids *); /* Returns the time of the next query or timeout. */
 
 /* Returns whether a follower's acknowledgements count. `came_ns` is the time of its HELLO. */
-enum peer_word peer_ids_word(const struct peer_ids *, uint64_t node_id, const struct hash128 *incarnation,
+enum ack_standing peer_ids_ack_standing(const struct peer_ids *, uint64_t node_id, const struct hash128 *incarnation,
                              uint64_t came_ns, uint64_t now_ns);
 bool peer_ids_has(const struct peer_ids *, uint64_t node_id);   /* Returns true if some address maps to the node. */
 /* Returns true if every address is known to map to another node. */

@@ -1,6 +1,6 @@
 /* Describes differences between members in the settings that promotions depend on. No I/O. */
-#ifndef DW_REPLICATION_SETTINGS_H
-#define DW_REPLICATION_SETTINGS_H
+#ifndef DW_MEMBERSHIP_SETTINGS_MISMATCH_H
+#define DW_MEMBERSHIP_SETTINGS_MISMATCH_H
 
 #include "replication/protocol/message.h"
 

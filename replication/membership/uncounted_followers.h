@@ -1,6 +1,6 @@
 /* The result of dw_uncounted_followers as a set, for code that displays or evaluates a dw_status. */
-#ifndef DW_REPLICATION_UNCOUNTED_H
-#define DW_REPLICATION_UNCOUNTED_H
+#ifndef DW_MEMBERSHIP_UNCOUNTED_FOLLOWERS_H
+#define DW_MEMBERSHIP_UNCOUNTED_FOLLOWERS_H
 
 #include <stdbool.h>
 

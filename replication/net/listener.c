@@ -115,14 +115,14 @@ int listener_open(struct listener *l, uv_loop_t *loop, int fd, const struct list
   l->ev = *ev;
   l->fd = fd;
   l->open = true;
-  forked_close(fd);
+  fork_guard_add_fd(fd);
   uv_poll_start(&l->poll, UV_READABLE, on_ready);
   return 0;
 }
 
 static void on_closed(uv_handle_t *h) {
   struct listener *l = h->data;
-  forked_keep(l->fd);
+  fork_guard_remove_fd(l->fd);
   close(l->fd);
 }
 

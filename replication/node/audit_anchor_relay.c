@@ -3,7 +3,7 @@
 
 #include "replication/node/node.h"
 
-void anchors_tell(struct node *n, const struct anchor *a) {
+void anchors_add_pending(struct node *n, const struct anchor *a) {
   pthread_mutex_lock(&n->report_mu);
   anchors_add(&n->anchors, a);
   pthread_mutex_unlock(&n->report_mu);
@@ -17,10 +17,10 @@ void anchors_take(struct node *n, struct anchors *out) {
   pthread_mutex_unlock(&n->report_mu);
 }
 
-void anchors_heard(struct node *n, const uint8_t *encoded, uint32_t count) {
+void anchors_received(struct node *n, const uint8_t *encoded, uint32_t count) {
   struct anchor a;
   for (size_t i = 0; i < count; i++)
-    if (anchor_decode(encoded + i * ANCHOR_BYTES, &a)) anchors_tell(n, &a);
+    if (anchor_decode(encoded + i * ANCHOR_BYTES, &a)) anchors_add_pending(n, &a);
 }
 
 void anchors_pump(struct node *n) {

@@ -583,7 +583,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
     relays_lost(n);
     break;
   case RECV_MEMBERS: members_heard(n, a->members, a->epoch); break;
-  case RECV_NEWS: herald_heard(n, &a->news); break;
+  case RECV_NEWS: pubsub_relay_received(n, &a->news); break;
   case RECV_LOG: engine_log(n->e, a->log.level, "%s", a->log.text); break;
   case RECV_CLOSE:
     if (a->close.to_archive)
@@ -618,8 +618,8 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
     receiver_applied(f->r, pos.applied.lsn, now_ns);
     f->dirty = true;
   }
-  struct applier_look applier;
-  if (tick && engine_applier_look(n->e, &applier))
+  struct applier_progress applier;
+  if (tick && engine_applier_progress(n->e, &applier))
     receiver_applier(f->r, applier.commit_lsn, applier.applied_lsn, applier.store_waits, now_ns);
   if (f->catch_up) pump_catch_up(f, now_ns);
   if (f->job_waits && n->locates == 0) {

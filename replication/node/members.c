@@ -20,7 +20,7 @@ void members_setup(struct node *n) {
   memset(&self, 0, sizeof self);
   self.node_id = id.node_id;
   self.role = (uint8_t)id.role;
-  self.priority = engine_tuning(n->e)->priority;
+  self.priority = engine_live_options(n->e)->priority;
   self.delayed = n->opt->apply_delay_ms != 0;
   snprintf(self.region, sizeof self.region, "%s", id.region);
   if (n->opt->client_address) snprintf(self.client, sizeof self.client, "%s", n->opt->client_address);
@@ -90,7 +90,7 @@ static void look_at_settings(struct node *n) {
 }
 
 uint32_t dw_settings_differ(dw_engine *e, char *text, uint32_t cap) {
-  VISIT;
+  CANCEL_GUARD;
   struct node *n = !e || engine_ours(e) ? NULL : engine_replication(e);
   if (!text) cap = 0;
   if (cap) text[0] = '\0';
@@ -108,7 +108,7 @@ static bool connected(const struct peer *p) {
 }
 
 static void note_priority(struct node *n) {
-  const uint32_t priority = engine_tuning(n->e)->priority;
+  const uint32_t priority = engine_live_options(n->e)->priority;
   if (priority == n->members.self.priority) return;
   n->members.self.priority = priority;
   n->members_changed = true;

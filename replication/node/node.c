@@ -140,12 +140,12 @@ static void node_pump(void *ctx) {
     if ((wake & WAKE_STRONG) || tick) strong_pump(n);
     next = sooner(next, follow_pump(n, wake, tick, now));
   }
-  if (wake & WAKE_NEWS) herald_pump(n);
+  if (wake & WAKE_NEWS) pubsub_relay_pump(n);
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
   next = sooner(next, promote_pump(n, now));
   if (tick || n->look) next = sooner(next, look_pump(n, now));
-  word_pump(n, now, tick);
+  peer_identity_pump(n, now, tick);
   flush_acks(n);
   if (tick || n->pins_changed) {
     bootstrap_expire(n, now);
@@ -172,14 +172,14 @@ static void node_free(struct node *n) {
   bootstrap_expire(n, UINT64_MAX);
   follow_destroy(n);
   look_destroy(n);
-  free(n->ring); /* NULL, unless the loop never ran */
+  free(n->cycle_check); /* NULL, unless the loop never ran */
   quorum_free(&n->quorum);
   pthread_mutex_destroy(&n->strong_mu);
   pthread_mutex_destroy(&n->report_mu);
   pthread_mutex_destroy(&n->role_mu);
-  pthread_mutex_destroy(&n->herald.mu);
-  buf_free(&n->herald.told);
-  buf_free(&n->herald.heard);
+  pthread_mutex_destroy(&n->pubsub_relay.mu);
+  buf_free(&n->pubsub_relay.told);
+  buf_free(&n->pubsub_relay.heard);
   free(n);
 }
 
@@ -198,7 +198,7 @@ static int node_build(dw_engine *e, struct node **out) {
   pthread_mutex_init(&n->strong_mu, NULL);
   pthread_mutex_init(&n->report_mu, NULL);
   pthread_mutex_init(&n->role_mu, NULL);
-  pthread_mutex_init(&n->herald.mu, NULL);
+  pthread_mutex_init(&n->pubsub_relay.mu, NULL);
   quorum_init(&n->quorum);
   struct transport_events events = {
       .ctx = n, .accepted = link_accepted, .accept_failed = serve_accept_failed, .pump = node_pump, .rest = node_rest};
@@ -219,7 +219,7 @@ static int node_build(dw_engine *e, struct node **out) {
 
 /* The options that hold: what this node was told to follow comes before what is set. */
 struct options_told {
-  struct told told;
+  struct follow_file told;
   dw_options opt;
   bool is; /* told */
   int rc;  /* nobody can tell whether it was */
@@ -229,7 +229,7 @@ struct options_told {
 static const dw_options *as_told(struct env *env, const char *dir, const dw_options *opt, struct options_told *o) {
   *o = (struct options_told){0};
   if (!opt || opt->stay_follower) return opt;
-  o->rc = told_load(env, dir, opt, &o->told);
+  o->rc = follow_file_load(env, dir, opt, &o->told);
   if (o->rc) dw_error_copy(o->why, sizeof o->why);
   if (o->rc == DW_NOT_FOUND)
     o->rc = DW_OK;
@@ -341,7 +341,7 @@ int node_open_engine(const char *dir, const dw_options *opt, const struct engine
 }
 
 int dw_open_sized(const char *dir, const dw_options *opt, size_t size, dw_engine **out) {
-  VISIT;
+  CANCEL_GUARD;
   dw_options whole;
   int rc = opt ? options_whole(&whole, opt, size) : DW_OK;
   return rc ? rc : node_open_beside(dir, opt ? &whole : NULL, NULL, NULL, out);
@@ -363,7 +363,7 @@ static int start_archiving(dw_engine *e, dw_engine **out) {
 }
 
 int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
-                     const struct engine_host *host, dw_engine **out) {
+                     const struct daemon_hooks *host, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: the output pointer must not be NULL");
   dw_engine *e = NULL;
   struct block_source source = {0};
@@ -383,7 +383,7 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
 }
 
 int dw_close(dw_engine *e) {
-  VISIT;
+  CANCEL_GUARD;
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
   engine_await_calls(e);

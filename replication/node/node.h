@@ -66,7 +66,7 @@ struct follow;
 struct candidate;
 struct look;
 struct asker;
-struct ring;
+struct cycle_check;
 
 /* ---- serving --------------------------------------------------------------------------------- */
 
@@ -134,7 +134,7 @@ struct peer {
   struct shipper *ship;
   struct wal_cursor *cursor;
   struct node_ckpt *ckpt;
-  struct ack_meter *meter; /* ack_latency_stats.h; NULL: its acks are not timed */
+  struct ack_stats *meter; /* ack_latency_stats.h; NULL: its acks are not timed */
   dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
   bool guest;             /* link_is_guest */
@@ -150,7 +150,7 @@ struct peer {
   struct locate_job locate;
   struct ckpt_job job;
   struct fetch_job fetch;
-  struct lag_heard heard; /* forecast.c */
+  struct lag_probe heard; /* forecast.c */
   struct lag_watch lag;
   char address[DW_ADDRESS_BYTES + 16];
 };
@@ -204,7 +204,7 @@ struct node_report {
   dw_follower_status followers[DW_STATUS_MAX_FOLLOWERS];
   struct uncounted uncounted; /* of those */
   struct follower_reasons reasons;
-  struct follower_outlooks outlooks; /* of those that are connected */
+  struct follower_forecasts outlooks; /* of those that are connected */
   dw_peer_state primary_state;
   char primary[DW_ADDRESS_BYTES];
   uint32_t bootstraps;
@@ -245,7 +245,7 @@ struct node {
   bool acks_changed, pins_changed, report_changed, report_urgent;
   uint64_t reported_ns, stranger_log_ns;
   unsigned stranger_logs; /* lines about strangers in this second */
-  struct repeats warned;  /* of followers, by node id */
+  struct log_dedup warned;  /* of followers, by node id */
   struct node_ckpt *ckpts;
   struct sent_mark sent[DW_STATUS_MAX_FOLLOWERS];
   unsigned sent_count;
@@ -263,13 +263,13 @@ struct node {
   uint64_t role_since_ns;      /* ... it has its role */
   int judged_as;               /* this one */
   uint64_t alone_since_ns;     /* no other node could take over; 0: one could */
-  char takeover_said[TAKEOVER_TEXT_BYTES]; /* in the log: what stands in the way */
+  char takeover_said[READINESS_TEXT_BYTES]; /* in the log: what stands in the way */
   bool rejoin;                                /* asked for, until it is done: what is applied here gives way */
   struct follow *follow; /* NULL: no primary */
   char primary[DW_ADDRESS_BYTES]; /* whom it follows, or followed before it became primary; "": nobody */
   struct role_change role_change; /* change_role.c's */
-  struct ring *ring;              /* follow_cycle_check.c's; NULL: nobody is asked */
-  struct told settings_of_open;   /* role and `primary` as the program gave them */
+  struct cycle_check *cycle_check;              /* follow_cycle_check.c's; NULL: nobody is asked */
+  struct follow_file settings_of_open;   /* role and `primary` as the program gave them */
   bool was_told;                  /* DIR/FOLLOW is there */
   bool moved;                     /* and says so (follow_file.h): a relay will not do */
   uint64_t resume_ns;             /* not before that is it tried again to follow `primary` */
@@ -291,7 +291,7 @@ struct node {
     struct buf told, heard; /* items */
     void (*wake)(void *arg);
     void *arg;
-  } herald;
+  } pubsub_relay;
 
   pthread_mutex_t role_mu;
   struct role_request *asked; /* role_mu; not taken yet or under way */
@@ -299,9 +299,9 @@ struct node {
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */
   struct members members_report; /* report_mu; a copy of members */
-  struct ack_meter *ack_meters;  /* report_mu; those of all peers */
+  struct ack_stats *ack_meters;  /* report_mu; those of all peers */
   struct anchors anchors;        /* report_mu; audit_anchor_relay.h */
-  struct takeover takeover;      /* report_mu; could another node take over? */
+  struct failover_readiness failover_readiness;      /* report_mu; could another node take over? */
   struct quorum_report quorum_report; /* report_mu */
   char settings_differ[SETTINGS_TEXT_BYTES]; /* report_mu; "": they do not */
 };
@@ -347,8 +347,8 @@ void bootstrap_expire(struct node *, uint64_t now_ns); /* UINT64_MAX: all */
 void report_note_followers(struct node *);
 
 /* forecast.c: while a report is made. The peer is NULL if it is away */
-void outlook_follower(struct peer *, const dw_follower_status *, const struct engine_positions *, bool delayed,
-                      struct follower_outlooks *);
+void forecast_sample_follower(struct peer *, const dw_follower_status *, const struct engine_positions *, bool delayed,
+                      struct follower_forecasts *);
 
 /* health_log.c: at ticks */
 void health_pump(struct node *, uint64_t now_ns);
@@ -380,14 +380,14 @@ uint64_t follow_probe(struct node *); /* a fresh probe of our own, 0: not now */
  * engine moves by engine_step; the transport that is linked decides about the rest. dw_close ends it. */
 int node_open_engine(const char *dir, const dw_options *, const struct engine_config *, dw_engine **);
 /* dw_open beside files of the program's own: engine_config.own_files, and .host. */
-int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct engine_host *, dw_engine **);
+int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct daemon_hooks *, dw_engine **);
 
-/* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: ring_pump again. FOUND: it may not, with this thread's
- * message. Then ring_end. */
-enum ring_state { RING_OPEN, RING_NONE, RING_FOUND };
-enum ring_state ring_begin(struct node *, const char *primary, uint64_t now_ns);
-enum ring_state ring_pump(struct node *, uint64_t now_ns);
-void ring_end(struct node *);
+/* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: cycle_check_pump again. FOUND: it may not, with this thread's
+ * message. Then cycle_check_end. */
+enum cycle_check_state { CYCLE_CHECK_OPEN, CYCLE_CHECK_NONE, CYCLE_CHECK_FOUND };
+enum cycle_check_state cycle_check_begin(struct node *, const char *primary, uint64_t now_ns);
+enum cycle_check_state cycle_check_pump(struct node *, uint64_t now_ns);
+void cycle_check_end(struct node *);
 
 /* change_role.c: any thread. begin: DW_LOCKED while another change is under way; poll until true, end in any case; `r` stays in
  * place from begin to end. */
@@ -419,13 +419,13 @@ void look_destroy(struct node *);
 void look_stop(struct node *);
 uint64_t look_pump(struct node *, uint64_t now_ns); /* when the next one is due, besides ticks */
 
-/* peer_ids_run.c: loop thread, but for word_setup. i: the peer, in the order of asker_peers */
-int word_setup(struct node *, const struct asker *peers, size_t count);
-void word_answered(struct node *, size_t i, const struct msg_fenced *);
-void word_met(struct node *, size_t i, const struct msg_fenced *); /* by a promotion */
-void word_silent(struct node *, size_t i, uint64_t refuser); /* node id; 0: nobody has refused */
-void word_newcomer(struct node *, const struct peer *);      /* it said HELLO, or has acknowledged for the first time */
-void word_pump(struct node *, uint64_t now_ns, bool tick);
+/* peer_ids_run.c: loop thread, but for peer_identity_setup. i: the peer, in the order of asker_peers */
+int peer_identity_setup(struct node *, const struct asker *peers, size_t count);
+void peer_identity_answered(struct node *, size_t i, const struct msg_fenced *);
+void peer_identity_learned(struct node *, size_t i, const struct msg_fenced *); /* by a promotion */
+void peer_identity_failed(struct node *, size_t i, uint64_t refuser); /* node id; 0: nobody has refused */
+void peer_identity_new_follower(struct node *, const struct peer *);      /* it said HELLO, or has acknowledged for the first time */
+void peer_identity_pump(struct node *, uint64_t now_ns, bool tick);
 
 /* fence.c: loop thread */
 void fence_answer(struct peer *, const struct msg_fence *);
@@ -440,8 +440,8 @@ void members_delayed(void *node, dw_status *); /* replication_ops.delayed */
 void members_status(const struct members *, dw_status *);
 
 /* pubsub_relay.c: loop thread. The front end's side: pubsub_relay.h */
-void herald_pump(struct node *);
-void herald_heard(struct node *, const struct buf *items);
+void pubsub_relay_pump(struct node *);
+void pubsub_relay_received(struct node *, const struct buf *items);
 
 /* formats.c: loop thread */
 void formats_pump(struct node *); /* at ticks: tells what has changed. Ours stand in members.self */

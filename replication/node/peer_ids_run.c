@@ -10,7 +10,7 @@
 
 typedef unsigned long long ull;
 
-int word_setup(struct node *n, const struct asker *peers, size_t count) {
+int peer_identity_setup(struct node *n, const struct asker *peers, size_t count) {
   const char *list = n->opt->peers ? n->opt->peers : "";
   char name[ADDRESS_BYTES];
   peer_ids_init(&n->ids, address_next(&list, name), n->opt->peer_timeout_ms * 1000000ull, node_now(n));
@@ -56,7 +56,7 @@ static void changed(struct node *n, const struct peer_id *old, uint64_t node_id,
   n->judge = n->settings_due = true;
 }
 
-void word_met(struct node *n, size_t i, const struct msg_fenced *m) {
+void peer_identity_learned(struct node *n, size_t i, const struct msg_fenced *m) {
   struct peer_id old = n->ids.at[i];
   if (peer_ids_met(&n->ids, i, m->node_id, &m->incarnation)) changed(n, &old, m->node_id, &m->incarnation);
   formats_heard(n, m->node_id, &m->formats);
@@ -68,7 +68,7 @@ static void answered(struct node *n, size_t i, uint64_t node_id, const struct ha
   n->judge = true; /* Even an unchanged answer can decide the status of another follower. */
 }
 
-void word_answered(struct node *n, size_t i, const struct msg_fenced *m) {
+void peer_identity_answered(struct node *n, size_t i, const struct msg_fenced *m) {
   bool relayed = false;
   for (size_t k = 0; m->role == DW_FOLLOWER && k < n->ids.count; k++)
     relayed |= strcmp(n->ids.at[k].address, m->primary) == 0;
@@ -77,7 +77,7 @@ void word_answered(struct node *n, size_t i, const struct msg_fenced *m) {
   formats_heard(n, m->node_id, &m->formats);
 }
 
-void word_silent(struct node *n, size_t i, uint64_t refuser) {
+void peer_identity_failed(struct node *n, size_t i, uint64_t refuser) {
   struct engine_identity id;
   struct peer_id old = n->ids.at[i];
   engine_identity(n->e, &id);
@@ -91,7 +91,7 @@ void word_silent(struct node *n, size_t i, uint64_t refuser) {
 
 /* ---- followers ---------------------------------------------------------------------------------- */
 
-void word_newcomer(struct node *n, const struct peer *p) {
+void peer_identity_new_follower(struct node *n, const struct peer *p) {
   uint64_t now = node_now(n);
   if (!n->ids.named) return;
   n->acks_changed |= quorum_judge(&n->quorum, &n->ids, now);
@@ -102,7 +102,7 @@ void word_newcomer(struct node *n, const struct peer *p) {
 
 /* Warns if the primary is not among this node's peers. The primary's log is one of the copies behind every
  * acknowledged write, so a promotion must ask it. Only the follower can detect that its own list lacks the primary. */
-static void look_at_primary(struct node *n) {
+static void check_primary_is_peer(struct node *n) {
   const struct msg_member *p = n->role == DW_FOLLOWER ? members_primary(&n->members.list) : NULL;
   if (!p || p->node_id == n->unnamed_primary) return;
   bool unnamed = peer_ids_lacks(&n->ids, p->node_id);
@@ -114,10 +114,10 @@ static void look_at_primary(struct node *n) {
                node_label(n, p->node_id).text);
 }
 
-void word_pump(struct node *n, uint64_t now_ns, bool tick) {
+void peer_identity_pump(struct node *n, uint64_t now_ns, bool tick) {
   if (!n->ids.named || (!tick && !n->judge)) return;
   n->judge = false;
-  look_at_primary(n);
+  check_primary_is_peer(n);
   if (quorum_judge(&n->quorum, &n->ids, now_ns)) n->acks_changed = n->report_urgent = true;
   const struct quorum_follower *f;
   while (n->role == DW_PRIMARY && (f = quorum_untold(&n->quorum)))

@@ -5,18 +5,18 @@
  *   follower:  receiver --loop--> every shipper, and the `heard` queue --wake--> pubsub_relay_take
  *
  * All functions may be called from any thread. */
-#ifndef DW_REPLICATION_HERALD_H
-#define DW_REPLICATION_HERALD_H
+#ifndef DW_NODE_PUBSUB_RELAY_H
+#define DW_NODE_PUBSUB_RELAY_H
 
 #include "replication/protocol/pubsub_item.h"
 
 struct node; /* See engine_replication(). May be NULL for an engine without replication. */
 
-void herald_tell(struct node *, const struct news *); /* On a primary, queues a copy of the message for the followers. */
+void pubsub_relay_publish(struct node *, const struct pubsub_item *); /* On a primary, queues a copy of the message for the followers. */
 /* Sets the callback that signals new messages. It is called with a lock held. Pass NULL to remove it; it is not
  * called after that returns. */
-void herald_listen(struct node *, void (*wake)(void *arg), void *arg);
-struct buf herald_take(struct node *);  /* Returns the queued items. The caller frees the buffer. */
-uint64_t herald_dropped(struct node *); /* Returns the number of items dropped because a queue was full. */
+void pubsub_relay_listen(struct node *, void (*wake)(void *arg), void *arg);
+struct buf pubsub_relay_take(struct node *);  /* Returns the queued items. The caller frees the buffer. */
+uint64_t pubsub_relay_dropped(struct node *); /* Returns the number of items dropped because a queue was full. */
 
 #endif

@@ -130,7 +130,7 @@ static int take_output(struct repair_source *s) {
   int rc = DW_OK;
   while (!rc && (!s->tls || tls_ready(s->tls)) && fetcher_output(s->f, &iov, 1) > 0) {
     size_t taken = iov.iov_len;
-    rc = s->tls ? tls_seal(s->tls, &iov, 1, taken, &s->wire, &taken) : buf_append(&s->wire, iov.iov_base, taken);
+    rc = s->tls ? tls_encrypt(s->tls, &iov, 1, taken, &s->wire, &taken) : buf_append(&s->wire, iov.iov_base, taken);
     if (!rc) fetcher_drained(s->f, taken);
   }
   return rc;
@@ -177,16 +177,16 @@ static int talk(struct repair_source *s) {
 
 static int converse(struct repair_source *s, const atomic_bool *stop) {
   s->heard_ns = now_ns(s);
-  while (fetcher_state(s->f) == INQUIRY_ASKED) {
+  while (fetcher_state(s->f) == PEER_REQUEST_ASKED) {
     int rc = talk(s);
     if (rc) return rc;
-    if (fetcher_state(s->f) != INQUIRY_ASKED) break;
+    if (fetcher_state(s->f) != PEER_REQUEST_ASKED) break;
     rc = take_output(s); /* the handshake may be over by now */
     if (!rc) rc = wait_for(s, s->wire.len ? POLLIN | POLLOUT : POLLIN, stop, "no answer");
     if (rc) return rc;
   }
   const char *text;
-  int rc = fetcher_state(s->f) == INQUIRY_FAILED ? fetcher_error(s->f, &text) : DW_OK;
+  int rc = fetcher_state(s->f) == PEER_REQUEST_FAILED ? fetcher_error(s->f, &text) : DW_OK;
   return rc ? dw_fail(rc, "%s", text) : DW_OK;
 }
 
@@ -253,7 +253,7 @@ int repair_source_secure(struct block_source *source, const dw_options *opt) {
   struct repair_source *s = source->ctx;
   const struct tls_settings settings = tls_settings_of(opt);
   s->tls_optional = opt->tls == DW_TLS_OPTIONAL;
-  return tls_is_asked_for(opt) ? tls_context_open(&settings, &s->context) : DW_OK;
+  return tls_is_enabled(opt) ? tls_context_open(&settings, &s->context) : DW_OK;
 }
 
 void repair_source_free(struct block_source *s) {

@@ -134,7 +134,7 @@ static void log_end(struct peer *p, int code, const char *why) {
   const bool routine = code == DW_OK || code == DW_CLOSED || code == DW_STALE || code == DW_FENCED;
   int level = routine ? DW_LOG_INFO : DW_LOG_WARN;
   if (!h && code == DW_STALE) level = DW_LOG_DEBUG; /* peers routinely query a new follower before it has data */
-  if (h && level == DW_LOG_WARN && repeats_again(&n->warned, h->node_id, why, node_now(n))) level = DW_LOG_DEBUG;
+  if (h && level == DW_LOG_WARN && log_dedup_is_repeat(&n->warned, h->node_id, why, node_now(n))) level = DW_LOG_DEBUG;
   if (h)
     engine_log(n->e, level, "follower %s (node %llu): disconnected: %s", shipper_peer_name(p->ship),
                (unsigned long long)h->node_id, why);
@@ -161,7 +161,7 @@ static void peer_close(struct peer *p, int code, const char *why) {
   close_cursor(p);
   p->pin = UINT64_MAX;
   p->make_waits = false;
-  ack_meter_end(p);
+  ack_stats_end(p);
   report_note_followers(n);
   quorum_ended(&n->quorum, p, why);
   quorum_gone(&n->quorum, p, node_now(n));
@@ -391,8 +391,8 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     formats_heard(n, hello->node_id, &hello->formats);
     p->admitted = n->members_changed = true;
     p->spoke = false;
-    word_newcomer(n, p);
-    ack_meter_begin(p, hello->node_id);
+    peer_identity_new_follower(n, p);
+    ack_stats_begin(p, hello->node_id);
     p->pin = hello->at.lsn;
     n->pins_changed = n->report_urgent = true;
     rc = locate_start(p, hello);
@@ -419,7 +419,7 @@ static bool on_read_log(struct peer *p, size_t max) {
   if (rc) dw_error_copy(why, sizeof why);
   bool live = p->cursor && wal_cursor_live(p->cursor);
   const uint64_t now = node_now(p->n);
-  if (p->meter && count) ack_meter_sent(p->meter, block_last_lsn(&blocks[count - 1]->h), now);
+  if (p->meter && count) ack_stats_sent(p->meter, block_last_lsn(&blocks[count - 1]->h), now);
   shipper_blocks(p->ship, rc, blocks, count, at_end, live, why, now);
   return at_end;
 }
@@ -432,7 +432,7 @@ static void on_formats(struct peer *p) {
 
 static void on_probe(struct peer *p, const struct msg_probe *probe) {
   struct node *n = p->n;
-  p->heard = (struct lag_heard){probe->mono_ns, probe->hindrance};
+  p->heard = (struct lag_probe){probe->mono_ns, probe->stall};
   if (probe->wall_ns && !p->guest) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
   if (n->follow) {
     follow_relay(n, p, probe);
@@ -450,10 +450,10 @@ static void on_probe(struct peer *p, const struct msg_probe *probe) {
 
 static void on_marks(struct peer *p, const struct msg_ack *marks) {
   struct node *n = p->n;
-  if (!p->spoke) word_newcomer(n, p); /* one that was new knows its cluster by now, and answers */
+  if (!p->spoke) peer_identity_new_follower(n, p); /* one that was new knows its cluster by now, and answers */
   p->spoke = true;
   const uint64_t now = node_now(n);
-  if (p->meter) ack_meter_acked(p->meter, marks, now);
+  if (p->meter) ack_stats_acked(p->meter, marks, now);
   if (quorum_marks(&n->quorum, p, marks, now)) n->acks_changed = true;
   n->report_changed = true;
   if (p->pin != UINT64_MAX && marks->durable > p->pin)
@@ -498,7 +498,7 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
   case SHIP_DROP_CHECKPOINT: bootstrap_installed(p); break;
   case SHIP_PROBE: on_probe(p, &a->probe); break;
   case SHIP_ANCHORS:
-    if (p->admitted && !p->guest) anchors_heard(p->n, a->anchors.encoded, a->anchors.count);
+    if (p->admitted && !p->guest) anchors_received(p->n, a->anchors.encoded, a->anchors.count);
     break;
   case SHIP_FORMATS: on_formats(p); break;
   case SHIP_MARKS: on_marks(p, &a->marks); break;
@@ -510,7 +510,7 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
 
 /* Packing for a few followers is cheap, for many it would take a core of its own: they share what there is. */
 static uint64_t pack_rate(const struct node *n) {
-  if (!engine_tuning(n->e)->zstd_level) return 0;
+  if (!engine_live_options(n->e)->zstd_level) return 0;
   return n->peer_count <= PACK_FREELY ? UINT64_MAX : PACK_BYTES_PER_S / n->peer_count;
 }
 

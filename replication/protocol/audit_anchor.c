@@ -23,7 +23,7 @@ bool anchor_decode(const uint8_t in[ANCHOR_BYTES], struct anchor *a) {
 void anchors_add(struct anchors *all, const struct anchor *a) {
   uint32_t i = 0;
   while (i < all->count && (all->at[i].node_id != a->node_id || all->at[i].run != a->run)) i++;
-  if (i == ANCHORS_MAX || (i < all->count && anchor_place(&all->at[i]) >= anchor_place(a))) return;
+  if (i == ANCHORS_MAX || (i < all->count && anchor_position(&all->at[i]) >= anchor_position(a))) return;
   all->at[i] = *a;
   if (i == all->count) all->count++;
 }

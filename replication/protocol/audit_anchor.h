@@ -5,8 +5,8 @@
  *   node id 8   directory 8   run 8   file 4   line 4   SHA-256 32
  *
  * An anchor is valid if and only if the node id, file and line are nonzero. */
-#ifndef DW_REPLICATION_ANCHOR_H
-#define DW_REPLICATION_ANCHOR_H
+#ifndef DW_PROTOCOL_AUDIT_ANCHOR_H
+#define DW_PROTOCOL_AUDIT_ANCHOR_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -24,7 +24,7 @@ struct anchor {
 };
 void anchor_encode(const struct anchor *, uint8_t out[ANCHOR_BYTES]);
 bool anchor_decode(const uint8_t in[ANCHOR_BYTES], struct anchor *);
-static inline uint64_t anchor_place(const struct anchor *a) {
+static inline uint64_t anchor_position(const struct anchor *a) {
   return (uint64_t)a->file << 32 | a->line;
 }
 

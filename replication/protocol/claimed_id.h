@@ -4,8 +4,8 @@
  * The sender field is a claim in HELLO, WELCOME, FENCE and FENCED, whose decoders require the same id in the body,
  * and in a REFUSE if the field is nonzero. The state machines check all other frames against that id. FETCH makes no
  * claim: its id comes from the damaged log file and is only logged. */
-#ifndef DW_REPLICATION_CLAIMS_H
-#define DW_REPLICATION_CLAIMS_H
+#ifndef DW_PROTOCOL_CLAIMED_ID_H
+#define DW_PROTOCOL_CLAIMED_ID_H
 
 #include "replication/protocol/message.h"
 

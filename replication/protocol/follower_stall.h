@@ -10,39 +10,39 @@
  * was committed at that time.
  *
  * No I/O. The caller supplies the time. */
-#ifndef DW_REPLICATION_HINDRANCE_H
-#define DW_REPLICATION_HINDRANCE_H
+#ifndef DW_PROTOCOL_FOLLOWER_STALL_H
+#define DW_PROTOCOL_FOLLOWER_STALL_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 /* A commit becomes visible within three rounds, so shorter rounds cannot cause a lag of one second. */
-#define HINDRANCE_LONG_NS 200000000u
-#define HINDRANCE_SLOW_NS 20000000u
-#define HINDRANCE_FULL_BYTES 524288u
+#define STALL_LONG_NS 200000000u
+#define STALL_SLOW_NS 20000000u
+#define STALL_FULL_BYTES 524288u
 
 /* Both totals only increase during a connection. */
-struct hindrance_told {
+struct stall_totals {
   bool told; /* False if the follower runs an older release. */
   uint64_t disk_ns, apply_ns;
 };
 
-struct hindrance {
-  struct hindrance_told sums;
+struct stall {
+  struct stall_totals sums;
   uint64_t round_ns, round_bytes;
   uint64_t looked_ns, commit_lsn; /* As of the previous applier sample. */
 };
 
-static inline void hindrance_input(struct hindrance *h, size_t bytes) {
+static inline void stall_input(struct stall *h, size_t bytes) {
   h->round_bytes += bytes;
 }
-static inline void hindrance_appended(struct hindrance *h, uint64_t took_ns) {
+static inline void stall_appended(struct stall *h, uint64_t took_ns) {
   h->round_ns += took_ns;
 }
-void hindrance_synced(struct hindrance *, uint64_t took_ns);
+void stall_synced(struct stall *, uint64_t took_ns);
 /* Records an applier sample. `store_waits` means that the store is waiting for compaction, which counts as a disk
  * stall. No totals are reported before the first sample. */
-void hindrance_applier(struct hindrance *, uint64_t commit_lsn, uint64_t applied_lsn, bool store_waits, uint64_t now_ns);
+void stall_applier(struct stall *, uint64_t commit_lsn, uint64_t applied_lsn, bool store_waits, uint64_t now_ns);
 
 #endif

@@ -42,7 +42,7 @@ static const struct {
     [MSG_MEMBERS] = {"MEMBERS", 8 + MSG_MEMBER_BYTES, 8 + 4 + MSG_MEMBERS_MAX *(MSG_MEMBER_BYTES + MSG_FORMATS_BYTES),
                      .all = false},
     [MSG_FENCED] = {"FENCED", 216, 216 + MSG_TEXT_BYTES + MSG_FORMATS_BYTES, .all = false},
-    [MSG_NEWS] = {"NEWS", 5, 4 + NEWS_PIECE, .all = false},
+    [MSG_NEWS] = {"NEWS", 5, 4 + PUBSUB_PIECE, .all = false},
     [MSG_NEWS_TAKEN] = {"NEWS_TAKEN", 8, 8, .all = false},
 };
 

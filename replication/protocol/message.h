@@ -313,7 +313,7 @@ struct msg_probe {
   uint64_t id, mono_ns;
   uint8_t hops;
   uint64_t wall_ns; /* appended later: the sender's wall clock; 0: not told */
-  struct hindrance_told hindrance; /* appended later */
+  struct stall_totals stall; /* appended later */
 };
 struct msg_probe_answer {
   uint64_t id, mono_ns; /* echoed */
@@ -330,7 +330,7 @@ struct msg_heartbeat {
 
 struct msg_news {
   const uint8_t *piece;
-  size_t bytes; /* 1 to NEWS_PIECE */
+  size_t bytes; /* 1 to PUBSUB_PIECE */
 };
 
 struct msg_ckpt_want {

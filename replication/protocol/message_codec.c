@@ -334,16 +334,16 @@ int msg_put_probe(struct buf *b, const struct msg_sender *s, const struct msg_pr
   put_u64(p + 8, m->mono_ns);
   p[16] = m->hops;
   put_u64(p + 24, m->wall_ns);
-  put_u64(p + 32, m->hindrance.disk_ns);
-  put_u64(p + 40, m->hindrance.apply_ns);
-  return msg_put(b, s, MSG_PROBE, p, !may_grow(s) ? 24 : m->hindrance.told ? sizeof p : m->wall_ns ? 32 : 24);
+  put_u64(p + 32, m->stall.disk_ns);
+  put_u64(p + 40, m->stall.apply_ns);
+  return msg_put(b, s, MSG_PROBE, p, !may_grow(s) ? 24 : m->stall.told ? sizeof p : m->wall_ns ? 32 : 24);
 }
 int msg_get_probe(const struct frame *f, struct msg_probe *m) {
   const uint8_t *p = f->body;
   *m = (struct msg_probe){.id = get_u64(p), .mono_ns = get_u64(p + 8), .hops = p[16]};
   if (!all_zero(p + 17, 7)) return bad(f, "reserved bytes are not zero");
   if (f->h.body_len >= 32) m->wall_ns = get_u64(p + 24);
-  if (f->h.body_len >= 48) m->hindrance = (struct hindrance_told){true, get_u64(p + 32), get_u64(p + 40)};
+  if (f->h.body_len >= 48) m->stall = (struct stall_totals){true, get_u64(p + 32), get_u64(p + 40)};
   return DW_OK;
 }
 

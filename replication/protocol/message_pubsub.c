@@ -2,7 +2,7 @@
 #include "replication/protocol/message.h"
 
 int msg_put_news(struct buf *b, const struct msg_sender *s, const struct msg_news *m) {
-  uint8_t p[4 + NEWS_PIECE];
+  uint8_t p[4 + PUBSUB_PIECE];
   put_u32(p, (uint32_t)m->bytes);
   memcpy(p + 4, m->piece, m->bytes);
   return msg_put(b, s, MSG_NEWS, p, 4 + m->bytes);
@@ -10,7 +10,7 @@ int msg_put_news(struct buf *b, const struct msg_sender *s, const struct msg_new
 
 int msg_get_news(const struct frame *f, struct msg_news *m) {
   *m = (struct msg_news){.piece = f->body + 4, .bytes = get_u32(f->body)};
-  if (!m->bytes || m->bytes > NEWS_PIECE || m->bytes > f->h.body_len - 4)
+  if (!m->bytes || m->bytes > PUBSUB_PIECE || m->bytes > f->h.body_len - 4)
     return dw_fail(DW_CORRUPT, "invalid NEWS (Pub/Sub) message: invalid length");
   return DW_OK;
 }

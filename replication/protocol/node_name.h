@@ -1,7 +1,7 @@
 /* The name that people see for a node. It is only a label: the node id identifies a node, and two nodes may have the
  * same name. A valid name needs no escaping in a log line, JSON, HTML or a terminal. Pure. */
-#ifndef DW_REPLICATION_NODE_NAME_H
-#define DW_REPLICATION_NODE_NAME_H
+#ifndef DW_PROTOCOL_NODE_NAME_H
+#define DW_PROTOCOL_NODE_NAME_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -2,16 +2,16 @@
  *
  *   IDLE --peer_request_put--> ASKED --response--> ANSWERED --response taken--> IDLE
  *                              ASKED --REFUSE, invalid data or EOF--> FAILED (final) */
-#ifndef DW_REPLICATION_INQUIRY_H
-#define DW_REPLICATION_INQUIRY_H
+#ifndef DW_PROTOCOL_PEER_REQUEST_H
+#define DW_PROTOCOL_PEER_REQUEST_H
 
 #include "replication/protocol/message.h"
 #include "replication/protocol/outq.h"
 
-enum inquiry_state { INQUIRY_IDLE, INQUIRY_ASKED, INQUIRY_ANSWERED, INQUIRY_FAILED };
+enum peer_request_state { PEER_REQUEST_IDLE, PEER_REQUEST_ASKED, PEER_REQUEST_ANSWERED, PEER_REQUEST_FAILED };
 
-struct inquiry {
-  enum inquiry_state state;
+struct peer_request {
+  enum peer_request_state state;
   struct hash128 cluster_id;
   uint16_t answer; /* The MSG_* type of the expected response. */
   struct frame_reader in;
@@ -22,18 +22,18 @@ struct inquiry {
   char text[MSG_TEXT_BYTES + 32];
 };
 
-void inquiry_init(struct inquiry *, const struct hash128 *cluster_id, uint16_t answer);
-void inquiry_free(struct inquiry *);
+void peer_request_init(struct peer_request *, const struct hash128 *cluster_id, uint16_t answer);
+void peer_request_free(struct peer_request *);
 /* Queues the request in `b`, frees `b` and enters ASKED. `rc` is the result of encoding the request; if it is an
  * error, the request fails with DW_NO_MEMORY. */
-void inquiry_put(struct inquiry *, int rc, struct buf *b);
+void peer_request_put(struct peer_request *, int rc, struct buf *b);
 /* peer_request_input processes bytes from the peer and passes the response frame to `take`. That function either
  * sets the state to ANSWERED or returns an error. */
-typedef int (*inquiry_take_fn)(void *arg, const struct frame *);
-void inquiry_input(struct inquiry *, const void *, size_t n, inquiry_take_fn take, void *arg);
-void inquiry_eof(struct inquiry *, const char *why);
+typedef int (*peer_request_take_fn)(void *arg, const struct frame *);
+void peer_request_input(struct peer_request *, const void *, size_t n, peer_request_take_fn take, void *arg);
+void peer_request_eof(struct peer_request *, const char *why);
 /* For use in `take`. Returns DW_CORRUPT if the response does not match the open request, and DW_DIVERGED if it comes
  * from another cluster. */
-int inquiry_check(const struct inquiry *, uint64_t id, const struct hash128 *cluster_id);
+int peer_request_check(const struct peer_request *, uint64_t id, const struct hash128 *cluster_id);
 
 #endif

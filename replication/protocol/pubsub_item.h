@@ -14,60 +14,60 @@
  *
  * A lagging follower stops acknowledging. The sender's queue then fills up and drops whole items, so Pub/Sub never
  * blocks replication. No I/O. Zeroed structs are ready for use. */
-#ifndef DW_REPLICATION_NEWS_H
-#define DW_REPLICATION_NEWS_H
+#ifndef DW_PROTOCOL_PUBSUB_ITEM_H
+#define DW_PROTOCOL_PUBSUB_ITEM_H
 
 #include "dabbawal.h"
 #include "wal/base/bytes.h"
 
-#define NEWS_HEAD_BYTES 16u
-#define NEWS_CHANNEL_MAX 1024u
-#define NEWS_TEXT_MAX (16u << 20)
-#define NEWS_WAITING_MAX (16u << 20) /* A queue of this size drops new items. */
-#define NEWS_PIECE 32768u            /* The maximum stream bytes in one frame. */
-#define NEWS_WINDOW (512u << 10)
+#define PUBSUB_HEAD_BYTES 16u
+#define PUBSUB_CHANNEL_MAX 1024u
+#define PUBSUB_TEXT_MAX (16u << 20)
+#define PUBSUB_WAITING_MAX (16u << 20) /* A queue of this size drops new items. */
+#define PUBSUB_PIECE 32768u            /* The maximum stream bytes in one frame. */
+#define PUBSUB_WINDOW (512u << 10)
 
-struct news {
+struct pubsub_item {
   dw_lsn lsn;   /* At least the LSN that the primary had applied at publication. */
   uint8_t hops; /* The number of followers that have relayed the item. */
   const uint8_t *channel, *text;
   size_t channel_n, text_n;
 };
 
-int news_check(const struct news *);                     /* Returns DW_INVALID if the message is too large. */
-int news_put(struct buf *items, const struct news *);    /* Appends a checked item. On DW_NO_MEMORY the buffer is unchanged. */
+int pubsub_item_check(const struct pubsub_item *);                     /* Returns DW_INVALID if the message is too large. */
+int pubsub_item_put(struct buf *items, const struct pubsub_item *);    /* Appends a checked item. On DW_NO_MEMORY the buffer is unchanged. */
 /* Like pubsub_item_put, but drops the item and returns false if the queue is full. */
-bool news_offer(struct buf *items, const struct news *);
+bool pubsub_item_offer(struct buf *items, const struct pubsub_item *);
 /* Decodes the item at *at and advances *at. The result points into the buffer. Returns DW_NOT_FOUND if there is no
  * complete item, or DW_CORRUPT. */
-int news_next(const struct buf *items, size_t *at, struct news *);
+int pubsub_item_next(const struct buf *items, size_t *at, struct pubsub_item *);
 
-struct news_out {
+struct pubsub_out {
   struct buf items;
   size_t at;            /* The offset of the first unsent byte. */
   uint64_t sent, taken; /* Stream bytes sent and acknowledged. */
 };
-bool news_out_offer(struct news_out *, const struct news *);          /* Returns false if the item was dropped. */
+bool pubsub_out_offer(struct pubsub_out *, const struct pubsub_item *);          /* Returns false if the item was dropped. */
 /* Returns the number of bytes at *piece that may be sent now, or 0. */
-size_t news_out_piece(const struct news_out *, const uint8_t **piece);
-void news_out_sent(struct news_out *, size_t n);
+size_t pubsub_out_piece(const struct pubsub_out *, const uint8_t **piece);
+void pubsub_out_sent(struct pubsub_out *, size_t n);
 /* Records an acknowledgement. Returns DW_CORRUPT if it is below the previous one or above `sent`. */
-int news_out_taken(struct news_out *, uint64_t bytes);
-void news_out_free(struct news_out *);
+int pubsub_out_taken(struct pubsub_out *, uint64_t bytes);
+void pubsub_out_free(struct pubsub_out *);
 
-struct news_in {
+struct pubsub_in {
   struct buf items;
   size_t at, whole;     /* The end of the delivered items, and the end of the complete, valid items. */
   uint64_t got, taken;  /* Stream bytes received and acknowledged. */
-  bool deaf;            /* An allocation failed. The rest of the stream is discarded and not acknowledged. */
+  bool discarding;            /* An allocation failed. The rest of the stream is discarded and not acknowledged. */
 };
 /* Adds received bytes. Returns DW_CORRUPT if they exceed the window or are not valid items. Returns DW_NO_MEMORY
  * once, and discards all input from then on. */
-int news_in_piece(struct news_in *, const uint8_t *piece, size_t n);
-bool news_in_confirm(struct news_in *); /* Returns true if `taken` has advanced and must be sent in NEWS_TAKEN. */
+int pubsub_in_piece(struct pubsub_in *, const uint8_t *piece, size_t n);
+bool pubsub_in_confirm(struct pubsub_in *); /* Returns true if `taken` has advanced and must be sent in NEWS_TAKEN. */
 /* Sets *items to the items whose LSN has been applied. They are valid until the next call. Returns false if there
  * are none. */
-bool news_in_due(struct news_in *, dw_lsn applied, struct buf *items);
-void news_in_free(struct news_in *); /* Leaves the struct zeroed. */
+bool pubsub_in_due(struct pubsub_in *, dw_lsn applied, struct buf *items);
+void pubsub_in_free(struct pubsub_in *); /* Leaves the struct zeroed. */
 
 #endif

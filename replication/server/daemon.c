@@ -60,14 +60,14 @@ struct daemon {
   struct config c;
   struct logger *log;
   struct notify *notify; /* NULL: no service manager */
-  struct running *running;
-  uint32_t most_clients; /* by the limit of open files; 0: any number */
+  struct live_config *live_config;
+  uint32_t client_limit; /* by the limit of open files; 0: any number */
   dw_engine *engine;
   struct resp_server *resp;
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
   struct audit *audit;
-  struct guard guard;
+  struct security_setup security_setup;
   struct tls_context *tls;     /* of the front ends; NULL: none */
   struct users *_Atomic users; /* NULL until the engine is open */
   char follow[FAILOVER_TEXT];
@@ -131,7 +131,7 @@ static void *reload_main(void *arg) {
     d->reload = RELOAD_RUNS;
     pthread_mutex_unlock(&d->mu);
     notify_reloading(d->notify);
-    notify_reloaded(d->notify, running_hang_up(d->running) ? dw_last_error() : NULL);
+    notify_reloaded(d->notify, live_config_sighup(d->live_config) ? dw_last_error() : NULL);
     pthread_mutex_lock(&d->mu);
   }
   d->reload = RELOAD_NONE;
@@ -241,7 +241,7 @@ static void share_file_limit(struct daemon *d) {
     r.rlim_cur = before;
   }
   rlim_t kept = r.rlim_cur / 2 < FILES_KEPT ? r.rlim_cur / 2 : FILES_KEPT, clients = r.rlim_cur - kept;
-  if (d->c.resp && clients < UINT32_MAX) d->most_clients = (uint32_t)clients;
+  if (d->c.resp && clients < UINT32_MAX) d->client_limit = (uint32_t)clients;
   if (!d->c.resp || r.rlim_cur == RLIM_INFINITY || clients >= d->c.max_clients) return;
   logger_line(d->log, DW_LOG_WARN,
               "max-clients is reduced to %llu from %llu, because the open file limit (ulimit -n) is %llu",
@@ -292,18 +292,19 @@ static void stop_refused(void *arg) {
 
 /* code: if it was no refusal. */
 static int not_guarded(struct daemon *d, int code) {
-  char lines[CLOSED_LINES][CLOSED_LINE_BYTES];
-  if (!d->guard.refused) return say_failure(d, "%s", dw_last_error()), code;
-  closed_refusal(&d->guard.closed, d->engine && d->guard.empty, lines);
-  for (int i = 0; i < CLOSED_LINES; i++) say_failure(d, "%s", lines[i]);
+  char lines[PROTECTED_MODE_LINES][PROTECTED_MODE_LINE_BYTES];
+  if (!d->security_setup.refused) return say_failure(d, "%s", dw_last_error()), code;
+  protected_mode_refusal(&d->security_setup.protected_mode, d->engine && d->security_setup.empty, lines);
+  for (int i = 0; i < PROTECTED_MODE_LINES; i++) say_failure(d, "%s", lines[i]);
   return EXIT_CONFIG;
 }
 
 static int begin_guard(struct daemon *d) {
   if (audit_writer_start(logger_engine, d->log, &d->audit) != DW_OK) return not_guarded(d, EXIT_RUNTIME);
-  d->guard = (struct guard){.config = &d->c, .log = d->log, .audit = d->audit, .stop = stop_refused, .arg = d};
+  d->security_setup =
+      (struct security_setup){.config = &d->c, .log = d->log, .audit = d->audit, .stop = stop_refused, .arg = d};
   data_dir_own(d->c.data, (const char *const[]){d->c.log_file, d->c.pid_file}, &d->own);
-  const int rc = guard_begin(&d->guard, d->own.list);
+  const int rc = security_begin(&d->security_setup, d->own.list);
   return rc ? not_guarded(d, rc == DW_IO ? EXIT_BIND : daemon_exit_code(rc)) : EXIT_OK;
 }
 
@@ -339,24 +340,25 @@ static int start_failover(struct daemon *d) {
                                    .max_lag_ms = f->max_lag_ms,
                                    .log = logger_engine,
                                    .log_arg = d->log};
-  o.machine = (struct failover_options){.node_id = c->engine.node_id,
-                                        .region = c->region ? c->region : "",
-                                        .preferred_region = c->preferred_region ? c->preferred_region : "",
-                                        .address = c->advertise ? c->advertise : c->listen,
-                                        .client_address = c->engine.client_address ? c->engine.client_address : "",
-                                        .priority = delay_priority(&c->engine),
-                                        .nodes = count_addresses(c->peers) + 1,
-                                        .acks = c->engine.acks,
-                                        .first = d->kind == DAEMON_PRIMARY && guard_may_begin(&d->guard),
-                                        .keep = f->keep != 0,
-                                        .early = f->early != 0,
-                                        .ttl_ns = f->lease_ttl_ms * 1000000,
-                                        .renew_ns = f->renew_ms * 1000000,
-                                        .poll_ns = f->poll_ms * 1000000,
-                                        .candidate_wait_ns = f->candidate_wait_ms * 1000000,
-                                        .cooldown_ns = f->cooldown_ms * 1000000,
-                                        .missed_renewals = f->missed_renewals,
-                                        .max_per_hour = f->max_per_hour};
+  o.machine =
+      (struct failover_options){.node_id = c->engine.node_id,
+                                .region = c->region ? c->region : "",
+                                .preferred_region = c->preferred_region ? c->preferred_region : "",
+                                .address = c->advertise ? c->advertise : c->listen,
+                                .client_address = c->engine.client_address ? c->engine.client_address : "",
+                                .priority = delay_priority(&c->engine),
+                                .nodes = count_addresses(c->peers) + 1,
+                                .acks = c->engine.acks,
+                                .first = d->kind == DAEMON_PRIMARY && security_may_create_cluster(&d->security_setup),
+                                .keep = f->keep != 0,
+                                .early = f->early != 0,
+                                .ttl_ns = f->lease_ttl_ms * 1000000,
+                                .renew_ns = f->renew_ms * 1000000,
+                                .poll_ns = f->poll_ms * 1000000,
+                                .candidate_wait_ns = f->candidate_wait_ms * 1000000,
+                                .cooldown_ns = f->cooldown_ms * 1000000,
+                                .missed_renewals = f->missed_renewals,
+                                .max_per_hour = f->max_per_hour};
   return failover_run_start(&o, &d->failover);
 }
 
@@ -371,8 +373,8 @@ static int await_role(struct daemon *d) {
               d->c.coordinator, d->c.cluster_name);
   notify_waiting(d->notify, d->c.coordinator);
   if (!failover_run_role(d->failover, asked_to_stop, d, &d->c.engine.role, d->follow)) return ASKED_TO_STOP;
-  if (d->kind == DAEMON_PRIMARY && !guard_may_begin(&d->guard) &&
-      guard_role(&d->guard, failover_run_finds_none(d->failover)))
+  if (d->kind == DAEMON_PRIMARY && !security_may_create_cluster(&d->security_setup) &&
+      security_check_role(&d->security_setup, failover_run_finds_none(d->failover)))
     return not_guarded(d, EXIT_CONFIG);
   d->c.engine.stay_follower = 1;
   d->c.engine.primary = d->c.engine.role == DW_FOLLOWER && d->follow[0] ? d->follow : NULL;
@@ -384,7 +386,7 @@ static int may_follow(void *arg, const char *user) {
 }
 
 static int open_users(struct daemon *d) {
-  const struct users_options o = {.exposed = closed_needs_log_in(&d->guard.closed),
+  const struct users_options o = {.exposed = protected_mode_needs_login(&d->security_setup.protected_mode),
                                   .guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
   struct users *users;
   if (users_open(d->engine, &o, &users) != DW_OK) {
@@ -416,9 +418,9 @@ static int open_engine(struct daemon *d) {
     int code = await_role(d);
     if (code) return code;
   }
-  d->guard.host.replay = notify_opening(d->notify);
+  d->security_setup.host.replay = notify_opening(d->notify);
   d->c.engine.name = choose_name(d);
-  int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->guard.host, &d->engine);
+  int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->security_setup.host, &d->engine);
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);
   if (rc == DW_OK) return EXIT_OK;
@@ -428,7 +430,7 @@ static int open_engine(struct daemon *d) {
 }
 
 static int open_guard(struct daemon *d) {
-  return guard_open(&d->guard, d->engine, d->users) == DW_OK ? EXIT_OK : not_guarded(d, EXIT_RUNTIME);
+  return security_open(&d->security_setup, d->engine, d->users) == DW_OK ? EXIT_OK : not_guarded(d, EXIT_RUNTIME);
 }
 
 static int collect(void *arg, struct node_view *v) {
@@ -440,8 +442,8 @@ static int collect(void *arg, struct node_view *v) {
   v->has_failover = d->failover != NULL;
   if (d->failover) failover_run_report(d->failover, &v->failover);
   uncounted_get(d->engine, &v->uncounted);
-  meters_read(d->engine, &v->meters);
-  ack_meters_read(d->engine, &v->acks);
+  latency_stats_read(d->engine, &v->meters);
+  ack_stats_read(d->engine, &v->acks);
   return rc ? rc : dw_status_get(d->engine, &v->status);
 }
 
@@ -471,7 +473,7 @@ static int open_front_ends(struct daemon *d) {
                               .failover = d->failover ? report_failover : NULL,
                               .audit = d->audit,
                               .users = d->users,
-                              .running = d->running,
+                              .live_config = d->live_config,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -499,7 +501,7 @@ static int open_front_ends(struct daemon *d) {
 /* Only the engine can refuse, so it comes first. */
 static int apply_settings(void *arg, const struct config *c) {
   const struct daemon *d = arg;
-  const int rc = engine_tune(d->engine, &c->engine);
+  const int rc = engine_set_live_options(d->engine, &c->engine);
   if (rc) return rc;
   if (d->resp)
     resp_server_tune(d->resp, &(struct resp_options){.login_ms = c->login_ms,
@@ -521,8 +523,9 @@ static int apply_settings(void *arg, const struct config *c) {
 }
 
 static void begin_running(struct daemon *d) {
-  running_begin(d->running, &(struct running_parts){
-                                .apply = apply_settings, .arg = d, .audit = d->audit, .most_clients = d->most_clients});
+  live_config_begin(d->live_config,
+                    &(struct live_config_hooks){
+                        .apply = apply_settings, .arg = d, .audit = d->audit, .client_limit = d->client_limit});
 }
 
 static int write_pid(struct daemon *d) {
@@ -561,14 +564,14 @@ static void say_ready(struct daemon *d) {
 /* ---- the whole --------------------------------------------------------------------------------- */
 
 static int close_all(struct daemon *d, int code) {
-  running_end(d->running);
+  live_config_end(d->live_config);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
   http_server_stop(d->http);
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
   if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
   if (d->resp) resp_server_stop(d->resp);
   tls_context_close(d->tls);
-  guard_end(&d->guard);
+  security_end(&d->security_setup);
   int rc = d->engine ? dw_close(d->engine) : DW_OK;
   if (rc) {
     say_failure(d, "error while closing the database: %s: %s", dw_rc_name(rc), dw_last_error());
@@ -608,9 +611,9 @@ static int run(struct daemon *d) {
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);
     notify_stopping(d->notify);
-    if (d->guard.refused) return close_all(d, not_guarded(d, EXIT_CONFIG));
+    if (d->security_setup.refused) return close_all(d, not_guarded(d, EXIT_CONFIG));
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
-    guard_stopping(&d->guard, strsignal(sig));
+    security_stopping(&d->security_setup, strsignal(sig));
     const struct dial_access as_node = {.tls = d->tls, .tls_optional = d->c.engine.tls == DW_TLS_OPTIONAL};
     if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, &as_node, logger_engine, d->log);
     if (code == EXIT_OK) finish_writes(d); /* before the lease is given back */
@@ -643,10 +646,10 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   struct daemon d = {.kind = kind};
   struct buf errors = {0};
   struct timespec now;
-  standard_fds_take(); /* before anything is opened; for good */
+  standard_fds_reserve(); /* before anything is opened; for good */
   clock_gettime(CLOCK_REALTIME, &now);
   d.started_s = (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-  memory_wait_install();
+  oom_retry_install();
   int rc = config_load(&d.c, kind, argc, argv, &errors), code = EXIT_OK;
   if (rc == DW_INVALID) {
     print_errors(kind, &errors);
@@ -663,7 +666,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_CONFIG;
   } else if (notify_start(d.log, &d.notify) != DW_OK ||
-             running_create(kind, argc, argv, &d.c, d.log, &d.running) != DW_OK || start_signals(&d) != DW_OK) {
+             live_config_create(kind, argc, argv, &d.c, d.log, &d.live_config) != DW_OK || start_signals(&d) != DW_OK) {
     say_failure(&d, "%s", dw_last_error());
     code = EXIT_RUNTIME;
   } else {
@@ -673,7 +676,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
     stop_signals(&d);
     end_reload(&d, code);
   }
-  running_free(d.running);
+  live_config_free(d.live_config);
   notify_end(d.notify);
   logger_close(d.log);
   buf_free(&errors);

@@ -1,6 +1,6 @@
 /* Helpers for the daemon's data directory. They tell the engine which files in it the daemon's own options created. */
-#ifndef DW_CMD_DATA_DIR_H
-#define DW_CMD_DATA_DIR_H
+#ifndef DW_DATA_DIR_H
+#define DW_DATA_DIR_H
 
 #include <stdbool.h>
 

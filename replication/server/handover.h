@@ -8,8 +8,8 @@
  *
  * With TLS, the primary authenticates with its node certificate. The PING detects a hung follower, which must not
  * find an old promotion command in its socket when it resumes. */
-#ifndef DW_CMD_HANDOVER_H
-#define DW_CMD_HANDOVER_H
+#ifndef DW_HANDOVER_H
+#define DW_HANDOVER_H
 
 #include "dabbawal.h"
 

@@ -4,8 +4,8 @@
  *
  *   security_begin, [security_may_create_cluster, security_check_role], (open the engine with `host`),
  *   security_open, security_stopping, security_end */
-#ifndef DW_CMD_GUARD_H
-#define DW_CMD_GUARD_H
+#ifndef DW_SECURITY_SETUP_H
+#define DW_SECURITY_SETUP_H
 
 #include <stdatomic.h>
 
@@ -17,7 +17,7 @@
 struct users;
 struct anchorer;
 
-struct guard {
+struct security_setup {
   /* The daemon sets these fields before security_begin. */
   const struct config *config;
   struct logger *log;
@@ -25,8 +25,8 @@ struct guard {
   void (*stop)(void *arg); /* called from any thread if a later check fails and the daemon must stop */
   void *arg;
 
-  struct engine_host host; /* for the engine */
-  struct closed closed;
+  struct daemon_hooks host; /* for the engine */
+  struct protected_mode protected_mode;
   bool empty;              /* the data directory belonged to no cluster at startup */
   atomic_bool refused;     /* a check failed; protected_mode_refusal gives the reason */
   struct users *users;     /* set before any status request can arrive */
@@ -35,15 +35,15 @@ struct guard {
 
 /* security_begin, security_check_role and security_open return DW_INVALID and set `refused` if protected mode
  * forbids the start. They can also return other errors. For `own_files`, see data_dir.h. */
-int guard_begin(struct guard *, const char *const *own_files);
+int security_begin(struct security_setup *, const char *const *own_files);
 /* With a coordinator, a node that may not create a cluster does not run for first primary. It calls this function
  * once it knows whether a cluster exists. `begins` is true if none exists. */
-int guard_role(struct guard *, bool begins);
-int guard_open(struct guard *, dw_engine *, struct users *);
-bool guard_may_begin(const struct guard *);
+int security_check_role(struct security_setup *, bool begins);
+int security_open(struct security_setup *, dw_engine *, struct users *);
+bool security_may_create_cluster(const struct security_setup *);
 
-void guard_stopping(struct guard *, const char *why);
+void security_stopping(struct security_setup *, const char *why);
 /* Call it after dw_stop and before dw_close, even if the other functions failed or were not called. */
-void guard_end(struct guard *);
+void security_end(struct security_setup *);
 
 #endif

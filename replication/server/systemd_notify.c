@@ -24,8 +24,8 @@
 #define SECOND_US 1000000ull
 #define QUIET_US (3 * SECOND_US)   /* no status is sent during this first part of startup */
 #define EXTEND_US (60 * SECOND_US) /* startup timeout extension, requested every second */
-#define LOOKS 4u                   /* deadlock checks per watchdog timeout */
-#define LOOK_MAX_US 4730000ull     /* an odd value, to avoid running in step with periodic threads */
+#define WATCHDOG_CHECKS 4u         /* deadlock checks per watchdog timeout */
+#define CHECK_MAX_US 4730000ull    /* an odd value, to avoid running in step with periodic threads */
 #define SEND_S 5                   /* send timeout, in case the service manager stops reading */
 #define LINE_BYTES 900
 
@@ -36,11 +36,11 @@ struct notify {
   int fd;
   struct sockaddr_un to;
   socklen_t to_bytes;
-  uint64_t began_us, look_us; /* look_us is 0 if there is no watchdog */
-  struct host_replay replay;
+  uint64_t began_us, check_us; /* check_us is 0 if there is no watchdog */
+  struct replay_progress replay;
   atomic_bool send_failed; /* the last send failed, and that was logged */
   atomic_bool deadlocked;  /* result of the last check */
-  pthread_t teller, feeder;
+  pthread_t status_thread, watchdog_thread;
   bool telling, feeding; /* the thread must be joined */
 
   pthread_mutex_t mu; /* Guards the fields below and the order of messages. Never held while calling the engine. */
@@ -51,8 +51,8 @@ struct notify {
 
   int request_fd; /* of the reload that is under way; -1: none. Used by the one thread that reloads */
 
-  dw_status status;                          /* used only by the status thread */
-  struct thread_seen seen[WATCHDOG_THREADS]; /* used only by the watchdog thread */
+  dw_status status;                            /* used only by the status thread */
+  struct thread_sample seen[WATCHDOG_THREADS]; /* used only by the watchdog thread */
 };
 
 static uint64_t now_us(void) {
@@ -146,10 +146,10 @@ static void *feed(void *arg) {
   struct notify *n = arg;
   struct watchdog dog = {0};
   pthread_mutex_lock(&n->mu);
-  while (pause_unless(n, n->look_us, ENDED)) {
+  while (pause_unless(n, n->check_us, ENDED)) {
     const bool watched = n->phase >= READY;
     pthread_mutex_unlock(&n->mu);
-    const uint64_t stuck = watchdog_look(&dog, n->seen, watchdog_threads(n->seen));
+    const uint64_t stuck = watchdog_check(&dog, n->seen, watchdog_threads(n->seen));
     if (!stuck && watched) say(n, "WATCHDOG=1");
     if (!atomic_exchange(&n->deadlocked, stuck != 0) && stuck)
       logger_line(
@@ -164,12 +164,12 @@ static void *feed(void *arg) {
 }
 
 /* Returns 0 if the watchdog is disabled or is meant for another process. */
-static uint64_t look_interval_us(void) {
+static uint64_t check_interval_us(void) {
   const char *limit = getenv("WATCHDOG_USEC"), *whose = getenv("WATCHDOG_PID");
   uint64_t us, pid;
-  if (!limit || !parse_number(limit, LOOKS, UINT64_MAX, &us)) return 0;
+  if (!limit || !parse_number(limit, WATCHDOG_CHECKS, UINT64_MAX, &us)) return 0;
   if (whose && (!parse_number(whose, 1, UINT64_MAX, &pid) || pid != (uint64_t)getpid())) return 0;
-  return us / LOOKS < LOOK_MAX_US ? us / LOOKS : LOOK_MAX_US;
+  return us / WATCHDOG_CHECKS < CHECK_MAX_US ? us / WATCHDOG_CHECKS : CHECK_MAX_US;
 }
 
 /* ---- answers to `systemctl reload` --------------------------------------------------------------- */
@@ -231,12 +231,13 @@ int notify_start(struct logger *log, struct notify **out) {
   n->fd = n->request_fd = -1;
   offer_answers();
   n->began_us = now_us();
-  n->look_us = look_interval_us();
+  n->check_us = check_interval_us();
   pthread_mutex_init(&n->mu, NULL);
   pthread_cond_init(&n->moved, NULL);
   int rc = open_socket(n, name);
-  if (rc == DW_OK) n->telling = (rc = thread_start(&n->teller, tell, n, "dw-notify")) == DW_OK;
-  if (rc == DW_OK && n->look_us) n->feeding = (rc = thread_start(&n->feeder, feed, n, "dw-watchdog")) == DW_OK;
+  if (rc == DW_OK) n->telling = (rc = thread_start(&n->status_thread, tell, n, "dw-notify")) == DW_OK;
+  if (rc == DW_OK && n->check_us)
+    n->feeding = (rc = thread_start(&n->watchdog_thread, feed, n, "dw-watchdog")) == DW_OK;
   if (rc == DW_INVALID)
     logger_line(log, DW_LOG_WARN, "%s; the node will not send notifications to the service manager (systemd)",
                 dw_last_error());
@@ -256,7 +257,7 @@ void notify_waiting(struct notify *n, const char *coordinator) {
   pthread_mutex_unlock(&n->mu);
 }
 
-struct host_replay *notify_opening(struct notify *n) {
+struct replay_progress *notify_opening(struct notify *n) {
   if (!n) return NULL;
   pthread_mutex_lock(&n->mu);
   n->phase = OPENING;
@@ -303,7 +304,7 @@ void notify_stopping(struct notify *n) {
   say(n, "STOPPING=1\nSTATUS=Stopping");
   pthread_cond_broadcast(&n->moved);
   pthread_mutex_unlock(&n->mu);
-  if (n->telling) pthread_join(n->teller, NULL);
+  if (n->telling) pthread_join(n->status_thread, NULL);
   n->telling = false;
 }
 
@@ -313,8 +314,8 @@ void notify_end(struct notify *n) {
   n->phase = ENDED;
   pthread_cond_broadcast(&n->moved);
   pthread_mutex_unlock(&n->mu);
-  if (n->telling) pthread_join(n->teller, NULL);
-  if (n->feeding) pthread_join(n->feeder, NULL);
+  if (n->telling) pthread_join(n->status_thread, NULL);
+  if (n->feeding) pthread_join(n->watchdog_thread, NULL);
   if (n->fd >= 0) close(n->fd);
   pthread_cond_destroy(&n->moved);
   pthread_mutex_destroy(&n->mu);

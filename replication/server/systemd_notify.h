@@ -8,8 +8,8 @@
  * second thread sends watchdog keep-alives (see watchdog_threads.h) and never waits for the engine. Without
  * $NOTIFY_SOCKET there are no threads and the handle is NULL, which every function accepts. All functions except
  * notify_end may be called from any thread. */
-#ifndef DW_CMD_NOTIFY_H
-#define DW_CMD_NOTIFY_H
+#ifndef DW_SYSTEMD_NOTIFY_H
+#define DW_SYSTEMD_NOTIFY_H
 
 #include "engine/core/daemon_hooks.h"
 #include "replication/server/process/log.h"
@@ -23,9 +23,9 @@ int notify_start(struct logger *, struct notify **);
 /* Reports that the node is waiting for the coordinator. Unlike recovery, this does not extend the startup timeout,
  * because the wait may never end and the operator needs a result. */
 void notify_waiting(struct notify *, const char *coordinator);
-/* Returns the structure in which the engine reports its replay progress (engine_host.replay). It is valid until
+/* Returns the structure in which the engine reports its replay progress (daemon_hooks.replay). It is valid until
  * notify_end. */
-struct host_replay *notify_opening(struct notify *);
+struct replay_progress *notify_opening(struct notify *);
 /* Sends READY=1. Borrows the engine until notify_stopping. */
 void notify_ready(struct notify *, dw_engine *);
 /* Report the start and end of a reload. They send nothing unless the daemon is ready. `refused` is the reason why

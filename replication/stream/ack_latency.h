@@ -7,25 +7,25 @@
  * longest one.
  *
  * No I/O. A zeroed struct is ready for use. */
-#ifndef DW_REPLICATION_ACK_TIMES_H
-#define DW_REPLICATION_ACK_TIMES_H
+#ifndef DW_STREAM_ACK_LATENCY_H
+#define DW_STREAM_ACK_LATENCY_H
 
 #include "dabbawal.h"
 #include "wal/base/histogram.h"
 
 /* Enough for a wait that grows from 20 us to a minute. Further shipments are merged into the last entry. */
-#define ACK_TIMES_WAITING 256u
+#define ACK_LATENCY_WAITING 256u
 
-struct ack_times {
+struct ack_latency {
   struct ack_awaited {
     dw_lsn lsn;
     uint64_t sent_ns, shipments;
-  } waiting[ACK_TIMES_WAITING];
+  } waiting[ACK_LATENCY_WAITING];
   unsigned first, count;
   struct latency took;
 };
 
-void ack_times_sent(struct ack_times *, dw_lsn last, uint64_t now_ns); /* `last` must not decrease between calls. */
-void ack_times_acked(struct ack_times *, dw_lsn upto, uint64_t now_ns);
+void ack_latency_sent(struct ack_latency *, dw_lsn last, uint64_t now_ns); /* `last` must not decrease between calls. */
+void ack_latency_acked(struct ack_latency *, dw_lsn upto, uint64_t now_ns);
 
 #endif

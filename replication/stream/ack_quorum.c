@@ -170,7 +170,7 @@ void quorum_guest(struct ack_quorum *q, const void *conn, bool guest) {
   struct quorum_follower *f = by_conn(q, conn);
   if (!f || f->guest == guest) return;
   f->guest = guest;
-  f->word = guest ? WORD_NAUGHT : WORD_COUNTS; /* as one that is new, until it is judged */
+  f->word = guest ? ACKS_IGNORED : ACKS_COUNTED; /* as one that is new, until it is judged */
   f->received = f->durable = f->applied = 0;
 }
 
@@ -179,24 +179,25 @@ bool quorum_judge(struct ack_quorum *q, const struct peer_ids *ids, uint64_t now
   q->peers = ids->named ? ids->count : 0;
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
-    enum peer_word word = f->guest ? WORD_NAUGHT : peer_ids_word(ids, f->node_id, &f->incarnation, f->came_ns, now_ns);
+    enum ack_standing word =
+        f->guest ? ACKS_IGNORED : peer_ids_ack_standing(ids, f->node_id, &f->incarnation, f->came_ns, now_ns);
     changed |= word != f->word;
     f->word = word;
-    if (word == WORD_COUNTS) f->told = false;
+    if (word == ACKS_COUNTED) f->told = false;
   }
   return changed;
 }
 
 bool quorum_open(const struct ack_quorum *q, const void *conn) {
   for (size_t i = 0; i < q->count; i++)
-    if (q->followers[i].conn == conn) return q->followers[i].word == WORD_OPEN;
+    if (q->followers[i].conn == conn) return q->followers[i].word == ACKS_UNDECIDED;
   return false;
 }
 
 const struct quorum_follower *quorum_untold(struct ack_quorum *q) {
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
-    if (f->word != WORD_NAUGHT || f->guest || f->told || !f->conn) continue;
+    if (f->word != ACKS_IGNORED || f->guest || f->told || !f->conn) continue;
     f->told = true;
     return f;
   }
@@ -222,13 +223,13 @@ void quorum_boil(const struct ack_quorum *q, struct ack_marks *out) {
     const struct quorum_follower *f = &q->followers[i];
     if (f->guest) continue;
     bool there = f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
-    if (there && f->word == WORD_NAUGHT) {
+    if (there && f->word == ACKS_IGNORED) {
       out->unnamed++;
       out->unnamed_node = f->node_id;
     } else {
       out->connected += there;
     }
-    if (f->word != WORD_COUNTS) continue;
+    if (f->word != ACKS_COUNTED) continue;
     insert(out->mark[LEVEL_RECEIVED], have, f->received);
     insert(out->mark[LEVEL_DURABLE], have, f->durable);
     insert(out->mark[LEVEL_APPLIED], have, f->delayed ? 0 : f->applied);

@@ -36,7 +36,7 @@ struct quorum_follower {
   bool delayed; /* it lags on purpose: no write waits for it to apply */
   uint64_t staleness_ms; /* as last reported; UINT64_MAX: unknown */
   uint64_t last_seen_ns;
-  enum peer_word word; /* as last judged */
+  enum ack_standing word; /* as last judged */
   uint64_t came_ns;    /* when it last said HELLO */
   unsigned rivals;     /* how often another connection took over from one that was alive, ... */
   uint64_t rival_ns;   /* ... the last time here */

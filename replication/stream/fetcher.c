@@ -7,7 +7,7 @@ typedef unsigned long long ull;
 
 struct fetcher {
   struct fetcher_config cfg;
-  struct inquiry q;
+  struct peer_request q;
   struct wal_pos from; /* of the question; then behind the last block checked */
   dw_lsn upto;
   struct wal_block **blocks;
@@ -25,7 +25,7 @@ int fetcher_create(const struct fetcher_config *cfg, struct fetcher **out) {
   if (!f) return dw_fail_nomem(sizeof *f);
   f->cfg = *cfg;
   if (!f->cfg.max_bytes || f->cfg.max_bytes > MSG_FETCH_BYTES) f->cfg.max_bytes = MSG_FETCH_BYTES;
-  inquiry_init(&f->q, &cfg->cluster_id, MSG_FETCHED);
+  peer_request_init(&f->q, &cfg->cluster_id, MSG_FETCHED);
   *out = f;
   return DW_OK;
 }
@@ -33,12 +33,12 @@ int fetcher_create(const struct fetcher_config *cfg, struct fetcher **out) {
 void fetcher_destroy(struct fetcher *f) {
   if (!f) return;
   drop_blocks(f);
-  inquiry_free(&f->q);
+  peer_request_free(&f->q);
   free(f);
 }
 
 void fetcher_ask(struct fetcher *f, const struct wal_pos *from, dw_lsn upto) {
-  if (f->q.state != INQUIRY_IDLE) return;
+  if (f->q.state != PEER_REQUEST_IDLE) return;
   struct msg_sender me = {.epoch = from->epoch, .node_id = f->cfg.node_id};
   struct msg_fetch m = {.version_min = MSG_VERSION_MIN,
                         .version_max = MSG_VERSION_MAX,
@@ -51,7 +51,7 @@ void fetcher_ask(struct fetcher *f, const struct wal_pos *from, dw_lsn upto) {
   struct buf b = {0};
   f->from = *from;
   f->upto = upto;
-  inquiry_put(&f->q, msg_put_fetch(&b, &me, &m), &b);
+  peer_request_put(&f->q, msg_put_fetch(&b, &me, &m), &b);
 }
 
 /* ---- the answer -------------------------------------------------------------------------------- */
@@ -80,7 +80,7 @@ static int on_fetched(void *arg, const struct frame *frame) {
   struct fetcher *f = arg;
   struct msg_fetched m;
   int rc = msg_get_fetched(frame, &m);
-  if (rc == DW_OK) rc = inquiry_check(&f->q, m.id, &m.cluster_id);
+  if (rc == DW_OK) rc = peer_request_check(&f->q, m.id, &m.cluster_id);
   if (rc) return rc;
   struct msg_blocks all = {.count = m.count, .blocks = m.blocks, .bytes = m.bytes};
   size_t off = 0;
@@ -94,19 +94,19 @@ static int on_fetched(void *arg, const struct frame *frame) {
   }
   if (rc == DW_OK && off != m.bytes)
     rc = dw_fail(DW_CORRUPT, "invalid FETCHED message: extra bytes after the last block");
-  if (rc == DW_OK) f->q.state = INQUIRY_ANSWERED;
+  if (rc == DW_OK) f->q.state = PEER_REQUEST_ANSWERED;
   return rc;
 }
 
 void fetcher_input(struct fetcher *f, const void *p, size_t n) {
-  inquiry_input(&f->q, p, n, on_fetched, f);
-  if (f->q.state == INQUIRY_FAILED) drop_blocks(f);
+  peer_request_input(&f->q, p, n, on_fetched, f);
+  if (f->q.state == PEER_REQUEST_FAILED) drop_blocks(f);
 }
 
 void fetcher_eof(struct fetcher *f, const char *why) {
-  inquiry_eof(&f->q, why && *why
-                         ? why
-                         : "the peer closed the connection without answering; its release may not support log repair");
+  peer_request_eof(
+      &f->q,
+      why && *why ? why : "the peer closed the connection without answering; its release may not support log repair");
   drop_blocks(f);
 }
 
@@ -118,7 +118,7 @@ int fetcher_output(const struct fetcher *f, struct iovec *iov, int cap) {
 void fetcher_drained(struct fetcher *f, size_t n) {
   outq_drained(&f->q.out, n);
 }
-enum inquiry_state fetcher_state(const struct fetcher *f) {
+enum peer_request_state fetcher_state(const struct fetcher *f) {
   return f->q.state;
 }
 
@@ -127,7 +127,7 @@ void fetcher_take(struct fetcher *f, struct wal_block ***blocks, size_t *n) {
   *n = f->count;
   f->blocks = NULL;
   f->count = 0;
-  f->q.state = INQUIRY_IDLE;
+  f->q.state = PEER_REQUEST_IDLE;
 }
 
 int fetcher_error(const struct fetcher *f, const char **text) {

@@ -33,7 +33,7 @@ void fetcher_eof(struct fetcher *, const char *why);
 int fetcher_output(const struct fetcher *, struct iovec *, int cap);
 void fetcher_drained(struct fetcher *, size_t n);
 
-enum inquiry_state fetcher_state(const struct fetcher *);
+enum peer_request_state fetcher_state(const struct fetcher *);
 /* Only when ANSWERED: the blocks become the caller's (free the array); n 0: nothing follows up to `upto`. IDLE again. */
 void fetcher_take(struct fetcher *, struct wal_block ***blocks, size_t *n);
 /* The peer's code or ours, and a text. */

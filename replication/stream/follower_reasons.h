@@ -1,6 +1,6 @@
 /* The reason why each follower's last connection ended. Supplements dw_status.followers. */
-#ifndef DW_REPLICATION_FOLLOWER_REASONS_H
-#define DW_REPLICATION_FOLLOWER_REASONS_H
+#ifndef DW_STREAM_FOLLOWER_REASONS_H
+#define DW_STREAM_FOLLOWER_REASONS_H
 
 #include <string.h>
 

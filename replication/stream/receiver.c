@@ -46,7 +46,7 @@ void receiver_destroy(struct receiver *r) {
   free(r->appending.blocks);
   ckpt_receiver_free(&r->ckpt);
   wal_unpacker_free(r->unpacker);
-  news_in_free(&r->published);
+  pubsub_in_free(&r->published);
   free(r->chunk_data);
   free(r);
 }
@@ -138,7 +138,7 @@ void receiver_connected(struct receiver *r, const struct receiver_position *pos,
   frame_reader_init(&r->in, 0);
   outq_free(&r->out);
   ckpt_receiver_free(&r->ckpt);
-  news_in_free(&r->published); /* its LSNs may be of another history than what is applied from here on */
+  pubsub_in_free(&r->published); /* its LSNs may be of another history than what is applied from here on */
   r->me = (struct msg_sender){.node_id = r->cfg.node_id, .epoch = pos->tail.epoch};
   r->pos = *pos;
   r->at = pos->tail;
@@ -274,7 +274,7 @@ static void tell_formats(struct receiver *r) {
 }
 
 static void confirm_news(struct receiver *r) {
-  if (r->phase != RP_STREAMING || r->out.bytes >= RECV_ACK_ROOM || !news_in_confirm(&r->published)) return;
+  if (r->phase != RP_STREAMING || r->out.bytes >= RECV_ACK_ROOM || !pubsub_in_confirm(&r->published)) return;
   struct buf b = {0};
   recv_push(r, msg_put_news_taken(&b, &r->me, r->published.taken), &b);
 }
@@ -340,7 +340,7 @@ void receiver_input(struct receiver *r, const void *p, size_t n, uint64_t now_ns
   recv_clock(r, now_ns);
   if (!recv_talking(r)) return;
   if (n) r->in_ns = r->now_ns;
-  hindrance_input(&r->hindrance, n);
+  stall_input(&r->stall, n);
   if (frame_reader_feed(&r->in, p, n))
     recv_end(r, DW_NO_MEMORY, false, "out of memory while receiving from the primary");
   recv_advance(r);
@@ -395,7 +395,7 @@ void receiver_wall(struct receiver *r, uint64_t wall_ns, uint64_t now_ns) {
 }
 
 void receiver_applier(struct receiver *r, dw_lsn commit_lsn, dw_lsn applied, bool store_waits, uint64_t now_ns) {
-  hindrance_applier(&r->hindrance, commit_lsn, applied, store_waits, now_ns);
+  stall_applier(&r->stall, commit_lsn, applied, store_waits, now_ns);
 }
 
 void receiver_tick(struct receiver *r, uint64_t now_ns) {
@@ -481,7 +481,7 @@ static bool next_storage(struct receiver *r, struct recv_action *a) {
 /* Behind all that the log needs. */
 static bool next_published(struct receiver *r, struct recv_action *a) {
   struct buf items;
-  if (!news_in_due(&r->published, r->applied, &items)) return false;
+  if (!pubsub_in_due(&r->published, r->applied, &items)) return false;
   *a = (struct recv_action){.type = RECV_NEWS, .news = items};
   confirm_news(r);
   return true;

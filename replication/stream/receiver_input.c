@@ -86,7 +86,7 @@ static int on_members(struct receiver *r, const struct frame *f) {
 static int on_news(struct receiver *r, const struct frame *f) {
   struct msg_news m;
   int rc = msg_get_news(f, &m);
-  if (rc == DW_OK) rc = news_in_piece(&r->published, m.piece, m.bytes);
+  if (rc == DW_OK) rc = pubsub_in_piece(&r->published, m.piece, m.bytes);
   if (rc != DW_NO_MEMORY) return rc;
   recv_log(r, DW_LOG_ERROR, "out of memory: Pub/Sub messages from the primary are dropped until the next connection");
   return DW_OK;

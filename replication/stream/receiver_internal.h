@@ -102,7 +102,7 @@ struct receiver {
   bool sync_now;
   uint64_t sync_epoch; /* of the log's end when the sync began; then of what is durable: goes into our frames */
   uint64_t lazy_bytes, lazy_ns; /* unsynced that nobody waits for; since when (0: none) */
-  struct hindrance hindrance;
+  struct stall stall;
 
   /* acks */
   bool ack_now;
@@ -117,7 +117,7 @@ struct receiver {
   bool fresh_changed, probes_lost, members_changed;
   struct msg_members members;
   uint64_t members_epoch; /* of the log of who sent them */
-  struct news_in published;
+  struct pubsub_in published;
   struct {
     uint64_t id;
     dw_lsn commit_lsn;

@@ -169,7 +169,7 @@ static uint64_t took_ns(const struct receiver *r, uint64_t now_ns) {
 void receiver_appended(struct receiver *r, int rc, const struct wal_pos *tail, const char *text, uint64_t now_ns) {
   bool received_waits = false;
   size_t bytes = r->appending.bytes;
-  hindrance_appended(&r->hindrance, took_ns(r, now_ns));
+  stall_appended(&r->stall, took_ns(r, now_ns));
   if (r->store == RS_APPEND && r->store_open) note_needs(r, &received_waits);
   if (recv_answer(r, RS_APPEND, rc, text, now_ns)) {
     r->pos.tail = *tail;
@@ -183,7 +183,7 @@ void receiver_appended(struct receiver *r, int rc, const struct wal_pos *tail, c
 }
 
 void receiver_synced(struct receiver *r, int rc, dw_lsn durable, const char *text, uint64_t now_ns) {
-  hindrance_synced(&r->hindrance, took_ns(r, now_ns));
+  stall_synced(&r->stall, took_ns(r, now_ns));
   if (recv_answer(r, RS_SYNC, rc, text, now_ns)) {
     if (durable > r->durable) r->durable = durable;
     r->me.epoch = r->sync_epoch;
@@ -222,7 +222,7 @@ void recv_send_ack(struct receiver *r) {
 static uint64_t send_probe(struct receiver *r, uint8_t hops, bool awaited) {
   if (r->phase != RP_STREAMING || r->out.bytes > 65536) return 0;
   struct msg_probe m = {.id = staleness_sent(&r->stale, r->now_ns, awaited), .mono_ns = r->now_ns, .hops = hops};
-  m.hindrance = r->hindrance.sums;
+  m.stall = r->stall.sums;
   if (r->wall_ns) m.wall_ns = r->wall_ns + (r->now_ns - r->wall_at_ns);
   struct buf b = {0};
   return recv_push(r, msg_put_probe(&b, &r->me, &m), &b) ? m.id : 0;

@@ -113,7 +113,7 @@ void shipper_destroy(struct shipper *s) {
   outq_free(&s->out);
   ckpt_sender_free(&s->ckpt);
   buf_free(&s->anchors);
-  news_out_free(&s->news);
+  pubsub_out_free(&s->news);
   wal_packer_free(s->packer);
   free(s);
 }

@@ -147,7 +147,7 @@ void shipper_commit(struct shipper *, dw_lsn commit_lsn, uint64_t now_ns);
 void shipper_members(struct shipper *, const struct msg_members *, uint64_t now_ns);
 /* Something was published: copied for a peer that streams and takes NEWS, and sent from the next tick on. False: dropped,
  * since too much waits for it. */
-bool shipper_news(struct shipper *, const struct news *);
+bool shipper_news(struct shipper *, const struct pubsub_item *);
 /* From now on at most so many bytes of blocks a second go out as packs (message PACKED), which costs time on this side;
  * what is beyond that goes out as it is. 0, the state after shipper_create: no packs. */
 void shipper_pack_rate(struct shipper *, uint64_t bytes_per_s);

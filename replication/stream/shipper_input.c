@@ -261,7 +261,7 @@ static void on_frame(struct shipper *s, const struct frame *f) {
   case MSG_ACK: on_ack(s, f); break;
   case MSG_PROBE: on_probe(s, f); break;
   case MSG_REFUSE: on_refuse(s, f); break;
-  case MSG_NEWS_TAKEN: rc = news_out_taken(&s->news, msg_get_news_taken(f)); break;
+  case MSG_NEWS_TAKEN: rc = pubsub_out_taken(&s->news, msg_get_news_taken(f)); break;
   case MSG_CKPT_WANT: rc = on_want(s, f); break;
   case MSG_CKPT_ACK: rc = on_ckpt_ack(s, f); break;
   case MSG_CKPT_INSTALLED: rc = on_installed(s, f); break;

@@ -65,7 +65,7 @@ struct shipper {
   const struct msg_members *members; /* the driver's */
   bool members_due;
 
-  struct news_out news;
+  struct pubsub_out news;
   bool news_went; /* a piece of it, since the log was last read */
 
   enum ship_ask locate, read, make, chunk, fetch, fence;

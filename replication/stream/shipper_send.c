@@ -155,8 +155,8 @@ void ship_tell_members(struct shipper *s) {
 
 /* ---- news ---------------------------------------------------------------------------------- */
 
-bool shipper_news(struct shipper *s, const struct news *m) {
-  return s->phase != SHIP_STREAMING || !s->hello.news || news_out_offer(&s->news, m);
+bool shipper_news(struct shipper *s, const struct pubsub_item *m) {
+  return s->phase != SHIP_STREAMING || !s->hello.news || pubsub_out_offer(&s->news, m);
 }
 
 /* One piece for each read of the log, so that neither starves the other; more only while nothing else is to be sent.
@@ -166,10 +166,10 @@ void ship_tell_news(struct shipper *s) {
   if (s->phase != SHIP_STREAMING || (s->news_went && !idle) || s->out.heap_bytes >= s->cfg.max_output_bytes) return;
   struct msg_news m = {0};
   struct buf b = {0};
-  m.bytes = news_out_piece(&s->news, &m.piece);
+  m.bytes = pubsub_out_piece(&s->news, &m.piece);
   if (!m.bytes || outq_reserve(&s->out, 1) || msg_put_news(&b, &s->me, &m)) return;
   ship_push(s, &b);
-  news_out_sent(&s->news, m.bytes);
+  pubsub_out_sent(&s->news, m.bytes);
   s->news_went = true;
 }
 

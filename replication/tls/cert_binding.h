@@ -16,36 +16,36 @@
  * The file is valid if and only if it matches docs/operations/security/tls.md: magic, version, count, entries and
  * checksum. Each entry has a unique nonzero id, a kind, and a UTF-8 name padded with zeros.
  */
-#ifndef DW_REPLICATION_BOUND_IDS_H
-#define DW_REPLICATION_BOUND_IDS_H
+#ifndef DW_TLS_CERT_BINDING_H
+#define DW_TLS_CERT_BINDING_H
 
 #include <stdint.h>
 
 #include "replication/tls/cert_name.h"
 #include "wal/base/bytes.h"
 
-#define BOUND_IDS_MAX 4096u
-#define BOUND_IDS_OF_A_NAME 128u
-#define BOUND_IDS_FILE_BYTES (24u + 80u * BOUND_IDS_MAX) /* maximum file size */
+#define CERT_BINDINGS_MAX 4096u
+#define CERT_BINDINGS_PER_NAME 128u
+#define CERT_BINDINGS_FILE_BYTES (24u + 80u * CERT_BINDINGS_MAX) /* maximum file size */
 
-struct bound_id {
+struct cert_binding {
   uint64_t node_id;
   enum cert_kind kind;
   char name[CERT_NAME_BYTES];
 };
 
-struct bound_ids {    /* zero-initialise */
+struct cert_bindings {    /* zero-initialise */
   struct buf entries; /* oldest first */
   uint64_t changes;
 };
 
-void bound_ids_free(struct bound_ids *);
+void cert_bindings_free(struct cert_bindings *);
 /* Returns DW_OK if the claim is accepted, and increments `changes` if the binding is new. Otherwise changes nothing
  * and returns DW_LOCKED, DW_NO_SPACE or DW_INVALID, with advice in the message, or DW_NO_MEMORY. */
-int bound_ids_claim(struct bound_ids *, const struct bound_id *self, const struct bound_id *claim);
-bool bound_ids_forget(struct bound_ids *, uint64_t node_id); /* false if the id was not bound */
+int cert_bindings_claim(struct cert_bindings *, const struct cert_binding *self, const struct cert_binding *claim);
+bool cert_bindings_forget(struct cert_bindings *, uint64_t node_id); /* false if the id was not bound */
 
-int bound_ids_encode(const struct bound_ids *, struct buf *);          /* appends; may return DW_NO_MEMORY */
-int bound_ids_decode(const uint8_t *, size_t n, struct bound_ids *out); /* DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY */
+int cert_bindings_encode(const struct cert_bindings *, struct buf *);          /* appends; may return DW_NO_MEMORY */
+int cert_bindings_decode(const uint8_t *, size_t n, struct cert_bindings *out); /* DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY */
 
 #endif

@@ -25,12 +25,12 @@ static char *encode(char *to, const char *text) {
   return to;
 }
 
-int cert_mark_format(const char *cluster, enum cert_kind kind, const char *name, char mark[CERT_MARK_BYTES]) {
+int cert_uri_format(const char *cluster, enum cert_kind kind, const char *name, char mark[CERT_URI_BYTES]) {
   if (!is_name(cluster, strlen(cluster), CERT_CLUSTER_BYTES))
     return dw_fail(DW_INVALID, "a cluster name must be 1 to %d bytes of UTF-8 text", CERT_CLUSTER_BYTES - 1);
   if (!is_name(name, strlen(name), CERT_NAME_BYTES))
     return dw_fail(DW_INVALID, "a name in a certificate must be 1 to %d bytes of UTF-8 text", CERT_NAME_BYTES - 1);
-  char *at = encode(stpcpy(mark, CERT_MARK_SCHEME), cluster);
+  char *at = encode(stpcpy(mark, CERT_URI_SCHEME), cluster);
   encode(stpcpy(at, kind == CERT_NODE ? "/node/" : "/client/"), name);
   return DW_OK;
 }
@@ -63,10 +63,10 @@ static bool skip(const char **p, const char *end, const char *word) {
   return true;
 }
 
-bool cert_mark_parse(const char *mark, size_t n, struct cert_name *out) {
+bool cert_uri_parse(const char *mark, size_t n, struct cert_name *out) {
   const char *const end = mark + n;
   struct cert_name who = {0};
-  if (!skip(&mark, end, CERT_MARK_SCHEME)) return false;
+  if (!skip(&mark, end, CERT_URI_SCHEME)) return false;
   const char *at = memchr(mark, '/', (size_t)(end - mark));
   if (!at || !decode(mark, at, who.cluster, sizeof who.cluster)) return false;
   who.kind = skip(&at, end, "/node/") ? CERT_NODE : skip(&at, end, "/client/") ? CERT_CLIENT : CERT_NONE;

@@ -13,17 +13,17 @@
  * identified by its common name (CN). It is a node certificate only if that name is listed in --tls-nodes and the
  * certificate allows both server and client use. So a company CA can sign for anyone without making them a node.
  */
-#ifndef DW_REPLICATION_CERT_NAME_H
-#define DW_REPLICATION_CERT_NAME_H
+#ifndef DW_TLS_CERT_NAME_H
+#define DW_TLS_CERT_NAME_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
 #define CERT_CLUSTER_BYTES 64 /* all three sizes include the terminator */
 #define CERT_NAME_BYTES 65
-#define CERT_MARK_BYTES 400
+#define CERT_URI_BYTES 400
 #define CERT_WARN_DAYS 30 /* warn when this many days of validity remain */
-#define CERT_MARK_SCHEME "dabbawal:"
+#define CERT_URI_SCHEME "dabbawal:"
 
 enum cert_kind { CERT_NONE, CERT_CLIENT, CERT_NODE };
 
@@ -34,8 +34,8 @@ struct cert_name {
 };
 
 /* Formats an identity URI. Returns DW_INVALID if the cluster name or the holder's name is not valid. */
-int cert_mark_format(const char *cluster, enum cert_kind, const char *name, char mark[CERT_MARK_BYTES]);
-bool cert_mark_parse(const char *mark, size_t n, struct cert_name *); /* false if the URI is not valid */
+int cert_uri_format(const char *cluster, enum cert_kind, const char *name, char mark[CERT_URI_BYTES]);
+bool cert_uri_parse(const char *mark, size_t n, struct cert_name *); /* false if the URI is not valid */
 
 /* Returns true if `name` is in the comma-separated list. NULL is the empty list. */
 bool cert_name_listed(const char *list, const char *name);

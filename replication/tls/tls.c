@@ -12,9 +12,9 @@
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
-#define HEAD_BYTES 5u               /* record header: type, version, length */
-#define HELLO_HEAD_BYTES 4u         /* handshake message header: type, length */
-#define RECORDS_OF_A_KEY (1u << 23) /* RFC 8446, 5.5 allows AES-GCM 2^24.5, and OpenSSL does not count */
+#define HEAD_BYTES 5u              /* record header: type, version, length */
+#define HELLO_HEAD_BYTES 4u        /* handshake message header: type, length */
+#define RECORDS_PER_KEY (1u << 23) /* RFC 8446, 5.5 allows AES-GCM 2^24.5, and OpenSSL does not count */
 
 struct tls {
   struct tls_context *context;
@@ -90,19 +90,19 @@ int tls_begin(void) {
 int tls_on_certificate(X509_STORE_CTX *chain, void *none) {
   const SSL *ssl = openssl.X509_STORE_CTX_get_ex_data(chain, openssl.SSL_get_ex_data_X509_STORE_CTX_idx());
   struct tls *t = openssl.SSL_get_ex_data(ssl, 0);
-  const struct tls_question question = {
+  const struct tls_verify_params question = {
       .role = t->role, .cluster = t->cluster, .nodes = t->nodes, .peer = t->name, .host = dials(t) ? t->host : NULL};
   (void)none;
   if (tls_verify(chain, &question, &t->peer) != DW_OK) t->failure = TLS_WE_REFUSE;
   openssl.ERR_clear_error(); /* a tolerated error must not become the result of the current call */
-  return t->failure == TLS_FINE;
+  return t->failure == TLS_NO_FAILURE;
 }
 
 /* ---- error messages ------------------------------------------------------------------------- */
 
 static int fail(struct tls *t, enum tls_failure how, const char *before, const char *after) {
   t->failure = how;
-  return dw_fail(how == TLS_GOODBYE ? DW_CLOSED : DW_INVALID, "%s%s%s", before, t->name, after);
+  return dw_fail(how == TLS_PEER_CLOSED ? DW_CLOSED : DW_INVALID, "%s%s%s", before, t->name, after);
 }
 
 static int fail_plain(struct tls *t) {
@@ -136,7 +136,7 @@ static const char *alert_means(int alert) {
 /* Turns a failed OpenSSL call into an error. Returns DW_OK if OpenSSL only needs more input. */
 static int explain(struct tls *t, int result) {
   const int kind = openssl.SSL_get_error(t->ssl, result);
-  if (kind == SSL_ERROR_WANT_READ && t->failure == TLS_FINE) return DW_OK;
+  if (kind == SSL_ERROR_WANT_READ && t->failure == TLS_NO_FAILURE) return DW_OK;
   const unsigned long error = openssl.ERR_peek_error();
   const int reason = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
   const bool alert = reason >= SSL_AD_REASON_OFFSET && reason < SSL_AD_REASON_OFFSET + 256;
@@ -145,7 +145,7 @@ static int explain(struct tls *t, int result) {
            openssl_reason());
   if (t->failure == TLS_WE_REFUSE) return DW_INVALID; /* tls_verify has set the message */
   if (t->no_memory) return fail_memory(t);
-  if (kind == SSL_ERROR_ZERO_RETURN) return fail(t, TLS_GOODBYE, "", " closed the connection");
+  if (kind == SSL_ERROR_ZERO_RETURN) return fail(t, TLS_PEER_CLOSED, "", " closed the connection");
   if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
     return fail(t, TLS_WE_REFUSE, "", " presented no TLS certificate");
   if (reason == SSL_R_UNSUPPORTED_PROTOCOL) return fail(t, TLS_BROKEN, "", " uses a TLS version that is too old");
@@ -239,7 +239,7 @@ static int shake_hands(struct tls *t) {
 
 /* Clears this thread's error queue, because OpenSSL would report a leftover error as the result of this call. */
 static int begin_call(struct tls *t, const void *in, size_t n, struct buf *wire) {
-  if (t->failure != TLS_FINE && (t->failure != TLS_GOODBYE || n))
+  if (t->failure != TLS_NO_FAILURE && (t->failure != TLS_PEER_CLOSED || n))
     return dw_fail(DW_INVALID, "the TLS connection with %s has already ended", t->name);
   if (openssl.ERR_peek_error()) openssl.ERR_clear_error();
   t->in = in, t->in_left = n, t->wire = wire;
@@ -249,7 +249,7 @@ static int begin_call(struct tls *t, const void *in, size_t n, struct buf *wire)
 /* OpenSSL does not read beyond the current record, so it holds no complete record once the input is consumed. It
  * decrypts into its own buffer. `plain` grows only when the size is known, so an idle connection's buffer stays
  * small. */
-static int open_records(struct tls *t, struct buf *plain) {
+static int decrypt_records(struct tls *t, struct buf *plain) {
   while (t->in_left) {
     size_t got;
     uint8_t first;
@@ -265,15 +265,15 @@ static int open_records(struct tls *t, struct buf *plain) {
 int tls_input(struct tls *t, const void *in, size_t n, struct buf *plain, struct buf *wire) {
   int rc = begin_call(t, in, n, wire);
   if (!rc && !t->ready) rc = shake_hands(t);
-  if (!rc && t->ready) rc = open_records(t, plain);
+  if (!rc && t->ready) rc = decrypt_records(t, plain);
   if (t->ssl && t->hello.data) buf_free(&t->hello);
   t->in_left = 0;
   return rc;
 }
 
-static int seal_record(struct tls *t, const void *bytes, size_t n) {
+static int encrypt_record(struct tls *t, const void *bytes, size_t n) {
   size_t put;
-  if (++t->records == RECORDS_OF_A_KEY && openssl.SSL_version(t->ssl) >= TLS1_3_VERSION) {
+  if (++t->records == RECORDS_PER_KEY && openssl.SSL_version(t->ssl) >= TLS1_3_VERSION) {
     openssl.SSL_key_update(t->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
     t->records = 0;
   }
@@ -282,7 +282,7 @@ static int seal_record(struct tls *t, const void *bytes, size_t n) {
   return rc ? rc : fail(t, TLS_BROKEN, "", " violated the TLS protocol: it started a second handshake");
 }
 
-int tls_seal(struct tls *t, const struct iovec *iov, int n, size_t most, struct buf *wire, size_t *taken) {
+int tls_encrypt(struct tls *t, const struct iovec *iov, int n, size_t most, struct buf *wire, size_t *taken) {
   uint8_t gathered[TLS_RECORD_BYTES];
   size_t held = 0, left = most;
   int rc = t->ready ? begin_call(t, NULL, 0, wire)
@@ -294,19 +294,19 @@ int tls_seal(struct tls *t, const struct iovec *iov, int n, size_t most, struct 
       if (len > sizeof gathered - held) len = sizeof gathered - held;
       at += len, left -= len;
       if (!held && (len == sizeof gathered || i == n - 1 || !left)) { /* a record by itself */
-        rc = seal_record(t, from, len);
+        rc = encrypt_record(t, from, len);
         continue;
       }
       memcpy(gathered + held, from, len);
-      if ((held += len) == sizeof gathered) rc = seal_record(t, gathered, held), held = 0;
+      if ((held += len) == sizeof gathered) rc = encrypt_record(t, gathered, held), held = 0;
     }
-  if (!rc && held) rc = seal_record(t, gathered, held);
+  if (!rc && held) rc = encrypt_record(t, gathered, held);
   if (!rc) *taken = most - left;
   return rc;
 }
 
-void tls_goodbye(struct tls *t, struct buf *wire) {
-  if (!t->ready || (t->failure != TLS_FINE && t->failure != TLS_GOODBYE)) return;
+void tls_shutdown(struct tls *t, struct buf *wire) {
+  if (!t->ready || (t->failure != TLS_NO_FAILURE && t->failure != TLS_PEER_CLOSED)) return;
   t->wire = wire;
   openssl.SSL_shutdown(t->ssl);
   openssl.ERR_clear_error();

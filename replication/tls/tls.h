@@ -33,8 +33,8 @@
  * tls_peer, tls_failure and tls_free may be called. After DW_CLOSED tls_encrypt still works, because the peer may
  * await replies.
  */
-#ifndef DW_REPLICATION_NODE_TLS_H
-#define DW_REPLICATION_NODE_TLS_H
+#ifndef DW_TLS_TLS_H
+#define DW_TLS_TLS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -45,8 +45,8 @@
 #include "replication/tls/cert_name.h"
 #include "wal/base/bytes.h"
 
-#define TLS_FILE_AUTHORITY "ca.crt"
-#define TLS_FILE_REVOKED "ca.crl"
+#define TLS_FILE_CA "ca.crt"
+#define TLS_FILE_CRL "ca.crl"
 #define TLS_FILE_CERT "tls.crt"
 #define TLS_FILE_KEY "tls.key"
 
@@ -70,7 +70,7 @@ struct tls_settings {                 /* strings are copied; NULL and "" are the
   void *arg;
 };
 
-struct tls_facts {
+struct tls_info {
   struct cert_name own;
   int64_t days_left; /* whole days until our chain expires; negative if it has; INT64_MAX without a certificate */
   uint64_t reloads;
@@ -83,7 +83,7 @@ int tls_context_open(const struct tls_settings *, struct tls_context **);
 /* Opens the context of a node, which watches its files. Sets the result to NULL if the options do not enable TLS.
  * Once enabled, TLS is required unless `tls` is DW_TLS_OPTIONAL. `told` is as in tls_settings. */
 int tls_context_of(const dw_options *, void (*told)(void *arg, bool trouble, const char *line), void *arg, struct tls_context **);
-bool tls_is_asked_for(const dw_options *);
+bool tls_is_enabled(const dw_options *);
 struct tls_settings tls_settings_of(const dw_options *); /* borrows the options' strings */
 void tls_context_close(struct tls_context *); /* call after its last connection is freed; accepts NULL */
 /* Reloads the files if one has changed. Existing connections continue, and new ones use the new files. After an
@@ -91,7 +91,7 @@ void tls_context_close(struct tls_context *); /* call after its last connection 
  * would refuse it, the new CAs and CRLs still apply, provided that they trust or revoke the old certificate. Reads
  * files, so do not call it from an event loop. */
 int tls_context_refresh(struct tls_context *);
-void tls_context_facts(struct tls_context *, struct tls_facts *);
+void tls_context_info(struct tls_context *, struct tls_info *);
 /* Returns a counter that increases when the CAs or CRLs change; call tls_recheck then. Costs one atomic load. */
 uint64_t tls_context_trust(const struct tls_context *);
 
@@ -119,12 +119,12 @@ enum tls_role {
 };
 
 enum tls_failure {
-  TLS_FINE,
+  TLS_NO_FAILURE,
   TLS_PEER_IS_PLAIN, /* the peer's first bytes were not TLS, or it answered TLS_NOT_HERE */
   TLS_WE_REFUSE,     /* the peer's certificate is missing or was refused */
   TLS_PEER_REFUSES,  /* the peer sent an alert */
   TLS_BROKEN,        /* any other error */
-  TLS_GOODBYE
+  TLS_PEER_CLOSED
 };
 
 struct tls_peer {
@@ -147,8 +147,8 @@ int tls_input(struct tls *, const void *, size_t n, struct buf *plain, struct bu
 bool tls_ready(const struct tls *); /* true once the handshake has finished and the peer is accepted */
 /* Encrypts up to `most` bytes of iov into records that are as large as possible, and appends them to `wire`. Each
  * record adds 22 to 29 bytes. Sets *taken to the number of bytes consumed. Requires tls_ready. */
-int tls_seal(struct tls *, const struct iovec *, int n, size_t most, struct buf *wire, size_t *taken);
-void tls_goodbye(struct tls *, struct buf *wire); /* appends close_notify if the connection still allows it */
+int tls_encrypt(struct tls *, const struct iovec *, int n, size_t most, struct buf *wire, size_t *taken);
+void tls_shutdown(struct tls *, struct buf *wire); /* appends close_notify if the connection still allows it */
 
 /* Fails if the peer's certificate has been revoked, or its CA is no longer trusted. Expiry after the handshake does
  * not end a connection. Costs one atomic load, or about 0.1 ms if tls_context_trust has changed. */

@@ -27,8 +27,8 @@ struct stamp {
 };
 
 struct tls_context {
-  char *path[FILES];        /* never change; NULL: none */
-  struct tls_duties duties; /* never change */
+  char *path[FILES];            /* never change; NULL: none */
+  struct tls_cert_usage duties; /* never change */
   bool watching;
   pthread_t watcher;
   void (*told)(void *, bool, const char *);
@@ -264,9 +264,9 @@ int tls_context_refresh(struct tls_context *c) {
 /* ---- watching ------------------------------------------------------------------------------- */
 
 static void tell(struct tls_context *c) {
-  struct tls_facts facts;
+  struct tls_info facts;
   char line[400];
-  tls_context_facts(c, &facts);
+  tls_context_info(c, &facts);
   snprintf(line, sizeof line, "reloaded the TLS files: the certificate of \"%s\" has %lld days left", facts.own.name,
            (long long)facts.days_left);
   c->told(c->arg, facts.problem[0], facts.problem[0] ? facts.problem : line);
@@ -315,7 +315,7 @@ static int place(const char *path, const char *name, char **out) {
 }
 
 static int place_files(struct tls_context *c, const struct tls_settings *s) {
-  static const char *const names[FILES] = {TLS_FILE_AUTHORITY, TLS_FILE_REVOKED, TLS_FILE_CERT, TLS_FILE_KEY};
+  static const char *const names[FILES] = {TLS_FILE_CA, TLS_FILE_CRL, TLS_FILE_CERT, TLS_FILE_KEY};
   static const char *const options[FILES] = {"a CA certificate (--tls-ca)", "", "a certificate (--tls-cert)",
                                              "the certificate's key (--tls-key)"};
   const char *const named[FILES] = {s->ca, s->crl, s->cert, s->key};
@@ -333,7 +333,7 @@ static int place_files(struct tls_context *c, const struct tls_settings *s) {
   return rc;
 }
 
-static int copy_duties(const struct tls_settings *s, struct tls_duties *d) {
+static int copy_duties(const struct tls_settings *s, struct tls_cert_usage *d) {
   struct address listen;
   d->listens = given(s->listen), d->dials = s->dials, d->has_peers = s->has_peers;
   if (d->listens && address_parse(s->listen, &listen) == DW_OK) memcpy(d->host, listen.host, sizeof d->host);
@@ -360,7 +360,7 @@ int tls_context_open(const struct tls_settings *s, struct tls_context **out) {
   return rc;
 }
 
-bool tls_is_asked_for(const dw_options *o) {
+bool tls_is_enabled(const dw_options *o) {
   return o->tls != DW_TLS_DEFAULT || o->tls_dir || o->tls_cert || o->tls_key || o->tls_ca || o->tls_crl || o->tls_nodes;
 }
 
@@ -380,7 +380,7 @@ int tls_context_of(const dw_options *o, void (*told)(void *, bool, const char *)
   struct tls_settings settings = tls_settings_of(o);
   settings.watch = true, settings.told = told, settings.arg = arg;
   *out = NULL;
-  return tls_is_asked_for(o) ? tls_context_open(&settings, out) : DW_OK;
+  return tls_is_enabled(o) ? tls_context_open(&settings, out) : DW_OK;
 }
 
 void tls_context_close(struct tls_context *c) {
@@ -406,11 +406,11 @@ void tls_context_now(struct tls_context *c, struct tls_loaded *now) {
   pthread_mutex_unlock(&c->lock);
 }
 
-void tls_context_facts(struct tls_context *c, struct tls_facts *f) {
+void tls_context_info(struct tls_context *c, struct tls_info *f) {
   const int64_t now_s = now_seconds();
   pthread_mutex_lock(&c->lock);
   const int64_t left_s = c->own.ends_s - now_s;
-  *f = (struct tls_facts){.own = c->own.who, .reloads = c->reloads};
+  *f = (struct tls_info){.own = c->own.who, .reloads = c->reloads};
   f->days_left = c->own.ends_s == INT64_MAX ? INT64_MAX : (left_s - (left_s < 0 ? DAY_S - 1 : 0)) / DAY_S;
   memcpy(f->problem,
          c->unreadable[0] ? c->unreadable

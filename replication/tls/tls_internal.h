@@ -1,8 +1,8 @@
 /* Internal declarations of the TLS layer. tls_openssl.c loads OpenSSL, tls_context.c reads the files, tls_chain.c
  * verifies chains, tls_verify.c checks peers, tls_self_check.c checks this node's certificate, and tls.c runs
  * connections. */
-#ifndef DW_REPLICATION_NODE_TLS_INTERNAL_H
-#define DW_REPLICATION_NODE_TLS_INTERNAL_H
+#ifndef DW_TLS_TLS_INTERNAL_H
+#define DW_TLS_TLS_INTERNAL_H
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -42,7 +42,7 @@
 /* clang-format on */
 
 extern struct openssl {
-  OPENSSL_FUNCTIONS(LATE_POINTER)
+  OPENSSL_FUNCTIONS(DYNLIB_POINTER)
 } openssl;
 
 int openssl_load(void);
@@ -91,7 +91,7 @@ const char *tls_date_text(int64_t seconds, char text[TLS_DATE_BYTES]);
 
 /* ---- tls_verify.c --------------------------------------------------------------------------- */
 
-struct tls_question {
+struct tls_verify_params {
   enum tls_role role;
   const char *cluster, *nodes; /* this side's settings */
   const char *peer, *host;
@@ -99,19 +99,19 @@ struct tls_question {
 
 /* Verifies the certificate in `chain`. On failure returns DW_INVALID and sets the error in `chain`, which selects
  * the alert. Fills *who in either case. */
-int tls_verify(X509_STORE_CTX *chain, const struct tls_question *, struct tls_peer *who);
+int tls_verify(X509_STORE_CTX *chain, const struct tls_verify_params *, struct tls_peer *who);
 /* Verifies an accepted peer again, against new CAs and CRLs. */
 int tls_verify_again(SSL_CTX *, SSL *, const char *peer);
 /* Sets `name` to the CN, or to "" unless there is exactly one CN and it is valid text that fits. */
 void tls_common_name(const X509_NAME *, char name[CERT_NAME_BYTES]);
 bool tls_read_holder(X509 *, const char *nodes, struct tls_peer *);        /* false if the identity URI is not valid */
-int tls_check_node(const struct tls_question *, const struct cert_name *); /* DW_INVALID: the holder is not a node */
+int tls_check_node(const struct tls_verify_params *, const struct cert_name *); /* DW_INVALID: the holder is not a node */
 bool tls_names_host(X509 *, const char *host);
 
 /* ---- tls_self_check.c ------------------------------------------------------------------------------ */
 
 /* What this node's certificate is used for. */
-struct tls_duties {
+struct tls_cert_usage {
   char *nodes;                   /* as in tls_settings */
   bool listens, dials;           /* for other nodes; to other nodes */
   bool has_peers;                /* as in tls_settings */
@@ -127,10 +127,10 @@ struct tls_own {
   char problem[256]; /* why peers will refuse it, other than that it has expired; "": they will accept it */
 };
 
-void tls_own_check(SSL_CTX *, const struct tls_duties *, int64_t now_s, struct tls_own *);
+void tls_own_check(SSL_CTX *, const struct tls_cert_usage *, int64_t now_s, struct tls_own *);
 /* DW_INVALID with the reason if peers would refuse the certificate of `renewed`, and that of `in_use` has to stay. */
 int tls_own_check_renewal(SSL_CTX *in_use, const struct tls_own *before, SSL_CTX *renewed, const struct tls_own *after,
-                          const struct tls_duties *, int64_t now_s);
+                          const struct tls_cert_usage *, int64_t now_s);
 bool tls_own_copy(SSL_CTX *to, SSL_CTX *from); /* the certificate, its intermediates and its key. False: see openssl_reason */
 
 #endif

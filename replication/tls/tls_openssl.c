@@ -12,11 +12,11 @@ static int begin(void) {
 }
 
 int openssl_load(void) {
-#define ROW(name) LATE_FUNCTION(openssl, name)
-  static const struct late_function functions[] = {OPENSSL_FUNCTIONS(ROW){0}};
-  static struct late_library library = {
+#define ROW(name) DYNLIB_FUNCTION(openssl, name)
+  static const struct dynlib_function functions[] = {OPENSSL_FUNCTIONS(ROW){0}};
+  static struct dynlib library = {
       .file = "libssl.so.3", .package = "libssl3", .needed_by = "TLS", .functions = functions, .begin = begin};
-  return late_library_load(&library);
+  return dynlib_load(&library);
 }
 
 const char *openssl_reason(void) {

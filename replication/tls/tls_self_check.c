@@ -10,7 +10,7 @@ static STACK_OF(X509) * intermediates_of(SSL_CTX *ssl) {
 }
 
 /* A client's certificate is right for a follower without a vote, and for a node that only serves Redis clients. */
-static bool must_be_a_node(const struct tls_duties *d, const struct cert_name *who) {
+static bool must_be_a_node(const struct tls_cert_usage *d, const struct cert_name *who) {
   if (d->has_peers) return true;
   if (who->cluster[0]) return who->kind == CERT_NODE || (d->listens && !d->dials);
   return cert_name_listed(d->nodes, who->name) || (d->nodes && d->listens && !d->dials);
@@ -33,7 +33,7 @@ static int64_t last_valid_second(struct tls_chain_query query, int64_t ends_s) {
   }
 }
 
-static int check_own(SSL_CTX *ssl, const struct tls_duties *d, int64_t now_s, struct tls_own *own) {
+static int check_own(SSL_CTX *ssl, const struct tls_cert_usage *d, int64_t now_s, struct tls_own *own) {
   const struct tls_chain_query query = {.trust = ssl,
                                         .cert = openssl.SSL_CTX_get0_certificate(ssl),
                                         .others = intermediates_of(ssl),
@@ -53,14 +53,14 @@ static int check_own(SSL_CTX *ssl, const struct tls_duties *d, int64_t now_s, st
   const bool node = must_be_a_node(d, &own->who);
   if (!rc && (node || d->dials)) rc = check_purpose(query, X509_PURPOSE_SSL_CLIENT);
   if (!rc && node) rc = check_purpose(query, X509_PURPOSE_SSL_SERVER);
-  if (!rc && node) rc = tls_check_node(&(struct tls_question){.nodes = d->nodes, .peer = query.holder}, &own->who);
+  if (!rc && node) rc = tls_check_node(&(struct tls_verify_params){.nodes = d->nodes, .peer = query.holder}, &own->who);
   if (!rc && chain.starts_s > now_s)
     rc =
         dw_fail(DW_INVALID, "the certificate of this node is not valid before %s", tls_date_text(chain.starts_s, date));
   return rc;
 }
 
-void tls_own_check(SSL_CTX *ssl, const struct tls_duties *d, int64_t now_s, struct tls_own *own) {
+void tls_own_check(SSL_CTX *ssl, const struct tls_cert_usage *d, int64_t now_s, struct tls_own *own) {
   *own = (struct tls_own){.ends_s = INT64_MAX, .changes_s = INT64_MAX};
   if (check_own(ssl, d, now_s, own)) dw_error_copy(own->problem, sizeof own->problem);
 }
@@ -92,7 +92,7 @@ static bool allows_server(X509 *cert) {
 }
 
 int tls_own_check_renewal(SSL_CTX *in_use, const struct tls_own *before, SSL_CTX *renewed, const struct tls_own *after,
-                          const struct tls_duties *d, int64_t now_s) {
+                          const struct tls_cert_usage *d, int64_t now_s) {
   X509 *old_cert = openssl.SSL_CTX_get0_certificate(in_use), *new_cert = openssl.SSL_CTX_get0_certificate(renewed);
   char date[TLS_DATE_BYTES];
   /* A certificate that never worked must be replaceable by any other. */

@@ -23,17 +23,17 @@ void tls_common_name(const X509_NAME *of, char name[CERT_NAME_BYTES]) {
 }
 
 /* Returns false if the certificate has an invalid identity URI, or more than one. */
-static bool read_mark(X509 *cert, struct cert_name *who) {
+static bool read_identity_uri(X509 *cert, struct cert_name *who) {
   GENERAL_NAMES *names = openssl.X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
-  const size_t scheme = strlen(CERT_MARK_SCHEME);
+  const size_t scheme = strlen(CERT_URI_SCHEME);
   bool valid = true;
   for (int i = 0; valid && i < openssl.OPENSSL_sk_num((OPENSSL_STACK *)names); i++) {
     const GENERAL_NAME *name = openssl.OPENSSL_sk_value((OPENSSL_STACK *)names, i);
     if (name->type != GEN_URI) continue;
     const char *uri = (const char *)openssl.ASN1_STRING_get0_data(name->d.uniformResourceIdentifier);
     const size_t n = (size_t)openssl.ASN1_STRING_length(name->d.uniformResourceIdentifier);
-    if (n >= scheme && strncasecmp(uri, CERT_MARK_SCHEME, scheme) == 0)
-      valid = who->kind == CERT_NONE && cert_mark_parse(uri, n, who);
+    if (n >= scheme && strncasecmp(uri, CERT_URI_SCHEME, scheme) == 0)
+      valid = who->kind == CERT_NONE && cert_uri_parse(uri, n, who);
   }
   openssl.GENERAL_NAMES_free(names);
   return valid;
@@ -50,7 +50,7 @@ bool tls_read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
   const unsigned char *digits = openssl.ASN1_STRING_get0_data(serial);
   for (size_t i = 0; i < (size_t)openssl.ASN1_STRING_length(serial) && 2 * i + 2 < sizeof peer->serial; i++)
     snprintf(peer->serial + 2 * i, 3, "%02X", digits[i]);
-  if (!read_mark(cert, &peer->who)) return false;
+  if (!read_identity_uri(cert, &peer->who)) return false;
   if (peer->who.kind != CERT_NONE) return true;
   tls_common_name(openssl.X509_get_subject_name(cert), peer->who.name);
   peer->who.kind = cert_name_listed(nodes, peer->who.name) && good_for_both_ends(cert) ? CERT_NODE : CERT_CLIENT;
@@ -60,11 +60,11 @@ bool tls_read_holder(X509 *cert, const char *nodes, struct tls_peer *peer) {
 /* ---- identity checks ------------------------------------------------------------------------ */
 
 /* Node certificates are also checked on client ports, where a node may ask another one to take over. */
-static bool has_to_be_a_node(const struct tls_question *q, const struct cert_name *who) {
+static bool has_to_be_a_node(const struct tls_verify_params *q, const struct cert_name *who) {
   return q->role == TLS_FROM_NODE || q->role == TLS_TO_NODE || (q->role != TLS_TO_SERVER && who->kind == CERT_NODE);
 }
 
-static int check_cluster(const struct tls_question *q, const struct cert_name *who) {
+static int check_cluster(const struct tls_verify_params *q, const struct cert_name *who) {
   if (!who->cluster[0] || strcmp(who->cluster, q->cluster) == 0) return DW_OK;
   if (q->cluster[0])
     return dw_fail(DW_INVALID, "the certificate of %s is for cluster %s, not for %s", q->peer, who->cluster,
@@ -74,7 +74,7 @@ static int check_cluster(const struct tls_question *q, const struct cert_name *w
                  who->cluster);
 }
 
-int tls_check_node(const struct tls_question *q, const struct cert_name *who) {
+int tls_check_node(const struct tls_verify_params *q, const struct cert_name *who) {
   const bool listed = cert_name_listed(q->nodes, who->name);
   if (who->kind == CERT_NODE && (listed || !q->nodes)) return DW_OK;
   if (who->kind == CERT_CLIENT && who->cluster[0])
@@ -98,13 +98,13 @@ bool tls_names_host(X509 *cert, const char *host) {
   return found == 1;
 }
 
-static int check_host(const struct tls_question *q, X509 *cert, const struct cert_name *who) {
+static int check_host(const struct tls_verify_params *q, X509 *cert, const struct cert_name *who) {
   if (tls_names_host(cert, q->host)) return DW_OK;
   return dw_fail(DW_INVALID, "the certificate of %s (issued to \"%s\") is not valid for the host %s", q->peer,
                  who->name, q->host);
 }
 
-int tls_verify(X509_STORE_CTX *chain, const struct tls_question *q, struct tls_peer *peer) {
+int tls_verify(X509_STORE_CTX *chain, const struct tls_verify_params *q, struct tls_peer *peer) {
   X509 *cert = openssl.X509_STORE_CTX_get0_cert(chain);
   const struct cert_name *who = &peer->who;
   const bool readable = tls_read_holder(cert, q->nodes, peer);

@@ -5,8 +5,8 @@
  *   audit_record(audit, &(struct audit_event){.kind = AUDIT_REFUSAL, .event = "log-in-refused", .address = peer,
  *                                             .user = name, .via = "resp", .why = "wrong password"});
  */
-#ifndef DW_REPLICATION_AUDIT_H
-#define DW_REPLICATION_AUDIT_H
+#ifndef DW_UTIL_AUDIT_H
+#define DW_UTIL_AUDIT_H
 
 #include <stddef.h>
 
@@ -14,7 +14,7 @@
  * and written as a summary line. Each kind has its own queue capacity. */
 enum audit_kind {
   AUDIT_ACTION, /* a user or setting change, an administrative command or a failover decision; not rate limited */
-  AUDIT_LOG_IN,
+  AUDIT_LOGIN,
   AUDIT_REFUSAL
 };
 

@@ -1,6 +1,6 @@
 /* Holds the last eight log lines of a state machine until its driver collects them. No I/O and no locking. */
-#ifndef DW_REPLICATION_LOG_RING_H
-#define DW_REPLICATION_LOG_RING_H
+#ifndef DW_UTIL_LOG_RING_H
+#define DW_UTIL_LOG_RING_H
 
 #include <stdarg.h>
 #include <stdbool.h>

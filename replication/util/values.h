@@ -1,6 +1,6 @@
 /* Parsers for numbers, sizes, durations and addresses that users type. No I/O; safe in any thread. */
-#ifndef DW_VALUES_H
-#define DW_VALUES_H
+#ifndef DW_UTIL_VALUES_H
+#define DW_UTIL_VALUES_H
 
 #include <stdbool.h>
 #include <stddef.h>

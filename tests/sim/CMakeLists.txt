@@ -1,5 +1,5 @@
 # The simulator: the production objects of wal, engine and replication, with tests/sim in the place of libuv's transport.
-file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c)
+file(GLOB_RECURSE SIM_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(dw_sim_objects OBJECT ${SIM_SOURCES})
 target_link_libraries(dw_sim_objects PRIVATE dw_flags)
 set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARGET_OBJECTS:dw_engine>

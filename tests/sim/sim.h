@@ -31,7 +31,7 @@
 #define DW_SIM_H
 
 #include "replication/node/node.h"
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/disk/sim_disk.h"
 #include "tests/sim/sim_rand.h"
 
 #define SIM_NODES 5
@@ -505,7 +505,7 @@ void archive_end(struct world *); /* reads it to 20 points, and frees it */
 void lag_plan(struct world *);
 void lag_start(struct world *);
 uint64_t lag_of(const struct sim_node *);           /* its apply_delay_ms */
-void lag_look(struct world *, struct sim_node *);   /* after anything it did */
+void lag_watch_sample(struct world *, struct sim_node *);   /* after anything it did */
 bool lag_inside_block(const struct sim_node *);     /* it shows a state that the model has no record of */
 
 /* sim_transport.c */

@@ -226,8 +226,8 @@ int bucket_s3_open(struct env *env, const char *url, struct bucket **out) {
 /* ---- the nodes ------------------------------------------------------------------------------- */
 
 static void end_archiver(struct sim_archiver *of) {
-  archiver_drive_free(&of->drive);
-  catalogue_free(&of->recent);
+  archiver_runner_free(&of->drive);
+  catalog_free(&of->recent);
   of->begun = false;
 }
 
@@ -235,7 +235,7 @@ static void merge_now(struct sim_archive *a, struct sim_archiver *of) {
   const uint32_t today = (uint32_t)(node_wall(&a->w->node[0]) / ARCHIVE_DAY_NS) + rng_percent(&a->r, 30);
   const struct merge_limits limits = {a->config.object_bytes, 3, today};
   if (of->drive.machine.archived.known &&
-      catalogue_load(&of->recent, &a->bucket, &of->drive.log.cluster, CATALOGUE_RECENT) == DW_OK)
+      catalog_load(&of->recent, &a->bucket, &of->drive.log.cluster, CATALOG_RECENT) == DW_OK)
     (void)merge_round(&of->recent, &limits);
 }
 
@@ -246,14 +246,14 @@ static void act(struct sim_archive *a, struct sim_node *n, bool merges) {
   if (of->begun && of->life != n->life) end_archiver(of);
   if (!of->begun) {
     a->config.draw = (uint32_t)rng_next(&a->r);
-    archiver_drive_init(&of->drive, n->e, &a->bucket, &a->config);
+    archiver_runner_init(&of->drive, n->e, &a->bucket, &a->config);
     of->begun = true;
     of->life = n->life;
   }
   of->busy = true;
   n->on_stack++;
   if (merges) merge_now(a, of);
-  for (int steps = 0; !merges && steps < 8 && node_up(n) && archiver_drive_step(&of->drive) == 0;) steps++;
+  for (int steps = 0; !merges && steps < 8 && node_up(n) && archiver_runner_step(&of->drive) == 0;) steps++;
   n->on_stack--;
   of->busy = false;
 }
@@ -264,9 +264,10 @@ static void tick_event(struct world *w, struct sim_node *none, void *arg) {
   (void)none, (void)arg;
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     struct sim_node *n = &w->node[i];
-    const struct archiver_drive *d = &a->node[i].drive;
+    const struct archiver_runner *d = &a->node[i].drive;
     act(a, n, false);
-    if (node_up(n) && rng_percent(&a->r, 3) && archiver_tends(&d->machine, &d->log, node_mono(n))) act(a, n, true);
+    if (node_up(n) && rng_percent(&a->r, 3) && archiver_should_maintain(&d->machine, &d->log, node_mono(n)))
+      act(a, n, true);
   }
   if (a->fail_pct && rng_ppm(&a->r, 4000)) a->away_until_ns = w->now + rng_skewed(&a->r, interval, 30 * interval);
   if (!w->healing && rng_percent(&a->r, 2)) archive_read_points(a, 1);

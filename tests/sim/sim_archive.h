@@ -31,8 +31,8 @@ struct sim_archive {
   struct hash128 cluster;
 
   struct sim_archiver {
-    struct archiver_drive drive;
-    struct catalogue recent;
+    struct archiver_runner drive;
+    struct catalog recent;
     uint32_t life;
     bool begun, busy;
   } node[SIM_NODES];

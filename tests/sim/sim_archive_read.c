@@ -8,8 +8,8 @@ typedef unsigned long long ull;
 
 struct reading {
   struct sim_archive *a;
-  struct catalogue catalogue;
-  struct history history;
+  struct catalog catalog;
+  struct timeline timeline;
   size_t known; /* so many blocks were archived before the catalogue was loaded */
 };
 
@@ -25,13 +25,13 @@ static bool was_known(const struct reading *x, const struct rec *r) {
   return false;
 }
 
-static int find(struct reading *x, const struct history_target *target) {
-  history_free(&x->history);
-  return history_find(&x->catalogue, target, &x->history);
+static int find(struct reading *x, const struct timeline_target *target) {
+  timeline_free(&x->timeline);
+  return timeline_find(&x->catalog, target, &x->timeline);
 }
 
 static const struct rec *stop_of(const struct reading *x) {
-  const struct history *h = &x->history;
+  const struct timeline *h = &x->timeline;
   for (size_t i = 0; i < x->a->rec_count; i++) {
     const struct rec *r = x->a->recs[i];
     if (r->epoch == h->stop_epoch && r->first_lsn <= h->stop_lsn && h->stop_lsn <= r->last_lsn) return r;
@@ -48,7 +48,7 @@ static void read_to(struct reading *x, const struct rec *stop) {
   const struct rec *at = from;
   struct archive_reader *reader = NULL;
   struct wal_block *b;
-  int rc = archive_reader_open(&x->catalogue, &x->history, &(struct wal_pos){from->last_lsn, from->epoch, from->chain},
+  int rc = archive_reader_open(&x->catalog, &x->timeline, &(struct wal_pos){from->last_lsn, from->epoch, from->chain},
                                &reader);
   while (rc == DW_OK && (rc = archive_reader_next(reader, &b)) == DW_OK) {
     const struct rec *r = model_find(w, &b->h.chain);
@@ -68,7 +68,7 @@ static void read_to(struct reading *x, const struct rec *stop) {
 
 static void to_lsn(struct reading *x, const struct rec *goal) {
   struct world *w = x->a->w;
-  struct history_target target = {HISTORY_TO_LSN, rng_between(&x->a->r, goal->first_lsn, goal->last_lsn), 0};
+  struct timeline_target target = {TIMELINE_TO_LSN, rng_between(&x->a->r, goal->first_lsn, goal->last_lsn), 0};
   int rc = find(x, &target);
   for (size_t i = 0; rc == DW_OK && i < x->known; i++) {
     const struct rec *r = x->a->recs[i];
@@ -79,27 +79,27 @@ static void to_lsn(struct reading *x, const struct rec *goal) {
   target.epoch = goal->epoch;
   w->st.two_histories += rc == DW_CONFLICT;
   if (rc == DW_CONFLICT) rc = find(x, &target);
-  if (rc || stop_of(x) != goal || x->history.stop_lsn != target.value)
+  if (rc || stop_of(x) != goal || x->timeline.stop_lsn != target.value)
     world_violation(w, NULL, "restore", "LSN %llu is archived, and not found: %s", (ull)target.value, dw_last_error());
   read_to(x, goal);
 }
 
 static void to_time(struct reading *x, uint64_t ns) {
   struct world *w = x->a->w;
-  struct history_target target = {HISTORY_TO_TIME, ns, 0};
+  struct timeline_target target = {TIMELINE_TO_TIME, ns, 0};
   int rc = find(x, &target);
   const bool chosen = rc == DW_CONFLICT;
   w->st.two_histories += chosen;
   if (chosen) {
-    target.epoch = x->history.choices[rng_below(&x->a->r, x->history.choice_count)].epoch;
+    target.epoch = x->timeline.choices[rng_below(&x->a->r, x->timeline.choice_count)].epoch;
     rc = find(x, &target);
   }
   size_t roots = 0;
-  for (size_t i = 0; i < x->catalogue.run_count; i++) roots += x->catalogue.runs[i].parent == CATALOGUE_NONE;
+  for (size_t i = 0; i < x->catalog.run_count; i++) roots += x->catalog.runs[i].parent == CATALOG_NONE;
   if (rc == DW_NOT_FOUND && roots > 1) return; /* in a gap */
   if (rc) world_violation(w, NULL, "restore", "a time that is archived is not found: %s", dw_last_error());
   const struct rec *stop = stop_of(x);
-  if (stop->wall_ns > ns || stop->wall_ns != x->history.stop_ns)
+  if (stop->wall_ns > ns || stop->wall_ns != x->timeline.stop_ns)
     world_violation(w, NULL, "restore", "LSN %llu is of a later time, or of another", (ull)stop->last_lsn);
   for (size_t i = 0; !chosen && i < x->known; i++) {
     const struct rec *r = x->a->recs[i];
@@ -114,10 +114,9 @@ void archive_read_points(struct sim_archive *a, unsigned points) {
   struct reading x = {.a = a, .known = a->rec_count};
   if (x.known == 0) return;
   a->reliable = true;
-  if (catalogue_load(&x.catalogue, &a->bucket, &a->cluster, 0) || x.catalogue.fault_count)
-    world_violation(a->w, NULL, "archive", "%s",
-                    x.catalogue.fault_count ? x.catalogue.faults[0].name : dw_last_error());
-  a->w->st.archive_gaps += points > 1 ? x.catalogue.gap_count : 0;
+  if (catalog_load(&x.catalog, &a->bucket, &a->cluster, 0) || x.catalog.fault_count)
+    world_violation(a->w, NULL, "archive", "%s", x.catalog.fault_count ? x.catalog.faults[0].name : dw_last_error());
+  a->w->st.archive_gaps += points > 1 ? x.catalog.gap_count : 0;
   for (; points > 0; points--) {
     const struct rec *goal = a->recs[rng_below(&a->r, x.known)];
     if (rng_percent(&a->r, 50))
@@ -126,6 +125,6 @@ void archive_read_points(struct sim_archive *a, unsigned points) {
       to_time(&x, goal->wall_ns + rng_skewed(&a->r, 0, SEC));
   }
   a->reliable = false;
-  history_free(&x.history);
-  catalogue_free(&x.catalogue);
+  timeline_free(&x.timeline);
+  catalog_free(&x.catalog);
 }

@@ -6,7 +6,7 @@
  *   a clean stop        three seconds: a handover, where etcd, the network and the nodes' workers are quick
  */
 #include "engine/core/disk_watchdog.h"
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #define LOOK_NS (200 * MS)
 #define IDLE_NS (10 * SEC) /* the disk of an idle primary is asked for something once within this */

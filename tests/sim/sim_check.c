@@ -207,7 +207,7 @@ void check_node(struct world *w, struct sim_node *n) {
     world_violation(w, n, "needed log", "the log starts behind LSN %llu, the store has persisted LSN %llu only",
                     (ull)p.oldest.lsn, (ull)p.persisted_lsn);
   check_held(w, n, p.oldest.lsn);
-  lag_look(w, n);
+  lag_watch_sample(w, n);
 }
 
 static struct rec *certain(struct sim_node *n) {

@@ -55,7 +55,7 @@ static void look_at_clocks(struct world *w, struct sim_node *n) {
     if (p->role == DW_PRIMARY) time_said(w, node_wall(p), w->now);
     if (p->tail) time_said(w, p->tail->wall_ns, w->now);
   }
-  const struct block_clock *c = &n->e->time->clock;
+  const struct commit_clock *c = &n->e->time->clock;
   if (n->role == DW_PRIMARY) time_said(w, c->highest, node_true_after(n, c->highest_mono));
 }
 
@@ -97,7 +97,7 @@ static void forget_with_disk(struct world *w, const struct sim_node *n) {
   w->lag = (struct sim_lag){.r = w->lag.r, .ahead = w->lag.ahead, .wipes = n->wipes};
 }
 
-void lag_look(struct world *w, struct sim_node *n) {
+void lag_watch_sample(struct world *w, struct sim_node *n) {
   if (!w->plan.delay_ms) return;
   look_at_clocks(w, n);
   if (!lag_of(n)) return;

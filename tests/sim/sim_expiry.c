@@ -84,7 +84,7 @@ void expiry_time_said(struct world *w, uint64_t time, uint64_t true_ns) {
 }
 
 static void look_at_primary(struct world *w, struct sim_node *n) {
-  const struct block_clock *c = &n->e->time->clock;
+  const struct commit_clock *c = &n->e->time->clock;
   struct sim_time *t = &n->time;
   if (t->followed_ms && dw_now_ms(n->e) < t->followed_ms)
     world_violation(w, n, "none comes back", "as a follower it went by %llu ms, promoted by %llu", (ull)t->followed_ms,

@@ -3,7 +3,7 @@
  *
  *   told --> heirs known (the coordinator's view, a second at most) --> each that streams: asked --> stops
  */
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #include "wal/base/status.h"
 

@@ -30,7 +30,7 @@ static void change_event(struct world *w, struct sim_node *none, void *arg) {
     o.mode = (dw_mode)PICK(r, DW_ASYNC, DW_SEMI_SYNC, DW_SYNC, DW_SYNC);
     const uint64_t token_ms = n->e->tuned.token_ms; /* sim_token.c has one beyond the bounds */
     if (o.mode != DW_SYNC) n->lowered = true, n->lowered_life = n->life;
-    if (engine_tune(n->e, &o) != DW_OK) world_violation(w, n, "answered as asked", "%s", dw_last_error());
+    if (engine_set_live_options(n->e, &o) != DW_OK) world_violation(w, n, "answered as asked", "%s", dw_last_error());
     n->e->tuned.token_ms = token_ms;
   }
   world_at(w, w->now + rng_skewed(r, 1000, 1500 * MS), NULL, change_event, NULL);

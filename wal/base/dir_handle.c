@@ -16,14 +16,14 @@
 
 #define LINKS "/proc/thread-self/fd/"
 
-struct held {
-  struct held *next;
+struct dir_handle {
+  struct dir_handle *next;
   int fd;
   char *name, *path; /* `name` is for messages, `path` for system calls */
 };
 
 /* The list is process-wide, like file descriptors. */
-static struct held *all; /* guarded by fork_guard_lock */
+static struct dir_handle *all; /* guarded by fork_guard_lock */
 
 /* Makes `dir` absolute without resolving symbolic links. The caller frees the result. */
 static char *absolute(const char *dir) {
@@ -46,15 +46,15 @@ static char *path_through(int fd) {
 }
 
 /* Frees a handle that is not in the list. */
-static void forget(struct held *h) {
+static void free_handle(struct dir_handle *h) {
   if (h->fd >= 0) close(h->fd);
   free(h->name);
   free(h->path);
   free(h);
-  standard_fds_give_back();
+  standard_fds_release();
 }
 
-static int lead_to(struct held *h, const char *dir) {
+static int open_stable_path(struct dir_handle *h, const char *dir) {
   h->fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (h->fd < 0) return dw_fail_errno(errno, "open directory %s", dir);
   h->path = path_through(h->fd);
@@ -62,35 +62,35 @@ static int lead_to(struct held *h, const char *dir) {
   return h->path ? DW_OK : dw_fail_errno(errno, "cannot resolve the absolute path of %s", dir);
 }
 
-int held_dir_open(const char *dir, char **path) {
-  struct held *h = calloc(1, sizeof *h);
+int dir_handle_open(const char *dir, char **path) {
+  struct dir_handle *h = calloc(1, sizeof *h);
   if (!h || !(h->name = absolute(dir))) {
     free(h);
     return dw_fail_nomem(PATH_MAX);
   }
   h->fd = -1;
-  standard_fds_take();
-  int rc = lead_to(h, dir);
+  standard_fds_reserve();
+  int rc = open_stable_path(h, dir);
   if (rc) {
-    forget(h);
+    free_handle(h);
     return rc;
   }
   *path = h->path;
-  forked_lock();
+  fork_guard_lock();
   h->next = all;
   all = h;
-  forked_unlock();
+  fork_guard_unlock();
   return DW_OK;
 }
 
-void held_dir_close(const char *path) {
+void dir_handle_close(const char *path) {
   if (!path) return;
-  forked_lock();
-  struct held **at = &all, *h;
+  fork_guard_lock();
+  struct dir_handle **at = &all, *h;
   while ((h = *at) && h->path != path) at = &h->next;
   if (h) *at = h->next;
-  forked_unlock();
-  if (h) forget(h);
+  fork_guard_unlock();
+  if (h) free_handle(h);
 }
 
 /* Writes the name of directory `fd` at `at`, followed by `rest`. Returns the length of the name, or 0 if `fd` is
@@ -98,19 +98,19 @@ void held_dir_close(const char *path) {
 static size_t put_name(char *at, size_t cap, int fd, const char *rest) {
   char after[1024];
   size_t n = 0;
-  forked_lock();
-  const struct held *h = all;
+  fork_guard_lock();
+  const struct dir_handle *h = all;
   while (h && h->fd != fd) h = h->next;
   if (h) {
     snprintf(after, sizeof after, "%s", rest); /* `rest` points into the same buffer */
     snprintf(at, cap, "%s%s", h->name, after);
     n = strlen(h->name);
   }
-  forked_unlock();
+  fork_guard_unlock();
   return n;
 }
 
-void held_dir_names(char *text, size_t cap) {
+void dir_handle_restore_names(char *text, size_t cap) {
   for (char *at = text; (at = strstr(at, LINKS)) != NULL;) {
     char *rest = at + sizeof LINKS - 1;
     int fd = (int)strtol(rest, &rest, 10);
@@ -128,13 +128,13 @@ static bool real_name(int fd, char name[PATH_MAX]) {
   return n > 0;
 }
 
-bool held_dir_has(int fd) {
+bool dir_handle_contains(int fd) {
   char file[PATH_MAX], dir[PATH_MAX];
   bool found = false;
   if (!real_name(fd, file)) return false;
-  forked_lock();
-  for (const struct held *h = all; h && !found; h = h->next)
+  fork_guard_lock();
+  for (const struct dir_handle *h = all; h && !found; h = h->next)
     found = real_name(h->fd, dir) && strncmp(file, dir, strlen(dir)) == 0 && file[strlen(dir)] == '/';
-  forked_unlock();
+  fork_guard_unlock();
   return found;
 }

@@ -9,23 +9,23 @@
  * working directory, but not a rename.
  *
  * While a handle is open, descriptors 0 to 2 are also protected from reuse; see standard_fds.h. */
-#ifndef DW_BASE_HELD_DIR_H
-#define DW_BASE_HELD_DIR_H
+#ifndef DW_WAL_BASE_DIR_HANDLE_H
+#define DW_WAL_BASE_DIR_HANDLE_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
 /* Opens `dir` and sets *path to a stable path for it. The path is valid until dir_handle_close frees it. Returns
  * DW_IO or DW_NO_MEMORY on failure. Thread-safe. */
-int held_dir_open(const char *dir, char **path);
-void held_dir_close(const char *path); /* accepts NULL */
+int dir_handle_open(const char *dir, char **path);
+void dir_handle_close(const char *path); /* accepts NULL */
 
 /* Rewrites a message for display: replaces each stable path in `text` with the absolute name under which its
  * directory was opened. `cap` is the size of the buffer. */
-void held_dir_names(char *text, size_t cap);
+void dir_handle_restore_names(char *text, size_t cap);
 
 /* Returns true if `fd` is a file inside one of the open directories. Always false if /proc is not mounted.
  * Thread-safe. */
-bool held_dir_has(int fd);
+bool dir_handle_contains(int fd);
 
 #endif

@@ -10,12 +10,12 @@
 
 static pthread_mutex_t loading = PTHREAD_MUTEX_INITIALIZER;
 
-static int load(const struct late_library *l) {
+static int load(const struct dynlib *l) {
   void *handle = dlopen(l->file, RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE);
   if (!handle)
     return dw_fail(DW_UNSUPPORTED, "%s needs %s (Debian's package %s), which can't be loaded: %s", l->needed_by,
                    l->file, l->package, dlerror());
-  for (const struct late_function *f = l->functions; f->name; f++) {
+  for (const struct dynlib_function *f = l->functions; f->name; f++) {
     void *address = dlsym(handle, f->name);
     if (!address) {
       dlclose(handle);
@@ -28,14 +28,14 @@ static int load(const struct late_library *l) {
   return l->begin ? l->begin() : DW_OK;
 }
 
-int late_library_load(struct late_library *l) {
+int dynlib_load(struct dynlib *l) {
   if (atomic_load_explicit(&l->loaded, memory_order_acquire)) return DW_OK;
   sigset_t before;
-  signals_take(&before); /* a library may start threads as it is loaded */
+  signals_block(&before); /* a library may start threads as it is loaded */
   pthread_mutex_lock(&loading);
   const int rc = atomic_load(&l->loaded) ? DW_OK : load(l);
   if (rc == DW_OK) atomic_store(&l->loaded, true);
   pthread_mutex_unlock(&loading);
-  signals_give_back(&before);
+  signals_restore(&before);
   return rc;
 }

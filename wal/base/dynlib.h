@@ -14,23 +14,23 @@
  *   if (dynlib_load(&library) == DW_OK) curl.curl_easy_init();
  *
  * A library is never unloaded. If the program already links the library, that copy is used. */
-#ifndef DW_BASE_LATE_LIBRARY_H
-#define DW_BASE_LATE_LIBRARY_H
+#ifndef DW_WAL_BASE_DYNLIB_H
+#define DW_WAL_BASE_DYNLIB_H
 
 #include <stdatomic.h>
 
-struct late_function {
+struct dynlib_function {
   const char *name; /* a symbol of the library or of one of its dependencies; NULL ends the list */
   void *pointer;    /* receives the symbol's address */
 };
-#define LATE_POINTER(name) __typeof__(name) *(name);
-#define LATE_FUNCTION(table, name) {#name, &(table).name},
+#define DYNLIB_POINTER(name) __typeof__(name) *(name);
+#define DYNLIB_FUNCTION(table, name) {#name, &(table).name},
 
-struct late_library {
+struct dynlib {
   const char *file;      /* includes the version: "libssl.so.3" */
   const char *package;   /* the Debian package, for error messages */
   const char *needed_by; /* the feature, for error messages: "TLS" */
-  const struct late_function *functions;
+  const struct dynlib_function *functions;
   /* Optional initializer. It is called after the table is filled and before its first use, and returns a DW_* code.
    * It must not call dynlib_load. */
   int (*begin)(void);
@@ -40,6 +40,6 @@ struct late_library {
 /* Loads the library and fills the table, which may be used after DW_OK. Returns DW_UNSUPPORTED if the library or a
  * function is missing; the message says which, and what to install. After a failure the next call tries again.
  * Thread-safe; after success a call costs one atomic load. */
-int late_library_load(struct late_library *);
+int dynlib_load(struct dynlib *);
 
 #endif

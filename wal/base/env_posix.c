@@ -215,17 +215,17 @@ static int posix_exists(struct env *env, const char *path, bool *yes) {
 
 static int posix_hold_dir(struct env *env, const char *dir, char **path) {
   (void)env;
-  return held_dir_open(dir, path);
+  return dir_handle_open(dir, path);
 }
 
 static void posix_let_go_dir(struct env *env, const char *path) {
   (void)env;
-  held_dir_close(path);
+  dir_handle_close(path);
 }
 
 static int posix_keep_others_out(struct env *env, const char *dir, bool made, bool *changed) {
   (void)env;
-  return others_out_of_dir(dir, made, changed);
+  return file_perms_restrict_dir(dir, made, changed);
 }
 
 /* flock can't be asked who has it without taking it, so whoever has it says so by a lock of the other kind. It belongs
@@ -260,13 +260,13 @@ static int posix_lock(struct env *env, const char *path, struct env_file **out) 
   }
   say_locked(fd, F_WRLCK);
   int rc = file_new(fd, path, out);
-  if (rc == DW_OK) forked_close(fd);
+  if (rc == DW_OK) fork_guard_add_fd(fd);
   return rc;
 }
 
 /* Not by closing alone: a process that got a copy of the descriptor otherwise than by fork would keep the lock. */
 static void posix_unlock(struct env_file *f) {
-  forked_keep(f->fd);
+  fork_guard_remove_fd(f->fd);
   say_locked(f->fd, F_UNLCK);
   flock(f->fd, LOCK_UN);
   posix_close(f);

@@ -47,7 +47,7 @@ static bool acl_is_missing(int dir) {
 /* systemd's RestrictSUIDSGID forbids a chmod that has the setgid bit, even if the bit is set already. An access ACL of
  * three entries sets the permission bits alone, and is not stored. If the file has a real ACL, or the file system has
  * none, the setgid bit is given up: it matters more that others stay out. */
-static bool shut_without_setting_setgid(int fd, mode_t mode) {
+static bool restrict_without_setting_setgid(int fd, mode_t mode) {
   struct acl acl = acl_for(false);
   acl.entry[0].perm = htole16((uint16_t)(mode >> 6 & 7));
   acl.entry[1].perm = htole16((uint16_t)(mode >> 3 & 7));
@@ -55,42 +55,43 @@ static bool shut_without_setting_setgid(int fd, mode_t mode) {
   return (has_none && fsetxattr(fd, ACCESS_ACL, &acl, sizeof acl, 0) == 0) || fchmod(fd, mode & 01770u) == 0;
 }
 
-static int shut(int fd, const struct stat *st, const char *name) {
+static int restrict_mode(int fd, const struct stat *st, const char *name) {
   if (!(st->st_mode & OTHERS) || fchmod(fd, st->st_mode & 07770u) == 0) return DW_OK;
-  if (errno == EPERM && st->st_mode & (S_ISUID | S_ISGID) && shut_without_setting_setgid(fd, st->st_mode)) return DW_OK;
+  if (errno == EPERM && st->st_mode & (S_ISUID | S_ISGID) && restrict_without_setting_setgid(fd, st->st_mode))
+    return DW_OK;
   return dw_fail_errno(errno, "%s is still accessible to other users: chmod failed", name);
 }
 
-bool others_out_of_file(int fd) {
+bool file_perms_restrict_file(int fd) {
   struct stat st;
-  return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_mode & OTHERS && shut(fd, &st, "a file") == DW_OK;
+  return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_mode & OTHERS && restrict_mode(fd, &st, "a file") == DW_OK;
 }
 
-static int shut_tree(int fd, const struct acl *acl, int depth);
+static int restrict_tree(int fd, const struct acl *acl, int depth);
 
 /* Skips symbolic links, because their targets do not belong to the engine. */
-static int shut_entry(int dir, const char *name, const struct acl *acl, int depth) {
+static int restrict_entry(int dir, const char *name, const struct acl *acl, int depth) {
   struct stat st;
   if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW)) return DW_OK; /* deleted in the meantime */
-  bool folder = S_ISDIR(st.st_mode);
-  if (!folder && !(S_ISREG(st.st_mode) && st.st_mode & OTHERS)) return DW_OK;
+  bool is_dir = S_ISDIR(st.st_mode);
+  if (!is_dir && !(S_ISREG(st.st_mode) && st.st_mode & OTHERS)) return DW_OK;
   int fd = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC), rc = DW_OK;
   if (fd < 0)
     return st.st_mode & OTHERS
                ? dw_fail_errno(errno, "%s is still accessible to other users: cannot open it to change its permissions",
                                name)
                : rc;
-  if (fstat(fd, &st) == 0) rc = shut(fd, &st, name);
-  if (!folder) {
+  if (fstat(fd, &st) == 0) rc = restrict_mode(fd, &st, name);
+  if (!is_dir) {
     close(fd);
     return rc;
   }
-  int inside = shut_tree(fd, acl, depth + 1);
+  int inside = restrict_tree(fd, acl, depth + 1);
   return rc ? rc : inside;
 }
 
 /* Takes ownership of `fd`. Continues after an error, and returns the last one. */
-static int shut_tree(int fd, const struct acl *acl, int depth) {
+static int restrict_tree(int fd, const struct acl *acl, int depth) {
   int rc = DW_OK;
   DIR *d = depth < DEPTH ? fdopendir(fd) : NULL;
   if (!d) {
@@ -99,7 +100,7 @@ static int shut_tree(int fd, const struct acl *acl, int depth) {
   }
   for (const struct dirent *e; (e = readdir(d));) {
     if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0) continue;
-    int one = shut_entry(fd, e->d_name, acl, depth);
+    int one = restrict_entry(fd, e->d_name, acl, depth);
     if (one) rc = one;
   }
   if (acl_is_missing(fd)) (void)fsetxattr(fd, DEFAULT_ACL, acl, sizeof *acl, 0);
@@ -113,7 +114,7 @@ static bool group_reads(int dir, const struct stat *st) {
   return st->st_mode & S_IRGRP && fstatat(dir, "LOCK", &lock, AT_SYMLINK_NOFOLLOW) == 0 && lock.st_mode & S_IRGRP;
 }
 
-int others_out_of_dir(const char *dir, bool made, bool *changed) {
+int file_perms_restrict_dir(const char *dir, bool made, bool *changed) {
   struct stat st;
   *changed = false;
   int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rc = DW_OK;
@@ -124,13 +125,13 @@ int others_out_of_dir(const char *dir, bool made, bool *changed) {
   }
   if (made && fchmod(fd, 0700) == 0) st.st_mode = S_IFDIR | 0700;
   bool was_open = st.st_mode & OTHERS;
-  rc = shut(fd, &st, dir); /* first, so that other users cannot enter during the walk */
+  rc = restrict_mode(fd, &st, dir); /* first, so that other users cannot enter during the walk */
   *changed = was_open && rc == DW_OK;
   if (!was_open && !acl_is_missing(fd)) {
     close(fd);
     return DW_OK;
   }
   struct acl acl = acl_for(group_reads(fd, &st));
-  int inside = shut_tree(fd, &acl, 0);
+  int inside = restrict_tree(fd, &acl, 0);
   return rc ? rc : inside;
 }

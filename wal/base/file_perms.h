@@ -1,6 +1,6 @@
 /* Removes all permissions of "other" users (neither owner nor group) from the engine's files. */
-#ifndef DW_BASE_OTHERS_H
-#define DW_BASE_OTHERS_H
+#ifndef DW_WAL_BASE_FILE_PERMS_H
+#define DW_WAL_BASE_FILE_PERMS_H
 
 #include <stdbool.h>
 
@@ -11,9 +11,9 @@
  * If `made` is true the directory is new, and only its owner gets access. Otherwise the group keeps its permissions.
  * Sets *changed if other users had access to the directory and lost it. Returns DW_IO if something is still
  * accessible to them; everything else has then been restricted. */
-int others_out_of_dir(const char *dir, bool made, bool *changed);
+int file_perms_restrict_dir(const char *dir, bool made, bool *changed);
 /* Removes the permissions of other users from a regular file, and ignores other file types. Returns true if it
  * removed any. */
-bool others_out_of_file(int fd);
+bool file_perms_restrict_file(int fd);
 
 #endif

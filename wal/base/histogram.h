@@ -3,8 +3,8 @@
  * Only one thread may add at a time, because updates are plain loads and stores. Any thread may read without a lock.
  * A reader may see a duration in its bucket shortly before it appears in the sum. A zeroed struct is an empty
  * histogram. No I/O. */
-#ifndef DW_LATENCY_H
-#define DW_LATENCY_H
+#ifndef DW_WAL_BASE_HISTOGRAM_H
+#define DW_WAL_BASE_HISTOGRAM_H
 
 #include <stdatomic.h>
 #include <stdint.h>

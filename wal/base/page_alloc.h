@@ -2,8 +2,8 @@
  *
  * After malloc frees one large block, it raises its thresholds and permanently retains that much of whatever the
  * process frees. Direct mappings avoid this. They also let idle memory return to the kernel without being freed. */
-#ifndef DW_BASE_PAGES_H
-#define DW_BASE_PAGES_H
+#ifndef DW_WAL_BASE_PAGE_ALLOC_H
+#define DW_WAL_BASE_PAGE_ALLOC_H
 
 #include <stddef.h>
 

@@ -1,8 +1,8 @@
 /* Manages DIR/RESERVE, a preallocated file whose space can be returned to the file system when the disk is full. Its
  * content is irrelevant, and it may be missing. Any thread may call these functions. They return no error codes, but
  * a failure overwrites the calling thread's error message. */
-#ifndef DW_RESERVE_FILE_H
-#define DW_RESERVE_FILE_H
+#ifndef DW_WAL_BASE_RESERVE_FILE_H
+#define DW_WAL_BASE_RESERVE_FILE_H
 
 #include "wal/base/env.h"
 

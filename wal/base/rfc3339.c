@@ -83,7 +83,7 @@ static int refuse_without_zone(const char *text, struct tm local) {
                  text, text, ahead < 0 ? '-' : '+', labs(ahead) / 60, labs(ahead) % 60);
 }
 
-int moment_parse(const char *text, uint64_t *ns) {
+int rfc3339_parse(const char *text, uint64_t *ns) {
   struct tm tm = {0};
   uint32_t fraction = 0;
   int ahead_s = 0;
@@ -100,9 +100,9 @@ int moment_parse(const char *text, uint64_t *ns) {
   return DW_OK;
 }
 
-struct moment moment_text(uint64_t ns) {
+struct rfc3339_text rfc3339_format(uint64_t ns) {
   const time_t s = (time_t)(ns / SECOND_NS);
-  struct moment m;
+  struct rfc3339_text m;
   struct tm tm = {0};
   gmtime_r(&s, &tm);
   const size_t n = strftime(m.text, sizeof m.text, "%Y-%m-%dT%H:%M:%S", &tm);

@@ -19,7 +19,7 @@ int dw_fail(int rc, const char *fmt, ...) {
   va_start(ap, fmt);
   vsnprintf(text, sizeof text, fmt, ap);
   va_end(ap);
-  held_dir_names(text, sizeof text);
+  dir_handle_restore_names(text, sizeof text);
   memcpy(message.text, text, sizeof message.text);
   return rc;
 }

@@ -23,7 +23,7 @@ static void *begin(void *arg) {
   return s.run(s.arg);
 }
 
-void signals_take(sigset_t *before) {
+void signals_block(sigset_t *before) {
   const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
   sigset_t all;
   sigfillset(&all);
@@ -31,7 +31,7 @@ void signals_take(sigset_t *before) {
   pthread_sigmask(SIG_BLOCK, &all, before);
 }
 
-void signals_give_back(const sigset_t *before) {
+void signals_restore(const sigset_t *before) {
   pthread_sigmask(SIG_SETMASK, before, NULL);
 }
 
@@ -41,9 +41,9 @@ int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char 
   *s = (struct start){.run = run, .arg = arg};
   snprintf(s->name, sizeof s->name, "%s", name);
   sigset_t before;
-  signals_take(&before);
+  signals_block(&before);
   int err = pthread_create(thread, NULL, begin, s);
-  signals_give_back(&before);
+  signals_restore(&before);
   if (!err) return DW_OK;
   free(s);
   char reason[128];
@@ -55,49 +55,49 @@ int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char 
 
 /* ---- checking that threads can be started ---------------------------------------------------- */
 
-#define CROWD_MAX 8
+#define PROBE_MAX_THREADS 8
 #define YIELDS_MAX 10000 /* limits the wait for the kernel to stop counting a joined thread */
 
-struct crowd {
+struct probe {
   pthread_mutex_t mu;
   pthread_cond_t over_cond;
   bool over;
 };
 
-struct member {
-  struct crowd *crowd;
+struct probe_thread {
+  struct probe *probe;
   pthread_t thread;
   pid_t id;
 };
 
-static void *stand(void *arg) {
-  struct member *m = arg;
+static void *probe_main(void *arg) {
+  struct probe_thread *m = arg;
   m->id = gettid();
-  pthread_mutex_lock(&m->crowd->mu);
-  while (!m->crowd->over) pthread_cond_wait(&m->crowd->over_cond, &m->crowd->mu);
-  pthread_mutex_unlock(&m->crowd->mu);
+  pthread_mutex_lock(&m->probe->mu);
+  while (!m->probe->over) pthread_cond_wait(&m->probe->over_cond, &m->probe->mu);
+  pthread_mutex_unlock(&m->probe->mu);
   return NULL;
 }
 
-int threads_left(unsigned n) {
-  struct crowd crowd = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, false};
-  struct member members[CROWD_MAX] = {0};
+int threads_available(unsigned n) {
+  struct probe probe = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, false};
+  struct probe_thread members[PROBE_MAX_THREADS] = {0};
   unsigned there = 0;
   int rc = DW_OK;
-  while (there < n && there < CROWD_MAX && rc == DW_OK) {
-    members[there].crowd = &crowd;
-    rc = thread_start(&members[there].thread, stand, &members[there], "dw-store");
+  while (there < n && there < PROBE_MAX_THREADS && rc == DW_OK) {
+    members[there].probe = &probe;
+    rc = thread_start(&members[there].thread, probe_main, &members[there], "dw-store");
     if (rc == DW_OK) there++;
   }
-  pthread_mutex_lock(&crowd.mu);
-  crowd.over = true;
-  pthread_cond_broadcast(&crowd.over_cond);
-  pthread_mutex_unlock(&crowd.mu);
+  pthread_mutex_lock(&probe.mu);
+  probe.over = true;
+  pthread_cond_broadcast(&probe.over_cond);
+  pthread_mutex_unlock(&probe.mu);
   for (unsigned i = 0; i < there; i++) {
     pthread_join(members[i].thread, NULL);
     for (int y = 0; y < YIELDS_MAX && tgkill(getpid(), members[i].id, 0) == 0; y++) sched_yield();
   }
-  pthread_cond_destroy(&crowd.over_cond);
-  pthread_mutex_destroy(&crowd.mu);
+  pthread_cond_destroy(&probe.over_cond);
+  pthread_mutex_destroy(&probe.mu);
   return rc;
 }

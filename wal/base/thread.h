@@ -4,8 +4,8 @@
  * thread would kill a process that waits for it with sigwait or signalfd. Library threads therefore block all
  * signals, except those that report a fault in the thread itself, which crash handlers must receive. Threads that
  * other libraries start from these threads inherit the mask. */
-#ifndef DW_BASE_THREAD_H
-#define DW_BASE_THREAD_H
+#ifndef DW_WAL_BASE_THREAD_H
+#define DW_WAL_BASE_THREAD_H
 
 #include <pthread.h>
 #include <signal.h>
@@ -19,11 +19,11 @@ int thread_start(pthread_t *thread, void *(*run)(void *), void *arg, const char 
 /* Checks that `n` threads (at most 8) can run at once, by starting and joining them. Call it before a library that
  * aborts the process if it cannot start a thread. Nothing is reserved, so a later start can still fail. Returns
  * DW_NO_MEMORY if the check fails. */
-int threads_left(unsigned n);
+int threads_available(unsigned n);
 
 /* Call these around a library call that may start threads, so that those threads inherit the mask described above.
  * signals_block saves the previous mask in `before` for signals_restore. */
-void signals_take(sigset_t *before);
-void signals_give_back(const sigset_t *before);
+void signals_block(sigset_t *before);
+void signals_restore(const sigset_t *before);
 
 #endif

@@ -8,88 +8,88 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-#define STAYS_NS 2000000000u /* how long an idle worker waits for a job before it exits */
-#define RETRY_NS 20000000u   /* delay after a worker could not be started */
-#define PATIENCE_NS 5000000u /* how long timed jobs wait for a busy worker before another is used */
+#define IDLE_TIMEOUT_NS 2000000000u /* how long an idle worker waits for a job before it exits */
+#define RETRY_NS 20000000u          /* delay after a worker could not be started */
+#define BACKLOG_WAIT_NS 5000000u    /* how long timed jobs wait for a busy worker before another is used */
 
 struct worker {
   struct worker *next; /* in `idle` or `ended` */
   pthread_t thread;
   pthread_cond_t cond;
-  struct crew_job *job; /* assigned while the worker was idle */
+  struct thread_pool_job *job; /* assigned while the worker was idle */
 };
 
 struct job_list {
-  struct crew_job *first, *last;
+  struct thread_pool_job *first, *last;
 };
 
 static struct {
   pthread_mutex_t mu; /* guards all fields; never held while a job runs */
-  pthread_cond_t clock_cond, moved;
+  pthread_cond_t timer_cond, moved;
   unsigned members;
   void (*on_thread_start)(void); /* changes only while the pool has no thread */
   bool leaving;                  /* the last user is stopping the threads */
-  pthread_t clock;
-  uint64_t clock_ns;     /* when the timer thread wakes next; 0: immediately */
+  pthread_t timer;
+  uint64_t timer_ns;     /* when the timer thread wakes next; 0: immediately */
   struct job_list timed; /* sorted by time */
   struct job_list ready; /* waiting for a worker */
   unsigned workers;
   unsigned wanted;     /* additional workers to start */
   struct worker *idle; /* a stack, so that the workers that are idle longest time out */
   struct worker *ended;
-} crew = {.mu = PTHREAD_MUTEX_INITIALIZER, .clock_cond = PTHREAD_COND_INITIALIZER, .moved = PTHREAD_COND_INITIALIZER};
+} pool = {.mu = PTHREAD_MUTEX_INITIALIZER, .timer_cond = PTHREAD_COND_INITIALIZER, .moved = PTHREAD_COND_INITIALIZER};
 
 /* ---- lists; mu held ------------------------------------------------------------------------- */
 
 /* Inserts `j` after `after`, or at the front if `after` is NULL. */
-static void list_add(struct job_list *l, struct crew_job *after, struct crew_job *j) {
+static void list_add(struct job_list *l, struct thread_pool_job *after, struct thread_pool_job *j) {
   j->prev = after;
   j->next = after ? after->next : l->first;
   *(j->next ? &j->next->prev : &l->last) = j;
   *(after ? &after->next : &l->first) = j;
 }
 
-static void list_remove(struct job_list *l, struct crew_job *j) {
+static void list_remove(struct job_list *l, struct thread_pool_job *j) {
   *(j->next ? &j->next->prev : &l->last) = j->prev;
   *(j->prev ? &j->prev->next : &l->first) = j->next;
 }
 
-static struct crew_job *take_ready(void) {
-  struct crew_job *j = crew.ready.first;
+static struct thread_pool_job *take_ready(void) {
+  struct thread_pool_job *j = pool.ready.first;
   if (!j) return NULL;
-  list_remove(&crew.ready, j);
-  j->state = JOB_RUNS;
+  list_remove(&pool.ready, j);
+  j->state = JOB_RUNNING;
   return j;
 }
 
-static void wake_clock(void) {
-  crew.clock_ns = 0;
-  pthread_cond_signal(&crew.clock_cond);
+static void wake_timer(void) {
+  pool.timer_ns = 0;
+  pthread_cond_signal(&pool.timer_cond);
 }
 
 /* A job scheduled for now goes to the front, because a caller is waiting for it. Timed jobs can wait a little. */
-static void make_ready(struct crew_job *j, bool called) {
+static void make_ready(struct thread_pool_job *j, bool called) {
   j->at_ns = 0;
   j->state = JOB_READY;
-  list_add(&crew.ready, called ? NULL : crew.ready.last, j);
+  list_add(&pool.ready, called ? NULL : pool.ready.last, j);
 }
 
 /* Gives the first ready job, which must exist, to an idle worker. Returns false if all workers are busy. */
 static bool wake_idle(void) {
-  struct worker *w = crew.idle;
+  struct worker *w = pool.idle;
   if (!w) return false;
-  crew.idle = w->next;
+  pool.idle = w->next;
   w->job = take_ready();
   pthread_cond_signal(&w->cond);
   return true;
 }
 
-static void set_time(struct crew_job *j) {
-  struct crew_job *after = crew.timed.last;
+static void set_time(struct thread_pool_job *j) {
+  struct thread_pool_job *after = pool.timed.last;
   while (after && after->at_ns > j->at_ns) after = after->prev;
-  list_add(&crew.timed, after, j);
+  list_add(&pool.timed, after, j);
   j->state = JOB_TIMED;
-  if (crew.clock_ns > j->at_ns) wake_clock();
+  if (pool.timer_ns > j->at_ns) wake_timer();
 }
 
 /* ---- workers -------------------------------------------------------------------------------- */
@@ -106,51 +106,51 @@ static uint64_t now_ns(void) {
 
 static void wait_until(pthread_cond_t *cond, uint64_t ns) {
   const struct timespec t = {.tv_sec = (time_t)(ns / 1000000000u), .tv_nsec = (long)(ns % 1000000000u)};
-  pthread_cond_clockwait(cond, &crew.mu, CLOCK_MONOTONIC, &t);
+  pthread_cond_clockwait(cond, &pool.mu, CLOCK_MONOTONIC, &t);
 }
 
 /* Requires mu, and releases it temporarily. */
-static void run_job(struct crew_job *j) {
+static void run_job(struct thread_pool_job *j) {
   do {
     j->again = false;
     j->at_ns = 0;
-    pthread_mutex_unlock(&crew.mu);
+    pthread_mutex_unlock(&pool.mu);
     j->run(j->arg);
-    pthread_mutex_lock(&crew.mu);
+    pthread_mutex_lock(&pool.mu);
   } while (j->again);
-  j->state = JOB_RESTS;
-  if (j->dismissed)
-    pthread_cond_broadcast(&crew.moved); /* the owner may free the job from here on */
+  j->state = JOB_IDLE;
+  if (j->cancelled)
+    pthread_cond_broadcast(&pool.moved); /* the owner may free the job from here on */
   else if (j->at_ns)
     set_time(j);
 }
 
 /* Returns NULL if the worker should exit. Requires mu, and releases it temporarily. */
-static struct crew_job *await_job(struct worker *w) {
-  const uint64_t until = now_ns() + STAYS_NS;
-  w->next = crew.idle;
-  crew.idle = w;
-  while (!w->job && !crew.leaving && now_ns() < until) wait_until(&w->cond, until);
+static struct thread_pool_job *await_job(struct worker *w) {
+  const uint64_t until = now_ns() + IDLE_TIMEOUT_NS;
+  w->next = pool.idle;
+  pool.idle = w;
+  while (!w->job && !pool.leaving && now_ns() < until) wait_until(&w->cond, until);
   if (!w->job) {
-    struct worker **p = &crew.idle;
+    struct worker **p = &pool.idle;
     while (*p != w) p = &(*p)->next;
     *p = w->next;
   }
-  struct crew_job *j = w->job;
+  struct thread_pool_job *j = w->job;
   w->job = NULL;
   return j;
 }
 
 static void *worker_main(void *arg) {
   struct worker *w = arg;
-  crew.on_thread_start();
-  pthread_mutex_lock(&crew.mu);
-  struct crew_job *j;
+  pool.on_thread_start();
+  pthread_mutex_lock(&pool.mu);
+  struct thread_pool_job *j;
   while ((j = take_ready()) || (j = await_job(w))) run_job(j);
-  w->next = crew.ended;
-  crew.ended = w;
-  wake_clock();
-  pthread_mutex_unlock(&crew.mu);
+  w->next = pool.ended;
+  pool.ended = w;
+  wake_timer();
+  pthread_mutex_unlock(&pool.mu);
   return NULL;
 }
 
@@ -159,14 +159,14 @@ static void *worker_main(void *arg) {
 /* Requires mu, and releases it temporarily. */
 static void join_ended(void) {
   struct worker *w;
-  while ((w = crew.ended)) {
-    crew.ended = w->next;
-    crew.workers--;
-    pthread_mutex_unlock(&crew.mu);
+  while ((w = pool.ended)) {
+    pool.ended = w->next;
+    pool.workers--;
+    pthread_mutex_unlock(&pool.mu);
     pthread_join(w->thread, NULL);
     pthread_cond_destroy(&w->cond);
     free(w);
-    pthread_mutex_lock(&crew.mu);
+    pthread_mutex_lock(&pool.mu);
   }
 }
 
@@ -175,22 +175,22 @@ static bool start_worker(void) {
   struct worker *w = calloc(1, sizeof *w);
   if (!w) return false;
   pthread_cond_init(&w->cond, NULL);
-  crew.workers++;
-  pthread_mutex_unlock(&crew.mu);
+  pool.workers++;
+  pthread_mutex_unlock(&pool.mu);
   const bool started = thread_start(&w->thread, worker_main, w, "dw-crew") == DW_OK;
-  pthread_mutex_lock(&crew.mu);
+  pthread_mutex_lock(&pool.mu);
   if (started) return true;
-  crew.workers--;
+  pool.workers--;
   pthread_cond_destroy(&w->cond);
   free(w);
   return false;
 }
 
 /* Runs a job in the timer thread, because no worker could be started. Requires mu, and releases it temporarily. */
-static bool help(void) {
-  struct crew_job *j = take_ready();
+static bool run_in_timer_thread(void) {
+  struct thread_pool_job *j = take_ready();
   if (!j) return false;
-  crew.wanted--;
+  pool.wanted--;
   run_job(j);
   return true;
 }
@@ -198,107 +198,107 @@ static bool help(void) {
 /* Dispatches the jobs that are due, and returns the time of the next check. Many idle engines check their disks at
  * the same time; one worker runs those jobs in sequence unless they take long. Requires mu, and releases it
  * temporarily. */
-static uint64_t look_at_jobs(uint64_t now) {
-  for (struct crew_job *j; (j = crew.timed.first) && j->at_ns <= now;) {
-    list_remove(&crew.timed, j);
+static uint64_t dispatch_jobs(uint64_t now) {
+  for (struct thread_pool_job *j; (j = pool.timed.first) && j->at_ns <= now;) {
+    list_remove(&pool.timed, j);
     make_ready(j, false);
   }
-  if (crew.ready.first && !crew.wanted && !wake_idle()) crew.wanted = 1;
-  while (crew.wanted) {
-    if (!start_worker()) return help() ? 0 : now + RETRY_NS;
-    crew.wanted--;
+  if (pool.ready.first && !pool.wanted && !wake_idle()) pool.wanted = 1;
+  while (pool.wanted) {
+    if (!start_worker()) return run_in_timer_thread() ? 0 : now + RETRY_NS;
+    pool.wanted--;
   }
-  if (crew.ready.first) return now + PATIENCE_NS;
-  return crew.timed.first ? crew.timed.first->at_ns : UINT64_MAX;
+  if (pool.ready.first) return now + BACKLOG_WAIT_NS;
+  return pool.timed.first ? pool.timed.first->at_ns : UINT64_MAX;
 }
 
-static void *clock_main(void *arg) {
+static void *timer_main(void *arg) {
   (void)arg;
-  crew.on_thread_start();
-  pthread_mutex_lock(&crew.mu);
-  while (!crew.leaving || crew.workers) {
-    crew.clock_ns = UINT64_MAX;
+  pool.on_thread_start();
+  pthread_mutex_lock(&pool.mu);
+  while (!pool.leaving || pool.workers) {
+    pool.timer_ns = UINT64_MAX;
     join_ended();
-    const uint64_t next = look_at_jobs(now_ns());
-    if (!crew.clock_ns || crew.ended || (crew.leaving && !crew.workers)) continue;
-    crew.clock_ns = next;
+    const uint64_t next = dispatch_jobs(now_ns());
+    if (!pool.timer_ns || pool.ended || (pool.leaving && !pool.workers)) continue;
+    pool.timer_ns = next;
     if (next == UINT64_MAX)
-      pthread_cond_wait(&crew.clock_cond, &crew.mu);
+      pthread_cond_wait(&pool.timer_cond, &pool.mu);
     else
-      wait_until(&crew.clock_cond, next);
+      wait_until(&pool.timer_cond, next);
   }
-  pthread_mutex_unlock(&crew.mu);
+  pthread_mutex_unlock(&pool.mu);
   return NULL;
 }
 
 /* ---- interface ------------------------------------------------------------------------------ */
 
-int crew_join(void (*on_thread_start)(void)) {
+int thread_pool_acquire(void (*on_thread_start)(void)) {
   int rc = DW_OK;
-  pthread_mutex_lock(&crew.mu);
-  while (crew.leaving) pthread_cond_wait(&crew.moved, &crew.mu);
-  if (!crew.members) {
-    crew.on_thread_start = on_thread_start;
-    rc = thread_start(&crew.clock, clock_main, NULL, "dw-clock");
+  pthread_mutex_lock(&pool.mu);
+  while (pool.leaving) pthread_cond_wait(&pool.moved, &pool.mu);
+  if (!pool.members) {
+    pool.on_thread_start = on_thread_start;
+    rc = thread_start(&pool.timer, timer_main, NULL, "dw-clock");
   }
-  if (rc == DW_OK) crew.members++;
-  pthread_mutex_unlock(&crew.mu);
+  if (rc == DW_OK) pool.members++;
+  pthread_mutex_unlock(&pool.mu);
   return rc;
 }
 
-void crew_leave(void) {
-  pthread_mutex_lock(&crew.mu);
-  if (--crew.members == 0) {
-    crew.leaving = true;
-    for (struct worker *w = crew.idle; w; w = w->next) pthread_cond_signal(&w->cond);
-    wake_clock();
-    pthread_mutex_unlock(&crew.mu);
-    pthread_join(crew.clock, NULL);
+void thread_pool_release(void) {
+  pthread_mutex_lock(&pool.mu);
+  if (--pool.members == 0) {
+    pool.leaving = true;
+    for (struct worker *w = pool.idle; w; w = w->next) pthread_cond_signal(&w->cond);
+    wake_timer();
+    pthread_mutex_unlock(&pool.mu);
+    pthread_join(pool.timer, NULL);
     (void)malloc_trim(0); /* freed memory lies between live allocations, so only a trim returns it to the system */
-    pthread_mutex_lock(&crew.mu);
-    crew.leaving = false;
-    pthread_cond_broadcast(&crew.moved);
+    pthread_mutex_lock(&pool.mu);
+    pool.leaving = false;
+    pthread_cond_broadcast(&pool.moved);
   }
-  pthread_mutex_unlock(&crew.mu);
+  pthread_mutex_unlock(&pool.mu);
 }
 
-void crew_call(struct crew_job *j) {
-  pthread_mutex_lock(&crew.mu);
+void thread_pool_schedule(struct thread_pool_job *j) {
+  pthread_mutex_lock(&pool.mu);
   if (j->state == JOB_TIMED) {
-    list_remove(&crew.timed, j);
-    j->state = JOB_RESTS;
+    list_remove(&pool.timed, j);
+    j->state = JOB_IDLE;
   }
-  if (j->state == JOB_RUNS) {
-    j->again = !j->dismissed;
-  } else if (j->state == JOB_RESTS && !j->dismissed) {
+  if (j->state == JOB_RUNNING) {
+    j->again = !j->cancelled;
+  } else if (j->state == JOB_IDLE && !j->cancelled) {
     make_ready(j, true);
     if (!wake_idle()) {
-      crew.wanted++;
-      wake_clock();
+      pool.wanted++;
+      wake_timer();
     }
   }
-  pthread_mutex_unlock(&crew.mu);
+  pthread_mutex_unlock(&pool.mu);
 }
 
-void crew_call_at(struct crew_job *j, struct env *env, uint64_t until_ns) {
+void thread_pool_schedule_at(struct thread_pool_job *j, struct env *env, uint64_t until_ns) {
   if (until_ns == UINT64_MAX) return;
   const uint64_t at = ns_of(env_wake_at(env, until_ns));
-  pthread_mutex_lock(&crew.mu);
-  if (!j->dismissed && (!j->at_ns || at < j->at_ns)) {
-    if (j->state == JOB_TIMED) list_remove(&crew.timed, j);
+  pthread_mutex_lock(&pool.mu);
+  if (!j->cancelled && (!j->at_ns || at < j->at_ns)) {
+    if (j->state == JOB_TIMED) list_remove(&pool.timed, j);
     j->at_ns = at;
-    if (j->state == JOB_TIMED || j->state == JOB_RESTS) set_time(j); /* a running job is queued when it returns */
+    if (j->state == JOB_TIMED || j->state == JOB_IDLE) set_time(j); /* a running job is queued when it returns */
   }
-  pthread_mutex_unlock(&crew.mu);
+  pthread_mutex_unlock(&pool.mu);
 }
 
-void crew_dismiss(struct crew_job *j) {
-  pthread_mutex_lock(&crew.mu);
-  j->dismissed = true;
+void thread_pool_cancel(struct thread_pool_job *j) {
+  pthread_mutex_lock(&pool.mu);
+  j->cancelled = true;
   j->again = false;
-  if (j->state == JOB_TIMED) list_remove(&crew.timed, j);
-  if (j->state == JOB_READY) list_remove(&crew.ready, j);
-  if (j->state != JOB_RUNS) j->state = JOB_RESTS;
-  while (j->state == JOB_RUNS) pthread_cond_wait(&crew.moved, &crew.mu);
-  pthread_mutex_unlock(&crew.mu);
+  if (j->state == JOB_TIMED) list_remove(&pool.timed, j);
+  if (j->state == JOB_READY) list_remove(&pool.ready, j);
+  if (j->state != JOB_RUNNING) j->state = JOB_IDLE;
+  while (j->state == JOB_RUNNING) pthread_cond_wait(&pool.moved, &pool.mu);
+  pthread_mutex_unlock(&pool.mu);
 }

@@ -7,8 +7,8 @@
  *
  *   thread_pool_schedule ------------------> job runs ---returns---> idle
  *   thread_pool_schedule_at ---time is due---> ^ scheduled while running: runs again */
-#ifndef DW_CREW_H
-#define DW_CREW_H
+#ifndef DW_WAL_BASE_THREAD_POOL_H
+#define DW_WAL_BASE_THREAD_POOL_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -17,27 +17,27 @@
 
 /* The caller sets `run` and `arg` and zeroes the rest. The caller owns the memory, which must stay valid until
  * thread_pool_cancel returns. */
-struct crew_job {
+struct thread_pool_job {
   void (*run)(void *arg); /* never runs in two threads at once */
   void *arg;
   /* The remaining fields are private to the pool. */
-  struct crew_job *next, *prev; /* links in the list that `state` selects */
-  enum { JOB_RESTS, JOB_TIMED, JOB_READY, JOB_RUNS } state;
-  bool again, dismissed;
+  struct thread_pool_job *next, *prev; /* links in the list that `state` selects */
+  enum { JOB_IDLE, JOB_TIMED, JOB_READY, JOB_RUNNING } state;
+  bool again, cancelled;
   uint64_t at_ns; /* CLOCK_MONOTONIC; 0: never */
 };
 
 /* Registers a user of the pool; the first one starts the timer thread. Returns DW_NO_MEMORY if that fails. Pair each
  * successful call with thread_pool_release; the last release stops all threads. Each new thread of the pool first
  * calls the `on_thread_start` that the first user passed. */
-int crew_join(void (*on_thread_start)(void));
-void crew_leave(void);
+int thread_pool_acquire(void (*on_thread_start)(void));
+void thread_pool_release(void);
 
 /* Runs the job as soon as possible. Any thread may schedule a job, even while holding locks: the pool's lock is only
  * held briefly. */
-void crew_call(struct crew_job *);
+void thread_pool_schedule(struct thread_pool_job *);
 /* Runs the job no later than `until_ns` on the env's monotonic clock. Does nothing for UINT64_MAX. */
-void crew_call_at(struct crew_job *, struct env *, uint64_t until_ns);
-void crew_dismiss(struct crew_job *); /* Waits until the job is not running. Later attempts to schedule it have no effect. */
+void thread_pool_schedule_at(struct thread_pool_job *, struct env *, uint64_t until_ns);
+void thread_pool_cancel(struct thread_pool_job *); /* Waits until the job is not running. Later attempts to schedule it have no effect. */
 
 #endif

@@ -14,31 +14,31 @@
  * An iterator created during a shadowed change may or may not see that change in the files, and the same holds for
  * the ranges that it caches. This is safe, because until range_iters_changed only iterators with the same memtable
  * on top can see those ranges. */
-#ifndef DW_STORE_SCAN_H
-#define DW_STORE_SCAN_H
+#ifndef DW_ENGINE_STORE_CACHE_RANGE_CACHE_ITER_H
+#define DW_ENGINE_STORE_CACHE_RANGE_CACHE_ITER_H
 
 #include "engine/store/run.h"
 #include "engine/store/store.h"
 
-struct scans;
+struct range_iters;
 
 /* Creates the shared state for iterators over `under`. As the range cache fills, it takes a share of the
  * `cache_bytes` of that store's block cache. Returns NULL if `cache_bytes` is too small or memory runs out. */
-struct scans *scans_new(struct store *under, uint64_t cache_bytes);
-void scans_free(struct scans *); /* Accepts NULL. Call it after destroying all iterators and before closing `under`. */
+struct range_iters *range_iters_new(struct store *under, uint64_t cache_bytes);
+void range_iters_free(struct range_iters *); /* Accepts NULL. Call it after destroying all iterators and before closing `under`. */
 /* Reports that the row cache has filled another chunk and now uses `bytes` of the shared budget. This function
  * passes the total on to `under`. */
-void scans_beside(struct scans *, uint64_t bytes);
+void range_iters_set_row_cache_bytes(struct range_iters *, uint64_t bytes);
 
 /* Creates an iterator over user keys, like store_ops.iter_range. During the call, no other thread may change which
  * writes the write buffer shadows. */
-int scans_iter(struct scans *, const dw_range *, struct store_iter **out);
+int range_iters_create_iter(struct range_iters *, const dw_range *, struct store_iter **out);
 
 /* Reports a write to the files, even a failed one. The runs hold all keys that were written. If n is 0, any key may
  * have changed. */
-void scans_changed(struct scans *, struct run *const *, unsigned n);
-bool scans_any(struct scans *); /* returns true if any range is cached */
-void scans_close(struct scans *);
-void scans_open(struct scans *);
+void range_iters_changed(struct range_iters *, struct run *const *, unsigned n);
+bool range_iters_any_cached(struct range_iters *); /* returns true if any range is cached */
+void range_iters_suspend(struct range_iters *);
+void range_iters_resume(struct range_iters *);
 
 #endif

@@ -13,17 +13,17 @@
 #include "wal/base/hash.h"
 #include "wal/base/page_alloc.h"
 
-#define WORTH_BYTES (256u << 10)
-#define MOST_BYTES (1ull << 40)
+#define MIN_BYTES (256u << 10)
+#define MAX_BYTES (1ull << 40)
 #define WAYS 8u
-#define VOIDS 4096u
+#define VERSIONS 4096u
 #define CHUNKS_MIN 32u
 #define CHUNK_MAX_BYTES ((size_t)1 << 20) /* limits how long an eviction can delay a write to the files */
 #define SPARE 2u                          /* evict when fewer chunks than this are empty */
 #define RECORD_MAX 16384u
-#define AT_ONCE 64u /* records to invalidate or evict per lock acquisition */
+#define LOCK_BATCH 64u /* records to invalidate or evict per lock acquisition */
 #define UNIT 8u
-#define PLACE_MASK 0xffffffffffffull /* a slot's record offset, in UNITs, starting at 1 */
+#define OFFSET_MASK 0xffffffffffffull /* a slot's record offset, in UNITs, starting at 1 */
 
 #define ABSENT UINT32_MAX
 
@@ -34,14 +34,14 @@ struct record {
   uint8_t data[];
 };
 
-struct store_cache {
+struct row_cache {
   atomic_uint_fast64_t *slots;
   size_t buckets; /* a power of two */
   uint8_t *records;
   size_t chunk_bytes;
   unsigned chunks;
 
-  atomic_uint voids[VOIDS];
+  atomic_uint versions[VERSIONS];
   atomic_uint all; /* invalidation counter for all keys; odd while suspended */
 
   pthread_mutex_t mu;
@@ -59,15 +59,15 @@ struct store_cache {
   } seats[READER_SEATS];
 };
 
-static atomic_uint_fast64_t *bucket_of(const struct store_cache *c, uint64_t hash) {
+static atomic_uint_fast64_t *bucket_of(const struct row_cache *c, uint64_t hash) {
   return c->slots + (hash & (c->buckets - 1)) * WAYS;
 }
 
-static struct record *record_at(const struct store_cache *c, uint64_t slot) {
-  return (struct record *)(void *)(c->records + ((slot & PLACE_MASK) - 1) * UNIT);
+static struct record *record_at(const struct row_cache *c, uint64_t slot) {
+  return (struct record *)(void *)(c->records + ((slot & OFFSET_MASK) - 1) * UNIT);
 }
 
-static uint64_t slot_for(const struct store_cache *c, uint64_t hash, const struct record *r) {
+static uint64_t slot_for(const struct row_cache *c, uint64_t hash, const struct record *r) {
   return hash >> 48 << 48 | ((uint64_t)((const uint8_t *)r - c->records) / UNIT + 1);
 }
 
@@ -84,14 +84,14 @@ static size_t record_bytes(size_t klen, size_t vlen) {
 }
 
 /* Returns the cache's overhead, excluding records. */
-static size_t own_bytes(const struct store_cache *c) {
+static size_t own_bytes(const struct row_cache *c) {
   return sizeof *c + c->buckets * WAYS * (sizeof *c->slots + 1) + c->chunks * sizeof *c->len;
 }
 
-struct store_cache *store_cache_new(uint64_t bytes) {
-  struct store_cache *c = bytes < WORTH_BYTES ? NULL : calloc(1, sizeof *c);
+struct row_cache *row_cache_new(uint64_t bytes) {
+  struct row_cache *c = bytes < MIN_BYTES ? NULL : calloc(1, sizeof *c);
   if (!c) return NULL;
-  if (bytes > MOST_BYTES) bytes = MOST_BYTES;
+  if (bytes > MAX_BYTES) bytes = MAX_BYTES;
   for (c->buckets = 1; c->buckets * 2 * WAYS * sizeof *c->slots <= bytes / 8;) c->buckets *= 2;
   c->chunks = bytes / CHUNKS_MIN < CHUNK_MAX_BYTES ? CHUNKS_MIN : (unsigned)(bytes / CHUNK_MAX_BYTES);
   c->chunk_bytes = ((size_t)bytes - own_bytes(c)) / c->chunks / UNIT * UNIT;
@@ -102,11 +102,11 @@ struct store_cache *store_cache_new(uint64_t bytes) {
   c->ready = c->unused = c->chunks - 1;
   pthread_mutex_init(&c->mu, NULL);
   if (c->slots && c->once && c->records && c->len) return c;
-  store_cache_free(c);
+  row_cache_free(c);
   return NULL;
 }
 
-void store_cache_free(struct store_cache *c) {
+void row_cache_free(struct row_cache *c) {
   if (!c) return;
   pages_free(c->slots, c->buckets * WAYS * sizeof *c->slots);
   pages_free(c->once, c->buckets * WAYS);
@@ -123,8 +123,8 @@ static void count(atomic_uint_fast64_t *n) {
   atomic_store_explicit(n, atomic_load_explicit(n, memory_order_relaxed) + 1, memory_order_relaxed);
 }
 
-bool store_cache_find(struct store_cache *c, unsigned seat, uint64_t hash, const void *key, size_t klen,
-                      const char **val, size_t *vlen) {
+bool row_cache_find(struct row_cache *c, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
+                    size_t *vlen) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   for (unsigned i = 0; i < WAYS; i++) {
     const uint64_t slot = atomic_load_explicit(&slots[i], memory_order_acquire);
@@ -142,7 +142,7 @@ bool store_cache_find(struct store_cache *c, unsigned seat, uint64_t hash, const
   return false;
 }
 
-void store_cache_ahead(struct store_cache *c, unsigned step, const uint64_t *hashes, size_t n) {
+void row_cache_prefetch(struct row_cache *c, unsigned step, const uint64_t *hashes, size_t n) {
   for (size_t i = 0; i < n && step < 2; i++) {
     atomic_uint_fast64_t *slots = bucket_of(c, hashes[i]);
     if (!step) __builtin_prefetch(slots);
@@ -154,13 +154,13 @@ void store_cache_ahead(struct store_cache *c, unsigned step, const uint64_t *has
   }
 }
 
-uint64_t store_cache_ask(struct store_cache *c, uint64_t hash) {
+uint64_t row_cache_ticket(struct row_cache *c, uint64_t hash) {
   const uint64_t all = atomic_load_explicit(&c->all, memory_order_acquire);
-  return all << 32 | atomic_load_explicit(&c->voids[hash % VOIDS], memory_order_acquire);
+  return all << 32 | atomic_load_explicit(&c->versions[hash % VERSIONS], memory_order_acquire);
 }
 
 /* Allocates space for a record, or returns NULL if no chunk is free. Requires mu. */
-static struct record *reserve(struct store_cache *c, size_t bytes, bool *next) {
+static struct record *reserve(struct row_cache *c, size_t bytes, bool *next) {
   if (c->len[c->at] + bytes > c->chunk_bytes) {
     if (!c->ready) return NULL;
     c->ready--;
@@ -174,7 +174,7 @@ static struct record *reserve(struct store_cache *c, size_t bytes, bool *next) {
 }
 
 /* Returns true if this hash was offered before, and remembers it otherwise. Requires mu. */
-static bool second_time(struct store_cache *c, uint64_t hash) {
+static bool second_time(struct row_cache *c, uint64_t hash) {
   const size_t bits = 8 * c->buckets * WAYS, at = (hash >> 16) % bits;
   if (c->once[at / 8] >> at % 8 & 1) return true;
   c->once[at / 8] = (uint8_t)(c->once[at / 8] | 1u << at % 8);
@@ -186,7 +186,7 @@ static bool second_time(struct store_cache *c, uint64_t hash) {
 }
 
 /* Returns the key's existing slot, or else an empty one, or else one chosen round-robin. Requires mu. */
-static atomic_uint_fast64_t *slot_to_take(struct store_cache *c, uint64_t hash, const void *key, size_t klen) {
+static atomic_uint_fast64_t *slot_to_take(struct row_cache *c, uint64_t hash, const void *key, size_t klen) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash), *empty = NULL;
   for (unsigned i = 0; i < WAYS; i++) {
     const uint64_t slot = atomic_load_explicit(&slots[i], memory_order_relaxed);
@@ -198,13 +198,13 @@ static atomic_uint_fast64_t *slot_to_take(struct store_cache *c, uint64_t hash, 
   return empty ? empty : &slots[c->hand++ % WAYS];
 }
 
-bool store_cache_keep(struct store_cache *c, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
+bool row_cache_insert(struct row_cache *c, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
                       const char *val, size_t vlen) {
   const size_t bytes = record_bytes(klen, vlen);
   bool next = false;
   if (ticket >> 32 & 1 || bytes > RECORD_MAX || bytes > c->chunk_bytes || pthread_mutex_trylock(&c->mu)) return false;
   struct record *r = NULL;
-  if (ticket == store_cache_ask(c, hash) && (c->unused || second_time(c, hash))) r = reserve(c, bytes, &next);
+  if (ticket == row_cache_ticket(c, hash) && (c->unused || second_time(c, hash))) r = reserve(c, bytes, &next);
   if (r) {
     r->klen = (uint16_t)klen;
     r->vlen = val ? (uint32_t)vlen : ABSENT;
@@ -221,24 +221,24 @@ bool store_cache_keep(struct store_cache *c, uint64_t ticket, uint64_t hash, con
 /* ---- writers ------------------------------------------------------------------------------- */
 
 /* Requires mu. */
-static void forget_one(struct store_cache *c, uint64_t hash) {
+static void invalidate_one(struct row_cache *c, uint64_t hash) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
-  atomic_fetch_add_explicit(&c->voids[hash % VOIDS], 1, memory_order_release);
+  atomic_fetch_add_explicit(&c->versions[hash % VERSIONS], 1, memory_order_release);
   for (unsigned i = 0; i < WAYS; i++)
     if (may_be(atomic_load_explicit(&slots[i], memory_order_relaxed), hash))
       atomic_store_explicit(&slots[i], 0, memory_order_release);
 }
 
 /* Prefetches all buckets first, so that their CPU cache misses overlap. */
-static void forget_some(struct store_cache *c, const uint64_t *hashes, size_t n) {
+static void invalidate_batch(struct row_cache *c, const uint64_t *hashes, size_t n) {
   for (size_t i = 0; i < n; i++) __builtin_prefetch(bucket_of(c, hashes[i]));
   pthread_mutex_lock(&c->mu);
-  for (size_t i = 0; i < n; i++) forget_one(c, hashes[i]);
+  for (size_t i = 0; i < n; i++) invalidate_one(c, hashes[i]);
   pthread_mutex_unlock(&c->mu);
 }
 
 /* The fast path for write-only workloads. Returns true if the cache is empty. */
-static bool forget_nothing(struct store_cache *c) {
+static bool invalidate_if_empty(struct row_cache *c) {
   pthread_mutex_lock(&c->mu);
   const bool nothing = !c->kept;
   if (nothing) atomic_fetch_add(&c->all, 2); /* invalidates the tickets of readers that are about to insert */
@@ -246,38 +246,38 @@ static bool forget_nothing(struct store_cache *c) {
   return nothing;
 }
 
-void store_cache_forget(struct store_cache *c, const struct store_body *bodies, size_t n) {
-  if (forget_nothing(c)) return;
-  uint64_t hashes[AT_ONCE];
+void row_cache_invalidate(struct row_cache *c, const struct store_body *bodies, size_t n) {
+  if (invalidate_if_empty(c)) return;
+  uint64_t hashes[LOCK_BATCH];
   size_t count = 0;
   for (size_t i = 0; i < n; i++) {
     size_t off = 0;
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
       hashes[count++] = hash64(op.key, op.klen);
-      if (count == AT_ONCE) forget_some(c, hashes, count), count = 0;
+      if (count == LOCK_BATCH) invalidate_batch(c, hashes, count), count = 0;
     }
   }
-  forget_some(c, hashes, count);
+  invalidate_batch(c, hashes, count);
 }
 
-void store_cache_close(struct store_cache *c, const struct store_body *bodies, size_t n) {
+void row_cache_suspend(struct row_cache *c, const struct store_body *bodies, size_t n) {
   pthread_mutex_lock(&c->mu);
   atomic_fetch_add(&c->all, 1);
   for (size_t i = 0; !bodies && c->kept && i < c->buckets * WAYS; i++)
     atomic_store_explicit(&c->slots[i], 0, memory_order_relaxed);
   if (!bodies) c->kept = 0;
   pthread_mutex_unlock(&c->mu);
-  if (bodies) store_cache_forget(c, bodies, n);
+  if (bodies) row_cache_invalidate(c, bodies, n);
 }
 
-void store_cache_open(struct store_cache *c) {
+void row_cache_resume(struct row_cache *c) {
   atomic_fetch_add(&c->all, 1);
 }
 
 /* ---- eviction ------------------------------------------------------------------------------ */
 
-bool store_cache_wants_room(struct store_cache *c) {
+bool row_cache_needs_eviction(struct row_cache *c) {
   pthread_mutex_lock(&c->mu);
   const bool wants = c->ready < SPARE;
   pthread_mutex_unlock(&c->mu);
@@ -285,7 +285,7 @@ bool store_cache_wants_room(struct store_cache *c) {
 }
 
 /* Clears the record's slot, or points it to a copy if the record had a hit. Requires mu. */
-static void leave(struct store_cache *c, struct record *r, size_t bytes, size_t *moved) {
+static void evict_record(struct row_cache *c, struct record *r, size_t bytes, size_t *moved) {
   const uint64_t hash = hash64(r->data, r->klen), slot = slot_for(c, hash, r);
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   for (unsigned i = 0; i < WAYS; i++) {
@@ -308,15 +308,15 @@ static void leave(struct store_cache *c, struct record *r, size_t bytes, size_t 
   }
 }
 
-void store_cache_make_room(struct store_cache *c, struct readers *readers) {
+void row_cache_evict(struct row_cache *c, struct readers *readers) {
   size_t done = 0, moved = 0;
   pthread_mutex_lock(&c->mu);
   const unsigned chunk = (c->at + c->ready + 1) % c->chunks;
   while (done < c->len[chunk]) {
-    for (unsigned i = 0; i < AT_ONCE && done < c->len[chunk]; i++) {
+    for (unsigned i = 0; i < LOCK_BATCH && done < c->len[chunk]; i++) {
       struct record *r = (struct record *)(void *)(c->records + chunk * c->chunk_bytes + done);
       const size_t bytes = record_bytes(r->klen, value_bytes(r));
-      leave(c, r, bytes, &moved);
+      evict_record(c, r, bytes, &moved);
       done += bytes;
     }
     pthread_mutex_unlock(&c->mu);
@@ -330,7 +330,7 @@ void store_cache_make_room(struct store_cache *c, struct readers *readers) {
   pthread_mutex_unlock(&c->mu);
 }
 
-void store_cache_look(struct store_cache *c, struct store_cache_state *s) {
+void row_cache_stats(struct row_cache *c, struct store_cache_state *s) {
   *s = (struct store_cache_state){0};
   for (unsigned i = 0; i < READER_SEATS; i++) {
     s->hits += atomic_load_explicit(&c->seats[i].hits, memory_order_relaxed);

@@ -13,8 +13,8 @@
  * Records are appended to chunks, which are reused in rotation. Before reuse, a chunk is evicted by a thread that
  * can wait until no reader uses it. Records that had a hit since their insertion are copied forward. Once every
  * chunk has been used, a key is admitted only on its second miss, so keys that are read once do not evict anything. */
-#ifndef DW_STORE_CACHE_H
-#define DW_STORE_CACHE_H
+#ifndef DW_ENGINE_STORE_CACHE_ROW_CACHE_H
+#define DW_ENGINE_STORE_CACHE_ROW_CACHE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -23,40 +23,40 @@
 #include "engine/store/readers.h"
 #include "engine/store/store.h"
 
-struct store_cache;
+struct row_cache;
 
 /* Creates a cache that grows to at most `bytes`, including its own overhead. Returns NULL if `bytes` is too small to
  * be useful or memory runs out. */
-struct store_cache *store_cache_new(uint64_t bytes);
-void store_cache_free(struct store_cache *); /* accepts NULL */
+struct row_cache *row_cache_new(uint64_t bytes);
+void row_cache_free(struct row_cache *); /* accepts NULL */
 
 /* Looks up a key and returns true on a hit. *val is NULL if the key is known to be absent from the files. The caller
  * must be registered as a reader in slot `seat` (readers.h); the value stays valid until the caller leaves. */
-bool store_cache_find(struct store_cache *, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
+bool row_cache_find(struct row_cache *, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
                       size_t *vlen);
 /* Prefetches for store_ops.ahead: the buckets in step 0, and the records in step 1. The caller must be registered as
  * a reader. */
-void store_cache_ahead(struct store_cache *, unsigned step, const uint64_t *hashes, size_t n);
+void row_cache_prefetch(struct row_cache *, unsigned step, const uint64_t *hashes, size_t n);
 /* Returns the ticket for row_cache_insert. Call it before reading the files. */
-uint64_t store_cache_ask(struct store_cache *, uint64_t hash);
+uint64_t row_cache_ticket(struct row_cache *, uint64_t hash);
 /* Tries to cache a record. A NULL `val` records that the key is absent. Returns true if a chunk became full: the
  * cache may then use more memory and need eviction. */
-bool store_cache_keep(struct store_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
+bool row_cache_insert(struct row_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
                       const char *val, size_t vlen);
 
 /* Only one writer at a time may call the next three functions. row_cache_invalidate removes the keys that the bodies
  * write. */
-void store_cache_forget(struct store_cache *, const struct store_body *, size_t n);
+void row_cache_invalidate(struct row_cache *, const struct store_body *, size_t n);
 /* Stops inserts and removes the keys that the bodies write, or all keys if the bodies are NULL. */
-void store_cache_close(struct store_cache *, const struct store_body *, size_t n);
-void store_cache_open(struct store_cache *);
+void row_cache_suspend(struct row_cache *, const struct store_body *, size_t n);
+void row_cache_resume(struct row_cache *);
 
 /* If row_cache_needs_eviction returns true, call row_cache_evict to free the oldest chunk. It waits for `readers`,
  * in which all callers of row_cache_find must be registered. */
-bool store_cache_wants_room(struct store_cache *);
-void store_cache_make_room(struct store_cache *, struct readers *);
+bool row_cache_needs_eviction(struct row_cache *);
+void row_cache_evict(struct row_cache *, struct readers *);
 
 /* Reports the hit and miss counts and the memory in use. */
-void store_cache_look(struct store_cache *, struct store_cache_state *);
+void row_cache_stats(struct row_cache *, struct store_cache_state *);
 
 #endif

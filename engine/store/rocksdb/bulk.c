@@ -112,9 +112,9 @@ bool bulk_restore(const char *dir, const char *why) {
 
 uint64_t rocks_property(rocksdb_t *db, const char *name) {
   uint64_t v = 0;
-  if (!seat_enter()) return 0;
+  if (!exit_guard_enter()) return 0;
   if (rocksdb_property_int(db, name, &v)) v = 0;
-  seat_leave();
+  exit_guard_leave();
   return v;
 }
 
@@ -123,9 +123,9 @@ static bool had_error(rocksdb_t *db) {
 }
 
 int bulk_level0_files(rocksdb_t *db) {
-  if (!seat_enter()) return LEVEL0_FILES;
+  if (!exit_guard_enter()) return LEVEL0_FILES;
   char *files = rocksdb_property_value(db, "rocksdb.num-files-at-level0");
-  seat_leave();
+  exit_guard_leave();
   int n = files ? atoi(files) : LEVEL0_FILES;
   rocksdb_free(files);
   return n;

@@ -3,8 +3,8 @@
  * A new block evicts another and is decompressed into memory that is not in the CPU cache. That costs about 10% of a
  * read, and is wasted if keys are read at random. Only one read in eight is therefore admitted, which still lets hot
  * blocks in. Reads of ascending keys share blocks and are always admitted. No I/O; the state starts zeroed. */
-#ifndef DW_STORE_ADMIT_H
-#define DW_STORE_ADMIT_H
+#ifndef DW_ENGINE_STORE_ROCKSDB_CACHE_ADMISSION_H
+#define DW_ENGINE_STORE_ROCKSDB_CACHE_ADMISSION_H
 
 #include "engine/store/store.h"
 

@@ -1,8 +1,8 @@
 /* Tracks which key ranges of the store's files hold deleted values, and selects those that are worth a compaction.
  *
  * The sizes are estimates. An error costs disk space or CPU time, never data. Pure; the caller does the locking. */
-#ifndef DW_STORE_GARBAGE_H
-#define DW_STORE_GARBAGE_H
+#ifndef DW_ENGINE_STORE_ROCKSDB_DELETED_RANGES_H
+#define DW_ENGINE_STORE_ROCKSDB_DELETED_RANGES_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 /* See exception_guard.h. */
 #include "engine/store/rocksdb/exception_guard.h"
 
-int store_try(void (*fn)(void *), void *arg) {
+int exception_guard_call(void (*fn)(void *), void *arg) {
   try {
     fn(arg);
   } catch (...) {

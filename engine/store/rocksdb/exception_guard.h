@@ -1,8 +1,8 @@
 /* Catches C++ exceptions for C code. RocksDB's C API lets exceptions escape when it cannot start a thread or
  * allocate memory, and an uncaught exception terminates the process. This is the library's only C++ function. It
  * takes a callback, so it needs no RocksDB header. */
-#ifndef DW_STORE_TRY_H
-#define DW_STORE_TRY_H
+#ifndef DW_ENGINE_STORE_ROCKSDB_EXCEPTION_GUARD_H
+#define DW_ENGINE_STORE_ROCKSDB_EXCEPTION_GUARD_H
 
 #ifdef __cplusplus
 extern "C" {
@@ -10,7 +10,7 @@ extern "C" {
 
 /* Calls fn(arg). Returns 0 if it returned, or 1 if it threw an exception. Work that was interrupted is not cleaned
  * up. */
-int store_try(void (*fn)(void *), void *arg);
+int exception_guard_call(void (*fn)(void *), void *arg);
 
 #ifdef __cplusplus
 }

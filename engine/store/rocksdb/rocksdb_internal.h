@@ -8,8 +8,8 @@
  *   rocksdb_deletes.c  the cleanup of deleted keys
  *
  * They share one store_ops table, so an iterator can be used through its store's operations or its own. */
-#ifndef DW_STORE_ROCKSDB_INSIDE_H
-#define DW_STORE_ROCKSDB_INSIDE_H
+#ifndef DW_ENGINE_STORE_ROCKSDB_ROCKSDB_INTERNAL_H
+#define DW_ENGINE_STORE_ROCKSDB_ROCKSDB_INTERNAL_H
 
 #include <limits.h>
 #include <pthread.h>
@@ -29,7 +29,7 @@ struct reclaim {
   atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
   atomic_bool paused;       /* automatic compactions are off */
-  struct crew_job job;
+  struct thread_pool_job job;
 };
 
 /* The state of rocksdb_deletes.c. */

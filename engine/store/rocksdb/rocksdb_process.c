@@ -89,7 +89,7 @@ static bool empty_pool(void) {
 /* ---- fork ---------------------------------------------------------------------------------------- */
 
 static bool exits(void) {
-  return atomic_load(&seats_closed);
+  return atomic_load(&exit_guard_closed);
 }
 
 static bool in_use(void) {
@@ -103,18 +103,18 @@ static void prepare_fork(void) {
     pool_sizes(pool);
     child_is_orphan = !empty_pool();
   }
-  seats_before_fork();
+  exit_guard_before_fork();
 }
 
 /* Restores the pool in the parent, because other RocksDB users in this process may rely on it. */
 static void after_fork(void) {
   int none[POOLS] = {0};
   sigset_t before;
-  seats_after_fork(false);
+  exit_guard_after_fork(false);
   if (!orphan && !exits() && !in_use()) {
-    signals_take(&before);
-    if (store_try(resize_pool, pool)) resize_pool(none); /* the next open asks for them again */
-    signals_give_back(&before);
+    signals_block(&before);
+    if (exception_guard_call(resize_pool, pool)) resize_pool(none); /* the next open asks for them again */
+    signals_restore(&before);
   }
   pthread_mutex_unlock(&mu);
 }
@@ -125,7 +125,7 @@ static void note_status(int status, void *arg) {
 }
 
 static void in_child(void) {
-  seats_after_fork(true);
+  exit_guard_after_fork(true);
   orphan = child_is_orphan;
   stores = NULL; /* they belong to the parent */
   busy = 0;
@@ -141,17 +141,17 @@ static void before_destructors(void) {
     fflush(NULL);
     _exit(exit_status);
   }
-  seats_close();
+  exit_guard_close();
   pthread_mutex_lock(&mu);
   for (const struct open_store *s = stores; s; s = s->next) rocksdb_cancel_all_background_work(s->db, 0);
   pthread_mutex_unlock(&mu);
-  seats_await(EXIT_MS);
+  exit_guard_wait(EXIT_MS);
 }
 
 /* ---- calls --------------------------------------------------------------------------------------- */
 
 bool process_enter(void) {
-  if (seat_enter()) return true;
+  if (exit_guard_enter()) return true;
   dw_fail(DW_CLOSED, "cannot use the store: the process is exiting");
   return false;
 }
@@ -194,7 +194,7 @@ static int begin_open(void) {
     rc = dw_fail(DW_NO_MEMORY, "cannot open the store: an earlier open ran out of threads or memory and left RocksDB "
                                "unusable; restart this process");
   else
-    rc = threads_left(THREADS); /* check first, because an exception leaks state that cannot be closed */
+    rc = threads_available(THREADS); /* check first, because an exception leaks state that cannot be closed */
   if (rc) end_busy();
   return rc;
 }
@@ -209,9 +209,9 @@ int process_open(const rocksdb_options_t *options, const char *dir, bool read_on
     free(s);
     return rc;
   }
-  signals_take(&before);
-  bool thrown = store_try(call_open, &call) != 0;
-  signals_give_back(&before);
+  signals_block(&before);
+  bool thrown = exception_guard_call(call_open, &call) != 0;
+  signals_restore(&before);
 
   pthread_mutex_lock(&mu);
   broken |= thrown;

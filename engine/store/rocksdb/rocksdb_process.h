@@ -10,8 +10,8 @@
  *                  child of a process with an open store cannot open a store.
  *   exit           Threads that are still writing would use destroyed objects, so the stores are stopped before
  *                  the destructors run. */
-#ifndef DW_STORE_PROCESS_H
-#define DW_STORE_PROCESS_H
+#ifndef DW_ENGINE_STORE_ROCKSDB_ROCKSDB_PROCESS_H
+#define DW_ENGINE_STORE_ROCKSDB_ROCKSDB_PROCESS_H
 
 #include <rocksdb/c.h>
 #include <stdbool.h>
@@ -27,6 +27,6 @@ void process_close(rocksdb_t *);
 /* Call these around every use of RocksDB; they may be nested. If the process is exiting, process_enter sets the
  * thread's error message and returns false, and the caller must not call RocksDB. */
 bool process_enter(void);
-static inline void process_leave(void) { seat_leave(); }
+static inline void process_leave(void) { exit_guard_leave(); }
 
 #endif

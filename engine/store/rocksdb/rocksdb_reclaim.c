@@ -32,7 +32,7 @@ bool reclaim_range(struct rocks *r, const char *first, size_t first_n, const cha
 }
 
 /* If it fails, the next urgent request or the next open tries again. */
-static bool merge(struct rocks *r, uint32_t spaces) {
+static bool compact_namespaces(struct rocks *r, uint32_t spaces) {
   for (unsigned ns = 0; ns < 32; ns++) {
     const char from = (char)ns, to = (char)(ns + 1);
     if (spaces >> ns & 1 && !reclaim_range(r, &from, 1, &to, 1)) return false;
@@ -60,8 +60,8 @@ static bool free_emptied(struct rocks *r) {
   pthread_mutex_unlock(&r->reclaim.mu);
   if (!spaces) return true;
   if (reclaim_snapshot_before(r, sequence))
-    crew_call_at(&r->reclaim.job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + AGAIN_NS);
-  else if (merge(r, spaces))
+    thread_pool_schedule_at(&r->reclaim.job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + AGAIN_NS);
+  else if (compact_namespaces(r, spaces))
     note_done(r, sequence);
   else
     return false;
@@ -92,14 +92,14 @@ static void run(void *arg) {
 
 /* Schedules the job, from any thread. Returns false if it will not run. A store in bulk-load mode is skipped,
  * because it is reopened soon. */
-static bool call(struct rocks *r) {
+static bool schedule_job(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
   if (r->loading) return false;
   if (!k->joined) {
-    if (crew_join(store_thread_uncounted) != DW_OK) return false;
-    if (atomic_exchange(&k->joined, true)) crew_leave(); /* another thread was faster */
+    if (thread_pool_acquire(store_thread_uncounted) != DW_OK) return false;
+    if (atomic_exchange(&k->joined, true)) thread_pool_release(); /* another thread was faster */
   }
-  crew_call(&k->job);
+  thread_pool_schedule(&k->job);
   return true;
 }
 
@@ -109,7 +109,7 @@ void rocks_reclaim(struct store *s, enum store_reclaim how) {
   if (r->read_only || !process_enter()) return;
   if (deletes_due(r, how) || (how == STORE_RECLAIM_URGENT && (k->spaces || k->paused))) {
     k->asked |= 1u << how;
-    if (!call(r)) k->asked = 0;
+    if (!schedule_job(r)) k->asked = 0;
   }
   process_leave();
 }
@@ -133,7 +133,7 @@ void reclaim_write(struct rocks *r, rocksdb_writebatch_t *wb, uint32_t spaces, c
   if (!*err) {
     k->spaces |= spaces;
     k->sequence = rocksdb_get_latest_sequence_number(r->db);
-    (void)call(r);
+    (void)schedule_job(r);
   }
   pthread_mutex_unlock(&k->mu);
 }
@@ -149,12 +149,12 @@ void reclaim_open(struct rocks *r, const struct store_options *opt) {
   pthread_mutex_init(&r->deletes.mu, NULL);
   r->deletes.large = opt->large;
   k->paused = opt->pause_compactions;
-  k->job = (struct crew_job){.run = run, .arg = r};
+  k->job = (struct thread_pool_job){.run = run, .arg = r};
   if (r->read_only) return;
   pthread_mutex_lock(&k->mu);
   (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces,
                         k); /* an error costs only disk space */
-  if (k->spaces) (void)call(r);
+  if (k->spaces) (void)schedule_job(r);
   pthread_mutex_unlock(&k->mu);
 }
 
@@ -166,8 +166,8 @@ void reclaim_close(struct rocks *r) {
       rocksdb_disable_manual_compaction(r->db);
       process_leave();
     }
-    crew_dismiss(&k->job);
-    crew_leave();
+    thread_pool_cancel(&k->job);
+    thread_pool_release();
   }
   pthread_mutex_destroy(&k->mu);
   pthread_mutex_destroy(&r->deletes.mu);

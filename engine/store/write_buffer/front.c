@@ -109,19 +109,19 @@ static int see_large(void *large, const char *val, size_t n) {
 static bool has_work(const struct front *f) {
   return !f->busy && !f->rc && !f->closing &&
          (f->full || f->asked > f->settled || f->active->count >= f->sort_from || f->many_runs ||
-          (f->cache && store_cache_wants_room(f->cache)));
+          (f->cache && row_cache_needs_eviction(f->cache)));
 }
 
 void front_moved(struct front *f) {
   pthread_cond_broadcast(&f->moved);
   if (f->there || !has_work(f)) return;
   f->there = true;
-  crew_call(&f->job);
+  thread_pool_schedule(&f->job);
 }
 
 static int turn(struct front *f) {
-  struct part *p = f->active, *next = p == &f->parts[0] ? &f->parts[1] : &f->parts[0];
-  if (part_ready(next)) return f->rc = DW_NO_MEMORY;
+  struct memtable *p = f->active, *next = p == &f->memtables[0] ? &f->memtables[1] : &f->memtables[0];
+  if (memtable_ready(next)) return f->rc = DW_NO_MEMORY;
   f->full_end = f->end;
   f->full_written = f->written;
   atomic_store(&f->full, p); /* before it ceases to be the active one */
@@ -132,31 +132,31 @@ static int turn(struct front *f) {
 }
 
 /* What the part has is in the store, or may be. */
-static void scans_forget(struct front *f, struct part *p) {
+static void scans_forget(struct front *f, struct memtable *p) {
   struct run *runs[RUNS_MAX];
   unsigned n = 0;
-  if (!f->scans) return;
-  if (scans_any(f->scans)) {
+  if (!f->range_iters) return;
+  if (range_iters_any_cached(f->range_iters)) {
     pthread_mutex_lock(&f->runs_mu);
-    if (part_sort(p, p->len, p->count, &f->scratch) == DW_OK)
+    if (memtable_sort(p, p->len, p->count, &f->scratch) == DW_OK)
       for (; n < p->runs.count; n++) runs[n] = run_ref(p->runs.run[n]);
     pthread_mutex_unlock(&f->runs_mu);
   }
-  scans_changed(f->scans, runs, n);
+  range_iters_changed(f->range_iters, runs, n);
   while (n) run_unref(runs[--n]);
 }
 
 /* Puts the full part into the store. Drops mu and retakes it. */
 static int drain(struct front *f) {
-  struct part *p = f->full;
+  struct memtable *p = f->full;
   struct store_body body = {p->in->data, p->len, p->count};
   struct wal_pos end = f->full_end;
   f->busy = true;
   atomic_fetch_add(&f->sent, 2);
   pthread_mutex_unlock(&f->mu);
   int rc = write_under(f, &body, 1, NULL, 0, &end);
-  if (rc == DW_OK && f->cache) store_cache_forget(f->cache, &body, 1); /* before the part ceases to be looked at */
-  scans_forget(f, p);                                                  /* likewise */
+  if (rc == DW_OK && f->cache) row_cache_invalidate(f->cache, &body, 1); /* before the part ceases to be looked at */
+  scans_forget(f, p);                                                    /* likewise */
   pthread_mutex_lock(&f->mu);
   f->rc = rc;
   if (rc == DW_OK) {
@@ -166,9 +166,9 @@ static int drain(struct front *f) {
     pthread_mutex_unlock(&f->mu);
     readers_await(&f->readers);
     pthread_mutex_lock(&f->runs_mu);
-    part_clear_runs(p);
+    memtable_clear_runs(p);
     pthread_mutex_unlock(&f->runs_mu);
-    part_clear(p);
+    memtable_clear(p);
     pthread_mutex_lock(&f->mu);
   }
   f->busy = false;
@@ -181,19 +181,19 @@ static void sort_ahead(struct front *f) {
   pthread_mutex_unlock(&f->mu);
   pthread_mutex_lock(&f->runs_mu); /* no part that we see is emptied before we let go of it */
   pthread_mutex_lock(&f->mu);
-  struct part *p = f->active;
+  struct memtable *p = f->active;
   const size_t len = p->len;
   const uint32_t count = p->count;
   f->sort_from = count + SORT_OPS;
   pthread_mutex_unlock(&f->mu);
-  (void)part_sort(p, len, count, &f->scratch); /* without memory the next one will */
+  (void)memtable_sort(p, len, count, &f->scratch); /* without memory the next one will */
   pthread_mutex_unlock(&f->runs_mu);
   pthread_mutex_lock(&f->mu);
 }
 
 /* So that iterators have few runs to look into. mu held; dropped and retaken. */
 static void join_runs(struct front *f) {
-  struct part *p = f->active;
+  struct memtable *p = f->active;
   struct run_pair pair;
   struct run *both;
   f->many_runs = false;
@@ -218,7 +218,7 @@ static void join_runs(struct front *f) {
 static void clear_cache(struct front *f) {
   f->busy = true; /* one at a time waits for readers */
   pthread_mutex_unlock(&f->mu);
-  store_cache_make_room(f->cache, &f->readers);
+  row_cache_evict(f->cache, &f->readers);
   pthread_mutex_lock(&f->mu);
   f->busy = false;
   pthread_cond_broadcast(&f->moved);
@@ -289,11 +289,11 @@ static int write_through(struct front *f, const struct through *t, const struct 
   atomic_fetch_add(&f->sent, 1);
   pthread_mutex_unlock(&f->mu);
   const bool stale = f->cache && (t->file || t->n); /* nothing hides what is cached: it has to go first */
-  if (stale) store_cache_close(f->cache, t->file || t->empties ? NULL : t->bodies, t->n);
-  if (f->scans) scans_close(f->scans);
+  if (stale) row_cache_suspend(f->cache, t->file || t->empties ? NULL : t->bodies, t->n);
+  if (f->range_iters) range_iters_suspend(f->range_iters);
   rc = send_through(f, t, marker);
-  if (stale) store_cache_open(f->cache);
-  if (f->scans) scans_open(f->scans);
+  if (stale) row_cache_resume(f->cache);
+  if (f->range_iters) range_iters_resume(f->range_iters);
   pthread_mutex_lock(&f->mu);
   atomic_fetch_add(&f->sent, 1);
   f->rc = rc;
@@ -316,13 +316,13 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
     ops += bodies[i].op_count;
     if (bodies[i].n > largest) largest = bodies[i].n;
   }
-  const bool fits = bytes - largest <= f->size.bytes / 2 && bytes <= PART_MAX_BYTES / 2;
+  const bool fits = bytes - largest <= f->size.bytes / 2 && bytes <= MEMTABLE_MAX_BYTES / 2;
   bool small = ops && !n_system && !f->read_only && (bytes <= f->size.bytes || fits) && ops <= f->size.ops &&
                bodies_valid(bodies, n);
   pthread_mutex_lock(&f->mu);
-  while (small && !f->rc && !part_fits(f->active, bytes, ops)) {
+  while (small && !f->rc && !memtable_fits(f->active, bytes, ops)) {
     if (!f->active->count)
-      small = part_grow(f->active, bytes) == DW_OK;
+      small = memtable_grow(f->active, bytes) == DW_OK;
     else if (f->busy)
       pthread_cond_wait(&f->moved, &f->mu);
     else if (f->full) /* nobody has come for it, and another one is full already */
@@ -335,9 +335,9 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
     note_bodies(f, bodies, n);
     rc = write_through(f, &(struct through){bodies, n, system, n_system, .empties = false}, marker);
   } else {
-    struct part *p = f->active;
+    struct memtable *p = f->active;
     const bool sorted = p->count >= f->sort_from; /* or about to be */
-    part_add(p, bodies, n, f->large);
+    memtable_add(p, bodies, n, f->large);
     if (!sorted && p->count >= f->sort_from) front_moved(f);
     f->end = *marker;
     f->written++;
@@ -359,7 +359,7 @@ static int front_write_emptying(struct store *s, const struct store_body *bodies
 static bool front_takes_now(struct store *s, size_t bytes) {
   struct front *f = front_of(s);
   if (pthread_mutex_trylock(&f->mu) != 0) return false; /* a large one is being copied, perhaps */
-  const bool now = f->rc || !f->active->count || part_fits(f->active, bytes, 0) || (!f->full && !f->busy);
+  const bool now = f->rc || !f->active->count || memtable_fits(f->active, bytes, 0) || (!f->full && !f->busy);
   pthread_mutex_unlock(&f->mu);
   return now;
 }
@@ -420,7 +420,7 @@ static int flush_later(struct front *f) {
   if (f->flushing) return DW_OK;
   const int before = f->flush_rc;
   f->flushing = true;
-  crew_call(&f->flusher);
+  thread_pool_schedule(&f->flusher);
   return before ? dw_fail(before, "%s", f->flush_why) : DW_OK;
 }
 
@@ -452,7 +452,7 @@ static void front_reclaim(struct store *s, enum store_reclaim how) {
   const bool settled = f->settled == f->written && !f->reclaiming;
   if (!settled) {
     if (!f->reclaiming || how > f->reclaim_how) f->reclaim_how = how;
-    if (!f->reclaiming) crew_call(&f->reclaimer);
+    if (!f->reclaiming) thread_pool_schedule(&f->reclaimer);
     f->reclaiming = true;
   }
   pthread_mutex_unlock(&f->mu);
@@ -480,30 +480,30 @@ static void front_health(struct store *s, struct store_health *h) {
   f->under->ops->health(f->under, h);
   h->reclaiming |= reclaiming;
   pthread_mutex_lock(&f->runs_mu);
-  for (int i = 0; i < 2; i++) h->memtable_bytes += runs_memory(&f->parts[i].runs);
+  for (int i = 0; i < 2; i++) h->memtable_bytes += runs_memory(&f->memtables[i].runs);
   pthread_mutex_unlock(&f->runs_mu);
   pthread_mutex_lock(&f->mu);
-  const struct part *parts[] = {f->active, f->full};
+  const struct memtable *memtables[] = {f->active, f->full};
   for (int i = 0; i < 2; i++) {
-    if (!parts[i]) continue;
-    h->memtable_bytes += parts[i]->len;
-    h->approximate_keys += parts[i]->count;
+    if (!memtables[i]) continue;
+    h->memtable_bytes += memtables[i]->len;
+    h->approximate_keys += memtables[i]->count;
   }
   pthread_mutex_unlock(&f->mu);
 }
 
 static void front_cached(struct store *s, struct store_cache_state *state) {
   *state = (struct store_cache_state){0};
-  if (front_of(s)->cache) store_cache_look(front_of(s)->cache, state);
+  if (front_of(s)->cache) row_cache_stats(front_of(s)->cache, state);
 }
 
 /* ---- open and close ------------------------------------------------------------------------ */
 
 static void front_free(struct front *f) {
-  scans_free(f->scans);
+  range_iters_free(f->range_iters);
   if (f->under) f->under->ops->close(f->under);
-  store_cache_free(f->cache);
-  for (int i = 0; i < 2; i++) part_free(&f->parts[i]);
+  row_cache_free(f->cache);
+  for (int i = 0; i < 2; i++) memtable_free(&f->memtables[i]);
   pthread_cond_destroy(&f->moved);
   pthread_mutex_destroy(&f->mu);
   pthread_mutex_destroy(&f->runs_mu);
@@ -519,10 +519,10 @@ static void front_close(struct store *s) {
     pthread_mutex_lock(&f->mu);
     f->closing = true;
     pthread_mutex_unlock(&f->mu);
-    crew_dismiss(&f->job);
-    crew_dismiss(&f->flusher);
-    crew_dismiss(&f->reclaimer);
-    crew_leave();
+    thread_pool_cancel(&f->job);
+    thread_pool_cancel(&f->flusher);
+    thread_pool_cancel(&f->reclaimer);
+    thread_pool_release();
     pthread_mutex_lock(&f->mu);
     if (settle(f) == DW_OK && large_values_changes(f->large) != f->large_saved)
       (void)write_through(f, &(struct through){0}, &f->end);
@@ -542,8 +542,8 @@ static int front_open(const char *dir, const struct store_options *opt, struct s
   f->base.ops = &front_ops;
   f->read_only = opt->read_only;
   f->large = opt->large;
-  f->active = &f->parts[0];
-  f->size = part_size_for((opt->memtable_bytes ? opt->memtable_bytes : MEMTABLE_BYTES) / 2);
+  f->active = &f->memtables[0];
+  f->size = memtable_size_for((opt->memtable_bytes ? opt->memtable_bytes : MEMTABLE_BYTES) / 2);
   f->sort_from = SORT_OPS;
   pthread_mutex_init(&f->mu, NULL);
   pthread_mutex_init(&f->runs_mu, NULL);
@@ -558,15 +558,15 @@ static int front_open(const char *dir, const struct store_options *opt, struct s
   }
   if (rc == DW_OK && !f->read_only) {
     rc = f->under->ops->marker(f->under, false, &f->end);
-    for (int i = 0; rc == DW_OK && i < 2; i++) rc = part_init(&f->parts[i], &f->size);
+    for (int i = 0; rc == DW_OK && i < 2; i++) rc = memtable_init(&f->memtables[i], &f->size);
     if (!opt->loading) { /* it can do without */
-      f->cache = store_cache_new(cache_bytes(opt));
-      f->scans = scans_new(f->under, opt->block_cache_bytes);
+      f->cache = row_cache_new(cache_bytes(opt));
+      f->range_iters = range_iters_new(f->under, opt->block_cache_bytes);
     }
-    f->job = (struct crew_job){.run = front_run, .arg = f};
-    f->flusher = (struct crew_job){.run = flusher_run, .arg = f};
-    f->reclaimer = (struct crew_job){.run = reclaimer_run, .arg = f};
-    if (rc == DW_OK) rc = crew_join(store_thread_uncounted);
+    f->job = (struct thread_pool_job){.run = front_run, .arg = f};
+    f->flusher = (struct thread_pool_job){.run = flusher_run, .arg = f};
+    f->reclaimer = (struct thread_pool_job){.run = reclaimer_run, .arg = f};
+    if (rc == DW_OK) rc = thread_pool_acquire(store_thread_uncounted);
   }
   if (rc) {
     const struct dw_message why = dw_error_keep();
@@ -600,26 +600,26 @@ static const struct store_ops front_ops = {
     .cached = front_cached,
     .iter_create = front_iter_create,
     .iter_range = front_iter_range,
-    .iter_destroy = pass_iter_destroy,
-    .iter_seek = pass_iter_seek,
-    .iter_first = pass_iter_first,
-    .iter_last = pass_iter_last,
-    .iter_next = pass_iter_next,
-    .iter_prev = pass_iter_prev,
-    .iter_valid = pass_iter_valid,
-    .iter_key = pass_iter_key,
-    .iter_value = pass_iter_value,
-    .iter_status = pass_iter_status,
+    .iter_destroy = delegate_iter_destroy,
+    .iter_seek = delegate_iter_seek,
+    .iter_first = delegate_iter_first,
+    .iter_last = delegate_iter_last,
+    .iter_next = delegate_iter_next,
+    .iter_prev = delegate_iter_prev,
+    .iter_valid = delegate_iter_valid,
+    .iter_key = delegate_iter_key,
+    .iter_value = delegate_iter_value,
+    .iter_status = delegate_iter_status,
     .point_begin = front_point_begin,
     .point_look = front_point_look,
     .point_end = front_point_end,
     .snap_create = front_snap_create,
-    .snap_destroy = pass_snap_destroy,
-    .snap_marker = pass_snap_marker,
-    .snap_look = pass_snap_look,
-    .snap_iter = pass_snap_iter,
-    .iter_settled = pass_iter_settled,
-    .iter_space = pass_iter_space,
+    .snap_destroy = delegate_snap_destroy,
+    .snap_marker = delegate_snap_marker,
+    .snap_look = delegate_snap_look,
+    .snap_iter = delegate_snap_iter,
+    .iter_settled = delegate_iter_settled,
+    .iter_space = delegate_iter_space,
 };
 
 const struct store_ops *store_front(void) {

@@ -1,7 +1,7 @@
 /* The private state of the write buffer (struct front). front.c accepts writes and flushes them to the store;
  * front_read.c serves reads. */
-#ifndef DW_STORE_FRONT_INSIDE_H
-#define DW_STORE_FRONT_INSIDE_H
+#ifndef DW_ENGINE_STORE_WRITE_BUFFER_FRONT_INTERNAL_H
+#define DW_ENGINE_STORE_WRITE_BUFFER_FRONT_INTERNAL_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,16 +19,16 @@
 struct front {
   struct store base;
   struct store *under;
-  struct store_cache *cache; /* caches records of `under`; may be NULL */
+  struct row_cache *cache; /* caches records of `under`; may be NULL */
   atomic_bool chunk_full;    /* the row cache has filled a chunk, and this is not handled yet */
-  struct scans *scans;       /* cached iterators over `under`; if NULL, its own are used */
+  struct range_iters *range_iters;       /* cached iterators over `under`; if NULL, its own are used */
   struct large_values *large;
   uint64_t large_saved; /* large_values_changes at the last save; guarded by `busy` */
   bool read_only;
-  struct part_size size;
+  struct memtable_size size;
   struct readers readers;
-  struct part parts[2];                       /* guarded by mu, except for lock-free reads; runs_mu guards their runs */
-  struct part *_Atomic active, *_Atomic full; /* `full` is NULL once its content is in the store */
+  struct memtable memtables[2];                       /* guarded by mu, except for lock-free reads; runs_mu guards their runs */
+  struct memtable *_Atomic active, *_Atomic full; /* `full` is NULL once its content is in the store */
 
   pthread_mutex_t runs_mu; /* taken before mu */
   struct buf scratch;      /* guarded by runs_mu */
@@ -46,10 +46,10 @@ struct front {
   bool many_runs;     /* an iterator found runs that should be merged */
   int rc;             /* the error if the store refused the last write */
   bool there;         /* `job` is running or scheduled */
-  struct crew_job job;
-  struct crew_job flusher; /* runs asynchronous flushes */
+  struct thread_pool_job job;
+  struct thread_pool_job flusher; /* runs asynchronous flushes */
   bool flushing;
-  struct crew_job reclaimer; /* forwards a reclaim request after the deletes that preceded it */
+  struct thread_pool_job reclaimer; /* forwards a reclaim request after the deletes that preceded it */
   bool reclaiming;
   enum store_reclaim reclaim_how; /* the most urgent request while `reclaiming` */
   int flush_rc; /* the result of the last flush */

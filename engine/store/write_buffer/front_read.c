@@ -20,12 +20,12 @@ static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
 static int look_in_memory(struct front *f, const struct store_point *p, uint64_t hash, const void *key, size_t klen,
                           store_see_fn see, void *arg) {
   struct wal_op op;
-  if (part_find_in(p->active, p->visible, hash, key, klen, &op) ||
-      (p->full && part_find(p->full, hash, key, klen, &op)))
+  if (memtable_find_in(p->active, p->visible, hash, key, klen, &op) ||
+      (p->full && memtable_find(p->full, hash, key, klen, &op)))
     return op.type == OP_PUT ? see(arg, (const char *)op.val, op.vlen) : DW_NOT_FOUND;
   const char *val;
   size_t vlen;
-  if (is_for_cache(f, key, klen) && store_cache_find(f->cache, p->ticket / 2, hash, key, klen, &val, &vlen))
+  if (is_for_cache(f, key, klen) && row_cache_find(f->cache, p->ticket / 2, hash, key, klen, &val, &vlen))
     return val ? see(arg, val, vlen) : DW_NOT_FOUND;
   return ASK_FILES;
 }
@@ -60,7 +60,7 @@ struct seen {
 
 static void keep(const struct seen *seen, const char *val) {
   if (seen->front &&
-      store_cache_keep(seen->front->cache, seen->ticket, seen->hash, seen->key, seen->klen, val, seen->n))
+      row_cache_insert(seen->front->cache, seen->ticket, seen->hash, seen->key, seen->klen, val, seen->n))
     atomic_store(&seen->front->chunk_full, true); /* handled later: a registered reader must not block */
 }
 
@@ -77,9 +77,9 @@ static int see_file(void *arg, const char *val, size_t n) {
 static void chunk_full(struct front *f) {
   struct store_cache_state state;
   if (!atomic_exchange(&f->chunk_full, false)) return;
-  store_cache_look(f->cache, &state);
-  if (f->scans)
-    scans_beside(f->scans, state.bytes);
+  row_cache_stats(f->cache, &state);
+  if (f->range_iters)
+    range_iters_set_row_cache_bytes(f->range_iters, state.bytes);
   else
     f->under->ops->cached_in_front(f->under, state.bytes);
   pthread_mutex_lock(&f->mu);
@@ -92,7 +92,7 @@ static int look_under(struct front *f, uint64_t hash, const void *key, size_t kl
   struct seen seen = {.see = see, .arg = arg, .hash = hash, .key = key, .klen = klen};
   if (is_for_cache(f, key, klen)) {
     seen.front = f;
-    seen.ticket = store_cache_ask(f->cache, hash);
+    seen.ticket = row_cache_ticket(f->cache, hash);
   }
   int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
@@ -122,9 +122,9 @@ void front_ahead(struct store *s, const uint64_t *hashes, size_t n) {
   if (front_empty(f)) return;
   look_begins(f, &p);
   for (unsigned step = 0; step < 3; step++) {
-    part_ahead(p.active, step, hashes, n);
-    if (p.full) part_ahead(p.full, step, hashes, n);
-    if (f->cache) store_cache_ahead(f->cache, step, hashes, n);
+    memtable_prefetch(p.active, step, hashes, n);
+    if (p.full) memtable_prefetch(p.full, step, hashes, n);
+    if (f->cache) row_cache_prefetch(f->cache, step, hashes, n);
   }
   readers_leave(&f->readers, p.ticket);
 }
@@ -172,7 +172,8 @@ struct made {
 
 static int make_under(struct front *f, bool snap, struct made *m) {
   if (snap) return f->under->ops->snap_create(f->under, &m->snap);
-  if (f->scans && m->ns == NS_USER && !store_thread_is_uncounted()) return scans_iter(f->scans, m->range, &m->it);
+  if (f->range_iters && m->ns == NS_USER && !store_thread_is_uncounted())
+    return range_iters_create_iter(f->range_iters, m->range, &m->it);
   return f->under->ops->iter_range(f->under, m->ns, m->range, &m->it);
 }
 
@@ -193,7 +194,7 @@ static int make_over(struct front *f, bool snap, struct made *m) {
    * reach the store, because it would need mu to switch memtables or to start. This matters because RocksDB reads
    * its file set and its last sequence number in two steps: if a file ingestion and another write came between them,
    * it would see only the second. */
-  struct part *full = f->full, *active = f->active;
+  struct memtable *full = f->full, *active = f->active;
   const size_t len = active->len;
   const uint32_t count = active->count;
   const struct wal_pos end = f->end;
@@ -201,8 +202,8 @@ static int make_over(struct front *f, bool snap, struct made *m) {
   int rc = make_under(f, snap, m);
   pthread_mutex_unlock(&f->mu);
   if (rc == DW_OK && (full || count)) {
-    if (full) rc = part_sort(full, full->len, full->count, &f->scratch);
-    if (rc == DW_OK) rc = part_sort(active, len, count, &f->scratch);
+    if (full) rc = memtable_sort(full, full->len, full->count, &f->scratch);
+    if (rc == DW_OK) rc = memtable_sort(active, len, count, &f->scratch);
     for (unsigned i = 0; full && i < full->runs.count; i++) all[n++] = full->runs.run[i];
     for (unsigned i = 0; i < active->runs.count; i++) all[n++] = active->runs.run[i];
     if (rc)

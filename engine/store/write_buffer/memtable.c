@@ -11,41 +11,42 @@
 #define OPS_MIN 256u
 #define SCRATCH_KEEP_BYTES (4u << 20)
 
-struct part_entry {
+struct memtable_entry {
   uint32_t next;  /* the number of the next older entry in the bucket, or 0 */
   uint32_t other; /* the next older entry with a different tag; skips repeated writes of a key */
   uint32_t tag;   /* the upper half of the key's hash */
   uint32_t at;    /* the operation's offset in the memtable's bytes */
 };
 
-struct part_size part_size_for(uint64_t bytes) {
-  struct part_size s = {.bytes = bytes < PART_MAX_BYTES ? (size_t)bytes : (size_t)PART_MAX_BYTES, .heads = 1};
+struct memtable_size memtable_size_for(uint64_t bytes) {
+  struct memtable_size s = {.bytes = bytes < MEMTABLE_MAX_BYTES ? (size_t)bytes : (size_t)MEMTABLE_MAX_BYTES,
+                            .heads = 1};
   s.ops = s.bytes / OP_BYTES > OPS_MIN ? (uint32_t)(s.bytes / OP_BYTES) : OPS_MIN;
   while (s.heads < s.ops / 2) s.heads *= 2;
   return s;
 }
 
-int part_init(struct part *p, const struct part_size *size) {
+int memtable_init(struct memtable *p, const struct memtable_size *size) {
   p->size = *size;
   p->runs.enough = size->ops / 16 > SORT_OPS ? size->ops / 16 : SORT_OPS;
   p->entries = pages_new(size->ops * sizeof *p->entries);
   p->heads = pages_new(size->heads * sizeof *p->heads);
-  return p->entries && p->heads ? part_ready(p) : dw_fail_nomem(size->ops * sizeof *p->entries);
+  return p->entries && p->heads ? memtable_ready(p) : dw_fail_nomem(size->ops * sizeof *p->entries);
 }
 
-void part_free(struct part *p) {
+void memtable_free(struct memtable *p) {
   runs_clear(&p->runs);
   run_bytes_unref(p->in);
   pages_free(p->entries, p->size.ops * sizeof *p->entries);
   pages_free(p->heads, p->size.heads * sizeof *p->heads);
 }
 
-void part_clear_runs(struct part *p) {
+void memtable_clear_runs(struct memtable *p) {
   runs_clear(&p->runs);
   p->sorted_len = p->sorted_count = 0;
 }
 
-void part_clear(struct part *p) {
+void memtable_clear(struct memtable *p) {
   /* A memtable that is flushed while mostly empty indicates a low write rate, so its memory is released. */
   const bool little = p->len < p->size.bytes / 4 && p->count < p->size.ops / 4;
   /* Replace the bytes if iterators still use them (no new reference can appear), or if they were enlarged. */
@@ -65,16 +66,16 @@ void part_clear(struct part *p) {
   p->len = p->count = 0;
 }
 
-int part_ready(struct part *p) {
+int memtable_ready(struct memtable *p) {
   if (!p->in) p->in = run_bytes_new(p->cap = p->size.bytes);
   return p->in ? DW_OK : dw_fail_nomem(p->size.bytes);
 }
 
-bool part_fits(const struct part *p, size_t bytes, uint64_t ops) {
+bool memtable_fits(const struct memtable *p, size_t bytes, uint64_t ops) {
   return p->len + bytes <= p->cap && p->count + ops <= p->size.ops;
 }
 
-int part_grow(struct part *p, size_t bytes) {
+int memtable_grow(struct memtable *p, size_t bytes) {
   struct run_bytes *in = run_bytes_new(bytes + p->size.bytes);
   if (!in) return dw_fail_nomem(bytes);
   run_bytes_unref(p->in);
@@ -88,9 +89,9 @@ int part_grow(struct part *p, size_t bytes) {
 
 /* Links the entries from `first` onward into their buckets. Until then, `next` holds the bucket index. Heads and
  * their entries are rarely in the CPU cache, so those for later entries are prefetched. */
-static void link_entries(struct part *p, uint32_t first) {
+static void link_entries(struct memtable *p, uint32_t first) {
   for (uint32_t i = first; i < p->count; i++) {
-    struct part_entry *e = &p->entries[i];
+    struct memtable_entry *e = &p->entries[i];
     if (p->count - i > HEAD_AHEAD) __builtin_prefetch(&p->heads[e[HEAD_AHEAD].next]);
     const uint32_t later =
         p->count - i > ENTRY_AHEAD ? atomic_load_explicit(&p->heads[e[ENTRY_AHEAD].next], memory_order_relaxed) : 0;
@@ -103,7 +104,7 @@ static void link_entries(struct part *p, uint32_t first) {
   }
 }
 
-void part_add(struct part *p, const struct store_body *bodies, size_t n, struct large_values *large) {
+void memtable_add(struct memtable *p, const struct store_body *bodies, size_t n, struct large_values *large) {
   const uint32_t first = p->count;
   for (size_t i = 0; i < n; i++) {
     memcpy(p->in->data + p->len, bodies[i].data, bodies[i].n);
@@ -111,7 +112,7 @@ void part_add(struct part *p, const struct store_body *bodies, size_t n, struct 
     struct wal_op op;
     for (; body_next_op(p->in->data, end, &off, &op) == DW_OK; p->len = off) {
       const uint64_t hash = hash64(op.key, op.klen);
-      p->entries[p->count++] = (struct part_entry){
+      p->entries[p->count++] = (struct memtable_entry){
           .next = (uint32_t)(hash & (p->size.heads - 1)), .tag = (uint32_t)(hash >> 32), .at = (uint32_t)p->len};
       large_values_note(large, hash, op.type == OP_PUT ? op.vlen : 0);
     }
@@ -120,15 +121,15 @@ void part_add(struct part *p, const struct store_body *bodies, size_t n, struct 
   atomic_store_explicit(&p->visible, p->count, memory_order_release);
 }
 
-bool part_find(const struct part *p, uint64_t hash, const void *key, size_t klen, struct wal_op *op) {
-  return part_find_in(p, atomic_load_explicit(&p->visible, memory_order_acquire), hash, key, klen, op);
+bool memtable_find(const struct memtable *p, uint64_t hash, const void *key, size_t klen, struct wal_op *op) {
+  return memtable_find_in(p, atomic_load_explicit(&p->visible, memory_order_acquire), hash, key, klen, op);
 }
 
-bool part_find_in(const struct part *p, uint32_t visible, uint64_t hash, const void *key, size_t klen,
-                  struct wal_op *op) {
+bool memtable_find_in(const struct memtable *p, uint32_t visible, uint64_t hash, const void *key, size_t klen,
+                      struct wal_op *op) {
   if (!visible) return false;
   uint32_t i = atomic_load_explicit(&p->heads[hash & (p->size.heads - 1)], memory_order_acquire);
-  for (const struct part_entry *e; i; i = e->tag == (uint32_t)(hash >> 32) ? e->next : e->other) {
+  for (const struct memtable_entry *e; i; i = e->tag == (uint32_t)(hash >> 32) ? e->next : e->other) {
     e = &p->entries[i - 1];
     size_t off = e->at;
     if (i <= visible && e->tag == (uint32_t)(hash >> 32) && body_next_op(p->in->data, SIZE_MAX, &off, op) == DW_OK &&
@@ -138,12 +139,12 @@ bool part_find_in(const struct part *p, uint32_t visible, uint64_t hash, const v
   return false;
 }
 
-void part_ahead(const struct part *p, unsigned step, const uint64_t *hashes, size_t n) {
+void memtable_prefetch(const struct memtable *p, unsigned step, const uint64_t *hashes, size_t n) {
   if (!atomic_load_explicit(&p->visible, memory_order_acquire)) return;
   for (size_t i = 0; i < n; i++) {
     const atomic_uint *head = &p->heads[hashes[i] & (p->size.heads - 1)];
     const uint32_t at = step ? atomic_load_explicit(head, memory_order_acquire) : 0;
-    const struct part_entry *e = at ? &p->entries[at - 1] : NULL;
+    const struct memtable_entry *e = at ? &p->entries[at - 1] : NULL;
     if (!step) __builtin_prefetch(head);
     if (step == 1 && e) __builtin_prefetch(e);
     if (step < 2 || !e || e->tag != (uint32_t)(hashes[i] >> 32)) continue;
@@ -151,7 +152,7 @@ void part_ahead(const struct part *p, unsigned step, const uint64_t *hashes, siz
   }
 }
 
-int part_sort(struct part *p, size_t len, uint32_t count, struct buf *scratch) {
+int memtable_sort(struct memtable *p, size_t len, uint32_t count, struct buf *scratch) {
   struct run *r;
   if (count == p->sorted_count) return DW_OK;
   int rc = run_make(p->in, p->sorted_len, len, count - p->sorted_count, scratch, &r);

@@ -9,8 +9,8 @@
  * the memtable is cleared. Before clearing it, the owner waits until no reader can be using it.
  *
  * For iterators, the operations are also sorted by key into runs (run.h). */
-#ifndef DW_STORE_PART_H
-#define DW_STORE_PART_H
+#ifndef DW_ENGINE_STORE_WRITE_BUFFER_MEMTABLE_H
+#define DW_ENGINE_STORE_WRITE_BUFFER_MEMTABLE_H
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -22,22 +22,22 @@
 #include "engine/store/store.h"
 #include "wal/base/bytes.h"
 
-#define PART_MAX_BYTES (2ull << 30) /* entries use 32-bit offsets */
+#define MEMTABLE_MAX_BYTES (2ull << 30) /* entries use 32-bit offsets */
 #define SORT_OPS 32768u             /* new operations are sorted in batches of this size */
 
-struct part_entry;
+struct memtable_entry;
 
-struct part_size {
+struct memtable_size {
   size_t bytes;
   uint32_t ops, heads; /* heads: a power of two */
 };
 
 /* Only the owner modifies a memtable, from one thread at a time. `runs` and sorted_* are guarded by a separate lock. */
-struct part {
-  struct part_size size;
+struct memtable {
+  struct memtable_size size;
   struct run_bytes *in; /* the bytes; NULL if allocation failed when the memtable was cleared */
   size_t len, cap;      /* `cap` exceeds size.bytes after memtable_grow */
-  struct part_entry *entries;
+  struct memtable_entry *entries;
   uint32_t count;
   atomic_uint visible; /* the number of entries that readers may see */
   atomic_uint *heads;
@@ -46,37 +46,37 @@ struct part {
   uint32_t sorted_count;
 };
 
-struct part_size part_size_for(uint64_t bytes); /* limits `bytes` to MEMTABLE_MAX_BYTES */
+struct memtable_size memtable_size_for(uint64_t bytes); /* limits `bytes` to MEMTABLE_MAX_BYTES */
 
 /* Initializes a zeroed memtable. Call memtable_free even if this returns DW_NO_MEMORY. */
-int part_init(struct part *, const struct part_size *);
-void part_free(struct part *);                           /* accepts a zeroed memtable */
+int memtable_init(struct memtable *, const struct memtable_size *);
+void memtable_free(struct memtable *);                           /* accepts a zeroed memtable */
 
 /* To empty a memtable, call memtable_clear_runs and then memtable_clear. If little of its memory was used, the
  * memory is returned to the system. Open iterators keep their runs and the bytes that those refer to. */
-void part_clear_runs(struct part *);
-void part_clear(struct part *);
-int part_ready(struct part *); /* allocates `in` if it is NULL; may return DW_NO_MEMORY */
+void memtable_clear_runs(struct memtable *);
+void memtable_clear(struct memtable *);
+int memtable_ready(struct memtable *); /* allocates `in` if it is NULL; may return DW_NO_MEMORY */
 
-bool part_fits(const struct part *, size_t bytes, uint64_t ops);
+bool memtable_fits(const struct memtable *, size_t bytes, uint64_t ops);
 /* Enlarges an empty memtable to hold an oversized write of `bytes` in addition to its usual size. May return
  * DW_NO_MEMORY. */
-int part_grow(struct part *, size_t bytes);
+int memtable_grow(struct memtable *, size_t bytes);
 /* Appends the bodies, which must be valid and must fit, and makes them visible. Records value sizes in `large`,
  * which may be NULL. */
-void part_add(struct part *, const struct store_body *, size_t n, struct large_values *large);
+void memtable_add(struct memtable *, const struct store_body *, size_t n, struct large_values *large);
 
 /* Finds the latest visible operation on the key. Returns false if there is none. Any thread may call it. */
-bool part_find(const struct part *, uint64_t hash, const void *key, size_t klen, struct wal_op *);
+bool memtable_find(const struct memtable *, uint64_t hash, const void *key, size_t klen, struct wal_op *);
 /* Like memtable_find, but considers only the first `visible` entries, which must already be visible. */
-bool part_find_in(const struct part *, uint32_t visible, uint64_t hash, const void *key, size_t klen, struct wal_op *);
+bool memtable_find_in(const struct memtable *, uint32_t visible, uint64_t hash, const void *key, size_t klen, struct wal_op *);
 
 /* Prefetches for store_ops.ahead: the bucket head in step 0, its first entry in step 1, and the operation in step 2.
  * Any thread may call it. */
-void part_ahead(const struct part *, unsigned step, const uint64_t *hashes, size_t n);
+void memtable_prefetch(const struct memtable *, unsigned step, const uint64_t *hashes, size_t n);
 
 /* Adds the unsorted operations among the first `len` bytes and `count` entries to the sorted runs. May return
  * DW_NO_MEMORY. */
-int part_sort(struct part *, size_t len, uint32_t count, struct buf *scratch);
+int memtable_sort(struct memtable *, size_t len, uint32_t count, struct buf *scratch);
 
 #endif

@@ -115,7 +115,7 @@ static int take_set(struct run *r) {
   return bucket_put(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text, "", 0);
 }
 
-static int put_piece(struct run *r, const struct base_piece *p, struct buf *bytes) {
+static int put_chunk(struct run *r, const struct base_chunk *p, struct buf *bytes) {
   const struct hash128 *hash = &r->base.hashes[p->number];
   const double due_s = r->opt.bytes_per_s ? (double)(r->sent + p->bytes) / (double)r->opt.bytes_per_s : 0;
   int rc = pause_until(r, r->began_ns + (uint64_t)((due_s < 1e9 ? due_s : 1e9) * 1e9));
@@ -127,28 +127,28 @@ static int put_piece(struct run *r, const struct base_piece *p, struct buf *byte
         DW_CORRUPT,
         "file %s of the node's checkpoint changed between two reads, in the chunk at byte %llu; check the node's disk",
         r->base.copy.files[p->file].name, (unsigned long long)p->offset);
-  rc = bucket_put(r->bucket, base_piece_name(&r->base.cluster, &r->base.set, hash).text, bytes->data, bytes->len);
+  rc = bucket_put(r->bucket, base_chunk_name(&r->base.cluster, &r->base.set, hash).text, bytes->data, bytes->len);
   if (rc == DW_OK) r->done += p->bytes, r->sent += p->bytes;
   return rc;
 }
 
 /* Uploads missing chunks until a listing shows all of them. */
-static int put_pieces(struct run *r) {
+static int put_chunks(struct run *r) {
   struct buf bytes = {0};
   uint32_t missing = 0;
-  bool *has = calloc((size_t)r->base.pieces + 1, sizeof *has);
-  if (!has) return dw_fail_nomem(r->base.pieces);
+  bool *has = calloc((size_t)r->base.chunks + 1, sizeof *has);
+  if (!has) return dw_fail_nomem(r->base.chunks);
   int rc = DW_OK;
   for (int round = 0; rc == DW_OK; round++) {
-    rc = bases_look_for_pieces(r->bucket, &r->base, has, &missing);
+    rc = bases_find_chunks(r->bucket, &r->base, has, &missing);
     if (rc || !missing) break;
     if (round == ROUNDS)
       rc = dw_fail(DW_IO, "%s is still missing %u chunks of the base backup after they were uploaded several times",
                    r->bucket->url, missing);
     r->done = 0;
-    for (struct base_piece p = {0}; base_next_piece(&r->base, &p);) r->done += has[p.number] ? p.bytes : 0;
-    for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&r->base, &p);)
-      if (!has[p.number]) rc = put_piece(r, &p, &bytes);
+    for (struct base_chunk p = {0}; base_next_chunk(&r->base, &p);) r->done += has[p.number] ? p.bytes : 0;
+    for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(&r->base, &p);)
+      if (!has[p.number]) rc = put_chunk(r, &p, &bytes);
   }
   free(has);
   buf_free(&bytes);
@@ -159,11 +159,11 @@ static int put_base(struct run *r) {
   struct buf manifest = {0};
   int rc = take_set(r);
   r->began_ns = now_ns(r);
-  if (rc == DW_OK) rc = put_pieces(r);
+  if (rc == DW_OK) rc = put_chunks(r);
   if (rc == DW_OK) rc = base_encode(&r->base, &manifest);
   if (rc == DW_OK) rc = bucket_put(r->bucket, base_manifest_name(&r->base).text, manifest.data, manifest.len);
   /* Retention treats a backup that runs for weeks as abandoned, and may just have deleted its chunks. */
-  if (rc == DW_OK) rc = put_pieces(r);
+  if (rc == DW_OK) rc = put_chunks(r);
   /* The backup is complete even if its marker stays; --keep removes that later. */
   if (rc == DW_OK) (void)bucket_delete(r->bucket, base_unfinished_name(&r->base.cluster, &r->base.set).text);
   buf_free(&manifest);
@@ -212,21 +212,22 @@ int backup_from(struct env *env, struct bucket *bucket, const struct backup_sour
 
 struct own {
   dw_engine *e;
-  struct base_copy *copy;
+  struct backup_checkpoint *copy;
 };
 
 static int own_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos) {
-  return base_copy_where(((struct own *)ctx)->e, cluster, pos);
+  return backup_checkpoint_where(((struct own *)ctx)->e, cluster, pos);
 }
 
 static int own_begin(void *ctx, int (*go_on)(void *), void *arg, struct base *out) {
   struct own *o = ctx;
-  const int rc = base_copy_make(o->e, go_on, arg, &o->copy);
-  return rc ? rc : base_decode(base_copy_manifest(o->copy)->data, base_copy_manifest(o->copy)->len, out);
+  const int rc = backup_checkpoint_make(o->e, go_on, arg, &o->copy);
+  return rc ? rc
+            : base_decode(backup_checkpoint_manifest(o->copy)->data, backup_checkpoint_manifest(o->copy)->len, out);
 }
 
-static int own_read(void *ctx, uint32_t piece, struct buf *out) {
-  return base_copy_read(((struct own *)ctx)->copy, piece, out);
+static int own_read(void *ctx, uint32_t chunk, struct buf *out) {
+  return backup_checkpoint_read(((struct own *)ctx)->copy, chunk, out);
 }
 
 static int own_goes_on(void *ctx) {
@@ -238,7 +239,7 @@ int backup_of_engine(dw_engine *e, struct bucket *bucket, const dw_backup_option
   const struct backup_source source = {&own, own_where, own_begin, own_read, own_goes_on};
   const int rc = backup_from(engine_env(e), bucket, &source, opt, out);
   const struct dw_message why = dw_error_keep();
-  base_copy_drop(own.copy);
+  backup_checkpoint_drop(own.copy);
   return dw_fail_again(rc, &why);
 }
 
@@ -265,7 +266,7 @@ static int log_outage(void *e, const char *notice) {
 
 int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *given, size_t options_size,
                     dw_backup_result *out, size_t result_size) {
-  VISIT;
+  CANCEL_GUARD;
   struct bucket *bucket = NULL;
   dw_backup_options opt = {0};
   dw_backup_result result;

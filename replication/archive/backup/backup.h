@@ -9,8 +9,8 @@
  * A backup exists only once its manifest does. An interrupted backup therefore leaves nothing that a restore would
  * use, and
  * the node's next backup reuses the uploaded chunks. */
-#ifndef DW_ARCHIVE_BACKUP_H
-#define DW_ARCHIVE_BACKUP_H
+#ifndef DW_ARCHIVE_BACKUP_BACKUP_H
+#define DW_ARCHIVE_BACKUP_BACKUP_H
 
 #include "dabbawal.h"
 #include "replication/archive/backup/backup_manifest.h"
@@ -27,7 +27,7 @@ struct backup_source {
    * Calls `go_on` a few times a second; a result other than DW_OK stops the call and is returned. */
   int (*begin)(void *ctx, int (*go_on)(void *arg), void *arg, struct base *);
   /* Replaces the contents of `out` with that chunk of the checkpoint. */
-  int (*read)(void *ctx, uint32_t piece, struct buf *out);
+  int (*read)(void *ctx, uint32_t chunk, struct buf *out);
   int (*goes_on)(void *ctx); /* returns DW_CLOSED if the node wants the backup to stop; may be NULL */
 };
 

@@ -5,19 +5,19 @@
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/log/unreadable.h"
 
-static int judge(struct catalogue *c, const struct base_info *base, const struct wal_pos *node, uint64_t max_replay_ms,
+static int judge(struct catalog *c, const struct base_info *base, const struct wal_pos *node, uint64_t max_replay_ms,
                  struct backup_due *out) {
-  struct reach reach;
-  const struct reach wanted = {.epoch = node->epoch, .lsn = node->lsn};
-  const int rc = reach_readable(c, &base->pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
+  struct restore_range restore_range;
+  const struct restore_range wanted = {.epoch = node->epoch, .lsn = node->lsn};
+  const int rc = restore_range_readable(c, &base->pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &restore_range);
   if (rc) return rc;
   out->lsn = base->pos.lsn;
   out->bytes = base->bytes;
-  out->replay_ms = reach_replay_ms(reach.lsn - base->pos.lsn, reach.bytes);
+  out->replay_ms = restore_replay_ms(restore_range.lsn - base->pos.lsn, restore_range.bytes);
   if (out->replay_ms > max_replay_ms) return DW_OK;
-  if (reach_before(&reach, &wanted)) {
+  if (restore_range_before(&restore_range, &wanted)) {
     const struct wal_pos *end = c->run_count ? &c->runs[c->run_count - 1].to : NULL;
-    out->may_come = end && end->epoch == reach.epoch && end->lsn == reach.lsn;
+    out->may_come = end && end->epoch == restore_range.epoch && end->lsn == restore_range.lsn;
   } else {
     out->due = false;
   }
@@ -27,7 +27,7 @@ static int judge(struct catalogue *c, const struct base_info *base, const struct
 int backup_due(struct bucket *bucket, const struct hash128 *cluster, const struct wal_pos *node, uint64_t max_replay_ms,
                struct backup_due *out) {
   struct bases bases = {0};
-  struct catalogue c = {0};
+  struct catalog c = {0};
   *out = (struct backup_due){.due = true};
   int rc = bases_list(bucket, cluster, NULL, NULL, &bases);
   const struct base_info *newest = NULL;
@@ -35,12 +35,12 @@ int backup_due(struct bucket *bucket, const struct hash128 *cluster, const struc
     if (!newest || !wal_pos_before(&bases.all[i].pos, &newest->pos)) newest = &bases.all[i];
   if (newest) rc = bases_check_usable(bucket, newest, NULL);
   if (newest && rc == DW_OK) {
-    rc = catalogue_load(&c, bucket, cluster, newest->pos.lsn);
+    rc = catalog_load(&c, bucket, cluster, newest->pos.lsn);
     if (rc == DW_OK) rc = judge(&c, newest, node, max_replay_ms, out);
   } else if (newest && (rc == DW_CORRUPT || rc == DW_NOT_FOUND)) {
     rc = DW_OK;
   }
-  catalogue_free(&c);
+  catalog_free(&c);
   bases_free(&bases);
   return rc;
 }

@@ -1,7 +1,7 @@
 /* Decides whether a node needs a new base backup. It does not if the newest backup is complete and readable, and
  * readable log leads from that backup to the node's position with at most max_replay_ms of replay. */
-#ifndef DW_ARCHIVE_BACKUP_DUE_H
-#define DW_ARCHIVE_BACKUP_DUE_H
+#ifndef DW_ARCHIVE_BACKUP_BACKUP_DUE_H
+#define DW_ARCHIVE_BACKUP_BACKUP_DUE_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "wal/format.h"

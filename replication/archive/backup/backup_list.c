@@ -94,30 +94,30 @@ void bases_free(struct bases *b) {
 
 /* ---- chunks ---- */
 
-struct listed_piece {
+struct listed_chunk {
   struct hash128 hash;
   uint64_t bytes;
   bool cold;
 };
 
-struct piece_listing {
+struct chunk_listing {
   size_t prefix;
   struct buf all; /* sorted by name, and therefore by hash */
 };
 
-static int take_piece(void *arg, const struct bucket_entry *entry) {
-  struct piece_listing *l = arg;
-  struct listed_piece piece = {.bytes = entry->bytes, .cold = entry->cold};
-  const char *rest = base_hash_parse(entry->name + l->prefix, &piece.hash);
-  return rest && !*rest ? buf_append(&l->all, &piece, sizeof piece) : DW_OK;
+static int take_chunk(void *arg, const struct bucket_entry *entry) {
+  struct chunk_listing *l = arg;
+  struct listed_chunk chunk = {.bytes = entry->bytes, .cold = entry->cold};
+  const char *rest = base_hash_parse(entry->name + l->prefix, &chunk.hash);
+  return rest && !*rest ? buf_append(&l->all, &chunk, sizeof chunk) : DW_OK;
 }
 
 static int by_hash(const void *a, const void *b) {
   return memcmp(a, b, sizeof(struct hash128));
 }
 
-static int probe_piece(struct bucket *bucket, const struct base *b, const struct hash128 *hash, bool *unreadable) {
-  const struct base_name name = base_piece_name(&b->cluster, &b->set, hash);
+static int probe_chunk(struct bucket *bucket, const struct base *b, const struct hash128 *hash, bool *unreadable) {
+  const struct base_name name = base_chunk_name(&b->cluster, &b->set, hash);
   const int rc = unreadable_probe(bucket, name.text);
   if (rc != DW_CORRUPT) return rc;
   *unreadable = true;
@@ -126,27 +126,27 @@ static int probe_piece(struct bucket *bucket, const struct base *b, const struct
 }
 
 /* `probes` NULL: a chunk that is listed as cold counts as missing. */
-static int look_for_pieces(struct bucket *bucket, const struct base *b, size_t *probes, bool *has, uint32_t *missing,
-                           bool *unreadable) {
-  const struct base_name prefix = base_piece_name(&b->cluster, &b->set, NULL);
-  struct piece_listing l = {.prefix = strlen(prefix.text)};
-  int rc = bucket_list(bucket, prefix.text, NULL, take_piece, &l);
-  const size_t n = l.all.len / sizeof(struct listed_piece);
+static int find_chunks(struct bucket *bucket, const struct base *b, size_t *probes, bool *has, uint32_t *missing,
+                       bool *unreadable) {
+  const struct base_name prefix = base_chunk_name(&b->cluster, &b->set, NULL);
+  struct chunk_listing l = {.prefix = strlen(prefix.text)};
+  int rc = bucket_list(bucket, prefix.text, NULL, take_chunk, &l);
+  const size_t n = l.all.len / sizeof(struct listed_chunk);
   *missing = 0;
-  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(b, &p);) {
-    const struct listed_piece *found = n ? bsearch(&b->hashes[p.number], l.all.data, n, sizeof *found, by_hash) : NULL;
+  for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(b, &p);) {
+    const struct listed_chunk *found = n ? bsearch(&b->hashes[p.number], l.all.data, n, sizeof *found, by_hash) : NULL;
     has[p.number] = found && found->bytes == p.bytes && (probes || !found->cold);
     *missing += !has[p.number];
     if (!found || !found->cold || !probes || !*probes) continue;
     --*probes;
-    rc = probe_piece(bucket, b, &found->hash, unreadable);
+    rc = probe_chunk(bucket, b, &found->hash, unreadable);
   }
   buf_free(&l.all);
   return rc;
 }
 
-int bases_look_for_pieces(struct bucket *bucket, const struct base *b, bool *has, uint32_t *missing) {
-  return look_for_pieces(bucket, b, NULL, has, missing, &(bool){false});
+int bases_find_chunks(struct bucket *bucket, const struct base *b, bool *has, uint32_t *missing) {
+  return find_chunks(bucket, b, NULL, has, missing, &(bool){false});
 }
 
 int bases_check(struct bucket *bucket, const struct base_info *info) {
@@ -159,14 +159,14 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
   bool ignored;
   if (!unreadable) unreadable = &ignored;
   int rc = read_manifest(bucket, info->name.text, &b, unreadable);
-  bool *has = rc == DW_OK ? calloc((size_t)b.pieces + 1, sizeof *has) : NULL;
-  if (rc == DW_OK) rc = has ? look_for_pieces(bucket, &b, &probes, has, &missing, unreadable) : dw_fail_nomem(b.pieces);
-  for (uint32_t i = 0; rc == DW_OK && has && i < b.pieces; i++)
+  bool *has = rc == DW_OK ? calloc((size_t)b.chunks + 1, sizeof *has) : NULL;
+  if (rc == DW_OK) rc = has ? find_chunks(bucket, &b, &probes, has, &missing, unreadable) : dw_fail_nomem(b.chunks);
+  for (uint32_t i = 0; rc == DW_OK && has && i < b.chunks; i++)
     if (!has[i])
       rc = dw_fail(DW_CORRUPT,
                    "%s/%s is missing or has the wrong size: the base backup of LSN %llu lacks %u of its %u chunks",
-                   bucket->url, base_piece_name(&b.cluster, &b.set, &b.hashes[i]).text,
-                   (unsigned long long)b.copy.pos.lsn, missing, b.pieces);
+                   bucket->url, base_chunk_name(&b.cluster, &b.set, &b.hashes[i]).text,
+                   (unsigned long long)b.copy.pos.lsn, missing, b.chunks);
   free(has);
   base_free(&b);
   return rc;
@@ -174,14 +174,14 @@ int bases_check_readable(struct bucket *bucket, const struct base_info *info, si
 
 int bases_check_usable(struct bucket *bucket, const struct base_info *info, bool *unreadable) {
   struct base b = {0};
-  struct base_piece largest = {0};
+  struct base_chunk largest = {0};
   bool ignored;
   if (!unreadable) unreadable = &ignored;
   int rc = bases_check_readable(bucket, info, UNREADABLE_PROBE_ALL, unreadable);
   if (rc == DW_OK) rc = read_manifest(bucket, info->name.text, &b, unreadable);
-  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);)
+  for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(&b, &p);)
     if (p.bytes > largest.bytes) largest = p;
-  if (largest.bytes) rc = probe_piece(bucket, &b, &b.hashes[largest.number], unreadable);
+  if (largest.bytes) rc = probe_chunk(bucket, &b, &b.hashes[largest.number], unreadable);
   base_free(&b);
   return rc;
 }
@@ -193,8 +193,8 @@ int bases_verify(struct bucket *bucket, const char *manifest) {
    */
   int rc = bucket_get_range(bucket, manifest, 0, 1, &bytes);
   if (rc == DW_OK) rc = bases_read(bucket, manifest, &b);
-  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
-    const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
+  for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(&b, &p);) {
+    const struct base_name name = base_chunk_name(&b.cluster, &b.set, &b.hashes[p.number]);
     if ((rc = bucket_get(bucket, name.text, p.bytes, &bytes))) break;
     const struct hash128 found = hash128(bytes.data, bytes.len);
     if (!hash128_eq(&found, &b.hashes[p.number]))

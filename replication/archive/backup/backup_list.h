@@ -1,6 +1,6 @@
 /* Lists and checks the base backups of a cluster in an archive. All calls block and may return the bucket's errors. */
-#ifndef DW_ARCHIVE_BASES_H
-#define DW_ARCHIVE_BASES_H
+#ifndef DW_ARCHIVE_BACKUP_BACKUP_LIST_H
+#define DW_ARCHIVE_BACKUP_BACKUP_LIST_H
 
 #include "replication/archive/backup/backup_manifest.h"
 #include "replication/archive/bucket/bucket.h"
@@ -38,7 +38,7 @@ int bases_read(struct bucket *, const char *name, struct base *);
 
 /* Sets has[i] for each chunk that is listed with the right size and is not in cold storage. *missing counts the
  * others. */
-int bases_look_for_pieces(struct bucket *, const struct base *, bool *has, uint32_t *missing);
+int bases_find_chunks(struct bucket *, const struct base *, bool *has, uint32_t *missing);
 /* Checks that all chunks exist, in any storage class. Returns DW_CORRUPT with the name of the first missing chunk,
  * or DW_NOT_FOUND if the backup has been removed. */
 int bases_check(struct bucket *, const struct base_info *);

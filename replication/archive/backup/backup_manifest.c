@@ -19,12 +19,12 @@ void base_free(struct base *b) {
   *b = (struct base){0};
 }
 
-bool base_next_piece(const struct base *b, struct base_piece *p) {
+bool base_next_chunk(const struct base *b, struct base_chunk *p) {
   p->number += p->bytes != 0;
   p->offset += p->bytes;
   while (p->file < b->copy.count && p->offset >= b->copy.files[p->file].bytes) p->file++, p->offset = 0;
   const uint64_t left = p->file < b->copy.count ? b->copy.files[p->file].bytes - p->offset : 0;
-  p->bytes = left < BASE_PIECE_BYTES ? (uint32_t)left : BASE_PIECE_BYTES;
+  p->bytes = left < BASE_CHUNK_BYTES ? (uint32_t)left : BASE_CHUNK_BYTES;
   return p->bytes != 0;
 }
 
@@ -38,12 +38,12 @@ int base_encode(const struct base *b, struct buf *out) {
   put_u64(head + 48, b->time_ns);
   put_u64(head + 56, b->records);
   memcpy(head + 64, b->checksum.b, 16);
-  put_u32(head + 80, BASE_PIECE_BYTES);
-  put_u32(head + 84, b->pieces);
+  put_u32(head + 80, BASE_CHUNK_BYTES);
+  put_u32(head + 84, b->chunks);
   int rc = buf_append(out, head, sizeof head);
   if (rc == DW_OK) rc = ckpt_manifest_encode(out, &b->copy);
   if (rc == DW_OK) put_u32(out->data + start + 12, (uint32_t)(out->len - start - HEAD_BYTES));
-  if (rc == DW_OK && b->pieces) rc = buf_append(out, b->hashes, b->pieces * sizeof *b->hashes);
+  if (rc == DW_OK && b->chunks) rc = buf_append(out, b->hashes, b->chunks * sizeof *b->hashes);
   if (rc == DW_OK) {
     put_u64(sum, hash64(out->data + start, out->len - start));
     rc = buf_append(out, sum, sizeof sum);
@@ -60,8 +60,8 @@ static int check_frame(const uint8_t *p, size_t n) {
   if (get_u32(p + 8) > VERSION)
     return dw_fail(DW_UNSUPPORTED, "the manifest has format version %u, but this release reads only up to version %u",
                    get_u32(p + 8), VERSION);
-  if (n < HEAD_BYTES + SUM_BYTES || get_u32(p + 8) != VERSION || get_u32(p + 80) != BASE_PIECE_BYTES ||
-      get_u32(p + 84) > BASE_MAX_PIECES ||
+  if (n < HEAD_BYTES + SUM_BYTES || get_u32(p + 8) != VERSION || get_u32(p + 80) != BASE_CHUNK_BYTES ||
+      get_u32(p + 84) > BASE_MAX_CHUNKS ||
       n != (uint64_t)HEAD_BYTES + get_u32(p + 12) + 16ull * get_u32(p + 84) + SUM_BYTES)
     return dw_fail(DW_CORRUPT, "the sizes in the manifest are inconsistent");
   return DW_OK;
@@ -74,15 +74,15 @@ int base_decode(const void *bytes, size_t n, struct base *out) {
   struct base b = {.set = {get_u64(p + 32), get_u64(p + 40)},
                    .time_ns = get_u64(p + 48),
                    .records = get_u64(p + 56),
-                   .pieces = get_u32(p + 84)};
+                   .chunks = get_u32(p + 84)};
   memcpy(b.cluster.b, p + 16, 16);
   memcpy(b.checksum.b, p + 64, 16);
   if ((rc = ckpt_manifest_decode(p + HEAD_BYTES, get_u32(p + 12), &b.copy))) return rc;
-  uint64_t pieces = 0;
-  for (uint32_t i = 0; i < b.copy.count; i++) pieces += base_pieces_of(b.copy.files[i].bytes);
-  const size_t hash_bytes = b.pieces * sizeof *b.hashes;
-  if (pieces != b.pieces)
-    rc = dw_fail(DW_CORRUPT, "the files in the manifest need %llu chunks, but it lists %u", (ull)pieces, b.pieces);
+  uint64_t chunks = 0;
+  for (uint32_t i = 0; i < b.copy.count; i++) chunks += base_chunks_of(b.copy.files[i].bytes);
+  const size_t hash_bytes = b.chunks * sizeof *b.hashes;
+  if (chunks != b.chunks)
+    rc = dw_fail(DW_CORRUPT, "the files in the manifest need %llu chunks, but it lists %u", (ull)chunks, b.chunks);
   else if ((b.hashes = malloc(hash_bytes + 1)))
     memcpy(b.hashes, p + n - SUM_BYTES - hash_bytes, hash_bytes);
   else
@@ -123,7 +123,7 @@ struct base_name base_unfinished_name(const struct hash128 *cluster, const struc
   return set_name(cluster, "unfinished", set);
 }
 
-struct base_name base_piece_name(const struct hash128 *cluster, const struct base_set *set,
+struct base_name base_chunk_name(const struct hash128 *cluster, const struct base_set *set,
                                  const struct hash128 *hash) {
   struct base_name name = set_name(cluster, "pieces", set);
   const size_t n = strlen(name.text);

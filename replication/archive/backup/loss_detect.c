@@ -37,7 +37,8 @@ int loss_record_write(struct bucket *bucket, const struct hash128 *cluster, uint
   char line[LOSS_TEXT_BYTES];
   const int rc = loss_record_read(bucket, cluster, line);
   if (rc || line[0]) return rc;
-  snprintf(line, sizeof line, "%.110s (found at %.30s)\n", what, moment_text(wall_ns / 1000000000u * 1000000000u).text);
+  snprintf(line, sizeof line, "%.110s (found at %.30s)\n", what,
+           rfc3339_format(wall_ns / 1000000000u * 1000000000u).text);
   return bucket_put(bucket, loss_record_name(cluster).text, line, strlen(line));
 }
 
@@ -91,7 +92,7 @@ static void sort_and_join(struct buf *set) {
 
 /* Finds the ranges of `known`, from `floor` on, that are not in `present` and were not removed by retention. Returns
  * a hash of them, or 0 if there are none. Sets *first to the first one. */
-static uint64_t find_missing(const struct buf *known, const struct buf *present, const struct catalogue *c,
+static uint64_t find_missing(const struct buf *known, const struct buf *present, const struct catalog *c,
                              const struct range *floor, struct range *first) {
   size_t known_count, count, at = 0;
   const struct range *wanted = ranges(known, &known_count), *has = ranges(present, &count);
@@ -105,7 +106,7 @@ static uint64_t find_missing(const struct buf *known, const struct buf *present,
         at++;
       const bool overlaps = at < count && has[at].epoch == rest.epoch && has[at].first <= rest.last;
       const struct range hole = {rest.epoch, rest.first, overlaps ? has[at].first - 1 : rest.last};
-      if (hole.first <= hole.last && !catalogue_removed_in(c, hole.epoch, hole.first, hole.last)) {
+      if (hole.first <= hole.last && !catalog_removed_in(c, hole.epoch, hole.first, hole.last)) {
         if (!sum) *first = hole;
         sum += hash64(&hole, sizeof hole);
       }
@@ -136,7 +137,7 @@ struct excuse {
   struct buf ranges;
 };
 
-static int excuse_range(void *arg, const struct catalogue_mark *notice) {
+static int excuse_range(void *arg, const struct catalog_removal *notice) {
   struct excuse *e = arg;
   size_t n;
   const struct range *known = ranges(e->known, &n);
@@ -147,7 +148,7 @@ static int excuse_range(void *arg, const struct catalogue_mark *notice) {
 }
 
 /* Like find_missing, but log that retention has begun to delete is not missing. */
-static int find_lost(const struct buf *known, const struct buf *present, const struct catalogue *c, uint64_t *missing,
+static int find_lost(const struct buf *known, const struct buf *present, const struct catalog *c, uint64_t *missing,
                      struct range *first) {
   struct excuse e = {.known = known};
   if (!(*missing = find_missing(known, present, c, &(struct range){0}, first))) return DW_OK;
@@ -159,7 +160,7 @@ static int find_lost(const struct buf *known, const struct buf *present, const s
   return rc;
 }
 
-static int compare_with_listing(struct loss_watch *w, const struct catalogue *c, char what[LOSS_TEXT_BYTES]) {
+static int compare_with_listing(struct loss_watch *w, const struct catalog *c, char what[LOSS_TEXT_BYTES]) {
   struct listing l = {0};
   struct range lost = {0};
   uint64_t missing = 0;
@@ -183,7 +184,7 @@ static int compare_with_listing(struct loss_watch *w, const struct catalogue *c,
   return rc;
 }
 
-int loss_watch_step(struct loss_watch *w, const struct catalogue *c, const struct object_header *tip, bool list,
+int loss_watch_step(struct loss_watch *w, const struct catalog *c, const struct object_header *tip, bool list,
                     char what[LOSS_TEXT_BYTES]) {
   struct buf recent = {0};
   struct range floor = {0}, unused;

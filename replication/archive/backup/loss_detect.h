@@ -7,8 +7,8 @@
  *                   deletes it. It lies beside the cluster's directory, where older releases ignore unknown names
  *
  * Calls block and return the bucket's errors or DW_NO_MEMORY. For one thread. */
-#ifndef DW_ARCHIVE_LOSS_H
-#define DW_ARCHIVE_LOSS_H
+#ifndef DW_ARCHIVE_BACKUP_LOSS_DETECT_H
+#define DW_ARCHIVE_BACKUP_LOSS_DETECT_H
 
 #include "replication/archive/log/catalog.h"
 
@@ -39,7 +39,7 @@ struct loss_watch {
  * is set or something seems to be missing; otherwise it makes no request. `what` gets a description of the loss, or "".
  * Each loss is reported once, when two calls in a row find the same ranges missing: a listing can miss objects while they
  * are merged or removed. */
-int loss_watch_step(struct loss_watch *, const struct catalogue *recent, const struct object_header *tip, bool list,
+int loss_watch_step(struct loss_watch *, const struct catalog *recent, const struct object_header *tip, bool list,
                     char what[LOSS_TEXT_BYTES]);
 void loss_watch_free(struct loss_watch *);
 

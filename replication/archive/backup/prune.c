@@ -8,12 +8,12 @@ struct run {
   struct bucket *bucket;
   const struct hash128 *cluster;
   bool dry_run;
-  struct keep_report *report;
+  struct prune_report *report;
   size_t prefix;               /* length of the prefix that is being listed */
   struct buf sets, unfinished; /* arrays of base_set: those with chunks, and those with an "unfinished" marker */
   struct bases bases;
-  struct catalogue catalogue;
-  struct keep_plan plan;
+  struct catalog catalog;
+  struct retention_plan plan;
 };
 
 static size_t count_of(const struct buf *sets) {
@@ -39,19 +39,19 @@ static int take_unfinished(void *arg, const struct bucket_entry *entry) {
 }
 
 /* The catalog treats a foreign object as a hole, so the log after it would look useless and be deleted. */
-static int refuse_foreign_log(const struct catalogue *c) {
+static int refuse_foreign_log(const struct catalog *c) {
   struct object_header h;
   for (size_t i = 0; i < c->fault_count; i++)
-    if (c->faults[i].kind == CATALOGUE_FOREIGN && object_name_parse(c->faults[i].name, &h))
+    if (c->faults[i].kind == CATALOG_FOREIGN && object_name_parse(c->faults[i].name, &h))
       return dw_fail(DW_UNSUPPORTED, "nothing was removed, because the log object %s/%s cannot be used: %s",
                      c->bucket->url, c->faults[i].name, c->faults[i].why);
   return DW_OK;
 }
 
 static int look(struct run *r, bases_say_fn *say, void *arg) {
-  const struct base_name pieces = base_folder(r->cluster, "pieces"), unfinished = base_folder(r->cluster, "unfinished");
-  r->prefix = strlen(pieces.text);
-  int rc = bucket_list_folders(r->bucket, pieces.text, take_set, r);
+  const struct base_name chunks = base_folder(r->cluster, "pieces"), unfinished = base_folder(r->cluster, "unfinished");
+  r->prefix = strlen(chunks.text);
+  int rc = bucket_list_folders(r->bucket, chunks.text, take_set, r);
   r->prefix = strlen(unfinished.text);
   if (rc == DW_OK) rc = bucket_list(r->bucket, unfinished.text, NULL, take_unfinished, r);
   if (rc == DW_OK) rc = bases_list(r->bucket, r->cluster, say, arg, &r->bases);
@@ -60,11 +60,11 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
                  "nothing was removed, because %zu base backup manifests cannot be read. Repair them, or delete each "
                  "with `dabbawal archive remove-backup URL LSN-ID`",
                  r->bases.unread);
-  if (rc == DW_OK) rc = catalogue_load(&r->catalogue, r->bucket, r->cluster, 0);
-  return rc ? rc : refuse_foreign_log(&r->catalogue);
+  if (rc == DW_OK) rc = catalog_load(&r->catalog, r->bucket, r->cluster, 0);
+  return rc ? rc : refuse_foreign_log(&r->catalog);
 }
 
-static int remove_piece(void *arg, const struct bucket_entry *entry) {
+static int remove_chunk(void *arg, const struct bucket_entry *entry) {
   struct run *r = arg;
   struct hash128 hash;
   const char *rest = base_hash_parse(entry->name + r->prefix, &hash);
@@ -76,7 +76,7 @@ static int remove_piece(void *arg, const struct bucket_entry *entry) {
 }
 
 static bool dead(const struct base_set *set, uint64_t now_ns) {
-  return now_ns > set->begun_ns && now_ns - set->begun_ns > KEEP_UNFINISHED_NS;
+  return now_ns > set->begun_ns && now_ns - set->begun_ns > PRUNE_UNFINISHED_NS;
 }
 
 static bool set_stays(const struct run *r, const struct base_set *set, uint64_t now_ns) {
@@ -99,14 +99,14 @@ static int remove_bases(struct run *r, uint64_t now_ns) {
     if (dead(set_of(&r->unfinished, i), now_ns))
       rc = write_once_try_delete(r->bucket, base_unfinished_name(r->cluster, set_of(&r->unfinished, i)).text, NULL);
   for (size_t i = 0; rc == DW_OK && i < count_of(&r->sets); i++) {
-    const struct base_name prefix = base_piece_name(r->cluster, set_of(&r->sets, i), NULL);
+    const struct base_name prefix = base_chunk_name(r->cluster, set_of(&r->sets, i), NULL);
     r->prefix = strlen(prefix.text);
-    if (!set_stays(r, set_of(&r->sets, i), now_ns)) rc = bucket_list(r->bucket, prefix.text, NULL, remove_piece, r);
+    if (!set_stays(r, set_of(&r->sets, i), now_ns)) rc = bucket_list(r->bucket, prefix.text, NULL, remove_chunk, r);
   }
   return rc;
 }
 
-static uint64_t count_log(const struct catalogue *c, const struct catalogue_range *range, uint64_t *bytes) {
+static uint64_t count_log(const struct catalog *c, const struct catalog_range *range, uint64_t *bytes) {
   uint64_t objects = 0;
   for (size_t i = 0; i < c->object_count; i++) {
     const struct object_header *h = &c->objects[i].h;
@@ -117,26 +117,26 @@ static uint64_t count_log(const struct catalogue *c, const struct catalogue_rang
   return objects;
 }
 
-static struct wal_pos newest(const struct catalogue *c) {
+static struct wal_pos newest(const struct catalog *c) {
   return c->run_count ? c->runs[c->run_count - 1].to : (struct wal_pos){0};
 }
 
 /* Each removal reloads the catalog, but the plan does not cover log that has arrived since it was made. So the
  * object that held the newest commit at that time is kept too. */
 static int remove_log(struct run *r) {
-  const struct wal_pos end = newest(&r->catalogue);
+  const struct wal_pos end = newest(&r->catalog);
   int rc = !r->dry_run && r->plan.drop_count && end.lsn ? write_once_probe(r->bucket) : DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count && newest(&r->catalogue).epoch == end.epoch; i++) {
-    struct catalogue_range *range = &r->plan.drop[i];
+  for (size_t i = 0; rc == DW_OK && i < r->plan.drop_count && newest(&r->catalog).epoch == end.epoch; i++) {
+    struct catalog_range *range = &r->plan.drop[i];
     if (range->first >= end.lsn) break;
     if (range->last >= end.lsn) range->last = end.lsn - 1;
     uint64_t bytes = 0;
-    const uint64_t objects = count_log(&r->catalogue, range, &bytes);
+    const uint64_t objects = count_log(&r->catalog, range, &bytes);
     if (r->dry_run) {
       r->report->log_objects += objects;
       r->report->log_bytes += bytes;
-    } else if (objects || (i == 0 && r->catalogue.removed_count)) { /* the call also finishes an interrupted removal */
-      rc = archive_remove_log(&r->catalogue, range->first, range->last, &r->report->log_objects, &r->report->log_bytes);
+    } else if (objects || (i == 0 && r->catalog.removed_count)) { /* the call also finishes an interrupted removal */
+      rc = archive_remove_log(&r->catalog, range->first, range->last, &r->report->log_objects, &r->report->log_bytes);
     }
   }
   return rc;
@@ -154,13 +154,13 @@ static int check_kept_base(struct bucket *bucket, const struct base_info *base, 
                         strrchr(base->name.text, '/') + 1);
 }
 
-int keep_run(struct bucket *bucket, const struct hash128 *cluster, const struct keep_rule *rule, uint64_t now_ns,
-             bool dry_run, bases_say_fn *say, void *arg, struct keep_report *report) {
+int prune_run(struct bucket *bucket, const struct hash128 *cluster, const struct retention_policy *rule,
+              uint64_t now_ns, bool dry_run, bases_say_fn *say, void *arg, struct prune_report *report) {
   struct run r = {.bucket = bucket, .cluster = cluster, .dry_run = dry_run, .report = report};
-  *report = (struct keep_report){0};
+  *report = (struct prune_report){0};
   bucket->locked_deletes = 0;
   int rc = look(&r, say, arg);
-  if (rc == DW_OK) rc = keep_plan_make(rule, now_ns, &r.catalogue, &r.bases, &r.plan);
+  if (rc == DW_OK) rc = retention_plan_make(rule, now_ns, &r.catalog, &r.bases, &r.plan);
   size_t after_removed = SIZE_MAX; /* the kept backup that follows the newest one to be removed */
   for (size_t i = 0; rc == DW_OK && !dry_run && i + 1 < r.bases.count; i++)
     if (!r.plan.bases[i] && r.plan.bases[i + 1]) after_removed = i + 1;
@@ -169,8 +169,8 @@ int keep_run(struct bucket *bucket, const struct hash128 *cluster, const struct 
   if (rc == DW_OK) rc = remove_bases(&r, now_ns);
   if (rc == DW_OK) rc = remove_log(&r);
   report->locked = bucket->locked_deletes;
-  keep_plan_free(&r.plan);
-  catalogue_free(&r.catalogue);
+  retention_plan_free(&r.plan);
+  catalog_free(&r.catalog);
   bases_free(&r.bases);
   buf_free(&r.sets);
   buf_free(&r.unfinished);

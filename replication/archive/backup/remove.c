@@ -14,7 +14,8 @@
 /* ---- is a backup intact? ---------------------------------------------------------------------- */
 
 /* Reads the whole backup, because a listing does not show a flipped bit. An error proves neither answer. */
-static int check_intact(struct bucket *bucket, const char *manifest, const struct discard_options *o, bool *intact) {
+static int check_intact(struct bucket *bucket, const char *manifest, const struct archive_remove_options *o,
+                        bool *intact) {
   char line[700];
   snprintf(line, sizeof line, "checking the base backup %s", manifest);
   o->say(o->arg, line);
@@ -52,7 +53,7 @@ static int sweep(struct sweep s, const char *prefix) {
 
 struct search {
   const char *wanted;
-  const struct discard_options *options;
+  const struct archive_remove_options *options;
   struct base_name found;
   size_t count;
 };
@@ -80,19 +81,19 @@ static const struct base_info *find_base(const struct bases *bases, const char *
 /* Another intact backup must lead at least as far as this one. If the manifest is unreadable, its name gives the LSN.
  */
 static int require_replacement(struct bucket *bucket, const struct hash128 *cluster, const struct bases *bases,
-                               const char *manifest, const struct discard_options *o) {
+                               const char *manifest, const struct archive_remove_options *o) {
   const struct base_info *target = find_base(bases, manifest);
-  struct reach needed = {.lsn = strtoull(strrchr(manifest, '/') + 1, NULL, 10)}, other;
-  struct catalogue c = {0};
+  struct restore_range needed = {.lsn = strtoull(strrchr(manifest, '/') + 1, NULL, 10)}, other;
+  struct catalog c = {0};
   bool found = false;
-  int rc = catalogue_load(&c, bucket, cluster, 0);
-  if (rc == DW_OK && target) rc = reach_from(&c, &target->pos, UINT64_MAX, &needed);
+  int rc = catalog_load(&c, bucket, cluster, 0);
+  if (rc == DW_OK && target) rc = restore_range_from(&c, &target->pos, UINT64_MAX, &needed);
   for (size_t i = bases->count; rc == DW_OK && !found && i-- > 0;) {
-    if (&bases->all[i] == target || (rc = reach_from(&c, &bases->all[i].pos, UINT64_MAX, &other))) continue;
-    if (target ? !reach_before(&other, &needed) : other.lsn >= needed.lsn)
+    if (&bases->all[i] == target || (rc = restore_range_from(&c, &bases->all[i].pos, UINT64_MAX, &other))) continue;
+    if (target ? !restore_range_before(&other, &needed) : other.lsn >= needed.lsn)
       rc = check_intact(bucket, bases->all[i].name.text, o, &found);
   }
-  catalogue_free(&c);
+  catalog_free(&c);
   if (rc || found) return rc;
   return dw_fail(DW_INVALID,
                  "nothing was removed: no other intact base backup restores LSN %llu or later. Make one first with "
@@ -102,7 +103,7 @@ static int require_replacement(struct bucket *bucket, const struct hash128 *clus
 
 /* Chunks stay while another manifest may need them; --keep removes them once none does. */
 static int delete_backup(struct bucket *bucket, const struct hash128 *cluster, const struct bases *bases,
-                         const char *manifest, bool dry_run, struct keep_report *report) {
+                         const char *manifest, bool dry_run, struct prune_report *report) {
   const struct base_info *target = find_base(bases, manifest);
   int rc = dry_run ? DW_OK : bucket_delete(bucket, manifest);
   if (rc == DW_LOCKED)
@@ -117,15 +118,15 @@ static int delete_backup(struct bucket *bucket, const struct hash128 *cluster, c
     shared |= &bases->all[i] != target && base_set_eq(&bases->all[i].set, &target->set);
   if (rc || shared) return rc;
   return sweep((struct sweep){bucket, dry_run, NULL, &report->base_bytes},
-               base_piece_name(cluster, &target->set, NULL).text);
+               base_chunk_name(cluster, &target->set, NULL).text);
 }
 
-int discard_backup(struct bucket *bucket, const struct hash128 *cluster, const char *backup,
-                   const struct discard_options *o, struct keep_report *report) {
+int archive_remove_backup(struct bucket *bucket, const struct hash128 *cluster, const char *backup,
+                          const struct archive_remove_options *o, struct prune_report *report) {
   struct search search = {.wanted = strrchr(backup, '/') ? strrchr(backup, '/') + 1 : backup, .options = o};
   struct bases bases = {0};
   bool intact = false;
-  *report = (struct keep_report){0};
+  *report = (struct prune_report){0};
   bucket->locked_deletes = 0;
   int rc = bucket_list(bucket, base_folder(cluster, "base").text, NULL, match_manifest, &search);
   if (rc) return rc;
@@ -165,20 +166,20 @@ static int see_unfinished(void *arg, const struct bucket_entry *entry) {
 
 /* The caller frees a->bases whatever is returned. */
 static int load_activity(struct bucket *bucket, const struct hash128 *cluster, struct activity *a) {
-  struct catalogue c = {0};
+  struct catalog c = {0};
   struct object_header header;
   *a = (struct activity){0};
   int rc = bucket_list(bucket, base_folder(cluster, "unfinished").text, NULL, see_unfinished, a);
   if (rc == DW_OK) rc = bases_list(bucket, cluster, NULL, NULL, &a->bases);
-  if (rc == DW_OK) rc = catalogue_load(&c, bucket, cluster, CATALOGUE_RECENT);
+  if (rc == DW_OK) rc = catalog_load(&c, bucket, cluster, CATALOG_RECENT);
   for (size_t i = 0; i < a->bases.count; i++)
     if (a->bases.all[i].set.begun_ns > a->last_ns) a->last_ns = a->bases.all[i].set.begun_ns;
   for (size_t i = 0; i < c.run_count; i++)
     if (c.runs[i].last_ns > a->last_ns) a->last_ns = c.runs[i].last_ns;
   a->unreadable = a->bases.unread > 0;
   for (size_t i = 0; i < c.fault_count; i++)
-    a->unreadable |= c.faults[i].kind != CATALOGUE_MISSING && object_name_parse(c.faults[i].name, &header);
-  catalogue_free(&c);
+    a->unreadable |= c.faults[i].kind != CATALOG_MISSING && object_name_parse(c.faults[i].name, &header);
+  catalog_free(&c);
   return rc;
 }
 
@@ -186,20 +187,20 @@ static int require_quiet(const struct activity *a, uint64_t now_ns) {
   if (a->unreadable)
     return dw_fail(DW_INVALID, "nothing was removed: some objects of this cluster cannot be read, so it may still be "
                                "live. If all its nodes are stopped for good, add --allow-live");
-  if (a->last_ns < now_ns && now_ns - a->last_ns >= DISCARD_QUIET_DAYS * ARCHIVE_DAY_NS) return DW_OK;
+  if (a->last_ns < now_ns && now_ns - a->last_ns >= REMOVE_QUIET_DAYS * ARCHIVE_DAY_NS) return DW_OK;
   return dw_fail(DW_INVALID,
                  "nothing was removed: this cluster was active at %s, less than %u days ago, so it may still be live. "
                  "If all its nodes are stopped for good, add --allow-live",
-                 moment_text(a->last_ns).text, DISCARD_QUIET_DAYS);
+                 rfc3339_format(a->last_ns).text, REMOVE_QUIET_DAYS);
 }
 
 /* Requiring later activity catches an operator who has swapped the old and the new cluster's id. */
 static int require_successor(struct bucket *bucket, const struct hash128 *cluster, uint64_t last_ns,
-                             const struct discard_options *o) {
+                             const struct archive_remove_options *o) {
   struct hash128 all[MAX_CLUSTERS];
   size_t count = 0;
   bool found = false;
-  int rc = catalogue_clusters(bucket, all, MAX_CLUSTERS, &count);
+  int rc = catalog_clusters(bucket, all, MAX_CLUSTERS, &count);
   for (size_t i = 0; rc == DW_OK && !found && i < count && i < MAX_CLUSTERS; i++) {
     struct activity other;
     if (hash128_eq(&all[i], cluster)) continue;
@@ -214,7 +215,7 @@ static int require_successor(struct bucket *bucket, const struct hash128 *cluste
 }
 
 static int check_retirement(struct bucket *bucket, const struct hash128 *cluster, uint64_t now_ns,
-                            const struct discard_options *o) {
+                            const struct archive_remove_options *o) {
   struct activity a;
   if (o->allow_live && o->allow_last) return DW_OK;
   int rc = load_activity(bucket, cluster, &a);
@@ -224,8 +225,8 @@ static int check_retirement(struct bucket *bucket, const struct hash128 *cluster
   return rc;
 }
 
-int discard_cluster(struct bucket *bucket, const struct hash128 *cluster, uint64_t now_ns,
-                    const struct discard_options *o, struct keep_report *report) {
+int archive_remove_cluster(struct bucket *bucket, const struct hash128 *cluster, uint64_t now_ns,
+                           const struct archive_remove_options *o, struct prune_report *report) {
   const struct {
     const char *folder;
     uint64_t *objects, *bytes;
@@ -235,7 +236,7 @@ int discard_cluster(struct bucket *bucket, const struct hash128 *cluster, uint64
                {"index", NULL, NULL},
                {"log", &report->log_objects, &report->log_bytes},
                {"removed", NULL, NULL}};
-  *report = (struct keep_report){0};
+  *report = (struct prune_report){0};
   bucket->locked_deletes = 0;
   int rc = check_retirement(bucket, cluster, now_ns, o);
   for (size_t i = 0; rc == DW_OK && !report->locked && i < sizeof steps / sizeof *steps; i++) {

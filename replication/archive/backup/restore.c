@@ -26,10 +26,10 @@ struct run {
   struct bucket *bucket;
   const struct restore_options *opt;
   struct restore_report *report;
-  struct catalogue catalogue;
+  struct catalog catalog;
   struct bases bases;
   struct restore_plan plan;
-  struct rebuild *rebuild;
+  struct restore_dir *restore_dir;
   size_t faults_said;
   bool base_bad; /* the base backup caused the error, so another one may work */
   bool resumed;  /* this run continues with the store of an earlier attempt instead of the base backup */
@@ -47,18 +47,18 @@ __attribute__((format(printf, 2, 3))) static void say(const struct run *r, const
 }
 
 static void say_faults(struct run *r) {
-  for (; r->faults_said < r->catalogue.fault_count; r->faults_said++) {
-    const struct catalogue_fault *f = &r->catalogue.faults[r->faults_said];
-    say(r, "%s: %s/%s: %s", catalogue_fault_word(f), r->bucket->url, f->name, f->why);
+  for (; r->faults_said < r->catalog.fault_count; r->faults_said++) {
+    const struct catalog_fault *f = &r->catalog.faults[r->faults_said];
+    say(r, "%s: %s/%s: %s", catalog_fault_word(f), r->bucket->url, f->name, f->why);
   }
 }
 
-static void say_histories(const struct run *r) {
-  const struct history *h = &r->plan.history;
-  for (const struct history_choice *c = h->choices; c && c < h->choices + h->choice_count; c++)
-    say(r, "--epoch %llu stops at LSN %llu (%s)%s", (ull)c->epoch, (ull)c->lsn, moment_text(c->ns).text,
+static void print_timelines(const struct run *r) {
+  const struct timeline *h = &r->plan.timeline;
+  for (const struct timeline_choice *c = h->choices; c && c < h->choices + h->choice_count; c++)
+    say(r, "--epoch %llu stops at LSN %llu (%s)%s", (ull)c->epoch, (ull)c->lsn, rfc3339_format(c->ns).text,
         c == h->choices ? "; this is the newest epoch, the one that the cluster continues with" : "");
-  for (const struct history_span *s = h->left; s && s < h->left + h->left_count; s++)
+  for (const struct timeline_span *s = h->left; s && s < h->left + h->left_count; s++)
     say(r, "not restored: LSN %llu to %llu of epoch %llu are on another timeline; --epoch %llu restores them",
         (ull)s->from.lsn + 1, (ull)s->last, (ull)s->epoch, (ull)s->epoch);
 }
@@ -80,8 +80,8 @@ static int goes_on(void *arg) {
 
 /* ---- the base backup ---- */
 
-static int fetch_piece(struct run *r, const struct base *b, const struct base_piece *p, struct buf *bytes) {
-  const struct base_name name = base_piece_name(&b->cluster, &b->set, &b->hashes[p->number]);
+static int fetch_chunk(struct run *r, const struct base *b, const struct base_chunk *p, struct buf *bytes) {
+  const struct base_name name = base_chunk_name(&b->cluster, &b->set, &b->hashes[p->number]);
   int rc = goes_on(r);
   if (rc == DW_OK) rc = bucket_get(r->bucket, name.text, p->bytes, bytes);
   r->base_bad = unreadable_explain(r->bucket, rc);
@@ -97,7 +97,7 @@ static int fetch_piece(struct run *r, const struct base *b, const struct base_pi
 }
 
 /* Whether an earlier attempt has written this chunk. A chunk that cannot be read from disk is downloaded again. */
-static bool has_piece(struct run *r, struct env_file *f, const struct base *b, const struct base_piece *p,
+static bool has_chunk(struct run *r, struct env_file *f, const struct base *b, const struct base_chunk *p,
                       struct buf *bytes) {
   size_t n = 0;
   bytes->len = 0;
@@ -108,18 +108,18 @@ static bool has_piece(struct run *r, struct env_file *f, const struct base *b, c
 }
 
 /* On entry *p is the chunk before the file's first one. On return it is the file's last chunk. */
-static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct base_piece *p, struct buf *bytes) {
+static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct base_chunk *p, struct buf *bytes) {
   struct env_file *f = NULL;
-  char *path = path_join(rebuild_store(r->rebuild), b->copy.files[file].name);
+  char *path = path_join(restore_dir_store(r->restore_dir), b->copy.files[file].name);
   int rc = path ? r->env->ops->open(r->env, path, ENV_CREATE, &f) : DW_NO_MEMORY;
   free(path);
   if (rc) return rc;
-  for (uint64_t n = base_pieces_of(b->copy.files[file].bytes); rc == DW_OK && n; n--) {
-    base_next_piece(b, p);
-    if (has_piece(r, f, b, p, bytes)) {
+  for (uint64_t n = base_chunks_of(b->copy.files[file].bytes); rc == DW_OK && n; n--) {
+    base_next_chunk(b, p);
+    if (has_chunk(r, f, b, p, bytes)) {
       r->done += p->bytes, r->reused += p->bytes;
       rc = goes_on(r);
-    } else if ((rc = fetch_piece(r, b, p, bytes)) == DW_OK) {
+    } else if ((rc = fetch_chunk(r, b, p, bytes)) == DW_OK) {
       rc = env_pwrite(r->env, f, p->offset, bytes->data, bytes->len);
     }
   }
@@ -130,9 +130,9 @@ static int fetch_file(struct run *r, const struct base *b, uint32_t file, struct
 }
 
 static int prove_base(struct run *r, const struct base *b) {
-  struct store_sum sum;
+  struct store_checksum sum;
   char found[33], noted[33];
-  const int rc = store_sum_of(r->env, rebuild_store(r->rebuild), goes_on, r, &sum);
+  const int rc = store_checksum_of(r->env, restore_dir_store(r->restore_dir), goes_on, r, &sum);
   if (rc || (sum.records == b->records && hash128_eq(&sum.hash, &b->checksum))) return rc;
   hash128_hex(&sum.hash, found);
   hash128_hex(&b->checksum, noted);
@@ -152,15 +152,15 @@ static bool is_file_of(const void *base, const char *name) {
 
 static int fetch_base(struct run *r) {
   struct base b = {0};
-  struct base_piece piece = {0};
+  struct base_chunk chunk = {0};
   struct buf bytes = {0};
   int rc = bases_read(r->bucket, r->plan.base->name.text, &b);
   r->base_bad = rc == DW_NOT_FOUND || rc == DW_CORRUPT;
   if (rc == DW_OK && b.copy.format > ENGINE_READS)
     rc = dw_fail(DW_UNSUPPORTED, "%s/%s has data format %u, but this release reads only up to format %u",
                  r->bucket->url, r->plan.base->name.text, b.copy.format, ENGINE_READS);
-  if (rc == DW_OK) rc = rebuild_keep_files(r->rebuild, is_file_of, &b);
-  for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &piece, &bytes);
+  if (rc == DW_OK) rc = restore_dir_keep_files(r->restore_dir, is_file_of, &b);
+  for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &chunk, &bytes);
   if (rc == DW_OK && r->reused)
     say(r, "reused %llu bytes of the base backup that an earlier run had downloaded", (ull)r->reused);
   if (rc == DW_OK && r->opt->prove) rc = prove_base(r, &b);
@@ -176,8 +176,8 @@ static int fetch_base(struct run *r) {
 static int take_block(struct run *r, struct wal_block *b) {
   const dw_lsn stop = r->plan.stop_lsn;
   r->done += block_total_bytes(&b->h);
-  if (block_last_lsn(&b->h) <= stop) return rebuild_append(r->rebuild, b);
-  if (!r->opt->rejoin) return rebuild_append_part(r->rebuild, b, (uint32_t)(stop - b->h.first_lsn + 1));
+  if (block_last_lsn(&b->h) <= stop) return restore_dir_append(r->restore_dir, b);
+  if (!r->opt->rejoin) return restore_dir_append_part(r->restore_dir, b, (uint32_t)(stop - b->h.first_lsn + 1));
   return dw_fail(DW_INVALID,
                  "LSN %llu is in the middle of a group commit, and --rejoin cannot restore part of a group: use "
                  "--to-lsn %llu or --to-lsn %llu",
@@ -187,7 +187,7 @@ static int take_block(struct run *r, struct wal_block *b) {
 static int replay_log(struct run *r, const struct wal_pos *from) {
   struct archive_reader *reader = NULL;
   struct wal_block *b;
-  int rc = archive_reader_open(&r->catalogue, &r->plan.history, from, &reader);
+  int rc = archive_reader_open(&r->catalog, &r->plan.timeline, from, &reader);
   for (unsigned n = 0; rc == DW_OK && archive_reader_pos(reader).lsn < r->plan.stop_lsn; n++) {
     if (n % TELL_BLOCKS == 0 && (rc = goes_on(r))) break;
     rc = archive_reader_next(reader, &b);
@@ -204,14 +204,15 @@ static int replay_log(struct run *r, const struct wal_pos *from) {
 /* ---- the whole restore ---- */
 
 static int finish(struct run *r) {
-  const struct history_target *t = &r->opt->target;
-  struct rebuild_end end = {.time_ns = t->kind == HISTORY_TO_TIME && !r->plan.open_end ? t->value : r->plan.stop_ns,
-                            .rejoin = r->opt->rejoin,
-                            .stands = !r->opt->go_on};
-  const int rc = rebuild_finish(r->rebuild, &end);
+  const struct timeline_target *t = &r->opt->target;
+  struct restore_dir_end end = {.time_ns =
+                                    t->kind == TIMELINE_TO_TIME && !r->plan.open_end ? t->value : r->plan.stop_ns,
+                                .rejoin = r->opt->rejoin,
+                                .stands = !r->opt->go_on};
+  const int rc = restore_dir_finish(r->restore_dir, &end);
   r->report->cluster = end.cluster;
   r->report->node_id = end.node_id;
-  r->report->stands_ns = end.stands ? end.time_ns : 0;
+  r->report->frozen_ns = end.stands ? end.time_ns : 0;
   return rc;
 }
 
@@ -219,18 +220,18 @@ static int finish(struct run *r) {
  * timeline. */
 static bool can_resume(const struct run *r, struct wal_pos *from) {
   const struct restore_plan *p = &r->plan;
-  return !r->opt->prove && rebuild_resumable(r->rebuild, from) && from->lsn > p->from.lsn && from->lsn < p->stop_lsn &&
-         history_has(&p->history, from);
+  return !r->opt->prove && restore_dir_resumable(r->restore_dir, from) && from->lsn > p->from.lsn &&
+         from->lsn < p->stop_lsn && timeline_has(&p->timeline, from);
 }
 
 /* Reads all records, which verifies the checksums of files that may have been on disk for a long time. */
 static int resume(struct run *r, const struct wal_pos *from) {
   const struct restore_plan *p = &r->plan;
   const double replayed = (double)(from->lsn - p->from.lsn) / (double)(p->stop_lsn - p->from.lsn);
-  struct store_sum sum;
+  struct store_checksum sum;
   r->done = r->reused = r->report->base.bytes + (uint64_t)(replayed * (double)p->log_bytes);
   say(r, "continuing after LSN %llu, which an earlier run had restored", (ull)from->lsn);
-  const int rc = store_sum_of(r->env, rebuild_store(r->rebuild), goes_on, r, &sum);
+  const int rc = store_checksum_of(r->env, restore_dir_store(r->restore_dir), goes_on, r, &sum);
   return rc == DW_OK || rc == DW_CLOSED || rc == DW_NO_MEMORY ? rc : DW_CORRUPT;
 }
 
@@ -239,26 +240,27 @@ static bool is_bad_data(int rc) {
   return rc == DW_CORRUPT || rc == DW_DIVERGED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
 }
 
-static int rebuild(struct run *r, const char *dir, bool may_resume) {
+static int restore_dir(struct run *r, const char *dir, bool may_resume) {
   const struct restore_plan *p = &r->plan;
   struct wal_pos from;
   r->began_ns = r->env->ops->mono_ns(r->env);
   r->done = r->reused = 0;
   r->base_bad = r->resumed = false;
-  int rc = rebuild_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : REBUILD_ROUND_BYTES, &r->rebuild);
+  int rc = restore_dir_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : RESTORE_DIR_ROUND_BYTES,
+                             &r->restore_dir);
   if (rc) return rc;
   r->resumed = may_resume && can_resume(r, &from);
   if (r->resumed) {
     rc = resume(r, &from);
   } else {
     from = p->from;
-    rc = p->base ? fetch_base(r) : rebuild_keep_files(r->rebuild, is_file_of, NULL);
+    rc = p->base ? fetch_base(r) : restore_dir_keep_files(r->restore_dir, is_file_of, NULL);
   }
-  if (rc == DW_OK) rc = rebuild_start(r->rebuild, &r->opt->cluster, r->opt->node_id, &from);
+  if (rc == DW_OK) rc = restore_dir_start(r->restore_dir, &r->opt->cluster, r->opt->node_id, &from);
   if (rc == DW_OK && p->stop_lsn > from.lsn) rc = replay_log(r, &from);
   if (rc == DW_OK) rc = finish(r);
-  rebuild_close(r->rebuild, !is_bad_data(rc) && rc != DW_NO_SPACE);
-  r->rebuild = NULL;
+  restore_dir_close(r->restore_dir, !is_bad_data(rc) && rc != DW_NO_SPACE);
+  r->restore_dir = NULL;
   return rc;
 }
 
@@ -272,14 +274,15 @@ static int carry_out(struct run *r, const char *dir) {
                                     .time_ns = p->stop_ns,
                                     .open_end = p->open_end};
   if (p->base) report->base = *p->base;
-  report->expected_ms = reach_fetch_ms(report->base.bytes) + reach_replay_ms(p->stop_lsn - p->from.lsn, p->log_bytes);
+  report->expected_ms =
+      restore_fetch_ms(report->base.bytes) + restore_replay_ms(p->stop_lsn - p->from.lsn, p->log_bytes);
   int rc = p->base ? bases_check_readable(r->bucket, p->base, UNREADABLE_PROBE_ALL, NULL) : DW_OK;
   r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
   if (rc || r->opt->dry_run) return rc;
-  rc = rebuild(r, dir, true);
+  rc = restore_dir(r, dir, true);
   if (!r->resumed || !is_bad_data(rc)) return rc;
   say(r, "the restore starts over, because it cannot continue from the earlier run: %s", dw_error_keep().text);
-  return rebuild(r, dir, false);
+  return restore_dir(r, dir, false);
 }
 
 /* Plans again without the base backup that failed. Returns false if no other backup leads to the same commit.
@@ -289,7 +292,7 @@ static bool take_another_base(struct run *r) {
   const size_t bad = (size_t)(r->plan.base - r->bases.all);
   memmove(r->bases.all + bad, r->bases.all + bad + 1, (--r->bases.count - bad) * sizeof *r->bases.all);
   restore_plan_free(&r->plan);
-  const bool same = restore_plan_make(&r->catalogue, &r->bases, &r->opt->target, &r->plan) == DW_OK &&
+  const bool same = restore_plan_make(&r->catalog, &r->bases, &r->opt->target, &r->plan) == DW_OK &&
                     r->plan.stop_lsn == r->report->lsn && r->plan.stop_epoch == r->report->epoch;
   if (same) say(r, "%s; restoring from an earlier starting point instead", why.text);
   (void)dw_fail_again(DW_CORRUPT, &why);
@@ -300,19 +303,19 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
                 struct restore_report *report) {
   struct run r = {.env = env, .bucket = bucket, .opt = opt, .report = report};
   *report = (struct restore_report){0};
-  int rc = dir ? rebuild_check(env, dir) : DW_OK;
+  int rc = dir ? restore_dir_check(env, dir) : DW_OK;
   if (rc == DW_OK) rc = bases_list(bucket, &opt->cluster, opt->say, opt->arg, &r.bases);
-  if (rc == DW_OK) rc = catalogue_load(&r.catalogue, bucket, &opt->cluster, 0);
-  if (rc == DW_OK) restore_tighten_base_times(&r.catalogue, &r.bases);
-  if (rc == DW_OK) rc = restore_plan_make(&r.catalogue, &r.bases, &opt->target, &r.plan);
+  if (rc == DW_OK) rc = catalog_load(&r.catalog, bucket, &opt->cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&r.catalog, &r.bases);
+  if (rc == DW_OK) rc = restore_plan_make(&r.catalog, &r.bases, &opt->target, &r.plan);
   say_faults(&r);
-  say_histories(&r);
+  print_timelines(&r);
   if (rc == DW_OK)
     while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;
   say_faults(&r);
-  if (!opt->prove) rc = nearest_add_to_error(&r.catalogue, &r.bases, &opt->target, rc);
+  if (!opt->prove) rc = nearest_add_to_error(&r.catalog, &r.bases, &opt->target, rc);
   restore_plan_free(&r.plan);
-  catalogue_free(&r.catalogue);
+  catalog_free(&r.catalog);
   bases_free(&r.bases);
   return rc;
 }

@@ -7,20 +7,20 @@
  * log, or else with the chunks on disk that have the right hash. If a base backup turns out to be damaged, an
  * earlier one is
  * used, provided that the log leads from it to the same commit. */
-#ifndef DW_ARCHIVE_RESTORE_H
-#define DW_ARCHIVE_RESTORE_H
+#ifndef DW_ARCHIVE_BACKUP_RESTORE_H
+#define DW_ARCHIVE_BACKUP_RESTORE_H
 
 #include "replication/archive/backup/restore_plan.h"
 
 struct restore_options {
   struct hash128 cluster;
-  struct history_target target;
+  struct timeline_target target;
   uint64_t node_id; /* 0 generates a random id */
   bool rejoin;  /* restore a follower of that cluster instead of the primary of a new cluster */
   bool go_on;   /* resume key expiry at once; otherwise it is frozen (engine/clock/time_freeze.h) */
   bool dry_run; /* only plan, and check that the chunks exist; `dir` may be NULL */
   bool prove;   /* check the restored base backup against the checksum in its manifest, and do not fall back to another backup */
-  uint64_t round_bytes; /* how much log is on disk at a time; 0 means REBUILD_ROUND_BYTES */
+  uint64_t round_bytes; /* how much log is on disk at a time; 0 means RESTORE_DIR_ROUND_BYTES */
   /* Both callbacks may be NULL. `say` receives damaged, missing and foreign objects, commits on other timelines, and
    * the timelines to choose from. `progress` works as in dw_backup_options, and counts the bytes of the base backup
    * and the log. */
@@ -40,7 +40,7 @@ struct restore_report {
   struct hash128 checksum; /* from the base backup's manifest */
   struct hash128 cluster;
   uint64_t node_id;
-  uint64_t stands_ns; /* the time at which expiry is frozen; 0 if it is not frozen */
+  uint64_t frozen_ns; /* the time at which expiry is frozen; 0 if it is not frozen */
 };
 
 /* Runs a restore, and blocks. `dir` must be missing, empty, or left by an unfinished restore; otherwise it returns

@@ -10,19 +10,19 @@
 struct entered {
   bool is;
   dw_lsn from; /* the run's commits after this LSN are reachable, up to `end` */
-  struct reach end;
+  struct restore_range end;
 };
 
 struct probing {
-  struct catalogue *catalogue;
+  struct catalog *catalog;
   size_t left;
 };
 
-static int walk(const struct catalogue *c, uint64_t until_ns, struct probing *probing, struct reach *r) {
-  for (size_t k; (k = catalogue_find(c, r->epoch, r->lsn + 1)) != CATALOGUE_NONE;) {
+static int walk(const struct catalog *c, uint64_t until_ns, struct probing *probing, struct restore_range *r) {
+  for (size_t k; (k = catalog_find(c, r->epoch, r->lsn + 1)) != CATALOG_NONE;) {
     const struct object_header *h = &c->objects[k].h;
     if (h->first_ns > until_ns) break;
-    const int rc = probing ? catalogue_probe(probing->catalogue, k, &probing->left) : DW_OK;
+    const int rc = probing ? catalog_probe(probing->catalog, k, &probing->left) : DW_OK;
     if (rc) return rc;
     if (!c->objects[k].usable) continue;
     r->lsn = h->to.lsn;
@@ -32,9 +32,8 @@ static int walk(const struct catalogue *c, uint64_t until_ns, struct probing *pr
   return DW_OK;
 }
 
-static struct entered enter(const struct catalogue *c, size_t i, const struct wal_pos *base,
-                            const struct entered *all) {
-  const struct catalogue_run *run = &c->runs[i];
+static struct entered enter(const struct catalog *c, size_t i, const struct wal_pos *base, const struct entered *all) {
+  const struct catalog_run *run = &c->runs[i];
   struct entered e = {.from = run->from.lsn, .end = {.epoch = run->to.epoch}};
   if (run->to.epoch == base->epoch && run->from.lsn <= base->lsn && base->lsn <= run->to.lsn) {
     e.is = true;
@@ -50,11 +49,11 @@ static struct entered enter(const struct catalogue *c, size_t i, const struct wa
   return e;
 }
 
-static int follow(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct probing *probing,
-                  struct reach *out) {
+static int follow(const struct catalog *c, const struct wal_pos *from, uint64_t until_ns, struct probing *probing,
+                  struct restore_range *out) {
   struct entered *all = calloc(c->run_count + 1, sizeof *all);
   if (!all) return dw_fail_nomem(c->run_count * sizeof *all);
-  *out = (struct reach){.epoch = from->epoch, .lsn = from->lsn};
+  *out = (struct restore_range){.epoch = from->epoch, .lsn = from->lsn};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < c->run_count; i++) {
     all[i] = enter(c, i, from, all);
@@ -65,25 +64,26 @@ static int follow(const struct catalogue *c, const struct wal_pos *from, uint64_
   return rc;
 }
 
-int reach_from(const struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, struct reach *out) {
+int restore_range_from(const struct catalog *c, const struct wal_pos *from, uint64_t until_ns,
+                       struct restore_range *out) {
   return follow(c, from, until_ns, NULL, out);
 }
 
-int reach_readable(struct catalogue *c, const struct wal_pos *from, uint64_t until_ns, size_t probes,
-                   struct reach *out) {
+int restore_range_readable(struct catalog *c, const struct wal_pos *from, uint64_t until_ns, size_t probes,
+                           struct restore_range *out) {
   return follow(c, from, until_ns, &(struct probing){c, probes}, out);
 }
 
-bool reach_has_genesis(const struct catalogue *c) {
+bool restore_range_has_genesis(const struct catalog *c) {
   for (size_t i = 0; i < c->run_count; i++)
     if (c->runs[i].from.lsn == 0) return true;
   return false;
 }
 
-uint64_t reach_replay_ms(uint64_t commits, uint64_t log_bytes) {
+uint64_t restore_replay_ms(uint64_t commits, uint64_t log_bytes) {
   return commits ? 1 + commits / COMMITS_PER_MS + log_bytes / LOG_BYTES_PER_MS : 0;
 }
 
-uint64_t reach_fetch_ms(uint64_t base_bytes) {
+uint64_t restore_fetch_ms(uint64_t base_bytes) {
   return base_bytes / BASE_BYTES_PER_MS;
 }

@@ -9,32 +9,32 @@
  * that no commit is missing. If a selected point cannot be restored, the latest restorable point before it is kept
  * instead.
  * The newest state is always kept, with all log after its base backup. */
-#ifndef DW_ARCHIVE_KEEP_H
-#define DW_ARCHIVE_KEEP_H
+#ifndef DW_ARCHIVE_BACKUP_RETENTION_POLICY_H
+#define DW_ARCHIVE_BACKUP_RETENTION_POLICY_H
 
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/log/catalog.h"
 
-#define KEEP_MAX 100000u /* the maximum for each unit */
+#define RETENTION_MAX 100000u /* the maximum for each unit */
 
-struct keep_rule {
+struct retention_policy {
   uint32_t hours, weeks, months, years; /* 0 if the policy does not use that unit */
 };
 /* Parses a policy. It is valid if and only if it is a comma-separated list of numbers up to RETENTION_MAX, each
  * followed by h, d, w, m or y, with no unit twice and not both h and d. Otherwise returns DW_INVALID. */
-int keep_parse(const char *text, struct keep_rule *);
+int retention_parse(const char *text, struct retention_policy *);
 
-struct keep_plan {
+struct retention_plan {
   bool *bases;                  /* owned; for each listed base backup, whether it is kept */
-  struct catalogue_range *drop; /* owned; ascending LSN ranges that no kept point needs, in any epoch */
+  struct catalog_range *drop; /* owned; ascending LSN ranges that no kept point needs, in any epoch */
   size_t drop_count;
 };
 
 /* Counts back from now_ns, or from the newest time in the archive if that is earlier, so that neither a wrong clock
  * nor a stopped archiver makes everything look old. May return DW_NO_MEMORY. The caller frees the plan even after an
  * error. */
-int keep_plan_make(const struct keep_rule *, uint64_t now_ns, const struct catalogue *, const struct bases *,
-                   struct keep_plan *);
-void keep_plan_free(struct keep_plan *);
+int retention_plan_make(const struct retention_policy *, uint64_t now_ns, const struct catalog *, const struct bases *,
+                   struct retention_plan *);
+void retention_plan_free(struct retention_plan *);
 
 #endif

@@ -24,7 +24,7 @@ struct verifier {
   struct bucket *bucket;
   const struct verify_options *options;
   struct verify_report *report;
-  struct catalogue catalogue;
+  struct catalog catalog;
   struct bases bases; /* only the complete ones */
   struct buf sound;   /* sorted array of object_header: found intact in earlier rounds */
   struct buf scratch;
@@ -88,12 +88,12 @@ static void unreadable_manifest(void *arg, const char *sentence) {
 }
 
 /* Returns DW_CORRUPT if it has reported damaged chunks. */
-static int read_pieces(struct verifier *v, const struct base_info *info) {
+static int read_chunks(struct verifier *v, const struct base_info *info) {
   struct base b = {0};
   bool damaged = false;
   int rc = bases_read(v->bucket, info->name.text, &b);
-  for (struct base_piece p = {0}; rc == DW_OK && base_next_piece(&b, &p);) {
-    const struct base_name name = base_piece_name(&b.cluster, &b.set, &b.hashes[p.number]);
+  for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(&b, &p);) {
+    const struct base_name name = base_chunk_name(&b.cluster, &b.set, &b.hashes[p.number]);
     rc = bucket_get_range(v->bucket, name.text, 0, p.bytes, &v->scratch);
     if (unreadable_explain(v->bucket, rc)) {
       problem(v, "unreadable: %s/%s, of the base backup of LSN %" PRIu64 ": %s", v->bucket->url, name.text,
@@ -121,7 +121,7 @@ static int check_base(struct verifier *v, const struct base_info *b) {
   bool unreadable;
   int rc = bases_check_usable(v->bucket, b, &unreadable);
   if (rc == DW_OK && v->options->all_bytes && judged(v, b->pos.lsn)) {
-    rc = read_pieces(v, b);
+    rc = read_chunks(v, b);
     if (rc != DW_NOT_FOUND) return rc;
     rc = bases_check_readable(v->bucket, b, 0, &unreadable);
   }
@@ -153,12 +153,12 @@ static int by_name(const void *a, const void *b) {
   return object_compare(a, b);
 }
 
-static bool to_be_read(const struct verifier *v, const struct catalogue_object *o, size_t sound) {
+static bool to_be_read(const struct verifier *v, const struct catalog_object *o, size_t sound) {
   return o->usable && judged(v, o->h.to.lsn) && !(sound && bsearch(&o->h, v->sound.data, sound, sizeof o->h, by_name));
 }
 
 static int read_objects(struct verifier *v) {
-  struct catalogue *c = &v->catalogue;
+  struct catalog *c = &v->catalog;
   const size_t sound = v->sound.len / sizeof(struct object_header);
   bool gone = false;
   int rc = DW_OK;
@@ -166,9 +166,9 @@ static int read_objects(struct verifier *v) {
   for (size_t i = 0; i < c->object_count; i++)
     v->total_bytes += to_be_read(v, &c->objects[i], sound) ? c->objects[i].h.bytes : 0;
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
-    const struct catalogue_object *o = &c->objects[i];
+    const struct catalog_object *o = &c->objects[i];
     if (!to_be_read(v, o, sound)) continue;
-    rc = catalogue_get(c, i, &v->scratch);
+    rc = catalog_get(c, i, &v->scratch);
     gone |= rc == DW_NOT_FOUND;
     if (rc == DW_OK) rc = buf_append(&v->sound, &o->h, sizeof o->h);
     if (rc == DW_OK || rc == DW_NOT_FOUND || !o->usable) rc = progress(v, o->h.bytes);
@@ -178,15 +178,15 @@ static int read_objects(struct verifier *v) {
 
 /* Stops at the first unreadable object: years of cold log should cost one request and one line. */
 static int probe_cold_objects(struct verifier *v) {
-  struct catalogue *c = &v->catalogue;
+  struct catalog *c = &v->catalog;
   size_t probes = UNREADABLE_PROBE_ALL;
   uint64_t more = 0;
   dw_lsn last = 0;
   bool found = false;
   for (size_t i = 0; i < c->object_count; i++) {
-    const struct catalogue_object *o = &c->objects[i];
+    const struct catalog_object *o = &c->objects[i];
     if (!o->cold || !o->usable || !judged(v, o->h.to.lsn)) continue;
-    const int rc = found ? DW_OK : catalogue_probe(c, i, &probes);
+    const int rc = found ? DW_OK : catalog_probe(c, i, &probes);
     if (rc) return rc;
     more += found;
     found |= !o->usable;
@@ -199,8 +199,8 @@ static int probe_cold_objects(struct verifier *v) {
 }
 
 /* Reports the hole that follows *pos, and moves *pos to where usable objects continue. */
-static void pass_hole(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
-  const struct catalogue_object *objects = v->catalogue.objects;
+static void pass_hole(struct verifier *v, const struct catalog_run *run, struct wal_pos *pos) {
+  const struct catalog_object *objects = v->catalog.objects;
   size_t low = run->first, high = run->end;
   while (low < high) {
     const size_t middle = low + (high - low) / 2;
@@ -218,10 +218,10 @@ static void pass_hole(struct verifier *v, const struct catalogue_run *run, struc
 }
 
 /* Finds the position that must precede a run: the start of the cluster, or the commit in its parent run. */
-static int boundary_before(struct verifier *v, const struct catalogue_run *run, struct wal_pos *pos) {
-  struct catalogue *c = &v->catalogue;
+static int boundary_before(struct verifier *v, const struct catalog_run *run, struct wal_pos *pos) {
+  struct catalog *c = &v->catalog;
   *pos = run->from.lsn ? run->from : wal_genesis(&c->cluster);
-  for (size_t i; run->from.lsn && (i = catalogue_find(c, run->from.epoch, run->from.lsn)) != CATALOGUE_NONE;) {
+  for (size_t i; run->from.lsn && (i = catalog_find(c, run->from.epoch, run->from.lsn)) != CATALOG_NONE;) {
     const int rc = chain_end_inside(c, i, run->from.lsn, pos, &v->scratch);
     if (rc == DW_OK) break;
     *pos = run->from;
@@ -230,13 +230,13 @@ static int boundary_before(struct verifier *v, const struct catalogue_run *run, 
   return DW_OK;
 }
 
-static int walk_run(struct verifier *v, const struct catalogue_run *run) {
-  struct catalogue *c = &v->catalogue;
+static int walk_run(struct verifier *v, const struct catalog_run *run) {
+  struct catalog *c = &v->catalog;
   struct wal_pos pos;
   int rc = boundary_before(v, run, &pos);
   if (rc == DW_DIVERGED && judged(v, pos.lsn)) problem(v, "foreign: %s", dw_error_keep().text);
   for (size_t i = 0; (rc == DW_OK || rc == DW_DIVERGED || rc == DW_CORRUPT) && pos.lsn < run->to.lsn;) {
-    rc = chain_goes_on(c, run->to.epoch, &pos, &i, &v->scratch);
+    rc = chain_continues(c, run->to.epoch, &pos, &i, &v->scratch);
     if (rc == DW_DIVERGED && judged(v, pos.lsn)) problem(v, "foreign: %s", dw_error_keep().text);
     if (rc == DW_CORRUPT)
       pass_hole(v, run, &pos);
@@ -247,47 +247,48 @@ static int walk_run(struct verifier *v, const struct catalogue_run *run) {
 }
 
 static void name_gaps(struct verifier *v) {
-  const struct catalogue *c = &v->catalogue;
-  for (const struct catalogue_gap *g = c->gaps; g < c->gaps + c->gap_count; g++)
+  const struct catalog *c = &v->catalog;
+  for (const struct catalog_gap *g = c->gaps; g < c->gaps + c->gap_count; g++)
     if (!g->removed && judged(v, g->last))
       problem(v, "hole: LSN %" PRIu64 " to %" PRIu64 " are not archived, between %s and %s", g->after + 1, g->last,
-              moment_text(g->after_ns).text, moment_text(g->before_ns).text);
+              rfc3339_format(g->after_ns).text, rfc3339_format(g->before_ns).text);
 }
 
 static void name_faults(struct verifier *v) {
-  const struct catalogue *c = &v->catalogue;
+  const struct catalog *c = &v->catalog;
   struct object_header named;
-  for (const struct catalogue_fault *f = c->faults; f < c->faults + c->fault_count; f++)
+  for (const struct catalog_fault *f = c->faults; f < c->faults + c->fault_count; f++)
     if (!object_name_parse(f->name, &named) || judged(v, named.to.lsn))
-      problem(v, "%s: %s/%s: %s", catalogue_fault_word(f), v->bucket->url, f->name, f->why);
+      problem(v, "%s: %s/%s: %s", catalog_fault_word(f), v->bucket->url, f->name, f->why);
   v->report->problems += c->faults_unnamed;
 }
 
 /* Sets *leads if the log leads from `pos` to the newest commit, or if `pos` is newer than that commit. */
-static int judge_base(struct verifier *v, const struct wal_pos *pos, const char *name, bool *leads) {
-  struct catalogue *c = &v->catalogue;
+static int check_base_continues(struct verifier *v, const struct wal_pos *pos, const char *name, bool *leads) {
+  struct catalog *c = &v->catalog;
   const struct wal_pos *end = &c->runs[c->run_count - 1].to;
-  struct reach reach;
+  struct restore_range restore_range;
   size_t i;
-  int rc = name && judged(v, pos->lsn) ? chain_goes_on(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
+  int rc = name && judged(v, pos->lsn) ? chain_continues(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
   if (rc == DW_DIVERGED)
     problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)",
             v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
-  rc = reach_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
-  *leads = rc == DW_OK && !reach_before(&reach, &(struct reach){.epoch = end->epoch, .lsn = end->lsn});
+  rc = restore_range_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &restore_range);
+  *leads = rc == DW_OK &&
+           !restore_range_before(&restore_range, &(struct restore_range){.epoch = end->epoch, .lsn = end->lsn});
   return rc;
 }
 
-static int judge_bases(struct verifier *v) {
-  const struct catalogue *c = &v->catalogue;
+static int check_restorable(struct verifier *v) {
+  const struct catalog *c = &v->catalog;
   const struct wal_pos genesis = wal_genesis(&c->cluster);
   bool leads = false;
   int rc = DW_OK;
   for (size_t i = v->bases.count; rc == DW_OK && i-- > 0;)
-    rc = judge_base(v, &v->bases.all[i].pos, v->bases.all[i].name.text, &leads);
-  if (rc == DW_OK) rc = judge_base(v, &genesis, NULL, &leads);
+    rc = check_base_continues(v, &v->bases.all[i].pos, v->bases.all[i].name.text, &leads);
+  if (rc == DW_OK) rc = check_base_continues(v, &genesis, NULL, &leads);
   if (rc == DW_OK && !leads)
     problem(v,
             "no base: the newest commit, LSN %" PRIu64
@@ -297,22 +298,22 @@ static int judge_bases(struct verifier *v) {
 }
 
 static int check_log(struct verifier *v, const struct hash128 *cluster) {
-  struct catalogue *c = &v->catalogue;
-  int rc = catalogue_load(c, v->bucket, cluster, 0);
+  struct catalog *c = &v->catalog;
+  int rc = catalog_load(c, v->bucket, cluster, 0);
   if (rc == DW_OK) rc = v->options->all_bytes ? read_objects(v) : probe_cold_objects(v);
   for (size_t i = 0; rc == DW_OK && i < c->run_count; i++)
     if (judged(v, c->runs[i].to.lsn)) rc = walk_run(v, &c->runs[i]);
   if (rc) return rc;
   name_gaps(v);
   if (c->run_count)
-    rc = judge_bases(v);
+    rc = check_restorable(v);
   else if (!v->bases.count)
     problem(v, "no base: the archive has neither log nor a complete base backup, so nothing can be restored");
   name_faults(v);
   return rc;
 }
 
-static void sum_up(const struct catalogue *c, struct verify_report *r) {
+static void sum_up(const struct catalog *c, struct verify_report *r) {
   for (size_t i = 0; i < c->object_count; i++)
     if (c->objects[i].usable) r->objects++, r->bytes += c->objects[i].h.bytes;
   r->removed_ranges = c->removed_count;
@@ -337,8 +338,8 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
              ? check_log(&v, cluster)
              : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
   }
-  if (rc == DW_OK) sum_up(&v.catalogue, report);
-  catalogue_free(&v.catalogue);
+  if (rc == DW_OK) sum_up(&v.catalog, report);
+  catalog_free(&v.catalog);
   bases_free(&v.bases);
   buf_free(&v.sound);
   buf_free(&v.scratch);

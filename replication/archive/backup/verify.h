@@ -7,8 +7,8 @@
  * log object that contains its position. With `all_bytes`, every object and chunk is read too.
  *
  * Nothing is written. Nodes may archive and merge concurrently. */
-#ifndef DW_ARCHIVE_VERIFY_H
-#define DW_ARCHIVE_VERIFY_H
+#ifndef DW_ARCHIVE_BACKUP_VERIFY_H
+#define DW_ARCHIVE_BACKUP_VERIFY_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "wal/format.h"

@@ -25,8 +25,8 @@
  *   DW_INVALID                      a name, a URL or a setting is invalid
  *   DW_UNSUPPORTED                  a library is missing
  *   DW_LOCKED                       a write-once bucket refuses to delete the object or to change its contents */
-#ifndef DW_ARCHIVE_BUCKET_H
-#define DW_ARCHIVE_BUCKET_H
+#ifndef DW_ARCHIVE_BUCKET_BUCKET_H
+#define DW_ARCHIVE_BUCKET_BUCKET_H
 
 #include <stdatomic.h>
 #include <stdbool.h>

@@ -1,6 +1,6 @@
 /* The interface between bucket.c and the store types. */
-#ifndef DW_ARCHIVE_BUCKET_KINDS_H
-#define DW_ARCHIVE_BUCKET_KINDS_H
+#ifndef DW_ARCHIVE_BUCKET_BUCKET_INTERNAL_H
+#define DW_ARCHIVE_BUCKET_BUCKET_INTERNAL_H
 
 #include "replication/archive/bucket/bucket.h"
 

@@ -4,8 +4,8 @@
  * S3 Object Lock is not write-once in this sense: it accepts both requests and keeps the old version.
  *
  * These calls block, return the bucket's errors, and follow its rule of one thread per handle. */
-#ifndef DW_ARCHIVE_WRITE_ONCE_H
-#define DW_ARCHIVE_WRITE_ONCE_H
+#ifndef DW_ARCHIVE_BUCKET_WRITE_ONCE_H
+#define DW_ARCHIVE_BUCKET_WRITE_ONCE_H
 
 #include "replication/archive/bucket/bucket.h"
 

@@ -59,7 +59,7 @@ static const struct object_header *archive_end(const struct archiver *a, const s
   return NULL;
 }
 
-static bool behind_record(const struct committed_log *log, const struct wal_pos *pos) {
+static bool after_epoch_record(const struct committed_log *log, const struct wal_pos *pos) {
   const struct epoch_record *epochs = (const struct epoch_record *)log->epochs.data;
   for (size_t i = log->epochs.len / sizeof *epochs; i-- > 0;)
     if (epochs[i].epoch == pos->epoch) return epochs[i].start.lsn == pos->lsn;
@@ -76,7 +76,7 @@ static struct archiver_action next_object(struct archiver *a, const struct commi
     put.from = end;
   } else {
     put.from = wal_pos_before(&log->oldest, &a->skipped) ? a->skipped : log->oldest;
-    put.skip_first = behind_record(log, &put.from);
+    put.skip_first = after_epoch_record(log, &put.from);
     put.leaves_gap = a->tips.len > 0 && put.from.lsn > 0;
   }
   const dw_lsn lsn = last ? end.lsn : a->archived.known && !a->tips.len ? put.from.lsn : 0;
@@ -109,7 +109,7 @@ static void sample(struct archiver *a, const struct committed_log *log, uint64_t
   a->archived.since_ns = kept ? a->waiting[0].at_ns : 0;
 }
 
-static uint64_t patience_ns(const struct archiver *a, const struct committed_log *log) {
+static uint64_t upload_delay_ns(const struct archiver *a, const struct committed_log *log) {
   const uint64_t percent = a->config.interval_ns / 100;
   const bool in_turn = a->archived.by_us && !a->config.delayed;
   /* A commit may have waited for a tick before it was seen. */
@@ -124,7 +124,7 @@ static bool due(const struct archiver *a, const struct committed_log *log, uint6
   const struct archiver_sample *first = &a->waiting[0];
   if (a->waiting_count == 0) return false;
   if (a->hurry && (log->primary || a->archived.by_us)) return true;
-  if (now_ns - first->at_ns >= patience_ns(a, log)) return true;
+  if (now_ns - first->at_ns >= upload_delay_ns(a, log)) return true;
   const bool courteous = log->primary && a->puts % COURTESY_PUTS == 0;
   return (log->alone || (a->archived.by_us && !courteous)) &&
          log->end_bytes >= first->end_bytes + a->config.object_bytes;
@@ -231,7 +231,7 @@ void archiver_hurry(struct archiver *a) {
   a->not_before_ns = 0;
 }
 
-bool archiver_tends(const struct archiver *a, const struct committed_log *log, uint64_t now_ns) {
+bool archiver_should_maintain(const struct archiver *a, const struct committed_log *log, uint64_t now_ns) {
   if (!a->archived.known) return false;
   return a->archived.by_us || log->alone ||
          (log->primary && now_ns - a->others_ns >= ORPHAN_INTERVALS * a->config.interval_ns);

@@ -16,8 +16,8 @@
  * one that is working through a backlog. A node whose log does not reach back to the end of the archive waits two
  * intervals
  * for the others before it leaves a gap. */
-#ifndef DW_ARCHIVE_ARCHIVER_H
-#define DW_ARCHIVE_ARCHIVER_H
+#ifndef DW_ARCHIVE_LOG_ARCHIVER_H
+#define DW_ARCHIVE_LOG_ARCHIVER_H
 
 #include "engine/maintenance/archive_hooks.h"
 #include "replication/archive/log/object.h"
@@ -92,6 +92,6 @@ void archiver_hurry(struct archiver *);
 
 /* Whether this node should merge objects, write indexes and make base backups. That is the job of the node that is
  * archiving, or of the primary if no node has archived for a long time. */
-bool archiver_tends(const struct archiver *, const struct committed_log *, uint64_t now_ns);
+bool archiver_should_maintain(const struct archiver *, const struct committed_log *, uint64_t now_ns);
 
 #endif

@@ -6,18 +6,18 @@
 #include "engine/core/engine.h"
 #include "replication/archive/log/catalog.h"
 
-static uint64_t now_ns(const struct archiver_drive *d) {
+static uint64_t now_ns(const struct archiver_runner *d) {
   struct env *env = engine_env(d->engine);
   return env->ops->mono_ns(env);
 }
 
-void archiver_drive_init(struct archiver_drive *d, dw_engine *e, struct bucket *bucket,
-                         const struct archiver_config *config) {
-  *d = (struct archiver_drive){.engine = e, .bucket = bucket};
+void archiver_runner_init(struct archiver_runner *d, dw_engine *e, struct bucket *bucket,
+                          const struct archiver_config *config) {
+  *d = (struct archiver_runner){.engine = e, .bucket = bucket};
   archiver_init(&d->machine, config, now_ns(d));
 }
 
-void archiver_drive_free(struct archiver_drive *d) {
+void archiver_runner_free(struct archiver_runner *d) {
   archiver_free(&d->machine);
   buf_free(&d->log.epochs);
 }
@@ -26,7 +26,7 @@ void archiver_drive_free(struct archiver_drive *d) {
 
 /* Initializes the archive only if this node has never used it. After that, an empty directory means that the disk is
  * not mounted. */
-static int meet(struct archiver_drive *d) {
+static int meet(struct archiver_runner *d) {
   int rc = d->met ? DW_OK : engine_archive_met(d->engine, &d->met);
   if (rc || d->met) return rc;
   rc = bucket_begin(d->bucket);
@@ -37,28 +37,28 @@ static int meet(struct archiver_drive *d) {
 
 /* Unusable objects are ignored. If the newest one is unusable and its commits are still in the log, it is uploaded
  * again. */
-static int look_at_all(struct archiver_drive *d) {
-  struct catalogue c = {0};
+static int look_at_all(struct archiver_runner *d) {
+  struct catalog c = {0};
   int rc = meet(d);
-  if (rc == DW_OK) rc = catalogue_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
+  if (rc == DW_OK) rc = catalog_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
   if (rc) return rc;
   archiver_forget(&d->machine);
   for (size_t i = 0; rc == DW_OK && i < c.object_count; i++)
     if (c.objects[i].usable) rc = archiver_found(&d->machine, &c.objects[i].h, now_ns(d));
-  catalogue_free(&c);
+  catalog_free(&c);
   return rc;
 }
 
 /* A partial listing. For each epoch, only the header of the object that reaches farthest is read. */
-struct glance {
-  struct archiver_drive *drive;
+struct partial_listing {
+  struct archiver_runner *drive;
   struct object_header best; /* parsed from its name; to.lsn is 0 if there is none */
   const struct object_header *last;
   bool reaches; /* the archive still reaches as far as `last` */
 };
 
-static int take_best(struct glance *g) {
-  struct archiver_drive *d = g->drive;
+static int take_best(struct partial_listing *g) {
+  struct archiver_runner *d = g->drive;
   const struct archive_name name = object_name(&g->best);
   struct object_header h;
   struct buf header = {0};
@@ -72,7 +72,7 @@ static int take_best(struct glance *g) {
 }
 
 static int see_object(void *arg, const struct bucket_entry *entry) {
-  struct glance *g = arg;
+  struct partial_listing *g = arg;
   struct object_header h;
   if (!object_name_parse(entry->name, &h)) return DW_OK;
   g->reaches |= h.to.epoch == g->last->to.epoch && h.to.lsn >= g->last->to.lsn;
@@ -84,8 +84,8 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
 
 /* Lists from the LSN at which the last known object starts. Merging never replaces the last object of an epoch, so
  * the listing shows that object unless the archive has lost it. */
-static int look(struct archiver_drive *d, const struct object_header *last) {
-  struct glance g = {.drive = d, .last = last};
+static int look(struct archiver_runner *d, const struct object_header *last) {
+  struct partial_listing g = {.drive = d, .last = last};
   struct archive_name after = object_name(last);
   *strchr(after.text, '-') = '\0';
   int rc = last->to.lsn ? bucket_list(d->bucket, archive_name(&d->log.cluster, "log/").text, after.text, see_object, &g)
@@ -113,7 +113,7 @@ static int take_block(void *arg, const struct wal_block *b) {
   return object_takes(&f->object, &b->h, f->close_bytes) ? object_add(&f->object, &b->h, b->bytes) : DW_NOT_FOUND;
 }
 
-static int put_object(struct archiver_drive *d, struct object_builder *object, bool leaves_gap) {
+static int put_object(struct archiver_runner *d, struct object_builder *object, bool leaves_gap) {
   const struct object_header *h = &object->h;
   const bool took_over = !d->machine.archived.by_us, first = d->machine.tips.len == 0;
   object_finish(object);
@@ -131,7 +131,7 @@ static int put_object(struct archiver_drive *d, struct object_builder *object, b
   return archiver_put(&d->machine, h);
 }
 
-static int put(struct archiver_drive *d, const struct archiver_action *action) {
+static int put(struct archiver_runner *d, const struct archiver_action *action) {
   struct filling f = {.close_bytes = d->machine.config.object_bytes, .skip = action->skip_first};
   int rc = object_begin(&f.object, &d->log.cluster, &action->from);
   if (rc == DW_OK) rc = engine_read_committed(d->engine, &action->from, take_block, &f);
@@ -150,7 +150,7 @@ static int put(struct archiver_drive *d, const struct archiver_action *action) {
 
 /* ---- a step ---------------------------------------------------------------------------------- */
 
-uint64_t archiver_drive_step(struct archiver_drive *d) {
+uint64_t archiver_runner_step(struct archiver_runner *d) {
   struct archiver *a = &d->machine;
   const uint64_t soon = now_ns(d) + a->config.interval_ns / ARCHIVER_TICKS;
   if (engine_committed_log(d->engine, &d->log)) return soon;

@@ -1,12 +1,12 @@
 /* Performs the actions that archiver.h decides on, one at a time. Calls block on the engine and the bucket. It
  * starts no thread: service.c and the simulator call it. Not thread-safe. */
-#ifndef DW_ARCHIVE_ARCHIVER_DRIVE_H
-#define DW_ARCHIVE_ARCHIVER_DRIVE_H
+#ifndef DW_ARCHIVE_LOG_ARCHIVER_RUN_H
+#define DW_ARCHIVE_LOG_ARCHIVER_RUN_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/log/archiver.h"
 
-struct archiver_drive {
+struct archiver_runner {
   dw_engine *engine;     /* borrowed */
   struct bucket *bucket; /* borrowed */
   struct archiver machine;
@@ -15,10 +15,10 @@ struct archiver_drive {
   uint64_t beginnings;        /* uploads that did not continue an earlier object, and so call for a base backup */
 };
 
-void archiver_drive_init(struct archiver_drive *, dw_engine *, struct bucket *, const struct archiver_config *);
-void archiver_drive_free(struct archiver_drive *);
+void archiver_runner_init(struct archiver_runner *, dw_engine *, struct bucket *, const struct archiver_config *);
+void archiver_runner_free(struct archiver_runner *);
 /* Performs one action. Returns the time of the next call on the engine's monotonic clock, or 0 for at once. Failures
  * are reported in the engine's status and log, and are retried. */
-uint64_t archiver_drive_step(struct archiver_drive *);
+uint64_t archiver_runner_step(struct archiver_runner *);
 
 #endif

@@ -5,11 +5,11 @@
 
 #include "replication/archive/log/chain.h"
 
-static int prove_span(struct backlog *b, const struct history_span *span, struct buf *scratch) {
-  struct catalogue *c = &b->catalogue;
+static int prove_span(struct backlog *b, const struct timeline_span *span, struct buf *scratch) {
+  struct catalog *c = &b->catalog;
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && b->end.lsn < span->last;) {
-    if ((rc = chain_goes_on(c, span->epoch, &b->end, &i, scratch))) break;
+    if ((rc = chain_continues(c, span->epoch, &b->end, &i, scratch))) break;
     b->bytes += c->objects[i].h.bytes;
     b->end = c->objects[i].h.to;
     if (b->end.lsn > span->last)
@@ -21,20 +21,21 @@ static int prove_span(struct backlog *b, const struct history_span *span, struct
 
 int backlog_open(struct backlog *b, struct bucket *bucket, const struct hash128 *cluster, const struct wal_pos *from,
                  uint64_t epoch) {
-  struct catalogue *c = &b->catalogue;
+  struct catalog *c = &b->catalog;
   struct buf scratch = {0};
   *b = (struct backlog){.end = *from};
-  int rc = catalogue_load(c, bucket, cluster, from->lsn);
+  int rc = catalog_load(c, bucket, cluster, from->lsn);
   if (rc) return rc;
   size_t runs = c->run_count;
   if (runs) b->newest_ns = c->runs[runs - 1].last_ns;
   while (runs && c->runs[runs - 1].to.epoch > epoch) runs--;
   if (!runs || c->runs[runs - 1].to.lsn <= from->lsn)
     return dw_fail(DW_NOT_FOUND, "%s has no log after LSN %" PRIu64, bucket->url, from->lsn);
-  rc = history_find(c, &(struct history_target){.kind = HISTORY_TO_END, .epoch = c->runs[runs - 1].to.epoch},
-                    &b->history);
-  if (rc == DW_OK) rc = archive_reader_open(c, &b->history, from, &b->reader);
-  for (size_t i = 0; rc == DW_OK && i < b->history.span_count; i++) rc = prove_span(b, &b->history.spans[i], &scratch);
+  rc = timeline_find(c, &(struct timeline_target){.kind = TIMELINE_TO_END, .epoch = c->runs[runs - 1].to.epoch},
+                     &b->timeline);
+  if (rc == DW_OK) rc = archive_reader_open(c, &b->timeline, from, &b->reader);
+  for (size_t i = 0; rc == DW_OK && i < b->timeline.span_count; i++)
+    rc = prove_span(b, &b->timeline.spans[i], &scratch);
   buf_free(&scratch);
   return rc == DW_NOT_FOUND ? DW_STALE : rc;
 }
@@ -57,7 +58,7 @@ static int read_up_to(struct backlog *b, const struct wal_pos *stop) {
   if (hash128_eq(&at.chain, &stop->chain)) return DW_OK;
   return dw_fail(DW_DIVERGED,
                  "the log in %s was replaced by another timeline while it was being read, before LSN %" PRIu64,
-                 b->catalogue.bucket->url, stop->lsn);
+                 b->catalog.bucket->url, stop->lsn);
 }
 
 int backlog_read(struct backlog *b) {
@@ -79,7 +80,7 @@ void backlog_close(struct backlog *b) {
   buf_free(&b->held);
   buf_free(&b->stops);
   archive_reader_close(b->reader);
-  history_free(&b->history);
-  catalogue_free(&b->catalogue);
+  timeline_free(&b->timeline);
+  catalog_free(&b->catalog);
   *b = (struct backlog){0};
 }

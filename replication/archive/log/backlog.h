@@ -8,8 +8,8 @@
  * is in its primary's log receives only that primary's blocks, whatever is written to the archive in the meantime.
  *
  * Calls block. Use it from one thread at a time. */
-#ifndef DW_ARCHIVE_BACKLOG_H
-#define DW_ARCHIVE_BACKLOG_H
+#ifndef DW_ARCHIVE_LOG_BACKLOG_H
+#define DW_ARCHIVE_LOG_BACKLOG_H
 
 #include "replication/archive/log/reader.h"
 
@@ -22,8 +22,8 @@ struct backlog {
   struct wal_block **blocks;
   size_t count;
 
-  struct catalogue catalogue;
-  struct history history;
+  struct catalog catalog;
+  struct timeline timeline;
   struct archive_reader *reader;
   struct buf stops, held; /* an ascending array of wal_pos, and the storage of `blocks` */
   size_t next_stop;

@@ -18,15 +18,15 @@
 
 /* One pass. The arrays grow in buffers, which the catalog takes over at the end. */
 struct look {
-  struct catalogue c;
-  const struct catalogue *known; /* headers that need not be read again */
+  struct catalog c;
+  const struct catalog *known; /* headers that need not be read again */
   struct buf days, removed, indexed, objects, bytes;
   size_t next_indexed;
   bool vanished; /* a listed object no longer existed when it was read */
 };
 
 static int by_name(const void *a, const void *b) {
-  return object_compare(a, b); /* the header is a catalogue_object's first member */
+  return object_compare(a, b); /* the header is a catalog_object's first member */
 }
 
 static const struct object_header *indexed_next(const struct look *l) {
@@ -35,7 +35,7 @@ static const struct object_header *indexed_next(const struct look *l) {
 }
 
 static int foreign_name(struct look *l, const char *name) {
-  catalogue_add_fault(&l->c, CATALOGUE_FOREIGN, name, "this release of dabbawal does not create such a name");
+  catalog_add_fault(&l->c, CATALOG_FOREIGN, name, "this release of dabbawal does not create such a name");
   return DW_OK;
 }
 
@@ -44,9 +44,9 @@ static int fault_or_error(struct look *l, int rc, const char *name) {
   if (rc == DW_NOT_FOUND)
     l->vanished = true;
   else if (unreadable_explain(l->c.bucket, rc))
-    catalogue_add_unreadable(&l->c, name);
+    catalog_add_unreadable(&l->c, name);
   else if (rc == DW_CORRUPT || rc == DW_UNSUPPORTED)
-    catalogue_add_fault(&l->c, rc == DW_CORRUPT ? CATALOGUE_DAMAGED : CATALOGUE_FOREIGN, name, dw_error_keep().text);
+    catalog_add_fault(&l->c, rc == DW_CORRUPT ? CATALOG_DAMAGED : CATALOG_FOREIGN, name, dw_error_keep().text);
   else
     return rc;
   return DW_OK;
@@ -54,7 +54,7 @@ static int fault_or_error(struct look *l, int rc, const char *name) {
 
 static int see_removed(void *arg, const struct bucket_entry *entry) {
   struct look *l = arg;
-  struct catalogue_mark mark;
+  struct catalog_removal mark;
   const char *at = entry->name + strlen(archive_name(&l->c.cluster, "removed/").text);
   if (!archive_name_number(&at, 20, 10, '-', &mark.first) || !archive_name_number(&at, 20, 10, '-', &mark.last) ||
       !archive_name_number(&at, 16, 16, '\0', &mark.epoch) || mark.first > mark.last)
@@ -86,7 +86,7 @@ static int read_index(struct look *l, uint32_t day, dw_lsn *lowest) {
 
 /* Reads indexes from the newest one back, as far as from_lsn requires. */
 static int read_indexes(struct look *l) {
-  struct catalogue *c = &l->c;
+  struct catalog *c = &l->c;
   dw_lsn lowest = UINT64_MAX;
   size_t left = c->day_count;
   for (; left > 0; left--) {
@@ -100,8 +100,8 @@ static int read_indexes(struct look *l) {
   return DW_OK;
 }
 
-static int add_object(struct look *l, const struct catalogue_object *o) {
-  if (catalogue_removed_in(&l->c, o->h.to.epoch, o->h.from.lsn + 1, o->h.to.lsn)) return DW_OK;
+static int add_object(struct look *l, const struct catalog_object *o) {
+  if (catalog_removed_in(&l->c, o->h.to.epoch, o->h.from.lsn + 1, o->h.to.lsn)) return DW_OK;
   return buf_append(&l->objects, o, sizeof *o);
 }
 
@@ -109,7 +109,7 @@ static int add_object(struct look *l, const struct catalogue_object *o) {
 static int pass_unlisted(struct look *l, const struct object_header *listed) {
   int rc = DW_OK;
   for (const struct object_header *h; !rc && (h = indexed_next(l)) && (!listed || by_name(h, listed) < 0);) {
-    rc = add_object(l, &(struct catalogue_object){.h = *h, .indexed = true, .gone = true});
+    rc = add_object(l, &(struct catalog_object){.h = *h, .indexed = true, .gone = true});
     l->next_indexed++;
   }
   return rc;
@@ -117,7 +117,7 @@ static int pass_unlisted(struct look *l, const struct object_header *listed) {
 
 /* On entry *h holds the fields from the name. On return it holds the whole header. */
 static int read_header(struct look *l, const char *name, struct object_header *h) {
-  const struct catalogue_object *known =
+  const struct catalog_object *known =
       l->known->object_count ? bsearch(h, l->known->objects, l->known->object_count, sizeof *known, by_name) : NULL;
   if (known && hash128_eq(&known->h.cluster, &h->cluster)) {
     *h = known->h;
@@ -133,10 +133,10 @@ static int read_header(struct look *l, const char *name, struct object_header *h
 
 static int see_object(void *arg, const struct bucket_entry *entry) {
   struct look *l = arg;
-  struct catalogue_object o = {.usable = true, .cold = entry->cold};
+  struct catalog_object o = {.usable = true, .cold = entry->cold};
   if (!object_name_parse(entry->name, &o.h)) return foreign_name(l, entry->name);
   int rc = pass_unlisted(l, &o.h);
-  if (rc || catalogue_removed_in(&l->c, o.h.to.epoch, o.h.from.lsn + 1, o.h.to.lsn)) return rc;
+  if (rc || catalog_removed_in(&l->c, o.h.to.epoch, o.h.from.lsn + 1, o.h.to.lsn)) return rc;
   for (const struct object_header *h; (h = indexed_next(l)) && by_name(h, &o.h) == 0; l->next_indexed++) {
     o.h = *h;
     o.indexed = true;
@@ -152,7 +152,7 @@ static int see_object(void *arg, const struct bucket_entry *entry) {
 }
 
 static int list_objects(struct look *l) {
-  struct catalogue *c = &l->c;
+  struct catalog *c = &l->c;
   struct archive_name after = {""};
   if (c->from_day) { /* start at the LSN of the first indexed object, not at its name, because it may have been merged
                       */
@@ -164,72 +164,72 @@ static int list_objects(struct look *l) {
   return rc ? rc : pass_unlisted(l, NULL);
 }
 
-static bool covered(const struct catalogue *c, const struct object_header *h) {
+static bool covered(const struct catalog *c, const struct object_header *h) {
   for (dw_lsn have = h->from.lsn; have < h->to.lsn;) {
-    const size_t i = catalogue_find(c, h->to.epoch, have + 1);
-    if (i == CATALOGUE_NONE) return false;
+    const size_t i = catalog_find(c, h->to.epoch, have + 1);
+    if (i == CATALOG_NONE) return false;
     have = c->objects[i].h.to.lsn;
   }
   return true;
 }
 
 /* Records the missing objects as faults. Returns a hash of them and of the holes, or 0 if there are none. */
-static uint64_t name_missing(struct catalogue *c) {
+static uint64_t name_missing(struct catalog *c) {
   uint64_t sum = 0;
   for (size_t i = 0; i < c->object_count; i++) {
-    struct catalogue_object *o = &c->objects[i];
+    struct catalog_object *o = &c->objects[i];
     o->missing = o->gone && !covered(c, &o->h);
     if (!o->missing) continue;
-    catalogue_add_fault(c, CATALOGUE_MISSING, object_name(&o->h).text,
-                        "the object is in the daily index but not in the archive");
+    catalog_add_fault(c, CATALOG_MISSING, object_name(&o->h).text,
+                      "the object is in the daily index but not in the archive");
     sum += hash64(&o->h, sizeof o->h);
   }
   for (size_t i = 0; i < c->run_count; i++) {
-    const struct catalogue_run *run = &c->runs[i];
-    if (run->parent != CATALOGUE_NONE || run->from.lsn == 0 ||
-        catalogue_removed_in(c, run->from.epoch, run->from.lsn, run->from.lsn))
+    const struct catalog_run *run = &c->runs[i];
+    if (run->parent != CATALOG_NONE || run->from.lsn == 0 ||
+        catalog_removed_in(c, run->from.epoch, run->from.lsn, run->from.lsn))
       continue;
     if (i > 0 || !c->from_day) sum += hash64(&run->from, sizeof run->from);
   }
   return sum;
 }
 
-static int look(struct look *l, uint64_t *amiss) {
-  struct catalogue *c = &l->c;
+static int look(struct look *l, uint64_t *holes_hash) {
+  struct catalog *c = &l->c;
   int rc = bucket_list(c->bucket, archive_name(&c->cluster, "removed/").text, NULL, see_removed, l);
-  c->removed = (struct catalogue_mark *)l->removed.data;
+  c->removed = (struct catalog_removal *)l->removed.data;
   c->removed_count = l->removed.len / sizeof *c->removed;
   if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&c->cluster, "index/").text, NULL, see_index, l);
   c->days = (uint32_t *)l->days.data;
   c->day_count = l->days.len / sizeof *c->days;
   if (rc == DW_OK) rc = read_indexes(l);
   if (rc == DW_OK) rc = list_objects(l);
-  c->objects = (struct catalogue_object *)l->objects.data;
+  c->objects = (struct catalog_object *)l->objects.data;
   c->object_count = l->objects.len / sizeof *c->objects;
   buf_free(&l->indexed);
   buf_free(&l->bytes);
-  if (rc == DW_OK) rc = catalogue_make_runs(c);
-  if (rc == DW_OK) *amiss = name_missing(c);
+  if (rc == DW_OK) rc = catalog_make_runs(c);
+  if (rc == DW_OK) *holes_hash = name_missing(c);
   return rc;
 }
 
-int catalogue_load(struct catalogue *c, struct bucket *bucket, const struct hash128 *cluster, dw_lsn from_lsn) {
-  struct catalogue last = {0};
-  uint64_t before = c->amiss, amiss = 0;
-  for (int i = 0; i < LOOKS; i++, before = amiss) {
+int catalog_load(struct catalog *c, struct bucket *bucket, const struct hash128 *cluster, dw_lsn from_lsn) {
+  struct catalog last = {0};
+  uint64_t before = c->holes_hash, holes_hash = 0;
+  for (int i = 0; i < LOOKS; i++, before = holes_hash) {
     struct look l = {.c = {.bucket = bucket, .cluster = *cluster, .from_lsn = from_lsn}, .known = i ? &last : c};
-    int rc = look(&l, &amiss);
-    catalogue_free(&last);
+    int rc = look(&l, &holes_hash);
+    catalog_free(&last);
     last = l.c;
     if (rc) {
-      catalogue_free(&last);
+      catalog_free(&last);
       return rc;
     }
-    if (!l.vanished && (amiss == 0 || amiss == before)) break;
+    if (!l.vanished && (holes_hash == 0 || holes_hash == before)) break;
   }
-  catalogue_free(c);
+  catalog_free(c);
   *c = last;
-  c->amiss = amiss;
+  c->holes_hash = holes_hash;
   return DW_OK;
 }
 
@@ -261,7 +261,7 @@ static int see_cluster(void *arg, const struct bucket_entry *entry) {
   return DW_OK;
 }
 
-int catalogue_clusters(struct bucket *bucket, struct hash128 *out, size_t cap, size_t *count) {
+int catalog_clusters(struct bucket *bucket, struct hash128 *out, size_t cap, size_t *count) {
   struct clusters found = {bucket, out, cap, 0};
   int rc = bucket_list_folders(bucket, "", see_cluster, &found);
   *count = found.count;

@@ -16,29 +16,29 @@ static bool find_end(const struct buf *object, dw_lsn lsn, const struct hash128 
   return false;
 }
 
-static int fail_other_history(const struct catalogue *c, size_t i, dw_lsn lsn) {
+static int fail_other_timeline(const struct catalog *c, size_t i, dw_lsn lsn) {
   return dw_fail(DW_DIVERGED,
                  "%s/%s belongs to another timeline: its chain hash at LSN %" PRIu64 " does not match the adjacent log",
                  c->bucket->url, object_name(&c->objects[i].h).text, lsn);
 }
 
-int chain_goes_on(struct catalogue *c, uint64_t epoch, const struct wal_pos *pos, size_t *object, struct buf *scratch) {
+int chain_continues(struct catalog *c, uint64_t epoch, const struct wal_pos *pos, size_t *object, struct buf *scratch) {
   struct wal_pos found;
-  for (size_t i; (i = catalogue_find(c, epoch, pos->lsn + 1)) != CATALOGUE_NONE;) {
+  for (size_t i; (i = catalog_find(c, epoch, pos->lsn + 1)) != CATALOG_NONE;) {
     const struct wal_pos *from = &c->objects[ *object = i].h.from;
     if (from->lsn == pos->lsn && from->epoch == pos->epoch)
-      return hash128_eq(&from->chain, &pos->chain) ? DW_OK : fail_other_history(c, i, pos->lsn);
-    const int rc = catalogue_get(c, i, scratch);
+      return hash128_eq(&from->chain, &pos->chain) ? DW_OK : fail_other_timeline(c, i, pos->lsn);
+    const int rc = catalog_get(c, i, scratch);
     if (rc == DW_OK)
-      return find_end(scratch, pos->lsn, &pos->chain, &found) ? DW_OK : fail_other_history(c, i, pos->lsn);
+      return find_end(scratch, pos->lsn, &pos->chain, &found) ? DW_OK : fail_other_timeline(c, i, pos->lsn);
     if (c->objects[i].usable) return rc;
   }
   return archive_fail_lacking(c, epoch, pos->lsn + 1);
 }
 
-int chain_end_inside(struct catalogue *c, size_t i, dw_lsn lsn, struct wal_pos *out, struct buf *scratch) {
+int chain_end_inside(struct catalog *c, size_t i, dw_lsn lsn, struct wal_pos *out, struct buf *scratch) {
   *out = c->objects[i].h.to;
   if (out->lsn == lsn) return DW_OK;
-  const int rc = catalogue_get(c, i, scratch);
-  return rc || find_end(scratch, lsn, NULL, out) ? rc : fail_other_history(c, i, lsn);
+  const int rc = catalog_get(c, i, scratch);
+  return rc || find_end(scratch, lsn, NULL, out) ? rc : fail_other_timeline(c, i, lsn);
 }

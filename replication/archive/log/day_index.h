@@ -10,8 +10,8 @@
  * An index is valid if and only if its magic, version, size and checksum match, and each entry is a valid object
  * header of its
  * cluster and day that sorts after the previous entry. */
-#ifndef DW_ARCHIVE_DAY_INDEX_H
-#define DW_ARCHIVE_DAY_INDEX_H
+#ifndef DW_ARCHIVE_LOG_DAY_INDEX_H
+#define DW_ARCHIVE_LOG_DAY_INDEX_H
 
 #include "replication/archive/log/object.h"
 

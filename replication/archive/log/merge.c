@@ -22,13 +22,13 @@ static int add_blocks(struct object_builder *merged, const struct buf *object) {
   return rc;
 }
 
-static int merge(struct catalogue *c, const struct merge_job *job) {
+static int merge(struct catalog *c, const struct merge_job *job) {
   struct object_builder merged = {0};
   struct object_header checked;
   struct buf object = {0};
   int rc = object_begin(&merged, &c->cluster, &c->objects[job->objects[0]].h.from);
   for (size_t i = 0; rc == DW_OK && i < job->count; i++) {
-    rc = catalogue_get(c, job->objects[i], &object);
+    rc = catalog_get(c, job->objects[i], &object);
     if (rc == DW_OK) rc = add_blocks(&merged, &object);
   }
   if (rc == DW_OK) {
@@ -41,21 +41,21 @@ static int merge(struct catalogue *c, const struct merge_job *job) {
   return unless_unreadable(rc);
 }
 
-static int merge_all(struct catalogue *c, const struct merge_limits *limits) {
+static int merge_all(struct catalog *c, const struct merge_limits *limits) {
   struct merge_search search = {0};
   struct merge_job job;
   bool any = false;
   int rc = DW_OK;
   for (; rc == DW_OK && merge_next(c, limits, &search, &job); any = true) rc = merge(c, &job);
   const struct hash128 cluster = c->cluster;
-  return rc == DW_OK && any ? catalogue_load(c, c->bucket, &cluster, c->from_lsn) : rc;
+  return rc == DW_OK && any ? catalog_load(c, c->bucket, &cluster, c->from_lsn) : rc;
 }
 
-static int write_index(struct catalogue *c, uint32_t day) {
+static int write_index(struct catalog *c, uint32_t day) {
   struct buf index = {0};
   int rc = day_index_begin(&index, &c->cluster, day);
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
-    struct catalogue_object *o = &c->objects[i];
+    struct catalog_object *o = &c->objects[i];
     if (object_day(&o->h) != day) continue;
     o->indexed = merge_indexes(c, i);
     if (o->indexed) rc = day_index_add(&index, &o->h);
@@ -69,7 +69,7 @@ static int write_index(struct catalogue *c, uint32_t day) {
 }
 
 /* A write-once bucket takes one index per day, so it is written when no more objects of that day are expected. */
-static bool index_is_due(const struct catalogue *c, uint32_t day, uint32_t today) {
+static bool index_is_due(const struct catalog *c, uint32_t day, uint32_t today) {
   if (!c->bucket->write_once) return true;
   if (day + 1 >= today && day >= object_day(&c->objects[c->object_count - 1].h)) return false;
   for (size_t i = c->day_count; i-- > 0 && c->days[i] >= day;)
@@ -77,10 +77,10 @@ static bool index_is_due(const struct catalogue *c, uint32_t day, uint32_t today
   return true;
 }
 
-static int write_indexes(struct catalogue *c, uint32_t today) {
+static int write_indexes(struct catalog *c, uint32_t today) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
-    const struct catalogue_object *o = &c->objects[i];
+    const struct catalog_object *o = &c->objects[i];
     const uint32_t day = object_day(&o->h);
     if (day >= c->from_day && o->indexed != merge_indexes(c, i) && index_is_due(c, day, today))
       rc = write_index(c, day);
@@ -102,16 +102,16 @@ static bool has_boundary(const struct buf *object, size_t *at, const struct wal_
 }
 
 /* Deletes an object only after its replacement has been read back. */
-static int delete_needless(struct catalogue *c) {
+static int delete_needless(struct catalog *c) {
   struct buf object = {0};
-  size_t sound = CATALOGUE_NONE, at = OBJECT_HEADER_BYTES; /* the one in `object` */
+  size_t sound = CATALOG_NONE, at = OBJECT_HEADER_BYTES; /* the one in `object` */
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < c->object_count; i++) {
     const size_t holder = merge_holder(c, i);
-    if (holder == CATALOGUE_NONE) continue;
+    if (holder == CATALOG_NONE) continue;
     if (holder != sound) {
-      rc = catalogue_get(c, holder, &object);
-      sound = rc ? CATALOGUE_NONE : holder;
+      rc = catalog_get(c, holder, &object);
+      sound = rc ? CATALOG_NONE : holder;
       at = OBJECT_HEADER_BYTES;
       rc = unless_unreadable(rc);
     }
@@ -122,7 +122,7 @@ static int delete_needless(struct catalogue *c) {
   return rc;
 }
 
-int merge_round(struct catalogue *c, const struct merge_limits *limits) {
+int merge_round(struct catalog *c, const struct merge_limits *limits) {
   struct bucket *bucket = c->bucket;
   int rc = DW_OK;
   if (c->object_count && limits->today >= bucket->next_probe_day) {

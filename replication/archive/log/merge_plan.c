@@ -1,23 +1,23 @@
 /* See merge_plan.h. */
 #include "replication/archive/log/merge_plan.h"
 
-static uint64_t bytes_of(const struct catalogue *c, size_t i) {
+static uint64_t bytes_of(const struct catalog *c, size_t i) {
   return c->objects[i].h.bytes;
 }
 
 /* Collects objects from s->lsn on, and advances s->lsn past them. Returns true if the group can never grow. */
-static bool gather(const struct catalogue *c, const struct merge_limits *limits, struct merge_search *s,
+static bool gather(const struct catalog *c, const struct merge_limits *limits, struct merge_search *s,
                    struct merge_job *job) {
-  const struct catalogue_run *run = &c->runs[s->run];
+  const struct catalog_run *run = &c->runs[s->run];
   uint64_t bytes = 0;
   job->count = 0;
-  for (size_t i = catalogue_find(c, run->to.epoch, s->lsn + 1); i != CATALOGUE_NONE;) {
+  for (size_t i = catalog_find(c, run->to.epoch, s->lsn + 1); i != CATALOG_NONE;) {
     const struct object_header *h = &c->objects[i].h;
     if (job->count == MERGE_MOST || (job->count && bytes + h->bytes > limits->object_bytes)) return true;
     s->lsn = h->to.lsn;
-    const size_t next = catalogue_find(c, run->to.epoch, s->lsn + 1);
-    if (next == CATALOGUE_NONE || object_day(&c->objects[next].h) != object_day(h))
-      return next != CATALOGUE_NONE || s->run + 1 < c->run_count || object_day(h) < limits->today;
+    const size_t next = catalog_find(c, run->to.epoch, s->lsn + 1);
+    if (next == CATALOG_NONE || object_day(&c->objects[next].h) != object_day(h))
+      return next != CATALOG_NONE || s->run + 1 < c->run_count || object_day(h) < limits->today;
     job->objects[job->count++] = i;
     bytes += h->bytes;
     i = next;
@@ -30,7 +30,7 @@ static bool gather(const struct catalogue *c, const struct merge_limits *limits,
   return true;
 }
 
-static void drop_large_head(const struct catalogue *c, struct merge_job *job) {
+static void drop_large_head(const struct catalog *c, struct merge_job *job) {
   uint64_t rest = 0;
   size_t head = 0;
   for (size_t i = 0; i < job->count; i++) rest += bytes_of(c, job->objects[i]);
@@ -40,7 +40,7 @@ static void drop_large_head(const struct catalogue *c, struct merge_job *job) {
   memmove(job->objects, job->objects + head, job->count * sizeof *job->objects);
 }
 
-bool merge_next(const struct catalogue *c, const struct merge_limits *limits, struct merge_search *s,
+bool merge_next(const struct catalog *c, const struct merge_limits *limits, struct merge_search *s,
                 struct merge_job *job) {
   for (; s->run < c->run_count; s->run++, s->lsn = 0) {
     if (s->lsn < c->runs[s->run].from.lsn) s->lsn = c->runs[s->run].from.lsn;
@@ -54,14 +54,14 @@ bool merge_next(const struct catalogue *c, const struct merge_limits *limits, st
   return false;
 }
 
-size_t merge_holder(const struct catalogue *c, size_t i) {
+size_t merge_holder(const struct catalog *c, size_t i) {
   const struct object_header *h = &c->objects[i].h;
-  const size_t holder = catalogue_find(c, h->to.epoch, h->from.lsn + 1);
-  if (c->objects[i].gone || holder == CATALOGUE_NONE || holder == i) return CATALOGUE_NONE;
-  const bool last = catalogue_run_of(c, h->to.epoch, h->to.lsn + 1) == CATALOGUE_NONE;
-  return !last && c->objects[holder].h.to.lsn >= h->to.lsn ? holder : CATALOGUE_NONE;
+  const size_t holder = catalog_find(c, h->to.epoch, h->from.lsn + 1);
+  if (c->objects[i].gone || holder == CATALOG_NONE || holder == i) return CATALOG_NONE;
+  const bool last = catalog_run_of(c, h->to.epoch, h->to.lsn + 1) == CATALOG_NONE;
+  return !last && c->objects[holder].h.to.lsn >= h->to.lsn ? holder : CATALOG_NONE;
 }
 
-bool merge_indexes(const struct catalogue *c, size_t i) {
-  return c->objects[i].gone ? c->objects[i].missing : merge_holder(c, i) == CATALOGUE_NONE;
+bool merge_indexes(const struct catalog *c, size_t i) {
+  return c->objects[i].gone ? c->objects[i].missing : merge_holder(c, i) == CATALOG_NONE;
 }

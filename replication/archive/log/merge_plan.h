@@ -12,8 +12,8 @@
  * An object is deleted only if a single other object holds all its commits, and that one can only be replaced by a
  * larger one.
  * So no commit is lost, however many nodes merge at once and however late their deletes arrive. */
-#ifndef DW_ARCHIVE_MERGE_PLAN_H
-#define DW_ARCHIVE_MERGE_PLAN_H
+#ifndef DW_ARCHIVE_LOG_MERGE_PLAN_H
+#define DW_ARCHIVE_LOG_MERGE_PLAN_H
 
 #include "replication/archive/log/catalog.h"
 
@@ -37,11 +37,11 @@ struct merge_search {
   dw_lsn lsn;
 };
 /* Finds the next group to merge. Returns false if there is none. */
-bool merge_next(const struct catalogue *, const struct merge_limits *, struct merge_search *, struct merge_job *);
+bool merge_next(const struct catalog *, const struct merge_limits *, struct merge_search *, struct merge_job *);
 
 /* Returns the usable object that makes object i redundant, or CATALOG_NONE if object i is needed or already gone. */
-size_t merge_holder(const struct catalogue *, size_t i);
+size_t merge_holder(const struct catalog *, size_t i);
 /* Whether object i belongs in the index of its day. A missing object stays in the index, so that it can be reported. */
-bool merge_indexes(const struct catalogue *, size_t i);
+bool merge_indexes(const struct catalog *, size_t i);
 
 #endif

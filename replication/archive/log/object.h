@@ -14,8 +14,8 @@
  * continues the previous one (wal/format.h) starting at `from`, the last block ends at `to`, no epoch record follows
  * a commit,
  * all commits are of `to.epoch`, and the two times match the commits. */
-#ifndef DW_ARCHIVE_OBJECT_H
-#define DW_ARCHIVE_OBJECT_H
+#ifndef DW_ARCHIVE_LOG_OBJECT_H
+#define DW_ARCHIVE_LOG_OBJECT_H
 
 #include "wal/wal.h"
 

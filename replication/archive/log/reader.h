@@ -5,8 +5,8 @@
  * An object is checked completely before its first block is returned. If it is damaged or has been merged, another
  * object with
  * the same commits is used. One object is in memory at a time. Use a reader from one thread at a time. */
-#ifndef DW_ARCHIVE_READER_H
-#define DW_ARCHIVE_READER_H
+#ifndef DW_ARCHIVE_LOG_READER_H
+#define DW_ARCHIVE_LOG_READER_H
 
 #include "replication/archive/log/timeline.h"
 
@@ -14,7 +14,7 @@ struct archive_reader;
 
 /* The reader borrows the catalog and the timeline until it is closed, and may reload the catalog. Returns
  * DW_DIVERGED if `from` is not on the timeline (timeline_has), or DW_NO_MEMORY. */
-int archive_reader_open(struct catalogue *, const struct history *, const struct wal_pos *from, struct archive_reader **);
+int archive_reader_open(struct catalog *, const struct timeline *, const struct wal_pos *from, struct archive_reader **);
 
 /* Returns the next block, which may be an epoch record. The caller owns one reference to it. The last block is the
  * one that holds the timeline's stop_lsn. The call may be repeated after an error. Returns DW_UNSUPPORTED,
@@ -29,8 +29,8 @@ void archive_reader_close(struct archive_reader *);               /* accepts NUL
 
 /* Downloads a valid object that holds this commit into `out`. Has the errors of archive_reader_next, except
  * DW_NOT_FOUND. */
-int archive_fetch(struct catalogue *, uint64_t epoch, dw_lsn lsn, struct buf *out);
+int archive_fetch(struct catalog *, uint64_t epoch, dw_lsn lsn, struct buf *out);
 /* Returns DW_CORRUPT, with a message that says why no usable object holds this commit. */
-int archive_fail_lacking(const struct catalogue *, uint64_t epoch, dw_lsn lsn);
+int archive_fail_lacking(const struct catalog *, uint64_t epoch, dw_lsn lsn);
 
 #endif

@@ -10,24 +10,24 @@
 #include "replication/archive/log/day_index.h"
 
 struct sweep {
-  struct catalogue *catalogue;
+  struct catalog *catalog;
   uint64_t objects, bytes;
 };
 
 static int sweep_object(void *arg, const struct bucket_entry *entry) {
   struct sweep *s = arg;
   struct object_header h;
-  if (!object_name_parse(entry->name, &h) || !catalogue_removed_in(s->catalogue, h.to.epoch, h.from.lsn + 1, h.to.lsn))
+  if (!object_name_parse(entry->name, &h) || !catalog_removed_in(s->catalog, h.to.epoch, h.from.lsn + 1, h.to.lsn))
     return DW_OK;
   bool deleted;
-  const int rc = write_once_try_delete(s->catalogue->bucket, entry->name, &deleted);
+  const int rc = write_once_try_delete(s->catalog->bucket, entry->name, &deleted);
   if (!deleted) return rc;
   s->objects++;
   s->bytes += entry->bytes;
   return DW_OK;
 }
 
-static int sweep_indexes(const struct catalogue *c) {
+static int sweep_indexes(const struct catalog *c) {
   int rc = DW_OK;
   for (size_t d = 0, from = 0; rc == DW_OK && d < c->day_count; d++) {
     size_t passed = 0; /* days usually ascend with the objects, so each search starts where the last one ended */
@@ -42,27 +42,27 @@ static int sweep_indexes(const struct catalogue *c) {
 }
 
 /* Writes one marker that covers the range and all adjacent or overlapping markers of the same epoch. */
-static int mark(const struct catalogue *c, struct catalogue_mark range) {
-  const struct catalogue_mark asked = range;
+static int mark(const struct catalog *c, struct catalog_removal range) {
+  const struct catalog_removal asked = range;
   for (size_t i = 0; i < c->removed_count; i++) {
-    const struct catalogue_mark *old = &c->removed[i];
+    const struct catalog_removal *old = &c->removed[i];
     if (old->epoch != asked.epoch || old->first > asked.last + 1 || old->last < asked.first - 1) continue;
     if (old->first < range.first) range.first = old->first;
     if (old->last > range.last) range.last = old->last;
   }
-  int rc = bucket_put(c->bucket, catalogue_removed_name(&c->cluster, &range).text, "", 0);
+  int rc = bucket_put(c->bucket, catalog_removed_name(&c->cluster, &range).text, "", 0);
   for (size_t i = 0; rc == DW_OK && i < c->removed_count; i++) {
-    const struct catalogue_mark *old = &c->removed[i];
+    const struct catalog_removal *old = &c->removed[i];
     if (old->first >= range.first && old->last <= range.last && old->epoch <= range.epoch &&
         memcmp(old, &range, sizeof range) != 0)
-      rc = write_once_try_delete(c->bucket, catalogue_removed_name(&c->cluster, old).text, NULL);
+      rc = write_once_try_delete(c->bucket, catalog_removed_name(&c->cluster, old).text, NULL);
   }
   return rc;
 }
 
 #define NOTICE_PREFIX "unfinished/removal-"
 
-static struct archive_name notice_name(const struct catalogue *c, const struct catalogue_mark *range) {
+static struct archive_name notice_name(const struct catalog *c, const struct catalog_removal *range) {
   char rest[96];
   snprintf(rest, sizeof rest, NOTICE_PREFIX "%020" PRIu64 "-%020" PRIu64 "-%016" PRIx64, range->first, range->last,
            range->epoch);
@@ -77,7 +77,7 @@ struct notice_listing {
 
 static int see_notice(void *arg, const struct bucket_entry *entry) {
   const struct notice_listing *l = arg;
-  struct catalogue_mark range;
+  struct catalog_removal range;
   const char *at = entry->name + l->prefix;
   const bool valid = archive_name_number(&at, 20, 10, '-', &range.first) &&
                      archive_name_number(&at, 20, 10, '-', &range.last) &&
@@ -85,15 +85,15 @@ static int see_notice(void *arg, const struct bucket_entry *entry) {
   return valid ? l->fn(l->arg, &range) : DW_OK;
 }
 
-int archive_list_removal_notices(const struct catalogue *c, removal_notice_fn *fn, void *arg) {
+int archive_list_removal_notices(const struct catalog *c, removal_notice_fn *fn, void *arg) {
   const struct archive_name prefix = archive_name(&c->cluster, NOTICE_PREFIX);
   return bucket_list(c->bucket, prefix.text, NULL, see_notice, &(struct notice_listing){strlen(prefix.text), fn, arg});
 }
 
 /* A notice that is still locked is deleted by a later run. */
-static int sweep_notice(void *arg, const struct catalogue_mark *range) {
-  const struct catalogue *c = arg;
-  if (!catalogue_removed_in(c, range->epoch, range->first, range->last)) return DW_OK;
+static int sweep_notice(void *arg, const struct catalog_removal *range) {
+  const struct catalog *c = arg;
+  if (!catalog_removed_in(c, range->epoch, range->first, range->last)) return DW_OK;
   const int rc = bucket_delete(c->bucket, notice_name(c, range).text);
   return rc == DW_LOCKED ? DW_OK : rc;
 }
@@ -101,13 +101,13 @@ static int sweep_notice(void *arg, const struct catalogue_mark *range) {
 /* In a write-once bucket a marker would hide locked objects from every restore, and could not be deleted again. So the
  * objects go first, oldest first, and markers cover only what has gone. Until then the notice tells the nodes that the
  * deleted objects are not a loss. */
-static int delete_then_mark(struct sweep *s, struct catalogue_mark range) {
-  const struct catalogue *c = s->catalogue;
-  struct catalogue_mark done = {.first = range.first};
+static int delete_then_mark(struct sweep *s, struct catalog_removal range) {
+  const struct catalog *c = s->catalog;
+  struct catalog_removal done = {.first = range.first};
   bool deleted = true;
   int rc = bucket_put(c->bucket, notice_name(c, &range).text, "", 0);
   for (size_t i = 0; rc == DW_OK && deleted && i < c->object_count; i++) {
-    const struct catalogue_object *o = &c->objects[i];
+    const struct catalog_object *o = &c->objects[i];
     if (o->h.from.lsn + 1 < range.first || o->h.to.lsn > range.last) continue;
     if (done.last && done.epoch != o->h.to.epoch) {
       if ((rc = mark(c, done))) break;
@@ -125,7 +125,7 @@ static int delete_then_mark(struct sweep *s, struct catalogue_mark range) {
   return rc ? dw_fail_again(rc, &why) : marked;
 }
 
-int archive_remove_log(struct catalogue *c, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes) {
+int archive_remove_log(struct catalog *c, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes) {
   assert(c->from_lsn == 0);
   if (c->run_count == 0) return DW_OK;
   const struct wal_pos newest = c->runs[c->run_count - 1].to;
@@ -133,10 +133,10 @@ int archive_remove_log(struct catalogue *c, dw_lsn first, dw_lsn last, uint64_t 
   if (first == 0) first = 1;
   if (first > last) return DW_OK;
   const struct hash128 cluster = c->cluster;
-  struct sweep sweep = {.catalogue = c};
-  const struct catalogue_mark range = {first, last, newest.epoch};
+  struct sweep sweep = {.catalog = c};
+  const struct catalog_removal range = {first, last, newest.epoch};
   int rc = c->bucket->write_once ? delete_then_mark(&sweep, range) : mark(c, range);
-  if (rc == DW_OK) rc = catalogue_load(c, c->bucket, &cluster, 0);
+  if (rc == DW_OK) rc = catalog_load(c, c->bucket, &cluster, 0);
   if (rc == DW_OK) rc = bucket_list(c->bucket, archive_name(&cluster, "log/").text, NULL, sweep_object, &sweep);
   if (rc == DW_OK) rc = sweep_indexes(c);
   if (rc == DW_OK && c->bucket->write_once) rc = archive_list_removal_notices(c, sweep_notice, c);

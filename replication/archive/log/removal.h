@@ -1,6 +1,6 @@
 /* Removes archived log on purpose, and records the removal so that it is not mistaken for a gap. */
-#ifndef DW_ARCHIVE_REMOVAL_H
-#define DW_ARCHIVE_REMOVAL_H
+#ifndef DW_ARCHIVE_LOG_REMOVAL_H
+#define DW_ARCHIVE_LOG_REMOVAL_H
 
 #include "replication/archive/log/catalog.h"
 
@@ -16,12 +16,12 @@
  * The catalog must be complete (from_lsn 0), and is reloaded. Adds what was deleted to *objects and *bytes, which
  * may be NULL.
  * Returns DW_NO_MEMORY or the bucket's errors. */
-int archive_remove_log(struct catalogue *, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes);
+int archive_remove_log(struct catalog *, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes);
 
 /* Lists the removal notices, CLUSTER/unfinished/removal-FIRST-LAST-EPOCH: empty objects that say that retention has begun
  * to delete this range from a write-once bucket. Unlike a mark, a notice hides no object from a restore. Older releases
  * ignore the name. Returns the first error of `fn` or of the bucket. */
-typedef int removal_notice_fn(void *arg, const struct catalogue_mark *range);
-int archive_list_removal_notices(const struct catalogue *, removal_notice_fn *fn, void *arg);
+typedef int removal_notice_fn(void *arg, const struct catalog_removal *range);
+int archive_list_removal_notices(const struct catalog *, removal_notice_fn *fn, void *arg);
 
 #endif

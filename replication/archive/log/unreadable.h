@@ -3,8 +3,8 @@
  *
  * A listing shows the same storage class whether or not a temporary readable copy exists. Only a read tells.
  * The functions use the bucket handle, and so belong to the thread that owns it. */
-#ifndef DW_ARCHIVE_UNREADABLE_H
-#define DW_ARCHIVE_UNREADABLE_H
+#ifndef DW_ARCHIVE_LOG_UNREADABLE_H
+#define DW_ARCHIVE_LOG_UNREADABLE_H
 
 #include "replication/archive/bucket/bucket.h"
 

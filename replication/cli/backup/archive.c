@@ -15,7 +15,7 @@
 #define COMMAND "archive verify"
 
 /* Other programs may store objects next to the clusters' directories. These get a note, but are not a problem. */
-static int see_stranger(void *arg, const struct bucket_entry *entry) {
+static int note_foreign_entry(void *arg, const struct bucket_entry *entry) {
   struct hash128 cluster;
   char name[200];
   const char *at = entry->name;
@@ -28,14 +28,14 @@ static int see_stranger(void *arg, const struct bucket_entry *entry) {
 }
 
 static void show(const struct hash128 *cluster, const struct verify_options *o, const struct verify_report *r) {
-  printf("cluster %s\n", use_hash(cluster).text);
+  printf("cluster %s\n", archive_cli_hash(cluster).text);
   if (r->last_lsn)
     printf("log: LSN %" PRIu64 " (%s) to LSN %" PRIu64 " (%s), %" PRIu64 " objects, %s%s\n", r->first_lsn,
-           moment_text(r->first_ns).text, r->last_lsn, moment_text(r->last_ns).text, r->objects,
-           use_size(r->bytes).text, r->removed_ranges ? "; parts were removed by --keep" : "");
+           rfc3339_format(r->first_ns).text, r->last_lsn, rfc3339_format(r->last_ns).text, r->objects,
+           archive_cli_size(r->bytes).text, r->removed_ranges ? "; parts were removed by --keep" : "");
   else
     puts("log: none");
-  printf("bases: %" PRIu64 ", %s\n", r->bases, use_size(r->base_bytes).text);
+  printf("bases: %" PRIu64 ", %s\n", r->bases, archive_cli_size(r->base_bytes).text);
   if (r->lines.len) fwrite(r->lines.data, 1, r->lines.len, stdout);
   if (r->problems) {
     printf("NOT SOUND: %" PRIu64 " problem%s%s\n", r->problems, r->problems == 1 ? "" : "s",
@@ -50,20 +50,20 @@ static void show(const struct hash128 *cluster, const struct verify_options *o, 
 
 static int verify(int argc, char **argv) {
   const char *only = NULL, *from = NULL, *url;
-  struct archive_use u;
-  struct verify_options o = {.progress = use_progress, .arg = &u};
+  struct archive_cli u;
+  struct verify_options o = {.progress = archive_cli_progress, .arg = &u};
   const struct cli_option options[] = {
       {"--cluster", &only, NULL}, {"--from-lsn", &from, NULL}, {"--all-bytes", NULL, &o.all_bytes}};
-  struct hash128 clusters[USE_MAX_CLUSTERS];
+  struct hash128 clusters[ARCHIVE_CLI_MAX_CLUSTERS];
   size_t n;
   if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
     return EXIT_CONFIG;
   if (from && !parse_number(from, 0, UINT64_MAX, &o.from_lsn))
     return cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn must be a number");
-  int code = use_open(&u, COMMAND, url), rc = DW_OK;
-  if (code == EXIT_OK && !only && (rc = bucket_list_folders(u.bucket, "", see_stranger, u.bucket->url)))
-    code = use_fail(&u, rc);
-  if (code == EXIT_OK) code = use_clusters(&u, only, clusters, &n);
+  int code = archive_cli_open(&u, COMMAND, url), rc = DW_OK;
+  if (code == EXIT_OK && !only && (rc = bucket_list_folders(u.bucket, "", note_foreign_entry, u.bucket->url)))
+    code = archive_cli_fail(&u, rc);
+  if (code == EXIT_OK) code = archive_cli_clusters(&u, only, clusters, &n);
   if (code == EXIT_OK && from && n > 1)
     code = cli_fail(COMMAND, EXIT_CONFIG,
                     "--from-lsn applies to one cluster, but the archive has several: choose one with --cluster");
@@ -71,15 +71,15 @@ static int verify(int argc, char **argv) {
   for (size_t i = 0; code == EXIT_OK && i < n; i++) {
     struct verify_report report;
     rc = verify_cluster(u.bucket, &clusters[i], &o, &report);
-    use_end_progress(&u);
+    archive_cli_end_progress(&u);
     if (rc)
-      code = use_fail(&u, rc);
+      code = archive_cli_fail(&u, rc);
     else
       show(&clusters[i], &o, &report);
     sound &= report.problems == 0;
     buf_free(&report.lines);
   }
-  use_close(&u);
+  archive_cli_close(&u);
   return code || sound ? code : EXIT_BAD_DATA;
 }
 

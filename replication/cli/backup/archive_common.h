@@ -1,13 +1,13 @@
 /* Helpers for the commands that use an archive: backup, backups, restore and archive. Single-threaded. */
-#ifndef DW_CMD_ARCHIVE_USE_H
-#define DW_CMD_ARCHIVE_USE_H
+#ifndef DW_CLI_BACKUP_ARCHIVE_COMMON_H
+#define DW_CLI_BACKUP_ARCHIVE_COMMON_H
 
 #include "replication/archive/backup/prune.h"
 #include "replication/archive/backup/restore.h"
 
-#define USE_MAX_CLUSTERS 256u
+#define ARCHIVE_CLI_MAX_CLUSTERS 256u
 
-struct archive_use {
+struct archive_cli {
   const char *command;
   struct bucket *bucket;
   uint64_t began_ns, shown_ns;
@@ -16,33 +16,33 @@ struct archive_use {
 
 /* The functions in this group return an exit code, and print any error to stderr. Close the handle even if opening
  * it fails. */
-int use_open(struct archive_use *, const char *command, const char *url);
-int use_for_writing(struct archive_use *); /* refuses to write as root to another user's archive (dir_owner.h) */
+int archive_cli_open(struct archive_cli *, const char *command, const char *url);
+int archive_cli_check_writer(struct archive_cli *); /* refuses to write as root to another user's archive (dir_owner.h) */
 /* Makes calls wait for an unavailable store, with a notice on stderr, until Ctrl-C. */
-void use_wait_for_outages(struct archive_use *);
-void use_close(struct archive_use *);
+void archive_cli_wait_for_outages(struct archive_cli *);
+void archive_cli_close(struct archive_cli *);
 /* Lists the clusters whose ids begin with `prefix` (NULL for all). Fails if there is none. */
-int use_clusters(struct archive_use *, const char *prefix, struct hash128 out[USE_MAX_CLUSTERS], size_t *count);
+int archive_cli_clusters(struct archive_cli *, const char *prefix, struct hash128 out[ARCHIVE_CLI_MAX_CLUSTERS], size_t *count);
 /* Finds the only such cluster. If there are several, it prints them and fails. */
-int use_cluster(struct archive_use *, const char *prefix, struct hash128 *);
-int use_fail(struct archive_use *, int rc); /* prints this thread's error message */
-int use_keep_rule(const char *command, const char *text, struct keep_rule *);
-int use_keep(struct archive_use *, const struct hash128 *cluster, const struct keep_rule *, bool dry_run);
+int archive_cli_cluster(struct archive_cli *, const char *prefix, struct hash128 *);
+int archive_cli_fail(struct archive_cli *, int rc); /* prints this thread's error message */
+int archive_cli_retention(const char *command, const char *text, struct retention_policy *);
+int archive_cli_prune(struct archive_cli *, const struct hash128 *cluster, const struct retention_policy *, bool dry_run);
 
 /* Callbacks for the library; `arg` is the handle. The progress callback stops the work after Ctrl-C. */
-void use_say(void *arg, const char *sentence);
-int use_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
-uint64_t use_end_progress(struct archive_use *); /* clears the progress line; returns the ms since the handle was opened */
+void archive_cli_print(void *arg, const char *sentence);
+int archive_cli_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
+uint64_t archive_cli_end_progress(struct archive_cli *); /* clears the progress line; returns the ms since the handle was opened */
 
 /* Creates an empty directory that only its owner can enter, under `parent` (if NULL: $TMPDIR or /var/tmp). The
  * caller frees the path. Returns NULL and sets dw_last_error on failure. */
-char *use_temporary(const char *parent);
+char *archive_cli_temp_dir(const char *parent);
 
-struct use_words {
+struct archive_cli_text {
   char text[40];
 };
-struct use_words use_size(uint64_t bytes);
-struct use_words use_duration(uint64_t ms);
-struct use_words use_hash(const struct hash128 *);
+struct archive_cli_text archive_cli_size(uint64_t bytes);
+struct archive_cli_text archive_cli_duration(uint64_t ms);
+struct archive_cli_text archive_cli_hash(const struct hash128 *);
 
 #endif

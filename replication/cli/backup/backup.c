@@ -54,7 +54,7 @@ static int ask(struct remote *r, const char *step, const char *argument, uint64_
     if (rc == DW_TIMEOUT && go_on)
       rc = (silent_ms += LOOK_UP_MS) < patience_ms
                ? go_on(arg)
-               : dw_fail(DW_TIMEOUT, "%s has not answered for %s", r->address, use_duration(silent_ms).text);
+               : dw_fail(DW_TIMEOUT, "%s has not answered for %s", r->address, archive_cli_duration(silent_ms).text);
   }
   r->answer = NULL;
   return rc;
@@ -87,28 +87,29 @@ static int remote_begin(void *ctx, int (*go_on)(void *), void *arg, struct base 
   return rc;
 }
 
-static int remote_read(void *ctx, uint32_t piece, struct buf *out) {
+static int remote_read(void *ctx, uint32_t chunk, struct buf *out) {
   char number[16];
-  snprintf(number, sizeof number, "%u", piece);
+  snprintf(number, sizeof number, "%u", chunk);
   return ask(ctx, "READ", number, ANSWER_MS, NULL, NULL, out);
 }
 
-static void say_result(struct archive_use *u, const dw_backup_result *r) {
-  const uint64_t took_ms = use_end_progress(u);
+static void say_result(struct archive_cli *u, const dw_backup_result *r) {
+  const uint64_t took_ms = archive_cli_end_progress(u);
   if (!r->made) {
     printf("no new base backup is needed: the one of LSN %llu and the archived log restore this node, with about %s of "
            "replay\n",
-           (ull)r->lsn, use_duration(r->replay_ms).text);
+           (ull)r->lsn, archive_cli_duration(r->replay_ms).text);
     return;
   }
-  printf("base backup of LSN %llu (%s) written to %s in %s", (ull)r->lsn, use_size(r->bytes).text, u->bucket->url,
-         use_duration(took_ms).text);
-  if (r->sent_bytes < r->bytes) printf("; %s had already been uploaded", use_size(r->bytes - r->sent_bytes).text);
+  printf("base backup of LSN %llu (%s) written to %s in %s", (ull)r->lsn, archive_cli_size(r->bytes).text,
+         u->bucket->url, archive_cli_duration(took_ms).text);
+  if (r->sent_bytes < r->bytes)
+    printf("; %s had already been uploaded", archive_cli_size(r->bytes - r->sent_bytes).text);
   putchar('\n');
 }
 
-static int back_up(struct archive_use *u, const char *address, const dw_backup_options *opt,
-                   const struct keep_rule *rule) {
+static int back_up(struct archive_cli *u, const char *address, const dw_backup_options *opt,
+                   const struct retention_policy *rule) {
   struct remote r = {.address = address};
   const struct backup_source source = {&r, remote_where, remote_begin, remote_read, NULL};
   struct buf answer = {0};
@@ -122,18 +123,19 @@ static int back_up(struct archive_use *u, const char *address, const dw_backup_o
   if (rc == DW_OK && result.made) (void)ask(&r, "END", NULL, ANSWER_MS, NULL, NULL, &answer);
   resp_client_close(r.client);
   buf_free(&answer);
-  if (rc) return use_fail(u, rc);
+  if (rc) return archive_cli_fail(u, rc);
   say_result(u, &result);
-  return rule ? use_keep(u, &r.cluster, rule, false) : EXIT_OK;
+  return rule ? archive_cli_prune(u, &r.cluster, rule, false) : EXIT_OK;
 }
 
 int cli_backup(int argc, char **argv) {
   const char *from = DEFAULT_NODE, *rate = NULL, *max_replay = NULL, *keep = NULL, *url;
   const struct cli_option options[] = {
       {"--from", &from, NULL}, {"--rate", &rate, NULL}, {"--max-replay", &max_replay, NULL}, {"--keep", &keep, NULL}};
-  struct archive_use u;
-  struct keep_rule rule;
-  dw_backup_options opt = {.max_replay_ms = DEFAULT_MAX_REPLAY_MS, .progress = use_progress, .progress_arg = &u};
+  struct archive_cli u;
+  struct retention_policy rule;
+  dw_backup_options opt = {
+      .max_replay_ms = DEFAULT_MAX_REPLAY_MS, .progress = archive_cli_progress, .progress_arg = &u};
   size_t n;
   if (!cli_arguments("backup", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
     return EXIT_CONFIG;
@@ -143,15 +145,15 @@ int cli_backup(int argc, char **argv) {
     return cli_fail("backup", EXIT_CONFIG,
                     "--max-replay '%.60s': expected a duration such as 10m, or 0 to always make a base backup",
                     max_replay);
-  if (use_keep_rule("backup", keep, &rule)) return EXIT_CONFIG;
+  if (archive_cli_retention("backup", keep, &rule)) return EXIT_CONFIG;
   char *address = cli_node(from);
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
-  (void)interrupt_take();
-  int code = use_open(&u, "backup", url);
-  if (code == EXIT_OK) use_wait_for_outages(&u);
-  if (code == EXIT_OK) code = use_for_writing(&u);
+  (void)interrupt_install();
+  int code = archive_cli_open(&u, "backup", url);
+  if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
+  if (code == EXIT_OK) code = archive_cli_check_writer(&u);
   if (code == EXIT_OK) code = back_up(&u, address, &opt, keep ? &rule : NULL);
-  use_close(&u);
+  archive_cli_close(&u);
   free(address);
   return code;
 }

@@ -18,24 +18,27 @@ struct window {
 };
 
 struct shown {
-  struct archive_use *use;
-  struct catalogue catalogue;
+  struct archive_cli *use;
+  struct catalog catalog;
   struct bases bases;
   struct window *windows;
   size_t count;
 };
 
 static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_ns) {
-  struct reach reach;
-  const int rc = reach_readable(&s->catalogue, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &reach);
-  if (rc || (!reach.lsn && !s->count && reach_has_genesis(&s->catalogue))) return rc; /* its first object is unusable */
-  s->windows[s->count++] = (struct window){pos->lsn, reach.lsn, from_ns, reach.ns > from_ns ? reach.ns : from_ns};
-  if (reach.lsn == pos->lsn)
-    printf("    restores only %s: no archived log follows this backup\n", moment_text(from_ns).text);
+  struct restore_range restore_range;
+  const int rc = restore_range_readable(&s->catalog, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &restore_range);
+  if (rc || (!restore_range.lsn && !s->count && restore_range_has_genesis(&s->catalog)))
+    return rc; /* its first object is unusable */
+  s->windows[s->count++] =
+      (struct window){pos->lsn, restore_range.lsn, from_ns, restore_range.ns > from_ns ? restore_range.ns : from_ns};
+  if (restore_range.lsn == pos->lsn)
+    printf("    restores only %s: no archived log follows this backup\n", rfc3339_format(from_ns).text);
   else
-    printf("    restores %s to %s, up to LSN %llu: %s of log, about %s of replay\n", moment_text(from_ns).text,
-           moment_text(s->windows[s->count - 1].to_ns).text, (ull)reach.lsn, use_size(reach.bytes).text,
-           use_duration(reach_replay_ms(reach.lsn - pos->lsn, reach.bytes)).text);
+    printf("    restores %s to %s, up to LSN %llu: %s of log, about %s of replay\n", rfc3339_format(from_ns).text,
+           rfc3339_format(s->windows[s->count - 1].to_ns).text, (ull)restore_range.lsn,
+           archive_cli_size(restore_range.bytes).text,
+           archive_cli_duration(restore_replay_ms(restore_range.lsn - pos->lsn, restore_range.bytes)).text);
   return DW_OK;
 }
 
@@ -43,7 +46,7 @@ static int show_base(struct shown *s, const struct base_info *b) {
   const int rc = bases_check_usable(s->use->bucket, b, NULL);
   if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
   printf("  base backup of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn,
-         (ull)b->pos.epoch, use_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
+         (ull)b->pos.epoch, archive_cli_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
   if (rc) printf("    cannot be restored: %s\n", dw_last_error());
   return rc ? DW_OK : add_window(s, &b->pos, b->time_ns);
 }
@@ -54,31 +57,31 @@ static int by_time(const void *a, const void *b) {
 }
 
 static void show_holes(struct shown *s) {
-  const struct catalogue *c = &s->catalogue;
+  const struct catalog *c = &s->catalog;
   if (!s->count) {
     printf("  nothing can be restored: there is no usable base backup. Make one with `dabbawal backup`\n");
     return;
   }
   qsort(s->windows, s->count, sizeof *s->windows, by_time);
   struct window had = s->windows[0];
-  printf("  not restorable: before %s\n", moment_text(had.from_ns).text);
+  printf("  not restorable: before %s\n", rfc3339_format(had.from_ns).text);
   for (const struct window *w = s->windows + 1; w < s->windows + s->count; w++) {
     if (w->from_ns > had.to_ns && w->from > had.to)
-      printf("  not restorable: between %s and %s (LSN %llu and %llu)%s\n", moment_text(had.to_ns).text,
-             moment_text(w->from_ns).text, (ull)had.to, (ull)w->from,
-             catalogue_removed(c, had.to + 1, had.to + 1) ? ", removed by --keep" : "");
+      printf("  not restorable: between %s and %s (LSN %llu and %llu)%s\n", rfc3339_format(had.to_ns).text,
+             rfc3339_format(w->from_ns).text, (ull)had.to, (ull)w->from,
+             catalog_removed(c, had.to + 1, had.to + 1) ? ", removed by --keep" : "");
     if (w->to_ns >= had.to_ns) had = *w;
   }
-  const struct catalogue_run *newest = c->run_count ? &c->runs[c->run_count - 1] : NULL;
+  const struct catalog_run *newest = c->run_count ? &c->runs[c->run_count - 1] : NULL;
   if (newest && newest->last_ns > had.to_ns && newest->to.lsn != had.to)
     printf("  not restorable: after %s (LSN %llu), although the log reaches LSN %llu. Make a new base backup\n",
-           moment_text(had.to_ns).text, (ull)had.to, (ull)newest->to.lsn);
+           rfc3339_format(had.to_ns).text, (ull)had.to, (ull)newest->to.lsn);
   else
-    printf("  newest: LSN %llu (%s)\n", (ull)had.to, moment_text(had.to_ns).text);
+    printf("  newest: LSN %llu (%s)\n", (ull)had.to, rfc3339_format(had.to_ns).text);
 }
 
 static int show_all(struct shown *s) {
-  const struct catalogue *c = &s->catalogue;
+  const struct catalog *c = &s->catalog;
   int rc = DW_OK;
   for (size_t i = 0; i < c->run_count && !s->count; i++) {
     if (c->runs[i].from.lsn) continue;
@@ -92,17 +95,17 @@ static int show_all(struct shown *s) {
   return rc;
 }
 
-static int show_cluster(struct archive_use *u, const struct hash128 *cluster) {
+static int show_cluster(struct archive_cli *u, const struct hash128 *cluster) {
   struct shown s = {.use = u};
-  printf("cluster %s\n", use_hash(cluster).text);
-  int rc = bases_list(u->bucket, cluster, use_say, u, &s.bases);
-  if (rc == DW_OK) rc = catalogue_load(&s.catalogue, u->bucket, cluster, 0);
-  if (rc == DW_OK) restore_tighten_base_times(&s.catalogue, &s.bases);
+  printf("cluster %s\n", archive_cli_hash(cluster).text);
+  int rc = bases_list(u->bucket, cluster, archive_cli_print, u, &s.bases);
+  if (rc == DW_OK) rc = catalog_load(&s.catalog, u->bucket, cluster, 0);
+  if (rc == DW_OK) restore_tighten_base_times(&s.catalog, &s.bases);
   if (rc == DW_OK) rc = (s.windows = calloc(s.bases.count + 1, sizeof *s.windows)) ? show_all(&s) : dw_fail_nomem(0);
   free(s.windows);
-  catalogue_free(&s.catalogue);
+  catalog_free(&s.catalog);
   bases_free(&s.bases);
-  return rc ? use_fail(u, rc) : EXIT_OK;
+  return rc ? archive_cli_fail(u, rc) : EXIT_OK;
 }
 
 int cli_backups(int argc, char **argv) {
@@ -110,18 +113,19 @@ int cli_backups(int argc, char **argv) {
   bool dry_run = false;
   const struct cli_option options[] = {
       {"--cluster", &cluster, NULL}, {"--keep", &keep, NULL}, {"--dry-run", NULL, &dry_run}};
-  struct hash128 clusters[USE_MAX_CLUSTERS];
-  struct archive_use u;
-  struct keep_rule rule;
+  struct hash128 clusters[ARCHIVE_CLI_MAX_CLUSTERS];
+  struct archive_cli u;
+  struct retention_policy rule;
   size_t n;
   if (!cli_arguments("backups", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n) ||
-      use_keep_rule("backups", keep, &rule))
+      archive_cli_retention("backups", keep, &rule))
     return EXIT_CONFIG;
-  int code = use_open(&u, "backups", url);
-  if (code == EXIT_OK && keep && !dry_run) code = use_for_writing(&u);
-  if (code == EXIT_OK) code = keep ? use_cluster(&u, cluster, clusters) : use_clusters(&u, cluster, clusters, &n);
-  if (code == EXIT_OK && keep) code = use_keep(&u, clusters, &rule, dry_run);
+  int code = archive_cli_open(&u, "backups", url);
+  if (code == EXIT_OK && keep && !dry_run) code = archive_cli_check_writer(&u);
+  if (code == EXIT_OK)
+    code = keep ? archive_cli_cluster(&u, cluster, clusters) : archive_cli_clusters(&u, cluster, clusters, &n);
+  if (code == EXIT_OK && keep) code = archive_cli_prune(&u, clusters, &rule, dry_run);
   for (size_t i = 0; code == EXIT_OK && i < n; i++) code = show_cluster(&u, &clusters[i]);
-  use_close(&u);
+  archive_cli_close(&u);
   return code;
 }

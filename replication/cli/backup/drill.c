@@ -36,18 +36,19 @@ static int read_result(const char *dir, struct drill *d) {
     return dw_fail(
         DW_CORRUPT,
         "the restored directory has LSN %llu and checksum %s, which does not match what the restore reported", (ull)lsn,
-        use_hash(&d->checksum).text);
+        archive_cli_hash(&d->checksum).text);
   return DW_OK;
 }
 
-static int rehearse(struct archive_use *u, const struct restore_options *opt, const char *parent, struct drill *d) {
-  char *dir = use_temporary(parent);
+static int run_restore_test(struct archive_cli *u, const struct restore_options *opt, const char *parent,
+                            struct drill *d) {
+  char *dir = archive_cli_temp_dir(parent);
   if (!dir) return DW_IO;
   int rc = restore_run(env_posix(), u->bucket, dir, opt, &d->report);
-  d->took_ms = use_end_progress(u);
+  d->took_ms = archive_cli_end_progress(u);
   if (rc == DW_OK) rc = read_result(dir, d);
   const struct dw_message why = dw_error_keep();
-  if (env_remove_tree(env_posix(), dir)) use_say(u, dw_last_error());
+  if (env_remove_tree(env_posix(), dir)) archive_cli_print(u, dw_last_error());
   free(dir);
   return dw_fail_again(rc, &why);
 }
@@ -56,12 +57,13 @@ static void say_passed(const struct drill *d) {
   const struct restore_report *r = &d->report;
   if (r->base.name.text[0])
     printf("base backup of LSN %llu: %llu records with checksum %s, which matches its manifest\n", (ull)r->base.pos.lsn,
-           (ull)r->base.records, use_hash(&r->checksum).text);
+           (ull)r->base.records, archive_cli_hash(&r->checksum).text);
   else
     printf("no base backup was used, so there is no checksum to compare: the log was replayed from the cluster's first "
            "commit\n");
   printf("drill passed: LSN %llu (%s), %llu records with checksum %s, restored in %s\n", (ull)r->lsn,
-         moment_text(r->time_ns).text, (ull)d->records, use_hash(&d->checksum).text, use_duration(d->took_ms).text);
+         rfc3339_format(r->time_ns).text, (ull)d->records, archive_cli_hash(&d->checksum).text,
+         archive_cli_duration(d->took_ms).text);
 }
 
 /* Writes the audit record. `failure` is the error message, or NULL if the test passed. */
@@ -71,7 +73,7 @@ static int record(const char *data_dir, const char *url, const struct drill *d, 
     snprintf(what, sizeof what, "failed: %s", url);
   else
     snprintf(what, sizeof what, "passed in %llu ms: LSN %llu, %llu records, checksum %s: %s", (ull)d->took_ms,
-             (ull)d->report.lsn, (ull)d->records, use_hash(&d->checksum).text, url);
+             (ull)d->report.lsn, (ull)d->records, archive_cli_hash(&d->checksum).text, url);
   const struct audit_event event = {.kind = AUDIT_ACTION, .event = "drill", .via = "cli", .what = what, .why = failure};
   if (audit_append(data_dir, &event) == DW_OK) return EXIT_OK;
   return cli_fail(COMMAND, EXIT_RUNTIME, "cannot record the restore test in the audit log: %s", dw_last_error());
@@ -81,8 +83,8 @@ int cli_archive_drill(int argc, char **argv) {
   const char *cluster = NULL, *temporary = NULL, *data_dir = NULL, *url;
   const struct cli_option options[] = {
       {"--cluster", &cluster, NULL}, {"--temp", &temporary, NULL}, {"--data", &data_dir, NULL}};
-  struct archive_use u;
-  struct restore_options opt = {.prove = true, .say = use_say, .progress = use_progress, .arg = &u};
+  struct archive_cli u;
+  struct restore_options opt = {.prove = true, .say = archive_cli_print, .progress = archive_cli_progress, .arg = &u};
   struct drill d = {0};
   struct node_file node = {0};
   size_t n;
@@ -90,22 +92,22 @@ int cli_archive_drill(int argc, char **argv) {
     return EXIT_CONFIG;
   if (data_dir && node_file_load(env_posix(), data_dir, &node))
     return cli_fail(COMMAND, EXIT_CONFIG, "--data: %s", dw_last_error());
-  (void)interrupt_take();
-  int code = use_open(&u, COMMAND, url);
+  (void)interrupt_install();
+  int code = archive_cli_open(&u, COMMAND, url);
   if (code) return code;
-  use_wait_for_outages(&u);
-  const struct use_words own = use_hash(&node.cluster_id);
+  archive_cli_wait_for_outages(&u);
+  const struct archive_cli_text own = archive_cli_hash(&node.cluster_id);
   struct dw_message why = {"the archive cannot be read, or does not hold exactly one matching cluster"};
-  code = use_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
+  code = archive_cli_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
   if (code == EXIT_OK) {
-    const int rc = rehearse(&u, &opt, temporary, &d);
+    const int rc = run_restore_test(&u, &opt, temporary, &d);
     why = dw_error_keep();
-    if (rc) code = use_fail(&u, rc);
+    if (rc) code = archive_cli_fail(&u, rc);
   }
   if (code == EXIT_OK) say_passed(&d);
   if (code == EXIT_OK && !data_dir)
     printf("the restore test was not recorded in an audit log; add --data DIR to record it in that node's log\n");
   const int recorded = data_dir ? record(data_dir, u.bucket->url, &d, code ? why.text : NULL) : EXIT_OK;
-  use_close(&u);
+  archive_cli_close(&u);
   return code ? code : recorded;
 }

@@ -16,10 +16,10 @@
 
 typedef unsigned long long ull;
 
-static int take_target(const char *to_time, const char *to_lsn, const char *epoch, struct history_target *t) {
-  t->kind = to_time ? HISTORY_TO_TIME : to_lsn ? HISTORY_TO_LSN : HISTORY_TO_END;
+static int take_target(const char *to_time, const char *to_lsn, const char *epoch, struct timeline_target *t) {
+  t->kind = to_time ? TIMELINE_TO_TIME : to_lsn ? TIMELINE_TO_LSN : TIMELINE_TO_END;
   if (to_time && to_lsn) return cli_fail("restore", EXIT_CONFIG, "give --to-time or --to-lsn, not both");
-  if (to_time && moment_parse(to_time, &t->value))
+  if (to_time && rfc3339_parse(to_time, &t->value))
     return cli_fail("restore", EXIT_CONFIG, "--to-time: %s", dw_last_error());
   if (to_lsn && !parse_number(to_lsn, 1, INT64_MAX, &t->value))
     return cli_fail("restore", EXIT_CONFIG, "--to-lsn '%.60s': expected the LSN of a commit, 1 or higher", to_lsn);
@@ -31,41 +31,42 @@ static int take_target(const char *to_time, const char *to_lsn, const char *epoc
 static void say_read(const struct restore_options *opt, const struct restore_report *r) {
   const char *verb = opt->dry_run ? "would read" : "read";
   if (r->base.name.text[0])
-    printf("%s the base backup of LSN %llu, %s\n", verb, (ull)r->base.pos.lsn, use_size(r->base.bytes).text);
+    printf("%s the base backup of LSN %llu, %s\n", verb, (ull)r->base.pos.lsn, archive_cli_size(r->base.bytes).text);
   if (r->log_objects)
     printf("%s the log from LSN %llu on, %s in %llu objects\n", verb, (ull)r->base.pos.lsn + 1,
-           use_size(r->log_bytes).text, (ull)r->log_objects);
+           archive_cli_size(r->log_bytes).text, (ull)r->log_objects);
   printf("%s at LSN %llu of epoch %llu, %s\n", opt->dry_run ? "would stop" : "stopped", (ull)r->lsn, (ull)r->epoch,
-         moment_text(r->time_ns).text);
-  if (r->open_end && opt->target.kind == HISTORY_TO_TIME && r->time_ns < opt->target.value)
+         rfc3339_format(r->time_ns).text);
+  if (r->open_end && opt->target.kind == TIMELINE_TO_TIME && r->time_ns < opt->target.value)
     printf("the archive ends at that commit: any commits between it and %s are missing\n",
-           moment_text(opt->target.value).text);
+           rfc3339_format(opt->target.value).text);
   else if (r->open_end)
     printf("the archive ends at that commit: any later commits are missing\n");
 }
 
 static void say_result(const char *dir, const struct restore_options *opt, const struct restore_report *r,
                        uint64_t ms) {
-  printf("%s was restored in %s: node %llu, ", dir, use_duration(ms).text, (ull)r->node_id);
+  printf("%s was restored in %s: node %llu, ", dir, archive_cli_duration(ms).text, (ull)r->node_id);
   if (opt->rejoin)
-    printf("a follower of cluster %s. Start dabbawal-follower on this directory\n", use_hash(&r->cluster).text);
+    printf("a follower of cluster %s. Start dabbawal-follower on this directory\n", archive_cli_hash(&r->cluster).text);
   else
     printf("the primary of a new cluster, %s. Start dabbawal-primary on this directory, and followers with empty "
            "directories\n",
-           use_hash(&r->cluster).text);
-  if (r->stands_ns)
+           archive_cli_hash(&r->cluster).text);
+  if (r->frozen_ns)
     printf("key expiry is frozen at %s: no key expires until you run `dabbawal go-on HOST:PORT`\n",
-           moment_text(r->stands_ns).text);
+           rfc3339_format(r->frozen_ns).text);
 }
 
-static int restore(struct archive_use *u, const char *dir, const struct restore_options *opt) {
+static int restore(struct archive_cli *u, const char *dir, const struct restore_options *opt) {
   struct restore_report report;
   const int rc = restore_run(env_posix(), u->bucket, dir, opt, &report);
-  if (rc) return use_fail(u, rc);
-  const uint64_t took_ms = use_end_progress(u);
+  if (rc) return archive_cli_fail(u, rc);
+  const uint64_t took_ms = archive_cli_end_progress(u);
   say_read(opt, &report);
   if (opt->dry_run)
-    printf("the restore would take about %s; nothing was written\n", use_duration(report.expected_ms + 100).text);
+    printf("the restore would take about %s; nothing was written\n",
+           archive_cli_duration(report.expected_ms + 100).text);
   else
     say_result(dir, opt, &report, took_ms);
   return EXIT_OK;
@@ -73,9 +74,9 @@ static int restore(struct archive_use *u, const char *dir, const struct restore_
 
 int cli_restore(int argc, char **argv) {
   const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *node_id = NULL, *rest[2] = {0};
-  struct archive_use u;
+  struct archive_cli u;
   struct restore_keys keys = {0};
-  struct restore_options opt = {.say = use_say, .progress = use_progress, .arg = &u};
+  struct restore_options opt = {.say = archive_cli_print, .progress = archive_cli_progress, .arg = &u};
   const struct cli_option options[] = {{"--to-time", &to_time, NULL},
                                        {"--to-lsn", &to_lsn, NULL},
                                        {"--epoch", &epoch, NULL},
@@ -104,12 +105,12 @@ int cli_restore(int argc, char **argv) {
   if (n < 2 && !opt.dry_run)
     return cli_fail("restore", EXIT_CONFIG, "give the directory to restore into after the archive URL");
   if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
-  (void)interrupt_take();
-  int code = use_open(&u, "restore", rest[0]);
-  if (code == EXIT_OK) use_wait_for_outages(&u);
-  if (code == EXIT_OK) code = use_cluster(&u, cluster, &opt.cluster);
+  (void)interrupt_install();
+  int code = archive_cli_open(&u, "restore", rest[0]);
+  if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
+  if (code == EXIT_OK) code = archive_cli_cluster(&u, cluster, &opt.cluster);
   if (code == EXIT_OK) code = restore(&u, rest[1], &opt);
-  use_close(&u);
+  archive_cli_close(&u);
   return code;
 }
 

@@ -22,14 +22,14 @@ bool restore_keys_asked(const struct restore_keys *k) {
 }
 
 static int check(const struct restore_keys *k, bool archive, const char *cluster, const struct restore_options *opt,
-                 struct keys_back *back) {
+                 struct keys_copy *back) {
   uint64_t db = 0;
   if (!k->prefix || !k->into)
     return cli_fail("restore", EXIT_CONFIG, "restoring keys needs both --keys PREFIX and --into HOST:PORT");
   if (opt->rejoin || opt->go_on)
     return cli_fail("restore", EXIT_CONFIG,
                     "--rejoin and --go-on apply only to restoring a directory, and cannot be used with --keys");
-  if (!archive && (opt->target.kind != HISTORY_TO_END || opt->target.epoch || cluster))
+  if (!archive && (opt->target.kind != TIMELINE_TO_END || opt->target.epoch || cluster))
     return cli_fail(
         "restore", EXIT_CONFIG,
         "--to-time, --to-lsn, --epoch and --cluster need an archive URL, because a data directory holds only one point "
@@ -39,7 +39,7 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
   if (k->database && !parse_number(k->database, 0, DATABASES - 1, &db))
     return cli_fail("restore", EXIT_CONFIG, "--db '%.60s': expected a database number from 0 to %u", k->database,
                     DATABASES - 1);
-  *back = (struct keys_back){.prefix = k->prefix,
+  *back = (struct keys_copy){.prefix = k->prefix,
                              .first_db = (unsigned)db,
                              .last_db = k->database ? (unsigned)db : DATABASES - 1,
                              .dry_run = opt->dry_run,
@@ -56,12 +56,13 @@ static int check(const struct restore_keys *k, bool archive, const char *cluster
 static int last_commit(const char *address, const struct hash128 *cluster, dw_lsn *last) {
   struct buf json = {0};
   bool by_http;
-  int rc = ask_status(address, NULL, STATUS_MS, &json, &by_http);
-  cJSON *status = rc ? NULL : ask_parse(address, (const char *)json.data);
+  int rc = status_query_fetch(address, NULL, STATUS_MS, &json, &by_http);
+  cJSON *status = rc ? NULL : status_query_parse(address, (const char *)json.data);
   if (rc == DW_OK && !status) rc = DW_CORRUPT;
   if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || resp_is_unknown_command(dw_last_error())))
     rc = DW_OK; /* these errors are permanent; after others, a retry may work */
-  const double lsn = field_is(status, "cluster_id", use_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
+  const double lsn =
+      field_is(status, "cluster_id", archive_cli_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;
   cJSON_Delete(status);
   buf_free(&json);
   *last = lsn > 0 && lsn < 0x1p63 ? (dw_lsn)lsn : 0;
@@ -69,22 +70,22 @@ static int last_commit(const char *address, const struct hash128 *cluster, dw_ls
 }
 
 /* Repeats the dry run with `say` set, so that the archive's faults are printed once and not at every poll. */
-static int fail_with_reasons(struct archive_use *u, const struct restore_options *opt, int rc) {
+static int fail_with_reasons(struct archive_cli *u, const struct restore_options *opt, int rc) {
   const struct dw_message why = dw_error_keep();
   const struct restore_options look = {
       .cluster = opt->cluster, .target = opt->target, .dry_run = true, .say = opt->say, .arg = opt->arg};
   struct restore_report r;
   (void)restore_run(env_posix(), u->bucket, NULL, &look, &r);
-  return use_fail(u, dw_fail_again(rc, &why));
+  return archive_cli_fail(u, dw_fail_again(rc, &why));
 }
 
 /* Waits until the archive reaches --to-time. The archive lags the cluster by some seconds, so right after a mistake
  * its newest values may be older than those at the target time. Fails if the archive or the cluster does not
  * respond, because that cannot be ruled out then. */
-static int await_the_time(struct archive_use *u, const struct restore_options *opt, const char *address) {
+static int await_the_time(struct archive_cli *u, const struct restore_options *opt, const char *address) {
   const struct restore_options look = {.cluster = opt->cluster, .target = opt->target, .dry_run = true};
   dw_lsn last = 0;
-  for (unsigned looks = 0; opt->target.kind == HISTORY_TO_TIME; looks++) {
+  for (unsigned looks = 0; opt->target.kind == TIMELINE_TO_TIME; looks++) {
     struct restore_report r;
     const int rc = restore_run(env_posix(), u->bucket, NULL, &look, &r);
     if (rc) return fail_with_reasons(u, opt, rc);
@@ -100,7 +101,7 @@ static int await_the_time(struct archive_use *u, const struct restore_options *o
                       "the archive ends before --to-time, at LSN %llu (%s), but the cluster has commits up to LSN "
                       "%llu; nothing was changed. `dabbawal status` shows the progress of archiving. To restore the "
                       "newest archived values, use --to-lsn %llu",
-                      (unsigned long long)r.lsn, moment_text(r.time_ns).text, (unsigned long long)last,
+                      (unsigned long long)r.lsn, rfc3339_format(r.time_ns).text, (unsigned long long)last,
                       (unsigned long long)r.lsn);
     if (!looks) {
       printf("waiting up to %u s for the archive to reach --to-time\n", LOOKS);
@@ -111,21 +112,21 @@ static int await_the_time(struct archive_use *u, const struct restore_options *o
   return EXIT_OK;
 }
 
-static int from_archive(struct archive_use *u, const char *parent, struct restore_options opt,
-                        const struct keys_back *back) {
+static int from_archive(struct archive_cli *u, const char *parent, struct restore_options opt,
+                        const struct keys_copy *back) {
   struct restore_report report;
-  char *dir = use_temporary(parent);
-  if (!dir) return use_fail(u, DW_IO);
+  char *dir = archive_cli_temp_dir(parent);
+  if (!dir) return archive_cli_fail(u, DW_IO);
   printf("restoring all keys into the temporary directory %s, which is removed afterwards\n", dir);
   fflush(stdout);
   opt.dry_run = false; /* a dry run skips only the writes to the cluster */
   const int rc = restore_run(env_posix(), u->bucket, dir, &opt, &report);
-  int code = rc ? use_fail(u, rc) : EXIT_OK;
+  int code = rc ? archive_cli_fail(u, rc) : EXIT_OK;
   if (code == EXIT_OK) {
-    (void)use_end_progress(u);
+    (void)archive_cli_end_progress(u);
     if (report.open_end)
       printf("the archive ends at LSN %llu: any later commits are missing from it\n", (unsigned long long)report.lsn);
-    code = keys_back_run(dir, back);
+    code = keys_copy_run(dir, back);
   }
   if (env_remove_tree(env_posix(), dir) != DW_OK) code = cli_fail("restore", EXIT_RUNTIME, "%s", dw_last_error());
   free(dir);
@@ -133,26 +134,26 @@ static int from_archive(struct archive_use *u, const char *parent, struct restor
 }
 
 int restore_keys_run(const char *source, const struct restore_keys *k, const char *cluster,
-                     const struct restore_options *given, struct archive_use *u) {
+                     const struct restore_options *given, struct archive_cli *u) {
   const bool archive = strstr(source, "://") != NULL;
   struct restore_options opt = *given;
-  struct keys_back back;
+  struct keys_copy back;
   int code = check(k, archive, cluster, &opt, &back);
   if (code) return code;
   char *address = cli_node(k->into);
   if (!address) return cli_fail("restore", EXIT_CONFIG, "--into: %s", dw_last_error());
   back.address = address;
-  (void)interrupt_take();
-  code = keys_back_may(&back);
+  (void)interrupt_install();
+  code = keys_copy_check_primary(&back);
   if (code == EXIT_OK && archive) {
-    code = use_open(u, "restore", source);
-    if (code == EXIT_OK) use_wait_for_outages(u);
-    if (code == EXIT_OK) code = use_cluster(u, cluster, &opt.cluster);
+    code = archive_cli_open(u, "restore", source);
+    if (code == EXIT_OK) archive_cli_wait_for_outages(u);
+    if (code == EXIT_OK) code = archive_cli_cluster(u, cluster, &opt.cluster);
     if (code == EXIT_OK) code = await_the_time(u, &opt, address);
     if (code == EXIT_OK) code = from_archive(u, k->temporary, opt, &back);
-    use_close(u);
+    archive_cli_close(u);
   } else if (code == EXIT_OK) {
-    code = keys_back_run(source, &back);
+    code = keys_copy_run(source, &back);
   }
   free(address);
   return code;

@@ -1,7 +1,7 @@
 /* dabbawal restore --keys PREFIX --into HOST:PORT: restores the old values of some keys into a running cluster. See
  * docs/operations/backup/restoring-keys.md. */
-#ifndef DW_CMD_RESTORE_KEYS_H
-#define DW_CMD_RESTORE_KEYS_H
+#ifndef DW_CLI_BACKUP_RESTORE_KEYS_H
+#define DW_CLI_BACKUP_RESTORE_KEYS_H
 
 #include "replication/cli/backup/archive_common.h"
 
@@ -15,6 +15,6 @@ bool restore_keys_asked(const struct restore_keys *); /* whether any of them was
 /* `source` is a data directory, or an archive URL that is first restored with `opt` into a temporary directory.
  * `use` is the argument of the callbacks in `opt`; this function opens and closes it. Returns the exit code. */
 int restore_keys_run(const char *source, const struct restore_keys *, const char *cluster, const struct restore_options *opt,
-                     struct archive_use *use);
+                     struct archive_cli *use);
 
 #endif

@@ -35,7 +35,7 @@ enum fate {
   FATE_MISSING,
   FATE_DIFFERS,
   FATE_DIFFERS_KEPT,
-  FATE_ENDED,
+  FATE_EXPIRED,
   FATE_NEWER,
   FATE_DELETED,
   FATES
@@ -48,7 +48,7 @@ struct item {
 };
 
 struct run {
-  const struct keys_back *opt;
+  const struct keys_copy *opt;
   dw_engine *then;
   struct resp_client *client;
   unsigned db;
@@ -102,7 +102,7 @@ static uint64_t number_in(const uint8_t *text, size_t n) { /* 0 if invalid or ne
 static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen) {
   static const char *const would[FATES] = {
       [FATE_MISSING] = "put back ", [FATE_DIFFERS] = "overwrite", [FATE_DIFFERS_KEPT] = "differs  ",
-      [FATE_ENDED] = "has ended",   [FATE_NEWER] = "is newer ",   [FATE_DELETED] = "delete   "};
+      [FATE_EXPIRED] = "has ended", [FATE_NEWER] = "is newer ",   [FATE_DELETED] = "delete   "};
   r->count[fate]++;
   if (!r->opt->dry_run || !would[fate]) return;
   printf("%s ", would[fate]);
@@ -130,7 +130,7 @@ static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply
       nth % 2 ? text->len == i->vlen && (!i->vlen || !memcmp(text->data, r->bytes.data + i->at + i->klen, i->vlen))
               : number_in(text->data, text->len) == i->deadline_ms;
   if (deadline_passed(i->deadline_ms, r->now_ms))
-    i->fate = FATE_ENDED;
+    i->fate = FATE_EXPIRED;
   else if (nth % 2 && reply->kind == '_')
     i->fate = FATE_MISSING;
   else if (!same && i->fate == FATE_UNCHANGED)
@@ -198,7 +198,7 @@ static bool has_prefix(const struct run *r, const void *key, size_t klen) {
   return klen >= n && memcmp(key, r->opt->prefix, n) == 0;
 }
 
-static int put_keys_of_then(struct run *r) {
+static int copy_source_keys(struct run *r) {
   dw_iter *it;
   int rc = engine_iter(r->then, NULL, database_ns(r->db), NULL, false, &it);
   if (rc) return rc;
@@ -267,7 +267,7 @@ static int make_pattern(const char *prefix, struct buf *pattern) {
   return rc ? rc : buf_append(pattern, "*", 1);
 }
 
-static int find_keys_of_now(struct run *r) {
+static int scan_cluster_keys(struct run *r) {
   struct buf pattern = {0};
   int rc = make_pattern(r->opt->prefix, &pattern);
   snprintf(r->cursor, sizeof r->cursor, "0");
@@ -290,8 +290,8 @@ static int run_databases(struct run *r) {
     char db[12];
     rc = ask_about(r, "SELECT", db, (size_t)snprintf(db, sizeof db, "%u", r->db));
     if (rc == DW_OK) rc = exchange(r, NULL);
-    if (rc == DW_OK) rc = put_keys_of_then(r);
-    if (rc == DW_OK) rc = find_keys_of_now(r);
+    if (rc == DW_OK) rc = copy_source_keys(r);
+    if (rc == DW_OK) rc = scan_cluster_keys(r);
   }
   return rc;
 }
@@ -305,8 +305,8 @@ static bool say_counts(const struct run *r) {
                         "have a different value or expiry time and would be overwritten"},
       [FATE_DIFFERS_KEPT] = {"have a different value or expiry time and were left unchanged",
                              "have a different value or expiry time and would be left unchanged"},
-      [FATE_ENDED] = {"have expired since the backup and were skipped",
-                      "have expired since the backup and would be skipped"},
+      [FATE_EXPIRED] = {"have expired since the backup and were skipped",
+                        "have expired since the backup and would be skipped"},
       [FATE_NEWER] = {"are not in the backup and were kept (--delete-newer deletes them)",
                       "are not in the backup and would be kept (--delete-newer deletes them)"},
       [FATE_DELETED] = {"are not in the backup and have been deleted", "are not in the backup and would be deleted"}};
@@ -318,7 +318,7 @@ static bool say_counts(const struct run *r) {
   return any;
 }
 
-int keys_back_may(const struct keys_back *opt) {
+int keys_copy_check_primary(const struct keys_copy *opt) {
   struct buf role = {0};
   char kind;
   const int rc = resp_call(opt->address, TIMEOUT_MS, "ROLE", &kind, &role);
@@ -330,7 +330,7 @@ int keys_back_may(const struct keys_back *opt) {
                   "%s is not the primary (`dabbawal status` shows which node is); nothing was changed", opt->address);
 }
 
-int keys_back_run(const char *dir, const struct keys_back *opt) {
+int keys_copy_run(const char *dir, const struct keys_copy *opt) {
   struct run *r = calloc(1, sizeof *r);
   if (!r || dw_open_read_only(dir, NULL, &r->then) != DW_OK) {
     const int code =
@@ -340,7 +340,7 @@ int keys_back_run(const char *dir, const struct keys_back *opt) {
   }
   r->opt = opt;
   printf("reading the keys as of LSN %llu, except those that had expired by %s\n", (ull)engine_read_point(r->then).lsn,
-         moment_text(dw_now_ms(r->then) * 1000000).text);
+         rfc3339_format(dw_now_ms(r->then) * 1000000).text);
   int code = EXIT_OK;
   if (run_databases(r) != DW_OK)
     code =

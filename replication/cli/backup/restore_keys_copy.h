@@ -1,10 +1,10 @@
 /* Copies the keys with a given prefix from a data directory into a running cluster, as an ordinary client. */
-#ifndef DW_CMD_KEYS_BACK_H
-#define DW_CMD_KEYS_BACK_H
+#ifndef DW_CLI_BACKUP_RESTORE_KEYS_COPY_H
+#define DW_CLI_BACKUP_RESTORE_KEYS_COPY_H
 
 #include <stdbool.h>
 
-struct keys_back {
+struct keys_copy {
   const char *address; /* the primary's Redis port */
   const char *prefix;
   unsigned first_db, last_db;
@@ -14,7 +14,7 @@ struct keys_back {
 };
 
 /* Both return an exit code and print any error. The first only checks that the address is that of a primary. */
-int keys_back_may(const struct keys_back *);
-int keys_back_run(const char *dir, const struct keys_back *);
+int keys_copy_check_primary(const struct keys_copy *);
+int keys_copy_run(const char *dir, const struct keys_copy *);
 
 #endif

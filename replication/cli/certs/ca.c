@@ -29,7 +29,7 @@ struct authority {
   BIO *other_lists;  /* the lists of other CAs in ca.crl, as PEM */
 };
 
-X509 *authority_cert(const struct authority *a) {
+X509 *ca_certificate(const struct authority *a) {
   return a->cert;
 }
 
@@ -79,10 +79,10 @@ static bool sign_cert(X509 *cert, X509 *issuer, EVP_PKEY *key) {
          X509_sign(cert, key, digest_for(key)) > 0;
 }
 
-int authority_serial(X509 *cert, char out[AUTHORITY_SERIAL_BYTES]) {
+int ca_serial(X509 *cert, char out[CA_SERIAL_BYTES]) {
   char *serial = NULL;
   BIGNUM *number = ASN1_INTEGER_to_BN(X509_get0_serialNumber(cert), NULL);
-  if (number && (serial = BN_bn2hex(number))) snprintf(out, AUTHORITY_SERIAL_BYTES, "%s", serial);
+  if (number && (serial = BN_bn2hex(number))) snprintf(out, CA_SERIAL_BYTES, "%s", serial);
   BN_free(number);
   OPENSSL_free(serial);
   return serial ? DW_OK : dw_fail_nomem(0);
@@ -146,10 +146,10 @@ static int cluster_of(const struct authority *a, char out[CERT_CLUSTER_BYTES]) {
 }
 
 static int make_holder(const struct authority *a, const struct holder *h, EVP_PKEY *key, X509 **out) {
-  char own[CERT_CLUSTER_BYTES], mark[CERT_MARK_BYTES];
+  char own[CERT_CLUSTER_BYTES], mark[CERT_URI_BYTES];
   const char *cluster = h->cluster ? h->cluster : own;
   int rc = h->cluster ? DW_OK : cluster_of(a, own);
-  if (rc == DW_OK) rc = cert_mark_format(cluster, h->kind, h->name, mark);
+  if (rc == DW_OK) rc = cert_uri_format(cluster, h->kind, h->name, mark);
   if (rc) return rc;
   X509 *cert = *out = begin_cert(key, cluster, h->days);
   const ASN1_TIME *end = X509_get0_notAfter(a->cert);
@@ -174,22 +174,22 @@ static int make_dir(const char *path, bool inherits_owner) {
 
 /* Writes the subject's files. The certificate is recorded in issued/ first, so that every certificate in use can be
  * revoked. */
-static int hand_out(const struct authority *a, X509 *cert, EVP_PKEY *key, const char *path) {
-  char issued[PATH_MAX], serial[AUTHORITY_SERIAL_BYTES], name[80];
-  int rc = pem_path(issued, a->dir, AUTHORITY_ISSUED);
+static int write_subject_files(const struct authority *a, X509 *cert, EVP_PKEY *key, const char *path) {
+  char issued[PATH_MAX], serial[CA_SERIAL_BYTES], name[80];
+  int rc = pem_path(issued, a->dir, CA_ISSUED);
   if (rc == DW_OK) rc = make_dir(issued, true);
-  if (rc == DW_OK) rc = authority_serial(cert, serial);
+  if (rc == DW_OK) rc = ca_serial(cert, serial);
   if (rc) return rc;
   snprintf(name, sizeof name, "%s.crt", serial);
   rc = pem_write_cert(issued, name, cert);
   if (rc == DW_OK) rc = make_dir(path, true);
-  if (rc == DW_OK) rc = pem_copy(a->dir, path, TLS_FILE_AUTHORITY);
-  if (rc == DW_OK && pem_exists(a->dir, TLS_FILE_REVOKED)) rc = pem_copy(a->dir, path, TLS_FILE_REVOKED);
+  if (rc == DW_OK) rc = pem_copy(a->dir, path, TLS_FILE_CA);
+  if (rc == DW_OK && pem_exists(a->dir, TLS_FILE_CRL)) rc = pem_copy(a->dir, path, TLS_FILE_CRL);
   if (rc == DW_OK) rc = pem_write_key(path, TLS_FILE_KEY, key);
   return rc ? rc : pem_write_cert(path, TLS_FILE_CERT, cert);
 }
 
-int authority_issue(struct authority *a, const struct holder *h, char path[PATH_MAX]) {
+int ca_issue(struct authority *a, const struct holder *h, char path[PATH_MAX]) {
   char name[CERT_NAME_BYTES + 8];
   X509 *cert = NULL;
   if (strchr(h->name, '/'))
@@ -202,7 +202,7 @@ int authority_issue(struct authority *a, const struct holder *h, char path[PATH_
                    path);
   EVP_PKEY *key = EVP_EC_gen("P-256");
   rc = make_holder(a, h, key, &cert);
-  if (rc == DW_OK) rc = hand_out(a, cert, key, path);
+  if (rc == DW_OK) rc = write_subject_files(a, cert, key, path);
   X509_free(cert);
   EVP_PKEY_free(key);
   return rc;
@@ -210,7 +210,7 @@ int authority_issue(struct authority *a, const struct holder *h, char path[PATH_
 
 /* ---- the revocation list -------------------------------------------------------------------------------- */
 
-bool authority_has_revoked(const struct authority *a, X509 *cert) {
+bool ca_has_revoked(const struct authority *a, X509 *cert) {
   X509_REVOKED *entry;
   return a->revoked && X509_CRL_get0_by_cert(a->revoked, &entry, cert) == 1;
 }
@@ -220,7 +220,7 @@ static bool have_list(struct authority *a) {
                         X509_CRL_set_issuer_name(a->revoked, X509_get_subject_name(a->cert)));
 }
 
-int authority_revoke(struct authority *a, X509 *cert) {
+int ca_revoke(struct authority *a, X509 *cert) {
   if (X509_verify(cert, a->key) != 1)
     return dw_fail(DW_INVALID, "the certificate was not signed by the CA in %s", a->dir);
   X509_REVOKED *entry = X509_REVOKED_new();
@@ -261,24 +261,24 @@ static bool sign_list(struct authority *a) {
   return done;
 }
 
-int authority_publish(struct authority *a) {
+int ca_publish(struct authority *a) {
   char path[PATH_MAX];
   if (!have_list(a) || !sign_list(a) || !PEM_write_bio_X509_CRL(a->other_lists, a->revoked))
     return pem_fail(DW_IO, "cannot sign the revocation list");
-  int rc = pem_write(a->dir, TLS_FILE_REVOKED, a->other_lists, 0644);
+  int rc = pem_write(a->dir, TLS_FILE_CRL, a->other_lists, 0644);
   DIR *dir = rc ? NULL : opendir(a->dir);
   if (!dir) return rc ? rc : dw_fail_errno(errno, "list %s", a->dir);
   for (const struct dirent *e; rc == DW_OK && (e = readdir(dir));)
     if ((strncmp(e->d_name, "node-", 5) == 0 || strncmp(e->d_name, "client-", 7) == 0) &&
-        pem_path(path, a->dir, e->d_name) == DW_OK && pem_exists(path, TLS_FILE_AUTHORITY))
-      rc = pem_write(path, TLS_FILE_REVOKED, a->other_lists, 0644);
+        pem_path(path, a->dir, e->d_name) == DW_OK && pem_exists(path, TLS_FILE_CA))
+      rc = pem_write(path, TLS_FILE_CRL, a->other_lists, 0644);
   closedir(dir);
   return rc;
 }
 
 /* ---- the authority -------------------------------------------------------------------------------------- */
 
-void authority_close(struct authority *a) {
+void ca_close(struct authority *a) {
   if (!a) return;
   if (a->lock >= 0) close(a->lock);
   X509_free(a->cert);
@@ -298,7 +298,7 @@ static struct authority *enter(const char *dir, bool signs) {
     dw_fail_errno(errno, "open %s", dir);
   else if (!(a->other_lists = BIO_new(BIO_s_mem())))
     dw_fail_nomem(0);
-  if (!a->other_lists) return authority_close(a), NULL;
+  if (!a->other_lists) return ca_close(a), NULL;
   if (signs) (void)flock(a->lock, LOCK_EX);
   return a;
 }
@@ -307,28 +307,28 @@ static int make_authority(struct authority *a, const char *cluster, int days) {
   char name[64] = "dabbawal ";
   a->key = EVP_EC_gen("P-256");
   X509 *cert = a->cert = begin_cert(a->key, cluster, days);
-  const bool made =
-      cert && authority_serial(cert, name + strlen(name)) == DW_OK && add_name(cert, NID_commonName, name) &&
-      add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
-      add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") && sign_cert(cert, cert, a->key);
+  const bool made = cert && ca_serial(cert, name + strlen(name)) == DW_OK && add_name(cert, NID_commonName, name) &&
+                    add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE,pathlen:0") &&
+                    add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") &&
+                    sign_cert(cert, cert, a->key);
   int rc = made ? pem_write_key(a->dir, KEY_FILE, a->key) : pem_fail(DW_IO, "cannot create the CA certificate");
-  if (rc == DW_OK) rc = pem_write_cert(a->dir, TLS_FILE_AUTHORITY, cert);
-  return rc ? rc : authority_publish(a);
+  if (rc == DW_OK) rc = pem_write_cert(a->dir, TLS_FILE_CA, cert);
+  return rc ? rc : ca_publish(a);
 }
 
-int authority_create(const char *dir, const char *cluster, int days) {
-  char mark[CERT_MARK_BYTES];
-  int rc = cert_mark_format(cluster, CERT_NODE, "any", mark);
+int ca_create(const char *dir, const char *cluster, int days) {
+  char mark[CERT_URI_BYTES];
+  int rc = cert_uri_format(cluster, CERT_NODE, "any", mark);
   if (rc == DW_OK) rc = make_dir(dir, false); /* a new CA belongs to the user who creates it */
   if (rc) return rc;
   struct authority *a = enter(dir, true);
   if (!a) return DW_IO;
-  if (pem_exists(dir, KEY_FILE) || pem_exists(dir, TLS_FILE_AUTHORITY) || pem_exists(dir, TLS_FILE_REVOKED))
+  if (pem_exists(dir, KEY_FILE) || pem_exists(dir, TLS_FILE_CA) || pem_exists(dir, TLS_FILE_CRL))
     rc = dw_fail(DW_INVALID, "%s already contains a CA and was not changed; use a different --dir to create another CA",
                  dir);
   else
     rc = make_authority(a, cluster, days);
-  authority_close(a);
+  ca_close(a);
   return rc;
 }
 
@@ -340,18 +340,18 @@ static int read_key_and_cert(struct authority *a) {
   a->key = PEM_read_bio_PrivateKey(in, NULL, NULL, NULL);
   BIO_free(in);
   if (!a->key) return pem_fail(DW_INVALID, KEY_FILE " cannot be read");
-  if ((rc = pem_read(a->dir, TLS_FILE_AUTHORITY, &in))) return rc;
+  if ((rc = pem_read(a->dir, TLS_FILE_CA, &in))) return rc;
   while ((a->cert = PEM_read_bio_X509(in, NULL, NULL, NULL)) && X509_check_private_key(a->cert, a->key) != 1)
     X509_free(a->cert);
   BIO_free(in);
   if (a->cert && X509_check_ca(a->cert)) return DW_OK;
-  return dw_fail(DW_INVALID, "%s/" TLS_FILE_AUTHORITY " contains no CA certificate that matches " KEY_FILE, a->dir);
+  return dw_fail(DW_INVALID, "%s/" TLS_FILE_CA " contains no CA certificate that matches " KEY_FILE, a->dir);
 }
 
 /* A damaged revocation list is an error. Starting a new list would make revoked certificates valid again. */
 static int read_lists(struct authority *a) {
   BIO *in = NULL;
-  int rc = pem_read(a->dir, TLS_FILE_REVOKED, &in), lists = 0;
+  int rc = pem_read(a->dir, TLS_FILE_CRL, &in), lists = 0;
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
   for (X509_CRL *list; rc == DW_OK && (ERR_clear_error(), list = PEM_read_bio_X509_CRL(in, NULL, NULL, NULL));
        lists++) {
@@ -364,20 +364,20 @@ static int read_lists(struct authority *a) {
   }
   BIO_free(in);
   if (rc || (lists && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE)) return rc;
-  return dw_fail(DW_INVALID, "%s/" TLS_FILE_REVOKED " is damaged; replace it with the copy from a node's --tls-dir",
+  return dw_fail(DW_INVALID, "%s/" TLS_FILE_CRL " is damaged; replace it with the copy from a node's --tls-dir",
                  a->dir);
 }
 
-int authority_open(const char *dir, bool signs, struct authority **out) {
-  if (!pem_exists(dir, TLS_FILE_AUTHORITY))
+int ca_open(const char *dir, bool signs, struct authority **out) {
+  if (!pem_exists(dir, TLS_FILE_CA))
     return dw_fail(DW_NOT_FOUND,
                    "there is no CA in %s; create one with dabbawal certs init, or give its directory with --dir", dir);
   struct authority *a = enter(dir, signs);
   if (!a) return DW_IO;
-  int rc = signs ? read_key_and_cert(a) : pem_read_cert(dir, TLS_FILE_AUTHORITY, &a->cert);
+  int rc = signs ? read_key_and_cert(a) : pem_read_cert(dir, TLS_FILE_CA, &a->cert);
   if (rc == DW_OK) rc = read_lists(a);
   if (rc)
-    authority_close(a);
+    ca_close(a);
   else
     *out = a;
   return rc;

@@ -7,28 +7,28 @@
  *
  * Functions return DW_INVALID or DW_NOT_FOUND for mistakes that the user can fix, and otherwise DW_IO, DW_NO_SPACE
  * or DW_NO_MEMORY. Not thread-safe. */
-#ifndef DW_CMD_AUTHORITY_H
-#define DW_CMD_AUTHORITY_H
+#ifndef DW_CLI_CERTS_CA_H
+#define DW_CLI_CERTS_CA_H
 
 #include <limits.h>
 #include <openssl/x509.h>
 
 #include "replication/tls/cert_name.h"
 
-#define AUTHORITY_ISSUED "issued"
-#define AUTHORITY_SERIAL_BYTES 44
+#define CA_ISSUED "issued"
+#define CA_SERIAL_BYTES 44
 
 struct authority;
 
 /* Creates a CA in `dir`, creating the directory if needed. Fails if it already contains a CA. */
-int authority_create(const char *dir, const char *cluster, int days);
+int ca_create(const char *dir, const char *cluster, int days);
 /* Opens a CA. `dir` must outlive it. If `signs` is true, also reads the private key and locks the directory, waiting
  * for other signers. */
-int authority_open(const char *dir, bool signs, struct authority **);
-void authority_close(struct authority *); /* accepts NULL */
-X509 *authority_cert(const struct authority *); /* the CA's certificate; owned by the CA */
+int ca_open(const char *dir, bool signs, struct authority **);
+void ca_close(struct authority *); /* accepts NULL */
+X509 *ca_certificate(const struct authority *); /* the CA's certificate; owned by the CA */
 /* Formats the serial number of any certificate as `openssl x509 -serial` does. */
-int authority_serial(X509 *, char out[AUTHORITY_SERIAL_BYTES]);
+int ca_serial(X509 *, char out[CA_SERIAL_BYTES]);
 
 struct holder {
   enum cert_kind kind;
@@ -40,11 +40,11 @@ struct holder {
   bool renew; /* replace an existing key and certificate */
 };
 /* Issues a new key and certificate, and stores the name of their directory in `path`. */
-int authority_issue(struct authority *, const struct holder *, char path[PATH_MAX]);
+int ca_issue(struct authority *, const struct holder *, char path[PATH_MAX]);
 
-bool authority_has_revoked(const struct authority *, X509 *);
-int authority_revoke(struct authority *, X509 *); /* in memory only; call ca_publish to save it */
+bool ca_has_revoked(const struct authority *, X509 *);
+int ca_revoke(struct authority *, X509 *); /* in memory only; call ca_publish to save it */
 /* Signs the revocation list and writes it to the CA's directory and to each node and client directory in it. */
-int authority_publish(struct authority *);
+int ca_publish(struct authority *);
 
 #endif

@@ -1,6 +1,6 @@
 /* Reads and writes the PEM files of `dabbawal certs`. */
-#ifndef DW_CMD_AUTHORITY_FILES_H
-#define DW_CMD_AUTHORITY_FILES_H
+#ifndef DW_CLI_CERTS_CA_FILES_H
+#define DW_CLI_CERTS_CA_FILES_H
 
 #include <limits.h>
 #include <openssl/pem.h>

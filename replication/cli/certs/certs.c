@@ -15,12 +15,12 @@
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
-#define AUTHORITY_DAYS 3650
+#define CA_DAYS 3650
 #define HOLDER_DAYS 730
-#define MOST_DAYS 36500
-#define MOST_HOSTS 100
+#define DAYS_MAX 36500
+#define HOSTS_MAX 100
 
-struct wish {
+struct request {
   const char *dir, *cluster;
   int days; /* 0: not given */
   bool renew;
@@ -32,7 +32,7 @@ struct wish {
 
 struct facts {
   struct cert_name who; /* kind is CERT_NONE if the certificate has no dabbawal URI */
-  char serial[AUTHORITY_SERIAL_BYTES], hosts[1000], until[32];
+  char serial[CA_SERIAL_BYTES], hosts[1000], until[32];
   int days_left;
   bool ended;
 };
@@ -44,7 +44,7 @@ static void note_name(struct facts *f, const GENERAL_NAME *name) {
   if (type != GEN_URI && type != GEN_DNS && type != GEN_IPADD) return;
   const char *text = (const char *)ASN1_STRING_get0_data(value);
   int n = ASN1_STRING_length(value);
-  if (type == GEN_URI) (void)cert_mark_parse(text, (size_t)n, &f->who);
+  if (type == GEN_URI) (void)cert_uri_parse(text, (size_t)n, &f->who);
   if (type == GEN_URI || (type == GEN_IPADD && n != 4 && n != 16)) return;
   if (type == GEN_IPADD) text = inet_ntop(n == 4 ? AF_INET : AF_INET6, text, ip, sizeof ip), n = (int)sizeof ip;
   const size_t used = strlen(f->hosts);
@@ -64,7 +64,7 @@ static void facts_of(X509 *cert, struct facts *f) {
       X509_NAME_get_text_by_NID(X509_get_subject_name(cert), NID_organizationName, f->who.cluster,
                                 sizeof f->who.cluster);
   }
-  (void)authority_serial(cert, f->serial);
+  (void)ca_serial(cert, f->serial);
   if (ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end)) strftime(f->until, sizeof f->until, "%Y-%m-%d", &end);
   (void)ASN1_TIME_diff(&f->days_left, &seconds, NULL, X509_get0_notAfter(cert));
   f->ended = f->days_left < 0 || seconds < 0;
@@ -95,14 +95,14 @@ static int show_path(const char *path) {
   X509 *cert = NULL;
   const bool holder = pem_exists(path, TLS_FILE_CERT);
   int rc = holder ? pem_read_cert(path, TLS_FILE_CERT, &cert) : pem_read_cert(NULL, path, &cert);
-  if (rc == DW_OK && holder && pem_exists(path, TLS_FILE_AUTHORITY)) rc = authority_open(path, false, &a);
-  if (rc == DW_OK) show_cert(cert, a && authority_has_revoked(a, cert));
-  authority_close(a);
+  if (rc == DW_OK && holder && pem_exists(path, TLS_FILE_CA)) rc = ca_open(path, false, &a);
+  if (rc == DW_OK) show_cert(cert, a && ca_has_revoked(a, cert));
+  ca_close(a);
   X509_free(cert);
   return rc;
 }
 
-static int show(struct authority *a, const struct wish *w) {
+static int show(struct authority *a, const struct request *w) {
   (void)a;
   return show_path(w->args[0]);
 }
@@ -115,7 +115,7 @@ static int is_cert_file(const struct dirent *e) {
 static int each_issued(const char *dir, int (*each)(void *, X509 *), void *arg) {
   char issued[PATH_MAX];
   struct dirent **names = NULL;
-  int rc = pem_path(issued, dir, AUTHORITY_ISSUED);
+  int rc = pem_path(issued, dir, CA_ISSUED);
   const int n = rc ? 0 : scandir(issued, &names, is_cert_file, alphasort);
   if (n < 0 && errno != ENOENT) rc = dw_fail_errno(errno, "list %s", issued);
   for (int i = 0; i < n; i++) {
@@ -130,21 +130,21 @@ static int each_issued(const char *dir, int (*each)(void *, X509 *), void *arg) 
 }
 
 static int list_one(void *a, X509 *cert) {
-  show_cert(cert, authority_has_revoked(a, cert));
+  show_cert(cert, ca_has_revoked(a, cert));
   return DW_OK;
 }
 
-static int list(struct authority *a, const struct wish *w) {
-  show_cert(authority_cert(a), false);
+static int list(struct authority *a, const struct request *w) {
+  show_cert(ca_certificate(a), false);
   return each_issued(w->dir, list_one, a);
 }
 
 /* ---- signing -------------------------------------------------------------------------------------------- */
 
-static int init(struct authority *a, const struct wish *w) {
+static int init(struct authority *a, const struct request *w) {
   (void)a;
   const char *cluster = w->cluster ? w->cluster : "dabbawal";
-  const int rc = authority_create(w->dir, cluster, w->days ? w->days : AUTHORITY_DAYS);
+  const int rc = ca_create(w->dir, cluster, w->days ? w->days : CA_DAYS);
   if (rc == DW_OK)
     printf("%s: created the CA for cluster %s. Anyone who has %s/ca.key can issue certificates, so keep it off the "
            "nodes.\n",
@@ -152,7 +152,7 @@ static int init(struct authority *a, const struct wish *w) {
   return rc;
 }
 
-static int issue(struct authority *a, const struct wish *w, enum cert_kind kind) {
+static int issue(struct authority *a, const struct request *w, enum cert_kind kind) {
   char path[PATH_MAX];
   const struct holder h = {.kind = kind,
                            .name = w->args[0],
@@ -161,20 +161,20 @@ static int issue(struct authority *a, const struct wish *w, enum cert_kind kind)
                            .host_count = w->count - 1,
                            .days = w->days ? w->days : HOLDER_DAYS,
                            .renew = w->renew};
-  if (X509_cmp_current_time(X509_get0_notAfter(authority_cert(a))) < 0)
+  if (X509_cmp_current_time(X509_get0_notAfter(ca_certificate(a))) < 0)
     return dw_fail(DW_INVALID, "nothing was signed: the CA has expired, so no node would accept the certificate. "
                                "Create a new CA with dabbawal certs init --dir DIR");
-  const int rc = authority_issue(a, &h, path);
+  const int rc = ca_issue(a, &h, path);
   if (rc) return rc;
   printf("%s: ", path);
   return show_path(path);
 }
 
-static int node(struct authority *a, const struct wish *w) {
+static int node(struct authority *a, const struct request *w) {
   return issue(a, w, CERT_NODE);
 }
 
-static int client(struct authority *a, const struct wish *w) {
+static int client(struct authority *a, const struct request *w) {
   return issue(a, w, CERT_CLIENT);
 }
 
@@ -193,10 +193,10 @@ static int revoke_one(void *arg, X509 *cert) {
                            : f.who.kind != r->kind || strcmp(f.who.name, r->name) != 0)
     return DW_OK;
   r->found++;
-  return authority_has_revoked(r->authority, cert) ? DW_OK : authority_revoke(r->authority, cert);
+  return ca_has_revoked(r->authority, cert) ? DW_OK : ca_revoke(r->authority, cert);
 }
 
-static int revoke_named(struct authority *a, const struct wish *w) {
+static int revoke_named(struct authority *a, const struct request *w) {
   struct revoking r = {.authority = a, .name = w->args[w->count - 1]};
   if (w->count == 2) {
     r.kind = strcmp(w->args[0], "node") == 0 ? CERT_NODE : strcmp(w->args[0], "client") == 0 ? CERT_CLIENT : CERT_NONE;
@@ -207,9 +207,9 @@ static int revoke_named(struct authority *a, const struct wish *w) {
     rc =
         dw_fail(DW_NOT_FOUND,
                 "the CA in %s has issued no such certificate, so nothing was revoked; see dabbawal certs list", w->dir);
-  if (rc == DW_OK) rc = authority_publish(a);
+  if (rc == DW_OK) rc = ca_publish(a);
   if (rc == DW_OK)
-    printf("%u revoked. To apply the revocation, copy %s/" TLS_FILE_REVOKED " to each node's --tls-dir.\n", r.found,
+    printf("%u revoked. To apply the revocation, copy %s/" TLS_FILE_CRL " to each node's --tls-dir.\n", r.found,
            w->dir);
   return rc;
 }
@@ -220,12 +220,12 @@ enum needs { NOTHING, CERTIFICATE, KEY };
 
 static const struct action {
   const char *word, *usage;
-  int (*run)(struct authority *, const struct wish *);
+  int (*run)(struct authority *, const struct request *);
   size_t least, most;
   enum needs needs;
   bool makes;
 } actions[] = {{"init", "", init, 0, 0, NOTHING, true},
-               {"node", " NAME HOST...", node, 2, 1 + MOST_HOSTS, KEY, true},
+               {"node", " NAME HOST...", node, 2, 1 + HOSTS_MAX, KEY, true},
                {"client", " USER", client, 1, 1, KEY, true},
                {"revoke", " node NAME|client USER|SERIAL", revoke_named, 1, 2, KEY, false},
                {"list", "", list, 0, 0, CERTIFICATE, false},
@@ -234,23 +234,23 @@ static const struct action {
 static bool take_days(const char *text, int *days) {
   char *end;
   const long n = strtol(text, &end, 10);
-  if (*end || !n || n > MOST_DAYS || n < -MOST_DAYS)
+  if (*end || !n || n > DAYS_MAX || n < -DAYS_MAX)
     return cli_wrong("certs",
                      "--days must be a number from 1 to %d, or negative to create an already expired certificate",
-                     MOST_DAYS);
+                     DAYS_MAX);
   *days = (int)n;
   return true;
 }
 
 int cli_certs(int argc, char **argv) {
-  const char *rest[2 + MOST_HOSTS], *days = NULL;
-  struct wish w = {.dir = "certs", .args = rest + 1};
+  const char *rest[2 + HOSTS_MAX], *days = NULL;
+  struct request w = {.dir = "certs", .args = rest + 1};
   const struct cli_option options[] = {{"--dir", &w.dir, NULL},
                                        {"--cluster-name", &w.cluster, NULL},
                                        {"--days", &days, NULL},
                                        {"--renew", NULL, &w.renew}};
   const struct action *act = actions, *const end = actions + sizeof actions / sizeof *actions;
-  if (!cli_arguments("certs", argc, argv, options, 4, rest, 1, 2 + MOST_HOSTS, &w.count) ||
+  if (!cli_arguments("certs", argc, argv, options, 4, rest, 1, 2 + HOSTS_MAX, &w.count) ||
       (days && !take_days(days, &w.days)))
     return EXIT_CONFIG;
   while (act < end && strcmp(act->word, rest[0]) != 0) act++;
@@ -262,9 +262,9 @@ int cli_certs(int argc, char **argv) {
   if ((!act->makes && (days || w.cluster)) || (w.renew && !(act->makes && act->needs == KEY)))
     return cli_fail("certs", EXIT_CONFIG, "%s does not take that option: see dabbawal certs --help", act->word);
   struct authority *a = NULL;
-  int rc = act->needs == NOTHING ? DW_OK : authority_open(w.dir, act->needs == KEY, &a);
+  int rc = act->needs == NOTHING ? DW_OK : ca_open(w.dir, act->needs == KEY, &a);
   if (rc == DW_OK) rc = act->run(a, &w);
-  authority_close(a);
+  ca_close(a);
   if (rc == DW_OK) return EXIT_OK;
   return cli_fail("certs", rc == DW_INVALID || rc == DW_NOT_FOUND ? EXIT_CONFIG : EXIT_RUNTIME, "%s", dw_last_error());
 }

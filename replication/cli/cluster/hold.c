@@ -29,7 +29,7 @@ static int parse_point(const char *text, bool before, dw_hold *hold) {
   hold->kind = lsn ? DW_HOLD_LSN : DW_HOLD_TIME;
   if (lsn && !parse_number(text, 0, UINT64_MAX, &hold->at))
     return dw_fail(DW_INVALID, "%.40s is not a valid LSN", text);
-  if (!lsn && moment_parse(text, &hold->at) != DW_OK) return DW_INVALID;
+  if (!lsn && rfc3339_parse(text, &hold->at) != DW_OK) return DW_INVALID;
   if (before && !hold->at) return dw_fail(DW_INVALID, "there is nothing before %s", text);
   hold->at -= before;
   return DW_OK;
@@ -42,7 +42,7 @@ static int ask(const char *address, const dw_hold *hold) {
   struct buf reply = {0};
   const char *now = hold->at_once ? " NOW" : "";
   if (hold->kind == DW_HOLD_TIME)
-    snprintf(words, sizeof words, "DW.HOLD TIME %s%s", moment_text(hold->at).text, now);
+    snprintf(words, sizeof words, "DW.HOLD TIME %s%s", rfc3339_format(hold->at).text, now);
   else if (hold->kind == DW_HOLD_LSN)
     snprintf(words, sizeof words, "DW.HOLD LSN %llu%s", (unsigned long long)hold->at, now);
   else
@@ -117,7 +117,7 @@ static bool is_stopped_node(struct env *env, const char *where) {
   return !locked;
 }
 
-static void say_errors(void *arg, dw_log_level level, const char *line) {
+static void log_errors(void *arg, dw_log_level level, const char *line) {
   (void)arg;
   if (level == DW_LOG_ERROR) cli_wrong("hold", "%s", line);
 }
@@ -125,23 +125,23 @@ static void say_errors(void *arg, dw_log_level level, const char *line) {
 /* Without threads or a primary, the engine applies only the commits that it had already made visible or was about
  * to. --now is the exception. */
 static int hold_directory(struct env *env, const char *dir, const dw_hold *hold) {
-  struct delay_note note;
+  struct delay_file note;
   dw_options options;
   dw_engine *e;
-  int rc = delay_note_load(env, dir, &note);
+  int rc = delay_file_load(env, dir, &note);
   if (rc == DW_NOT_FOUND) return dw_fail(DW_INVALID, "%s is not the directory of a follower with --apply-delay", dir);
-  if (rc || (rc = owner_check(dir, DELAY_NOTE_NAME))) return rc;
+  if (rc || (rc = owner_check(dir, DELAY_FILE_NAME))) return rc;
   dw_options_init(&options);
   options.role = DW_FOLLOWER;
   options.apply_delay_ms = note.delay_ms;
-  options.log = say_errors;
+  options.log = log_errors;
   if ((rc = engine_open(dir, &options, &(struct engine_config){.threads = false}, &e))) return rc;
   dw_status *status = malloc(sizeof *status);
   char line[DELAY_STATUS_BYTES];
   rc = status ? dw_hold_at(e, hold) : dw_fail_nomem(sizeof *status);
   if (rc == DW_OK && hold->at_once) delay_apply_due(e);
   if (status && rc == DW_OK && (rc = dw_status_get(e, status)) == DW_OK) {
-    delay_status_say(status, line);
+    delay_status_format(status, line);
     printf("%s\n", line);
     if (hold->at_once && !status->hold_reached && status->applied_lsn < status->written_lsn)
       rc = status->failed ? fail_stopped(status->error) : fail_uncommitted();

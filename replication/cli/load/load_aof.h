@@ -4,8 +4,8 @@
  * Redis may be running. During a rewrite it finishes the last incremental file, lists a new one, and later deletes
  * all earlier files. Files are therefore opened as soon as they are listed. An incremental file is complete once its
  * end has been read after a later one was listed. Not thread-safe. */
-#ifndef DW_LOAD_AOF_H
-#define DW_LOAD_AOF_H
+#ifndef DW_CLI_LOAD_LOAD_AOF_H
+#define DW_CLI_LOAD_LOAD_AOF_H
 
 #include "wal/base/bytes.h"
 

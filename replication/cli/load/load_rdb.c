@@ -108,14 +108,14 @@ static int string_body(struct bytes *in, const struct string_head *h, struct buf
 
 /* ---- skipping ------------------------------------------------------------------------------------ */
 
-static int pass_string(struct rdb *r, struct bytes *in) {
+static int skip_string(struct rdb *r, struct bytes *in) {
   struct string_head h;
   int rc = string_head(in, &h);
   if (rc == DW_OK) r->skip = h.stored;
   return rc;
 }
 
-static int pass_module_field(struct rdb *r, struct bytes *in) {
+static int skip_module_field(struct rdb *r, struct bytes *in) {
   enum { LAST, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
   uint64_t what = 0;
   int rc = length(in, &what);
@@ -126,7 +126,7 @@ static int pass_module_field(struct rdb *r, struct bytes *in) {
   case UNSIGNED: return length(in, &what);
   case FLOAT: r->skip = 4; return DW_OK;
   case DOUBLE: r->skip = 8; return DW_OK;
-  case STRING: return pass_string(r, in);
+  case STRING: return skip_string(r, in);
   default: return dw_fail(DW_CORRUPT, "a module value has a field of unknown type");
   }
 }
@@ -143,12 +143,12 @@ static void enter_loop(struct rdb *r, uint64_t times) {
   }
 }
 
-static int pass_next(struct rdb *r, struct bytes *in) {
+static int skip_next(struct rdb *r, struct bytes *in) {
   uint64_t n = 0;
   int rc = DW_OK;
   switch (*r->shape) {
-  case 'm': return pass_module_field(r, in);
-  case 's': rc = pass_string(r, in); break;
+  case 'm': return skip_module_field(r, in);
+  case 's': rc = skip_string(r, in); break;
   case 'l': rc = length(in, &n); break;
   case 'd':
     if (!in->n) return MORE;
@@ -281,7 +281,7 @@ static int step(struct rdb *r, struct bytes *in) {
     r->skip -= n;
     return n && take(in, n) ? DW_OK : MORE;
   }
-  if (r->shape && *r->shape) return pass_next(r, in);
+  if (r->shape && *r->shape) return skip_next(r, in);
   switch (r->state) {
   case RDB_HEADER: return header(r, in);
   case RDB_ENTRY: return entry(r, in);

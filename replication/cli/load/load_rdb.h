@@ -3,8 +3,8 @@
  *
  *   dump := "REDIS" version:4 digits  entry*  0xff  CRC-64:8 (from version 5 on; zero: none)
  *   entry := type:1 key value | opcode:1 operands        (database, the next key's expiry time, hints) */
-#ifndef DW_LOAD_RDB_H
-#define DW_LOAD_RDB_H
+#ifndef DW_CLI_LOAD_LOAD_RDB_H
+#define DW_CLI_LOAD_LOAD_RDB_H
 
 #include "wal/base/bytes.h"
 

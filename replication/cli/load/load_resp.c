@@ -21,7 +21,7 @@
 typedef unsigned long long ull;
 
 /* Forwards the command with argument `at` replaced by `number`. If `at` is 0, forwards it unchanged. */
-static int hand_on(struct load_parser *p, const struct cmd *cmd, size_t at, uint64_t number) {
+static int forward_command(struct load_parser *p, const struct cmd *cmd, size_t at, uint64_t number) {
   const void *argv[WORDS];
   size_t argl[WORDS];
   char text[24];
@@ -53,13 +53,13 @@ static int select_database(struct load_parser *p, uint64_t db) {
 static int on_database(void *arg, uint64_t db) {
   const uint8_t *argv[2] = {(const uint8_t *)"SELECT"};
   int rc = select_database(arg, db);
-  return rc ? rc : hand_on(arg, &(struct cmd){2, argv, (size_t[2]){6}}, 1, db);
+  return rc ? rc : forward_command(arg, &(struct cmd){2, argv, (size_t[2]){6}}, 1, db);
 }
 
 static int on_string(void *arg, const struct buf *key, const struct buf *value, uint64_t deadline_ms) {
   const uint8_t *argv[5] = {(const uint8_t *)"SET", key->data, value->data, (const uint8_t *)"PXAT"};
   const struct cmd set = {deadline_ms ? 5 : 3, argv, (size_t[5]){3, key->len, value->len, 4}};
-  return deadline_ms ? hand_on(arg, &set, 4, postpone(arg, deadline_ms)) : hand_on(arg, &set, 0, 0);
+  return deadline_ms ? forward_command(arg, &set, 4, postpone(arg, deadline_ms)) : forward_command(arg, &set, 0, 0);
 }
 
 static int on_other(void *arg, const char *kind, const struct buf *key) {
@@ -127,7 +127,8 @@ static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   if (p->multi && (cmd_is(&cmd, 0, "EXEC") || cmd_is(&cmd, 0, "DISCARD")))
     return end_transaction(p, cmd_is(&cmd, 0, "EXEC"), bytes, n);
   const size_t at = p->aof ? deadline_at(&cmd) : 0;
-  if (at && cmd_int(&cmd, at, &number) && number > 0) return hand_on(p, &cmd, at, postpone(p, (uint64_t)number));
+  if (at && cmd_int(&cmd, at, &number) && number > 0)
+    return forward_command(p, &cmd, at, postpone(p, (uint64_t)number));
   return p->sink.command(p->sink.arg, ++p->commands, bytes, n);
 }
 

@@ -394,7 +394,7 @@ static int load(struct load *l, const char *address, enum load_format format) {
   int code = open_input(l);
   if (code) return code;
   l->guessed = format == LOAD_ANY;
-  l->stop = interrupt_take();
+  l->stop = interrupt_install();
   load_parser_init(&l->parser, l->aof ? LOAD_RESP : format, &sink);
   load_progress_init(&l->progress);
   int rc = run(l, address);

@@ -70,7 +70,7 @@ static int exchange(struct walk *w, enum awaited awaits) {
   return rc;
 }
 
-static int say(struct walk *w, const char *line, enum awaited awaits) {
+static int send_line(struct walk *w, const char *line, enum awaited awaits) {
   int rc = buf_append(&w->commands, line, strlen(line));
   w->asked++;
   return rc ? rc : exchange(w, awaits);
@@ -79,10 +79,10 @@ static int say(struct walk *w, const char *line, enum awaited awaits) {
 static int restore_database(struct walk *w, unsigned db) {
   char line[80], cursor[24] = "0";
   snprintf(line, sizeof line, "SELECT %u\r\n", db);
-  int rc = say(w, line, ANYTHING);
+  int rc = send_line(w, line, ANYTHING);
   for (bool more = true; rc == DW_OK && more; more = strcmp(cursor, "0") != 0) {
     snprintf(line, sizeof line, "SCAN %s COUNT " PAGE_KEYS "\r\n", cursor);
-    rc = say(w, line, PAGE);
+    rc = send_line(w, line, PAGE);
     if (rc) break;
     size_t n;
     const uint8_t *next = resp_reader_element(&w->page, 0, &n);

@@ -5,8 +5,8 @@
  * later. Keys that really expired are still removed, because Redis logs their deletion. At the end, one scan over
  * all keys restores the real times. This way the server carries expiry times through RENAME, COPY and KEEPTTL, and
  * the loader need not remember any key. */
-#ifndef DW_LOAD_DEADLINES_H
-#define DW_LOAD_DEADLINES_H
+#ifndef DW_CLI_LOAD_LOAD_TTL_H
+#define DW_CLI_LOAD_LOAD_TTL_H
 
 #include <stdint.h>
 

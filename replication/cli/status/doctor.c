@@ -25,16 +25,16 @@ struct round_trip {
   struct dial_access named, told; /* for addresses from the command line, and from other nodes */
   unsigned timeout_ms;
   size_t count;
-  struct errand errand[DOCTOR_NODES_MAX];
+  struct async_query async_query[DOCTOR_NODES_MAX];
   struct asked asked[DOCTOR_NODES_MAX];
 };
 
 static void ask(struct round_trip *r, const char *address, const char *expected) {
   for (size_t i = 0; i < r->count; i++)
-    if (strcmp(r->errand[i].address, address) == 0) return;
+    if (strcmp(r->async_query[i].address, address) == 0) return;
   if (r->count == DOCTOR_NODES_MAX) return;
   r->asked[r->count].expected = expected;
-  errand_start(&r->errand[r->count++], address, *expected ? &r->told : &r->named, r->timeout_ms, true);
+  async_query_start(&r->async_query[r->count++], address, *expected ? &r->told : &r->named, r->timeout_ms, true);
 }
 
 static void await_all(struct round_trip *r) {
@@ -42,9 +42,9 @@ static void await_all(struct round_trip *r) {
     struct pollfd fds[DOCTOR_NODES_MAX];
     int wait_ms = -1;
     for (size_t i = 0; i < r->count; i++) {
-      errand_pump(&r->errand[i]);
-      const int its_ms = errand_wait_ms(&r->errand[i]);
-      fds[i] = (struct pollfd){.fd = r->errand[i].fd, .events = POLLIN};
+      async_query_pump(&r->async_query[i]);
+      const int its_ms = async_query_wait_ms(&r->async_query[i]);
+      fds[i] = (struct pollfd){.fd = r->async_query[i].fd, .events = POLLIN};
       if (its_ms >= 0 && (wait_ms < 0 || its_ms < wait_ms)) wait_ms = its_ms;
     }
     if (wait_ms < 0) return;
@@ -55,7 +55,7 @@ static void await_all(struct round_trip *r) {
 static void ask_if_new(struct round_trip *r, const char *id, const char *address) {
   if (!*id || !field_is_address(address)) return;
   for (size_t i = 0; i < r->count; i++)
-    if (field_is(r->errand[i].status, "node_id", id)) return;
+    if (field_is(r->async_query[i].status, "node_id", id)) return;
   ask(r, address, id);
 }
 
@@ -69,11 +69,11 @@ static void ask_those_known_to(struct round_trip *r, const cJSON *status) {
 static void ask_all(struct round_trip *r) {
   await_all(r);
   for (size_t round = 1, from = 0; round < ROUNDS && from < r->count; round++) {
-    for (const size_t to = r->count; from < to; from++) ask_those_known_to(r, r->errand[from].status);
+    for (const size_t to = r->count; from < to; from++) ask_those_known_to(r, r->async_query[from].status);
     await_all(r);
   }
   for (size_t i = 0; i < r->count; i++) {
-    const struct errand *e = &r->errand[i];
+    const struct async_query *e = &r->async_query[i];
     const char *expected = r->asked[i].expected;
     const bool kept = *expected && r->named.password && !r->told.password && strstr(e->error, "NOAUTH");
     r->asked[i] = (struct asked){
@@ -85,13 +85,13 @@ static void ask_all(struct round_trip *r) {
                      ? "the node requires a password, which was not sent because its address is not on the command line"
                      : e->error,
         .by_http = e->by_http,
-        .password_kept = kept,
+        .password_withheld = kept,
         .sent_ms = e->sent_ms,
         .came_ms = e->came_ms};
   }
 }
 
-struct wish {
+struct request {
   const char *restart, *remove;
   bool json;
 };
@@ -105,7 +105,7 @@ static int exit_code(const struct diagnosis *d, const struct stop_question *q) {
                                                : EXIT_OK;
 }
 
-static int tell(const struct diagnosis *d, const struct wish *w) {
+static int print_report(const struct diagnosis *d, const struct request *w) {
   const struct style style = style_of(stdout);
   const char *node = w->remove ? w->remove : w->restart;
   struct stop_question question, *q = node ? &question : NULL;
@@ -120,14 +120,14 @@ static int tell(const struct diagnosis *d, const struct wish *w) {
     puts(json);
     cJSON_free(json);
   } else if (q) {
-    doctor_say_answer(stdout, &style, q);
+    doctor_print_answer(stdout, &style, q);
   } else {
-    doctor_say(stdout, &style, d);
+    doctor_print(stdout, &style, d);
   }
   return exit_code(d, q);
 }
 
-static int examine(char *const *addresses, size_t count, unsigned timeout_ms, const struct wish *w) {
+static int examine(char *const *addresses, size_t count, unsigned timeout_ms, const struct request *w) {
   struct dial_access access;
   char options[COMMAND_BYTES];
   if (cli_access_get(&access) != DW_OK) return cli_fail("doctor", EXIT_RUNTIME, "%s", dw_last_error());
@@ -138,11 +138,12 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   if (!access.tls || access.tls_optional) r->told.password = NULL;
   for (size_t i = 0; i < count; i++) ask(r, addresses[i], "");
   ask_all(r);
-  ask_options(options);
-  struct diagnosis *d = doctor_judge(r->asked, r->count, options);
-  const int code = d ? tell(d, w) : cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses");
+  status_query_options(options);
+  struct diagnosis *d = doctor_diagnose(r->asked, r->count, options);
+  const int code =
+      d ? print_report(d, w) : cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses");
   diagnosis_free(d);
-  for (size_t i = 0; i < r->count; i++) errand_free(&r->errand[i]);
+  for (size_t i = 0; i < r->count; i++) async_query_free(&r->async_query[i]);
   free(r);
   return code;
 }
@@ -150,7 +151,7 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
 int cli_doctor(int argc, char **argv) {
   const char *rest[DOCTOR_NODES_MAX / 2], *timeout = NULL;
   char *addresses[DOCTOR_NODES_MAX / 2];
-  struct wish w = {0};
+  struct request w = {0};
   const struct cli_option options[] = {{"--restart", &w.restart, NULL},
                                        {"--remove", &w.remove, NULL},
                                        {"--timeout", &timeout, NULL},

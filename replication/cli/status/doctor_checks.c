@@ -21,7 +21,7 @@ static bool has_more(const cJSON *a, const cJSON *b) {
   return epoch > other || (epoch == other && field_number(a, "durable_lsn") > field_number(b, "durable_lsn"));
 }
 
-static bool is_sound(const struct doctor_node *n) {
+static bool has_usable_log(const struct doctor_node *n) {
   return !field_true(n->status, "failed") && field_number(n->status, "epoch") > 0;
 }
 
@@ -29,7 +29,7 @@ static bool is_sound(const struct doctor_node *n) {
 static const struct doctor_node *longest_log(const struct diagnosis *d) {
   const struct doctor_node *best = NULL;
   EACH_NODE(n, d) {
-    if (!is_sound(n)) continue;
+    if (!has_usable_log(n)) continue;
     const bool handy = field_is(n->status, "role", "follower") && !field_object(n->status, "delay");
     if (!best || has_more(n->status, best->status) || (handy && !has_more(best->status, n->status))) best = n;
   }
@@ -44,7 +44,7 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   double promises = 1;
   cJSON_ArrayForEach(one, peers) {
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
-    promises += n && n != best && is_sound(n);
+    promises += n && n != best && has_usable_log(n);
   }
   sentences_add(f->what, "Among the nodes that respond, node %s has the longest log", best->name);
   if (peers && !peers->child) {
@@ -93,7 +93,7 @@ static void look_for_primary(struct diagnosis *d) {
         f->advice,
         "Check again, because a failover may have just happened. If this persists, keep clients away from the primary "
         "with the lower epoch and run 'dabbawal rejoin' on it. Commits that only that node has are saved to files");
-  } else if (!d->leaders && !doctor_hears_primary(d)) {
+  } else if (!d->leaders && !doctor_find_connected_follower(d)) {
     const struct doctor_node *best = longest_log(d);
     f = findings_add(d->findings, "no-primary", FINDING_CRITICAL, "", "The cluster has no primary, so writes fail");
     if (best)
@@ -110,7 +110,7 @@ static void ask_for_names(struct diagnosis *d) {
   char list[SENTENCES_BYTES] = "";
   size_t count = 1;
   EACH_NODE(n, d) {
-    const bool kept = !n->status && n->asked && n->asked->password_kept;
+    const bool kept = !n->status && n->asked && n->asked->password_withheld;
     if (kept) doctor_list_add(list, n->address);
     if (kept || n->status) words[count++] = n->address;
   }
@@ -124,10 +124,10 @@ static void ask_for_names(struct diagnosis *d) {
 }
 
 static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
-  const struct doctor_node *hears = d->leaders ? NULL : doctor_hears_primary(d);
+  const struct doctor_node *hears = d->leaders ? NULL : doctor_find_connected_follower(d);
   const bool primary = hears && field_is(hears->status, "primary_node", n->id);
   struct finding *f;
-  if (findings_have(d->findings, "follower-away", n->id) || (n->asked && n->asked->password_kept)) return;
+  if (findings_have(d->findings, "follower-away", n->id) || (n->asked && n->asked->password_withheld)) return;
   if (!n->asked) {
     f = findings_add(d->findings, "not-asked", primary ? FINDING_WARNING : FINDING_NOTE, n->id,
                      "Node %s was not checked because its client address is unknown", n->name);
@@ -205,7 +205,7 @@ static void conclude(struct diagnosis *d) {
 }
 
 /* Findings of the same level keep the order of these checks, which puts causes before their effects. */
-struct diagnosis *doctor_judge(const struct asked *asked, size_t count, const char *options) {
+struct diagnosis *doctor_diagnose(const struct asked *asked, size_t count, const char *options) {
   struct diagnosis *d = calloc(1, sizeof *d);
   if (d) d->findings = findings_new(options);
   if (!d || !d->findings) {
@@ -221,8 +221,8 @@ struct diagnosis *doctor_judge(const struct asked *asked, size_t count, const ch
   if (d->answering) look_at_addresses(d);
   ask_for_names(d);
   correct_advice(d);
-  doctor_judge_topics(d);
-  doctor_judge_stops(d);
+  doctor_check_topics(d);
+  doctor_check_stops(d);
   conclude(d);
   return d;
 }

@@ -7,8 +7,8 @@
  *
  * Responses may come from any release or from several clusters, may be malformed, and are taken at slightly
  * different times. An action is reported as safe only if the responses show it. Missing data gives "unknown". */
-#ifndef DW_CLI_DOCTOR_JUDGE_H
-#define DW_CLI_DOCTOR_JUDGE_H
+#ifndef DW_CLI_STATUS_DOCTOR_CHECKS_H
+#define DW_CLI_STATUS_DOCTOR_CHECKS_H
 
 #include "replication/server/status/findings.h"
 #include "replication/server/status/status_fields.h"
@@ -23,7 +23,7 @@ struct asked {
   const cJSON *status, *config; /* replies to DW.STATUS and DW.CONFIG SHOW; NULL if not received */
   const char *error;            /* why there is no status */
   bool by_http;
-  bool password_kept;      /* the node requires a password, which was not sent */
+  bool password_withheld;      /* the node requires a password, which was not sent */
   double sent_ms, came_ms; /* by the CLI's wall clock */
 };
 
@@ -59,7 +59,7 @@ struct diagnosis {
   struct doctor_node node[DOCTOR_NODES_MAX]; /* nodes that responded come first */
   const struct doctor_node *leader; /* the writable primary; NULL unless exactly one responded */
   size_t leaders;
-  bool twins; /* two processes have the same node id */
+  bool duplicate_id; /* two processes have the same node id */
   char topic[TOPICS][SENTENCES_BYTES];
   size_t doubts;
   struct doubt doubt[DOCTOR_NODES_MAX];
@@ -72,7 +72,7 @@ struct diagnosis {
 
 /* Evaluates the query results. They and `options` (see findings_new) must outlive the diagnosis, which the caller
  * frees with diagnosis_free. Returns NULL if out of memory. */
-struct diagnosis *doctor_judge(const struct asked *, size_t count, const char *options);
+struct diagnosis *doctor_diagnose(const struct asked *, size_t count, const char *options);
 void diagnosis_free(struct diagnosis *);
 
 /* Finds the node whose id or name is `text`, or whose address is `address` (`text` parsed as HOST:PORT, or NULL).

@@ -1,6 +1,6 @@
 /* Helpers shared by the files that implement doctor_checks.h. */
-#ifndef DW_CLI_DOCTOR_INSIDE_H
-#define DW_CLI_DOCTOR_INSIDE_H
+#ifndef DW_CLI_STATUS_DOCTOR_INTERNAL_H
+#define DW_CLI_STATUS_DOCTOR_INTERNAL_H
 
 #include "replication/cli/status/doctor_checks.h"
 #include "replication/server/status/status_fields.h"
@@ -8,8 +8,8 @@
 #define EACH_NODE(n, d) for (const struct doctor_node *n = (d)->node; (n) < (d)->node + (d)->count; (n)++)
 
 void doctor_find_nodes(struct diagnosis *, const struct asked *, size_t count);
-void doctor_judge_stops(struct diagnosis *);
-void doctor_judge_topics(struct diagnosis *);
+void doctor_check_stops(struct diagnosis *);
+void doctor_check_topics(struct diagnosis *);
 
 const struct doctor_node *doctor_node_by_id(const struct diagnosis *, const char *id); /* NULL if not found */
 bool doctor_leads(const struct doctor_node *);
@@ -18,7 +18,7 @@ bool doctor_has_problem(const struct doctor_node *, const char *); /* takes a pr
 /* Returns the follower that relays the log to this node, or NULL if no responding follower does. */
 const struct doctor_node *doctor_relay_of(const struct diagnosis *, const struct doctor_node *);
 /* Returns a follower that is connected to a primary that did not respond to the doctor, or NULL. */
-const struct doctor_node *doctor_hears_primary(const struct diagnosis *);
+const struct doctor_node *doctor_find_connected_follower(const struct diagnosis *);
 const char *doctor_listen_address(const struct diagnosis *, const struct doctor_node *); /* "" if unknown */
 const char *doctor_setting(const struct doctor_node *, const char *name);                /* "" if unknown */
 

@@ -34,7 +34,7 @@ const struct doctor_node *doctor_relay_of(const struct diagnosis *d, const struc
   return NULL;
 }
 
-const struct doctor_node *doctor_hears_primary(const struct diagnosis *d) {
+const struct doctor_node *doctor_find_connected_follower(const struct diagnosis *d) {
   EACH_NODE(n, d) {
     const struct doctor_node *primary = doctor_node_by_id(d, field_id(n->status, "primary_node"));
     if (doctor_follows(n) && !(primary && primary->status) && !doctor_relay_of(d, n)) return n;
@@ -100,7 +100,7 @@ static void add_answering(struct diagnosis *d, const struct asked *a, const char
     sentences_add(f->advice,
                   "Check one cluster at a time. If the node should belong to this cluster, check its --data directory");
   } else if (before && !same_process(before->status, a->status)) {
-    d->twins = true;
+    d->duplicate_id = true;
     f = findings_add(d->findings, "same-id", FINDING_CRITICAL, id, "The nodes at %s and %s both have the id %s",
                      before->address, a->address, id);
     sentences_add(

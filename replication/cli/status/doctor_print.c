@@ -47,11 +47,11 @@ static const char *role_of(const struct doctor_node *n) {
 
 /* ---- text ---- */
 
-static void say_title(FILE *f, const struct style *s, const char *title) {
+static void print_title(FILE *f, const struct style *s, const char *title) {
   fprintf(f, "\n%s%s%s\n", s->colour ? COLOUR_BOLD : "", title, s->colour ? COLOUR_OFF : "");
 }
 
-static void say_stop(FILE *f, const struct style *s, const char *action, const struct stop_answer *a) {
+static void print_stop_answer(FILE *f, const struct style *s, const char *action, const struct stop_answer *a) {
   const char *words = safeties[a->safety].words;
   fprintf(f, "  %-*s%s%s%s. ", (int)TOPIC_INDENT - 2, action, s->colour ? level_colour(safeties[a->safety].colour) : "",
           words, s->colour ? COLOUR_OFF : "");
@@ -59,7 +59,7 @@ static void say_stop(FILE *f, const struct style *s, const char *action, const s
   print_commands(f, s, TOPIC_INDENT + 2, &a->commands);
 }
 
-static void say_node(FILE *f, const struct style *s, const struct doctor_node *n) {
+static void print_node(FILE *f, const struct style *s, const struct doctor_node *n) {
   char title[2 * DOCTOR_ADDRESS_BYTES], state[80];
   if (n->status)
     snprintf(state, sizeof state, "%s, log up to LSN %.0f", role_of(n), field_number(n->status, "written_lsn"));
@@ -71,29 +71,29 @@ static void say_node(FILE *f, const struct style *s, const struct doctor_node *n
            : *n->id              ? ""
                                  : "at ",
            n->address, state);
-  say_title(f, s, title);
+  print_title(f, s, title);
   if (!*n->id) return;
-  say_stop(f, s, "restart", &n->restart);
-  say_stop(f, s, "remove", &n->remove);
+  print_stop_answer(f, s, "restart", &n->restart);
+  print_stop_answer(f, s, "remove", &n->remove);
 }
 
 /* The advice comes last, so that it is still on the screen when the output ends. */
-void doctor_say(FILE *f, const struct style *s, const struct diagnosis *d) {
+void doctor_print(FILE *f, const struct style *s, const struct diagnosis *d) {
   print_verdict(f, s, &d->verdict);
   if (d->answering) {
-    EACH_NODE(n, d) say_node(f, s, n);
-    say_title(f, s, "Cluster-wide checks");
+    EACH_NODE(n, d) print_node(f, s, n);
+    print_title(f, s, "Cluster-wide checks");
     for (size_t i = 0; i < TOPICS; i++) {
       fprintf(f, "  %-*s", (int)TOPIC_INDENT - 2, topics[i].title);
       print_wrapped(f, s, TOPIC_INDENT, TOPIC_INDENT, d->topic[i]);
     }
   }
-  say_title(f, s, "What to do next");
+  print_title(f, s, "What to do next");
   if (!d->findings->count) fputs("  Nothing.\n", f);
   print_findings(f, s, d->findings);
 }
 
-void doctor_say_answer(FILE *f, const struct style *s, const struct stop_question *q) {
+void doctor_print_answer(FILE *f, const struct style *s, const struct stop_question *q) {
   const enum safety safety = q->answer.safety;
   fprintf(f, "%s%s%s to %s node %s.\n  ", s->colour ? level_colour(safeties[safety].colour) : "", safeties[safety].loud,
           s->colour ? COLOUR_OFF : "", q->removing ? "remove" : "restart", q->name);

@@ -1,6 +1,6 @@
 /* Formats a diagnosis as text or as JSON. docs/monitoring/doctor.md describes both. */
-#ifndef DW_CLI_DOCTOR_SAY_H
-#define DW_CLI_DOCTOR_SAY_H
+#ifndef DW_CLI_STATUS_DOCTOR_PRINT_H
+#define DW_CLI_STATUS_DOCTOR_PRINT_H
 
 #include "replication/cli/status/doctor_checks.h"
 #include "replication/cli/status/verdict.h"
@@ -15,8 +15,8 @@ struct stop_question {
 /* Fills in the result of the check. `text` and `address` identify the node, as in diagnosis_node. */
 void doctor_answer(const struct diagnosis *, bool removing, const char *text, const char *address, struct stop_question *);
 
-void doctor_say(FILE *, const struct style *, const struct diagnosis *);
-void doctor_say_answer(FILE *, const struct style *, const struct stop_question *);
+void doctor_print(FILE *, const struct style *, const struct diagnosis *);
+void doctor_print_answer(FILE *, const struct style *, const struct stop_question *);
 /* Returns one line of JSON, which the caller frees with cJSON_free, or NULL if out of memory. The question may be
  * NULL. */
 char *doctor_json(const struct diagnosis *, const struct stop_question *);

@@ -48,7 +48,7 @@ static bool counts(const cJSON *entry) {
   return gets_log(entry) && !field_false(entry, "counts");
 }
 
-static bool is_ailing(const struct doctor_node *n) {
+static bool is_unhealthy(const struct doctor_node *n) {
   static const char *const bad[] = {"log-stopped", "disk-hangs", "store-refuses",
                                     "log-damaged", "disk-full",  "log-newer"};
   for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
@@ -66,7 +66,7 @@ static enum safety keeps_up(const struct question *q, const cJSON *entry) {
       field_is(q->primary, "ack", "applied") && !field_true(entry, "delayed") ? "applied_lsn" : "durable_lsn";
   const double has = field_number(entry, mark), lag_ms = field_number(entry, "lag_ms");
   const double commit = field_number(q->primary, "commit_lsn");
-  if (!field_is(entry, "state", "streaming") || (n && n->status && is_ailing(n))) return SAFETY_NO;
+  if (!field_is(entry, "state", "streaming") || (n && n->status && is_unhealthy(n))) return SAFETY_NO;
   if (has < 0 || lag_ms < 0 || commit < 0) return SAFETY_UNKNOWN;
   if (has < commit && lag_ms >= most_ms) /* for a delayed follower, lag_ms measures only applying */
     return field_true(entry, "delayed") ? SAFETY_UNKNOWN : SAFETY_NO;
@@ -319,7 +319,7 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
 }
 
 /* Appends the removal steps unless the result is "not safe". Does not change the result. */
-static void say_how_to_remove(const struct question *q) {
+static void add_removal_steps(const struct question *q) {
   const cJSON *peer = field_find(field_object(q->primary, "quorum"), "peers", "node_id", q->x->id);
   if (q->answer->safety == SAFETY_NO) return;
   if (peer) {
@@ -352,7 +352,7 @@ static void weigh_follower(const struct question *q) {
     if (q->x->status) weigh_only_copy(q);
     weigh_those_left(q, &o);
     weigh_mode_to_come(q, &o);
-    say_how_to_remove(q);
+    add_removal_steps(q);
   } else {
     weigh_coming_back(q);
     weigh_meanwhile(q, &o);
@@ -361,7 +361,7 @@ static void weigh_follower(const struct question *q) {
 
 /* ---- the primary --------------------------------------------------------------------------------- */
 
-static int promise_of(const cJSON *status) {
+static int mode_strictness(const cJSON *status) {
   return field_is(status, "mode", "sync") ? 2 : field_is(status, "mode", "semi-sync");
 }
 
@@ -370,31 +370,32 @@ static bool could_lead(const struct question *q, const struct doctor_node *n) {
   const cJSON *peers = field_list(field_object(n->status, "quorum"), "peers");
   return n != q->x && counts(entry) && keeps_up(q, entry) == SAFETY_YES && !field_true(entry, "delayed") &&
          priority_of(q, n) != 0 && *n->resp && field_number(n->status, "listen_port") > 0 && (!peers || peers->child) &&
-         promise_of(n->status) >= promise_of(q->primary);
+         mode_strictness(n->status) >= mode_strictness(q->primary);
 }
 
 /* With a coordinator, SIGTERM also triggers a switchover, but the doctor cannot tell whether that would succeed. */
 static void weigh_primary(const struct question *q) {
-  const struct doctor_node *heir = NULL;
+  const struct doctor_node *successor = NULL;
   const char *options = q->d->findings->options;
   struct others o;
   count_others(q, &o);
   EACH_NODE(n, q->d) {
-    if (could_lead(q, n) && (!heir || priority_of(q, n) > priority_of(q, heir))) heir = n;
+    if (could_lead(q, n) && (!successor || priority_of(q, n) > priority_of(q, successor))) successor = n;
   }
   weigh(q, SAFETY_NO, "The node is the primary, so writes would fail until %sanother node has taken over",
         q->removing ? "" : "it is back or ");
-  if (!heir) {
+  if (!successor) {
     weigh(q, SAFETY_NO,
           "No follower is ready to take over. A follower must respond, keep up, have --listen and --peers, and use a "
           "--mode at least as strict as the primary's");
-  } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) || o.ready + o.unsure - 1 < acks_needed(heir->status)) {
+  } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) ||
+             o.ready + o.unsure - 1 < acks_needed(successor->status)) {
     weigh(q, SAFETY_NO, "A switchover would not help, because the new primary would have too few followers");
   } else {
-    weigh(q, SAFETY_NO, "Switch over to node %s first, then check again", heir->name);
-    COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, heir->resp);
+    weigh(q, SAFETY_NO, "Switch over to node %s first, then check again", successor->name);
+    COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, successor->resp);
     if (q->answer->commands.count)
-      COMMANDS_ADD(&q->answer->commands, options, "doctor", heir->resp, q->removing ? "--remove" : "--restart",
+      COMMANDS_ADD(&q->answer->commands, options, "doctor", successor->resp, q->removing ? "--remove" : "--restart",
                    doctor_node_argument(q->d, q->x));
   }
 }
@@ -404,7 +405,7 @@ static void weigh_primary(const struct question *q) {
 static void weigh_without_leader(const struct question *q) {
   if (q->d->leaders)
     weigh(q, SAFETY_UNKNOWN, "More than one node acts as the primary");
-  else if (!q->x->status || doctor_hears_primary(q->d))
+  else if (!q->x->status || doctor_find_connected_follower(q->d))
     weigh(q, SAFETY_UNKNOWN, "No primary responds, and only the primary knows which followers writes wait for");
   else if (!q->removing && doctor_has_problem(q->x, "log-stopped"))
     weigh(q, SAFETY_UNKNOWN, "The node needs a restart to recover, but fix its disk first or it may fail to start");
@@ -427,7 +428,7 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
   const struct question q = {d, x, primary, field_find(primary, "followers", "node_id", x->id), removing, out};
   if (!*x->id)
     weigh(&q, SAFETY_UNKNOWN, "No responding node knows which node has this address. Use the node id instead");
-  else if (d->twins)
+  else if (d->duplicate_id)
     weigh(&q, SAFETY_UNKNOWN, "Two nodes have the same node id");
   else if (!d->leader)
     weigh_without_leader(&q);
@@ -441,7 +442,7 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
     weigh_follower(&q);
 }
 
-void doctor_judge_stops(struct diagnosis *d) {
+void doctor_check_stops(struct diagnosis *d) {
   for (struct doctor_node *n = d->node; n < d->node + d->count; n++) {
     answer(d, n, false, &n->restart);
     answer(d, n, true, &n->remove);

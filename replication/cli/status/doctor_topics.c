@@ -30,8 +30,8 @@ static void add_doubt(struct diagnosis *d, const struct doctor_node *n, double f
 }
 
 /* A follower's log is normally ahead of its commit LSN. Those writes are in doubt only once the primary is gone. */
-static void judge_doubt(struct diagnosis *d) {
-  const bool no_primary = !d->leaders && !doctor_hears_primary(d);
+static void check_doubt(struct diagnosis *d) {
+  const bool no_primary = !d->leaders && !doctor_find_connected_follower(d);
   char *text = d->topic[TOPIC_IN_DOUBT], silent[SENTENCES_BYTES] = "";
   EACH_NODE(n, d) {
     const cJSON *doubt = field_object(n->status, "in_doubt");
@@ -72,7 +72,7 @@ static double disk_number(const struct doctor_node *n, const char *name) {
   return field_number(field_object(n->status, "disk"), name);
 }
 
-static void say_first(struct diagnosis *d, char *text) {
+static void describe_first_to_fill(struct diagnosis *d, char *text) {
   const struct doctor_node *n = d->fills_first.node;
   const struct words when = words_time(d->fills_first.in_ms);
   if (strcmp(d->fills_first.what, "disk") != 0)
@@ -89,24 +89,24 @@ static void say_first(struct diagnosis *d, char *text) {
                   words_bytes(disk_number(n, "growth_bytes_per_hour")).text);
 }
 
-static void judge_filling(struct diagnosis *d) {
-  char *text = d->topic[TOPIC_FILLS_UP], untold[SENTENCES_BYTES] = "";
+static void check_disk_space(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_FILLS_UP], unreported[SENTENCES_BYTES] = "";
   const struct doctor_node *least = NULL;
   EACH_NODE(n, d) {
     const double left = disk_number(n, "left_bytes");
     consider(d, n, "disk", doctor_has_problem(n, "disk-full") ? 0 : disk_number(n, "full_in_ms"));
     if (doctor_has_problem(n, "archive-behind"))
       consider(d, n, "archive-backlog", field_number(field_object(n->status, "archive"), "headroom_ms"));
-    if (left < 0 && *n->id) doctor_list_add(untold, n->name);
+    if (left < 0 && *n->id) doctor_list_add(unreported, n->name);
     if (left >= 0 && (!least || left < disk_number(least, "left_bytes"))) least = n;
   }
   if (d->fills_first.node)
-    say_first(d, text);
+    describe_first_to_fill(d, text);
   else if (least)
     sentences_add(text, "No disk shows steady growth. Node %s has the least space left: %s (observed for %s)",
                   least->name, words_bytes(disk_number(least, "left_bytes")).text,
                   words_time(disk_number(least, "watched_ms")).text);
-  if (untold[0]) sentences_add(text, "Disk usage is unknown for %s %s", doctor_noun(untold), untold);
+  if (unreported[0]) sentences_add(text, "Disk usage is unknown for %s %s", doctor_noun(unreported), unreported);
 }
 
 /* ---- clocks and versions ------------------------------------------------------------------------- */
@@ -121,14 +121,14 @@ static double ahead_most_ms(const struct doctor_node *n) {
   return field_number(n->status, "wall_ms") + 1 - n->asked->sent_ms;
 }
 
-static void judge_clocks(struct diagnosis *d) {
-  char *text = d->topic[TOPIC_CLOCKS], untold[SENTENCES_BYTES] = "";
+static void check_clocks(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_CLOCKS], unreported[SENTENCES_BYTES] = "";
   const struct doctor_node *fast = NULL, *slow = NULL;
   double highest = 0, lowest = 0;
   size_t told = 0;
   EACH_NODE(n, d) {
     if (field_number(n->status, "wall_ms") < 0) {
-      if (*n->id) doctor_list_add(untold, n->name);
+      if (*n->id) doctor_list_add(unreported, n->name);
       continue;
     }
     if (!fast || ahead_least_ms(n) > ahead_least_ms(fast)) fast = n;
@@ -147,7 +147,7 @@ static void judge_clocks(struct diagnosis *d) {
   } else if (told > 1) {
     sentences_add(text, "The clocks of %zu nodes are no more than %s apart", told, words_time(highest - lowest).text);
   }
-  if (untold[0]) sentences_add(text, "The clock is unknown for %s %s", doctor_noun(untold), untold);
+  if (unreported[0]) sentences_add(text, "The clock is unknown for %s %s", doctor_noun(unreported), unreported);
 }
 
 /* Releases with the same version number can differ in the format that they read and in their status fields. */
@@ -158,7 +158,7 @@ static void release_of(const struct doctor_node *n, char out[120]) {
            field_object(n->status, "verdict") ? "" : "an older release, ", reads > 0 ? reads : 1);
 }
 
-static void judge_versions(struct diagnosis *d) {
+static void check_versions(struct diagnosis *d) {
   char *text = d->topic[TOPIC_VERSIONS], its[120], other[120];
   bool told[DOCTOR_NODES_MAX] = {0};
   for (size_t i = 0; i < d->answering; i++) {
@@ -196,13 +196,14 @@ static bool among(const char *name, const char *names) {
   return false;
 }
 
-static const char its_own[] =
+static const char node_specific[] =
     " data primary listen node-id name region priority apply-delay resp http client-address advertise "
     "peers repair-from tls-dir tls-cert tls-key tls-ca tls-crl coordinator-ca coordinator-cert "
     "coordinator-key coordinator-user coordinator-password-file log-file pid-file ";
 /* If these settings differ, a failover changes the guarantees or what data is retained. */
-static const char weighty[] = " mode acks ack durability archive cluster-name lease-ttl on-coordinator-loss max-bytes "
-                              "max-bytes-prefix token-retain ";
+static const char affects_guarantees[] =
+    " mode acks ack durability archive cluster-name lease-ttl on-coordinator-loss max-bytes "
+    "max-bytes-prefix token-retain ";
 
 /* Returns NULL if the node does not report the setting. Every status includes mode, ack and acks. */
 static const char *value_of(const struct doctor_node *n, const char *name, char number[32]) {
@@ -228,7 +229,7 @@ static void compare(struct diagnosis *d, const char *name, char *serious) {
   }
   if (!differs) return;
   sentences_add(d->topic[TOPIC_SETTINGS], "--%.40s is %s", name, values);
-  if (among(name, weighty)) sentences_add(serious, "--%s is %s", name, values);
+  if (among(name, affects_guarantees)) sentences_add(serious, "--%s is %s", name, values);
 }
 
 static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
@@ -251,12 +252,12 @@ static void look_at_reloads(struct diagnosis *d, const struct doctor_node *n) {
   }
 }
 
-static void judge_settings(struct diagnosis *d) {
-  char *text = d->topic[TOPIC_SETTINGS], untold[SENTENCES_BYTES] = "", serious[SENTENCES_BYTES] = "";
+static void check_settings(struct diagnosis *d) {
+  char *text = d->topic[TOPIC_SETTINGS], unreported[SENTENCES_BYTES] = "", serious[SENTENCES_BYTES] = "";
   const cJSON *names = NULL;
   for (size_t i = 0; i < d->answering; i++) {
     const cJSON *settings = field_list(d->node[i].config, "settings");
-    if (!settings) doctor_list_add(untold, d->node[i].name);
+    if (!settings) doctor_list_add(unreported, d->node[i].name);
     if (cJSON_GetArraySize(settings) > cJSON_GetArraySize(names)) names = settings;
     look_at_reloads(d, &d->node[i]);
   }
@@ -266,12 +267,13 @@ static void judge_settings(struct diagnosis *d) {
   size_t left = SETTINGS_MAX;
   for (const cJSON *one = names ? names->child : NULL; one && left--; one = one->next) {
     const char *name = field_text(one, "name");
-    if (!among(name, its_own) && !among(name, " mode acks ack ")) compare(d, name, serious);
+    if (!among(name, node_specific) && !among(name, " mode acks ack ")) compare(d, name, serious);
   }
   if (!text[0] && d->answering > 1)
     sentences_add(text, "All settings match, apart from node-specific ones such as addresses");
-  if (untold[0] && d->answering > 1)
-    sentences_add(text, "For %s %s, only --mode, --acks and --ack could be compared", doctor_noun(untold), untold);
+  if (unreported[0] && d->answering > 1)
+    sentences_add(text, "For %s %s, only --mode, --acks and --ack could be compared", doctor_noun(unreported),
+                  unreported);
   if (!serious[0]) return;
   struct finding *f =
       findings_add(d->findings, "settings-differ", FINDING_WARNING, "",
@@ -279,12 +281,12 @@ static void judge_settings(struct diagnosis *d) {
   sentences_add(f->advice, "Use the same values in the configuration of all nodes");
 }
 
-void doctor_judge_topics(struct diagnosis *d) {
-  judge_doubt(d);
-  judge_filling(d);
-  judge_clocks(d);
-  judge_versions(d);
-  judge_settings(d);
+void doctor_check_topics(struct diagnosis *d) {
+  check_doubt(d);
+  check_disk_space(d);
+  check_clocks(d);
+  check_versions(d);
+  check_settings(d);
   for (size_t i = 0; i < TOPICS; i++)
     if (!d->topic[i][0])
       sentences_add(d->topic[i], d->answering ? "There is no other node to compare with" : "Unknown");

@@ -38,7 +38,7 @@ static int show_words(const cJSON *status, const char *resp_address) {
   const struct style style = style_of(stdout);
   char options[COMMAND_BYTES];
   struct verdict verdict;
-  ask_options(options);
+  status_query_options(options);
   struct findings *all = findings_new(options);
   if (!all) return dw_fail_nomem(sizeof *all);
   findings_of_node(all, status, &(struct findings_hints){.self = resp_address});
@@ -54,10 +54,10 @@ static int show_words(const cJSON *status, const char *resp_address) {
 static int show(const char *address, bool raw, bool clear) {
   struct buf json = {0};
   bool by_http;
-  int rc = ask_status(address, NULL, TIMEOUT_MS, &json, &by_http);
+  int rc = status_query_fetch(address, NULL, TIMEOUT_MS, &json, &by_http);
   if (clear) fputs("\033[H\033[2J", stdout);
   if (rc == DW_OK) {
-    cJSON *status = ask_parse(address, (const char *)json.data);
+    cJSON *status = status_query_parse(address, (const char *)json.data);
     if (raw)
       rc = show_json((const char *)json.data, status);
     else
@@ -70,7 +70,7 @@ static int show(const char *address, bool raw, bool clear) {
 }
 
 static int watch(const char *address, bool raw) {
-  bool terminal = terminal_takes_codes(stdout);
+  bool terminal = terminal_supports_escapes(stdout);
   for (;;) { /* until interrupted; a node that restarts is waited for */
     if (show(address, raw, terminal) != DW_OK) {
       char why[600];

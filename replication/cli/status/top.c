@@ -23,8 +23,8 @@
 #include "wal/base/status.h"
 
 #define INTERVAL_MS 1000u
-#define INTERVAL_LEAST_MS 100u
-#define INTERVAL_MOST_MS 3600000u
+#define INTERVAL_MIN_MS 100u
+#define INTERVAL_MAX_MS 3600000u
 #define TIMEOUT_MS 3000u
 #define PLAIN_COLUMNS 120u
 
@@ -32,7 +32,7 @@ struct top {
   struct top_view view;
   struct top_screen screen;
   struct dial_access access;
-  struct errand errand;
+  struct async_query async_query;
   bool asking;
   uint64_t interval_ms, due_ms;
   int signals, keys; /* file descriptors; keys is -1 if there is no keyboard */
@@ -74,7 +74,7 @@ static void draw(struct top *t) {
     t->screen.columns = size.ws_col ? size.ws_col : 80;
     t->screen.rows = size.ws_row ? size.ws_row : 24;
   }
-  top_draw(stdout, &t->view, &t->screen, errand_now_ms());
+  top_draw(stdout, &t->view, &t->screen, async_query_now_ms());
   fflush(stdout);
 }
 
@@ -112,31 +112,33 @@ static bool on_keys(const struct top *t) {
 }
 
 static void keep_asking(struct top *t) {
-  if (!t->asking && errand_now_ms() >= t->due_ms) {
-    t->due_ms = errand_now_ms() + t->interval_ms;
+  if (!t->asking && async_query_now_ms() >= t->due_ms) {
+    t->due_ms = async_query_now_ms() + t->interval_ms;
     t->asking = true;
-    errand_start(&t->errand, t->view.address, &t->access, TIMEOUT_MS, false);
+    async_query_start(&t->async_query, t->view.address, &t->access, TIMEOUT_MS, false);
   }
   if (!t->asking) return;
-  errand_pump(&t->errand);
-  if (t->errand.fd >= 0) return;
-  if (t->errand.status)
-    top_view_take(&t->view, t->errand.status, errand_now_ms());
+  async_query_pump(&t->async_query);
+  if (t->async_query.fd >= 0) return;
+  if (t->async_query.status)
+    top_view_update(&t->view, t->async_query.status, async_query_now_ms());
   else
-    top_view_miss(&t->view, t->errand.error);
-  t->errand.status = NULL;
-  errand_free(&t->errand);
+    top_view_set_error(&t->view, t->async_query.error);
+  t->async_query.status = NULL;
+  async_query_free(&t->async_query);
   t->asking = false;
   draw(t);
 }
 
 static bool turn(struct top *t) {
   keep_asking(t);
-  const uint64_t now_ms = errand_now_ms();
-  const int wait_ms = t->asking ? errand_wait_ms(&t->errand) : t->due_ms > now_ms ? (int)(t->due_ms - now_ms) : 0;
+  const uint64_t now_ms = async_query_now_ms();
+  const int wait_ms = t->asking            ? async_query_wait_ms(&t->async_query)
+                      : t->due_ms > now_ms ? (int)(t->due_ms - now_ms)
+                                           : 0;
   struct pollfd fds[] = {{.fd = t->signals, .events = POLLIN},
                          {.fd = t->keys, .events = POLLIN},
-                         {.fd = t->asking ? t->errand.fd : -1, .events = POLLIN}};
+                         {.fd = t->asking ? t->async_query.fd : -1, .events = POLLIN}};
   if (ferror(stdout)) return false;
   (void)poll(fds, sizeof fds / sizeof *fds, wait_ms);
   return (!fds[0].revents || on_signal(t)) && (!fds[1].revents || on_keys(t));
@@ -149,7 +151,7 @@ static int show(const char *address, uint64_t interval_ms) {
                              .rows = UINT_MAX,
                              .colour = style_of(stdout).colour,
                              .utf8 = locale_is_utf8(),
-                             .terminal = terminal_takes_codes(stdout)},
+                             .terminal = terminal_supports_escapes(stdout)},
                   .interval_ms = interval_ms,
                   .keys = -1};
   if (!dial_is_local(address) && cli_access_get(&t.access) != DW_OK) /* may prompt for a password */
@@ -161,7 +163,7 @@ static int show(const char *address, uint64_t interval_ms) {
   if (t.screen.terminal) draw(&t);
   while (turn(&t)) continue;
   leave(&t);
-  if (t.asking) errand_free(&t.errand);
+  if (t.asking) async_query_free(&t.async_query);
   top_view_free(&t.view);
   close(t.signals);
   return EXIT_OK;
@@ -174,7 +176,7 @@ int cli_top(int argc, char **argv) {
   size_t n;
   if (!cli_arguments("top", argc, argv, options, 1, rest, 1, 1, &n)) return EXIT_CONFIG;
   if (interval &&
-      (!parse_duration_ms(interval, &interval_ms) || interval_ms < INTERVAL_LEAST_MS || interval_ms > INTERVAL_MOST_MS))
+      (!parse_duration_ms(interval, &interval_ms) || interval_ms < INTERVAL_MIN_MS || interval_ms > INTERVAL_MAX_MS))
     return cli_fail("top", EXIT_CONFIG, "--interval: '%.50s' is not a duration from 100ms to 1h, such as 2s", interval);
   char *address = cli_node(rest[0]);
   if (!address) return cli_fail("top", EXIT_CONFIG, "%s", dw_last_error());

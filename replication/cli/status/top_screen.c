@@ -29,7 +29,7 @@ static double commit_rate(const struct top_view *v) {
   return rate(v, "applied_lsn");
 }
 
-void top_view_take(struct top_view *v, cJSON *status, uint64_t now_ms) {
+void top_view_update(struct top_view *v, cJSON *status, uint64_t now_ms) {
   const bool same_process = !v->error[0] && field_number(status, "pid") == field_number(v->now, "pid") &&
                             field_is(status, "node_id", field_text(v->now, "node_id"));
   cJSON_Delete(v->before);
@@ -44,7 +44,7 @@ void top_view_take(struct top_view *v, cJSON *status, uint64_t now_ms) {
   v->history[v->history_count++] = commit_rate(v);
 }
 
-void top_view_miss(struct top_view *v, const char *why) {
+void top_view_set_error(struct top_view *v, const char *why) {
   text_clean(v->error, sizeof v->error, *why ? why : "no response");
 }
 

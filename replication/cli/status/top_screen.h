@@ -1,7 +1,7 @@
 /* Draws the screen of `dabbawal top` from successive statuses of one node. Its only I/O is writing to the given
  * stream. */
-#ifndef DW_CLI_TOP_SCREEN_H
-#define DW_CLI_TOP_SCREEN_H
+#ifndef DW_CLI_STATUS_TOP_SCREEN_H
+#define DW_CLI_STATUS_TOP_SCREEN_H
 
 #include <cjson/cJSON.h>
 #include <stdbool.h>
@@ -20,8 +20,8 @@ struct top_view {
   size_t history_count;
 };
 
-void top_view_take(struct top_view *, cJSON *status, uint64_t now_ms); /* takes ownership of the status */
-void top_view_miss(struct top_view *, const char *why);
+void top_view_update(struct top_view *, cJSON *status, uint64_t now_ms); /* takes ownership of the status */
+void top_view_set_error(struct top_view *, const char *why);
 void top_view_free(struct top_view *);
 
 struct top_screen {

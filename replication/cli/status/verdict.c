@@ -7,20 +7,20 @@
 #include <unistd.h>
 
 #define INDENT 12u
-#define COLUMNS_LEAST 40u
-#define COLUMNS_MOST 120u /* longer lines are hard to read */
+#define COLUMNS_MIN 40u
+#define COLUMNS_MAX 120u /* longer lines are hard to read */
 
-bool terminal_takes_codes(FILE *f) {
+bool terminal_supports_escapes(FILE *f) {
   const char *term = getenv("TERM");
   return isatty(fileno(f)) == 1 && term && *term && strcmp(term, "dumb") != 0;
 }
 
 struct style style_of(FILE *f) {
   const char *no_colour = getenv("NO_COLOR");
-  struct style s = {.colour = terminal_takes_codes(f) && !(no_colour && *no_colour)};
+  struct style s = {.colour = terminal_supports_escapes(f) && !(no_colour && *no_colour)};
   struct winsize size;
-  if (ioctl(fileno(f), TIOCGWINSZ, &size) == 0 && size.ws_col >= COLUMNS_LEAST)
-    s.columns = size.ws_col < COLUMNS_MOST ? size.ws_col : COLUMNS_MOST;
+  if (ioctl(fileno(f), TIOCGWINSZ, &size) == 0 && size.ws_col >= COLUMNS_MIN)
+    s.columns = size.ws_col < COLUMNS_MAX ? size.ws_col : COLUMNS_MAX;
   return s;
 }
 

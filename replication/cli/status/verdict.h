@@ -1,6 +1,6 @@
 /* Prints the overall health and the health issues, in colour on a terminal and as plain text otherwise. */
-#ifndef DW_CLI_VERDICT_H
-#define DW_CLI_VERDICT_H
+#ifndef DW_CLI_STATUS_VERDICT_H
+#define DW_CLI_STATUS_VERDICT_H
 
 #include <stdio.h>
 
@@ -14,7 +14,7 @@ struct style {
   unsigned columns; /* the width at which text wraps; 0 disables wrapping, so that scripts can search it */
 };
 
-bool terminal_takes_codes(FILE *); /* true for a terminal whose TERM is set and is not "dumb" */
+bool terminal_supports_escapes(FILE *); /* true for a terminal whose TERM is set and is not "dumb" */
 struct style style_of(FILE *);     /* no colour if NO_COLOR is set and not empty */
 
 const char *level_colour(enum finding_level);     /* a static escape sequence: green, yellow or red */

@@ -71,8 +71,8 @@ struct names {
 struct walk {
   struct names *names;
   size_t name;
-  uint64_t tag, ordinal;  /* tag: the prefix of values that have a header */
-  struct newer_keys keys; /* the keys in the file; range deletes affect only these */
+  uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
+  struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
   struct buf scratch;
   struct buf sums; /* the increments of one commit, in operation order */
   size_t sum;      /* index of the next increment */
@@ -154,7 +154,7 @@ static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
   while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
     if (op.type != OP_PUT) continue;
     if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
-      return op.vlen && op.val[0] == TOKEN_GIVEN_UP ? NULL : op.key + 1;
+      return op.vlen && op.val[0] == TOKEN_REVOKED ? NULL : op.key + 1;
     *confirms =
         op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
     if (*confirms) return op.key + 2;
@@ -188,14 +188,14 @@ static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, 
   return DW_OK;
 }
 
-static void say_ranges(dw_lsn lsn, const struct wal_commit *c) {
+static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
   struct wal_op op;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
     if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
     printf("LSN %llu: ", (ull)lsn);
     cli_print_database(op.key[0]);
     printf("%s deleted; the replay deletes only those keys that this file itself wrote\n",
-           newer_is_flush(&op) ? "all keys were" : "a range was");
+           v2_is_flush(&op) ? "all keys were" : "a range was");
   }
 }
 
@@ -208,15 +208,15 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
-    if (!w->names->whole) say_ranges(lsn, &c);
+    if (!w->names->whole) print_ranges(lsn, &c);
     if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
-    struct newer_bodies made;
+    struct v2_bodies made;
     rc = find_sums(w, &c);
     if (rc) break;
-    rc = newer_resolve(&w->keys, &body, 1, 1, &made);
+    rc = v2_resolve(&w->keys, &body, 1, 1, &made);
     for (size_t i = 0; rc == DW_OK && i < made.n; i++) rc = walk_body(w, &made.bodies[i]);
-    newer_bodies_free(&made);
+    v2_bodies_free(&made);
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -232,7 +232,7 @@ static int walk(const char *path, struct names *names, op_fn fn, void *arg) {
     if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);
     wal_block_unref(b);
   }
-  newer_keys_free(&w.keys);
+  v2_keys_free(&w.keys);
   buf_free(&w.scratch);
   buf_free(&w.sums);
   diverged_close(f);
@@ -365,7 +365,7 @@ static void print_key(const struct replay *r, const struct group_op *op) {
 }
 
 /* Decides on an increment and reports it. It is skipped if the current value is not an integer or would overflow. */
-static void say_sum(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+static void report_increment(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
   int64_t now = 0, delta = 0, sum = 0;
   (void)counter_parse((const char *)r->bytes.data + op->val, op->vlen, &delta);
   const bool number =
@@ -386,7 +386,7 @@ static void say_sum(struct replay *r, struct group_op *op, bool there, const str
     printf(": the current value is %" PRId64 "%s\n", now, op->write ? "" : ", skipped");
 }
 
-static void say_name(struct named *one, const struct resp_reader *reply) {
+static void report_token(struct named *one, const struct resp_reader *reply) {
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
@@ -395,7 +395,7 @@ static void say_name(struct named *one, const struct resp_reader *reply) {
     printf("LSN %llu: skipped, %.*s\n", (ull)one->lsn, (int)reply->text.len, (const char *)reply->text.data);
 }
 
-static void say(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
+static void report_op(struct replay *r, struct group_op *op, bool there, const struct resp_reader *reply) {
   op->there = there;
   if (deadline_passed(op->deadline_ms, r->now_ms)) {
     r->left++;
@@ -405,7 +405,7 @@ static void say(struct replay *r, struct group_op *op, bool there, const struct 
     return;
   }
   if (op->adds) {
-    say_sum(r, op, there, reply);
+    report_increment(r, op, there, reply);
     return;
   }
   bool put = op->type == OP_PUT;
@@ -468,10 +468,10 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
                    (const char *)reply->text.data);
   switch (q->what) {
   case ASKED_CONFIRMED:
-  case ASKED_NAME: say_name(&r->names->list[r->named++], reply); break;
+  case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
   case ASKED_TIME: return take_time(r, reply);
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
-  case ASKED_VALUE: say(r, q->op, reply->kind == '$', reply); break;
+  case ASKED_VALUE: report_op(r, q->op, reply->kind == '$', reply); break;
   case ASKED_WRITE: r->written++; break;
   case ASKED_RECORD:
   case ASKED_ELSE: break;

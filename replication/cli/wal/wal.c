@@ -147,7 +147,7 @@ static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t t
     cli_print_bytes(op->val + head, op->vlen - head, whole);
   }
   cli_print_deadline(stored.deadline_ms);
-  if (newer_is_flush(op)) fputs(" (all keys)", stdout);
+  if (v2_is_flush(op)) fputs(" (all keys)", stdout);
 }
 
 static void print_writer(struct writers *w, uint32_t id) {
@@ -176,7 +176,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
       if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &d->tag);
       print_op(d->values, lsn, &op, d->tag);
       if (added_walk_has(&sums, i, &added)) printf(" (%+lld)", (long long)added);
-      if (d->who) print_writer(d->who, writer_of_commit(&c));
+      if (d->who) print_writer(d->who, write_user_of_commit(&c));
       puts(swept && ns_is_database(op.key[0]) ? " (expired or evicted)" : "");
     }
     if (rc != DW_NOT_FOUND) return rc;
@@ -199,7 +199,7 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
   else
     printf("block LSN %llu..%llu epoch %llu commit_lsn %llu", (unsigned long long)h->first_lsn,
            (unsigned long long)block_last_lsn(h), (unsigned long long)h->epoch, (unsigned long long)h->commit_lsn);
-  printf(" %s", moment_text(wall_ns).text);
+  printf(" %s", rfc3339_format(wall_ns).text);
   printf(" origin %llu %s %u/%u bytes chain %s\n", (unsigned long long)h->origin_id,
          h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
 }

@@ -17,7 +17,7 @@
 /* Unapplied log cannot be trimmed. After reading this many bytes, the reader waits until the previous batch has been
  * applied, unless apply makes no progress. */
 #define LEAD_BYTES ((uint64_t)128 << 20)
-#define STANDS_NS 1000000000ull
+#define APPLY_STALL_NS 1000000000ull
 #define OUT_IOVECS 4
 
 enum step { OPENING, ASKING, READING, PAUSING, OVER };
@@ -114,7 +114,7 @@ static void read_done(void *arg) {
     end(c, RECV_ARCHIVE_READ);
   } else if (c->lead_bytes >= LEAD_BYTES) {
     c->awaited = c->next_awaited, c->next_awaited = c->reached, c->lead_bytes = 0;
-    c->until_ns = node_now(c->n) + STANDS_NS;
+    c->until_ns = node_now(c->n) + APPLY_STALL_NS;
     c->step = PAUSING;
   } else {
     start_job(c, READING, read_run, read_done);
@@ -124,7 +124,7 @@ static void read_done(void *arg) {
 static void pause_for_the_store(struct catch_up *c, uint64_t now_ns) {
   struct engine_positions pos;
   engine_positions(c->n->e, &pos);
-  if (pos.applied.lsn != c->applied) c->until_ns = now_ns + STANDS_NS;
+  if (pos.applied.lsn != c->applied) c->until_ns = now_ns + APPLY_STALL_NS;
   c->applied = pos.applied.lsn;
   if (c->applied >= c->awaited || c->n->opt->apply_delay_ms || now_ns >= c->until_ns)
     start_job(c, READING, read_run, read_done);
@@ -184,12 +184,12 @@ static void send_question(struct catch_up *c) {
 
 static void await_answer(struct catch_up *c, uint64_t now_ns) {
   send_question(c);
-  if (now_ns >= c->until_ns && fetcher_state(c->fetcher) == INQUIRY_ASKED)
+  if (now_ns >= c->until_ns && fetcher_state(c->fetcher) == PEER_REQUEST_ASKED)
     fetcher_eof(c->fetcher, "the primary did not answer");
-  if (fetcher_state(c->fetcher) == INQUIRY_ASKED) return;
+  if (fetcher_state(c->fetcher) == PEER_REQUEST_ASKED) return;
   link_close(c->conn);
   c->conn = NULL;
-  if (fetcher_state(c->fetcher) == INQUIRY_ANSWERED) {
+  if (fetcher_state(c->fetcher) == PEER_REQUEST_ANSWERED) {
     engine_log(c->n->e, DW_LOG_INFO,
                "reading LSN %" PRIu64 " to %" PRIu64 " from the archive %s; the primary has the log after that",
                c->from.lsn + 1, c->goal, c->bucket->url);

@@ -10,8 +10,8 @@
  *
  * Loop thread only. Nothing else writes the log meanwhile, because the receiver stays disconnected until
  * receiver_archive_read. */
-#ifndef DW_REPLICATION_NODE_CATCH_UP_H
-#define DW_REPLICATION_NODE_CATCH_UP_H
+#ifndef DW_NODE_BOOTSTRAP_ARCHIVE_CATCH_UP_H
+#define DW_NODE_BOOTSTRAP_ARCHIVE_CATCH_UP_H
 
 #include "replication/stream/receiver.h"
 

@@ -12,7 +12,7 @@ struct node_link *link_new(struct node *n, const char *address) {
   l->n = n;
   snprintf(l->address, sizeof l->address, "%s", address);
   if (!n->trust) return l;
-  l->phase = LINK_MEETING;
+  l->phase = LINK_HANDSHAKING;
   l->next = n->trust->links;
   n->trust->links = l;
   return l;
@@ -29,8 +29,8 @@ void link_accepted(void *node, struct tp_conn *conn, const char *peer) {
   l->conn = conn;
   l->up = true;
   conn_attach(conn, &link_events, l);
-  if (l->phase == LINK_MEETING)
-    meet_accepted(l);
+  if (l->phase == LINK_HANDSHAKING)
+    link_handshake_accepted(l);
   else
     serve_accepted(n, l, peer);
 }
@@ -83,14 +83,14 @@ void link_end(struct node_link *l, const char *why) {
   conn_read(l->conn, false);
   if (!l->ev)
     close_conn(l);
-  else if (l->phase == LINK_MEETING)
+  else if (l->phase == LINK_HANDSHAKING)
     l->ev->connected(l->owner, why);
   else
     l->ev->eof(l->owner, why);
 }
 
 /* Makes a single attempt, because the frame is short and nothing else is queued. The node id is sent only over TLS. */
-static void say_refuse(struct node_link *l, int code, const char *why) {
+static void send_refuse(struct node_link *l, int code, const char *why) {
   struct msg_refuse m = {.code = (uint16_t)code};
   struct buf frame = {0};
   const char *failed;
@@ -100,7 +100,7 @@ static void say_refuse(struct node_link *l, int code, const char *why) {
     const struct iovec iov = {frame.data, frame.len};
     if (!l->tls)
       (void)conn_send_now(l->conn, &iov, 1);
-    else if (tls_seal(l->tls, &iov, 1, frame.len, &l->later, &taken) == DW_OK)
+    else if (tls_encrypt(l->tls, &iov, 1, frame.len, &l->later, &taken) == DW_OK)
       (void)link_push(l, &failed);
   }
   buf_free(&frame);
@@ -109,12 +109,12 @@ static void say_refuse(struct node_link *l, int code, const char *why) {
 void link_refuse(struct node_link *l, int code, bool tell) {
   const struct dw_message why = dw_error_keep();
   trust_refused(l, why.text);
-  if (tell) say_refuse(l, code, why.text);
+  if (tell) send_refuse(l, code, why.text);
   link_end(l, why.text);
 }
 
 bool link_is_guest(const struct node_link *l) {
-  return l->phase == LINK_SEALED && tls_peer(l->tls)->who.kind != CERT_NODE;
+  return l->phase == LINK_ENCRYPTED && tls_peer(l->tls)->who.kind != CERT_NODE;
 }
 
 /* ---- output --------------------------------------------------------------------------------- */
@@ -140,33 +140,34 @@ static bool all_is_out(const struct node_link *l) {
   return l->wire_sent == l->wire.len && !l->later.len;
 }
 
-static size_t settle(struct node_link *l) {
+static size_t take_sent_bytes(struct node_link *l) {
   const size_t paid = all_is_out(l) ? l->owed : 0;
   l->owed -= paid;
   return paid;
 }
 
-static int seal_piece(struct node_link *l, const struct iovec *iov, int n) {
+static int encrypt_piece(struct node_link *l, const struct iovec *iov, int n) {
   l->wire.len = l->wire_sent = 0;
-  return tls_seal(l->tls, iov, n, LINK_PIECE_BYTES, &l->wire, &l->owed);
+  return tls_encrypt(l->tls, iov, n, LINK_PIECE_BYTES, &l->wire, &l->owed);
 }
 
 ssize_t link_send(struct node_link *l, const struct iovec *iov, int n, const char **why) {
   if (l->phase == LINK_PLAIN) return conn_send(l->conn, iov, n, why);
-  if (l->phase != LINK_SEALED || l->ended || conn_writing(l->conn)) return 0;
-  if (!l->owed && all_is_out(l) && seal_piece(l, iov, n)) {
+  if (l->phase != LINK_ENCRYPTED || l->ended || conn_writing(l->conn)) return 0;
+  if (!l->owed && all_is_out(l) && encrypt_piece(l, iov, n)) {
     l->step.why = dw_error_keep();
     *why = l->step.why.text;
     return -1;
   }
-  return link_push(l, why) ? -1 : (ssize_t)settle(l);
+  return link_push(l, why) ? -1 : (ssize_t)take_sent_bytes(l);
 }
 
 size_t link_send_now(struct node_link *l, const struct iovec *iov, int n) {
   if (l->phase == LINK_PLAIN) return conn_send_now(l->conn, iov, n);
-  if (l->phase != LINK_SEALED || l->ended || n <= 0 || l->owed || !all_is_out(l) || seal_piece(l, iov, n)) return 0;
+  if (l->phase != LINK_ENCRYPTED || l->ended || n <= 0 || l->owed || !all_is_out(l) || encrypt_piece(l, iov, n))
+    return 0;
   l->wire_sent = conn_send_now(l->conn, &(struct iovec){l->wire.data, l->wire.len}, 1);
-  return settle(l);
+  return take_sent_bytes(l);
 }
 
 bool link_writing(const struct node_link *l) {
@@ -179,8 +180,8 @@ static void on_drained(void *link, size_t n) {
   if (l->phase != LINK_PLAIN) {
     l->wire_sent += n;
     if (link_push(l, &why)) link_end(l, why);
-    if (!l->conn || l->ended || l->phase == LINK_MEETING || !all_is_out(l)) return;
-    n = settle(l); /* Report even 0 bytes: the owner may be waiting for the end of the handshake to be sent. */
+    if (!l->conn || l->ended || l->phase == LINK_HANDSHAKING || !all_is_out(l)) return;
+    n = take_sent_bytes(l); /* Report even 0 bytes: the owner may be waiting for the end of the handshake to be sent. */
   }
   l->ev->drained(l->owner, n);
 }
@@ -188,20 +189,20 @@ static void on_drained(void *link, size_t n) {
 /* ---- input ---------------------------------------------------------------------------------- */
 
 void link_read(struct node_link *l, bool on) {
-  if (l->phase != LINK_MEETING && !l->ended) conn_read(l->conn, on);
+  if (l->phase != LINK_HANDSHAKING && !l->ended) conn_read(l->conn, on);
 }
 
 void link_deliver(struct node_link *l, const void *plain, size_t n) {
   if (!n || !l->conn || l->ended) return;
   const bool known = l->node_id != 0;
-  const int rc = l->phase == LINK_SEALED ? claims_scan(&l->claims, plain, n, trust_claim, l) : DW_OK;
+  const int rc = l->phase == LINK_ENCRYPTED ? claims_scan(&l->claims, plain, n, trust_claim, l) : DW_OK;
   if (rc)
     link_refuse(l, rc, !known && !l->owed);
   else
     l->ev->input(l->owner, plain, n);
 }
 
-static void open_input(struct node_link *l, const void *bytes, size_t n) {
+static void decrypt_input(struct node_link *l, const void *bytes, size_t n) {
   struct buf *plain = &l->n->trust->plain;
   const char *failed = NULL;
   plain->len = 0;
@@ -214,17 +215,17 @@ static void open_input(struct node_link *l, const void *bytes, size_t n) {
   const struct dw_message why = dw_error_keep();
   (void)link_push(l, &failed);
   link_deliver(l, plain->data, plain->len);
-  if (tls_failure(l->tls) != TLS_GOODBYE) trust_note(l, why.text);
+  if (tls_failure(l->tls) != TLS_PEER_CLOSED) trust_note(l, why.text);
   link_end(l, why.text);
 }
 
 static void on_input(void *link, const void *bytes, size_t n) {
   struct node_link *l = link;
   if (l->ended) return;
-  if (l->phase == LINK_SEALED) {
-    open_input(l, bytes, n);
-  } else if (l->phase == LINK_MEETING) {
-    meet_input(l, bytes, n);
+  if (l->phase == LINK_ENCRYPTED) {
+    decrypt_input(l, bytes, n);
+  } else if (l->phase == LINK_HANDSHAKING) {
+    link_handshake_input(l, bytes, n);
   } else if (!l->heard && !l->dialled && tls_sniff(bytes, n) == TLS_IS_TLS) {
     (void)conn_send_now(l->conn, &(struct iovec){TLS_NOT_HERE, TLS_NOT_HERE_BYTES}, 1);
     link_end(l, "the peer uses TLS, but this node has no certificates (--tls-dir)");
@@ -237,16 +238,16 @@ static void on_input(void *link, const void *bytes, size_t n) {
 static void on_connected(void *link, const char *why) {
   struct node_link *l = link;
   l->up = !why;
-  if (l->up && l->phase == LINK_MEETING)
-    meet_connected(l);
+  if (l->up && l->phase == LINK_HANDSHAKING)
+    link_handshake_connected(l);
   else
     l->ev->connected(l->owner, why);
 }
 
 static void on_eof(void *link, const char *why) {
   struct node_link *l = link;
-  if (l->phase == LINK_MEETING)
-    meet_eof(l, why);
+  if (l->phase == LINK_HANDSHAKING)
+    link_handshake_eof(l, why);
   else
     link_end(l, why);
 }

@@ -12,15 +12,15 @@
  *
  * The functions have the same contracts and threading rules as those in transport.h, with one exception: with TLS,
  * input may arrive right after accepted() or connected(), before link_read is called. */
-#ifndef DW_REPLICATION_NODE_LINK_H
-#define DW_REPLICATION_NODE_LINK_H
+#ifndef DW_NODE_LINK_LINK_H
+#define DW_NODE_LINK_LINK_H
 
 #include "replication/net/transport.h"
 
 #define LINK_PIECE_BYTES 65536u
 /* The maximum number of accepted, unauthenticated connections. A new one evicts an old one. Each has peer_timeout_ms
  * to authenticate. */
-#define LINK_STRANGERS 160u
+#define LINK_MAX_UNAUTHENTICATED 160u
 #define LINK_HANDSHAKES 2u  /* The maximum number of handshake steps computed at once. */
 
 struct node;

@@ -6,8 +6,8 @@
 
 #include "replication/node/link/link_internal.h"
 
-static bool is_meeting(const struct node_link *l) {
-  return l->conn && !l->ended && l->phase == LINK_MEETING;
+static bool is_handshaking(const struct node_link *l) {
+  return l->conn && !l->ended && l->phase == LINK_HANDSHAKING;
 }
 
 /* Messages show only the host, because the source port differs for each connection. */
@@ -55,10 +55,10 @@ static void peer_is_plain(struct node_link *l, const char *why) {
   l->up = false;
 }
 
-void meet_eof(struct node_link *l, const char *why) {
+void link_handshake_eof(struct node_link *l, const char *why) {
   const struct address a = address_of(l);
   char text[500];
-  if (!is_meeting(l)) return;
+  if (!is_handshaking(l)) return;
   if (l->dialled && !l->heard) { /* Releases without TLS support close the connection like this. */
     snprintf(text, sizeof text, "%s does not use TLS on this port, or is shutting down: %s", a.host, why);
     peer_is_plain(l, text);
@@ -75,7 +75,7 @@ static void failed(struct node_link *l) {
     peer_is_plain(l, why);
     return;
   }
-  (how == TLS_PEER_REFUSES || how == TLS_GOODBYE ? trust_note : trust_refused)(l, why);
+  (how == TLS_PEER_REFUSES || how == TLS_PEER_CLOSED ? trust_note : trust_refused)(l, why);
   link_end(l, why);
 }
 
@@ -96,12 +96,12 @@ static void step_done(void *link) {
   s->running = false;
   l->n->trust->steps--;
   transport_pump_again(l->n->t);
-  if (!is_meeting(l)) return;
+  if (!is_handshaking(l)) return;
   l->answered |= s->said.len > 0;
   conn_read(l->conn, true); /* Enable reading first, so that the peer's alert can still be read if the write fails. */
   const bool pushed = buf_append(&l->later, s->said.data, s->said.len) == DW_OK && link_push(l, &why) == DW_OK;
   s->said.len = 0;
-  if (s->rc && !(tls_ready(l->tls) && tls_failure(l->tls) == TLS_GOODBYE)) {
+  if (s->rc && !(tls_ready(l->tls) && tls_failure(l->tls) == TLS_PEER_CLOSED)) {
     failed(l);
   } else if (!pushed) {
     link_end(l, why);
@@ -111,7 +111,7 @@ static void step_done(void *link) {
     if (rc)
       link_refuse(l, rc, true);
     else
-      hand_over(l, LINK_SEALED, &s->plain);
+      hand_over(l, LINK_ENCRYPTED, &s->plain);
   }
 }
 
@@ -119,7 +119,8 @@ static void step_done(void *link) {
 static struct node_link *next_due(const struct trust *t) {
   struct node_link *best = NULL;
   for (struct node_link *l = t->links; l; l = l->next)
-    if (is_meeting(l) && l->step.due && (!best || 2 * l->dialled + l->answered >= 2 * best->dialled + best->answered))
+    if (is_handshaking(l) && l->step.due &&
+        (!best || 2 * l->dialled + l->answered >= 2 * best->dialled + best->answered))
       best = l;
   return best;
 }
@@ -142,27 +143,27 @@ static void set_deadline(struct node_link *l) {
 
 /* Evicts the oldest link of the larger group: silent links or started handshakes. A flood of either kind then cannot
  * evict a node that completes its handshake quickly. */
-static void make_room(struct trust *t) {
+static void evict_unauthenticated(struct trust *t) {
   struct node_link *oldest[2] = {0};
   unsigned count[2] = {0};
   for (struct node_link *l = t->links; l; l = l->next) {
-    if (!is_meeting(l) || l->dialled) continue;
+    if (!is_handshaking(l) || l->dialled) continue;
     const bool begun = l->answered || l->step.due || l->step.running;
     oldest[begun] = l;
     count[begun]++;
   }
-  if (count[0] + count[1] <= LINK_STRANGERS) return;
+  if (count[0] + count[1] <= LINK_MAX_UNAUTHENTICATED) return;
   t->refused++;
   link_close(oldest[count[1] > count[0]]);
 }
 
-void meet_accepted(struct node_link *l) {
+void link_handshake_accepted(struct node_link *l) {
   set_deadline(l);
   conn_read(l->conn, true);
-  make_room(l->n->trust);
+  evict_unauthenticated(l->n->trust);
 }
 
-void meet_connected(struct node_link *l) {
+void link_handshake_connected(struct node_link *l) {
   set_deadline(l);
   l->step.due = begin_tls(l);
 }
@@ -183,7 +184,7 @@ static bool look_at_first_bytes(struct node_link *l) {
   return false;
 }
 
-void meet_input(struct node_link *l, const void *bytes, size_t n) {
+void link_handshake_input(struct node_link *l, const void *bytes, size_t n) {
   l->heard += n;
   if (buf_append(&l->step.in, bytes, n)) {
     link_end(l, "out of memory for TLS");
@@ -206,10 +207,10 @@ static void too_slow(struct node_link *l) {
   link_end(l, why);
 }
 
-uint64_t meet_pump(struct node *n, uint64_t now_ns) {
+uint64_t link_handshake_pump(struct node *n, uint64_t now_ns) {
   uint64_t next = UINT64_MAX;
   for (struct node_link *l = n->trust->links; l; l = l->next) {
-    if (!is_meeting(l) || !l->deadline_ns) continue;
+    if (!is_handshaking(l) || !l->deadline_ns) continue;
     if (n->stopping && !l->dialled)
       link_close(l);
     else if (now_ns >= l->deadline_ns)

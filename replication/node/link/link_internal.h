@@ -3,8 +3,8 @@
  *
  * A node without TLS has no `trust`, and its links are freed when they are closed. With TLS, a closed link stays in
  * trust->links until the next sweep, so that callbacks and workers never see a freed link. */
-#ifndef DW_REPLICATION_NODE_LINK_INTERNAL_H
-#define DW_REPLICATION_NODE_LINK_INTERNAL_H
+#ifndef DW_NODE_LINK_LINK_INTERNAL_H
+#define DW_NODE_LINK_LINK_INTERNAL_H
 
 #include "replication/node/node.h"
 #include "replication/protocol/claimed_id.h"
@@ -13,7 +13,7 @@
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
-enum link_phase { LINK_PLAIN, LINK_MEETING, LINK_SEALED };
+enum link_phase { LINK_PLAIN, LINK_HANDSHAKING, LINK_ENCRYPTED };
 
 /* One step of a handshake. While `running` is set, a worker owns the step and the link's `tls`. */
 struct link_step {
@@ -52,7 +52,7 @@ struct trust {
   unsigned steps;          /* The number of running handshake steps. */
   struct buf plain;        /* The plaintext of one read; shared by all links. */
   uint64_t review_ns, reviewed_trust, warned_ns;
-  struct repeats told;
+  struct log_dedup told;
   uint64_t lines_ns;
   unsigned lines; /* Refusals logged in the current second. */
   char *dir;
@@ -65,7 +65,7 @@ struct trust {
   } save;
 
   pthread_mutex_t mu;
-  struct bound_ids bound; /* Guarded by mu. */
+  struct cert_bindings bound; /* Guarded by mu. */
   struct audit *_Atomic audit;
   _Atomic uint64_t refused;
   _Atomic uint32_t plain_links;
@@ -86,11 +86,11 @@ void link_refuse(struct node_link *, int code, bool tell);
 
 /* ---- link_handshake.c ---------------------------------------------------------------------------- */
 
-void meet_accepted(struct node_link *);
-void meet_connected(struct node_link *);
-void meet_input(struct node_link *, const void *, size_t n);
-void meet_eof(struct node_link *, const char *why);
-uint64_t meet_pump(struct node *, uint64_t now_ns); /* Returns the earliest handshake deadline. */
+void link_handshake_accepted(struct node_link *);
+void link_handshake_connected(struct node_link *);
+void link_handshake_input(struct node_link *, const void *, size_t n);
+void link_handshake_eof(struct node_link *, const char *why);
+uint64_t link_handshake_pump(struct node *, uint64_t now_ns); /* Returns the earliest handshake deadline. */
 
 /* ---- trust.c -------------------------------------------------------------------------------- */
 

@@ -35,8 +35,8 @@ static int load_bound(struct node *n) {
   bool there = false;
   char *path = path_join(n->trust->dir, FILE_NAME);
   int rc = path ? n->env->ops->exists(n->env, path, &there) : DW_NO_MEMORY;
-  if (!rc && there) rc = env_read_file(n->env, path, BOUND_IDS_FILE_BYTES, &bytes, &size);
-  if (!rc && there && (rc = bound_ids_decode(bytes, size, &n->trust->bound)))
+  if (!rc && there) rc = env_read_file(n->env, path, CERT_BINDINGS_FILE_BYTES, &bytes, &size);
+  if (!rc && there && (rc = cert_bindings_decode(bytes, size, &n->trust->bound)))
     dw_fail_prefix(
         rc,
         "cannot read the file that binds node ids to certificates (delete it to bind them again as nodes connect): %s",
@@ -51,7 +51,7 @@ static bool save_prepare(struct trust *t) {
   pthread_mutex_lock(&t->mu);
   t->save.changes = t->bound.changes;
   t->save.bytes.len = 0;
-  const bool due = t->save.changes != t->save.saved && bound_ids_encode(&t->bound, &t->save.bytes) == DW_OK;
+  const bool due = t->save.changes != t->save.saved && cert_bindings_encode(&t->bound, &t->save.bytes) == DW_OK;
   pthread_mutex_unlock(&t->mu);
   return due;
 }
@@ -96,7 +96,7 @@ void trust_note(struct node_link *l, const char *why) {
   struct trust *t = l->n->trust;
   const uint64_t now = node_now(l->n);
   if (now - t->lines_ns >= SECOND_NS) t->lines_ns = now, t->lines = 0;
-  if (t->lines >= REFUSAL_LINES || repeats_again(&t->told, hash64(why, strlen(why)) | 1, why, now)) return;
+  if (t->lines >= REFUSAL_LINES || log_dedup_is_repeat(&t->told, hash64(why, strlen(why)) | 1, why, now)) return;
   t->lines++;
   engine_log(l->n->e, DW_LOG_WARN, "replication connection %s %s failed: %s", l->dialled ? "to" : "from", l->address,
              why);
@@ -126,8 +126,8 @@ int trust_guest(struct node_link *l) {
                  who->name, who->cluster[0] ? "" : " (--tls-nodes)");
 }
 
-static struct bound_id bound_id_of(uint64_t node_id, const struct cert_name *who) {
-  struct bound_id id = {.node_id = node_id, .kind = who->kind};
+static struct cert_binding bound_id_of(uint64_t node_id, const struct cert_name *who) {
+  struct cert_binding id = {.node_id = node_id, .kind = who->kind};
   memcpy(id.name, who->name, sizeof id.name);
   return id;
 }
@@ -135,13 +135,13 @@ static struct bound_id bound_id_of(uint64_t node_id, const struct cert_name *who
 static int bind_id(struct node_link *l, uint64_t node_id) {
   struct node *n = l->n;
   struct trust *t = n->trust;
-  struct tls_facts facts;
-  tls_context_facts(t->tls, &facts);
-  const struct bound_id self = bound_id_of(n->members.self.node_id, &facts.own),
-                        claim = bound_id_of(node_id, &tls_peer(l->tls)->who);
+  struct tls_info facts;
+  tls_context_info(t->tls, &facts);
+  const struct cert_binding self = bound_id_of(n->members.self.node_id, &facts.own),
+                            claim = bound_id_of(node_id, &tls_peer(l->tls)->who);
   pthread_mutex_lock(&t->mu);
   const uint64_t before = t->bound.changes;
-  const int rc = bound_ids_claim(&t->bound, &self, &claim);
+  const int rc = cert_bindings_claim(&t->bound, &self, &claim);
   const bool news = t->bound.changes != before;
   pthread_mutex_unlock(&t->mu);
   if (!news) return rc;
@@ -149,7 +149,7 @@ static int bind_id(struct node_link *l, uint64_t node_id) {
   snprintf(what, sizeof what, "node id %llu is bound to the certificate of \"%s\"", (ull)node_id, claim.name);
   engine_log(n->e, DW_LOG_INFO, "%s (connection with %s)", what, l->address);
   record(l, (struct audit_event){
-                .kind = claim.kind == CERT_NODE ? AUDIT_ACTION : AUDIT_LOG_IN, .event = "node-bound", .what = what});
+                .kind = claim.kind == CERT_NODE ? AUDIT_ACTION : AUDIT_LOGIN, .event = "node-bound", .what = what});
   save_soon(n);
   return rc;
 }
@@ -180,7 +180,7 @@ int trust_claim(void *link, enum msg_type type, uint64_t node_id) {
   if (rc) return rc;
   l->node_id = node_id;
   if (guest)
-    record(l, (struct audit_event){.kind = AUDIT_LOG_IN, .event = "log-in", .user = holder_of(l), .what = "follow"});
+    record(l, (struct audit_event){.kind = AUDIT_LOGIN, .event = "log-in", .user = holder_of(l), .what = "follow"});
   return DW_OK;
 }
 
@@ -188,7 +188,7 @@ bool trust_forget(struct node *n, uint64_t node_id) {
   struct trust *t = n->trust;
   if (!t) return false;
   pthread_mutex_lock(&t->mu);
-  const bool was = bound_ids_forget(&t->bound, node_id);
+  const bool was = cert_bindings_forget(&t->bound, node_id);
   pthread_mutex_unlock(&t->mu);
   if (was)
     engine_log(
@@ -203,7 +203,7 @@ bool trust_forget(struct node *n, uint64_t node_id) {
 /* Certificates may have been revoked, permissions removed, or a guest's id claimed by a node. */
 static void review_links(struct trust *t) {
   for (struct node_link *l = t->links; l; l = l->next) {
-    if (!l->conn || l->ended || l->phase != LINK_SEALED) continue;
+    if (!l->conn || l->ended || l->phase != LINK_ENCRYPTED) continue;
     int rc = tls_recheck(l->tls);
     if (!rc) rc = trust_guest(l);
     if (!rc && l->node_id) rc = bind_id(l, l->node_id);
@@ -211,10 +211,10 @@ static void review_links(struct trust *t) {
   }
 }
 
-static void warn_of_end(struct node *n, uint64_t now_ns) {
+static void warn_of_expiry(struct node *n, uint64_t now_ns) {
   struct trust *t = n->trust;
-  struct tls_facts facts;
-  tls_context_facts(t->tls, &facts);
+  struct tls_info facts;
+  tls_context_info(t->tls, &facts);
   if (facts.days_left > CERT_WARN_DAYS) t->warned_ns = 0;
   if (facts.days_left > CERT_WARN_DAYS || (t->warned_ns && now_ns - t->warned_ns < WARN_NS)) return;
   t->warned_ns = now_ns;
@@ -233,10 +233,10 @@ uint64_t trust_pump(struct node *n, uint64_t now_ns, bool tick) {
     t->review_ns = now_ns + SECOND_NS;
     t->reviewed_trust = tls_context_trust(t->tls);
     review_links(t);
-    warn_of_end(n, now_ns);
+    warn_of_expiry(n, now_ns);
     save_soon(n);
   }
-  const uint64_t next = meet_pump(n, now_ns);
+  const uint64_t next = link_handshake_pump(n, now_ns);
   link_sweep(t);
   if (!tick) return next;
   uint32_t plain = 0;
@@ -248,9 +248,9 @@ uint64_t trust_pump(struct node *n, uint64_t now_ns, bool tick) {
 
 void trust_status(struct node *n, dw_status *s) {
   struct trust *t = n->trust;
-  struct tls_facts facts;
+  struct tls_info facts;
   if (!t) return;
-  tls_context_facts(t->tls, &facts);
+  tls_context_info(t->tls, &facts);
   s->tls = t->required ? DW_TLS_REQUIRED : DW_TLS_OPTIONAL;
   s->tls_plain_links = t->plain_links;
   s->tls_days_left = facts.days_left;
@@ -266,9 +266,9 @@ static void files_changed(void *node, bool trouble, const char *line) { /* Runs 
   engine_log(n->e, trouble ? DW_LOG_ERROR : DW_LOG_INFO, "%s", line);
 }
 
-static void say_how(struct node *n) {
-  struct tls_facts facts;
-  tls_context_facts(n->trust->tls, &facts);
+static void log_tls_mode(struct node *n) {
+  struct tls_info facts;
+  tls_context_info(n->trust->tls, &facts);
   engine_log(n->e, n->trust->required ? DW_LOG_INFO : DW_LOG_WARN,
              "this node's certificate is \"%s\"; TLS between nodes is %s", facts.own.name,
              n->trust->required ? "required"
@@ -281,7 +281,7 @@ static void say_how(struct node *n) {
 }
 
 int trust_create(struct node *n) {
-  if (!tls_is_asked_for(n->opt)) return DW_OK;
+  if (!tls_is_enabled(n->opt)) return DW_OK;
   struct trust *t = n->trust = calloc(1, sizeof *t);
   if (!t) return dw_fail_nomem(sizeof *t);
   pthread_mutex_init(&t->mu, NULL);
@@ -289,7 +289,7 @@ int trust_create(struct node *n) {
   int rc = find_dir(n);
   if (!rc) rc = load_bound(n);
   if (!rc) rc = tls_context_of(n->opt, files_changed, n, &t->tls);
-  if (!rc) say_how(n);
+  if (!rc) log_tls_mode(n);
   return rc;
 }
 
@@ -299,7 +299,7 @@ void trust_destroy(struct node *n) {
   if (save_prepare(t)) save_run(n), save_done(n);
   link_sweep(t);
   tls_context_close(t->tls);
-  bound_ids_free(&t->bound);
+  cert_bindings_free(&t->bound);
   buf_free(&t->plain), buf_free(&t->save.bytes);
   pthread_mutex_destroy(&t->mu);
   free(t->dir);

@@ -1,8 +1,8 @@
 /* Decides which peers a node with TLS trusts. It holds the node's certificates and the bindings of node ids to
  * certificates (replication/tls/cert_binding.h, DIR/BOUND), and checks which clients may follow. Links (link.h)
  * consult it. All functions do nothing on a node without TLS. */
-#ifndef DW_REPLICATION_NODE_TRUST_H
-#define DW_REPLICATION_NODE_TRUST_H
+#ifndef DW_NODE_LINK_TRUST_H
+#define DW_NODE_LINK_TRUST_H
 
 #include <stdbool.h>
 

@@ -92,9 +92,9 @@ enum asker_state asker_pump(struct asker *a) {
   if (!a->dialled) return ASKER_NONE;
   flush(a);
   switch (a->f.q.state) {
-  case INQUIRY_FAILED: return ASKER_FAILED;
-  case INQUIRY_ANSWERED: return ASKER_ANSWERED;
-  case INQUIRY_IDLE: return a->connected ? ASKER_IDLE : ASKER_BUSY;
+  case PEER_REQUEST_FAILED: return ASKER_FAILED;
+  case PEER_REQUEST_ANSWERED: return ASKER_ANSWERED;
+  case PEER_REQUEST_IDLE: return a->connected ? ASKER_IDLE : ASKER_BUSY;
   default: return ASKER_BUSY;
   }
 }

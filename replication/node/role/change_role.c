@@ -77,7 +77,7 @@ static int role_call(dw_engine *e, struct role_request *r) {
 }
 
 int dw_promote(dw_engine *e, const dw_promote_options *opt) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_promote", "the engine");
   struct role_request r = {.promote = true};
   if (opt) r.opt = *opt;
@@ -99,13 +99,13 @@ static int follow(dw_engine *e, const char *primary, bool rejoin) {
 }
 
 int dw_follow(dw_engine *e, const char *primary) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_follow", "the engine");
   return follow(e, primary, false);
 }
 
 int dw_rejoin(dw_engine *e, const char *primary) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_rejoin", "the engine");
   return follow(e, primary, true);
 }
@@ -161,7 +161,7 @@ static void demote_run(void *arg) { /* worker */
  * primary finds that one again by asking. One that is set to follow would not ask: its old primary serves it, as a
  * relay, and its acks would count for nobody. */
 static void note_told(struct node *n, bool by_operator, const char *primary) {
-  const struct told *set = &n->settings_of_open;
+  const struct follow_file *set = &n->settings_of_open;
   const dw_options opt = {.role = set->role, .primary = set->setting[0] ? set->setting : NULL};
   const bool as_set = set->role == DW_FOLLOWER && primary && strcmp(set->setting, primary) == 0;
   const bool moved = !by_operator && set->role == DW_FOLLOWER && primary && primary[0];
@@ -171,7 +171,7 @@ static void note_told(struct node *n, bool by_operator, const char *primary) {
   n->moved = moved;
   int rc = engine_store_dir(n->e, dir, sizeof dir);
   if (rc == DW_OK && (end = strrchr(dir, '/'))) *end = '\0';
-  if (rc == DW_OK) rc = keep ? told_save(n->env, dir, &opt, primary, moved) : told_drop(n->env, dir);
+  if (rc == DW_OK) rc = keep ? follow_file_save(n->env, dir, &opt, primary, moved) : follow_file_remove(n->env, dir);
   if (rc == DW_OK)
     n->was_told = keep;
   else
@@ -263,15 +263,15 @@ bool change_role_follow_told(struct node *n, const char *primary) {
   return true;
 }
 
-static void look_ahead(struct node *n, enum ring_state state) {
+static void look_ahead(struct node *n, enum cycle_check_state state) {
   char why[400];
-  n->role_change.step = state == RING_OPEN ? ROLE_LOOKING_AHEAD : ROLE_ENDING_STREAM;
-  if (state == RING_FOUND) {
+  n->role_change.step = state == CYCLE_CHECK_OPEN ? ROLE_LOOKING_AHEAD : ROLE_ENDING_STREAM;
+  if (state == CYCLE_CHECK_FOUND) {
     dw_error_copy(why, sizeof why);
     engine_log(n->e, DW_LOG_WARN, "refused the request to follow another node: %s", why);
     change_role_answer(n, DW_INVALID, why);
   }
-  if (state != RING_OPEN) ring_end(n);
+  if (state != CYCLE_CHECK_OPEN) cycle_check_end(n);
 }
 
 static void take_request(struct node *n, uint64_t now_ns) {
@@ -296,7 +296,7 @@ static void take_request(struct node *n, uint64_t now_ns) {
       change_role_answer(n, DW_INVALID,
                          "cannot rejoin: no address was given, and this node is not following a primary");
     else
-      look_ahead(n, ring_begin(n, c->primary, now_ns));
+      look_ahead(n, cycle_check_begin(n, c->primary, now_ns));
   }
 }
 
@@ -317,11 +317,11 @@ void change_role_pump(struct node *n, uint64_t now_ns) {
   if (c->job) return;
   const bool undone = c->step == ROLE_LOOKING_AHEAD || c->step == ROLE_ENDING_STREAM || c->step == ROLE_DEMOTING;
   if ((n->stopping || atomic_load(&n->hurry)) && undone) {
-    ring_end(n);
+    cycle_check_end(n);
     change_role_answer(n, DW_CLOSED, "the engine is closing");
     return;
   }
-  if (c->step == ROLE_LOOKING_AHEAD) look_ahead(n, ring_pump(n, now_ns));
+  if (c->step == ROLE_LOOKING_AHEAD) look_ahead(n, cycle_check_pump(n, now_ns));
   if (c->step == ROLE_ENDING_STREAM && change_role_stream_ended(n)) {
     if (n->role == DW_FOLLOWER)
       follow_now(n);

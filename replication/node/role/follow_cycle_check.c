@@ -16,9 +16,9 @@
 #include "wal/base/status.h"
 
 #define HOPS_MAX 8u
-#define PATIENCE_NS 1000000000ull
+#define CHECK_TIMEOUT_NS 1000000000ull
 
-struct ring {
+struct cycle_check {
   struct asker a;
   unsigned hops;
   uint64_t until_ns;
@@ -29,7 +29,7 @@ static bool is_own_address(const struct node *n, const char *address) {
   return (n->opt->listen && strcmp(address, n->opt->listen) == 0) || strcmp(address, n->members.self.listen) == 0;
 }
 
-static enum ring_state found(const struct ring *r) {
+static enum cycle_check_state found(const struct cycle_check *r) {
   if (r->hops == 0)
     dw_fail(DW_INVALID, "cannot follow %s: that is this node's own address. Nothing was changed", r->first);
   else
@@ -37,60 +37,60 @@ static enum ring_state found(const struct ring *r) {
             "cannot follow %s: it follows this node%s, so there would be no primary. Nothing was changed. To swap the "
             "roles, use 'dabbawal switchover'",
             r->first, r->hops > 1 ? " through other nodes" : "");
-  return RING_FOUND;
+  return CYCLE_CHECK_FOUND;
 }
 
-static enum ring_state ask_next(struct node *n, const char *address) {
-  struct ring *r = n->ring;
+static enum cycle_check_state ask_next(struct node *n, const char *address) {
+  struct cycle_check *r = n->cycle_check;
   if (is_own_address(n, address)) return found(r);
-  if (r->hops == HOPS_MAX) return RING_NONE;
+  if (r->hops == HOPS_MAX) return CYCLE_CHECK_NONE;
   r->a = (struct asker){.n = n};
   snprintf(r->a.address, sizeof r->a.address, "%s", address);
   asker_dial(&r->a);
-  return RING_OPEN;
+  return CYCLE_CHECK_OPEN;
 }
 
-void ring_end(struct node *n) {
-  if (!n->ring) return;
-  asker_drop(&n->ring->a);
-  free(n->ring);
-  n->ring = NULL;
+void cycle_check_end(struct node *n) {
+  if (!n->cycle_check) return;
+  asker_drop(&n->cycle_check->a);
+  free(n->cycle_check);
+  n->cycle_check = NULL;
 }
 
-enum ring_state ring_begin(struct node *n, const char *primary, uint64_t now_ns) {
+enum cycle_check_state cycle_check_begin(struct node *n, const char *primary, uint64_t now_ns) {
   struct engine_positions pos;
   engine_positions(n->e, &pos);
-  ring_end(n);
-  if (!primary[0] || n->opt->stay_follower || pos.fenced) return RING_NONE;
-  n->ring = calloc(1, sizeof *n->ring);
-  if (!n->ring) return RING_NONE;
-  n->ring->until_ns = now_ns + PATIENCE_NS;
-  snprintf(n->ring->first, sizeof n->ring->first, "%s", primary);
+  cycle_check_end(n);
+  if (!primary[0] || n->opt->stay_follower || pos.fenced) return CYCLE_CHECK_NONE;
+  n->cycle_check = calloc(1, sizeof *n->cycle_check);
+  if (!n->cycle_check) return CYCLE_CHECK_NONE;
+  n->cycle_check->until_ns = now_ns + CHECK_TIMEOUT_NS;
+  snprintf(n->cycle_check->first, sizeof n->cycle_check->first, "%s", primary);
   return ask_next(n, primary);
 }
 
-static enum ring_state answered(struct node *n) {
-  struct ring *r = n->ring;
+static enum cycle_check_state answered(struct node *n) {
+  struct cycle_check *r = n->cycle_check;
   const struct msg_fenced *m = asker_take(&r->a);
   char next[MSG_ADDRESS_BYTES] = "";
   if (m->node_id == n->members.self.node_id) return found(r);
   if (m->role == DW_FOLLOWER) memcpy(next, m->primary, sizeof next);
   asker_drop(&r->a);
   r->hops++;
-  return next[0] ? ask_next(n, next) : RING_NONE;
+  return next[0] ? ask_next(n, next) : CYCLE_CHECK_NONE;
 }
 
-enum ring_state ring_pump(struct node *n, uint64_t now_ns) {
-  struct ring *r = n->ring;
+enum cycle_check_state cycle_check_pump(struct node *n, uint64_t now_ns) {
+  struct cycle_check *r = n->cycle_check;
   struct engine_positions pos;
-  if (!r || now_ns >= r->until_ns) return RING_NONE;
+  if (!r || now_ns >= r->until_ns) return CYCLE_CHECK_NONE;
   switch (asker_pump(&r->a)) {
   case ASKER_IDLE:
     engine_positions(n->e, &pos);
     asker_ask(&r->a, &(struct msg_fence){.what = FENCE_ASK, .durable = pos.tail});
-    return RING_OPEN;
+    return CYCLE_CHECK_OPEN;
   case ASKER_ANSWERED: return answered(n);
-  case ASKER_FAILED: return asker_refuser(&r->a) == n->members.self.node_id ? found(r) : RING_NONE;
-  default: return RING_OPEN;
+  case ASKER_FAILED: return asker_refuser(&r->a) == n->members.self.node_id ? found(r) : CYCLE_CHECK_NONE;
+  default: return CYCLE_CHECK_OPEN;
   }
 }

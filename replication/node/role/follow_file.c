@@ -22,19 +22,19 @@ static int check(const char *address) {
   return address[0] ? address_check_peer(address) : DW_OK;
 }
 
-static int decode(const uint8_t *in, size_t n, struct told *t) {
+static int decode(const uint8_t *in, size_t n, struct follow_file *t) {
   if (n != FILE_BYTES || memcmp(in, magic, sizeof magic) != 0 || get_u64(in + n - 8) != hash64(in, n - 8))
     return dw_fail(DW_CORRUPT, "not a FOLLOW file, or its checksum is wrong");
   if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "unsupported format version %u", get_u32(in + 8));
-  *t = (struct told){.role = get_u32(in + 12) & SET_FOLLOWER ? DW_FOLLOWER : DW_PRIMARY,
-                     .promoted = (get_u32(in + 12) & PROMOTED) != 0,
-                     .moved = (get_u32(in + 12) & MOVED) != 0};
+  *t = (struct follow_file){.role = get_u32(in + 12) & SET_FOLLOWER ? DW_FOLLOWER : DW_PRIMARY,
+                            .promoted = (get_u32(in + 12) & PROMOTED) != 0,
+                            .moved = (get_u32(in + 12) & MOVED) != 0};
   memcpy(t->primary, in + 16, DW_ADDRESS_BYTES - 1);
   memcpy(t->setting, in + 16 + DW_ADDRESS_BYTES, DW_ADDRESS_BYTES - 1);
   return check(t->primary);
 }
 
-int told_load(struct env *env, const char *dir, const dw_options *opt, struct told *t) {
+int follow_file_load(struct env *env, const char *dir, const dw_options *opt, struct follow_file *t) {
   uint8_t *bytes = NULL;
   size_t n = 0;
   bool there = false;
@@ -51,7 +51,7 @@ int told_load(struct env *env, const char *dir, const dw_options *opt, struct to
   return rc;
 }
 
-int told_save(struct env *env, const char *dir, const dw_options *opt, const char *primary, bool moved) {
+int follow_file_save(struct env *env, const char *dir, const dw_options *opt, const char *primary, bool moved) {
   uint8_t out[FILE_BYTES] = {0};
   memcpy(out, magic, sizeof magic);
   put_u32(out + 8, FILE_VERSION);
@@ -62,7 +62,7 @@ int told_save(struct env *env, const char *dir, const dw_options *opt, const cha
   return env_write_file_atomic(env, dir, "FOLLOW", out, sizeof out);
 }
 
-int told_drop(struct env *env, const char *dir) {
+int follow_file_remove(struct env *env, const char *dir) {
   char *path = path_join(dir, "FOLLOW");
   int rc = path ? env->ops->unlink(env, path) : DW_NO_MEMORY;
   if (rc == DW_OK) rc = env->ops->sync_dir(env, dir);

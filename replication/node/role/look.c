@@ -54,10 +54,10 @@ static void peer_pump(struct look *k, size_t i, uint64_t now_ns) {
   }
   if (state == ASKER_ANSWERED) {
     const struct msg_fenced *m = asker_take(a);
-    word_answered(n, i, m);
+    peer_identity_answered(n, i, m);
     if (k->l.asking) answered(k, i, m);
   } else if (state == ASKER_FAILED || peer_ids_late(&n->ids, i, now_ns)) {
-    word_silent(n, i, asker_refuser(a));
+    peer_identity_failed(n, i, asker_refuser(a));
     if (k->l.asking) lookout_unreachable(&k->l, i);
   } else {
     return;
@@ -76,7 +76,7 @@ int look_create(struct node *n) {
   n->look = k;
   k->count = asker_peers(n, k->peer, LOOKOUT_PEERS);
   lookout_init(&k->l, k->count, n->opt->peer_timeout_ms * 1000000ull, node_now(n));
-  return word_setup(n, k->peer, k->count);
+  return peer_identity_setup(n, k->peer, k->count);
 }
 
 void look_stop(struct node *n) {

@@ -64,7 +64,7 @@ static void peer_pump(struct node *n, struct candidate *c, size_t i) {
   }
   if (state == ASKER_ANSWERED) {
     const struct msg_fenced *m = asker_take(a);
-    word_met(n, i, m);
+    peer_identity_learned(n, i, m);
     promotion_answer(&c->p, i, m, node_now(n));
     state = ASKER_IDLE;
   }

@@ -9,16 +9,16 @@
 
 _Static_assert(DW_ACK_DURABLE == DW_ACK_RECEIVED + 1 && DW_ACK_APPLIED == DW_ACK_RECEIVED + 2, "levels in this order");
 
-struct ack_meter {
-  struct ack_meter *next; /* Guarded by report_mu. */
+struct ack_stats {
+  struct ack_stats *next; /* Guarded by report_mu. */
   uint64_t node_id;
-  struct ack_times levels[ACK_LEVELS];
+  struct ack_latency levels[ACK_LEVELS];
 };
 
-void ack_meter_begin(struct peer *p, uint64_t node_id) {
+void ack_stats_begin(struct peer *p, uint64_t node_id) {
   struct node *n = p->n;
-  ack_meter_end(p);
-  if (!meters_on(n->e)) return;
+  ack_stats_end(p);
+  if (!latency_stats_enabled(n->e)) return;
   p->meter = calloc(1, sizeof *p->meter);
   if (!p->meter) return;
   p->meter->node_id = node_id;
@@ -28,11 +28,11 @@ void ack_meter_begin(struct peer *p, uint64_t node_id) {
   pthread_mutex_unlock(&n->report_mu);
 }
 
-void ack_meter_end(struct peer *p) {
+void ack_stats_end(struct peer *p) {
   struct node *n = p->n;
   if (!p->meter) return;
   pthread_mutex_lock(&n->report_mu);
-  struct ack_meter **at = &n->ack_meters;
+  struct ack_stats **at = &n->ack_meters;
   while (*at != p->meter) at = &(*at)->next;
   *at = p->meter->next;
   pthread_mutex_unlock(&n->report_mu);
@@ -40,21 +40,21 @@ void ack_meter_end(struct peer *p) {
   p->meter = NULL;
 }
 
-void ack_meter_sent(struct ack_meter *m, dw_lsn last, uint64_t now_ns) {
-  for (unsigned i = 0; i < ACK_LEVELS; i++) ack_times_sent(&m->levels[i], last, now_ns);
+void ack_stats_sent(struct ack_stats *m, dw_lsn last, uint64_t now_ns) {
+  for (unsigned i = 0; i < ACK_LEVELS; i++) ack_latency_sent(&m->levels[i], last, now_ns);
 }
 
-void ack_meter_acked(struct ack_meter *m, const struct msg_ack *marks, uint64_t now_ns) {
+void ack_stats_acked(struct ack_stats *m, const struct msg_ack *marks, uint64_t now_ns) {
   const dw_lsn upto[ACK_LEVELS] = {marks->received, marks->durable, marks->applied};
-  for (unsigned i = 0; i < ACK_LEVELS; i++) ack_times_acked(&m->levels[i], upto[i], now_ns);
+  for (unsigned i = 0; i < ACK_LEVELS; i++) ack_latency_acked(&m->levels[i], upto[i], now_ns);
 }
 
-void ack_meters_read(dw_engine *e, struct ack_readings *out) {
+void ack_stats_read(dw_engine *e, struct ack_readings *out) {
   struct node *n = engine_replication(e);
   out->count = 0;
   if (!n) return;
   pthread_mutex_lock(&n->report_mu);
-  for (const struct ack_meter *m = n->ack_meters; m && out->count < DW_STATUS_MAX_FOLLOWERS; m = m->next) {
+  for (const struct ack_stats *m = n->ack_meters; m && out->count < DW_STATUS_MAX_FOLLOWERS; m = m->next) {
     struct ack_reading *r = &out->of[out->count++];
     *r = (struct ack_reading){.node_id = m->node_id};
     for (unsigned i = 0; i < ACK_LEVELS; i++) latency_read(&m->levels[i].took, &r->levels[i]);

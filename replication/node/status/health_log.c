@@ -17,13 +17,13 @@ static const struct {
 } told[] = {{DW_PROBLEM_FEW_FOLLOWERS, "writes are accepted again: enough followers are connected"},
             {DW_PROBLEM_IN_DOUBT, "followers are acknowledging writes again"}};
 
-static void look_at_writes(struct node *n, bool settled) {
+static void log_write_problems(struct node *n, bool settled) {
   struct health_facts facts = {0};
   struct health h = {0};
   const dw_status s = {.role = DW_PRIMARY, .acks = n->opt->acks};
   if (n->role != DW_PRIMARY) return;
   engine_condition(n->e, &facts.engine);
-  health_judge(&s, &facts, &h);
+  health_evaluate(&s, &facts, &h);
   for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
     const uint32_t p = told[i].problem;
     if (!(h.problems & p)) {
@@ -54,7 +54,7 @@ bool health_elsewhere(const struct node *n, uint64_t node_id) {
   for (size_t i = 0; i < n->ids.count; i++) {
     const struct peer_id *id = &n->ids.at[i];
     if (id->known && id->node_id == node_id && id->relayed && id->told_ns > since_ns)
-      return node_now(n) - id->told_ns < 2 * PEER_IDS_REST_NS;
+      return node_now(n) - id->told_ns < 2 * PEER_IDS_REFRESH_NS;
   }
   return false;
 }
@@ -65,12 +65,12 @@ static bool is_there(const struct node *n, uint64_t node_id) {
   return health_elsewhere(n, node_id);
 }
 
-static void note_quorum(struct node *n, const struct takeover_in *in, uint32_t sync_acks) {
+static void note_quorum(struct node *n, const struct failover_readiness_input *in, uint32_t sync_acks) {
   struct quorum_report *q = &n->quorum_report;
   pthread_mutex_lock(&n->report_mu);
   q->promises = (uint32_t)in->need;
   q->sync_acks = sync_acks;
-  q->ack_timeout_ms = engine_tuning(n->e)->ack_timeout_ms;
+  q->ack_timeout_ms = engine_live_options(n->e)->ack_timeout_ms;
   q->count = (uint32_t)in->peers;
   for (size_t i = 0; i < in->peers; i++) {
     memcpy(q->peer[i].address, n->ids.at[i].address, sizeof q->peer[i].address);
@@ -88,44 +88,44 @@ void quorum_report_get(dw_engine *e, struct quorum_report *out) {
   pthread_mutex_unlock(&n->report_mu);
 }
 
-static void look(struct node *n, struct takeover *out) {
-  struct takeover_peer peer[PEER_IDS_MAX];
+static void look(struct node *n, struct failover_readiness *out) {
+  struct failover_readiness_peer peer[PEER_IDS_MAX];
   const struct msg_member *primary = members_primary(&n->members.list);
   const dw_peer_state state = n->report.primary_state; /* Only this thread writes it, so no lock is needed. */
   struct node_settings all;
   members_careful(n, &all);
-  const struct acks_asked lately = engine_acks_asked(n->e);
-  struct acks_asked asked = lately;
-  const dw_mode mode = tuning_commits(engine_tuning(n->e)).mode;
-  acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)n->opt->acks});
+  const struct acks_required lately = engine_acks_asked(n->e);
+  struct acks_required asked = lately;
+  const dw_mode mode = live_commit_defaults(engine_live_options(n->e)).mode;
+  acks_required_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)n->opt->acks});
   const struct promotion_config cfg = {.mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count};
-  struct takeover_in in = {.peer = peer,
-                           .peers = n->ids.named ? n->ids.count : 0,
-                           .follower = n->role == DW_FOLLOWER,
-                           .need = promotion_need(&cfg),
-                           .sync_acks = asked.most_synced,
-                           .least_acks = asked.least};
+  struct failover_readiness_input in = {.peer = peer,
+                                        .peers = n->ids.named ? n->ids.count : 0,
+                                        .follower = n->role == DW_FOLLOWER,
+                                        .need = promotion_need(&cfg),
+                                        .sync_acks = asked.most_synced,
+                                        .least_acks = asked.least};
   in.blind = in.follower && state != DW_PEER_STREAMING && state != DW_PEER_CATCHING_UP;
   for (size_t i = 0; i < in.peers; i++) {
     const struct peer_id *id = &n->ids.at[i];
     const uint64_t node_id = id->known ? id->node_id : 0;
     const struct msg_member *member = members_find(&n->members.known, node_id);
-    peer[i] = (struct takeover_peer){.address = id->address,
-                                     .name = member && member->name[0] ? member->name : NULL,
-                                     .node_id = node_id,
-                                     .self = node_id && node_id == n->members.self.node_id,
-                                     .primary = in.follower && primary && node_id == primary->node_id,
-                                     .there = node_id && is_there(n, node_id)};
+    peer[i] = (struct failover_readiness_peer){.address = id->address,
+                                               .name = member && member->name[0] ? member->name : NULL,
+                                               .node_id = node_id,
+                                               .self = node_id && node_id == n->members.self.node_id,
+                                               .primary = in.follower && primary && node_id == primary->node_id,
+                                               .there = node_id && is_there(n, node_id)};
   }
-  takeover_judge(&in, out);
+  failover_readiness_check(&in, out);
   note_quorum(n, &in, lately.most_synced);
 }
 
 /* Waits SETTLE_NS before it warns, so that a quick restart of a peer is not logged. */
-static void look_at_takeover(struct node *n, uint64_t now_ns) {
-  struct takeover now;
+static void log_failover_readiness(struct node *n, uint64_t now_ns) {
+  struct failover_readiness now;
   look(n, &now);
-  const bool no = now.state == TAKEOVER_NO, ready = now.state == TAKEOVER_READY;
+  const bool no = now.state == READINESS_NOT_READY, ready = now.state == READINESS_READY;
   if (!no) n->alone_since_ns = 0;
   if (no && !n->alone_since_ns) n->alone_since_ns = now_ns;
   if (no && now_ns - n->alone_since_ns >= SETTLE_NS && strcmp(n->takeover_said, now.text) != 0) {
@@ -136,7 +136,7 @@ static void look_at_takeover(struct node *n, uint64_t now_ns) {
     n->takeover_said[0] = '\0';
   }
   pthread_mutex_lock(&n->report_mu);
-  n->takeover = now;
+  n->failover_readiness = now;
   pthread_mutex_unlock(&n->report_mu);
 }
 
@@ -148,20 +148,21 @@ void health_pump(struct node *n, uint64_t now_ns) {
     n->alone_since_ns = 0;
     if (n->ids.named) peer_ids_newcomer(&n->ids, now_ns); /* Query all peers again. */
   }
-  look_at_writes(n, now_ns - n->role_since_ns >= SETTLE_NS);
-  look_at_takeover(n, now_ns);
+  log_write_problems(n, now_ns - n->role_since_ns >= SETTLE_NS);
+  log_failover_readiness(n, now_ns);
 }
 
 int dw_failover_ready(dw_engine *e, char *text, uint32_t cap) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e && text) snprintf(text, cap, "the engine pointer is NULL");
   if (!e) return 0;
   struct node *n = engine_ours(e) ? NULL : engine_replication(e);
   if (text && cap) text[0] = '\0';
   if (!n) return -1;
   pthread_mutex_lock(&n->report_mu);
-  const int ready = n->takeover.state == TAKEOVER_UNNAMED ? -1 : n->takeover.state == TAKEOVER_READY;
-  if (text && cap) snprintf(text, cap, "%s", n->takeover.text);
+  const int ready =
+      n->failover_readiness.state == READINESS_NO_PEERS ? -1 : n->failover_readiness.state == READINESS_READY;
+  if (text && cap) snprintf(text, cap, "%s", n->failover_readiness.text);
   pthread_mutex_unlock(&n->report_mu);
   return ready;
 }

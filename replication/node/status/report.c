@@ -116,11 +116,11 @@ static void fill_followers(struct node *n, struct node_report *r) {
       if ((q->conn == NULL) != (absent == 1) || (absent && !missed(n, q->node_id))) continue;
       dw_follower_status *f = &r->followers[r->follower_count++];
       fill_follower(n, q, &pos, f);
-      outlook_follower(peer_of(n, q->conn), f, &pos, q->delayed, &r->outlooks);
+      forecast_sample_follower(peer_of(n, q->conn), f, &pos, q->delayed, &r->outlooks);
       struct follower_reason *why = &r->reasons.at[r->reasons.count++];
       why->node_id = q->node_id;
       memcpy(why->why, q->why, sizeof why->why);
-      if (q->word != WORD_COUNTS) r->uncounted.node[r->uncounted.count++] = q->node_id;
+      if (q->word != ACKS_COUNTED) r->uncounted.node[r->uncounted.count++] = q->node_id;
     }
   }
   if (n->role == DW_PRIMARY) fill_missing(n, &pos, r);
@@ -165,7 +165,7 @@ void report_status(void *ctx, dw_status *s) {
 }
 
 uint32_t dw_uncounted_followers(dw_engine *e, uint64_t *node_ids, uint32_t cap) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return 0;
   struct node *n = engine_ours(e) ? NULL : engine_replication(e);
   if (!n) return 0;
@@ -199,7 +199,7 @@ void health_facts_get(dw_engine *e, struct health_facts *f) {
 }
 
 uint32_t dw_problems(dw_engine *e, char *text, uint32_t cap) {
-  VISIT;
+  CANCEL_GUARD;
   struct {
     dw_status status;
     struct health_facts facts;
@@ -213,7 +213,7 @@ uint32_t dw_problems(dw_engine *e, char *text, uint32_t cap) {
   }
   dw_status_get(e, &all->status);
   health_facts_get(e, &all->facts);
-  health_judge(&all->status, &all->facts, &all->health);
+  health_evaluate(&all->status, &all->facts, &all->health);
   uint32_t at = 0, problems = all->health.problems;
   for (unsigned i = 0; text && i < HEALTH_PROBLEMS && at < cap; i++) {
     if (!(problems & 1u << i)) continue;
@@ -225,7 +225,7 @@ uint32_t dw_problems(dw_engine *e, char *text, uint32_t cap) {
 }
 
 int dw_forget(dw_engine *e, uint64_t node_id) {
-  VISIT;
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_forget", "the engine");
   int rc = engine_ours(e);
   if (rc) return rc;

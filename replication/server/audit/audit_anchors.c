@@ -59,7 +59,7 @@ static int see_place(void *place, const char *row, size_t n) {
   struct anchor a;
   uint32_t hour;
   if (n >= ANCHOR_ROW_BYTES && anchor_row_decode((const uint8_t *)row, &a, &hour))
-    *(uint64_t *)place = anchor_place(&a);
+    *(uint64_t *)place = anchor_position(&a);
   return DW_OK;
 }
 
@@ -68,7 +68,7 @@ static int put_if_further(dw_engine *e, dw_batch *b, const struct anchor *a, uin
   uint64_t place = 0;
   make_key(key, a->node_id, a->run, 0);
   int rc = engine_look(e, NULL, NS_AUDIT, key, sizeof key, see_place, &place);
-  if ((rc && rc != DW_NOT_FOUND) || place >= anchor_place(a)) return rc;
+  if ((rc && rc != DW_NOT_FOUND) || place >= anchor_position(a)) return rc;
   put_u32(row, ROW_VERSION);
   put_u32(row + 4, hour);
   anchor_encode(a, row + 8);
@@ -121,7 +121,7 @@ static void round_of(struct anchorer *k) {
   if (!node || engine_format(k->e) < BATCH_NEWER_BLOCK || !users_any(k->users)) return;
   engine_identity(k->e, &id);
   struct anchor own = {.node_id = id.node_id, .directory = get_u64(id.incarnation.b), .run = k->run};
-  if (audit_writer_reached(k->audit, &own)) anchors_tell(node, &own);
+  if (audit_writer_reached(k->audit, &own)) anchors_add_pending(node, &own);
   if (id.role == DW_PRIMARY) write_anchors(k, node);
 }
 

@@ -9,8 +9,8 @@
  *
  * Only a cluster with users has anchors, because such a cluster has already chosen to upgrade to format 2.
  */
-#ifndef DW_CMD_AUDIT_ANCHORS_H
-#define DW_CMD_AUDIT_ANCHORS_H
+#ifndef DW_AUDIT_AUDIT_ANCHORS_H
+#define DW_AUDIT_AUDIT_ANCHORS_H
 
 #include "dabbawal.h"
 #include "replication/protocol/audit_anchor.h"

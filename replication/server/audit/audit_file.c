@@ -173,7 +173,7 @@ static int take_up(struct audit_file *f, const char *name) {
 }
 
 /* No file is open and audit.log does not exist: the log is new, or a crash interrupted a rotation. */
-static int begin_anew(struct audit_file *f) {
+static int begin_without_file(struct audit_file *f) {
   char name[AUDIT_NAME_BYTES];
   uint64_t *older;
   size_t n;
@@ -206,7 +206,7 @@ static int find_end(struct audit_file *f) {
   if (f->troubled) return DW_OK;
   const bool there = fstatat(f->dir, AUDIT_NAME, &named, 0) == 0;
   if (!there && errno != ENOENT) return dw_fail_errno(errno, AUDIT_NAME);
-  if (f->fd < 0) return there ? take_up(f, AUDIT_NAME) : begin_anew(f);
+  if (f->fd < 0) return there ? take_up(f, AUDIT_NAME) : begin_without_file(f);
   if (fstat(f->fd, &ours) != 0) return dw_fail_errno(errno, AUDIT_NAME);
   if (!there)
     troubled(f, AUDIT_NAME " was removed or renamed");

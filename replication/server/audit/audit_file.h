@@ -8,8 +8,8 @@
  * A damaged or truncated file is never extended or repaired. It is rotated, and the first line of the next file
  * gives the reason. So logging continues, and the evidence is preserved.
  */
-#ifndef DW_CMD_AUDIT_FILE_H
-#define DW_CMD_AUDIT_FILE_H
+#ifndef DW_AUDIT_AUDIT_FILE_H
+#define DW_AUDIT_AUDIT_FILE_H
 
 #include "replication/server/audit/audit_line.h"
 

@@ -5,8 +5,8 @@
  * A file has two hash chains. `prev` and `hash` (XXH3) form the one that every release can verify and extend.
  * `sha256` forms the one that resists tampering. It also covers lines from older releases, which lack the field.
  */
-#ifndef DW_CMD_AUDIT_LINE_H
-#define DW_CMD_AUDIT_LINE_H
+#ifndef DW_AUDIT_AUDIT_LINE_H
+#define DW_AUDIT_AUDIT_LINE_H
 
 #include "replication/failover/machine.h"
 #include "replication/util/audit.h"

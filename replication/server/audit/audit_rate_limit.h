@@ -5,29 +5,29 @@
  * ends. Groups beyond the limit share a single summary. So a window has at most (AUDIT_LINES_PER_GROUP + 1) * groups
  * + 1 lines, and the lines and counts add up to the number of events.
  */
-#ifndef DW_CMD_AUDIT_TALLY_H
-#define DW_CMD_AUDIT_TALLY_H
+#ifndef DW_AUDIT_AUDIT_RATE_LIMIT_H
+#define DW_AUDIT_AUDIT_RATE_LIMIT_H
 
 #include "replication/server/audit/audit_line.h"
 
-#define AUDIT_ALIKE 3u
+#define AUDIT_LINES_PER_GROUP 3u
 #define AUDIT_MINUTE_NS 60000000000ull
 
-struct audit_sort;
+struct audit_group;
 
 /* Set `most` and `others_event`, and zero the rest. */
-struct audit_tally {
+struct audit_rate_limit {
   uint32_t most; /* maximum number of groups */
   const char *others_event;
   uint64_t ends_ns; /* end of the window; 0 if none has started */
   uint32_t count;
-  struct audit_sort *first;
+  struct audit_group *first;
   struct audit_entry others;
 };
 
 /* Returns true if the event should be written, or false if it was counted for a summary. */
-bool audit_tally_admit(struct audit_tally *, const struct audit_entry *, uint64_t now_ns);
+bool audit_rate_limit_admit(struct audit_rate_limit *, const struct audit_entry *, uint64_t now_ns);
 /* Ends the window, calls `sum` for each summary line, and frees all memory. */
-void audit_tally_end(struct audit_tally *, void (*sum)(void *arg, const struct audit_entry *), void *arg);
+void audit_rate_limit_end(struct audit_rate_limit *, void (*sum)(void *arg, const struct audit_entry *), void *arg);
 
 #endif

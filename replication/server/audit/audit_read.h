@@ -1,6 +1,6 @@
 /* Lists and reads the files of an audit log: DIR/audit.log, and the rotated files DIR/audit.log.000001 and so on. */
-#ifndef DW_CMD_AUDIT_READ_H
-#define DW_CMD_AUDIT_READ_H
+#ifndef DW_AUDIT_AUDIT_READ_H
+#define DW_AUDIT_AUDIT_READ_H
 
 #include "replication/server/audit/audit_line.h"
 

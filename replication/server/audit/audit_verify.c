@@ -36,7 +36,7 @@ static void found(struct checking *k, const char *fmt, ...) {
 }
 
 static int by_place(const void *a, const void *b) {
-  const uint64_t x = anchor_place(a), y = anchor_place(b);
+  const uint64_t x = anchor_position(a), y = anchor_position(b);
   return x != y ? (x > y) - (x < y) : memcmp(((const struct anchor *)a)->sha, ((const struct anchor *)b)->sha, 32);
 }
 

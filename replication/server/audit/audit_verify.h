@@ -1,6 +1,6 @@
 /* Verifies all files of a directory's audit log against each other and against anchors (audit_anchors.h). */
-#ifndef DW_CMD_AUDIT_CHECK_H
-#define DW_CMD_AUDIT_CHECK_H
+#ifndef DW_AUDIT_AUDIT_VERIFY_H
+#define DW_AUDIT_AUDIT_VERIFY_H
 
 #include "replication/protocol/audit_anchor.h"
 #include "replication/server/audit/audit_line.h"

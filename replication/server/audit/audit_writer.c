@@ -38,7 +38,7 @@ struct writer {
   struct anchor reached;
   struct waiting *first, **end;
   struct {
-    struct audit_tally tally;
+    struct audit_rate_limit rate_limit;
     uint32_t waiting;
     uint64_t lost, lost_since_ms;
   } of[KINDS];
@@ -82,7 +82,7 @@ static void record(struct audit *audit, const struct audit_event *event) {
   struct audit_entry e;
   audit_entry_of(&e, event, wall_ms());
   pthread_mutex_lock(&w->mu);
-  if (e.kind == AUDIT_ACTION || audit_tally_admit(&w->of[e.kind].tally, &e, now_ns())) enqueue(w, &e);
+  if (e.kind == AUDIT_ACTION || audit_rate_limit_admit(&w->of[e.kind].rate_limit, &e, now_ns())) enqueue(w, &e);
   pthread_mutex_unlock(&w->mu);
 }
 
@@ -91,8 +91,8 @@ static uint64_t sum_up(struct writer *w) {
   static const char *const kinds[KINDS] = {"actions", "log-ins", "refusals"};
   uint64_t next_ns = UINT64_MAX;
   for (int k = 0; k < KINDS; k++) {
-    struct audit_tally *t = &w->of[k].tally;
-    if (t->ends_ns && (w->over || t->ends_ns <= now_ns())) audit_tally_end(t, enqueue, w);
+    struct audit_rate_limit *t = &w->of[k].rate_limit;
+    if (t->ends_ns && (w->over || t->ends_ns <= now_ns())) audit_rate_limit_end(t, enqueue, w);
     if (t->ends_ns && t->ends_ns < next_ns) next_ns = t->ends_ns;
     if (!w->of[k].lost || w->of[k].waiting == AUDIT_WAITING) continue;
     struct audit_entry e;
@@ -175,8 +175,10 @@ int audit_writer_start(dw_log_fn log, void *log_arg, struct audit **out) {
   w->audit.record = record;
   w->log = log, w->log_arg = log_arg;
   w->end = &w->first;
-  w->of[AUDIT_LOG_IN].tally = (struct audit_tally){.most = AUDIT_LOG_IN_SORTS, .others_event = "other-log-ins"};
-  w->of[AUDIT_REFUSAL].tally = (struct audit_tally){.most = AUDIT_REFUSAL_SORTS, .others_event = "other-refusals"};
+  w->of[AUDIT_LOGIN].rate_limit =
+      (struct audit_rate_limit){.most = AUDIT_LOGIN_GROUPS, .others_event = "other-log-ins"};
+  w->of[AUDIT_REFUSAL].rate_limit =
+      (struct audit_rate_limit){.most = AUDIT_REFUSAL_GROUPS, .others_event = "other-refusals"};
   pthread_mutex_init(&w->mu, NULL);
   pthread_cond_init(&w->wake, NULL);
   pthread_cond_init(&w->ended, NULL);

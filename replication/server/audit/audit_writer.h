@@ -7,16 +7,16 @@
  * "lost" line. The WAL is on the same disk, so the writer syncs at most five times a second, unless thousands of
  * lines are waiting.
  */
-#ifndef DW_CMD_AUDIT_WRITER_H
-#define DW_CMD_AUDIT_WRITER_H
+#ifndef DW_AUDIT_AUDIT_WRITER_H
+#define DW_AUDIT_AUDIT_WRITER_H
 
 #include "dabbawal.h"
 #include "replication/protocol/audit_anchor.h"
 #include "replication/server/audit/audit_line.h"
 
 #define AUDIT_WAITING 4096u      /* queue capacity for each kind, in lines */
-#define AUDIT_LOG_IN_SORTS 1000u /* groups per minute: see audit_rate_limit.h */
-#define AUDIT_REFUSAL_SORTS 50u
+#define AUDIT_LOGIN_GROUPS 1000u /* groups per minute: see audit_rate_limit.h */
+#define AUDIT_REFUSAL_GROUPS 50u
 
 /* Starts the thread. Write errors are reported to `log`, which may be NULL and must not block. May return
  * DW_NO_MEMORY. */

@@ -77,7 +77,7 @@ static void help_option(FILE *f, const struct option *o) {
   if (facts.words[0]) snprintf(words, sizeof words, " Values: %s.", facts.words);
   if (facts.usual[0] && o->arg) snprintf(usual, sizeof usual, " Default: %s.", facts.usual);
   snprintf(text, sizeof text, "%s%s%s%s", o->help, words, usual, o->live ? " Can be changed without a restart." : "");
-  prose_entry(f, name, o->arg, HELP_COLUMN, text);
+  text_wrap_entry(f, name, o->arg, HELP_COLUMN, text);
 }
 
 void config_help(FILE *f, enum daemon_kind kind) {
@@ -92,7 +92,7 @@ void config_help(FILE *f, enum daemon_kind kind) {
     if (o->kinds & kind) help_option(f, o);
   }
   fputc('\n', f);
-  prose_wrap(
+  text_wrap(
       f, "", "",
       "To change an option without a restart, use `dabbawal config`, or edit the --config file and send SIGHUP. This "
       "works only for options whose description says so.\n"

@@ -1,7 +1,7 @@
 /* Describes the options and exit codes, so that --help, the man pages, the sample configuration file and
  * docs/reference/configuration.md agree. */
-#ifndef DW_SERVER_CONFIG_HELP_H
-#define DW_SERVER_CONFIG_HELP_H
+#ifndef DW_CONFIG_CONFIG_HELP_H
+#define DW_CONFIG_CONFIG_HELP_H
 
 #include "replication/server/config/config.h"
 

@@ -28,7 +28,7 @@ static bool add_setting(cJSON *all, const struct config_merge *m, const struct c
          (from->source != FROM_FILE || cJSON_AddNumberToObject(one, "line", from->line)) &&
          cJSON_AddBoolToObject(one, "live", o->live) &&
          (option_same(now, m->next, o) || add_text(one, "after_restart", option_text(m->next, o, room))) &&
-         (!merge_waits(m, o) || cJSON_AddTrueToObject(one, "waits_for_restart"));
+         (!merge_needs_restart(m, o) || cJSON_AddTrueToObject(one, "waits_for_restart"));
 }
 
 char *config_json(const struct config_merge *m, const char *reload_error) {

@@ -1,7 +1,7 @@
 /* Formats a node's settings as JSON for DW.CONFIG SHOW and `dabbawal config --json`. The fields are described in
  * docs/reference/configuration.md. Does no I/O. */
-#ifndef DW_CMD_CONFIG_JSON_H
-#define DW_CMD_CONFIG_JSON_H
+#ifndef DW_CONFIG_CONFIG_JSON_H
+#define DW_CONFIG_CONFIG_JSON_H
 
 #include "replication/server/config/config_merge.h"
 

@@ -8,12 +8,12 @@
 #include "replication/server/config/config.h"
 
 /* A no-break space counts as a space, because lines copied from web pages often contain one. */
-static const char hard_blank[] = "\xc2\xa0";
+static const char no_break_space[] = "\xc2\xa0";
 
 static char *skip_blanks(char *s) {
   for (;; s += 2) {
     s += strspn(s, " \t");
-    if (strncmp(s, hard_blank, 2) != 0) return s;
+    if (strncmp(s, no_break_space, 2) != 0) return s;
   }
 }
 
@@ -22,7 +22,7 @@ static char *trim(char *s) {
   for (size_t n = strlen(s); n;) {
     if (s[n - 1] == ' ' || s[n - 1] == '\t')
       n--;
-    else if (n >= 2 && memcmp(s + n - 2, hard_blank, 2) == 0)
+    else if (n >= 2 && memcmp(s + n - 2, no_break_space, 2) == 0)
       n -= 2;
     else
       break;

@@ -12,7 +12,7 @@
 
 #define LOGGED_LINES 20 /* maximum number of configuration errors to log */
 
-struct running {
+struct live_config {
   int argc;
   char **argv;
   const struct config *start;
@@ -23,18 +23,18 @@ struct running {
   pthread_mutex_t mu; /* guards the fields below; never held during I/O */
   pthread_cond_t begun;
   enum { STARTING, RUNS, ENDED } state;
-  bool hung_up; /* SIGHUP arrived while STARTING */
-  struct running_parts parts;
+  bool sighup_pending; /* SIGHUP arrived while STARTING */
+  struct live_config_hooks parts;
   struct config_merge merge;
   struct config *next;    /* owns merge.next after the first reload */
   char reload_error[512]; /* "" if the last reload succeeded */
 };
 
-int running_create(enum daemon_kind kind, int argc, char **argv, const struct config *start, struct logger *log,
-                   struct running **out) {
-  struct running *r = malloc(sizeof *r);
+int live_config_create(enum daemon_kind kind, int argc, char **argv, const struct config *start, struct logger *log,
+                       struct live_config **out) {
+  struct live_config *r = malloc(sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
-  *r = (struct running){.argc = argc, .argv = argv, .start = start, .kind = kind, .log = log};
+  *r = (struct live_config){.argc = argc, .argv = argv, .start = start, .kind = kind, .log = log};
   r->merge = (struct config_merge){.kind = kind, .start = start, .next = start};
   pthread_mutex_init(&r->reload_mu, NULL);
   pthread_mutex_init(&r->mu, NULL);
@@ -43,18 +43,18 @@ int running_create(enum daemon_kind kind, int argc, char **argv, const struct co
   return DW_OK;
 }
 
-void running_begin(struct running *r, const struct running_parts *parts) {
+void live_config_begin(struct live_config *r, const struct live_config_hooks *parts) {
   pthread_mutex_lock(&r->mu);
   r->parts = *parts;
-  r->merge.most_clients = parts->most_clients;
+  r->merge.client_limit = parts->client_limit;
   r->state = RUNS;
-  const bool hung_up = r->hung_up;
+  const bool sighup_pending = r->sighup_pending;
   pthread_cond_broadcast(&r->begun);
   pthread_mutex_unlock(&r->mu);
-  if (hung_up) (void)running_hang_up(r); /* the result is logged */
+  if (sighup_pending) (void)live_config_sighup(r); /* the result is logged */
 }
 
-void running_end(struct running *r) {
+void live_config_end(struct live_config *r) {
   pthread_mutex_lock(&r->mu);
   r->state = ENDED;
   pthread_cond_broadcast(&r->begun);
@@ -66,7 +66,7 @@ static void drop(struct config *c) {
   free(c);
 }
 
-void running_free(struct running *r) {
+void live_config_free(struct live_config *r) {
   if (!r) return;
   drop(r->next);
   pthread_mutex_destroy(&r->reload_mu);
@@ -75,14 +75,14 @@ void running_free(struct running *r) {
   free(r);
 }
 
-enum daemon_kind running_now(struct running *r, struct config *now) {
+enum daemon_kind live_config_now(struct live_config *r, struct config *now) {
   pthread_mutex_lock(&r->mu);
   merge_now(&r->merge, now);
   pthread_mutex_unlock(&r->mu);
   return r->kind;
 }
 
-char *running_json(struct running *r) {
+char *live_config_json(struct live_config *r) {
   pthread_mutex_lock(&r->mu);
   char *json = config_json(&r->merge, r->reload_error[0] ? r->reload_error : NULL);
   pthread_mutex_unlock(&r->mu);
@@ -91,13 +91,13 @@ char *running_json(struct running *r) {
 
 /* ---- applying a change; mu must be held ---- */
 
-static int await_begin(struct running *r) {
+static int await_begin(struct live_config *r) {
   while (r->state == STARTING) pthread_cond_wait(&r->begun, &r->mu);
   return r->state == RUNS ? DW_OK : dw_fail(DW_CLOSED, "nothing was changed: the node is shutting down");
 }
 
-static void record(const struct running *r, const struct running_asker *who, const char *event, const char *what,
-                   const char *why) {
+static void record(const struct live_config *r, const struct live_config_requester *who, const char *event,
+                   const char *what, const char *why) {
   audit_record(r->parts.audit, &(struct audit_event){.event = event,
                                                      .via = who ? "resp" : "signal",
                                                      .address = who && who->address[0] ? who->address : NULL,
@@ -107,23 +107,23 @@ static void record(const struct running *r, const struct running_asker *who, con
 }
 
 /* True for the options that change what an OK reply guarantees. Changes to them are logged as warnings. */
-static bool is_promise(const struct option *o) {
+static bool affects_guarantees(const struct option *o) {
   return strcmp(o->name, "mode") == 0 || strcmp(o->name, "ack") == 0 || strcmp(o->name, "durability") == 0;
 }
 
-static void say_change(const struct running *r, const struct running_asker *who, const char *how,
+static void log_change(const struct live_config *r, const struct live_config_requester *who, const char *how,
                        const struct config *before, const struct config *now, const struct option *o) {
   char room[OPTION_TEXT_BYTES], what[100], why[100];
   snprintf(what, sizeof what, "%.40s=%.40s", o->name, option_text(now, o, room));
   snprintf(why, sizeof why, "%s; it was %.40s", how, option_text(before, o, room));
   record(r, who, "setting", what, why);
-  logger_line(r->log, is_promise(o) ? DW_LOG_WARN : DW_LOG_INFO, "setting %s: %s%s%s%s%s", what, why,
+  logger_line(r->log, affects_guarantees(o) ? DW_LOG_WARN : DW_LOG_INFO, "setting %s: %s%s%s%s%s", what, why,
               who && who->user[0] ? "; user " : "", who ? who->user : "", who && who->address[0] ? "; from " : "",
               who ? who->address : "");
 }
 
-static int carry_out(struct running *r, const struct config_merge *after, const struct running_asker *who,
-                     const char *how, unsigned *changed) {
+static int apply_change(struct live_config *r, const struct config_merge *after,
+                        const struct live_config_requester *who, const char *how, unsigned *changed) {
   struct config before, now;
   merge_now(&r->merge, &before);
   merge_now(after, &now);
@@ -133,14 +133,14 @@ static int carry_out(struct running *r, const struct config_merge *after, const 
   if (now.log_level < before.log_level) logger_level(r->log, (dw_log_level)now.log_level);
   for (const struct option *o = option_table; o < option_table + option_count; o++) {
     if (option_same(&before, &now, o)) continue;
-    say_change(r, who, how, &before, &now, o);
+    log_change(r, who, how, &before, &now, o);
     ++*changed;
   }
   logger_level(r->log, (dw_log_level)now.log_level); /* raised only now, so that the change itself is logged */
   return DW_OK;
 }
 
-static void log_lines(const struct running *r, dw_log_level level, const struct buf *lines) {
+static void log_lines(const struct live_config *r, dw_log_level level, const struct buf *lines) {
   for (size_t at = 0, n, count = 0; at < lines->len && count < LOGGED_LINES; at += n + 1, count++) {
     const char *line = (const char *)lines->data + at, *end = memchr(line, '\n', lines->len - at);
     n = end ? (size_t)(end - line) : lines->len - at;
@@ -148,8 +148,8 @@ static void log_lines(const struct running *r, dw_log_level level, const struct 
   }
 }
 
-int running_change(struct running *r, const struct config_change *changes, size_t count,
-                   const struct running_asker *who) {
+int live_config_change(struct live_config *r, const struct config_change *changes, size_t count,
+                       const struct live_config_requester *who) {
   struct buf warnings = {0};
   unsigned changed = 0;
   pthread_mutex_lock(&r->mu);
@@ -157,7 +157,7 @@ int running_change(struct running *r, const struct config_change *changes, size_
   struct config_merge after = r->merge;
   if (rc == DW_OK) rc = merge_change(&after, changes, count, &warnings);
   const char *how = count && changes->value ? "set until the node stops" : "reset";
-  if (rc == DW_OK) rc = carry_out(r, &after, who, how, &changed);
+  if (rc == DW_OK) rc = apply_change(r, &after, who, how, &changed);
   if (rc == DW_OK) log_lines(r, DW_LOG_WARN, &warnings);
   pthread_mutex_unlock(&r->mu);
   buf_free(&warnings);
@@ -167,7 +167,7 @@ int running_change(struct running *r, const struct config_change *changes, size_
 /* ---- the file ---------------------------------------------------------------------------------------- */
 
 /* Called without mu. On failure, the error message has the first error and `errors` has all of them. */
-static int read_again(const struct running *r, struct config *next, struct buf *errors) {
+static int read_again(const struct live_config *r, struct config *next, struct buf *errors) {
   struct stat st;
   /* Reading a pipe again would block, or return nothing and so reset every option to its default. */
   if (stat(r->start->file, &st) == 0 && !S_ISREG(st.st_mode))
@@ -185,14 +185,14 @@ static int read_again(const struct running *r, struct config *next, struct buf *
 }
 
 /* Logs the values in the file that are not in effect. Returns the number that need a restart. */
-static unsigned say_left_over(const struct running *r, const struct config *last) {
+static unsigned log_unapplied(const struct live_config *r, const struct config *last) {
   const struct config_merge *m = &r->merge;
   unsigned waiting = 0;
   for (size_t k = 0; k < option_count; k++) {
     const struct option *o = &option_table[k];
     char room[OPTION_TEXT_BYTES];
     const char *text = option_text(m->next, o, room);
-    if (merge_waits(m, o)) {
+    if (merge_needs_restart(m, o)) {
       logger_line(r->log, DW_LOG_WARN,
                   "setting %s has changed in the configuration file, but needs a restart to become %.200s", o->name,
                   text ? text : "its default");
@@ -208,23 +208,23 @@ static unsigned say_left_over(const struct running *r, const struct config *last
 }
 
 /* Requires mu. On success, takes ownership of *next and replaces it with the old configuration to free. */
-static int take_file(struct running *r, struct config **next, const struct running_asker *who,
-                     char said[RUNNING_SAID_BYTES]) {
+static int take_file(struct live_config *r, struct config **next, const struct live_config_requester *who,
+                     char said[LIVE_CONFIG_SUMMARY_BYTES]) {
   struct config_merge after = r->merge;
   struct config *read = *next;
   const struct config *last = r->merge.next;
   unsigned changed = 0;
-  const bool too_many = read->resp && after.most_clients && read->max_clients > after.most_clients;
-  if (too_many) read->max_clients = after.most_clients;
+  const bool too_many = read->resp && after.client_limit && read->max_clients > after.client_limit;
+  if (too_many) read->max_clients = after.client_limit;
   int rc = merge_reload(&after, read);
-  if (rc == DW_OK) rc = carry_out(r, &after, who, "changed by a reload", &changed);
+  if (rc == DW_OK) rc = apply_change(r, &after, who, "changed by a reload", &changed);
   if (rc) return rc;
   log_lines(r, DW_LOG_WARN, &read->warnings);
   if (too_many)
     logger_line(r->log, DW_LOG_WARN, "max-clients is reduced to %u because of the open file limit (ulimit -n)",
-                after.most_clients);
-  snprintf(said, RUNNING_SAID_BYTES, "settings changed: %u; settings that still need a restart: %u", changed,
-           say_left_over(r, last));
+                after.client_limit);
+  snprintf(said, LIVE_CONFIG_SUMMARY_BYTES, "settings changed: %u; settings that still need a restart: %u", changed,
+           log_unapplied(r, last));
   logger_line(r->log, DW_LOG_INFO, "reloaded %s: %s", r->start->file, said);
   record(r, who, "reload", r->start->file, said);
   r->reload_error[0] = 0;
@@ -234,7 +234,8 @@ static int take_file(struct running *r, struct config **next, const struct runni
 }
 
 /* Requires mu. The audit record does not quote the file. */
-static int refuse_file(struct running *r, int rc, const struct running_asker *who, const struct buf *errors) {
+static int refuse_file(struct live_config *r, int rc, const struct live_config_requester *who,
+                       const struct buf *errors) {
   dw_error_copy(r->reload_error, sizeof r->reload_error);
   log_lines(r, DW_LOG_ERROR, errors);
   logger_line(r->log, DW_LOG_ERROR, "cannot reload the configuration file; nothing was changed: %s", r->reload_error);
@@ -242,7 +243,8 @@ static int refuse_file(struct running *r, int rc, const struct running_asker *wh
   return dw_fail(rc, "nothing was changed: %s", r->reload_error);
 }
 
-int running_reload(struct running *r, const struct running_asker *who, char said[RUNNING_SAID_BYTES]) {
+int live_config_reload(struct live_config *r, const struct live_config_requester *who,
+                       char said[LIVE_CONFIG_SUMMARY_BYTES]) {
   if (!r->start->file)
     return dw_fail(DW_INVALID, "nothing was changed: there is no configuration file to reload, because this node was "
                                "started without --config");
@@ -261,11 +263,11 @@ int running_reload(struct running *r, const struct running_asker *who, char said
   return rc;
 }
 
-int running_hang_up(struct running *r) {
-  char said[RUNNING_SAID_BYTES];
+int live_config_sighup(struct live_config *r) {
+  char said[LIVE_CONFIG_SUMMARY_BYTES];
   pthread_mutex_lock(&r->mu);
   const bool runs = r->state == RUNS;
-  r->hung_up = !runs;
+  r->sighup_pending = !runs;
   pthread_mutex_unlock(&r->mu);
-  return runs && r->start->file ? running_reload(r, NULL, said) : DW_OK;
+  return runs && r->start->file ? live_config_reload(r, NULL, said) : DW_OK;
 }

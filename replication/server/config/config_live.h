@@ -5,48 +5,48 @@
  *   live_config_create, live_config_begin, [changes and reloads], live_config_end, live_config_free
  *
  * The main thread makes the first two and the last two calls. Any thread may call the other functions. */
-#ifndef DW_CMD_RUNNING_H
-#define DW_CMD_RUNNING_H
+#ifndef DW_CONFIG_CONFIG_LIVE_H
+#define DW_CONFIG_CONFIG_LIVE_H
 
 #include "replication/server/config/config_merge.h"
 #include "replication/util/audit.h"
 
-struct running;
+struct live_config;
 struct logger;
 
-struct running_parts { /* all pointers must stay valid until live_config_end */
+struct live_config_hooks { /* all pointers must stay valid until live_config_end */
   /* Applies changed settings to the engine and the servers. If it returns an error, it has changed nothing. */
   int (*apply)(void *arg, const struct config *);
   void *arg;
   struct audit *audit;
-  uint32_t most_clients; /* see struct config_merge */
+  uint32_t client_limit; /* see struct config_merge */
 };
 
-struct running_asker { /* the client that requests a change; "" means unknown */
+struct live_config_requester { /* the client that requests a change; "" means unknown */
   char user[128], address[DW_ADDRESS_BYTES];
 };
 
-#define RUNNING_SAID_BYTES 200
+#define LIVE_CONFIG_SUMMARY_BYTES 200
 
 /* Borrows `argv`, `start` and the logger until live_config_free. Returns DW_OK or DW_NO_MEMORY. */
-int running_create(enum daemon_kind, int argc, char **argv, const struct config *start, struct logger *, struct running **);
+int live_config_create(enum daemon_kind, int argc, char **argv, const struct config *start, struct logger *, struct live_config **);
 /* Allows changes. Call it once the engine and the servers run with the settings in `start`. */
-void running_begin(struct running *, const struct running_parts *);
-void running_end(struct running *); /* Stops all use of the hooks. May be called without live_config_begin. */
-void running_free(struct running *); /* accepts NULL */
+void live_config_begin(struct live_config *, const struct live_config_hooks *);
+void live_config_end(struct live_config *); /* Stops all use of the hooks. May be called without live_config_begin. */
+void live_config_free(struct live_config *); /* accepts NULL */
 
 /* Applies the changes as merge_change does, without waiting for disk I/O. This function and live_config_reload block
  * until live_config_begin, which is called right after the servers start. Both return DW_CLOSED after
  * live_config_end. */
-int running_change(struct running *, const struct config_change *, size_t count, const struct running_asker *);
+int live_config_change(struct live_config *, const struct config_change *, size_t count, const struct live_config_requester *);
 /* Reloads the configuration file and writes a summary of the changes to `said`. Returns DW_INVALID if the file has
  * errors or there is no file, or DW_NO_MEMORY. Nothing is changed on failure. */
-int running_reload(struct running *, const struct running_asker *, char said[RUNNING_SAID_BYTES]);
+int live_config_reload(struct live_config *, const struct live_config_requester *, char said[LIVE_CONFIG_SUMMARY_BYTES]);
 /* Handles SIGHUP: reloads the configuration file if there is one. Before live_config_begin, it defers the reload
  * until that call and returns DW_OK. */
-int running_hang_up(struct running *);
+int live_config_sighup(struct live_config *);
 
-enum daemon_kind running_now(struct running *, struct config *now); /* see merge_now */
-char *running_json(struct running *);                               /* see config_json */
+enum daemon_kind live_config_now(struct live_config *, struct config *now); /* see merge_now */
+char *live_config_json(struct live_config *);                               /* see config_json */
 
 #endif

@@ -18,7 +18,7 @@ static const struct option *named(const char *name) {
 }
 
 static bool may_become(const struct config_merge *m, const struct option *o, uint64_t v) {
-  return o->live && (strcmp(o->name, "mode") != 0 || tuning_takes_mode(m->start->engine.mode, (dw_mode)v));
+  return o->live && (strcmp(o->name, "mode") != 0 || live_options_allow_mode(m->start->engine.mode, (dw_mode)v));
 }
 
 static bool follows_next(const struct config_merge *m, const struct option *o) {
@@ -29,7 +29,7 @@ bool merge_has(const struct config_merge *m, const struct option *o) {
   return (o->kinds & m->kind) && option_is_setting(o);
 }
 
-bool merge_waits(const struct config_merge *m, const struct option *o) {
+bool merge_needs_restart(const struct config_merge *m, const struct option *o) {
   return merge_has(m, o) && !follows_next(m, o) && !option_same(m->start, m->next, o);
 }
 
@@ -72,9 +72,9 @@ static int refuse_value(const struct config_merge *m, const struct option *o, ui
   if (!may_become(m, o, v))
     return dw_fail(DW_INVALID, "nothing was changed: this node was started in async mode, in which failover does not "
                                "protect acknowledged writes; to use another mode, restart all nodes with that mode");
-  if (o == named("max-clients") && m->most_clients && v > m->most_clients)
+  if (o == named("max-clients") && m->client_limit && v > m->client_limit)
     return dw_fail(DW_INVALID, "nothing was changed: the open file limit (ulimit -n) allows at most %u clients",
-                   m->most_clients);
+                   m->client_limit);
   return DW_OK;
 }
 

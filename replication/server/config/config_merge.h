@@ -8,15 +8,15 @@
  * A live option uses its `set` value if it has one, and otherwise its value in `next`, where a flag overrides the
  * file and the file overrides the default. Other options keep their value from `start`, and need a restart if `next`
  * differs. A function that fails changes nothing. */
-#ifndef DW_CMD_CONFIG_MERGE_H
-#define DW_CMD_CONFIG_MERGE_H
+#ifndef DW_CONFIG_CONFIG_MERGE_H
+#define DW_CONFIG_CONFIG_MERGE_H
 
 #include "replication/server/config/config.h"
 
 struct config_merge { /* may be copied */
   enum daemon_kind kind;
   const struct config *start, *next; /* borrowed; equal until the first reload */
-  uint32_t most_clients;             /* client limit that the open file limit allows; 0 means unlimited */
+  uint32_t client_limit;             /* client limit that the open file limit allows; 0 means unlimited */
   bool is_set[OPTIONS_MAX];
   uint64_t set[OPTIONS_MAX];
 };
@@ -31,7 +31,7 @@ struct config_change {
 void merge_now(const struct config_merge *, struct config *now);
 bool merge_has(const struct config_merge *, const struct option *); /* true if the option is a setting of this daemon */
 /* Returns true if `next` has a different value that needs a restart to take effect. */
-bool merge_waits(const struct config_merge *, const struct option *);
+bool merge_needs_restart(const struct config_merge *, const struct option *);
 
 /* Applies all changes or none, and appends lines of text to `warnings`. Returns DW_INVALID or DW_NO_MEMORY on
  * failure. The error message quotes only values of live options, which are never secret. */

@@ -21,7 +21,7 @@
 
 struct http_server {
   struct http_options opt;
-  struct http_door *door;
+  struct http_acceptor *acceptor;
   uint16_t port;
   atomic_uint_fast64_t requests;
 };
@@ -177,7 +177,7 @@ static bool needs_login(const struct http_server *h, const char *url) {
   if (i == sizeof pages / sizeof *pages || pages[i].audience == FOR_ALL) return false;
   if (pages[i].audience == FOR_USERS_UNLESS_OPEN && h->opt.open_metrics) return false;
   struct login nobody = {0}; /* he may be `default` */
-  const bool free_for_all = users_allow(h->opt.users, &nobody, RIGHT_MONITOR);
+  const bool free_for_all = users_allow(h->opt.users, &nobody, PERM_MONITOR);
   login_end(&nobody);
   return !free_for_all;
 }
@@ -261,7 +261,7 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
     return MHD_YES;
   }
   const char *why = "";
-  const enum http_verdict verdict = needs_login(h, url) ? http_door_login(c, url, &why) : HTTP_ALLOWED;
+  const enum http_verdict verdict = needs_login(h, url) ? http_acceptor_login(c, url, &why) : HTTP_ALLOWED;
   if (verdict == HTTP_PENDING) return MHD_YES;
   atomic_fetch_add(&h->requests, 1);
   if (verdict == HTTP_ALLOWED)
@@ -280,7 +280,7 @@ int http_server_start(const struct http_options *opt, struct http_server **out) 
   if (!h) return dw_fail_nomem(sizeof *h);
   h->opt = *opt;
   h->opt.listen = NULL; /* borrowed */
-  int rc = http_door_open(opt, on_request, h, &h->door, &h->port);
+  int rc = http_acceptor_open(opt, on_request, h, &h->acceptor, &h->port);
   if (rc)
     free(h);
   else
@@ -299,6 +299,6 @@ void http_server_tune(struct http_server *h, uint64_t max_staleness_ms, bool ope
 
 void http_server_stop(struct http_server *h) {
   if (!h) return;
-  http_door_close(h->door);
+  http_acceptor_close(h->acceptor);
   free(h);
 }

@@ -15,12 +15,12 @@
 #define CONNECTIONS_MAX 256u
 #define CONNECTIONS_MAX_TLS 128u /* three descriptors each */
 #define REQUEST_BYTES_MAX 16384u
-#define PIECE_BYTES 16384u
+#define CHUNK_BYTES 16384u
 
-struct visitor {
-  struct stranger s;
-  struct http_door *door;
-  struct visitor *prev, *next;
+struct http_conn {
+  struct unauthenticated s;
+  struct http_acceptor *acceptor;
+  struct http_conn *prev, *next;
   struct http_caller caller;
   int given;                   /* the socket that libmicrohttpd owns and closes */
   struct MHD_Connection *conn; /* NULL before libmicrohttpd starts the connection and after it closes it */
@@ -36,7 +36,7 @@ struct visitor {
   } outer, inner;
 };
 
-struct http_door {
+struct http_acceptor {
   struct http_options opt;
   struct MHD_Daemon *daemon;
   uv_loop_t uv;
@@ -44,8 +44,8 @@ struct http_door {
   uv_idle_t soon;
   uv_async_t wake;
   struct listener listener;
-  struct lobby lobby;
-  struct visitor *visitors;
+  struct preauth preauth;
+  struct http_conn *conns;
   pthread_t thread;
   atomic_bool stop;
 };
@@ -54,12 +54,12 @@ struct http_door {
 
 /* libmicrohttpd uses edge-triggered epoll and misses an EOF that arrives with the last bytes, so it would keep the
  * connection until the timeout. Shutting down a socket that is already at EOF is harmless and triggers a new event. */
-static void show_ends(struct http_door *d) {
+static void signal_eofs(struct http_acceptor *d) {
   struct pollfd fds[CONNECTIONS_MAX];
-  struct visitor *of[CONNECTIONS_MAX];
+  struct http_conn *of[CONNECTIONS_MAX];
   nfds_t n = 0;
   char byte;
-  for (struct visitor *v = d->visitors; v && n < CONNECTIONS_MAX; v = v->next)
+  for (struct http_conn *v = d->conns; v && n < CONNECTIONS_MAX; v = v->next)
     if (v->conn && !v->end_shown) of[n] = v, fds[n++] = (struct pollfd){.fd = v->given, .events = POLLRDHUP};
   if (!n || poll(fds, n, 0) <= 0) return;
   for (nfds_t i = 0; i < n; i++)
@@ -70,31 +70,31 @@ static void show_ends(struct http_door *d) {
 }
 
 static void on_soon(uv_idle_t *h) {
-  struct http_door *d = h->data;
+  struct http_acceptor *d = h->data;
   MHD_UNSIGNED_LONG_LONG ms;
   uv_idle_stop(h);
   MHD_run(d->daemon);
-  show_ends(d);
+  signal_eofs(d);
   if (MHD_get_timeout(d->daemon, &ms) == MHD_YES && ms == 0) uv_idle_start(h, on_soon);
 }
 
-static void run_soon(struct http_door *d) {
+static void run_soon(struct http_acceptor *d) {
   if (!uv_is_closing((uv_handle_t *)&d->soon)) uv_idle_start(&d->soon, on_soon);
 }
 
 static void on_events(uv_poll_t *h, int status, int events) {
   (void)status, (void)events;
-  on_soon(&((struct http_door *)h->data)->soon);
+  on_soon(&((struct http_acceptor *)h->data)->soon);
 }
 
 /* ---- closing a connection ---- */
 
-static void free_if_over(struct visitor *v) {
+static void free_if_over(struct http_conn *v) {
   if (v->conn || v->handles) return;
-  lobby_forget(&v->door->lobby, &v->s);
-  *(v->prev ? &v->prev->next : &v->door->visitors) = v->next;
+  preauth_forget(&v->acceptor->preauth, &v->s);
+  *(v->prev ? &v->prev->next : &v->acceptor->conns) = v->next;
   if (v->next) v->next->prev = v->prev;
-  http_login_give_up(&v->caller);
+  http_login_cancel(&v->caller);
   tls_free(v->tls);
   buf_free(&v->outer.unsent);
   buf_free(&v->inner.unsent);
@@ -102,7 +102,7 @@ static void free_if_over(struct visitor *v) {
 }
 
 static void on_closed(uv_handle_t *h) {
-  struct visitor *v = h->data;
+  struct http_conn *v = h->data;
   v->handles--;
   free_if_over(v);
 }
@@ -114,17 +114,17 @@ static void close_side(struct side *s) {
   s->fd = -1;
 }
 
-static void resume(struct visitor *v) {
+static void resume(struct http_conn *v) {
   if (!v->suspended) return;
   v->suspended = false;
   MHD_resume_connection(v->conn);
-  run_soon(v->door);
+  run_soon(v->acceptor);
 }
 
 /* libmicrohttpd sees EOF on its socket, and calls on_connection when it has finished with it. */
-static void end(struct visitor *v) {
-  lobby_forget(&v->door->lobby, &v->s);
-  http_login_give_up(&v->caller);
+static void end(struct http_conn *v) {
+  preauth_forget(&v->acceptor->preauth, &v->s);
+  http_login_cancel(&v->caller);
   close_side(&v->outer);
   close_side(&v->inner);
   if (v->conn) shutdown(v->given, SHUT_RDWR);
@@ -132,9 +132,9 @@ static void end(struct visitor *v) {
   free_if_over(v);
 }
 
-static void expel(struct stranger *s, bool late) {
+static void expel(struct unauthenticated *s, bool late) {
   (void)late;
-  end((struct visitor *)s);
+  end((struct http_conn *)s);
 }
 
 /* ---- TLS ------------------------------------------------------------------------------------------- */
@@ -151,17 +151,17 @@ static bool send_unsent(struct side *s) {
 }
 
 /* Backpressure: a side is read only after all earlier data has been forwarded. */
-static bool hears_outer(const struct visitor *v) {
+static bool can_read_outer(const struct http_conn *v) {
   return !v->outer.ended && !v->inner.unsent.len && !v->outer.unsent.len;
 }
-static bool hears_inner(const struct visitor *v) {
+static bool can_read_inner(const struct http_conn *v) {
   return !v->inner.ended && !v->outer.unsent.len;
 }
 
-static int inwards(struct visitor *v) {
-  uint8_t bytes[PIECE_BYTES];
+static int inwards(struct http_conn *v) {
+  uint8_t bytes[CHUNK_BYTES];
   int rc = DW_OK;
-  if (hears_outer(v)) {
+  if (can_read_outer(v)) {
     const ssize_t n = recv(v->outer.fd, bytes, sizeof bytes, 0);
     if (n > 0) rc = tls_input(v->tls, bytes, (size_t)n, &v->inner.unsent, &v->outer.unsent);
     v->outer.ended = n == 0 || (n < 0 && !would_block()) || rc == DW_CLOSED;
@@ -173,14 +173,14 @@ static int inwards(struct visitor *v) {
   return DW_OK;
 }
 
-static int outwards(struct visitor *v) {
-  uint8_t bytes[PIECE_BYTES];
+static int outwards(struct http_conn *v) {
+  uint8_t bytes[CHUNK_BYTES];
   size_t taken;
-  if (!hears_inner(v)) return DW_OK;
+  if (!can_read_inner(v)) return DW_OK;
   const ssize_t n = recv(v->inner.fd, bytes, sizeof bytes, 0);
-  if (n > 0) return tls_seal(v->tls, &(struct iovec){bytes, (size_t)n}, 1, sizeof bytes, &v->outer.unsent, &taken);
+  if (n > 0) return tls_encrypt(v->tls, &(struct iovec){bytes, (size_t)n}, 1, sizeof bytes, &v->outer.unsent, &taken);
   v->inner.ended = n == 0 || !would_block();
-  if (v->inner.ended) tls_goodbye(v->tls, &v->outer.unsent);
+  if (v->inner.ended) tls_shutdown(v->tls, &v->outer.unsent);
   return DW_OK;
 }
 
@@ -191,8 +191,8 @@ static void watch_side(struct side *s, bool hears) {
 }
 
 static void on_leaving(uv_poll_t *h, int status, int events) {
-  struct visitor *v = h->data;
-  uint8_t dropped[PIECE_BYTES];
+  struct http_conn *v = h->data;
+  uint8_t dropped[CHUNK_BYTES];
   (void)status, (void)events;
   const ssize_t n = recv(v->outer.fd, dropped, sizeof dropped, 0);
   if (n == 0 || (n < 0 && !would_block())) end(v);
@@ -200,28 +200,29 @@ static void on_leaving(uv_poll_t *h, int status, int events) {
 
 /* Waits until the client closes the connection or times out. If we closed first, the client's TLS close_notify would
  * cause a TCP reset, which discards response data that the kernel has not sent yet. */
-static void see_off(struct visitor *v) {
+static void lingering_close(struct http_conn *v) {
   if (v->outer.ended || shutdown(v->outer.fd, SHUT_WR)) {
     end(v);
     return;
   }
   close_side(&v->inner);
-  lobby_watch(&v->door->lobby, &v->s, LOBBY_LEAVING);
+  preauth_watch(&v->acceptor->preauth, &v->s, PREAUTH_LEAVING);
   uv_poll_start(&v->outer.poll, UV_READABLE, on_leaving);
 }
 
-static void relay(struct visitor *v) {
+static void relay(struct http_conn *v) {
   int rc = tls_recheck(v->tls);
   if (rc == DW_OK) rc = inwards(v);
   if (rc == DW_OK) rc = outwards(v);
-  if (rc && tls_failure(v->tls) != TLS_GOODBYE) lobby_refused(&v->door->lobby, v->caller.peer, v->tls, dw_last_error());
+  if (rc && tls_failure(v->tls) != TLS_PEER_CLOSED)
+    preauth_refused(&v->acceptor->preauth, v->caller.peer, v->tls, dw_last_error());
   if (!send_unsent(&v->outer) || rc) {
     end(v);
   } else if (v->inner.ended && !v->outer.unsent.len) {
-    see_off(v);
+    lingering_close(v);
   } else {
-    watch_side(&v->outer, hears_outer(v));
-    watch_side(&v->inner, hears_inner(v));
+    watch_side(&v->outer, can_read_outer(v));
+    watch_side(&v->inner, can_read_inner(v));
   }
 }
 
@@ -230,14 +231,14 @@ static void on_side(uv_poll_t *h, int status, int events) {
   relay(h->data);
 }
 
-static bool open_side(struct visitor *v, struct side *s) {
-  if (uv_poll_init(&v->door->uv, &s->poll, s->fd)) return false;
+static bool open_side(struct http_conn *v, struct side *s) {
+  if (uv_poll_init(&v->acceptor->uv, &s->poll, s->fd)) return false;
   s->poll.data = v;
   v->handles++;
   return true;
 }
 
-static bool open_relay(struct visitor *v, const struct entrance *e) {
+static bool open_relay(struct http_conn *v, const struct admitted_conn *e) {
   int pair[2];
   v->tls = e->tls;
   v->caller.certificate = tls_peer(e->tls)->who;
@@ -253,26 +254,26 @@ static bool open_relay(struct visitor *v, const struct entrance *e) {
 
 /* ---- logging in ------------------------------------------------------------------------------------ */
 
-static struct visitor *visitor_of(struct MHD_Connection *c) {
+static struct http_conn *conn_of(struct MHD_Connection *c) {
   const union MHD_ConnectionInfo *info = MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
   return info ? info->socket_context : NULL;
 }
 
 static void on_proved(void *arg) {
-  struct visitor *v = arg;
+  struct http_conn *v = arg;
   atomic_store(&v->proved, true);
-  uv_async_send(&v->door->wake);
+  uv_async_send(&v->acceptor->wake);
 }
 
-enum http_verdict http_door_login(struct MHD_Connection *c, const char *url, const char **why) {
-  struct visitor *v = visitor_of(c);
+enum http_verdict http_acceptor_login(struct MHD_Connection *c, const char *url, const char **why) {
+  struct http_conn *v = conn_of(c);
   *why = "the connection is being closed";
-  if (!v || v->s.line == LOBBY_NONE) return HTTP_UNAVAILABLE;
+  if (!v || v->s.line == PREAUTH_NONE) return HTTP_UNAVAILABLE;
   const enum http_verdict verdict =
       http_login(&v->caller, MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION), url, why);
   v->suspended = verdict == HTTP_PENDING;
   if (v->suspended) MHD_suspend_connection(c);
-  lobby_watch(&v->door->lobby, &v->s, v->suspended ? LOBBY_PROOF : LOBBY_LOGIN);
+  preauth_watch(&v->acceptor->preauth, &v->s, v->suspended ? PREAUTH_PASSWORD : PREAUTH_LOGIN);
   return verdict;
 }
 
@@ -280,7 +281,7 @@ enum http_verdict http_door_login(struct MHD_Connection *c, const char *url, con
 
 static void on_connection(void *arg, struct MHD_Connection *c, void **context,
                           enum MHD_ConnectionNotificationCode what) {
-  struct visitor *v = *context;
+  struct http_conn *v = *context;
   if (what == MHD_CONNECTION_NOTIFY_CLOSED) {
     if (!v) return;
     v->conn = NULL;
@@ -289,7 +290,7 @@ static void on_connection(void *arg, struct MHD_Connection *c, void **context,
     return;
   }
   const int fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-  for (v = ((struct http_door *)arg)->visitors; v && v->given != fd;) v = v->next;
+  for (v = ((struct http_acceptor *)arg)->conns; v && v->given != fd;) v = v->next;
   if ((*context = v))
     v->conn = c;
   else
@@ -297,22 +298,22 @@ static void on_connection(void *arg, struct MHD_Connection *c, void **context,
 }
 
 static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum MHD_RequestTerminationCode how) {
-  struct http_door *d = arg;
-  struct visitor *v = visitor_of(c);
+  struct http_acceptor *d = arg;
+  struct http_conn *v = conn_of(c);
   (void)state, (void)how;
-  if (!v || v->s.line == LOBBY_NONE) return;
-  http_login_give_up(&v->caller); /* cancel a password check that the request no longer needed */
-  d->lobby.served = true;
-  lobby_forget(&d->lobby, &v->s);
-  v->s.since_ns = lobby_now_ns();
-  lobby_watch(&d->lobby, &v->s, LOBBY_LOGIN);
+  if (!v || v->s.line == PREAUTH_NONE) return;
+  http_login_cancel(&v->caller); /* cancel a password check that the request no longer needed */
+  d->preauth.served = true;
+  preauth_forget(&d->preauth, &v->s);
+  v->s.since_ns = preauth_now_ns();
+  preauth_watch(&d->preauth, &v->s, PREAUTH_LOGIN);
 }
 
-static void admitted(void *arg, struct entrance *e) {
-  struct http_door *d = arg;
+static void admitted(void *arg, struct admitted_conn *e) {
+  struct http_acceptor *d = arg;
   struct sockaddr_storage from = {0};
   socklen_t n = sizeof from;
-  struct visitor *v = calloc(1, sizeof *v);
+  struct http_conn *v = calloc(1, sizeof *v);
   if (!v || getpeername(e->fd, (struct sockaddr *)&from, &n)) {
     free(v);
     close(e->fd);
@@ -320,15 +321,15 @@ static void admitted(void *arg, struct entrance *e) {
     buf_free(&e->plain);
     return;
   }
-  v->s = (struct stranger){.since_ns = e->since_ns, .expel = expel};
+  v->s = (struct unauthenticated){.since_ns = e->since_ns, .expel = expel};
   v->caller = (struct http_caller){.users = d->opt.users, .audit = d->opt.audit, .ready = on_proved, .arg = v};
   address_format((struct sockaddr *)&from, v->caller.peer, sizeof v->caller.peer);
-  v->door = d;
+  v->acceptor = d;
   v->given = e->fd;
   v->outer.fd = v->inner.fd = -1;
-  if ((v->next = d->visitors)) v->next->prev = v;
-  d->visitors = v;
-  lobby_watch(&d->lobby, &v->s, LOBBY_LOGIN);
+  if ((v->next = d->conns)) v->next->prev = v;
+  d->conns = v;
+  preauth_watch(&d->preauth, &v->s, PREAUTH_LOGIN);
   run_soon(d);
   v->handles++; /* keeps `v` alive if libmicrohttpd closes the connection immediately */
   const bool taken =
@@ -341,10 +342,10 @@ static void admitted(void *arg, struct entrance *e) {
 }
 
 static int on_taken(void *arg, int fd, const struct sockaddr *from) {
-  struct http_door *d = arg;
+  struct http_acceptor *d = arg;
   (void)from;
-  if (d->lobby.count >= (d->opt.tls ? CONNECTIONS_MAX_TLS : CONNECTIONS_MAX)) lobby_make_room(&d->lobby);
-  lobby_take(&d->lobby, fd);
+  if (d->preauth.count >= (d->opt.tls ? CONNECTIONS_MAX_TLS : CONNECTIONS_MAX)) preauth_evict(&d->preauth);
+  preauth_accept(&d->preauth, fd);
   return 0;
 }
 
@@ -354,23 +355,23 @@ static void on_accept_failed(void *arg, const char *why) {
 
 /* ---- the loop -------------------------------------------------------------------------------------- */
 
-static void close_handles(struct http_door *d) {
+static void close_handles(struct http_acceptor *d) {
   listener_close(&d->listener);
-  lobby_close(&d->lobby);
+  preauth_close(&d->preauth);
   if (d->events.data) uv_close((uv_handle_t *)&d->events, NULL);
   if (d->wake.data) uv_close((uv_handle_t *)&d->wake, NULL);
   uv_close((uv_handle_t *)&d->soon, NULL);
 }
 
 static void on_wake(uv_async_t *h) {
-  struct http_door *d = h->data;
-  for (struct visitor *v = d->visitors; v; v = v->next)
+  struct http_acceptor *d = h->data;
+  for (struct http_conn *v = d->conns; v; v = v->next)
     if (atomic_exchange(&v->proved, false)) resume(v);
   if (atomic_load(&d->stop)) close_handles(d);
 }
 
 static void *run(void *arg) {
-  struct http_door *d = arg;
+  struct http_acceptor *d = arg;
   uv_run(&d->uv, UV_RUN_DEFAULT);
   if (!d->daemon) return NULL;
   MHD_run(d->daemon); /* processes the connections that were just resumed */
@@ -378,26 +379,26 @@ static void *run(void *arg) {
   return NULL;
 }
 
-static void open_lobby(struct http_door *d) {
+static void open_lobby(struct http_acceptor *d) {
   static const char wants_tls[] = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n"
                                   "this port wants TLS, but the request was not encrypted; use https://\n";
   const struct http_options *o = &d->opt;
-  lobby_open(&d->lobby, &d->uv,
-             &(struct lobby_options){.name = "HTTP",
-                                     .via = "http",
-                                     .tls = o->tls,
-                                     .tls_required = o->tls_required,
-                                     .wants_tls = wants_tls,
-                                     .patience_ms = o->patience_ms ? o->patience_ms : HTTP_PATIENCE_MS,
-                                     .audit = o->audit,
-                                     .log = o->log,
-                                     .log_arg = o->log_arg,
-                                     .ctx = d,
-                                     .admitted = admitted});
+  preauth_open(&d->preauth, &d->uv,
+               &(struct preauth_options){.name = "HTTP",
+                                         .via = "http",
+                                         .tls = o->tls,
+                                         .tls_required = o->tls_required,
+                                         .wants_tls = wants_tls,
+                                         .patience_ms = o->patience_ms ? o->patience_ms : HTTP_PATIENCE_MS,
+                                         .audit = o->audit,
+                                         .log = o->log,
+                                         .log_arg = o->log_arg,
+                                         .ctx = d,
+                                         .admitted = admitted});
 }
 
 /* libmicrohttpd's connection limit is higher than ours, because it counts evicted connections until its next run. */
-static bool start_daemon(struct http_door *d, MHD_AccessHandlerCallback handler, void *arg) {
+static bool start_daemon(struct http_acceptor *d, MHD_AccessHandlerCallback handler, void *arg) {
   d->daemon = MHD_start_daemon(
       MHD_USE_NO_LISTEN_SOCKET | MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, handler, arg,
       MHD_OPTION_CONNECTION_LIMIT, 4 * CONNECTIONS_MAX, MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)REQUEST_BYTES_MAX,
@@ -412,7 +413,7 @@ static bool start_daemon(struct http_door *d, MHD_AccessHandlerCallback handler,
   return true;
 }
 
-static int start_listening(struct http_door *d, uint16_t *port) {
+static int start_listening(struct http_acceptor *d, uint16_t *port) {
   const struct listener_events ev = {.ctx = d, .taken = on_taken, .failed = on_accept_failed};
   int fd, rc = listener_bind(d->opt.listen, &fd, port);
   const int err = rc ? 0 : listener_open(&d->listener, &d->uv, fd, &ev);
@@ -421,9 +422,9 @@ static int start_listening(struct http_door *d, uint16_t *port) {
   return dw_fail_errno(-err, "can't listen on %s", d->opt.listen);
 }
 
-int http_door_open(const struct http_options *opt, MHD_AccessHandlerCallback handler, void *arg, struct http_door **out,
-                   uint16_t *port) {
-  struct http_door *d = calloc(1, sizeof *d);
+int http_acceptor_open(const struct http_options *opt, MHD_AccessHandlerCallback handler, void *arg,
+                       struct http_acceptor **out, uint16_t *port) {
+  struct http_acceptor *d = calloc(1, sizeof *d);
   const int err = d ? uv_loop_init(&d->uv) : UV_ENOMEM;
   if (err) {
     free(d);
@@ -447,7 +448,7 @@ int http_door_open(const struct http_options *opt, MHD_AccessHandlerCallback han
   return dw_fail_prefix(rc, "HTTP");
 }
 
-void http_door_close(struct http_door *d) {
+void http_acceptor_close(struct http_acceptor *d) {
   atomic_store(&d->stop, true);
   uv_async_send(&d->wake);
   pthread_join(d->thread, NULL);

@@ -6,22 +6,22 @@
  *
  * Every connection stays in a preauth queue for its whole life. It has HTTP_PATIENCE_MS for each request and
  * response. At the connection limit, each new connection evicts an existing one. */
-#ifndef DW_HTTP_DOOR_H
-#define DW_HTTP_DOOR_H
+#ifndef DW_HTTP_HTTP_ACCEPT_H
+#define DW_HTTP_HTTP_ACCEPT_H
 
 #include <microhttpd.h>
 
 #include "replication/server/http/http.h"
 #include "replication/server/http/http_auth.h"
 
-struct http_door;
+struct http_acceptor;
 
 /* Starts listening, with the same errors as http_server_start. The handler is called in the acceptor's thread. */
-int http_door_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_door **out, uint16_t *port);
-void http_door_close(struct http_door *);
+int http_acceptor_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_acceptor **out, uint16_t *port);
+void http_acceptor_close(struct http_acceptor *);
 
 /* Calls http_login for the handler's current request. On HTTP_PENDING the handler must not queue a response; it will
  * be called again. */
-enum http_verdict http_door_login(struct MHD_Connection *, const char *url, const char **why);
+enum http_verdict http_acceptor_login(struct MHD_Connection *, const char *url, const char **why);
 
 #endif

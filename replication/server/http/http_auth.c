@@ -20,8 +20,8 @@ bool http_basic_parse(const char *text, uint8_t bytes[HTTP_BASIC_BYTES], struct 
   return true;
 }
 
-void http_login_give_up(struct http_caller *c) {
-  if (c->proof) users_proof_end(c->users, c->proof, NULL);
+void http_login_cancel(struct http_caller *c) {
+  if (c->proof) users_check_password_end(c->users, c->proof, NULL);
   c->proof = NULL;
 }
 
@@ -34,18 +34,18 @@ static void note_claim(struct http_caller *c, const struct credentials *given) {
   table_release(t);
 }
 
-static enum proof_verdict by_password(struct http_caller *c, const char *authorization, struct login *login) {
+static enum auth_result by_password(struct http_caller *c, const char *authorization, struct login *login) {
   uint8_t bytes[HTTP_BASIC_BYTES];
   struct credentials given = {.peer = c->peer};
   struct proof *proof = c->proof;
-  enum proof_verdict v = PROOF_WRONG;
+  enum auth_result v = AUTH_WRONG;
   c->proof = NULL;
-  if (proof) return (v = users_proof_end(c->users, proof, login)) == PROOF_PENDING ? PROOF_BUSY : v;
+  if (proof) return (v = users_check_password_end(c->users, proof, login)) == AUTH_PENDING ? AUTH_BUSY : v;
   if (http_basic_parse(authorization, bytes, &given)) {
     note_claim(c, &given);
-    v = users_prove(c->users, &given, login, c->ready, c->arg, &proof);
+    v = users_check_password(c->users, &given, login, c->ready, c->arg, &proof);
   }
-  if (v == PROOF_PENDING) c->proof = proof;
+  if (v == AUTH_PENDING) c->proof = proof;
   explicit_bzero(bytes, sizeof bytes);
   return v;
 }
@@ -61,10 +61,10 @@ static enum http_verdict identify(struct http_caller *c, const char *authorizati
                : HTTP_UNKNOWN;
   }
   switch (by_password(c, authorization, login)) {
-  case PROOF_RIGHT: return HTTP_ALLOWED;
-  case PROOF_PENDING: return HTTP_PENDING;
-  case PROOF_BUSY: *why = "the node is busy checking other passwords; try again"; return HTTP_UNAVAILABLE;
-  case PROOF_UNKNOWN: *why = "this node cannot read its user accounts yet; try again later"; return HTTP_UNAVAILABLE;
+  case AUTH_OK: return HTTP_ALLOWED;
+  case AUTH_PENDING: return HTTP_PENDING;
+  case AUTH_BUSY: *why = "the node is busy checking other passwords; try again"; return HTTP_UNAVAILABLE;
+  case AUTH_UNKNOWN: *why = "this node cannot read its user accounts yet; try again later"; return HTTP_UNAVAILABLE;
   default: *why = "wrong user or password, or the user is disabled"; return HTTP_UNKNOWN;
   }
 }
@@ -80,10 +80,10 @@ enum http_verdict http_login(struct http_caller *c, const char *authorization, c
                           .certificate = c->certificate.kind == CERT_NONE ? NULL : c->certificate.name};
   if (v == HTTP_ALLOWED && login.id != c->recorded) {
     c->recorded = login.id;
-    e.kind = AUDIT_LOG_IN, e.event = "log-in";
+    e.kind = AUDIT_LOGIN, e.event = "log-in";
     audit_record(c->audit, &e);
   }
-  if (v == HTTP_ALLOWED && !users_allow(c->users, &login, RIGHT_MONITOR)) {
+  if (v == HTTP_ALLOWED && !users_allow(c->users, &login, PERM_MONITOR)) {
     v = HTTP_FORBIDDEN;
     *why = "this user does not have the monitor permission";
     e.user = login_name(&login);

@@ -1,8 +1,8 @@
 /* Authenticates and authorizes HTTP requests. A request needs a user with the `monitor` permission, identified by
  * Basic authentication (RFC 7617) or otherwise by the connection's client certificate. Each request is checked
  * separately. */
-#ifndef DW_HTTP_LOGIN_H
-#define DW_HTTP_LOGIN_H
+#ifndef DW_HTTP_HTTP_AUTH_H
+#define DW_HTTP_HTTP_AUTH_H
 
 #include "replication/server/users/users.h"
 #include "replication/tls/cert_name.h"
@@ -15,7 +15,7 @@ struct http_caller {
   struct audit *audit;
   char peer[ADDRESS_SOCKET_BYTES];
   struct cert_name certificate;
-  void (*ready)(void *arg); /* the callback that is passed to users_prove */
+  void (*ready)(void *arg); /* the callback that is passed to users_check_password */
   void *arg;
   /* Private to http_auth.c. Initialize these fields to zero. */
   struct proof *proof;
@@ -29,7 +29,7 @@ enum http_verdict { HTTP_ALLOWED, HTTP_UNKNOWN, HTTP_FORBIDDEN, HTTP_UNAVAILABLE
  * message. HTTP_PENDING means that the password is being verified; call again after `ready` has been called. Logins
  * and refusals are written to the audit log. */
 enum http_verdict http_login(struct http_caller *, const char *authorization, const char *url, const char **why);
-void http_login_give_up(struct http_caller *); /* cancels a pending check; `ready` will not be called */
+void http_login_cancel(struct http_caller *); /* cancels a pending check; `ready` will not be called */
 
 #define HTTP_BASIC_BYTES (USER_NAME_BYTES + USER_PASSWORD_MAX)
 /* Parses a Basic authorization header. Returns true only if it consists of "Basic" (in any case), spaces, and the

@@ -3,8 +3,8 @@
  * Metrics use base units (seconds and bytes), and counter names end in _total. Every sample has the labels `node`
  * and `region`. Samples about a follower also have `follower` and `follower_region`. The output must pass `promtool
  * check metrics`, and docs/reference/metrics.md must have a row for each family. */
-#ifndef DW_CMD_EXPOSITION_H
-#define DW_CMD_EXPOSITION_H
+#ifndef DW_METRICS_EXPOSITION_H
+#define DW_METRICS_EXPOSITION_H
 
 #include "replication/server/metrics/metrics.h"
 
@@ -29,7 +29,7 @@ void expose_seconds(struct exposition *, const char *name, uint64_t ms, const ch
 
 /* Parts of metrics_render. */
 void latency_metrics(struct exposition *); /* metrics_latency.c */
-void outlook_metrics(struct exposition *); /* metrics_forecast.c */
+void forecast_metrics(struct exposition *); /* metrics_forecast.c */
 void process_metrics(struct exposition *); /* metrics_process.c */
 
 #endif

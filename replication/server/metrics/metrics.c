@@ -165,7 +165,7 @@ static void storage_metrics(struct exposition *x) {
 }
 
 static void store_metrics(struct exposition *x) {
-  const struct meter_readings *m = &x->v->meters;
+  const struct latency_snapshot *m = &x->v->meters;
   expose_gauge(x, "store_size_bytes", m->store_bytes, "Size of the store's table files.");
   expose_gauge(x, "store_merge_backlog_bytes", m->merge_backlog_bytes,
                "Estimated bytes that compaction still has to rewrite.");
@@ -389,7 +389,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   store_metrics(&x);
   archive_metrics(&x);
   follower_metrics(&x);
-  outlook_metrics(&x);
+  forecast_metrics(&x);
   delay_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);

@@ -17,7 +17,7 @@ struct node_view {
   bool has_failover; /* there is a coordinator */
   struct failover_report failover;
   struct status_epochs epochs;
-  struct meter_readings meters;
+  struct latency_snapshot meters;
   struct ack_readings acks;
   bool has_resp;
   struct resp_metrics resp;

@@ -4,7 +4,7 @@
 
 #include "replication/server/metrics/exposition.h"
 
-static void disk_metrics(struct exposition *x, const struct disk_outlook *d) {
+static void disk_metrics(struct exposition *x, const struct disk_usage_report *d) {
   if (!d->total_bytes) return;
   expose_gauge(x, "disk_size_bytes", d->total_bytes, "Size of the file system that contains the data directory.");
   expose_gauge(x, "disk_free_bytes", d->free_bytes, "Free space on the file system that contains the data directory.");
@@ -40,7 +40,7 @@ static const struct {
                "How far the follower's wall clock is ahead of this node's. Negative if it is behind."}};
 
 static void follower_sample(struct exposition *x, enum figure which, const dw_follower_status *f) {
-  const struct follower_outlook o = outlook_of(&x->v->epochs.outlook, f);
+  const struct follower_forecast o = forecast_for_follower(&x->v->epochs.node_forecast, f);
   char region[2 * DW_REGION_BYTES + 4], begin[512], seconds[32];
   expose_label(region, sizeof region, f->region);
   snprintf(begin, sizeof begin, "dabbawal_%s{%s,follower=\"%llu\",follower_region=\"%s\"", figures[which].name, x->base,
@@ -59,9 +59,9 @@ static void follower_sample(struct exposition *x, enum figure which, const dw_fo
   }
 }
 
-void outlook_metrics(struct exposition *x) {
+void forecast_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  const struct outlook *o = &x->v->epochs.outlook;
+  const struct node_forecast *o = &x->v->epochs.node_forecast;
   disk_metrics(x, &o->disk);
   expose_gauge(x, "writes_in_doubt", doubt_writes(&o->doubt),
                "Number of logged but uncommitted writes, up to and including the last one whose client was told that "

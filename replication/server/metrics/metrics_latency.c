@@ -23,7 +23,7 @@ static void commits(struct exposition *x) {
   static const char name[] = "commit_duration_seconds";
   expose_family(x, name, "histogram",
                 "Time from queuing a write until its reply is ready, including writes that time out.");
-  for (unsigned i = 0; i < METER_MODES; i++) {
+  for (unsigned i = 0; i < LATENCY_MODES; i++) {
     char more[32];
     snprintf(more, sizeof more, ",mode=\"%s\"", status_mode((dw_mode)(DW_ASYNC + i)));
     histogram(x, name, more, &x->v->meters.commits[i]);

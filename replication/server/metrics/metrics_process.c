@@ -19,8 +19,8 @@ void metrics_process(struct node_view *v) {
   }
   v->resident_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
   v->virtual_bytes = pages * (uint64_t)sysconf(_SC_PAGESIZE);
-  struct process_facts facts;
-  process_facts_get(&facts);
+  struct process_info facts;
+  process_info_get(&facts);
   v->max_fds = facts.file_limit;
   v->open_fds = facts.open_files;
   struct stat tasks; /* its link count is the number of threads plus two */

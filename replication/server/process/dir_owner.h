@@ -1,6 +1,6 @@
 /* Keeps a command that runs as root from leaving files that the node's user cannot use. */
-#ifndef DW_SERVER_OWNER_H
-#define DW_SERVER_OWNER_H
+#ifndef DW_PROCESS_DIR_OWNER_H
+#define DW_PROCESS_DIR_OWNER_H
 
 /* Call before writing into `dir`. The owner of `dir` is that of the file `marker` in it. Returns DW_INVALID, with the
  * command to use instead, if the process is root and what it creates there would not belong to that owner. Returns DW_OK

@@ -18,7 +18,7 @@
 #include "wal/base/status.h"
 
 struct logger {
-  struct log_queue *queue;
+  struct logger_queue *queue;
   struct events *events;
   _Atomic dw_log_level least;
   char *path; /* NULL: stderr */
@@ -64,7 +64,7 @@ static bool write_line(struct logger *l, const struct log_line *line) {
   return (!l->torn || write_all(l, "\n", 1)) && write_all(l, out, n);
 }
 
-static void open_anew(struct logger *l) {
+static void reopen_file(struct logger *l) {
   char text[LOG_LINE_BYTES];
   struct log_line line = {DW_LOG_INFO, env_posix()->ops->wall_ns(env_posix()), "log file reopened"};
   int fd = open_file(l->path);
@@ -82,7 +82,7 @@ static void open_anew(struct logger *l) {
 
 static bool take_line(void *arg, const struct log_line *line) {
   struct logger *l = arg;
-  if (atomic_exchange(&l->reopen, false)) open_anew(l);
+  if (atomic_exchange(&l->reopen, false)) reopen_file(l);
   if (line->text) events_add(l->events, line); /* kept even if the disk is full */
   return !line->text || write_line(l, line);
 }
@@ -110,8 +110,8 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
     if (l->fd < 0)
       rc = l->path ? dw_fail_errno(errno, "can't open the log file %s", path) : dw_fail_nomem(strlen(path));
   }
-  bool was_open = rc == DW_OK && path && others_out_of_file(l->fd);
-  if (rc == DW_OK) rc = log_queue_create(env_posix(), least, &(struct log_sink){take_line, dispose, l}, &l->queue);
+  bool was_open = rc == DW_OK && path && file_perms_restrict_file(l->fd);
+  if (rc == DW_OK) rc = logger_queue_create(env_posix(), least, &(struct log_sink){take_line, dispose, l}, &l->queue);
   if (rc) {
     dispose(l);
     return rc;
@@ -124,16 +124,16 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
 }
 
 void logger_close(struct logger *l) {
-  if (l) (void)log_queue_close(l->queue, LOG_CLOSE_MS);
+  if (l) (void)logger_queue_close(l->queue, LOG_CLOSE_MS);
 }
 
 void logger_flush(struct logger *l, uint32_t timeout_ms) {
-  (void)log_queue_flush(l->queue, timeout_ms);
+  (void)logger_queue_flush(l->queue, timeout_ms);
 }
 
 void logger_level(struct logger *l, dw_log_level least) {
   l->least = least;
-  log_queue_level(l->queue, least);
+  logger_queue_set_level(l->queue, least);
 }
 
 bool logger_to_file(const struct logger *l) {
@@ -147,16 +147,16 @@ struct events *logger_events(const struct logger *l) {
 void logger_reopen(struct logger *l) {
   if (!l->path) return;
   atomic_store(&l->reopen, true);
-  log_queue_nudge(l->queue);
+  logger_queue_nudge(l->queue);
 }
 
 void logger_engine(void *arg, dw_log_level level, const char *line) {
   const struct logger *l = arg;
-  log_queue_line(l->queue, level, line);
+  logger_queue_add(l->queue, level, line);
 }
 
 void logger_options(struct logger *l, dw_options *o) {
-  o->log = log_queue_line;
+  o->log = logger_queue_add;
   o->log_arg = l->queue;
 }
 

@@ -36,7 +36,7 @@ static void wait_for_memory(void) {
 }
 
 /* Looks up std::set_new_handler(void (*)()) by its mangled name, because this file is C. */
-void memory_wait_install(void) {
+void oom_retry_install(void) {
   void *found = dlsym(RTLD_DEFAULT, "_ZSt15set_new_handlerPFvvE");
   if (!found) return;
   memcpy(&set_new_handler, &found, sizeof found);

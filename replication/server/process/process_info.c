@@ -39,8 +39,8 @@ static uint64_t stat_field(const char *line, int number) {
   return at ? strtoull(at, NULL, 10) : 0;
 }
 
-void process_facts_get(struct process_facts *p) {
-  *p = (struct process_facts){.pid = (uint64_t)getpid(), .wall_ms = clock_ms(CLOCK_REALTIME)};
+void process_info_get(struct process_info *p) {
+  *p = (struct process_info){.pid = (uint64_t)getpid(), .wall_ms = clock_ms(CLOCK_REALTIME)};
   struct rlimit files;
   if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur != RLIM_INFINITY) p->file_limit = files.rlim_cur;
   p->open_files = open_files(p->file_limit);

@@ -1,6 +1,6 @@
 /* How much memory this process may use. */
-#ifndef DW_CMD_MEMORY_LIMIT_H
-#define DW_CMD_MEMORY_LIMIT_H
+#ifndef DW_PROCESS_PROCESS_MEMORY_LIMIT_H
+#define DW_PROCESS_PROCESS_MEMORY_LIMIT_H
 
 #include <stdint.h>
 

@@ -1,8 +1,8 @@
 /* Keeps the most recent log lines above debug level in memory, for /events (docs/monitoring/status-page.md).
  * Consecutive identical lines are counted instead of stored, so that a repeated error does not evict its cause. Only
  * log lines are kept, and they contain no passwords, keys or values. */
-#ifndef DW_SERVER_EVENTS_H
-#define DW_SERVER_EVENTS_H
+#ifndef DW_PROCESS_RECENT_EVENTS_H
+#define DW_PROCESS_RECENT_EVENTS_H
 
 #include "engine/core/logger_queue.h"
 

@@ -23,7 +23,7 @@ static bool read_text(int tasks, uint64_t id, const char *file, char *text, size
   return n > 0;
 }
 
-static enum thread_doing in_call(long number, const unsigned long long arg[4]) {
+static enum thread_activity in_call(long number, const unsigned long long arg[4]) {
   switch (number) {
 #ifdef SYS_futex_time64
   case SYS_futex_time64:
@@ -46,7 +46,7 @@ static enum thread_doing in_call(long number, const unsigned long long arg[4]) {
 }
 
 /* "running", or the call's number and its arguments; -1 in a page fault. */
-static enum thread_doing doing_of(const char *text) {
+static enum thread_activity doing_of(const char *text) {
   unsigned long long arg[4];
   char *at;
   if (strncmp(text, "running", 7) == 0) return THREAD_RUNNING;
@@ -56,9 +56,9 @@ static enum thread_doing doing_of(const char *text) {
   return in_call(number, arg);
 }
 
-static struct thread_seen look_at(int tasks, uint64_t id) {
+static struct thread_sample look_at(int tasks, uint64_t id) {
   static const char sleeps[] = "\nvoluntary_ctxt_switches:";
-  struct thread_seen t = {.id = id, .doing = THREAD_IN_CALL};
+  struct thread_sample t = {.id = id, .doing = THREAD_IN_CALL};
   char status[8192], call[256];
   if (!read_text(tasks, id, "status", status, sizeof status) || !read_text(tasks, id, "syscall", call, sizeof call))
     return t;
@@ -70,7 +70,7 @@ static struct thread_seen look_at(int tasks, uint64_t id) {
   return t;
 }
 
-size_t watchdog_threads(struct thread_seen out[WATCHDOG_THREADS]) {
+size_t watchdog_threads(struct thread_sample out[WATCHDOG_THREADS]) {
   DIR *tasks = opendir("/proc/self/task");
   if (!tasks) return 0;
   const uint64_t self = (uint64_t)gettid();

@@ -30,8 +30,8 @@
 #include "wal/base/status.h"
 
 #define SPARE 128u
-#define UNKNOWN_ARGS 16
-#define LOCAL_LOOK_MS 250u
+#define PREAUTH_COMMAND_ARGS 16
+#define ADMIN_SOCKET_CHECK_MS 250u
 
 /* ---- connections that have not logged in ----------------------------------------------------------- */
 
@@ -42,40 +42,40 @@ static void list(struct conn *c) {
   c->quit = true;
 }
 
-bool door_passes(struct conn *c) {
-  if (!access_granted(c)) return true;
-  c->unknown = false;
-  lobby_forget(&c->l->lobby, &c->stranger);
+bool accept_admit(struct conn *c) {
+  if (!auth_granted(c)) return true;
+  c->needs_login = false;
+  preauth_forget(&c->l->preauth, &c->unauthenticated);
   list(c);
   return c->listed;
 }
 
-void door_watch(struct conn *c) {
-  lobby_watch(&c->l->lobby, &c->stranger,
-              c->blocking.reason == BLOCK_NONE || c->blocking.reason == BLOCK_END ? LOBBY_LOGIN : LOBBY_PROOF);
+void accept_watch_login(struct conn *c) {
+  preauth_watch(&c->l->preauth, &c->unauthenticated,
+                c->blocking.reason == BLOCK_NONE || c->blocking.reason == BLOCK_END ? PREAUTH_LOGIN : PREAUTH_PASSWORD);
 }
 
-bool door_refuses(struct conn *c, enum resp_result r) {
+bool accept_reject_oversized(struct conn *c, enum resp_result r) {
   const struct resp_parser *p = &c->input.parser;
-  const bool large =
-      r == RESP_COMMAND ? c->input.parsed_bytes > UNKNOWN_BYTES || p->argc > UNKNOWN_ARGS
-      : r == RESP_MORE  ? c->input.buf.len - c->input.used >= UNKNOWN_BYTES ||
-                             (p->expect > 0 && (p->expect + (int64_t)p->argc > UNKNOWN_ARGS || p->bulk > UNKNOWN_BYTES))
-                       : p->skippable;
+  const bool large = r == RESP_COMMAND ? c->input.parsed_bytes > PREAUTH_COMMAND_BYTES || p->argc > PREAUTH_COMMAND_ARGS
+                     : r == RESP_MORE  ? c->input.buf.len - c->input.used >= PREAUTH_COMMAND_BYTES ||
+                                            (p->expect > 0 && (p->expect + (int64_t)p->argc > PREAUTH_COMMAND_ARGS ||
+                                                               p->bulk > PREAUTH_COMMAND_BYTES))
+                                      : p->skippable;
   if (!large) return false;
   conn_error(
       c,
       "NOAUTH Authentication required. Until the client logs in, a command may have at most %d bytes and %d arguments.",
-      UNKNOWN_BYTES, UNKNOWN_ARGS);
+      PREAUTH_COMMAND_BYTES, PREAUTH_COMMAND_ARGS);
   resp_parser_free(&c->input.parser);
   c->quit = true;
   return true;
 }
 
-static void expel(struct stranger *s, bool late) {
-  struct conn *c = (struct conn *)(void *)((char *)s - offsetof(struct conn, stranger));
+static void expel(struct unauthenticated *s, bool late) {
+  struct conn *c = (struct conn *)(void *)((char *)s - offsetof(struct conn, unauthenticated));
   if (late && c->blocking.reason == BLOCK_NONE && !c->quit && !c->output.sending &&
-      access_granted(c)) { /* a login is no longer required */
+      auth_granted(c)) { /* a login is no longer required */
     conn_resume(c);
     return;
   }
@@ -92,12 +92,12 @@ static void expel(struct stranger *s, bool late) {
   conn_drop(c);
 }
 
-bool door_hears_tls(struct conn *c) {
+bool accept_reject_tls(struct conn *c) {
   const enum tls_sniffed is =
       c->tls ? TLS_IS_PLAIN : tls_sniff(c->input.buf.data + c->input.used, c->input.buf.len - c->input.used);
   c->heard = is != TLS_UNDECIDED;
   if (is != TLS_IS_TLS) return false;
-  lobby_refused_tls(&c->l->lobby, c->peer);
+  preauth_refused_tls(&c->l->preauth, c->peer);
   resp_raw(&c->output.buf, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
   conn_said(c);
   c->quit = true;
@@ -126,12 +126,12 @@ static struct conn *conn_create(struct resp_loop *l) {
 }
 
 /* Sets the peer's address, and the identity that the admin socket or a certificate proves. */
-static void introduce(struct conn *c) {
+static void identify_peer(struct conn *c) {
   struct sockaddr_storage peer;
   int len = sizeof peer;
   if (c->local) {
-    snprintf(c->peer, sizeof c->peer, LOCAL_SOCKET_NAME ":0");
-    access_by_local_socket(c);
+    snprintf(c->peer, sizeof c->peer, ADMIN_SOCKET_NAME ":0");
+    auth_by_admin_socket(c);
     return;
   }
   uv_tcp_nodelay(&c->tcp, 1);
@@ -139,19 +139,19 @@ static void introduce(struct conn *c) {
   if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&peer, &len) == 0)
     address_format((struct sockaddr *)&peer, c->peer, sizeof c->peer);
   const struct cert_name *who = c->tls ? &tls_peer(c->tls)->who : NULL;
-  if (who && who->kind == CERT_CLIENT) access_by_certificate(c, who->name);
-  if (who && who->kind == CERT_NODE) access_by_node(c, who->name);
+  if (who && who->kind == CERT_CLIENT) auth_by_certificate(c, who->name);
+  if (who && who->kind == CERT_NODE) auth_by_node(c, who->name);
 }
 
 static void welcome(struct conn *c) {
   c->id = clients_next_id(c->s);
   c->read = conn_default_read(c->s);
   c->was_master = server_role(c->s) == DW_PRIMARY;
-  c->stranger = (struct stranger){.since_ns = c->since_ns, .expel = expel};
-  introduce(c);
+  c->unauthenticated = (struct unauthenticated){.since_ns = c->since_ns, .expel = expel};
+  identify_peer(c);
   clients_show(c);
-  c->unknown = !access_granted(c);
-  if (!c->unknown) list(c);
+  c->needs_login = !auth_granted(c);
+  if (!c->needs_login) list(c);
   conn_resume(c);
 }
 
@@ -159,7 +159,7 @@ static void left(void *loop) {
   atomic_fetch_sub(&((struct resp_loop *)loop)->load, 1);
 }
 
-static void enter(struct resp_loop *l, struct entrance *e, bool local) {
+static void enter(struct resp_loop *l, struct admitted_conn *e, bool local) {
   struct conn *c = conn_create(l);
   if (!c) {
     close(e->fd);
@@ -180,42 +180,42 @@ static void enter(struct resp_loop *l, struct entrance *e, bool local) {
   }
 }
 
-static void admitted(void *loop, struct entrance *e) {
+static void admitted(void *loop, struct admitted_conn *e) {
   enter(loop, e, false);
 }
 
 void conn_adopt(struct resp_loop *l, int fd) {
   struct resp_server *s = l->s;
-  while (l->lobby.count >= SPARE && atomic_load(&s->strangers) + clients_count(s) >= s->opt.max_clients)
-    lobby_make_room(&l->lobby);
+  while (l->preauth.count >= SPARE && atomic_load(&s->unauthenticated_count) + clients_count(s) >= s->opt.max_clients)
+    preauth_evict(&l->preauth);
   if (s->opt.tls)
-    lobby_take(&l->lobby, fd);
+    preauth_accept(&l->preauth, fd);
   else
-    enter(l, &(struct entrance){.fd = fd, .since_ns = server_now_ns()}, false);
+    enter(l, &(struct admitted_conn){.fd = fd, .since_ns = server_now_ns()}, false);
 }
 
-void door_open(struct resp_loop *l) {
+void accept_open(struct resp_loop *l) {
   const struct resp_options *o = &l->s->opt;
-  lobby_open(&l->lobby, &l->uv,
-             &(struct lobby_options){.name = "RESP",
-                                     .via = "resp",
-                                     .tls = o->tls,
-                                     .tls_required = o->tls_required,
-                                     .wants_tls = "-ERR this port wants TLS, but the client sent plain text. No "
-                                                  "command was run; enable TLS in the client\r\n",
-                                     .patience_ms = o->login_ms,
-                                     .total = &l->s->strangers,
-                                     .audit = o->audit,
-                                     .log = o->log,
-                                     .log_arg = o->log_arg,
-                                     .ctx = l,
-                                     .admitted = admitted,
-                                     .left = left});
+  preauth_open(&l->preauth, &l->uv,
+               &(struct preauth_options){.name = "RESP",
+                                         .via = "resp",
+                                         .tls = o->tls,
+                                         .tls_required = o->tls_required,
+                                         .wants_tls = "-ERR this port wants TLS, but the client sent plain text. No "
+                                                      "command was run; enable TLS in the client\r\n",
+                                         .patience_ms = o->login_ms,
+                                         .total = &l->s->unauthenticated_count,
+                                         .audit = o->audit,
+                                         .log = o->log,
+                                         .log_arg = o->log_arg,
+                                         .ctx = l,
+                                         .admitted = admitted,
+                                         .left = left});
 }
 
 /* ---- the admin socket ------------------------------------------------------------------------------ */
 
-struct local_door {
+struct admin_listener {
   struct resp_server *s;
   uv_timer_t timer;
   struct listener listener; /* once closed, it may be opened again at the timer's next tick */
@@ -225,11 +225,11 @@ struct local_door {
 
 static int on_local(void *ctx, int fd, const struct sockaddr *from) {
   static const char refusal[] = "-NOPERM only root and the OS user that runs the node may use the admin socket\r\n";
-  struct resp_loop *l = ((struct local_door *)ctx)->s->loops[0];
+  struct resp_loop *l = ((struct admin_listener *)ctx)->s->loops[0];
   (void)from;
-  if (local_socket_trusts(fd)) {
+  if (admin_socket_trusts(fd)) {
     atomic_fetch_add(&l->load, 1);
-    enter(l, &(struct entrance){.fd = fd, .since_ns = server_now_ns()}, true);
+    enter(l, &(struct admitted_conn){.fd = fd, .since_ns = server_now_ns()}, true);
   } else {
     (void)send(fd, refusal, sizeof refusal - 1, MSG_NOSIGNAL);
     close(fd);
@@ -237,40 +237,40 @@ static int on_local(void *ctx, int fd, const struct sockaddr *from) {
   return 0;
 }
 
-static void local_trouble(void *ctx, const char *why) {
-  struct local_door *d = ctx;
+static void admin_socket_failed(void *ctx, const char *why) {
+  struct admin_listener *d = ctx;
   if (!d->complained)
     server_log(d->s, DW_LOG_WARN,
                "RESP: the admin socket in the data directory cannot accept connections at the moment: %s", why);
   d->complained = true;
 }
 
-static void local_listen(struct local_door *d) {
-  const struct listener_events ev = {.ctx = d, .taken = on_local, .failed = local_trouble};
+static void local_listen(struct admin_listener *d) {
+  const struct listener_events ev = {.ctx = d, .taken = on_local, .failed = admin_socket_failed};
   int fd, err;
-  if (local_socket_bind(d->dir_fd, d->s->opt.data, &fd)) {
-    local_trouble(d, dw_last_error());
+  if (admin_socket_bind(d->dir_fd, d->s->opt.data, &fd)) {
+    admin_socket_failed(d, dw_last_error());
   } else if ((err = listener_open(&d->listener, d->timer.loop, fd, &ev))) {
     close(fd);
-    local_trouble(d, uv_strerror(err));
+    admin_socket_failed(d, uv_strerror(err));
   }
 }
 
-static void local_shut(struct local_door *d) {
+static void local_shut(struct admin_listener *d) {
   listener_close(&d->listener);
-  local_socket_remove(d->dir_fd);
+  admin_socket_remove(d->dir_fd);
 }
 
 static void on_local_timer(uv_timer_t *t) {
-  struct local_door *d = t->data;
+  struct admin_listener *d = t->data;
   const bool wanted = d->s->opt.tls || users_any(d->s->opt.users) || users_login_required(d->s->opt.users);
   if (wanted && !d->listener.open) local_listen(d);
   if (!wanted && d->listener.open) local_shut(d);
 }
 
-int door_local_start(struct resp_server *s) {
+int accept_start_admin_socket(struct resp_server *s) {
   if (!s->opt.data) return DW_OK;
-  struct local_door *d = calloc(1, sizeof *d);
+  struct admin_listener *d = calloc(1, sizeof *d);
   if (!d) return dw_fail_nomem(sizeof *d);
   if ((d->dir_fd = open(s->opt.data, O_PATH | O_DIRECTORY | O_CLOEXEC)) < 0) {
     const int rc = dw_fail_errno(errno, "RESP: cannot open the data directory %s for the admin socket", s->opt.data);
@@ -279,17 +279,17 @@ int door_local_start(struct resp_server *s) {
   }
   d->s = s;
   s->local = d;
-  local_socket_remove(d->dir_fd);
+  admin_socket_remove(d->dir_fd);
   uv_timer_init(&s->loops[0]->uv, &d->timer);
   d->timer.data = d;
-  uv_timer_start(&d->timer, on_local_timer, LOCAL_LOOK_MS, LOCAL_LOOK_MS);
+  uv_timer_start(&d->timer, on_local_timer, ADMIN_SOCKET_CHECK_MS, ADMIN_SOCKET_CHECK_MS);
   on_local_timer(&d->timer);
   return DW_OK;
 }
 
-void door_close(struct resp_loop *l) {
-  struct local_door *d = l->index == 0 ? l->s->local : NULL;
-  lobby_close(&l->lobby);
+void accept_close(struct resp_loop *l) {
+  struct admin_listener *d = l->index == 0 ? l->s->local : NULL;
+  preauth_close(&l->preauth);
   if (!d) return;
   local_shut(d);
   uv_close((uv_handle_t *)&d->timer, NULL);

@@ -1,23 +1,23 @@
 /* Checks a command and its arguments against a user's permissions, as the command table specifies. These functions
  * do no I/O and may be called from any thread. */
-#ifndef DW_RESP_PERMIT_H
-#define DW_RESP_PERMIT_H
+#ifndef DW_RESP_ACL_CHECK_H
+#define DW_RESP_ACL_CHECK_H
 
 #include "replication/server/resp/command.h"
 #include "replication/server/users/user_record.h"
 
-enum lack { LACKS_NOTHING, LACKS_RIGHT, LACKS_KEY, LACKS_CHANNEL };
+enum denial { ACL_ALLOWED, ACL_DENIED_COMMAND, ACL_DENIED_KEY, ACL_DENIED_CHANNEL };
 
 /* Returns the reason why the user may not run the command, or ACL_ALLOWED. The command's arity must be valid. For a
  * script, only the declared keys are checked; each command that the script calls is checked separately. */
-enum lack permit_command(const struct user_record *, const struct cmd *, const struct cmd_spec *);
+enum denial acl_check_command(const struct user_record *, const struct cmd *, const struct cmd_spec *);
 /* True if the user may subscribe to the channel, or to the PSUBSCRIBE pattern if `pattern` is set. Every user may
  * subscribe to Sentinel's channels. */
-bool permit_listening(const struct user_record *, const uint8_t *channel, size_t n, bool pattern);
+bool acl_may_subscribe(const struct user_record *, const uint8_t *channel, size_t n, bool pattern);
 
 const struct subcommand *subcommand_of(const struct cmd *, const struct cmd_spec *); /* NULL: no known subcommand is named */
 #define COMMAND_NAME_BYTES 64u
 void command_name(const struct cmd *, const struct cmd_spec *, char out[COMMAND_NAME_BYTES]); /* such as "get", "config|set" */
-const char *lack_text(enum lack); /* the reason for the audit log; a static string */
+const char *denial_text(enum denial); /* the reason for the audit log; a static string */
 
 #endif

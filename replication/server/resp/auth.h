@@ -2,8 +2,8 @@
  * module also writes refusals, logins and administrative commands to the audit log.
  *
  * Call these functions on the connection's event loop, unless a comment says otherwise. */
-#ifndef DW_RESP_ACCESS_H
-#define DW_RESP_ACCESS_H
+#ifndef DW_RESP_AUTH_H
+#define DW_RESP_AUTH_H
 
 #include "replication/server/resp/command.h"
 #include "replication/server/users/user_table.h"
@@ -17,65 +17,65 @@ struct access {
   const atomic_uint_fast64_t *version; /* the login is valid while *version equals `seen`; NULL: check it again */
   uint64_t seen;
   struct login login;
-  enum login_by door; /* the kind of identity that the transport has proved */
+  enum login_by transport_login; /* the kind of identity that the transport has proved */
   char *certificate;  /* the name in the client's certificate; NULL: it presented none */
   bool ended;         /* the login was revoked, so the connection closes after the next refusal */
   bool changed;       /* the user may have changed since the subscriptions were checked */
-  struct proving *proving;
-  enum proof_verdict verdict; /* the result of the current command's password check */
-  bool proved;                /* that check has finished, so `verdict` is valid */
-  struct user *lent;          /* the reference that auth_user_for_worker holds */
+  struct password_work *password_work;
+  enum auth_result verdict; /* the result of the current command's password check */
+  bool password_checked;                /* that check has finished, so `verdict` is valid */
+  struct user *worker_user;          /* the reference that auth_user_for_worker holds */
   atomic_uint shown;          /* the user's id, for other loops to read */
 };
 
 /* Call one of the first three before the first command, if the client connected through the admin socket or
  * presented a verified client or node certificate. The name is copied. auth_reset returns to that identity, for
  * RESET. If a certificate does not name a user, the client has to log in with a password. */
-void access_by_local_socket(struct conn *);
-void access_by_certificate(struct conn *, const char *name);
-void access_by_node(struct conn *, const char *name);
-void access_reset(struct conn *);
+void auth_by_admin_socket(struct conn *);
+void auth_by_certificate(struct conn *, const char *name);
+void auth_by_node(struct conn *, const char *name);
+void auth_reset(struct conn *);
 /* True if the client may run commands, which is always the case if no login is required. This call is cheap. */
-bool access_granted(struct conn *);
-uint32_t access_user_id(const struct conn *); /* recorded with its commits; USER_ID_NOBODY without a login */
-void access_closes(struct conn *);            /* cancels a password check that is in progress */
-void access_forget(struct conn *);            /* frees the state; no work for the connection may be in progress */
+bool auth_granted(struct conn *);
+uint32_t auth_user_id(const struct conn *); /* recorded with its commits; USER_ID_NOBODY without a login */
+void auth_cancel_password_check(struct conn *);            /* cancels a password check that is in progress */
+void auth_free(struct conn *);            /* frees the state; no work for the connection may be in progress */
 
 /* True if commands need no permission check, because there are still no users. */
-static inline bool access_is_free(const struct access *a) {
+static inline bool auth_is_unrestricted(const struct access *a) {
   return a->version && atomic_load_explicit(a->version, memory_order_acquire) == a->seen && !a->login.user;
 }
 /* True if the client may run the command, whose arity must be valid. Otherwise the error has been sent. */
-bool access_permits(struct conn *, const struct cmd *, const struct cmd_spec *);
+bool auth_permits(struct conn *, const struct cmd *, const struct cmd_spec *);
 /* Call after a command that has read data. Since a follower admitted the command without a login, it may have
  * applied the creation of the first users and writes that came after it. In that case this function closes the
  * connection without sending the reply. */
-void access_has_read(struct conn *);
+void auth_recheck_after_read(struct conn *);
 /* Like auth_permits, for a queued command when EXEC runs. */
-bool access_permits_still(struct conn *, const struct cmd *);
-void access_refuse_key(struct conn *, const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
+bool auth_permits_queued(struct conn *, const struct cmd *);
+void auth_refuse_key(struct conn *, const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
 /* True if the user had these permissions (PERM_*, EVERY_KEY) when the current command was checked. */
-bool access_has(const struct conn *, unsigned rights);
+bool auth_has_permissions(const struct conn *, unsigned rights);
 /* True if the user is still allowed all of the connection's subscriptions. */
-bool access_listens(struct conn *);
+bool auth_permits_subscriptions(struct conn *);
 /* Returns the user whose key patterns a worker must apply to the current command, or NULL if the user has these
  * permissions on every key. The record is valid until the next call. */
-const struct user_record *access_lend(struct conn *, unsigned rights);
-void access_give(struct conn *, struct job *); /* makes the job's scripts run with the user's permissions */
+const struct user_record *auth_user_for_worker(struct conn *, unsigned rights);
+void auth_attach_user(struct conn *, struct job *); /* makes the job's scripts run with the user's permissions */
 
 /* True if user accounts are in effect. Otherwise `default` accepts any password, as in a Redis without one. */
-bool access_has_users(struct conn *);
+bool auth_has_users(struct conn *);
 /* Logs in, for AUTH and HELLO. `name` and `password` are argument indexes; a `name` of 0 means the user `default`.
  * If the result is false, the handler must return *h without a reply of its own. */
-bool access_log_in(struct conn *, const struct cmd *, size_t name, size_t password, enum handled *h);
-void access_refuse_stranger(struct conn *, const char *noauth); /* sends the error for a client that has not logged in */
+bool auth_log_in(struct conn *, const struct cmd *, size_t name, size_t password, enum handled *h);
+void auth_refuse_unauthenticated(struct conn *, const char *noauth); /* sends the error for a client that has not logged in */
 
 /* Writes an event about this connection to the audit log. Any thread may call this while a reference to the
  * connection is held. If the event's `user` is NULL, the connection's user is filled in, which is safe only on the
  * connection's loop. */
-void access_record(const struct conn *, struct audit_event);
+void auth_audit(const struct conn *, struct audit_event);
 /* Call after a handler has run. Records the command in the audit log if it is administrative. `errors` is the loop's
  * error count before the handler ran. */
-void access_ran(struct conn *, const struct cmd *, const struct cmd_spec *, uint64_t errors);
+void auth_audit_command(struct conn *, const struct cmd *, const struct cmd_spec *, uint64_t errors);
 
 #endif

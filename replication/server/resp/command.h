@@ -19,7 +19,7 @@
 #define OUT_HARD (256u << 20) /* a reply that would leave more bytes unsent is refused */
 
 struct conn;
-struct edit;
+struct key_command;
 
 /* A parsed command. argv[0] is its name, and argl holds the lengths. The arguments are not NUL-terminated. */
 struct cmd {
@@ -55,7 +55,7 @@ typedef enum handled (*cmd_fn)(struct conn *, const struct cmd *);
 /* Runs a command that reads or writes keys, and appends the reply to e->reply. That may be an error reply if the
  * function has not changed anything. Returns DW_OK, or an error that fails the whole command or transaction. The
  * function may be run again from the start. */
-typedef int (*edit_fn)(struct edit *e, const struct cmd *);
+typedef int (*key_command_fn)(struct key_command *e, const struct cmd *);
 
 enum cmd_flags {
   CMD_WRITE = 1,     /* a follower answers -READONLY */
@@ -67,14 +67,14 @@ enum cmd_flags {
   CMD_SENTINEL = 64, /* Redis Sentinel also has this command */
   CMD_SECRET = 128,  /* SLOWLOG must not record its arguments */
   CMD_WALKS = 256,   /* may take long, so inside a transaction it gets an error */
-  CMD_NEWER = 512,   /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
+  CMD_FORMAT_2 = 512,   /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
   CMD_SCRIPT = 1024 /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 
 /* Who may run a command. The user needs all of the PERM_* bits that the table names, on each of the command's keys.
  * The first three values below can be used instead. A command with the value 0 is refused to everyone. */
-enum cmd_rights {
+enum cmd_permissions {
   ANYBODY = 1 << 8,  /* allowed even before login */
   ANY_USER = 1 << 9, /* any user who has logged in; subcommands state their own requirements */
   READ_OR_WRITE = 1 << 10,
@@ -116,7 +116,7 @@ struct cmd_spec {
   unsigned flags;
   unsigned rights;
   cmd_fn fn;
-  edit_fn edit;                      /* NULL: the command does not access keys */
+  key_command_fn key_command;                      /* NULL: the command does not access keys */
   int first_key, last_key, key_step; /* argument indexes, as COMMAND reports them */
   const char *group;                 /* the command group, as Redis names it */
   const char *args, *summary;        /* help text: the arguments, and what the command does */
@@ -156,10 +156,10 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
 #define ALL_KEYS 1, -1, 1
 #define SECOND_KEY 2, 2, 1
 #define KEYS_AND_VALUES 1, -1, 2
-#define COMMAND(name, arity, flags, rights, fn, edit, keys, group, args, summary, differs)                             \
-  { name, arity, flags, rights, fn, edit, keys, group, args, summary, differs, NULL, 0, 0 }
-#define CONTAINER(name, flags, edit, group, summary, differs, subs)                                                    \
-  { name, -2, flags, ANY_USER, cmd_container, edit, NO_KEY, group, "subcommand [argument ...]", summary, differs, subs, 0, 0 }
+#define COMMAND(name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs)                             \
+  { name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs, NULL, 0, 0 }
+#define CONTAINER(name, flags, key_command, group, summary, differs, subs)                                                    \
+  { name, -2, flags, ANY_USER, cmd_container, key_command, NO_KEY, group, "subcommand [argument ...]", summary, differs, subs, 0, 0 }
 #define COMMAND_LIST(variable, specs)                                                                                  \
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}

@@ -13,8 +13,8 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 static enum command_needs needs_of(unsigned asks) {
   if (asks & ANYBODY) return NEEDS_NOTHING;
   if (asks & (ANY_USER | ON_CHANNELS)) return NEEDS_LOGIN; /* every user may subscribe to Sentinel's channels */
-  if (asks & READ_OR_WRITE) return NEEDS_ONE_RIGHT;
-  return asks & EVERY_KEY ? NEEDS_ALL_KEYS : NEEDS_RIGHTS;
+  if (asks & READ_OR_WRITE) return NEEDS_ANY_PERM;
+  return asks & EVERY_KEY ? NEEDS_ALL_KEYS : NEEDS_ALL_PERMS;
 }
 
 static void add(const struct cmd_spec *spec, const struct subcommand *sub) {
@@ -23,9 +23,9 @@ static void add(const struct cmd_spec *spec, const struct subcommand *sub) {
   struct acl_command *c = &all.at[all.count++];
   snprintf(c->name, sizeof c->name, "%s%s%s", spec->name, sub ? "|" : "", sub ? sub->name : "");
   c->needs = spec->subs && !sub ? NEEDS_SUBCOMMAND : needs_of(asks);
-  c->rights = asks & READ_OR_WRITE ? READ_AND_WRITE : asks & RIGHTS_ALL;
-  const bool flushes = asks & EVERY_KEY && asks & RIGHT_WRITE;
-  c->dangerous = asks & (RIGHT_ADMIN | RIGHT_MONITOR) || flushes || strcmp(c->name, "keys") == 0;
+  c->rights = asks & READ_OR_WRITE ? READ_AND_WRITE : asks & PERMS_ALL;
+  const bool flushes = asks & EVERY_KEY && asks & PERM_WRITE;
+  c->dangerous = asks & (PERM_ADMIN | PERM_MONITOR) || flushes || strcmp(c->name, "keys") == 0;
 }
 
 static void build(void) {

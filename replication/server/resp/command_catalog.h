@@ -1,7 +1,7 @@
 /* The command table as one flat list of commands and subcommands, with their ACL categories. The list is built once and never freed.
  * Safe in any thread. */
-#ifndef DW_RESP_CATALOG_H
-#define DW_RESP_CATALOG_H
+#ifndef DW_RESP_COMMAND_CATALOG_H
+#define DW_RESP_COMMAND_CATALOG_H
 
 #include "replication/server/resp/command.h"
 #include "replication/server/users/command_rules.h"

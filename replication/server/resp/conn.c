@@ -53,12 +53,12 @@ static void run_commands(struct conn *c);
 
 void conn_unref(struct conn *c) {
   if (--c->refs) return;
-  budget_settle(&c->s->memory, &c->memory.held, 0);
-  elsewhere_forget(c);
-  make_forget(c);
-  prepare_forget(c);
-  backup_forget(c);
-  access_forget(c);
+  budget_update(&c->s->memory, &c->memory.held, 0);
+  large_read_discard(c);
+  large_write_discard(c);
+  large_command_free(c);
+  backup_release_checkpoint(c);
+  auth_free(c);
   free(c->name);
   buf_free(&c->current.noted);
   buf_free(&c->input.buf);
@@ -96,16 +96,16 @@ void set_block(struct conn *c, enum block b) {
 void conn_drop(struct conn *c) {
   if (c->closing) return;
   c->closing = true;
-  if (c->tls) sealed_goodbye(c);
-  lobby_forget(&c->l->lobby, &c->stranger);
+  if (c->tls) conn_tls_shutdown(c);
+  preauth_forget(&c->l->preauth, &c->unauthenticated);
   if (c->blocking.reason == BLOCK_END && !c->listed) c->l->turned_away--;
   set_block(c, BLOCK_NONE);
-  room_forget(c);
+  admission_leave_line(c);
   unread_forget(c);
   clients_remove(c);
   if (c->blocking.work) atomic_store(&c->blocking.work->cancel, true);
-  access_closes(c);
-  post_leave(c);
+  auth_cancel_password_check(c);
+  delivery_leave(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
 }
 
@@ -154,8 +154,8 @@ static bool send_more(struct out_write *w) {
   struct conn *c = w->c;
   uv_buf_t b;
   if (c->tls) {
-    sealed_done(c->l, &w->wire);
-    if (!sealed_make(c, &w->bytes, &w->given)) return false;
+    conn_tls_release_buffer(c->l, &w->wire);
+    if (!conn_tls_encrypt(c, &w->bytes, &w->given)) return false;
     w->wire = c->output.encrypted;
     c->output.encrypted = (struct buf){0};
     c->output.sending = c->output.buffered.bytes + w->bytes.len + w->wire.len;
@@ -169,7 +169,7 @@ static bool send_more(struct out_write *w) {
 
 static void write_free(struct out_write *w) {
   buf_free(&w->bytes);
-  sealed_done(w->c->l, &w->wire);
+  conn_tls_release_buffer(w->c->l, &w->wire);
   free(w);
 }
 
@@ -240,7 +240,7 @@ static void set_reading(struct conn *c, bool on);
 static void conn_end(struct conn *c) {
   uv_os_fd_t fd;
   if (c->blocking.reason == BLOCK_END) return;
-  if (c->tls) sealed_goodbye(c);
+  if (c->tls) conn_tls_shutdown(c);
   if (c->input.eof || (!c->listed && c->l->turned_away == TURNED_AWAY) ||
       uv_fileno((const uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
     conn_drop(c);
@@ -257,7 +257,7 @@ static void conn_end(struct conn *c) {
 
 /* What the socket takes at once. *done: so much of the output buffer is gone, or sealed. */
 static bool send_now(struct conn *c, size_t *done) {
-  if (c->tls) return sealed_make(c, &c->output.buf, done) && sealed_try(c);
+  if (c->tls) return conn_tls_encrypt(c, &c->output.buf, done) && conn_tls_try_send(c);
   const uv_buf_t b = chunk(&c->output.buf, 0);
   const int sent = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
   *done = sent > 0 ? (size_t)sent : 0;
@@ -308,7 +308,7 @@ void flush_dirty(struct resp_loop *l) {
     now = c->output.dirty_next;
     c->output.dirty = false;
     flush_out(c);
-    if (!c->closing) memory_settle(c);
+    if (!c->closing) memory_update(c);
     if (!c->closing && c->output.stalled && c->blocking.reason == BLOCK_NONE && make_reply_room(c)) run_commands(c);
     if (!c->closing && c->output.sending) unread_watch(c);
   }
@@ -320,7 +320,7 @@ void flush_dirty(struct resp_loop *l) {
 static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
   struct conn *c = h->data;
   (void)suggested;
-  if (!c->input.buf.data && !c->unknown) {
+  if (!c->input.buf.data && !c->needs_login) {
     c->input.buf = c->l->spare_in;
     c->l->spare_in = (struct buf){0};
   }
@@ -330,8 +330,8 @@ static void on_alloc(uv_handle_t *h, size_t suggested, uv_buf_t *b) {
   }
   /* libuv reads on as long as it is given all it asked for, up to 32 times: of a large value not so much at once. */
   const size_t room = c->input.buf.cap - c->input.buf.len, most = c->input.reserved ? IN_CHUNK / 2 : 1u << 20;
-  const size_t n = c->unknown ? UNKNOWN_BYTES - c->input.buf.len : room < most ? room : most;
-  *b = c->tls ? sealed_room(c, n) : uv_buf_init((char *)c->input.buf.data + c->input.buf.len, (unsigned)n);
+  const size_t n = c->needs_login ? PREAUTH_COMMAND_BYTES - c->input.buf.len : room < most ? room : most;
+  *b = c->tls ? conn_tls_read_buffer(c, n) : uv_buf_init((char *)c->input.buf.data + c->input.buf.len, (unsigned)n);
 }
 
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b);
@@ -403,9 +403,9 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
     if (n < 0 || c->input.dropped > END_BYTES) conn_drop(c);
     return;
   }
-  if (n > 0 && c->tls) n = sealed_open(c, b->base, (size_t)n);
+  if (n > 0 && c->tls) n = conn_tls_decrypt(c, b->base, (size_t)n);
   if (n > 0) c->input.buf.len += (size_t)n;
-  if (!c->heard && n > 0 && door_hears_tls(c)) c->input.used = c->input.buf.len;
+  if (!c->heard && n > 0 && accept_reject_tls(c)) c->input.used = c->input.buf.len;
   if (n == UV_ENOBUFS && c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.parser.expect > 0) {
     refuse_command(
         c, "OOM",
@@ -424,7 +424,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
   else if (backlog(c))
     set_reading(c, false);
   if (!c->closing && c->output.stalled) unread_watch(c);
-  if (!c->closing) memory_settle(c);
+  if (!c->closing) memory_update(c);
 }
 
 /* Redis' protection against browsers that are made to speak to a local port. */
@@ -477,7 +477,7 @@ static bool next_command(struct conn *c) {
   if (r == RESP_MORE && c->input.buf.len > c->input.used) /* an idle connection has no buffer to point into */
     r = resp_parse(&c->input.parser, c->input.buf.data + c->input.used, c->input.buf.len - c->input.used,
                    &c->input.parsed_bytes, &c->input.parse_error);
-  if (c->unknown && door_refuses(c, r)) return false;
+  if (c->needs_login && accept_reject_oversized(c, r)) return false;
   if (r == RESP_COMMAND) {
     c->input.parsed = true;
     begin_command(c);
@@ -506,7 +506,7 @@ static void tidy_input(struct conn *c) {
   if (c->input.used == c->input.buf.len) {
     c->input.used = c->input.buf.len = 0;
     if (c->input.parser.cap > 4096) resp_parser_free(&c->input.parser); /* once there was a command of many arguments */
-    if (!c->l->spare_in.data && c->input.buf.cap <= (1u << 20) && !c->unknown) {
+    if (!c->l->spare_in.data && c->input.buf.cap <= (1u << 20) && !c->needs_login) {
       c->l->spare_in = c->input.buf;
       c->input.buf = (struct buf){0};
     } else {
@@ -556,12 +556,12 @@ static void run_commands(struct conn *c) {
   c->l->now_ns = server_now_ns();
   atomic_store_explicit(&c->shown.active_ns, c->l->now_ns, memory_order_relaxed);
   while (!c->closing && !c->quit && c->blocking.reason == BLOCK_NONE) {
-    if (c->unknown && !door_passes(c)) break;
+    if (c->needs_login && !accept_admit(c)) break;
     if (c->output.mode && !reply_mode_ready(c)) break;
     c->output.stalled = replies_pile_up(c);
     if (c->output.stalled) break;
     if (at == ahead && !c->input.parsed && !c->input.skip.args && c->input.parser.expect < 0 &&
-        c->input.buf.len > c->input.used && !c->unknown) {
+        c->input.buf.len > c->input.used && !c->needs_login) {
       ahead = gets_ahead(c, gets);
       at = 0;
     }
@@ -577,19 +577,19 @@ static void run_commands(struct conn *c) {
     c->input.used += c->input.parsed_bytes;
     c->input.parsed = false;
   }
-  const bool discards = c->quit && !c->unknown;
+  const bool discards = c->quit && !c->needs_login;
   if (discards) discard_input(c);
   if (c->closing) return;
-  if (c->unknown)
-    door_watch(c);
+  if (c->needs_login)
+    accept_watch_login(c);
   else
-    c->l->lobby.served = true;
-  if (c->blocking.reason != BLOCK_ROOM) c->blocking.has_turn = false;
+    c->l->preauth.served = true;
+  if (c->blocking.reason != BLOCK_ADMISSION) c->blocking.has_turn = false;
   tidy_input(c);
   bool stuck = c->blocking.reason != BLOCK_NONE || c->output.stalled;
   set_reading(c, discards ||
                      (!c->quit && !(stuck && backlog(c)) && c->blocking.reason != BLOCK_MEMORY && !c->input.pinned));
-  memory_settle(c);
+  memory_update(c);
   clients_show(c);
   conn_dirty(c);
   if (c->output.buf.len > OUT_SOFT) flush_out(c); /* not behind what other connections of this turn have to say */

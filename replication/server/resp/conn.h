@@ -27,7 +27,7 @@
 
 #define CONN_INFLIGHT_MAX 1024u /* entries in one connection's queue */
 #define IN_CHUNK 65536u         /* bytes that are read from the socket at a time */
-#define UNKNOWN_BYTES 4096      /* the largest command that is accepted before authentication */
+#define PREAUTH_COMMAND_BYTES 4096      /* the largest command that is accepted before authentication */
 
 struct resp_loop;
 struct resp_server;
@@ -95,7 +95,7 @@ struct conn_txn {
 enum block {
   BLOCK_NONE,
   BLOCK_WRITES, /* the connection's queue to become empty */
-  BLOCK_ROOM,   /* fewer writes in flight on the server */
+  BLOCK_ADMISSION,   /* fewer writes in flight on the server */
   BLOCK_WORK,   /* a work item */
   BLOCK_WAIT,   /* followers, for WAIT */
   BLOCK_READ,   /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
@@ -134,9 +134,9 @@ struct conn_command {
   uint64_t first_try_ns;       /* 0 unless the command had to wait */
   bool answers_later;          /* a write or a work item will reply and record the command's duration */
   struct buf noted;            /* its arguments, for SLOWLOG, while a work item runs it */
-  struct making *making;       /* the batch that a worker builds (exec/large_write.h), or NULL */
-  struct elsewhere *elsewhere; /* the reply that a worker has read (exec/large_read.h), or NULL */
-  struct prepared *prepared;   /* the result of running it on a worker (exec/large_command.h), or NULL */
+  struct large_write *large_write;       /* the batch that a worker builds (exec/large_write.h), or NULL */
+  struct large_read *large_read; /* the reply that a worker has read (exec/large_read.h), or NULL */
+  struct large_command *large_command;   /* the result of running it on a worker (exec/large_command.h), or NULL */
   bool strong_done;            /* DW.READ STRONG: the wait for the primary's commit_lsn has ended */
   int strong_rc;               /* the result of that wait */
   char strong_error[200];
@@ -155,10 +155,10 @@ struct conn {
   bool leave;      /* close after answering all received commands, so that the client looks for the primary again */
 
   /* Transport and authentication (accept.h) */
-  bool unknown; /* the client has not authenticated yet */
+  bool needs_login; /* the client has not authenticated yet */
   bool heard;   /* its first bytes have been inspected */
   bool local;   /* it connected through the admin socket */
-  struct stranger stranger;
+  struct unauthenticated unauthenticated;
   struct tls *tls; /* NULL: plain text */
   struct access access;
 
@@ -169,7 +169,7 @@ struct conn {
   dw_write_options write;
   dw_lsn last_lsn;
   struct conn_tokens tokens;
-  struct base_copy *backup;        /* the checkpoint that DW.BACKUP serves, or NULL */
+  struct backup_checkpoint *backup;        /* the checkpoint that DW.BACKUP serves, or NULL */
   unsigned subcommand;             /* of the last command that has subcommands, for CLIENT LIST (subcommand_number) */
   bool asked_sentinel, asked_more; /* the client has sent SENTINEL; it has sent a command that Sentinels lack */
 
@@ -217,15 +217,15 @@ void flush_out(struct conn *);
 /* ---- conn_tls.c ---- */
 
 /* Returns the buffer to read TLS records into, given that the input buffer has `room` bytes free. */
-uv_buf_t sealed_room(struct conn *, size_t room);
+uv_buf_t conn_tls_read_buffer(struct conn *, size_t room);
 /* Decrypts into the input buffer. Returns 0, UV_EOF or another libuv error. */
-int sealed_open(struct conn *, const char *, size_t n);
+int conn_tls_decrypt(struct conn *, const char *, size_t n);
 /* Encrypts a part of `plain`, starting at *at, unless output.encrypted is already large. False: drop the connection. */
-bool sealed_make(struct conn *, const struct buf *plain, size_t *at);
+bool conn_tls_encrypt(struct conn *, const struct buf *plain, size_t *at);
 /* Sends as much of output.encrypted as the socket takes at once. False: drop the connection. */
-bool sealed_try(struct conn *);
-void sealed_done(struct resp_loop *, struct buf *); /* releases a buffer of encrypted output */
-void sealed_goodbye(struct conn *);                 /* ends the TLS session */
+bool conn_tls_try_send(struct conn *);
+void conn_tls_release_buffer(struct resp_loop *, struct buf *); /* releases a buffer of encrypted output */
+void conn_tls_shutdown(struct conn *);                 /* ends the TLS session */
 
 /* ---- conn_unread_replies.c ---- */
 

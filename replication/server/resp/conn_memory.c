@@ -35,12 +35,12 @@ static size_t size_of(const struct conn *c, const struct buf *without) {
          (c->pubsub.subscriber ? subscriber_bytes(c->pubsub.subscriber) : 0);
 }
 
-void memory_settle(struct conn *c) {
-  budget_settle(&c->s->memory, &c->memory.held, size_of(c, NULL));
+void memory_update(struct conn *c) {
+  budget_update(&c->s->memory, &c->memory.held, size_of(c, NULL));
 }
 
 size_t soft_limit(const struct conn *c, size_t usual) {
-  if (c->unknown) return UNKNOWN_BYTES / 4;
+  if (c->needs_login) return PREAUTH_COMMAND_BYTES / 4;
   return budget_is_used_up(&c->s->memory) ? BUDGET_FREE / 2 : usual;
 }
 
@@ -60,7 +60,7 @@ static int ask(struct conn *c, size_t wanted) {
                  atomic_load(&b->used), b->limit);
 }
 
-int memory_room(struct conn *c, struct buf *into, size_t n) {
+int memory_reserve(struct conn *c, struct buf *into, size_t n) {
   if (n <= into->cap - into->len) return DW_OK;
   int rc = ask(c, size_of(c, into) + into->len + n);
   if (rc || into->cap || n < IN_CHUNK) return rc;
@@ -70,7 +70,7 @@ int memory_room(struct conn *c, struct buf *into, size_t n) {
   return DW_OK;
 }
 
-int memory_room_elsewhere(struct conn *c, size_t n) {
+int memory_reserve_for_worker(struct conn *c, size_t n) {
   c->memory.for_worker = 0;
   int rc = ask(c, size_of(c, NULL) + n);
   if (rc == DW_OK) c->memory.for_worker = n;
@@ -110,13 +110,13 @@ bool memory_later(struct conn *c, int rc) {
   if (!c->memory.wait_until_ns) c->memory.wait_until_ns = now + c->s->opt.memory_wait_ms * 1000000ull;
   if (now >= c->memory.wait_until_ns) return false;
   memory_shrink(&c->output.buf);
-  memory_settle(c);
+  memory_update(c);
   poll_begin(c, BLOCK_MEMORY);
   return true;
 }
 
 /* Reserves the memory here, because a retry that fails has read the value from the store for nothing. */
-bool memory_there(struct conn *c, uint64_t now_ns) {
+bool memory_wait_over(struct conn *c, uint64_t now_ns) {
   return budget_ask(&c->s->memory, &c->memory.held, c->memory.wanted, BUDGET_KEEP_ALL) ||
          now_ns >= c->memory.wait_until_ns;
 }
@@ -160,11 +160,11 @@ bool memory_for_input_or_yield(struct conn *c) {
 }
 
 int input_grow(struct conn *c) {
-  if (c->unknown && c->input.used) {
+  if (c->needs_login && c->input.used) {
     buf_consume(&c->input.buf, c->input.used);
     c->input.used = 0;
   }
-  size_t size = c->unknown ? more(c->input.buf.cap, UNKNOWN_BYTES) : next_size(c);
+  size_t size = c->needs_login ? more(c->input.buf.cap, PREAUTH_COMMAND_BYTES) : next_size(c);
   if (size == c->input.buf.cap) return DW_OK;
   uint8_t *grown = realloc(c->input.buf.data, size);
   if (!grown) return dw_fail_nomem(size);

@@ -11,15 +11,15 @@ struct conn;
 
 /* Call before appending much data to a reply or a transaction. Returns DW_NO_MEMORY if `into` may not grow by n bytes;
  * memory_later then tells whether waiting can help. */
-int memory_room(struct conn *, struct buf *into, size_t n);
+int memory_reserve(struct conn *, struct buf *into, size_t n);
 /* The same for a reply or a batch that a worker builds. It counts until the caller sets memory.for_worker to 0. */
-int memory_room_elsewhere(struct conn *, size_t n);
+int memory_reserve_for_worker(struct conn *, size_t n);
 /* True if memory was refused but may become available. The handler must then return HANDLE_LATER without a reply. */
 bool memory_later(struct conn *, int rc);
 /* For BLOCK_MEMORY: true if the wait is over, because the memory was granted or the time ran out. */
-bool memory_there(struct conn *, uint64_t now_ns);
+bool memory_wait_over(struct conn *, uint64_t now_ns);
 int memory_refuses(struct conn *); /* DW_NO_MEMORY if the current command has waited too long */
-void memory_settle(struct conn *); /* updates the budget after buffers have changed */
+void memory_update(struct conn *); /* updates the budget after buffers have changed */
 /* Returns how much may accumulate: `usual`, or less if the budget is used up or the client has not authenticated. */
 size_t soft_limit(const struct conn *, size_t usual);
 

@@ -54,7 +54,7 @@ void unread_forget(struct conn *c) {
 static bool waits_for_client(const struct conn *c) {
   const bool command_waits =
       (c->output.stalled && c->input.buf.len > c->input.used) || c->blocking.reason == BLOCK_MEMORY;
-  return c->output.sending && !c->unknown && (command_waits || c->output.buffered.head);
+  return c->output.sending && !c->needs_login && (command_waits || c->output.buffered.head);
 }
 
 /* Bytes that libuv and the kernel hold for the client. This shows a slow reader's progress long before a write

@@ -126,7 +126,7 @@ static int queue_command(struct conn *c, const struct cmd *cmd) {
     return dw_fail(DW_NO_MEMORY, "the commands queued since MULTI exceed the maximum size of a transaction; EXEC will "
                                  "fail. Use smaller transactions");
   put_u32(word, (uint32_t)cmd->argc);
-  int rc = memory_room(c, &c->txn.commands, bytes);
+  int rc = memory_reserve(c, &c->txn.commands, bytes);
   if (rc == DW_OK) rc = buf_append(&c->txn.commands, word, 4);
   for (size_t i = 0; rc == DW_OK && i < cmd->argc; i++) {
     put_u32(word, (uint32_t)cmd->argl[i]);
@@ -237,8 +237,8 @@ static enum handled run_handler(struct conn *c, const struct cmd *cmd, const str
   }
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   h = spec->fn(c, cmd);
-  if (h == HANDLED && (spec->subs || spec->rights & RIGHT_ADMIN)) access_ran(c, cmd, spec, errors);
-  if (spec->flags & CMD_READ && !access_is_free(&c->access)) access_has_read(c);
+  if (h == HANDLED && (spec->subs || spec->rights & PERM_ADMIN)) auth_audit_command(c, cmd, spec, errors);
+  if (spec->flags & CMD_READ && !auth_is_unrestricted(&c->access)) auth_recheck_after_read(c);
   return h;
 }
 
@@ -266,7 +266,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     const bool ends = strcmp(spec->name, "exec") == 0; /* a transaction, whatever is wrong with it */
     if (ends) txn_leave(c);
     conn_error(c, "%s wrong number of arguments for '%s' command", ends ? EXEC_ABORTED : "ERR", spec->name);
-  } else if (!access_is_free(&c->access) && !access_permits(c, cmd, spec)) {
+  } else if (!auth_is_unrestricted(&c->access) && !auth_permits(c, cmd, spec)) {
     /* it has been answered */
   } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
@@ -301,7 +301,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
   bool rejected = false;
   enum handled h;
-  if (c->pubsub.subscriber && !post_collect(c))
+  if (c->pubsub.subscriber && !delivery_collect(c))
     return HANDLED; /* what was published before a command comes before its reply */
   c->current.spec = spec;
   c->current.answers_later = false;
@@ -324,9 +324,9 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   }
   if (h != HANDLED && !c->current.first_try_ns) c->current.first_try_ns = c->l->now_ns;
   if (h != HANDLED) return h;
-  if (c->current.making) make_forget(c);
-  if (c->current.elsewhere) elsewhere_forget(c);
-  if (c->current.prepared) prepare_forget(c);
+  if (c->current.large_write) large_write_discard(c);
+  if (c->current.large_read) large_read_discard(c);
+  if (c->current.large_command) large_command_free(c);
   if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
   stats_ran(c, cmd, rejected, errors);
   if (c->output.mode) reply_mode_command_done(c);

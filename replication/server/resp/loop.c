@@ -70,7 +70,7 @@ static void on_timer(uv_timer_t *t) {
       continue;
     }
     if (c->blocking.reason == BLOCK_MEMORY) {
-      if (memory_there(c, now))
+      if (memory_wait_over(c, now))
         conn_resume(c);
       else
         wait_on(c);
@@ -155,8 +155,8 @@ static void begin_finish(struct resp_loop *l) {
 static bool writes_left(const struct resp_loop *l) {
   if (l->inflight) return true;
   for (const struct conn *c = l->conns; c; c = c->next)
-    if (!c->closing && (c->queue.count || c->input.pinned || c->current.making || c->current.prepared ||
-                        (c->blocking.work && c->blocking.work->writes) || c->blocking.reason == BLOCK_ROOM))
+    if (!c->closing && (c->queue.count || c->input.pinned || c->current.large_write || c->current.large_command ||
+                        (c->blocking.work && c->blocking.work->writes) || c->blocking.reason == BLOCK_ADMISSION))
       return true;
   return false;
 }
@@ -175,7 +175,7 @@ static void begin_stop(struct resp_loop *l) {
   l->stopping = true;
   if (l == l->s->loops[0]) listener_close(&l->s->listener);
   shut_the_door(l);
-  door_close(l);
+  accept_close(l);
   flush_dirty(l);
   for (struct conn *c = l->conns, *next; c; c = next) {
     next = c->next;
@@ -197,8 +197,8 @@ static void on_wake(uv_async_t *a) {
   take_arrivals(l);
   writes_completed(l);
   work_completed(l);
-  room_answer(l);
-  post_deliver(l);
+  admission_resume_waiters(l);
+  delivery_run(l);
   clients_close_killed(l);
   if (atomic_load(&l->s->finish)) begin_finish(l);
   if (atomic_load(&l->s->stop)) begin_stop(l);
@@ -270,7 +270,7 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   uv_prepare_start(&l->prepare, on_prepare);
   uv_check_start(&l->check, on_check);
   pthread_mutex_init(&l->arrivals.mu, NULL);
-  door_open(l);
+  accept_open(l);
   *out = l;
   return DW_OK;
 }
@@ -295,7 +295,7 @@ void loop_free(struct resp_loop *l) {
   dw_batch_destroy(l->batch);
   buf_free(&l->spare_in);
   buf_free(&l->spare_wire);
-  free(l->sealed_in);
+  free(l->encrypted_in);
   free(l->view);
   free(l);
 }

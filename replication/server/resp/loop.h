@@ -38,8 +38,8 @@ struct resp_loop {
   bool finishing;      /* it reads no more from its clients */
   bool finished;       /* and none of them waits for a write */
 
-  struct lobby lobby;
-  char *sealed_in;       /* IN_CHUNK bytes to read TLS records into; NULL until first needed */
+  struct preauth preauth;
+  char *encrypted_in;       /* IN_CHUNK bytes to read TLS records into; NULL until first needed */
   struct buf spare_wire; /* a buffer for encrypted output that connections borrow */
 
   struct conn *conns;

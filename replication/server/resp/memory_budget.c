@@ -15,7 +15,7 @@ bool budget_ask(struct budget *b, size_t *held, size_t wanted, size_t keep) {
   return to == more;
 }
 
-void budget_settle(struct budget *b, size_t *held, size_t really) {
+void budget_update(struct budget *b, size_t *held, size_t really) {
   size_t to = counted(really);
   if (to == *held) return;
   if (to > *held)
@@ -31,5 +31,5 @@ bool budget_is_used_up(const struct budget *b) {
 
 size_t budget_default(uint64_t memory) {
   uint64_t share = memory / 4;
-  return share < BUDGET_LEAST ? BUDGET_LEAST : share > SIZE_MAX / 2 ? SIZE_MAX / 2 : (size_t)share;
+  return share < BUDGET_DEFAULT_MIN ? BUDGET_DEFAULT_MIN : share > SIZE_MAX / 2 ? SIZE_MAX / 2 : (size_t)share;
 }

@@ -8,8 +8,8 @@
  * A connection that holds at most BUDGET_FREE bytes is not counted and never refused, so small commands still work
  * when the budget is used up. The real total is therefore at most `limit`, plus BUDGET_FREE and one small reply for
  * each connection. */
-#ifndef DW_RESP_BUDGET_H
-#define DW_RESP_BUDGET_H
+#ifndef DW_RESP_MEMORY_BUDGET_H
+#define DW_RESP_MEMORY_BUDGET_H
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -17,7 +17,7 @@
 #include <stdint.h>
 
 #define BUDGET_FREE ((size_t)128 << 10)
-#define BUDGET_LEAST ((size_t)192 << 20) /* the smallest default limit; the largest command (RESP_MAX_COMMAND) fits */
+#define BUDGET_DEFAULT_MIN ((size_t)192 << 20) /* the smallest default limit; the largest command (RESP_MAX_COMMAND) fits */
 
 struct budget {
   atomic_size_t limit; /* may be lowered below `used`, in which case requests for more are denied */
@@ -31,7 +31,7 @@ struct budget {
  * releasing are one atomic step: if two connections block each other and give up at the same time, the second gets what
  * the first released. */
 bool budget_ask(struct budget *, size_t *held, size_t wanted, size_t keep);
-void budget_settle(struct budget *, size_t *held, size_t really);        /* may exceed the limit */
+void budget_update(struct budget *, size_t *held, size_t really);        /* may exceed the limit */
 bool budget_is_used_up(const struct budget *);
 
 /* Returns the default limit: a quarter of `memory`, the bytes that the process may use, and at least

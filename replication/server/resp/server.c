@@ -112,7 +112,7 @@ void resp_server_tune(struct resp_server *s, const struct resp_options *o) {
   s->opt.script_memory = o->script_memory ? o->script_memory : RESP_SCRIPT_MEMORY;
   s->opt.max_staleness_ms = o->max_staleness_ms == UINT64_MAX ? 0 : o->max_staleness_ms;
   s->memory.limit = o->client_memory ? o->client_memory : s->usual_memory;
-  for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->lobby.opt.patience_ms = s->opt.login_ms;
+  for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->preauth.opt.patience_ms = s->opt.login_ms;
 }
 
 static struct resp_server *server_create(dw_engine *e, const struct resp_options *opt) {
@@ -138,7 +138,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 
 /* Whatever of it there is. Loops are told first, all of them: one may wait for what another one has. */
 static void server_end(struct resp_server *s) {
-  post_stop(s);
+  delivery_stop(s);
   atomic_store(&s->stop, true);
   if (s->scripts) scripts_kill(s->scripts);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
@@ -146,7 +146,7 @@ static void server_end(struct resp_server *s) {
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
   free(s->local);
-  channels_free(s->post.channels);
+  channels_free(s->delivery.channels);
   scripts_free(s->scripts);
   cursors_free(&s->cursors);
   stats_free(&s->stats);
@@ -165,9 +165,9 @@ static int start_all(struct resp_server *s) {
     rc = loop_create(s, &s->loops[s->loop_count]);
     if (rc == DW_OK) s->loop_count++;
   }
-  if (rc == DW_OK) rc = post_start(s);
+  if (rc == DW_OK) rc = delivery_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
-  if (rc == DW_OK) rc = door_local_start(s);
+  if (rc == DW_OK) rc = accept_start_admin_socket(s);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */
   return rc;
 }
@@ -237,7 +237,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
     m->thread_connections[i] = atomic_load(&s->loops[i]->load);
     add_counts(m, s->loops[i]);
   }
-  post_metrics(s, m);
+  delivery_metrics(s, m);
   stats_totals(s, all);
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct command_total *k = &all[i];

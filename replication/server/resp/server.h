@@ -32,7 +32,7 @@ struct resp_options {
   void *failover_arg;
   struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
   struct audit *audit; /* replication/util/audit.h; may be NULL */
-  struct running *running; /* replication/server/config/config_live.h; NULL: CONFIG knows none of the daemon's settings */
+  struct live_config *live_config; /* replication/server/config/config_live.h; NULL: CONFIG knows none of the daemon's settings */
 };
 
 struct resp_server;

@@ -37,16 +37,16 @@ struct resp_server {
   /* Used by the first loop */
   struct listener listener;
   uint64_t accepts_failed;
-  struct local_door *local; /* the admin socket, or NULL */
+  struct admin_listener *local; /* the admin socket, or NULL */
 
-  atomic_uint strangers; /* unauthenticated connections of all loops */
+  atomic_uint unauthenticated_count; /* unauthenticated connections of all loops */
 
   struct {
     struct channels *channels;
     struct node *node;           /* relays messages between nodes (pubsub_relay.h) */
     atomic_bool heard;           /* the relay has messages for the first loop */
-    atomic_uint_fast64_t let_go; /* slow subscribers that were disconnected */
-  } post;
+    atomic_uint_fast64_t slow_disconnect; /* slow subscribers that were disconnected */
+  } delivery;
 
   struct budget memory;
   size_t usual_memory; /* the budget's limit if --client-memory is not set */

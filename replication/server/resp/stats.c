@@ -29,7 +29,7 @@
 #include "wal/base/env.h"
 
 #define SLOW_US 10000
-#define WRITE_PATIENCE 50 /* multiplies the slow log threshold for writes, which wait for disks and followers */
+#define SLOW_WRITE_FACTOR 50 /* multiplies the slow log threshold for writes, which wait for disks and followers */
 #define SLOW_MOST 128u
 #define SLOW_ARGS 32u
 #define SLOW_BYTES 128u
@@ -143,7 +143,7 @@ static void remember(struct conn *c, const struct buf *args, uint64_t ns) {
 }
 
 /* False for commands that may contain a password, and for SLOWLOG itself. */
-static bool may_tell(const struct cmd_spec *spec) {
+static bool may_log_arguments(const struct cmd_spec *spec) {
   return !(spec->flags & CMD_SECRET);
 }
 
@@ -181,12 +181,12 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   if (c->current.answers_later) {
     if (!c->blocking.work) return;
     c->current.begun_ns = begun;
-    note_command(&c->current.noted, may_tell(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
+    note_command(&c->current.noted, may_log_arguments(spec) ? cmd : &(struct cmd){1, cmd->argv, cmd->argl});
     return;
   }
   const bool failed = atomic_load_explicit(&l->counts.errors, memory_order_relaxed) != errors;
   count_answer(l, spec, now - begun, failed);
-  if (!is_slow(c->s, now - begun) || !may_tell(spec) || (c->txn.open && !(spec->flags & CMD_NO_MULTI))) return;
+  if (!is_slow(c->s, now - begun) || !may_log_arguments(spec) || (c->txn.open && !(spec->flags & CMD_NO_MULTI))) return;
   struct buf args = {0};
   note_command(&args, failed ? &(struct cmd){subcommand_of(cmd, spec) ? 2 : 1, cmd->argv, cmd->argl} : cmd);
   remember(c, &args, now - begun);
@@ -207,7 +207,7 @@ void stats_write_begins(struct pending_write *p, const struct cmd *cmd, size_t f
 void stats_write_ends(const struct pending_write *p, uint64_t now_ns) {
   const uint64_t ns = now_ns > p->begun_ns ? now_ns - p->begun_ns : 0;
   count_answer(p->c->l, p->spec, ns, p->rc != 0);
-  if (!is_slow(p->c->s, ns / WRITE_PATIENCE)) return;
+  if (!is_slow(p->c->s, ns / SLOW_WRITE_FACTOR)) return;
   struct buf args = {0};
   note_write(&args, p);
   remember(p->c, &args, ns);
@@ -223,7 +223,7 @@ void stats_work_ends(struct conn *c, uint64_t errors) {
     c->current.noted.len = 0;
     note_name(&c->current.noted, c->current.spec);
   }
-  if (is_slow(c->s, ns) && may_tell(c->current.spec)) remember(c, &c->current.noted, ns);
+  if (is_slow(c->s, ns) && may_log_arguments(c->current.spec)) remember(c, &c->current.noted, ns);
   buf_free(&c->current.noted);
 }
 
@@ -350,8 +350,8 @@ void stats_info_errors(struct resp_server *s, struct buf *b) {
 /* ---- SLOWLOG --------------------------------------------------------------------------------------- */
 
 /* Arguments contain keys, values and tokens. A user who may not read every key sees only the command's name. */
-static void say_arguments(struct conn *c, const struct slow_command *k) {
-  if (access_has(c, RIGHT_READ | EVERY_KEY)) {
+static void reply_arguments(struct conn *c, const struct slow_command *k) {
+  if (auth_has_permissions(c, PERM_READ | EVERY_KEY)) {
     resp_raw(&c->output.buf, k->args, k->n);
     return;
   }
@@ -376,7 +376,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   size_t n = most < 0 || most > s->slow_count ? s->slow_count : (size_t)most, bytes = 0;
   const struct slow_command *to = s->newest;
   for (size_t i = 0; i < n; i++, to = to->older) bytes += to->n + 2 * SLOW_BYTES;
-  const int rc = memory_room(c, &c->output.buf, bytes);
+  const int rc = memory_reserve(c, &c->output.buf, bytes);
   if (rc) {
     pthread_mutex_unlock(&s->mu);
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
@@ -388,7 +388,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
     resp_int(&c->output.buf, (long long)k->id);
     resp_int(&c->output.buf, (long long)k->wall_s);
     resp_int(&c->output.buf, (long long)k->us);
-    say_arguments(c, k);
+    reply_arguments(c, k);
     resp_bulk_str(&c->output.buf, k->peer);
     resp_bulk_str(&c->output.buf, k->name);
   }
@@ -412,10 +412,10 @@ static enum handled slowlog_reset(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand slowlog_subs[] = {
-    {"get", -2, RIGHT_MONITOR, slowlog_get, "[<count>]",
+    {"get", -2, PERM_MONITOR, slowlog_get, "[<count>]",
      "Returns the latest <count> entries of the slow log (default: 10; -1: all).", 0},
-    {"len", 2, RIGHT_MONITOR, slowlog_len, "", "Returns the number of entries in the slow log.", 0},
-    {"reset", 2, RIGHT_ADMIN, slowlog_reset, "", "Deletes all entries of the slow log.", 0},
+    {"len", 2, PERM_MONITOR, slowlog_len, "", "Returns the number of entries in the slow log.", 0},
+    {"reset", 2, PERM_ADMIN, slowlog_reset, "", "Deletes all entries of the slow log.", 0},
 };
 static const struct subcommands slowlog_subcommands = {slowlog_subs, sizeof slowlog_subs / sizeof *slowlog_subs};
 
@@ -454,16 +454,16 @@ static enum handled latency_doctor(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand latency_subs[] = {
-    {"doctor", 2, RIGHT_MONITOR, latency_doctor, "", "Lists the commands and metrics to use instead of LATENCY.", 0},
-    {"graph", 3, RIGHT_MONITOR, latency_graph, "<event>",
+    {"doctor", 2, PERM_MONITOR, latency_doctor, "", "Lists the commands and metrics to use instead of LATENCY.", 0},
+    {"graph", 3, PERM_MONITOR, latency_graph, "<event>",
      "Returns an error, because the server records no latency samples.", 0},
-    {"histogram", -2, RIGHT_MONITOR, latency_histogram, "[<command> ...]",
+    {"histogram", -2, PERM_MONITOR, latency_histogram, "[<command> ...]",
      "Returns an empty result, because the server records no latency samples.", 0},
-    {"history", 3, RIGHT_MONITOR, latency_none, "<event>",
+    {"history", 3, PERM_MONITOR, latency_none, "<event>",
      "Returns an empty list, because the server records no latency samples.", 0},
-    {"latest", 2, RIGHT_MONITOR, latency_none, "",
+    {"latest", 2, PERM_MONITOR, latency_none, "",
      "Returns an empty list, because the server records no latency samples.", 0},
-    {"reset", -2, RIGHT_ADMIN, latency_reset, "[<event> ...]",
+    {"reset", -2, PERM_ADMIN, latency_reset, "[<event> ...]",
      "Returns 0, because the server has no latency samples to reset.", 0},
 };
 static const struct subcommands latency_subcommands = {latency_subs, sizeof latency_subs / sizeof *latency_subs};

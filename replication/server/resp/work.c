@@ -62,9 +62,9 @@ static struct work *pop(struct work_list *l) {
 }
 
 static bool run_for_user(struct work *w) {
-  writer_act_for(w->user);
+  write_user_set(w->user);
   const bool again = w->run(w);
-  writer_act_for(0);
+  write_user_set(0);
   return again;
 }
 
@@ -148,7 +148,7 @@ static bool give(struct crew *k, struct work *w) {
 void work_await(struct conn *c, struct work *w) {
   w->c = c;
   w->e = c->s->e;
-  w->user = access_user_id(c);
+  w->user = auth_user_id(c);
   c->refs++;
   c->current.answers_later = true;
   c->blocking.work = w;
@@ -205,7 +205,7 @@ void work_completed(struct resp_loop *l) {
     c->blocking.work = NULL;
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
     w->after(w);
-    if (c->current.spec->flags & CMD_READ) access_has_read(c);
+    if (c->current.spec->flags & CMD_READ) auth_recheck_after_read(c);
     stats_work_ends(c, errors);
     conn_said(c);
     conn_dirty(c);

@@ -22,37 +22,37 @@ static bool name_of(int fd, const char *path, const char *below, struct sockaddr
   return n < (int)sizeof at->sun_path;
 }
 
-void local_socket_remove(int dir_fd) {
+void admin_socket_remove(int dir_fd) {
   struct stat st;
-  if (fstatat(dir_fd, LOCAL_SOCKET_NAME, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISSOCK(st.st_mode))
-    unlinkat(dir_fd, LOCAL_SOCKET_NAME, 0);
+  if (fstatat(dir_fd, ADMIN_SOCKET_NAME, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISSOCK(st.st_mode))
+    unlinkat(dir_fd, ADMIN_SOCKET_NAME, 0);
 }
 
-int local_socket_bind(int dir_fd, const char *dir, int *out) {
+int admin_socket_bind(int dir_fd, const char *dir, int *out) {
   struct sockaddr_un at;
-  local_socket_remove(dir_fd);
+  admin_socket_remove(dir_fd);
   int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd >= 0 && fchmod(fd, 0600) == 0 && /* bind() gives the file this mode */
-      name_of(dir_fd, dir, "/" LOCAL_SOCKET_NAME, &at) && bind(fd, (struct sockaddr *)&at, sizeof at) == 0) {
+      name_of(dir_fd, dir, "/" ADMIN_SOCKET_NAME, &at) && bind(fd, (struct sockaddr *)&at, sizeof at) == 0) {
     *out = fd;
     return DW_OK;
   }
-  const int rc = dw_fail_errno(errno, "can't listen on %s/" LOCAL_SOCKET_NAME, dir);
+  const int rc = dw_fail_errno(errno, "can't listen on %s/" ADMIN_SOCKET_NAME, dir);
   if (fd >= 0) close(fd);
   return rc;
 }
 
-bool local_socket_trusts(int fd) {
+bool admin_socket_trusts(int fd) {
   struct ucred who;
   socklen_t n = sizeof who;
   return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &n) == 0 && (who.uid == 0 || who.uid == geteuid());
 }
 
-int local_socket_connect(const char *path, int *out) {
+int admin_socket_connect(const char *path, int *out) {
   struct sockaddr_un at;
   struct stat st;
   int rc = DW_OK, fd = -1, held = open(path, O_PATH | O_CLOEXEC);
-  const char *below = held >= 0 && fstat(held, &st) == 0 && S_ISDIR(st.st_mode) ? "/" LOCAL_SOCKET_NAME : "";
+  const char *below = held >= 0 && fstat(held, &st) == 0 && S_ISDIR(st.st_mode) ? "/" ADMIN_SOCKET_NAME : "";
   if (held >= 0) fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (fd >= 0 && name_of(held, path, below, &at) && connect(fd, (struct sockaddr *)&at, sizeof at) == 0)
     *out = fd;

@@ -18,14 +18,14 @@
 #define SLICE_NS MS
 #define SWEEP_MS 100u
 #define READ_BYTES 4096u
-#define RECORD_HEAD_BYTES 5 /* TLS record header: type, version, length */
-#define SAID_MOST 20u       /* maximum refusals logged per LOG_WINDOW_NS */
-#define SAID_NS (10000 * MS)
+#define RECORD_HEAD_BYTES 5  /* TLS record header: type, version, length */
+#define LOG_WINDOW_LINES 20u /* maximum refusals logged per LOG_WINDOW_NS */
+#define LOG_WINDOW_NS (10000 * MS)
 
 /* A connection that has not been handed to the owner yet. */
-struct guest {
-  struct stranger s;
-  struct lobby *lobby;
+struct pending_conn {
+  struct unauthenticated s;
+  struct preauth *preauth;
   uv_poll_t poll;
   int fd;
   int awaited; /* the socket's SO_RCVLOWAT in bytes; 0 for the default */
@@ -39,14 +39,14 @@ static void on_turn(uv_idle_t *);
 static void on_sweep(uv_timer_t *);
 static void on_ready(uv_poll_t *, int status, int events);
 
-uint64_t lobby_now_ns(void) {
+uint64_t preauth_now_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
 }
 
 /* ---- logging --------------------------------------------------------------------------------------- */
 
-static void say(const struct lobby *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-static void say(const struct lobby *l, const char *fmt, ...) {
+static void say(const struct preauth *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+static void say(const struct preauth *l, const char *fmt, ...) {
   char line[700];
   va_list ap;
   const int n = snprintf(line, sizeof line, "%s: ", l->opt.name);
@@ -66,8 +66,8 @@ static void without_port(const char *why, const char *peer, char *out, size_t ca
     snprintf(out, cap, "%s", why);
 }
 
-void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, const char *why) {
-  const uint64_t now = lobby_now_ns();
+void preauth_refused(struct preauth *l, const char *peer, const struct tls *tls, const char *why) {
+  const uint64_t now = preauth_now_ns();
   char reason[500];
   without_port(why, peer, reason, sizeof reason);
   audit_record(l->opt.audit,
@@ -77,8 +77,8 @@ void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, con
                                      .address = peer,
                                      .certificate = tls && tls_peer(tls)->who.name[0] ? tls_peer(tls)->who.name : NULL,
                                      .why = reason});
-  if (now - l->said_since_ns > SAID_NS) l->said_since_ns = now, l->said = 0;
-  if (l->said == SAID_MOST) {
+  if (now - l->said_since_ns > LOG_WINDOW_NS) l->said_since_ns = now, l->said = 0;
+  if (l->said == LOG_WINDOW_LINES) {
     l->unsaid++;
     return;
   }
@@ -88,27 +88,27 @@ void lobby_refused(struct lobby *l, const char *peer, const struct tls *tls, con
   say(l, "%s; connection closed", why);
 }
 
-void lobby_refused_tls(struct lobby *l, const char *peer) {
+void preauth_refused_tls(struct preauth *l, const char *peer) {
   char why[160];
   snprintf(why, sizeof why, "%s tried to use TLS, but TLS is not enabled on this port (--tls)", peer);
-  lobby_refused(l, peer, NULL, why);
+  preauth_refused(l, peer, NULL, why);
 }
 
 /* ---- queues ---------------------------------------------------------------------------------------- */
 
-void lobby_forget(struct lobby *l, struct stranger *s) {
-  if (s->line == LOBBY_NONE) return;
+void preauth_forget(struct preauth *l, struct unauthenticated *s) {
+  if (s->line == PREAUTH_NONE) return;
   *(s->prev ? &s->prev->next : &l->lines[s->line].head) = s->next;
   *(s->next ? &s->next->prev : &l->lines[s->line].tail) = s->prev;
   l->lines[s->line].count--;
   l->count--;
   if (l->opt.total) atomic_fetch_sub(l->opt.total, 1);
-  s->line = LOBBY_NONE;
+  s->line = PREAUTH_NONE;
 }
 
-void lobby_watch(struct lobby *l, struct stranger *s, enum lobby_line line) {
+void preauth_watch(struct preauth *l, struct unauthenticated *s, enum preauth_queue line) {
   if (s->line == line) return;
-  lobby_forget(l, s);
+  preauth_forget(l, s);
   s->line = line;
   s->prev = l->lines[line].tail;
   s->next = NULL;
@@ -120,12 +120,12 @@ void lobby_watch(struct lobby *l, struct stranger *s, enum lobby_line line) {
   if (!uv_is_active((uv_handle_t *)&l->sweep)) uv_timer_start(&l->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
 }
 
-static void expel(struct lobby *l, struct stranger *s, bool late) {
-  lobby_forget(l, s);
+static void expel(struct preauth *l, struct unauthenticated *s, bool late) {
+  preauth_forget(l, s);
   s->expel(s, late);
 }
 
-static void crowd_out(struct lobby *l, struct stranger *s) {
+static void crowd_out(struct preauth *l, struct unauthenticated *s) {
   const uint64_t so_far = ++l->expelled; /* logged at 1, 2, 4, 8... */
   if (!(so_far & (so_far - 1)))
     say(l, "%u connections are not authenticated yet; closed %llu such connections so far to admit new ones", l->count,
@@ -133,9 +133,9 @@ static void crowd_out(struct lobby *l, struct stranger *s) {
   expel(l, s, false);
 }
 
-void lobby_make_room(struct lobby *l) {
-  unsigned longest = LOBBY_SILENT;
-  for (unsigned i = longest; i < LOBBY_LINES; i++)
+void preauth_evict(struct preauth *l) {
+  unsigned longest = PREAUTH_SILENT;
+  for (unsigned i = longest; i < PREAUTH_QUEUES; i++)
     if (l->lines[i].count > l->lines[longest].count) longest = i;
   if (l->count) crowd_out(l, l->lines[longest].head);
 }
@@ -147,14 +147,14 @@ static void on_closed(uv_handle_t *h) {
 }
 
 /* Stops polling the socket, which may then be closed or handed over. */
-static void release(struct guest *g) {
-  lobby_forget(g->lobby, &g->s);
+static void release(struct pending_conn *g) {
+  preauth_forget(g->preauth, &g->s);
   buf_free(&g->wire);
   uv_close((uv_handle_t *)&g->poll, on_closed);
 }
 
-static void leave(struct guest *g) {
-  const struct lobby_options *o = &g->lobby->opt;
+static void leave(struct pending_conn *g) {
+  const struct preauth_options *o = &g->preauth->opt;
   release(g);
   close(g->fd);
   tls_free(g->tls);
@@ -162,34 +162,34 @@ static void leave(struct guest *g) {
   if (o->left) o->left(o->ctx);
 }
 
-static void admit(struct guest *g) {
-  struct entrance e = {.fd = g->fd, .tls = g->tls, .plain = g->plain, .since_ns = g->s.since_ns};
+static void admit(struct pending_conn *g) {
+  struct admitted_conn e = {.fd = g->fd, .tls = g->tls, .plain = g->plain, .since_ns = g->s.since_ns};
   release(g);
-  g->lobby->opt.admitted(g->lobby->opt.ctx, &e);
+  g->preauth->opt.admitted(g->preauth->opt.ctx, &e);
 }
 
-static void await(struct guest *g, enum lobby_line line, int events) {
-  lobby_watch(g->lobby, &g->s, line);
+static void await(struct pending_conn *g, enum preauth_queue line, int events) {
+  preauth_watch(g->preauth, &g->s, line);
   uv_poll_start(&g->poll, events, on_ready);
 }
 
 /* Closing a socket with unread input would discard the last message, so this waits for the peer to disconnect. */
-static void send_away(struct guest *g, const void *word, size_t n) {
+static void send_away(struct pending_conn *g, const void *word, size_t n) {
   if (n) (void)send(g->fd, word, n, MSG_NOSIGNAL);
   shutdown(g->fd, SHUT_WR);
   tls_free(g->tls);
   g->tls = NULL;
   buf_free(&g->plain);
   buf_free(&g->wire);
-  await(g, LOBBY_LEAVING, UV_READABLE);
+  await(g, PREAUTH_LEAVING, UV_READABLE);
 }
 
-static void expel_guest(struct stranger *s, bool late) {
-  struct guest *g = (struct guest *)s;
+static void expel_pending(struct unauthenticated *s, bool late) {
+  struct pending_conn *g = (struct pending_conn *)s;
   char why[160];
   if (late && g->tls) {
-    snprintf(why, sizeof why, "%s did not finish the TLS handshake within %u ms", g->peer, g->lobby->opt.patience_ms);
-    lobby_refused(g->lobby, g->peer, NULL, why);
+    snprintf(why, sizeof why, "%s did not finish the TLS handshake within %u ms", g->peer, g->preauth->opt.patience_ms);
+    preauth_refused(g->preauth, g->peer, NULL, why);
   }
   leave(g);
 }
@@ -200,14 +200,14 @@ static bool gone(ssize_t n) {
   return n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR);
 }
 
-static void wake_at(struct guest *g, int bytes) {
+static void wake_at(struct pending_conn *g, int bytes) {
   g->awaited = bytes;
   setsockopt(g->fd, SOL_SOCKET, SO_RCVLOWAT, &(int){bytes ? bytes : 1}, sizeof(int));
 }
 
 /* Returns true if the first record has arrived. A wake-up with fewer bytes than awaited means that the peer has
  * disconnected, which the handshake will detect. */
-static bool hello_is_whole(struct guest *g, const uint8_t *head, ssize_t n) {
+static bool hello_is_whole(struct pending_conn *g, const uint8_t *head, ssize_t n) {
   int there = 0, need = RECORD_HEAD_BYTES + (n == RECORD_HEAD_BYTES ? head[3] << 8 | head[4] : 0);
   const bool whole = ioctl(g->fd, FIONREAD, &there) || there >= need || need == g->awaited ||
                      need > RECORD_HEAD_BYTES + (int)TLS_RECORD_BYTES;
@@ -215,8 +215,8 @@ static bool hello_is_whole(struct guest *g, const uint8_t *head, ssize_t n) {
   return whole;
 }
 
-static void plain_has_come(struct guest *g) {
-  const struct lobby_options *o = &g->lobby->opt;
+static void plain_has_come(struct pending_conn *g) {
+  const struct preauth_options *o = &g->preauth->opt;
   char why[160];
   if (g->awaited) wake_at(g, 0);
   if (!o->tls_required) {
@@ -224,12 +224,12 @@ static void plain_has_come(struct guest *g) {
     return;
   }
   snprintf(why, sizeof why, "%s sent unencrypted data to a port that requires TLS", g->peer);
-  lobby_refused(g->lobby, g->peer, NULL, why);
+  preauth_refused(g->preauth, g->peer, NULL, why);
   send_away(g, o->wants_tls, strlen(o->wants_tls));
 }
 
-static void look(struct guest *g) {
-  struct lobby *l = g->lobby;
+static void look(struct pending_conn *g) {
+  struct preauth *l = g->preauth;
   uint8_t head[RECORD_HEAD_BYTES];
   const ssize_t n = recv(g->fd, head, sizeof head, MSG_PEEK);
   if (gone(n)) leave(g); /* typical of a load balancer's health check */
@@ -237,54 +237,54 @@ static void look(struct guest *g) {
   if (tls_sniff(head, (size_t)n) == TLS_IS_PLAIN) {
     plain_has_come(g);
   } else if (!l->opt.tls) {
-    lobby_refused_tls(l, g->peer);
+    preauth_refused_tls(l, g->peer);
     send_away(g, TLS_NOT_HERE, TLS_NOT_HERE_BYTES);
   } else if (hello_is_whole(g, head, n)) {
-    await(g, LOBBY_HELLO, 0);
+    await(g, PREAUTH_HELLO, 0);
     uv_idle_start(&l->turn, on_turn);
   }
 }
 
 static void on_ready(uv_poll_t *h, int status, int events) {
-  struct guest *g = h->data;
+  struct pending_conn *g = h->data;
   uint8_t dropped[READ_BYTES];
   (void)events;
   if (status < 0) {
     leave(g);
-  } else if (g->s.line == LOBBY_SILENT) {
+  } else if (g->s.line == PREAUTH_SILENT) {
     look(g);
-  } else if (g->s.line == LOBBY_LEAVING) {
+  } else if (g->s.line == PREAUTH_LEAVING) {
     if (gone(recv(g->fd, dropped, sizeof dropped, 0))) leave(g);
   } else {
-    await(g, LOBBY_DUE, 0);
-    uv_idle_start(&g->lobby->turn, on_turn);
+    await(g, PREAUTH_DUE, 0);
+    uv_idle_start(&g->preauth->turn, on_turn);
   }
 }
 
-void lobby_take(struct lobby *l, int fd) {
+void preauth_accept(struct preauth *l, int fd) {
   struct sockaddr_storage from = {0};
   socklen_t n = sizeof from;
-  struct guest *g = calloc(1, sizeof *g);
+  struct pending_conn *g = calloc(1, sizeof *g);
   if (!g || getpeername(fd, (struct sockaddr *)&from, &n) || uv_poll_init(l->turn.loop, &g->poll, fd)) {
     free(g);
     close(fd);
     if (l->opt.left) l->opt.left(l->opt.ctx);
     return;
   }
-  g->s = (struct stranger){.since_ns = lobby_now_ns(), .expel = expel_guest};
-  g->lobby = l;
+  g->s = (struct unauthenticated){.since_ns = preauth_now_ns(), .expel = expel_pending};
+  g->preauth = l;
   g->fd = fd;
   g->poll.data = g;
   address_format((struct sockaddr *)&from, g->peer, sizeof g->peer);
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-  await(g, LOBBY_SILENT, UV_READABLE);
+  await(g, PREAUTH_SILENT, UV_READABLE);
 }
 
 /* ---- handshakes ------------------------------------------------------------------------------------ */
 
-static int hear(struct guest *g) {
+static int hear(struct pending_conn *g) {
   uint8_t bytes[READ_BYTES];
-  int rc = g->tls ? DW_OK : tls_new(g->lobby->opt.tls, TLS_FROM_CLIENT, g->peer, NULL, &g->tls);
+  int rc = g->tls ? DW_OK : tls_new(g->preauth->opt.tls, TLS_FROM_CLIENT, g->peer, NULL, &g->tls);
   if (rc || g->wire.len) return rc;
   const ssize_t n = recv(g->fd, bytes, sizeof bytes, 0);
   if (gone(n))
@@ -295,9 +295,9 @@ static int hear(struct guest *g) {
   return rc == DW_CLOSED && tls_ready(g->tls) ? DW_OK : rc; /* the client sent its data and closed at once */
 }
 
-static void step(struct guest *g) {
+static void step(struct pending_conn *g) {
   if (hear(g)) {
-    lobby_refused(g->lobby, g->peer, g->tls, dw_last_error());
+    preauth_refused(g->preauth, g->peer, g->tls, dw_last_error());
     send_away(g, g->wire.data, g->wire.len);
     return;
   }
@@ -308,13 +308,13 @@ static void step(struct guest *g) {
   else if (!g->wire.len && tls_ready(g->tls))
     admit(g);
   else
-    await(g, LOBBY_HANDSHAKE, g->wire.len ? UV_WRITABLE : UV_READABLE);
+    await(g, PREAUTH_HANDSHAKE, g->wire.len ? UV_WRITABLE : UV_READABLE);
 }
 
-static bool place_is_free(struct lobby *l, uint64_t now) {
-  if (l->lines[LOBBY_HANDSHAKE].count < LOBBY_HANDSHAKES) return true;
-  for (struct stranger *s = l->lines[LOBBY_HANDSHAKE].head; s; s = s->next)
-    if (now - ((struct guest *)s)->placed_ns > LOBBY_PLACE_MS * MS) {
+static bool place_is_free(struct preauth *l, uint64_t now) {
+  if (l->lines[PREAUTH_HANDSHAKE].count < PREAUTH_HANDSHAKES) return true;
+  for (struct unauthenticated *s = l->lines[PREAUTH_HANDSHAKE].head; s; s = s->next)
+    if (now - ((struct pending_conn *)s)->placed_ns > PREAUTH_SLOT_MS * MS) {
       crowd_out(l, s);
       return true;
     }
@@ -322,23 +322,23 @@ static bool place_is_free(struct lobby *l, uint64_t now) {
 }
 
 /* Handshakes in progress come before new ones. */
-static struct guest *next_guest(struct lobby *l, uint64_t now) {
-  if (l->lines[LOBBY_DUE].head) return (struct guest *)l->lines[LOBBY_DUE].head;
-  struct guest *g = (struct guest *)l->lines[LOBBY_HELLO].tail;
+static struct pending_conn *next_pending(struct preauth *l, uint64_t now) {
+  if (l->lines[PREAUTH_DUE].head) return (struct pending_conn *)l->lines[PREAUTH_DUE].head;
+  struct pending_conn *g = (struct pending_conn *)l->lines[PREAUTH_HELLO].tail;
   if (!g || !place_is_free(l, now)) return NULL;
   g->placed_ns = now;
   return g;
 }
 
 static void on_turn(uv_idle_t *h) {
-  struct lobby *l = h->data;
-  const uint64_t began = lobby_now_ns();
+  struct preauth *l = h->data;
+  const uint64_t began = preauth_now_ns();
   const bool yields = l->served && began < l->yields_until_ns;
   uint64_t now = began;
   l->served = false;
   if (yields) return;
-  for (struct guest *g; now - began < SLICE_NS; now = lobby_now_ns()) {
-    if (!(g = next_guest(l, now))) {
+  for (struct pending_conn *g; now - began < SLICE_NS; now = preauth_now_ns()) {
+    if (!(g = next_pending(l, now))) {
       uv_idle_stop(h);
       break;
     }
@@ -350,36 +350,36 @@ static void on_turn(uv_idle_t *h) {
 /* ---- time ------------------------------------------------------------------------------------------ */
 
 /* This may be an idle client without TLS, such as a pooled connection. The owner decides whether that is allowed. */
-static bool may_stay_silent(const struct lobby *l, const struct stranger *s) {
-  return s->line == LOBBY_SILENT && !l->opt.tls_required && !((const struct guest *)s)->awaited;
+static bool may_stay_silent(const struct preauth *l, const struct unauthenticated *s) {
+  return s->line == PREAUTH_SILENT && !l->opt.tls_required && !((const struct pending_conn *)s)->awaited;
 }
 
 static void on_sweep(uv_timer_t *h) {
-  struct lobby *l = h->data;
-  const uint64_t now = lobby_now_ns();
-  for (unsigned i = LOBBY_SILENT; i < LOBBY_LINES; i++)
-    for (struct stranger *s = l->lines[i].head, *next; s; s = next) {
+  struct preauth *l = h->data;
+  const uint64_t now = preauth_now_ns();
+  for (unsigned i = PREAUTH_SILENT; i < PREAUTH_QUEUES; i++)
+    for (struct unauthenticated *s = l->lines[i].head, *next; s; s = next) {
       next = s->next;
       if (now < s->since_ns + l->opt.patience_ms * MS) continue;
       if (may_stay_silent(l, s))
-        admit((struct guest *)s);
+        admit((struct pending_conn *)s);
       else
         expel(l, s, true);
     }
-  if (l->lines[LOBBY_HELLO].count) uv_idle_start(&l->turn, on_turn); /* a handshake slot may have become free */
+  if (l->lines[PREAUTH_HELLO].count) uv_idle_start(&l->turn, on_turn); /* a handshake slot may have become free */
   if (!l->count) uv_timer_stop(h);
 }
 
-void lobby_open(struct lobby *l, uv_loop_t *loop, const struct lobby_options *o) {
-  *l = (struct lobby){.opt = *o};
+void preauth_open(struct preauth *l, uv_loop_t *loop, const struct preauth_options *o) {
+  *l = (struct preauth){.opt = *o};
   l->opt.tls_required &= o->tls != NULL;
   uv_idle_init(loop, &l->turn);
   uv_timer_init(loop, &l->sweep);
   l->turn.data = l->sweep.data = l;
 }
 
-void lobby_close(struct lobby *l) {
-  for (unsigned i = LOBBY_SILENT; i < LOBBY_LINES; i++)
+void preauth_close(struct preauth *l) {
+  for (unsigned i = PREAUTH_SILENT; i < PREAUTH_QUEUES; i++)
     while (l->lines[i].head) expel(l, l->lines[i].head, false);
   uv_close((uv_handle_t *)&l->turn, NULL);
   uv_close((uv_handle_t *)&l->sweep, NULL);

@@ -18,8 +18,8 @@
  *
  * Call all functions from the loop's thread.
  */
-#ifndef DW_CMD_LOBBY_H
-#define DW_CMD_LOBBY_H
+#ifndef DW_SECURITY_PREAUTH_H
+#define DW_SECURITY_PREAUTH_H
 
 #include <stdatomic.h>
 #include <uv.h>
@@ -28,38 +28,38 @@
 #include "replication/tls/tls.h"
 #include "replication/util/audit.h"
 
-#define LOBBY_HANDSHAKES 256u
-#define LOBBY_PLACE_MS 2000u
+#define PREAUTH_HANDSHAKES 256u
+#define PREAUTH_SLOT_MS 2000u
 
-enum lobby_line {
-  LOBBY_NONE,
-  LOBBY_SILENT,    /* has sent nothing, or part of its ClientHello */
-  LOBBY_HELLO,     /* waits for a handshake slot */
-  LOBBY_HANDSHAKE, /* has a slot, and waits for the client */
-  LOBBY_DUE,       /* has a slot, and waits for CPU time */
-  LOBBY_LEAVING,
-  LOBBY_LOGIN, /* admitted; waits for the client to log in */
-  LOBBY_PROOF, /* admitted; waits for the password check */
-  LOBBY_LINES
+enum preauth_queue {
+  PREAUTH_NONE,
+  PREAUTH_SILENT,    /* has sent nothing, or part of its ClientHello */
+  PREAUTH_HELLO,     /* waits for a handshake slot */
+  PREAUTH_HANDSHAKE, /* has a slot, and waits for the client */
+  PREAUTH_DUE,       /* has a slot, and waits for CPU time */
+  PREAUTH_LEAVING,
+  PREAUTH_LOGIN, /* admitted; waits for the client to log in */
+  PREAUTH_PASSWORD, /* admitted; waits for the password check */
+  PREAUTH_QUEUES
 };
 
-struct stranger {
-  struct stranger *prev, *next;
-  enum lobby_line line;
+struct unauthenticated {
+  struct unauthenticated *prev, *next;
+  enum preauth_queue line;
   uint64_t since_ns; /* start of the timeout, by preauth_now_ns */
   /* Closes the connection, which has already left its queue. `late` means that it timed out; otherwise it is
    * evicted. */
-  void (*expel)(struct stranger *, bool late);
+  void (*expel)(struct unauthenticated *, bool late);
 };
 
-struct entrance { /* the callee takes ownership of all fields */
+struct admitted_conn { /* the callee takes ownership of all fields */
   int fd;
   struct tls *tls;  /* NULL without TLS; otherwise the handshake has finished */
   struct buf plain; /* data that arrived with the end of the handshake */
   uint64_t since_ns;
 };
 
-struct lobby_options {
+struct preauth_options {
   const char *name, *via; /* "RESP" for the log, "resp" for the audit log */
   struct tls_context *tls; /* if NULL, TLS clients are refused */
   bool tls_required;       /* refuse clients without TLS */
@@ -70,16 +70,16 @@ struct lobby_options {
   dw_log_fn log; /* may be NULL */
   void *log_arg;
   void *ctx;
-  void (*admitted)(void *ctx, struct entrance *);
+  void (*admitted)(void *ctx, struct admitted_conn *);
   void (*left)(void *ctx); /* a connection was closed without being admitted; may be NULL */
 };
 
-struct lobby {
-  struct lobby_options opt;
+struct preauth {
+  struct preauth_options opt;
   struct {
-    struct stranger *head, *tail;
+    struct unauthenticated *head, *tail;
     unsigned count;
-  } lines[LOBBY_LINES];
+  } lines[PREAUTH_QUEUES];
   unsigned count;
   uv_idle_t turn;
   uv_timer_t sweep;
@@ -90,19 +90,19 @@ struct lobby {
   unsigned said, unsaid;  /* refusals logged in this window, and refusals suppressed */
 };
 
-void lobby_open(struct lobby *, uv_loop_t *, const struct lobby_options *);
-void lobby_close(struct lobby *); /* closes all connections; the struct must stay valid until the loop ends */
-uint64_t lobby_now_ns(void);
+void preauth_open(struct preauth *, uv_loop_t *, const struct preauth_options *);
+void preauth_close(struct preauth *); /* closes all connections; the struct must stay valid until the loop ends */
+uint64_t preauth_now_ns(void);
 
 /* Takes ownership of a newly accepted non-blocking socket. Calls `admitted` or `left`, possibly before it returns. */
-void lobby_take(struct lobby *, int fd);
+void preauth_accept(struct preauth *, int fd);
 /* For admitted connections: preauth_watch moves one into a queue, and preauth_forget removes it from its queue. */
-void lobby_watch(struct lobby *, struct stranger *, enum lobby_line);
-void lobby_forget(struct lobby *, struct stranger *);
-void lobby_make_room(struct lobby *); /* closes one queued connection, if there is any */
+void preauth_watch(struct preauth *, struct unauthenticated *, enum preauth_queue);
+void preauth_forget(struct preauth *, struct unauthenticated *);
+void preauth_evict(struct preauth *); /* closes one queued connection, if there is any */
 
 /* Logs and audits a TLS failure or mismatch with `peer`. `tls` may be NULL. */
-void lobby_refused(struct lobby *, const char *peer, const struct tls *, const char *why);
-void lobby_refused_tls(struct lobby *, const char *peer); /* the same, for a TLS client on a port without TLS */
+void preauth_refused(struct preauth *, const char *peer, const struct tls *, const char *why);
+void preauth_refused_tls(struct preauth *, const char *peer); /* the same, for a TLS client on a port without TLS */
 
 #endif

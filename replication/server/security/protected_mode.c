@@ -18,7 +18,7 @@ static bool is_loopback(const struct sockaddr *at) {
 }
 
 /* Any of a name's addresses may be the one that is bound. */
-static int look_at(struct closed *c, const char *option, const char *address, bool *reached) {
+static int look_at(struct protected_mode *c, const char *option, const char *address, bool *reached) {
   struct address a;
   struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE}, *found;
   if (!address) return DW_OK;
@@ -36,44 +36,44 @@ static int look_at(struct closed *c, const char *option, const char *address, bo
   return DW_OK;
 }
 
-int closed_look(const struct config *config, struct closed *c) {
-  *c = (struct closed){.tls = tls_is_asked_for(&config->engine),
-                       .tls_optional = config->engine.tls == DW_TLS_OPTIONAL,
-                       .insecure = config->insecure};
+int protected_mode_init(const struct config *config, struct protected_mode *c) {
+  *c = (struct protected_mode){.tls = tls_is_enabled(&config->engine),
+                               .tls_optional = config->engine.tls == DW_TLS_OPTIONAL,
+                               .insecure = config->insecure};
   int rc = look_at(c, "--listen", config->listen, &c->nodes);
   if (rc == DW_OK) rc = look_at(c, "--resp", config->resp, &c->clients);
   return rc ? rc : look_at(c, "--http", config->http, &c->clients);
 }
 
-bool closed_unguarded(const struct closed *c) {
+bool protected_mode_exposed(const struct protected_mode *c) {
   return c->option && !c->tls && !c->insecure;
 }
 
-bool closed_needs_log_in(const struct closed *c) {
+bool protected_mode_needs_login(const struct protected_mode *c) {
   return c->clients && !c->insecure;
 }
 
-static int refuse_if(const struct closed *c, bool closed) {
-  if (!closed || !closed_unguarded(c)) return DW_OK;
+static int refuse_if(const struct protected_mode *c, bool protected_mode) {
+  if (!protected_mode || !protected_mode_exposed(c)) return DW_OK;
   return dw_fail(DW_INVALID, "the cluster is in protected mode, so %s %s requires --tls-dir or --insecure", c->option,
                  c->address);
 }
 
 /* Users protect the client ports, but not the replication port. */
-int closed_before_open(const struct closed *c, const struct hash128 *cluster_id, bool begins) {
-  return refuse_if(c, hash128_zero(cluster_id) ? begins : c->nodes && cluster_id_closed(cluster_id));
+int protected_mode_before_open(const struct protected_mode *c, const struct hash128 *cluster_id, bool begins) {
+  return refuse_if(c, hash128_zero(cluster_id) ? begins : c->nodes && cluster_id_is_protected(cluster_id));
 }
 
-int closed_may_join(const struct closed *c, const struct hash128 *cluster_id) {
-  return refuse_if(c, cluster_id_closed(cluster_id));
+int protected_mode_may_join(const struct protected_mode *c, const struct hash128 *cluster_id) {
+  return refuse_if(c, cluster_id_is_protected(cluster_id));
 }
 
-int closed_once_open(const struct closed *c, const struct hash128 *cluster_id, bool has_users) {
-  return refuse_if(c, cluster_id_closed(cluster_id) && !has_users);
+int protected_mode_after_open(const struct protected_mode *c, const struct hash128 *cluster_id, bool has_users) {
+  return refuse_if(c, cluster_id_is_protected(cluster_id) && !has_users);
 }
 
 /* The result is safe to paste into a shell command. */
-static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_BYTES]) {
+static void host_for_certificate(const struct protected_mode *c, char host[ADDRESS_HOST_BYTES]) {
   static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:";
   struct address a = {0};
   (void)address_parse(c->address, &a);
@@ -82,20 +82,21 @@ static void host_for_certificate(const struct closed *c, char host[ADDRESS_HOST_
   snprintf(host, ADDRESS_HOST_BYTES, "%s", fit ? a.host : "HOST");
 }
 
-void closed_refusal(const struct closed *c, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]) {
+void protected_mode_refusal(const struct protected_mode *c, bool joins,
+                            char lines[PROTECTED_MODE_LINES][PROTECTED_MODE_LINE_BYTES]) {
   char host[ADDRESS_HOST_BYTES];
   host_for_certificate(c, host);
-  snprintf(lines[0], CLOSED_LINE_BYTES,
+  snprintf(lines[0], PROTECTED_MODE_LINE_BYTES,
            "%s %.300s is reachable from other machines, but %s accepts only local connections until security is "
            "configured. Use --insecure to let anyone on the network read and write all data, or set up TLS "
            "(docs/operations/security/README.md):",
            c->option, c->address, joins ? "the cluster that this node is joining" : "a new cluster");
-  snprintf(lines[1], CLOSED_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
-  snprintf(lines[2], CLOSED_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
+  snprintf(lines[1], PROTECTED_MODE_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
+  snprintf(lines[2], PROTECTED_MODE_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
            joins ? "every node with its own certificate, and this one" : "again", host);
 }
 
-void closed_warning(const struct closed *c, bool log_in_required, char *out, size_t cap) {
+void protected_mode_warning(const struct protected_mode *c, bool log_in_required, char *out, size_t cap) {
   const bool plain = !c->tls || c->tls_optional, nodes = c->nodes && plain, clients = c->clients && !log_in_required;
   const char *text = "";
   if (nodes && clients)

@@ -7,16 +7,16 @@
  *
  * Each returns DW_OK or DW_INVALID. After DW_INVALID, protected_mode_refusal gives the text for the operator.
  */
-#ifndef DW_CMD_CLOSED_H
-#define DW_CMD_CLOSED_H
+#ifndef DW_SECURITY_PROTECTED_MODE_H
+#define DW_SECURITY_PROTECTED_MODE_H
 
 #include "replication/server/config/config.h"
 #include "wal/base/hash.h"
 
-#define CLOSED_LINES 3
-#define CLOSED_LINE_BYTES 700
+#define PROTECTED_MODE_LINES 3
+#define PROTECTED_MODE_LINE_BYTES 700
 
-struct closed {
+struct protected_mode {
   const char *option, *address; /* the first listener that other machines can reach; NULL if none */
   bool nodes, clients;          /* other machines can reach --listen; --resp or --http */
   bool tls, tls_optional, insecure;
@@ -24,21 +24,21 @@ struct closed {
 
 /* Resolves the listen addresses and borrows their strings. Returns DW_IO or DW_NO_MEMORY if a name cannot be
  * resolved, in which case it cannot be bound either. */
-int closed_look(const struct config *, struct closed *);
+int protected_mode_init(const struct config *, struct protected_mode *);
 
 /* Returns true if the node is exposed without TLS or --insecure. It may then serve a protected cluster only if that
  * has users. */
-bool closed_unguarded(const struct closed *);
+bool protected_mode_exposed(const struct protected_mode *);
 /* Returns true if clients of a protected cluster must log in even before it has users. */
-bool closed_needs_log_in(const struct closed *);
+bool protected_mode_needs_login(const struct protected_mode *);
 
-int closed_before_open(const struct closed *, const struct hash128 *cluster_id /* zero if none */, bool begins);
-int closed_may_join(const struct closed *, const struct hash128 *cluster_id);
-int closed_once_open(const struct closed *, const struct hash128 *cluster_id, bool has_users);
+int protected_mode_before_open(const struct protected_mode *, const struct hash128 *cluster_id /* zero if none */, bool begins);
+int protected_mode_may_join(const struct protected_mode *, const struct hash128 *cluster_id);
+int protected_mode_after_open(const struct protected_mode *, const struct hash128 *cluster_id, bool has_users);
 
 /* Writes the reason for the refusal, and two lines of commands that fix it. */
-void closed_refusal(const struct closed *, bool joins, char lines[CLOSED_LINES][CLOSED_LINE_BYTES]);
+void protected_mode_refusal(const struct protected_mode *, bool joins, char lines[PROTECTED_MODE_LINES][PROTECTED_MODE_LINE_BYTES]);
 /* Writes a warning about insecure exposure to other machines, or "" if there is none. */
-void closed_warning(const struct closed *, bool log_in_required, char *out, size_t cap);
+void protected_mode_warning(const struct protected_mode *, bool log_in_required, char *out, size_t cap);
 
 #endif

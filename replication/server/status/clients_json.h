@@ -1,6 +1,6 @@
 /* The "clients" object of the JSON status: Redis client connections and their limits. */
-#ifndef DW_CMD_CLIENT_STATUS_H
-#define DW_CMD_CLIENT_STATUS_H
+#ifndef DW_STATUS_CLIENTS_JSON_H
+#define DW_STATUS_CLIENTS_JSON_H
 
 #include <stddef.h>
 

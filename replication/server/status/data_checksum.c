@@ -8,7 +8,7 @@
 static void hash_record(struct hash_stream *h, unsigned db, const dw_iter *it) {
   size_t kn, vn;
   const char *key = dw_iter_key(it, &kn), *val = dw_iter_value(it, &vn);
-  store_sum_add(h, db, key, kn, val, vn, dw_iter_deadline(it));
+  store_checksum_add(h, db, key, kn, val, vn, dw_iter_deadline(it));
 }
 
 static int hash_database(struct hash_stream *h, dw_snapshot *at, unsigned db, const atomic_bool *cancel,

@@ -1,6 +1,6 @@
 /* Computes one hash over all records, so that nodes and data directories can be compared. */
-#ifndef DW_CMD_RECORDS_HASH_H
-#define DW_CMD_RECORDS_HASH_H
+#ifndef DW_STATUS_DATA_CHECKSUM_H
+#define DW_STATUS_DATA_CHECKSUM_H
 
 #include <stdatomic.h>
 

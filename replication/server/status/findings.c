@@ -81,7 +81,7 @@ static struct finding *make_room(struct findings *all, enum finding_level level)
   while (at && all->at[at - 1].level < level) at--;
   if (all->count == FINDINGS_MAX) {
     all->left_out++;
-    if (at == FINDINGS_MAX) return &all->nowhere;
+    if (at == FINDINGS_MAX) return &all->discarded;
     all->count--;
   }
   memmove(&all->at[at + 1], &all->at[at], (all->count++ - at) * sizeof *all->at);
@@ -90,7 +90,7 @@ static struct finding *make_room(struct findings *all, enum finding_level level)
 
 struct finding *findings_add(struct findings *all, const char *name, enum finding_level level, const char *about,
                              const char *what, ...) {
-  struct finding *f = findings_have(all, name, about) ? &all->nowhere : make_room(all, level);
+  struct finding *f = findings_have(all, name, about) ? &all->discarded : make_room(all, level);
   va_list ap;
   text_clean(f->name, sizeof f->name, name);
   text_clean(f->about, sizeof f->about, about);
@@ -153,7 +153,7 @@ bool findings_json(cJSON *o, const struct findings *all, const struct verdict *v
   return list != NULL;
 }
 
-static char *judged(const char *text) {
+static char *findings_as_json(const char *text) {
   struct findings *all = findings_new("");
   cJSON *status = all ? cJSON_Parse(text) : NULL, *o = status ? cJSON_CreateObject() : NULL;
   struct verdict v;
@@ -170,7 +170,7 @@ static char *judged(const char *text) {
 }
 
 char *findings_json_join(char *status, size_t *n) {
-  char *more = judged(status), *all = text_json_join(status, more, n);
+  char *more = findings_as_json(status), *all = text_json_join(status, more, n);
   cJSON_free(more);
   return all;
 }

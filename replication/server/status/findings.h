@@ -7,8 +7,8 @@
  *
  * Whatever the status contains, each text is one line of UTF-8 without control characters, and each command consists
  * only of this program's own words and quoted arguments. */
-#ifndef DW_SERVER_FINDINGS_H
-#define DW_SERVER_FINDINGS_H
+#ifndef DW_STATUS_FINDINGS_H
+#define DW_STATUS_FINDINGS_H
 
 #include <cjson/cJSON.h>
 #include <stdbool.h>
@@ -44,7 +44,7 @@ struct findings {
   size_t count;
   size_t left_out;                 /* how many of the least serious findings did not fit */
   struct finding at[FINDINGS_MAX]; /* most serious first, then in order of insertion */
-  struct finding nowhere;          /* scratch space for a finding that is discarded */
+  struct finding discarded;          /* scratch space for a finding that is discarded */
 };
 
 /* Facts that the caller knows better than the status does. A string is NULL or "" if unknown. */

@@ -110,11 +110,11 @@ static const char *successor(const struct look *l) {
 
 static void problem_commands(const struct look *l, struct finding *f, const char *why) {
   const char *self = l->hints.self;
-  const bool parted = strcmp(f->name, "refused") == 0 && strstr(why, "DW_DIVERGED");
+  const bool diverged = strcmp(f->name, "refused") == 0 && strstr(why, "DW_DIVERGED");
   const bool alone = strcmp(f->name, "not-following") == 0;
   if (strcmp(f->name, "fenced") == 0 && *successor(l))
     COMMAND(l, f, "rejoin", self, "--primary", successor(l));
-  else if (parted)
+  else if (diverged)
     COMMAND(l, f, "rejoin", self);
   else if (alone && *l->hints.primary && !field_is(l->status, "primary", l->hints.primary))
     COMMAND(l, f, "follow", self, l->hints.primary);
@@ -401,7 +401,7 @@ static void look_at_data(const struct look *l) {
 
 /* Copies the findings that only a newer release knows. Their commands are dropped, because this program has not
  * validated them. */
-static void adopt_its_own(const struct look *l) {
+static void copy_newer_findings(const struct look *l) {
   const cJSON *one, *list = field_list(l->status, "findings");
   cJSON_ArrayForEach(one, list) {
     const char *name = field_text(one, "finding");
@@ -439,7 +439,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
                 "Use CLIENT LIST to find the clients that keep connections open, or raise --max-clients");
   look_at_data(&l);
   look_at_remarks(&l);
-  adopt_its_own(&l);
+  copy_newer_findings(&l);
 }
 
 void findings_node_verdict(const struct findings *all, const cJSON *status, struct verdict *v) {

@@ -14,7 +14,7 @@ static void put_counts(FILE *f, const char *name, const struct latency_counts *e
   fputs("]}", f);
 }
 
-char *latency_json_join(char *status, const struct meter_readings *m, const struct resp_metrics *clients, size_t *n) {
+char *latency_json_join(char *status, const struct latency_snapshot *m, const struct resp_metrics *clients, size_t *n) {
   char *all = NULL;
   size_t len = 0;
   FILE *f = open_memstream(&all, &len);
@@ -25,7 +25,7 @@ char *latency_json_join(char *status, const struct meter_readings *m, const stru
   for (unsigned i = 0; i < LATENCY_BOUNDS; i++)
     fprintf(f, "%c%llu", i ? ',' : '[', (unsigned long long)(latency_bounds_ns[i] / 1000));
   fputc(']', f);
-  put_counts(f, "commit", m->commits, METER_MODES);
+  put_counts(f, "commit", m->commits, LATENCY_MODES);
   put_counts(f, "sync", &m->syncs, 1);
   put_counts(f, "apply", &m->applies, 1);
   put_counts(f, "read", clients ? clients->read_times : NULL, clients ? RESP_CONSISTENCIES : 0);

@@ -1,6 +1,6 @@
 /* The "quorum" object of the JSON status. */
-#ifndef DW_SERVER_QUORUM_JSON_H
-#define DW_SERVER_QUORUM_JSON_H
+#ifndef DW_STATUS_QUORUM_JSON_H
+#define DW_STATUS_QUORUM_JSON_H
 
 #include <cjson/cJSON.h>
 

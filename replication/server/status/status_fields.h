@@ -1,8 +1,8 @@
 /* Reads and formats the fields of a JSON status. The status may come from any release, or may be malformed: a field
  * that is missing or has the wrong type is treated as unknown. Any object argument may be NULL. Returned pointers
  * are valid as long as the object is. Does no I/O. */
-#ifndef DW_SERVER_FIELDS_H
-#define DW_SERVER_FIELDS_H
+#ifndef DW_STATUS_STATUS_FIELDS_H
+#define DW_STATUS_STATUS_FIELDS_H
 
 #include <cjson/cJSON.h>
 #include <stdbool.h>

@@ -83,10 +83,10 @@ static bool add_listen_address(cJSON *o, const struct status_epochs *e, uint64_t
 
 static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
   if (!e) return true;
-  const struct follower_outlook one = outlook_of(&e->outlook, f);
-  const struct lag_verdict *v = &one.lag;
+  const struct follower_forecast one = forecast_for_follower(&e->node_forecast, f);
+  const struct lag_diagnosis *v = &one.lag;
   char text[LAG_TEXT_BYTES];
-  lag_verdict_say(v, text);
+  lag_diagnosis_format(v, text);
   return add_text(o, "behind", lag_cause_name(v->cause)) && add_text(o, "behind_text", text) &&
          add_if(o, "applies_per_s", v->has_rates, v->applies_per_s) &&
          add_signed_if(o, "gains_per_s", v->has_rates, v->gains_per_s) &&
@@ -97,7 +97,7 @@ static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_e
 }
 
 /* Of a node that has not said it: null. */
-static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_id) {
+static bool add_reads(cJSON *o, const struct upgrade_decision *u, uint64_t node_id) {
   uint32_t i = 0;
   while (u && i < u->count && u->node[i].node_id != node_id) i++;
   return add_known(o, "format_reads", u && i < u->count && u->node[i].reads ? u->node[i].reads : UINT64_MAX);
@@ -106,7 +106,7 @@ static bool add_reads(cJSON *o, const struct upgrade_verdict *u, uint64_t node_i
 static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
                          const struct status_epochs *e) {
   const char *why = e ? follower_reason(&e->reasons, f->node_id) : "";
-  const struct upgrade_verdict *u = e ? &e->upgrade : NULL;
+  const struct upgrade_decision *u = e ? &e->upgrade : NULL;
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
     cJSON_Delete(o);
@@ -170,7 +170,7 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
       return false;
   }
   return list && add_bool(o, "upgrade_done", s->format >= s->format_reads) &&
-         add_text(o, "upgrade_waits_for", upgrade_holders(&e->upgrade, who));
+         add_text(o, "upgrade_waits_for", upgrade_describe_blockers(&e->upgrade, who));
 }
 
 static const char *reason_of(uint32_t reason) {
@@ -212,10 +212,10 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
   health_facts_get(e, &out->facts);
-  host_warnings_get(e, &out->warnings);
+  daemon_hooks_get_warnings(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
-  outlook_get(e, &out->outlook);
-  process_facts_get(&out->process);
+  forecast_get(e, &out->node_forecast);
+  process_info_get(&out->process);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
   engine_upgrade_look(e, &out->upgrade);
@@ -300,7 +300,7 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
 static bool add_delay(cJSON *status, const dw_status *s) {
   char text[DELAY_STATUS_BYTES];
   if (!s->apply_delay_ms) return true;
-  delay_status_say(s, text);
+  delay_status_format(s, text);
   cJSON *o = cJSON_AddObjectToObject(status, "delay");
   return o && add_u64(o, "apply_delay_ms", s->apply_delay_ms) && add_u64(o, "applied_time_ms", s->applied_time_ms) &&
          add_u64(o, "short_ms", s->delay_short_ms) && add_known(o, "primary_heard_ms", s->primary_heard_ms) &&
@@ -311,7 +311,7 @@ static bool add_delay(cJSON *status, const dw_status *s) {
 
 void status_health(const dw_status *s, const struct status_epochs *e, struct health *out) {
   static const struct health_facts none;
-  health_judge(s, e ? &e->facts : &none, out);
+  health_evaluate(s, e ? &e->facts : &none, out);
 }
 
 static bool add_archive(cJSON *status, const dw_status *s) {
@@ -325,7 +325,7 @@ static bool add_archive(cJSON *status, const dw_status *s) {
          add_text(o, "loss", s->archive_loss) && add_text(o, "maintenance_error", s->archive_maintenance_error);
 }
 
-static bool add_disk(cJSON *status, const struct disk_outlook *d) {
+static bool add_disk(cJSON *status, const struct disk_usage_report *d) {
   if (!d->total_bytes) return cJSON_AddNullToObject(status, "disk") != NULL;
   const struct disk_forecast *f = &d->forecast;
   cJSON *o = cJSON_AddObjectToObject(status, "disk");
@@ -338,7 +338,7 @@ static bool add_disk(cJSON *status, const struct disk_outlook *d) {
          add_u64(o, "watched_ms", f->watched_ms);
 }
 
-static bool add_doubt(cJSON *status, const struct doubt_outlook *d) {
+static bool add_doubt(cJSON *status, const struct in_doubt_report *d) {
   if (!d->last_lsn) return cJSON_AddNullToObject(status, "in_doubt") != NULL;
   cJSON *o = cJSON_AddObjectToObject(status, "in_doubt");
   return o && add_u64(o, "writes", doubt_writes(d)) && add_u64(o, "first_lsn", d->first_lsn) &&
@@ -346,7 +346,7 @@ static bool add_doubt(cJSON *status, const struct doubt_outlook *d) {
          add_bool(o, "since_open", d->since_open);
 }
 
-static bool add_process(cJSON *status, const struct process_facts *p) {
+static bool add_process(cJSON *status, const struct process_info *p) {
   cJSON *files = cJSON_AddObjectToObject(status, "files");
   return files && add_if(files, "open", p->open_files, p->open_files) &&
          add_if(files, "limit", p->file_limit, p->file_limit) && add_u64(status, "pid", p->pid) &&
@@ -355,7 +355,8 @@ static bool add_process(cJSON *status, const struct process_facts *p) {
 }
 
 static bool add_outlook(cJSON *o, const struct status_epochs *e) {
-  return !e || (add_disk(o, &e->outlook.disk) && add_doubt(o, &e->outlook.doubt) && add_process(o, &e->process));
+  return !e ||
+         (add_disk(o, &e->node_forecast.disk) && add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process));
 }
 
 char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {

@@ -21,13 +21,13 @@ struct status_epochs {
   uint64_t log_lines_lost; /* that the log did not take */
   struct health_facts facts;
   struct follower_reasons reasons;
-  struct outlook outlook;
-  struct process_facts process;
-  struct upgrade_verdict upgrade; /* who reads which format, and who holds the next one up */
+  struct node_forecast node_forecast;
+  struct process_info process;
+  struct upgrade_decision upgrade; /* who reads which format, and who holds the next one up */
   int failover_ready;  /* dw_failover_ready */
   char failover[400];  /* "": nobody to tell */
   char settings_differ[400]; /* dw_settings_differ */
-  struct host_warnings warnings;
+  struct daemon_warnings warnings;
   struct quorum_report quorum;
   struct msg_members known; /* for names and listening addresses, also of nodes that have left */
   size_t total, count;
@@ -38,7 +38,7 @@ int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
 /* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
 char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);
 #define STATUS_UNCOUNTED "the follower was not found at any address in --peers; add its address to --peers on all nodes"
-/* health_judge; epochs may be NULL. */
+/* health_evaluate; epochs may be NULL. */
 void status_health(const dw_status *, const struct status_epochs *, struct health *);
 
 /* Names as they stand in JSON, metrics and tables. Static. */

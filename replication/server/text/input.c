@@ -18,9 +18,9 @@ struct input {
   uint64_t read_bytes;
   uint8_t *raw; /* bytes read from the file; [at, len) is not processed yet */
   size_t at, len;
-  bool file_end, known;    /* known: the compression format has been detected */
-  struct unpacker *packed; /* NULL if the file is not compressed */
-  uint8_t *plain;          /* the decompressor's output */
+  bool file_end, known;            /* known: the compression format has been detected */
+  struct decompressor *compressed; /* NULL if the file is not compressed */
+  uint8_t *plain;                  /* the decompressor's output */
   struct decoder text;
 };
 
@@ -43,7 +43,7 @@ int input_open(int fd, const char *name, struct input **out) {
 void input_close(struct input *in) {
   if (!in) return;
   close(in->fd);
-  unpacker_free(in->packed);
+  decompressor_free(in->compressed);
   decoder_free(&in->text);
   free(in->plain);
   free(in->raw);
@@ -51,7 +51,7 @@ void input_close(struct input *in) {
 }
 
 static bool wants_file(const struct input *in) {
-  return !in->file_end && (!in->known || (in->at == in->len && !unpacker_has_more(in->packed)));
+  return !in->file_end && (!in->known || (in->at == in->len && !decompressor_has_more(in->compressed)));
 }
 
 int input_waits_for(const struct input *in) {
@@ -73,9 +73,9 @@ static int read_file(struct input *in) {
   return DW_OK;
 }
 
-static int find_packing(struct input *in) {
-  int rc = unpacker_find(in->raw, in->len, in->file_end, &in->known, &in->packed);
-  if (rc || !in->packed) return rc;
+static int detect_compression(struct input *in) {
+  int rc = decompressor_find(in->raw, in->len, in->file_end, &in->known, &in->compressed);
+  if (rc || !in->compressed) return rc;
   in->plain = malloc(CHUNK_BYTES);
   return in->plain ? DW_OK : dw_fail_nomem(CHUNK_BYTES);
 }
@@ -87,10 +87,10 @@ static int next_plain(struct input *in, const uint8_t **bytes, size_t *n, bool *
   *n = used;
   *end = in->file_end;
   int rc = DW_OK;
-  if (in->packed) {
+  if (in->compressed) {
     *bytes = in->plain;
     *n = CHUNK_BYTES;
-    rc = unpacker_run(in->packed, in->raw + in->at, &used, in->file_end, in->plain, n, end);
+    rc = decompressor_run(in->compressed, in->raw + in->at, &used, in->file_end, in->plain, n, end);
   }
   in->at += used;
   return rc;
@@ -100,7 +100,7 @@ int input_next(struct input *in, const uint8_t **bytes, size_t *n, bool *end) {
   *n = 0;
   *end = false;
   int rc = wants_file(in) ? read_file(in) : DW_OK;
-  if (rc == DW_OK && !in->known) rc = find_packing(in);
+  if (rc == DW_OK && !in->known) rc = detect_compression(in);
   if (rc == DW_OK && in->known) {
     rc = next_plain(in, bytes, n, end);
     if (rc == DW_OK) rc = decoder_run(&in->text, bytes, n, *end);

@@ -6,8 +6,8 @@
  *
  * Memory use is bounded for any input: two chunks, plus what the decompressor needs (up to 128 MiB for zstd and
  * INPUT_XZ_BYTES for xz). Not thread-safe. */
-#ifndef DW_CMD_INPUT_H
-#define DW_CMD_INPUT_H
+#ifndef DW_TEXT_INPUT_H
+#define DW_TEXT_INPUT_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -9,10 +9,10 @@
 #include "replication/server/text/input.h"
 #include "wal/base/status.h"
 
-struct packing;
+struct compression;
 
-struct unpacker {
-  const struct packing *how;
+struct decompressor {
+  const struct compression *how;
   bool between; /* one compressed stream has ended, and another may follow */
   bool full;    /* the last call filled its output buffer */
   z_stream gzip;
@@ -27,11 +27,11 @@ struct span {
   size_t in_bytes, out_bytes;
 };
 
-struct packing {
+struct compression {
   const char *name, *magic; /* ? stands for any byte */
   size_t magic_bytes;
-  int (*begin)(struct unpacker *); /* called for each stream; NULL if the format is not supported */
-  int (*step)(struct unpacker *, struct span *);
+  int (*begin)(struct decompressor *); /* called for each stream; NULL if the format is not supported */
+  int (*step)(struct decompressor *, struct span *);
   const char *instead;
 };
 
@@ -41,13 +41,13 @@ static int damaged(const char *why) {
 
 /* ---- gzip --------------------------------------------------------------------------------------- */
 
-static int gzip_begin(struct unpacker *u) {
+static int gzip_begin(struct decompressor *u) {
   int r =
       u->gzip.state ? inflateReset(&u->gzip) : inflateInit2(&u->gzip, 15 + 16); /* the largest window, gzip's header */
   return r == Z_OK ? DW_OK : dw_fail_nomem(sizeof u->gzip);
 }
 
-static int gzip_step(struct unpacker *u, struct span *s) {
+static int gzip_step(struct decompressor *u, struct span *s) {
   z_stream *z = &u->gzip;
   z->next_in = (Bytef *)(uintptr_t)s->in; /* zlib does not write to it */
   z->avail_in = (uInt)s->in_bytes;
@@ -63,11 +63,11 @@ static int gzip_step(struct unpacker *u, struct span *s) {
 
 /* ---- xz ----------------------------------------------------------------------------------------- */
 
-static int xz_begin(struct unpacker *u) {
+static int xz_begin(struct decompressor *u) {
   return lzma_stream_decoder(&u->xz, INPUT_XZ_BYTES, 0) == LZMA_OK ? DW_OK : dw_fail_nomem(sizeof u->xz);
 }
 
-static int xz_step(struct unpacker *u, struct span *s) {
+static int xz_step(struct decompressor *u, struct span *s) {
   lzma_stream *x = &u->xz;
   x->next_in = s->in;
   x->avail_in = s->in_bytes;
@@ -87,12 +87,12 @@ static int xz_step(struct unpacker *u, struct span *s) {
 
 /* ---- zstd --------------------------------------------------------------------------------------- */
 
-static int zstd_begin(struct unpacker *u) {
+static int zstd_begin(struct decompressor *u) {
   if (!u->zstd) u->zstd = ZSTD_createDStream();
   return u->zstd ? DW_OK : dw_fail_nomem(0);
 }
 
-static int zstd_step(struct unpacker *u, struct span *s) {
+static int zstd_step(struct decompressor *u, struct span *s) {
   ZSTD_inBuffer in = {s->in, s->in_bytes, 0};
   ZSTD_outBuffer out = {s->out, s->out_bytes, 0};
   size_t r = ZSTD_decompressStream(u->zstd, &out, &in);
@@ -104,7 +104,7 @@ static int zstd_step(struct unpacker *u, struct span *s) {
 
 /* ---- all of them -------------------------------------------------------------------------------- */
 
-static const struct packing packings[] = {
+static const struct compression compressions[] = {
     {"gzip", "\x1f\x8b\x08", 3, gzip_begin, gzip_step, NULL},
     {"xz",
      "\xfd"
@@ -117,17 +117,17 @@ static const struct packing packings[] = {
     {"Excel", "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", 8, NULL, NULL, "save it as tab-separated text"},
 };
 
-static bool begins(const struct packing *p, const uint8_t *head, size_t n) {
+static bool begins(const struct compression *p, const uint8_t *head, size_t n) {
   for (size_t i = 0; i < n && i < p->magic_bytes; i++)
     if (p->magic[i] != '?' && (uint8_t)p->magic[i] != head[i]) return false;
   return true;
 }
 
-int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct unpacker **out) {
-  const struct packing *how = NULL;
+int decompressor_find(const uint8_t *head, size_t n, bool end, bool *known, struct decompressor **out) {
+  const struct compression *how = NULL;
   *known = true;
-  for (size_t i = 0; !how && i < sizeof packings / sizeof *packings; i++)
-    if (begins(&packings[i], head, n)) how = &packings[i];
+  for (size_t i = 0; !how && i < sizeof compressions / sizeof *compressions; i++)
+    if (begins(&compressions[i], head, n)) how = &compressions[i];
   if (how && n < how->magic_bytes) {
     *known = end;
     return DW_OK;
@@ -135,7 +135,7 @@ int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct u
   if (!how) return DW_OK;
   if (!how->begin)
     return dw_fail(DW_UNSUPPORTED, "the file is in %s format, which is not supported; %s", how->name, how->instead);
-  struct unpacker *u = calloc(1, sizeof *u);
+  struct decompressor *u = calloc(1, sizeof *u);
   if (!u) return dw_fail_nomem(sizeof *u);
   u->how = how;
   u->between = true;
@@ -143,7 +143,7 @@ int unpacker_find(const uint8_t *head, size_t n, bool end, bool *known, struct u
   return DW_OK;
 }
 
-void unpacker_free(struct unpacker *u) {
+void decompressor_free(struct decompressor *u) {
   if (!u) return;
   if (u->gzip.state) inflateEnd(&u->gzip);
   lzma_end(&u->xz);
@@ -151,12 +151,12 @@ void unpacker_free(struct unpacker *u) {
   free(u);
 }
 
-bool unpacker_has_more(const struct unpacker *u) {
+bool decompressor_has_more(const struct decompressor *u) {
   return u && u->full;
 }
 
-int unpacker_run(struct unpacker *u, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n,
-                 bool *end) {
+int decompressor_run(struct decompressor *u, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n,
+                     bool *end) {
   struct span s = {in, out, *used, *n};
   int rc = DW_OK;
   if (u->between && s.in_bytes) {

@@ -3,8 +3,8 @@
  * UTF-16 is detected by its byte-order mark, or if the first 8 characters (all of them, if there are fewer) are
  * ASCII in UTF-16. It is converted with iconv(3). Other input passes through unchanged, except for a UTF-8
  * byte-order mark. */
-#ifndef DW_CMD_INPUT_ENCODING_H
-#define DW_CMD_INPUT_ENCODING_H
+#ifndef DW_TEXT_INPUT_ENCODING_H
+#define DW_TEXT_INPUT_ENCODING_H
 
 #include <iconv.h>
 #include <stdbool.h>

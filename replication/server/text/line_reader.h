@@ -2,8 +2,8 @@
  *
  * In text mode, a CR before the LF is always part of the line ending. In `binary` mode a value may itself end in CR,
  * so the first non-empty line decides which ending the file uses, and a line with the other ending causes a warning. */
-#ifndef DW_CMD_LINES_H
-#define DW_CMD_LINES_H
+#ifndef DW_TEXT_LINE_READER_H
+#define DW_TEXT_LINE_READER_H
 
 #include <stdbool.h>
 

@@ -3,13 +3,13 @@
 
 #include <string.h>
 
-void prose_wrap(FILE *f, const char *first, const char *others, const char *text) {
+void text_wrap(FILE *f, const char *first, const char *others, const char *text) {
   size_t column = strlen(first);
   fputs(first, f);
   for (const char *word = text; *word;) {
     const size_t n = strcspn(word, " \n");
     const int paragraph = word > text && word[-1] == '\n';
-    if (paragraph || (word > text && column + 1 + n > PROSE_COLUMNS)) {
+    if (paragraph || (word > text && column + 1 + n > TEXT_WRAP_COLUMNS)) {
       if (paragraph) fprintf(f, "\n%.*s", (int)strcspn(others, " "), others);
       fprintf(f, "\n%s", others);
       column = strlen(others);
@@ -24,11 +24,11 @@ void prose_wrap(FILE *f, const char *first, const char *others, const char *text
   fputc('\n', f);
 }
 
-void prose_entry(FILE *f, const char *name, const char *arg, int column, const char *text) {
-  char head[2 * PROSE_COLUMNS], first[2 * PROSE_COLUMNS], others[PROSE_COLUMNS];
+void text_wrap_entry(FILE *f, const char *name, const char *arg, int column, const char *text) {
+  char head[2 * TEXT_WRAP_COLUMNS], first[2 * TEXT_WRAP_COLUMNS], others[TEXT_WRAP_COLUMNS];
   const int n = snprintf(head, sizeof head, "  %s%s%s", name, arg ? " " : "", arg ? arg : "");
   snprintf(first, sizeof first, "%-*s", column, head);
   snprintf(others, sizeof others, "%*s", column, "");
   if (n + 2 > column) fprintf(f, "%s\n", head);
-  prose_wrap(f, n + 2 > column ? others : first, others, text);
+  text_wrap(f, n + 2 > column ? others : first, others, text);
 }

@@ -7,7 +7,7 @@
 #include "wal/base/status.h"
 
 /* +@all leaves out `replicate`, the only permission that ignores key patterns. */
-#define RIGHTS_OF_COMMANDS (RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE)
+#define PERMS_OF_COMMANDS (PERMS_ALL & ~(unsigned)PERM_REPLICATE)
 
 struct word {
   const uint8_t *p;
@@ -48,7 +48,7 @@ static int add_password(struct user_record *u, struct word w, const struct passw
     return dw_fail(DW_INVALID, "A password must be 1 to %u bytes long", USER_PASSWORD_MAX);
   int rc = has_salt(u) ? DW_OK : tools->salt(u->salt);
   if (rc == DW_OK) rc = tools->hash(u, w.p, w.n, hash);
-  if (rc || user_password_place(u, hash) >= 0) return rc;
+  if (rc || user_password_index(u, hash) >= 0) return rc;
   if (u->passwords == PASSWORDS_MAX) return dw_fail(DW_INVALID, "A user can have at most %u passwords", PASSWORDS_MAX);
   memcpy(u->hash[u->passwords++], hash, sizeof hash);
   u->flags &= (uint8_t)~USER_NOPASS;
@@ -59,7 +59,7 @@ static int remove_password(struct user_record *u, struct word w, const struct pa
   uint8_t hash[PASSWORD_HASH_BYTES];
   int rc = tools->hash(u, w.p, w.n, hash);
   if (rc) return rc;
-  const int at = user_password_place(u, hash);
+  const int at = user_password_index(u, hash);
   if (at < 0) return dw_fail(DW_INVALID, "The password you are trying to remove from the user does not exist");
   u->passwords--;
   memmove(u->hash[at], u->hash[u->passwords], sizeof hash);
@@ -142,7 +142,7 @@ static unsigned pattern_kind(struct word *w) {
   size_t i = 0;
   if (w->p[0] == '%') {
     for (i = 1; i < w->n && ((w->p[i] | 32) == 'r' || (w->p[i] | 32) == 'w'); i++)
-      kind |= (w->p[i] | 32) == 'r' ? RIGHT_READ : RIGHT_WRITE;
+      kind |= (w->p[i] | 32) == 'r' ? PERM_READ : PERM_WRITE;
     if (i == w->n || w->p[i] != '~') return 0;
   }
   *w = behind(*w, i + 1);
@@ -158,18 +158,18 @@ const char *category_at(size_t i, unsigned *right) {
   return names[i];
 }
 
-static int change_rights(struct user_record *u, bool adds, struct word w, const struct acl_catalog *commands) {
+static int change_permissions(struct user_record *u, bool adds, struct word w, const struct acl_catalog *commands) {
   unsigned rights = 0;
   size_t i = 0;
   if (is(w, "@all")) {
-    rights = adds ? RIGHTS_OF_COMMANDS : RIGHTS_ALL;
+    rights = adds ? PERMS_OF_COMMANDS : PERMS_ALL;
     u->command_rules_n = 0;
   } else {
     while (category_at(i, &rights) && !(w.n && w.p[0] == '@' && is(behind(w, 1), category_at(i, NULL)))) i++;
     if (!category_at(i, NULL)) return command_rule_add(u, commands, adds, w.p, w.n);
-    if (!adds && rights == RIGHT_MONITOR && u->rights & RIGHT_ADMIN)
+    if (!adds && rights == PERM_MONITOR && u->rights & PERM_ADMIN)
       return dw_fail(DW_INVALID, "@admin includes @monitor: remove @admin first");
-    const int rc = command_rules_follow_right(u, commands, adds, category_at(i, NULL));
+    const int rc = command_rules_follow_permission(u, commands, adds, category_at(i, NULL));
     if (rc) return rc;
   }
   u->rights = (uint8_t)(adds ? u->rights | rights : u->rights & ~rights);
@@ -189,10 +189,10 @@ static bool replace_star(struct user_record *u, unsigned rights) {
 static void make_unavailable(struct user_record *u, const struct acl_command *c) {
   unsigned removed = c->rights;
   if (c->needs == NEEDS_LOGIN) u->flags &= (uint8_t)~USER_ON;
-  if (c->needs == NEEDS_LOGIN || !command_within_rights(u, c)) return;
+  if (c->needs == NEEDS_LOGIN || !command_within_permissions(u, c)) return;
   if (c->needs == NEEDS_ALL_KEYS && replace_star(u, c->rights)) return;
-  if (c->needs == NEEDS_RIGHTS && removed == READ_AND_WRITE) removed = RIGHT_WRITE;
-  if (removed & RIGHT_MONITOR) removed |= RIGHT_ADMIN; /* admin includes monitor */
+  if (c->needs == NEEDS_ALL_PERMS && removed == READ_AND_WRITE) removed = PERM_WRITE;
+  if (removed & PERM_MONITOR) removed |= PERM_ADMIN; /* admin includes monitor */
   u->rights &= (uint8_t)~removed;
 }
 
@@ -209,7 +209,7 @@ static int apply_word(struct user_record *u, struct word w) {
   static const struct word star = {(const uint8_t *)"*", 1}, all = {(const uint8_t *)"@all", 4};
   if (is(w, "allkeys")) return add_pattern(u, READ_AND_WRITE, star);
   if (is(w, "allchannels")) return add_pattern(u, PATTERN_CHANNEL, star);
-  if (is(w, "allcommands") || is(w, "nocommands")) return change_rights(u, is(w, "allcommands"), all, NULL);
+  if (is(w, "allcommands") || is(w, "nocommands")) return change_permissions(u, is(w, "allcommands"), all, NULL);
   if (is(w, "on")) {
     u->flags |= USER_ON;
   } else if (is(w, "off")) {
@@ -219,7 +219,7 @@ static int apply_word(struct user_record *u, struct word w) {
   } else if (is(w, "resetkeys")) {
     take_kinds(u, READ_AND_WRITE, NULL);
   } else if (is(w, "resetreadkeys") || is(w, "resetwritekeys")) {
-    take_kinds(u, is(w, "resetreadkeys") ? RIGHT_READ : RIGHT_WRITE, NULL);
+    take_kinds(u, is(w, "resetreadkeys") ? PERM_READ : PERM_WRITE, NULL);
   } else if (is(w, "resetchannels")) {
     take_kinds(u, PATTERN_CHANNEL, NULL);
   } else if (is(w, "reset")) {
@@ -254,7 +254,7 @@ int rule_apply(struct user_record *u, const void *rule, size_t n, const struct p
                                "Use >password or <password");
   case '(': return dw_fail(DW_INVALID, "ACL selectors are not supported");
   case '+':
-  case '-': return change_rights(u, w.p[0] == '+', behind(w, 1), commands);
+  case '-': return change_permissions(u, w.p[0] == '+', behind(w, 1), commands);
   default: return apply_word(u, w);
   }
 }
@@ -266,7 +266,7 @@ static int say(struct buf *out, const char *text) {
 }
 
 /* `first` is written before the first pattern. */
-static int tell_patterns(const struct user_record *u, unsigned kinds, const char *first, struct buf *out) {
+static int format_patterns(const struct user_record *u, unsigned kinds, const char *first, struct buf *out) {
   static const char *const signs[] = {"", "%R~", "%W~", "~", "&"};
   struct pattern p;
   int rc = DW_OK;
@@ -280,20 +280,20 @@ static int tell_patterns(const struct user_record *u, unsigned kinds, const char
   return rc;
 }
 
-int tell_keys(const struct user_record *u, struct buf *out) {
-  return tell_patterns(u, READ_AND_WRITE, "", out);
+int acl_format_keys(const struct user_record *u, struct buf *out) {
+  return format_patterns(u, READ_AND_WRITE, "", out);
 }
 
-int tell_channels(const struct user_record *u, struct buf *out) {
-  return tell_patterns(u, PATTERN_CHANNEL, "", out);
+int acl_format_channels(const struct user_record *u, struct buf *out) {
+  return format_patterns(u, PATTERN_CHANNEL, "", out);
 }
 
-int tell_rights(const struct user_record *u, struct buf *out) {
-  const bool all = user_has(u, RIGHTS_OF_COMMANDS);
+int acl_format_permissions(const struct user_record *u, struct buf *out) {
+  const bool all = user_has(u, PERMS_OF_COMMANDS);
   unsigned right;
   int rc = say(out, all ? "+@all" : "-@all");
   for (size_t i = 0; rc == DW_OK && category_at(i, &right); i++) {
-    if (!(u->rights & right) || (all && right & RIGHTS_OF_COMMANDS)) continue;
+    if (!(u->rights & right) || (all && right & PERMS_OF_COMMANDS)) continue;
     rc = say(out, " +@");
     if (rc == DW_OK) rc = say(out, category_at(i, NULL));
   }
@@ -302,26 +302,26 @@ int tell_rights(const struct user_record *u, struct buf *out) {
   return rc ? rc : buf_append(out, u->command_rules, u->command_rules_n - 1);
 }
 
-int tell_password(const struct user_record *u, unsigned i, struct buf *out) {
+int acl_format_password(const struct user_record *u, unsigned i, struct buf *out) {
   char text[24];
   snprintf(text, sizeof text, "scrypt:%08x", get_u32(u->hash[i]));
   return say(out, text);
 }
 
-int tell_user(const struct user_record *u, bool marks, struct buf *out) {
+int acl_format_user(const struct user_record *u, bool marks, struct buf *out) {
   char text[USER_NAME_BYTES + 32];
   snprintf(text, sizeof text, "user %s %s%s", u->name, u->flags & USER_ON ? "on" : "off",
            u->flags & USER_NOPASS ? " nopass" : "");
   int rc = say(out, text);
   for (unsigned i = 0; rc == DW_OK && marks && i < u->passwords; i++) {
     rc = say(out, " #");
-    if (rc == DW_OK) rc = tell_password(u, i, out);
+    if (rc == DW_OK) rc = acl_format_password(u, i, out);
   }
   snprintf(text, sizeof text, " passwords=%u", u->passwords);
   if (rc == DW_OK && !marks) rc = say(out, text);
-  if (rc == DW_OK) rc = tell_patterns(u, READ_AND_WRITE, " ", out);
+  if (rc == DW_OK) rc = format_patterns(u, READ_AND_WRITE, " ", out);
   if (rc == DW_OK && !user_may_channel(u, "*", 1, true)) rc = say(out, " resetchannels");
-  if (rc == DW_OK) rc = tell_patterns(u, PATTERN_CHANNEL, " ", out);
+  if (rc == DW_OK) rc = format_patterns(u, PATTERN_CHANNEL, " ", out);
   if (rc == DW_OK) rc = say(out, " ");
-  return rc ? rc : tell_rights(u, out);
+  return rc ? rc : acl_format_permissions(u, out);
 }

@@ -1,7 +1,7 @@
 /* Applies ACL SETUSER rules to a user, and formats a user as rules (docs/operations/security/users.md). A rule that
  * cannot be enforced exactly is refused. No I/O. */
-#ifndef DW_USERS_RULES_H
-#define DW_USERS_RULES_H
+#ifndef DW_USERS_ACL_RULES_H
+#define DW_USERS_ACL_RULES_H
 
 #include "replication/server/users/command_rules.h"
 
@@ -26,13 +26,13 @@ void user_fallback(const struct user_record *, const struct acl_catalog *, struc
 const char *category_at(size_t i, unsigned *right);
 
 /* These functions append to the buffer, and return DW_OK or DW_NO_MEMORY. */
-int tell_keys(const struct user_record *, struct buf *);
-int tell_channels(const struct user_record *, struct buf *);
-int tell_rights(const struct user_record *, struct buf *);
+int acl_format_keys(const struct user_record *, struct buf *);
+int acl_format_channels(const struct user_record *, struct buf *);
+int acl_format_permissions(const struct user_record *, struct buf *);
 /* a hash prefix: identifies the password, but is too short to crack it */
-int tell_password(const struct user_record *, unsigned i, struct buf *);
+int acl_format_password(const struct user_record *, unsigned i, struct buf *);
 /* Formats "user NAME on ..." like ACL LIST. With `marks` it lists each password's hash prefix, otherwise only their
  * count. */
-int tell_user(const struct user_record *, bool marks, struct buf *);
+int acl_format_user(const struct user_record *, bool marks, struct buf *);
 
 #endif

@@ -31,7 +31,7 @@ static bool matches(const struct rule *r, const struct acl_command *c) {
     return r->n < sizeof c->name && strncmp(c->name, r->name, r->n) == 0 && (!c->name[r->n] || c->name[r->n] == '|');
   if (names_category(r, DANGEROUS_CATEGORY)) return c->dangerous;
   /* INCR also needs `read`, but +@read must not undo -incr. */
-  const unsigned rights = c->rights & RIGHT_WRITE ? RIGHT_WRITE : c->rights;
+  const unsigned rights = c->rights & PERM_WRITE ? PERM_WRITE : c->rights;
   unsigned right;
   for (size_t i = 0; category_at(i, &right); i++)
     if (rights & right && names_category(r, category_at(i, NULL))) return true;
@@ -46,9 +46,9 @@ bool command_denied(const struct user_record *u, const struct acl_command *c) {
   return denied;
 }
 
-bool command_within_rights(const struct user_record *u, const struct acl_command *c) {
+bool command_within_permissions(const struct user_record *u, const struct acl_command *c) {
   if (c->needs == NEEDS_SUBCOMMAND) return false;
-  return c->needs == NEEDS_ONE_RIGHT ? (u->rights & c->rights) != 0 : user_has(u, c->rights);
+  return c->needs == NEEDS_ANY_PERM ? (u->rights & c->rights) != 0 : user_has(u, c->rights);
 }
 
 /* ---- changing the rules ------------------------------------------------------------------------------ */
@@ -107,7 +107,7 @@ static int check_rule(const struct user_record *u, const struct acl_catalog *all
     if (!r->allows && c->needs == NEEDS_NOTHING)
       return dw_fail(DW_INVALID, "This command runs before authentication, so it cannot be denied");
     known = true;
-    has_effect |= command_within_rights(u, c) || command_denied(u, c);
+    has_effect |= command_within_permissions(u, c) || command_denied(u, c);
   }
   if (!known) return dw_fail(DW_INVALID, UNKNOWN_ACL_NAME);
   if (r->allows && !has_effect)
@@ -124,8 +124,8 @@ int command_rule_add(struct user_record *u, const struct acl_catalog *all, bool 
   return rc ? rc : rewrite(u, all, &r, NULL);
 }
 
-int command_rules_follow_right(struct user_record *u, const struct acl_catalog *all, bool granted,
-                               const char *category) {
+int command_rules_follow_permission(struct user_record *u, const struct acl_catalog *all, bool granted,
+                                    const char *category) {
   char name[ACL_COMMAND_NAME_BYTES];
   if (!u->command_rules_n) return DW_OK;
   const struct rule r = {true, name, (size_t)snprintf(name, sizeof name, "@%s", category)};

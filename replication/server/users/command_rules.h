@@ -16,8 +16,8 @@ enum command_needs {
   NEEDS_NOTHING,    /* it runs before authentication, so it cannot be denied */
   NEEDS_LOGIN,      /* every authenticated user may run it, at least with some arguments */
   NEEDS_SUBCOMMAND, /* its subcommands have their own entries */
-  NEEDS_ONE_RIGHT,  /* any of `rights` */
-  NEEDS_RIGHTS,     /* all of `rights` */
+  NEEDS_ANY_PERM,  /* any of `rights` */
+  NEEDS_ALL_PERMS,     /* all of `rights` */
   NEEDS_ALL_KEYS    /* all of `rights`, on the pattern `*` */
 };
 
@@ -34,13 +34,13 @@ struct acl_catalog {
 
 bool command_denied(const struct user_record *, const struct acl_command *);
 /* Do the user's permissions allow the command? Ignores these rules, and the keys in its arguments. */
-bool command_within_rights(const struct user_record *, const struct acl_command *);
+bool command_within_permissions(const struct user_record *, const struct acl_command *);
 
 /* Adds the rule +name or -name, where name is a command, a subcommand or @dangerous, in any letter case.
  * Returns DW_OK, or DW_INVALID with the user unchanged. */
 int command_rule_add(struct user_record *, const struct acl_catalog *, bool allows, const void *name, size_t n);
 /* Updates the rules for +@category or -@category of one permission. As in Redis, granting it undoes earlier denials of its commands.
  * Errors as above. */
-int command_rules_follow_right(struct user_record *, const struct acl_catalog *, bool granted, const char *category);
+int command_rules_follow_permission(struct user_record *, const struct acl_catalog *, bool granted, const char *category);
 
 #endif

@@ -6,8 +6,8 @@
  *   users.c        logins                             password_check.c  the threads that check passwords
  *   scrypt.c       all OpenSSL calls
  */
-#ifndef DW_USERS_INSIDE_H
-#define DW_USERS_INSIDE_H
+#ifndef DW_USERS_INTERNAL_H
+#define DW_USERS_INTERNAL_H
 
 #include <pthread.h>
 
@@ -30,7 +30,7 @@ struct users {
   pthread_mutex_t mu;
   struct user_table *table; /* mu; NULL: not read yet */
   uint64_t complained;      /* mu; the last version whose read error was logged */
-  struct provers *provers;  /* mu */
+  struct password_workers *password_workers;  /* mu */
 };
 
 /* user_table.c */
@@ -40,7 +40,7 @@ struct user_table *table_now(struct users *); /* like users_table, but needs mu 
 void login_set(struct login *, enum login_by, struct user *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* hash may be NULL */
 
 /* password_check.c */
-void provers_free(struct users *);
+void password_workers_free(struct users *);
 
 /* scrypt.c. The functions that return a code return DW_OK, DW_NO_MEMORY or DW_IO. */
 extern const struct password_tools scrypt_tools;

@@ -8,14 +8,14 @@
 
 /* ---- failures ---------------------------------------------------------------------------------------- */
 
-static unsigned failures_of(const struct debt *d, uint64_t now_ns) {
-  return now_ns - d->failed_ns < FORGIVEN_NS ? d->failures : 0;
+static unsigned failures_of(const struct lane_failures *d, uint64_t now_ns) {
+  return now_ns - d->failed_ns < FAILURES_RESET_NS ? d->failures : 0;
 }
 
 /* Returns the time before which the lane may not start a turn. */
-static uint64_t paused_until(const struct turns *t, uint64_t lane) {
-  for (unsigned i = 0; i < DEBT_WAYS; i++) {
-    const struct debt *d = &t->debts[lane % DEBT_SETS][i];
+static uint64_t paused_until(const struct login_throttle *t, uint64_t lane) {
+  for (unsigned i = 0; i < FAILURE_TABLE_WAYS; i++) {
+    const struct lane_failures *d = &t->failure_table[lane % FAILURE_TABLE_SETS][i];
     if (!d->failures || d->lane != lane) continue;
     const uint64_t pause = PAUSE_FIRST_NS << (d->failures - 1);
     return d->failed_ns + (pause < PAUSE_MOST_NS ? pause : PAUSE_MOST_NS);
@@ -24,9 +24,9 @@ static uint64_t paused_until(const struct turns *t, uint64_t lane) {
 }
 
 /* Evicts the entry with the fewest failures, so that failing under other names cannot erase a large count. */
-static void count_failure(struct turns *t, uint64_t lane, uint64_t now_ns) {
-  struct debt *set = t->debts[lane % DEBT_SETS], *d = set;
-  for (unsigned i = 0; i < DEBT_WAYS; i++) {
+static void count_failure(struct login_throttle *t, uint64_t lane, uint64_t now_ns) {
+  struct lane_failures *set = t->failure_table[lane % FAILURE_TABLE_SETS], *d = set;
+  for (unsigned i = 0; i < FAILURE_TABLE_WAYS; i++) {
     if (set[i].failures && set[i].lane == lane) {
       d = &set[i];
       break;
@@ -34,7 +34,7 @@ static void count_failure(struct turns *t, uint64_t lane, uint64_t now_ns) {
     if (failures_of(&set[i], now_ns) < failures_of(d, now_ns)) d = &set[i];
   }
   const unsigned before = d->lane == lane ? failures_of(d, now_ns) : 0;
-  *d = (struct debt){lane, now_ns, before + (before < FAILURES_MOST)};
+  *d = (struct lane_failures){lane, now_ns, before + (before < FAILURES_MOST)};
 }
 
 /* ---- asking ------------------------------------------------------------------------------------------ */
@@ -50,7 +50,7 @@ struct survey {
   struct turn *room;      /* a free slot, else the last turn if it ranks after a new one, else NULL */
 };
 
-static struct survey survey(struct turns *t, const struct attempt *a) {
+static struct survey survey(struct login_throttle *t, const struct attempt *a) {
   struct survey s = {.rank = t->rank + 1, .room = t->end < TURNS_MAX ? &t->at[t->end] : NULL};
   struct turn *last = NULL;
   for (struct turn *k = t->at + t->end; k != t->at;) {
@@ -70,7 +70,8 @@ static struct survey survey(struct turns *t, const struct attempt *a) {
   return s;
 }
 
-enum turn_answer turns_ask(struct turns *t, const struct attempt *a, bool proven, uint64_t now_ns, unsigned *place) {
+enum turn_answer login_throttle_submit(struct login_throttle *t, const struct attempt *a, bool proven, uint64_t now_ns,
+                                       unsigned *place) {
   const struct survey s = survey(t, a);
   const bool clear = !s.of_lane && now_ns >= paused_until(t, a->lane);
   const bool full = !s.room || s.of_lane >= TURNS_OF_LANE || s.of_host >= TURNS_OF_HOST;
@@ -95,13 +96,13 @@ enum turn_answer turns_ask(struct turns *t, const struct attempt *a, bool proven
 
 /* ---- taking turns ------------------------------------------------------------------------------------ */
 
-static bool waits_for_another(const struct turns *t, const struct turn *k) {
+static bool waits_for_another(const struct login_throttle *t, const struct turn *k) {
   for (const struct turn *o = t->at; o < t->at + t->end; o++)
     if (o->running && (o->of.lane == k->of.lane || same_secret(&o->of, &k->of))) return true;
   return false;
 }
 
-bool turns_begin(struct turns *t, uint64_t now_ns, unsigned *place, uint64_t *wake_ns) {
+bool login_throttle_begin(struct login_throttle *t, uint64_t now_ns, unsigned *place, uint64_t *wake_ns) {
   struct turn *first = NULL;
   *wake_ns = UINT64_MAX;
   for (struct turn *k = t->at; k < t->at + t->end; k++) {
@@ -117,7 +118,7 @@ bool turns_begin(struct turns *t, uint64_t now_ns, unsigned *place, uint64_t *wa
   return true;
 }
 
-void turns_end(struct turns *t, unsigned place, bool failed, uint64_t now_ns) {
+void login_throttle_end(struct login_throttle *t, unsigned place, bool failed, uint64_t now_ns) {
   if (failed) count_failure(t, t->at[place].of.lane, now_ns);
   t->at[place] = (struct turn){0};
   while (t->end && !t->at[t->end - 1].rank) t->end--;

@@ -11,8 +11,8 @@
  *
  * Attempts with the same name and password share one turn, and are never checked concurrently.
  */
-#ifndef DW_USERS_TURNS_H
-#define DW_USERS_TURNS_H
+#ifndef DW_USERS_LOGIN_THROTTLE_H
+#define DW_USERS_LOGIN_THROTTLE_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -22,9 +22,9 @@
 #define TURNS_OF_LANE 16u
 #define PAUSE_FIRST_NS 25000000ull
 #define PAUSE_MOST_NS 1000000000ull
-#define FORGIVEN_NS 60000000000ull
-#define DEBT_SETS 1024u
-#define DEBT_WAYS 4u
+#define FAILURES_RESET_NS 60000000000ull
+#define FAILURE_TABLE_SETS 1024u
+#define FAILURE_TABLE_WAYS 4u
 #define SECRET_DIGEST_BYTES 32u
 
 /* All three fields are hashes under a key that no client knows. */
@@ -40,17 +40,17 @@ struct turn {
   bool running;
 };
 
-struct debt {
+struct lane_failures {
   uint64_t lane, failed_ns;
   unsigned failures; /* 0 marks a free slot */
 };
 
 /* Zero-initialise. */
-struct turns {
+struct login_throttle {
   struct turn at[TURNS_MAX];
   unsigned end;  /* slots from this index on are free */
   uint64_t rank; /* the highest rank that has started */
-  struct debt debts[DEBT_SETS][DEBT_WAYS];
+  struct lane_failures failure_table[FAILURE_TABLE_SETS][FAILURE_TABLE_WAYS];
 };
 
 enum turn_answer {
@@ -61,10 +61,10 @@ enum turn_answer {
   TURN_NONE       /* too many attempts are waiting */
 };
 /* Submits an attempt. `proven` means that the name and password are already known to be correct. */
-enum turn_answer turns_ask(struct turns *, const struct attempt *, bool proven, uint64_t now_ns, unsigned *place);
+enum turn_answer login_throttle_submit(struct login_throttle *, const struct attempt *, bool proven, uint64_t now_ns, unsigned *place);
 /* Starts the next turn and sets *place. Returns false if none can start before *wake_ns, which is UINT64_MAX if only
  * another call can change that. */
-bool turns_begin(struct turns *, uint64_t now_ns, unsigned *place, uint64_t *wake_ns);
-void turns_end(struct turns *, unsigned place, bool failed, uint64_t now_ns);
+bool login_throttle_begin(struct login_throttle *, uint64_t now_ns, unsigned *place, uint64_t *wake_ns);
+void login_throttle_end(struct login_throttle *, unsigned place, bool failed, uint64_t now_ns);
 
 #endif

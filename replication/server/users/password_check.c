@@ -18,14 +18,14 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-#define PROVERS 2u /* each uses 16 MiB while it runs scrypt */
+#define PASSWORD_WORKERS 2u /* each uses 16 MiB while it runs scrypt */
 #define PATIENCE_S 20
 
 struct proof {
   struct proof *next, **from; /* in its turn's list, while it is pending */
   void (*ready)(void *);
   void *arg;
-  enum proof_verdict verdict;
+  enum auth_result verdict;
   struct user *user; /* a reference, if the password is correct */
   uint8_t hash[PASSWORD_HASH_BYTES];
 };
@@ -39,12 +39,12 @@ struct trial {
 };
 
 /* users.mu protects all fields. */
-struct provers {
+struct password_workers {
   uint8_t key[DIGEST_KEY_BYTES];
-  struct turns turns;
+  struct login_throttle login_throttle;
   struct trial *trials[TURNS_MAX];
   pthread_cond_t moved;
-  pthread_t threads[PROVERS];
+  pthread_t threads[PASSWORD_WORKERS];
   unsigned count;
   bool stop;
 };
@@ -63,11 +63,11 @@ static int proven_place(const struct user *one, const uint8_t secret[SECRET_DIGE
 /* ---- worker threads ---------------------------------------------------------------------------------- */
 
 /* `hash` is used only with AUTH_OK. */
-static void trial_end(struct trial *k, enum proof_verdict verdict, const uint8_t *hash) {
+static void trial_end(struct trial *k, enum auth_result verdict, const uint8_t *hash) {
   for (struct proof *p = k->waiting, *next; p; p = next) {
     next = p->next;
     p->verdict = verdict;
-    if (verdict == PROOF_RIGHT) {
+    if (verdict == AUTH_OK) {
       p->user = user_hold(k->user);
       memcpy(p->hash, hash, sizeof p->hash);
     }
@@ -81,33 +81,33 @@ static void trial_end(struct trial *k, enum proof_verdict verdict, const uint8_t
 /* Releases mu while scrypt runs. */
 static void take_turn(struct users *u, unsigned place) {
   static const struct user_record nobody = {.cost = SCRYPT_COST};
-  struct provers *all = u->provers;
+  struct password_workers *all = u->password_workers;
   struct trial *k = all->trials[place];
   const struct user_record *is = k->user ? &k->user->is : &nobody;
-  const uint8_t *secret = all->turns.at[place].of.secret;
+  const uint8_t *secret = all->login_throttle.at[place].of.secret;
   uint8_t hash[PASSWORD_HASH_BYTES];
   int rc = DW_OK, at = proven_place(k->user, secret);
   if (at < 0) {
     pthread_mutex_unlock(&u->mu);
     rc = scrypt_tools.hash(is, k->password, k->n, hash);
     pthread_mutex_lock(&u->mu);
-    if (rc == DW_OK) at = user_password_place(is, hash);
+    if (rc == DW_OK) at = user_password_index(is, hash);
   }
   if (at >= 0 && k->user) memcpy(k->user->proven[at], secret, SECRET_DIGEST_BYTES);
-  turns_end(&all->turns, place, at < 0, now_ns());
+  login_throttle_end(&all->login_throttle, place, at < 0, now_ns());
   all->trials[place] = NULL;
-  trial_end(k, rc ? PROOF_BUSY : at < 0 ? PROOF_WRONG : PROOF_RIGHT, at < 0 ? NULL : is->hash[at]);
+  trial_end(k, rc ? AUTH_BUSY : at < 0 ? AUTH_WRONG : AUTH_OK, at < 0 ? NULL : is->hash[at]);
   pthread_cond_broadcast(&all->moved);
 }
 
-static void *prover(void *arg) {
+static void *password_worker(void *arg) {
   struct users *u = arg;
   pthread_mutex_lock(&u->mu);
-  for (struct provers *all = u->provers; !all->stop;) {
+  for (struct password_workers *all = u->password_workers; !all->stop;) {
     unsigned place;
     uint64_t wake_ns;
     const uint64_t now = now_ns();
-    if (turns_begin(&all->turns, now, &place, &wake_ns)) {
+    if (login_throttle_begin(&all->login_throttle, now, &place, &wake_ns)) {
       take_turn(u, place);
     } else if (wake_ns == UINT64_MAX) {
       pthread_cond_wait(&all->moved, &u->mu);
@@ -124,24 +124,25 @@ static void *prover(void *arg) {
 }
 
 /* Returns false if no worker thread could be started. */
-static bool provers_start(struct users *u) {
-  if (!u->provers) {
-    struct provers *made = calloc(1, sizeof *made);
+static bool password_workers_start(struct users *u) {
+  if (!u->password_workers) {
+    struct password_workers *made = calloc(1, sizeof *made);
     if (!made || secret_random(made->key, sizeof made->key) != DW_OK) {
       free(made);
       return false;
     }
     pthread_cond_init(&made->moved, NULL);
-    u->provers = made;
+    u->password_workers = made;
   }
-  struct provers *all = u->provers;
-  while (all->count < PROVERS && thread_start(&all->threads[all->count], prover, u, "dw-passwords") == DW_OK)
+  struct password_workers *all = u->password_workers;
+  while (all->count < PASSWORD_WORKERS &&
+         thread_start(&all->threads[all->count], password_worker, u, "dw-passwords") == DW_OK)
     all->count++;
   return all->count > 0;
 }
 
-void provers_free(struct users *u) {
-  struct provers *all = u->provers;
+void password_workers_free(struct users *u) {
+  struct password_workers *all = u->password_workers;
   if (!all) return;
   pthread_mutex_lock(&u->mu);
   all->stop = true;
@@ -149,7 +150,7 @@ void provers_free(struct users *u) {
   pthread_mutex_unlock(&u->mu);
   for (unsigned i = 0; i < all->count; i++) pthread_join(all->threads[i], NULL);
   for (unsigned i = 0; i < TURNS_MAX; i++)
-    if (all->trials[i]) trial_end(all->trials[i], PROOF_BUSY, NULL);
+    if (all->trials[i]) trial_end(all->trials[i], AUTH_BUSY, NULL);
   pthread_cond_destroy(&all->moved);
   explicit_bzero(all->key, sizeof all->key);
   free(all);
@@ -173,7 +174,7 @@ static void host_of(const char *peer, uint8_t out[HOST_BYTES]) {
     memcpy(out, text, sizeof text);
 }
 
-static int attempt_of(const struct provers *all, const struct credentials *c, struct attempt *a) {
+static int attempt_of(const struct password_workers *all, const struct credentials *c, struct attempt *a) {
   struct {
     uint8_t host[HOST_BYTES], name_n, name[USER_NAME_BYTES], password[USER_PASSWORD_MAX];
   } in = {.name_n = (uint8_t)c->name_n};
@@ -192,18 +193,18 @@ static int attempt_of(const struct provers *all, const struct credentials *c, st
 }
 
 /* Needs mu. `one` is NULL if the name is unknown or disabled. */
-static enum proof_verdict ask(struct users *u, struct user *one, const struct credentials *c, struct login *l,
-                              struct proof *p) {
+static enum auth_result ask(struct users *u, struct user *one, const struct credentials *c, struct login *l,
+                            struct proof *p) {
   struct attempt a;
   unsigned place;
-  if (!provers_start(u) || attempt_of(u->provers, c, &a) != DW_OK) return PROOF_BUSY;
-  struct provers *all = u->provers;
+  if (!password_workers_start(u) || attempt_of(u->password_workers, c, &a) != DW_OK) return AUTH_BUSY;
+  struct password_workers *all = u->password_workers;
   struct trial *k = malloc(sizeof *k + c->password_n);
-  if (!k) return PROOF_BUSY;
+  if (!k) return AUTH_BUSY;
   const int proven = proven_place(one, a.secret);
-  const enum turn_answer answer = turns_ask(&all->turns, &a, proven >= 0, now_ns(), &place);
+  const enum turn_answer answer = login_throttle_submit(&all->login_throttle, &a, proven >= 0, now_ns(), &place);
   if (answer == TURN_NEW || answer == TURN_DISPLACES) {
-    if (answer == TURN_DISPLACES) trial_end(all->trials[place], PROOF_BUSY, NULL);
+    if (answer == TURN_DISPLACES) trial_end(all->trials[place], AUTH_BUSY, NULL);
     *k = (struct trial){.user = user_hold(one), .n = c->password_n};
     if (k->n) memcpy(k->password, c->password, k->n);
     all->trials[place] = k;
@@ -211,58 +212,58 @@ static enum proof_verdict ask(struct users *u, struct user *one, const struct cr
   } else {
     free(k);
   }
-  if (answer == TURN_NONE) return PROOF_BUSY;
+  if (answer == TURN_NONE) return AUTH_BUSY;
   if (answer == TURN_PASSES) {
     login_set(l, LOGIN_PASSWORD, one, user_is(one)->hash[proven]);
-    return PROOF_RIGHT;
+    return AUTH_OK;
   }
   k = all->trials[place];
-  if (k->user != one && !all->turns.at[place].running) { /* the user has changed since the turn was queued */
+  if (k->user != one && !all->login_throttle.at[place].running) { /* the user has changed since the turn was queued */
     user_release(k->user);
     k->user = user_hold(one);
   }
   p->from = &k->waiting;
   if ((p->next = k->waiting)) p->next->from = &p->next;
   k->waiting = p;
-  return PROOF_PENDING;
+  return AUTH_PENDING;
 }
 
-static enum proof_verdict prove(struct users *u, const struct credentials *c, struct login *l, struct proof *p) {
+static enum auth_result prove(struct users *u, const struct credentials *c, struct login *l, struct proof *p) {
   const struct user_table *t = table_now(u);
-  if (!t) return PROOF_UNKNOWN;
-  if (!user_name_valid(c->name, c->name_n) || c->password_n > USER_PASSWORD_MAX) return PROOF_WRONG;
+  if (!t) return AUTH_UNKNOWN;
+  if (!user_name_valid(c->name, c->name_n) || c->password_n > USER_PASSWORD_MAX) return AUTH_WRONG;
   struct user *one = table_find(t, c->name, c->name_n);
   if (one && !(one->is.flags & USER_ON)) one = NULL;
   if (!one || !(one->is.flags & USER_NOPASS)) return ask(u, one, c, l, p);
   login_set(l, LOGIN_PASSWORD, one, NULL);
-  return PROOF_RIGHT;
+  return AUTH_OK;
 }
 
-enum proof_verdict users_prove(struct users *u, const struct credentials *c, struct login *l, void (*ready)(void *),
-                               void *arg, struct proof **out) {
-  if (!u) return PROOF_WRONG;
+enum auth_result users_check_password(struct users *u, const struct credentials *c, struct login *l,
+                                      void (*ready)(void *), void *arg, struct proof **out) {
+  if (!u) return AUTH_WRONG;
   struct proof *p = malloc(sizeof *p);
-  if (!p) return PROOF_BUSY;
-  *p = (struct proof){.ready = ready, .arg = arg, .verdict = PROOF_PENDING};
+  if (!p) return AUTH_BUSY;
+  *p = (struct proof){.ready = ready, .arg = arg, .verdict = AUTH_PENDING};
   pthread_mutex_lock(&u->mu);
-  const enum proof_verdict verdict = prove(u, c, l, p);
-  if (verdict == PROOF_PENDING) *out = p;
+  const enum auth_result verdict = prove(u, c, l, p);
+  if (verdict == AUTH_PENDING) *out = p;
   pthread_mutex_unlock(&u->mu);
-  if (verdict != PROOF_PENDING) free(p);
+  if (verdict != AUTH_PENDING) free(p);
   return verdict;
 }
 
-enum proof_verdict users_proof_end(struct users *u, struct proof *p, struct login *l) {
+enum auth_result users_check_password_end(struct users *u, struct proof *p, struct login *l) {
   struct login made = {0};
   pthread_mutex_lock(&u->mu);
-  enum proof_verdict verdict = p->verdict;
-  if (verdict == PROOF_PENDING && (*p->from = p->next)) p->next->from = p->from;
+  enum auth_result verdict = p->verdict;
+  if (verdict == AUTH_PENDING && (*p->from = p->next)) p->next->from = p->from;
   pthread_mutex_unlock(&u->mu);
-  if (verdict == PROOF_RIGHT && l) { /* the user may have changed during the check */
+  if (verdict == AUTH_OK && l) { /* the user may have changed during the check */
     login_set(&made, LOGIN_PASSWORD, p->user, p->hash);
-    const enum standing s = users_look(u, &made);
-    if (s != STANDS_IN || !made.user) verdict = s == STANDS_UNKNOWN ? PROOF_UNKNOWN : PROOF_WRONG;
-    if (verdict == PROOF_RIGHT) login_set(l, LOGIN_PASSWORD, made.user, made.hash);
+    const enum access_state s = users_refresh_login(u, &made);
+    if (s != ACCESS_GRANTED || !made.user) verdict = s == ACCESS_UNKNOWN ? AUTH_UNKNOWN : AUTH_WRONG;
+    if (verdict == AUTH_OK) login_set(l, LOGIN_PASSWORD, made.user, made.hash);
   }
   login_end(&made);
   user_release(p->user);
@@ -274,18 +275,18 @@ static void post(void *done) {
   sem_post(done);
 }
 
-enum proof_verdict users_prove_now(struct users *u, const struct credentials *c, struct login *l) {
+enum auth_result users_check_password_sync(struct users *u, const struct credentials *c, struct login *l) {
   struct timespec until;
   struct proof *p = NULL;
   sem_t done;
   sem_init(&done, 0, 0);
-  enum proof_verdict verdict = users_prove(u, c, l, post, &done, &p);
-  if (verdict == PROOF_PENDING) {
+  enum auth_result verdict = users_check_password(u, c, l, post, &done, &p);
+  if (verdict == AUTH_PENDING) {
     clock_gettime(CLOCK_MONOTONIC, &until);
     until.tv_sec += PATIENCE_S;
     while (sem_clockwait(&done, CLOCK_MONOTONIC, &until) != 0 && errno == EINTR) continue;
-    verdict = users_proof_end(u, p, l);
+    verdict = users_check_password_end(u, p, l);
   }
   sem_destroy(&done);
-  return verdict == PROOF_PENDING ? PROOF_BUSY : verdict;
+  return verdict == AUTH_PENDING ? AUTH_BUSY : verdict;
 }

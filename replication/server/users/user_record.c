@@ -39,7 +39,7 @@ static bool is_star(const struct pattern *p) {
 }
 
 bool user_has(const struct user_record *u, unsigned rights) {
-  const unsigned has = u->rights | (u->rights & RIGHT_ADMIN ? RIGHT_MONITOR : 0u);
+  const unsigned has = u->rights | (u->rights & PERM_ADMIN ? PERM_MONITOR : 0u);
   return !(rights & ~has);
 }
 
@@ -74,7 +74,7 @@ int user_skip_keys(const struct user_record *u, const void *key, size_t n, uint8
   int nearest = -1;
   struct pattern p;
   for (size_t at = 0; pattern_next(u, &at, &p);) {
-    if (!(p.kind & RIGHT_READ)) continue;
+    if (!(p.kind & PERM_READ)) continue;
     const size_t len = resp_glob_prefix(p.text, p.n, prefix, sizeof prefix);
     if (!len || (len <= n && memcmp(prefix, key, len) == 0)) return 0;
     if (key_cmp(prefix, len, key, n) < 0 || (nearest > 0 && key_cmp(out, (size_t)nearest, prefix, len) <= 0)) continue;
@@ -85,7 +85,7 @@ int user_skip_keys(const struct user_record *u, const void *key, size_t n, uint8
 }
 
 /* The comparison need not be constant-time: a client that does not know the salt cannot choose the hash's bytes. */
-int user_password_place(const struct user_record *u, const uint8_t hash[PASSWORD_HASH_BYTES]) {
+int user_password_index(const struct user_record *u, const uint8_t hash[PASSWORD_HASH_BYTES]) {
   for (int i = 0; i < u->passwords; i++)
     if (memcmp(u->hash[i], hash, PASSWORD_HASH_BYTES) == 0) return i;
   return -1;
@@ -124,7 +124,7 @@ static bool decode(const uint8_t *p, size_t n, struct user_record *u) {
   memcpy(u->salt, p + 8, SALT_BYTES);
   u->passwords = p[HEAD_BYTES - 1];
   const size_t hashes = (size_t)u->passwords * PASSWORD_HASH_BYTES;
-  if (u->id < USER_ID_FIRST || u->flags & ~(USER_ON | USER_NOPASS) || u->rights & ~RIGHTS_ALL) return false;
+  if (u->id < USER_ID_FIRST || u->flags & ~(USER_ON | USER_NOPASS) || u->rights & ~PERMS_ALL) return false;
   if (u->cost < SCRYPT_COST || u->cost > SCRYPT_COST_MAX) return false;
   if (u->passwords > (u->flags & USER_NOPASS ? 0 : PASSWORDS_MAX)) return false;
   if (n - HEAD_BYTES < hashes || n - HEAD_BYTES - hashes > PATTERNS_BYTES) return false;
@@ -172,7 +172,7 @@ static bool command_rules_valid(const uint8_t *p, size_t n) {
 }
 
 static bool decode_rules(const uint8_t *p, size_t n, struct user_record *u) {
-  if (n < RULES_HEAD_BYTES || p[0] != VERSION || p[9] & ~USER_ON || p[10] & ~RIGHTS_ALL) return false;
+  if (n < RULES_HEAD_BYTES || p[0] != VERSION || p[9] & ~USER_ON || p[10] & ~PERMS_ALL) return false;
   const size_t rules_n = get_u16(p + 11), rest = n - RULES_HEAD_BYTES;
   if (rules_n > COMMAND_RULES_BYTES || rules_n > rest || rest - rules_n > PATTERNS_BYTES) return false;
   u->flags = (uint8_t)((u->flags & USER_NOPASS) | p[9]);

@@ -19,8 +19,8 @@
  * A hash is scrypt(password, salt, N = 2^cost, r = 8, p = 1). A user's passwords share one salt, so a check costs
  * the same for any number of passwords.
  */
-#ifndef DW_USERS_RECORD_H
-#define DW_USERS_RECORD_H
+#ifndef DW_USERS_USER_RECORD_H
+#define DW_USERS_USER_RECORD_H
 
 #include "replication/server/users/users.h"
 #include "wal/base/bytes.h"
@@ -69,7 +69,7 @@ bool user_may_channel(const struct user_record *, const void *channel, size_t n,
 /* Lets a scan skip ahead from a key that the user may not read. Returns 0 if the next key may be readable, and -1 if
  * no later key is. Otherwise returns the length of `out`, the next key that may be readable. */
 int user_skip_keys(const struct user_record *, const void *key, size_t n, uint8_t out[PATTERN_MAX]);
-int user_password_place(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* the index of the hash, or -1 */
+int user_password_index(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* the index of the hash, or -1 */
 
 /* ---- as stored --------------------------------------------------------------------------------------- */
 

@@ -55,7 +55,7 @@ static struct user *with_memory(struct user *fresh, const struct user_table *bef
     return user_hold(old);
   }
   for (unsigned i = 0; i < fresh->is.passwords; i++) {
-    const int at = user_password_place(&old->is, fresh->is.hash[i]);
+    const int at = user_password_index(&old->is, fresh->is.hash[i]);
     if (at >= 0) memcpy(fresh->proven[i], old->proven[at], sizeof fresh->proven[i]);
   }
   return fresh;
@@ -117,7 +117,7 @@ static int check_knows(struct users *u) {
 static bool is_closed(struct users *u) {
   struct engine_identity id;
   engine_identity(u->e, &id);
-  return u->opt.closed || (u->opt.exposed && cluster_id_closed(&id.cluster_id));
+  return u->opt.closed || (u->opt.exposed && cluster_id_is_protected(&id.cluster_id));
 }
 
 struct user_table *table_now(struct users *u) {

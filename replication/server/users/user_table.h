@@ -1,7 +1,7 @@
 /* A snapshot of all users that this node has applied. Tables and users are immutable and reference counted. All
  * functions are safe in any thread. */
-#ifndef DW_USERS_TABLE_H
-#define DW_USERS_TABLE_H
+#ifndef DW_USERS_USER_TABLE_H
+#define DW_USERS_USER_TABLE_H
 
 #include <stdatomic.h>
 

@@ -26,7 +26,7 @@ static bool administers(const struct draft *d, const struct user_record *user) {
   const struct user_record *u = &fallback;
   user_fallback(user, d->c->commands, &fallback);
   const bool needs_none = d->c->by == LOGIN_CERTIFICATE || d->c->by == LOGIN_LOCAL;
-  return u->flags & USER_ON && u->rights & RIGHT_ADMIN && (u->passwords || u->flags & USER_NOPASS || needs_none);
+  return u->flags & USER_ON && u->rights & PERM_ADMIN && (u->passwords || u->flags & USER_NOPASS || needs_none);
 }
 
 /* Ignores the users named by the first `names` arguments. */
@@ -121,9 +121,9 @@ static int draft_set(struct draft *d) {
   int rc = before ? DW_OK : begin_user(d, &u);
   if (rc == DW_OK) rc = apply_rules(d->c, &u);
   if (rc) return rc;
-  const bool matters = !d->t->count || (before && before->is.flags & USER_ON && before->is.rights & RIGHT_ADMIN);
+  const bool matters = !d->t->count || (before && before->is.flags & USER_ON && before->is.rights & PERM_ADMIN);
   if (matters && !administers(d, &u) && !another_administers(d, 1)) return refuse_lock_out(d);
-  rc = tell_user(&u, false, &d->c->told);
+  rc = acl_format_user(&u, false, &d->c->told);
   return rc ? rc : put_user(d, &u);
 }
 
@@ -142,7 +142,7 @@ static int draft_delete(struct draft *d) {
   for (size_t i = 0; rc == DW_OK && i < d->t->count; i++) {
     const struct user_record *u = &d->t->at[i]->is;
     if (!named[i]) continue;
-    matters |= u->flags & USER_ON && u->rights & RIGHT_ADMIN;
+    matters |= u->flags & USER_ON && u->rights & PERM_ADMIN;
     if (d->c->deleted++) rc = buf_append(&d->c->told, " ", 1);
     if (rc == DW_OK) rc = buf_append(&d->c->told, u->name, strlen(u->name));
     if (rc == DW_OK) rc = delete_user(d->batch, u);
@@ -159,11 +159,11 @@ static int see_stamp(void *stamp, const struct value_head *head, const char *val
   return stamp_decode(val, n, stamp);
 }
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct draft *d = arg;
   struct users_stamp logged = {0};
   (void)out;
-  const int rc = exact_look(v, NS_USERS, stamp_key, sizeof stamp_key, see_stamp, &logged);
+  const int rc = write_view_get(v, NS_USERS, stamp_key, sizeof stamp_key, see_stamp, &logged);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (logged.changes == d->t->stamp.changes) return DW_OK;
   return dw_fail(DW_CONFLICT, "another change to the users is in progress. Nothing was changed; try again");
@@ -173,13 +173,13 @@ static int decide(void *arg, struct exact_view *v, dw_batch *out) {
  * logged but not yet applied. */
 static int write_draft(struct users *u, struct draft *d) {
   uint8_t stamp[STAMP_BYTES];
-  const struct exact_write write = {decide, d};
-  if (!dw_batch_count(d->batch)) return exact_write(u->e, NULL, NULL, &write, &d->c->lsn);
+  const struct conditional_write write = {decide, d};
+  if (!dw_batch_count(d->batch)) return conditional_write(u->e, NULL, NULL, &write, &d->c->lsn);
   d->stamp.changes++;
   stamp_encode(&d->stamp, stamp);
   int rc = batch_put_in(d->batch, NS_USERS, stamp_key, sizeof stamp_key, stamp, sizeof stamp);
   if (rc == DW_OK) rc = engine_upgrade(u->e, false, NULL);
-  return rc ? rc : exact_write(u->e, NULL, d->batch, &write, &d->c->lsn);
+  return rc ? rc : conditional_write(u->e, NULL, d->batch, &write, &d->c->lsn);
 }
 
 static int try_once(struct users *u, struct user_change *c, int (*make)(struct draft *)) {

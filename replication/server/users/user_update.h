@@ -9,8 +9,8 @@
  * Errors: DW_INVALID (nothing was changed; the message is for the client and contains no password), DW_STALE, and
  * those of engine_upgrade and dw_write. `lsn` is set if the commit is in doubt.
  */
-#ifndef DW_USERS_CHANGE_H
-#define DW_USERS_CHANGE_H
+#ifndef DW_USERS_USER_UPDATE_H
+#define DW_USERS_USER_UPDATE_H
 
 #include "replication/server/users/command_rules.h"
 #include "wal/base/bytes.h"

@@ -7,7 +7,7 @@
 #include "wal/base/status.h"
 
 #define EVERYTHING                                                                                                     \
-  .flags = USER_ON, .rights = RIGHTS_ALL, .patterns_n = 6, .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}
+  .flags = USER_ON, .rights = PERMS_ALL, .patterns_n = 6, .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}
 
 static struct user local = {.is = {.name = "(local socket)", .id = USER_ID_LOCAL, EVERYTHING}};
 static struct user first_admin = {.is = {.name = "(admin certificate)", .id = USER_ID_FIRST_ADMIN, EVERYTHING}};
@@ -29,7 +29,7 @@ int users_open(dw_engine *e, const struct users_options *opt, struct users **out
 
 void users_close(struct users *u) {
   if (!u) return;
-  provers_free(u);
+  password_workers_free(u);
   table_release(u->table);
   pthread_mutex_destroy(&u->mu);
   pthread_mutex_destroy(&u->change_mu);
@@ -101,7 +101,7 @@ bool users_login_certificate(struct users *u, const char *name, struct login *l)
 bool users_may_replicate(struct users *u, const char *name) {
   struct user_table *t = u ? users_table(u) : NULL;
   const struct user *one = t ? user_of_certificate(t, name) : NULL;
-  const bool may = one && user_has(&one->is, RIGHT_REPLICATE);
+  const bool may = one && user_has(&one->is, PERM_REPLICATE);
   table_release(t);
   return may;
 }
@@ -112,26 +112,26 @@ static struct user *user_now(const struct user_table *t, const struct login *l) 
   struct user *one = table_find(t, l->user->is.name, strlen(l->user->is.name));
   if (!one || one->is.id != l->id || !(one->is.flags & USER_ON)) return NULL;
   const bool holds =
-      l->by == LOGIN_CERTIFICATE || one->is.flags & USER_NOPASS || user_password_place(&one->is, l->hash) >= 0;
+      l->by == LOGIN_CERTIFICATE || one->is.flags & USER_NOPASS || user_password_index(&one->is, l->hash) >= 0;
   return holds ? one : NULL;
 }
 
-static enum standing stands(const struct user_table *t, struct login *l) {
-  if (!t) return l->user == &first_admin ? STANDS_IN : STANDS_UNKNOWN;
+static enum access_state stands(const struct user_table *t, struct login *l) {
+  if (!t) return l->user == &first_admin ? ACCESS_GRANTED : ACCESS_UNKNOWN;
   struct user *one = l->user ? user_now(t, l) : user_without_login(t);
   const bool ends = !one && l->user && l->by != LOGIN_DEFAULT;
   if (!one)
     login_end(l);
   else if (one != l->user)
     login_set(l, l->user ? l->by : LOGIN_DEFAULT, one, l->hash);
-  return one || t->open ? STANDS_IN : ends ? STANDS_ENDED : STANDS_OUT;
+  return one || t->open ? ACCESS_GRANTED : ends ? ACCESS_REVOKED : ACCESS_NEEDS_LOGIN;
 }
 
-enum standing users_look(struct users *u, struct login *l) {
-  if (!u) return STANDS_IN;
+enum access_state users_refresh_login(struct users *u, struct login *l) {
+  if (!u) return ACCESS_GRANTED;
   uint64_t version = atomic_load_explicit(u->changes, memory_order_acquire);
-  if (l->served && l->seen == version) return STANDS_IN;
-  enum standing s = STANDS_IN;
+  if (l->served && l->seen == version) return ACCESS_GRANTED;
+  enum access_state s = ACCESS_GRANTED;
   bool lasts = true;
   if (l->by != LOGIN_LOCAL && l->by != LOGIN_NODE) {
     struct user_table *t = users_table(u);
@@ -139,13 +139,13 @@ enum standing users_look(struct users *u, struct login *l) {
     lasts = t && version % 2 == 0;
     table_release(t);
   }
-  l->served = s == STANDS_IN && lasts;
+  l->served = s == ACCESS_GRANTED && lasts;
   l->seen = version;
   return s;
 }
 
 bool users_allow(struct users *u, struct login *l, unsigned rights) {
-  return users_look(u, l) == STANDS_IN && (!l->user || user_has(&l->user->is, rights));
+  return users_refresh_login(u, l) == ACCESS_GRANTED && (!l->user || user_has(&l->user->is, rights));
 }
 
 /* ---- names ------------------------------------------------------------------------------------------- */

@@ -16,8 +16,8 @@
  * login` belongs to one thread at a time. A NULL `struct users *` means that there are no users and every client is
  * served.
  */
-#ifndef DW_USERS_H
-#define DW_USERS_H
+#ifndef DW_USERS_USERS_H
+#define DW_USERS_USERS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -78,13 +78,13 @@ void users_login_node(struct login *); /* for a peer with a node certificate */
  * login unchanged if the user does not exist or is disabled. */
 bool users_login_certificate(struct users *, const char *name, struct login *);
 
-enum standing {
-  STANDS_IN,     /* served as login.user, or with all permissions if that is NULL */
-  STANDS_OUT,    /* the client must log in */
-  STANDS_ENDED,  /* the same, because its user was just deleted or disabled, or its password removed */
-  STANDS_UNKNOWN /* this node cannot read its users */
+enum access_state {
+  ACCESS_GRANTED,     /* served as login.user, or with all permissions if that is NULL */
+  ACCESS_NEEDS_LOGIN,    /* the client must log in */
+  ACCESS_REVOKED,  /* the same, because its user was just deleted or disabled, or its password removed */
+  ACCESS_UNKNOWN /* this node cannot read its users */
 };
-enum standing users_look(struct users *, struct login *); /* applies changes of users to the login */
+enum access_state users_refresh_login(struct users *, struct login *); /* applies changes of users to the login */
 /* Refreshes the login, and returns true if it is served and has all these permissions (enum permission; may be 0).
  * Ignores patterns. */
 bool users_allow(struct users *, struct login *, unsigned rights);
@@ -93,12 +93,12 @@ bool users_may_replicate(struct users *, const char *name);
 
 /* ---- passwords ------------------------------------------------------------------------------------- */
 
-enum proof_verdict {
-  PROOF_RIGHT,
-  PROOF_WRONG,   /* also for an unknown or disabled user; neither the reply nor its timing reveals which */
-  PROOF_BUSY,    /* not checked: too many checks are waiting, or out of memory */
-  PROOF_UNKNOWN, /* this node cannot read its users */
-  PROOF_PENDING
+enum auth_result {
+  AUTH_OK,
+  AUTH_WRONG,   /* also for an unknown or disabled user; neither the reply nor its timing reveals which */
+  AUTH_BUSY,    /* not checked: too many checks are waiting, or out of memory */
+  AUTH_UNKNOWN, /* this node cannot read its users */
+  AUTH_PENDING
 };
 struct credentials { /* borrowed for the call */
   const void *name, *password;
@@ -110,13 +110,13 @@ struct proof;
 /* Checks a password without blocking. Only AUTH_OK changes *login. With AUTH_PENDING, *proof is set and `ready` is
  * called once, from another thread and with a lock held. `ready` must only wake a thread, which then calls
  * users_check_password_end. */
-enum proof_verdict users_prove(struct users *, const struct credentials *, struct login *, void (*ready)(void *arg), void *arg,
+enum auth_result users_check_password(struct users *, const struct credentials *, struct login *, void (*ready)(void *arg), void *arg,
                                struct proof **proof);
 /* Frees the check and returns its result, like users_check_password. Calling it before `ready` cancels the check: it
  * returns AUTH_PENDING, and `ready` is never called. `login` may be NULL. */
-enum proof_verdict users_proof_end(struct users *, struct proof *, struct login *);
+enum auth_result users_check_password_end(struct users *, struct proof *, struct login *);
 /* Checks a password and waits for the result. Returns AUTH_BUSY after 20 s. */
-enum proof_verdict users_prove_now(struct users *, const struct credentials *, struct login *);
+enum auth_result users_check_password_sync(struct users *, const struct credentials *, struct login *);
 
 /* ---- names of user ids ----------------------------------------------------------------------------- */
 

@@ -12,7 +12,7 @@
 
 static char url[300];
 static struct bucket *bucket;
-static struct catalogue catalogue;
+static struct catalog catalog;
 static struct hash128 cluster;
 static dw_status status;
 
@@ -31,7 +31,7 @@ static void close_node(void) {
 
 static void teardown(void) {
   close_node();
-  catalogue_free(&catalogue);
+  catalog_free(&catalog);
   bucket_close(bucket);
   engine_fixture_end();
 }
@@ -52,15 +52,15 @@ static dw_lsn newest_base(void) {
 }
 
 static bool all_indexed(void) {
-  OK(catalogue_load(&catalogue, bucket, &cluster, 0));
-  for (size_t i = 0; i < catalogue.object_count; i++)
-    if (!catalogue.objects[i].indexed || catalogue.objects[i].gone) return false;
+  OK(catalog_load(&catalog, bucket, &cluster, 0));
+  for (size_t i = 0; i < catalog.object_count; i++)
+    if (!catalog.objects[i].indexed || catalog.objects[i].gone) return false;
   return true;
 }
 
 static bool archived_up_to(dw_lsn lsn) {
-  return catalogue_load(&catalogue, bucket, &cluster, 0) == DW_OK && catalogue.run_count &&
-         catalogue.runs[catalogue.run_count - 1].to.lsn == lsn;
+  return catalog_load(&catalog, bucket, &cluster, 0) == DW_OK && catalog.run_count &&
+         catalog.runs[catalog.run_count - 1].to.lsn == lsn;
 }
 
 static dw_lsn put_archived(void) {
@@ -83,7 +83,7 @@ START_TEST(closing_archives_what_is_left) {
       close_node();
     }
   }
-  ck_assert(catalogue.run_count == 2 && catalogue.gap_count == 0 && catalogue.runs[0].from.lsn == 0);
+  ck_assert(catalog.run_count == 2 && catalog.gap_count == 0 && catalog.runs[0].from.lsn == 0);
 }
 END_TEST
 
@@ -102,9 +102,9 @@ START_TEST(an_old_directory_gets_a_base_and_a_lost_object_another) {
   put_archived();
   AWAIT("an index", all_indexed());
   close_node();
-  OK(catalogue_load(&catalogue, bucket, &cluster, 0));
-  for (size_t i = 0; i < catalogue.object_count; i++)
-    if (catalogue.objects[i].h.to.lsn == lost) OK(bucket_delete(bucket, object_name(&catalogue.objects[i].h).text));
+  OK(catalog_load(&catalog, bucket, &cluster, 0));
+  for (size_t i = 0; i < catalog.object_count; i++)
+    if (catalog.objects[i].h.to.lsn == lost) OK(bucket_delete(bucket, object_name(&catalog.objects[i].h).text));
   OK(dw_open(dir, &options, &e));
   AWAIT("a base behind it", newest_base() > lost && look()->archive_gaps > 0 && dw_problems(e, NULL, 0) == 0);
 }

@@ -41,10 +41,10 @@ static int unsynced(struct env_file *f) {
 }
 
 static int restore(struct env *env, struct bucket *from, const char *into) {
-  struct restore_options how = {.target = {HISTORY_TO_LSN, 7, 0}, .round_bytes = 1};
+  struct restore_options how = {.target = {TIMELINE_TO_LSN, 7, 0}, .round_bytes = 1};
   struct restore_report report;
   size_t n;
-  const int rc = catalogue_clusters(from, &how.cluster, 1, &n);
+  const int rc = catalog_clusters(from, &how.cluster, 1, &n);
   return rc ? rc : restore_run(env, from, into, &how, &report);
 }
 

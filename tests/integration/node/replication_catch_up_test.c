@@ -110,21 +110,21 @@ START_TEST(a_history_that_the_primary_does_not_continue_is_not_taken) {
 /* The objects with the first commit that `away` lacks. */
 static void damage_what_it_needs(void) {
   struct bucket *bucket;
-  struct catalogue all = {0};
+  struct catalog all = {0};
   struct hash128 cluster;
   struct buf bytes = {0};
   size_t clusters;
   OK(bucket_open(env_posix(), url, &bucket));
-  OK(catalogue_clusters(bucket, &cluster, 1, &clusters));
-  OK(catalogue_load(&all, bucket, &cluster, 0));
+  OK(catalog_clusters(bucket, &cluster, 1, &clusters));
+  OK(catalog_load(&all, bucket, &cluster, 0));
   for (size_t i = 0; i < all.object_count; i++) {
     if (!all.objects[i].usable || all.objects[i].h.from.lsn > left_at || all.objects[i].h.to.lsn <= left_at) continue;
-    OK(catalogue_get(&all, i, &bytes));
+    OK(catalog_get(&all, i, &bytes));
     bytes.data[OBJECT_HEADER_BYTES + 20] ^= 1;
     OK(bucket_put(bucket, object_name(&all.objects[i].h).text, bytes.data, bytes.len));
   }
   buf_free(&bytes);
-  catalogue_free(&all);
+  catalog_free(&all);
   bucket_close(bucket);
 }
 

@@ -229,9 +229,9 @@ START_TEST(a_hold_can_be_set_and_released_with_no_free_bytes) {
 END_TEST
 
 static uint64_t store_bytes(void) {
-  struct disk_outlook outlook;
-  engine_disk_outlook(primary->e, &outlook);
-  return outlook.store_bytes;
+  struct disk_usage_report node_forecast;
+  engine_disk_usage(primary->e, &node_forecast);
+  return node_forecast.store_bytes;
 }
 
 START_TEST(an_idle_node_frees_the_space_of_deleted_keys) {

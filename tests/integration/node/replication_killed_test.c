@@ -57,7 +57,7 @@ static int transfer(void *arg, dw_txn *txn) {
   struct worker *w = arg;
   int rc = dw_batch_token(dw_txn_batch(txn), &w->token);
   for (int i = 0; rc == DW_OK && i < 2; i++) {
-    struct exact_change *c = &w->now.change[i];
+    struct logged_op *c = &w->now.change[i];
     const char name = (char)('a' + c->key);
     char text[24];
     rc = read_number(txn, c->key, &c->now);
@@ -84,8 +84,8 @@ static void begin(struct worker *w) {
   w->now = (struct exact_event){.invoked = register_now_ns(), .changes = 1, .change = {{COUNT, 1, true, 0}}};
   if (register_draw(&w->rnd, 2)) {
     w->now.changes = 2;
-    w->now.change[0] = (struct exact_change){COUNT + 1 + from, -amount, true, 0};
-    w->now.change[1] = (struct exact_change){COUNT + 1 + to, amount, true, 0};
+    w->now.change[0] = (struct logged_op){COUNT + 1 + from, -amount, true, 0};
+    w->now.change[1] = (struct logged_op){COUNT + 1 + to, amount, true, 0};
   }
   EXPECT(dw_token_make(&w->token) == DW_OK);
   w->begun++;

@@ -316,7 +316,7 @@ START_TEST(files_that_are_wrong_stop_the_opening) {
 END_TEST
 
 START_TEST(strangers_keep_no_node_out) {
-  enum { CROWD = 3 * LINK_STRANGERS };
+  enum { CROWD = 3 * LINK_MAX_UNAUTHENTICATED };
   static int fds[CROWD];
   struct tls_context *context;
   struct tls *tls;
@@ -332,7 +332,7 @@ START_TEST(strangers_keep_no_node_out) {
     fds[i] = dial(first);
     (void)send(fds[i], hello.data, n, MSG_NOSIGNAL);
   }
-  AWAIT("those beyond the limit are gone", status_of(first)->tls_refused >= CROWD - LINK_STRANGERS);
+  AWAIT("those beyond the limit are gone", status_of(first)->tls_refused >= CROWD - LINK_MAX_UNAUTHENTICATED);
   node_open(second);
   await_streaming(first, 1);
   node_close(first); /* with handshakes under way */
@@ -418,7 +418,7 @@ static bool fences(struct cluster_node *to, const struct cluster_node *as, uint6
   for (ssize_t got = 0; tls_input(tls, in, (size_t)got, &plain, &wire) == DW_OK && !plain.len; wire.len = 0) {
     size_t taken = 0;
     if (tls_ready(tls))
-      ck_assert_int_eq(tls_seal(tls, &(struct iovec){frame.data, frame.len}, 1, SIZE_MAX, &wire, &taken), DW_OK);
+      ck_assert_int_eq(tls_encrypt(tls, &(struct iovec){frame.data, frame.len}, 1, SIZE_MAX, &wire, &taken), DW_OK);
     frame.len -= taken;
     (void)send(fd, wire.data, wire.len, MSG_NOSIGNAL);
     if ((got = read(fd, in, sizeof in)) <= 0) break;

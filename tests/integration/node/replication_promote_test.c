@@ -463,9 +463,10 @@ static int ask_promise(struct cluster_node *n, uint64_t epoch) {
   int fd = socket(AF_INET, SOCK_STREAM, 0);
   ck_assert_int_eq(connect(fd, (struct sockaddr *)&at, sizeof at), 0);
   ck_assert_int_gt(writev(fd, iov, outq_iov(&f.q.out, iov, 4)), 0);
-  while (f.q.state == INQUIRY_ASKED && (got = read(fd, bytes, sizeof bytes)) > 0) fencer_input(&f, bytes, (size_t)got);
+  while (f.q.state == PEER_REQUEST_ASKED && (got = read(fd, bytes, sizeof bytes)) > 0)
+    fencer_input(&f, bytes, (size_t)got);
   close(fd);
-  ck_assert_int_eq(f.q.state, INQUIRY_ANSWERED);
+  ck_assert_int_eq(f.q.state, PEER_REQUEST_ANSWERED);
   int verdict = f.answer.verdict;
   fencer_free(&f);
   return verdict;

@@ -374,7 +374,7 @@ static void ask_end(struct asker *a) {
 }
 
 /* One question from the log's beginning, its answer. */
-static enum inquiry_state ask(struct asker *a, const struct wal_pos *from, dw_lsn upto) {
+static enum peer_request_state ask(struct asker *a, const struct wal_pos *from, dw_lsn upto) {
   struct iovec iov[8];
   uint8_t in[4096];
   fetcher_ask(a->f, from, upto);
@@ -383,7 +383,7 @@ static enum inquiry_state ask(struct asker *a, const struct wal_pos *from, dw_ls
     ck_assert_int_gt(put, 0);
     fetcher_drained(a->f, (size_t)put);
   }
-  while (fetcher_state(a->f) == INQUIRY_ASKED) {
+  while (fetcher_state(a->f) == PEER_REQUEST_ASKED) {
     ssize_t got = recv(a->fd, in, sizeof in, 0);
     if (got > 0)
       fetcher_input(a->f, in, (size_t)got);
@@ -421,10 +421,10 @@ START_TEST(an_answer_keeps_to_its_bound_and_a_third_asker_at_once_is_refused) {
   struct wal_pos pos = wal_genesis(&cluster);
   ask_connect(&a, &s, 1);
   ask_connect(&b, &s, 1001);
-  ck_assert_int_eq(ask(&a, &pos, s.written_lsn), INQUIRY_ANSWERED); /* one block in any case */
+  ck_assert_int_eq(ask(&a, &pos, s.written_lsn), PEER_REQUEST_ANSWERED); /* one block in any case */
   ck_assert_uint_eq(take(&a, &pos, &bytes), 1);
   while (pos.lsn < s.written_lsn) {
-    ck_assert_int_eq(ask(&b, &pos, s.written_lsn), INQUIRY_ANSWERED);
+    ck_assert_int_eq(ask(&b, &pos, s.written_lsn), PEER_REQUEST_ANSWERED);
     size_t n = take(&b, &pos, &bytes);
     ck_assert_uint_ge(n, 1);
     ck_assert_msg(bytes <= 1001 || n == 1, "%zu blocks of %zu bytes", n, bytes);
@@ -436,7 +436,7 @@ START_TEST(an_answer_keeps_to_its_bound_and_a_third_asker_at_once_is_refused) {
 
   ask_connect(&more, &s, 0);
   pos = wal_genesis(&cluster);
-  ck_assert_int_eq(ask(&more, &pos, s.written_lsn), INQUIRY_FAILED);
+  ck_assert_int_eq(ask(&more, &pos, s.written_lsn), PEER_REQUEST_FAILED);
   ck_assert_int_eq(fetcher_error(more.f, &why), DW_STALE);
   ck_assert_msg(strstr(why, "2 nodes repair their logs from here already") != NULL, "%s", why);
   ask_end(&more);
@@ -445,7 +445,7 @@ START_TEST(an_answer_keeps_to_its_bound_and_a_third_asker_at_once_is_refused) {
   for (int i = 0; !ready && i < 3000; i++) {
     ask_connect(&more, &s, 0);
     pos = wal_genesis(&cluster);
-    ready = ask(&more, &pos, s.written_lsn) == INQUIRY_ANSWERED;
+    ready = ask(&more, &pos, s.written_lsn) == PEER_REQUEST_ANSWERED;
     if (ready) ck_assert_uint_gt(take(&more, &pos, &bytes), 1);
     ask_end(&more);
   }

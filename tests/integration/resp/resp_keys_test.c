@@ -26,7 +26,7 @@ static const char *ask(int to, const char *command) {
 }
 
 static bool knows_that_all_read_format_2(struct cluster_node *n) {
-  struct upgrade_verdict v;
+  struct upgrade_decision v;
   engine_upgrade_look(n->e, &v);
   return v.may;
 }

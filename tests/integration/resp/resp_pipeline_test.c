@@ -64,7 +64,7 @@ static void setup_unread(void) {
   primary->opt.durability = DW_DURABILITY_OS;
   node_open(primary);
   snprintf(dir, sizeof dir, "%s/tls", cluster.root);
-  snprintf(ca, sizeof ca, "%s/" TLS_FILE_AUTHORITY, dir);
+  snprintf(ca, sizeof ca, "%s/" TLS_FILE_CA, dir);
   authority = certs_authority("c", NULL);
   certs_issue(authority, &(struct test_cert){.name = "n", .kind = CERT_NODE}, dir);
   ck_assert_int_eq(tls_context_open(&(struct tls_settings){.dir = dir}, &server_options.tls), DW_OK);

@@ -99,7 +99,7 @@ END_TEST
 
 START_TEST(who_does_not_read_is_let_go_and_counted) {
   unsigned sent = 0;
-  send_large("PUBLISH", "c", NEWS_TEXT_MAX + 1);
+  send_large("PUBLISH", "c", PUBSUB_TEXT_MAX + 1);
   talk_expect(fd, "-ERR a message has 16777216 bytes at most\r\n");
   do {
     send_large("PUBLISH", "c", 1 << 20);

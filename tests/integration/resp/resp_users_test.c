@@ -158,11 +158,11 @@ START_TEST(test_a_closed_node_without_users_takes_the_local_socket_and_the_first
   ANSWERS(fd, NOAUTH, "ACL SETUSER me on nopass +@all");
   ANSWERS(fd, WRONG, "AUTH default whatever");
   users_login_local(users, &local);
-  ck_assert(users_allow(users, &local, RIGHTS_ALL));
+  ck_assert(users_allow(users, &local, PERMS_ALL));
   ck_assert(!users_login_certificate(users, "alice", &other));
   ck_assert(!users_allow(users, &other, 0));
   ck_assert(users_login_certificate(users, "admin", &first));
-  ck_assert(users_allow(users, &first, RIGHT_ADMIN));
+  ck_assert(users_allow(users, &first, PERM_ADMIN));
 }
 END_TEST
 
@@ -182,7 +182,7 @@ static void walk_row(const struct walkers *w, const char *name, const char *sub,
     n += (size_t)snprintf(line + n, sizeof line - n, " 1");
   ck_assert_msg(strstr(ask(w->nobody, "%s", line), "NOAUTH"), "%s without a log-in: %s", line, reply);
   if (asks & ANY_USER) return;
-  ck_assert_msg(asks & (RIGHTS_ALL | READ_OR_WRITE), "%s asks for no right", line);
+  ck_assert_msg(asks & (PERMS_ALL | READ_OR_WRITE), "%s asks for no right", line);
   for (unsigned i = 0; i < 4; i++)
     if (asks & 1u << i)
       ck_assert_msg(strstr(ask(w->without[i], "%s", line), NO_RIGHT), "%s without %s: %s", line, categories[i], reply);
@@ -222,7 +222,7 @@ START_TEST(test_without_its_right_each_command_of_the_table_is_refused) {
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
     if (!s->subs) check_open(s->name, "", s->rights);
-    ck_assert_msg(!(s->flags & CMD_WRITE) || s->rights & (RIGHT_WRITE | RIGHT_ADMIN), "%s writes", s->name);
+    ck_assert_msg(!(s->flags & CMD_WRITE) || s->rights & (PERM_WRITE | PERM_ADMIN), "%s writes", s->name);
     if (!(s->rights & ANYBODY)) walk_row(&w, s->name, "", s->arity, s->rights, s->first_key || s->flags & CMD_SCRIPT);
     for (size_t k = 0; s->subs && k < s->subs->count; k++) {
       const struct subcommand *sub = &s->subs->at[k];
@@ -455,7 +455,7 @@ static void check_denial(int app, const struct cmd_spec *spec, const struct subc
   ANSWERS(fd, OK, "ACL SETUSER app +@all -%s", catalog_entry(spec, sub)->name);
   ck_assert_msg(strstr(ask(app, "%s", line), NO_RIGHT), "%s: %s", line, reply);
   const struct user_record *older = app_of_older_release();
-  ck_assert_msg(!(older->flags & USER_ON) || permit_command(older, &cmd, spec) != LACKS_NOTHING,
+  ck_assert_msg(!(older->flags & USER_ON) || acl_check_command(older, &cmd, spec) != ACL_ALLOWED,
                 "an older release allows %s", line);
 }
 
@@ -509,11 +509,11 @@ static void write_as_older_release(const struct user_record *u) {
 START_TEST(test_a_change_of_permissions_by_an_older_release_replaces_the_command_rules) {
   close(user("app", "~* +@read +@write -flushall"));
   struct user_record u = *app_of_older_release();
-  ck_assert(user_may_key(&u, READ_AND_WRITE, "a", 1) && user_may_every_key(&u, RIGHT_READ));
+  ck_assert(user_may_key(&u, READ_AND_WRITE, "a", 1) && user_may_every_key(&u, PERM_READ));
   u.flags = USER_ON; /* resetpass */
   write_as_older_release(&u);
   MENTIONS(fd, "user app on ~* resetchannels -@all +@read +@write -flushall\r\n", "ACL LIST");
-  u.rights = RIGHT_READ;
+  u.rights = PERM_READ;
   write_as_older_release(&u);
   MENTIONS(fd, "user app on %R~* %W~** resetchannels -@all +@read\r\n", "ACL LIST");
 }
@@ -615,7 +615,7 @@ START_TEST(test_certificates_log_in_users_and_only_some_may_follow) {
   ck_assert(!users_may_replicate(users, "root") && !users_may_replicate(users, "admin"));
   ck_assert(!users_login_certificate(users, "admin", &l));
   ck_assert(users_login_certificate(users, "copy", &l));
-  ck_assert(users_allow(users, &l, 0) && !users_allow(users, &l, RIGHT_MONITOR));
+  ck_assert(users_allow(users, &l, 0) && !users_allow(users, &l, PERM_MONITOR));
   ANSWERS(fd, OK, "ACL SETUSER copy off");
   ck_assert(!users_allow(users, &l, 0) && !users_may_replicate(users, "copy"));
 }
@@ -651,16 +651,16 @@ START_TEST(test_many_who_come_at_once_share_a_proof_and_later_ones_need_none) {
   atomic_store(&woken, 0);
   for (int i = 0; i < MANY; i++) {
     snprintf(peer, sizeof peer, "host%d:1", i);
-    const enum proof_verdict v = users_prove(users, &who, &l, wake, NULL, &proofs[pending]);
-    ck_assert(v == PROOF_PENDING || v == PROOF_RIGHT);
-    pending += v == PROOF_PENDING;
+    const enum auth_result v = users_check_password(users, &who, &l, wake, NULL, &proofs[pending]);
+    ck_assert(v == AUTH_PENDING || v == AUTH_OK);
+    pending += v == AUTH_PENDING;
   }
   AWAIT("all proofs", atomic_load(&woken) == pending);
-  for (int i = 0; i < pending; i++) ck_assert_int_eq(users_proof_end(users, proofs[i], &l), PROOF_RIGHT);
+  for (int i = 0; i < pending; i++) ck_assert_int_eq(users_check_password_end(users, proofs[i], &l), AUTH_OK);
   ANSWERS(fd, OK, "ACL SETUSER app +@read");
-  ck_assert_int_eq(users_prove(users, &who, &l, wake, NULL, proofs), PROOF_RIGHT);
+  ck_assert_int_eq(users_check_password(users, &who, &l, wake, NULL, proofs), AUTH_OK);
   who.password = "secreT";
-  ck_assert_int_eq(users_prove_now(users, &who, &l), PROOF_WRONG);
+  ck_assert_int_eq(users_check_password_sync(users, &who, &l), AUTH_WRONG);
   login_end(&l);
 }
 END_TEST
@@ -695,7 +695,7 @@ START_TEST(test_a_new_follower_is_never_open_and_changes_reach_its_connections) 
   const int app = talk_connect(resp_server_port(its));
   MENTIONS(app, "-LOADING", "GET a:1");
   MENTIONS(app, "-LOADING", "AUTH app any");
-  ck_assert(users_login_certificate(o.users, "admin", &first) && users_allow(o.users, &first, RIGHT_ADMIN));
+  ck_assert(users_login_certificate(o.users, "admin", &first) && users_allow(o.users, &first, PERM_ADMIN));
 
   snprintf(address, sizeof address, "127.0.0.1:%u", primary->port);
   ck_assert_int_eq(dw_follow(follower->e, address), DW_OK);

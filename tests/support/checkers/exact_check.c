@@ -14,7 +14,7 @@ static int by_lsn(const void *a, const void *b) {
 
 static bool apply(const struct exact_event *e, const struct exact_number *numbers, int64_t *at, char *why, size_t cap) {
   for (int i = 0; i < e->changes; i++) {
-    const struct exact_change *c = &e->change[i];
+    const struct logged_op *c = &e->change[i];
     at[c->key] += c->by;
     if (c->told && c->now != at[c->key])
       return snprintf(why, cap, "LSN %llu changed number %d by %lld and answered %lld: it was %lld", (ull)e->lsn,

@@ -13,7 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct exact_change {
+struct logged_op {
   int key;
   int64_t by;
   bool told;   /* the client knows what came of it */
@@ -25,7 +25,7 @@ struct exact_event {
   uint64_t lsn;
   bool expired; /* perhaps: what goes back by itself goes together, in one commit */
   int changes;
-  struct exact_change change[2];
+  struct logged_op change[2];
 };
 
 struct exact_number {

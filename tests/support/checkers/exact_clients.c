@@ -84,7 +84,7 @@ static void note(struct exact_client *c, uint64_t lsn) {
 
 /* Done, with this answer. True: it has heard that for the last time. */
 static bool done(struct exact_client *c, int64_t number, uint64_t lsn) {
-  struct exact_change *change = &c->now.change[0];
+  struct logged_op *change = &c->now.change[0];
   if (c->hopeless) return wrong(c, "it was done after all"), true;
   if (c->noted) {
     if (lsn != c->now.lsn || number != change->now) wrong(c, "asked again it was answered something else");
@@ -155,7 +155,7 @@ static bool read_numbers(struct exact_client *c, int n, int64_t *out) {
 
 /* From what both accounts have to what they shall have. */
 static bool look_at_both(struct exact_client *c) {
-  struct exact_change *change = c->now.change;
+  struct logged_op *change = c->now.change;
   const char *from = names[change[0].key], *to = names[change[1].key];
   struct wire_reply r;
   int64_t has[2];
@@ -167,7 +167,7 @@ static bool look_at_both(struct exact_client *c) {
 }
 
 static enum said send_both(struct exact_client *c, uint64_t *lsn) {
-  const struct exact_change *change = c->now.change;
+  const struct logged_op *change = c->now.change;
   struct wire_reply r;
   char value[24];
   wire_add(&c->wire, "DW.TOKEN", c->token, (char *)NULL);
@@ -244,8 +244,8 @@ static bool end(struct exact_client *c) {
     if (said == DONE) wrong(c, "the reservation had ended otherwise");
     c->doing = EXACT_NOTHING;
   } else if (said == DONE) { /* one that had expired went back at any time since it was made */
-    struct exact_change *change = &c->now.change[0];
-    *change = (struct exact_change){.key = change->key, .by = confirms ? 0 : -change->by};
+    struct logged_op *change = &c->now.change[0];
+    *change = (struct logged_op){.key = change->key, .by = confirms ? 0 : -change->by};
     c->now.expired = !confirms && c->hold_ms == SHORT_MS;
     note(c, lsn);
     c->hopeless = true;
@@ -272,7 +272,7 @@ static void choose(struct exact_client *c) {
     begin(c, EXACT_TRANSFER, COUNTERS + from, -amount);
     c->now.changes = 2;
     c->now.change[0].told = true;
-    c->now.change[1] = (struct exact_change){.key = COUNTERS + to, .by = amount, .told = true};
+    c->now.change[1] = (struct logged_op){.key = COUNTERS + to, .by = amount, .told = true};
     break;
   default: begin(c, EXACT_RESERVE, stock, -amount); c->hold_ms = register_draw(&c->rnd, 4) ? LONG_MS : SHORT_MS;
   }

@@ -21,7 +21,7 @@ static struct exact_event *add(uint64_t lsn, int key, int64_t by, int64_t now) {
 static struct exact_event *transfer(uint64_t lsn, int64_t amount, int64_t from, int64_t to) {
   struct exact_event *e = add(lsn, FROM, -amount, from);
   e->changes = 2;
-  e->change[1] = (struct exact_change){TO, amount, true, to};
+  e->change[1] = (struct logged_op){TO, amount, true, to};
   return e;
 }
 

@@ -1,7 +1,7 @@
 /* Detects AWS files that leave doubt about the S3 endpoint. Without this check, a mistake in the files would select the
  * default endpoint, and data that is meant for a private store would go to Amazon. Pure. */
-#ifndef DW_ARCHIVE_AWS_AMBIGUITY_H
-#define DW_ARCHIVE_AWS_AMBIGUITY_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_AMBIGUITY_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_AMBIGUITY_H
 
 #include "replication/archive/bucket/s3/aws_file.h"
 

@@ -1,7 +1,7 @@
 /* Fetches temporary credentials from the source that the settings name, and caches them until shortly before they expire.
  * Each bucket handle has its own cache, so there is no lock. Messages hold no key, token or command. */
-#ifndef DW_ARCHIVE_AWS_CREDENTIALS_H
-#define DW_ARCHIVE_AWS_CREDENTIALS_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_CREDENTIALS_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_CREDENTIALS_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/bucket/s3/s3_settings.h"

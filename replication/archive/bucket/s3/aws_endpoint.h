@@ -1,6 +1,6 @@
 /* The host names of Amazon's services, by region. Pure. */
-#ifndef DW_ARCHIVE_AWS_ENDPOINT_H
-#define DW_ARCHIVE_AWS_ENDPOINT_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_ENDPOINT_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_ENDPOINT_H
 
 #include <stdbool.h>
 

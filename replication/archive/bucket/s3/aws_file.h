@@ -3,8 +3,8 @@
  * A file has sections, "key = value" lines, and comments that begin with # or ;. A key without a value opens a block of
  * lines that are indented further ("s3 =", then "  addressing_style = path").
  */
-#ifndef DW_ARCHIVE_AWS_FILE_H
-#define DW_ARCHIVE_AWS_FILE_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_FILE_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_FILE_H
 
 #include <stdbool.h>
 #include <stddef.h>

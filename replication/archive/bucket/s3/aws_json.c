@@ -12,7 +12,7 @@ int aws_temporary_keys(const char *id, const char *secret, const char *token, co
   uint64_t ns = 0;
   if (!id || !id[0] || !secret || !secret[0])
     return dw_fail(DW_CORRUPT, "the reply has no AccessKeyId or no SecretAccessKey");
-  if (expiration && moment_parse(expiration, &ns) != DW_OK)
+  if (expiration && rfc3339_parse(expiration, &ns) != DW_OK)
     return dw_fail(DW_CORRUPT, "the Expiration in the reply is not a time such as 2030-01-31T12:00:00Z");
   *expires_s = (int64_t)(ns / 1000000000u);
   return s3_keys_set(keys, aws_span_of(id), aws_span_of(secret), aws_span_of(token)) ? DW_CORRUPT : DW_OK;
@@ -22,11 +22,11 @@ int aws_temporary_keys(const char *id, const char *secret, const char *token, co
 #include <cjson/cJSON.h>
 
 #define JSON_FUNCTIONS(F) F(cJSON_ParseWithLength) F(cJSON_GetObjectItemCaseSensitive) F(cJSON_Delete)
-static struct { JSON_FUNCTIONS(LATE_POINTER) } json;
+static struct { JSON_FUNCTIONS(DYNLIB_POINTER) } json;
 
-#define ROW(name) LATE_FUNCTION(json, name)
-static const struct late_function functions[] = {JSON_FUNCTIONS(ROW){0}};
-static struct late_library library = {
+#define ROW(name) DYNLIB_FUNCTION(json, name)
+static const struct dynlib_function functions[] = {JSON_FUNCTIONS(ROW){0}};
+static struct dynlib library = {
     .file = "libcjson.so.1", .package = "libcjson1", .needed_by = "this credential source", .functions = functions};
 
 static const char *text_of(const cJSON *object, const char *name) {
@@ -44,7 +44,7 @@ static int read_object(const cJSON *object, enum aws_source_kind kind, struct s3
 }
 
 int aws_json_read(const void *text, size_t n, enum aws_source_kind kind, struct s3_keys *keys, int64_t *expires_s) {
-  int rc = late_library_load(&library);
+  int rc = dynlib_load(&library);
   if (rc) return rc;
   cJSON *root = n ? json.cJSON_ParseWithLength(text, n) : NULL;
   if (!root) return dw_fail(DW_CORRUPT, "the reply is not JSON");

@@ -1,7 +1,7 @@
 /* Reads the JSON in which credential_process, the container agent and the instance metadata service return credentials.
  * Uses cJSON, which is loaded at first use. Any thread. Messages repeat nothing of the document. */
-#ifndef DW_ARCHIVE_AWS_JSON_H
-#define DW_ARCHIVE_AWS_JSON_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_JSON_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_JSON_H
 
 #include "replication/archive/bucket/s3/aws_source.h"
 

@@ -1,6 +1,6 @@
 /* Runs the command of credential_process. */
-#ifndef DW_ARCHIVE_AWS_PROCESS_H
-#define DW_ARCHIVE_AWS_PROCESS_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_PROCESS_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_PROCESS_H
 
 #include "replication/archive/bucket/bucket.h"
 

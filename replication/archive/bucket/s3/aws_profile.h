@@ -1,6 +1,6 @@
 /* The variables and files that AWS's own tools read, and look-ups in the selected profile. Messages repeat no value. */
-#ifndef DW_ARCHIVE_AWS_PROFILE_H
-#define DW_ARCHIVE_AWS_PROFILE_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_PROFILE_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_PROFILE_H
 
 #include "replication/archive/bucket/s3/aws_file.h"
 #include "wal/base/env.h"

@@ -1,6 +1,6 @@
 /* Chooses where the S3 credentials come from; docs/operations/backup/s3.md has the order. Pure: aws_credentials.h does the fetching. */
-#ifndef DW_ARCHIVE_AWS_SOURCE_H
-#define DW_ARCHIVE_AWS_SOURCE_H
+#ifndef DW_ARCHIVE_BUCKET_S3_AWS_SOURCE_H
+#define DW_ARCHIVE_BUCKET_S3_AWS_SOURCE_H
 
 #include "replication/archive/bucket/s3/aws_profile.h"
 

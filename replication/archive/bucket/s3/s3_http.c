@@ -31,16 +31,16 @@
   F(curl_multi_remove_handle) F(curl_multi_perform) F(curl_multi_poll) F(curl_multi_info_read) \
   F(curl_slist_append) F(curl_slist_free_all) F(curl_getdate)
 // clang-format on
-static struct { CURL_FUNCTIONS(LATE_POINTER) } curl;
+static struct { CURL_FUNCTIONS(DYNLIB_POINTER) } curl;
 
 static int begin(void) {
   CURLcode code = curl.curl_global_init(CURL_GLOBAL_DEFAULT);
   return code ? dw_fail(DW_UNSUPPORTED, "cannot initialize libcurl: %s", curl.curl_easy_strerror(code)) : DW_OK;
 }
 
-#define ROW(name) LATE_FUNCTION(curl, name)
-static const struct late_function functions[] = {CURL_FUNCTIONS(ROW){0}};
-static struct late_library library = {
+#define ROW(name) DYNLIB_FUNCTION(curl, name)
+static const struct dynlib_function functions[] = {CURL_FUNCTIONS(ROW){0}};
+static struct dynlib library = {
     .file = "libcurl.so.4", .package = "libcurl4", .needed_by = "s3://", .functions = functions, .begin = begin};
 
 struct s3_http {
@@ -152,9 +152,9 @@ static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *res
   int rc = DW_OK, running = 1, left;
   while (!code && running && (rc = bucket_check_cancelled(owner)) == DW_OK) {
     sigset_t before;
-    signals_take(&before); /* libcurl starts a thread to resolve names */
+    signals_block(&before); /* libcurl starts a thread to resolve names */
     code = curl.curl_multi_perform(h->multi, &running);
-    signals_give_back(&before);
+    signals_restore(&before);
     if (!code && running) code = curl.curl_multi_poll(h->multi, NULL, 0, LOOK_MS, NULL);
   }
   const CURLMsg *done = curl.curl_multi_info_read(h->multi, &left);
@@ -167,7 +167,7 @@ static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *res
 }
 
 static int create(struct s3_http **out) {
-  int rc = late_library_load(&library);
+  int rc = dynlib_load(&library);
   if (rc) return rc;
   struct s3_http *h = calloc(1, sizeof *h);
   if (h && (h->multi = curl.curl_multi_init()) && (h->easy = curl.curl_easy_init())) {

@@ -1,7 +1,7 @@
 /* Sends one HTTP request with libcurl, which is loaded at first use. The connection is kept for the next request. It
  * follows no redirects and does not retry. Use a handle from one thread at a time. */
-#ifndef DW_ARCHIVE_S3_HTTP_H
-#define DW_ARCHIVE_S3_HTTP_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_HTTP_H
+#define DW_ARCHIVE_BUCKET_S3_S3_HTTP_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/bucket/s3/s3_settings.h"

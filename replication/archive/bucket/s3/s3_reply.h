@@ -3,8 +3,8 @@
  * s3_xml.h says which documents are accepted. Unknown elements are skipped. Time and memory are linear in the input,
  * except for
  * sorting a page. */
-#ifndef DW_ARCHIVE_S3_REPLY_H
-#define DW_ARCHIVE_S3_REPLY_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_REPLY_H
+#define DW_ARCHIVE_BUCKET_S3_S3_REPLY_H
 
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/bucket/s3/aws_source.h"

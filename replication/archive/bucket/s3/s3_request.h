@@ -14,8 +14,8 @@
  * they are refreshed and the request is repeated once. A handle with an outage callback (bucket.h) continues past
  * max_attempts
  * until outage_wait has passed. */
-#ifndef DW_ARCHIVE_S3_REQUEST_H
-#define DW_ARCHIVE_S3_REQUEST_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_REQUEST_H
+#define DW_ARCHIVE_BUCKET_S3_S3_REQUEST_H
 
 #include "replication/archive/bucket/s3/aws_credentials.h"
 #include "replication/archive/bucket/s3/s3_http.h"

@@ -5,8 +5,8 @@
  * come from the
  * same place. This module contacts no server and runs no program (see aws_credentials.h). Messages never repeat a
  * value. */
-#ifndef DW_ARCHIVE_S3_SETTINGS_H
-#define DW_ARCHIVE_S3_SETTINGS_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_SETTINGS_H
+#define DW_ARCHIVE_BUCKET_S3_S3_SETTINGS_H
 
 #include "replication/archive/bucket/s3/aws_endpoint.h"
 #include "replication/archive/bucket/s3/aws_source.h"

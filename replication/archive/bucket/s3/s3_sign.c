@@ -15,7 +15,7 @@
 #define SHA256_BYTES 32
 
 #define CRYPTO_FUNCTIONS(F) F(OPENSSL_init_crypto) F(HMAC) F(EVP_Digest) F(EVP_sha256) F(EVP_md5) F(EVP_EncodeBlock)
-static struct { CRYPTO_FUNCTIONS(LATE_POINTER) } crypto;
+static struct { CRYPTO_FUNCTIONS(DYNLIB_POINTER) } crypto;
 
 static int no_digest(void) {
   return dw_fail(DW_UNSUPPORTED, "s3:// needs SHA-256, but OpenSSL on this system cannot compute it");
@@ -26,9 +26,9 @@ static int begin(void) {
   return crypto.OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL) ? DW_OK : no_digest();
 }
 
-#define ROW(name) LATE_FUNCTION(crypto, name)
-static const struct late_function functions[] = {CRYPTO_FUNCTIONS(ROW){0}};
-static struct late_library library = {
+#define ROW(name) DYNLIB_FUNCTION(crypto, name)
+static const struct dynlib_function functions[] = {CRYPTO_FUNCTIONS(ROW){0}};
+static struct dynlib library = {
     .file = "libcrypto.so.3", .package = "libssl3", .needed_by = "s3://", .functions = functions, .begin = begin};
 
 static void to_hex(const uint8_t bytes[SHA256_BYTES], char hex[65]) {
@@ -44,7 +44,7 @@ static int sha256_hex(const void *data, size_t n, char hex[65]) {
 
 int s3_digests(const void *payload, size_t n, struct s3_digests *out) {
   uint8_t md5[16];
-  int rc = late_library_load(&library);
+  int rc = dynlib_load(&library);
   if (rc) return rc;
   out->md5[0] = 0;
   if (crypto.EVP_Digest(payload, n, md5, NULL, crypto.EVP_md5(), NULL))
@@ -141,7 +141,7 @@ static int signature(const struct s3_unsigned *r, const char *day, const char *t
 int s3_sign(const struct s3_unsigned *r, struct buf *target, struct buf *headers_out) {
   char day[16], moment[32], scope[128], digest[65], to_sign[320], signed_hex[65];
   struct tm tm;
-  int rc = late_library_load(&library);
+  int rc = dynlib_load(&library);
   if (rc) return rc;
   gmtime_r(&(time_t){r->unix_s}, &tm);
   strftime(day, sizeof day, "%Y%m%d", &tm);

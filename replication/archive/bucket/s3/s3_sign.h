@@ -3,8 +3,8 @@
  * libcurl's signing is not used, because version 7.88 (Debian 12) neither sends x-amz-content-sha256, which S3
  * requires, nor
  * sorts the query before signing. This module signs exactly the path and query that are sent. */
-#ifndef DW_ARCHIVE_S3_SIGN_H
-#define DW_ARCHIVE_S3_SIGN_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_SIGN_H
+#define DW_ARCHIVE_BUCKET_S3_S3_SIGN_H
 
 #include "replication/archive/bucket/s3/s3_settings.h"
 #include "wal/base/bytes.h"

@@ -22,15 +22,15 @@ int s3_xml_malformed(const char *why) {
   F(XML_ParserCreate) F(XML_ParserFree) F(XML_SetUserData) F(XML_SetElementHandler) F(XML_SetCharacterDataHandler) \
   F(XML_SetStartDoctypeDeclHandler) F(XML_Parse) F(XML_StopParser) F(XML_GetErrorCode) F(XML_ErrorString)
 // clang-format on
-static struct { EXPAT_FUNCTIONS(LATE_POINTER) } expat;
+static struct { EXPAT_FUNCTIONS(DYNLIB_POINTER) } expat;
 
-#define ROW(name) LATE_FUNCTION(expat, name)
-static const struct late_function functions[] = {EXPAT_FUNCTIONS(ROW){0}};
-static struct late_library library = {
+#define ROW(name) DYNLIB_FUNCTION(expat, name)
+static const struct dynlib_function functions[] = {EXPAT_FUNCTIONS(ROW){0}};
+static struct dynlib library = {
     .file = "libexpat.so.1", .package = "libexpat1", .needed_by = "s3://", .functions = functions};
 
 int s3_xml_load(void) {
-  return late_library_load(&library);
+  return dynlib_load(&library);
 }
 
 struct walk {

@@ -3,8 +3,8 @@
  * A document is accepted if and only if it is well-formed, has one root of the expected name, nests at most 16 deep, has no
  * element name of more than 63 bytes, and has no DOCTYPE. So a truncated document is never mistaken for a shorter one.
  */
-#ifndef DW_ARCHIVE_S3_XML_H
-#define DW_ARCHIVE_S3_XML_H
+#ifndef DW_ARCHIVE_BUCKET_S3_S3_XML_H
+#define DW_ARCHIVE_BUCKET_S3_S3_XML_H
 
 #include <stddef.h>
 

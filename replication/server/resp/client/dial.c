@@ -18,10 +18,10 @@
 #define READ_BYTES 65536u
 #define SEAL_BYTES 65536u
 
-static int (*get_usual)(struct dial_access *);
+static int (*get_default)(struct dial_access *);
 
-void dial_set_usual(int (*get)(struct dial_access *)) {
-  get_usual = get;
+void dial_set_default(int (*get)(struct dial_access *)) {
+  get_default = get;
 }
 
 bool dial_is_local(const char *address) {
@@ -29,7 +29,7 @@ bool dial_is_local(const char *address) {
 }
 
 const char *dial_advice(const struct dial *d, const char *refusal) {
-  if (!get_usual) return "";
+  if (!get_default) return "";
   if (strstr(refusal, "this port wants TLS"))
     return " (to use TLS, give the node's CA certificate with --tls-dir or --tls-ca)";
   if (d->access.password || !(strncmp(refusal, "NOAUTH", 6) == 0 || strncmp(refusal, "401", 3) == 0)) return "";
@@ -48,7 +48,8 @@ int dial_send(struct dial *d, const void *p, size_t n, size_t *taken) {
   size_t sent = 0;
   if (!d->tls) return send_raw(d, p, n, taken);
   *taken = 0;
-  int rc = n && !d->wire.len ? tls_seal(d->tls, &(struct iovec){(void *)p, n}, 1, SEAL_BYTES, &d->wire, taken) : DW_OK;
+  int rc =
+      n && !d->wire.len ? tls_encrypt(d->tls, &(struct iovec){(void *)p, n}, 1, SEAL_BYTES, &d->wire, taken) : DW_OK;
   if (rc == DW_OK) rc = send_raw(d, d->wire.data, d->wire.len, &sent);
   if (sent) buf_consume(&d->wire, sent);
   return rc;
@@ -95,7 +96,7 @@ static int connect_plain(struct dial *d, unsigned timeout_ms) {
 }
 
 /* A node sends nothing before the first request, so no application data arrives during the handshake. */
-static int shake_hands(struct dial *d, unsigned timeout_ms) {
+static int handshake(struct dial *d, unsigned timeout_ms) {
   const uint64_t until_ms = mono_ms() + timeout_ms;
   struct buf early = {0};
   struct address a;
@@ -117,20 +118,20 @@ static int shake_hands(struct dial *d, unsigned timeout_ms) {
 int dial_open(struct dial *d, const char *address, const struct dial_access *access, unsigned timeout_ms) {
   *d = (struct dial){.fd = -1, .began_ms = mono_ms()};
   snprintf(d->address, sizeof d->address, "%s", address);
-  if (dial_is_local(address)) return local_socket_connect(address, &d->fd);
+  if (dial_is_local(address)) return admin_socket_connect(address, &d->fd);
   if (access) d->access = *access;
-  int rc = !access && get_usual ? get_usual(&d->access) : DW_OK;
+  int rc = !access && get_default ? get_default(&d->access) : DW_OK;
   d->began_ms = mono_ms();
   if (rc == DW_OK) rc = connect_plain(d, timeout_ms);
   if (rc || !d->access.tls) return rc;
-  rc = shake_hands(d, d->access.tls_optional ? timeout_ms / 2 + 1 : timeout_ms); /* an older release may never answer */
+  rc = handshake(d, d->access.tls_optional ? timeout_ms / 2 + 1 : timeout_ms); /* an older release may never answer */
   if (rc == DW_OK || !d->access.tls_optional || (d->tls && tls_failure(d->tls) == TLS_WE_REFUSE)) return rc;
   dial_close(d);
   return connect_plain(d, timeout_ms);
 }
 
 void dial_close(struct dial *d) {
-  if (d->tls) tls_goodbye(d->tls, &d->wire);
+  if (d->tls) tls_shutdown(d->tls, &d->wire);
   if (d->wire.len)
     (void)send(d->fd, d->wire.data, d->wire.len, MSG_NOSIGNAL); /* best effort: close_notify or a pending alert */
   if (d->fd >= 0) close(d->fd);

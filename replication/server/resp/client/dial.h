@@ -1,7 +1,7 @@
 /* A client connection to a node, for RESP or HTTP, over plain TCP, TLS or the local socket. The socket is
  * non-blocking. Not thread-safe. */
-#ifndef DW_RESP_DIAL_H
-#define DW_RESP_DIAL_H
+#ifndef DW_RESP_CLIENT_DIAL_H
+#define DW_RESP_CLIENT_DIAL_H
 
 #include "replication/tls/tls.h"
 
@@ -14,7 +14,7 @@ struct dial_access {
 
 /* Sets the source of the default access, for connections that specify none. Call it from main. `get` is called for
  * each such connection, except to a local socket. What it returns must stay valid until the process exits. */
-void dial_set_usual(int (*get)(struct dial_access *));
+void dial_set_default(int (*get)(struct dial_access *));
 
 struct dial {
   int fd;

@@ -18,29 +18,29 @@
 
 /* ---- listing users ----------------------------------------------------------------------------------- */
 
-static const struct user_record everybody = {.name = USER_DEFAULT,
-                                             .flags = USER_ON | USER_NOPASS,
-                                             .rights = RIGHTS_ALL & ~(unsigned)RIGHT_REPLICATE,
-                                             .patterns_n = 6,
-                                             .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}};
+static const struct user_record default_user = {.name = USER_DEFAULT,
+                                                .flags = USER_ON | USER_NOPASS,
+                                                .rights = PERMS_ALL & ~(unsigned)PERM_REPLICATE,
+                                                .patterns_n = 6,
+                                                .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}};
 
-struct listed {
+struct user_list {
   struct user_table *table; /* an owned reference; NULL: the cluster has no users, so only `default_user` is listed */
   size_t count;
 };
 
 /* Returns false if an error has been sent. */
-static bool list_users(struct conn *c, struct listed *all) {
-  *all = (struct listed){.count = 1};
-  if (!access_has_users(c)) return true;
+static bool list_users(struct conn *c, struct user_list *all) {
+  *all = (struct user_list){.count = 1};
+  if (!auth_has_users(c)) return true;
   all->table = users_table(c->s->opt.users);
   if (all->table) all->count = all->table->count;
   if (!all->table) conn_error(c, "LOADING cannot read the list of users: %s", dw_last_error());
   return all->table != NULL;
 }
 
-static const struct user_record *listed_at(const struct listed *all, size_t i) {
-  return all->table ? user_is(all->table->at[i]) : &everybody;
+static const struct user_record *user_list_at(const struct user_list *all, size_t i) {
+  return all->table ? user_is(all->table->at[i]) : &default_user;
 }
 
 static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t i) {
@@ -48,8 +48,8 @@ static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t 
 }
 
 /* Sends `reply`, or the error `rc`. Frees `reply` and releases the user table. */
-static enum handled answer(struct conn *c, struct listed *all, struct buf *reply, int rc) {
-  if (rc == DW_OK) rc = memory_room(c, &c->output.buf, reply->len);
+static enum handled answer(struct conn *c, struct user_list *all, struct buf *reply, int rc) {
+  if (rc == DW_OK) rc = memory_reserve(c, &c->output.buf, reply->len);
   if (rc)
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   else
@@ -67,13 +67,13 @@ static enum handled acl_whoami(struct conn *c, const struct cmd *cmd) {
 
 static enum handled acl_list(struct conn *c, const struct cmd *cmd) {
   struct buf reply = {0}, line = {0};
-  struct listed all;
+  struct user_list all;
   if (!list_users(c, &all)) return HANDLED;
   int rc = resp_array(&reply, all.count);
   for (size_t i = 0; rc == DW_OK && i < all.count; i++) {
-    const struct user_record *u = listed_at(&all, i);
+    const struct user_record *u = user_list_at(&all, i);
     line.len = 0;
-    rc = cmd_is(cmd, 1, "users") ? buf_append(&line, u->name, strlen(u->name)) : tell_user(u, true, &line);
+    rc = cmd_is(cmd, 1, "users") ? buf_append(&line, u->name, strlen(u->name)) : acl_format_user(u, true, &line);
     if (rc == DW_OK) rc = resp_bulk(&reply, line.data, line.len);
   }
   buf_free(&line);
@@ -84,7 +84,7 @@ static int describe(const struct user_record *u, enum resp_proto proto, struct b
   static const struct {
     const char *name;
     int (*tell)(const struct user_record *, struct buf *);
-  } parts[] = {{"commands", tell_rights}, {"keys", tell_keys}, {"channels", tell_channels}};
+  } parts[] = {{"commands", acl_format_permissions}, {"keys", acl_format_keys}, {"channels", acl_format_channels}};
   struct buf text = {0};
   int rc = DW_OK;
   resp_map(out, proto, 6);
@@ -95,7 +95,7 @@ static int describe(const struct user_record *u, enum resp_proto proto, struct b
   resp_bulk_str(out, "passwords");
   resp_array(out, u->passwords);
   for (unsigned i = 0; rc == DW_OK && i < u->passwords; i++, text.len = 0)
-    if ((rc = tell_password(u, i, &text)) == DW_OK) resp_bulk(out, text.data, text.len);
+    if ((rc = acl_format_password(u, i, &text)) == DW_OK) resp_bulk(out, text.data, text.len);
   for (size_t i = 0; rc == DW_OK && i < sizeof parts / sizeof *parts; i++, text.len = 0) {
     resp_bulk_str(out, parts[i].name);
     if ((rc = parts[i].tell(u, &text)) == DW_OK) resp_bulk(out, text.len ? text.data : (const uint8_t *)"", text.len);
@@ -108,16 +108,16 @@ static int describe(const struct user_record *u, enum resp_proto proto, struct b
 
 static enum handled acl_getuser(struct conn *c, const struct cmd *cmd) {
   struct buf reply = {0};
-  struct listed all;
+  struct user_list all;
   size_t i = 0;
   if (!list_users(c, &all)) return HANDLED;
-  while (i < all.count && !is_named(listed_at(&all, i), cmd, 2)) i++;
+  while (i < all.count && !is_named(user_list_at(&all, i), cmd, 2)) i++;
   return answer(c, &all, &reply,
-                i < all.count ? describe(listed_at(&all, i), c->proto, &reply) : resp_nil(&reply, c->proto));
+                i < all.count ? describe(user_list_at(&all, i), c->proto, &reply) : resp_nil(&reply, c->proto));
 }
 
 static enum handled acl_log(struct conn *c, const struct cmd *cmd) {
-  if (access_has_users(c))
+  if (auth_has_users(c))
     conn_error(c, "ERR ACL LOG is not supported: denied commands and failed logins are recorded in audit.log in the "
                   "data directory");
   else if (cmd->argc == 3 && cmd_is(cmd, 2, "RESET"))
@@ -161,7 +161,7 @@ static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
 
 #define CHANGE_BYTES_MAX 65536u
 
-struct changing {
+struct user_change_work {
   struct work w;
   struct users *users;
   struct job *job; /* an owned copy of the command */
@@ -172,8 +172,8 @@ struct changing {
   char error[400];
 };
 
-static bool changing_run(struct work *w) {
-  struct changing *k = (struct changing *)w;
+static bool user_change_run(struct work *w) {
+  struct user_change_work *k = (struct user_change_work *)w;
   k->rc = k->deletes ? users_delete(k->users, &k->change) : users_set(k->users, &k->change);
   if (k->rc) dw_error_copy(k->error, sizeof k->error);
   return false;
@@ -181,22 +181,22 @@ static bool changing_run(struct work *w) {
 
 /* Writes the audit record. It shows the result of the rules and never the rules themselves, because a mistyped rule
  * may be a password. */
-static void record_change(const struct changing *k) {
+static void record_change(const struct user_change_work *k) {
   char what[PATTERNS_BYTES + COMMAND_RULES_BYTES];
   const struct buf *told = &k->change.told;
-  const bool may_hold = told->len && (k->rc == DW_OK || k->change.lsn);
-  snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_hold ? " " : "",
-           may_hold ? (int)told->len : 0, may_hold ? (const char *)told->data : "");
-  access_record(k->w.c, (struct audit_event){.event = may_hold ? "user" : "command",
-                                             .user = *k->by ? k->by : NULL,
-                                             .what = what,
-                                             .why = !k->rc     ? NULL
-                                                    : may_hold ? "it is in doubt"
-                                                               : "it has failed"});
+  const bool may_be_applied = told->len && (k->rc == DW_OK || k->change.lsn);
+  snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_be_applied ? " " : "",
+           may_be_applied ? (int)told->len : 0, may_be_applied ? (const char *)told->data : "");
+  auth_audit(k->w.c, (struct audit_event){.event = may_be_applied ? "user" : "command",
+                                          .user = *k->by ? k->by : NULL,
+                                          .what = what,
+                                          .why = !k->rc           ? NULL
+                                                 : may_be_applied ? "it is in doubt"
+                                                                  : "it has failed"});
 }
 
-static void changing_after(struct work *w) {
-  struct changing *k = (struct changing *)w;
+static void user_change_after(struct work *w) {
+  struct user_change_work *k = (struct user_change_work *)w;
   record_change(k);
   if (k->change.lsn) w->c->last_lsn = k->change.lsn;
   if (k->rc)
@@ -229,13 +229,13 @@ static bool may_change(struct conn *c, const struct cmd *cmd) {
 
 static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
   if (!may_change(c, cmd)) return HANDLED;
-  struct changing *k = calloc(1, sizeof *k);
+  struct user_change_work *k = calloc(1, sizeof *k);
   if (!k || !(k->job = job_copy(cmd))) {
     free(k);
     conn_error(c, "OOM out of memory; no user was changed");
     return HANDLED;
   }
-  k->w = (struct work){.run = changing_run, .after = changing_after, .writes = true};
+  k->w = (struct work){.run = user_change_run, .after = user_change_after, .writes = true};
   k->users = c->s->opt.users;
   k->deletes = cmd_is(cmd, 1, "deluser");
   k->change = (struct user_change){.count = cmd->argc - 2,
@@ -250,15 +250,15 @@ static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
 
 static const struct subcommand acl_subs[] = {
     {"whoami", 2, ANY_USER, acl_whoami, "", "Returns the name of the user that this connection is logged in as.", 0},
-    {"users", 2, RIGHT_ADMIN, acl_list, "", "Returns the names of all users.", 0},
-    {"list", 2, RIGHT_ADMIN, acl_list, "", "Returns all users and their permissions.", 0},
-    {"getuser", 3, RIGHT_ADMIN, acl_getuser, "<username>", "Returns the permissions and settings of one user.", 0},
-    {"setuser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<rule> ...]",
+    {"users", 2, PERM_ADMIN, acl_list, "", "Returns the names of all users.", 0},
+    {"list", 2, PERM_ADMIN, acl_list, "", "Returns all users and their permissions.", 0},
+    {"getuser", 3, PERM_ADMIN, acl_getuser, "<username>", "Returns the permissions and settings of one user.", 0},
+    {"setuser", -3, PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<rule> ...]",
      "Creates or changes a user on all nodes of the cluster.", 0},
-    {"deluser", -3, RIGHT_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<username> ...]",
+    {"deluser", -3, PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<username> ...]",
      "Deletes users on all nodes of the cluster.", 0},
     {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the ACL categories, or the commands in one category.", 0},
-    {"log", -2, RIGHT_ADMIN, acl_log, "[<count> | RESET]",
+    {"log", -2, PERM_ADMIN, acl_log, "[<count> | RESET]",
      "Returns an empty list, or an error if the cluster has users. Denied commands and failed logins are recorded in "
      "audit.log instead.",
      0},

@@ -67,7 +67,7 @@ static enum handled cmd_dw_anchors(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.anchors", -2, CMD_BAD_MULTI, RIGHT_MONITOR, cmd_dw_anchors, NULL, NO_KEY, "dabbawal", "node [cursor]",
+    COMMAND("dw.anchors", -2, CMD_BAD_MULTI, PERM_MONITOR, cmd_dw_anchors, NULL, NO_KEY, "dabbawal", "node [cursor]",
             "Returns the audit log checkpoints (hashes) that the cluster stores for the given node ID, one per line. The first line of the reply is the cursor for the next page, and is empty on the last page.", "Not in Redis."),
 };
 /* clang-format on */

@@ -16,12 +16,12 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 
-enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_GO_ON };
+enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_RESUME_EXPIRY };
 
 struct backup_work {
   struct work w;
   enum step step;
-  struct base_copy *copy; /* the connection's checkpoint, owned by this job while it runs */
+  struct backup_checkpoint *copy; /* the connection's checkpoint, owned by this job while it runs */
   uint32_t piece;
   struct buf bytes;
   dw_lsn lsn;
@@ -29,12 +29,12 @@ struct backup_work {
   char error[400];
 };
 
-void backup_forget(struct conn *c) {
-  base_copy_drop(c->backup);
+void backup_release_checkpoint(struct conn *c) {
+  backup_checkpoint_drop(c->backup);
   c->backup = NULL;
 }
 
-static int still_wanted(void *arg) {
+static int check_cancelled(void *arg) {
   struct work *w = arg;
   return atomic_load(&w->cancel)
              ? dw_fail(DW_CLOSED, "the backup checkpoint was cancelled because the client is no longer waiting for it")
@@ -44,12 +44,12 @@ static int still_wanted(void *arg) {
 static bool backup_run(struct work *w) {
   struct backup_work *k = (struct backup_work *)w;
   if (k->step == STEP_BEGIN || k->step == STEP_END) {
-    base_copy_drop(k->copy);
+    backup_checkpoint_drop(k->copy);
     k->copy = NULL;
   }
-  if (k->step == STEP_BEGIN) k->rc = base_copy_make(w->e, still_wanted, w, &k->copy);
-  if (k->step == STEP_READ) k->rc = base_copy_read(k->copy, k->piece, &k->bytes);
-  if (k->step == STEP_GO_ON) k->rc = dw_go_on(w->e, &k->lsn);
+  if (k->step == STEP_BEGIN) k->rc = backup_checkpoint_make(w->e, check_cancelled, w, &k->copy);
+  if (k->step == STEP_READ) k->rc = backup_checkpoint_read(k->copy, k->piece, &k->bytes);
+  if (k->step == STEP_RESUME_EXPIRY) k->rc = dw_go_on(w->e, &k->lsn);
   if (k->rc) dw_error_copy(k->error, sizeof k->error);
   return false;
 }
@@ -61,7 +61,7 @@ static void backup_after(struct work *w) {
   if (k->rc)
     reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
   else if (k->step == STEP_BEGIN)
-    resp_bulk(&c->output.buf, base_copy_manifest(k->copy)->data, base_copy_manifest(k->copy)->len);
+    resp_bulk(&c->output.buf, backup_checkpoint_manifest(k->copy)->data, backup_checkpoint_manifest(k->copy)->len);
   else if (k->step == STEP_READ)
     resp_bulk(&c->output.buf, k->bytes.data, k->bytes.len);
   else
@@ -79,7 +79,7 @@ static enum handled start(struct conn *c, enum step step, uint32_t piece) {
   k->w.run = backup_run;
   k->w.after = backup_after;
   k->w.waits = step == STEP_BEGIN;
-  k->w.operators = step == STEP_GO_ON;
+  k->w.operators = step == STEP_RESUME_EXPIRY;
   k->step = step;
   k->piece = piece;
   k->copy = c->backup;
@@ -94,7 +94,7 @@ static void reply_where(struct conn *c) {
   const char *url = engine_options(c->s->e)->archive;
   struct hash128 cluster;
   struct wal_pos pos;
-  if (base_copy_where(c->s->e, &cluster, &pos)) {
+  if (backup_checkpoint_where(c->s->e, &cluster, &pos)) {
     conn_error(c, "ERR %s", dw_last_error());
     return;
   }
@@ -111,7 +111,7 @@ static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc == 2 && cmd_is(cmd, 1, "WHERE"))
     reply_where(c);
   else if (cmd->argc != 3 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
-           piece >= BASE_MAX_PIECES)
+           piece >= BASE_MAX_CHUNKS)
     conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
   else if (!c->backup)
     conn_error(c, "ERR DW.BACKUP READ needs a checkpoint, and this connection has none; send DW.BACKUP BEGIN first");
@@ -122,13 +122,13 @@ static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
 
 static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  return start(c, STEP_GO_ON, 0);
+  return start(c, STEP_RESUME_EXPIRY, 0);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.backup", -2, CMD_BAD_MULTI, RIGHT_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ chunk | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it.", "Not in Redis."),
-    COMMAND("dw.goon", 1, CMD_BAD_MULTI, RIGHT_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Resumes key expiry in a cluster that was restored from a backup. Expiry is frozen after a restore until this command is run.", "Not in Redis."),
+    COMMAND("dw.backup", -2, CMD_BAD_MULTI, PERM_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ chunk | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it.", "Not in Redis."),
+    COMMAND("dw.goon", 1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Resumes key expiry in a cluster that was restored from a backup. Expiry is frozen after a restore until this command is run.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(backup_commands, specs);

@@ -4,6 +4,6 @@
 
 struct conn;
 
-void backup_forget(struct conn *); /* Releases the connection's checkpoint, if any. Call before freeing the connection. */
+void backup_release_checkpoint(struct conn *); /* Releases the connection's checkpoint, if any. Call before freeing the connection. */
 
 #endif

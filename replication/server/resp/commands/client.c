@@ -34,12 +34,12 @@ static void local_address(const struct conn *c, char out[DW_ADDRESS_BYTES]) {
     address_format((struct sockaddr *)&at, out, DW_ADDRESS_BYTES);
 }
 
-static bool listens(const struct conn *c) {
+static bool is_subscribed(const struct conn *c) {
   return load(&c->shown.channels) + load(&c->shown.patterns) > 0;
 }
 
 /* Returns a reference that the caller must release, or NULL if there are no users or they cannot be read. */
-static struct user_table *users_now(const struct conn *c) {
+static struct user_table *acquire_users(const struct conn *c) {
   return c->s->opt.users ? users_table(c->s->opt.users) : NULL;
 }
 
@@ -59,7 +59,7 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
                input = load_size(&c->shown.input);
   local_address(c, local);
-  snprintf(flags, sizeof flags, "%s%s%s", listens(c) ? "P" : "", multi >= 0 ? "x" : "",
+  snprintf(flags, sizeof flags, "%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
            atomic_load_explicit(&c->shown.blocked, memory_order_relaxed) ? "b" : "");
   if (last >= 0) snprintf(command, sizeof command, "%s", catalog()->at[last].name);
   snprintf(user, sizeof user, "%s", user_of(c, users));
@@ -110,7 +110,8 @@ static bool matches(const struct filter *f, const struct conn *c) {
   if (f->ids && !bsearch(&id, f->ids, f->id_count, sizeof id, by_number)) return false;
   if (f->addr && !is_text(f->cmd, f->addr, c->peer)) return false;
   if (f->user && !is_text(f->cmd, f->user, user_of(c, f->users))) return false;
-  if (f->type && !(cmd_is(f->cmd, f->type, "normal") ? !listens(c) : cmd_is(f->cmd, f->type, "pubsub") && listens(c)))
+  if (f->type &&
+      !(cmd_is(f->cmd, f->type, "normal") ? !is_subscribed(c) : cmd_is(f->cmd, f->type, "pubsub") && is_subscribed(c)))
     return false;
   if (f->max_age && server_now_ns() - c->since_ns < (uint64_t)f->max_age * 1000000000u) return false;
   if (!f->laddr) return true;
@@ -133,7 +134,7 @@ static enum handled client_info(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   struct buf line = {0};
   clients_show(c);
-  struct user_table *users = users_now(c);
+  struct user_table *users = acquire_users(c);
   client_line(c, users, &line);
   table_release(users);
   resp_text(&c->output.buf, c->proto, line.data, line.len);
@@ -173,14 +174,14 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   clients_show(c);
-  f.users = users_now(c);
+  f.users = acquire_users(c);
   pthread_mutex_lock(&c->s->clients.mu);
   for (const struct conn *o = c->s->clients.head; o; o = o->all_next)
     if (matches(&f, o)) client_line(o, f.users, &all);
   pthread_mutex_unlock(&c->s->clients.mu);
   table_release(f.users);
   free(f.ids);
-  const int rc = memory_room(c, &c->output.buf, all.len);
+  const int rc = memory_reserve(c, &c->output.buf, all.len);
   if (rc)
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   else
@@ -230,7 +231,7 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
 /* The calling connection closes after its reply has been sent. Other connections are closed by their own event
  * loops. */
 static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
-  struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = users_now(c)};
+  struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = acquire_users(c)};
   long long killed = 0;
   if (cmd->argc == 3) f.addr = 2;
   if (cmd->argc > 3 && !kill_filter(c, cmd, &f)) {
@@ -325,11 +326,11 @@ static const struct subcommand client_subs[] = {
     {"getredir", 2, ANY_USER, client_getredir, "", "Always returns -1, because client tracking is not supported.", 0},
     {"id", 2, ANY_USER, client_id, "", "Returns the ID of this connection.", 0},
     {"info", 2, ANY_USER, client_info, "", "Describes this connection in the format of CLIENT LIST.", 0},
-    {"kill", -3, RIGHT_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
+    {"kill", -3, PERM_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
      "Closes the connections that match all given options: ADDR, LADDR, ID, TYPE, USER, MAXAGE <seconds>, and SKIPME "
      "(YES|NO), which defaults to YES.",
      0},
-    {"list", -2, RIGHT_MONITOR, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]",
+    {"list", -2, PERM_MONITOR, client_list, "[TYPE (NORMAL|PUBSUB) | ID <id> [<id> ...]]",
      "Lists all client connections, or those with the given type or IDs.", 0},
     {"no-evict", 3, ANY_USER, client_on_off, "(ON|OFF)",
      "Has no effect, because this server does not evict clients to free memory.", 0},

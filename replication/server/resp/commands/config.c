@@ -17,7 +17,7 @@
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
-#define SLOW_MOST_LIMIT 10000
+#define SLOWLOG_MAX_LEN_LIMIT 10000
 
 /* Redis settings and their fixed values. NULL: current_value computes the value. */
 static const char *const settings[][2] = {
@@ -47,7 +47,7 @@ const char *eviction_policy(const struct resp_server *s) {
   return engine_options(s->e)->max_bytes ? "allkeys-lru" : "noeviction";
 }
 
-static const char *current(const struct resp_server *s, const char *name, char text[24]) {
+static const char *current_value(const struct resp_server *s, const char *name, char text[24]) {
   long long v = 0;
   if (strcmp(name, "maxmemory-policy") == 0) return eviction_policy(s);
   if (strcmp(name, "maxmemory") == 0) v = (long long)engine_options(s->e)->max_bytes;
@@ -66,9 +66,9 @@ static bool asks_for(const struct cmd *cmd, const char *name) {
 }
 
 /* Appends the names and values of the daemon settings that match. Returns the number of matches. */
-static size_t get_own(struct running *running, const struct cmd *cmd, struct buf *found) {
+static size_t get_daemon_settings(struct live_config *live_config, const struct cmd *cmd, struct buf *found) {
   struct config now;
-  const enum daemon_kind kind = running_now(running, &now);
+  const enum daemon_kind kind = live_config_now(live_config, &now);
   size_t hits = 0;
   for (const struct option *o = option_table; o < option_table + option_count; o++) {
     char room[OPTION_TEXT_BYTES];
@@ -90,17 +90,17 @@ static enum handled config_get(struct conn *c, const struct cmd *cmd) {
     if (!asks_for(cmd, name)) continue;
     hits++;
     resp_bulk_str(&found, name);
-    resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current(c->s, name, text));
+    resp_bulk_str(&found, settings[k][1] ? settings[k][1] : current_value(c->s, name, text));
   }
-  if (c->s->opt.running) hits += get_own(c->s->opt.running, cmd, &found);
+  if (c->s->opt.live_config) hits += get_daemon_settings(c->s->opt.live_config, cmd, &found);
   resp_map(&c->output.buf, c->proto, hits);
   resp_raw(&c->output.buf, found.data, found.len);
   buf_free(&found);
   return HANDLED;
 }
 
-static struct running_asker asker_of(const struct conn *c) {
-  struct running_asker who = {0};
+static struct live_config_requester requester_of(const struct conn *c) {
+  struct live_config_requester who = {0};
   if (c->access.login.user) snprintf(who.user, sizeof who.user, "%s", login_name(&c->access.login));
   memcpy(who.address, c->peer, sizeof who.address);
   return who;
@@ -108,26 +108,26 @@ static struct running_asker asker_of(const struct conn *c) {
 
 /* Applies the changes. Returns false if an error has been sent. */
 static bool change(struct conn *c, const struct config_change *changes, size_t count) {
-  const struct running_asker who = asker_of(c);
-  const int rc = count ? running_change(c->s->opt.running, changes, count, &who) : DW_OK;
+  const struct live_config_requester who = requester_of(c);
+  const int rc = count ? live_config_change(c->s->opt.live_config, changes, count, &who) : DW_OK;
   if (rc) conn_error(c, "%s %s", rc == DW_NO_MEMORY ? "OOM" : "ERR", dw_last_error());
   return rc == DW_OK;
 }
 
 /* Returns true and fills `out` if argument i names a daemon setting and a value follows. The Redis name maxclients
  * is accepted for max-clients. */
-static bool is_own(const struct conn *c, const struct cmd *cmd, size_t i, struct config_change *out) {
+static bool parse_daemon_setting(const struct conn *c, const struct cmd *cmd, size_t i, struct config_change *out) {
   const char *name = cmd_is(cmd, i, "maxclients") ? "max-clients" : NULL;
   for (const struct option *o = option_table; !name && o < option_table + option_count; o++)
     name = cmd_is(cmd, i, o->name) ? o->name : o->alias && cmd_is(cmd, i, o->alias) ? o->alias : NULL;
-  if (!name || !c->s->opt.running || i + 1 == cmd->argc) return false;
+  if (!name || !c->s->opt.live_config || i + 1 == cmd->argc) return false;
   *out = (struct config_change){name, cmd->argv[i + 1], strlen(name), cmd->argl[i + 1]};
   return true;
 }
 
 /* Parses the value of the SLOWLOG setting that argument i names. Returns false if an error has been sent. */
 static bool slowlog_value(struct conn *c, const struct cmd *cmd, size_t i, bool is_slower, long long *v) {
-  if (i + 1 < cmd->argc && cmd_int(cmd, i + 1, v) && (is_slower ? *v >= -1 : *v >= 0 && *v <= SLOW_MOST_LIMIT))
+  if (i + 1 < cmd->argc && cmd_int(cmd, i + 1, v) && (is_slower ? *v >= -1 : *v >= 0 && *v <= SLOWLOG_MAX_LEN_LIMIT))
     return true;
   conn_error(c, "ERR CONFIG SET failed (possibly related to argument '%s') - argument must be a number from %s",
              is_slower ? "slowlog-log-slower-than" : "slowlog-max-len", is_slower ? "-1" : "0 to 10000");
@@ -143,7 +143,7 @@ static enum handled config_set(struct conn *c, const struct cmd *cmd) {
     const bool is_slower = cmd_is(cmd, i, "slowlog-log-slower-than");
     if (is_slower || cmd_is(cmd, i, "slowlog-max-len")) {
       if (!slowlog_value(c, cmd, i, is_slower, is_slower ? &slower : &most)) return HANDLED;
-    } else if (count == OPTIONS_MAX || !is_own(c, cmd, i, &own[count++])) {
+    } else if (count == OPTIONS_MAX || !parse_daemon_setting(c, cmd, i, &own[count++])) {
       conn_error(c, "ERR CONFIG SET is not supported for '%.*s': use the daemon's flags or its config file",
                  (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128), (const char *)cmd->argv[i]);
       return HANDLED;
@@ -168,15 +168,15 @@ static enum handled config_rewrite(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand config_subs[] = {
-    {"get", -3, RIGHT_MONITOR, config_get, "<pattern> [<pattern> ...]",
+    {"get", -3, PERM_MONITOR, config_get, "<pattern> [<pattern> ...]",
      "Returns the names and values of the settings that match a pattern.", 0},
-    {"set", -4, RIGHT_ADMIN, config_set, "<directive> <value> [<directive> <value> ...]",
+    {"set", -4, PERM_ADMIN, config_set, "<directive> <value> [<directive> <value> ...]",
      "Changes settings until the node restarts. Accepts the daemon's live settings, slowlog-log-slower-than (in "
      "microseconds) and slowlog-max-len.",
      0},
-    {"resetstat", 2, RIGHT_ADMIN, config_resetstat, "",
+    {"resetstat", 2, PERM_ADMIN, config_resetstat, "",
      "Resets the statistics that INFO shows. The counters of the HTTP endpoint /metrics are not reset.", 0},
-    {"rewrite", 2, RIGHT_ADMIN, config_rewrite, "",
+    {"rewrite", 2, PERM_ADMIN, config_rewrite, "",
      "Always returns an error, because the server never writes its configuration file.", 0},
 };
 static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
@@ -184,17 +184,17 @@ static const struct subcommands config_subcommands = {config_subs, sizeof config
 /* ---- DW.CONFIG --------------------------------------------------------------------------------------- */
 
 static bool is_daemon(struct conn *c) {
-  if (!c->s->opt.running)
+  if (!c->s->opt.live_config)
     conn_error(
         c,
         "ERR DW.CONFIG is not available: this server is not run by the dabbawal daemon, so it has no daemon settings");
-  return c->s->opt.running != NULL;
+  return c->s->opt.live_config != NULL;
 }
 
 static enum handled dw_config_show(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   if (!is_daemon(c)) return HANDLED;
-  char *json = running_json(c->s->opt.running);
+  char *json = live_config_json(c->s->opt.live_config);
   if (json)
     resp_bulk_str(&c->output.buf, json);
   else
@@ -222,16 +222,16 @@ static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
 /* A reload reads a file, so it runs on a worker thread that is reserved for administrative commands. */
 struct reload_work {
   struct work w;
-  struct running *running;
-  struct running_asker who;
+  struct live_config *live_config;
+  struct live_config_requester who;
   int rc;
   struct dw_message why;
-  char said[3 + RUNNING_SAID_BYTES];
+  char said[3 + LIVE_CONFIG_SUMMARY_BYTES];
 };
 
 static bool reload_run(struct work *w) {
   struct reload_work *k = (struct reload_work *)w;
-  k->rc = running_reload(k->running, &k->who, k->said + 3);
+  k->rc = live_config_reload(k->live_config, &k->who, k->said + 3);
   if (k->rc) k->why = dw_error_keep();
   return false;
 }
@@ -254,23 +254,23 @@ static enum handled dw_config_reload(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   *k = (struct reload_work){.w = {.run = reload_run, .after = reload_after, .operators = true},
-                            .running = c->s->opt.running,
-                            .who = asker_of(c),
+                            .live_config = c->s->opt.live_config,
+                            .who = requester_of(c),
                             .said = "OK "};
   work_start(c, &k->w);
   return HANDLED;
 }
 
 static const struct subcommand dw_config_subs[] = {
-    {"show", 2, RIGHT_MONITOR, dw_config_show, "",
+    {"show", 2, PERM_MONITOR, dw_config_show, "",
      "Returns JSON with the value and source of each setting, and shows which changes need a restart.", 0},
-    {"set", -4, RIGHT_ADMIN, dw_config_change, "<name> <value> [<name> <value> ...]",
+    {"set", -4, PERM_ADMIN, dw_config_change, "<name> <value> [<name> <value> ...]",
      "Changes settings until the node restarts. If one change is rejected, none is applied.", 0},
-    {"reset", -3, RIGHT_ADMIN, dw_config_change, "<name> [<name> ...]",
+    {"reset", -3, PERM_ADMIN, dw_config_change, "<name> [<name> ...]",
      "Undoes DW.CONFIG SET for the given settings, so that the command-line flags and the configuration file apply "
      "again.",
      0},
-    {"reload", 2, RIGHT_ADMIN, dw_config_reload, "", "Reloads the configuration file.", 0},
+    {"reload", 2, PERM_ADMIN, dw_config_reload, "", "Reloads the configuration file.", 0},
 };
 static const struct subcommands dw_config_subcommands = {dw_config_subs,
                                                          sizeof dw_config_subs / sizeof *dw_config_subs};

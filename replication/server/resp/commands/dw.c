@@ -140,8 +140,8 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
     struct resp_metrics clients;
     resp_server_metrics(c->s, &clients);
     json = client_json_join(json, &clients, &n);
-    struct meter_readings meters;
-    meters_read(c->s->e, &meters);
+    struct latency_snapshot meters;
+    latency_stats_read(c->s->e, &meters);
     if (json) json = latency_json_join(json, &meters, &clients, &n);
   }
   if (json) json = findings_json_join(json, &n);
@@ -352,9 +352,9 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
-    COMMAND("dw.status", 1, 0, RIGHT_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
-    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, RIGHT_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
-    COMMAND("dw.booked", -2, CMD_READ, RIGHT_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
+    COMMAND("dw.status", 1, 0, PERM_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
+    COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, PERM_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
+    COMMAND("dw.booked", -2, CMD_READ, PERM_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
     COMMAND("dw.wait", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_wait, NULL, NO_KEY, "dabbawal", "lsn [ms]", "Waits until the write at this LSN is committed. Use it after an INDOUBT error, which means that the outcome of a write is not yet known.", "Not in Redis."),
 };
 /* clang-format on */

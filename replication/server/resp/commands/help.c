@@ -277,7 +277,7 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
     conn_error(c, "ERR Invalid number of arguments specified for command");
   } else if (!(keys = command_keys(&inner, s, subcommand_of(&inner, s))).first) {
     conn_error(c, "ERR The command has no key arguments");
-  } else if (may_repeat(c, &inner, 0)) {
+  } else if (reserve_echo_reply(c, &inner, 0)) {
     resp_array(&c->output.buf, (keys.end - 1 + keys.step - keys.first) / keys.step);
     for (size_t i = keys.first; i < keys.end; i += keys.step) {
       if (flags) resp_array(&c->output.buf, 2);

@@ -32,7 +32,7 @@ static bool hold_run(struct work *w) {
 static void hold_after(struct work *w) {
   struct hold_work *k = (struct hold_work *)w;
   char text[3 + DELAY_STATUS_BYTES] = "OK ";
-  delay_status_say(&k->status, text + 3);
+  delay_status_format(&k->status, text + 3);
   if (k->rc)
     conn_error(w->c, "%s %s", k->rc == DW_STALE ? "STALE" : "ERR", k->why.text);
   else
@@ -48,7 +48,7 @@ static int parse(const struct cmd *cmd, dw_hold *hold) {
   if (cmd->argl[2] < sizeof text) memcpy(text, cmd->argv[2], cmd->argl[2]);
   if (cmd->argc != 3u + (unsigned)hold->at_once || strlen(text) != cmd->argl[2]) return dw_fail(DW_INVALID, USAGE);
   hold->kind = cmd_is(cmd, 1, "TIME") ? DW_HOLD_TIME : DW_HOLD_LSN;
-  if (hold->kind == DW_HOLD_TIME) return moment_parse(text, &hold->at);
+  if (hold->kind == DW_HOLD_TIME) return rfc3339_parse(text, &hold->at);
   return cmd_is(cmd, 1, "LSN") && parse_number(text, 0, UINT64_MAX, &hold->at) ? DW_OK : dw_fail(DW_INVALID, USAGE);
 }
 
@@ -73,7 +73,7 @@ static enum handled cmd_dw_hold(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.hold", -2, CMD_BAD_MULTI, RIGHT_ADMIN, cmd_dw_hold, NULL, NO_KEY, "dabbawal", "HERE | LSN lsn [NOW] | TIME time [NOW] | RELEASE", "Makes a delayed follower stop applying commits at its current position (HERE), at an LSN or at a point in time. With NOW, the follower applies the commits up to that point without waiting for its delay. RELEASE removes the stop point.", "Not in Redis."),
+    COMMAND("dw.hold", -2, CMD_BAD_MULTI, PERM_ADMIN, cmd_dw_hold, NULL, NO_KEY, "dabbawal", "HERE | LSN lsn [NOW] | TIME time [NOW] | RELEASE", "Makes a delayed follower stop applying commits at its current position (HERE), at an LSN or at a point in time. With NOW, the follower applies the commits up to that point without waiting for its delay. RELEASE removes the stop point.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(hold_commands, specs);

@@ -15,7 +15,7 @@
 
 enum ask { OUTCOME, RESERVE, CONFIRM, CANCEL };
 
-struct asking {
+struct request_work {
   struct work w;
   enum ask ask;
   dw_token id;
@@ -36,25 +36,25 @@ struct asking {
 
 /* Checks that the user may write the reservation's counter, whose key is not among the command's arguments. The
  * check runs in log order, because the write that made the reservation may still be in doubt. */
-static int check_counter(void *arg, struct exact_view *v, dw_batch *out) {
-  struct asking *k = arg;
+static int check_counter(void *arg, struct write_view *v, dw_batch *out) {
+  struct request_work *k = arg;
   struct reservation r = {.state = 0};
   (void)out;
-  const int rc = reservation_look(v, k->id.bytes, &r);
-  k->forbidden = rc == DW_OK && !user_may_key(k->user, RIGHT_WRITE, r.key.data, r.key.len);
+  const int rc = reservation_get(v, k->id.bytes, &r);
+  k->forbidden = rc == DW_OK && !user_may_key(k->user, PERM_WRITE, r.key.data, r.key.len);
   buf_free(&r.key);
   if (rc != DW_NOT_FOUND) return rc;
   return dw_fail(rc, "nothing was done: the reservation does not exist, or it ended more than a day ago");
 }
 
-static int record_token(void *arg, struct exact_view *v, dw_batch *out) {
-  const struct asking *k = arg;
+static int record_token(void *arg, struct write_view *v, dw_batch *out) {
+  const struct request_work *k = arg;
   return token_record_use(&k->token, k->fingerprint, k->ask == RESERVE, v, out);
 }
 
-static void carry_out(struct work *w) {
-  struct asking *k = (struct asking *)w;
-  const struct exact_write record = {record_token, k}, *also = k->token.source ? &record : NULL;
+static void run_request(struct work *w) {
+  struct request_work *k = (struct request_work *)w;
+  const struct conditional_write record = {record_token, k}, *also = k->token.source ? &record : NULL;
   switch (k->ask) {
   case OUTCOME: k->rc = dw_outcome(w->e, &k->wo, &k->id, &k->lsn); break;
   case RESERVE:
@@ -67,19 +67,19 @@ static void carry_out(struct work *w) {
 }
 
 static bool run(struct work *w) {
-  struct asking *k = (struct asking *)w;
-  if (k->user) k->rc = exact_write(w->e, &k->wo, NULL, &(struct exact_write){check_counter, k}, &k->lsn);
-  if (k->rc == DW_OK && !k->forbidden) carry_out(w);
+  struct request_work *k = (struct request_work *)w;
+  if (k->user) k->rc = conditional_write(w->e, &k->wo, NULL, &(struct conditional_write){check_counter, k}, &k->lsn);
+  if (k->rc == DW_OK && !k->forbidden) run_request(w);
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
   return false;
 }
 
 static void after(struct work *w) {
-  struct asking *k = (struct asking *)w;
+  struct request_work *k = (struct request_work *)w;
   struct buf *out = &w->c->output.buf;
   if (k->lsn) w->c->last_lsn = k->lsn;
   if (k->forbidden)
-    access_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
+    auth_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
   else if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)
     resp_nil(out, w->c->proto);
   else if (k->rc)
@@ -94,7 +94,7 @@ static void after(struct work *w) {
 }
 
 static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
-  struct asking *k = calloc(1, sizeof *k + (what == RESERVE ? cmd->argl[2] : 0));
+  struct request_work *k = calloc(1, sizeof *k + (what == RESERVE ? cmd->argl[2] : 0));
   if (!k) {
     conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
@@ -107,7 +107,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   if (k->token.source == FROM_DW_TOKEN && memcmp(&k->token.id, &k->id, sizeof k->id) == 0)
     k->token.source = NO_TOKEN; /* the reservation already records this ID */
   if (k->token.source) k->fingerprint = command_fingerprint(cmd, c->db);
-  if (what == CONFIRM || what == CANCEL) k->user = access_lend(c, RIGHT_WRITE);
+  if (what == CONFIRM || what == CANCEL) k->user = auth_user_for_worker(c, PERM_WRITE);
   if (!known ||
       (what == RESERVE && (!cmd_int(cmd, 3, &k->amount) || !cmd_int(cmd, 4, &k->hold_ms) || k->hold_ms < 0))) {
     free(k);
@@ -141,12 +141,12 @@ static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
 #define WAITS (CMD_WRITE | CMD_BAD_MULTI)
 #define OURS "Not in Redis."
 static struct cmd_spec specs[] = {
-    COMMAND("dw.outcome", 2, WAITS, RIGHT_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
+    COMMAND("dw.outcome", 2, WAITS, PERM_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
             "Returns the LSN of the write or reservation with this idempotency token. Nil means that the write was not applied and never will be.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
-    COMMAND("dw.confirm", 2, WAITS, RIGHT_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
-    COMMAND("dw.cancel", 2, WAITS, RIGHT_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter.", OURS),
+    COMMAND("dw.confirm", 2, WAITS, PERM_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
+    COMMAND("dw.cancel", 2, WAITS, PERM_WRITE, cmd_dw_cancel, NULL, NO_KEY, "dabbawal", "token", "Cancels a reservation made with DW.RESERVE and adds its amount back to the counter.", OURS),
 };
 /* clang-format on */
-COMMAND_LIST(exact_commands, specs);
+COMMAND_LIST(idempotency_commands, specs);

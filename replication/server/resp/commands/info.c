@@ -276,16 +276,16 @@ static const struct section {
   void (*fn)(struct conn *, struct buf *, const dw_status *);
 } sections[] = {
     {"server", false, 0, info_server},
-    {"clients", false, RIGHT_MONITOR, info_clients},
-    {"memory", false, RIGHT_MONITOR, info_memory},
+    {"clients", false, PERM_MONITOR, info_clients},
+    {"memory", false, PERM_MONITOR, info_memory},
     {"persistence", false, 0, info_persistence},
-    {"stats", false, RIGHT_MONITOR, info_stats},
+    {"stats", false, PERM_MONITOR, info_stats},
     {"replication", false, 0, info_replication},
-    {"cpu", false, RIGHT_MONITOR, info_cpu},
-    {"commandstats", true, RIGHT_MONITOR, info_commands},
-    {"errorstats", false, RIGHT_MONITOR, info_errors},
+    {"cpu", false, PERM_MONITOR, info_cpu},
+    {"commandstats", true, PERM_MONITOR, info_commands},
+    {"errorstats", false, PERM_MONITOR, info_errors},
     {"cluster", false, 0, info_cluster},
-    {"keyspace", false, RIGHT_MONITOR, info_keyspace},
+    {"keyspace", false, PERM_MONITOR, info_keyspace},
 };
 
 static bool wants(const struct cmd *cmd, const struct section *section) {
@@ -306,7 +306,7 @@ static enum handled cmd_info(struct conn *c, const struct cmd *cmd) {
   }
   struct buf b = {0};
   for (size_t i = 0; i < sizeof sections / sizeof *sections; i++) {
-    if (!wants(cmd, &sections[i]) || !access_has(c, sections[i].rights)) continue;
+    if (!wants(cmd, &sections[i]) || !auth_has_permissions(c, sections[i].rights)) continue;
     if (b.len) add(&b, "\r\n");
     sections[i].fn(c, &b, s);
   }

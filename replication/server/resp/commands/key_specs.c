@@ -31,7 +31,7 @@ static const char *flags_of(const struct cmd_spec *spec, bool second_key) {
   for (size_t i = 0; i < sizeof special / sizeof *special; i++)
     if (strstr(special[i].commands, word)) return second_key ? special[i].second_key : special[i].first_key;
   if (second_key) return NULL;
-  return !(spec->rights & RIGHT_WRITE) ? "RO access" : spec->rights & RIGHT_READ ? READS_AND_UPDATES : "RW update";
+  return !(spec->rights & PERM_WRITE) ? "RO access" : spec->rights & PERM_READ ? READS_AND_UPDATES : "RW update";
 }
 
 static void reply_flags(struct buf *out, enum resp_proto proto, const char *flags) {

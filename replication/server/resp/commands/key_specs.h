@@ -1,7 +1,7 @@
 /* Key specifications and key flags for COMMAND INFO and COMMAND GETKEYSANDFLAGS, in the format of Redis 7.0. Both
  * functions append to `out` and do no I/O. If memory runs out, resp_lost reports it. */
-#ifndef DW_RESP_KEY_SPECS_H
-#define DW_RESP_KEY_SPECS_H
+#ifndef DW_RESP_COMMANDS_KEY_SPECS_H
+#define DW_RESP_COMMANDS_KEY_SPECS_H
 
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"

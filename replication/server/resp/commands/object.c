@@ -38,14 +38,14 @@ static enum handled object_about(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand object_subs[] = {
-    {"encoding", 3, RIGHT_READ, object_about, "<key>",
+    {"encoding", 3, PERM_READ, object_about, "<key>",
      "Returns the encoding that Redis would use for the key's value: int, embstr or raw.", 2},
-    {"freq", 3, RIGHT_READ, object_about, "<key>",
+    {"freq", 3, PERM_READ, object_about, "<key>",
      "Returns an error for an existing key, because access frequency is not tracked.", 2},
-    {"idletime", 3, RIGHT_READ, object_about, "<key>",
+    {"idletime", 3, PERM_READ, object_about, "<key>",
      "Returns 0 for an existing key, because the time of the last access is not available.", 2},
-    {"refcount", 3, RIGHT_READ, object_about, "<key>",
-     "Returns 1 for an existing key, because values are never shared.", 2},
+    {"refcount", 3, PERM_READ, object_about, "<key>", "Returns 1 for an existing key, because values are never shared.",
+     2},
 };
 static const struct subcommands object_subcommands = {object_subs, sizeof object_subs / sizeof *object_subs};
 
@@ -112,13 +112,13 @@ static enum handled memory_stats(struct conn *c, const struct cmd *cmd) {
 }
 
 static const struct subcommand memory_subs[] = {
-    {"doctor", 2, RIGHT_MONITOR, memory_doctor, "",
+    {"doctor", 2, PERM_MONITOR, memory_doctor, "",
      "Explains what this server uses memory for, and where to check its health.", 0},
-    {"malloc-stats", 2, RIGHT_MONITOR, memory_malloc_stats, "", "Reports that allocator statistics are not available.",
+    {"malloc-stats", 2, PERM_MONITOR, memory_malloc_stats, "", "Reports that allocator statistics are not available.",
      0},
-    {"purge", 2, RIGHT_ADMIN, memory_purge, "", "Returns unused memory to the operating system.", 0},
-    {"stats", 2, RIGHT_MONITOR, memory_stats, "", "Returns the memory usage of the server process.", 0},
-    {"usage", -3, RIGHT_READ, memory_usage, "<key> [SAMPLES <count>]",
+    {"purge", 2, PERM_ADMIN, memory_purge, "", "Returns unused memory to the operating system.", 0},
+    {"stats", 2, PERM_MONITOR, memory_stats, "", "Returns the memory usage of the server process.", 0},
+    {"usage", -3, PERM_READ, memory_usage, "<key> [SAMPLES <count>]",
      "Returns the size of a key and its value, in bytes.", 2},
 };
 static const struct subcommands memory_subcommands = {memory_subs, sizeof memory_subs / sizeof *memory_subs};
@@ -134,10 +134,10 @@ const char *about_value(const struct cmd *cmd) {
 }
 
 /* Runs an OBJECT or MEMORY subcommand that takes a key, inside a transaction. */
-static int about(struct edit *e, const struct cmd *cmd) {
+static int about(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
-  int rc = edit_look(e, cmd->argv[2], cmd->argl[2], &val, &n);
+  int rc = key_get(e, cmd->argv[2], cmd->argl[2], &val, &n);
   return value_reply(e->reply, e->proto, about_value(cmd), cmd->argl[2], rc, val, n);
 }
 

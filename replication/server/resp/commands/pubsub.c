@@ -22,8 +22,8 @@ static struct topic_name name_at(const struct cmd *cmd, size_t i, enum topic_kin
 }
 
 static int check_name(const struct topic_name *name) {
-  if (name->n <= NEWS_CHANNEL_MAX) return DW_OK;
-  return dw_fail(DW_INVALID, "a Pub/Sub channel name or pattern can have at most %u bytes", NEWS_CHANNEL_MAX);
+  if (name->n <= PUBSUB_CHANNEL_MAX) return DW_OK;
+  return dw_fail(DW_INVALID, "a Pub/Sub channel name or pattern can have at most %u bytes", PUBSUB_CHANNEL_MAX);
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------------- */
@@ -50,17 +50,17 @@ static void confirm(struct conn *c, const char *what, const struct topic_name *n
 static int add(struct conn *c, const struct topic_name *name) {
   struct buf none = {0};
   int rc = check_name(name);
-  if (rc == DW_OK) rc = post_join(c);
+  if (rc == DW_OK) rc = delivery_join(c);
   if (rc || subscriber_has(c->pubsub.subscriber, name)) return rc;
   if (subscriptions(c) == SUBSCRIPTIONS_MAX)
     return dw_fail(DW_INVALID, "cannot subscribe: this connection has reached the limit of %u subscriptions",
                    SUBSCRIPTIONS_MAX);
-  rc = memory_room(c, &none, name->n + 1); /* its existing subscriptions count too */
+  rc = memory_reserve(c, &none, name->n + 1); /* its existing subscriptions count too */
   return rc ? rc : subscriber_add(c->pubsub.subscriber, name);
 }
 
 static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
-  if (!may_repeat(c, cmd, 1)) return HANDLED;
+  if (!reserve_echo_reply(c, cmd, 1)) return HANDLED;
   for (size_t i = 1; i < cmd->argc && !c->closing; i++) {
     const struct topic_name name = name_at(cmd, i, kind);
     int rc = add(c, &name);
@@ -70,18 +70,18 @@ static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_
       confirm(c, "subscribe", &name);
     conn_said(c);
   }
-  if (!subscriptions(c)) post_leave(c);
+  if (!subscriptions(c)) delivery_leave(c);
   return HANDLED;
 }
 
 /* Messages that were already published for this subscription are sent before the confirmation, and none after it. */
 static void drop(struct conn *c, const struct topic_name *name) {
   if (c->pubsub.subscriber) subscriber_remove(c->pubsub.subscriber, name);
-  if (post_collect(c)) confirm(c, "unsubscribe", name);
+  if (delivery_collect(c)) confirm(c, "unsubscribe", name);
 }
 
 static void drop_all(struct conn *c, enum topic_kind kind) {
-  uint8_t copy[NEWS_CHANNEL_MAX];
+  uint8_t copy[PUBSUB_CHANNEL_MAX];
   if (!c->pubsub.subscriber || !subscriber_count(c->pubsub.subscriber, kind))
     confirm(c, "unsubscribe", &(struct topic_name){.kind = kind});
   while (c->pubsub.subscriber && subscriber_count(c->pubsub.subscriber, kind)) {
@@ -92,13 +92,13 @@ static void drop_all(struct conn *c, enum topic_kind kind) {
 }
 
 static enum handled unsubscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
-  if (!may_repeat(c, cmd, 1)) return HANDLED;
+  if (!reserve_echo_reply(c, cmd, 1)) return HANDLED;
   if (cmd->argc == 1) drop_all(c, kind);
   for (size_t i = 1; i < cmd->argc; i++) {
     const struct topic_name name = name_at(cmd, i, kind);
     drop(c, &name);
   }
-  if (!subscriptions(c)) post_leave(c);
+  if (!subscriptions(c)) delivery_leave(c);
   return HANDLED;
 }
 
@@ -119,7 +119,7 @@ static enum handled cmd_punsubscribe(struct conn *c, const struct cmd *cmd) {
 
 /* Clients trust messages on Sentinel's channels to tell them which node is the primary. Other names that start with
  * + or -, such as telephone numbers and negative IDs, are ordinary channels. */
-bool post_is_sentinels(const uint8_t *channel, size_t n) {
+bool is_sentinel_channel(const uint8_t *channel, size_t n) {
   static const char *const events[] = {"switch-master",
                                        "sdown",
                                        "odown",
@@ -156,34 +156,35 @@ bool post_is_sentinels(const uint8_t *channel, size_t n) {
   return false;
 }
 
-static int message_of(const struct cmd *cmd, struct news *m) {
-  *m = (struct news){.channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
-  int rc = news_check(m);
-  if (rc || !post_is_sentinels(m->channel, m->channel_n)) return rc;
+static int message_of(const struct cmd *cmd, struct pubsub_item *m) {
+  *m = (struct pubsub_item){
+      .channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
+  int rc = pubsub_item_check(m);
+  if (rc || !is_sentinel_channel(m->channel, m->channel_n)) return rc;
   return dw_fail(DW_INVALID,
                  "cannot publish to this channel: it is reserved for Sentinel events, which only the server publishes");
 }
 
 static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
-  struct news m;
+  struct pubsub_item m;
   int rc = message_of(cmd, &m);
   if (rc == DW_OK && c->queue.count)
     rc = queue_message(c, &m);
   else if (rc == DW_OK)
-    resp_int(&c->output.buf, (long long)post_publish(c->s, &m));
+    resp_int(&c->output.buf, (long long)delivery_publish(c->s, &m));
   if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
-  post_published(c);
+  delivery_after_publish(c);
   return HANDLED;
 }
 
 /* PUBLISH in a transaction or script. The job keeps the message until it commits. */
-static int edit_publish(struct edit *e, const struct cmd *cmd) {
-  struct news m;
+static int edit_publish(struct key_command *e, const struct cmd *cmd) {
+  struct pubsub_item m;
   if (message_of(cmd, &m)) return resp_error(e->reply, "ERR %s", dw_last_error());
-  if (e->job->news.len >= NEWS_WAITING_MAX)
+  if (e->job->news.len >= PUBSUB_WAITING_MAX)
     return dw_fail(DW_INVALID, "a transaction or script can publish at most %u bytes of Pub/Sub messages",
-                   NEWS_WAITING_MAX);
-  int rc = news_put(&e->job->news, &m);
+                   PUBSUB_WAITING_MAX);
+  int rc = pubsub_item_put(&e->job->news, &m);
   return rc ? rc : resp_int(e->reply, (long long)channels_audience(e->job->channels, &m));
 }
 
@@ -198,8 +199,8 @@ static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
   const struct topic_name pattern = name_at(cmd, cmd->argc - 1, TOPIC_PATTERN);
   struct buf names = {0};
   int rc = check_name(&pattern);
-  const size_t n = rc ? 0 : channels_list(c->s->post.channels, cmd->argc == 3 ? &pattern : NULL, &names);
-  if (rc == DW_OK) rc = memory_room(c, &c->output.buf, names.len);
+  const size_t n = rc ? 0 : channels_list(c->s->delivery.channels, cmd->argc == 3 ? &pattern : NULL, &names);
+  if (rc == DW_OK) rc = memory_reserve(c, &c->output.buf, names.len);
   if (rc)
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   else if (resp_array(&c->output.buf, n) == DW_OK && names.len)
@@ -209,41 +210,41 @@ static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled pubsub_numsub(struct conn *c, const struct cmd *cmd) {
-  if (!may_repeat(c, cmd, 2)) return HANDLED;
+  if (!reserve_echo_reply(c, cmd, 2)) return HANDLED;
   resp_array(&c->output.buf, 2 * (cmd->argc - 2));
   for (size_t i = 2; i < cmd->argc; i++) {
     const struct topic_name name = name_at(cmd, i, TOPIC_CHANNEL);
     resp_bulk(&c->output.buf, name.bytes, name.n);
-    resp_int(&c->output.buf, (long long)channels_subscribers(c->s->post.channels, &name));
+    resp_int(&c->output.buf, (long long)channels_subscribers(c->s->delivery.channels, &name));
   }
   return HANDLED;
 }
 
 static enum handled pubsub_numpat(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  resp_int(&c->output.buf, (long long)channels_topics(c->s->post.channels, TOPIC_PATTERN));
+  resp_int(&c->output.buf, (long long)channels_topics(c->s->delivery.channels, TOPIC_PATTERN));
   return HANDLED;
 }
 
 static const struct subcommand pubsub_subs[] = {
-    {"channels", -2, RIGHT_MONITOR, pubsub_channels, "[<pattern>]",
+    {"channels", -2, PERM_MONITOR, pubsub_channels, "[<pattern>]",
      "Lists the channels that have subscribers on this node.", 0},
-    {"numsub", -2, RIGHT_MONITOR, pubsub_numsub, "[<channel> ...]",
+    {"numsub", -2, PERM_MONITOR, pubsub_numsub, "[<channel> ...]",
      "Returns the number of subscribers of each channel on this node, not counting pattern subscriptions.", 0},
-    {"numpat", 2, RIGHT_MONITOR, pubsub_numpat, "",
+    {"numpat", 2, PERM_MONITOR, pubsub_numpat, "",
      "Returns the number of distinct patterns that have subscribers on this node.", 0},
 };
 static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
 
-#define LISTENS (CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL)
+#define SUBSCRIBE_FLAGS (CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL)
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("subscribe", -2, LISTENS, RIGHT_READ | ON_CHANNELS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Subscribes this connection to the given channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
-    COMMAND("psubscribe", -2, LISTENS, RIGHT_READ | ON_PATTERNS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Subscribes this connection to all channels whose names match a pattern.", "Not allowed inside MULTI. A pattern can have at most 1024 bytes."),
-    COMMAND("unsubscribe", -1, LISTENS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Ends this connection's subscriptions to the given channels, or to all channels.", "Not allowed inside MULTI."),
-    COMMAND("punsubscribe", -1, LISTENS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Ends this connection's subscriptions to the given patterns, or to all patterns.", "Not allowed inside MULTI."),
-    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, RIGHT_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
+    COMMAND("subscribe", -2, SUBSCRIBE_FLAGS, PERM_READ | ON_CHANNELS, cmd_subscribe, NULL, NO_KEY, "pubsub", "channel [channel ...]", "Subscribes this connection to the given channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
+    COMMAND("psubscribe", -2, SUBSCRIBE_FLAGS, PERM_READ | ON_PATTERNS, cmd_psubscribe, NULL, NO_KEY, "pubsub", "pattern [pattern ...]", "Subscribes this connection to all channels whose names match a pattern.", "Not allowed inside MULTI. A pattern can have at most 1024 bytes."),
+    COMMAND("unsubscribe", -1, SUBSCRIBE_FLAGS, ANY_USER, cmd_unsubscribe, NULL, NO_KEY, "pubsub", "[channel [channel ...]]", "Ends this connection's subscriptions to the given channels, or to all channels.", "Not allowed inside MULTI."),
+    COMMAND("punsubscribe", -1, SUBSCRIBE_FLAGS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Ends this connection's subscriptions to the given patterns, or to all patterns.", "Not allowed inside MULTI."),
+    COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
             "Sends a message to the channel's subscribers on this node. A primary also sends it to the subscribers on its followers.", "A message can have at most 16 MiB. Clients cannot publish to the channels that Sentinel uses for its events."),
     CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", "Sharded channels are not supported.", &pubsub_subcommands),
 };

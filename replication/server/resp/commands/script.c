@@ -25,8 +25,8 @@
 /* ---- commands that scripts call -------------------------------------------------------------------- */
 
 /* TIME in a script uses the expiry clock, which does not go backwards after a failover. */
-static int time_now(struct edit *e, const struct cmd *cmd) {
-  const unsigned long long ms = edit_now_ms(e), parts[] = {ms / 1000, ms % 1000 * 1000};
+static int time_now(struct key_command *e, const struct cmd *cmd) {
+  const unsigned long long ms = key_command_now_ms(e), parts[] = {ms / 1000, ms % 1000 * 1000};
   char text[24];
   (void)cmd;
   int rc = resp_array(e->reply, 2);
@@ -35,77 +35,77 @@ static int time_now(struct edit *e, const struct cmd *cmd) {
   return rc;
 }
 
-static int echo(struct edit *e, const struct cmd *cmd) {
+static int echo(struct key_command *e, const struct cmd *cmd) {
   if (cmd->argc > 2) return resp_error(e->reply, "ERR wrong number of arguments for 'ping' command");
-  return cmd->argc == 1 ? resp_simple(e->reply, "PONG") : edit_reply_value(e, DW_OK, cmd->argv[1], cmd->argl[1]);
+  return cmd->argc == 1 ? resp_simple(e->reply, "PONG") : key_reply_value(e, DW_OK, cmd->argv[1], cmd->argl[1]);
 }
 
-static edit_fn edit_for_script(const struct cmd *cmd) {
+static key_command_fn edit_for_script(const struct cmd *cmd) {
   if (cmd_is(cmd, 0, "time")) return time_now;
-  return cmd_is(cmd, 0, "ping") || cmd_is(cmd, 0, "echo") ? echo : edit_of(cmd);
+  return cmd_is(cmd, 0, "ping") || cmd_is(cmd, 0, "echo") ? echo : key_command_of(cmd);
 }
 
-static int refuse(struct edit *e, const struct cmd *cmd, const struct cmd_spec *spec, enum lack lack) {
+static int refuse(struct key_command *e, const struct cmd *cmd, const struct cmd_spec *spec, enum denial denial) {
   char name[COMMAND_NAME_BYTES];
   command_name(cmd, spec, name);
-  access_record(e->job->asker, (struct audit_event){.kind = AUDIT_REFUSAL,
-                                                    .event = "refused",
-                                                    .user = user_is(e->job->user)->name,
-                                                    .what = name,
-                                                    .why = lack_text(lack)});
+  auth_audit(e->job->audit_conn, (struct audit_event){.kind = AUDIT_REFUSAL,
+                                                      .event = "refused",
+                                                      .user = user_is(e->job->user)->name,
+                                                      .what = name,
+                                                      .why = denial_text(denial)});
   return resp_error(e->reply, "ERR The user executing the script can't %s",
-                    lack == LACKS_KEY       ? "access at least one of the keys mentioned in the command arguments"
-                    : lack == LACKS_CHANNEL ? "publish to the channel mentioned in the command"
-                                            : "run this command or subcommand");
+                    denial == ACL_DENIED_KEY ? "access at least one of the keys mentioned in the command arguments"
+                    : denial == ACL_DENIED_CHANNEL ? "publish to the channel mentioned in the command"
+                                                   : "run this command or subcommand");
 }
 
 static bool permits(struct vm_task *t, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
-  const struct user_record *u = user_is(((struct script_run *)t)->edit->job->user);
-  return spec && arity_fits(spec->arity, cmd->argc) && permit_command(u, cmd, spec) == LACKS_NOTHING;
+  const struct user_record *u = user_is(((struct script_run *)t)->key_command->job->user);
+  return spec && arity_fits(spec->arity, cmd->argc) && acl_check_command(u, cmd, spec) == ACL_ALLOWED;
 }
 
-static int run_command(struct edit *e, const struct cmd *cmd, bool read_only) {
+static int run_command(struct key_command *e, const struct cmd *cmd, bool read_only) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   if (!spec) return resp_error(e->reply, "ERR Unknown Redis command called from script");
   if (!arity_fits(spec->arity, cmd->argc))
     return resp_error(e->reply, "ERR Wrong number of args calling Redis command from script");
-  const edit_fn edit = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
-  if (!edit) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
-  const enum lack lack = e->job->user ? permit_command(user_is(e->job->user), cmd, spec) : LACKS_NOTHING;
-  if (lack) return refuse(e, cmd, spec, lack);
+  const key_command_fn key_command = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
+  if (!key_command) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
+  const enum denial denial = e->job->user ? acl_check_command(user_is(e->job->user), cmd, spec) : ACL_ALLOWED;
+  if (denial) return refuse(e, cmd, spec, denial);
   if (read_only && (spec->flags & CMD_WRITE || cmd_is(cmd, 0, "publish")))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
-  return edit(e, cmd);
+  return key_command(e, cmd);
 }
 
-static size_t written(const struct edit *e) {
+static size_t written(const struct key_command *e) {
   return (e->out ? e->out->body.len : 0) + e->job->news.len;
 }
 
 static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto, size_t room, struct buf *reply) {
   const struct script_run *r = (struct script_run *)t;
-  struct edit *e = r->edit;
+  struct key_command *e = r->key_command;
   const size_t before = written(e);
   e->proto = proto;
   e->reply = reply;
   e->room = 0;
-  e->takes = room < OUT_HARD ? OUT_HARD - room : 0; /* so that a reply larger than `room` is refused */
+  e->bytes_needed = room < OUT_HARD ? OUT_HARD - room : 0; /* so that a reply larger than `room` is refused */
   e->script = t;
   const int rc = run_command(e, cmd, r->read_only);
   e->script = NULL;
-  t->outside += e->takes > OUT_HARD ? room + 1 : written(e) - before;
+  t->outside += e->bytes_needed > OUT_HARD ? room + 1 : written(e) - before;
   return rc;
 }
 
 /* ---- EVAL ------------------------------------------------------------------------------------------ */
 
-static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool read_only) {
+static int evaluate(struct key_command *e, const struct cmd *cmd, bool by_sha, bool read_only) {
   struct job *j = e->job;
   long long count;
   if (!cmd_int(cmd, 2, &count)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (count < 0) return resp_error(e->reply, "ERR Number of keys can't be negative");
-  const size_t keys = (size_t)count, room = e->room, takes = e->takes;
+  const size_t keys = (size_t)count, room = e->room, bytes_needed = e->bytes_needed;
   if (keys > cmd->argc - 3) return resp_error(e->reply, "ERR Number of keys can't be greater than number of args");
   const unsigned db = e->db;
   struct script_run r = {.task = {.keys = {keys, cmd->argv + 3, cmd->argl + 3},
@@ -119,16 +119,16 @@ static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool rea
                          .n = cmd->argl[1],
                          .by_sha = by_sha,
                          .read_only = read_only,
-                         .edit = e};
+                         .key_command = e};
   int rc = scripts_run(j->scripts, &r);
   j->lacks_script |= by_sha && !r.task.compiled;
   e->proto = r.task.proto;
   e->reply = r.task.reply;
   e->room = room;
-  e->takes = takes;
+  e->bytes_needed = bytes_needed;
   e->db = db; /* a SELECT in a script lasts only until the script ends */
-  if (e->log) exact_may_be_slow(e->log);
-  if (rc == DW_OK) rc = scripts_hold(j->scripts, &j->scripts_held, e->reply->len + j->news.len);
+  if (e->log) write_view_end_group_if_slow(e->log);
+  if (rc == DW_OK) rc = scripts_reserve_reply(j->scripts, &j->scripts_held, e->reply->len + j->news.len);
   if (rc) { /* the error reply may be queued for a long time, and no limit covers these buffers */
     buf_free(e->reply);
     buf_free(&j->news);
@@ -136,23 +136,23 @@ static int evaluate(struct edit *e, const struct cmd *cmd, bool by_sha, bool rea
   return rc;
 }
 
-static int eval(struct edit *e, const struct cmd *cmd) {
+static int eval(struct key_command *e, const struct cmd *cmd) {
   return evaluate(e, cmd, false, false);
 }
-static int evalsha(struct edit *e, const struct cmd *cmd) {
+static int evalsha(struct key_command *e, const struct cmd *cmd) {
   return evaluate(e, cmd, true, false);
 }
-static int eval_ro(struct edit *e, const struct cmd *cmd) {
+static int eval_ro(struct key_command *e, const struct cmd *cmd) {
   return evaluate(e, cmd, false, true);
 }
-static int evalsha_ro(struct edit *e, const struct cmd *cmd) {
+static int evalsha_ro(struct key_command *e, const struct cmd *cmd) {
   return evaluate(e, cmd, true, true);
 }
 
 /* ---- SCRIPT ---------------------------------------------------------------------------------------- */
 
 /* SCRIPT LOAD compiles on a worker thread, because compiling can take as long as running a script. */
-struct loading {
+struct load_work {
   struct work w;
   struct scripts *scripts;
   struct script_run run;
@@ -163,16 +163,16 @@ struct loading {
   uint8_t text[];
 };
 
-static bool loading_run(struct work *w) {
-  struct loading *k = (struct loading *)w;
+static bool load_run(struct work *w) {
+  struct load_work *k = (struct load_work *)w;
   k->rc = scripts_run(k->scripts, &k->run);
   if (resp_lost() && k->rc == DW_OK) k->rc = dw_fail_nomem(k->refusal.len);
   if (k->rc) dw_error_copy(k->error, sizeof k->error);
   return false;
 }
 
-static void loading_after(struct work *w) {
-  struct loading *k = (struct loading *)w;
+static void load_after(struct work *w) {
+  struct load_work *k = (struct load_work *)w;
   if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
   else if (k->run.task.compiled)
@@ -186,21 +186,21 @@ static void loading_after(struct work *w) {
 static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   /* one extra byte triggers the size error */
   const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2];
-  struct loading *k = calloc(1, sizeof *k + n);
+  struct load_work *k = calloc(1, sizeof *k + n);
   if (!k) {
     conn_error(c, "OOM out of memory; the script was not loaded");
     return HANDLED;
   }
   memcpy(k->text, cmd->argv[2], n);
-  k->w = (struct work){.c = c, .run = loading_run, .after = loading_after, .reads = true};
+  k->w = (struct work){.c = c, .run = load_run, .after = load_after, .reads = true};
   k->scripts = c->s->scripts;
   k->run = (struct script_run){
       .task = {.compiles_only = true, .reply = &k->refusal, .began_ns = &k->began_ns}, .text = k->text, .n = n};
   if (c->txn.open) { /* EXEC needs the reply immediately */
     conn_said(c);    /* handle a failed allocation of an earlier reply first */
     k->run.task.began_ns = &c->txn.loads_began_ns;
-    loading_run(&k->w);
-    loading_after(&k->w);
+    load_run(&k->w);
+    load_after(&k->w);
   } else {
     work_start(c, &k->w);
   }
@@ -234,20 +234,20 @@ static const struct subcommand script_subs[] = {
      "Adds a script to this node's script cache and returns its SHA-1 digest.", 0},
     {"exists", -3, READ_OR_WRITE, script_exists, "<sha1> [<sha1> ...]",
      "Reports for each SHA-1 digest whether the script is in this node's script cache.", 0},
-    {"flush", -2, RIGHT_ADMIN, script_flush, "[ASYNC | SYNC]", "Removes all scripts from this node's script cache.", 0},
-    {"kill", 2, RIGHT_ADMIN, script_kill, "", "Stops the scripts that are running now and discards their writes.", 0},
+    {"flush", -2, PERM_ADMIN, script_flush, "[ASYNC | SYNC]", "Removes all scripts from this node's script cache.", 0},
+    {"kill", 2, PERM_ADMIN, script_kill, "", "Stops the scripts that are running now and discards their writes.", 0},
 };
 static const struct subcommands script_subcommands = {script_subs, sizeof script_subs / sizeof *script_subs};
 
 #define WORDS " numkeys [key [key ...]] [arg [arg ...]]"
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, eval, NO_KEY, "scripting", "script" WORDS,
+    COMMAND("eval", -3, CMD_WRITES | CMD_SCRIPT, PERM_WRITE, run_write_command, eval, NO_KEY, "scripting", "script" WORDS,
             "Runs a Lua script atomically. The script reads from one point in time, and its writes form one commit.", "Runs only on the primary. A script's time and memory are limited; see [Lua scripts](../guides/scripts.md)."),
-    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, RIGHT_WRITE, write_edit, evalsha, NO_KEY, "scripting", "sha1" WORDS, "Runs a cached Lua script, identified by its SHA-1 digest, in the same way as EVAL.", "Runs only on the primary. The time and memory limits of EVAL apply."),
-    COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, eval_ro, NO_KEY, "scripting", "script" WORDS,
+    COMMAND("evalsha", -3, CMD_WRITES | CMD_SCRIPT, PERM_WRITE, run_write_command, evalsha, NO_KEY, "scripting", "sha1" WORDS, "Runs a cached Lua script, identified by its SHA-1 digest, in the same way as EVAL.", "Runs only on the primary. The time and memory limits of EVAL apply."),
+    COMMAND("eval_ro", -3, CMD_READ | CMD_SCRIPT, PERM_READ, large_command_run, eval_ro, NO_KEY, "scripting", "script" WORDS,
             "Runs a read-only Lua script on a primary or a follower.", "The time and memory limits of EVAL apply."),
-    COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, RIGHT_READ, prepare_edit, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
+    COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, PERM_READ, large_command_run, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
             "Runs a cached read-only Lua script, identified by its SHA-1 digest, on a primary or a follower.", "The time and memory limits of EVAL apply."),
     CONTAINER("script", 0, NULL, "scripting", "Manages this node's script cache and stops running scripts.", "The cache holds at most 10,000 scripts. KILL can also stop a script that has already written. SCRIPT DEBUG is not supported.", &script_subcommands),
 };

@@ -32,16 +32,16 @@ static enum handled cmd_ping(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-bool may_repeat(struct conn *c, const struct cmd *cmd, size_t first) {
+bool reserve_echo_reply(struct conn *c, const struct cmd *cmd, size_t first) {
   size_t bytes = 0;
   for (size_t i = first; i < cmd->argc; i++) bytes += cmd->argl[i] + 64;
-  int rc = memory_room(c, &c->output.buf, bytes);
+  int rc = memory_reserve(c, &c->output.buf, bytes);
   if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return rc == DW_OK;
 }
 
 static enum handled cmd_echo(struct conn *c, const struct cmd *cmd) {
-  if (may_repeat(c, cmd, 1)) resp_bulk(&c->output.buf, cmd->argv[1], cmd->argl[1]);
+  if (reserve_echo_reply(c, cmd, 1)) resp_bulk(&c->output.buf, cmd->argv[1], cmd->argl[1]);
   return HANDLED;
 }
 
@@ -56,7 +56,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   txn_leave(c);
   tokens_reset(&c->tokens);
-  post_leave(c);
+  delivery_leave(c);
   c->write = (dw_write_options){0};
   c->read = conn_default_read(c->s);
   c->proto = RESP2;
@@ -64,7 +64,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->output.mode = REPLY_ON;
   (void)clients_name(c, NULL, 0);
   c->asked_sentinel = c->asked_more = false;
-  access_reset(c);
+  auth_reset(c);
   resp_simple(&c->output.buf, "RESET");
   return HANDLED;
 }
@@ -88,7 +88,7 @@ bool set_client_name(struct conn *c, const uint8_t *name, size_t n) {
 /* `name` and `password` are argument indexes; `name` is 0 for the user `default`. If this returns false, the handler
  * must return *h. */
 static bool auth(struct conn *c, const struct cmd *cmd, size_t name, size_t password, enum handled *h) {
-  if (c->access.proved || access_has_users(c)) return access_log_in(c, cmd, name, password, h);
+  if (c->access.password_checked || auth_has_users(c)) return auth_log_in(c, cmd, name, password, h);
   /* Behave like Redis without passwords: the only user is `default`, and any password is accepted. */
   *h = HANDLED;
   if (name && cmd->argl[name] == 7 && memcmp(cmd->argv[name], USER_DEFAULT, 7) == 0) return true;
@@ -125,8 +125,8 @@ static bool hello_options(struct conn *c, const struct cmd *cmd, enum handled *h
     }
   }
   if (user && !auth(c, cmd, user, user + 1, h)) return false;
-  if (access_granted(c)) return !name || set_client_name(c, cmd->argv[name], cmd->argl[name]);
-  access_refuse_stranger(
+  if (auth_granted(c)) return !name || set_client_name(c, cmd->argv[name], cmd->argl[name]);
+  auth_refuse_unauthenticated(
       c, "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "
          "option can be used to authenticate the client and select the RESP protocol version at the same time");
   return false;

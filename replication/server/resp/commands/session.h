@@ -6,7 +6,7 @@
 
 /* Reserves memory for a reply that repeats the arguments from index `first` on. Returns false if an error has been
  * sent. */
-bool may_repeat(struct conn *, const struct cmd *, size_t first);
+bool reserve_echo_reply(struct conn *, const struct cmd *, size_t first);
 /* Validates and sets the connection's name. Returns false if the name was not set and an error has been sent. */
 bool set_client_name(struct conn *, const uint8_t *name, size_t n);
 

@@ -5,45 +5,45 @@
 
 extern const struct command_list read_commands, string_commands, key_commands, scan_commands, object_commands,
     txn_commands, session_commands, client_commands, help_commands, config_commands, info_and_role_commands,
-    stats_commands, pubsub_commands, sentinel_commands, dw_commands, token_commands, exact_commands, admin_commands,
-    script_commands;
+    stats_commands, pubsub_commands, sentinel_commands, dw_commands, token_commands, idempotency_commands,
+    admin_commands, script_commands;
 extern const struct command_list audit_commands, expire_commands, database_commands, backup_commands, acl_commands;
 extern const struct command_list hold_commands;
 static const struct command_list *const lists[] = {
-    &read_commands,   &string_commands, &key_commands,      &expire_commands, &database_commands,
-    &scan_commands,   &object_commands, &txn_commands,      &script_commands, &session_commands,
-    &client_commands, &help_commands,   &config_commands,   &acl_commands,    &info_and_role_commands,
-    &stats_commands,  &pubsub_commands, &sentinel_commands, &dw_commands,     &token_commands,
-    &exact_commands,  &admin_commands,  &audit_commands,    &backup_commands, &hold_commands};
+    &read_commands,        &string_commands, &key_commands,      &expire_commands, &database_commands,
+    &scan_commands,        &object_commands, &txn_commands,      &script_commands, &session_commands,
+    &client_commands,      &help_commands,   &config_commands,   &acl_commands,    &info_and_role_commands,
+    &stats_commands,       &pubsub_commands, &sentinel_commands, &dw_commands,     &token_commands,
+    &idempotency_commands, &admin_commands,  &audit_commands,    &backup_commands, &hold_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
-#define PLACES 512u
-static struct cmd_spec *all[COMMANDS_MAX], *places[PLACES];
+#define SLOTS 512u
+static struct cmd_spec *all[COMMANDS_MAX], *slots[SLOTS];
 static size_t count;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-static unsigned place_of(const uint8_t *name, size_t n) {
+static unsigned slot_of(const uint8_t *name, size_t n) {
   unsigned h = (unsigned)n;
   for (size_t i = 0; i < n && i < 16; i++) h = h * 31 + (name[i] | 32u);
-  return h % PLACES;
+  return h % SLOTS;
 }
 
-static void make(void) {
+static void build_table(void) {
   for (size_t l = 0; l < sizeof lists / sizeof lists[0]; l++) {
     for (size_t i = 0; i < lists[l]->count && count < COMMANDS_MAX; i++) {
       struct cmd_spec *s = &lists[l]->at[i];
       s->name_n = strlen(s->name);
       s->index = (unsigned)count;
       all[count++] = s;
-      unsigned at = place_of((const uint8_t *)s->name, s->name_n);
-      while (places[at]) at = (at + 1) % PLACES;
-      places[at] = s;
+      unsigned at = slot_of((const uint8_t *)s->name, s->name_n);
+      while (slots[at]) at = (at + 1) % SLOTS;
+      slots[at] = s;
     }
   }
 }
 
 size_t resp_command_count(void) {
-  pthread_once(&once, make);
+  pthread_once(&once, build_table);
   return count;
 }
 
@@ -52,8 +52,8 @@ const struct cmd_spec *resp_command(size_t i) {
 }
 
 const struct cmd_spec *resp_find(const uint8_t *name, size_t n) {
-  pthread_once(&once, make);
-  for (unsigned at = place_of(name, n); places[at]; at = (at + 1) % PLACES)
-    if (places[at]->name_n == n && strncasecmp(places[at]->name, (const char *)name, n) == 0) return places[at];
+  pthread_once(&once, build_table);
+  for (unsigned at = slot_of(name, n); slots[at]; at = (at + 1) % SLOTS)
+    if (slots[at]->name_n == n && strncasecmp(slots[at]->name, (const char *)name, n) == 0) return slots[at];
   return NULL;
 }

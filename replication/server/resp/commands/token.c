@@ -224,11 +224,11 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI, RIGHT_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
+    COMMAND("dw.once", -3, CMD_WRITES | CMD_NO_MULTI, PERM_WRITE, cmd_dw_once, NULL, NO_KEY, "dabbawal", "token command [arg [arg ...]]",
             "Runs a write command, or EXEC, at most once for this idempotency token. A retry with the same token returns the reply of the first run.", "Not in Redis. See [idempotency tokens](../guides/tokens.md)."),
-    COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, RIGHT_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
+    COMMAND("dw.token", -1, CMD_BAD_MULTI | CMD_PIPELINE, PERM_WRITE, cmd_dw_token, NULL, NO_KEY, "dabbawal", "[token]",
             "Without an argument, returns a new idempotency token. With a token, attaches that token to this connection's next write or transaction.", "Not in Redis. See [idempotency tokens](../guides/tokens.md#dwtoken)."),
-    COMMAND("dw.replayed", -2, CMD_WRITES | CMD_NEWER | CMD_BAD_MULTI, RIGHT_WRITE, write_edit, token_edit_replayed, NO_KEY, "dabbawal", "token [token ...]",
+    COMMAND("dw.replayed", -2, CMD_WRITES | CMD_FORMAT_2 | CMD_BAD_MULTI, PERM_WRITE, run_write_command, token_mark_replayed, NO_KEY, "dabbawal", "token [token ...]",
             "Used by `dabbawal diverged replay` to record up to 1,000 idempotency tokens as used. Returns how many of them had not been used before.", "Not in Redis."),
 };
 /* clang-format on */

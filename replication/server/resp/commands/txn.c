@@ -65,7 +65,7 @@ static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
 
 /* ---- EXEC ------------------------------------------------------------------------------------------ */
 
-struct found {
+struct queue_summary {
   bool writes, others; /* a queued command may write; a queued command is not a key command */
   bool publishes;
   bool newer; /* a queued command needs a format upgrade first */
@@ -73,13 +73,13 @@ struct found {
 };
 
 /* Builds a job from the queued commands. The job's arguments point into the queue. Returns NULL if memory runs out. */
-static struct job *unpack(const struct conn *c, struct found *f) {
+static struct job *job_from_queue(const struct conn *c, struct queue_summary *f) {
   const size_t cap = c->txn.commands.len / 4 + 1;
   size_t at = 0, args = 0;
   struct job *j = calloc(1, sizeof *j);
   if (!j) return NULL;
   j->array = true;
-  j->channels = c->s->post.channels;
+  j->channels = c->s->delivery.channels;
   j->db = c->db;
   j->watched_ms = c->txn.watches.expires_ms;
   j->argv = calloc(cap, sizeof *j->argv);
@@ -101,10 +101,10 @@ static struct job *unpack(const struct conn *c, struct found *f) {
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
     f->writes |= resp_find(cmd.argv[0], cmd.argl[0])->flags & CMD_WRITE;
     f->publishes |= cmd_is(&cmd, 0, "publish");
-    f->others |= !edit_of(&cmd);
-    f->newer |= newer_lacks(c, &cmd);
+    f->others |= !key_command_of(&cmd);
+    f->newer |= format_upgrade_needed(c, &cmd);
     j->selects |= cmd_is(&cmd, 0, "select") && !cmd_database(&cmd, 1, &j->selected);
-    f->keys += edit_of(&cmd) ? argc : 0;
+    f->keys += key_command_of(&cmd) ? argc : 0;
   }
   j->begin[j->count] = args;
   return j;
@@ -121,7 +121,7 @@ static int run_others(struct conn *c, struct job *j) {
   for (uint32_t k = 0; k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
-    if (edit_of(&cmd)) continue;
+    if (key_command_of(&cmd)) continue;
     struct buf kept = c->output.buf;
     c->output.buf = (struct buf){0};
     const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
@@ -129,14 +129,14 @@ static int run_others(struct conn *c, struct job *j) {
       resp_error(&c->output.buf, "ERR '%s' is not supported inside MULTI", spec->name);
     else
       (void)spec->fn(c, &cmd);
-    access_ran(c, &cmd, spec, errors);
+    auth_audit_command(c, &cmd, spec, errors);
     j->said[k] = c->output.buf;
     c->output.buf = kept;
     bytes += j->said[k].len;
   }
   c->proto = proto;
   struct buf none = {0};
-  int rc = memory_room(c, &none, bytes);
+  int rc = memory_reserve(c, &none, bytes);
   buf_free(&none);
   return rc;
 }
@@ -149,9 +149,9 @@ struct reads {
 
 static int read_at_point(struct engine_point *point, void *arg) {
   struct reads *r = arg;
-  struct edit e = {.proto = r->c->proto, .reply = &r->reply, .point = point, .c = r->c};
+  struct key_command e = {.proto = r->c->proto, .reply = &r->reply, .point = point, .c = r->c};
   int rc = job_run(r->job, &e);
-  edit_end(&e);
+  key_command_end(&e);
   return rc;
 }
 
@@ -160,8 +160,8 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   const dw_read_options ro = read_now(c);
   int rc = engine_at_point(c->s->e, &ro, keys, read_at_point, &r);
   const bool later = read_later(c, rc);
-  if (rc == DW_OK) post_publish_all(c->s, &j->news);
-  if (rc == DW_OK && j->news.len) post_published(c);
+  if (rc == DW_OK) delivery_publish_all(c->s, &j->news);
+  if (rc == DW_OK && j->news.len) delivery_after_publish(c);
   if (rc && !later) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;
   if (rc == DW_OK && c->output.buf.len) {
@@ -181,15 +181,15 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
 static bool permitted(struct conn *c, const struct job *j) {
   for (uint32_t k = 0; c->access.login.user && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
-    if (!access_permits_still(c, &cmd)) return false;
+    if (!auth_permits_queued(c, &cmd)) return false;
   }
   return true;
 }
 
 static enum handled exec(struct conn *c, const struct cmd *cmd) {
-  struct found f = {0};
-  if (c->current.prepared) return prepare_job(c, NULL, 0, false);
-  struct job *j = unpack(c, &f);
+  struct queue_summary f = {0};
+  if (c->current.large_command) return large_job_run(c, NULL, 0, false);
+  struct job *j = job_from_queue(c, &f);
   if (!j) {
     conn_error(c, "OOM out of memory; the transaction was discarded");
     return HANDLED;
@@ -200,19 +200,20 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   }
   const struct buf *watched = &c->txn.watches.keys;
   struct write_token *token = &c->tokens.current;
-  const bool decides = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
-  if (!decides) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
-  if (c->queue.count && !decides && ordered_transaction(c, cmd, j, &c->txn.commands)) return HANDLED;
-  if (c->queue.count && (f.others || !decides)) { /* GET, DW.LSN, INFO and so on must see earlier pipelined writes */
+  const bool in_log_order = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
+  if (!in_log_order) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
+  if (c->queue.count && !in_log_order && ordered_transaction(c, cmd, j, &c->txn.commands)) return HANDLED;
+  if (c->queue.count &&
+      (f.others || !in_log_order)) { /* GET, DW.LSN, INFO and so on must see earlier pipelined writes */
     job_free(j);
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
   if (f.writes && f.newer) {
     job_free(j);
-    return newer_await(c);
+    return format_upgrade_await(c);
   }
-  if (decides && !room_take(c)) {
+  if (in_log_order && !admission_request(c)) {
     job_free(j);
     return HANDLE_LATER;
   }
@@ -223,8 +224,8 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     return HANDLED;
   }
-  if (prepares_job(c, j, c->txn.commands.len)) return prepare_job(c, j, f.keys, decides);
-  if (!decides) return read_here(c, j, f.keys);
+  if (large_job_needed(c, j, c->txn.commands.len)) return large_job_run(c, j, f.keys, in_log_order);
+  if (!in_log_order) return read_here(c, j, f.keys);
   const size_t bytes = c->txn.commands.len;
   j->bytes = c->txn.commands;
   c->txn.commands = (struct buf){0};
@@ -255,7 +256,7 @@ static struct cmd_spec specs[] = {
     COMMAND("exec", 1, CMD_NO_MULTI | CMD_PIPELINE | CMD_READ, ANY_USER, cmd_exec, NULL, NO_KEY, "transactions", "",
             "Runs the queued commands atomically. They read from one point in time, and their writes form one commit.", SAME),
     COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running its queued commands.", SAME),
-    COMMAND("watch", -2, CMD_NO_MULTI, RIGHT_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
+    COMMAND("watch", -2, CMD_NO_MULTI, PERM_READ, cmd_watch, NULL, ALL_KEYS, "transactions", "key [key ...]",
             "Makes the next transaction run only if none of these keys changes or expires before EXEC.", "Works only on the primary. A connection can watch up to 1 MiB of keys; each distinct key counts as its length plus 21 bytes. If WATCH fails outside MULTI, the next EXEC also fails, unless UNWATCH or DISCARD comes first."),
     COMMAND("unwatch", 1, 0, ANY_USER, cmd_unwatch, NULL, NO_KEY, "transactions", "", "Stops watching all keys that this connection watches.", SAME),
 };

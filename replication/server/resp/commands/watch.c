@@ -61,18 +61,18 @@ struct lookup {
 
 static int look_at_point(struct engine_point *point, void *arg) {
   struct lookup *k = arg;
-  struct edit e = {.db = k->db, .point = point};
+  struct key_command e = {.db = k->db, .point = point};
   int rc = DW_OK;
   for (size_t at = 0; rc == DW_OK && at < k->bytes;) {
     uint8_t *entry = k->keys + at;
     const uint32_t klen = get_u32(entry + 16);
-    rc = edit_there(&e, entry + WATCH_HEAD_BYTES, klen);
+    rc = key_exists(&e, entry + WATCH_HEAD_BYTES, klen);
     entry[WATCH_HEAD_BYTES - 1] = (uint8_t)(database_ns(k->db) | (rc == DW_NOT_FOUND ? WATCH_WAS_MISSING : 0));
     if (rc == DW_NOT_FOUND || rc == DW_INVALID) rc = DW_OK; /* EXEC reports invalid keys */
     at += WATCH_HEAD_BYTES + klen;
   }
   k->expires_ms = e.holds_ms;
-  edit_end(&e);
+  key_command_end(&e);
   return rc;
 }
 
@@ -85,7 +85,7 @@ static bool lookup_run(struct work *w) {
 static void lookup_after(struct work *w) {
   struct lookup *k = (struct lookup *)w;
   struct watches *all = &w->c->txn.watches;
-  all->expires_ms = nearer_deadline(all->expires_ms, k->expires_ms);
+  all->expires_ms = earlier_expiry(all->expires_ms, k->expires_ms);
   resp_simple(&w->c->output.buf, "OK");
   free(k);
 }

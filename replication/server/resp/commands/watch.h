@@ -1,6 +1,6 @@
 /* The keys that a connection watches with WATCH. Only the connection's event loop may call these functions. */
-#ifndef DW_RESP_WATCH_H
-#define DW_RESP_WATCH_H
+#ifndef DW_RESP_COMMANDS_WATCH_H
+#define DW_RESP_COMMANDS_WATCH_H
 
 #include "replication/server/resp/command.h"
 #include "wal/base/bytes.h"

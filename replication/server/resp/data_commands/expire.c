@@ -9,17 +9,17 @@
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
 /* Converts *n to Unix time in milliseconds. Returns false on overflow. */
-static bool to_deadline(struct when w, uint64_t now_ms, long long *n) {
+static bool to_unix_ms(struct expiry_arg w, uint64_t now_ms, long long *n) {
   return !__builtin_mul_overflow(*n, w.seconds ? 1000 : 1, n) &&
          !__builtin_add_overflow(*n, w.from_now ? (long long)now_ms : 0, n);
 }
 
-uint64_t when_deadline(const struct cmd *cmd, struct when w, uint64_t now_ms) {
+uint64_t expiry_arg_time(const struct cmd *cmd, struct expiry_arg w, uint64_t now_ms) {
   long long n;
-  return cmd_int(cmd, w.at, &n) && n > 0 && to_deadline(w, now_ms, &n) ? (uint64_t)n : 0;
+  return cmd_int(cmd, w.at, &n) && n > 0 && to_unix_ms(w, now_ms, &n) ? (uint64_t)n : 0;
 }
 
-int when_refuse(struct buf *reply, const struct cmd *cmd, struct when w) {
+int expiry_arg_error(struct buf *reply, const struct cmd *cmd, struct expiry_arg w) {
   long long n;
   if (!cmd_int(cmd, w.at, &n)) return resp_error(reply, NOT_AN_INTEGER);
   return resp_error(reply, "ERR invalid expire time in '%s' command", resp_find(cmd->argv[0], cmd->argl[0])->name);
@@ -27,8 +27,8 @@ int when_refuse(struct buf *reply, const struct cmd *cmd, struct when w) {
 
 /* Parses EX, PX, EXAT or PXAT followed by an argument. As in Redis, the same option may be repeated, and the last
  * one applies. */
-static bool take_time(const struct cmd *cmd, size_t i, struct when *w) {
-  const struct when given = {i + 1, cmd_is(cmd, i, "EX") || cmd_is(cmd, i, "EXAT"), cmd->argl[i] == 2};
+static bool parse_expiry_option(const struct cmd *cmd, size_t i, struct expiry_arg *w) {
+  const struct expiry_arg given = {i + 1, cmd_is(cmd, i, "EX") || cmd_is(cmd, i, "EXAT"), cmd->argl[i] == 2};
   if (given.at == cmd->argc || !(given.seconds || cmd_is(cmd, i, "PX") || cmd_is(cmd, i, "PXAT"))) return false;
   if (w->at && (w->seconds != given.seconds || w->from_now != given.from_now)) return false;
   *w = given;
@@ -37,8 +37,8 @@ static bool take_time(const struct cmd *cmd, size_t i, struct when *w) {
 
 struct value_options value_options(const struct cmd *cmd, bool of_set) {
   struct value_options o = {0};
-  for (size_t i = of_set ? 3 : 2; i < cmd->argc && !o.wrong; i++) {
-    if (take_time(cmd, i, &o.when))
+  for (size_t i = of_set ? 3 : 2; i < cmd->argc && !o.syntax_error; i++) {
+    if (parse_expiry_option(cmd, i, &o.expiry_arg))
       i++;
     else if (of_set && cmd_is(cmd, i, "NX"))
       o.nx = true;
@@ -51,18 +51,19 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
     else if (!of_set && cmd_is(cmd, i, "PERSIST"))
       o.persist = true;
     else
-      o.wrong = true;
+      o.syntax_error = true;
   }
-  o.wrong |= (o.nx && o.xx) || (o.when.at && (o.keep_ttl || o.persist));
+  o.syntax_error |= (o.nx && o.xx) || (o.expiry_arg.at && (o.keep_ttl || o.persist));
   return o;
 }
 
 /* ---- changing an expiry time ----------------------------------------------------------------------- */
 
 /* Rewrites the command's key with the value `val` and a new expiry time, or deletes the key if that time has passed. */
-static int end_at(struct edit *e, const struct cmd *cmd, const uint8_t *val, size_t n, long long deadline_ms) {
-  if (deadline_ms <= (long long)edit_now_ms(e)) return edit_delete(e, cmd->argv[1], cmd->argl[1]);
-  return edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, (uint64_t)deadline_ms);
+static int set_expiry(struct key_command *e, const struct cmd *cmd, const uint8_t *val, size_t n,
+                      long long deadline_ms) {
+  if (deadline_ms <= (long long)key_command_now_ms(e)) return key_delete(e, cmd->argv[1], cmd->argl[1]);
+  return key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, (uint64_t)deadline_ms);
 }
 
 enum { NX = 1, XX = 2, GT = 4, LT = 8 };
@@ -75,12 +76,12 @@ static unsigned condition_at(const struct cmd *cmd, size_t i) {
 }
 
 /* A key without an expiry time counts as expiring later than any other. */
-static bool conditions_hold(unsigned all, long long old_ms, long long new_ms) {
+static bool conditions_check(unsigned all, long long old_ms, long long new_ms) {
   if (!old_ms) return !(all & (XX | GT));
   return !(all & NX) && !(all & GT && new_ms <= old_ms) && !(all & LT && new_ms >= old_ms);
 }
 
-static int expire_as(struct edit *e, const struct cmd *cmd, struct when w) {
+static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry_arg w) {
   unsigned all = 0;
   long long deadline_ms;
   const uint8_t *val;
@@ -95,80 +96,80 @@ static int expire_as(struct edit *e, const struct cmd *cmd, struct when w) {
   if (all & NX && all != NX)
     return resp_error(e->reply, "ERR NX and XX, GT or LT options at the same time are not compatible");
   if (all & GT && all & LT) return resp_error(e->reply, "ERR GT and LT options at the same time are not compatible");
-  if (!cmd_int(cmd, w.at, &deadline_ms) || !to_deadline(w, edit_now_ms(e), &deadline_ms))
-    return when_refuse(e->reply, cmd, w);
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (!cmd_int(cmd, w.at, &deadline_ms) || !to_unix_ms(w, key_command_now_ms(e), &deadline_ms))
+    return expiry_arg_error(e->reply, cmd, w);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if (rc || !conditions_hold(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
-  rc = end_at(e, cmd, val, n, deadline_ms);
+  if (rc || !conditions_check(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
+  rc = set_expiry(e, cmd, val, n, deadline_ms);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
-static int expire(struct edit *e, const struct cmd *cmd) {
-  return expire_as(e, cmd, (struct when){.at = 2, .seconds = true, .from_now = true});
+static int expire(struct key_command *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct expiry_arg){.at = 2, .seconds = true, .from_now = true});
 }
-static int pexpire(struct edit *e, const struct cmd *cmd) {
-  return expire_as(e, cmd, (struct when){.at = 2, .from_now = true});
+static int pexpire(struct key_command *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct expiry_arg){.at = 2, .from_now = true});
 }
-static int expireat(struct edit *e, const struct cmd *cmd) {
-  return expire_as(e, cmd, (struct when){.at = 2, .seconds = true});
+static int expireat(struct key_command *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct expiry_arg){.at = 2, .seconds = true});
 }
-static int pexpireat(struct edit *e, const struct cmd *cmd) {
-  return expire_as(e, cmd, (struct when){.at = 2});
+static int pexpireat(struct key_command *e, const struct cmd *cmd) {
+  return expire_as(e, cmd, (struct expiry_arg){.at = 2});
 }
 
-static int persist(struct edit *e, const struct cmd *cmd) {
+static int persist(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!e->deadline_ms) return resp_int(e->reply, 0);
-  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, 0);
+  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, 0);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
-static int getex(struct edit *e, const struct cmd *cmd) {
+static int getex(struct key_command *e, const struct cmd *cmd) {
   const struct value_options o = value_options(cmd, false);
   const uint8_t *val;
   size_t n;
-  if (o.wrong) return resp_error(e->reply, "ERR syntax error");
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  if (rc) return edit_reply_value(e, rc, val, n);
-  const uint64_t deadline_ms = o.when.at ? when_deadline(cmd, o.when, edit_now_ms(e)) : 0;
-  if (o.when.at && !deadline_ms) return when_refuse(e->reply, cmd, o.when);
-  rc = edit_reply_value(e, rc, val, n);
-  if (rc == DW_OK && deadline_ms) return end_at(e, cmd, val, n, (long long)deadline_ms);
-  return rc == DW_OK && o.persist && e->deadline_ms ? edit_put_made(e, cmd->argv[1], cmd->argl[1], val, n, 0) : rc;
+  if (o.syntax_error) return resp_error(e->reply, "ERR syntax error");
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc) return key_reply_value(e, rc, val, n);
+  const uint64_t deadline_ms = o.expiry_arg.at ? expiry_arg_time(cmd, o.expiry_arg, key_command_now_ms(e)) : 0;
+  if (o.expiry_arg.at && !deadline_ms) return expiry_arg_error(e->reply, cmd, o.expiry_arg);
+  rc = key_reply_value(e, rc, val, n);
+  if (rc == DW_OK && deadline_ms) return set_expiry(e, cmd, val, n, (long long)deadline_ms);
+  return rc == DW_OK && o.persist && e->deadline_ms ? key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, 0) : rc;
 }
 
 /* ---- reading an expiry time ------------------------------------------------------------------------ */
 
-static int ttl(struct edit *e, const struct cmd *cmd) {
-  const int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
+static int ttl(struct key_command *e, const struct cmd *cmd) {
+  const int rc = key_exists(e, cmd->argv[1], cmd->argl[1]);
   if (rc) return rc == DW_NOT_FOUND ? resp_int(e->reply, -2) : rc;
   if (!e->deadline_ms) return resp_int(e->reply, -1);
   const bool seconds = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "expiretime");
-  const uint64_t from = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "pttl") ? edit_now_ms(e) : 0;
+  const uint64_t from = cmd_is(cmd, 0, "ttl") || cmd_is(cmd, 0, "pttl") ? key_command_now_ms(e) : 0;
   const uint64_t until = e->deadline_ms < INT64_MAX ? e->deadline_ms : INT64_MAX, ms = until > from ? until - from : 0;
   return resp_int(e->reply, (long long)(seconds ? (ms + 500) / 1000 : ms));
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("expire", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, expire, ONE_KEY, "generic", "key seconds [NX | XX | GT | LT]",
+    COMMAND("expire", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, expire, ONE_KEY, "generic", "key seconds [NX | XX | GT | LT]",
             "Makes a key expire after the given number of seconds. The options add a condition: the key has no expiry time (NX), it has one (XX), or the new time is later (GT) or earlier (LT) than the current one.", "The expiry time is stored with the value, so changing it writes the whole value to the WAL again."),
-    COMMAND("pexpire", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, pexpire, ONE_KEY, "generic", "key milliseconds [NX | XX | GT | LT]",
+    COMMAND("pexpire", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, pexpire, ONE_KEY, "generic", "key milliseconds [NX | XX | GT | LT]",
             "Makes a key expire after the given number of milliseconds. The options are those of EXPIRE.", SAME),
-    COMMAND("expireat", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, expireat, ONE_KEY, "generic", "key unix-time-seconds [NX | XX | GT | LT]",
+    COMMAND("expireat", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, expireat, ONE_KEY, "generic", "key unix-time-seconds [NX | XX | GT | LT]",
             "Makes a key expire at the given Unix time in seconds. The options are those of EXPIRE.", SAME),
-    COMMAND("pexpireat", -3, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, write_edit, pexpireat, ONE_KEY, "generic", "key unix-time-milliseconds [NX | XX | GT | LT]",
+    COMMAND("pexpireat", -3, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, run_write_command, pexpireat, ONE_KEY, "generic", "key unix-time-milliseconds [NX | XX | GT | LT]",
             "Makes a key expire at the given Unix time in milliseconds. The options are those of EXPIRE.", SAME),
-    COMMAND("ttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the number of seconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("pttl", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the number of milliseconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("expiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in seconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("pexpiretime", 2, CMD_READ, RIGHT_READ, read_edit, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in milliseconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("persist", 2, CMD_WRITES, RIGHT_WRITE, write_edit, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", SAME),
-    COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, write_edit, getex, ONE_KEY, "string",
+    COMMAND("ttl", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the number of seconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("pttl", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the number of milliseconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("expiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in seconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("pexpiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in milliseconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
+    COMMAND("persist", 2, CMD_WRITES, PERM_WRITE, run_write_command, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", SAME),
+    COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, run_write_command, getex, ONE_KEY, "string",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
             "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", SAME),
 };

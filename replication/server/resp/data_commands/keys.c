@@ -3,84 +3,85 @@
 #include "replication/server/resp/exec/command_context.h"
 
 /* A key that is given twice counts once for DEL, but twice for EXISTS. */
-static int del(struct edit *e, const struct cmd *cmd) {
+static int del(struct key_command *e, const struct cmd *cmd) {
   long long count = 0;
   int rc = DW_OK;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
-    rc = edit_there(e, cmd->argv[i], cmd->argl[i]);
-    if (rc == DW_OK) rc = edit_delete(e, cmd->argv[i], cmd->argl[i]), count++;
+    rc = key_exists(e, cmd->argv[i], cmd->argl[i]);
+    if (rc == DW_OK) rc = key_delete(e, cmd->argv[i], cmd->argl[i]), count++;
     if (rc == DW_NOT_FOUND) rc = DW_OK;
   }
   return rc ? rc : resp_int(e->reply, count);
 }
 
-static int exists(struct edit *e, const struct cmd *cmd) {
+static int exists(struct key_command *e, const struct cmd *cmd) {
   long long count = 0;
   int rc = DW_OK;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
-    rc = edit_there(e, cmd->argv[i], cmd->argl[i]);
+    rc = key_exists(e, cmd->argv[i], cmd->argl[i]);
     count += rc == DW_OK;
     if (rc == DW_NOT_FOUND) rc = DW_OK;
   }
   return rc ? rc : resp_int(e->reply, count);
 }
 
-static int type(struct edit *e, const struct cmd *cmd) {
-  int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
+static int type(struct key_command *e, const struct cmd *cmd) {
+  int rc = key_exists(e, cmd->argv[1], cmd->argl[1]);
   return rc && rc != DW_NOT_FOUND ? rc : resp_simple(e->reply, rc ? "none" : "string");
 }
 
 /* The key that a value is copied or moved to. */
-struct place {
+struct destination {
   unsigned db;
   size_t key; /* argument index of the key */
 };
 
-static int there_at(struct edit *e, const struct cmd *cmd, struct place at) {
+static int destination_exists(struct key_command *e, const struct cmd *cmd, struct destination at) {
   const unsigned own = e->db;
   e->db = at.db;
-  int rc = edit_there(e, cmd->argv[at.key], cmd->argl[at.key]);
+  int rc = key_exists(e, cmd->argv[at.key], cmd->argl[at.key]);
   e->db = own;
   return rc;
 }
 
 /* Copies the value and expiry time of the command's first key to `to`. With `move`, also deletes the source. Returns
  * DW_NOT_FOUND if the source does not exist. */
-static int carry(struct edit *e, const struct cmd *cmd, struct place to, bool move) {
+static int copy_value(struct key_command *e, const struct cmd *cmd, struct destination to, bool move) {
   const unsigned own = e->db;
   const uint8_t *val;
   size_t n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
   e->db = to.db;
   e->first_reserved = 0; /* reservations name their counter by its key, so the copy is a new counter */
-  if (rc == DW_OK) rc = edit_put_made(e, cmd->argv[to.key], cmd->argl[to.key], val, n, e->deadline_ms);
+  if (rc == DW_OK) rc = key_put_modified(e, cmd->argv[to.key], cmd->argl[to.key], val, n, e->deadline_ms);
   e->db = own;
-  return rc || !move ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);
+  return rc || !move ? rc : key_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
 static bool same_key(const struct cmd *cmd) {
   return cmd->argl[1] == cmd->argl[2] && memcmp(cmd->argv[1], cmd->argv[2], cmd->argl[1]) == 0;
 }
 
-static int rename_key(struct edit *e, const struct cmd *cmd) {
-  int rc = same_key(cmd) ? edit_there(e, cmd->argv[1], cmd->argl[1]) : carry(e, cmd, (struct place){e->db, 2}, true);
+static int rename_key(struct key_command *e, const struct cmd *cmd) {
+  int rc = same_key(cmd) ? key_exists(e, cmd->argv[1], cmd->argl[1])
+                         : copy_value(e, cmd, (struct destination){e->db, 2}, true);
   if (rc == DW_NOT_FOUND) return resp_error(e->reply, "ERR no such key");
   return rc ? rc : resp_simple(e->reply, "OK");
 }
 
-static int renamenx(struct edit *e, const struct cmd *cmd) {
-  int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
+static int renamenx(struct key_command *e, const struct cmd *cmd) {
+  int rc = key_exists(e, cmd->argv[1], cmd->argl[1]);
   if (rc == DW_NOT_FOUND) return resp_error(e->reply, "ERR no such key");
-  if (rc == DW_OK) rc = edit_there(e, cmd->argv[2], cmd->argl[2]);
+  if (rc == DW_OK) rc = key_exists(e, cmd->argv[2], cmd->argl[2]);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = carry(e, cmd, (struct place){e->db, 2}, true);
+  rc = copy_value(e, cmd, (struct destination){e->db, 2}, true);
   return rc ? rc : resp_int(e->reply, 1);
 }
 
-#define SAME_PLACE "ERR source and destination objects are the same"
+#define SAME_KEY_ERROR "ERR source and destination objects are the same"
 
-static int copy(struct edit *e, const struct cmd *cmd) {
-  struct place to = {e->db, 2};
+static int copy(struct key_command *e, const struct cmd *cmd) {
+  struct destination to = {e->db, 2};
   const char *error = NULL;
   bool replace = false;
   for (size_t i = 3; i < cmd->argc && !error; i++) {
@@ -91,35 +92,35 @@ static int copy(struct edit *e, const struct cmd *cmd) {
     else
       error = "ERR syntax error";
   }
-  if (error || (to.db == e->db && same_key(cmd))) return resp_error(e->reply, "%s", error ? error : SAME_PLACE);
-  int rc = replace ? DW_NOT_FOUND : there_at(e, cmd, to);
+  if (error || (to.db == e->db && same_key(cmd))) return resp_error(e->reply, "%s", error ? error : SAME_KEY_ERROR);
+  int rc = replace ? DW_NOT_FOUND : destination_exists(e, cmd, to);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = carry(e, cmd, to, false);
+  rc = copy_value(e, cmd, to, false);
   return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc == DW_OK);
 }
 
-static int move_key(struct edit *e, const struct cmd *cmd) {
-  struct place to = {.key = 1};
+static int move_key(struct key_command *e, const struct cmd *cmd) {
+  struct destination to = {.key = 1};
   const char *error = cmd_database(cmd, 2, &to.db);
-  if (error || to.db == e->db) return resp_error(e->reply, "%s", error ? error : SAME_PLACE);
-  int rc = there_at(e, cmd, to);
+  if (error || to.db == e->db) return resp_error(e->reply, "%s", error ? error : SAME_KEY_ERROR);
+  int rc = destination_exists(e, cmd, to);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
-  rc = carry(e, cmd, to, true);
+  rc = copy_value(e, cmd, to, true);
   return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, rc == DW_OK);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("del", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys in one commit and returns how many of them existed.", SAME),
-    COMMAND("unlink", -2, CMD_WRITES, RIGHT_WRITE, write_edit, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys. An alias of DEL.", SAME),
-    COMMAND("exists", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist.", SAME),
-    COMMAND("touch", -2, CMD_READ, RIGHT_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist. An alias of EXISTS.", SAME),
-    COMMAND("type", 2, CMD_READ, RIGHT_READ, cmd_type, type, ONE_KEY, "generic", "key", "Returns `string` if the key exists, and `none` if it does not.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", SAME),
-    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, write_edit, renamenx, TWO_KEYS, "generic", "key newkey", "Renames a key, unless a key with the new name exists.", SAME),
-    COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, write_edit, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
+    COMMAND("del", -2, CMD_WRITES, PERM_WRITE, run_write_command, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys in one commit and returns how many of them existed.", SAME),
+    COMMAND("unlink", -2, CMD_WRITES, PERM_WRITE, run_write_command, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys. An alias of DEL.", SAME),
+    COMMAND("exists", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist.", SAME),
+    COMMAND("touch", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist. An alias of EXISTS.", SAME),
+    COMMAND("type", 2, CMD_READ, PERM_READ, cmd_type, type, ONE_KEY, "generic", "key", "Returns `string` if the key exists, and `none` if it does not.", SAME),
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", SAME),
+    COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, renamenx, TWO_KEYS, "generic", "key newkey", "Renames a key, unless a key with the new name exists.", SAME),
+    COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, run_write_command, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
             "Copies a key's value and expiry time to another key. An existing destination is overwritten only with REPLACE.", SAME),
-    COMMAND("move", 3, CMD_WRITES | CMD_NEWER, READ_AND_WRITE, write_edit, move_key, ONE_KEY, "generic", "key db", "Moves a key to another database, unless the key already exists there.", SAME),
+    COMMAND("move", 3, CMD_WRITES | CMD_FORMAT_2, READ_AND_WRITE, run_write_command, move_key, ONE_KEY, "generic", "key db", "Moves a key to another database, unless the key already exists there.", SAME),
 };
 /* clang-format on */
 COMMAND_LIST(key_commands, specs);

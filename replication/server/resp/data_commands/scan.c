@@ -61,7 +61,7 @@ static bool at_readable(dw_iter *it, const struct user_record *user, const atomi
   size_t n;
   while (user && dw_iter_valid(it)) {
     const char *key = dw_iter_key(it, &n);
-    if (user_may_key(user, RIGHT_READ, key, n)) break;
+    if (user_may_key(user, PERM_READ, key, n)) break;
     const int skip = user_skip_keys(user, key, n, next);
     if (skip < 0 || atomic_load(cancel)) return false;
     if (skip)
@@ -117,7 +117,7 @@ static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
   for (long long looked = 0; rc == DW_OK && at_readable(it, k->user, k->cancel); looked++, dw_iter_next(it)) {
     size_t n;
     const char *key = dw_iter_key(it, &n);
-    if (looked == o->count || k->keys.len >= k->most) return buf_append(&k->next, key, n);
+    if (looked == o->count || k->keys.len >= k->max_bytes) return buf_append(&k->next, key, n);
     if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
     if (!o->strings || (o->match && !resp_glob(o->match, o->match_n, key, n))) continue;
     rc = resp_bulk(&k->keys, key, n);
@@ -147,7 +147,7 @@ int scan_reply(struct cursors *cursors, struct buf *out, const struct scan_call 
   char text[24];
   if (!k->next.len)
     cursors_end(cursors, k->o.cursor);
-  else if (!(next = cursors_go_on(cursors, k->o.cursor, k->next.data, k->next.len)))
+  else if (!(next = cursors_continue(cursors, k->o.cursor, k->next.data, k->next.len)))
     return dw_fail_nomem(k->next.len);
   snprintf(text, sizeof text, "%llu", (unsigned long long)next);
   int rc = resp_array(out, 2);
@@ -166,7 +166,7 @@ void scan_free(struct scan_call *k) {
 
 /* ---- KEYS ------------------------------------------------------------------------------------------ */
 
-#define BESIDE_KEY 10u /* framing bytes per key in a reply */
+#define KEY_FRAMING_BYTES 10u /* framing bytes per key in a reply */
 
 /* Inserts an array header before the `count` replies in `out`. */
 static int make_array(struct buf *out, size_t count) {
@@ -182,27 +182,27 @@ static int make_array(struct buf *out, size_t count) {
 
 /* Once the reply exceeds the reserved memory, this only measures its size. The caller then reserves more and runs it
  * again (large_read.c). */
-int read_matching(struct reading *r) {
+int read_matching_keys(struct reading *r) {
   const uint8_t *pattern = r->cmd->argv[1];
   struct bounds b;
   size_t found = 0, n;
   dw_iter *it;
   int rc = reading_iter(r, bounds_of(pattern, r->cmd->argl[1], &b), &it);
   if (rc) return rc;
-  r->takes = BESIDE_VALUE;
+  r->bytes_needed = VALUE_FRAMING_BYTES;
   for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r->user, r->cancel); dw_iter_next(it)) {
     const char *key = dw_iter_key(it, &n);
     if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "KEYS was cancelled because the client disconnected");
     if (rc || !resp_glob(pattern, r->cmd->argl[1], key, n)) continue;
     found++;
-    r->takes += BESIDE_KEY + n;
-    if (r->takes > OUT_HARD)
+    r->bytes_needed += KEY_FRAMING_BYTES + n;
+    if (r->bytes_needed > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply to KEYS would exceed %u bytes; use SCAN instead", OUT_HARD);
-    if (rc == DW_OK && r->takes <= r->room) rc = resp_bulk(r->out, key, n);
+    if (rc == DW_OK && r->bytes_needed <= r->room) rc = resp_bulk(r->out, key, n);
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);
-  if (r->takes > r->room) r->takes += r->takes / 4; /* allow for keys added before the next run */
+  if (r->bytes_needed > r->room) r->bytes_needed += r->bytes_needed / 4; /* allow for keys added before the next run */
   return rc ? rc : make_array(r->out, found);
 }
 
@@ -232,7 +232,7 @@ static int halve(dw_iter *it, struct buf *first, struct buf *last, bool upper) {
 }
 
 /* Picks a random key from the range. `key` stays empty if the range has no keys. */
-static int draw_key(const struct reading *r, const dw_range *range, uint64_t coins, struct buf *key) {
+static int pick_random_key(const struct reading *r, const dw_range *range, uint64_t random_bits, struct buf *key) {
   struct buf last = {0};
   dw_iter *it;
   int rc = reading_iter(r, range, &it);
@@ -241,18 +241,18 @@ static int draw_key(const struct reading *r, const dw_range *range, uint64_t coi
   rc = key_here(it, key);
   dw_iter_seek_last(it);
   if (rc == DW_OK) rc = key_here(it, &last);
-  for (unsigned i = 0; rc == DW_OK && i < HALVINGS; i++) rc = halve(it, key, &last, coins >> i & 1);
+  for (unsigned i = 0; rc == DW_OK && i < HALVINGS; i++) rc = halve(it, key, &last, random_bits >> i & 1);
   dw_iter_destroy(it);
   buf_free(&last);
   return rc;
 }
 
 /* Returns the key range of a randomly chosen read pattern of the user. */
-static const dw_range *draw_range(const struct user_record *user, uint64_t coins, struct bounds *b) {
+static const dw_range *pick_random_range(const struct user_record *user, uint64_t random_bits, struct bounds *b) {
   const dw_range *range = NULL;
   struct pattern p;
   for (size_t at = 0, seen = 0; pattern_next(user, &at, &p);)
-    if (p.kind & RIGHT_READ && coins % ++seen == 0) range = bounds_of(p.text, p.n, b);
+    if (p.kind & PERM_READ && random_bits % ++seen == 0) range = bounds_of(p.text, p.n, b);
   return range;
 }
 
@@ -269,12 +269,13 @@ static int next_readable(const struct reading *r, struct buf *key) {
   return rc;
 }
 
-int read_any(struct reading *r) {
+int read_random_key(struct reading *r) {
   struct buf key = {0};
   struct bounds b;
-  uint64_t coins[2];
-  int rc = env_posix()->ops->random(env_posix(), coins, sizeof coins);
-  if (rc == DW_OK) rc = draw_key(r, r->user ? draw_range(r->user, coins[0], &b) : NULL, coins[1], &key);
+  uint64_t random_bits[2];
+  int rc = env_posix()->ops->random(env_posix(), random_bits, sizeof random_bits);
+  if (rc == DW_OK)
+    rc = pick_random_key(r, r->user ? pick_random_range(r->user, random_bits[0], &b) : NULL, random_bits[1], &key);
   if (rc == DW_OK && r->user) rc = next_readable(r, &key);
   if (rc == DW_OK) rc = key.len ? resp_bulk(r->out, key.data, key.len) : resp_nil(r->out, r->proto);
   buf_free(&key);
@@ -308,7 +309,7 @@ static int walk_scan(struct reading *r, struct cursors *cursors) {
                         .user = r->user,
                         .cancel = r->cancel,
                         .ns = database_ns(r->db),
-                        .most = OUT_SOFT};
+                        .max_bytes = OUT_SOFT};
   if (k.o.error) return resp_error(r->out, "%s", k.o.error);
   int rc = k.o.cursor ? cursors_find(cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
   if (rc == DW_OK) rc = scan_some(r->e, &k);
@@ -325,16 +326,16 @@ static int walk_count(struct reading *r) {
 
 int walk_run(struct reading *r, struct cursors *cursors) {
   if (cmd_is(r->cmd, 0, "scan")) return walk_scan(r, cursors);
-  if (cmd_is(r->cmd, 0, "keys")) return read_matching(r);
-  return cmd_is(r->cmd, 0, "dbsize") ? walk_count(r) : read_any(r);
+  if (cmd_is(r->cmd, 0, "keys")) return read_matching_keys(r);
+  return cmd_is(r->cmd, 0, "dbsize") ? walk_count(r) : read_random_key(r);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("scan", -2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error. Not allowed in a transaction or script."),
-    COMMAND("keys", 2, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients. Not allowed in a transaction or script."),
-    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, RIGHT_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys. Not allowed in a transaction or script."),
-    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, RIGHT_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys. DBSIZE is not allowed in a transaction or script."),
+    COMMAND("scan", -2, CMD_READ | CMD_WALKS, PERM_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error. Not allowed in a transaction or script."),
+    COMMAND("keys", 2, CMD_READ | CMD_WALKS, PERM_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients. Not allowed in a transaction or script."),
+    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, PERM_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys. Not allowed in a transaction or script."),
+    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, PERM_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys. DBSIZE is not allowed in a transaction or script."),
 };
 /* clang-format on */
 COMMAND_LIST(scan_commands, specs);

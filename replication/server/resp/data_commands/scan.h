@@ -27,7 +27,7 @@ struct scan_call {
   uint8_t ns;
   uint8_t *from; /* owned: the key to start at */
   size_t n;      /* length of `from`; 0: start at the first key */
-  size_t most;   /* stop after about this many bytes of keys */
+  size_t max_bytes;   /* stop after about this many bytes of keys */
 
   struct buf keys; /* the keys that were found, as bulk strings */
   size_t found;
@@ -38,8 +38,8 @@ int scan_some(dw_engine *, struct scan_call *);
 int scan_reply(struct cursors *, struct buf *out, const struct scan_call *); /* Appends the reply and advances the cursor. */
 void scan_free(struct scan_call *);                                          /* Frees the buffers, but not the struct. */
 
-int read_matching(struct reading *);                      /* KEYS */
-int read_any(struct reading *);                           /* RANDOMKEY */
+int read_matching_keys(struct reading *);                      /* KEYS */
+int read_random_key(struct reading *);                           /* RANDOMKEY */
 int count_keys(const struct reading *, long long *count); /* DBSIZE */
 
 /* Runs any command that has CMD_WALKS, into an empty r->out. If r->takes exceeds r->room afterwards, the reply is

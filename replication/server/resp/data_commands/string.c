@@ -19,77 +19,77 @@
 /* ---- SET ------------------------------------------------------------------------------------------- */
 
 /* `val` is the argument index of the value. */
-static int set_as(struct edit *e, const struct cmd *cmd, size_t val, const struct value_options *o) {
+static int set_as(struct key_command *e, const struct cmd *cmd, size_t val, const struct value_options *o) {
   const uint8_t *old = NULL;
   size_t old_n = 0;
-  const uint64_t deadline_ms = o->when.at ? when_deadline(cmd, o->when, edit_now_ms(e)) : 0;
-  if (o->when.at && !deadline_ms) return when_refuse(e->reply, cmd, o->when);
-  int rc = o->get                          ? edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
-           : o->nx || o->xx || o->keep_ttl ? edit_there(e, cmd->argv[1], cmd->argl[1])
+  const uint64_t deadline_ms = o->expiry_arg.at ? expiry_arg_time(cmd, o->expiry_arg, key_command_now_ms(e)) : 0;
+  if (o->expiry_arg.at && !deadline_ms) return expiry_arg_error(e->reply, cmd, o->expiry_arg);
+  int rc = o->get                          ? key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n)
+           : o->nx || o->xx || o->keep_ttl ? key_exists(e, cmd->argv[1], cmd->argl[1])
                                            : DW_NOT_FOUND;
   const bool found = rc == DW_OK, skip = (o->nx && found) || (o->xx && !found);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  rc = o->get ? edit_reply_value(e, rc, old, old_n) : skip ? resp_nil(e->reply, e->proto) : resp_simple(e->reply, "OK");
+  rc = o->get ? key_reply_value(e, rc, old, old_n) : skip ? resp_nil(e->reply, e->proto) : resp_simple(e->reply, "OK");
   if (rc || skip) return rc;
-  return edit_put_until(e, cmd->argv[1], cmd->argl[1], cmd->argv[val], cmd->argl[val],
-                        o->keep_ttl ? e->deadline_ms : deadline_ms);
+  return key_put_until(e, cmd->argv[1], cmd->argl[1], cmd->argv[val], cmd->argl[val],
+                       o->keep_ttl ? e->deadline_ms : deadline_ms);
 }
 
-static int set(struct edit *e, const struct cmd *cmd) {
+static int set(struct key_command *e, const struct cmd *cmd) {
   const struct value_options o = value_options(cmd, true);
-  return o.wrong ? resp_error(e->reply, "ERR syntax error") : set_as(e, cmd, 2, &o);
+  return o.syntax_error ? resp_error(e->reply, "ERR syntax error") : set_as(e, cmd, 2, &o);
 }
-static int setex(struct edit *e, const struct cmd *cmd) {
-  return set_as(e, cmd, 3, &(struct value_options){.when = SETEX_WHEN});
+static int setex(struct key_command *e, const struct cmd *cmd) {
+  return set_as(e, cmd, 3, &(struct value_options){.expiry_arg = SETEX_EXPIRY});
 }
-static int psetex(struct edit *e, const struct cmd *cmd) {
-  return set_as(e, cmd, 3, &(struct value_options){.when = PSETEX_WHEN});
+static int psetex(struct key_command *e, const struct cmd *cmd) {
+  return set_as(e, cmd, 3, &(struct value_options){.expiry_arg = PSETEX_EXPIRY});
 }
 
-static int setnx(struct edit *e, const struct cmd *cmd) {
-  int rc = edit_there(e, cmd->argv[1], cmd->argl[1]);
+static int setnx(struct key_command *e, const struct cmd *cmd) {
+  int rc = key_exists(e, cmd->argv[1], cmd->argl[1]);
   if (rc && rc != DW_NOT_FOUND) return rc;
   const bool there = rc == DW_OK;
   rc = resp_int(e->reply, !there);
-  return rc || there ? rc : edit_put(e, cmd->argv[1], cmd->argl[1], cmd->argv[2], cmd->argl[2]);
+  return rc || there ? rc : key_put(e, cmd->argv[1], cmd->argl[1], cmd->argv[2], cmd->argl[2]);
 }
 
-static int getset(struct edit *e, const struct cmd *cmd) {
+static int getset(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
-  rc = edit_reply_value(e, rc, old, old_n);
-  return rc ? rc : edit_put(e, cmd->argv[1], cmd->argl[1], cmd->argv[2], cmd->argl[2]);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  rc = key_reply_value(e, rc, old, old_n);
+  return rc ? rc : key_put(e, cmd->argv[1], cmd->argl[1], cmd->argv[2], cmd->argl[2]);
 }
 
-static int getdel(struct edit *e, const struct cmd *cmd) {
+static int getdel(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   const bool found = rc == DW_OK;
-  rc = edit_reply_value(e, rc, old, old_n);
-  return rc || !found ? rc : edit_delete(e, cmd->argv[1], cmd->argl[1]);
+  rc = key_reply_value(e, rc, old, old_n);
+  return rc || !found ? rc : key_delete(e, cmd->argv[1], cmd->argl[1]);
 }
 
 /* ---- MSET ------------------------------------------------------------------------------------------ */
 
-static int put_all(struct edit *e, const struct cmd *cmd) {
+static int put_all(struct key_command *e, const struct cmd *cmd) {
   int rc = DW_OK;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i += 2)
-    rc = edit_put(e, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
+    rc = key_put(e, cmd->argv[i], cmd->argl[i], cmd->argv[i + 1], cmd->argl[i + 1]);
   return rc;
 }
 
-static int mset(struct edit *e, const struct cmd *cmd) {
+static int mset(struct key_command *e, const struct cmd *cmd) {
   if (cmd->argc % 2 == 0) return resp_error(e->reply, "ERR wrong number of arguments for 'mset' command");
   int rc = put_all(e, cmd);
   return rc ? rc : resp_simple(e->reply, "OK");
 }
 
-static int msetnx(struct edit *e, const struct cmd *cmd) {
+static int msetnx(struct key_command *e, const struct cmd *cmd) {
   if (cmd->argc % 2 == 0) return resp_error(e->reply, "ERR wrong number of arguments for 'msetnx' command");
   int rc = DW_NOT_FOUND;
-  for (size_t i = 1; rc == DW_NOT_FOUND && i < cmd->argc; i += 2) rc = edit_there(e, cmd->argv[i], cmd->argl[i]);
+  for (size_t i = 1; rc == DW_NOT_FOUND && i < cmd->argc; i += 2) rc = key_exists(e, cmd->argv[i], cmd->argl[i]);
   if (rc != DW_NOT_FOUND) return rc ? rc : resp_int(e->reply, 0);
   rc = put_all(e, cmd);
   return rc ? rc : resp_int(e->reply, 1);
@@ -98,7 +98,7 @@ static int msetnx(struct edit *e, const struct cmd *cmd) {
 /* ---- parts of values ------------------------------------------------------------------------------- */
 
 /* Writes `n` bytes at offset `from` of the value, padding a shorter value with zeros. Replies with the new length. */
-static int write_part(struct edit *e, const struct cmd *cmd, const uint8_t *old, size_t old_n, size_t from,
+static int write_part(struct key_command *e, const struct cmd *cmd, const uint8_t *old, size_t old_n, size_t from,
                       const uint8_t *bytes, size_t n) {
   const size_t len = from + n > old_n ? from + n : old_n;
   uint8_t *made = malloc(len + 1);
@@ -106,27 +106,27 @@ static int write_part(struct edit *e, const struct cmd *cmd, const uint8_t *old,
   if (old_n) memcpy(made, old, old_n);
   if (from > old_n) memset(made + old_n, 0, from - old_n);
   if (n) memcpy(made + from, bytes, n);
-  int rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], made, len, e->deadline_ms);
+  int rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], made, len, e->deadline_ms);
   free(made);
   return rc ? rc : resp_int(e->reply, (long long)len);
 }
 
-static int append(struct edit *e, const struct cmd *cmd) {
+static int append(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (old_n + cmd->argl[2] > DW_MAX_VALUE_BYTES) return resp_error(e->reply, TOO_LONG);
   return write_part(e, cmd, old, old_n, old_n, cmd->argv[2], cmd->argl[2]);
 }
 
-static int setrange(struct edit *e, const struct cmd *cmd) {
+static int setrange(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
   long long from;
   if (!cmd_int(cmd, 2, &from)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (from < 0) return resp_error(e->reply, "ERR offset is out of range");
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!cmd->argl[3]) return resp_int(e->reply, (long long)old_n);
   if ((unsigned long long)from > DW_MAX_VALUE_BYTES - cmd->argl[3]) return resp_error(e->reply, TOO_LONG);
@@ -135,38 +135,38 @@ static int setrange(struct edit *e, const struct cmd *cmd) {
 
 /* ---- counters -------------------------------------------------------------------------------------- */
 
-static int step(struct edit *e, const struct cmd *cmd, long long by) {
+static int step(struct key_command *e, const struct cmd *cmd, long long by) {
   const uint8_t *old;
   size_t old_n;
   long long now = 0;
   char text[24];
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc == DW_OK && !whole_number(old, old_n, &now)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, "ERR increment or decrement would overflow");
   const int n = snprintf(text, sizeof text, "%lld", now);
-  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
-  if (rc == DW_OK) edit_added(e, by);
+  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
+  if (rc == DW_OK) key_record_increment(e, by);
   return rc ? rc : resp_int(e->reply, now);
 }
 
-static int incr(struct edit *e, const struct cmd *cmd) {
+static int incr(struct key_command *e, const struct cmd *cmd) {
   return step(e, cmd, 1);
 }
-static int decr(struct edit *e, const struct cmd *cmd) {
+static int decr(struct key_command *e, const struct cmd *cmd) {
   return step(e, cmd, -1);
 }
-static int incrby(struct edit *e, const struct cmd *cmd) {
+static int incrby(struct key_command *e, const struct cmd *cmd) {
   long long by;
   return cmd_int(cmd, 2, &by) ? step(e, cmd, by) : resp_error(e->reply, NOT_AN_INTEGER);
 }
-static int decrby(struct edit *e, const struct cmd *cmd) {
+static int decrby(struct key_command *e, const struct cmd *cmd) {
   long long by;
   if (!cmd_int(cmd, 2, &by)) return resp_error(e->reply, NOT_AN_INTEGER);
   return by == LLONG_MIN ? resp_error(e->reply, "ERR decrement would overflow") : step(e, cmd, -by);
 }
 
-static bool real_number(const uint8_t *text, size_t n, long double *v) {
+static bool parse_float(const uint8_t *text, size_t n, long double *v) {
   char copy[5 * 1024], *end;
   if (!n || n >= sizeof copy || isspace(text[0])) return false;
   memcpy(copy, text, n);
@@ -177,7 +177,7 @@ static bool real_number(const uint8_t *text, size_t n, long double *v) {
 }
 
 /* Formats with up to 17 decimal places and no trailing zeros. */
-static int real_text(long double v, char *out, size_t cap) {
+static int format_float(long double v, char *out, size_t cap) {
   int n = snprintf(out, cap, "%.17Lf", v);
   while (n > 0 && out[n - 1] == '0') n--;
   if (n > 0 && out[n - 1] == '.') n--;
@@ -185,44 +185,44 @@ static int real_text(long double v, char *out, size_t cap) {
   return n;
 }
 
-static int incrbyfloat(struct edit *e, const struct cmd *cmd) {
+static int incrbyfloat(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
   long double now = 0, by;
   char text[5 * 1024]; /* the largest long double has 4,933 integer digits */
-  int rc = edit_look(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
+  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if ((rc == DW_OK && !real_number(old, old_n, &now)) || !real_number(cmd->argv[2], cmd->argl[2], &by))
+  if ((rc == DW_OK && !parse_float(old, old_n, &now)) || !parse_float(cmd->argv[2], cmd->argl[2], &by))
     return resp_error(e->reply, "ERR value is not a valid float");
   now += by;
   if (isnan(now) || isinf(now)) return resp_error(e->reply, "ERR increment would produce NaN or Infinity");
-  const int n = real_text(now, text, sizeof text);
-  rc = edit_put_made(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
+  const int n = format_float(now, text, sizeof text);
+  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
   return rc ? rc : resp_bulk(e->reply, text, (size_t)n);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("set", -3, CMD_WRITES, RIGHT_WRITE | GET_READS, cmd_set, set, ONE_KEY, "string",
+    COMMAND("set", -3, CMD_WRITES, PERM_WRITE | GET_READS, cmd_set, set, ONE_KEY, "string",
             "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
             "Sets the value of a key. NX writes only if the key does not exist, and XX only if it does. GET returns the previous value. EX, PX, EXAT and PXAT set an expiry time, and KEEPTTL keeps the current one; otherwise the key does not expire.", SAME),
-    COMMAND("setex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "Sets the value of a key and makes the key expire after the given number of seconds.", SAME),
-    COMMAND("psetex", 4, CMD_WRITES | CMD_NEWER, RIGHT_WRITE, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "Sets the value of a key and makes the key expire after the given number of milliseconds.", SAME),
-    COMMAND("setnx", 3, CMD_WRITES, RIGHT_WRITE, write_edit, setnx, ONE_KEY, "string", "key value", "Sets the value of a key only if the key does not exist.", SAME),
-    COMMAND("getset", 3, CMD_WRITES, READ_AND_WRITE, write_edit, getset, ONE_KEY, "string", "key value", "Sets the value of a key and returns the previous value.", SAME),
-    COMMAND("getdel", 2, CMD_WRITES, READ_AND_WRITE, write_edit, getdel, ONE_KEY, "string", "key", "Deletes a key and returns the value that it had.", SAME),
-    COMMAND("mset", -3, CMD_WRITES, RIGHT_WRITE, cmd_mset, mset, KEYS_AND_VALUES, "string", "key value [key value ...]",
+    COMMAND("setex", 4, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, cmd_setex, setex, ONE_KEY, "string", "key seconds value", "Sets the value of a key and makes the key expire after the given number of seconds.", SAME),
+    COMMAND("psetex", 4, CMD_WRITES | CMD_FORMAT_2, PERM_WRITE, cmd_psetex, psetex, ONE_KEY, "string", "key milliseconds value", "Sets the value of a key and makes the key expire after the given number of milliseconds.", SAME),
+    COMMAND("setnx", 3, CMD_WRITES, PERM_WRITE, run_write_command, setnx, ONE_KEY, "string", "key value", "Sets the value of a key only if the key does not exist.", SAME),
+    COMMAND("getset", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, getset, ONE_KEY, "string", "key value", "Sets the value of a key and returns the previous value.", SAME),
+    COMMAND("getdel", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, getdel, ONE_KEY, "string", "key", "Deletes a key and returns the value that it had.", SAME),
+    COMMAND("mset", -3, CMD_WRITES, PERM_WRITE, cmd_mset, mset, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit.", SAME),
-    COMMAND("msetnx", -3, CMD_WRITES, RIGHT_WRITE, write_edit, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
+    COMMAND("msetnx", -3, CMD_WRITES, PERM_WRITE, run_write_command, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit, but only if none of the keys exists.", SAME),
-    COMMAND("append", 3, CMD_WRITES, RIGHT_WRITE, write_edit, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", SAME),
-    COMMAND("setrange", 4, CMD_WRITES, RIGHT_WRITE, write_edit, setrange, ONE_KEY, "string", "key offset value",
+    COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_write_command, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", SAME),
+    COMMAND("setrange", 4, CMD_WRITES, PERM_WRITE, run_write_command, setrange, ONE_KEY, "string", "key offset value",
             "Overwrites a key's value from the given byte offset and returns the new length.", SAME),
-    COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, incr, ONE_KEY, "string", "key", "Adds 1 to the integer stored at a key and returns the result.", SAME),
-    COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, write_edit, decr, ONE_KEY, "string", "key", "Subtracts 1 from the integer stored at a key and returns the result.", SAME),
-    COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, incrby, ONE_KEY, "string", "key increment", "Adds the increment to the integer stored at a key and returns the result.", SAME),
-    COMMAND("decrby", 3, CMD_WRITES, READ_AND_WRITE, write_edit, decrby, ONE_KEY, "string", "key decrement", "Subtracts the decrement from the integer stored at a key and returns the result.", SAME),
-    COMMAND("incrbyfloat", 3, CMD_WRITES, READ_AND_WRITE, write_edit, incrbyfloat, ONE_KEY, "string", "key increment",
+    COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, incr, ONE_KEY, "string", "key", "Adds 1 to the integer stored at a key and returns the result.", SAME),
+    COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, decr, ONE_KEY, "string", "key", "Subtracts 1 from the integer stored at a key and returns the result.", SAME),
+    COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, incrby, ONE_KEY, "string", "key increment", "Adds the increment to the integer stored at a key and returns the result.", SAME),
+    COMMAND("decrby", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, decrby, ONE_KEY, "string", "key decrement", "Subtracts the decrement from the integer stored at a key and returns the result.", SAME),
+    COMMAND("incrbyfloat", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, incrbyfloat, ONE_KEY, "string", "key increment",
             "Adds a floating-point increment to the number stored at a key and returns the result.", SAME),
 };
 /* clang-format on */

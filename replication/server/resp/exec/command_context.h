@@ -17,10 +17,10 @@
 #include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/protocol/codec.h"
 
-#define BESIDE_VALUE 32u /* the most bytes that a reply has around one value */
+#define VALUE_FRAMING_BYTES 32u /* the most bytes that a reply has around one value */
 
 /* The context of a command that names its keys. */
-struct edit {
+struct key_command {
   struct buf *reply;
   enum resp_proto proto;
   unsigned db;           /* the database that the functions below use; a command that changes it must restore it */
@@ -30,44 +30,44 @@ struct edit {
   /* The rest belongs to the executor (key_command.h). */
   struct job *job;        /* the job that the command is part of; set by job_run */
   dw_batch *out;          /* NULL: the command may not write */
-  struct exact_view *log; /* keys are read either in log order, through this view, or at `point` */
+  struct write_view *log; /* keys are read either in log order, through this view, or at `point` */
   struct engine_point *point;
   struct conn *c;             /* set only on the event loop: large replies ask this connection's memory budget */
   size_t room;                /* otherwise the reply may have this many bytes; 0: no limit */
-  size_t takes;               /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
+  size_t bytes_needed;               /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
   struct overlay over;        /* at a point: the job's own writes */
   struct buf *seen;           /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
   struct buf value;           /* the value that was read last */
   uint64_t holds_ms;          /* the earliest expiry time of all keys that were read; 0: none */
   uint32_t looks, hits;       /* stored keys that were read, and found */
   struct vm_task *script;     /* the calling script, whose time limit is checked at each key; may be NULL */
-  struct made *made;          /* the copies that key_put_modified has made */
-  struct counter_notes *sums; /* in log order: what key_record_increment has recorded */
+  struct value_copy *value_copy;          /* the copies that key_put_modified has made */
+  struct counter_deltas *sums; /* in log order: what key_record_increment has recorded */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read. Returns DW_OK, DW_NOT_FOUND
  * (with *vlen 0), or an error that the command must return. */
-int edit_look(struct edit *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
-int edit_there(struct edit *, const uint8_t *key, size_t klen); /* the same without copying the value */
+int key_get(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
+int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* the same without copying the value */
 
 /* These replace a value. They borrow the key and the value until the job ends, which is safe for the command's
  * arguments. A deadline_ms of 0 means no expiry, and one in the past deletes the key. */
-int edit_put(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
-int edit_put_until(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+int key_put(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
+int key_put_until(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                    uint64_t deadline_ms);
 /* Stores a modified version of the value that was read last, so a counter keeps its reservations. Copies the value. */
-int edit_put_made(struct edit *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+int key_put_modified(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                   uint64_t deadline_ms);
-void edit_added(struct edit *, int64_t by); /* records in the log that the last put was an increment by this amount */
-int edit_delete(struct edit *, const uint8_t *key, size_t klen);
-int edit_flush(struct edit *, unsigned db); /* deletes all keys of that database */
-uint64_t edit_now_ms(const struct edit *);  /* the time that decides expiry; it does not advance during a job */
+void key_record_increment(struct key_command *, int64_t by); /* records in the log that the last put was an increment by this amount */
+int key_delete(struct key_command *, const uint8_t *key, size_t klen);
+int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
+uint64_t key_command_now_ms(const struct key_command *);  /* the time that decides expiry; it does not advance during a job */
 
 /* Call before appending a value of n bytes to the reply. If *fits is false, leave the value out and continue: the
  * command will run again with more memory. */
-int edit_reply_room(struct edit *, size_t n, bool *fits);
+int key_reply_reserve(struct key_command *, size_t n, bool *fits);
 /* Replies with a result of key_get: the value, or nil. Returns other errors unchanged. */
-int edit_reply_value(struct edit *, int rc, const uint8_t *val, size_t vlen);
+int key_reply_value(struct key_command *, int rc, const uint8_t *val, size_t vlen);
 
 /* The context of a command that iterates over a database (CMD_WALKS). Such a command must itself skip the keys that the
  * user may not read. The executor also uses this struct for other reads outside a job (point.h). */
@@ -82,7 +82,7 @@ struct reading {
   dw_snapshot *snapshot;     /* if set, read this instead of the store */
   const atomic_bool *cancel; /* becomes true when the reply is no longer needed */
   size_t room;               /* on a worker: `out` may have this many bytes */
-  size_t takes;              /* the approximate bytes needed; if this exceeds `room`, the command runs again */
+  size_t bytes_needed;              /* the approximate bytes needed; if this exceeds `room`, the command runs again */
 
   /* The rest belongs to the executor. */
   int (*run)(struct reading *); /* reads and replies; NULL: reply to each key with value_reply */

@@ -14,8 +14,9 @@
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
-#define PEERS_NS 2000000000u /* for this long after startup, peers may not have reported which formats they can read   \
-                              */
+#define PEERS_NS                                                                                                       \
+  2000000000u /* for this long after startup, peers may not have reported which formats they can read                  \
+               */
 
 static bool names_other_database(const struct cmd *cmd, size_t from) {
   unsigned db = 0;
@@ -28,21 +29,21 @@ static bool may_come(const struct conn *c, int rc) {
   return rc == DW_OK || rc == DW_WOULD_BLOCK || (rc == DW_UNSUPPORTED && server_now_ns() - c->s->started_ns < PEERS_NS);
 }
 
-bool newer_lacks(const struct conn *c, const struct cmd *cmd) {
+bool format_upgrade_needed(const struct conn *c, const struct cmd *cmd) {
   if (engine_format(c->s->e) >= 2) return false;
-  if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_NEWER) return true;
+  if (c->db || resp_find(cmd->argv[0], cmd->argl[0])->flags & CMD_FORMAT_2) return true;
   /* A script's needs are not known in advance. If the upgrade is not possible, the script runs without it. */
   if (cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "evalsha")) return may_come(c, engine_format_ahead(c->s->e, false));
-  if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).when.at != 0;
-  if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).when.at != 0;
+  if (cmd_is(cmd, 0, "set")) return value_options(cmd, true).expiry_arg.at != 0;
+  if (cmd_is(cmd, 0, "getex")) return value_options(cmd, false).expiry_arg.at != 0;
   if (cmd_is(cmd, 0, "copy")) return names_other_database(cmd, 3);
   return cmd_is(cmd, 0, "select") && names_other_database(cmd, 1);
 }
 
 /* Does not use wait_more, because the writes of a client that has closed its side must still run. */
-enum handled newer_await(struct conn *c) {
+enum handled format_upgrade_await(struct conn *c) {
   const uint64_t now = server_now_ns();
-  const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms;
+  const uint64_t ms = c->write.timeout_ms ? c->write.timeout_ms : engine_live_options(c->s->e)->ack_timeout_ms;
   int rc = engine_format_ahead(c->s->e, false);
   const bool comes = rc == DW_OK || rc == DW_WOULD_BLOCK;
   if (!c->blocking.deadline_ns) c->blocking.deadline_ns = now + ms * 1000000u;

@@ -5,8 +5,8 @@
 #include "replication/server/resp/command.h"
 
 /* True if this command, alone or in a transaction, needs format 2 and the cluster does not use it yet. */
-bool newer_lacks(const struct conn *, const struct cmd *);
+bool format_upgrade_needed(const struct conn *, const struct cmd *);
 /* The handler then returns this. The command runs again after the upgrade, or gets an error if that is refused. */
-enum handled newer_await(struct conn *);
+enum handled format_upgrade_await(struct conn *);
 
 #endif

@@ -6,9 +6,9 @@
 #include "replication/server/resp/command.h"
 
 /* Runs the command's key_command_fn in log order and commits its writes. */
-enum handled write_edit(struct conn *, const struct cmd *);
+enum handled run_write_command(struct conn *, const struct cmd *);
 /* Runs a read-only key_command_fn at one consistent point. The command's first argument must be its only key. */
-enum handled read_edit(struct conn *, const struct cmd *);
+enum handled run_read_command(struct conn *, const struct cmd *);
 
 /* Fast paths that write without reading first (blind_write.c). Each must have the same effect as its key_command_fn. */
 enum handled cmd_set(struct conn *, const struct cmd *);

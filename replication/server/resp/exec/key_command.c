@@ -22,7 +22,7 @@
 /* ---- reading and writing keys ---------------------------------------------------------------------- */
 
 struct looking {
-  struct edit *e;
+  struct key_command *e;
   bool keeps; /* copy the value */
 };
 
@@ -40,7 +40,7 @@ static int see_logged(void *arg, const struct value_head *head, const char *val,
   return see(arg, val, n);
 }
 
-static int note(struct edit *e, const uint8_t *key, size_t klen) {
+static int note(struct key_command *e, const uint8_t *key, size_t klen) {
   uint8_t head[5];
   if (!e->seen) return DW_OK;
   put_u32(head, (uint32_t)klen);
@@ -49,16 +49,16 @@ static int note(struct edit *e, const uint8_t *key, size_t klen) {
   return rc ? rc : buf_append(e->seen, key, klen);
 }
 
-static int look_at_point(struct edit *e, const uint8_t *key, size_t klen, struct looking *l) {
+static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen, struct looking *l) {
   int rc = note(e, key, klen);
   if (rc == DW_OK) rc = engine_point_look(e->point, database_ns(e->db), key, klen, see, l);
   if (rc == DW_OK) e->deadline_ms = engine_point_deadline(e->point);
   if (rc == DW_OK) e->first_reserved = engine_point_first_reserved(e->point);
-  e->holds_ms = nearer_deadline(e->holds_ms, e->deadline_ms);
+  e->holds_ms = earlier_expiry(e->holds_ms, e->deadline_ms);
   return rc;
 }
 
-static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, const uint8_t **val, size_t *vlen) {
+static int look(struct key_command *e, const uint8_t *key, size_t klen, bool keeps, const uint8_t **val, size_t *vlen) {
   const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, e->db, key, klen);
   struct looking l = {e, keeps};
   e->deadline_ms = own ? own->deadline_ms : 0;
@@ -68,9 +68,10 @@ static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, con
     *vlen = own->vlen;
     return own->val ? DW_OK : DW_NOT_FOUND;
   }
-  int rc = e->script ? vm_may_go_on(e->script) : DW_OK;
+  int rc = e->script ? vm_check_interrupt(e->script) : DW_OK;
   if (rc == DW_OK)
-    rc = e->log ? exact_look(e->log, database_ns(e->db), key, klen, see_logged, &l) : look_at_point(e, key, klen, &l);
+    rc = e->log ? write_view_get(e->log, database_ns(e->db), key, klen, see_logged, &l)
+                : look_at_point(e, key, klen, &l);
   e->looks++;
   e->hits += rc == DW_OK;
   *val = e->value.data;
@@ -78,28 +79,28 @@ static int look(struct edit *e, const uint8_t *key, size_t klen, bool keeps, con
   return rc;
 }
 
-int edit_look(struct edit *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
+int key_get(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
   return look(e, key, klen, true, val, vlen);
 }
 
-int edit_there(struct edit *e, const uint8_t *key, size_t klen) {
+int key_exists(struct key_command *e, const uint8_t *key, size_t klen) {
   const uint8_t *val;
   size_t vlen;
   return look(e, key, klen, false, &val, &vlen);
 }
 
-uint64_t edit_now_ms(const struct edit *e) {
-  return e->log ? exact_now_ms(e->log) : engine_point_now_ms(e->point);
+uint64_t key_command_now_ms(const struct key_command *e) {
+  return e->log ? write_view_now_ms(e->log) : engine_point_now_ms(e->point);
 }
 
-static int put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+static int put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                const struct value_head *head) {
   const uint8_t ns = database_ns(e->db);
   int rc = DW_OK;
-  if (head->deadline_ms && deadline_passed(head->deadline_ms, edit_now_ms(e))) return edit_delete(e, key, klen);
+  if (head->deadline_ms && deadline_passed(head->deadline_ms, key_command_now_ms(e))) return key_delete(e, key, klen);
   if (head->deadline_ms && e->log && !head->first_reserved)
-    return deadline_put(e->log, e->out, ns, key, klen, val, vlen, head->deadline_ms);
-  if (head->deadline_ms && e->log) rc = deadline_announce(e->log, e->out, ns, key);
+    return ttl_put(e->log, e->out, ns, key, klen, val, vlen, head->deadline_ms);
+  if (head->deadline_ms && e->log) rc = ttl_add_hint(e->log, e->out, ns, key);
   if (rc == DW_OK)
     rc = value_needs_head(head) ? batch_put_head(e->out, e->out->tag, ns, key, klen, head, val, vlen)
                                 : batch_put_in(e->out, ns, key, klen, val, vlen);
@@ -109,68 +110,68 @@ static int put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *v
       &e->over, &(struct overlay_entry){key, val, klen, vlen, head->deadline_ms, head->first_reserved, .db = e->db});
 }
 
-int edit_put_until(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-                   uint64_t deadline_ms) {
+int key_put_until(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                  uint64_t deadline_ms) {
   return put(e, key, klen, val, vlen, &(struct value_head){.deadline_ms = deadline_ms});
 }
 
-int edit_put(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
-  return edit_put_until(e, key, klen, val, vlen, 0);
+int key_put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
+  return key_put_until(e, key, klen, val, vlen, 0);
 }
 
-struct made {
-  struct made *next;
+struct value_copy {
+  struct value_copy *next;
   uint8_t bytes[];
 };
 
-int edit_put_made(struct edit *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-                  uint64_t deadline_ms) {
+int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                     uint64_t deadline_ms) {
   const struct value_head head = {.deadline_ms = deadline_ms, .first_reserved = e->first_reserved};
   if (e->log) return put(e, key, klen, val, vlen, &head);
-  struct made *m = malloc(sizeof *m + vlen);
+  struct value_copy *m = malloc(sizeof *m + vlen);
   if (!m) return dw_fail_nomem(vlen);
-  m->next = e->made;
-  e->made = m;
+  m->next = e->value_copy;
+  e->value_copy = m;
   if (vlen) memcpy(m->bytes, val, vlen);
   return put(e, key, klen, m->bytes, vlen, &head);
 }
 
-void edit_added(struct edit *e, int64_t by) {
-  if (e->sums) counter_noted(e->sums, dw_batch_count(e->out) - 1, by);
+void key_record_increment(struct key_command *e, int64_t by) {
+  if (e->sums) counter_record_delta(e->sums, dw_batch_count(e->out) - 1, by);
 }
 
-int edit_delete(struct edit *e, const uint8_t *key, size_t klen) {
+int key_delete(struct key_command *e, const uint8_t *key, size_t klen) {
   int rc = batch_delete_in(e->out, database_ns(e->db), key, klen);
   return rc || e->log ? rc : overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db});
 }
 
-int edit_flush(struct edit *e, unsigned db) {
+int key_flush_database(struct key_command *e, unsigned db) {
   if (!e->log) overlay_flush(&e->over, db);
   return batch_delete_range(e->out, database_ns(db), NULL);
 }
 
-int edit_reply_room(struct edit *e, size_t n, bool *fits) {
-  e->takes += BESIDE_VALUE + n;
-  if (e->takes > OUT_HARD)
+int key_reply_reserve(struct key_command *e, size_t n, bool *fits) {
+  e->bytes_needed += VALUE_FRAMING_BYTES + n;
+  if (e->bytes_needed > OUT_HARD)
     return dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
-  *fits = !e->room || e->takes <= e->room;
-  if (e->c) return memory_room(e->c, e->reply, n);
+  *fits = !e->room || e->bytes_needed <= e->room;
+  if (e->c) return memory_reserve(e->c, e->reply, n);
   if (!*fits || !e->room || e->reply->cap >= e->room || n < IN_CHUNK) return DW_OK;
   int rc = buf_reserve(e->reply, e->room);
   if (rc == DW_OK) large_pages(e->reply->data, e->room);
   return rc;
 }
 
-int edit_reply_value(struct edit *e, int rc, const uint8_t *val, size_t vlen) {
+int key_reply_value(struct key_command *e, int rc, const uint8_t *val, size_t vlen) {
   bool fits = true;
   if (rc == DW_NOT_FOUND) return resp_nil(e->reply, e->proto);
-  if (rc == DW_OK) rc = edit_reply_room(e, vlen, &fits);
+  if (rc == DW_OK) rc = key_reply_reserve(e, vlen, &fits);
   return rc || !fits ? rc : resp_bulk(e->reply, val, vlen);
 }
 
-void edit_end(struct edit *e) {
-  for (struct made *m; (m = e->made);) {
-    e->made = m->next;
+void key_command_end(struct key_command *e) {
+  for (struct value_copy *m; (m = e->value_copy);) {
+    e->value_copy = m->next;
     free(m);
   }
   overlay_free(&e->over);
@@ -179,9 +180,9 @@ void edit_end(struct edit *e) {
 
 /* ---- jobs ------------------------------------------------------------------------------------------ */
 
-edit_fn edit_of(const struct cmd *cmd) {
+key_command_fn key_command_of(const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
-  return spec->subs && !about_value(cmd) ? NULL : spec->edit;
+  return spec->subs && !about_value(cmd) ? NULL : spec->key_command;
 }
 
 struct cmd job_command(const struct job *j, uint32_t k) {
@@ -219,13 +220,13 @@ struct job *job_borrow(const struct cmd *cmd) {
 void job_attach(struct job *j, struct conn *c) {
   j->db = c->db;
   j->scripts = c->s->scripts;
-  j->channels = c->s->post.channels;
-  access_give(c, j);
+  j->channels = c->s->delivery.channels;
+  auth_attach_user(c, j);
 }
 
 void job_free(struct job *j) {
   if (!j) return;
-  if (j->scripts_held) scripts_hold(j->scripts, &j->scripts_held, 0);
+  if (j->scripts_held) scripts_reserve_reply(j->scripts, &j->scripts_held, 0);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
   if (j->argv != (const uint8_t **)(j + 1)) {
@@ -240,26 +241,27 @@ void job_free(struct job *j) {
   free(j);
 }
 
-int job_watched(struct job *j, struct exact_view *v) {
+int job_watched(struct job *j, struct write_view *v) {
   int rc = DW_OK;
-  if (deadline_passed(j->watched_ms, exact_now_ms(v)))
+  if (deadline_passed(j->watched_ms, write_view_now_ms(v)))
     rc = dw_fail(DW_CONFLICT, "nothing was done: a watched key has expired");
   for (size_t done = 0; rc == DW_OK && done < j->watched.len;) {
     const uint8_t *at = j->watched.data + done;
     const dw_point point = {get_u64(at), get_u64(at + 8)};
     const uint32_t klen = get_u32(at + 16);
     const uint8_t ns = at[20] & (uint8_t)~WATCH_WAS_MISSING;
-    rc = (ns == at[20] ? exact_unchanged : exact_still_missing)(v, ns, at + WATCH_HEAD_BYTES, klen, &point);
+    rc = (ns == at[20] ? write_view_check_unchanged : write_view_check_still_missing)(v, ns, at + WATCH_HEAD_BYTES,
+                                                                                      klen, &point);
     done += WATCH_HEAD_BYTES + klen;
   }
   j->lost = rc == DW_CONFLICT;
   return rc;
 }
 
-int job_run(struct job *j, struct edit *e) {
-  struct counter_notes sums = {.n = 0};
+int job_run(struct job *j, struct key_command *e) {
+  struct counter_deltas sums = {.n = 0};
   e->reply->len = 0;
-  e->takes = 0;
+  e->bytes_needed = 0;
   j->scripts_began_ns = 0;
   e->job = j;
   j->news.len = 0;
@@ -270,12 +272,12 @@ int job_run(struct job *j, struct edit *e) {
   if (rc == DW_OK && j->array) rc = resp_array(e->reply, j->count);
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
-    const edit_fn edit = edit_of(&cmd);
-    rc = edit ? edit(e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
+    const key_command_fn key_command = key_command_of(&cmd);
+    rc = key_command ? key_command(e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
     if (rc == DW_OK && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
-  if (rc == DW_OK && sums.n) rc = counter_note(e->log, e->out, &sums);
+  if (rc == DW_OK && sums.n) rc = counter_write_deltas(e->log, e->out, &sums);
   e->sums = NULL;
   return rc;
 }

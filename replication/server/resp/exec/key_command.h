@@ -9,14 +9,14 @@
  * these functions, unless a comment says otherwise.
  *
  * This header is for the executor. The commands themselves use command_context.h. */
-#ifndef DW_RESP_EDIT_H
-#define DW_RESP_EDIT_H
+#ifndef DW_RESP_EXEC_KEY_COMMAND_H
+#define DW_RESP_EXEC_KEY_COMMAND_H
 
 #include "engine/core/engine.h"
 #include "engine/txn/conditional_write.h"
 #include "replication/server/resp/exec/command_context.h"
 
-void edit_end(struct edit *); /* frees what the context has allocated */
+void key_command_end(struct key_command *); /* frees what the context has allocated */
 
 /* One command, or the commands of a transaction, that run atomically. */
 struct job {
@@ -38,13 +38,13 @@ struct job {
   size_t scripts_held;       /* bytes reserved with scripts_reserve_reply */
   struct channels *channels; /* borrowed from the server */
   struct user *user;         /* a reference to the user whose permissions scripts have; NULL: no restrictions */
-  const struct conn *asker;  /* the connection to name in the audit log if a script is denied a command */
+  const struct conn *audit_conn;  /* the connection to name in the audit log if a script is denied a command */
   struct buf news;           /* messages from the last run, to pass to delivery_publish_all after the commit */
 };
 /* Returns the earlier of two expiry times, where 0 means never. */
-static inline uint64_t nearer_deadline(uint64_t a_ms, uint64_t b_ms) { return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms; }
+static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) { return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms; }
 struct cmd job_command(const struct job *, uint32_t k);
-edit_fn edit_of(const struct cmd *); /* NULL: the command does not access keys */
+key_command_fn key_command_of(const struct cmd *); /* NULL: the command does not access keys */
 struct job *job_copy(const struct cmd *);   /* makes a job from a copy of one command; NULL: out of memory */
 struct job *job_borrow(const struct cmd *); /* the same, but the bytes of the arguments are borrowed */
 /* Gives the job the connection's database and user, and the server's scripts and channels. Call once, on the event
@@ -53,7 +53,7 @@ void job_attach(struct job *, struct conn *);
 void job_free(struct job *); /* also frees all that the job owns; accepts NULL */
 /* Empties the reply and runs the job from the start. Returns DW_CONFLICT and sets `lost` if a watched key has
  * changed, or returns a command's error. */
-int job_run(struct job *, struct edit *);
-int job_watched(struct job *, struct exact_view *); /* checks the watched keys; DW_CONFLICT sets `lost` */
+int job_run(struct job *, struct key_command *);
+int job_watched(struct job *, struct write_view *); /* checks the watched keys; DW_CONFLICT sets `lost` */
 
 #endif

@@ -32,7 +32,7 @@
 
 #define TRIES 4
 
-struct prepared {
+struct large_command {
   struct work w;
   struct job *job;
   bool writes;
@@ -46,7 +46,7 @@ struct prepared {
   uint64_t holds_ms; /* when the first key that it read expires; 0: never */
   struct buf seen, reply;
   dw_batch *batch;
-  size_t room, takes;
+  size_t room, bytes_needed;
   size_t bytes; /* the size of the arguments, which the batch holds a second time */
   int rc;
   dw_lsn lsn;
@@ -56,53 +56,52 @@ struct prepared {
 /* ---- on the worker --------------------------------------------------------------------------------- */
 
 static int at_point(struct engine_point *point, void *arg) {
-  struct prepared *k = arg;
+  struct large_command *k = arg;
   k->seen.len = 0;
   dw_batch_clear(k->batch);
-  k->batch->tag = deadline_tag(k->w.e);
-  struct edit e = {.proto = k->proto,
-                   .reply = &k->reply,
-                   .out = k->batch,
-                   .point = point,
-                   .room = k->room,
-                   .seen = k->writes ? &k->seen : NULL};
+  k->batch->tag = ttl_value_tag(k->w.e);
+  struct key_command e = {.proto = k->proto,
+                          .reply = &k->reply,
+                          .out = k->batch,
+                          .point = point,
+                          .room = k->room,
+                          .seen = k->writes ? &k->seen : NULL};
   int rc = job_run(k->job, &e);
-  k->takes = e.takes;
+  k->bytes_needed = e.bytes_needed;
   k->holds_ms = e.holds_ms;
-  edit_end(&e);
+  key_command_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
 }
 
-static int announce_deadlines(const dw_batch *b, struct exact_view *v, dw_batch *out) {
+static int announce_deadlines(const dw_batch *b, struct write_view *v, dw_batch *out) {
   struct wal_op op;
   size_t at = b->ext_bytes;
   int rc = DW_OK;
   while (rc == DW_OK && b->tag && body_next_op(b->body.data, b->body.len, &at, &op) == DW_OK)
-    if (op.type == OP_PUT && value_tagged(b->tag, op.val, op.vlen))
-      rc = deadline_announce(v, out, op.key[0], op.key + 1);
+    if (op.type == OP_PUT && value_tagged(b->tag, op.val, op.vlen)) rc = ttl_add_hint(v, out, op.key[0], op.key + 1);
   return rc;
 }
 
-static int verify(void *arg, struct exact_view *v, dw_batch *out) {
-  struct prepared *k = arg;
+static int verify(void *arg, struct write_view *v, dw_batch *out) {
+  struct large_command *k = arg;
   int rc = job_watched(k->job, v);
-  if (rc == DW_OK && deadline_passed(k->holds_ms, exact_now_ms(v)))
+  if (rc == DW_OK && deadline_passed(k->holds_ms, write_view_now_ms(v)))
     rc = dw_fail(DW_CONFLICT, "nothing was done: a key expired after the command had read it");
   for (size_t at = 0; rc == DW_OK && at < k->seen.len;) {
     const uint32_t n = get_u32(k->seen.data + at);
-    rc = exact_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);
+    rc = write_view_check_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);
     at += 5 + n;
   }
   return rc ? rc : announce_deadlines(k->batch, v, out);
 }
 
-static int in_order(void *arg, struct exact_view *v, dw_batch *out) {
-  struct prepared *k = arg;
-  struct edit e = {.proto = k->proto, .reply = &k->reply, .log = v, .out = out, .room = k->room};
+static int in_order(void *arg, struct write_view *v, dw_batch *out) {
+  struct large_command *k = arg;
+  struct key_command e = {.proto = k->proto, .reply = &k->reply, .log = v, .out = out, .room = k->room};
   int rc = job_run(k->job, &e);
-  k->takes = e.takes;
-  edit_end(&e);
-  if (k->takes > k->room) dw_batch_clear(out); /* commit nothing; it will run again with more reply memory */
+  k->bytes_needed = e.bytes_needed;
+  key_command_end(&e);
+  if (k->bytes_needed > k->room) dw_batch_clear(out); /* commit nothing; it will run again with more reply memory */
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
 }
 
@@ -110,20 +109,20 @@ static int gone(void) {
   return dw_fail(DW_CLOSED, "the command was not run because the client has disconnected");
 }
 
-static int write_it(dw_engine *e, struct prepared *k) {
+static int write_it(dw_engine *e, struct large_command *k) {
   for (int i = 0; i < TRIES; i++) {
     k->at = engine_read_point(e);
     int rc = engine_at_point(e, NULL, k->keys, at_point, k);
-    if (rc || k->takes > k->room) return rc;
+    if (rc || k->bytes_needed > k->room) return rc;
     if (atomic_load(&k->w.cancel)) return gone();
-    rc = exact_write(e, &k->wo, k->batch, &(struct exact_write){verify, k}, &k->lsn);
+    rc = conditional_write(e, &k->wo, k->batch, &(struct conditional_write){verify, k}, &k->lsn);
     if (rc != DW_CONFLICT || k->job->lost) return rc;
   }
-  return exact_write(e, &k->wo, NULL, &(struct exact_write){in_order, k}, &k->lsn);
+  return conditional_write(e, &k->wo, NULL, &(struct conditional_write){in_order, k}, &k->lsn);
 }
 
 static bool run(struct work *w) {
-  struct prepared *k = (struct prepared *)w;
+  struct large_command *k = (struct large_command *)w;
   if (!k->batch && !(k->batch = dw_batch_create()))
     k->rc = dw_fail_nomem(0);
   else if (atomic_load(&w->cancel))
@@ -136,39 +135,39 @@ static bool run(struct work *w) {
 
 /* ---- on the event loop ----------------------------------------------------------------------------- */
 
-void prepare_forget(struct conn *c) {
-  struct prepared *k = c->current.prepared;
+void large_command_free(struct conn *c) {
+  struct large_command *k = c->current.large_command;
   if (!k) return;
   dw_batch_destroy(k->batch);
   buf_free(&k->seen);
   buf_free(&k->reply);
   job_free(k->job);
   free(k);
-  c->current.prepared = NULL;
+  c->current.large_command = NULL;
   c->memory.for_worker = 0;
 }
 
 static void after(struct work *w) {
-  const struct prepared *k = (struct prepared *)w;
-  if (k->rc == DW_OK && k->takes <= k->room) post_publish_all(w->c->s, &k->job->news);
+  const struct large_command *k = (struct large_command *)w;
+  if (k->rc == DW_OK && k->bytes_needed <= k->room) delivery_publish_all(w->c->s, &k->job->news);
   w->c->input.pinned = false;
-  w->c->current.prepared = (struct prepared *)w; /* a closing connection frees it, too */
-  w->c->memory.for_worker = w->c->current.prepared->reply.cap + w->c->current.prepared->bytes;
+  w->c->current.large_command = (struct large_command *)w; /* a closing connection frees it, too */
+  w->c->memory.for_worker = w->c->current.large_command->reply.cap + w->c->current.large_command->bytes;
 }
 
-static enum handled begin(struct conn *c, struct prepared *k, size_t room) {
-  int rc = memory_room_elsewhere(c, room + k->bytes);
-  c->current.prepared = k;
+static enum handled begin(struct conn *c, struct large_command *k, size_t room) {
+  int rc = memory_reserve_for_worker(c, room + k->bytes);
+  c->current.large_command = k;
   if (rc) {
     if (memory_later(c, rc)) {
-      prepare_forget(c);
+      large_command_free(c);
       return HANDLE_LATER;
     }
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
-    prepare_forget(c);
+    large_command_free(c);
     return HANDLED;
   }
-  c->current.prepared = NULL;
+  c->current.large_command = NULL;
   c->input.pinned = !k->job->array; /* a transaction's arguments are not in the input buffer */
   k->room = room;
   buf_free(&k->reply);
@@ -206,30 +205,30 @@ static unsigned flags_of(const struct job *j) {
   return flags;
 }
 
-bool prepares_job(const struct conn *c, const struct job *j, size_t bytes) {
+bool large_job_needed(const struct conn *c, const struct job *j, size_t bytes) {
   if (c->tokens.current.source) return false; /* an idempotency token must be looked up in log order */
   const unsigned flags = flags_of(j);
   /* Scripts never run on an event loop. A script that writes cannot run at a point, because the overlay borrows the
    * written values and a script's values do not outlive the call. */
   if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
-  if (c->current.prepared) return true;
+  if (c->current.large_command) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }
 
-bool prepares_edit(const struct conn *c, const struct cmd *cmd) {
+bool large_command_needed(const struct conn *c, const struct cmd *cmd) {
   size_t begin[2] = {0, cmd->argc};
-  return prepares_job(c, &(struct job){.count = 1, .argv = cmd->argv, .argl = cmd->argl, .begin = begin},
-                      cmd_bytes(cmd));
+  return large_job_needed(c, &(struct job){.count = 1, .argv = cmd->argv, .argl = cmd->argl, .begin = begin},
+                          cmd_bytes(cmd));
 }
 
 static enum handled ends(struct conn *c) {
-  struct prepared *k = c->current.prepared;
-  if (k->rc == DW_OK && k->takes > k->room) { /* run again with enough reply memory */
-    c->current.prepared = NULL;
-    return begin(c, k, k->takes + 4096 + 64 * k->job->begin[k->job->count]);
+  struct large_command *k = c->current.large_command;
+  if (k->rc == DW_OK && k->bytes_needed > k->room) { /* run again with enough reply memory */
+    c->current.large_command = NULL;
+    return begin(c, k, k->bytes_needed + 4096 + 64 * k->job->begin[k->job->count]);
   }
   if (k->rc && !k->writes && read_later(c, k->rc)) {
-    prepare_forget(c);
+    large_command_free(c);
     return HANDLE_LATER;
   }
   if (k->rc == DW_OK && c->output.buf.len) { /* send earlier replies first, to avoid copying this one */
@@ -245,7 +244,7 @@ static enum handled ends(struct conn *c) {
     reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
   } else {
     if (k->job->selects) c->db = k->job->selected;
-    if (k->job->news.len) post_published(c);
+    if (k->job->news.len) delivery_after_publish(c);
     if (k->reply.len && k->reply.data[0] == '-') {
       count_up(&c->l->counts.errors);
       stats_error(c->l, k->reply.data + 1, k->reply.len - 1);
@@ -254,13 +253,13 @@ static enum handled ends(struct conn *c) {
     c->output.buf = k->reply;
     k->reply = (struct buf){0};
   }
-  prepare_forget(c);
+  large_command_free(c);
   return HANDLED;
 }
 
-enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes) {
-  if (c->current.prepared) return ends(c);
-  struct prepared *k = c->queue.count ? NULL : calloc(1, sizeof *k);
+enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writes) {
+  if (c->current.large_command) return ends(c);
+  struct large_command *k = c->queue.count ? NULL : calloc(1, sizeof *k);
   if (c->queue.count) { /* the job must see the earlier writes and reply after them */
     job_free(j);
     set_block(c, BLOCK_WRITES);
@@ -272,25 +271,25 @@ enum handled prepare_job(struct conn *c, struct job *j, size_t keys, bool writes
     return HANDLED;
   }
   job_attach(j, c);
-  *k = (struct prepared){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
-                         .job = j,
-                         .writes = writes,
-                         .keys = flags_of(j) & CMD_SCRIPT ? SIZE_MAX : keys,
-                         .wo = c->write,
-                         .ro = read_now(c),
-                         .proto = c->proto,
-                         .begun_ns = c->l->now_ns};
+  *k = (struct large_command){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
+                              .job = j,
+                              .writes = writes,
+                              .keys = flags_of(j) & CMD_SCRIPT ? SIZE_MAX : keys,
+                              .wo = c->write,
+                              .ro = read_now(c),
+                              .proto = c->proto,
+                              .begun_ns = c->l->now_ns};
   for (size_t i = 0; writes && i < j->begin[j->count]; i++) k->bytes += j->argl[i];
   return begin(c, k, 4096 + 64 * j->begin[j->count] + large_values(c, j, true));
 }
 
-enum handled prepare_edit(struct conn *c, const struct cmd *cmd) {
-  struct job *j = c->current.prepared || c->queue.count ? NULL : job_borrow(cmd);
-  if (c->current.prepared) /* the input may have moved since */
-    memcpy(c->current.prepared->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
-  if (!j && !c->current.prepared && !c->queue.count) {
+enum handled large_command_run(struct conn *c, const struct cmd *cmd) {
+  struct job *j = c->current.large_command || c->queue.count ? NULL : job_borrow(cmd);
+  if (c->current.large_command) /* the input may have moved since */
+    memcpy(c->current.large_command->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
+  if (!j && !c->current.large_command && !c->queue.count) {
     conn_error(c, "OOM out of memory; the command was not run");
     return HANDLED;
   }
-  return prepare_job(c, j, cmd->argc, c->current.spec->flags & CMD_WRITE);
+  return large_job_run(c, j, cmd->argc, c->current.spec->flags & CMD_WRITE);
 }

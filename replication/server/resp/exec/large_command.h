@@ -9,10 +9,10 @@ struct job;
 
 /* True if the command needs a worker or has come back from one. The handler must then return the result of
  * large_command_run or large_job_run. */
-bool prepares_edit(const struct conn *, const struct cmd *);
-bool prepares_job(const struct conn *, const struct job *, size_t bytes);
-enum handled prepare_edit(struct conn *, const struct cmd *);
-enum handled prepare_job(struct conn *, struct job *, size_t keys, bool writes); /* takes ownership of the job */
-void prepare_forget(struct conn *);                                              /* call when the command has ended */
+bool large_command_needed(const struct conn *, const struct cmd *);
+bool large_job_needed(const struct conn *, const struct job *, size_t bytes);
+enum handled large_command_run(struct conn *, const struct cmd *);
+enum handled large_job_run(struct conn *, struct job *, size_t keys, bool writes); /* takes ownership of the job */
+void large_command_free(struct conn *);                                              /* call when the command has ended */
 
 #endif

@@ -23,7 +23,7 @@
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
-struct elsewhere {
+struct large_read {
   struct work w;
   struct reading r;
   struct job *job; /* a copy of the command, because the connection's input buffer may move */
@@ -40,21 +40,21 @@ bool any_large(const struct conn *c, const struct cmd *cmd, size_t count) {
   return false;
 }
 
-static void elsewhere_free(struct elsewhere *k) {
+static void large_read_free(struct large_read *k) {
   if (!k) return;
   buf_free(&k->out);
   job_free(k->job);
   free(k);
 }
 
-void elsewhere_forget(struct conn *c) {
-  elsewhere_free(c->current.elsewhere);
-  c->current.elsewhere = NULL;
+void large_read_discard(struct conn *c) {
+  large_read_free(c->current.large_read);
+  c->current.large_read = NULL;
   c->memory.for_worker = 0;
 }
 
 static bool run(struct work *w) {
-  struct elsewhere *k = (struct elsewhere *)w;
+  struct large_read *k = (struct large_read *)w;
   k->rc = atomic_load(&w->cancel) ? DW_CLOSED : reading_run(&k->r);
   if (k->rc == DW_OK && resp_lost()) k->rc = dw_fail_nomem(k->out.len);
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
@@ -63,18 +63,18 @@ static bool run(struct work *w) {
 
 static void after(struct work *w) {
   struct conn *c = w->c;
-  elsewhere_forget(c);
+  large_read_discard(c);
   if (c->closing) {
-    elsewhere_free((struct elsewhere *)w);
+    large_read_free((struct large_read *)w);
     return;
   }
-  c->current.elsewhere = (struct elsewhere *)w;
-  c->memory.for_worker = c->current.elsewhere->out.cap;
+  c->current.large_read = (struct large_read *)w;
+  c->memory.for_worker = c->current.large_read->out.cap;
 }
 
 /* NULL: no memory. */
-static struct elsewhere *elsewhere_create(const struct reading *r) {
-  struct elsewhere *k = calloc(1, sizeof *k);
+static struct large_read *large_read_create(const struct reading *r) {
+  struct large_read *k = calloc(1, sizeof *k);
   if (!k) return NULL;
   if (!(k->job = job_copy(r->cmd))) {
     free(k);
@@ -93,8 +93,8 @@ static struct elsewhere *elsewhere_create(const struct reading *r) {
 }
 
 static enum handled begin(struct conn *c, const struct reading *r, size_t room) {
-  int rc = memory_room_elsewhere(c, room);
-  struct elsewhere *k = rc == DW_OK ? elsewhere_create(r) : NULL;
+  int rc = memory_reserve_for_worker(c, room);
+  struct large_read *k = rc == DW_OK ? large_read_create(r) : NULL;
   if (!k) {
     c->memory.for_worker = 0;
     return reading_ends(c, r, rc ? rc : dw_fail_nomem(sizeof *k), dw_last_error());
@@ -115,13 +115,13 @@ static size_t expected(const struct conn *c, const struct reading *r) {
   return room;
 }
 
-enum handled read_elsewhere(struct conn *c, const struct reading *r) {
-  struct elsewhere *k = c->current.elsewhere;
+enum handled large_read_run(struct conn *c, const struct reading *r) {
+  struct large_read *k = c->current.large_read;
   if (!k) return begin(c, r, expected(c, r));
-  if (k->rc == DW_OK && k->r.takes > k->r.room) {
-    const size_t takes = k->r.takes;
-    elsewhere_forget(c);
-    return begin(c, r, takes);
+  if (k->rc == DW_OK && k->r.bytes_needed > k->r.room) {
+    const size_t bytes_needed = k->r.bytes_needed;
+    large_read_discard(c);
+    return begin(c, r, bytes_needed);
   }
   if (k->rc == DW_OK && c->output.buf.len) { /* send earlier replies first, to avoid copying this one */
     c->output.stalled = true;
@@ -132,12 +132,12 @@ enum handled read_elsewhere(struct conn *c, const struct reading *r) {
     c->output.buf = k->out;
     k->out = (struct buf){0};
   }
-  c->current.elsewhere = NULL;
+  c->current.large_read = NULL;
   c->memory.for_worker = 0;
   c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
   struct reading done = *r;
   done.hits = k->r.hits;
   enum handled h = reading_ends(c, &done, k->rc, k->error);
-  elsewhere_free(k);
+  large_read_free(k);
   return h;
 }

@@ -8,7 +8,7 @@ struct reading;
 
 /* True if any of the first `count` keys has a large value. The handler must then return large_read_run(). */
 bool any_large(const struct conn *, const struct cmd *, size_t count);
-enum handled read_elsewhere(struct conn *, const struct reading *);
-void elsewhere_forget(struct conn *); /* frees a result that is no longer needed */
+enum handled large_read_run(struct conn *, const struct reading *);
+void large_read_discard(struct conn *); /* frees a result that is no longer needed */
 
 #endif

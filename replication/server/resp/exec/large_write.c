@@ -21,7 +21,7 @@
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
-struct making {
+struct large_write {
   struct work w;
   dw_batch *batch;
   uint64_t begun_ns;
@@ -41,20 +41,20 @@ static int put_all(dw_batch *b, unsigned db, const struct cmd *cmd, size_t pairs
   return rc;
 }
 
-static void making_free(struct making *m) {
+static void large_write_free(struct large_write *m) {
   if (!m) return;
   dw_batch_destroy(m->batch);
   free(m);
 }
 
-void make_forget(struct conn *c) {
-  if (c->current.making) c->memory.for_worker = 0;
-  making_free(c->current.making);
-  c->current.making = NULL;
+void large_write_discard(struct conn *c) {
+  if (c->current.large_write) c->memory.for_worker = 0;
+  large_write_free(c->current.large_write);
+  c->current.large_write = NULL;
 }
 
 static bool run(struct work *w) {
-  struct making *m = (struct making *)w;
+  struct large_write *m = (struct large_write *)w;
   m->batch = dw_batch_create();
   m->rc = put_all(m->batch, m->db, &m->cmd, m->pairs);
   if (m->rc) snprintf(m->error, sizeof m->error, "%s", dw_last_error());
@@ -67,24 +67,24 @@ static bool run(struct work *w) {
 
 static void after(struct work *w) {
   w->c->input.pinned = false;
-  make_forget(w->c);
-  w->c->current.making = (struct making *)w; /* a closing connection frees it, too */
-  w->c->memory.for_worker = w->c->current.making->room;
+  large_write_discard(w->c);
+  w->c->current.large_write = (struct large_write *)w; /* a closing connection frees it, too */
+  w->c->memory.for_worker = w->c->current.large_write->room;
 }
 
 static bool large_write_waits(struct conn *c, const dw_batch *b) {
-  const bool now = room_there(c->s) && engine_takes_now(c->s->e, b);
-  return !now && wait_more(c, c->write.timeout_ms ? c->write.timeout_ms : engine_tuning(c->s->e)->ack_timeout_ms);
+  const bool now = admission_has_capacity(c->s) && engine_takes_now(c->s->e, b);
+  return !now && wait_more(c, c->write.timeout_ms ? c->write.timeout_ms : engine_live_options(c->s->e)->ack_timeout_ms);
 }
 
-bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
+bool large_write_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   const size_t bytes = cmd_bytes(cmd);
-  if (c->current.making) return !c->current.making->rc && large_write_waits(c, c->current.making->batch);
+  if (c->current.large_write) return !c->current.large_write->rc && large_write_waits(c, c->current.large_write->batch);
   if (bytes < LARGE_COMMAND) return false;
-  struct making *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
+  struct large_write *m = calloc(1, sizeof *m + cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl));
   /* The batch may wait a long time, along with many others. If the budget has no memory for it, the event loop
    * builds it just before sending it. */
-  if (!m || memory_room_elsewhere(c, bytes) != DW_OK) {
+  if (!m || memory_reserve_for_worker(c, bytes) != DW_OK) {
     c->memory.wanted = 0;
     free(m);
     return false;
@@ -105,8 +105,8 @@ bool make_later(struct conn *c, const struct cmd *cmd, size_t pairs) {
   return true;
 }
 
-dw_batch *make_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *rc) {
-  struct making *m = c->current.making;
+dw_batch *large_write_batch(struct conn *c, const struct cmd *cmd, size_t pairs, int *rc) {
+  struct large_write *m = c->current.large_write;
   if (!m) {
     dw_batch *b = batch_take(c->l);
     *rc = put_all(b, c->db, cmd, pairs);

@@ -9,9 +9,9 @@
 
 /* For a command that writes `pairs` keys and values, starting at its first argument. True: a worker has started to
  * build the batch, or the batch waits for the store, and the handler must return HANDLE_LATER. */
-bool make_later(struct conn *, const struct cmd *, size_t pairs);
+bool large_write_later(struct conn *, const struct cmd *, size_t pairs);
 /* Returns the worker's batch, or builds one now. The connection or the loop owns it. NULL: *rc is the error. */
-dw_batch *make_batch(struct conn *, const struct cmd *, size_t pairs, int *rc);
-void make_forget(struct conn *); /* call when the command has ended */
+dw_batch *large_write_batch(struct conn *, const struct cmd *, size_t pairs, int *rc);
+void large_write_discard(struct conn *); /* call when the command has ended */
 
 #endif

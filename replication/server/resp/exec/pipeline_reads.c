@@ -48,7 +48,7 @@ static const struct cmd_spec *spec_of(const struct cmd *cmd) {
 }
 
 bool ordered_is_read(const struct cmd_spec *spec) {
-  return (spec->flags & (CMD_READ | CMD_PIPELINE)) == CMD_READ && (spec->edit || spec->flags & CMD_WALKS);
+  return (spec->flags & (CMD_READ | CMD_PIPELINE)) == CMD_READ && (spec->key_command || spec->flags & CMD_WALKS);
 }
 
 static bool is_walk(const struct pending_write *p) {
@@ -60,7 +60,7 @@ static bool is_walk(const struct pending_write *p) {
 /* The connection has room for the estimate. A larger reply must fit into --client-memory. */
 static int hold_reply(struct pending_write *p, size_t bytes) {
   struct job *j = p->job;
-  if (bytes <= p->ordered.estimate || scripts_hold(j->scripts, &j->scripts_held, bytes) == DW_OK) return DW_OK;
+  if (bytes <= p->ordered.estimate || scripts_reserve_reply(j->scripts, &j->scripts_held, bytes) == DW_OK) return DW_OK;
   return dw_fail(DW_NO_MEMORY,
                  "not enough client memory for a reply of %zu bytes. Try again later, or raise --client-memory", bytes);
 }
@@ -72,21 +72,21 @@ static int end_reply(struct pending_write *p, int rc) {
   return rc;
 }
 
-static int run_edit(struct pending_write *p, struct edit *e) {
+static int run_key_command(struct pending_write *p, struct key_command *e) {
   e->proto = p->proto;
   e->reply = &p->reply;
   const int rc = job_run(p->job, e);
   p->ordered.looks = e->looks;
   p->ordered.hits = e->hits;
-  edit_end(e);
+  key_command_end(e);
   return end_reply(p, rc);
 }
 
-static int run_in_log_order(void *entry, struct exact_view *view, dw_batch *out) {
+static int run_in_log_order(void *entry, struct write_view *view, dw_batch *out) {
   struct pending_write *p = entry;
-  exact_read_from_group(view);
-  const int rc = is_walk(p) ? exact_key_snapshot(view, database_ns(p->job->db), &p->ordered.snapshot)
-                            : run_edit(p, &(struct edit){.log = view, .out = out});
+  write_view_read_from_group(view);
+  const int rc = is_walk(p) ? write_view_key_snapshot(view, database_ns(p->job->db), &p->ordered.snapshot)
+                            : run_key_command(p, &(struct key_command){.log = view, .out = out});
   return p->ordered.verdict = rc ? rc : ANSWERED;
 }
 
@@ -134,7 +134,7 @@ static bool log_is_fresh_enough(const struct conn *c) {
 
 static bool may_join(struct conn *c) {
   if (c->queue.ordered.largest_write >= LARGE_COMMAND || budget_is_used_up(&c->s->memory)) return false;
-  if (!room_there(c->s) || atomic_load_explicit(&c->s->room.waiters, memory_order_relaxed)) return false;
+  if (!admission_has_capacity(c->s) || atomic_load_explicit(&c->s->room.waiters, memory_order_relaxed)) return false;
   if (!c->queue.ordered.reads_ahead) c->queue.ordered.reads_ahead = reads_before_write(c);
   if (!c->queue.ordered.reads_ahead) return false;
   c->queue.ordered.reads_ahead--;
@@ -155,7 +155,7 @@ static bool add_values(const struct conn *c, const struct cmd *cmd, const struct
   for (size_t i = keys.first; i < keys.end; i += keys.step) {
     if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return false;
     (void)engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, bytes); /* the read reports errors */
-    *bytes += BESIDE_VALUE;
+    *bytes += VALUE_FRAMING_BYTES;
     if (*bytes > OUT_SOFT) return false;
   }
   return true;
@@ -168,7 +168,7 @@ static size_t estimate(const struct conn *c, const struct job *j) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = spec_of(&cmd);
     if (spec->flags & CMD_WALKS && !j->array) return WALK_ESTIMATE;
-    if (!ordered_is_read(spec) || !edit_of(&cmd) || !add_values(c, &cmd, spec, &bytes)) return TOO_LARGE;
+    if (!ordered_is_read(spec) || !key_command_of(&cmd) || !add_values(c, &cmd, spec, &bytes)) return TOO_LARGE;
   }
   return bytes;
 }
@@ -185,7 +185,8 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
                               .ordered = {.state = ORDERED_FINAL, .estimate = expected}};
   stats_write_begins(p, cmd, 1);
   job_attach(j, c);
-  if (exact_write_async(c->s->e, &c->write, NULL, &(struct exact_write){run_in_log_order, p}, true, on_answer, p)) {
+  if (conditional_write_async(c->s->e, &c->write, NULL, &(struct conditional_write){run_in_log_order, p}, true,
+                              on_answer, p)) {
     c->current.answers_later = false;
     free(p);
     return false;
@@ -194,7 +195,7 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
   p->counted = expected;
   c->queue.bytes += expected;
   c->l->inflight++;
-  room_begins(c->s, p);
+  admission_write_started(c->s, p);
   return true;
 }
 
@@ -235,7 +236,7 @@ struct late_read {
 };
 
 static int read_at_point(struct engine_point *point, void *entry) {
-  return run_edit(entry, &(struct edit){.point = point});
+  return run_key_command(entry, &(struct key_command){.point = point});
 }
 
 static int walk(struct late_read *k) {
@@ -247,14 +248,14 @@ static int walk(struct late_read *k) {
                       .snapshot = p->ordered.snapshot,
                       .proto = p->proto,
                       .db = p->job->db,
-                      .user = user && !user_may_every_key(user, RIGHT_READ) ? user : NULL,
+                      .user = user && !user_may_every_key(user, PERM_READ) ? user : NULL,
                       .cancel = &k->w.cancel,
                       .cmd = &cmd,
                       .out = &p->reply,
                       .room = OUT_SOFT};
   int rc = walk_run(&r, k->cursors);
-  while (rc == DW_OK && r.takes > r.room) {
-    r.room = r.takes;
+  while (rc == DW_OK && r.bytes_needed > r.room) {
+    r.room = r.bytes_needed;
     p->reply.len = 0;
     rc = hold_reply(p, r.room);
     if (rc == DW_OK) rc = walk_run(&r, k->cursors);
@@ -295,7 +296,7 @@ static void late_read_after(struct work *w) {
   p->ordered.state = ORDERED_FINAL;
   p->done = true;
   free(k);
-  access_has_read(c);
+  auth_recheck_after_read(c);
   queue_drain(c);
 }
 

@@ -88,11 +88,11 @@ unsigned gets_ahead(const struct conn *c, struct get_ahead gets[LOOK_AHEAD]) {
 
 /* A worker cannot ask the memory budget. It copies values while the whole reply fits, and after that only adds up
  * their sizes. */
-static int see_elsewhere(struct reading *r, const char *val, size_t vlen) {
-  int rc = answers_values(r->name) ? check_reply(&(struct buf){.len = r->takes}, vlen) : DW_OK;
+static int copy_value_on_worker(struct reading *r, const char *val, size_t vlen) {
+  int rc = answers_values(r->name) ? check_reply(&(struct buf){.len = r->bytes_needed}, vlen) : DW_OK;
   if (rc) return rc;
-  r->takes += BESIDE_VALUE + (answers_values(r->name) ? vlen : 0);
-  if (r->takes > r->room) return DW_OK;
+  r->bytes_needed += VALUE_FRAMING_BYTES + (answers_values(r->name) ? vlen : 0);
+  if (r->bytes_needed > r->room) return DW_OK;
   if (!r->out->data) {
     if (!(r->out->data = malloc(r->room))) return dw_fail_nomem(r->room);
     r->out->cap = r->room;
@@ -106,9 +106,9 @@ static int see_value(void *arg, const char *val, size_t vlen) {
   struct reading *r = arg;
   if (r->part) value_range(r->from, r->to, &val, &vlen);
   if (r->counts) return DW_OK;
-  if (!r->c) return see_elsewhere(r, val, vlen);
+  if (!r->c) return copy_value_on_worker(r, val, vlen);
   int rc = answers_values(r->name) ? check_reply(r->out, vlen) : DW_OK;
-  if (rc == DW_OK && answers_values(r->name)) rc = memory_room(r->c, r->out, vlen);
+  if (rc == DW_OK && answers_values(r->name)) rc = memory_reserve(r->c, r->out, vlen);
   return rc ? rc : value_reply(r->out, r->proto, r->name, r->klen, DW_OK, (const uint8_t *)val, vlen);
 }
 
@@ -127,7 +127,7 @@ static int read_keys(struct engine_point *p, void *arg) {
   r->out->len = r->begun;
   int rc = r->array ? resp_array(r->out, cmd->argc - 1) : DW_OK;
   r->hits = 0;
-  r->takes = BESIDE_VALUE;
+  r->bytes_needed = VALUE_FRAMING_BYTES;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     if (p && i % LOOK_AHEAD == 1) look_ahead(r, i);
     r->klen = cmd->argl[i];
@@ -167,8 +167,8 @@ enum handled read_as(struct conn *c, struct reading *r) {
   r->out = &c->output.buf;
   r->c = c;
   int rc = memory_refuses(c);
-  if (rc == DW_OK && (c->current.elsewhere || r->walks || any_large(c, cmd, cmd->argc - 1 - r->non_keys)))
-    return read_elsewhere(c, r);
+  if (rc == DW_OK && (c->current.large_read || r->walks || any_large(c, cmd, cmd->argc - 1 - r->non_keys)))
+    return large_read_run(c, r);
   if (rc == DW_OK) rc = reading_run(r);
   return reading_ends(c, r, rc, rc ? dw_last_error() : "");
 }
@@ -177,23 +177,23 @@ enum handled read_command(struct conn *c, const struct cmd *cmd, const char *nam
   return read_as(c, &(struct reading){.cmd = cmd, .name = name, .array = array, .counts = counts});
 }
 
-static int edit_at_point(struct engine_point *point, void *arg) {
+static int key_command_at_point(struct engine_point *point, void *arg) {
   struct reading *r = arg;
-  struct edit e = {.reply = r->out, .proto = r->proto, .db = r->db, .point = point, .c = r->c, .room = r->room};
+  struct key_command e = {.reply = r->out, .proto = r->proto, .db = r->db, .point = point, .c = r->c, .room = r->room};
   r->out->len = r->begun;
-  const int rc = edit_of(r->cmd)(&e, r->cmd);
+  const int rc = key_command_of(r->cmd)(&e, r->cmd);
   r->hits = e.hits;
-  r->takes = e.takes;
-  edit_end(&e);
+  r->bytes_needed = e.bytes_needed;
+  key_command_end(&e);
   return rc;
 }
 
-static int run_edit(struct reading *r) {
-  return engine_at_point(r->e, &r->ro, 1, edit_at_point, r);
+static int run_key_command(struct reading *r) {
+  return engine_at_point(r->e, &r->ro, 1, key_command_at_point, r);
 }
 
-enum handled read_edit(struct conn *c, const struct cmd *cmd) {
-  return read_as(c, &(struct reading){.cmd = cmd, .name = "", .run = run_edit, .non_keys = cmd->argc - 2});
+enum handled run_read_command(struct conn *c, const struct cmd *cmd) {
+  return read_as(c, &(struct reading){.cmd = cmd, .name = "", .run = run_key_command, .non_keys = cmd->argc - 2});
 }
 
 enum handled cmd_get(struct conn *c, const struct cmd *cmd) {

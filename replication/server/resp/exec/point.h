@@ -1,7 +1,7 @@
 /* Runs commands that read keys. All keys of one command are read at one consistent point (engine_at_point).
  * Functions that take a connection run on its event loop; the others run on any thread. */
-#ifndef DW_RESP_POINT_H
-#define DW_RESP_POINT_H
+#ifndef DW_RESP_EXEC_POINT_H
+#define DW_RESP_EXEC_POINT_H
 
 #include "dabbawal.h"
 #include "engine/core/engine.h"

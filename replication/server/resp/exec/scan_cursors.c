@@ -87,7 +87,7 @@ static bool set(struct cursors *all, struct scan *s, const void *key, size_t n) 
   return true;
 }
 
-static bool stands_at(const struct cursor *c, const void *key, size_t n) {
+static bool points_at(const struct cursor *c, const void *key, size_t n) {
   return c->n == n && memcmp(c->key, key, n) == 0;
 }
 
@@ -95,7 +95,7 @@ static bool stands_at(const struct cursor *c, const void *key, size_t n) {
 static struct scan *same_first(const struct cursors *all, const void *key, size_t n) {
   struct scan *s = all->of[SCAN_FIRST].newest;
   for (unsigned i = 0; s && i < SHARED_LOOKED_AT; i++, s = s->older)
-    if (stands_at(&s->newest, key, n)) return s;
+    if (points_at(&s->newest, key, n)) return s;
   return NULL;
 }
 
@@ -158,7 +158,7 @@ static uint64_t next_page(struct cursors *all, uint64_t from, const void *key, s
     }
     s = take_slot(all);
   }
-  bool again = s->before.number == from && s->newest.number && stands_at(&s->newest, key, n);
+  bool again = s->before.number == from && s->newest.number && points_at(&s->newest, key, n);
   if (s->newest.number == from) {
     struct cursor spare = s->before;
     s->before = s->newest;
@@ -166,12 +166,12 @@ static uint64_t next_page(struct cursors *all, uint64_t from, const void *key, s
   }
   bool there = again || set(all, s, key, n);
   uint64_t number = s->newest.number;
-  enter(all, s, SCAN_GOING);
+  enter(all, s, SCAN_ACTIVE);
   if (!there && !s->before.number) drop(all, s);
   return there ? number : 0;
 }
 
-uint64_t cursors_go_on(struct cursors *all, uint64_t from, const void *key, size_t n) {
+uint64_t cursors_continue(struct cursors *all, uint64_t from, const void *key, size_t n) {
   pthread_mutex_lock(&all->mu);
   uint64_t number = from ? next_page(all, from, key, n) : first_page(all, key, n);
   pthread_mutex_unlock(&all->mu);
@@ -181,7 +181,7 @@ uint64_t cursors_go_on(struct cursors *all, uint64_t from, const void *key, size
 void cursors_end(struct cursors *all, uint64_t from) {
   pthread_mutex_lock(&all->mu);
   struct scan *s = scan_of(all, from);
-  if (s && s->sort == SCAN_GOING) {
+  if (s && s->sort == SCAN_ACTIVE) {
     leave(all, s);
     enter(all, s, SCAN_ENDED);
   }

@@ -12,8 +12,8 @@
  *
  * So a slow scan is not evicted by many calls, many first pages or many completed scans. That happens only if the
  * scans in progress exceed SCANS_MAX or SCAN_KEY_BYTES_MAX. */
-#ifndef DW_RESP_CURSORS_H
-#define DW_RESP_CURSORS_H
+#ifndef DW_RESP_EXEC_SCAN_CURSORS_H
+#define DW_RESP_EXEC_SCAN_CURSORS_H
 
 #include <pthread.h>
 #include <stddef.h>
@@ -30,7 +30,7 @@ struct cursor {
   size_t n;
 };
 
-enum scan_sort { SCAN_FIRST, SCAN_GOING, SCAN_ENDED, SCAN_SORTS };
+enum scan_sort { SCAN_FIRST, SCAN_ACTIVE, SCAN_ENDED, SCAN_SORTS };
 
 struct scan {
   struct cursor newest, before;
@@ -62,7 +62,7 @@ void cursors_free(struct cursors *);
 int cursors_find(struct cursors *, uint64_t number, uint8_t **key, size_t *n);
 /* Records that the call with cursor `from` (0 for the first page) returned a page, and that the scan continues at
  * `key`. Returns the next cursor, which may have been returned before, or 0 if out of memory. */
-uint64_t cursors_go_on(struct cursors *, uint64_t from, const void *key, size_t n);
+uint64_t cursors_continue(struct cursors *, uint64_t from, const void *key, size_t n);
 /* Records that the call with cursor `from` returned the last page. */
 void cursors_end(struct cursors *, uint64_t from);
 

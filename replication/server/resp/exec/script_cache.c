@@ -16,7 +16,7 @@ void script_unref(struct script *s) {
   if (s && --s->refs == 0) free(s);
 }
 
-static void make_room(struct script_cache *c, size_t count, size_t bytes) {
+static void evict(struct script_cache *c, size_t count, size_t bytes) {
   for (int loaded = 0; loaded < 2; loaded++) {
     for (struct script *s = TAILQ_FIRST(&c->oldest[loaded]), *next; s; s = next) {
       if (c->count + count <= SCRIPT_CACHE_COUNT && c->bytes + bytes <= SCRIPT_CACHE_BYTES) return;
@@ -31,7 +31,7 @@ static void make_room(struct script_cache *c, size_t count, size_t bytes) {
 }
 
 void script_cache_clear(struct script_cache *c) {
-  make_room(c, SCRIPT_CACHE_COUNT, 0);
+  evict(c, SCRIPT_CACHE_COUNT, 0);
 }
 
 static size_t bucket_of(const char *sha) {
@@ -62,7 +62,7 @@ int script_cache_add(struct script_cache *c, const char *sha, const uint8_t *tex
   *s = (struct script){.refs = 1, .loaded = loaded, .n = n};
   memcpy(s->sha, sha, SHA_DIGITS);
   if (n) memcpy(s->text, text, n);
-  make_room(c, 1, n);
+  evict(c, 1, n);
   LIST_INSERT_HEAD(&c->buckets[bucket_of(sha)], s, in_bucket);
   TAILQ_INSERT_TAIL(&c->oldest[loaded], s, by_age);
   c->count++;

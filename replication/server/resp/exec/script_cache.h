@@ -2,8 +2,8 @@
  *
  * A full cache evicts the least recently used script. Scripts that came with EVAL are evicted before those from
  * SCRIPT LOAD, because their clients still have the text. */
-#ifndef DW_RESP_SCRIPT_CACHE_H
-#define DW_RESP_SCRIPT_CACHE_H
+#ifndef DW_RESP_EXEC_SCRIPT_CACHE_H
+#define DW_RESP_EXEC_SCRIPT_CACHE_H
 
 #include <sys/queue.h>
 

@@ -71,14 +71,14 @@ bool scripts_kill(struct scripts *s) {
   return any;
 }
 
-int scripts_hold(struct scripts *s, size_t *held, size_t bytes) {
+int scripts_reserve_reply(struct scripts *s, size_t *held, size_t bytes) {
   if (bytes <= UNCOUNTED_BYTES) bytes = 0;
   if (bytes == *held) return DW_OK;
   pthread_mutex_lock(&s->mu);
   const size_t all = s->answers - *held + bytes;
   const bool fits = budget_ask(&s->server->memory, &s->held, all, BUDGET_KEEP_ALL);
   if (fits) {
-    budget_settle(&s->server->memory, &s->held, all);
+    budget_update(&s->server->memory, &s->held, all);
     s->answers = all;
     *held = bytes;
   }

@@ -1,7 +1,7 @@
 /* A server's Lua state: the script cache, the idle interpreters and the list of running scripts. Any thread may call
  * these functions. */
-#ifndef DW_RESP_SCRIPTS_H
-#define DW_RESP_SCRIPTS_H
+#ifndef DW_RESP_EXEC_SCRIPTS_H
+#define DW_RESP_EXEC_SCRIPTS_H
 
 #include <sys/queue.h>
 
@@ -19,7 +19,7 @@ struct script_run {
   size_t n;
   bool by_sha;
   bool read_only; /* also set if the script's shebang line has the no-writes flag */
-  struct edit *edit; /* the context that task.call runs commands in */
+  struct key_command *key_command; /* the context that task.call runs commands in */
 
   /* Private to scripts.c */
   struct scripts *all;
@@ -35,6 +35,6 @@ bool scripts_kill(struct scripts *); /* stops all running scripts; false: there 
 /* Counts a reply against --client-memory, because a short command can have a long reply that waits for its commit
  * along with thousands of others. Sets *held to the amount counted for `bytes`. The owner of *held starts with 0 and
  * must finally pass 0 bytes. Returns DW_NO_MEMORY if the budget has no space. */
-int scripts_hold(struct scripts *, size_t *held, size_t bytes);
+int scripts_reserve_reply(struct scripts *, size_t *held, size_t bytes);
 
 #endif

@@ -10,8 +10,8 @@
  *   - If DW.TOKEN itself was refused, that write is refused too.
  *   - After NOSCRIPT, client libraries send the script again without the token. So the token is kept for a later EVAL or EVALSHA
  *     with the same script, keys and arguments. */
-#ifndef DW_RESP_TOKEN_H
-#define DW_RESP_TOKEN_H
+#ifndef DW_RESP_EXEC_TOKEN_H
+#define DW_RESP_EXEC_TOKEN_H
 
 #include "engine/txn/conditional_write.h"
 #include "replication/server/resp/command.h"
@@ -61,13 +61,13 @@ bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
 uint64_t job_fingerprint(const struct job *);
 uint64_t command_fingerprint(const struct cmd *, unsigned db);
 /* Like job_run in log order, but records the reply under the token, or returns the recorded reply for a repeat.
- * Returns DW_INVALID if the token was used with a different command. Other errors are those of token_ask. */
-int token_run_job(const struct write_token *, struct job *, struct edit *);
+ * Returns DW_INVALID if the token was used with a different command. Other errors are those of token_check. */
+int token_run_job(const struct write_token *, struct job *, struct key_command *);
 /* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program
  * may use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors
  * as for token_run_job. */
-int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct exact_view *, dw_batch *out);
+int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct write_view *, dw_batch *out);
 /* Implements DW.REPLAYED: records each unused token as done, without a stored reply. */
-int token_edit_replayed(struct edit *, const struct cmd *);
+int token_mark_replayed(struct key_command *, const struct cmd *);
 
 #endif

@@ -114,7 +114,7 @@ static int check_same_command(const struct write_token *t, const struct buf *ext
   return dw_fail(DW_INVALID, "nothing was done: this idempotency token was already used with a different command");
 }
 
-static int repeat(struct edit *e, const struct plan_result *result, const struct buf *extra) {
+static int repeat(struct key_command *e, const struct plan_result *result, const struct buf *extra) {
   e->reply->len = 0;
   const int rc = extra->len > EXTRA_HEAD_BYTES
                      ? resp_raw(e->reply, extra->data + EXTRA_HEAD_BYTES, extra->len - EXTRA_HEAD_BYTES)
@@ -122,7 +122,7 @@ static int repeat(struct edit *e, const struct plan_result *result, const struct
   return rc ? rc : resp_convert(e->reply, e->proto);
 }
 
-static int first_try(const struct write_token *t, struct job *j, struct edit *e, uint64_t fingerprint,
+static int first_try(const struct write_token *t, struct job *j, struct key_command *e, uint64_t fingerprint,
                      struct buf *extra) {
   const enum resp_proto proto = e->proto;
   struct plan_result result;
@@ -139,36 +139,37 @@ static int first_try(const struct write_token *t, struct job *j, struct edit *e,
   if (rc == DW_OK) rc = resp_convert(e->reply, proto);
   if (rc) return rc;
   shorten(e->reply, &result);
-  return token_note(e->log, &t->id, &result, extra, e->out);
+  return token_record_write(e->log, &t->id, &result, extra, e->out);
 }
 
-int token_run_job(const struct write_token *t, struct job *j, struct edit *e) {
+int token_run_job(const struct write_token *t, struct job *j, struct key_command *e) {
   const uint64_t fingerprint = job_fingerprint(j);
   struct plan_result result;
   struct buf extra = {0};
   bool repeats;
-  int rc = token_ask(e->log, &t->id, &result, &extra, &repeats);
+  int rc = token_check(e->log, &t->id, &result, &extra, &repeats);
   if (rc == DW_OK && repeats) rc = check_same_command(t, &extra, fingerprint);
   if (rc == DW_OK) rc = repeats ? repeat(e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
   buf_free(&extra);
   return rc;
 }
 
-int token_record_use(const struct write_token *t, uint64_t fingerprint, bool reserves, struct exact_view *v,
+int token_record_use(const struct write_token *t, uint64_t fingerprint, bool reserves, struct write_view *v,
                      dw_batch *out) {
   struct plan_result result = {.failed = UINT32_MAX};
   struct buf extra = {0};
   bool used;
-  int rc = token_ask(v, &t->id, &result, &extra, &used);
+  int rc = token_check(v, &t->id, &result, &extra, &used);
   if (rc == DW_OK && used && (reserves || t->source == FROM_DW_ONCE)) rc = check_same_command(t, &extra, fingerprint);
   if (rc == DW_OK && !used) rc = begin_extra(&extra, true, fingerprint);
-  if (rc == DW_OK && !used) rc = token_note(v, &t->id, &result, &extra, out);
-  if (rc == DW_OK && dw_batch_count(out)) exact_repeats(v, 0); /* the command or the token is new: there is a commit */
+  if (rc == DW_OK && !used) rc = token_record_write(v, &t->id, &result, &extra, out);
+  if (rc == DW_OK && dw_batch_count(out))
+    write_view_mark_retry(v, 0); /* the command or the token is new: there is a commit */
   buf_free(&extra);
   return rc;
 }
 
-int token_edit_replayed(struct edit *e, const struct cmd *cmd) {
+int token_mark_replayed(struct key_command *e, const struct cmd *cmd) {
   const struct plan_result no_reply = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
   long long count = 0;
   dw_token id;
@@ -178,7 +179,7 @@ int token_edit_replayed(struct edit *e, const struct cmd *cmd) {
     if (!token_parse(cmd, i, &id)) return resp_error(e->reply, NOT_A_TOKEN);
   for (size_t i = 1; i < cmd->argc && token_parse(cmd, i, &id); i++) {
     bool added;
-    const int rc = token_note_if_free(e->log, &id, &no_reply, e->out, &added);
+    const int rc = token_record_write_if_unused(e->log, &id, &no_reply, e->out, &added);
     if (rc) return rc;
     count += added;
   }

@@ -60,9 +60,9 @@ static enum handled scan_on_worker(struct conn *c, struct scan_call *call) {
 enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   struct scan_call k = {.o = parse_scan(cmd),
                         .ro = read_now(c),
-                        .user = access_lend(c, RIGHT_READ),
+                        .user = auth_user_for_worker(c, PERM_READ),
                         .ns = database_ns(c->db),
-                        .most = soft_limit(c, OUT_SOFT)};
+                        .max_bytes = soft_limit(c, OUT_SOFT)};
   if (k.o.error) {
     conn_error(c, "%s", k.o.error);
     return HANDLED;
@@ -81,16 +81,16 @@ enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
 /* ---- KEYS and RANDOMKEY ---- */
 
 static enum handled walk(struct conn *c, const struct cmd *cmd, const char *name, int (*run)(struct reading *)) {
-  struct reading r = {.cmd = cmd, .name = name, .run = run, .walks = true, .user = access_lend(c, RIGHT_READ)};
+  struct reading r = {.cmd = cmd, .name = name, .run = run, .walks = true, .user = auth_user_for_worker(c, PERM_READ)};
   return read_as(c, &r);
 }
 
 enum handled cmd_keys(struct conn *c, const struct cmd *cmd) {
-  return walk(c, cmd, "keys", read_matching);
+  return walk(c, cmd, "keys", read_matching_keys);
 }
 
 enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
-  return walk(c, cmd, "randomkey", read_any);
+  return walk(c, cmd, "randomkey", read_random_key);
 }
 
 /* ---- DBSIZE ---- */

@@ -65,11 +65,11 @@ void queue_reply(struct conn *c, struct buf *reply) {
   queue_append(c, p);
 }
 
-int queue_message(struct conn *c, const struct news *m) {
+int queue_message(struct conn *c, const struct pubsub_item *m) {
   struct pending_write *p = malloc(sizeof *p);
   if (!p) return dw_fail_nomem(sizeof *p);
   *p = (struct pending_write){.c = c, .done = true, .publishes = true};
-  int rc = news_put(&p->reply, m);
+  int rc = pubsub_item_put(&p->reply, m);
   if (rc)
     free(p);
   else
@@ -79,9 +79,9 @@ int queue_message(struct conn *c, const struct news *m) {
 
 /* Also for a client that is gone: its writes were done, too. */
 static void publish(struct conn *c, struct pending_write *p) {
-  if (p->job && p->rc == DW_OK) post_publish_all(c->s, &p->job->news);
+  if (p->job && p->rc == DW_OK) delivery_publish_all(c->s, &p->job->news);
   if (!p->publishes) return;
-  const size_t reached = post_publish_all(c->s, &p->reply);
+  const size_t reached = delivery_publish_all(c->s, &p->reply);
   p->reply.len = 0;
   if (!c->closing) resp_int(&p->reply, (long long)reached);
 }
@@ -151,11 +151,11 @@ void queue_committed(void *arg, int rc, dw_lsn lsn) {
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
 enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
 
-static int decide(void *arg, struct exact_view *view, dw_batch *out) {
+static int decide(void *arg, struct write_view *view, dw_batch *out) {
   struct pending_write *p = arg;
-  struct edit e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
+  struct key_command e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
   int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
-  edit_end(&e);
+  key_command_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
 }
 
@@ -163,14 +163,14 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
   dw_engine *e = c->s->e;
   if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
   if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
-  return exact_write_async(e, &c->write, NULL, &(struct exact_write){decide, p}, true, queue_committed, p);
+  return conditional_write_async(e, &c->write, NULL, &(struct conditional_write){decide, p}, true, queue_committed, p);
 }
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
-  writer_act_for(access_user_id(c));
+  write_user_set(auth_user_id(c));
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
-  writer_act_for(0);
+  write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     c->current.answers_later = false;
@@ -182,7 +182,7 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   if (p->bytes > c->queue.ordered.largest_write) c->queue.ordered.largest_write = p->bytes;
   queue_append(c, p);
   c->l->inflight++;
-  room_begins(c->s, p);
+  admission_write_started(c->s, p);
   if (p->job && p->job->selects) set_block(c, BLOCK_WRITES); /* whether it runs decides where the next command does */
 }
 
@@ -202,12 +202,12 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
 }
 
 enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
-  if (c->tokens.current.source) return write_edit(c, cmd);
-  if (c->db && newer_lacks(c, cmd)) return newer_await(c);
-  if (make_later(c, cmd, pairs) || !room_take(c)) return HANDLE_LATER;
+  if (c->tokens.current.source) return run_write_command(c, cmd);
+  if (c->db && format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (large_write_later(c, cmd, pairs) || !admission_request(c)) return HANDLE_LATER;
   const size_t bytes = cmd_bytes(cmd);
   int rc;
-  dw_batch *b = make_batch(c, cmd, pairs, &rc);
+  dw_batch *b = large_write_batch(c, cmd, pairs, &rc);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
   if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   if (p) write_start(c, p, b, bytes < LARGE_COMMAND ? SEND_COPY : SEND_TAKING);
@@ -218,17 +218,17 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
 /* As a plain SET, without a turn in the log's order: one such turn has the engine note all writes for minutes. */
 enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint64_t deadline_ms) {
   const size_t bytes = cmd->argl[1] + cmd->argl[val];
-  const uint64_t tag = deadline_tag(c->s->e);
+  const uint64_t tag = ttl_value_tag(c->s->e);
   const uint8_t ns = database_ns(c->db);
-  if (!tag || c->tokens.current.source || c->current.prepared || bytes >= LARGE_COMMAND || !cmd->argl[1])
-    return write_edit(c, cmd);
-  if (!room_take(c)) return HANDLE_LATER;
+  if (!tag || c->tokens.current.source || c->current.large_command || bytes >= LARGE_COMMAND || !cmd->argl[1])
+    return run_write_command(c, cmd);
+  if (!admission_request(c)) return HANDLE_LATER;
   const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
   const struct value_head head = {.deadline_ms = deadline_ms};
   dw_batch *b = batch_take(c->l);
-  if (!b) return write_edit(c, cmd);
+  if (!b) return run_write_command(c, cmd);
   b->tag = tag;
-  int rc = c->queue.announced == hint ? DW_OK : deadline_announce_ahead(c->s->e, b, ns, cmd->argv[1]);
+  int rc = c->queue.announced == hint ? DW_OK : ttl_add_hint_to_batch(c->s->e, b, ns, cmd->argv[1]);
   const bool stored = rc == DW_OK && !b->ops;
   if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
@@ -238,10 +238,10 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   return HANDLED;
 }
 
-enum handled write_edit(struct conn *c, const struct cmd *cmd) {
-  if (newer_lacks(c, cmd)) return newer_await(c);
-  if (prepares_edit(c, cmd)) return prepare_edit(c, cmd);
-  if (!room_take(c)) return HANDLE_LATER;
+enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
+  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (large_command_needed(c, cmd)) return large_command_run(c, cmd);
+  if (!admission_request(c)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
   if (j)
     write_job(c, j, cmd, cmd_bytes(cmd));
@@ -275,8 +275,8 @@ static struct pending_write *take_done(struct resp_loop *l) {
 void writes_completed(struct resp_loop *l) {
   struct pending_write *first = take_done(l);
   if (!first) return;
-  for (const struct pending_write *p = first; p; p = p->done_next) room_ends(l->s, p);
-  room_call(l->s);
+  for (const struct pending_write *p = first; p; p = p->done_next) admission_write_ended(l->s, p);
+  admission_wake_loops(l->s);
   const uint64_t now = server_now_ns();
   for (struct pending_write *p = first, *next; p; p = next) {
     next = p->done_next; /* queue_drain() frees it */

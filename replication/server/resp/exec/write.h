@@ -11,7 +11,7 @@
 #define NOTED_BYTES 32u
 
 struct job;
-struct news;
+struct pubsub_item;
 struct resp_loop;
 
 /* The state of a read that is queued between writes (pipeline_reads.c). */
@@ -69,7 +69,7 @@ dw_batch *batch_take(struct resp_loop *); /* returns the loop's reusable batch, 
 void batch_done(struct resp_loop *);      /* frees that batch; call after a large write */
 
 void queue_reply(struct conn *, struct buf *reply);       /* takes ownership of the reply's memory */
-int queue_message(struct conn *, const struct news *);    /* queues a copy of a PUBLISH; DW_OK or DW_NO_MEMORY */
+int queue_message(struct conn *, const struct pubsub_item *);    /* queues a copy of a PUBLISH; DW_OK or DW_NO_MEMORY */
 void queue_append(struct conn *, struct pending_write *); /* takes ownership of the entry */
 void queue_drain(struct conn *);                          /* sends the replies of the finished entries at the head */
 void queue_committed(void *entry, int rc, dw_lsn);        /* a dw_commit_fn; any thread */

@@ -11,18 +11,19 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 
-bool room_there(const struct resp_server *s) {
+bool admission_has_capacity(const struct resp_server *s) {
   /* Sequentially consistent with `waiters`: a new waiter either sees a completed write, or is seen by its
    * completion. */
   return atomic_load(&s->room.inflight) < SERVER_INFLIGHT_MAX && atomic_load(&s->room.bytes) < SERVER_INFLIGHT_BYTES;
 }
 
-bool room_take(struct conn *c) {
+bool admission_request(struct conn *c) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
-  if (room_there(c->s) && (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
+  if (admission_has_capacity(c->s) &&
+      (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;
-  set_block(c, BLOCK_ROOM);
+  set_block(c, BLOCK_ADMISSION);
   c->blocking.line_prev = line->tail;
   c->blocking.line_next = NULL;
   *(line->tail ? &line->tail->blocking.line_next : &line->head) = c;
@@ -30,11 +31,11 @@ bool room_take(struct conn *c) {
   c->blocking.in_line = true;
   c->blocking.has_turn = false;
   atomic_fetch_add(&r->waiters, 1);
-  if (room_there(c->s)) uv_async_send(&c->l->wake); /* a write that completed just now saw no waiter */
+  if (admission_has_capacity(c->s)) uv_async_send(&c->l->wake); /* a write that completed just now saw no waiter */
   return false;
 }
 
-void room_forget(struct conn *c) {
+void admission_leave_line(struct conn *c) {
   struct conn_list *line = &c->l->line;
   if (!c->blocking.in_line) return;
   *(c->blocking.line_prev ? &c->blocking.line_prev->blocking.line_next : &line->head) = c->blocking.line_next;
@@ -43,25 +44,25 @@ void room_forget(struct conn *c) {
   atomic_fetch_sub(&c->s->room.waiters, 1);
 }
 
-void room_begins(struct resp_server *s, const struct pending_write *p) {
+void admission_write_started(struct resp_server *s, const struct pending_write *p) {
   atomic_fetch_add(&s->room.inflight, 1);
   atomic_fetch_add(&s->room.bytes, p->bytes);
 }
 
-void room_ends(struct resp_server *s, const struct pending_write *p) {
+void admission_write_ended(struct resp_server *s, const struct pending_write *p) {
   atomic_fetch_sub(&s->room.inflight, 1);
   atomic_fetch_sub(&s->room.bytes, p->bytes);
 }
 
-void room_call(struct resp_server *s) {
+void admission_wake_loops(struct resp_server *s) {
   for (unsigned i = 0; atomic_load(&s->room.waiters) && i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
 }
 
-void room_answer(struct resp_loop *l) {
+void admission_resume_waiters(struct resp_loop *l) {
   const struct conn *last = l->line.tail;
-  for (struct conn *c = l->line.head; c && room_there(l->s); c = l->line.head) {
+  for (struct conn *c = l->line.head; c && admission_has_capacity(l->s); c = l->line.head) {
     const bool end = c == last; /* a connection that has to wait again is queued after `last` */
-    room_forget(c);
+    admission_leave_line(c);
     c->blocking.has_turn = true;
     conn_resume(c);
     if (end) break;

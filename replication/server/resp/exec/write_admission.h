@@ -20,13 +20,13 @@ struct room {
   atomic_uint waiters;  /* connections in the waiting lines of all loops */
 };
 
-bool room_there(const struct resp_server *); /* true if both limits allow another write */
+bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
-bool room_take(struct conn *);
-void room_forget(struct conn *); /* removes the connection from the waiting line */
-void room_begins(struct resp_server *, const struct pending_write *);
-void room_ends(struct resp_server *, const struct pending_write *);
-void room_call(struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
-void room_answer(struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
+bool admission_request(struct conn *);
+void admission_leave_line(struct conn *); /* removes the connection from the waiting line */
+void admission_write_started(struct resp_server *, const struct pending_write *);
+void admission_write_ended(struct resp_server *, const struct pending_write *);
+void admission_wake_loops(struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
+void admission_resume_waiters(struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
 
 #endif

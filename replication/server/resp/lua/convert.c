@@ -62,14 +62,14 @@ void convert_to_lua(lua_State *L, const struct buf *reply) {
 /* ---- what scripts answer --------------------------------------------------------------------------- */
 
 static void must(int rc) {
-  if (rc) bounds_stop(rc);
+  if (rc) limits_stop(rc);
 }
 
 /* Returns the reply buffer after charging n bytes to the script's memory limit. The reply is charged because one
  * small table may appear in it many times. */
 static struct buf *reply_for(size_t n) {
   struct vm_task *t = vm_running()->task;
-  bounds_room(n);
+  limits_require_memory(n);
   t->outside += n;
   return t->reply;
 }
@@ -111,7 +111,7 @@ static void reply_pairs(lua_State *L, const struct vm_task *t, bool map, int dep
   if (luaL_getmetafield(L, -1, "__mode")) { /* a weak table must not lose entries after they are counted */
     lua_pop(L, 1);
     lua_gc(L, LUA_GCSTOP, 0);
-    vm_running()->spoiled = true;
+    vm_running()->tainted = true;
   }
   for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) count++;
   must(map ? resp_map(t->reply, t->proto, count) : resp_set(t->reply, t->proto, count));
@@ -170,7 +170,7 @@ static void reply_value(lua_State *L, int depth) {
   const struct vm *vm = vm_running();
   const int below = lua_gettop(L) - 1, type = lua_type(L, -1);
   struct buf *out = reply_for(32);
-  bounds_check();
+  limits_check();
   if (type == LUA_TSTRING)
     reply_string(L);
   else if (type == LUA_TNUMBER)

@@ -1,7 +1,7 @@
 /* Declarations shared by the files of the Lua interpreter. Any Lua call may longjmp, so never hold a lock or
  * unmanaged memory across one. */
-#ifndef DW_RESP_LUA_INSIDE_H
-#define DW_RESP_LUA_INSIDE_H
+#ifndef DW_RESP_LUA_INTERNAL_H
+#define DW_RESP_LUA_INTERNAL_H
 
 #include <lauxlib.h>
 #include <lua.h>
@@ -17,7 +17,7 @@ struct vm {
   lua_State *L;
   LIST_HEAD(, vm_block) blocks; /* all memory allocated by Lua and cjson */
   size_t used;
-  bool spoiled;  /* a script changed a setting, so the interpreter must not be reused */
+  bool tainted;  /* a script changed a setting, so the interpreter must not be reused */
   uint64_t seed; /* advances with each run; scripts cannot influence it */
   struct buf answer; /* the reply of the current command */
 
@@ -35,12 +35,12 @@ struct vm {
 /* ---- limits.c ---- */
 
 struct vm *vm_running(void); /* the interpreter running on this thread */
-void bounds_begin(struct vm *);
-lua_State *bounds_new_state(struct vm *);
-void bounds_free_all(struct vm *);
-void bounds_check(void);             /* stops the script if it was killed, or is out of time or stack */
-size_t bounds_room(size_t needed);   /* returns the free memory; stops the script if it is below `needed` */
-_Noreturn void bounds_stop(int rc);  /* stops the script; vm_run returns rc */
+void limits_begin(struct vm *);
+lua_State *limits_new_state(struct vm *);
+void limits_free_all(struct vm *);
+void limits_check(void);             /* stops the script if it was killed, or is out of time or stack */
+size_t limits_require_memory(size_t needed);   /* returns the free memory; stops the script if it is below `needed` */
+_Noreturn void limits_stop(int rc);  /* stops the script; vm_run returns rc */
 
 /* ---- strings.c ---- */
 

@@ -39,7 +39,7 @@ struct vm *vm_running(void) {
   return running;
 }
 
-void bounds_stop(int rc) {
+void limits_stop(int rc) {
   running->rc = rc;
   _longjmp(running->stop, 1);
 }
@@ -58,14 +58,14 @@ static uintptr_t stack_floor(void) {
   pthread_attr_t attr;
   size_t bytes;
   if (!lowest) {
-    if (pthread_getattr_np(pthread_self(), &attr) != 0) bounds_stop(dw_fail_nomem(sizeof attr));
+    if (pthread_getattr_np(pthread_self(), &attr) != 0) limits_stop(dw_fail_nomem(sizeof attr));
     pthread_attr_getstack(&attr, &lowest, &bytes);
     pthread_attr_destroy(&attr);
   }
   return (uintptr_t)lowest + STACK_SPARE;
 }
 
-void bounds_begin(struct vm *vm) {
+void limits_begin(struct vm *vm) {
   struct vm_task *t = vm->task;
   running = vm;
   if (!*t->began_ns) *t->began_ns = coarse_ns();
@@ -73,24 +73,24 @@ void bounds_begin(struct vm *vm) {
   vm->stack_floor = stack_floor();
 }
 
-int vm_may_go_on(const struct vm_task *t) {
+int vm_check_interrupt(const struct vm_task *t) {
   if (atomic_load_explicit(&t->killed, memory_order_relaxed))
     return dw_fail(DW_INVALID, "Script killed by user with SCRIPT KILL... nothing was done");
   if (coarse_ns() <= *t->began_ns + t->timeout_ms * 1000000ull) return DW_OK;
   return dw_fail(DW_INVALID, "nothing was done: the script ran for more than %u ms (--script-timeout)", t->timeout_ms);
 }
 
-void bounds_check(void) {
+void limits_check(void) {
   const struct vm *vm = running;
-  const int rc = vm_may_go_on(vm->task);
-  if (rc) bounds_stop(rc);
+  const int rc = vm_check_interrupt(vm->task);
+  if (rc) limits_stop(rc);
   if ((uintptr_t)__builtin_frame_address(0) < vm->stack_floor)
-    bounds_stop(dw_fail(DW_INVALID, "nothing was done: the script nests too deeply for a thread's stack (ulimit -s)"));
+    limits_stop(dw_fail(DW_INVALID, "nothing was done: the script nests too deeply for a thread's stack (ulimit -s)"));
 }
 
 static void hook(lua_State *L, lua_Debug *where) {
   (void)L, (void)where;
-  bounds_check();
+  limits_check();
 }
 
 /* ---- memory ---------------------------------------------------------------------------------------- */
@@ -100,11 +100,11 @@ struct vm_block {
   size_t bytes; /* including this header */
 };
 
-size_t bounds_room(size_t needed) {
+size_t limits_require_memory(size_t needed) {
   const struct vm *vm = running;
   const size_t taken = vm->used + vm->task->outside;
   if (taken > vm->most || needed > vm->most - taken)
-    bounds_stop(dw_fail(DW_INVALID, "nothing was done: the script needs more than %zu bytes (--script-memory)",
+    limits_stop(dw_fail(DW_INVALID, "nothing was done: the script needs more than %zu bytes (--script-memory)",
                         vm->task->memory));
   return vm->most - taken;
 }
@@ -121,16 +121,16 @@ void *bounded_realloc(void *p, size_t n) {
   struct vm *vm = running;
   struct vm_block *old = p ? (struct vm_block *)p - 1 : NULL;
   const size_t had = old ? old->bytes : 0;
-  bounds_check();
-  if (n > had) bounds_room(n - had);
+  limits_check();
+  if (n > had) limits_require_memory(n - had);
   if (n > BLOCK_MAX_BYTES)
-    bounds_stop(dw_fail(DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes",
+    limits_stop(dw_fail(DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes",
                         BLOCK_MAX_BYTES));
   if (old) LIST_REMOVE(old, link);
   struct vm_block *b = realloc(old, sizeof *b + n);
   if (!b) {
     free(old);
-    bounds_stop(dw_fail_nomem(n));
+    limits_stop(dw_fail_nomem(n));
   }
   b->bytes = sizeof *b + n;
   vm->used += b->bytes - had;
@@ -149,7 +149,7 @@ static void *allocate(void *arg, void *p, size_t had, size_t n) {
   return NULL;
 }
 
-void bounds_free_all(struct vm *vm) {
+void limits_free_all(struct vm *vm) {
   for (struct vm_block *b = LIST_FIRST(&vm->blocks), *next; b; b = next) {
     next = LIST_NEXT(b, link);
     free(b);
@@ -158,10 +158,10 @@ void bounds_free_all(struct vm *vm) {
 
 /* Handles an error outside any pcall, after which Lua would exit the process. */
 static int panic(lua_State *L) {
-  bounds_stop(dw_fail(DW_INVALID, "nothing was done: %s", lua_isstring(L, -1) ? lua_tostring(L, -1) : "Lua failed"));
+  limits_stop(dw_fail(DW_INVALID, "nothing was done: %s", lua_isstring(L, -1) ? lua_tostring(L, -1) : "Lua failed"));
 }
 
-lua_State *bounds_new_state(struct vm *vm) {
+lua_State *limits_new_state(struct vm *vm) {
   lua_State *L = lua_newstate(allocate, vm);
   lua_atpanic(L, panic);
   strings_check_layout(L);
@@ -172,37 +172,37 @@ lua_State *bounds_new_state(struct vm *vm) {
 /* ---- what Lua's and cjson's C code calls ----------------------------------------------------------- */
 
 void bounded_lua_rawgeti(lua_State *L, int table, int i) {
-  bounds_check();
+  limits_check();
   lua_rawgeti(L, table, i);
 }
 
 int bounded_lua_next(lua_State *L, int table) {
-  bounds_check();
+  limits_check();
   return lua_next(L, table);
 }
 
 void bounded_luaL_addlstring(luaL_Buffer *b, const char *text, size_t n) {
-  bounds_check();
+  limits_check();
   luaL_addlstring(b, text, n);
 }
 
 int bounded_strcoll(const char *a, const char *b) {
-  bounds_check();
+  limits_check();
   return strcmp(a, b); /* the same on every node, whatever its locale */
 }
 
 double bounded_strtod(const char *text, char **end) {
-  bounds_check();
+  limits_check();
   return strtod(text, end);
 }
 
 int bounded_memcmp(const void *a, const void *b, size_t n) {
-  if (n > 16) bounds_check(); /* skip the check for short strings such as field names */
+  if (n > 16) limits_check(); /* skip the check for short strings such as field names */
   return memcmp(a, b, n);
 }
 
 const char *bounded_strchr(const char *text, int c) {
-  bounds_check();
+  limits_check();
   return strchr(text, c);
 }
 

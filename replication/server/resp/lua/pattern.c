@@ -20,9 +20,9 @@ struct place {
 };
 
 struct choice {
-  struct place behind; /* the position after the item, as last tried */
-  const char *lazy;    /* a lazy item, which takes one more byte per retry; NULL for a greedy one, which returns one */
-  const char *least;   /* the shortest match of a greedy item ends here */
+  struct place after; /* the position after the item, as last tried */
+  const char *lazy;   /* a lazy item, which takes one more byte per retry; NULL for a greedy one, which returns one */
+  const char *least;  /* the shortest match of a greedy item ends here */
 };
 
 struct matcher {
@@ -44,7 +44,7 @@ static void spend(struct matcher *m, size_t steps) {
   m->steps += steps;
   if (m->steps < CHECK_STEPS) return;
   m->steps = 0;
-  bounds_check();
+  limits_check();
 }
 
 /* ---- one byte -------------------------------------------------------------------------------------- */
@@ -96,7 +96,7 @@ static const char *item_end(struct matcher *m, const char *item) {
 
 /* ---- items: each advances m->at past itself, or returns false ------------------------------------- */
 
-static bool note_choice(struct matcher *m, const char *lazy, const char *least) {
+static bool push_choice(struct matcher *m, const char *lazy, const char *least) {
   if (m->choice_count == CHOICES_MAX) return luaL_error(m->L, "pattern too complex");
   m->choices[m->choice_count++] = (struct choice){m->at, lazy, least};
   return true;
@@ -106,10 +106,10 @@ static bool take_bytes(struct matcher *m) {
   const char *item = m->at.pattern, *end = item_end(m, item), *from = m->at.text;
   const bool many = *end == '*' || *end == '+', optional = *end == '*' || *end == '?' || *end == '-';
   m->at.pattern = end + (many || optional);
-  if (*end == '-') return note_choice(m, item, NULL);
+  if (*end == '-') return push_choice(m, item, NULL);
   while (m->at.text < m->end && (many || m->at.text == from) && fits(m, *m->at.text, item, end)) m->at.text++;
   const char *least = from + !optional;
-  return m->at.text > least ? note_choice(m, NULL, least) : m->at.text == least;
+  return m->at.text > least ? push_choice(m, NULL, least) : m->at.text == least;
 }
 
 static bool begin_capture(struct matcher *m) {
@@ -183,13 +183,13 @@ static bool take_item(struct matcher *m) {
 /* ---- matching -------------------------------------------------------------------------------------- */
 
 /* Retries the last choice point that has an alternative left. Returns false if there is none. */
-static bool choose_anew(struct matcher *m) {
+static bool backtrack(struct matcher *m) {
   for (; m->choice_count; m->choice_count--) {
     struct choice *c = &m->choices[m->choice_count - 1];
-    const char *text = c->behind.text;
-    if (c->lazy ? text == m->end || !fits(m, *text, c->lazy, c->behind.pattern - 1) : text == c->least) continue;
-    c->behind.text += c->lazy ? 1 : -1;
-    m->at = c->behind;
+    const char *text = c->after.text;
+    if (c->lazy ? text == m->end || !fits(m, *text, c->lazy, c->after.pattern - 1) : text == c->least) continue;
+    c->after.text += c->lazy ? 1 : -1;
+    m->at = c->after;
     return true;
   }
   return false;
@@ -202,14 +202,14 @@ static bool search(struct matcher *m, const char *from) {
     m->at = (struct place){.text = m->from, .pattern = m->pattern};
     m->choice_count = 0;
     spend(m, 1);
-    while (alive && *m->at.pattern) alive = take_item(m) || choose_anew(m);
+    while (alive && *m->at.pattern) alive = take_item(m) || backtrack(m);
     if (alive || m->anchored) return alive;
   }
   return false;
 }
 
 /* Returns where the next search starts, so that an empty match is not found twice. */
-static const char *behind_match(const struct matcher *m) {
+static const char *after_match(const struct matcher *m) {
   return m->at.text + (m->at.text == m->from);
 }
 
@@ -289,7 +289,7 @@ static int next_match(lua_State *L) {
   struct matcher m;
   prepare(&m, L, lua_upvalueindex(1), lua_upvalueindex(2), false);
   if (!search(&m, m.begin + lua_tointeger(L, lua_upvalueindex(3)))) return 0;
-  lua_pushinteger(L, behind_match(&m) - m.begin);
+  lua_pushinteger(L, after_match(&m) - m.begin);
   lua_replace(L, lua_upvalueindex(3));
   return push_captures(&m, 1);
 }
@@ -325,7 +325,7 @@ static void replace_by_text(struct matcher *m, luaL_Buffer *out) {
 static void replace_by_asking(struct matcher *m, luaL_Buffer *out) {
   lua_State *L = m->L;
   if (lua_istable(L, 3)) {
-    bounds_check(); /* a chain of metatables makes no call that the hook would see */
+    limits_check(); /* a chain of metatables makes no call that the hook would see */
     push_capture(m, 0);
     lua_gettable(L, 3);
   } else {
@@ -350,7 +350,7 @@ static int gsub(lua_State *L) {
   if (m.anchored && most > 1) most = 1;
   luaL_buffinit(L, &out);
   const char *copied = m.begin;
-  for (const char *from = m.begin; count < most && search(&m, from); from = behind_match(&m), count++) {
+  for (const char *from = m.begin; count < most && search(&m, from); from = after_match(&m), count++) {
     luaL_addlstring(&out, copied, (size_t)(m.from - copied));
     if (lua_isstring(L, 3))
       replace_by_text(&m, &out);

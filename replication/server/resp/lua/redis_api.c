@@ -60,9 +60,9 @@ static bool command(lua_State *L) {
   struct cmd cmd = {0, argv, argl};
   if (!take_words(L, &cmd)) return false;
   vm->answer.len = 0;
-  const int rc = vm->task->call(vm->task, &cmd, vm->sees, bounds_room(cmd_bytes(&cmd)), &vm->answer);
-  bounds_room(0);
-  if (rc) bounds_stop(rc);
+  const int rc = vm->task->call(vm->task, &cmd, vm->sees, limits_require_memory(cmd_bytes(&cmd)), &vm->answer);
+  limits_require_memory(0);
+  if (rc) limits_stop(rc);
   convert_to_lua(L, &vm->answer);
   return vm->answer.data[0] != '-';
 }

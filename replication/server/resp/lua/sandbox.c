@@ -24,7 +24,7 @@ static int refuse_global(lua_State *L) {
 }
 
 /* Replaces the table on top of the stack with a proxy for it. */
-static void make_front(lua_State *L) {
+static void make_proxy(lua_State *L) {
   lua_newtable(L);
   lua_createtable(L, 0, 3);
   lua_pushvalue(L, -3);
@@ -37,33 +37,33 @@ static void make_front(lua_State *L) {
   lua_replace(L, -2);
 }
 
-static bool first_is_front(lua_State *L) {
+static bool first_is_proxy(lua_State *L) {
   if (!lua_istable(L, 1) || !luaL_getmetafield(L, 1, "__newindex")) return false;
-  const bool front = lua_tocfunction(L, -1) == refuse_write;
+  const bool proxy = lua_tocfunction(L, -1) == refuse_write;
   lua_pop(L, 1);
-  return front;
+  return proxy;
 }
 
 /* ---- guards: each wraps a Lua function, which is its upvalue --------------------------------------- */
 
 /* Calls the wrapped function in this frame, so that its errors carry its name. It must have no upvalues. */
-static int go_on(lua_State *L) {
+static int call_wrapped(lua_State *L) {
   return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
 static int writes_raw(lua_State *L) {
-  if (!first_is_front(L)) return go_on(L);
+  if (!first_is_proxy(L)) return call_wrapped(L);
   lua_pushliteral(L, "Attempt to modify a readonly table");
   return lua_error(L);
 }
 
 static int reads_raw(lua_State *L) {
-  if (first_is_front(L) && luaL_getmetafield(L, 1, "__index")) lua_replace(L, 1);
-  return go_on(L);
+  if (first_is_proxy(L) && luaL_getmetafield(L, 1, "__index")) lua_replace(L, 1);
+  return call_wrapped(L);
 }
 
 static int changes_setting(lua_State *L) {
-  vm_running()->spoiled = true;
+  vm_running()->tainted = true;
   lua_pushvalue(L, lua_upvalueindex(1));
   lua_insert(L, 1);
   lua_call(L, lua_gettop(L) - 1, LUA_MULTRET);
@@ -74,7 +74,7 @@ static int changes_setting(lua_State *L) {
 static int guard_unpack(lua_State *L) {
   luaL_checktype(L, 1, LUA_TTABLE);
   const long long from = luaL_optint(L, 2, 1), to = luaL_optint(L, 3, (int)lua_objlen(L, 1));
-  return to - from >= LUAI_MAXCSTACK ? luaL_error(L, "too many results to unpack") : go_on(L);
+  return to - from >= LUAI_MAXCSTACK ? luaL_error(L, "too many results to unpack") : call_wrapped(L);
 }
 
 /* bit.tohex negates the digit count, which can overflow, and then writes that many digits. */
@@ -84,12 +84,12 @@ static int guard_tohex(lua_State *L) {
     lua_pushinteger(L, digits < 0 ? -8 : 8);
     lua_replace(L, 2);
   }
-  return go_on(L);
+  return call_wrapped(L);
 }
 
 /* As in Redis, pcall returns the error of redis.call as a string. */
 static int guard_pcall(lua_State *L) {
-  const int results = go_on(L);
+  const int results = call_wrapped(L);
   if (!lua_toboolean(L, 1) && lua_istable(L, -1) && convert_field(L, "err", LUA_TSTRING)) lua_replace(L, -2);
   return results;
 }
@@ -106,7 +106,7 @@ struct source {
 static const char *next_piece(lua_State *L, void *arg, size_t *n) {
   struct source *s = arg;
   (void)L;
-  bounds_check();
+  limits_check();
   if (!s->begun) {
     s->begun = true;
     *n = 1;
@@ -204,7 +204,7 @@ static void hide_strings_metatable(lua_State *L) {
   lua_getmetatable(L, -1);
   lua_getglobal(L, "string");
   convert_wrap(L, "__index");
-  make_front(L);
+  make_proxy(L);
   lua_setfield(L, -2, "__metatable");
   lua_pop(L, 2);
 }
@@ -213,7 +213,7 @@ void sandbox_open(lua_State *L) {
   open_libraries(L);
   lua_pushvalue(L, LUA_GLOBALSINDEX);
   for (lua_pushnil(L); lua_next(L, AT_GLOBALS);) { /* _G is among them */
-    if (lua_istable(L, -1)) make_front(L);
+    if (lua_istable(L, -1)) make_proxy(L);
     lua_setfield(L, AT_GLOBALS, lua_tostring(L, -2));
   }
   hide_strings_metatable(L);

@@ -63,7 +63,7 @@ void strings_check_layout(lua_State *L) {
   void *arg;
   if (state->allocate != lua_getallocf(L, &arg) || state->allocate_arg != arg || s->type != LUA_TSTRING ||
       s->length != sizeof sample - 1 || memcmp(s + 1, sample, sizeof sample) != 0)
-    bounds_stop(dw_fail(DW_UNSUPPORTED, "scripts cannot run: this program was linked with a modified Lua 5.1. Build it "
+    limits_stop(dw_fail(DW_UNSUPPORTED, "scripts cannot run: this program was linked with a modified Lua 5.1. Build it "
                                         "with an unmodified one"));
 }
 
@@ -90,7 +90,7 @@ static union string *create(lua_State *L, const char *text, size_t n, unsigned h
 
 union string *bounded_luaS_newlstr(lua_State *L, const char *text, size_t n) {
   if (n <= FULLY_HASHED_BYTES) return luaS_newlstr(L, text, n);
-  bounds_check();
+  limits_check();
   const struct shared_state *state = shared_state(L);
   const unsigned hash = (unsigned)hash64(text, n);
   for (union string *s = *bucket(state, hash); s; s = s->next) {

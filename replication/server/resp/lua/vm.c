@@ -34,8 +34,8 @@ static int describe_error(lua_State *L) {
 
 static void open_state(struct vm *vm) {
   int rc = env_posix()->ops->random(env_posix(), &vm->seed, sizeof vm->seed);
-  if (rc) bounds_stop(rc);
-  vm->L = bounds_new_state(vm);
+  if (rc) limits_stop(rc);
+  vm->L = limits_new_state(vm);
   sandbox_open(vm->L);
   lua_newtable(vm->L);
   lua_pushcfunction(vm->L, describe_error);
@@ -82,7 +82,7 @@ static void call_script(struct vm *vm) {
 
 static int run(struct vm *vm) {
   if (_setjmp(vm->stop)) return vm->rc;
-  bounds_begin(vm);
+  limits_begin(vm);
   if (!vm->L) open_state(vm);
   vm->task->compiled = push_script(vm->L, vm->task);
   if (vm->task->compiled && !vm->task->compiles_only) call_script(vm);
@@ -95,14 +95,14 @@ int vm_run(struct vm **kept, struct vm_task *task) {
   if (!vm) return dw_fail_nomem(sizeof *vm);
   vm->task = task;
   const int rc = run(vm);
-  *kept = rc || vm->spoiled || vm->used + vm->answer.cap > KEPT_BYTES ? NULL : vm;
+  *kept = rc || vm->tainted || vm->used + vm->answer.cap > KEPT_BYTES ? NULL : vm;
   if (!*kept) vm_free(vm);
   return rc;
 }
 
 void vm_free(struct vm *vm) {
   if (!vm) return;
-  bounds_free_all(vm);
+  limits_free_all(vm);
   buf_free(&vm->answer);
   free(vm);
 }

@@ -11,7 +11,7 @@ int vm_run(struct vm **vm, struct vm_task *task) {
   return resp_error(task->reply, "ERR this server was built without Lua and cannot run scripts");
 }
 
-int vm_may_go_on(const struct vm_task *task) {
+int vm_check_interrupt(const struct vm_task *task) {
   (void)task;
   return DW_OK;
 }

@@ -1,7 +1,7 @@
 /* Discards the rest of a rejected command as it arrives, so that the connection can continue with the next command.
  * Does no I/O. */
-#ifndef DW_RESP_SKIP_H
-#define DW_RESP_SKIP_H
+#ifndef DW_RESP_PROTOCOL_DISCARD_H
+#define DW_RESP_PROTOCOL_DISCARD_H
 
 #include "replication/server/resp/protocol/codec.h"
 

@@ -30,19 +30,19 @@ struct topic {
 
 struct message {
   atomic_size_t refs;
-  struct news news; /* points into `bytes` */
+  struct pubsub_item news; /* points into `bytes` */
   uint8_t bytes[];
 };
 
 /* An inbox entry. A copy of the pattern follows it, because the subscription may end before the entry is collected. */
-struct letter {
+struct inbox_entry {
   struct message *message;
   enum topic_kind kind;
   uint32_t pattern_n;
 };
 
 struct inbox {
-  struct buf letters;
+  struct buf entries;
   size_t bytes; /* includes the size of the messages */
   bool lost;
 };
@@ -156,7 +156,7 @@ size_t channels_list(struct channels *all, const struct topic_name *pattern, str
 
 /* ---- messages -------------------------------------------------------------------------------------- */
 
-static struct message *message_create(const struct news *from) {
+static struct message *message_create(const struct pubsub_item *from) {
   struct message *m = malloc(sizeof *m + from->channel_n + from->text_n);
   if (!m) return NULL;
   atomic_init(&m->refs, 1);
@@ -173,18 +173,18 @@ static void message_unref(struct message *m) {
 }
 
 static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
-  const struct letter l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
+  const struct inbox_entry l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
   in->bytes += sizeof l + l.pattern_n + m->news.channel_n + m->news.text_n;
-  if (in->bytes > UNREAD_MAX || buf_reserve(&in->letters, sizeof l + l.pattern_n)) return false;
-  memcpy(in->letters.data + in->letters.len, &l, sizeof l);
-  memcpy(in->letters.data + in->letters.len + sizeof l, t->bytes, l.pattern_n);
-  in->letters.len += sizeof l + l.pattern_n;
+  if (in->bytes > UNREAD_MAX || buf_reserve(&in->entries, sizeof l + l.pattern_n)) return false;
+  memcpy(in->entries.data + in->entries.len, &l, sizeof l);
+  memcpy(in->entries.data + in->entries.len + sizeof l, t->bytes, l.pattern_n);
+  in->entries.len += sizeof l + l.pattern_n;
   atomic_fetch_add(&m->refs, 1);
   return true;
 }
 
 /* Adds the message to the inboxes of the topic's subscribers. m is NULL if there was no memory for the message. */
-static void post(struct channels *all, const struct topic *t, struct message *m) {
+static void add_to_inboxes(struct channels *all, const struct topic *t, struct message *m) {
   for (struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic)) {
     struct subscriber *who = sub->who;
     struct line *line = &all->lines[who->loop];
@@ -197,27 +197,27 @@ static void post(struct channels *all, const struct topic *t, struct message *m)
   }
 }
 
-static size_t reach(struct channels *all, const struct news *news, bool posts) {
+static size_t reach(struct channels *all, const struct pubsub_item *news, bool posts) {
   struct message *m = posts ? message_create(news) : NULL;
   pthread_mutex_lock(&all->mu);
   const struct topic *t = find(&all->tree, &(struct topic_name){TOPIC_CHANNEL, news->channel, news->channel_n});
   size_t n = t ? t->count : 0;
-  if (t && posts) post(all, t, m);
+  if (t && posts) add_to_inboxes(all, t, m);
   for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t; t = LIST_NEXT(t, of_kind)) {
     if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
     n += t->count;
-    if (posts) post(all, t, m);
+    if (posts) add_to_inboxes(all, t, m);
   }
   pthread_mutex_unlock(&all->mu);
   message_unref(m);
   return n;
 }
 
-size_t channels_publish(struct channels *all, const struct news *news) {
+size_t channels_publish(struct channels *all, const struct pubsub_item *news) {
   return reach(all, news, true);
 }
 
-size_t channels_audience(struct channels *all, const struct news *news) {
+size_t channels_audience(struct channels *all, const struct pubsub_item *news) {
   return reach(all, news, false);
 }
 
@@ -244,15 +244,15 @@ bool subscriber_collect(struct subscriber *who, hear_fn hear) {
   who->woken = false;
   pthread_mutex_unlock(&who->all->mu);
   bool hears = hear && !in.lost;
-  for (size_t at = 0; at < in.letters.len;) {
-    struct letter l;
-    memcpy(&l, in.letters.data + at, sizeof l);
-    const struct topic_name pattern = {l.kind, in.letters.data + at + sizeof l, l.pattern_n};
+  for (size_t at = 0; at < in.entries.len;) {
+    struct inbox_entry l;
+    memcpy(&l, in.entries.data + at, sizeof l);
+    const struct topic_name pattern = {l.kind, in.entries.data + at + sizeof l, l.pattern_n};
     hears = hears && hear(who->owner, l.kind == TOPIC_PATTERN ? &pattern : NULL, &l.message->news);
     message_unref(l.message);
     at += sizeof l + l.pattern_n;
   }
-  buf_free(&in.letters);
+  buf_free(&in.entries);
   return hears;
 }
 

@@ -6,8 +6,8 @@
  *
  * One lock covers everything, so all subscribers receive messages in the same order. Names are stored in balanced
  * trees, so a client cannot slow down lookups by its choice of names. */
-#ifndef DW_RESP_CHANNELS_H
-#define DW_RESP_CHANNELS_H
+#ifndef DW_RESP_PUBSUB_CHANNELS_H
+#define DW_RESP_PUBSUB_CHANNELS_H
 
 #include "replication/protocol/pubsub_item.h"
 #include "replication/server/resp/protocol/codec.h"
@@ -43,11 +43,11 @@ size_t subscriber_bytes(const struct subscriber *); /* the approximate memory th
 /* Empties the inbox, calling `hear` for each message until it returns false. `pattern` is NULL for a subscription by
  * channel name. Returns false if `hear` did, or if a message was lost because the inbox exceeded UNREAD_MAX or
  * memory ran out. */
-typedef bool (*hear_fn)(void *owner, const struct topic_name *pattern, const struct news *);
+typedef bool (*hear_fn)(void *owner, const struct topic_name *pattern, const struct pubsub_item *);
 bool subscriber_collect(struct subscriber *, hear_fn hear);
 
-size_t channels_publish(struct channels *, const struct news *);  /* returns the number of matching subscriptions */
-size_t channels_audience(struct channels *, const struct news *); /* returns the same number without publishing */
+size_t channels_publish(struct channels *, const struct pubsub_item *);  /* returns the number of matching subscriptions */
+size_t channels_audience(struct channels *, const struct pubsub_item *); /* returns the same number without publishing */
 size_t channels_woken(struct channels *, unsigned loop);          /* the number of the loop's subscribers with messages */
 void *channels_next_woken(struct channels *, unsigned loop);      /* the owner of the longest-waiting one; NULL: none */
 

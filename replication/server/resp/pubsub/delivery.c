@@ -17,8 +17,8 @@
 
 #define UNREAD_LONG (UNREAD_MAX / 4)
 #define UNREAD_LONG_NS 60000000000ull
-#define BESIDE_MESSAGE 64u /* the most bytes of RESP framing around a message */
-#define CUT_OFF_TICKS 30u  /* of watch_ms; a switchover or an automatic rejoin passes through the same states sooner */
+#define MESSAGE_FRAMING_BYTES 64u /* the most bytes of RESP framing around a message */
+#define CUT_OFF_TICKS 30u /* of watch_ms; a switchover or an automatic rejoin passes through the same states sooner */
 
 /* ---- the server ------------------------------------------------------------------------------------ */
 
@@ -29,44 +29,44 @@ static void wake_loop(void *server, unsigned loop) {
 
 static void on_heard(void *server) {
   struct resp_server *s = server;
-  atomic_store(&s->post.heard, true);
+  atomic_store(&s->delivery.heard, true);
   wake_loop(s, 0);
 }
 
-int post_start(struct resp_server *s) {
-  s->post.channels = channels_create(s->loop_count, wake_loop, s);
-  if (!s->post.channels) return dw_fail_nomem(0);
-  s->post.node = engine_replication(s->e);
-  herald_listen(s->post.node, on_heard, s);
+int delivery_start(struct resp_server *s) {
+  s->delivery.channels = channels_create(s->loop_count, wake_loop, s);
+  if (!s->delivery.channels) return dw_fail_nomem(0);
+  s->delivery.node = engine_replication(s->e);
+  pubsub_relay_listen(s->delivery.node, on_heard, s);
   return DW_OK;
 }
 
-void post_stop(struct resp_server *s) {
-  herald_listen(s->post.node, NULL, NULL);
+void delivery_stop(struct resp_server *s) {
+  pubsub_relay_listen(s->delivery.node, NULL, NULL);
 }
 
-void post_metrics(struct resp_server *s, struct resp_metrics *m) {
-  m->channels = channels_topics(s->post.channels, TOPIC_CHANNEL);
-  m->patterns = channels_topics(s->post.channels, TOPIC_PATTERN);
-  m->slow_subscribers_total = atomic_load(&s->post.let_go);
-  m->messages_dropped_total = herald_dropped(s->post.node);
+void delivery_metrics(struct resp_server *s, struct resp_metrics *m) {
+  m->channels = channels_topics(s->delivery.channels, TOPIC_CHANNEL);
+  m->patterns = channels_topics(s->delivery.channels, TOPIC_PATTERN);
+  m->slow_subscribers_total = atomic_load(&s->delivery.slow_disconnect);
+  m->messages_dropped_total = pubsub_relay_dropped(s->delivery.node);
 }
 
-size_t post_publish(struct resp_server *s, const struct news *m) {
-  herald_tell(s->post.node, m); /* relay first, so that a local subscriber's response cannot overtake it */
-  return channels_publish(s->post.channels, m);
+size_t delivery_publish(struct resp_server *s, const struct pubsub_item *m) {
+  pubsub_relay_publish(s->delivery.node, m); /* relay first, so that a local subscriber's response cannot overtake it */
+  return channels_publish(s->delivery.channels, m);
 }
 
-size_t post_publish_all(struct resp_server *s, const struct buf *items) {
+size_t delivery_publish_all(struct resp_server *s, const struct buf *items) {
   size_t reached = 0;
-  struct news m;
-  for (size_t at = 0; news_next(items, &at, &m) == DW_OK;) reached += post_publish(s, &m);
+  struct pubsub_item m;
+  for (size_t at = 0; pubsub_item_next(items, &at, &m) == DW_OK;) reached += delivery_publish(s, &m);
   return reached;
 }
 
 /* A client that only publishes never gets READONLY. It would stay at a former primary, whose messages reach no other
  * node. */
-void post_published(struct conn *c) {
+void delivery_after_publish(struct conn *c) {
   if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
 }
 
@@ -84,12 +84,12 @@ static bool keeps_up(struct conn *c, size_t more) {
   return now - c->pubsub.behind_since_ns < UNREAD_LONG_NS;
 }
 
-static bool hear(void *conn, const struct topic_name *pattern, const struct news *m) {
+static bool hear(void *conn, const struct topic_name *pattern, const struct pubsub_item *m) {
   struct conn *c = conn;
-  const size_t bytes = BESIDE_MESSAGE + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
+  const size_t bytes = MESSAGE_FRAMING_BYTES + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
   const size_t asks = c->memory.wanted; /* preserve the request of a command that waits for memory */
   if (c->quit) return true;             /* nothing may follow the connection's last reply */
-  if (!keeps_up(c, bytes) || memory_room(c, &c->output.buf, bytes)) return false;
+  if (!keeps_up(c, bytes) || memory_reserve(c, &c->output.buf, bytes)) return false;
   c->memory.wanted = asks;
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
   resp_bulk_str(&c->output.buf, pattern ? "pmessage" : "message");
@@ -100,8 +100,8 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct news
   return !resp_lost();
 }
 
-static void let_go(struct conn *c) {
-  atomic_fetch_add(&c->s->post.let_go, 1);
+static void slow_disconnect(struct conn *c) {
+  atomic_fetch_add(&c->s->delivery.slow_disconnect, 1);
   server_log(c->s, DW_LOG_WARN,
              "RESP: disconnected subscriber %s because no more messages can be buffered for it (%zu bytes are unread). "
              "The client reads too slowly, or --client-memory is used up",
@@ -109,9 +109,9 @@ static void let_go(struct conn *c) {
   conn_drop(c);
 }
 
-static void check_rights(struct conn *c) {
-  if (!c->pubsub.subscriber || access_listens(c)) return;
-  access_record(
+static void check_permissions(struct conn *c) {
+  if (!c->pubsub.subscriber || auth_permits_subscriptions(c)) return;
+  auth_audit(
       c, (struct audit_event){.kind = AUDIT_REFUSAL,
                               .event = "refused",
                               .what = "subscribe",
@@ -119,30 +119,30 @@ static void check_rights(struct conn *c) {
   conn_drop(c);
 }
 
-bool post_collect(struct conn *c) {
-  check_rights(c);
-  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) let_go(c);
+bool delivery_collect(struct conn *c) {
+  check_permissions(c);
+  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) slow_disconnect(c);
   return !c->closing;
 }
 
 static void from_the_primary(struct resp_server *s) {
-  struct buf items = herald_take(s->post.node);
-  struct news m;
-  for (size_t at = 0; news_next(&items, &at, &m) == DW_OK;) channels_publish(s->post.channels, &m);
+  struct buf items = pubsub_relay_take(s->delivery.node);
+  struct pubsub_item m;
+  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) channels_publish(s->delivery.channels, &m);
   buf_free(&items);
 }
 
 /* Serves each subscriber that is waiting now, once. One that gets more messages in the meantime wakes the loop
  * again. */
-void post_deliver(struct resp_loop *l) {
-  struct channels *all = l->s->post.channels;
+void delivery_run(struct resp_loop *l) {
+  struct channels *all = l->s->delivery.channels;
   if (!all) return; /* the server could not start */
-  if (l->index == 0 && atomic_exchange(&l->s->post.heard, false)) from_the_primary(l->s);
+  if (l->index == 0 && atomic_exchange(&l->s->delivery.heard, false)) from_the_primary(l->s);
   for (size_t n = channels_woken(all, l->index); n; n--) {
     struct conn *c = channels_next_woken(all, l->index);
-    if (!c || !post_collect(c) || c->output.buf.len < IN_CHUNK) continue;
+    if (!c || !delivery_collect(c) || c->output.buf.len < IN_CHUNK) continue;
     flush_out(c); /* so that a large message is not held once for each subscriber */
-    if (!c->closing) memory_settle(c);
+    if (!c->closing) memory_update(c);
   }
 }
 
@@ -169,12 +169,12 @@ static bool is_sentinel_pattern(const struct conn *c, const struct topic_name *p
   if ((sign || c->asked_sentinel) && resp_glob(p->bytes, p->n, event, sizeof event - 1)) return true;
   if (p->n - sign >= sizeof channel) return false;
   memcpy(channel + 1, p->bytes + sign, p->n - sign);
-  return post_is_sentinels(channel, 1 + p->n - sign) || post_is_sentinels(p->bytes, p->n);
+  return is_sentinel_channel(channel, 1 + p->n - sign) || is_sentinel_channel(p->bytes, p->n);
 }
 
 static bool hears_only_sentinel(const struct conn *c) {
   for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, TOPIC_CHANNEL, t));)
-    if (!post_is_sentinels(t->bytes, t->n)) return false;
+    if (!is_sentinel_channel(t->bytes, t->n)) return false;
   for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, TOPIC_PATTERN, t));)
     if (!is_sentinel_pattern(c, t)) return false;
   return true;
@@ -212,7 +212,7 @@ static bool tell_switch(struct conn *c, const char *before, const char *now) {
   conn_reach(c, now, new_at);
   if (!address_split(old_at, old_host, &old_port) || !address_split(new_at, new_host, &new_port)) return true;
   snprintf(text, sizeof text, "%s %s %d %s %d", c->s->cluster_name, old_host, old_port, new_host, new_port);
-  const struct news m = {
+  const struct pubsub_item m = {
       .channel = channel, .channel_n = sizeof channel - 1, .text = (uint8_t *)text, .text_n = strlen(text)};
   if (subscriber_has(c->pubsub.subscriber, &(struct topic_name){TOPIC_CHANNEL, m.channel, m.channel_n}) &&
       !hear(c, NULL, &m))
@@ -225,7 +225,7 @@ static bool tell_switch(struct conn *c, const char *before, const char *now) {
 static void on_watch(uv_timer_t *t) {
   struct resp_loop *l = t->data;
   const uint64_t users = l->s->opt.users ? atomic_load(users_version(l->s->opt.users)) : 0;
-  for (struct conn *c = l->conns; users != l->users_watched && c; c = c->next) check_rights(c);
+  for (struct conn *c = l->conns; users != l->users_watched && c; c = c->next) check_permissions(c);
   l->users_watched = users;
   const dw_status *v = loop_view(l, true);
   drop_cut_off_subscribers(l, v);
@@ -235,13 +235,13 @@ static void on_watch(uv_timer_t *t) {
   memcpy(l->watched, v->primary_client, sizeof l->watched);
   if (!before[0]) return;
   for (struct conn *c = l->conns; c; c = c->next)
-    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) let_go(c);
+    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) slow_disconnect(c);
 }
 
-int post_join(struct conn *c) {
+int delivery_join(struct conn *c) {
   struct resp_loop *l = c->l;
   if (c->pubsub.subscriber) return DW_OK;
-  c->pubsub.subscriber = subscriber_create(c->s->post.channels, l->index, c);
+  c->pubsub.subscriber = subscriber_create(c->s->delivery.channels, l->index, c);
   if (!c->pubsub.subscriber) return dw_fail_nomem(0);
   if (l->subscribers++) return DW_OK;
   l->cut_off_ticks = 0;
@@ -250,7 +250,7 @@ int post_join(struct conn *c) {
   return DW_OK;
 }
 
-void post_leave(struct conn *c) {
+void delivery_leave(struct conn *c) {
   if (!c->pubsub.subscriber) return;
   subscriber_free(c->pubsub.subscriber);
   c->pubsub.subscriber = NULL;

@@ -12,8 +12,8 @@
  * wait for it, if a quarter of that waits for a minute, if --client-memory has no space for its messages, or if its
  * user is no longer allowed all of its subscriptions. A node that cannot follow until an operator acts disconnects
  * all subscribers except those of Sentinel's channels. */
-#ifndef DW_RESP_POST_H
-#define DW_RESP_POST_H
+#ifndef DW_RESP_PUBSUB_DELIVERY_H
+#define DW_RESP_PUBSUB_DELIVERY_H
 
 #include "replication/server/resp/pubsub/channels.h"
 
@@ -22,22 +22,22 @@ struct resp_loop;
 struct resp_metrics;
 struct resp_server;
 
-int post_start(struct resp_server *); /* call after creating the loops; DW_OK or DW_NO_MEMORY */
-void post_stop(struct resp_server *); /* call before stopping the loops */
-void post_metrics(struct resp_server *, struct resp_metrics *);
+int delivery_start(struct resp_server *); /* call after creating the loops; DW_OK or DW_NO_MEMORY */
+void delivery_stop(struct resp_server *); /* call before stopping the loops */
+void delivery_metrics(struct resp_server *, struct resp_metrics *);
 
-bool post_is_sentinels(const uint8_t *channel, size_t n); /* true for Sentinel's channels, where only the node may publish */
+bool is_sentinel_channel(const uint8_t *channel, size_t n); /* true for Sentinel's channels, where only the node may publish */
 
 /* These publish one message, or a list in the format of pubsub_item.h. They return the number of matching
  * subscriptions on this node. Any thread may call them. */
-size_t post_publish(struct resp_server *, const struct news *);
-size_t post_publish_all(struct resp_server *, const struct buf *items);
+size_t delivery_publish(struct resp_server *, const struct pubsub_item *);
+size_t delivery_publish_all(struct resp_server *, const struct buf *items);
 
 /* Call the following functions on the connection's loop. */
-int post_join(struct conn *);     /* creates its subscriber if it has none; DW_OK or DW_NO_MEMORY */
-void post_leave(struct conn *);   /* frees the subscriber; for the last UNSUBSCRIBE, RESET and disconnection */
-bool post_collect(struct conn *); /* moves its inbox to the output buffer; false: the connection was closed */
-void post_published(struct conn *);    /* call after it has published; a former primary closes it after its replies */
-void post_deliver(struct resp_loop *); /* call after a wake-up; delivers the waiting messages */
+int delivery_join(struct conn *);     /* creates its subscriber if it has none; DW_OK or DW_NO_MEMORY */
+void delivery_leave(struct conn *);   /* frees the subscriber; for the last UNSUBSCRIBE, RESET and disconnection */
+bool delivery_collect(struct conn *); /* moves its inbox to the output buffer; false: the connection was closed */
+void delivery_after_publish(struct conn *);    /* call after it has published; a former primary closes it after its replies */
+void delivery_run(struct resp_loop *); /* call after a wake-up; delivers the waiting messages */
 
 #endif

@@ -18,7 +18,7 @@
 /* ---- the rule -------------------------------------------------------------------------------- */
 
 static enum delay_verdict judge(const struct delay *d, dw_lsn first, dw_lsn last, uint64_t time) {
-  return delay_judge(d, &(struct delay_block){first, last, time});
+  return delay_check_block(d, &(struct delay_block){first, last, time});
 }
 
 START_TEST(a_block_waits_for_the_delay_to_the_nanosecond) {
@@ -51,25 +51,25 @@ START_TEST(after_a_checkpoint_a_time_that_it_may_have_passed_is_too_late) {
   delay_replaced(&d, 50, T0, T0 + 10 * S);
   delay_tick(&d, T0 + 60 * S, 0, 1);
   ck_assert_uint_eq(delay_short_ns(&d), HOUR - 60 * S);
-  ck_assert_int_eq(delay_judge_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 9 * S}, &hold), DW_STALE);
+  ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 9 * S}, &hold), DW_STALE);
   SAYS("came with a checkpoint");
-  ck_assert_int_eq(delay_judge_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 10 * S}, &hold), DW_OK);
-  ck_assert_int_eq(delay_judge_hold(&d, &(dw_hold){(dw_hold_kind)9, 0, 0}, &hold), DW_INVALID);
+  ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 10 * S}, &hold), DW_OK);
+  ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){(dw_hold_kind)9, 0, 0}, &hold), DW_INVALID);
 }
 END_TEST
 
 START_TEST(the_note_has_these_bytes) {
   static const uint8_t head[32] = {'D', 'W', 'D', 'E', 'L', 'A', 'Y', '\n', 1,    0,    0,    0, 1, 1, 0, 0,
                                    7,   1,   0,   0,   0,   0,   0,   0,    0x80, 0xee, 0x36, 0, 0, 0, 0, 0};
-  uint8_t bytes[DELAY_NOTE_BYTES];
-  struct delay_note note;
-  delay_note_encode(&(struct delay_note){3600000, {DW_HOLD_LSN, 1, 263}}, bytes);
+  uint8_t bytes[DELAY_FILE_BYTES];
+  struct delay_file note;
+  delay_file_encode(&(struct delay_file){3600000, {DW_HOLD_LSN, 1, 263}}, bytes);
   ck_assert_mem_eq(bytes, head, sizeof head);
-  ck_assert_int_eq(delay_note_decode(bytes, sizeof bytes, &note), DW_OK);
+  ck_assert_int_eq(delay_file_decode(bytes, sizeof bytes, &note), DW_OK);
   bytes[8] = 2;
-  ck_assert_int_eq(delay_note_decode(bytes, sizeof bytes, &note), DW_CORRUPT);
+  ck_assert_int_eq(delay_file_decode(bytes, sizeof bytes, &note), DW_CORRUPT);
   put_u64(bytes + 32, hash64(bytes, 32));
-  ck_assert_int_eq(delay_note_decode(bytes, sizeof bytes, &note), DW_UNSUPPORTED);
+  ck_assert_int_eq(delay_file_decode(bytes, sizeof bytes, &note), DW_UNSUPPORTED);
 }
 END_TEST
 
@@ -291,20 +291,20 @@ START_TEST(nothing_but_a_release_ends_a_hold) {
 END_TEST
 
 START_TEST(a_promotion_applies_all_and_a_demotion_brings_the_delay_back) {
-  struct delay_note note;
+  struct delay_file note;
   ck_assert_int_eq(engine_promote(e, promise_self()), DW_OK);
   shows(7, "bcdef");
-  ck_assert_int_eq(delay_note_load(env_posix(), dir, &note), DW_NOT_FOUND);
+  ck_assert_int_eq(delay_file_load(env_posix(), dir, &note), DW_NOT_FOUND);
   ck_assert_int_eq(hold_at(DW_HOLD_HERE, 0), DW_INVALID);
   ck_assert_int_eq(engine_demote(e), DW_OK);
   settle();
-  ck_assert_int_eq(delay_note_load(env_posix(), dir, &note), DW_OK);
+  ck_assert_int_eq(delay_file_load(env_posix(), dir, &note), DW_OK);
   ck_assert_uint_gt(status().delay_short_ms, 0);
 }
 END_TEST
 
 START_TEST(a_disk_that_takes_no_note_does_not_let_the_mistake_in) {
-  fault_env_only(faults, DELAY_NOTE_NAME);
+  fault_env_only(faults, DELAY_FILE_NAME);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   ck_assert_int_eq(hold_at(DW_HOLD_LSN, 2), DW_NO_SPACE);
   SAYS("it is held, but would not be after a restart");
@@ -319,7 +319,7 @@ END_TEST
 
 START_TEST(on_a_full_disk_a_hold_can_be_brought_forward_but_not_put_off) {
   ck_assert_int_eq(hold_at(DW_HOLD_TIME, T0 + HOUR), DW_OK);
-  fault_env_only(faults, DELAY_NOTE_NAME);
+  fault_env_only(faults, DELAY_FILE_NAME);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   ck_assert_int_eq(hold_at(DW_HOLD_TIME, T0), DW_NO_SPACE);
   ck_assert_uint_eq(status().hold.at, T0);

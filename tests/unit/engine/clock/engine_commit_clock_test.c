@@ -11,8 +11,8 @@
 #define YEAR (365 * DAY)
 #define NOW (1790000000ull * SEC) /* in 2026 */
 
-static struct block_clock bc;
-static struct block_clock_news news;
+static struct commit_clock bc;
+static struct commit_clock_event news;
 static uint64_t mono;
 
 static void setup(void) {
@@ -23,12 +23,12 @@ static void setup(void) {
 /* A log that ends at `last` is opened where the monotonic clock has begun anew. */
 static void open_at(uint64_t last, bool others) {
   setup();
-  if (last) block_clock_seen(&bc, last, mono);
-  block_clock_begin(&bc, mono, others);
+  if (last) commit_clock_seen(&bc, last, mono);
+  commit_clock_begin(&bc, mono, others);
 }
 
 static uint64_t stamp(uint64_t wall) {
-  return block_clock_stamp(&bc, wall, mono, &news);
+  return commit_clock_stamp(&bc, wall, mono, &news);
 }
 
 static void near(uint64_t time, uint64_t right, uint64_t within) {
@@ -87,10 +87,10 @@ END_TEST
 
 START_TEST(a_jump_that_another_node_confirms_is_followed_whole) { /* a virtual machine that was put away for two days */
   open_at(0, true);
-  block_clock_heard(&bc, 2, NOW, 0, mono);
+  commit_clock_report_peer(&bc, 2, NOW, 0, mono);
   (void)stamp(NOW);
   mono += HOUR;
-  block_clock_heard(&bc, 2, NOW + 2 * DAY, SEC, mono);
+  commit_clock_report_peer(&bc, 2, NOW + 2 * DAY, SEC, mono);
   ck_assert_uint_eq(stamp(NOW + 2 * DAY), NOW + 2 * DAY);
   ck_assert(news.any && news.source == CLOCK_OWN);
 }
@@ -99,10 +99,10 @@ END_TEST
 START_TEST(a_jump_that_another_node_denies_is_not_followed) {
   for (int back = 0; back < 2; back++) {
     open_at(0, true);
-    block_clock_heard(&bc, 2, NOW, 0, mono);
+    commit_clock_report_peer(&bc, 2, NOW, 0, mono);
     (void)stamp(NOW);
     mono += HOUR;
-    block_clock_heard(&bc, 2, NOW + HOUR, 0, mono);
+    commit_clock_report_peer(&bc, 2, NOW + HOUR, 0, mono);
     near(stamp(back ? NOW - 2 * HOUR : NOW + 4 * HOUR), NOW + HOUR, 0);
     ck_assert(news.any && news.source == CLOCK_OTHERS);
     mono += HOUR; /* and that is not forgotten when nobody is heard any more */
@@ -117,7 +117,7 @@ END_TEST
 START_TEST(a_node_that_starts_in_1970_or_2038_is_overruled_by_one_that_does_not) {
   for (int late = 0; late < 2; late++) {
     open_at(NOW, true);
-    block_clock_heard(&bc, 2, NOW + DAY, 0, mono);
+    commit_clock_report_peer(&bc, 2, NOW + DAY, 0, mono);
     near(stamp(late ? NOW + 12 * YEAR : 5 * MIN), NOW + DAY, 0);
     ck_assert(news.any && news.source == CLOCK_OTHERS);
   }
@@ -128,7 +128,7 @@ START_TEST(where_others_are_a_leap_to_2038_waits_for_them_a_moment) {
   open_at(NOW, true);
   near(stamp(NOW + 12 * YEAR), NOW, 0);
   mono += SEC;
-  block_clock_heard(&bc, 2, NOW + 40 * DAY, 0, mono);
+  commit_clock_report_peer(&bc, 2, NOW + 40 * DAY, 0, mono);
   near(stamp(NOW + 12 * YEAR), NOW + 40 * DAY, 0);
   open_at(NOW, true); /* nobody comes */
   (void)stamp(NOW + 40 * DAY);
@@ -150,7 +150,7 @@ END_TEST
 
 START_TEST(deadlines_end_even_if_the_log_has_been_told_that_it_is_2038) {
   open_at(NOW + 12 * YEAR, true);
-  block_clock_heard(&bc, 2, NOW, 0, mono);
+  commit_clock_report_peer(&bc, 2, NOW, 0, mono);
   const uint64_t first = stamp(NOW);
   near(first, NOW + 12 * YEAR, 0);
   mono += MIN;
@@ -162,7 +162,7 @@ START_TEST(a_newcomer_with_a_wrong_clock_changes_nothing) {
   open_at(0, false);
   (void)stamp(NOW);
   mono += DAY;
-  block_clock_heard(&bc, 2, NOW + DAY - 3 * HOUR, 0, mono);
+  commit_clock_report_peer(&bc, 2, NOW + DAY - 3 * HOUR, 0, mono);
   ck_assert_uint_eq(stamp(NOW + DAY), NOW + DAY);
   ck_assert(!news.any);
 }
@@ -170,10 +170,10 @@ END_TEST
 
 START_TEST(what_was_heard_outlives_a_change_of_role) {
   open_at(0, true);
-  block_clock_heard(&bc, 2, NOW, 0, mono);
-  block_clock_seen(&bc, NOW, mono);
+  commit_clock_report_peer(&bc, 2, NOW, 0, mono);
+  commit_clock_seen(&bc, NOW, mono);
   mono += MIN;
-  block_clock_begin(&bc, mono, true); /* the other one is gone, and was the primary */
+  commit_clock_begin(&bc, mono, true); /* the other one is gone, and was the primary */
   near(stamp(NOW + 9 * HOUR), NOW + MIN, 0);
 }
 END_TEST
@@ -210,10 +210,10 @@ START_TEST(no_reading_of_any_clock_makes_time_fall) {
       mono += draw(4) ? draw(MIN) : draw(30 * DAY);
       const uint64_t wall = odd[draw(8)] + draw(3) * draw(2 * HOUR);
       switch (draw(8)) {
-      case 0: block_clock_begin(&bc, mono, draw(2)); break;
-      case 1: block_clock_heard(&bc, 1 + draw(20), wall, draw(2) * wall, mono); break;
+      case 0: commit_clock_begin(&bc, mono, draw(2)); break;
+      case 1: commit_clock_report_peer(&bc, 1 + draw(20), wall, draw(2) * wall, mono); break;
       case 2:
-        if (draw(20) == 0) block_clock_seen(&bc, wall, mono);
+        if (draw(20) == 0) commit_clock_seen(&bc, wall, mono);
         if (bc.highest > last) last = bc.highest;
         break;
       default: {
@@ -231,7 +231,7 @@ END_TEST
  * the next. */
 #define MACHINES 5u
 struct machine {
-  struct block_clock clock;
+  struct commit_clock clock;
   uint64_t mono;
   uint64_t wall; /* what its clock says now */
   bool wrong;
@@ -255,7 +255,7 @@ static void talk(struct cluster *c) {
   for (unsigned i = 0; i < c->n; i++)
     for (unsigned k = 0; k < c->n; k++)
       if (i != k && !(c->alone && (i == c->primary || k == c->primary)))
-        block_clock_heard(&c->at[i].clock, k + 1, c->at[k].wall - draw(SEC / 2), SEC, c->at[i].mono);
+        commit_clock_report_peer(&c->at[i].clock, k + 1, c->at[k].wall - draw(SEC / 2), SEC, c->at[i].mono);
 }
 
 static void set_clock(struct cluster *c, unsigned i) {
@@ -272,10 +272,10 @@ static void lead(struct cluster *c, unsigned i, bool restart) {
   struct machine *m = &c->at[i];
   if (restart) memset(&m->clock, 0, sizeof m->clock);
   if (restart && draw(2)) m->mono = draw(HOUR);
-  block_clock_seen(&m->clock, c->log, m->mono);
+  commit_clock_seen(&m->clock, c->log, m->mono);
   c->primary = i;
   c->alone = false;
-  block_clock_begin(&m->clock, m->mono, true);
+  commit_clock_begin(&m->clock, m->mono, true);
   talk(c);
 }
 
@@ -314,7 +314,7 @@ START_TEST(time_is_right_within_an_hour_as_long_as_most_clocks_are) {
       happen(&c);
       talk(&c);
       struct machine *m = &c.at[c.primary];
-      const uint64_t time = block_clock_stamp(&m->clock, m->wall, m->mono, &news);
+      const uint64_t time = commit_clock_stamp(&m->clock, m->wall, m->mono, &news);
       ck_assert_msg(time >= c.log, "round %llu, step %d: it falls", (unsigned long long)round, i);
       c.log = time;
       const uint64_t wrong = time > c.right ? time - c.right : c.right - time;

@@ -41,29 +41,29 @@ static void done(void *arg) {
   atomic_store(&r.done, true);
 }
 
-static struct log_queue *q;
+static struct logger_queue *q;
 
 static void setup(void) {
   memset(&r, 0, sizeof r);
   pthread_mutex_init(&r.gate, NULL);
-  ck_assert_int_eq(log_queue_create(env_posix(), DW_LOG_INFO, &(struct log_sink){sink, done, &r}, &q), DW_OK);
+  ck_assert_int_eq(logger_queue_create(env_posix(), DW_LOG_INFO, &(struct log_sink){sink, done, &r}, &q), DW_OK);
 }
 
 static void say(unsigned n, size_t bytes) {
   char line[3000];
   int head = snprintf(line, sizeof line, "line %u ", n);
   if (bytes > (size_t)head) memset(line + head, 'x', bytes - (size_t)head), line[bytes] = 0;
-  log_queue_line(q, DW_LOG_INFO, line);
+  logger_queue_add(q, DW_LOG_INFO, line);
 }
 
 START_TEST(lines_come_in_order_and_those_below_the_level_do_not_come) {
-  log_queue_line(q, DW_LOG_DEBUG, "too much");
+  logger_queue_add(q, DW_LOG_DEBUG, "too much");
   for (unsigned i = 0; i < 5000; i++) {
     say(i, 0);
-    if (i % 500 == 0) ck_assert(log_queue_flush(q, 60000));
+    if (i % 500 == 0) ck_assert(logger_queue_flush(q, 60000));
   }
-  log_queue_nudge(q);
-  ck_assert(log_queue_close(q, 60000));
+  logger_queue_nudge(q);
+  ck_assert(logger_queue_close(q, 60000));
   ck_assert_uint_eq(r.lines, 5001);
   ck_assert_str_eq(r.text[4999 % 64], "1 line 4999 ");
   ck_assert_str_eq(r.text[5000 % 64], "0 -");
@@ -76,15 +76,15 @@ START_TEST(what_finds_no_room_is_counted_and_said_in_its_place) {
   say(0, 0);
   AWAIT("the reader", atomic_load(&r.inside));
   unsigned n = 1;
-  while (log_queue_lost(q) < 10) say(n++, 1000); /* does not wait */
+  while (logger_queue_lost(q) < 10) say(n++, 1000); /* does not wait */
   ck_assert_uint_gt(n, 200);
-  ck_assert(!log_queue_flush(q, 1));
+  ck_assert(!logger_queue_flush(q, 1));
   pthread_mutex_unlock(&r.gate);
-  ck_assert(log_queue_flush(q, 60000));
+  ck_assert(logger_queue_flush(q, 60000));
   ck_assert_uint_eq(r.lines, n - 10 + 1);
   ck_assert_ptr_nonnull(strstr(r.text[(r.lines - 1) % 64], "2 10 lines of the log were lost"));
   say(n, 0);
-  ck_assert(log_queue_close(q, 60000));
+  ck_assert(logger_queue_close(q, 60000));
   ck_assert_uint_eq(r.lines, n - 10 + 2);
 }
 END_TEST
@@ -94,11 +94,11 @@ START_TEST(what_the_log_refuses_is_said_before_the_next_line_that_it_takes) {
   say(1, 0);
   say(2, 0);
   say(3, 0);
-  ck_assert(log_queue_flush(q, 60000));
-  ck_assert_uint_eq(log_queue_lost(q), 3);
+  ck_assert(logger_queue_flush(q, 60000));
+  ck_assert_uint_eq(logger_queue_lost(q), 3);
   ck_assert_uint_eq(r.lines, 0);
   say(4, 0);
-  ck_assert(log_queue_close(q, 60000));
+  ck_assert(logger_queue_close(q, 60000));
   ck_assert_uint_eq(r.lines, 2);
   ck_assert_ptr_nonnull(strstr(r.text[0], "2 3 lines of the log were lost"));
   ck_assert_str_eq(r.text[1], "1 line 4 ");
@@ -110,7 +110,7 @@ START_TEST(the_end_waits_for_a_reader_that_hangs_only_so_long) {
   say(1, 0);
   say(2, 0);
   AWAIT("the reader", atomic_load(&r.inside));
-  ck_assert(!log_queue_close(q, 20));
+  ck_assert(!logger_queue_close(q, 20));
   ck_assert(!r.done);
   pthread_mutex_unlock(&r.gate); /* the line that was under way; no other follows */
   AWAIT("the end", atomic_load(&r.done));
@@ -119,10 +119,10 @@ START_TEST(the_end_waits_for_a_reader_that_hangs_only_so_long) {
 END_TEST
 
 START_TEST(a_queue_that_was_not_used_starts_no_thread) {
-  ck_assert(log_queue_flush(q, 0));
-  ck_assert(log_queue_close(q, 0));
+  ck_assert(logger_queue_flush(q, 0));
+  ck_assert(logger_queue_close(q, 0));
   ck_assert(r.done);
-  ck_assert(log_queue_close(NULL, 0));
+  ck_assert(logger_queue_close(NULL, 0));
   ck_assert_uint_eq(r.lines, 0);
 }
 END_TEST

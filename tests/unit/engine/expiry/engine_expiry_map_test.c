@@ -11,21 +11,21 @@
 #define MS 1000000ull
 #define KEYS 3000
 
-static struct due_map map;
+static struct expiry_map map;
 
 static void note(uint8_t ns, const void *key, size_t klen, uint64_t ms) {
-  struct due_span s = {.due_ms = ms};
-  due_key_make(&s.first, ns, key, klen);
+  struct expiry_span s = {.due_ms = ms};
+  expiry_key_make(&s.first, ns, key, klen);
   s.last = s.first;
-  due_map_note(&map, &s);
+  expiry_map_add(&map, &s);
 }
 
 /* When a sweep would come to it; 0: never. */
 static uint64_t due(uint8_t ns, const void *key, size_t klen) {
-  struct due_key end;
-  for (const struct due_span *s = map.spans; s < map.spans + map.n; s++) {
+  struct expiry_key end;
+  for (const struct expiry_span *s = map.spans; s < map.spans + map.n; s++) {
     if (s->first.bytes[0] != ns) continue;
-    const dw_range r = due_span_range(s, &end);
+    const dw_range r = expiry_span_range(s, &end);
     if (key_cmp(key, klen, r.from, r.from_len) >= 0 && (!r.to || key_cmp(key, klen, r.to, r.to_len) < 0))
       return s->due_ms;
   }
@@ -68,21 +68,21 @@ END_TEST
 START_TEST(reads_go_by_the_earliest_that_it_can_be_and_a_promotion_by_the_latest) {
   struct primary_clock c = {0};
   ck_assert_uint_eq(primary_clock_now(&c, 50 * MS), 0);
-  primary_clock_told(&c, 90000 * MS, 30 * MS, 100 * MS);
+  primary_clock_report(&c, 90000 * MS, 30 * MS, 100 * MS);
   primary_clock_block(&c, 80000 * MS, 200 * MS); /* of a backlog */
   ck_assert_uint_eq(primary_clock_now(&c, 2100 * MS), 92000 * MS);
   ck_assert_uint_eq(primary_clock_latest(&c, 2100 * MS), 92032 * MS);
-  primary_clock_told(&c, 91900 * MS, MS, 2100 * MS);
+  primary_clock_report(&c, 91900 * MS, MS, 2100 * MS);
   ck_assert_uint_eq(primary_clock_now(&c, 2150 * MS), 92000 * MS);
   ck_assert_uint_eq(primary_clock_latest(&c, 2150 * MS), 92000 * MS);
-  primary_clock_told(&c, 50000 * MS, MS, 2200 * MS); /* another primary */
+  primary_clock_report(&c, 50000 * MS, MS, 2200 * MS); /* another primary */
   ck_assert_uint_eq(primary_clock_now(&c, 2200 * MS), 50000 * MS);
-  primary_clock_told(&c, 53000 * MS, 3000 * MS, 5200 * MS); /* the question was slow */
+  primary_clock_report(&c, 53000 * MS, 3000 * MS, 5200 * MS); /* the question was slow */
   ck_assert_uint_eq(primary_clock_latest(&c, 5200 * MS), 53004 * MS);
-  primary_clock_told(&c, 53000 * MS, 3000 * MS, 8200 * MS); /* the answer was */
+  primary_clock_report(&c, 53000 * MS, 3000 * MS, 8200 * MS); /* the answer was */
   primary_clock_block(&c, 56000 * MS, 8200 * MS);
   ck_assert_uint_eq(primary_clock_latest(&c, 8200 * MS), 56000 * MS);
-  primary_clock_told(&c, UINT64_MAX, UINT64_MAX, 9000 * MS);
+  primary_clock_report(&c, UINT64_MAX, UINT64_MAX, 9000 * MS);
   ck_assert_uint_eq(primary_clock_latest(&c, 9100 * MS), UINT64_MAX);
 }
 END_TEST

@@ -204,13 +204,13 @@ START_TEST(a_follower_that_restarts_without_a_primary_keeps_counting_time) {
 END_TEST
 
 START_TEST(the_saved_time_never_runs_ahead_after_a_clock_jump) {
-  const struct clock_note note = {.time = 5000, .mono = 100, .wall = 9000};
-  ck_assert_uint_eq(clock_note_time(&note, 130, 9030), 5030);
-  ck_assert_uint_eq(clock_note_time(&note, 130, 99000), 5030); /* the wall clock jumped ahead */
-  ck_assert_uint_eq(clock_note_time(&note, 130, 0), 5000);     /* or back */
-  ck_assert_uint_eq(clock_note_time(&note, 20, 9030), 5000);   /* the monotonic clock is shifted back */
-  ck_assert_uint_eq(clock_note_time(&note, 7000, 9030), 5030); /* or ahead */
-  ck_assert_uint_eq(clock_note_time(&(struct clock_note){0}, 130, 9030), 0);
+  const struct saved_clock note = {.time = 5000, .mono = 100, .wall = 9000};
+  ck_assert_uint_eq(clock_file_time(&note, 130, 9030), 5030);
+  ck_assert_uint_eq(clock_file_time(&note, 130, 99000), 5030); /* the wall clock jumped ahead */
+  ck_assert_uint_eq(clock_file_time(&note, 130, 0), 5000);     /* or back */
+  ck_assert_uint_eq(clock_file_time(&note, 20, 9030), 5000);   /* the monotonic clock is shifted back */
+  ck_assert_uint_eq(clock_file_time(&note, 7000, 9030), 5030); /* or ahead */
+  ck_assert_uint_eq(clock_file_time(&(struct saved_clock){0}, 130, 9030), 0);
 }
 END_TEST
 
@@ -248,7 +248,7 @@ START_TEST(what_has_ended_is_deleted_also_by_the_next_opening) {
   sweep_a_while();
   ck_assert_uint_eq(stored(""), 10);
   ck_assert(status()->expired_keys == living + 2000 && status()->evicted_keys == 0);
-  ck_assert_uint_eq(sweep_due_next(e), UINT64_MAX);
+  ck_assert_uint_eq(sweep_expired_next(e), UINT64_MAX);
 }
 END_TEST
 
@@ -335,17 +335,17 @@ START_TEST(a_value_that_has_no_room_by_itself_goes_alone) {
 END_TEST
 
 START_TEST(writers_wait_only_where_they_outrun_the_lid) {
-  static struct lid l = {.max_bytes = 1000};
-  lid_begin(&l, 5000, 0);
-  lid_see(&l, 1, 800);
-  lid_passed(&l, 0);
-  ck_assert(!lid_behind(&l, 9000)); /* they may overwrite */
-  lid_begin(&l, 9000, 0);
-  for (unsigned i = 0; i < 11; i++) lid_see(&l, i, 100);
-  lid_passed(&l, 0);
-  ck_assert(!lid_behind(&l, 9100) && lid_behind(&l, 9200));
-  lid_evicted(&l, 200);
-  ck_assert(!lid_behind(&l, 9200));
+  static struct eviction l = {.max_bytes = 1000};
+  eviction_begin(&l, 5000, 0);
+  eviction_visit(&l, 1, 800);
+  eviction_scan_done(&l, 0);
+  ck_assert(!eviction_behind(&l, 9000)); /* they may overwrite */
+  eviction_begin(&l, 9000, 0);
+  for (unsigned i = 0; i < 11; i++) eviction_visit(&l, i, 100);
+  eviction_scan_done(&l, 0);
+  ck_assert(!eviction_behind(&l, 9100) && eviction_behind(&l, 9200));
+  eviction_evicted(&l, 200);
+  ck_assert(!eviction_behind(&l, 9200));
 }
 END_TEST
 

@@ -18,10 +18,10 @@
 #define NOW_NS (100 * DAY_MS * 1000000)
 
 static struct known_nodes known;
-static struct upgrade_verdict verdict;
+static struct upgrade_decision verdict;
 
-static struct upgrade_question question(void) {
-  return (struct upgrade_question){.format = 2, .known = &known, .wall_ns = NOW_NS, .retain_ms = DAY_MS};
+static struct upgrade_input question(void) {
+  return (struct upgrade_input){.format = 2, .known = &known, .wall_ns = NOW_NS, .retain_ms = DAY_MS};
 }
 
 static void meet(uint64_t id, const char *address, uint8_t reads, uint64_t ago_ms) {
@@ -31,111 +31,111 @@ static void meet(uint64_t id, const char *address, uint8_t reads, uint64_t ago_m
   snprintf(k->address, sizeof k->address, "%s", address);
 }
 
-static const char *holders(const struct upgrade_question *q) {
+static const char *blockers(const struct upgrade_input *q) {
   static char text[UPGRADE_TEXT_BYTES];
-  upgrade_judge(q, &verdict);
-  return upgrade_holders(&verdict, text);
+  upgrade_evaluate(q, &verdict);
+  return upgrade_describe_blockers(&verdict, text);
 }
 
 START_TEST(everybody_who_may_have_to_read_it_is_asked) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
-  ck_assert_str_eq(holders(&q), "");
+  ck_assert_str_eq(blockers(&q), "");
   ck_assert(verdict.may);
   meet(7, "10.0.0.7:40000", 0, 60000);
   known_nodes_find(&known, 7)->follower = true;
-  ck_assert_str_eq(holders(&q), "node 7 (10.0.0.7:40000), which has not said that it reads more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 7 (10.0.0.7:40000), which has not said that it reads more than format 1");
   ck_assert(!verdict.may);
   meet(8, "db8:7000", 1, 60000);
   known_nodes_find(&known, 8)->member = true;
-  ck_assert_str_eq(holders(&q),
+  ck_assert_str_eq(blockers(&q),
                    "node 7 (10.0.0.7:40000), which has not said that it reads more than format 1, and 1 more");
   known_nodes_find(&known, 7)->reads = known_nodes_find(&known, 7)->all_read = 2;
-  ck_assert_str_eq(holders(&q), "node 8 (db8:7000), which reads no more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which reads no more than format 1");
   ck_assert_uint_eq(verdict.count, 2);
   ck_assert(verdict.node[0].node_id == 8 && verdict.node[0].holds && !verdict.node[1].holds);
   known_nodes_find(&known, 8)->reads = known_nodes_find(&known, 8)->all_read = 3;
-  holders(&q);
+  blockers(&q);
   ck_assert(verdict.may);
 }
 END_TEST
 
 START_TEST(who_is_away_for_longer_than_log_is_kept_is_not_asked_but_for_peers) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
   meet(7, "10.0.0.7:40000", 0, DAY_MS + 1);
   known_nodes_find(&known, 7)->follower = true;
   meet(8, "db8:7000", 0, 50 * DAY_MS);
   known_nodes_find(&known, 8)->peer = true;
-  holders(&q);
+  blockers(&q);
   ck_assert(verdict.may);
   q.peers = "db8:7000";
-  ck_assert_str_eq(holders(&q), "node 8 (db8:7000), which has not said that it reads more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which has not said that it reads more than format 1");
 }
 END_TEST
 
 START_TEST(a_peer_that_has_never_answered_holds_it_up) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
   meet(8, "db8:7000", 2, 0);
   known_nodes_find(&known, 8)->peer = true;
   q.peers = "db8:7000, db8:70001";
-  ck_assert_str_eq(holders(&q), "the node at db8:70001, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db8:70001, which has never answered");
   q.peers = "db8:700 db8:7000";
-  ck_assert_str_eq(holders(&q), "the node at db8:700, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db8:700, which has never answered");
   q.peers = "db8:7000";
-  holders(&q);
+  blockers(&q);
   ck_assert(verdict.may);
   q.peers = "db8:7000,db9:7000"; /* the same list on all nodes, this one included */
   q.listen = "db9:700";
-  ck_assert_str_eq(holders(&q), "the node at db9:7000, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db9:7000, which has never answered");
   q.listen = "db9:7000";
-  ck_assert_str_eq(holders(&q), "");
+  ck_assert_str_eq(blockers(&q), "");
   ck_assert_uint_eq(verdict.count, 1);
 }
 END_TEST
 
 START_TEST(it_waits_where_followers_may_have_been_forgotten_and_for_nobody_once_somebody_says_finish) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
   q.unsure = true;
-  ck_assert_ptr_nonnull(strstr(holders(&q), "may have had"));
+  ck_assert_ptr_nonnull(strstr(blockers(&q), "may have had"));
   ck_assert(!verdict.may);
   meet(7, "", 0, 0);
   known_nodes_find(&known, 7)->follower = true;
   q.peers = "db9:1";
   q.finish = true;
-  ck_assert_str_eq(holders(&q), "");
+  ck_assert_str_eq(blockers(&q), "");
   ck_assert(verdict.may);
   ck_assert_uint_eq(verdict.count, 2);
 }
 END_TEST
 
 START_TEST(a_relay_holds_it_up_for_who_follows_it_but_reads_it_itself) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
   meet(7, "db7:7000", 2, 0);
   known_nodes_find(&known, 7)->follower = true;
   known_nodes_find(&known, 7)->all_read = 1;
-  ck_assert_str_eq(holders(&q), "a follower of node 7 (db7:7000), whose status names it");
+  ck_assert_str_eq(blockers(&q), "a follower of node 7 (db7:7000), whose status names it");
   ck_assert(!verdict.may);
   q.finish = true;
-  holders(&q);
+  blockers(&q);
   ck_assert(verdict.may);
   ck_assert_uint_eq(verdict.readers, 1); /* it acknowledges what comes next */
 }
 END_TEST
 
 START_TEST(more_nodes_than_are_shown_are_counted) {
-  struct upgrade_question q = question();
+  struct upgrade_input q = question();
   known.count = 0;
   for (uint64_t i = 1; i <= KNOWN_NODES_MAX; i++) {
     meet(i, "", i > 100 ? 0 : 2, 0);
     known_nodes_find(&known, i)->follower = true;
   }
-  holders(&q);
+  blockers(&q);
   ck_assert_uint_eq(verdict.count, UPGRADE_NODES_MAX);
-  ck_assert_uint_eq(verdict.holders, KNOWN_NODES_MAX - 100);
+  ck_assert_uint_eq(verdict.blockers, KNOWN_NODES_MAX - 100);
   ck_assert(verdict.node[UPGRADE_NODES_MAX - 1].holds);
 }
 END_TEST
@@ -416,7 +416,7 @@ static void expect_value(const char *key, const char *val, size_t n) {
 }
 
 START_TEST(a_users_value_that_begins_with_the_tag_is_read_as_it_was_given) {
-  static char val[WRITE_AHEAD_BYTES + 1];
+  static char val[LARGE_WRITE_BYTES + 1];
   const size_t sizes[] = {8, 9, 10, 30, 2000, sizeof val};
   dw_batch *b = dw_batch_create();
   upgrade();

@@ -344,7 +344,7 @@ START_TEST(an_older_checkpoint_is_refused_without_a_command_where_the_log_was_tr
     ck_assert_int_eq(engine_part(e, &parting, NULL), DW_OK);
     char cp[5000];
     snprintf(cp, sizeof cp, "cp -a %s %s", copy.path, store);
-    held_dir_names(cp, sizeof cp); /* another process has other descriptors */
+    dir_handle_restore_names(cp, sizeof cp); /* another process has other descriptors */
     ck_assert_int_eq(system(cp), 0);
     ck_assert_int_eq(engine_install(e, &cluster, &copy.pos), command ? DW_OK : DW_DIVERGED);
     if (!command) ck_assert_ptr_nonnull(strstr(dw_last_error(), "trimmed between them"));

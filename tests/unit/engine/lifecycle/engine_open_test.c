@@ -249,7 +249,7 @@ static void note(const char *what, const char *path) {
   pthread_mutex_lock(&recording);
   char *text = events[event_count++ % 64];
   snprintf(text, 400, "%s %s", what, path);
-  held_dir_names(text, 400);
+  dir_handle_restore_names(text, 400);
   pthread_mutex_unlock(&recording);
 }
 

@@ -6,7 +6,7 @@
 #define GIB (1ull << 30)
 
 static struct reserve_plan plan;
-static struct room_in disk;
+static struct space_in disk;
 static struct store_health store;
 static struct reserve_in in;
 static struct reserve_out out;
@@ -26,7 +26,7 @@ static bool urgent(void) {
 
 static void setup(void) {
   plan = (struct reserve_plan){0};
-  disk = (struct room_in){.total = 400 * MIB, .free = 280 * MIB, .segment_bytes = 4 * MIB, .memtable_bytes = 8 * MIB};
+  disk = (struct space_in){.total = 400 * MIB, .free = 280 * MIB, .segment_bytes = 4 * MIB, .memtable_bytes = 8 * MIB};
   store = (struct store_health){.sst_bytes = 100 * MIB};
   in = (struct reserve_in){.disk = &disk, .store = &store};
   step(250);

@@ -35,9 +35,9 @@ static uint64_t left_at(const struct disk *d, uint64_t s) {
 }
 
 static struct disk_forecast see(uint64_t left) {
-  disk_trend_see(&trend, left, TOTAL, (1000 + now_s) * SEC);
+  disk_trend_add_sample(&trend, left, TOTAL, (1000 + now_s) * SEC);
   now_s += 5;
-  return disk_trend_foresee(&trend);
+  return disk_trend_forecast(&trend);
 }
 
 static struct disk_forecast watch(const struct disk *d, uint64_t until_s) {
@@ -130,23 +130,23 @@ START_TEST(another_disk_and_a_long_pause_begin_anew) {
   now_s += MINUTE_S;
   ck_assert(!see(left_at(&d, now_s)).grows);
   ck_assert(watch(&d, 5 * MINUTE_S).grows);
-  disk_trend_see(&trend, left_at(&d, now_s), 2 * TOTAL, (1000 + now_s) * SEC);
-  ck_assert(!disk_trend_foresee(&trend).grows);
-  ck_assert_uint_eq(disk_trend_foresee(&trend).watched_ms, 0);
+  disk_trend_add_sample(&trend, left_at(&d, now_s), 2 * TOTAL, (1000 + now_s) * SEC);
+  ck_assert(!disk_trend_forecast(&trend).grows);
+  ck_assert_uint_eq(disk_trend_forecast(&trend).watched_ms, 0);
 }
 END_TEST
 
 START_TEST(doubts_age_until_what_was_remembered_commits) {
-  struct doubt_watch w = {0};
-  ck_assert_uint_eq(doubt_watch(&w, 1, 10, 0, 5 * SEC), 0);
-  ck_assert_uint_eq(doubt_watch(&w, 1, 10, 12, 6 * SEC), 0);
-  ck_assert_uint_eq(doubt_watch(&w, 1, 10, 15, 8 * SEC), 2 * SEC);
-  ck_assert_uint_eq(doubt_watch(&w, 1, 11, 15, 9 * SEC), 3 * SEC);
-  ck_assert_uint_eq(doubt_watch(&w, 1, 12, 15, 10 * SEC), 0); /* 13 may have been answered just now */
-  ck_assert_uint_eq(doubt_watch(&w, 1, 12, 15, 11 * SEC), SEC);
-  ck_assert_uint_eq(doubt_watch(&w, 2, 12, 15, 12 * SEC), 0); /* other writes under the same numbers */
-  ck_assert_uint_eq(doubt_watch(&w, 2, 15, 15, 13 * SEC), 0);
-  ck_assert_uint_eq(doubt_watch(&w, 2, 15, 15, 14 * SEC), 0);
+  struct in_doubt_timer w = {0};
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 0, 5 * SEC), 0);
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 12, 6 * SEC), 0);
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 15, 8 * SEC), 2 * SEC);
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 11, 15, 9 * SEC), 3 * SEC);
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 12, 15, 10 * SEC), 0); /* 13 may have been answered just now */
+  ck_assert_uint_eq(in_doubt_timer(&w, 1, 12, 15, 11 * SEC), SEC);
+  ck_assert_uint_eq(in_doubt_timer(&w, 2, 12, 15, 12 * SEC), 0); /* other writes under the same numbers */
+  ck_assert_uint_eq(in_doubt_timer(&w, 2, 15, 15, 13 * SEC), 0);
+  ck_assert_uint_eq(in_doubt_timer(&w, 2, 15, 15, 14 * SEC), 0);
 }
 END_TEST
 
@@ -168,7 +168,7 @@ static int own_disk(struct env *env, const char *path, struct env_space *space) 
 START_TEST(an_engine_watches_its_disk_whether_anybody_asks_or_not) {
   struct env_ops ops = *env_posix()->ops;
   struct env env = {&ops};
-  struct disk_outlook d;
+  struct disk_usage_report d;
   ops.mono_ns = own_clock;
   ops.disk_space = own_disk;
   engine_fixture_start();
@@ -177,9 +177,9 @@ START_TEST(an_engine_watches_its_disk_whether_anybody_asks_or_not) {
   open_engine();
   for (; now_s <= 2 * MINUTE_S; now_s++) {
     while (engine_step(e)) continue;
-    if (_i) engine_disk_outlook(e, &d);
+    if (_i) engine_disk_usage(e, &d);
   }
-  engine_disk_outlook(e, &d);
+  engine_disk_usage(e, &d);
   engine_fixture_end();
   ck_assert(d.total_bytes == TOTAL && d.free_bytes == 54 * GB && !d.full && d.forecast.grows);
   ck_assert_uint_eq(d.left_bytes, 54 * GB - options.memtable_bytes);
@@ -189,22 +189,22 @@ START_TEST(an_engine_watches_its_disk_whether_anybody_asks_or_not) {
 END_TEST
 
 START_TEST(nothing_is_left_while_writes_are_refused_whatever_the_disk_says) {
-  struct disk_outlook d;
+  struct disk_usage_report d;
   static const char value[4096];
   int rc = DW_OK;
   engine_fixture_start();
   config.env = fault_env_env(faults);
   options.zstd_level = 0;
   open_engine();
-  AWAIT("a look at the disk", (engine_disk_outlook(e, &d), d.total_bytes));
+  AWAIT("a look at the disk", (engine_disk_usage(e, &d), d.total_bytes));
   ck_assert(!d.full && d.left_bytes > 0);
   fault_env_fail(faults, FAULT_ALLOCATE, 1, DW_NO_SPACE, true);
   for (int i = 0; i < 10000 && rc == DW_OK; i++) rc = dw_put(e, NULL, "k", 1, value, sizeof value, NULL);
   ck_assert_int_eq(rc, DW_NO_SPACE);
-  engine_disk_outlook(e, &d);
+  engine_disk_usage(e, &d);
   ck_assert(d.full && d.left_bytes == 0 && d.free_bytes > 0);
   fault_env_fail(faults, FAULT_ALLOCATE, 0, DW_OK, false);
-  AWAIT("room", (engine_disk_outlook(e, &d), !d.full && d.left_bytes > 0));
+  AWAIT("room", (engine_disk_usage(e, &d), !d.full && d.left_bytes > 0));
   engine_fixture_end();
 }
 END_TEST

@@ -154,19 +154,19 @@ START_TEST(segments_are_small_where_there_is_little_data_and_little_is_written) 
 }
 END_TEST
 
-static struct room judge(const struct room_in *in_) {
-  struct room r;
-  room_judge(in_, &r);
+static struct space judge(const struct space_in *in_) {
+  struct space r;
+  disk_space_evaluate(in_, &r);
   return r;
 }
 
 START_TEST(the_log_leaves_the_store_some_room_and_what_nobody_needs_makes_more_before_that) {
-  struct room_in d = {.free = 5000 * MB,
-                      .total = 10000 * MB,
-                      .segment_bytes = 10 * MB,
-                      .memtable_bytes = 50 * MB,
-                      .store_bytes = 1000 * MB};
-  struct room r = judge(&d);
+  struct space_in d = {.free = 5000 * MB,
+                       .total = 10000 * MB,
+                       .segment_bytes = 10 * MB,
+                       .memtable_bytes = 50 * MB,
+                       .store_bytes = 1000 * MB};
+  struct space r = judge(&d);
   ck_assert_uint_eq(r.lacking, 0);
   ck_assert_uint_eq(r.needed, 0);
   d.free = 100 * MB; /* a memtable, twice what is merged, two segments: 170 */
@@ -185,7 +185,7 @@ START_TEST(the_log_leaves_the_store_some_room_and_what_nobody_needs_makes_more_b
 END_TEST
 
 START_TEST(where_nobody_can_tell_how_full_the_disk_is_only_a_refusal_counts) {
-  struct room_in d = {.free = UINT64_MAX, .segment_bytes = 10 * MB, .memtable_bytes = 50 * MB};
+  struct space_in d = {.free = UINT64_MAX, .segment_bytes = 10 * MB, .memtable_bytes = 50 * MB};
   ck_assert_uint_eq(judge(&d).lacking, 0);
   ck_assert_uint_eq(judge(&d).for_log, UINT64_MAX);
   d.store_refused = true;
@@ -194,35 +194,35 @@ START_TEST(where_nobody_can_tell_how_full_the_disk_is_only_a_refusal_counts) {
 END_TEST
 
 START_TEST(a_refusal_says_how_much_is_needed_and_what_holds_the_disk) {
-  struct room_in d = {.free = 20 * MB,
-                      .total = 300 * MB,
-                      .segment_bytes = 16 * MB,
-                      .memtable_bytes = 16 * MB,
-                      .store_bytes = 40 * MB,
-                      .log_refused = true};
+  struct space_in d = {.free = 20 * MB,
+                       .total = 300 * MB,
+                       .segment_bytes = 16 * MB,
+                       .memtable_bytes = 16 * MB,
+                       .store_bytes = 40 * MB,
+                       .log_refused = true};
   struct retention_share s = {.log = 32 * MB, .connected = 128 * MB};
   char text[256];
-  room_describe(&d, &s, "/data", "system", text, sizeof text);
+  disk_space_describe(&d, &s, "/data", "system", text, sizeof text);
   ck_assert_str_eq(text,
                    "No space left for /data: 12 MB more have to be free; log 160 MB (32 for replay, 128 for connected "
                    "followers), data 40 MB, other files 80 MB");
   d.free = 100 * MB; /* it seems that there is enough */
-  room_describe(&d, &s, "/data", "/data/x: Disk quota exceeded", text, sizeof text);
+  disk_space_describe(&d, &s, "/data", "/data/x: Disk quota exceeded", text, sizeof text);
   ck_assert_ptr_eq(strstr(text, "/data/x: Disk quota exceeded; try again once there is space; log 160 MB"), text);
   char dir[3000];
   memset(dir, 'd', sizeof dir);
   dir[sizeof dir - 1] = '\0';
-  d = (struct room_in){.free = 0,
-                       .total = 900000 * MB,
-                       .segment_bytes = 64 * MB,
-                       .memtable_bytes = 64 * MB,
-                       .store_bytes = 500000 * MB,
-                       .log_refused = true};
+  d = (struct space_in){.free = 0,
+                        .total = 900000 * MB,
+                        .segment_bytes = 64 * MB,
+                        .memtable_bytes = 64 * MB,
+                        .store_bytes = 500000 * MB,
+                        .log_refused = true};
   s = (struct retention_share){100000 * MB, 100000 * MB, 100000 * MB};
-  room_describe(&d, &s, dir, "system", text, sizeof text);
+  disk_space_describe(&d, &s, dir, "system", text, sizeof text);
   ck_assert_ptr_nonnull(strstr(text, ", other files 100000 MB"));
   d.free = UINT64_MAX;
-  room_describe(&d, &s, dir, dir, text, sizeof text);
+  disk_space_describe(&d, &s, dir, dir, text, sizeof text);
   ck_assert_ptr_nonnull(strstr(text, ", data 500000 MB"));
 }
 END_TEST

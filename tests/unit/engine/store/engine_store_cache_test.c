@@ -15,24 +15,24 @@
 /* ---- by itself ------------------------------------------------------------------------------ */
 
 #define LIMIT (1u << 20)
-static struct store_cache *c;
+static struct row_cache *c;
 static struct readers readers;
 
 static void setup_alone(void) {
-  c = store_cache_new(LIMIT);
+  c = row_cache_new(LIMIT);
   ck_assert_ptr_nonnull(c);
 }
 
 static void teardown_alone(void) {
-  store_cache_free(c);
+  row_cache_free(c);
 }
 
 static bool keep(uint64_t ticket, const char *key, const char *val) {
-  return store_cache_keep(c, ticket, hash64(key, strlen(key)), key, strlen(key), val, strlen(val));
+  return row_cache_insert(c, ticket, hash64(key, strlen(key)), key, strlen(key), val, strlen(val));
 }
 
 static uint64_t ask(const char *key) {
-  return store_cache_ask(c, hash64(key, strlen(key)));
+  return row_cache_ticket(c, hash64(key, strlen(key)));
 }
 
 static const char *find(const char *key) {
@@ -40,7 +40,7 @@ static const char *find(const char *key) {
   const char *val;
   size_t n;
   unsigned ticket = readers_enter(&readers);
-  bool found = store_cache_find(c, ticket / 2, hash64(key, strlen(key)), key, strlen(key), &val, &n);
+  bool found = row_cache_find(c, ticket / 2, hash64(key, strlen(key)), key, strlen(key), &val, &n);
   if (found) snprintf(out, sizeof out, "%.*s", (int)n, val);
   readers_leave(&readers, ticket);
   return found ? out : "-";
@@ -61,12 +61,12 @@ START_TEST(what_was_brought_is_found_until_it_is_forgotten) {
   keep(ask(other), other, "");
   ck_assert_str_eq(find(key), "1");
   ck_assert_str_eq(find(other), "");
-  store_cache_forget(c, &body, 1);
+  row_cache_invalidate(c, &body, 1);
   ck_assert_str_eq(find(key), "-");
   ck_assert_str_eq(find(other), "");
-  store_cache_close(c, NULL, 0);
+  row_cache_suspend(c, NULL, 0);
   ck_assert_str_eq(find(other), "-");
-  store_cache_open(c);
+  row_cache_resume(c);
   keep(ask(key), key, "2");
   ck_assert_str_eq(find(key), "2");
   batch_free(&b);
@@ -78,20 +78,20 @@ START_TEST(who_was_overtaken_by_a_write_brings_nothing) {
   const char key[] = {NS_USER, 'k', 0}, other[] = {NS_USER, 'o', 0};
   struct store_body body = body_of(&b, "k");
   uint64_t ticket = ask(key); /* reads the old one, and then: */
-  store_cache_forget(c, &body, 1);
+  row_cache_invalidate(c, &body, 1);
   keep(ticket, key, "old");
   ck_assert_str_eq(find(key), "-");
   keep(ask(other), other, "there is something in it");
   ticket = ask(key);
-  store_cache_forget(c, &body, 1);
+  row_cache_invalidate(c, &body, 1);
   keep(ticket, key, "old");
   ck_assert_str_eq(find(key), "-");
   ticket = ask(key);
-  store_cache_close(c, &body, 1);
+  row_cache_suspend(c, &body, 1);
   keep(ticket, key, "old");
   keep(ask(key), key, "old"); /* the files may have it still */
   ticket = ask(key);
-  store_cache_open(c);
+  row_cache_resume(c);
   keep(ticket, key, "old");
   ck_assert_str_eq(find(key), "-");
   batch_free(&b);
@@ -106,7 +106,7 @@ static void walk(const char *prefix, unsigned n) {
   for (unsigned i = 0; i < n; i++) {
     snprintf(key, sizeof key, "%s%u", prefix, i);
     if (find(key)[0] == '-') keep(ask(key), key, val);
-    if (store_cache_wants_room(c)) store_cache_make_room(c, &readers);
+    if (row_cache_needs_eviction(c)) row_cache_evict(c, &readers);
   }
 }
 
@@ -119,7 +119,7 @@ START_TEST(it_keeps_to_its_limit_and_what_is_asked_for_stays) {
     ck_assert_str_eq(find("hot"), "1");
   }
   struct store_cache_state s;
-  store_cache_look(c, &s);
+  row_cache_stats(c, &s);
   ck_assert_uint_le(s.bytes, LIMIT);
   ck_assert_uint_gt(s.bytes, LIMIT / 2);
   ck_assert_uint_ge(s.hits, 50);
@@ -141,8 +141,8 @@ START_TEST(what_is_read_once_drives_out_nothing) {
 END_TEST
 
 START_TEST(what_a_writer_may_wait_for_does_not_grow_with_the_cache) {
-  store_cache_free(c);
-  c = store_cache_new(256u << 20);
+  row_cache_free(c);
+  c = row_cache_new(256u << 20);
   char key[16], val[8000];
   memset(val, 'v', sizeof val - 1);
   val[sizeof val - 1] = 0;
@@ -158,13 +158,13 @@ END_TEST
 
 START_TEST(a_cache_takes_memory_when_it_is_used_and_too_little_makes_none) {
   struct store_cache_state s;
-  store_cache_look(c, &s);
+  row_cache_stats(c, &s);
   ck_assert_uint_eq(s.bytes, 0);
   keep(ask("k"), "k", "v");
-  store_cache_look(c, &s);
+  row_cache_stats(c, &s);
   ck_assert_uint_gt(s.bytes, 0);
   ck_assert_uint_le(s.bytes, LIMIT / 4);
-  ck_assert_ptr_null(store_cache_new(1));
+  ck_assert_ptr_null(row_cache_new(1));
 }
 END_TEST
 

@@ -11,20 +11,20 @@
 #define CACHE_BYTES (1u << 20)
 
 static struct store_fixture f;
-static struct scans *a;
+static struct range_iters *a;
 static dw_lsn lsn;
 
 static void setup(void) {
   fixture_init(&f, FIXTURE_ROCKSDB);
   f.opt.block_cache_bytes = CACHE_BYTES;
   fixture_open(&f);
-  a = scans_new(f.store, CACHE_BYTES);
+  a = range_iters_new(f.store, CACHE_BYTES);
   ck_assert_ptr_nonnull(a);
   lsn = 0;
 }
 
 static void teardown(void) {
-  scans_free(a);
+  range_iters_free(a);
   fixture_free(&f);
 }
 
@@ -49,7 +49,7 @@ static void say(const char *key) {
   memcpy(in->data, b.body.data, b.body.len);
   if (!key) in->data[2] = NS_USER + 1; /* behind type and length */
   ck_assert_int_eq(run_make(in, 0, b.body.len, 1, &scratch, &r), DW_OK);
-  scans_changed(a, &r, 1);
+  range_iters_changed(a, &r, 1);
   run_unref(r);
   run_bytes_unref(in);
   buf_free(&scratch);
@@ -58,7 +58,7 @@ static void say(const char *key) {
 
 static struct store_iter *iter(void) {
   struct store_iter *it;
-  ck_assert_int_eq(scans_iter(a, NULL, &it), DW_OK);
+  ck_assert_int_eq(range_iters_create_iter(a, NULL, &it), DW_OK);
   return it;
 }
 
@@ -130,12 +130,12 @@ START_TEST(while_nothing_hides_a_write_nothing_is_kept) {
   put("a", "1");
   ck_assert_str_eq(all(), "a=1 ");
   struct store_iter *old = iter();
-  scans_close(a);
+  range_iters_suspend(a);
   ck_assert_str_eq(all(), "a=1 ");
   put("a", "2");
   ck_assert_str_eq(all(), "a=2 ");
   put("a", "3");
-  scans_open(a);
+  range_iters_resume(a);
   ck_assert_str_eq(all(), "a=3 ");
   ck_assert_str_eq(walked(old), "a=1 ");
   old->ops->iter_destroy(old);
@@ -211,7 +211,7 @@ START_TEST(it_moves_as_the_stores_own) {
     dw_range range = {0};
     if (some(2)) range.from = from, range.from_len = key_of(from, some(KEYS));
     if (some(2)) range.to = to, range.to_len = key_of(to, range.from ? (unsigned)atoi(from) + some(900) : some(KEYS));
-    ck_assert_int_eq(scans_iter(a, &range, &ours), DW_OK);
+    ck_assert_int_eq(range_iters_create_iter(a, &range, &ours), DW_OK);
     ck_assert_int_eq(f.ops->iter_range(f.store, NS_USER, &range, &theirs), DW_OK);
     for (unsigned moves = 1 + some(6); moves; moves--) {
       if (!some(4)) write_some(round); /* neither of them sees it */
@@ -219,7 +219,7 @@ START_TEST(it_moves_as_the_stores_own) {
     }
     ours->ops->iter_destroy(ours);
     theirs->ops->iter_destroy(theirs);
-    if (!some(50)) scans_beside(a, some(CACHE_BYTES));
+    if (!some(50)) range_iters_set_row_cache_bytes(a, some(CACHE_BYTES));
   }
 }
 END_TEST

@@ -130,10 +130,10 @@ static int see_byte(void *arg, const struct value_head *head, const char *val, s
   *(char *)arg = *val;
   return DW_OK;
 }
-static int count_up(void *arg, struct exact_view *v, dw_batch *out) {
+static int count_up(void *arg, struct write_view *v, dw_batch *out) {
   char *now = arg;
   *now = 0;
-  int rc = exact_look(v, NS_USER, "n", 1, see_byte, now);
+  int rc = write_view_get(v, NS_USER, "n", 1, see_byte, now);
   if (rc && rc != DW_NOT_FOUND) return rc;
   ++*now;
   return dw_batch_put(out, "n", 1, now, 1);
@@ -156,8 +156,9 @@ START_TEST(later_steps_of_a_counter_build_on_logged_ones_and_are_answered_once_t
   struct answer a[20] = {0};
   char n[20];
   for (int i = 0; i < 20; i++) {
-    ck_assert_int_eq(exact_write_async(e, NULL, NULL, &(struct exact_write){count_up, &n[i]}, false, on_answer, &a[i]),
-                     DW_OK);
+    ck_assert_int_eq(
+        conditional_write_async(e, NULL, NULL, &(struct conditional_write){count_up, &n[i]}, false, on_answer, &a[i]),
+        DW_OK);
     if (i == 9) step(); /* two groups */
   }
   step();
@@ -198,15 +199,17 @@ START_TEST(what_an_append_refused_is_forgotten) {
   stepwise(DW_ASYNC);
   struct answer a[3] = {0};
   char n[3];
-  ck_assert_int_eq(exact_write_async(e, NULL, NULL, &(struct exact_write){count_up, &n[0]}, false, on_answer, &a[0]),
-                   DW_OK);
+  ck_assert_int_eq(
+      conditional_write_async(e, NULL, NULL, &(struct conditional_write){count_up, &n[0]}, false, on_answer, &a[0]),
+      DW_OK);
   step();
   ck_assert(a[0].there && a[0].rc == DW_OK);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   dw_batch *b = dw_batch_create();
   ck_assert_int_eq(dw_batch_if_value(b, "n", 1, "\2", 1), DW_OK);
-  ck_assert_int_eq(exact_write_async(e, NULL, NULL, &(struct exact_write){count_up, &n[1]}, false, on_answer, &a[1]),
-                   DW_OK);
+  ck_assert_int_eq(
+      conditional_write_async(e, NULL, NULL, &(struct conditional_write){count_up, &n[1]}, false, on_answer, &a[1]),
+      DW_OK);
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[2]), DW_OK); /* stands on what is refused */
   step();
   ck_assert(a[1].there && a[1].rc == DW_NO_SPACE && a[1].lsn == 0);
@@ -215,8 +218,9 @@ START_TEST(what_an_append_refused_is_forgotten) {
   fault_env_advance(faults, 1000000000); /* it looks whether there is space again */
   step();
   a[1] = a[2] = (struct answer){0};
-  ck_assert_int_eq(exact_write_async(e, NULL, NULL, &(struct exact_write){count_up, &n[1]}, false, on_answer, &a[1]),
-                   DW_OK);
+  ck_assert_int_eq(
+      conditional_write_async(e, NULL, NULL, &(struct conditional_write){count_up, &n[1]}, false, on_answer, &a[1]),
+      DW_OK);
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[2]), DW_OK);
   step();
   ck_assert(a[1].there && a[1].rc == DW_OK && n[1] == 2);
@@ -225,7 +229,7 @@ START_TEST(what_an_append_refused_is_forgotten) {
 }
 END_TEST
 
-static int fenced_meanwhile(void *arg, struct exact_view *v, dw_batch *out) {
+static int fenced_meanwhile(void *arg, struct write_view *v, dw_batch *out) {
   (void)arg, (void)v;
   engine_cease(e); /* as another thread might, just now */
   return dw_batch_put(out, "k", 1, "v", 1);
@@ -241,8 +245,9 @@ START_TEST(who_waits_is_answered_when_this_primary_is_fenced_and_has_no_room) {
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[0]), DW_OK);
   step();
   ck_assert_int_eq(dw_batch_if_value(b, "large", 5, large, sizeof large), DW_OK);
-  ck_assert_int_eq(
-      exact_write_async(e, NULL, NULL, &(struct exact_write){fenced_meanwhile, NULL}, false, on_answer, &a[1]), DW_OK);
+  ck_assert_int_eq(conditional_write_async(e, NULL, NULL, &(struct conditional_write){fenced_meanwhile, NULL}, false,
+                                           on_answer, &a[1]),
+                   DW_OK);
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[2]), DW_OK);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   engine_step(e);
@@ -299,9 +304,9 @@ START_TEST(after_opening_the_tail_that_is_not_committed_counts) {
 }
 END_TEST
 
-static int repeat_first(void *arg, struct exact_view *v, dw_batch *out) {
+static int repeat_first(void *arg, struct write_view *v, dw_batch *out) {
   (void)arg, (void)out;
-  exact_repeats(v, 1);
+  write_view_mark_retry(v, 1);
   return DW_OK;
 }
 
@@ -315,8 +320,9 @@ START_TEST(a_repeat_of_what_is_long_committed_is_answered_at_once) {
   step();
   ck_assert(a[0].there);
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[1]), DW_OK); /* waits for followers */
-  ck_assert_int_eq(exact_write_async(e, NULL, NULL, &(struct exact_write){repeat_first, NULL}, false, on_answer, &a[2]),
-                   DW_OK);
+  ck_assert_int_eq(
+      conditional_write_async(e, NULL, NULL, &(struct conditional_write){repeat_first, NULL}, false, on_answer, &a[2]),
+      DW_OK);
   engine_step(e);
   ck_assert(!a[1].there && a[2].there && a[2].rc == DW_OK && a[2].lsn == 1);
   acks(e, 2, 2);
@@ -326,7 +332,7 @@ START_TEST(a_repeat_of_what_is_long_committed_is_answered_at_once) {
 }
 END_TEST
 
-static int fill(void *arg, struct exact_view *v, dw_batch *out) {
+static int fill(void *arg, struct write_view *v, dw_batch *out) {
   static const char much[3u << 20];
   (void)v;
   return dw_batch_put(out, arg, 1, much, sizeof much);
@@ -336,9 +342,9 @@ START_TEST(what_is_decided_goes_into_as_many_groups_as_it_needs) {
   stepwise(DW_ASYNC);
   struct answer a[4] = {0};
   for (int i = 0; i < 3; i++)
-    ck_assert_int_eq(
-        exact_write_async(e, NULL, NULL, &(struct exact_write){fill, (char *)"abc" + i}, false, on_answer, &a[i]),
-        DW_OK);
+    ck_assert_int_eq(conditional_write_async(e, NULL, NULL, &(struct conditional_write){fill, (char *)"abc" + i}, false,
+                                             on_answer, &a[i]),
+                     DW_OK);
   dw_batch *b = batch_of("d", "after all");
   ck_assert_int_eq(dw_write_async(e, NULL, b, on_answer, &a[3]), DW_OK);
   dw_batch_destroy(b);
@@ -398,7 +404,7 @@ START_TEST(who_waits_for_the_store_is_woken_without_the_clock) {
   static const char large[6000];
   open_engine();
   ck_assert_int_eq(dw_put(e, NULL, "large", 5, large, sizeof large, NULL), DW_OK);
-  crew_dismiss(&e->background.tick); /* it would wake them all, 20 ms later */
+  thread_pool_cancel(&e->background.tick); /* it would wake them all, 20 ms later */
   pthread_t t[THREADS];
   for (int i = 0; i < THREADS; i++) pthread_create(&t[i], NULL, rewrite, NULL);
   for (int i = 0; i < THREADS; i++) pthread_join(t[i], NULL);

@@ -29,7 +29,7 @@ static size_t name(char out[12], unsigned i) {
   return (size_t)snprintf(out, 12, "\1k%05u", i);
 }
 
-static void add(struct changes *t, dw_lsn lsn, uint8_t type) {
+static void add(struct recent_writes *t, dw_lsn lsn, uint8_t type) {
   struct seen *s = &all[count++];
   const unsigned from = draw(KEYS);
   s->lsn = lsn;
@@ -37,8 +37,8 @@ static void add(struct changes *t, dw_lsn lsn, uint8_t type) {
   s->klen = name(s->key, from);
   s->vlen = type == OP_DELETE_RANGE ? name(s->val, from + 1 + draw(20)) : type == OP_PUT ? draw(sizeof s->val) : 0;
   if (type == OP_PUT) memset(s->val, (int)draw(256), s->vlen);
-  changes_add(t, lsn,
-              &(struct wal_op){type, (uint8_t *)s->key, (uint32_t)s->klen, (uint8_t *)s->val, (uint32_t)s->vlen});
+  recent_writes_add(t, lsn,
+                    &(struct wal_op){type, (uint8_t *)s->key, (uint32_t)s->klen, (uint8_t *)s->val, (uint32_t)s->vlen});
 }
 
 static bool touches(const struct seen *s, const char *key, size_t klen) {
@@ -46,30 +46,30 @@ static bool touches(const struct seen *s, const char *key, size_t klen) {
   return key_cmp(s->key, s->klen, key, klen) <= 0 && key_cmp(key, klen, s->val, s->vlen) < 0;
 }
 
-static void check_key(const struct changes *t, unsigned i) {
+static void check_key(const struct recent_writes *t, unsigned i) {
   char key[12];
   const size_t klen = name(key, i);
-  const struct change *c = changes_find(t, key, klen);
+  const struct recent_write *c = recent_writes_find(t, key, klen);
   const struct seen *s = NULL;
   for (size_t k = count; k-- > 0 && !s;)
     if (touches(&all[k], key, klen)) s = &all[k];
-  if (!s || s->lsn <= changes_floor(t)) {
-    ck_assert(!c || c->lsn <= changes_floor(t));
+  if (!s || s->lsn <= recent_writes_floor(t)) {
+    ck_assert(!c || c->lsn <= recent_writes_floor(t));
     return;
   }
   ck_assert_ptr_nonnull(c);
   ck_assert_uint_eq(c->lsn, s->lsn);
   ck_assert_uint_eq(c->type, s->type);
   ck_assert_uint_eq(c->vlen, s->vlen);
-  ck_assert(c->type != OP_PUT || memcmp(changes_value(t, c), s->val, s->vlen) == 0);
+  ck_assert(c->type != OP_PUT || memcmp(recent_writes_value(t, c), s->val, s->vlen) == 0);
 }
 
 /* The newest one behind `since` that has to do with [from, to); 0: none. */
-static dw_lsn changed_within(const struct changes *t, dw_lsn since, const char *from, size_t from_n, const char *to,
-                             size_t to_n) {
-  for (size_t i = 0, n = changes_behind(t, since); i < n; i++) {
+static dw_lsn changed_within(const struct recent_writes *t, dw_lsn since, const char *from, size_t from_n,
+                             const char *to, size_t to_n) {
+  for (size_t i = 0, n = recent_writes_count_since(t, since); i < n; i++) {
     const uint8_t *key;
-    const struct change *c = changes_last(t, i, &key);
+    const struct recent_write *c = recent_writes_newest(t, i, &key);
     const bool range = c->type == OP_DELETE_RANGE;
     const void *last = range ? key + c->klen : key;
     const int ends = key_cmp(last, range ? c->vlen : c->klen, from, from_n);
@@ -78,11 +78,11 @@ static dw_lsn changed_within(const struct changes *t, dw_lsn since, const char *
   return 0;
 }
 
-static void check_range(const struct changes *t, dw_lsn end) {
+static void check_range(const struct recent_writes *t, dw_lsn end) {
   char from[12], to[12];
   const unsigned i = draw(KEYS);
   const size_t from_n = name(from, i), to_n = name(to, i + draw(30));
-  const dw_lsn since = changes_floor(t) + draw((unsigned)(end - changes_floor(t)) + 1);
+  const dw_lsn since = recent_writes_floor(t) + draw((unsigned)(end - recent_writes_floor(t)) + 1);
   dw_lsn want = 0;
   for (size_t k = 0; k < count; k++) {
     const struct seen *s = &all[k];
@@ -96,7 +96,7 @@ static void check_range(const struct changes *t, dw_lsn end) {
 
 START_TEST(it_knows_the_newest_change_of_each_key_behind_its_floor) {
   const size_t limits[] = {4u << 20, 40000, 24000};
-  struct changes *t = changes_create(limits[_i], UINT32_MAX);
+  struct recent_writes *t = recent_writes_create(limits[_i], UINT32_MAX);
   count = 0;
   state = (uint64_t)_i + 1;
   dw_lsn lsn = 0;
@@ -104,30 +104,30 @@ START_TEST(it_knows_the_newest_change_of_each_key_behind_its_floor) {
     lsn += draw(3) > 0; /* a commit has several operations */
     add(t, lsn, draw(40) == 0 ? OP_DELETE_RANGE : draw(4) == 0 ? OP_DELETE : OP_PUT);
     if (i % 50) continue;
-    ck_assert_uint_le(changes_bytes(t), limits[_i]);
+    ck_assert_uint_le(recent_writes_bytes(t), limits[_i]);
     for (unsigned k = 0; k < 20; k++) check_key(t, draw(KEYS));
     check_range(t, lsn);
   }
-  ck_assert(_i ? changes_floor(t) > 0 : changes_floor(t) == 0);
-  changes_clear(t, lsn);
-  ck_assert_ptr_null(changes_find(t, "\1k00001", 7));
-  ck_assert_uint_eq(changes_floor(t), lsn);
-  changes_destroy(t);
+  ck_assert(_i ? recent_writes_floor(t) > 0 : recent_writes_floor(t) == 0);
+  recent_writes_clear(t, lsn);
+  ck_assert_ptr_null(recent_writes_find(t, "\1k00001", 7));
+  ck_assert_uint_eq(recent_writes_floor(t), lsn);
+  recent_writes_destroy(t);
 }
 END_TEST
 
 START_TEST(a_value_that_is_too_large_is_not_kept_and_a_key_without_room_is_forgotten) {
   static uint8_t large[100000];
-  struct changes *t = changes_create(50000, 100);
+  struct recent_writes *t = recent_writes_create(50000, 100);
   const uint8_t key[] = "\1key";
-  changes_add(t, 1, &(struct wal_op){OP_PUT, key, 4, large, 101});
-  const struct change *c = changes_find(t, key, 4);
+  recent_writes_add(t, 1, &(struct wal_op){OP_PUT, key, 4, large, 101});
+  const struct recent_write *c = recent_writes_find(t, key, 4);
   ck_assert_ptr_nonnull(c);
   ck_assert(!c->kept && c->lsn == 1 && c->vlen == 101);
-  changes_add(t, 2, &(struct wal_op){OP_PUT, large, 60000, NULL, 0});
-  ck_assert_ptr_null(changes_find(t, large, 60000));
-  ck_assert_uint_eq(changes_floor(t), 2);
-  changes_destroy(t);
+  recent_writes_add(t, 2, &(struct wal_op){OP_PUT, large, 60000, NULL, 0});
+  ck_assert_ptr_null(recent_writes_find(t, large, 60000));
+  ck_assert_uint_eq(recent_writes_floor(t), 2);
+  recent_writes_destroy(t);
 }
 END_TEST
 

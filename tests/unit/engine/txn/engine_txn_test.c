@@ -389,29 +389,29 @@ END_TEST
 /* ---- what was read --------------------------------------------------------------------------------- */
 
 START_TEST(what_was_read_takes_memory_once) {
-  struct txn_reads *r = reads_create(&(dw_point){0});
+  struct txn_reads *r = read_set_create(&(dw_point){0});
   uint8_t key[5] = {NS_USER}, next[5] = {NS_USER};
   for (uint32_t round = 0; round < 3; round++)
     for (uint32_t i = 0; i < 100000; i++) {
       put_u32(key + 1, i);
-      reads_key(r, key, sizeof key);
+      read_set_add_key(r, key, sizeof key);
     }
-  ck_assert_uint_lt(reads_bytes(r), 100000 * 50);
-  reads_unref(r);
+  ck_assert_uint_lt(read_set_bytes(r), 100000 * 50);
+  read_set_unref(r);
 
-  r = reads_create(&(dw_point){0});
+  r = read_set_create(&(dw_point){0});
   for (uint32_t i = 0; i < 100000; i++) { /* one behind the other: each meets the last, and they are one */
     const uint32_t n = i * 7919u % 100000;
     next[1] = key[1] = (uint8_t)(n >> 16), next[2] = key[2] = (uint8_t)(n >> 8), next[3] = key[3] = (uint8_t)n;
     key[4] = 0, next[4] = UINT8_MAX;
-    reads_range(r, key + 1, 3, next + 1, 4);
+    read_set_add_range(r, key + 1, 3, next + 1, 4);
     if (!next[3]) continue;
     next[3]--;
-    reads_range(r, next + 1, 4, key + 1, 4);
+    read_set_add_range(r, next + 1, 4, key + 1, 4);
   }
-  reads_close(r, true);
-  ck_assert_uint_lt(reads_bytes(r), 100000 * 50);
-  reads_unref(r);
+  read_set_close(r, true);
+  ck_assert_uint_lt(read_set_bytes(r), 100000 * 50);
+  read_set_unref(r);
 }
 END_TEST
 

@@ -66,14 +66,14 @@ static struct archive_name put(const struct memlog *log, dw_lsn first, dw_lsn la
 
 /* The name of its one piece. */
 static struct base_name put_base(const struct memlog *log, dw_lsn lsn) {
-  struct hash128 piece = hash128("piece", 5);
+  struct hash128 chunk = hash128("piece", 5);
   struct base b = {.cluster = log->cluster,
                    .set = {lsn, 1},
-                   .copy = {.id = piece, .pos = archive_log_pos(log, lsn)},
-                   .pieces = 1,
-                   .hashes = &piece};
+                   .copy = {.id = chunk, .pos = archive_log_pos(log, lsn)},
+                   .chunks = 1,
+                   .hashes = &chunk};
   struct buf manifest = {0};
-  const struct base_name name = base_piece_name(&b.cluster, &b.set, &piece);
+  const struct base_name name = base_chunk_name(&b.cluster, &b.set, &chunk);
   OK(ckpt_manifest_add(&b.copy, "CURRENT", 5));
   OK(base_encode(&b, &manifest));
   OK(bucket_put(bucket, name.text, "piece", 5));
@@ -139,25 +139,25 @@ START_TEST(a_hole_is_named_until_it_is_passed_over_or_given_up) {
   put_base(&old, 65);
   ck_assert_uint_eq(problems(false, 60), 1);
   ck_assert_uint_eq(problems(false, 61), 0);
-  struct catalogue c = {0};
-  OK(catalogue_load(&c, bucket, &old.cluster, 0));
+  struct catalog c = {0};
+  OK(catalog_load(&c, bucket, &old.cluster, 0));
   OK(archive_remove_log(&c, 31, 60, NULL, NULL));
-  catalogue_free(&c);
+  catalog_free(&c);
   ck_assert_uint_eq(problems(false, 0), 0);
 }
 
 START_TEST(missing_and_foreign_objects_are_named) {
   const struct object_header all[] = {archive_put_object(bucket, &old, 1, 30),
                                       archive_put_object(bucket, &old, 31, 60)};
-  const struct base_name piece = put_base(&old, 10);
+  const struct base_name chunk = put_base(&old, 10);
   archive_put_index(bucket, all, 2);
   OK(bucket_delete(bucket, object_name(&all[1]).text));
-  OK(bucket_delete(bucket, piece.text));
+  OK(bucket_delete(bucket, chunk.text));
   OK(bucket_put(bucket, archive_name(&old.cluster, "log/core").text, "", 0));
   OK(bucket_put(bucket, archive_name(&old.cluster, "notes/a").text, "", 0));
   ck_assert_uint_eq(problems(false, 0), 6);
   NAMES(object_name(&all[1]).text);
-  NAMES(piece.text);
+  NAMES(chunk.text);
   NAMES("hole: LSN 31 to 60 ");
   NAMES("log/core");
   NAMES("notes/");
@@ -166,12 +166,12 @@ START_TEST(missing_and_foreign_objects_are_named) {
 START_TEST(a_flipped_bit_is_found_by_reading_every_byte) {
   put(&old, 1, 30), put(&old, 61, 90);
   const struct archive_name object = put(&old, 31, 60);
-  const struct base_name piece = put_base(&old, 60);
-  damage(object.text), damage(piece.text);
+  const struct base_name chunk = put_base(&old, 60);
+  damage(object.text), damage(chunk.text);
   ck_assert_uint_eq(problems(false, 0), 0);
   ck_assert_uint_eq(problems(true, 0), 4);
   NAMES(object.text);
-  NAMES(piece.text);
+  NAMES(chunk.text);
   NAMES("hole: LSN 31 to 60 ");
   NAMES("no base: ");
 }

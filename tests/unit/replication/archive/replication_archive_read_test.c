@@ -15,8 +15,8 @@
 static struct mem_env *disk;
 static struct bucket *bucket;
 static struct memlog old, new;
-static struct catalogue catalogue;
-static struct history history;
+static struct catalog catalog;
+static struct timeline timeline;
 
 static void setup(void) {
   disk = mem_env_create();
@@ -30,8 +30,8 @@ static void setup(void) {
 }
 
 static void teardown(void) {
-  history_free(&history);
-  catalogue_free(&catalogue);
+  timeline_free(&timeline);
+  catalog_free(&catalog);
   memlog_free(&old);
   memlog_free(&new);
   bucket_close(bucket);
@@ -43,12 +43,12 @@ static struct object_header put(const struct memlog *log, dw_lsn first, dw_lsn l
 }
 
 static void load(void) {
-  OK(catalogue_load(&catalogue, bucket, &old.cluster, 0));
+  OK(catalog_load(&catalog, bucket, &old.cluster, 0));
 }
 
 static int find(int kind, uint64_t value, uint64_t epoch) {
-  history_free(&history);
-  return history_find(&catalogue, &(struct history_target){kind, value, epoch}, &history);
+  timeline_free(&timeline);
+  return timeline_find(&catalog, &(struct timeline_target){kind, value, epoch}, &timeline);
 }
 
 /* Reads the history from behind commit `from` on; each block is the log's. What ended it. */
@@ -58,13 +58,13 @@ static int read_as(const struct memlog *log, dw_lsn from) {
   size_t i;
   const struct wal_pos pos = archive_log_pos(log, from);
   OK(memlog_index(log, &pos, &i));
-  int rc = archive_reader_open(&catalogue, &history, &pos, &reader);
+  int rc = archive_reader_open(&catalog, &timeline, &pos, &reader);
   if (rc) return rc;
   for (; (rc = archive_reader_next(reader, &b)) == DW_OK; i++) {
     ck_assert_mem_eq(b->bytes, log->blocks[i]->bytes, block_total_bytes(&b->h));
     wal_block_unref(b);
   }
-  if (rc == DW_NOT_FOUND) ck_assert_uint_eq(archive_reader_pos(reader).lsn, history.stop_lsn);
+  if (rc == DW_NOT_FOUND) ck_assert_uint_eq(archive_reader_pos(reader).lsn, timeline.stop_lsn);
   archive_reader_close(reader);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
@@ -86,38 +86,38 @@ static void put_fork(void) {
 
 START_TEST(an_epoch_that_begins_inside_an_object_cuts_it_and_the_rest_is_named) {
   put_fork();
-  OK(find(HISTORY_TO_END, 0, 0));
-  ck_assert(history.stop_lsn == 120 && history.stop_epoch == 2 && history.stop_ns == 214 * S && history.open_end);
-  ck_assert_uint_eq(history.left_count, 1);
-  ck_assert(history.left[0].epoch == 1 && history.left[0].from.lsn == 105 && history.left[0].last == 110);
+  OK(find(TIMELINE_TO_END, 0, 0));
+  ck_assert(timeline.stop_lsn == 120 && timeline.stop_epoch == 2 && timeline.stop_ns == 214 * S && timeline.open_end);
+  ck_assert_uint_eq(timeline.left_count, 1);
+  ck_assert(timeline.left[0].epoch == 1 && timeline.left[0].from.lsn == 105 && timeline.left[0].last == 110);
   OK(read_as(&new, 0));
   OK(read_as(&new, 103));
   OK(read_as(&new, 105));
   ck_assert_int_eq(read_as(&old, 107), DW_DIVERGED);
-  ck_assert_uint_eq(catalogue.gap_count + catalogue.fault_count, 0);
+  ck_assert_uint_eq(catalog.gap_count + catalog.fault_count, 0);
 }
 END_TEST
 
 START_TEST(two_histories_that_fit_are_both_offered) {
   put_fork();
-  ck_assert_int_eq(find(HISTORY_TO_LSN, 108, 0), DW_CONFLICT);
-  ck_assert(history.choice_count == 2 && history.choices[0].epoch == 2 && history.choices[1].ns == 108 * S);
-  OK(find(HISTORY_TO_LSN, 108, 1));
+  ck_assert_int_eq(find(TIMELINE_TO_LSN, 108, 0), DW_CONFLICT);
+  ck_assert(timeline.choice_count == 2 && timeline.choices[0].epoch == 2 && timeline.choices[1].ns == 108 * S);
+  OK(find(TIMELINE_TO_LSN, 108, 1));
   OK(read_as(&old, 0));
-  OK(find(HISTORY_TO_LSN, 108, 2));
+  OK(find(TIMELINE_TO_LSN, 108, 2));
   OK(read_as(&new, 0));
 
-  ck_assert_int_eq(find(HISTORY_TO_TIME, 107 * S + 1, 0), DW_CONFLICT);
-  ck_assert(history.choices[0].epoch == 2 && history.choices[0].lsn == 105 && history.choices[1].lsn == 107);
-  OK(find(HISTORY_TO_TIME, 107 * S + 1, 2));
-  ck_assert_uint_eq(history.stop_lsn, 105);
+  ck_assert_int_eq(find(TIMELINE_TO_TIME, 107 * S + 1, 0), DW_CONFLICT);
+  ck_assert(timeline.choices[0].epoch == 2 && timeline.choices[0].lsn == 105 && timeline.choices[1].lsn == 107);
+  OK(find(TIMELINE_TO_TIME, 107 * S + 1, 2));
+  ck_assert_uint_eq(timeline.stop_lsn, 105);
 
-  OK(find(HISTORY_TO_TIME, 105 * S, 0));
-  ck_assert(history.stop_lsn == 105 && !history.open_end);
-  OK(find(HISTORY_TO_TIME, 200 * S, 0));
-  ck_assert(history.stop_lsn == 106 && history.stop_epoch == 2);
-  OK(find(HISTORY_TO_LSN, 104, 0));
-  ck_assert_uint_eq(history.left_count, 0);
+  OK(find(TIMELINE_TO_TIME, 105 * S, 0));
+  ck_assert(timeline.stop_lsn == 105 && !timeline.open_end);
+  OK(find(TIMELINE_TO_TIME, 200 * S, 0));
+  ck_assert(timeline.stop_lsn == 106 && timeline.stop_epoch == 2);
+  OK(find(TIMELINE_TO_LSN, 104, 0));
+  ck_assert_uint_eq(timeline.left_count, 0);
 }
 END_TEST
 
@@ -125,7 +125,7 @@ START_TEST(an_old_primary_that_wrote_last_is_a_history_that_fits_the_end) {
   archive_log_write(&old, 1, 111, 300 * S, S);
   put(&old, 111, 111);
   put_fork();
-  ck_assert_int_eq(find(HISTORY_TO_END, 0, 0), DW_CONFLICT);
+  ck_assert_int_eq(find(TIMELINE_TO_END, 0, 0), DW_CONFLICT);
 }
 END_TEST
 
@@ -134,7 +134,7 @@ START_TEST(a_boundary_with_another_chain_hash_is_not_continued) {
   archive_log_fork(&twin, &old, 50);
   archive_log_write(&twin, 1, 60, 51 * S + 1, S);
   put_fork();
-  OK(find(HISTORY_TO_END, 0, 0));
+  OK(find(TIMELINE_TO_END, 0, 0));
   ck_assert_int_eq(read_as(&twin, 60), DW_DIVERGED);
   memlog_free(&twin);
 }
@@ -144,15 +144,15 @@ START_TEST(what_lies_in_a_gap_is_refused_and_what_lies_around_it_is_not) {
   put(&old, 1, 40);
   put(&old, 61, 110);
   load();
-  ck_assert(catalogue.gap_count == 1 && catalogue.gaps[0].after == 40 && catalogue.gaps[0].last == 60);
-  ck_assert_int_eq(find(HISTORY_TO_LSN, 50, 0), DW_NOT_FOUND);
+  ck_assert(catalog.gap_count == 1 && catalog.gaps[0].after == 40 && catalog.gaps[0].last == 60);
+  ck_assert_int_eq(find(TIMELINE_TO_LSN, 50, 0), DW_NOT_FOUND);
   SAYS("from LSN 41 to 60");
-  ck_assert_int_eq(find(HISTORY_TO_TIME, 50 * S, 0), DW_NOT_FOUND);
+  ck_assert_int_eq(find(TIMELINE_TO_TIME, 50 * S, 0), DW_NOT_FOUND);
   SAYS("between LSN 40 of 1970-01-01T00:00:40");
-  ck_assert_int_eq(find(HISTORY_TO_LSN, 111, 0), DW_NOT_FOUND);
-  OK(find(HISTORY_TO_TIME, 40 * S, 0));
+  ck_assert_int_eq(find(TIMELINE_TO_LSN, 111, 0), DW_NOT_FOUND);
+  OK(find(TIMELINE_TO_TIME, 40 * S, 0));
   OK(read_as(&old, 0));
-  OK(find(HISTORY_TO_END, 0, 0));
+  OK(find(TIMELINE_TO_END, 0, 0));
   ck_assert_int_eq(read_as(&old, 40), DW_DIVERGED);
   OK(read_as(&old, 60));
 }
@@ -165,9 +165,9 @@ START_TEST(damaged_missing_and_foreign_objects_are_named) {
   flip(object_name(&all[1]).text, 1000);
   OK(bucket_put(bucket, archive_name(&old.cluster, "log/holiday.jpg").text, "", 0));
   load();
-  ck_assert_uint_eq(catalogue.fault_count, 2);
-  ck_assert(catalogue.faults[0].kind == CATALOGUE_FOREIGN && strstr(catalogue.faults[0].name, "holiday.jpg"));
-  OK(find(HISTORY_TO_END, 0, 0));
+  ck_assert_uint_eq(catalog.fault_count, 2);
+  ck_assert(catalog.faults[0].kind == CATALOG_FOREIGN && strstr(catalog.faults[0].name, "holiday.jpg"));
+  OK(find(TIMELINE_TO_END, 0, 0));
   ck_assert_int_eq(read_as(&old, 0), DW_CORRUPT);
   SAYS(object_name(&all[0]).text);
   SAYS("missing");
@@ -207,11 +207,11 @@ START_TEST(a_reader_finds_what_was_merged_meanwhile_and_another_copy_of_what_is_
   flip(object_name(&small[2]).text, 1000);
   archive_put_index(bucket, small, 3);
   load();
-  OK(find(HISTORY_TO_END, 0, 0));
+  OK(find(TIMELINE_TO_END, 0, 0));
   put(&old, 1, 60);
   for (int i = 0; i < 2; i++) OK(bucket_delete(bucket, object_name(&small[i]).text));
   OK(read_as(&old, 0));
-  ck_assert(catalogue.fault_count == 1 && catalogue.faults[0].kind == CATALOGUE_DAMAGED);
+  ck_assert(catalog.fault_count == 1 && catalog.faults[0].kind == CATALOG_DAMAGED);
 }
 END_TEST
 
@@ -223,18 +223,18 @@ START_TEST(removed_log_is_no_fault_and_only_recent_days_are_read_on_request) {
     const struct object_header h = put(&new, first, first + 9);
     archive_put_index(bucket, &h, 1);
   }
-  OK(catalogue_load(&catalogue, bucket, &new.cluster, CATALOGUE_RECENT));
-  ck_assert(catalogue.object_count == 2 && catalogue.from_day == 4 && catalogue.gap_count == 0);
-  OK(catalogue_load(&catalogue, bucket, &new.cluster, 25));
-  ck_assert_uint_eq(catalogue.runs[0].from.lsn, 20);
+  OK(catalog_load(&catalog, bucket, &new.cluster, CATALOG_RECENT));
+  ck_assert(catalog.object_count == 2 && catalog.from_day == 4 && catalog.gap_count == 0);
+  OK(catalog_load(&catalog, bucket, &new.cluster, 25));
+  ck_assert_uint_eq(catalog.runs[0].from.lsn, 20);
   load();
   uint64_t objects = 0;
-  OK(archive_remove_log(&catalogue, 5, 25, &objects, NULL));
-  OK(archive_remove_log(&catalogue, 26, 100, &objects, NULL));
+  OK(archive_remove_log(&catalog, 5, 25, &objects, NULL));
+  OK(archive_remove_log(&catalog, 26, 100, &objects, NULL));
   load();
-  ck_assert(objects == 4 && catalogue.object_count == 2 && catalogue.day_count == 2 && catalogue.removed_count == 1);
-  ck_assert(catalogue.fault_count == 0 && catalogue.gap_count == 1 && catalogue.gaps[0].removed);
-  ck_assert_int_eq(find(HISTORY_TO_LSN, 30, 0), DW_NOT_FOUND);
+  ck_assert(objects == 4 && catalog.object_count == 2 && catalog.day_count == 2 && catalog.removed_count == 1);
+  ck_assert(catalog.fault_count == 0 && catalog.gap_count == 1 && catalog.gaps[0].removed);
+  ck_assert_int_eq(find(TIMELINE_TO_LSN, 30, 0), DW_NOT_FOUND);
   SAYS("has been removed");
 }
 END_TEST
@@ -249,7 +249,7 @@ START_TEST(merging_deletes_no_object_of_a_copy_that_took_the_same_epoch) {
   const struct object_header held[] = {put(&old, 11, 40), put(&old, 12, 20), put(&old, 52, 60)};
   const struct object_header other = put(&twin, 51, 55);
   load();
-  OK(merge_round(&catalogue, &(struct merge_limits){OBJECT_CLOSE_BYTES, MERGE_MANY, 0}));
+  OK(merge_round(&catalog, &(struct merge_limits){OBJECT_CLOSE_BYTES, MERGE_MANY, 0}));
   for (size_t i = 0; i < 3; i++)
     ck_assert_int_eq(bucket_get(bucket, object_name(&held[i]).text, OBJECT_MAX_BYTES, &bytes), DW_NOT_FOUND);
   OK(bucket_get(bucket, object_name(&other).text, OBJECT_MAX_BYTES, &bytes));

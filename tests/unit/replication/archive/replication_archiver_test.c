@@ -168,14 +168,14 @@ START_TEST(the_log_is_kept_for_the_archive_up_to_its_bound_and_gives_way_to_a_fu
   in.archived = 35;
   in.archive_bytes = 9 * MIB;
   ck_assert_uint_eq(retention_trim_lsn(&in), 30);
-  ck_assert_uint_eq(retention_headroom(&in, &(struct room){.spare = UINT64_MAX}), 2 * MIB);
-  ck_assert_uint_eq(retention_headroom(&in, &(struct room){.lacking = 2 * MIB}), MIB);
+  ck_assert_uint_eq(retention_headroom(&in, &(struct space){.spare = UINT64_MAX}), 2 * MIB);
+  ck_assert_uint_eq(retention_headroom(&in, &(struct space){.lacking = 2 * MIB}), MIB);
   in.lacking = 5 * MIB;
   ck_assert_uint_eq(retention_trim_lsn(&in), 50);
   in.lacking = 0;
   in.archive_bytes = 4 * MIB;
   ck_assert_uint_eq(retention_trim_lsn(&in), 60);
-  ck_assert_uint_eq(retention_headroom(&in, &(struct room){.spare = UINT64_MAX}), 0);
+  ck_assert_uint_eq(retention_headroom(&in, &(struct space){.spare = UINT64_MAX}), 0);
 }
 END_TEST
 
@@ -183,7 +183,7 @@ START_TEST(a_day_that_is_over_is_two_objects_and_an_index_that_stays) {
   struct mem_env *disk = mem_env_create();
   struct bucket *bucket;
   struct memlog log;
-  struct catalogue c = {0};
+  struct catalog c = {0};
   struct buf first = {0}, later = {0};
   mem_env_put(disk, "/mnt/other", "", 0);
   OK(bucket_open(mem_env_env(disk), "file:///mnt/archive", &bucket));
@@ -193,20 +193,20 @@ START_TEST(a_day_that_is_over_is_two_objects_and_an_index_that_stays) {
   for (dw_lsn lsn = 1; lsn <= 200; lsn++) {
     archive_put_object(bucket, &log, lsn, lsn);
     if (lsn % 4) continue;
-    OK(catalogue_load(&c, bucket, &log.cluster, CATALOGUE_RECENT));
+    OK(catalog_load(&c, bucket, &log.cluster, CATALOG_RECENT));
     OK(merge_round(&c, &(struct merge_limits){OBJECT_CLOSE_BYTES, 6, (uint32_t)((lsn - 1) / 50)}));
     if (lsn == 52) OK(bucket_get(bucket, day_index_name(&log.cluster, 0).text, MIB, &first));
   }
   OK(bucket_get(bucket, day_index_name(&log.cluster, 0).text, MIB, &later));
   ck_assert(first.len == later.len && memcmp(first.data, later.data, first.len) == 0);
-  OK(catalogue_load(&c, bucket, &log.cluster, 0));
+  OK(catalog_load(&c, bucket, &log.cluster, 0));
   ck_assert(c.run_count == 1 && c.runs[0].to.lsn == 200 && c.fault_count == 0 && c.day_count == 4);
   ck_assert_uint_eq(c.objects[6].h.from.lsn, 150);
   ck_assert_uint_le(c.object_count, 6 + 12);
   for (size_t i = 0; i < c.object_count; i++) ck_assert(c.objects[i].usable && c.objects[i].indexed);
   buf_free(&first);
   buf_free(&later);
-  catalogue_free(&c);
+  catalog_free(&c);
   memlog_free(&log);
   bucket_close(bucket);
   mem_env_destroy(disk);

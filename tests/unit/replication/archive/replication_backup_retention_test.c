@@ -23,7 +23,7 @@ static struct mem_env *disk;
 static struct bucket *buckets[2];
 static struct memlog history;
 static uint64_t now, epoch;
-static struct keep_report removed;
+static struct prune_report removed;
 
 /* The thinned archive, for a removal that is killed after so many changes. */
 static struct bucket mortal;
@@ -66,7 +66,7 @@ static int mortal_list(struct bucket *b, const char *prefix, const char *after, 
 
 static uint64_t at(const char *text) {
   uint64_t ns;
-  OK(moment_parse(text, &ns));
+  OK(rfc3339_parse(text, &ns));
   return ns;
 }
 
@@ -104,20 +104,20 @@ static void commit(unsigned commits, uint64_t step_ns, bool archived) {
 /* Returns the name of its one piece. */
 static struct base_name back_up(bool finished) {
   struct hash128 hash = hash128("piece", 5);
-  struct base b = {.cluster = history.cluster, .set = {now, 1}, .time_ns = now, .pieces = 1, .hashes = &hash};
+  struct base b = {.cluster = history.cluster, .set = {now, 1}, .time_ns = now, .chunks = 1, .hashes = &hash};
   struct buf bytes = {0};
   b.copy = (struct ckpt_manifest){.id = sim_id(now), .pos = history.end};
   OK(ckpt_manifest_add(&b.copy, "CURRENT", 5));
   OK(base_encode(&b, &bytes));
-  const struct base_name piece = base_piece_name(&b.cluster, &b.set, &hash);
+  const struct base_name chunk = base_chunk_name(&b.cluster, &b.set, &hash);
   const struct base_name last = finished ? base_manifest_name(&b) : base_unfinished_name(&b.cluster, &b.set);
   for (int i = 0; i < 2; i++) {
-    OK(bucket_put(buckets[i], piece.text, "piece", 5));
+    OK(bucket_put(buckets[i], chunk.text, "piece", 5));
     OK(bucket_put(buckets[i], last.text, bytes.data, finished ? bytes.len : 0));
   }
   ckpt_manifest_free(&b.copy);
   buf_free(&bytes);
-  return piece;
+  return chunk;
 }
 
 /* The new primary lacks the last commit. */
@@ -129,10 +129,10 @@ static void fail_over(void) {
 }
 
 static int keep_at(const char *text, uint64_t clock_ns, unsigned changes) {
-  struct keep_rule rule;
-  OK(keep_parse(text, &rule));
+  struct retention_policy rule;
+  OK(retention_parse(text, &rule));
   changes_left = changes;
-  return keep_run(&mortal, &history.cluster, &rule, clock_ns, false, NULL, NULL, &removed);
+  return prune_run(&mortal, &history.cluster, &rule, clock_ns, false, NULL, NULL, &removed);
 }
 
 static void keep(const char *text) {
@@ -140,28 +140,28 @@ static void keep(const char *text) {
 }
 
 struct view {
-  struct catalogue c;
+  struct catalog c;
   struct bases bases;
 };
 
 static struct view look(int which) {
   struct view v = {0};
   OK(bases_list(buckets[which], &history.cluster, NULL, NULL, &v.bases));
-  OK(catalogue_load(&v.c, buckets[which], &history.cluster, 0));
+  OK(catalog_load(&v.c, buckets[which], &history.cluster, 0));
   return v;
 }
 
 static void view_free(struct view *v) {
-  catalogue_free(&v->c);
+  catalog_free(&v->c);
   bases_free(&v->bases);
 }
 
 /* The commit that a restore to that time stops at; all 0: it is refused. */
-static struct history_choice stop_at(struct view *v, uint64_t ns) {
+static struct timeline_choice stop_at(struct view *v, uint64_t ns) {
   struct restore_plan plan;
-  struct history_choice stop = {0};
-  if (restore_plan_make(&v->c, &v->bases, &(struct history_target){HISTORY_TO_TIME, ns, 0}, &plan) == DW_OK)
-    stop = (struct history_choice){plan.stop_epoch, plan.stop_lsn, 0};
+  struct timeline_choice stop = {0};
+  if (restore_plan_make(&v->c, &v->bases, &(struct timeline_target){TIMELINE_TO_TIME, ns, 0}, &plan) == DW_OK)
+    stop = (struct timeline_choice){plan.stop_epoch, plan.stop_lsn, 0};
   restore_plan_free(&plan);
   return stop;
 }
@@ -189,10 +189,10 @@ static size_t check_promises(struct rng *rng, int seed) {
   struct view whole = look(WHOLE), thinned = look(THINNED);
   size_t had = 0;
   for (size_t i = promised(rng, moments); i-- > 0;) {
-    const struct history_choice was = stop_at(&whole, moments[i]), is = stop_at(&thinned, moments[i]);
+    const struct timeline_choice was = stop_at(&whole, moments[i]), is = stop_at(&thinned, moments[i]);
     had += was.lsn != 0;
     ck_assert_msg(!was.lsn || (was.lsn == is.lsn && was.epoch == is.epoch), "seed %d: %s gave LSN %d, and gives %d: %s",
-                  seed, moment_text(moments[i]).text, (int)was.lsn, (int)is.lsn, dw_error_keep().text);
+                  seed, rfc3339_format(moments[i]).text, (int)was.lsn, (int)is.lsn, dw_error_keep().text);
   }
   for (size_t i = 0; i < thinned.bases.count; i++) OK(bases_check(buckets[THINNED], &thinned.bases.all[i]));
   ck_assert_uint_eq(thinned.c.fault_count, 0);
@@ -255,13 +255,13 @@ END_TEST
 START_TEST(a_running_backup_keeps_its_pieces_and_one_that_is_long_dead_does_not) {
   struct buf bytes = {0};
   commit(1, DAY, true);
-  const struct base_name piece = back_up(false);
+  const struct base_name chunk = back_up(false);
   commit(1, 13 * DAY, true);
   keep("0d");
-  OK(bucket_get(buckets[THINNED], piece.text, 5, &bytes));
+  OK(bucket_get(buckets[THINNED], chunk.text, 5, &bytes));
   commit(1, 2 * DAY, true);
   keep("0d");
-  ck_assert_int_eq(bucket_get(buckets[THINNED], piece.text, 5, &bytes), DW_NOT_FOUND);
+  ck_assert_int_eq(bucket_get(buckets[THINNED], chunk.text, 5, &bytes), DW_NOT_FOUND);
   buf_free(&bytes);
 }
 END_TEST
@@ -269,10 +269,10 @@ END_TEST
 START_TEST(nothing_goes_for_a_base_that_is_not_whole_or_beside_one_that_cannot_be_read) {
   fifty_days();
   commit(1, DAY, true);
-  const struct base_name piece = back_up(true);
-  OK(bucket_delete(buckets[THINNED], piece.text));
+  const struct base_name chunk = back_up(true);
+  OK(bucket_delete(buckets[THINNED], chunk.text));
   ck_assert_int_eq(keep_at("0d", now, 0), DW_CORRUPT);
-  OK(bucket_put(buckets[THINNED], piece.text, "piece", 5));
+  OK(bucket_put(buckets[THINNED], chunk.text, "piece", 5));
   OK(bucket_put(buckets[THINNED], archive_name(&history.cluster, "base/1").text, "?", 1));
   ck_assert_int_eq(keep_at("0d", now, 0), DW_CORRUPT);
 }
@@ -306,7 +306,7 @@ START_TEST(a_history_that_goes_on_from_a_removed_commit_is_kept) {
   for (int i = 0; i < 3; i++) commit(1, HOUR, true);
   keep("1d");
   struct view v = look(THINNED);
-  const struct history_choice stop = stop_at(&v, now - HOUR);
+  const struct timeline_choice stop = stop_at(&v, now - HOUR);
   ck_assert_msg(stop.epoch == 2 && stop.lsn == 23, "LSN %d of epoch %d", (int)stop.lsn, (int)stop.epoch);
   view_free(&v);
 }
@@ -342,7 +342,7 @@ START_TEST(an_epoch_that_is_asked_for_does_not_end_before_an_object_that_cannot_
   OK(bucket_put(buckets[WHOLE], object_name(&other).text, "?", 1));
   for (int which = WHOLE; which <= THINNED; which++) {
     struct view v = look(which);
-    ck_assert_int_eq(restore_plan_make(&v.c, &v.bases, &(struct history_target){.epoch = 1}, &plan),
+    ck_assert_int_eq(restore_plan_make(&v.c, &v.bases, &(struct timeline_target){.epoch = 1}, &plan),
                      which == WHOLE ? DW_OK : DW_CORRUPT);
     restore_plan_free(&plan);
     view_free(&v);
@@ -356,7 +356,7 @@ START_TEST(an_epoch_that_is_asked_for_gives_no_time_between_its_log_and_a_later_
   commit(2, HOUR, false);
   back_up(true);
   struct view v = look(WHOLE);
-  const struct history_target target = {HISTORY_TO_TIME, now - HOUR, 1};
+  const struct timeline_target target = {TIMELINE_TO_TIME, now - HOUR, 1};
   ck_assert_int_eq(restore_plan_make(&v.c, &v.bases, &target, &plan), DW_NOT_FOUND);
   restore_plan_free(&plan);
   view_free(&v);
@@ -415,20 +415,20 @@ START_TEST(retention_reports_only_unlocked_objects_and_leaves_locked_ones_restor
 END_TEST
 
 START_TEST(a_write_once_bucket_gets_no_merged_objects_and_one_full_index_per_day) {
-  struct catalogue c = {0};
+  struct catalog c = {0};
   lock_from(1);
   now = at("2026-11-20T00:30Z");
   for (int i = 0; i < 30; i++) {
     commit(1, 2 * HOUR, true);
-    OK(catalogue_load(&c, &mortal, &history.cluster, CATALOGUE_RECENT));
+    OK(catalog_load(&c, &mortal, &history.cluster, CATALOG_RECENT));
     OK(merge_round(&c, &(struct merge_limits){OBJECT_CLOSE_BYTES, 3, (uint32_t)(now / DAY)}));
   }
-  OK(catalogue_load(&c, &mortal, &history.cluster, 0));
+  OK(catalog_load(&c, &mortal, &history.cluster, 0));
   ck_assert_uint_eq(c.object_count, 30);
   ck_assert_uint_eq(UINT32_MAX - changes_left, 2); /* the two indexes */
   for (size_t i = 0; i < c.object_count; i++)
     ck_assert(c.objects[i].indexed == (object_day(&c.objects[i].h) < now / DAY));
-  catalogue_free(&c);
+  catalog_free(&c);
 }
 END_TEST
 
@@ -437,19 +437,21 @@ static void ignore(void *arg, const char *sentence) {
 }
 
 START_TEST(a_cluster_counts_as_live_until_a_week_after_its_last_commit_or_backup) {
-  const struct discard_options o = {.allow_last = true, .say = ignore};
+  const struct archive_remove_options o = {.allow_last = true, .say = ignore};
   size_t clusters;
   commit(2, HOUR, true);
   back_up(true);
   commit(1, DAY, true);
-  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed), DW_INVALID);
-  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now - 8 * DAY, &o, &removed), DW_INVALID);
+  ck_assert_int_eq(archive_remove_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed),
+                   DW_INVALID);
+  ck_assert_int_eq(archive_remove_cluster(buckets[THINNED], &history.cluster, now - 8 * DAY, &o, &removed), DW_INVALID);
   now += DAY;
   back_up(false);
-  ck_assert_int_eq(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed), DW_INVALID);
+  ck_assert_int_eq(archive_remove_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY - 1, &o, &removed),
+                   DW_INVALID);
   ck_assert_uint_eq(verified().bases, 1);
-  OK(discard_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY, &o, &removed));
-  OK(catalogue_clusters(buckets[THINNED], NULL, 0, &clusters));
+  OK(archive_remove_cluster(buckets[THINNED], &history.cluster, now + 7 * DAY, &o, &removed));
+  OK(catalog_clusters(buckets[THINNED], NULL, 0, &clusters));
   ck_assert_uint_eq(clusters, 0);
 }
 END_TEST
@@ -457,11 +459,11 @@ END_TEST
 START_TEST(a_rule_has_numbers_with_units_each_once) {
   static const char *const wrong[] = {"",      "7",     "d",   "7d,",     "7d 4w", "7x",
                                       "7d,8d", "1h,1d", "-1d", "100001y", "7dd",   "99999999999999999999d"};
-  struct keep_rule rule;
-  OK(keep_parse("7Y,7d,12M,4w", &rule));
+  struct retention_policy rule;
+  OK(retention_parse("7Y,7d,12M,4w", &rule));
   ck_assert(rule.hours == 168 && rule.weeks == 4 && rule.months == 12 && rule.years == 7);
   for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
-    ck_assert_msg(keep_parse(wrong[i], &rule) == DW_INVALID, "%s", wrong[i]);
+    ck_assert_msg(retention_parse(wrong[i], &rule) == DW_INVALID, "%s", wrong[i]);
 }
 END_TEST
 

@@ -46,13 +46,13 @@ static struct base base_at(dw_lsn lsn) {
   for (size_t i = 0; i < all.count; i++)
     if (all.all[i].pos.lsn == lsn) OK(bases_read(bucket, all.all[i].name.text, &b));
   bases_free(&all);
-  ck_assert_uint_gt(b.pieces, 0);
+  ck_assert_uint_gt(b.chunks, 0);
   return b;
 }
 
 static struct base_name first_piece(dw_lsn lsn) {
   struct base b = base_at(lsn);
-  const struct base_name name = base_piece_name(&cluster_id, &b.set, b.hashes);
+  const struct base_name name = base_chunk_name(&cluster_id, &b.set, b.hashes);
   base_free(&b);
   return name;
 }
@@ -83,14 +83,14 @@ START_TEST(it_stops_exactly_also_inside_a_block_and_begins_at_the_latest_base_be
   write_block(1);
   write_block(4);
   archive_log(false);
-  restores(HISTORY_TO_LSN, 2, 0, 2);
-  restores(HISTORY_TO_LSN, 3, 3, 3);
-  restores(HISTORY_TO_LSN, 7, 3, 7);
+  restores(TIMELINE_TO_LSN, 2, 0, 2);
+  restores(TIMELINE_TO_LSN, 3, 3, 3);
+  restores(TIMELINE_TO_LSN, 7, 3, 7);
   how.round_bytes = 1;
-  restores(HISTORY_TO_LSN, 10, 8, 10);
-  restores(HISTORY_TO_END, 0, 8, 13);
+  restores(TIMELINE_TO_LSN, 10, 8, 10);
+  restores(TIMELINE_TO_END, 0, 8, 13);
   ck_assert(report.open_end);
-  ck_assert_int_eq(restore(HISTORY_TO_LSN, 14), DW_NOT_FOUND);
+  ck_assert_int_eq(restore(TIMELINE_TO_LSN, 14), DW_NOT_FOUND);
 }
 END_TEST
 
@@ -102,10 +102,10 @@ START_TEST(a_time_takes_the_commits_up_to_and_with_it_over_epochs) {
   write_block(2);
   const uint64_t second = archive_log(false).last_ns;
   how.round_bytes = 1;
-  restores(HISTORY_TO_TIME, second - 1, 0, 2);
+  restores(TIMELINE_TO_TIME, second - 1, 0, 2);
   ck_assert(report.time_ns == first && !report.open_end);
-  restores(HISTORY_TO_TIME, second, 0, 4);
-  ck_assert_int_eq(restore(HISTORY_TO_TIME, first - 1), DW_NOT_FOUND);
+  restores(TIMELINE_TO_TIME, second, 0, 4);
+  ck_assert_int_eq(restore(TIMELINE_TO_TIME, first - 1), DW_NOT_FOUND);
 }
 END_TEST
 
@@ -116,18 +116,18 @@ START_TEST(nothing_earlier_is_given_for_a_moment_in_a_gap) {
   const uint64_t lost = archive_log(true).last_ns;
   write_block(2);
   archive_log(false);
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_NOT_FOUND);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_NOT_FOUND);
   SAYS("no base stands in between");
   back_up();
-  ck_assert_int_eq(restore(HISTORY_TO_TIME, lost), DW_NOT_FOUND);
-  ck_assert_int_eq(restore(HISTORY_TO_LSN, 5), DW_NOT_FOUND);
+  ck_assert_int_eq(restore(TIMELINE_TO_TIME, lost), DW_NOT_FOUND);
+  ck_assert_int_eq(restore(TIMELINE_TO_LSN, 5), DW_NOT_FOUND);
   write_block(1);
   const uint64_t unarchived = archive_log(true).last_ns;
   write_block(1);
   back_up();
-  ck_assert_int_eq(restore(HISTORY_TO_TIME, unarchived), DW_NOT_FOUND);
+  ck_assert_int_eq(restore(TIMELINE_TO_TIME, unarchived), DW_NOT_FOUND);
   SAYS("no log is archived between");
-  restores(HISTORY_TO_END, 0, 8, 8);
+  restores(TIMELINE_TO_END, 0, 8, 8);
 }
 END_TEST
 
@@ -136,7 +136,7 @@ START_TEST(the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_o
   write_block(1);
   write_block(4);
   const struct wal_pos end = archive_log(false).to;
-  restores(HISTORY_TO_LSN, 3, 0, 3);
+  restores(TIMELINE_TO_LSN, 3, 0, 3);
   dw_engine *restored = open_restored(DW_FOLLOWER, "127.0.0.1:1");
   engine_identity(restored, &id);
   ck_assert(id.role == DW_PRIMARY && !hash128_eq(&id.cluster_id, &cluster_id));
@@ -146,9 +146,9 @@ START_TEST(the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_o
   OK(engine_close(restored));
 
   how.rejoin = true;
-  ck_assert_int_eq(restore(HISTORY_TO_LSN, 3), DW_INVALID);
+  ck_assert_int_eq(restore(TIMELINE_TO_LSN, 3), DW_INVALID);
   SAYS("--to-lsn 1 or --to-lsn 5");
-  restores(HISTORY_TO_END, 0, 0, 5);
+  restores(TIMELINE_TO_END, 0, 0, 5);
   restored = open_restored(DW_PRIMARY, "127.0.0.1:1");
   engine_identity(restored, &id);
   const struct wal_pos tail = at(restored).tail;
@@ -159,7 +159,7 @@ END_TEST
 
 START_TEST(a_node_without_a_commit_is_backed_up_and_restored) {
   back_up();
-  restores(HISTORY_TO_END, 0, 0, 0);
+  restores(TIMELINE_TO_END, 0, 0, 0);
   dw_engine *restored = open_restored(DW_PRIMARY, NULL);
   OK(dw_put(restored, NULL, "k", 1, "v", 1, NULL));
   OK(engine_close(restored));
@@ -175,13 +175,13 @@ START_TEST(a_damaged_or_missing_piece_is_named_and_an_earlier_base_taken_if_one_
   write_block(2);
   archive_log(false);
   spoil(first_piece(4).text);
-  restores(HISTORY_TO_END, 0, 2, 6);
+  restores(TIMELINE_TO_END, 0, 2, 6);
   ck_assert_ptr_nonnull(strstr(said, first_piece(4).text));
   how.prove = true;
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_CORRUPT);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
   how.prove = false;
   OK(bucket_delete(bucket, first_piece(2).text));
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_CORRUPT);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
   const struct dw_message why = dw_error_keep();
   ck_assert_ptr_nonnull(strstr(why.text, first_piece(2).text));
   dw_engine *half;
@@ -199,16 +199,16 @@ START_TEST(an_unreadable_end_is_not_taken_for_the_end) {
   const struct base_name manifest = base_manifest_name(&b);
   base_free(&b);
   spoil(manifest.text);
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_CORRUPT);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
   SAYS("--to-lsn 2");
   ck_assert_ptr_nonnull(strstr(said, manifest.text));
   archive_log(false);
   write_block(1);
   const struct object_header last = archive_log(false);
   OK(bucket_put(bucket, object_name(&last).text, "rubbish", 7));
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_CORRUPT);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
   SAYS(object_name(&last).text);
-  restores(HISTORY_TO_LSN, 4, 2, 4);
+  restores(TIMELINE_TO_LSN, 4, 2, 4);
 }
 END_TEST
 
@@ -217,12 +217,12 @@ START_TEST(a_proof_finds_a_base_whose_records_are_not_those_that_were_noted) {
   write_block(2);
   back_up();
   how.prove = true;
-  restores(HISTORY_TO_END, 0, 2, 2);
+  restores(TIMELINE_TO_END, 0, 2, 2);
   struct base b = base_at(2);
   b.checksum.b[0] ^= 1;
   OK(base_encode(&b, &bytes));
   OK(bucket_put(bucket, base_manifest_name(&b).text, bytes.data, bytes.len));
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_CORRUPT);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
   SAYS("the backup noted 3 with");
   base_free(&b);
   buf_free(&bytes);
@@ -286,29 +286,29 @@ END_TEST
 
 static int where(void *ctx, struct hash128 *of, struct wal_pos *pos) {
   (void)ctx;
-  return base_copy_where(e, of, pos);
+  return backup_checkpoint_where(e, of, pos);
 }
 
 static int begin(void *ctx, int (*go_on)(void *), void *arg, struct base *out) {
-  struct base_copy **copy = ctx;
-  OK(base_copy_make(e, go_on, arg, copy));
-  return base_decode(base_copy_manifest(*copy)->data, base_copy_manifest(*copy)->len, out);
+  struct backup_checkpoint **copy = ctx;
+  OK(backup_checkpoint_make(e, go_on, arg, copy));
+  return base_decode(backup_checkpoint_manifest(*copy)->data, backup_checkpoint_manifest(*copy)->len, out);
 }
 
-static int read_the_first_alone(void *ctx, uint32_t piece, struct buf *out) {
-  return piece ? DW_IO : base_copy_read(*(struct base_copy **)ctx, piece, out);
+static int read_the_first_alone(void *ctx, uint32_t chunk, struct buf *out) {
+  return chunk ? DW_IO : backup_checkpoint_read(*(struct backup_checkpoint **)ctx, chunk, out);
 }
 
 START_TEST(a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_pieces) {
-  struct base_copy *copy = NULL;
+  struct backup_checkpoint *copy = NULL;
   const struct backup_source breaks = {&copy, where, begin, read_the_first_alone, NULL};
   write_block(100);
   ck_assert_int_eq(backup_from(env_posix(), bucket, &breaks, NULL, NULL), DW_IO);
-  base_copy_drop(copy);
-  ck_assert_int_eq(restore(HISTORY_TO_END, 0), DW_NOT_FOUND);
+  backup_checkpoint_drop(copy);
+  ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_NOT_FOUND);
   const dw_backup_result second = back_up();
   ck_assert_uint_lt(second.sent_bytes, second.bytes);
-  restores(HISTORY_TO_END, 0, 100, 100);
+  restores(TIMELINE_TO_END, 0, 100, 100);
 }
 END_TEST
 
@@ -332,7 +332,7 @@ static int restore_without(const char *object, dw_lsn lsn) {
   ops.get = get_unless_unavailable;
   snprintf(unavailable, sizeof unavailable, "%s", object);
   said[0] = '\0', pieces_fetched = 0;
-  how.target = (struct history_target){HISTORY_TO_LSN, lsn, 0};
+  how.target = (struct timeline_target){TIMELINE_TO_LSN, lsn, 0};
   bucket->ops = &ops;
   const int rc = restore_run(env_posix(), bucket, target, &how, &report);
   bucket->ops = real_ops;
@@ -350,10 +350,10 @@ START_TEST(a_rerun_fetches_only_the_pieces_that_are_missing_or_damaged) {
   write_block(100);
   back_up();
   struct base b = base_at(100);
-  ck_assert_uint_gt(b.pieces, 2);
-  ck_assert_int_eq(restore_without(base_piece_name(&cluster_id, &b.set, &b.hashes[b.pieces - 1]).text, 100), DW_IO);
-  struct base_piece first = {0};
-  base_next_piece(&b, &first);
+  ck_assert_uint_gt(b.chunks, 2);
+  ck_assert_int_eq(restore_without(base_chunk_name(&cluster_id, &b.set, &b.hashes[b.chunks - 1]).text, 100), DW_IO);
+  struct base_chunk first = {0};
+  base_next_chunk(&b, &first);
   put_in_unfinished_store(b.copy.files[first.file].name, zeros, sizeof zeros);
   put_in_unfinished_store("of-another-base", "x", 1);
   OK(restore_without("", 100));
@@ -421,7 +421,7 @@ START_TEST(time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_
   dw_batch_destroy(batch);
   archive_log(false);
   AWAIT("the deadline", !has(e, "lock"));
-  OK(restore(HISTORY_TO_LSN, 2));
+  OK(restore(TIMELINE_TO_LSN, 2));
   const uint64_t then_ms = report.time_ns / 1000000;
   for (int opening = 0; opening < 2; opening++) {
     dw_engine *restored = open_restored(DW_PRIMARY, NULL);
@@ -436,7 +436,7 @@ START_TEST(time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_
   ck_assert(!has(restored, "lock") && dw_problems(restored, NULL, 0) == 0);
   OK(engine_close(restored));
   how.go_on = true;
-  OK(restore(HISTORY_TO_LSN, 2));
+  OK(restore(TIMELINE_TO_LSN, 2));
   restored = open_restored(DW_PRIMARY, NULL);
   ck_assert(!has(restored, "lock"));
   OK(engine_close(restored));

@@ -2,7 +2,7 @@
 #include "tests/support/fixtures/backup_fixture.h"
 #include "tests/support/check_main.h"
 
-static struct restore_report dry_run(struct history_target target) {
+static struct restore_report dry_run(struct timeline_target target) {
   const struct restore_options how = {.cluster = cluster_id, .target = target, .dry_run = true};
   struct restore_report report;
   OK(restore_run(env_posix(), bucket, NULL, &how, &report));
@@ -32,8 +32,8 @@ START_TEST(the_time_of_a_base_backup_does_not_select_the_commits_after_it) {
   write_block(1);
   note_later_time(archive_log(false).last_ns + 1);
   for (dw_lsn lsn = 2; lsn <= 4; lsn++) {
-    const uint64_t ns = dry_run((struct history_target){.kind = HISTORY_TO_LSN, .value = lsn}).time_ns;
-    ck_assert_uint_eq(dry_run((struct history_target){.kind = HISTORY_TO_TIME, .value = ns}).lsn, lsn);
+    const uint64_t ns = dry_run((struct timeline_target){.kind = TIMELINE_TO_LSN, .value = lsn}).time_ns;
+    ck_assert_uint_eq(dry_run((struct timeline_target){.kind = TIMELINE_TO_TIME, .value = ns}).lsn, lsn);
   }
 }
 END_TEST

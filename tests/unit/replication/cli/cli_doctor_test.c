@@ -92,7 +92,7 @@ static void ask(const struct cluster *c) {
 
 static void judge(const struct cluster *c) {
   ask(c);
-  d = doctor_judge(asked, asked_count, "");
+  d = doctor_diagnose(asked, asked_count, "");
 }
 
 static const struct doctor_node *node(const char *id) {
@@ -263,7 +263,7 @@ static char *printed(void) {
   char *text = NULL;
   size_t n = 0;
   FILE *f = open_memstream(&text, &n);
-  doctor_say(f, &(struct style){0}, d);
+  doctor_print(f, &(struct style){0}, d);
   fclose(f);
   return text;
 }
@@ -293,7 +293,7 @@ END_TEST
 START_TEST(another_node_at_an_address_is_not_taken_for_the_one_that_is_expected) {
   ask(&(struct cluster){.status[3] = "'node_id':'8',"});
   asked[2].expected = "3";
-  d = doctor_judge(asked, asked_count, "");
+  d = doctor_diagnose(asked, asked_count, "");
   ck_assert_uint_eq(d->answering, 2);
   ck_assert_ptr_nonnull(strstr(d->findings->at[0].what, "Another node does at db3:6400"));
   ck_assert_int_eq(node("2")->restart.safety, MAYBE);

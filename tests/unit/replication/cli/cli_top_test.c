@@ -27,7 +27,7 @@ static void take(uint64_t now_ms, int pid, int commits, int slow) {
       "\"buckets\":[%d,%d]}},\"followers\":[{\"node_id\":\"2\",\"state\":\"streaming\",\"lag_ms\":12000,"
       "\"lag_lsns\":7,\"applied_lsn\":%d,\"behind_text\":\"Its disk is slow.\"}]}",
       pid, commits, commits, commits * 150, commits - slow, commits, commits / 2);
-  top_view_take(&view, cJSON_Parse(json), now_ms);
+  top_view_update(&view, cJSON_Parse(json), now_ms);
 }
 
 static const char *draw(unsigned columns, unsigned rows, uint64_t now_ms) {
@@ -58,7 +58,7 @@ END_TEST
 START_TEST(a_node_that_goes_away_shows_no_old_figures_and_no_rate_across_the_gap) {
   take(1000, 5, 1000, 0);
   take(2000, 5, 2000, 0);
-  top_view_miss(&view, "refused\033[2J");
+  top_view_set_error(&view, "refused\033[2J");
   draw(100, 40, 7000);
   SHOWS("CRITICAL: The node has not answered for 5.0 s. refused?[2J.");
   ck_assert_ptr_null(strstr(shown, "commits"));

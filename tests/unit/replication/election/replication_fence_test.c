@@ -234,19 +234,19 @@ static void hear(const struct msg_fenced *a, size_t piece) {
 }
 
 static void failed(int code, const char *text) {
-  ck_assert_int_eq(f.q.state, INQUIRY_FAILED);
+  ck_assert_int_eq(f.q.state, PEER_REQUEST_FAILED);
   ck_assert_msg(f.q.code == code && strstr(f.q.text, text), "%s: %s", dw_rc_name(f.q.code), f.q.text);
 }
 
 START_TEST(one_question_one_answer_in_pieces_of_any_size) {
   for (size_t piece = 1; piece < 300; piece += 37) {
     fencer_ask(&f, &(struct msg_fence){.what = FENCE_ASK});
-    ck_assert_int_eq(f.q.state, INQUIRY_ASKED);
+    ck_assert_int_eq(f.q.state, PEER_REQUEST_ASKED);
     struct msg_fenced a = reply_of_peer(f.q.id);
     hear(&a, piece);
-    ck_assert_int_eq(f.q.state, INQUIRY_ANSWERED);
+    ck_assert_int_eq(f.q.state, PEER_REQUEST_ANSWERED);
     ck_assert_uint_eq(fencer_take(&f)->promised_node, 8);
-    ck_assert_int_eq(f.q.state, INQUIRY_IDLE);
+    ck_assert_int_eq(f.q.state, PEER_REQUEST_IDLE);
   }
 }
 END_TEST

@@ -9,28 +9,28 @@
 
 #define SECOND 1000000000ull
 
-static struct takeover_peer peer[4];
-static struct takeover_in in;
-static struct acks_lately lately;
+static struct failover_readiness_peer peer[4];
+static struct failover_readiness_input in;
+static struct recent_acks lately;
 
 /* The primary of so many nodes in mode sync, all of them there. */
 static void cluster(size_t nodes, uint32_t acks) {
   const struct promotion_config cfg = {.mode = DW_SYNC, .acks = acks, .peers = nodes - 1};
-  in = (struct takeover_in){
+  in = (struct failover_readiness_input){
       .peer = peer, .peers = nodes - 1, .need = promotion_need(&cfg), .sync_acks = acks, .least_acks = acks};
   for (size_t i = 0; i < nodes - 1; i++)
-    peer[i] = (struct takeover_peer){.address = "db:7000", .node_id = i + 2, .there = true};
+    peer[i] = (struct failover_readiness_peer){.address = "db:7000", .node_id = i + 2, .there = true};
 }
 
 static void setup(void) {
   cluster(3, 1);
-  lately = (struct acks_lately){0};
+  lately = (struct recent_acks){0};
 }
 
 static const char *judged(void) {
-  static struct takeover t;
-  takeover_judge(&in, &t);
-  ck_assert_int_eq(t.state, TAKEOVER_READY);
+  static struct failover_readiness t;
+  failover_readiness_check(&in, &t);
+  ck_assert_int_eq(t.state, READINESS_READY);
   return t.text;
 }
 
@@ -66,40 +66,40 @@ START_TEST(writes_that_wait_for_more_than_the_settings_say_would_wait_for_anothe
 }
 END_TEST
 
-static struct acks_asked one(dw_mode mode, uint16_t acks) {
-  struct acks_asked asked = {0};
-  acks_asked_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = acks});
+static struct acks_required one(dw_mode mode, uint16_t acks) {
+  struct acks_required asked = {0};
+  acks_required_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = acks});
   return asked;
 }
 
 START_TEST(of_many_writes_the_weakest_and_the_strongest_are_remembered) {
-  struct acks_asked asked = one(DW_SYNC, 2);
-  const struct acks_asked semi = one(DW_SEMI_SYNC, 3), none = {0};
-  acks_asked_join(&asked, &semi);
-  acks_asked_join(&asked, &none);
+  struct acks_required asked = one(DW_SYNC, 2);
+  const struct acks_required semi = one(DW_SEMI_SYNC, 3), none = {0};
+  acks_required_merge(&asked, &semi);
+  acks_required_merge(&asked, &none);
   ck_assert_uint_eq(asked.least, 2);
   ck_assert_uint_eq(asked.most_synced, 2); /* the other one would not be refused */
-  acks_asked_add(&asked, &(struct block_need){.mode = DW_ASYNC, .acks = 3});
+  acks_required_add(&asked, &(struct block_need){.mode = DW_ASYNC, .acks = 3});
   ck_assert_uint_eq(asked.least, 0);
 }
 END_TEST
 
 START_TEST(what_writes_asked_for_is_forgotten_after_a_minute_or_two) {
-  const struct acks_asked weak = one(DW_ASYNC, 0), strong = one(DW_SYNC, 1);
+  const struct acks_required weak = one(DW_ASYNC, 0), strong = one(DW_SYNC, 1);
   const uint64_t begin = 1000 * SECOND;
-  ck_assert(!acks_lately_asked(&lately, begin).any);
-  acks_lately_note(&lately, &weak, begin);
+  ck_assert(!recent_acks_get(&lately, begin).any);
+  recent_acks_add(&lately, &weak, begin);
   for (uint64_t s = 1; s < 240; s++) {
-    acks_lately_note(&lately, &strong, begin + s * SECOND);
-    const struct acks_asked asked = acks_lately_asked(&lately, begin + s * SECOND);
+    recent_acks_add(&lately, &strong, begin + s * SECOND);
+    const struct acks_required asked = recent_acks_get(&lately, begin + s * SECOND);
     ck_assert(asked.any);
     if (s <= 60) ck_assert_uint_eq(asked.least, 0);
     if (s >= 120) ck_assert_uint_eq(asked.least, 1);
   }
-  ck_assert(acks_lately_asked(&lately, begin + 250 * SECOND).any);
-  ck_assert(!acks_lately_asked(&lately, begin + 400 * SECOND).any); /* nobody has written since */
-  acks_lately_note(&lately, &strong, begin + 500 * SECOND);
-  ck_assert_uint_eq(acks_lately_asked(&lately, begin + 500 * SECOND).least, 1);
+  ck_assert(recent_acks_get(&lately, begin + 250 * SECOND).any);
+  ck_assert(!recent_acks_get(&lately, begin + 400 * SECOND).any); /* nobody has written since */
+  recent_acks_add(&lately, &strong, begin + 500 * SECOND);
+  ck_assert_uint_eq(recent_acks_get(&lately, begin + 500 * SECOND).least, 1);
 }
 END_TEST
 

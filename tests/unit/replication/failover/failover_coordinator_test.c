@@ -201,67 +201,67 @@ static void note(void *arg, dw_log_level level, const char *text) {
 }
 
 START_TEST(a_trouble_is_one_line_at_each_end_and_a_state_between) {
-  struct failover_health h = {.log = note};
+  struct coordinator_health h = {.log = note};
   struct failover_report r = {0};
   lines = 0;
-  failover_health_report(&h, &r);
+  coordinator_health_report(&h, &r);
   ck_assert(!r.reachable);
-  failover_health_heard(&h, FO_LOOK, DW_OK, "");
+  coordinator_health_record(&h, FO_LOOK, DW_OK, "");
   for (int i = 0; i < 20; i++) { /* full: renewals go on */
-    failover_health_heard(&h, FO_PUBLISH, DW_NO_SPACE, "database space exceeded");
-    failover_health_heard(&h, FO_RENEW, DW_OK, "");
-    failover_health_heard(&h, FO_RESIGN, DW_OK, "");
-    failover_health_report(&h, &r);
+    coordinator_health_record(&h, FO_PUBLISH, DW_NO_SPACE, "database space exceeded");
+    coordinator_health_record(&h, FO_RENEW, DW_OK, "");
+    coordinator_health_record(&h, FO_RESIGN, DW_OK, "");
+    coordinator_health_report(&h, &r);
     ck_assert(r.reachable && !r.writable);
   }
   ck_assert_uint_eq(lines, 1);
   ck_assert_ptr_nonnull(strstr(said, "no failover is possible"));
-  failover_health_heard(&h, FO_PUBLISH, DW_OK, "");
+  coordinator_health_record(&h, FO_PUBLISH, DW_OK, "");
   ck_assert_uint_eq(lines, 2);
   for (int i = 0; i < 20; i++) { /* gone altogether, and it is a write that finds out */
-    failover_health_heard(&h, FO_PUBLISH, DW_IO, "refused");
-    failover_health_heard(&h, FO_LOOK, DW_IO, "refused");
-    failover_health_heard(&h, FO_PROBE, DW_OK, "");
-    failover_health_report(&h, &r);
+    coordinator_health_record(&h, FO_PUBLISH, DW_IO, "refused");
+    coordinator_health_record(&h, FO_LOOK, DW_IO, "refused");
+    coordinator_health_record(&h, FO_PROBE, DW_OK, "");
+    coordinator_health_report(&h, &r);
     ck_assert(!r.reachable && !r.writable);
   }
   ck_assert_uint_eq(lines, 3);
   ck_assert_str_eq(said, "coordinator: refused");
-  failover_health_heard(&h, FO_LOOK, DW_OK, "");
+  coordinator_health_record(&h, FO_LOOK, DW_OK, "");
   ck_assert_uint_eq(lines, 4);
   for (int i = 0; i < 20; i++) { /* only what has to reach its disk is not answered */
-    failover_health_heard(&h, FO_TAKE, DW_TIMEOUT, "time-out");
-    failover_health_heard(&h, FO_LOOK, DW_OK, "");
+    coordinator_health_record(&h, FO_TAKE, DW_TIMEOUT, "time-out");
+    coordinator_health_record(&h, FO_LOOK, DW_OK, "");
   }
   ck_assert_uint_eq(lines, 5);
   ck_assert_ptr_nonnull(strstr(said, "takes no writes"));
-  failover_health_heard(&h, FO_GRANT, DW_OK, "");
-  failover_health_report(&h, &r);
+  coordinator_health_record(&h, FO_GRANT, DW_OK, "");
+  coordinator_health_report(&h, &r);
   ck_assert(lines == 6 && r.reachable && r.writable);
 }
 END_TEST
 
 START_TEST(a_coordinator_that_nobody_compacts_is_warned_of_once) {
-  struct failover_health h = {.log = note};
+  struct coordinator_health h = {.log = note};
   struct coord_survey s = {.never_compacted = true, .used_bytes = 1000};
   lines = 0;
-  for (int i = 0; i < 5; i++) failover_health_surveyed(&h, &s);
+  for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 1);
   ck_assert_ptr_nonnull(strstr(said, "--auto-compaction-mode=periodic"));
   s = (struct coord_survey){.used_bytes = 80, .quota_bytes = 99};
-  for (int i = 0; i < 5; i++) failover_health_surveyed(&h, &s);
+  for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 2);
   ck_assert_ptr_nonnull(strstr(said, "compact it"));
   s.full = true;
-  for (int i = 0; i < 5; i++) failover_health_surveyed(&h, &s);
+  for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 3);
   s = (struct coord_survey){.used_bytes = 10, .quota_bytes = 99};
-  for (int i = 0; i < 5; i++) failover_health_surveyed(&h, &s);
+  for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 4);
   ck_assert_str_eq(said, "coordinator: takes writes again");
   s.drops_leases = true;
   strcpy(s.version, "3.4.23");
-  for (int i = 0; i < 5; i++) failover_health_surveyed(&h, &s);
+  for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 5);
   ck_assert_ptr_nonnull(strstr(said, "etcd 3.4.23 may drop a lease"));
 }

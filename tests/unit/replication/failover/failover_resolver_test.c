@@ -75,24 +75,24 @@ static uint64_t now_ms(void) {
   return env_posix()->ops->mono_ns(env_posix()) / 1000000;
 }
 
-static struct names *names;
+static struct resolver *resolver;
 static struct name_addresses found;
 static void setup(void) {
   hang(false);
   answer = 1;
   asked = 0;
-  names = names_create(20);
-  ck_assert_ptr_nonnull(names);
+  resolver = resolver_create(20);
+  ck_assert_ptr_nonnull(resolver);
 }
 static void teardown(void) {
-  names_destroy(names);
+  resolver_destroy(resolver);
   hang(false);
   AWAIT("all lookups to end", waiting() == 0);
 }
 
 /* The last byte of the one address; 0: none. */
 static unsigned find(const char *name, unsigned wait_ms) {
-  if (names_find(names, name, wait_ms, &found)) return 0;
+  if (resolver_find(resolver, name, wait_ms, &found)) return 0;
   ck_assert_uint_eq(found.count, 1);
   const struct sockaddr_in *at = (struct sockaddr_in *)&found.at[0];
   ck_assert_uint_eq(ntohs(at->sin_port), 70);
@@ -127,18 +127,18 @@ END_TEST
 
 START_TEST(a_name_that_was_never_resolved_is_waited_for_no_longer_than_allowed) {
   hang(true);
-  ck_assert_int_eq(names_find(names, "db:70", 0, &found), DW_TIMEOUT);
+  ck_assert_int_eq(resolver_find(resolver, "db:70", 0, &found), DW_TIMEOUT);
   uint64_t began = now_ms();
-  ck_assert_int_eq(names_find(names, "db:70", 30, &found), DW_TIMEOUT);
+  ck_assert_int_eq(resolver_find(resolver, "db:70", 30, &found), DW_TIMEOUT);
   ck_assert(strstr(dw_last_error(), "db:70") != NULL);
   ck_assert_uint_ge(now_ms() - began, 30);
   ck_assert_uint_eq(find("127.0.0.9:70", 0), 9); /* numbers need no server */
   hang(false);
   ck_assert_uint_eq(find("db:70", 60000), 1);
   answer = 0;
-  ck_assert_int_eq(names_find(names, "nobody:70", 60000, &found), DW_INVALID);
+  ck_assert_int_eq(resolver_find(resolver, "nobody:70", 60000, &found), DW_INVALID);
   ck_assert(strstr(dw_last_error(), "nobody:70") != NULL);
-  ck_assert_int_eq(names_find(names, "a:b:c", 0, &found), DW_INVALID);
+  ck_assert_int_eq(resolver_find(resolver, "a:b:c", 0, &found), DW_INVALID);
 }
 END_TEST
 
@@ -152,7 +152,7 @@ START_TEST(many_names_make_room_for_each_other) {
   hang(true);
   for (int i = 0; i < 40; i++) {
     snprintf(name, sizeof name, "x%d:70", i);
-    ck_assert_int_eq(names_find(names, name, 0, &found), DW_TIMEOUT);
+    ck_assert_int_eq(resolver_find(resolver, name, 0, &found), DW_TIMEOUT);
   }
   AWAIT("as many as there are places", waiting() == 32);
 }

@@ -19,16 +19,16 @@ struct world {
 };
 
 static struct lag_watch watch;
-static struct lag_look look; /* what the primary knows */
-static struct hindrance hindrance;
+static struct lag_watch_sample look; /* what the primary knows */
+static struct stall stall;
 static dw_lsn durable, applied; /* what the follower has */
 static unsigned syncing;
 static unsigned named; /* all causes so far, as bits */
 
 static void setup(void) {
   watch = (struct lag_watch){0};
-  look = (struct lag_look){.at_ns = 77000 * MS};
-  hindrance = (struct hindrance){0};
+  look = (struct lag_watch_sample){.at_ns = 77000 * MS};
+  stall = (struct stall){0};
   durable = applied = syncing = named = 0;
 }
 
@@ -40,25 +40,25 @@ static void follow(const struct world *w) {
   const uint64_t its_ns = look.at_ns - 70000 * MS;
   applied = least(least(durable, look.commit), applied + w->applies);
   if (w->sync_ticks && ++syncing < w->sync_ticks) return;
-  hindrance_synced(&hindrance, w->sync_ticks ? MS * TICK_MS * syncing : MS);
+  stall_synced(&stall, w->sync_ticks ? MS * TICK_MS * syncing : MS);
   syncing = 0;
   if (!w->cut) durable = least(look.tail, durable + w->link);
-  if (!w->old_release) hindrance_applier(&hindrance, least(durable, look.commit), applied, w->store_waits, its_ns);
+  if (!w->old_release) stall_applier(&stall, least(durable, look.commit), applied, w->store_waits, its_ns);
   if (w->cut) return;
   look.durable = durable;
   look.applied = applied;
-  look.heard = (struct lag_heard){its_ns, hindrance.sums};
+  look.heard = (struct lag_probe){its_ns, stall.sums};
 }
 
-static struct lag_verdict run(struct world w, unsigned seconds) {
-  struct lag_verdict v = {0};
+static struct lag_diagnosis run(struct world w, unsigned seconds) {
+  struct lag_diagnosis v = {0};
   for (unsigned i = 0; i < seconds * 1000 / TICK_MS; i++) {
     look.at_ns += TICK_MS * MS;
     look.tail += w.writes;
     if (!w.commits_wait) look.commit = look.tail;
     follow(&w);
-    lag_watch_see(&watch, &look, 0);
-    v = lag_watch_judge(&watch, DW_PEER_STREAMING, w.delayed);
+    lag_watch_record(&watch, &look, 0);
+    v = lag_watch_diagnose(&watch, DW_PEER_STREAMING, w.delayed);
     named |= 1u << v.cause;
   }
   return v;
@@ -67,12 +67,12 @@ static struct lag_verdict run(struct world w, unsigned seconds) {
 static const struct world well = {.writes = 100, .link = ANY, .applies = ANY};
 
 /* Well at first; then this is named, and nothing wrong on the way there. */
-static struct lag_verdict is_named(struct world w, enum lag_cause cause) {
+static struct lag_diagnosis is_named(struct world w, enum lag_cause cause) {
   struct world before = well;
   before.old_release = w.old_release;
   ck_assert_int_eq(run(before, 20).cause, LAG_NONE);
   ck_assert_uint_eq(named, 1u << LAG_NONE);
-  const struct lag_verdict v = run(w, 30);
+  const struct lag_diagnosis v = run(w, 30);
   ck_assert_str_eq(lag_cause_name(v.cause), lag_cause_name(cause));
   ck_assert_uint_eq(named & ~(1u << LAG_NONE | 1u << LAG_UNKNOWN | 1u << cause), 0);
   return v;
@@ -80,19 +80,19 @@ static struct lag_verdict is_named(struct world w, enum lag_cause cause) {
 
 START_TEST(one_that_keeps_up_has_a_rate_and_nothing_to_say) {
   char text[LAG_TEXT_BYTES];
-  const struct lag_verdict v = run(well, 10);
+  const struct lag_diagnosis v = run(well, 10);
   ck_assert(v.cause == LAG_NONE && v.has_rates && v.trend == LAG_CATCHES_UP && v.caught_up_in_ms == 0);
   ck_assert_uint_eq(v.applies_per_s, 1000);
-  lag_verdict_say(&v, text);
+  lag_diagnosis_format(&v, text);
   ck_assert_str_eq(text, "");
 }
 END_TEST
 
 START_TEST(a_slow_link_never_catches_up_until_writes_slow_down) {
   char text[LAG_TEXT_BYTES];
-  struct lag_verdict v = is_named((struct world){.writes = 100, .link = 40, .applies = ANY}, LAG_NETWORK);
+  struct lag_diagnosis v = is_named((struct world){.writes = 100, .link = 40, .applies = ANY}, LAG_NETWORK);
   ck_assert(v.trend == LAG_STAYS_BEHIND && v.applies_per_s == 400 && v.gains_per_s == -600);
-  lag_verdict_say(&v, text);
+  lag_diagnosis_format(&v, text);
   ck_assert_ptr_nonnull(strstr(text, "400 writes a second, and will not catch up"));
 
   const struct world calmer = {.writes = 10, .link = 40, .applies = ANY};
@@ -100,7 +100,7 @@ START_TEST(a_slow_link_never_catches_up_until_writes_slow_down) {
   v = run(calmer, 5);
   ck_assert(v.trend == LAG_CATCHES_UP && v.gains_per_s == 300);
   ck_assert_double_eq_tol((double)v.caught_up_in_ms, 50000, 500); /* 18,000 behind, less 3,000 */
-  lag_verdict_say(&v, text);
+  lag_diagnosis_format(&v, text);
   ck_assert_ptr_nonnull(strstr(text, "will have caught up in about 51 s."));
   ck_assert_int_eq(run(calmer, 45).cause, LAG_NETWORK);
   ck_assert_int_eq(run(calmer, 6).cause, LAG_NONE);
@@ -161,32 +161,32 @@ START_TEST(a_delayed_follower_is_late_on_purpose_unless_the_log_does_not_get_the
 END_TEST
 
 START_TEST(one_that_comes_back_to_an_old_backlog_is_behind_at_once) {
-  ck_assert_int_eq(lag_watch_judge(NULL, DW_PEER_DISCONNECTED, false).cause, LAG_AWAY);
-  ck_assert_int_eq(lag_watch_judge(&watch, DW_PEER_BOOTSTRAPPING, false).cause, LAG_BOOTSTRAP);
+  ck_assert_int_eq(lag_watch_diagnose(NULL, DW_PEER_DISCONNECTED, false).cause, LAG_AWAY);
+  ck_assert_int_eq(lag_watch_diagnose(&watch, DW_PEER_BOOTSTRAPPING, false).cause, LAG_BOOTSTRAP);
   look.tail = look.commit = 5000;
-  lag_watch_see(&watch, &look, 60000 * MS);
-  const struct lag_verdict v = lag_watch_judge(&watch, DW_PEER_CATCHING_UP, false);
+  lag_watch_record(&watch, &look, 60000 * MS);
+  const struct lag_diagnosis v = lag_watch_diagnose(&watch, DW_PEER_CATCHING_UP, false);
   ck_assert(v.cause == LAG_UNKNOWN && !v.has_rates && v.trend == LAG_TREND_UNKNOWN);
 }
 END_TEST
 
 START_TEST(a_follower_that_syncs_all_the_time_and_gets_little_is_not_held_up) {
   for (int i = 0; i < 100; i++) {
-    hindrance_input(&hindrance, 10000);
-    hindrance_synced(&hindrance, 50 * MS);
+    stall_input(&stall, 10000);
+    stall_synced(&stall, 50 * MS);
   }
-  hindrance_input(&hindrance, 4000000);
-  hindrance_synced(&hindrance, 5 * MS);
-  ck_assert_uint_eq(hindrance.sums.disk_ns, 0);
-  hindrance_input(&hindrance, 1000000);
-  hindrance_appended(&hindrance, 15 * MS);
-  hindrance_synced(&hindrance, 15 * MS);
-  ck_assert_uint_eq(hindrance.sums.disk_ns, 30 * MS);
+  stall_input(&stall, 4000000);
+  stall_synced(&stall, 5 * MS);
+  ck_assert_uint_eq(stall.sums.disk_ns, 0);
+  stall_input(&stall, 1000000);
+  stall_appended(&stall, 15 * MS);
+  stall_synced(&stall, 15 * MS);
+  ck_assert_uint_eq(stall.sums.disk_ns, 30 * MS);
 }
 END_TEST
 
 START_TEST(hindrances_are_told_only_to_who_passes_over_what_he_does_not_know) {
-  const struct msg_probe sent = {.id = 1, .mono_ns = 2, .hindrance = {true, 3, 4}};
+  const struct msg_probe sent = {.id = 1, .mono_ns = 2, .stall = {true, 3, 4}};
   for (uint16_t version = MSG_VERSION_MIN; version <= MSG_VERSION_MAX; version++) {
     struct buf b = {0};
     struct msg_probe got;
@@ -195,9 +195,9 @@ START_TEST(hindrances_are_told_only_to_who_passes_over_what_he_does_not_know) {
                             .body = b.data + MSG_HEADER_BYTES};
     ck_assert_int_eq(msg_get_probe(&f, &got), DW_OK);
     if (version < MSG_VERSION_GROWS)
-      ck_assert(f.h.body_len == 24 && !got.hindrance.told);
+      ck_assert(f.h.body_len == 24 && !got.stall.told);
     else
-      ck_assert(get_u64(f.body + 32) == 3 && got.hindrance.disk_ns == 3 && got.hindrance.apply_ns == 4);
+      ck_assert(get_u64(f.body + 32) == 3 && got.stall.disk_ns == 3 && got.stall.apply_ns == 4);
     buf_free(&b);
   }
 }

@@ -26,17 +26,18 @@ static bool tells(size_t i, uint64_t node_id, const struct hash128 *incarnation,
 
 START_TEST(without_named_peers_everybody_counts) {
   peer_ids_init(&p, false, 3 * SEC, 1 * SEC);
-  ck_assert_int_eq(peer_ids_word(&p, 9, &a, 1, 2), WORD_COUNTS);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 9, &a, 1, 2), ACKS_COUNTED);
   ck_assert_uint_eq(peer_ids_next(&p), UINT64_MAX);
 }
 END_TEST
 
 START_TEST(a_follower_counts_once_an_address_answers_as_it) {
-  ck_assert_int_eq(peer_ids_word(&p, 2, &a, 1 * SEC, 1 * SEC), WORD_OPEN);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 2, &a, 1 * SEC, 1 * SEC), ACKS_UNDECIDED);
   ck_assert(tells(0, 2, &a, 1 * SEC));
-  ck_assert_int_eq(peer_ids_word(&p, 2, &a, 1 * SEC, 1 * SEC), WORD_COUNTS);
-  ck_assert_int_eq(peer_ids_word(&p, 2, &b, 1 * SEC, 1 * SEC), WORD_OPEN); /* another disk under the old id */
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 1 * SEC, 1 * SEC), WORD_OPEN);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 2, &a, 1 * SEC, 1 * SEC), ACKS_COUNTED);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 2, &b, 1 * SEC, 1 * SEC),
+                   ACKS_UNDECIDED); /* another disk under the old id */
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 1 * SEC, 1 * SEC), ACKS_UNDECIDED);
   ck_assert(!peer_ids_met(&p, 0, 2, &a)); /* no news */
 }
 END_TEST
@@ -44,16 +45,16 @@ END_TEST
 START_TEST(who_is_behind_no_address_does_not_count_once_all_have_answered) {
   tells(0, 2, &a, 1 * SEC);
   tells(1, 3, &a, 1 * SEC);
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 1 * SEC, 1 * SEC), WORD_NAUGHT);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 1 * SEC, 1 * SEC), ACKS_IGNORED);
   /* It came after they were asked: one of them may be it by now. */
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 5 * SEC, 5 * SEC), WORD_OPEN);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 5 * SEC, 5 * SEC), ACKS_UNDECIDED);
   ck_assert(!peer_ids_wants(&p, 0, 5 * SEC));
   peer_ids_newcomer(&p, 5 * SEC);
   ck_assert_uint_eq(peer_ids_next(&p), 5 * SEC);
   tells(0, 2, &a, 5 * SEC);
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 5 * SEC, 5 * SEC), WORD_OPEN);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 5 * SEC, 5 * SEC), ACKS_UNDECIDED);
   tells(1, 3, &a, 5 * SEC);
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 5 * SEC, 5 * SEC), WORD_NAUGHT);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 5 * SEC, 5 * SEC), ACKS_IGNORED);
 }
 END_TEST
 
@@ -63,11 +64,12 @@ START_TEST(where_a_peer_is_silent_the_peer_time_out_decides) {
   ck_assert(!peer_ids_late(&p, 1, 4 * SEC - 1));
   ck_assert(peer_ids_late(&p, 1, 4 * SEC));
   ck_assert(!peer_ids_silent(&p, 1, 0, 4 * SEC));
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 1 * SEC, 4 * SEC - 1), WORD_OPEN);
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 1 * SEC, 4 * SEC), WORD_NAUGHT);
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 4 * SEC, 4 * SEC - 1), WORD_OPEN); /* times need not be in order */
-  tells(1, 4, &a, 9 * SEC);                                                    /* a late answer */
-  ck_assert_int_eq(peer_ids_word(&p, 4, &a, 1 * SEC, 9 * SEC), WORD_COUNTS);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 1 * SEC, 4 * SEC - 1), ACKS_UNDECIDED);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 1 * SEC, 4 * SEC), ACKS_IGNORED);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 4 * SEC, 4 * SEC - 1),
+                   ACKS_UNDECIDED); /* times need not be in order */
+  tells(1, 4, &a, 9 * SEC);         /* a late answer */
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 4, &a, 1 * SEC, 9 * SEC), ACKS_COUNTED);
 }
 END_TEST
 
@@ -76,8 +78,8 @@ START_TEST(an_address_stands_for_one_node) {
   peer_ids_newcomer(&p, 2 * SEC);
   ck_assert(tells(0, 7, &b, 2 * SEC));
   ck_assert(!peer_ids_has(&p, 2) && peer_ids_has(&p, 7));
-  ck_assert_int_ne(peer_ids_word(&p, 2, &a, 1 * SEC, 2 * SEC), WORD_COUNTS);
-  ck_assert_int_eq(peer_ids_word(&p, 7, &b, 1 * SEC, 2 * SEC), WORD_COUNTS);
+  ck_assert_int_ne(peer_ids_ack_standing(&p, 2, &a, 1 * SEC, 2 * SEC), ACKS_COUNTED);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 7, &b, 1 * SEC, 2 * SEC), ACKS_COUNTED);
   ck_assert(!peer_ids_silent(&p, 0, 0, 3 * SEC)); /* nobody answers: it is still who it was */
   ck_assert(!peer_ids_silent(&p, 0, 7, 3 * SEC));
   ck_assert(peer_ids_has(&p, 7));
@@ -89,8 +91,8 @@ END_TEST
 START_TEST(what_was_known_before_a_restart_counts_at_once_if_its_address_is_still_named) {
   ck_assert(peer_ids_remember(&p, "db3:7000", 3, &a));
   ck_assert(!peer_ids_remember(&p, "db5:7000", 5, &a));
-  ck_assert_int_eq(peer_ids_word(&p, 3, &a, 1 * SEC, 1 * SEC), WORD_COUNTS);
-  ck_assert_int_eq(peer_ids_word(&p, 5, &a, 1 * SEC, 1 * SEC), WORD_OPEN);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 3, &a, 1 * SEC, 1 * SEC), ACKS_COUNTED);
+  ck_assert_int_eq(peer_ids_ack_standing(&p, 5, &a, 1 * SEC, 1 * SEC), ACKS_UNDECIDED);
 }
 END_TEST
 

@@ -500,9 +500,9 @@ END_TEST
 
 START_TEST(news_has_the_golden_bytes) {
   const struct msg_sender s = {.version = 3, .epoch = 2, .node_id = 7};
-  const struct news m = {77, 1, (const uint8_t *)"jobs", (const uint8_t *)"ready", 4, 5};
+  const struct pubsub_item m = {77, 1, (const uint8_t *)"jobs", (const uint8_t *)"ready", 4, 5};
   struct buf item = {0}, frames = {0};
-  ck_assert_int_eq(news_put(&item, &m), DW_OK);
+  ck_assert_int_eq(pubsub_item_put(&item, &m), DW_OK);
   ck_assert_int_eq(msg_put_news(&frames, &s, &(struct msg_news){item.data, item.len}), DW_OK);
   ck_assert_int_eq(msg_put_news_taken(&frames, &s, item.len), DW_OK);
   same("news", &frames);

@@ -256,7 +256,7 @@ START_TEST(a_flood_of_refusals_is_summed_up_and_takes_no_room_from_others) {
     snprintf(user, sizeof user, "u%d", i % 2 ? i : 0);
     audit_record(a, &(struct audit_event){.kind = AUDIT_REFUSAL, .event = "refused", .address = address, .user = user});
   }
-  audit_record(a, &(struct audit_event){.kind = AUDIT_LOG_IN, .event = "log-in", .user = "alice"});
+  audit_record(a, &(struct audit_event){.kind = AUDIT_LOGIN, .event = "log-in", .user = "alice"});
   ck_assert_int_eq(audit_writer_open(a, dir, 3, 0), DW_OK);
   audit_writer_end(a);
   load();

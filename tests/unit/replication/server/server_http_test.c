@@ -74,7 +74,7 @@ static void fill_view(void) {
   s->token_reach_ms = 90500;
   s->expired_keys = 41;
   s->evicted_keys = 42;
-  view.epochs.upgrade = (struct upgrade_verdict){.holders = 1, .count = 2};
+  view.epochs.upgrade = (struct upgrade_decision){.blockers = 1, .count = 2};
   view.epochs.upgrade.node[0] = (struct upgrade_node){.node_id = 12, .address = "db2:7400\x1b", .holds = true};
   view.epochs.upgrade.node[1] = (struct upgrade_node){.node_id = 13, .reads = 2};
   view.has_resp = true;

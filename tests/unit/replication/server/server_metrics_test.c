@@ -25,10 +25,10 @@ static void fill_view(void) {
   view.status.apply_delay_ms = 1;
   view.status.follower_count = view.acks.count = 1;
   view.status.followers[0].node_id = view.acks.of[0].node_id = 11;
-  view.epochs.outlook.disk = (struct disk_outlook){.total_bytes = 1, .full = true};
+  view.epochs.node_forecast.disk = (struct disk_usage_report){.total_bytes = 1, .full = true};
   view.status.followers[0].state = DW_PEER_STREAMING;
-  view.epochs.outlook.followers.count = 1;
-  view.epochs.outlook.followers.at[0] = (struct follower_outlook){
+  view.epochs.node_forecast.followers.count = 1;
+  view.epochs.node_forecast.followers.at[0] = (struct follower_forecast){
       .node_id = 11, .lag = {.has_rates = true, .trend = LAG_CATCHES_UP}, .clock_heard = true, .clock_ahead_ms = -1500};
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;

@@ -27,7 +27,7 @@ START_TEST(test_new_waits_for_memory_that_is_given_back) {
   void *found = dlsym(RTLD_DEFAULT, "_Znwm"), *(*new_bytes)(size_t);
   ck_assert_ptr_nonnull(found);
   memcpy(&new_bytes, &found, sizeof found);
-  memory_wait_install();
+  oom_retry_install();
   pthread_t other;
   struct rlimit most = {800 * MB, RLIM_INFINITY};
   taken = mmap(NULL, 600 * MB, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);

@@ -5,17 +5,17 @@
 enum { LOOP, CLIENTS, WORKER, THREADS };
 
 static struct watchdog dog;
-static struct thread_seen threads[THREADS];
+static struct thread_sample threads[THREADS];
 
 static uint64_t look(void) {
-  return watchdog_look(&dog, threads, THREADS);
+  return watchdog_check(&dog, threads, THREADS);
 }
 
 static void setup(void) {
   dog = (struct watchdog){0};
-  threads[LOOP] = (struct thread_seen){.id = 7, .sleeps = 100, .doing = THREAD_LOCKING, .loop = true};
-  threads[CLIENTS] = (struct thread_seen){.id = 8, .loop = true};
-  threads[WORKER] = (struct thread_seen){.id = 9};
+  threads[LOOP] = (struct thread_sample){.id = 7, .sleeps = 100, .doing = THREAD_LOCKING, .loop = true};
+  threads[CLIENTS] = (struct thread_sample){.id = 8, .loop = true};
+  threads[WORKER] = (struct thread_sample){.id = 9};
   ck_assert_uint_eq(look(), 0);
 }
 
@@ -64,16 +64,16 @@ START_TEST(a_worker_may_wait_for_a_mutex_as_long_as_it_likes) {
 END_TEST
 
 START_TEST(threads_that_can_not_be_seen_count_as_alive) {
-  ck_assert_uint_eq(watchdog_look(&dog, threads, 0), 0);
+  ck_assert_uint_eq(watchdog_check(&dog, threads, 0), 0);
 }
 END_TEST
 
 START_TEST(more_loops_than_are_remembered_are_deadlocked_too) {
-  struct thread_seen many[WATCHDOG_SUSPECTS + 3];
+  struct thread_sample many[WATCHDOG_SUSPECTS + 3];
   const size_t n = sizeof many / sizeof *many;
-  for (size_t i = 0; i < n; i++) many[i] = (struct thread_seen){.id = 20 + i, .doing = THREAD_LOCKING, .loop = true};
-  ck_assert_uint_eq(watchdog_look(&dog, many, n), 0);
-  ck_assert_uint_eq(watchdog_look(&dog, many, n), 20);
+  for (size_t i = 0; i < n; i++) many[i] = (struct thread_sample){.id = 20 + i, .doing = THREAD_LOCKING, .loop = true};
+  ck_assert_uint_eq(watchdog_check(&dog, many, n), 0);
+  ck_assert_uint_eq(watchdog_check(&dog, many, n), 20);
 }
 END_TEST
 

@@ -108,13 +108,13 @@ static void drop(void) {
 static void ask(size_t boundary, dw_lsn upto) {
   struct wal_pos from = memlog_bound(&log_, boundary);
   fetcher_ask(f, &from, upto);
-  ck_assert_int_eq(fetcher_state(f), INQUIRY_ASKED);
+  ck_assert_int_eq(fetcher_state(f), PEER_REQUEST_ASKED);
 }
 
 static void expect(size_t first, size_t n) {
   const char *text = "";
-  if (fetcher_state(f) == INQUIRY_FAILED) fetcher_error(f, &text);
-  ck_assert_msg(fetcher_state(f) == INQUIRY_ANSWERED, "state %d %s", (int)fetcher_state(f), text);
+  if (fetcher_state(f) == PEER_REQUEST_FAILED) fetcher_error(f, &text);
+  ck_assert_msg(fetcher_state(f) == PEER_REQUEST_ANSWERED, "state %d %s", (int)fetcher_state(f), text);
   fetcher_take(f, &got, &got_n);
   ck_assert_uint_eq(got_n, n);
   for (size_t i = 0; i < n; i++) {
@@ -123,12 +123,12 @@ static void expect(size_t first, size_t n) {
     ck_assert_mem_eq(got[i]->bytes, want->bytes, block_total_bytes(&want->h));
   }
   drop();
-  ck_assert_int_eq(fetcher_state(f), INQUIRY_IDLE);
+  ck_assert_int_eq(fetcher_state(f), PEER_REQUEST_IDLE);
 }
 
 static void expect_failure(int rc, const char *text) {
   const char *said;
-  ck_assert_int_eq(fetcher_state(f), INQUIRY_FAILED);
+  ck_assert_int_eq(fetcher_state(f), PEER_REQUEST_FAILED);
   ck_assert_int_eq(fetcher_error(f, &said), rc);
   ck_assert_msg(strstr(said, text) != NULL, "%s", said);
 }
@@ -191,7 +191,7 @@ START_TEST(answers_are_paced) {
   for (size_t i = 0; i < 8; i++) {
     ask(i, 8);
     run(SIZE_MAX);
-    while (fetcher_state(f) == INQUIRY_ASKED) { /* asked too soon: the answer comes when it is due */
+    while (fetcher_state(f) == PEER_REQUEST_ASKED) { /* asked too soon: the answer comes when it is due */
       uint64_t at = shipper_next_tick(ship);
       ck_assert_uint_gt(at, now);
       now = at;
@@ -465,7 +465,7 @@ START_TEST(a_heartbeat_is_no_answer) {
   ck_assert_int_eq(msg_put_heartbeat(&b, &s, &(struct msg_heartbeat){0}), DW_OK);
   begin(5, 7, 3);
   fetcher_input(f, b.data, b.len);
-  ck_assert_int_eq(fetcher_state(f), INQUIRY_ASKED);
+  ck_assert_int_eq(fetcher_state(f), PEER_REQUEST_ASKED);
   reply(5, 3, NULL);
   expect(5, 3);
   buf_free(&b);

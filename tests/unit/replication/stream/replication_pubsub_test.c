@@ -25,10 +25,10 @@ static void teardown(void) {
 }
 
 static bool publish(size_t n) {
-  const struct news m = {
+  const struct pubsub_item m = {
       .lsn = p->log.end.lsn, .channel = (const uint8_t *)"c", .channel_n = 1, .text = text, .text_n = n};
   if (!shipper_news(f->link.ship, &m)) return false;
-  ck_assert_int_eq(news_put(&told, &m), DW_OK);
+  ck_assert_int_eq(pubsub_item_put(&told, &m), DW_OK);
   return true;
 }
 
@@ -42,7 +42,7 @@ static bool heard_all(void) {
 }
 
 START_TEST(items_of_any_size_arrive_whole_and_in_order) {
-  static const size_t sizes[] = {0, 1, NEWS_PIECE - 40, NEWS_PIECE, sizeof text, 7};
+  static const size_t sizes[] = {0, 1, PUBSUB_PIECE - 40, PUBSUB_PIECE, sizeof text, 7};
   sim.fragment = 5000;
   for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) ck_assert(publish(sizes[i]));
   sim_pass(&sim, 50);
@@ -67,7 +67,7 @@ START_TEST(a_follower_that_is_behind_loses_whole_items_and_none_of_the_log) {
   write_one();
   while (publish(100000)) {
     sim_pass(&sim, 5);
-    ck_assert_uint_lt(told.len, NEWS_WAITING_MAX + 3 * NEWS_WINDOW);
+    ck_assert_uint_lt(told.len, PUBSUB_WAITING_MAX + 3 * PUBSUB_WINDOW);
   }
   write_one();
   ck_assert_uint_eq(f->durable, p->log.end.lsn);
@@ -84,8 +84,8 @@ START_TEST(on_a_link_that_is_stuck_a_block_stands_behind_one_piece) {
   f->link.stuck_down = true;
   ck_assert(publish(sizeof text));
   sim_pass(&sim, 50);
-  ck_assert_uint_gt(shipper_output_bytes(f->link.ship), NEWS_PIECE);
-  ck_assert_uint_lt(shipper_output_bytes(f->link.ship), NEWS_PIECE + 1000);
+  ck_assert_uint_gt(shipper_output_bytes(f->link.ship), PUBSUB_PIECE);
+  ck_assert_uint_lt(shipper_output_bytes(f->link.ship), PUBSUB_PIECE + 1000);
 }
 END_TEST
 
@@ -114,15 +114,15 @@ START_TEST(a_follower_that_has_not_asked_is_sent_none) {
 END_TEST
 
 START_TEST(streams_that_break_the_rules_are_corrupt) {
-  static const uint8_t zeros[NEWS_PIECE], too_long[NEWS_HEAD_BYTES] = {[11] = 2};
-  struct news_in in = {0};
-  for (unsigned i = 0; i < NEWS_WINDOW / NEWS_PIECE; i++)
-    ck_assert_int_eq(news_in_piece(&in, zeros, NEWS_PIECE), DW_OK);
-  ck_assert_int_eq(news_in_piece(&in, zeros, 1), DW_CORRUPT);
-  news_in_free(&in);
-  ck_assert_int_eq(news_in_piece(&in, too_long, sizeof too_long), DW_CORRUPT);
-  news_in_free(&in);
-  ck_assert_int_eq(news_out_taken(&(struct news_out){0}, 1), DW_CORRUPT);
+  static const uint8_t zeros[PUBSUB_PIECE], too_long[PUBSUB_HEAD_BYTES] = {[11] = 2};
+  struct pubsub_in in = {0};
+  for (unsigned i = 0; i < PUBSUB_WINDOW / PUBSUB_PIECE; i++)
+    ck_assert_int_eq(pubsub_in_piece(&in, zeros, PUBSUB_PIECE), DW_OK);
+  ck_assert_int_eq(pubsub_in_piece(&in, zeros, 1), DW_CORRUPT);
+  pubsub_in_free(&in);
+  ck_assert_int_eq(pubsub_in_piece(&in, too_long, sizeof too_long), DW_CORRUPT);
+  pubsub_in_free(&in);
+  ck_assert_int_eq(pubsub_out_taken(&(struct pubsub_out){0}, 1), DW_CORRUPT);
 }
 END_TEST
 

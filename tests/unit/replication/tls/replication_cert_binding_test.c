@@ -8,21 +8,21 @@
 
 #define IDS 6u
 
-static const struct bound_id self = {1, CERT_NODE, "a"};
+static const struct cert_binding self = {1, CERT_NODE, "a"};
 /* A client and a node of one name are two holders. */
-static const struct bound_id holders[] = {{0, CERT_NODE, "a"},   {0, CERT_NODE, "b"},   {0, CERT_NODE, "bb"},
-                                          {0, CERT_CLIENT, "a"}, {0, CERT_CLIENT, "b"}, {0, CERT_CLIENT, "u"}};
+static const struct cert_binding holders[] = {{0, CERT_NODE, "a"},   {0, CERT_NODE, "b"},   {0, CERT_NODE, "bb"},
+                                              {0, CERT_CLIENT, "a"}, {0, CERT_CLIENT, "b"}, {0, CERT_CLIENT, "u"}};
 
-static int claim(struct bound_ids *b, struct bound_id holder, uint64_t node_id) {
+static int claim(struct cert_bindings *b, struct cert_binding holder, uint64_t node_id) {
   holder.node_id = node_id;
-  return bound_ids_claim(b, &self, &holder);
+  return cert_bindings_claim(b, &self, &holder);
 }
 
-static void restart(struct bound_ids *b) {
+static void restart(struct cert_bindings *b) {
   struct buf file = {0};
-  ck_assert_int_eq(bound_ids_encode(b, &file), DW_OK);
-  bound_ids_free(b);
-  ck_assert_int_eq(bound_ids_decode(file.data, file.len, b), DW_OK);
+  ck_assert_int_eq(cert_bindings_encode(b, &file), DW_OK);
+  cert_bindings_free(b);
+  ck_assert_int_eq(cert_bindings_decode(file.data, file.len, b), DW_OK);
   buf_free(&file);
 }
 
@@ -32,18 +32,18 @@ static unsigned draw(uint64_t *state, unsigned below) {
 }
 
 START_TEST(claims_forgetting_and_restarts_agree_with_the_model) {
-  const struct bound_id *model[IDS] = {[1] = &holders[0]};
-  struct bound_ids b = {0};
+  const struct cert_binding *model[IDS] = {[1] = &holders[0]};
+  struct cert_bindings b = {0};
   uint64_t random = 22;
   for (int step = 0; step < 20000; step++) {
     const unsigned id = draw(&random, IDS), what = draw(&random, 10);
-    const struct bound_id *who = &holders[draw(&random, sizeof holders / sizeof *holders)], *had = model[id];
+    const struct cert_binding *who = &holders[draw(&random, sizeof holders / sizeof *holders)], *had = model[id];
     const uint64_t before = b.changes;
     if (what == 0) {
       restart(&b);
     } else if (what < 3) {
       const bool was = had && id != self.node_id;
-      if (bound_ids_forget(&b, id) != was || (b.changes != before) != was)
+      if (cert_bindings_forget(&b, id) != was || (b.changes != before) != was)
         ck_abort_msg("step %d: forgetting id %u", step, id);
       if (was) model[id] = NULL;
     } else {
@@ -53,50 +53,51 @@ START_TEST(claims_forgetting_and_restarts_agree_with_the_model) {
       if (may) model[id] = who;
     }
   }
-  bound_ids_free(&b);
+  cert_bindings_free(&b);
 }
 END_TEST
 
 START_TEST(who_claims_many_ids_pushes_out_only_its_own) {
-  struct bound_ids b = {0};
+  struct cert_bindings b = {0};
   ck_assert_int_eq(claim(&b, holders[1], 2), DW_OK);
-  for (uint64_t id = 100; id < 100 + 2 * BOUND_IDS_OF_A_NAME; id++) ck_assert_int_eq(claim(&b, holders[2], id), DW_OK);
+  for (uint64_t id = 100; id < 100 + 2 * CERT_BINDINGS_PER_NAME; id++)
+    ck_assert_int_eq(claim(&b, holders[2], id), DW_OK);
   ck_assert_int_eq(claim(&b, holders[2], 2), DW_LOCKED);
-  ck_assert_int_eq(claim(&b, holders[1], 100 + BOUND_IDS_OF_A_NAME), DW_LOCKED);
-  ck_assert_int_eq(claim(&b, holders[1], 99 + BOUND_IDS_OF_A_NAME), DW_OK);
-  bound_ids_free(&b);
+  ck_assert_int_eq(claim(&b, holders[1], 100 + CERT_BINDINGS_PER_NAME), DW_LOCKED);
+  ck_assert_int_eq(claim(&b, holders[1], 99 + CERT_BINDINGS_PER_NAME), DW_OK);
+  cert_bindings_free(&b);
 }
 END_TEST
 
 START_TEST(clients_leave_room_for_nodes) {
-  struct bound_ids b = {0};
+  struct cert_bindings b = {0};
   uint64_t taken = 0;
-  for (struct bound_id who = {.kind = CERT_CLIENT};; who.kind = CERT_NODE) {
+  for (struct cert_binding who = {.kind = CERT_CLIENT};; who.kind = CERT_NODE) {
     do snprintf(who.name, sizeof who.name, "%u", (unsigned)taken / 100);
-    while (claim(&b, who, 10 + taken) == DW_OK && ++taken <= BOUND_IDS_MAX);
-    ck_assert_uint_eq(taken, who.kind == CERT_NODE ? BOUND_IDS_MAX : BOUND_IDS_MAX / 2);
+    while (claim(&b, who, 10 + taken) == DW_OK && ++taken <= CERT_BINDINGS_MAX);
+    ck_assert_uint_eq(taken, who.kind == CERT_NODE ? CERT_BINDINGS_MAX : CERT_BINDINGS_MAX / 2);
     if (who.kind == CERT_NODE) break;
   }
   restart(&b);
   ck_assert_int_eq(claim(&b, holders[1], 10), DW_OK);
-  bound_ids_free(&b);
+  cert_bindings_free(&b);
 }
 END_TEST
 
 START_TEST(the_file_is_as_documented_and_no_changed_byte_passes) {
   static const uint8_t begins[] = {'D', 'W', 'B', 'O', 'U', 'N', 'D', '\n', 1, 0, 0, 0, 1, 0, 0,   0,   2, 1,
                                    0,   0,   0,   0,   0,   0,   1,   0,    0, 0, 0, 0, 0, 0, 'b', 'b', 0};
-  struct bound_ids b = {0}, other;
+  struct cert_bindings b = {0}, other;
   struct buf file = {0};
   ck_assert_int_eq(claim(&b, holders[2], 258), DW_OK);
-  ck_assert_int_eq(bound_ids_encode(&b, &file), DW_OK);
+  ck_assert_int_eq(cert_bindings_encode(&b, &file), DW_OK);
   ck_assert_uint_eq(file.len, 104);
   ck_assert_mem_eq(file.data, begins, sizeof begins);
   for (size_t i = 0; i < file.len; file.data[i++] ^= 4) {
     file.data[i] ^= 4;
-    ck_assert_int_eq(bound_ids_decode(file.data, file.len, &other), DW_CORRUPT);
+    ck_assert_int_eq(cert_bindings_decode(file.data, file.len, &other), DW_CORRUPT);
   }
-  buf_free(&file), bound_ids_free(&b);
+  buf_free(&file), cert_bindings_free(&b);
 }
 END_TEST
 

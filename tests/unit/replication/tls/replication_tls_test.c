@@ -90,7 +90,7 @@ static void say(struct end *from, struct end *to, const char *text) {
   const struct iovec iov = {(void *)text, strlen(text)};
   size_t taken;
   to->plain.len = 0;
-  ck_assert_int_eq(tls_seal(from->tls, &iov, 1, SIZE_MAX, &from->wire, &taken), DW_OK);
+  ck_assert_int_eq(tls_encrypt(from->tls, &iov, 1, SIZE_MAX, &from->wire, &taken), DW_OK);
   ck_assert_ptr_null(memmem(from->wire.data, from->wire.len, text, iov.iov_len));
   carry(from, to, 1u << 20);
   ck_assert_uint_eq(to->plain.len, iov.iov_len);
@@ -107,15 +107,15 @@ START_TEST(bytes_arrive_whole_however_they_are_cut) {
   ck_assert_int_eq(strtol(tls_peer(dialler.tls)->serial, NULL, 16), server.serial);
   const struct iovec iov[] = {{bytes, 10}, {bytes + 10, 0}, {bytes + 10, 50000}, {bytes + 50010, 49990}};
   size_t taken;
-  ck_assert_int_eq(tls_seal(server.tls, iov, 4, 90000, &server.wire, &taken), DW_OK);
+  ck_assert_int_eq(tls_encrypt(server.tls, iov, 4, 90000, &server.wire, &taken), DW_OK);
   ck_assert_uint_eq(taken, 90000);
   ck_assert_uint_eq(server.wire.len, 90000 + 6 * 22);
   carry(&server, &dialler, steps[_i]);
   ck_assert_uint_eq(dialler.plain.len, 90000);
   ck_assert_mem_eq(dialler.plain.data, bytes, 90000);
-  tls_goodbye(dialler.tls, &dialler.wire);
+  tls_shutdown(dialler.tls, &dialler.wire);
   carry(&dialler, &server, steps[_i]);
-  ck_assert_int_eq(tls_failure(server.tls), TLS_GOODBYE);
+  ck_assert_int_eq(tls_failure(server.tls), TLS_PEER_CLOSED);
   say(&server, &dialler, "its last answer");
 }
 END_TEST
@@ -249,7 +249,7 @@ START_TEST(a_revoked_certificate_ends_what_stands_and_begins_nothing) {
 END_TEST
 
 START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
-  struct tls_facts facts;
+  struct tls_info facts;
   ck_assert(nodes_meet());
   certs_issue(ours, &(struct test_cert){.name = "renewed", .kind = CERT_NODE, .days = 12}, server.dir);
   ck_assert_int_eq(tls_context_refresh(server.context), DW_OK);
@@ -259,7 +259,7 @@ START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
   snprintf(key, sizeof key, "%s", file_of(&dialler, "tls.key"));
   ck_assert_int_eq(rename(key, file_of(&server, "tls.key")), 0);
   ck_assert_int_eq(tls_context_refresh(server.context), DW_INVALID);
-  tls_context_facts(server.context, &facts);
+  tls_context_info(server.context, &facts);
   ck_says(facts.problem, "stay in use");
   ck_says(facts.problem, "tls.key is not the key of");
   ck_assert_int_eq(facts.days_left, 12);
@@ -267,7 +267,7 @@ START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
   ck_assert_str_eq(tls_peer(dialler.tls)->who.name, "renewed");
   certs_issue(ours, &(struct test_cert){.name = "a", .kind = CERT_NODE, .days = -1}, server.dir);
   ck_assert_int_eq(tls_context_refresh(server.context), DW_INVALID);
-  tls_context_facts(server.context, &facts);
+  tls_context_info(server.context, &facts);
   ck_says(facts.problem, "the new certificate is rejected, and the previous one stays in use: it, or its CA, expired");
   ck_assert_int_eq(facts.days_left, 12);
   ck_assert(nodes_meet());
@@ -275,7 +275,7 @@ START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
   tls_context_close(server.context);
   server.context = NULL;
   ck_assert(!nodes_meet()); /* after a restart there is no previous certificate */
-  tls_context_facts(server.context, &facts);
+  tls_context_info(server.context, &facts);
   ck_assert_str_eq(facts.problem, "");
   ck_assert_int_eq(facts.days_left, -1);
 }
@@ -302,7 +302,7 @@ START_TEST(a_record_that_was_changed_gives_nothing) {
   ck_assert(nodes_meet());
   const struct iovec iov = {"pay 100", 7};
   size_t taken;
-  ck_assert_int_eq(tls_seal(dialler.tls, &iov, 1, SIZE_MAX, &dialler.wire, &taken), DW_OK);
+  ck_assert_int_eq(tls_encrypt(dialler.tls, &iov, 1, SIZE_MAX, &dialler.wire, &taken), DW_OK);
   dialler.wire.data[9] ^= 1;
   carry(&dialler, &server, 100);
   ck_assert_uint_eq(server.plain.len, 0);
@@ -314,15 +314,15 @@ START_TEST(marks_hold_any_name_and_nothing_else) {
   static const char *const bad[] = {"dabbawal:A/node/",     "dabbawal:/node/a",    "dabbawal:A/node/a/b",
                                     "dabbawal:A/node/a%00", "dabbawal:A/node/a%0", "dabbawal:A/admin/a",
                                     "dabbawal:A",           "dabbawal:A/node/%FF"};
-  char mark[CERT_MARK_BYTES];
+  char mark[CERT_URI_BYTES];
   struct cert_name who;
-  ck_assert_int_eq(cert_mark_format("Z\xc3\xbcrich 1", CERT_CLIENT, "x/node/a,b", mark), DW_OK);
+  ck_assert_int_eq(cert_uri_format("Z\xc3\xbcrich 1", CERT_CLIENT, "x/node/a,b", mark), DW_OK);
   ck_assert_str_eq(mark, "dabbawal:Z%C3%BCrich%201/client/x%2Fnode%2Fa%2Cb");
-  ck_assert(cert_mark_parse(mark, strlen(mark), &who));
+  ck_assert(cert_uri_parse(mark, strlen(mark), &who));
   ck_assert_str_eq(who.name, "x/node/a,b");
   ck_assert_int_eq(who.kind, CERT_CLIENT);
   for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
-    ck_assert_msg(!cert_mark_parse(bad[i], strlen(bad[i]), &who), "%s", bad[i]);
+    ck_assert_msg(!cert_uri_parse(bad[i], strlen(bad[i]), &who), "%s", bad[i]);
 }
 END_TEST
 

@@ -11,7 +11,7 @@
 #include "wal/base/status.h"
 
 struct work {
-  struct crew_job job;
+  struct thread_pool_job job;
   atomic_uint began, ended;
   pthread_mutex_t gate; /* held: its disk hangs */
 };
@@ -43,7 +43,7 @@ static void setup(void) {
     work[i] = (struct work){.job = {.run = run, .arg = &work[i]}};
     pthread_mutex_init(&work[i].gate, NULL);
   }
-  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
+  ck_assert_int_eq(thread_pool_acquire(store_thread_uncounted), DW_OK);
 }
 
 static uint64_t in_ms(unsigned ms) {
@@ -53,30 +53,30 @@ static uint64_t in_ms(unsigned ms) {
 START_TEST(a_job_that_is_called_while_it_runs_runs_again) {
   struct work *w = &work[0];
   pthread_mutex_lock(&w->gate);
-  crew_call(&w->job);
+  thread_pool_schedule(&w->job);
   AWAIT("the job", atomic_load(&w->began) == 1);
-  crew_call(&w->job);
-  crew_call(&w->job);
+  thread_pool_schedule(&w->job);
+  thread_pool_schedule(&w->job);
   pthread_mutex_unlock(&w->gate);
   AWAIT("the job once more", atomic_load(&w->ended) == 2);
-  crew_dismiss(&w->job);
+  thread_pool_cancel(&w->job);
   ck_assert_uint_eq(w->began, 2);
-  crew_leave();
+  thread_pool_release();
 }
 END_TEST
 
 START_TEST(a_job_runs_when_its_time_has_come_and_the_sooner_of_two_counts) {
-  crew_call_at(&work[0].job, env_posix(), in_ms(3600000));
-  crew_call_at(&work[1].job, env_posix(), in_ms(3600000));
-  crew_call_at(&work[1].job, env_posix(), in_ms(10));
-  crew_call_at(&work[1].job, env_posix(), in_ms(7200000));
+  thread_pool_schedule_at(&work[0].job, env_posix(), in_ms(3600000));
+  thread_pool_schedule_at(&work[1].job, env_posix(), in_ms(3600000));
+  thread_pool_schedule_at(&work[1].job, env_posix(), in_ms(10));
+  thread_pool_schedule_at(&work[1].job, env_posix(), in_ms(7200000));
   AWAIT("its time", atomic_load(&work[1].ended) == 1);
   ck_assert_uint_eq(work[0].began, 0);
-  crew_call(&work[0].job); /* need not wait for it */
+  thread_pool_schedule(&work[0].job); /* need not wait for it */
   AWAIT("the call", atomic_load(&work[0].ended) == 1);
-  crew_call_at(&work[0].job, env_posix(), in_ms(3600000));
-  for (int i = 0; i < 2; i++) crew_dismiss(&work[i].job);
-  crew_leave();
+  thread_pool_schedule_at(&work[0].job, env_posix(), in_ms(3600000));
+  for (int i = 0; i < 2; i++) thread_pool_cancel(&work[i].job);
+  thread_pool_release();
 }
 END_TEST
 
@@ -84,51 +84,51 @@ START_TEST(jobs_that_hang_hold_up_no_other) {
   for (size_t i = 0; i < HANGING; i++) {
     pthread_mutex_lock(&work[i].gate);
     if (i % 2)
-      crew_call(&work[i].job);
+      thread_pool_schedule(&work[i].job);
     else
-      crew_call_at(&work[i].job, env_posix(), in_ms(1));
+      thread_pool_schedule_at(&work[i].job, env_posix(), in_ms(1));
   }
   struct work *other = &work[HANGING];
-  crew_call(&other->job);
+  thread_pool_schedule(&other->job);
   AWAIT("who was called", atomic_load(&other->ended) == 1);
-  crew_call_at(&other->job, env_posix(), in_ms(1));
+  thread_pool_schedule_at(&other->job, env_posix(), in_ms(1));
   AWAIT("whose time has come", atomic_load(&other->ended) == 2);
   for (size_t i = 0; i < HANGING; i++) AWAIT("all that hang", atomic_load(&work[i].began) == 1);
   for (size_t i = 0; i < HANGING; i++) pthread_mutex_unlock(&work[i].gate);
-  for (size_t i = 0; i <= HANGING; i++) crew_dismiss(&work[i].job);
+  for (size_t i = 0; i <= HANGING; i++) thread_pool_cancel(&work[i].job);
   for (size_t i = 0; i < HANGING; i++) ck_assert_uint_eq(work[i].ended, 1);
-  crew_leave();
+  thread_pool_release();
 }
 END_TEST
 
 START_TEST(a_dismissed_job_does_not_run_any_more) {
-  crew_call_at(&work[0].job, env_posix(), in_ms(1));
-  crew_dismiss(&work[0].job);
+  thread_pool_schedule_at(&work[0].job, env_posix(), in_ms(1));
+  thread_pool_cancel(&work[0].job);
   const unsigned runs = work[0].ended;
-  crew_call(&work[0].job);
-  crew_call_at(&work[0].job, env_posix(), in_ms(0));
-  crew_call(&work[1].job);
+  thread_pool_schedule(&work[0].job);
+  thread_pool_schedule_at(&work[0].job, env_posix(), in_ms(0));
+  thread_pool_schedule(&work[1].job);
   AWAIT("another one", atomic_load(&work[1].ended) == 1);
-  crew_dismiss(&work[1].job);
+  thread_pool_cancel(&work[1].job);
   ck_assert_uint_eq(work[0].began, runs);
-  crew_leave();
+  thread_pool_release();
 }
 END_TEST
 
 START_TEST(the_last_one_to_leave_ends_the_threads) {
-  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
-  crew_call(&work[0].job);
+  ck_assert_int_eq(thread_pool_acquire(store_thread_uncounted), DW_OK);
+  thread_pool_schedule(&work[0].job);
   AWAIT("the job", atomic_load(&work[0].ended) == 1);
-  crew_dismiss(&work[0].job);
-  crew_leave();
+  thread_pool_cancel(&work[0].job);
+  thread_pool_release();
   ck_assert_uint_gt(threads(), before);
-  crew_leave();
+  thread_pool_release();
   AWAIT("their end", threads() == before); /* a thread that was joined may be listed for a moment */
-  ck_assert_int_eq(crew_join(store_thread_uncounted), DW_OK);
-  crew_call(&work[1].job);
+  ck_assert_int_eq(thread_pool_acquire(store_thread_uncounted), DW_OK);
+  thread_pool_schedule(&work[1].job);
   AWAIT("a new one", atomic_load(&work[1].ended) == 1);
-  crew_dismiss(&work[1].job);
-  crew_leave();
+  thread_pool_cancel(&work[1].job);
+  thread_pool_release();
 }
 END_TEST
 

@@ -54,7 +54,7 @@ static mode_t mode_of(const char *path) {
 START_TEST(a_held_directory_is_reached_after_chdir_and_after_another_took_its_name) {
   char *path;
   ck_assert_int_eq(mkdir("data", 0700), 0);
-  ck_assert_int_eq(held_dir_open("./data", &path), DW_OK);
+  ck_assert_int_eq(dir_handle_open("./data", &path), DW_OK);
   ck_assert_int_eq(chdir("/"), 0);
   write_file(path, "one");
   ck_assert_int_eq(chdir(root), 0);
@@ -64,7 +64,7 @@ START_TEST(a_held_directory_is_reached_after_chdir_and_after_another_took_its_na
   write_file(path, "two");
   ck_assert_int_eq(access("old/two", F_OK), 0);
   ck_assert_int_ne(access("data/two", F_OK), 0);
-  held_dir_close(path);
+  dir_handle_close(path);
 }
 END_TEST
 
@@ -72,7 +72,7 @@ START_TEST(messages_name_a_held_directory_as_people_know_it) {
   char *path, text[512], expected[800];
   struct env_file *f;
   ck_assert_int_eq(mkdir("data", 0700), 0);
-  ck_assert_int_eq(held_dir_open("data", &path), DW_OK);
+  ck_assert_int_eq(dir_handle_open("data", &path), DW_OK);
   snprintf(text, sizeof text, "%s/a", path);
   ck_assert_int_eq(env_posix()->ops->open(env_posix(), text, ENV_READ, &f), DW_NOT_FOUND);
   dw_error_copy(text, sizeof text);
@@ -83,9 +83,9 @@ START_TEST(messages_name_a_held_directory_as_people_know_it) {
   snprintf(expected, sizeof expected, "rename %s/data/a to %s/data/b, not /proc/thread-self/fd/99999/c", root, root);
   ck_assert_str_eq(text, expected);
   snprintf(text, 40, "%s", path); /* a name that does not fit is cut */
-  held_dir_names(text, 30);
+  dir_handle_restore_names(text, 30);
   ck_assert_uint_eq(strlen(text), 29);
-  held_dir_close(path);
+  dir_handle_close(path);
 }
 END_TEST
 
@@ -106,7 +106,7 @@ static int write_without_proc(void) {
   if (unshare(CLONE_NEWNS | (geteuid() ? CLONE_NEWUSER : 0)) || mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) ||
       mount("none", "/proc", "tmpfs", 0, NULL))
     return NOT_ALLOWED;
-  if (held_dir_open("data", &path) || chdir("/")) return 1;
+  if (dir_handle_open("data", &path) || chdir("/")) return 1;
   return env_write_file_atomic(env_posix(), path, "file", "x", 1) ? 2 : 0;
 }
 
@@ -133,7 +133,7 @@ static void *outlive_main(void *arg) {
 
 static int end_main(void) {
   pthread_t t;
-  if (held_dir_open("data", &held) || pthread_create(&t, NULL, outlive_main, NULL)) return 1;
+  if (dir_handle_open("data", &held) || pthread_create(&t, NULL, outlive_main, NULL)) return 1;
   pthread_exit(NULL);
 }
 
@@ -150,7 +150,7 @@ static int nothing_goes_into_files(void) {
   char *path;
   struct env_file *f;
   for (int fd = 0; fd < 3; fd++) close(fd);
-  if (held_dir_open(root, &path)) return 1;
+  if (dir_handle_open(root, &path)) return 1;
   if (env_posix()->ops->open(env_posix(), "file", ENV_CREATE, &f)) return 2;
   for (int fd = 0; fd < 3; fd++)
     if (write(fd, "printed", 7) >= 0) return 3;
@@ -159,7 +159,7 @@ static int nothing_goes_into_files(void) {
   env_posix()->ops->close(f);
   int null = open("/dev/null", O_RDWR); /* the program gets itself an output after all */
   if (null < 3 || dup2(null, 1) != 1) return 5;
-  held_dir_close(path);
+  dir_handle_close(path);
   if (fcntl(0, F_GETFD) >= 0 || fcntl(2, F_GETFD) >= 0) return 6; /* as before */
   return write(1, "printed", 7) == 7 ? 0 : 7;
 }
@@ -186,7 +186,7 @@ START_TEST(a_new_directory_is_for_its_owner_alone_whatever_the_umask) {
   bool changed;
   mode_t before = umask(0);
   ck_assert_int_eq(env_posix()->ops->mkdir(env_posix(), "data"), DW_OK);
-  ck_assert_int_eq(others_out_of_dir("data", true, &changed), DW_OK);
+  ck_assert_int_eq(file_perms_restrict_dir("data", true, &changed), DW_OK);
   ck_assert(!changed);
   write_file("data", "ours");
   make_openly("data/theirs");
@@ -209,7 +209,7 @@ START_TEST(an_old_directory_loses_what_others_may_do_and_nothing_else) {
   make_openly("data/LOCK");
   make_openly("data/store/table");
   ck_assert_int_eq(symlink("../outside", "data/link"), 0);
-  ck_assert_int_eq(others_out_of_dir("data", false, &changed), DW_OK);
+  ck_assert_int_eq(file_perms_restrict_dir("data", false, &changed), DW_OK);
   ck_assert(changed);
   make_openly("data/store/later");
   umask(before);
@@ -218,7 +218,7 @@ START_TEST(an_old_directory_loses_what_others_may_do_and_nothing_else) {
   ck_assert_uint_eq(mode_of("data/store/table"), 0640);
   ck_assert_uint_eq(mode_of("outside"), 0644);
   if (knows_acls()) ck_assert_uint_eq(mode_of("data/store/later"), 0640);
-  ck_assert_int_eq(others_out_of_dir("data", false, &changed), DW_OK);
+  ck_assert_int_eq(file_perms_restrict_dir("data", false, &changed), DW_OK);
   ck_assert(!changed);
 }
 END_TEST
@@ -240,7 +240,7 @@ START_TEST(a_setgid_directory_is_closed_to_others_under_the_systemd_unit) {
   ck_assert(chmod("data", 02775) == 0 && chmod("data/store", 02755) == 0);
   const pid_t child = fork();
   bool changed;
-  if (!child) _exit(!forbid_chmod_with_setgid() ? 2 : others_out_of_dir("data", false, &changed) != DW_OK);
+  if (!child) _exit(!forbid_chmod_with_setgid() ? 2 : file_perms_restrict_dir("data", false, &changed) != DW_OK);
   int status;
   struct stat data, store;
   ck_assert_int_eq(waitpid(child, &status, 0), child);
@@ -255,13 +255,13 @@ END_TEST
 START_TEST(what_is_no_regular_file_keeps_its_mode) {
   int null = open("/dev/null", O_WRONLY | O_CLOEXEC), file;
   mode_t before = mode_of("/dev/null");
-  ck_assert(!others_out_of_file(null));
+  ck_assert(!file_perms_restrict_file(null));
   ck_assert_uint_eq(mode_of("/dev/null"), before);
   close(null);
   make_openly("log");
   ck_assert_int_eq(chmod("log", 0666), 0);
   file = open("log", O_WRONLY | O_CLOEXEC);
-  ck_assert(others_out_of_file(file));
+  ck_assert(file_perms_restrict_file(file));
   ck_assert_uint_eq(mode_of("log"), 0660);
   close(file);
 }

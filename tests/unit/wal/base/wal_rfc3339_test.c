@@ -11,13 +11,13 @@
 
 static uint64_t parsed(const char *text) {
   uint64_t ns = 1;
-  ck_assert_msg(moment_parse(text, &ns) == DW_OK, "'%s' was refused", text);
+  ck_assert_msg(rfc3339_parse(text, &ns) == DW_OK, "'%s' was refused", text);
   return ns;
 }
 
 static void refused(const char *text, const char *with) {
   uint64_t ns;
-  ck_assert_msg(moment_parse(text, &ns) == DW_INVALID, "'%s' was taken", text);
+  ck_assert_msg(rfc3339_parse(text, &ns) == DW_INVALID, "'%s' was taken", text);
   const struct dw_message why = dw_error_keep();
   ck_assert_msg(strstr(why.text, with), "'%s': %s", text, why.text);
 }
@@ -77,7 +77,7 @@ START_TEST(a_text_has_as_many_digits_as_it_takes) {
                {THEN_NS + 1000, "2026-12-19T08:35:00.000001Z"},
                {THEN_NS - 1, "2026-12-19T08:34:59.999999999Z"}};
   for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-    const struct moment m = moment_text(cases[i].ns);
+    const struct rfc3339_text m = rfc3339_format(cases[i].ns);
     ck_assert_str_eq(m.text, cases[i].text);
     ck_assert_uint_eq(parsed(m.text), cases[i].ns);
   }

@@ -58,7 +58,7 @@ static const char *state(const char *name) {
   merge_now(&m, &now);
   const char *value = option_text(&now, &option_table[k], room);
   snprintf(text, sizeof text, "%.100s %s:%u%s", value ? value : "-", sources[now.origin[k].source], now.origin[k].line,
-           merge_waits(&m, &option_table[k]) ? " waits" : "");
+           merge_needs_restart(&m, &option_table[k]) ? " waits" : "");
   return text;
 }
 
@@ -108,7 +108,7 @@ END_TEST
 
 START_TEST(changes_are_all_or_none_and_a_refusal_quotes_no_secret) {
   start("");
-  m.most_clients = 100;
+  m.client_limit = 100;
   REFUSED(CHANGE(to("retain", "1h"), to("acks", "2")), "acks needs a restart");
   REFUSED(CHANGE(to("retain", "1h"), to("retain-ms", "2")), "retain is named twice");
   REFUSED(CHANGE(to("retain", "1h"), to("script-timeout", "2m")), "script-timeout: '2m' is out of bounds: 10ms to 1m");

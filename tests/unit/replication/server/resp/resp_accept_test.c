@@ -51,7 +51,7 @@ static void setup(void) {
   cluster.node[0].opt.durability = DW_DURABILITY_OS;
   node_open(&cluster.node[0]);
   snprintf(dir, sizeof dir, "%s/tls", cluster.root);
-  snprintf(ca, sizeof ca, "%s/" TLS_FILE_AUTHORITY, dir);
+  snprintf(ca, sizeof ca, "%s/" TLS_FILE_CA, dir);
   authority = certs_authority("c", NULL);
   certs_issue(authority, &(struct test_cert){.name = "n", .kind = CERT_NODE}, dir);
   ck_assert_int_eq(tls_context_open(&(struct tls_settings){.dir = dir}, &node_tls), DW_OK);
@@ -190,7 +190,7 @@ START_TEST(who_has_said_goodbye_still_gets_his_answers) {
   start();
   struct dial d = dial(_i ? http_address : address, &sealed);
   send_all(&d, says[_i], strlen(says[_i]));
-  tls_goodbye(d.tls, &d.wire);
+  tls_shutdown(d.tls, &d.wire);
   send_all(&d, "", 0);
   ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0);
   talk(&d, "", _i ? "\r\n\r\nok\n" : "+OK\r\n$1\r\nv\r\n");
@@ -204,7 +204,7 @@ START_TEST(a_goodbye_that_comes_behind_the_last_answer_brings_no_reset) {
   struct dial d = dial(_i ? http_address : address, &sealed);
   talk(&d, _i ? "GET /healthz HTTP/1.0\r\n\r\n" : "QUIT\r\n", NULL);
   ck_assert_int_eq(poll(&(struct pollfd){.fd = d.fd, .events = POLLRDHUP}, 1, WAIT_MS), 1);
-  tls_goodbye(d.tls, &d.wire);
+  tls_shutdown(d.tls, &d.wire);
   ck_assert_int_eq(send(d.fd, d.wire.data, d.wire.len, MSG_NOSIGNAL), (ssize_t)d.wire.len);
   ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0); /* on loopback a reset is there when send returns */
   dial_close(&d);
@@ -252,14 +252,14 @@ START_TEST(a_silent_crowd_and_slow_senders_keep_nobody_out) {
 END_TEST
 
 START_TEST(handshakes_that_stop_half_way_lose_their_places) {
-  enum { STUCK = LOBBY_HANDSHAKES + 10 };
+  enum { STUCK = PREAUTH_HANDSHAKES + 10 };
   int stuck[STUCK];
   options.threads = 1;
   start();
   struct buf hello = a_hello();
   for (int i = 0; i < STUCK; i++) stuck[i] = open_and_say(address, hello.data, hello.len);
   AWAIT("those who had no place to get one", count_with(stuck, STUCK, POLLIN) == STUCK);
-  AWAIT("as many to have lost theirs", count_with(stuck, STUCK, POLLRDHUP) == STUCK - LOBBY_HANDSHAKES);
+  AWAIT("as many to have lost theirs", count_with(stuck, STUCK, POLLRDHUP) == STUCK - PREAUTH_HANDSHAKES);
   once(address, &sealed, "PING\r\n", "+PONG");
   for (int i = 0; i < STUCK; i++) close(stuck[i]);
   buf_free(&hello);

@@ -27,9 +27,9 @@ START_TEST(test_a_connection_gets_what_is_left_and_no_more) {
   ck_assert(budget_ask(&b, &one, 5 * MB, BUDGET_KEEP_ALL)); /* it has more already, and keeps it */
   ck_assert_uint_eq(one, 6 * MB);
   ck_assert(!budget_ask(&b, &one, 6 * MB + 1, BUDGET_KEEP_ALL));
-  budget_settle(&b, &two, 0);
+  budget_update(&b, &two, 0);
   ck_assert(budget_ask(&b, &one, 10 * MB, BUDGET_KEEP_ALL));
-  budget_settle(&b, &one, 0);
+  budget_update(&b, &one, 0);
   ck_assert_uint_eq(b.used, 0);
 }
 END_TEST
@@ -37,12 +37,12 @@ END_TEST
 START_TEST(test_a_little_costs_nothing_and_is_never_refused) {
   struct budget b = {.limit = MB};
   size_t one = 0, two = 0;
-  budget_settle(&b, &one, 3 * MB); /* it has come to that: others get nothing before it is less */
+  budget_update(&b, &one, 3 * MB); /* it has come to that: others get nothing before it is less */
   ck_assert_uint_eq(b.used, 3 * MB);
   ck_assert(budget_ask(&b, &two, BUDGET_FREE, BUDGET_KEEP_ALL));
   ck_assert_uint_eq(two, 0);
   ck_assert(!budget_ask(&b, &two, BUDGET_FREE + 1, BUDGET_KEEP_ALL));
-  budget_settle(&b, &one, BUDGET_FREE);
+  budget_update(&b, &one, BUDGET_FREE);
   ck_assert_uint_eq(b.used, 0);
   ck_assert(budget_ask(&b, &two, BUDGET_FREE + 1, BUDGET_KEEP_ALL));
   ck_assert_uint_eq(b.used, BUDGET_FREE + 1);
@@ -68,9 +68,9 @@ static void *take_and_give(void *arg) {
   for (size_t i = 1; i <= 20000; i++) {
     if (!budget_ask(b, &held, (i * 2654435761u) % (4 * MB), BUDGET_KEEP_ALL)) refused++;
     if (atomic_load(&b->used) > b->limit) return NULL;
-    if (i % 3 == 0) budget_settle(b, &held, 0);
+    if (i % 3 == 0) budget_update(b, &held, 0);
   }
-  budget_settle(b, &held, 0);
+  budget_update(b, &held, 0);
   return b;
 }
 
@@ -89,8 +89,8 @@ END_TEST
 
 START_TEST(test_the_default_is_a_quarter_and_takes_the_largest_command) {
   ck_assert_uint_eq(budget_default(8192 * MB), 2048 * MB);
-  ck_assert_uint_eq(budget_default(256 * MB), BUDGET_LEAST);
-  ck_assert_uint_gt(BUDGET_LEAST, RESP_MAX_COMMAND + 65536);
+  ck_assert_uint_eq(budget_default(256 * MB), BUDGET_DEFAULT_MIN);
+  ck_assert_uint_gt(BUDGET_DEFAULT_MIN, RESP_MAX_COMMAND + 65536);
   ck_assert_uint_gt(budget_default(UINT64_MAX), 1u << 30);
   ck_assert_uint_gt(memory_limit(), MB);
 }

@@ -22,7 +22,7 @@ static void teardown(void) {
 }
 
 static uint64_t go_on(uint64_t from, const char *key) {
-  uint64_t next = cursors_go_on(all, from, key, strlen(key));
+  uint64_t next = cursors_continue(all, from, key, strlen(key));
   ck_assert_uint_ne(next, 0);
   ck_assert_uint_lt(next, 1ull << 53);
   return next;
@@ -82,10 +82,10 @@ START_TEST(a_slow_scan_is_not_disturbed_by_busy_ones) {
     for (int i = 0; i < 10000; i++) {
       char key[16];
       snprintf(key, sizeof key, "%d", i);
-      uint64_t busy = cursors_go_on(all, 0, "x", 1);
-      for (int k = 0; k < 3; k++) busy = cursors_go_on(all, busy, key, strlen(key));
+      uint64_t busy = cursors_continue(all, 0, "x", 1);
+      for (int k = 0; k < 3; k++) busy = cursors_continue(all, busy, key, strlen(key));
       cursors_end(all, busy);
-      cursors_go_on(all, 0, "y", 1); /* and never comes back */
+      cursors_continue(all, 0, "y", 1); /* and never comes back */
     }
     stands_at(slow, "s");
     slow = go_on(slow, "s");
@@ -127,7 +127,7 @@ START_TEST(long_keys_are_bounded_in_bytes) {
   memset(key, 'k', sizeof key - 1);
   uint64_t first = go_on(0, "a"), oldest = go_on(first, key), newest = oldest;
   for (int i = 0; i < 200; i++) newest = go_on(go_on(first, key), key);
-  ck_assert_uint_le(all->of[SCAN_GOING].bytes, SCAN_KEY_BYTES_MAX);
+  ck_assert_uint_le(all->of[SCAN_ACTIVE].bytes, SCAN_KEY_BYTES_MAX);
   stands_at(newest, key);
   refused(oldest, "given way to others");
 }

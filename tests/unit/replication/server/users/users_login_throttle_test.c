@@ -6,7 +6,7 @@
 
 #define MS 1000000ull
 
-static struct turns t;
+static struct login_throttle t;
 static uint64_t now;
 static unsigned place;
 
@@ -19,19 +19,20 @@ static enum turn_answer ask(uint64_t host, uint64_t name, uint64_t password, boo
   struct attempt a = {.host = host, .lane = host * 1000003 + name};
   memcpy(a.secret, &name, sizeof name);
   memcpy(a.secret + sizeof name, &password, sizeof password);
-  return turns_ask(&t, &a, proven, now, &place);
+  return login_throttle_submit(&t, &a, proven, now, &place);
 }
 
 static bool begins(void) {
   uint64_t wake;
-  return turns_begin(&t, now, &place, &wake);
+  return login_throttle_begin(&t, now, &place, &wake);
 }
 
 /* Lets the time go on to the next turn, which ends at once. Returns how long that took. */
 static uint64_t run_next(bool fails) {
   const uint64_t from = now;
-  for (uint64_t wake; !turns_begin(&t, now, &place, &wake); now = wake) ck_assert(wake > now && wake != UINT64_MAX);
-  turns_end(&t, place, fails, now);
+  for (uint64_t wake; !login_throttle_begin(&t, now, &place, &wake); now = wake)
+    ck_assert(wake > now && wake != UINT64_MAX);
+  login_throttle_end(&t, place, fails, now);
   return now - from;
 }
 
@@ -48,7 +49,7 @@ START_TEST(test_each_failure_doubles_the_pause_up_to_a_second_and_a_quiet_minute
     ask(1, 1, i, false);
     ck_assert_uint_eq(run_next(true), pauses[i < 7 ? i : 7] * MS);
   }
-  now += FORGIVEN_NS;
+  now += FAILURES_RESET_NS;
   fail_times(1, 1, 1);
   ask(1, 1, 0, false);
   ck_assert_uint_eq(run_next(true), 25 * MS);
@@ -95,7 +96,7 @@ END_TEST
 
 START_TEST(test_failures_under_other_names_do_not_pay_off_a_debt) {
   fail_times(1, 1, 20);
-  for (uint64_t i = 1; i < 50; i++) fail_times(1, 1 + i * DEBT_SETS, 1);
+  for (uint64_t i = 1; i < 50; i++) fail_times(1, 1 + i * FAILURE_TABLE_SETS, 1);
   ask(1, 1, 0, false);
   ck_assert_uint_eq(run_next(true), PAUSE_MOST_NS);
 }
@@ -114,7 +115,7 @@ START_TEST(test_one_name_and_password_is_tried_once_at_a_time) {
   ck_assert_int_eq(ask(1, 1, 78, false), TURN_NEW);
   now += PAUSE_MOST_NS;
   ck_assert(!begins()); /* one has the same password, the other the same lane */
-  turns_end(&t, first, false, now);
+  login_throttle_end(&t, first, false, now);
   ck_assert(begins() && begins());
 }
 END_TEST

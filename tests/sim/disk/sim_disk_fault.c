@@ -1,5 +1,5 @@
 /* What happens to a simulated disk: processes come and go, the power fails, bytes rot. See sim_disk.h. */
-#include "tests/sim/sim_disk_inside.h"
+#include "tests/sim/disk/sim_disk_inside.h"
 
 #include <stdio.h>
 #include <stdlib.h>

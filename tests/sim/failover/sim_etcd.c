@@ -7,7 +7,7 @@
  * Leases run by etcd's own clock and are revoked up to half a second late, never early. After an outage they may have
  * their whole time again (as with a new leader of etcd), or end at once.
  */
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -10,7 +10,7 @@
  * Besides, always: a sync write that was begun after a newer epoch was promised and begun is acknowledged by nobody
  * older.
  */
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #include "wal/base/status.h"
 

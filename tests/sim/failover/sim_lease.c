@@ -9,7 +9,7 @@
  * The machine's thread stands still when the process does (SIGSTOP) and when its machine stalls, and finds out
  * afterwards, like the thread that it stands for.
  */
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #include <stdio.h>
 #include <stdlib.h>

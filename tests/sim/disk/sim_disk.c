@@ -1,5 +1,5 @@
 /* See sim_disk.h. This file: files, directories, calls. sim_disk_fault.c: what goes wrong with them. */
-#include "tests/sim/sim_disk_inside.h"
+#include "tests/sim/disk/sim_disk_inside.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -323,17 +323,17 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
   return DW_OK;
 }
 
-static int decide(void *arg, struct exact_view *v, dw_batch *out) {
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct wreq *q = arg;
   struct sim_exact *x = q->exact, mine = {0};
   char key[8];
   const size_t klen = model_key(q->op[0].key, key) - 1;
   x->found = false;
-  int rc = exact_look(v, NS_USER, key + 1, klen, see, x);
+  int rc = write_view_get(v, NS_USER, key + 1, klen, see, x);
   if (rc != DW_OK && rc != DW_NOT_FOUND) return rc;
   rc = workload_add(q->w, q->op + x->own, q->ops - x->own, out);
   if (rc || x->own) return rc;
-  rc = exact_look(v, NS_USER, key + 1, klen, see, &mine); /* what it has just said itself */
+  rc = write_view_get(v, NS_USER, key + 1, klen, see, &mine); /* what it has just said itself */
   if (rc == DW_OK && mine.hash != hash_of(q->w, q->op[0].value))
     world_violation(q->w, &q->w->node[q->node], "state", "write %u does not see its own value", q->id);
   return rc;
@@ -372,8 +372,8 @@ static void send(struct world *w, struct sim_node *none, void *arg) {
   if (b && workload_add(w, q->op, x->steps ? x->own : q->ops, b)) abort();
   if (b) add_conditions(w, x, b);
   int rc = x->txn     ? dw_txn_commit_async(x->txn, &q->wo, workload_answered, q)
-           : x->steps ? exact_write_async(n->e, &q->wo, x->own ? b : NULL, &(struct exact_write){decide, q}, false,
-                                          workload_answered, q)
+           : x->steps ? conditional_write_async(n->e, &q->wo, x->own ? b : NULL, &(struct conditional_write){decide, q},
+                                                false, workload_answered, q)
                       : dw_write_async(n->e, &q->wo, b, workload_answered, q);
   dw_batch_destroy(b);
   dw_txn_destroy(x->txn); /* it may be answered later */

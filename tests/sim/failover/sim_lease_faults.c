@@ -2,7 +2,7 @@
  * resumes, switches over, now and then promotes by hand. When nobody leads he waits, and promotes only what the rules
  * of failover leave to him: a cap that is reached, or so few nodes with data that the promises can't come together.
  */
-#include "tests/sim/sim_lease.h"
+#include "tests/sim/failover/sim_lease.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
 #ifndef DW_SIM_DISK_INSIDE_H
 #define DW_SIM_DISK_INSIDE_H
 
-#include "tests/sim/sim_disk.h"
+#include "tests/sim/disk/sim_disk.h"
 
 enum { SECTOR_DIRTY = 1, SECTOR_LOST = 2 };
 

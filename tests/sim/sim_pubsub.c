@@ -23,10 +23,10 @@ static void wake(void *arg) {
 }
 
 void heard_opened(struct sim_node *n) {
-  herald_listen(node_driver(n), wake, NULL);
+  pubsub_relay_listen(node_driver(n), wake, NULL);
 }
 
-static void check_heard(struct world *w, struct sim_node *n, const struct news *m) {
+static void check_heard(struct world *w, struct sim_node *n, const struct pubsub_item *m) {
   struct published p = {0};
   if (m->channel_n == sizeof p) memcpy(&p, m->channel, sizeof p);
   bool whole = p.at_ns && p.node < SIM_NODES && m->text_n == p.bytes;
@@ -43,14 +43,14 @@ static void check_heard(struct world *w, struct sim_node *n, const struct news *
 
 void heard_look(struct world *w, struct sim_node *n) {
   if (!w->plan.news) return;
-  struct buf items = herald_take(node_driver(n));
-  struct news m;
-  for (size_t at = 0; news_next(&items, &at, &m) == DW_OK;) check_heard(w, n, &m);
+  struct buf items = pubsub_relay_take(node_driver(n));
+  struct pubsub_item m;
+  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) check_heard(w, n, &m);
   buf_free(&items);
 }
 
 static void publish_event(struct world *w, struct sim_node *none, void *arg) {
-  static uint8_t text[2 * NEWS_PIECE];
+  static uint8_t text[2 * PUBSUB_PIECE];
   struct sim_node *n = workload_target(w, &w->r_news);
   (void)none, (void)arg;
   if (w->healing) return;
@@ -58,8 +58,9 @@ static void publish_event(struct world *w, struct sim_node *none, void *arg) {
     const struct published p = {w->now, engine_applied_point(n->e).lsn, rng_skewed(&w->r_news, 0, sizeof text),
                                 (uint64_t)n->idx};
     for (size_t i = 0; i < p.bytes; i++) text[i] = (uint8_t)(p.at_ns + i);
-    herald_tell(node_driver(n),
-                &(struct news){.channel = (const uint8_t *)&p, .channel_n = sizeof p, .text = text, .text_n = p.bytes});
+    pubsub_relay_publish(
+        node_driver(n),
+        &(struct pubsub_item){.channel = (const uint8_t *)&p, .channel_n = sizeof p, .text = text, .text_n = p.bytes});
   }
   world_at(w, w->now + rng_skewed(&w->r_news, 1000, 400 * MS), NULL, publish_event, NULL);
 }

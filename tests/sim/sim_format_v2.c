@@ -223,7 +223,7 @@ void newer_check_store(struct world *w, struct sim_node *n) {
 /* All else is well. Who is expected and has never come since may hold it up; then an operator has the last word. */
 bool newer_converged(struct world *w) {
   struct sim_node *p = &w->node[w->primary];
-  struct upgrade_verdict v;
+  struct upgrade_decision v;
   if (!w->plan.newer || w->newer_seen) return true;
   if (w->plan.opt.mode == DW_SYNC && p->e->gate.marks.connected < plan_acks(w, p->idx))
     return true; /* the others follow a follower: no write ends here */
@@ -233,7 +233,7 @@ bool newer_converged(struct world *w) {
     return false;
   }
   engine_upgrade_look(p->e, &v);
-  (void)ask_step(w, p, v.unsure && !v.holders);
+  (void)ask_step(w, p, v.unsure && !v.blockers);
   node_kick(w, p);
   return false;
 }
