@@ -20,6 +20,7 @@ void floor_run(struct floor *, double seconds);
 void floor_close(struct floor *);
 
 int floor_echo_main(int fd, char **args); /* the role */
-#define FLOOR_ECHO_ROLE {"echo", floor_echo_main}
+#define FLOOR_ECHO_ROLE                                                                                                \
+  { "echo", floor_echo_main }
 
 #endif

@@ -1,6 +1,6 @@
-/* A steady stream of updates beside what is measured: each millisecond its share of random records of the fixed set, in one
- * batch. To an engine, asynchronously, or to a plain RocksDB, which ought to have its WAL off: that is what replay does to
- * a store. */
+/* A steady stream of updates beside what is measured: each millisecond its share of random records of the fixed set, in
+ * one batch. To an engine, asynchronously, or to a plain RocksDB, which ought to have its WAL off: that is what replay
+ * does to a store. */
 #ifndef BENCH_SUPPORT_UPDATER_H
 #define BENCH_SUPPORT_UPDATER_H
 

@@ -25,7 +25,8 @@ struct apply_batch_storage {
 };
 
 struct apply_batch {
-  const struct apply_batch_storage *apply_batch_storage; /* the arrays' initial storage; NULL if they start on the heap */
+  const struct apply_batch_storage
+      *apply_batch_storage; /* the arrays' initial storage; NULL if they start on the heap */
   struct wal_block **blocks;
   struct buf *scratch; /* per block: a buffer for its payload, if that had to be decompressed */
   size_t n, cap;

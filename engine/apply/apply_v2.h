@@ -45,8 +45,7 @@ struct v2_bodies {
 };
 /* Copies the n bodies to `out`, and expands the range deletes in the first `ranged` of them. The results point into
  * the given bodies. Free `out` even on failure. */
-int v2_resolve(struct v2_keys *, const struct store_body *bodies, size_t n, size_t ranged,
-                  struct v2_bodies *out);
+int v2_resolve(struct v2_keys *, const struct store_body *bodies, size_t n, size_t ranged, struct v2_bodies *out);
 void v2_bodies_free(struct v2_bodies *);
 
 #endif

@@ -42,7 +42,9 @@ struct delay {
   uint64_t wall_ns, wall_mono; /* the primary's wall clock and when it was heard; 0 if not reported */
 };
 
-static inline bool delay_lags(const struct delay *d) { return d->delay_ns && !d->lifted; }
+static inline bool delay_lags(const struct delay *d) {
+  return d->delay_ns && !d->lifted;
+}
 
 /* A delayed follower should not be promoted, so its failover priority is 0 unless the user has chosen another one. */
 #define DEFAULT_PRIORITY 100u
@@ -66,7 +68,9 @@ void delay_replaced(struct delay *, dw_lsn lsn, uint64_t least_ns, uint64_t most
 enum delay_verdict { DELAY_WAIT, DELAY_WHOLE, DELAY_PART /* up to LSN hold.at */ };
 enum delay_verdict delay_check_block(const struct delay *, const struct delay_block *);
 /* Returns false if the applier must wait, however much is committed. */
-static inline bool delay_lets_apply(const struct delay *d) { return !d->met || delay_check_block(d, &d->next) != DELAY_WAIT; }
+static inline bool delay_lets_apply(const struct delay *d) {
+  return !d->met || delay_check_block(d, &d->next) != DELAY_WAIT;
+}
 /* Validates the requested hold and resolves DW_HOLD_HERE. Returns DW_INVALID, or DW_STALE if the node is already
  * past that point. The message then gives the node's position. */
 int delay_check_hold(const struct delay *, const dw_hold *asked, dw_hold *out);

@@ -19,8 +19,8 @@ struct delay_file {
   dw_hold hold;
 };
 void delay_file_encode(const struct delay_file *, uint8_t out[DELAY_FILE_BYTES]);
-int delay_file_decode(const uint8_t *in, size_t n, struct delay_file *); /* DW_CORRUPT, DW_UNSUPPORTED */
-int delay_file_load(struct env *, const char *dir, struct delay_file *); /* DW_NOT_FOUND if the file is missing */
+int delay_file_decode(const uint8_t *in, size_t n, struct delay_file *);       /* DW_CORRUPT, DW_UNSUPPORTED */
+int delay_file_load(struct env *, const char *dir, struct delay_file *);       /* DW_NOT_FOUND if the file is missing */
 int delay_file_save(struct env *, const char *dir, const struct delay_file *); /* durable; NULL removes the file */
 
 #define DELAY_PART_BYTES (16u + WAL_POS_BYTES)

@@ -16,7 +16,7 @@ struct delay_run {
   bool note_is_old;              /* apply role: a checkpoint has replaced the store since delay_publish_applied */
   unsigned wanted;               /* number of threads that wait for the apply role to change the hold */
   bool holding, installing;      /* a hold is being changed; a checkpoint is being installed; never both */
-  bool reached_logged;             /* reaching the current hold has been logged */
+  bool reached_logged;           /* reaching the current hold has been logged */
   uint64_t heard_ns;             /* when the last request that a primary answered was sent; 0 if none */
   atomic_uint_fast64_t shown_ms; /* the time that reads use for expiry; read without mu */
 };

@@ -11,14 +11,14 @@ struct cluster_time {
   pthread_mutex_t mu; /* guards the next four fields; taken after all other locks and never held during I/O */
   struct commit_clock clock;
   struct primary_clock primary;
-  uint64_t frozen; /* the time at which a restored cluster is frozen (time_freeze.h); 0 if it is not frozen */
-  uint64_t store_bound;  /* an upper bound for the blocks of a checkpoint, which this node has not seen */
+  uint64_t frozen;      /* the time at which a restored cluster is frozen (time_freeze.h); 0 if it is not frozen */
+  uint64_t store_bound; /* an upper bound for the blocks of a checkpoint, which this node has not seen */
 
   /* Readers use now_ms without the lock until the monotonic time now_until_ns. */
   atomic_uint_fast64_t now_ms, now_until_ns;
 
   struct saved_clock saved; /* what DIR/LOCK contains; only the maintenance job uses it */
-  bool file_loaded;        /* an open that fails before this is set must not overwrite the saved time */
+  bool file_loaded;         /* an open that fails before this is set must not overwrite the saved time */
 };
 
 #endif

@@ -84,7 +84,8 @@ void commit_clock_begin(struct commit_clock *, uint64_t mono, bool others);
 /* Reports that the log contains a block with this timestamp. */
 void commit_clock_seen(struct commit_clock *, uint64_t time, uint64_t mono);
 /* Reports that another node's wall clock showed `wall` at some point during the last `round_trip` ns. */
-void commit_clock_report_peer(struct commit_clock *, uint64_t node_id, uint64_t wall, uint64_t round_trip, uint64_t mono);
+void commit_clock_report_peer(struct commit_clock *, uint64_t node_id, uint64_t wall, uint64_t round_trip,
+                              uint64_t mono);
 /* Returns the timestamp for a block that is written now, and fills in the event to log, if any. */
 uint64_t commit_clock_stamp(struct commit_clock *, uint64_t wall, uint64_t mono, struct commit_clock_event *);
 /* Describes the current state without changing it. Sets `any` if this node's clock was not used for the last block

@@ -16,9 +16,9 @@
 #define PRIMARY_CLOCK_HOLD_NS 1000000000ull
 
 struct primary_clock {
-  uint64_t time, mono; /* at monotonic time `mono`, the primary's clock showed at least `time` */
-  uint64_t uncertainty;     /* and at most `time` + `uncertainty` */
-  uint64_t held;       /* the highest time that reads may already have used */
+  uint64_t time, mono;  /* at monotonic time `mono`, the primary's clock showed at least `time` */
+  uint64_t uncertainty; /* and at most `time` + `uncertainty` */
+  uint64_t held;        /* the highest time that reads may already have used */
 };
 
 /* Reports that the primary's clock showed `time` at some point during the last `round_trip` ns. */

@@ -17,7 +17,8 @@ struct in_doubt_timer {
 
 /* Updates the timer and returns the time in ns, or 0 if no write is in doubt. `last` is the highest LSN that has
  * been in doubt in this epoch. */
-static inline uint64_t in_doubt_timer(struct in_doubt_timer *w, uint64_t epoch, uint64_t commit, uint64_t last, uint64_t now_ns) {
+static inline uint64_t in_doubt_timer(struct in_doubt_timer *w, uint64_t epoch, uint64_t commit, uint64_t last,
+                                      uint64_t now_ns) {
   if (w->epoch != epoch || w->lsn <= commit || w->lsn > last || now_ns < w->since_ns)
     *w = (struct in_doubt_timer){epoch, last, now_ns};
   return now_ns - w->since_ns;

@@ -13,8 +13,8 @@
 #define RECENT_ACKS_WINDOW_NS 60000000000ull /* a write is remembered for one to two times this long */
 
 struct acks_required {
-  bool any;            /* false: there was no write, and the other fields are meaningless */
-  uint16_t least;      /* the fewest acknowledgements that a write required; 0 for an async write */
+  bool any;             /* false: there was no write, and the other fields are meaningless */
+  uint16_t least;       /* the fewest acknowledgements that a write required; 0 for an async write */
   uint16_t most_synced; /* the most that a write in sync mode required; 0 if there was no such write */
 };
 

@@ -19,9 +19,9 @@ struct write_request {
   const uint8_t *body;
   uint8_t *own; /* the body, if an asynchronous request must free it; otherwise NULL */
   uint32_t body_bytes, ops;
-  uint32_t ext_bytes;   /* bytes of the body that precede the operations */
+  uint32_t ext_bytes; /* bytes of the body that precede the operations */
   enum batch_kind kind;
-  uint32_t user;        /* user id (write_user.h), or 0 */
+  uint32_t user;           /* user id (write_user.h), or 0 */
   struct wal_block *built; /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
   uint64_t queued_ns, timeout_ns, deadline_ns;

@@ -19,6 +19,7 @@ static inline void cancel_guard_end(const int *before) {
   if (*before == PTHREAD_CANCEL_ENABLE) pthread_setcancelstate(PTHREAD_CANCEL_ENABLE, &ignored);
 }
 
-#define CANCEL_GUARD const int saved_cancel_state __attribute__((cleanup(cancel_guard_end), unused)) = cancel_guard_begin()
+#define CANCEL_GUARD                                                                                                   \
+  const int saved_cancel_state __attribute__((cleanup(cancel_guard_end), unused)) = cancel_guard_begin()
 
 #endif

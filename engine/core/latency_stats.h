@@ -16,12 +16,12 @@
 
 /* Part of struct dw_engine. */
 struct latency_stats {
-  bool on;                             /* constant after engine_open */
-  uint64_t now_ns;                     /* clock reading from just before requests are completed; guarded by mu */
+  bool on;                               /* constant after engine_open */
+  uint64_t now_ns;                       /* clock reading from just before requests are completed; guarded by mu */
   struct latency commits[LATENCY_MODES]; /* updates require mu */
-  struct latency applies;              /* updates require mu */
-  struct latency syncs;                /* updated by the log */
-  struct block_counts blocks;          /* updated by the store */
+  struct latency applies;                /* updates require mu */
+  struct latency syncs;                  /* updated by the log */
+  struct block_counts blocks;            /* updated by the store */
 };
 
 struct write_request;
@@ -35,6 +35,7 @@ struct latency_snapshot {
   uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* from the last poll of the store */
 };
 bool latency_stats_enabled(const dw_engine *);
-void latency_stats_read(dw_engine *, struct latency_snapshot *); /* Any thread. Does not wait for the disk or the store. */
+void latency_stats_read(dw_engine *,
+                        struct latency_snapshot *); /* Any thread. Does not wait for the disk or the store. */
 
 #endif

@@ -14,7 +14,7 @@
 
 #include "dabbawal.h"
 
-struct live_options { /* The fields have the same meaning as in dw_options. */
+struct live_options {  /* The fields have the same meaning as in dw_options. */
   atomic_uint commits; /* Mode, ack and durability in one word, so that a write never sees half of a change. */
   _Atomic uint32_t ack_timeout_ms, sync_interval_ms, priority;
   atomic_int zstd_level;
@@ -32,7 +32,9 @@ static inline struct commit_defaults live_commit_defaults(const struct live_opti
   return (struct commit_defaults){(dw_mode)(all & 255), (dw_ack)(all >> 8 & 255), (dw_durability)(all >> 16)};
 }
 
-static inline bool live_options_allow_mode(dw_mode opened, dw_mode wanted) { return opened != DW_ASYNC || wanted == DW_ASYNC; }
+static inline bool live_options_allow_mode(dw_mode opened, dw_mode wanted) {
+  return opened != DW_ASYNC || wanted == DW_ASYNC;
+}
 
 const struct live_options *engine_live_options(const dw_engine *);
 

@@ -14,9 +14,9 @@
 #include "dabbawal.h"
 #include "wal/base/env.h"
 
-#define LOG_LINE_BYTES 2048u      /* longer lines are truncated */
+#define LOG_LINE_BYTES 2048u /* longer lines are truncated */
 #define LOGGER_QUEUE_BYTES (256u << 10)
-#define LOG_CLOSE_MS 2000u        /* how long closing waits for a sink that hangs */
+#define LOG_CLOSE_MS 2000u /* how long closing waits for a sink that hangs */
 
 struct logger_queue;
 

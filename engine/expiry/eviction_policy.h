@@ -41,8 +41,9 @@ uint64_t eviction_next(const struct eviction *, uint64_t put);
 bool eviction_behind(const struct eviction *, uint64_t put); /* true if writes outpace eviction and must be throttled */
 /* Starts a measurement. */
 void eviction_begin(struct eviction *, uint64_t put, uint64_t now_ns);
-bool eviction_visit(struct eviction *, uint64_t rank, uint64_t bytes); /* takes the scan's next record; true means evict it */
-void eviction_evicted(struct eviction *, uint64_t bytes);            /* reports that selected records were deleted */
-void eviction_scan_done(struct eviction *, uint64_t now_ns);            /* reports the end of a scan */
+bool eviction_visit(struct eviction *, uint64_t rank,
+                    uint64_t bytes);                         /* takes the scan's next record; true means evict it */
+void eviction_evicted(struct eviction *, uint64_t bytes);    /* reports that selected records were deleted */
+void eviction_scan_done(struct eviction *, uint64_t now_ns); /* reports the end of a scan */
 
 #endif

@@ -17,8 +17,8 @@
 #include "engine/expiry/eviction_policy.h"
 #include "engine/expiry/expiry_map.h"
 
-int sweep_open(dw_engine *);   /* returns DW_NO_MEMORY on failure */
-void sweep_close(dw_engine *); /* no sweep write may be in progress */
+int sweep_open(dw_engine *);                                          /* returns DW_NO_MEMORY on failure */
+void sweep_close(dw_engine *);                                        /* no sweep write may be in progress */
 void sweep_applied(dw_engine *, const struct store_body *, size_t n); /* called by the primary's applier */
 void sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
 void sweep_wake(dw_engine *); /* wakes that job. Call it without the engine's mutex */
@@ -44,9 +44,9 @@ struct sweep_record {
 };
 
 struct sweep {
-  pthread_mutex_t mu;  /* taken after all other locks and never held during I/O */
+  pthread_mutex_t mu;     /* taken after all other locks and never held during I/O */
   struct expiry_map *due; /* guarded by mu; NULL until the first TTL is seen */
-  bool unknown;        /* guarded by mu; the store may have TTLs that `due` lacks */
+  bool unknown;           /* guarded by mu; the store may have TTLs that `due` lacks */
 
   atomic_uint_fast64_t put_bytes; /* the total bytes put that count towards the limit; the applier updates it */
   atomic_uint tick;               /* a logical clock that advances with put_bytes */
@@ -57,8 +57,8 @@ struct sweep {
   atomic_bool writing; /* if set, the write in progress owns the fields below; otherwise the job does */
   uint64_t epoch, again_ns;
   uint64_t now_ms, budget, work, useful; /* for the current step */
-  dw_point point;                /* the scan has seen all writes up to this position */
-  struct buf candidates;             /* the keys to delete; private to sweep.c */
+  dw_point point;                        /* the scan has seen all writes up to this position */
+  struct buf candidates;                 /* the keys to delete; private to sweep.c */
   bool eviction_turn;
 
   struct expiry_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
@@ -76,7 +76,7 @@ int sweep_walk(struct sweep *, struct store *, struct sweep_walk *, dw_range,
 
 /* sweep_expired.c */
 void sweep_expired_add(struct sweep *, const struct sweep_record *); /* requires the sweep's mu */
-uint64_t sweep_expired_next(dw_engine *);                             /* a monotonic time; UINT64_MAX if nothing is due */
+uint64_t sweep_expired_next(dw_engine *); /* a monotonic time; UINT64_MAX if nothing is due */
 int sweep_expired_step(dw_engine *, struct store *);
 
 /* sweep_evict.c */

@@ -14,8 +14,8 @@
 
 /* Adds a put to `out` from a decide function, plus a hint if one is needed. The put becomes the last operation of
  * `out`. A deadline_ms of 0 means no TTL. Returns the errors of write_view_get and batch_put_in. */
-int ttl_put(struct write_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val,
-                 size_t vlen, uint64_t deadline_ms);
+int ttl_put(struct write_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen,
+            uint64_t deadline_ms);
 /* Adds only the hint. Use it for a put with a TTL that was built in advance with batch_put_head. */
 int ttl_add_hint(struct write_view *, dw_batch *out, uint8_t ns, const void *key);
 /* Like ttl_add_hint, for a plain batch in format 2. Adds nothing if the store has the hint. Any thread may call it. */

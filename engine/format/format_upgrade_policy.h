@@ -11,13 +11,13 @@
 #include "engine/role/known_nodes.h"
 
 struct upgrade_input {
-  uint8_t format;                 /* the target format */
-  bool finish;                    /* no node can block the upgrade */
-  bool unsure;                    /* there may be followers that this node does not know */
-  const char *peers;              /* dw_options.peers, or NULL */
-  const char *listen;             /* this node's own address, which may occur in `peers`; or NULL */
+  uint8_t format;     /* the target format */
+  bool finish;        /* no node can block the upgrade */
+  bool unsure;        /* there may be followers that this node does not know */
+  const char *peers;  /* dw_options.peers, or NULL */
+  const char *listen; /* this node's own address, which may occur in `peers`; or NULL */
   const struct known_nodes *known;
-  uint64_t wall_ns, retain_ms;    /* arguments for known_node_expected */
+  uint64_t wall_ns, retain_ms; /* arguments for known_node_expected */
 };
 
 struct upgrade_node {
@@ -31,10 +31,10 @@ struct upgrade_node {
 #define UPGRADE_NODES_MAX 130u
 struct upgrade_decision {
   bool may;
-  bool unsure;      /* possible unknown followers block the upgrade */
+  bool unsure;       /* possible unknown followers block the upgrade */
   uint32_t blockers; /* number of nodes that block the upgrade */
-  uint32_t readers; /* number of nodes that have reported support for the format */
-  uint32_t count;   /* entries in `node`; blocking nodes come first */
+  uint32_t readers;  /* number of nodes that have reported support for the format */
+  uint32_t count;    /* entries in `node`; blocking nodes come first */
   struct upgrade_node node[UPGRADE_NODES_MAX];
 };
 

@@ -54,9 +54,9 @@ public:
   result(T value = T()) : outcome_(std::in_place_index<0>, std::move(value)) {}
   result(dabbawal::error why) : outcome_(std::in_place_index<1>, std::move(why)) {}
   explicit operator bool() const noexcept { return outcome_.index() == 0; }
-  T &operator*() & noexcept { return *std::get_if<0>(&outcome_); }
-  const T &operator*() const & noexcept { return *std::get_if<0>(&outcome_); }
-  T operator*() && noexcept { return std::move(*std::get_if<0>(&outcome_)); }
+  T &operator*() &noexcept { return *std::get_if<0>(&outcome_); }
+  const T &operator*() const &noexcept { return *std::get_if<0>(&outcome_); }
+  T operator*() &&noexcept { return std::move(*std::get_if<0>(&outcome_)); }
   T *operator->() noexcept { return std::get_if<0>(&outcome_); }
   const dabbawal::error &error() const noexcept { return *std::get_if<1>(&outcome_); } /* Requires an error. */
 #ifdef __cpp_exceptions
@@ -64,7 +64,9 @@ public:
     if (!*this) throw error();
     return **this;
   }
-  T value() && { return std::move(value()); }
+  T value() && {
+    return std::move(value());
+  }
 #endif
 
 private:
@@ -87,8 +89,12 @@ template <auto destroy> struct destroyer {
 };
 template <class T, auto destroy> using owned = std::unique_ptr<T, destroyer<destroy>>;
 /* Converts options to the C type. The pointer is valid until the end of the calling expression. */
-inline const dw_write_options *in_c(const dw_write_options &how) noexcept { return &how; }
-inline const dw_read_options *in_c(const dw_read_options &how) noexcept { return &how; }
+inline const dw_write_options *in_c(const dw_write_options &how) noexcept {
+  return &how;
+}
+inline const dw_read_options *in_c(const dw_read_options &how) noexcept {
+  return &how;
+}
 /* Returns the object that a C call created, or its error. `object` is a reference because the call that produces
  * `rc` writes it. */
 template <class T, class Made> result<T> made(int rc, const Made &object) {
@@ -135,7 +141,7 @@ public:
   const char *data() const noexcept { return raw_.data; }
   std::size_t size() const noexcept { return raw_.size; }
   std::string str() const { return std::string(raw_.data, raw_.size); }
-  operator std::string_view() const & noexcept { return {raw_.data, raw_.size}; }
+  operator std::string_view() const &noexcept { return {raw_.data, raw_.size}; }
   operator std::string_view() const && = delete; /* The view would dangle. Keep the value, or use str(). */
 
   friend bool operator==(const value &a, std::string_view b) noexcept { return std::string_view(a) == b; }
@@ -167,7 +173,9 @@ inline result<dw_token> try_make_token() {
   return detail::made<dw_token>(dw_token_make(&made), made);
 }
 #ifdef __cpp_exceptions
-inline dw_token make_token() { return try_make_token().value(); }
+inline dw_token make_token() {
+  return try_make_token().value();
+}
 #endif
 
 /* Bounds that allow a counter to take any value. */
@@ -303,25 +311,39 @@ public:
     return try_open_read_only(dir, how).value();
   }
   /* Destroy all iterators and snapshots first. The destructor also closes the engine, but cannot report errors. */
-  void close() { try_close().value(); }
+  void close() {
+    try_close().value();
+  }
 
   /* Each of these writes returns its LSN. */
   dw_lsn put(std::string_view key, std::string_view value, const write_options &how = {}) {
     return try_put(key, value, how).value();
   }
-  dw_lsn erase(std::string_view key, const write_options &how = {}) { return try_erase(key, how).value(); }
-  dw_lsn write(const batch &all, const write_options &how = {}) { return try_write(all, how).value(); }
+  dw_lsn erase(std::string_view key, const write_options &how = {}) {
+    return try_erase(key, how).value();
+  }
+  dw_lsn write(const batch &all, const write_options &how = {}) {
+    return try_write(all, how).value();
+  }
   /* Adds `delta` to a counter, which is stored as decimal text. Returns the new value. */
-  std::int64_t add(std::string_view key, std::int64_t delta, const dw_bounds &within = any_number, const write_options &how = {}) {
+  std::int64_t add(std::string_view key, std::int64_t delta, const dw_bounds &within = any_number,
+                   const write_options &how = {}) {
     return try_add(key, delta, within, how).value();
   }
   /* Reserves `amount` from a counter. The amount returns to the counter unless confirm() is called within `hold_ms`. */
-  dw_lsn reserve(const dw_token &id, std::string_view key, std::int64_t amount, std::uint64_t hold_ms, const write_options &how = {}) {
+  dw_lsn reserve(const dw_token &id, std::string_view key, std::int64_t amount, std::uint64_t hold_ms,
+                 const write_options &how = {}) {
     return try_reserve(id, key, amount, hold_ms, how).value();
   }
-  dw_lsn confirm(const dw_token &id, const write_options &how = {}) { return try_confirm(id, how).value(); }
-  dw_lsn cancel(const dw_token &id, const write_options &how = {}) { return try_cancel(id, how).value(); }
-  void wait(dw_lsn lsn, const write_options &how = {}) { try_wait(lsn, how).value(); }
+  dw_lsn confirm(const dw_token &id, const write_options &how = {}) {
+    return try_confirm(id, how).value();
+  }
+  dw_lsn cancel(const dw_token &id, const write_options &how = {}) {
+    return try_cancel(id, how).value();
+  }
+  void wait(dw_lsn lsn, const write_options &how = {}) {
+    try_wait(lsn, how).value();
+  }
   /* Returns the LSN of the write with this idempotency token. Returns no value if the write did not happen; it can
    * then no longer happen. */
   std::optional<dw_lsn> outcome(const dw_token &name, const write_options &how = {}) {
@@ -333,8 +355,12 @@ public:
     try_write_async(all, std::move(done), how).value();
   }
   /* Waits for all earlier writes. Call it before close(), which leaves unfinished writes in doubt. */
-  void drain(std::uint32_t timeout_ms) { try_drain(timeout_ms).value(); }
-  dw_lsn sync() { return try_sync().value(); }
+  void drain(std::uint32_t timeout_ms) {
+    try_drain(timeout_ms).value();
+  }
+  dw_lsn sync() {
+    return try_sync().value();
+  }
 
   /* Runs a transaction: db.transact([&](dabbawal::transaction &t) { ... }). Commits the function's writes, and calls
    * the function again if another writer changed what it read. If the function throws, the transaction ends and
@@ -342,9 +368,14 @@ public:
   template <class F> dw_lsn transact(F body, const write_options &how = {});
 
   /* These read one key, its expiry time, or several keys from one consistent view. */
-  std::optional<value> get(std::string_view key, const read_options &how = {}) const { return detail::or_none(try_get(key, how)); }
-  std::uint64_t deadline(std::string_view key, const read_options &how = {}) const { return try_deadline(key, how).value(); }
-  std::vector<std::optional<value>> get_many(const std::vector<std::string_view> &keys, const read_options &how = {}) const {
+  std::optional<value> get(std::string_view key, const read_options &how = {}) const {
+    return detail::or_none(try_get(key, how));
+  }
+  std::uint64_t deadline(std::string_view key, const read_options &how = {}) const {
+    return try_deadline(key, how).value();
+  }
+  std::vector<std::optional<value>> get_many(const std::vector<std::string_view> &keys,
+                                             const read_options &how = {}) const {
     return try_get_many(keys, how).value();
   }
   /* Iterates from `from` up to, but not including, `to`. Pass {} to leave either end open.
@@ -365,7 +396,9 @@ public:
     dw_engine *raw = nullptr;
     return detail::made<engine>(dw_open_read_only(dir.c_str(), &how, &raw), raw);
   }
-  result<> try_close() { return try_check(dw_close(raw_.release())); }
+  result<> try_close() {
+    return try_check(dw_close(raw_.release()));
+  }
 
   result<dw_lsn> try_put(std::string_view key, std::string_view value, const write_options &how = {}) {
     dw_lsn lsn = 0;
@@ -411,7 +444,9 @@ public:
     dw_lsn lsn = 0;
     return written(dw_outcome(handle(), detail::in_c(how), &name, &lsn), lsn);
   }
-  result<> try_wait(dw_lsn lsn, const write_options &how = {}) { return try_check(dw_wait(handle(), lsn, detail::in_c(how))); }
+  result<> try_wait(dw_lsn lsn, const write_options &how = {}) {
+    return try_check(dw_wait(handle(), lsn, detail::in_c(how)));
+  }
   template <class F> result<> try_write_async(const batch &all, F done, const write_options &how = {}) {
     return queue(dw_write_async, all, std::move(done), how);
   }
@@ -422,7 +457,9 @@ public:
   }
   /* Like transact, but the function returns a code. DW_OK commits the transaction. */
   template <class F> result<dw_lsn> try_transact(F body, const write_options &how = {});
-  result<> try_drain(std::uint32_t timeout_ms) { return try_check(dw_drain(handle(), timeout_ms)); }
+  result<> try_drain(std::uint32_t timeout_ms) {
+    return try_check(dw_drain(handle(), timeout_ms));
+  }
   result<dw_lsn> try_sync() {
     dw_lsn synced = 0;
     return written(dw_sync(handle(), &synced), synced);
@@ -454,17 +491,22 @@ public:
   }
   result<iterator> try_prefix(std::string_view begin, const read_options &how = {}) const {
     dw_iter *raw = nullptr;
-    return detail::made<iterator>(dw_iter_create_prefix(handle(), detail::in_c(how), begin.data(), begin.size(), &raw), raw);
+    return detail::made<iterator>(dw_iter_create_prefix(handle(), detail::in_c(how), begin.data(), begin.size(), &raw),
+                                  raw);
   }
 
-  void stop() noexcept { dw_stop(handle()); }
+  void stop() noexcept {
+    dw_stop(handle());
+  }
   dw_status status() const noexcept {
     dw_status now;
     dw_status_get(handle(), &now);
     return now;
   }
   explicit engine(dw_engine *raw) noexcept : raw_(raw) {} /* Takes ownership. */
-  dw_engine *handle() const noexcept { return raw_.get(); }
+  dw_engine *handle() const noexcept {
+    return raw_.get();
+  }
 
 private:
   static result<dw_lsn> written(int rc, const dw_lsn &lsn) {
@@ -491,7 +533,9 @@ class snapshot {
 public:
 #ifdef __cpp_exceptions
   explicit snapshot(const engine &db, const read_options &how = {}) : snapshot(try_create(db, how).value()) {}
-  std::optional<value> get(std::string_view key) const { return detail::or_none(try_get(key)); }
+  std::optional<value> get(std::string_view key) const {
+    return detail::or_none(try_get(key));
+  }
   iterator range(std::string_view from = {}, std::string_view to = {}) const {
     return iterator(try_range(from, to).value(), check);
   }
@@ -511,8 +555,10 @@ public:
     return detail::made<iterator>(dw_snapshot_iter(raw_.get(), &range, &raw), raw);
   }
 
-  dw_lsn lsn() const noexcept { return dw_snapshot_lsn(raw_.get()); } /* The last commit that the snapshot contains. */
-  explicit snapshot(dw_snapshot *raw) noexcept : raw_(raw) {}         /* Takes ownership. */
+  dw_lsn lsn() const noexcept {
+    return dw_snapshot_lsn(raw_.get());
+  }                                                           /* The last commit that the snapshot contains. */
+  explicit snapshot(dw_snapshot *raw) noexcept : raw_(raw) {} /* Takes ownership. */
 
 private:
   detail::owned<dw_snapshot, dw_snapshot_destroy> raw_;
@@ -525,11 +571,21 @@ class transaction {
 public:
 #ifdef __cpp_exceptions
   explicit transaction(const engine &db, const read_options &how = {}) : transaction(try_begin(db, how).value()) {}
-  std::optional<value> get(std::string_view key) { return detail::or_none(try_get(key)); }
-  iterator range(std::string_view from = {}, std::string_view to = {}) { return iterator(try_range(from, to).value(), check); }
-  void put(std::string_view key, std::string_view value) { try_put(key, value).value(); }
-  void erase(std::string_view key) { try_erase(key).value(); }
-  dw_lsn commit(const write_options &how = {}) { return try_commit(how).value(); }
+  std::optional<value> get(std::string_view key) {
+    return detail::or_none(try_get(key));
+  }
+  iterator range(std::string_view from = {}, std::string_view to = {}) {
+    return iterator(try_range(from, to).value(), check);
+  }
+  void put(std::string_view key, std::string_view value) {
+    try_put(key, value).value();
+  }
+  void erase(std::string_view key) {
+    try_erase(key).value();
+  }
+  dw_lsn commit(const write_options &how = {}) {
+    return try_commit(how).value();
+  }
 #endif
 
   static result<transaction> try_begin(const engine &db, const read_options &how = {}) {
@@ -548,7 +604,9 @@ public:
   result<> try_put(std::string_view key, std::string_view value) {
     return try_check(dw_txn_put(handle(), key.data(), key.size(), value.data(), value.size()));
   }
-  result<> try_erase(std::string_view key) { return try_check(dw_txn_delete(handle(), key.data(), key.size())); }
+  result<> try_erase(std::string_view key) {
+    return try_check(dw_txn_delete(handle(), key.data(), key.size()));
+  }
   result<dw_lsn> try_commit(const write_options &how = {}) {
     dw_lsn lsn = 0;
     int rc = dw_txn_commit(handle(), detail::in_c(how), &lsn);
@@ -557,8 +615,12 @@ public:
   }
 
   explicit transaction(dw_txn *raw) noexcept : raw_(raw) {} /* Takes ownership. */
-  dw_txn *handle() const noexcept { return raw_.get(); }
-  dw_txn *release() noexcept { return raw_.release(); } /* Passes ownership to the caller. */
+  dw_txn *handle() const noexcept {
+    return raw_.get();
+  }
+  dw_txn *release() noexcept {
+    return raw_.release();
+  } /* Passes ownership to the caller. */
 
 private:
   detail::owned<dw_txn, dw_txn_destroy> raw_;

@@ -28,7 +28,8 @@ int restore_dir_begin(struct env *, const char *dir, uint64_t round_bytes, struc
  * unfinished. `keep_store` keeps the store for the next restore_dir_begin. */
 void restore_dir_close(struct restore_dir *, bool keep_store);
 
-const char *restore_dir_store(const struct restore_dir *); /* the store's directory; may hold an earlier attempt's files */
+const char *
+restore_dir_store(const struct restore_dir *); /* the store's directory; may hold an earlier attempt's files */
 /* Returns true if an earlier attempt closed the store at the end of a round. restore_dir_start may then be called
  * with *pos. */
 bool restore_dir_resumable(const struct restore_dir *, struct wal_pos *pos);
@@ -46,9 +47,9 @@ int restore_dir_append(struct restore_dir *, struct wal_block *);
 int restore_dir_append_part(struct restore_dir *, const struct wal_block *, uint32_t commits);
 
 struct restore_dir_end {
-  uint64_t time_ns; /* in: the recovery target time; no restored commit is later */
-  bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
-  bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
+  uint64_t time_ns;       /* in: the recovery target time; no restored commit is later */
+  bool rejoin;            /* in: true for a follower of the old cluster, false for the primary of a new one */
+  bool stands;            /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
   struct hash128 cluster; /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */

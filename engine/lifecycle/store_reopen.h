@@ -1,4 +1,5 @@
-/* Replaces a store that no longer accepts writes. The functions require the engine's mutex, except at open and close. */
+/* Replaces a store that no longer accepts writes. The functions require the engine's mutex, except at open and close.
+ */
 #ifndef DW_ENGINE_LIFECYCLE_STORE_REOPEN_H
 #define DW_ENGINE_LIFECYCLE_STORE_REOPEN_H
 

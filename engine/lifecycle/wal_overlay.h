@@ -25,9 +25,9 @@ struct wal_overlay {
   /* Results of wal_overlay_read. */
   struct wal_pos end; /* the last committed position */
   struct wal_pos log_end;
-  uint64_t time; /* the highest block time in ns; on a delayed follower, among the applied blocks */
+  uint64_t time;   /* the highest block time in ns; on a delayed follower, among the applied blocks */
   char newer[300]; /* the error message if the data after `end` needs a newer release; otherwise "" */
-  bool undecided; /* commits between `end` and `log_end` may or may not have their acknowledgements */
+  bool undecided;  /* commits between `end` and `log_end` may or may not have their acknowledgements */
   unsigned count;
   struct run *runs[WAL_OVERLAY_RUNS]; /* owned by the caller */
 };

@@ -32,12 +32,12 @@ int engine_read_committed(dw_engine *, const struct wal_pos *from, int (*take)(v
 
 /* What this node knows about the archive's progress. */
 struct archived {
-  bool known;        /* the archive has answered since the engine was opened */
-  bool by_us;        /* this node is the one that archives */
-  dw_lsn lsn;        /* the last archived LSN; later log is retained, up to retain_bytes */
+  bool known;              /* the archive has answered since the engine was opened */
+  bool by_us;              /* this node is the one that archives */
+  dw_lsn lsn;              /* the last archived LSN; later log is retained, up to retain_bytes */
   uint64_t epoch, time_ns; /* of the newest archived commit; 0: there is none */
-  uint64_t since_ns; /* monotonic time since which the next commit has waited; 0 if none waits */
-  char error[256];   /* of the last attempt; "" if it succeeded */
+  uint64_t since_ns;       /* monotonic time since which the next commit has waited; 0 if none waits */
+  char error[256];         /* of the last attempt; "" if it succeeded */
 };
 void engine_archived(dw_engine *, const struct archived *);
 

@@ -17,7 +17,8 @@ struct reserve {
 /* Before the store is opened. If the disk is nearly full, releases the reserve, because opening writes files. */
 void reserve_open(dw_engine *);
 /* For the maintenance job, without mu: resizes the file and drives the store. Adds its results to *disk. */
-void reserve_step(dw_engine *, struct store *, const struct store_health *, uint64_t log_end_bytes, struct space_in *disk);
+void reserve_step(dw_engine *, struct store *, const struct store_health *, uint64_t log_end_bytes,
+                  struct space_in *disk);
 /* For the log's appender, without mu, after DW_NO_SPACE. True: these blocks may use the reserve, so repeat the append
  * once. Keeps this thread's error message. */
 bool reserve_borrow(dw_engine *, struct wal_block **, size_t n);

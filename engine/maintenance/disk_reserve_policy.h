@@ -1,14 +1,14 @@
 /* Decides how a node gets out of a full disk. Pure; disk_reserve.c carries the decisions out.
  *
  * Deleting data needs space first: for the log record, and for the compaction that drops the values. So a node keeps a
- * preallocated reserve file, and lends its space only to work that frees space. While the reserve is lent out, a primary
- * refuses writes that add data.
+ * preallocated reserve file, and lends its space only to work that frees space. While the reserve is lent out, a
+ * primary refuses writes that add data.
  *
- *   WATCH --disk full, and there is garbage--> release the reserve --> [REOPEN] --> COMPACT --> WATCH: refill the reserve
+ *   WATCH --disk full, garbage exists--> release the reserve --> [REOPEN] --> COMPACT --> WATCH: refill the reserve
  *
  * REOPEN is needed after RocksDB has run out of space. It then refuses any compaction until as much is free as the
- * compaction's input, however little the output would be. Only a new handle forgets that error. Its automatic compactions
- * stay paused until an attempt succeeds, because each failure fills the disk for a moment.
+ * compaction's input, however little the output would be. Only a new handle forgets that error. Its automatic
+ * compactions stay paused until an attempt succeeds, because each failure fills the disk for a moment.
  */
 #ifndef DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H
 #define DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H
@@ -21,14 +21,15 @@ enum reserve_phase { RESERVE_WATCH, RESERVE_REOPEN, RESERVE_COMPACT };
 /* All zeros is the state at open. */
 struct reserve_plan {
   enum reserve_phase phase;
-  bool lent;            /* reserve space was handed out, and the disk has not had enough free space since */
-  bool blocked;         /* compactions fail, and uncompacted files pile up */
-  uint64_t owed_to;     /* while lent: the size that the file had before, in bytes */
-  uint64_t lent_to_log; /* while lent: bytes used by a follower for blocks that add data */
+  bool lent;                        /* reserve space was handed out, and the disk has not had enough free space since */
+  bool blocked;                     /* compactions fail, and uncompacted files pile up */
+  uint64_t owed_to;                 /* while lent: the size that the file had before, in bytes */
+  uint64_t lent_to_log;             /* while lent: bytes used by a follower for blocks that add data */
   uint64_t errors, deleting_writes; /* the store's counters: at the last step, and when the last attempt began */
   uint64_t attempt_ns;              /* when the last attempt ended; 0: there was none */
   uint64_t attempt_space;           /* free and reserved bytes at that time */
-  uint64_t window_ns, window_bytes; /* when the current period began in which writes are counted, and the log's end then */
+  uint64_t window_ns,
+      window_bytes; /* when the current period began in which writes are counted, and the log's end then */
 };
 
 struct reserve_in {
@@ -53,6 +54,8 @@ void reserve_plan_step(struct reserve_plan *, const struct reserve_in *, struct 
 /* May the log use `bytes` of a reserve of `held` bytes? If so, the loan is recorded. */
 bool reserve_plan_lend(struct reserve_plan *, uint64_t held, uint64_t bytes, bool adds_data, bool follower);
 
-static inline bool reserve_deletes_only(const struct reserve_plan *p) { return p->lent || p->blocked; }
+static inline bool reserve_deletes_only(const struct reserve_plan *p) {
+  return p->lent || p->blocked;
+}
 
 #endif

@@ -10,8 +10,8 @@ struct retention_in {
   dw_lsn persisted, pinned; /* LSNs that the store has persisted and that followers still read; UINT64_MAX: no pin */
   bool keep_for_absent;     /* followers may reconnect, so retain_bytes and retain_ns apply */
   uint64_t retain_bytes, retain_ns, now_ns;
-  uint64_t lacking; /* bytes to free from the log retained for disconnected followers and the archive */
-  dw_lsn archived;  /* the last archived LSN */
+  uint64_t lacking;       /* bytes to free from the log retained for disconnected followers and the archive */
+  dw_lsn archived;        /* the last archived LSN */
   uint64_t archive_bytes; /* unarchived log is retained up to this log size; 0 if there is no archive */
 };
 dw_lsn retention_trim_lsn(const struct retention_in *); /* segments that end at or below the result may be deleted */
@@ -46,7 +46,7 @@ struct space_in {
   uint64_t free, total; /* bytes of the disk; `free` is UINT64_MAX if unknown */
   uint64_t segment_bytes, memtable_bytes, store_bytes;
   uint64_t reserve_bytes, reserve_owed; /* size of the reserve file; the part of `free` that must go back into it */
-  bool log_refused, store_refused; /* a write failed for lack of space, whatever `free` says */
+  bool log_refused, store_refused;      /* a write failed for lack of space, whatever `free` says */
 };
 struct space {
   uint64_t for_log; /* bytes that new log files may use; the store needs the rest, or the log could never be trimmed */
@@ -61,7 +61,7 @@ uint64_t retention_headroom(const struct retention_in *, const struct space *);
 
 /* Formats "No space left for DIR: free 41 MB more; log 176 MB (...), ...". If the disk appears to have space, the
  * text starts with `why`, the system's error message, instead. 255 characters are enough. */
-void disk_space_describe(const struct space_in *, const struct retention_share *, const char *dir, const char *why, char *out,
-                   size_t cap);
+void disk_space_describe(const struct space_in *, const struct retention_share *, const char *dir, const char *why,
+                         char *out, size_t cap);
 
 #endif

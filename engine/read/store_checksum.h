@@ -8,7 +8,7 @@
 
 /* Adds one record to the hash. Add records in order of database, then key. A deadline_ms of 0 means no TTL. */
 void store_checksum_add(struct hash_stream *, unsigned db, const char *key, size_t klen, const char *val, size_t vlen,
-                   uint64_t deadline_ms);
+                        uint64_t deadline_ms);
 
 struct store_checksum {
   uint64_t records;

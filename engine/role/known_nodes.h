@@ -23,16 +23,16 @@
 #define KNOWN_ADDRESS_BYTES 64u
 
 struct known_node {
-  uint64_t node_id;                  /* never 0 */
-  struct hash128 incarnation;        /* zero if the node has not reported it */
-  bool follower;                     /* the node has followed this one */
-  bool peer;                         /* the node has answered at an address in `peers` */
-  bool member;                       /* in the cluster while this node followed; it will follow a promoted node */
-  uint64_t seen_wall_ns;             /* when the node was last connected or answered, by this node's clock */
-  struct node_settings settings;     /* for a peer; see engine_known_settings */
-  uint8_t reads;                     /* the newest format that the node reads; 0 (not reported) means 1 */
-  uint8_t all_read;                  /* the same for the node and all of its followers */
-  uint64_t applied_lsn;              /* a follower's applied LSN when it was last seen; 0 if not reported */
+  uint64_t node_id;              /* never 0 */
+  struct hash128 incarnation;    /* zero if the node has not reported it */
+  bool follower;                 /* the node has followed this one */
+  bool peer;                     /* the node has answered at an address in `peers` */
+  bool member;                   /* in the cluster while this node followed; it will follow a promoted node */
+  uint64_t seen_wall_ns;         /* when the node was last connected or answered, by this node's clock */
+  struct node_settings settings; /* for a peer; see engine_known_settings */
+  uint8_t reads;                 /* the newest format that the node reads; 0 (not reported) means 1 */
+  uint8_t all_read;              /* the same for the node and all of its followers */
+  uint64_t applied_lsn;          /* a follower's applied LSN when it was last seen; 0 if not reported */
   /* NUL-terminated. For a peer, its entry in `peers`; otherwise the remote address, for display */
   char address[KNOWN_ADDRESS_BYTES];
 };

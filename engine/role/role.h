@@ -42,7 +42,8 @@ void role_note_in_doubt(dw_engine *, dw_lsn);
 void role_release_held(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* For the tick: ends a pause (engine_pause) whose time is over. */
 void role_expire_pause(dw_engine *, uint64_t now_ns);
-/* Returns true if a write that lacks followers should stay queued instead of being refused (engine_expect_followers). */
+/* Returns true if a write that lacks followers should stay queued instead of being refused (engine_expect_followers).
+ */
 bool role_awaits_followers(const dw_engine *, const struct block_need *);
 
 /* Returns true if a log that ends at `end` still lacks data that this node once had (identity.h). Needs no lock. */

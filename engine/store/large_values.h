@@ -34,7 +34,8 @@ bool large_values_any(const struct large_values *); /* false if no large value h
 
 /* Serialization, so that the table can be kept in the store. large_values_load ignores data that it does not
  * understand. */
-uint64_t large_values_changes(const struct large_values *); /* a counter that changes when there is something new to save */
+uint64_t
+large_values_changes(const struct large_values *); /* a counter that changes when there is something new to save */
 int large_values_save(const struct large_values *, struct buf *out);
 void large_values_load(struct large_values *, const void *from, size_t n);
 

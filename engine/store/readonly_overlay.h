@@ -8,6 +8,6 @@
  * is the log position after the last run. Takes ownership of `under` and the runs, even on failure (DW_NO_MEMORY).
  * The result implements only the read operations of store_ops. */
 int readonly_overlay_create(struct store *under, struct run *const *runs, unsigned n, const struct wal_pos *end,
-                      struct store **out);
+                            struct store **out);
 
 #endif

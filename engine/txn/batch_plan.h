@@ -12,7 +12,7 @@ struct txn_reads;
 
 struct plan {
   struct txn_reads *reads; /* a transaction's read set, which must be unchanged; NULL if nothing was read */
-  struct buf conditions; /* encoded by condition.c */
+  struct buf conditions;   /* encoded by condition.c */
   uint32_t conditions_n;
   struct buf adds; /* encoded by counter.c */
   uint32_t adds_n;
@@ -20,7 +20,7 @@ struct plan {
   bool has_token;
   dw_token token; /* valid if has_token is set */
 };
-void plan_free(struct plan *); /* accepts NULL */
+void plan_free(struct plan *);    /* accepts NULL */
 struct plan *plan_of(dw_batch *); /* creates the plan if needed; if out of memory, sets the error and returns NULL */
 
 struct plan_result {

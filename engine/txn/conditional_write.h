@@ -56,13 +56,14 @@ int write_view_check_still_missing(struct write_view *, uint8_t ns, const void *
  * A caller with a large read set uses this to choose the cheaper check. */
 int write_view_count_since(struct write_view *, const dw_point *, size_t *n);
 struct logged_op {
-  uint64_t hash; /* hash64 of the key */
+  uint64_t hash;           /* hash64 of the key */
   const uint8_t *key, *to; /* both include the namespace. If `to` is not NULL, the range [key, to) was deleted */
   size_t klen, to_n;
 };
 /* Returns DW_CONFLICT if `conflicts` returns true for an operation logged since the position, or if those operations
  * are no longer tracked. */
-int write_view_check_since(struct write_view *, const dw_point *, bool (*conflicts)(void *arg, const struct logged_op *), void *arg);
+int write_view_check_since(struct write_view *, const dw_point *,
+                           bool (*conflicts)(void *arg, const struct logged_op *), void *arg);
 /* Returns the LSN that this write gets if it is logged. */
 dw_lsn write_view_lsn(const struct write_view *);
 /* Marks this write as a retry of the write at this LSN. Nothing is logged, and the result carries that LSN. */
@@ -93,9 +94,11 @@ struct conditional_write {
 };
 /* Like dw_write and engine_write_async, with a decide function. An error from `decide` is returned with LSN 0. The
  * batch holds the write's own operations and may be NULL. DW_OK with LSN 0 means that there was nothing to write. */
-int conditional_write(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *, dw_lsn *);
+int conditional_write(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *,
+                      dw_lsn *);
 /* If `tries` is true, behaves like dw_write_try. */
-int conditional_write_async(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *, bool tries, dw_commit_fn fn, void *arg);
+int conditional_write_async(dw_engine *, const dw_write_options *, const dw_batch *, const struct conditional_write *,
+                            bool tries, dw_commit_fn fn, void *arg);
 /* Like conditional_write_async, but goes to the front of the queue even if the queue is full. Only for the engine's
  * own writes, one at a time. */
 int conditional_write_first(dw_engine *, const struct conditional_write *, dw_commit_fn fn, void *arg);

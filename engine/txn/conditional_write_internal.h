@@ -9,7 +9,7 @@ struct conditional_group {
   /* The leader sets these while it holds the engine's mutex. */
   struct request_list *group; /* in: the requests taken from the queue; out: the requests to log */
   struct wal_pos applied;
-  dw_lsn written;             /* the last LSN in the log */
+  dw_lsn written; /* the last LSN in the log */
   uint64_t epoch, now_ns, wall_ns;
 
   struct request_list decided; /* not logged; each is answered once its `after` is committed, or at once if that is 0 */
@@ -19,6 +19,7 @@ struct conditional_group {
 
 /* Returns true if the group has conditional writes, or if recent writes must be tracked. */
 bool conditional_writes_active(const dw_engine *, const struct request_list *group);
-void conditional_writes_decide(dw_engine *, struct conditional_group *); /* requires the log role; call it without the engine's mutex */
+void conditional_writes_decide(
+    dw_engine *, struct conditional_group *); /* requires the log role; call it without the engine's mutex */
 
 #endif

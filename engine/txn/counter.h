@@ -19,10 +19,12 @@ struct counter_deltas {
  * bounds may be NULL. Sets *value to the new value. Returns DW_CONFLICT, with the current value in *value, if the
  * result would overflow or be out of bounds. Returns DW_INVALID if the value is not an integer. Passes on errors of
  * write_view_*. */
-int counter_add(struct write_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta, const dw_bounds *,
-                int64_t *value, struct counter_deltas *);
-/* As counter_add, for a reservation: subtracts `amount` without going below 0, and sets the value's first_reserved if it is not set. */
-int counter_reserve(struct write_view *, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left, struct counter_deltas *);
+int counter_add(struct write_view *, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,
+                const dw_bounds *, int64_t *value, struct counter_deltas *);
+/* As counter_add, for a reservation: subtracts `amount` without going below 0, and sets the value's first_reserved if
+ * it is not set. */
+int counter_reserve(struct write_view *, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left,
+                    struct counter_deltas *);
 /* Records that operation `op` of `out` is an increment, for callers that put the sum themselves. Increments beyond
  * DW_MAX_ADDS are not recorded. */
 void counter_record_delta(struct counter_deltas *, uint32_t op, int64_t delta);
@@ -30,7 +32,7 @@ void counter_record_delta(struct counter_deltas *, uint32_t op, int64_t delta);
  * must have no other operations; see write_view_batch and write_view_drop_batch. */
 int counter_write_deltas(struct write_view *, dw_batch *out, const struct counter_deltas *);
 
-#define COUNTER_TEXT_BYTES 21u /* includes the terminating NUL */
+#define COUNTER_TEXT_BYTES 21u                                  /* includes the terminating NUL */
 bool counter_parse(const char *text, size_t n, int64_t *value); /* like Redis, accepts only the canonical form */
 
 #endif

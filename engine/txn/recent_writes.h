@@ -42,8 +42,10 @@ size_t recent_writes_bytes(const struct recent_writes *); /* the memory in use *
  * add. */
 const struct recent_write *recent_writes_find(const struct recent_writes *, const void *key, size_t klen);
 /* Like recent_writes_find, but skips deletes of this single key that are later than `since`. */
-const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *, const void *key, size_t klen, dw_lsn since);
-const uint8_t *recent_writes_value(const struct recent_writes *, const struct recent_write *); /* only if `kept` is set */
+const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *, const void *key,
+                                                               size_t klen, dw_lsn since);
+const uint8_t *recent_writes_value(const struct recent_writes *,
+                                   const struct recent_write *); /* only if `kept` is set */
 
 size_t recent_writes_count_since(const struct recent_writes *, dw_lsn since); /* the number of entries after `since` */
 /* Returns the i-th newest entry, counting from 0, and its key. The value follows the key if it is kept. Both are

@@ -24,8 +24,8 @@
 #include "engine/txn/counter.h"
 
 #define RESERVATION_ID_BYTES 16u
-#define RESERVATION_KEPT_MS 86400000ull  /* how long the record is kept after the reservation ends */
-#define RESERVATION_AHEAD_MS 3600000ull  /* how far an id may be ahead of cluster time, to allow for clock skew */
+#define RESERVATION_KEPT_MS 86400000ull /* how long the record is kept after the reservation ends */
+#define RESERVATION_AHEAD_MS 3600000ull /* how far an id may be ahead of cluster time, to allow for clock skew */
 #define RESERVATION_DUE_BYTES (1u + 8u + RESERVATION_ID_BYTES) /* the size of a key in the due-time index */
 
 enum reservation_state { RESERVATION_HELD = 1, RESERVATION_CONFIRMED, RESERVATION_CANCELLED, RESERVATION_EXPIRED };
@@ -56,10 +56,10 @@ size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_D
  * the reservation is confirmed here too, DW_CONFLICT if dw_outcome has revoked the id, and DW_NOT_FOUND otherwise.
  * Any thread may call it. */
 int reservation_confirmed(dw_engine *, const dw_token *id, dw_lsn *);
-/* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after the step has
- * succeeded or was found to be a repeat, and an error from it refuses the whole write. */
-int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen, int64_t amount,
-                     uint64_t hold_ms, const struct conditional_write *also, dw_lsn *);
+/* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after
+ * the step has succeeded or was found to be a repeat, and an error from it refuses the whole write. */
+int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen,
+                     int64_t amount, uint64_t hold_ms, const struct conditional_write *also, dw_lsn *);
 int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id, enum reservation_state,
                        const struct conditional_write *also, dw_lsn *);
 

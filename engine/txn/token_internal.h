@@ -17,7 +17,7 @@
 #include "engine/txn/batch_plan.h"
 
 #define TOKEN_BYTES 16u
-#define TOKEN_MIN_KEEP_MS 60000u    /* the minimum retention, however many tokens there are */
+#define TOKEN_MIN_KEEP_MS 60000u /* the minimum retention, however many tokens there are */
 #define TOKEN_AHEAD_MS 3600000u  /* how far a token may be ahead of cluster time, to allow for clock skew */
 
 /* ---- for decide functions (token.c) ------------------------------------------------------------------ */
@@ -27,10 +27,12 @@
  * token, DW_CONFLICT if the token was revoked, and DW_STALE if it is too old or too far in the future. */
 int token_check(struct write_view *, const dw_token *, struct plan_result *result, struct buf *extra, bool *repeats);
 /* Records the write under its token. `extra` may be NULL. */
-int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra, dw_batch *out);
+int token_record_write(struct write_view *, const dw_token *, const struct plan_result *, const struct buf *extra,
+                       dw_batch *out);
 /* Like token_record_write, but does nothing if the token has a record or is too old. Unlike token_check, it does not
  * mark the write as a retry. */
-int token_record_write_if_unused(struct write_view *, const dw_token *, const struct plan_result *, dw_batch *out, bool *added);
+int token_record_write_if_unused(struct write_view *, const dw_token *, const struct plan_result *, dw_batch *out,
+                                 bool *added);
 /* Checks the id of a new reservation. Returns DW_CONFLICT if dw_outcome has revoked it, and DW_STALE if dw_outcome
  * may have revoked it but the record is gone. */
 int token_check_not_revoked(struct write_view *, const dw_token *);

@@ -43,7 +43,7 @@ struct range_scan {
   struct buf from, to;
   bool begun, open; /* open: the range has no upper bound */
 };
-struct range_scan *read_set_new_scan(struct txn_reads *); /* returns an unused scan; NULL if out of memory */
+struct range_scan *read_set_new_scan(struct txn_reads *);        /* returns an unused scan; NULL if out of memory */
 void read_set_end_scan(struct txn_reads *, struct range_scan *); /* adds the scan to the set and resets it */
 bool read_set_closed(const struct txn_reads *);
 void read_set_add_all(struct txn_reads *); /* marks all keys as read, when out of memory */

@@ -19,7 +19,7 @@
 /* The state of the node's archiver at the start of a round. */
 struct archiver_state {
   struct hash128 cluster;
-  uint64_t epoch; /* the epoch in which the archived log of this node's timeline ends; 0 if there is none */
+  uint64_t epoch;           /* the epoch in which the archived log of this node's timeline ends; 0 if there is none */
   bool should_maintain;     /* this node merges objects and makes base backups */
   struct object_header tip; /* the result of archiver_tip */
 };
@@ -31,19 +31,19 @@ struct archive_maintenance {
   struct catalog recent;
   struct archiver_state turn;
   struct archive_gaps gaps;
-  bool based;         /* a usable base backup exists on the newest timeline */
+  bool based;            /* a usable base backup exists on the newest timeline */
   uint64_t checked_hash; /* a hash of the archive's state when `based` was computed */
-  dw_lsn base_from;   /* the lowest LSN at which a new base backup is useful */
+  dw_lsn base_from;      /* the lowest LSN at which a new base backup is useful */
   uint64_t next_base_ns, base_back_off_ns;
   struct base_info base; /* the backup that `based` refers to; its name is empty if there is none */
   struct loss_watch watch;
   char unrecorded[LOSS_TEXT_BYTES]; /* a loss that is not yet recorded in the archive */
   bool marker_missing;
-  dw_lsn unread_lsn;                /* as in struct bases */
-  bool log_lost;                    /* this round found that archived log was deleted */
+  dw_lsn unread_lsn; /* as in struct bases */
+  bool log_lost;     /* this round found that archived log was deleted */
   uint64_t rounds, next_marker_round, next_inventory_round;
-  unsigned failures;     /* failed rounds in a row */
-  char base_error[512];  /* the error of the last attempt to make a base backup, while one is still needed */
+  unsigned failures;    /* failed rounds in a row */
+  char base_error[512]; /* the error of the last attempt to make a base backup, while one is still needed */
 };
 
 /* Runs one round. It may block for as long as a base backup takes; bucket_cancel interrupts it. Failures are logged

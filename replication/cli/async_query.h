@@ -18,7 +18,7 @@ struct async_query {
   cJSON *status, *config; /* owned by the query; NULL if not received */
   bool by_http;
   char error[ASYNC_QUERY_ERROR_BYTES]; /* why status is NULL; includes the address */
-  double sent_ms, came_ms;        /* local wall clock; the node built its status in this interval */
+  double sent_ms, came_ms;             /* local wall clock; the node built its status in this interval */
 
   pid_t child;
   uint64_t until_ms;
@@ -28,7 +28,8 @@ struct async_query {
 
 /* Starts to query the node's status and, if `config` is true, its settings. If the query cannot be started, it is
  * finished on return and `error` is set. Always call async_query_free afterwards. */
-void async_query_start(struct async_query *, const char *address, const struct dial_access *, unsigned timeout_ms, bool config);
+void async_query_start(struct async_query *, const char *address, const struct dial_access *, unsigned timeout_ms,
+                       bool config);
 int async_query_wait_ms(const struct async_query *); /* timeout for poll(); -1 if the query has finished */
 void async_query_pump(struct async_query *);         /* reads available data; does not block */
 void async_query_free(struct async_query *);         /* kills the child if it still runs, and frees the results */

@@ -10,7 +10,8 @@
 /* Fetches the status, blocking until it arrives. Stores it in `json` as one NUL-terminated line without control
  * characters; the caller frees the buffer. A NULL access means the default (dial.h). timeout_ms applies to each step
  * separately. Error messages include the address. */
-int status_query_fetch(const char *address, const struct dial_access *, unsigned timeout_ms, struct buf *json, bool *by_http);
+int status_query_fetch(const char *address, const struct dial_access *, unsigned timeout_ms, struct buf *json,
+                       bool *by_http);
 
 /* Parses JSON; free the result with cJSON_Delete. Returns NULL if the text is not JSON or has an array or object
  * with more than 1024 elements, which no real node sends. */

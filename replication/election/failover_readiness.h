@@ -22,22 +22,28 @@ struct failover_readiness_peer {
   uint64_t node_id; /* the node at this address; 0 if none has ever answered */
   bool self;        /* the address leads to this node, which does not know it as its own */
   bool primary;
-  bool there; /* connected, and has data */
+  bool there;       /* connected, and has data */
   const char *name; /* NULL: it has none, or it is not known */
 };
 
 struct failover_readiness_input {
   const struct failover_readiness_peer *peer;
   size_t peers;
-  bool follower;      /* this node gives a promise itself */
-  bool blind;         /* no primary is telling this follower which nodes are available */
-  size_t need;        /* promises needed */
-  uint32_t sync_acks; /* most acknowledgements that a sync write waits for, by node or per-write settings; 0 if none waits */
+  bool follower; /* this node gives a promise itself */
+  bool blind;    /* no primary is telling this follower which nodes are available */
+  size_t need;   /* promises needed */
+  uint32_t
+      sync_acks; /* most acknowledgements that a sync write waits for, by node or per-write settings; 0 if none waits */
   uint32_t least_acks; /* fewest acknowledgements that a write waits for; 0 if some do not wait */
 };
 
 struct failover_readiness {
-  enum { READINESS_NO_PEERS, READINESS_UNKNOWN, READINESS_NOT_READY, READINESS_READY } state; /* UNNAMED: `peers` is not set */
+  enum {
+    READINESS_NO_PEERS,
+    READINESS_UNKNOWN,
+    READINESS_NOT_READY,
+    READINESS_READY
+  } state;                         /* UNNAMED: `peers` is not set */
   char text[READINESS_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
 };
 

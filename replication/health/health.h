@@ -44,7 +44,7 @@ struct health {
 void health_facts_get(dw_engine *, struct health_facts *);
 void health_evaluate(const dw_status *, const struct health_facts *, struct health *);
 
-const char *health_name(unsigned bit);                         /* Returns a static name such as "disk-full". */
+const char *health_name(unsigned bit); /* Returns a static name such as "disk-full". */
 /* Returns the reason for the most serious problem among the bits in `of`, or "". */
 const char *health_first(const struct health *, uint32_t of);
 

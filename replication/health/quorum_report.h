@@ -6,7 +6,8 @@
 #include "replication/membership/peer_ids.h"
 
 struct quorum_report {
-  uint32_t promises;  /* Promises needed to promote this node, including its own. 0 if the report has not been computed yet. */
+  uint32_t promises;  /* Promises needed to promote this node, including its own. 0 if the report has not been computed
+                         yet. */
   uint32_t sync_acks; /* The most followers that a recent sync write waited for (engine/commit/recent_acks.h). */
   uint64_t ack_timeout_ms;
   uint32_t count; /* The number of addresses in `peers`, excluding the node's own. */

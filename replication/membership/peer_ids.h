@@ -25,7 +25,7 @@
 #include "wal/base/hash.h"
 
 #define PEER_IDS_MAX 64u
-#define PEER_IDS_GAP_NS 20000000ull     /* The minimum interval between queries to one address. */
+#define PEER_IDS_GAP_NS 20000000ull        /* The minimum interval between queries to one address. */
 #define PEER_IDS_REFRESH_NS 60000000000ull /* The interval after a query that was answered. */
 
 enum ack_standing { ACKS_COUNTED, ACKS_UNDECIDED, ACKS_IGNORED };
@@ -73,8 +73,8 @@ uint64_t peer_ids_next(const struct peer_ids *); /* Returns the time of the next
 
 /* Returns whether a follower's acknowledgements count. `came_ns` is the time of its HELLO. */
 enum ack_standing peer_ids_ack_standing(const struct peer_ids *, uint64_t node_id, const struct hash128 *incarnation,
-                             uint64_t came_ns, uint64_t now_ns);
-bool peer_ids_has(const struct peer_ids *, uint64_t node_id);   /* Returns true if some address maps to the node. */
+                                        uint64_t came_ns, uint64_t now_ns);
+bool peer_ids_has(const struct peer_ids *, uint64_t node_id); /* Returns true if some address maps to the node. */
 /* Returns true if every address is known to map to another node. */
 bool peer_ids_lacks(const struct peer_ids *, uint64_t node_id);
 

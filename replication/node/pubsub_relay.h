@@ -12,7 +12,8 @@
 
 struct node; /* See engine_replication(). May be NULL for an engine without replication. */
 
-void pubsub_relay_publish(struct node *, const struct pubsub_item *); /* On a primary, queues a copy of the message for the followers. */
+void pubsub_relay_publish(
+    struct node *, const struct pubsub_item *); /* On a primary, queues a copy of the message for the followers. */
 /* Sets the callback that signals new messages. It is called with a lock held. Pass NULL to remove it; it is not
  * called after that returns. */
 void pubsub_relay_listen(struct node *, void (*wake)(void *arg), void *arg);

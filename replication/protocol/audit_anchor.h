@@ -18,7 +18,7 @@
 struct anchor {
   uint64_t node_id;
   uint64_t directory; /* The first bytes of the node's incarnation, because a wiped directory starts a new audit log. */
-  uint64_t run;       /* Random for each start of the daemon, so that an anchor never replaces one from an earlier run. */
+  uint64_t run; /* Random for each start of the daemon, so that an anchor never replaces one from an earlier run. */
   uint32_t file, line;
   uint8_t sha[32];
 };

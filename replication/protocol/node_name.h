@@ -10,7 +10,7 @@
 #include "dabbawal.h"
 
 /* For error messages; node_name_valid implements it. */
-#define NODE_NAME_RULE \
+#define NODE_NAME_RULE                                                                                                 \
   "use 1 to 47 ASCII letters, digits and . _ - : [ ], do not start with '-', and do not use only digits"
 
 bool node_name_valid(const char *name);

@@ -34,8 +34,9 @@ struct pubsub_item {
   size_t channel_n, text_n;
 };
 
-int pubsub_item_check(const struct pubsub_item *);                     /* Returns DW_INVALID if the message is too large. */
-int pubsub_item_put(struct buf *items, const struct pubsub_item *);    /* Appends a checked item. On DW_NO_MEMORY the buffer is unchanged. */
+int pubsub_item_check(const struct pubsub_item *); /* Returns DW_INVALID if the message is too large. */
+int pubsub_item_put(struct buf *items,
+                    const struct pubsub_item *); /* Appends a checked item. On DW_NO_MEMORY the buffer is unchanged. */
 /* Like pubsub_item_put, but drops the item and returns false if the queue is full. */
 bool pubsub_item_offer(struct buf *items, const struct pubsub_item *);
 /* Decodes the item at *at and advances *at. The result points into the buffer. Returns DW_NOT_FOUND if there is no
@@ -47,7 +48,7 @@ struct pubsub_out {
   size_t at;            /* The offset of the first unsent byte. */
   uint64_t sent, taken; /* Stream bytes sent and acknowledged. */
 };
-bool pubsub_out_offer(struct pubsub_out *, const struct pubsub_item *);          /* Returns false if the item was dropped. */
+bool pubsub_out_offer(struct pubsub_out *, const struct pubsub_item *); /* Returns false if the item was dropped. */
 /* Returns the number of bytes at *piece that may be sent now, or 0. */
 size_t pubsub_out_piece(const struct pubsub_out *, const uint8_t **piece);
 void pubsub_out_sent(struct pubsub_out *, size_t n);
@@ -57,9 +58,9 @@ void pubsub_out_free(struct pubsub_out *);
 
 struct pubsub_in {
   struct buf items;
-  size_t at, whole;     /* The end of the delivered items, and the end of the complete, valid items. */
-  uint64_t got, taken;  /* Stream bytes received and acknowledged. */
-  bool discarding;            /* An allocation failed. The rest of the stream is discarded and not acknowledged. */
+  size_t at, whole;    /* The end of the delivered items, and the end of the complete, valid items. */
+  uint64_t got, taken; /* Stream bytes received and acknowledged. */
+  bool discarding;     /* An allocation failed. The rest of the stream is discarded and not acknowledged. */
 };
 /* Adds received bytes. Returns DW_CORRUPT if they exceed the window or are not valid items. Returns DW_NO_MEMORY
  * once, and discards all input from then on. */

@@ -27,9 +27,9 @@ struct security_setup {
 
   struct daemon_hooks host; /* for the engine */
   struct protected_mode protected_mode;
-  bool empty;              /* the data directory belonged to no cluster at startup */
-  atomic_bool refused;     /* a check failed; protected_mode_refusal gives the reason */
-  struct users *users;     /* set before any status request can arrive */
+  bool empty;          /* the data directory belonged to no cluster at startup */
+  atomic_bool refused; /* a check failed; protected_mode_refusal gives the reason */
+  struct users *users; /* set before any status request can arrive */
   struct anchorer *anchorer;
 };
 

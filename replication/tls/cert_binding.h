@@ -34,8 +34,8 @@ struct cert_binding {
   char name[CERT_NAME_BYTES];
 };
 
-struct cert_bindings {    /* zero-initialise */
-  struct buf entries; /* oldest first */
+struct cert_bindings { /* zero-initialise */
+  struct buf entries;  /* oldest first */
   uint64_t changes;
 };
 
@@ -45,7 +45,8 @@ void cert_bindings_free(struct cert_bindings *);
 int cert_bindings_claim(struct cert_bindings *, const struct cert_binding *self, const struct cert_binding *claim);
 bool cert_bindings_forget(struct cert_bindings *, uint64_t node_id); /* false if the id was not bound */
 
-int cert_bindings_encode(const struct cert_bindings *, struct buf *);          /* appends; may return DW_NO_MEMORY */
-int cert_bindings_decode(const uint8_t *, size_t n, struct cert_bindings *out); /* DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY */
+int cert_bindings_encode(const struct cert_bindings *, struct buf *); /* appends; may return DW_NO_MEMORY */
+int cert_bindings_decode(const uint8_t *, size_t n,
+                         struct cert_bindings *out); /* DW_CORRUPT, DW_UNSUPPORTED, DW_NO_MEMORY */
 
 #endif

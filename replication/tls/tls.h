@@ -57,15 +57,15 @@
 
 struct tls_context;
 
-struct tls_settings {                 /* strings are copied; NULL and "" are the same */
-  const char *dir;                    /* directory of the files that are not named below */
-  const char *cert, *key, *ca, *crl;  /* `ca` is required; so are `cert` and `key` unless `anonymous` */
-  const char *nodes;                  /* "NAME[,NAME...]": the only nodes. NULL: all with a node identity URI */
-  const char *listen;                 /* "host:port" on which other nodes connect to this one; NULL: none do */
-  bool dials;                         /* this node connects to other nodes */
-  bool has_peers;                     /* this node votes in promotions, so it needs a node's certificate */
-  bool anonymous;                     /* a client, which may run without a certificate */
-  bool watch;                         /* start a thread that reloads changed files once they are stable for 0.25 s */
+struct tls_settings {                /* strings are copied; NULL and "" are the same */
+  const char *dir;                   /* directory of the files that are not named below */
+  const char *cert, *key, *ca, *crl; /* `ca` is required; so are `cert` and `key` unless `anonymous` */
+  const char *nodes;                 /* "NAME[,NAME...]": the only nodes. NULL: all with a node identity URI */
+  const char *listen;                /* "host:port" on which other nodes connect to this one; NULL: none do */
+  bool dials;                        /* this node connects to other nodes */
+  bool has_peers;                    /* this node votes in promotions, so it needs a node's certificate */
+  bool anonymous;                    /* a client, which may run without a certificate */
+  bool watch;                        /* start a thread that reloads changed files once they are stable for 0.25 s */
   void (*told)(void *arg, bool trouble, const char *line); /* that thread reports each reload here; may be NULL */
   void *arg;
 };
@@ -82,10 +82,11 @@ struct tls_info {
 int tls_context_open(const struct tls_settings *, struct tls_context **);
 /* Opens the context of a node, which watches its files. Sets the result to NULL if the options do not enable TLS.
  * Once enabled, TLS is required unless `tls` is DW_TLS_OPTIONAL. `told` is as in tls_settings. */
-int tls_context_of(const dw_options *, void (*told)(void *arg, bool trouble, const char *line), void *arg, struct tls_context **);
+int tls_context_of(const dw_options *, void (*told)(void *arg, bool trouble, const char *line), void *arg,
+                   struct tls_context **);
 bool tls_is_enabled(const dw_options *);
 struct tls_settings tls_settings_of(const dw_options *); /* borrows the options' strings */
-void tls_context_close(struct tls_context *); /* call after its last connection is freed; accepts NULL */
+void tls_context_close(struct tls_context *);            /* call after its last connection is freed; accepts NULL */
 /* Reloads the files if one has changed. Existing connections continue, and new ones use the new files. After an
  * error all four old files stay in use, with one exception: if only the new certificate is rejected, because peers
  * would refuse it, the new CAs and CRLs still apply, provided that they trust or revoke the old certificate. Reads
@@ -109,13 +110,13 @@ enum tls_sniffed tls_sniff(const void *, size_t n);
 struct tls;
 
 enum tls_role {
-  TLS_FROM_NODE,   /* incoming; TLS 1.3; the peer must be a node of our cluster */
-  TLS_TO_NODE,     /* outgoing; same rules */
+  TLS_FROM_NODE,     /* incoming; TLS 1.3; the peer must be a node of our cluster */
+  TLS_TO_NODE,       /* outgoing; same rules */
   TLS_FROM_FOLLOWER, /* like TLS_FROM_NODE, but also accepts a client certificate; the caller checks the kind */
   /* incoming; TLS 1.2 or 1.3; a certificate is optional, but must not be for another cluster; node certificates are
    * checked as above */
   TLS_FROM_CLIENT,
-  TLS_TO_SERVER    /* outgoing; TLS 1.2 or 1.3; clusters are compared if both certificates have an identity URI */
+  TLS_TO_SERVER /* outgoing; TLS 1.2 or 1.3; clusters are compared if both certificates have an identity URI */
 };
 
 enum tls_failure {

@@ -41,9 +41,7 @@
   F(X509_cmp) F(X509_self_signed)
 /* clang-format on */
 
-extern struct openssl {
-  OPENSSL_FUNCTIONS(DYNLIB_POINTER)
-} openssl;
+extern struct openssl { OPENSSL_FUNCTIONS(DYNLIB_POINTER) } openssl;
 
 int openssl_load(void);
 const char *openssl_reason(void); /* static text of this thread's first error; clears the error queue */
@@ -104,8 +102,9 @@ int tls_verify(X509_STORE_CTX *chain, const struct tls_verify_params *, struct t
 int tls_verify_again(SSL_CTX *, SSL *, const char *peer);
 /* Sets `name` to the CN, or to "" unless there is exactly one CN and it is valid text that fits. */
 void tls_common_name(const X509_NAME *, char name[CERT_NAME_BYTES]);
-bool tls_read_holder(X509 *, const char *nodes, struct tls_peer *);        /* false if the identity URI is not valid */
-int tls_check_node(const struct tls_verify_params *, const struct cert_name *); /* DW_INVALID: the holder is not a node */
+bool tls_read_holder(X509 *, const char *nodes, struct tls_peer *); /* false if the identity URI is not valid */
+int tls_check_node(const struct tls_verify_params *,
+                   const struct cert_name *); /* DW_INVALID: the holder is not a node */
 bool tls_names_host(X509 *, const char *host);
 
 /* ---- tls_self_check.c ------------------------------------------------------------------------------ */
@@ -131,6 +130,7 @@ void tls_own_check(SSL_CTX *, const struct tls_cert_usage *, int64_t now_s, stru
 /* DW_INVALID with the reason if peers would refuse the certificate of `renewed`, and that of `in_use` has to stay. */
 int tls_own_check_renewal(SSL_CTX *in_use, const struct tls_own *before, SSL_CTX *renewed, const struct tls_own *after,
                           const struct tls_cert_usage *, int64_t now_s);
-bool tls_own_copy(SSL_CTX *to, SSL_CTX *from); /* the certificate, its intermediates and its key. False: see openssl_reason */
+bool tls_own_copy(SSL_CTX *to,
+                  SSL_CTX *from); /* the certificate, its intermediates and its key. False: see openssl_reason */
 
 #endif

@@ -6,9 +6,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-bool parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *out); /* the whole text must be decimal digits */
-/* Units take any letter case. With a unit, the number may have up to six decimals and be followed by blanks; the result is rounded,
- * and is refused if it rounds down to 0. All size units are powers of 1024. */
+bool parse_number(const char *text, uint64_t min, uint64_t max,
+                  uint64_t *out); /* the whole text must be decimal digits */
+/* Units take any letter case. With a unit, the number may have up to six decimals and be followed by blanks; the result
+ * is rounded, and is refused if it rounds down to 0. All size units are powers of 1024. */
 bool parse_size(const char *text, uint64_t *out);        /* 4096, 64k, 64kB, 64KiB, 1.5 GB */
 bool parse_duration_ms(const char *text, uint64_t *out); /* 1500, 2000us, 1500ms, 10s, 5m, 5 min, 1.5h, 7d */
 /* A number without a unit means milliseconds, but users often intend seconds. Returns true if `text` is such a

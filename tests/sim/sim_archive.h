@@ -1,4 +1,5 @@
-/* The simulator's archive. sim_archive.c is the store and who writes to it, sim_archive_read.c reads it against the model. */
+/* The simulator's archive. sim_archive.c is the store and who writes to it, sim_archive_read.c reads it against the
+ * model. */
 #ifndef DW_SIM_ARCHIVE_H
 #define DW_SIM_ARCHIVE_H
 

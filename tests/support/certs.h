@@ -1,4 +1,5 @@
-/* Certificates for tests, also such as `dabbawal certs` would never make. Needs no Check: what fails ends the process. */
+/* Certificates for tests, also such as `dabbawal certs` would never make. Needs no Check: what fails ends the process.
+ */
 #ifndef DW_TEST_CERTS_H
 #define DW_TEST_CERTS_H
 
@@ -12,9 +13,10 @@ struct test_cert {
   const char *name;
   enum cert_kind kind; /* CERT_NONE: not marked, and good for any use */
   const char *cluster; /* NULL: the authority's */
-  const char *names;   /* alternative ones, as OpenSSL writes them; NULL: "DNS:localhost,IP:127.0.0.1", for a client none */
-  const char *usage;   /* extended; NULL: by its kind */
-  int days;            /* left, and half a day; 0: 365; negative: it has expired */
+  const char
+      *names; /* alternative ones, as OpenSSL writes them; NULL: "DNS:localhost,IP:127.0.0.1", for a client none */
+  const char *usage; /* extended; NULL: by its kind */
+  int days;          /* left, and half a day; 0: 365; negative: it has expired */
 };
 
 /* One below `parent`, or a root if that is NULL. Holders trust the root, and show the way to it. */

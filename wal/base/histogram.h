@@ -14,7 +14,7 @@ extern const uint64_t latency_bounds_ns[LATENCY_BOUNDS + 1]; /* the last one is 
 
 struct latency {
   atomic_uint_fast64_t in[LATENCY_BOUNDS + 1]; /* counts of durations in (previous bound, this bound] */
-  _Atomic double sum_ns;                       /* a 64-bit integer would overflow within days if thousands wait at once */
+  _Atomic double sum_ns; /* a 64-bit integer would overflow within days if thousands wait at once */
 };
 
 /* Cumulative counts, as in Prometheus. */

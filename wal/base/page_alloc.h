@@ -7,7 +7,7 @@
 
 #include <stddef.h>
 
-void *pages_new(size_t n);          /* Returns zeroed memory, or NULL on failure. Pages use RAM only after they are written. */
+void *pages_new(size_t n); /* Returns zeroed memory, or NULL on failure. Pages use RAM only after they are written. */
 /* Returns the size to request if all n bytes will be written soon. Large sizes are rounded up to whole huge pages. */
 size_t pages_all_used(size_t n);
 void pages_free(void *, size_t n);  /* accepts NULL */

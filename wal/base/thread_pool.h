@@ -38,6 +38,7 @@ void thread_pool_release(void);
 void thread_pool_schedule(struct thread_pool_job *);
 /* Runs the job no later than `until_ns` on the env's monotonic clock. Does nothing for UINT64_MAX. */
 void thread_pool_schedule_at(struct thread_pool_job *, struct env *, uint64_t until_ns);
-void thread_pool_cancel(struct thread_pool_job *); /* Waits until the job is not running. Later attempts to schedule it have no effect. */
+void thread_pool_cancel(
+    struct thread_pool_job *); /* Waits until the job is not running. Later attempts to schedule it have no effect. */
 
 #endif

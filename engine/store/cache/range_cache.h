@@ -71,7 +71,7 @@ static inline const char *cached_range_value(const struct cached_range *s, uint3
 }
 /* Returns the number of keys in the range that are less than `key`. */
 uint32_t cached_range_before(const struct cached_range *, const void *key, size_t klen);
-void cached_range_unref(struct cached_range *);                                          /* accepts NULL */
+void cached_range_unref(struct cached_range *); /* accepts NULL */
 
 /* Collects the records of a new range. */
 struct range_builder {
@@ -99,7 +99,8 @@ bool range_cache_any(struct range_cache *);
 struct cached_range *range_cache_find(struct range_cache *, uint64_t generation, const void *key, size_t klen);
 /* Finds the start of a nearby range after `key` that is valid for `generation` and large enough to be worth
  * switching to. */
-void range_cache_next(struct range_cache *, uint64_t generation, const void *key, size_t klen, struct cached_range_edge *);
+void range_cache_next(struct range_cache *, uint64_t generation, const void *key, size_t klen,
+                      struct cached_range_edge *);
 /* Takes ownership of the range, which may be NULL, and caches it if its generation is still current. Returns true if
  * the cache lacked capacity, or has grown considerably since it last returned true. The caller should then
  * reconsider the limit. */

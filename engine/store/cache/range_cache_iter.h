@@ -25,7 +25,8 @@ struct range_iters;
 /* Creates the shared state for iterators over `under`. As the range cache fills, it takes a share of the
  * `cache_bytes` of that store's block cache. Returns NULL if `cache_bytes` is too small or memory runs out. */
 struct range_iters *range_iters_new(struct store *under, uint64_t cache_bytes);
-void range_iters_free(struct range_iters *); /* Accepts NULL. Call it after destroying all iterators and before closing `under`. */
+void range_iters_free(
+    struct range_iters *); /* Accepts NULL. Call it after destroying all iterators and before closing `under`. */
 /* Reports that the row cache has filled another chunk and now uses `bytes` of the shared budget. This function
  * passes the total on to `under`. */
 void range_iters_set_row_cache_bytes(struct range_iters *, uint64_t bytes);

@@ -33,7 +33,7 @@ void row_cache_free(struct row_cache *); /* accepts NULL */
 /* Looks up a key and returns true on a hit. *val is NULL if the key is known to be absent from the files. The caller
  * must be registered as a reader in slot `seat` (readers.h); the value stays valid until the caller leaves. */
 bool row_cache_find(struct row_cache *, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
-                      size_t *vlen);
+                    size_t *vlen);
 /* Prefetches for store_ops.ahead: the buckets in step 0, and the records in step 1. The caller must be registered as
  * a reader. */
 void row_cache_prefetch(struct row_cache *, unsigned step, const uint64_t *hashes, size_t n);
@@ -41,8 +41,8 @@ void row_cache_prefetch(struct row_cache *, unsigned step, const uint64_t *hashe
 uint64_t row_cache_ticket(struct row_cache *, uint64_t hash);
 /* Tries to cache a record. A NULL `val` records that the key is absent. Returns true if a chunk became full: the
  * cache may then use more memory and need eviction. */
-bool row_cache_insert(struct row_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen,
-                      const char *val, size_t vlen);
+bool row_cache_insert(struct row_cache *, uint64_t ticket, uint64_t hash, const void *key, size_t klen, const char *val,
+                      size_t vlen);
 
 /* Only one writer at a time may call the next three functions. row_cache_invalidate removes the keys that the bodies
  * write. */

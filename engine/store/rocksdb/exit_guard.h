@@ -38,7 +38,7 @@ static inline bool exit_guard_enter(void) {
   return false;
 }
 
-void exit_guard_close(void);                /* makes every later exit_guard_enter fail */
+void exit_guard_close(void);               /* makes every later exit_guard_enter fail */
 void exit_guard_wait(uint32_t timeout_ms); /* after closing, waits up to timeout_ms for other threads to leave */
 
 /* Call these around fork. The child keeps only the slot of its one thread. */

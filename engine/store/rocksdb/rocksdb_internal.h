@@ -22,13 +22,13 @@
 
 /* The state of rocksdb_reclaim.c. */
 struct reclaim {
-  pthread_mutex_t mu;       /* guards changes to the next two fields and to their record in the store */
-  _Atomic uint32_t spaces;  /* a bit for each namespace that awaits compaction */
-  uint64_t sequence;        /* RocksDB's sequence number when a namespace was last emptied */
-  atomic_bool joined;       /* the thread pool has been acquired */
-  atomic_uint asked;        /* a bit for each enum store_reclaim that the job has not taken yet */
+  pthread_mutex_t mu;      /* guards changes to the next two fields and to their record in the store */
+  _Atomic uint32_t spaces; /* a bit for each namespace that awaits compaction */
+  uint64_t sequence;       /* RocksDB's sequence number when a namespace was last emptied */
+  atomic_bool joined;      /* the thread pool has been acquired */
+  atomic_uint asked;       /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
-  atomic_bool paused;       /* automatic compactions are off */
+  atomic_bool paused; /* automatic compactions are off */
   struct thread_pool_job job;
 };
 
@@ -55,7 +55,7 @@ struct rocks {
   rocksdb_cache_t *cache; /* the block cache, or NULL */
   uint64_t cache_bytes;
   struct block_counts *counts; /* may be NULL */
-  struct buf batch, sort; /* the writer's buffers, reused between writes */
+  struct buf batch, sort;      /* the writer's buffers, reused between writes */
   struct bulk *bulk;
   struct reclaim reclaim;
   struct deletes deletes;
@@ -74,11 +74,13 @@ static inline struct rocks *rocks_of(struct store *s) {
 /* rocksdb.c */
 /* Converts RocksDB's error text to a DW_* code and message, and frees it. NULL means success. */
 int rocks_fail(const char *dir, char *err);
-int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
+int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn,
+                    void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);
 
 /* rocksdb_stats.c: like rocks_look_with, but samples block cache hits and misses into `counts`. */
-int rocks_look_counted(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn, void *arg);
+int rocks_look_counted(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn,
+                       void *arg);
 
 /* rocksdb_options.c. The caller must destroy the results. */
 rocksdb_cache_t *rocks_cache(uint64_t bytes);

@@ -27,6 +27,8 @@ void process_close(rocksdb_t *);
 /* Call these around every use of RocksDB; they may be nested. If the process is exiting, process_enter sets the
  * thread's error message and returns false, and the caller must not call RocksDB. */
 bool process_enter(void);
-static inline void process_leave(void) { exit_guard_leave(); }
+static inline void process_leave(void) {
+  exit_guard_leave();
+}
 
 #endif

@@ -19,15 +19,15 @@
 struct front {
   struct store base;
   struct store *under;
-  struct row_cache *cache; /* caches records of `under`; may be NULL */
-  atomic_bool chunk_full;    /* the row cache has filled a chunk, and this is not handled yet */
-  struct range_iters *range_iters;       /* cached iterators over `under`; if NULL, its own are used */
+  struct row_cache *cache;         /* caches records of `under`; may be NULL */
+  atomic_bool chunk_full;          /* the row cache has filled a chunk, and this is not handled yet */
+  struct range_iters *range_iters; /* cached iterators over `under`; if NULL, its own are used */
   struct large_values *large;
   uint64_t large_saved; /* large_values_changes at the last save; guarded by `busy` */
   bool read_only;
   struct memtable_size size;
   struct readers readers;
-  struct memtable memtables[2];                       /* guarded by mu, except for lock-free reads; runs_mu guards their runs */
+  struct memtable memtables[2]; /* guarded by mu, except for lock-free reads; runs_mu guards their runs */
   struct memtable *_Atomic active, *_Atomic full; /* `full` is NULL once its content is in the store */
 
   pthread_mutex_t runs_mu; /* taken before mu */
@@ -39,20 +39,19 @@ struct front {
   bool closing;
   struct wal_pos end, full_end;
   uint64_t written, full_written, settled,
-      asked; /* write counts: total; up to full_end; in the store; requested to be there */
-  atomic_uint_fast64_t
-      sent;           /* changes before each store write; odd during one that bypasses the buffer */
-  uint32_t sort_from; /* the job sorts the active memtable once it has this many entries */
-  bool many_runs;     /* an iterator found runs that should be merged */
-  int rc;             /* the error if the store refused the last write */
-  bool there;         /* `job` is running or scheduled */
+      asked;                 /* write counts: total; up to full_end; in the store; requested to be there */
+  atomic_uint_fast64_t sent; /* changes before each store write; odd during one that bypasses the buffer */
+  uint32_t sort_from;        /* the job sorts the active memtable once it has this many entries */
+  bool many_runs;            /* an iterator found runs that should be merged */
+  int rc;                    /* the error if the store refused the last write */
+  bool there;                /* `job` is running or scheduled */
   struct thread_pool_job job;
   struct thread_pool_job flusher; /* runs asynchronous flushes */
   bool flushing;
   struct thread_pool_job reclaimer; /* forwards a reclaim request after the deletes that preceded it */
   bool reclaiming;
   enum store_reclaim reclaim_how; /* the most urgent request while `reclaiming` */
-  int flush_rc; /* the result of the last flush */
+  int flush_rc;                   /* the result of the last flush */
   char flush_why[300];
 };
 

@@ -23,7 +23,7 @@
 #include "wal/base/bytes.h"
 
 #define MEMTABLE_MAX_BYTES (2ull << 30) /* entries use 32-bit offsets */
-#define SORT_OPS 32768u             /* new operations are sorted in batches of this size */
+#define SORT_OPS 32768u                 /* new operations are sorted in batches of this size */
 
 struct memtable_entry;
 
@@ -50,7 +50,7 @@ struct memtable_size memtable_size_for(uint64_t bytes); /* limits `bytes` to MEM
 
 /* Initializes a zeroed memtable. Call memtable_free even if this returns DW_NO_MEMORY. */
 int memtable_init(struct memtable *, const struct memtable_size *);
-void memtable_free(struct memtable *);                           /* accepts a zeroed memtable */
+void memtable_free(struct memtable *); /* accepts a zeroed memtable */
 
 /* To empty a memtable, call memtable_clear_runs and then memtable_clear. If little of its memory was used, the
  * memory is returned to the system. Open iterators keep their runs and the bytes that those refer to. */
@@ -69,7 +69,8 @@ void memtable_add(struct memtable *, const struct store_body *, size_t n, struct
 /* Finds the latest visible operation on the key. Returns false if there is none. Any thread may call it. */
 bool memtable_find(const struct memtable *, uint64_t hash, const void *key, size_t klen, struct wal_op *);
 /* Like memtable_find, but considers only the first `visible` entries, which must already be visible. */
-bool memtable_find_in(const struct memtable *, uint32_t visible, uint64_t hash, const void *key, size_t klen, struct wal_op *);
+bool memtable_find_in(const struct memtable *, uint32_t visible, uint64_t hash, const void *key, size_t klen,
+                      struct wal_op *);
 
 /* Prefetches for store_ops.ahead: the bucket head in step 0, its first entry in step 1, and the operation in step 2.
  * Any thread may call it. */

@@ -18,7 +18,7 @@ struct base_info {
 struct bases {
   struct base_info *all; /* owned; sorted by LSN, then oldest first */
   size_t count;
-  size_t unread; /* manifests that were skipped: damaged, foreign, unreadable, or written by a newer release */
+  size_t unread;     /* manifests that were skipped: damaged, foreign, unreadable, or written by a newer release */
   dw_lsn unread_lsn; /* the highest LSN in the name of a skipped manifest */
 };
 

@@ -28,8 +28,8 @@ static inline bool base_set_eq(const struct base_set *a, const struct base_set *
 struct base {
   struct hash128 cluster;
   struct base_set set;
-  uint64_t time_ns;          /* upper bound on the times of the commits in the backup */
-  uint64_t records;          /* the checkpoint's record count and checksum, as `dabbawal checksum` prints them */
+  uint64_t time_ns; /* upper bound on the times of the commits in the backup */
+  uint64_t records; /* the checkpoint's record count and checksum, as `dabbawal checksum` prints them */
   struct hash128 checksum;
   struct ckpt_manifest copy; /* owned; the checkpoint's id, log position and files */
   uint32_t chunks;

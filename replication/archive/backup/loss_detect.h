@@ -1,10 +1,11 @@
 /* Detects objects that were deleted from an archive other than by retention, and records the loss in the archive.
  *
- * A node remembers which LSN ranges it has seen archived, and compares them with listings. It also looks for the archive's
- * marker object, whose absence shows that the archive was emptied, even while the node was stopped.
+ * A node remembers which LSN ranges it has seen archived, and compares them with listings. It also looks for the
+ * archive's marker object, whose absence shows that the archive was emptied, even while the node was stopped.
  *
- *   CLUSTER.loss    one line of text that says what was found. All nodes and `archive verify` report it until an operator
- *                   deletes it. It lies beside the cluster's directory, where older releases ignore unknown names
+ *   CLUSTER.loss    one line of text that says what was found. All nodes and `archive verify` report it until an
+ *                   operator deletes it. It is stored beside the cluster's directory, where older releases
+ *                   ignore unknown names
  *
  * Calls block and return the bucket's errors or DW_NO_MEMORY. For one thread. */
 #ifndef DW_ARCHIVE_BACKUP_LOSS_DETECT_H
@@ -35,10 +36,10 @@ struct loss_watch {
   dw_lsn cold_lsn;    /* the highest LSN that the last listing showed in a cold storage class; 0: none */
 };
 
-/* `recent` has just been loaded, and `tip` was archived before that (to.lsn 0: nothing was). Lists the whole log if `list`
- * is set or something seems to be missing; otherwise it makes no request. `what` gets a description of the loss, or "".
- * Each loss is reported once, when two calls in a row find the same ranges missing: a listing can miss objects while they
- * are merged or removed. */
+/* `recent` has just been loaded, and `tip` was archived before that (to.lsn 0: nothing was). Lists the whole log if
+ * `list` is set or something seems to be missing; otherwise it makes no request. `what` gets a description of the loss,
+ * or "". Each loss is reported once, when two calls in a row find the same ranges missing: a listing can miss objects
+ * while they are merged or removed. */
 int loss_watch_step(struct loss_watch *, const struct catalog *recent, const struct object_header *tip, bool list,
                     char what[LOSS_TEXT_BYTES]);
 void loss_watch_free(struct loss_watch *);

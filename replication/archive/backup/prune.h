@@ -25,7 +25,7 @@ struct prune_report {
 /* Applies the policy. A dry run only counts. `say` is passed to bases_list. Blocks, and returns the bucket's errors.
  * Removes nothing and returns DW_CORRUPT if a manifest cannot be read or a backup that must stay lacks a chunk, and
  * DW_UNSUPPORTED if a log object is foreign. */
-int prune_run(struct bucket *, const struct hash128 *cluster, const struct retention_policy *, uint64_t now_ns, bool dry_run,
-             bases_say_fn *say, void *arg, struct prune_report *);
+int prune_run(struct bucket *, const struct hash128 *cluster, const struct retention_policy *, uint64_t now_ns,
+              bool dry_run, bases_say_fn *say, void *arg, struct prune_report *);
 
 #endif

@@ -16,10 +16,11 @@ struct restore_options {
   struct hash128 cluster;
   struct timeline_target target;
   uint64_t node_id; /* 0 generates a random id */
-  bool rejoin;  /* restore a follower of that cluster instead of the primary of a new cluster */
-  bool go_on;   /* resume key expiry at once; otherwise it is frozen (engine/clock/time_freeze.h) */
-  bool dry_run; /* only plan, and check that the chunks exist; `dir` may be NULL */
-  bool prove;   /* check the restored base backup against the checksum in its manifest, and do not fall back to another backup */
+  bool rejoin;      /* restore a follower of that cluster instead of the primary of a new cluster */
+  bool go_on;       /* resume key expiry at once; otherwise it is frozen (engine/clock/time_freeze.h) */
+  bool dry_run;     /* only plan, and check that the chunks exist; `dir` may be NULL */
+  bool prove; /* check the restored base backup against the checksum in its manifest, and do not fall back to another
+                 backup */
   uint64_t round_bytes; /* how much log is on disk at a time; 0 means RESTORE_DIR_ROUND_BYTES */
   /* Both callbacks may be NULL. `say` receives damaged, missing and foreign objects, commits on other timelines, and
    * the timelines to choose from. `progress` works as in dw_backup_options, and counts the bytes of the base backup
@@ -46,6 +47,7 @@ struct restore_report {
 /* Runs a restore, and blocks. `dir` must be missing, empty, or left by an unfinished restore; otherwise it returns
  * DW_INVALID or DW_LOCKED. It also returns the errors of restore_plan_make, and DW_CLOSED if it was interrupted.
  * With DW_CORRUPT, DW_DIVERGED and DW_UNSUPPORTED, the message names the object. */
-int restore_run(struct env *, struct bucket *, const char *dir, const struct restore_options *, struct restore_report *);
+int restore_run(struct env *, struct bucket *, const char *dir, const struct restore_options *,
+                struct restore_report *);
 
 #endif

@@ -14,15 +14,16 @@
 struct restore_plan {
   const struct base_info *base; /* points into the list; NULL if the log is replayed from the cluster's first commit */
   struct wal_pos from;          /* the position at which replay starts */
-  struct timeline timeline;       /* owned; its spans are replayed if the stop is after `from` */
-  dw_lsn stop_lsn;              /* the last commit, its epoch and its time (an upper bound if it comes from a base backup) */
+  struct timeline timeline;     /* owned; its spans are replayed if the stop is after `from` */
+  dw_lsn stop_lsn; /* the last commit, its epoch and its time (an upper bound if it comes from a base backup) */
   uint64_t stop_epoch, stop_ns;
   bool open_end; /* the archive has no later commit */
   uint64_t log_objects, log_bytes;
 };
 
-/* The time of a base backup is an upper bound, and under load it is later than the commits that follow. Where the archived
- * log begins right after a base backup, this moves its time to just before that log, so that the time selects the backup. */
+/* The time of a base backup is an upper bound, and under load it is later than the commits that follow. Where the
+ * archived log begins right after a base backup, this moves its time to just before that log, so that the time selects
+ * the backup. */
 void restore_tighten_base_times(const struct catalog *, struct bases *);
 
 /* Makes a plan, which the caller frees even after an error. Returns the bucket's errors, or:

@@ -19,7 +19,8 @@ static inline bool restore_range_before(const struct restore_range *a, const str
  * later than until_ns. May return DW_NO_MEMORY. */
 int restore_range_from(const struct catalog *, const struct wal_pos *from, uint64_t until_ns, struct restore_range *);
 /* The same, but also probes at most `probes` cold objects (catalog_probe). Blocks, and returns the bucket's errors. */
-int restore_range_readable(struct catalog *, const struct wal_pos *from, uint64_t until_ns, size_t probes, struct restore_range *);
+int restore_range_readable(struct catalog *, const struct wal_pos *from, uint64_t until_ns, size_t probes,
+                           struct restore_range *);
 
 /* Whether the log starts with the cluster's first commit. If so, a restore needs no base backup. */
 bool restore_range_has_genesis(const struct catalog *);

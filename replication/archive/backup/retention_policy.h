@@ -25,7 +25,7 @@ struct retention_policy {
 int retention_parse(const char *text, struct retention_policy *);
 
 struct retention_plan {
-  bool *bases;                  /* owned; for each listed base backup, whether it is kept */
+  bool *bases;                /* owned; for each listed base backup, whether it is kept */
   struct catalog_range *drop; /* owned; ascending LSN ranges that no kept point needs, in any epoch */
   size_t drop_count;
 };
@@ -34,7 +34,7 @@ struct retention_plan {
  * nor a stopped archiver makes everything look old. May return DW_NO_MEMORY. The caller frees the plan even after an
  * error. */
 int retention_plan_make(const struct retention_policy *, uint64_t now_ns, const struct catalog *, const struct bases *,
-                   struct retention_plan *);
+                        struct retention_plan *);
 void retention_plan_free(struct retention_plan *);
 
 #endif

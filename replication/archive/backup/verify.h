@@ -37,6 +37,7 @@ struct verify_report {
 
 /* Returns DW_OK if everything was checked; `problems` counts the findings. Returns DW_STALE if the archive changed
  * too often during the check, DW_NO_MEMORY, or the bucket's errors. */
-int verify_cluster(struct bucket *, const struct hash128 *cluster, const struct verify_options *, struct verify_report *);
+int verify_cluster(struct bucket *, const struct hash128 *cluster, const struct verify_options *,
+                   struct verify_report *);
 
 #endif

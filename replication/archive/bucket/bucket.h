@@ -47,7 +47,7 @@ struct bucket_entry {
   /* The full name, valid until the visitor returns. A directory's name ends with '/'. Other programs may have
    * created the object, so the name may be invalid or unprintable. */
   const char *name;
-  uint64_t bytes;   /* 0 for a directory */
+  uint64_t bytes; /* 0 for a directory */
   bool folder;
   bool cold; /* its storage class allows reads only while a temporary copy exists (unreadable.h) */
 };
@@ -69,9 +69,10 @@ struct bucket_ops {
   void (*close)(struct bucket *); /* frees the handle */
 };
 
-/* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts; docs/operations/backup/s3.md
- * says for how long. `waiting` runs on the calling thread, many times a second between attempts. `notice` is a line for the
- * user every few seconds, and otherwise NULL. A result other than DW_OK ends the call and is returned. */
+/* Makes the calls of a handle wait for an S3 store that is unavailable, instead of failing after a few attempts;
+ * docs/operations/backup/s3.md says for how long. `waiting` runs on the calling thread, many times a second between
+ * attempts. `notice` is a line for the user every few seconds, and otherwise NULL. A result other than DW_OK ends the
+ * call and is returned. */
 struct bucket_outage {
   int (*waiting)(void *arg, const char *notice);
   void *arg;
@@ -83,11 +84,11 @@ struct bucket {
   char url[BUCKET_URL_MAX + 1]; /* for messages; has no trailing slash and no secrets */
   atomic_bool cancelled;
   struct bucket_outage outage; /* the owner may set it between calls */
-  char refusal[64]; /* the store's error code for the last request, or "" (unreadable.h) */
-  bool keeps_versions;     /* a delete has only added a delete marker, and so freed no space */
-  bool write_once;         /* the result of the last write_once_probe (write_once.h) */
-  uint32_t next_probe_day; /* days since 1970: when merging probes again */
-  uint64_t locked_deletes; /* counted by write_once_try_delete */
+  char refusal[64];            /* the store's error code for the last request, or "" (unreadable.h) */
+  bool keeps_versions;         /* a delete has only added a delete marker, and so freed no space */
+  bool write_once;             /* the result of the last write_once_probe (write_once.h) */
+  uint32_t next_probe_day;     /* days since 1970: when merging probes again */
+  uint64_t locked_deletes;     /* counted by write_once_try_delete */
 };
 
 /* Checks the syntax of an archive URL. Returns DW_INVALID with the reason. */

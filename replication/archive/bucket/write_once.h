@@ -9,7 +9,8 @@
 
 #include "replication/archive/bucket/bucket.h"
 
-/* Sets bucket->write_once by overwriting BUCKET_MARK, up to twice. Directories are never write-once and are not probed. */
+/* Sets bucket->write_once by overwriting BUCKET_MARK, up to twice. Directories are never write-once and are not probed.
+ */
 int write_once_probe(struct bucket *);
 
 /* Call after a put returned DW_LOCKED. Returns DW_OK if the object already holds these bytes, as it does after a retry

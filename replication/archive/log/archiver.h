@@ -54,12 +54,13 @@ struct archiver {
   struct buf tips; /* array of object_header: the last object of each epoch, by ascending epoch */
   struct archiver_sample waiting[ARCHIVER_SAMPLES];
   size_t waiting_count;
-  struct wal_pos skipped; /* this node cannot archive anything before this position; if zero, the start of its log is the limit */
+  struct wal_pos
+      skipped; /* this node cannot archive anything before this position; if zero, the start of its log is the limit */
   struct archived archived;
-  bool others_busy;       /* the last listing found a large object from another node */
-  bool hurry;             /* upload without the usual delay */
-  bool fresh;             /* a listing or an upload has finished since the last archiver_next */
-  uint64_t puts;          /* consecutive uploads by this node */
+  bool others_busy; /* the last listing found a large object from another node */
+  bool hurry;       /* upload without the usual delay */
+  bool fresh;       /* a listing or an upload has finished since the last archiver_next */
+  uint64_t puts;    /* consecutive uploads by this node */
   uint64_t looked_ns, looked_bytes;
   uint64_t not_before_ns; /* set after a failure, or while another node works through a backlog */
   uint64_t back_off_ns;

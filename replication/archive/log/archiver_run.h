@@ -11,8 +11,8 @@ struct archiver_runner {
   struct bucket *bucket; /* borrowed */
   struct archiver machine;
   struct committed_log log;
-  bool met;                   /* the location is known to be an initialized archive */
-  uint64_t beginnings;        /* uploads that did not continue an earlier object, and so call for a base backup */
+  bool met;            /* the location is known to be an initialized archive */
+  uint64_t beginnings; /* uploads that did not continue an earlier object, and so call for a base backup */
 };
 
 void archiver_runner_init(struct archiver_runner *, dw_engine *, struct bucket *, const struct archiver_config *);

@@ -34,7 +34,8 @@ struct backlog {
  *   DW_NOT_FOUND             the archive has nothing after `from` yet
  *   DW_STALE                 objects have just been merged; try again
  *   DW_DIVERGED, DW_CORRUPT  the archive has a gap, another timeline or a damaged object there */
-int backlog_open(struct backlog *, struct bucket *, const struct hash128 *cluster, const struct wal_pos *from, uint64_t epoch);
+int backlog_open(struct backlog *, struct bucket *, const struct hash128 *cluster, const struct wal_pos *from,
+                 uint64_t epoch);
 /* Reads the next blocks, about one object's worth. `count` is 0 once `end` is reached, and from the first error on. */
 int backlog_read(struct backlog *);
 void backlog_close(struct backlog *); /* leaves it zeroed */

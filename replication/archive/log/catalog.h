@@ -28,11 +28,11 @@
 
 struct catalog_object {
   struct object_header h;
-  bool usable;  /* false if it is gone, or is damaged and listed in `faults` */
-  bool gone;    /* it is in an index but not in the listing; it was merged, unless `missing` is set */
-  bool missing; /* it is gone, and no other objects hold its commits */
-  bool cold;    /* listed in a cold storage class, and not yet probed: it counts as usable until then */
-  bool indexed; /* it is in the index of its day */
+  bool usable;    /* false if it is gone, or is damaged and listed in `faults` */
+  bool gone;      /* it is in an index but not in the listing; it was merged, unless `missing` is set */
+  bool missing;   /* it is gone, and no other objects hold its commits */
+  bool cold;      /* listed in a cold storage class, and not yet probed: it counts as usable until then */
+  bool indexed;   /* it is in the index of its day */
   dw_lsn max_lsn; /* the highest LSN in this object and the earlier objects of its run */
 };
 
@@ -52,14 +52,14 @@ enum catalog_fault_kind {
 struct catalog_fault {
   enum catalog_fault_kind kind;
   bool unreadable; /* see unreadable.h. The kind is CATALOG_FOREIGN then, because the object may be intact */
-  char name[160]; /* printable; may be truncated */
+  char name[160];  /* printable; may be truncated */
   char why[200];
 };
 const char *catalog_fault_word(const struct catalog_fault *); /* "damaged", "missing", "foreign" or "unreadable" */
 
 /* Commits that are in no object, although later commits are archived. */
 struct catalog_gap {
-  dw_lsn after, last; /* LSN after + 1 to last; the gap may be larger if an abandoned timeline precedes it */
+  dw_lsn after, last;           /* LSN after + 1 to last; the gap may be larger if an abandoned timeline precedes it */
   uint64_t after_ns, before_ns; /* the times of the archived commits on both sides */
   bool removed;                 /* removed on purpose */
 };
@@ -94,7 +94,7 @@ struct catalog {
   struct catalog_fault *faults; /* the first CATALOG_FAULTS_NAMED */
   size_t fault_count;
   uint64_t faults_unnamed; /* the number of further faults */
-  uint64_t holes_hash;          /* a hash of the holes that were found, so that the next load need not confirm them again */
+  uint64_t holes_hash;     /* a hash of the holes that were found, so that the next load need not confirm them again */
 };
 
 /* Lists the clusters that have objects in the archive. Copies at most `cap` ids, and sets *count to the total.
@@ -128,7 +128,7 @@ int catalog_probe(struct catalog *, size_t i, size_t *probes);
 
 void catalog_add_fault(struct catalog *, enum catalog_fault_kind, const char *name, const char *why);
 void catalog_add_unreadable(struct catalog *, const char *name); /* with this thread's error message */
-int catalog_make_runs(struct catalog *); /* computes runs and gaps; may return DW_NO_MEMORY */
+int catalog_make_runs(struct catalog *);                         /* computes runs and gaps; may return DW_NO_MEMORY */
 struct archive_name catalog_removed_name(const struct hash128 *cluster, const struct catalog_removal *);
 
 #endif

@@ -32,7 +32,9 @@ struct object_header {
 };
 
 /* Returns the day whose index lists the object, in days since 1970 (UTC). */
-static inline uint32_t object_day(const struct object_header *h) { return (uint32_t)(h->last_ns / ARCHIVE_DAY_NS); }
+static inline uint32_t object_day(const struct object_header *h) {
+  return (uint32_t)(h->last_ns / ARCHIVE_DAY_NS);
+}
 /* Compares two objects in the order of their names. */
 int object_compare(const struct object_header *, const struct object_header *);
 
@@ -66,7 +68,9 @@ struct object_builder {
   struct buf bytes;
 };
 int object_begin(struct object_builder *, const struct hash128 *cluster, const struct wal_pos *from); /* DW_NO_MEMORY */
-static inline bool object_has_commits(const struct object_builder *b) { return b->h.to.lsn > b->h.from.lsn; }
+static inline bool object_has_commits(const struct object_builder *b) {
+  return b->h.to.lsn > b->h.from.lsn;
+}
 /* Whether the next block of the log may be added. If not, it belongs in the next object. */
 bool object_takes(const struct object_builder *, const struct block_header *, size_t close_bytes);
 int object_add(struct object_builder *, const struct block_header *, const uint8_t *block); /* DW_NO_MEMORY */

@@ -14,7 +14,8 @@ struct archive_reader;
 
 /* The reader borrows the catalog and the timeline until it is closed, and may reload the catalog. Returns
  * DW_DIVERGED if `from` is not on the timeline (timeline_has), or DW_NO_MEMORY. */
-int archive_reader_open(struct catalog *, const struct timeline *, const struct wal_pos *from, struct archive_reader **);
+int archive_reader_open(struct catalog *, const struct timeline *, const struct wal_pos *from,
+                        struct archive_reader **);
 
 /* Returns the next block, which may be an epoch record. The caller owns one reference to it. The last block is the
  * one that holds the timeline's stop_lsn. The call may be repeated after an error. Returns DW_UNSUPPORTED,

@@ -18,9 +18,9 @@
  * Returns DW_NO_MEMORY or the bucket's errors. */
 int archive_remove_log(struct catalog *, dw_lsn first, dw_lsn last, uint64_t *objects, uint64_t *bytes);
 
-/* Lists the removal notices, CLUSTER/unfinished/removal-FIRST-LAST-EPOCH: empty objects that say that retention has begun
- * to delete this range from a write-once bucket. Unlike a mark, a notice hides no object from a restore. Older releases
- * ignore the name. Returns the first error of `fn` or of the bucket. */
+/* Lists the removal notices, CLUSTER/unfinished/removal-FIRST-LAST-EPOCH: empty objects that say that retention has
+ * begun to delete this range from a write-once bucket. Unlike a mark, a notice hides no object from a restore. Older
+ * releases ignore the name. Returns the first error of `fn` or of the bucket. */
 typedef int removal_notice_fn(void *arg, const struct catalog_removal *range);
 int archive_list_removal_notices(const struct catalog *, removal_notice_fn *fn, void *arg);
 

@@ -43,7 +43,8 @@ struct timeline {
   dw_lsn stop_lsn; /* the last commit, its epoch and its time; with TIMELINE_TO_LSN it may be inside a block */
   uint64_t stop_epoch, stop_ns;
   bool open_end; /* the archive has no later commit, so commits up to the target time may be missing */
-  struct timeline_span *left; /* commits of other timelines that diverge before the stop; only the LSN of `from` is valid */
+  struct timeline_span
+      *left; /* commits of other timelines that diverge before the stop; only the LSN of `from` is valid */
   size_t left_count;
   struct timeline_choice *choices; /* set with DW_CONFLICT; highest epoch first */
   size_t choice_count;
@@ -63,7 +64,7 @@ bool timeline_has(const struct timeline *, const struct wal_pos *);
 /* Counts the objects and bytes that reading from `from` to the stop would download. Returns DW_CORRUPT with the name
  * of the first object that is missing or known to be damaged. */
 int timeline_cost(const struct catalog *, const struct timeline *, const struct wal_pos *from, uint64_t *objects,
-                 uint64_t *bytes);
+                  uint64_t *bytes);
 /* Probes at most `probes` of the cold objects that reading from `from` would download, so that timeline_cost knows
  * which are unreadable. Stops at the first commit that no readable object holds. Returns the bucket's errors. */
 int timeline_probe(struct catalog *, const struct timeline *, const struct wal_pos *from, size_t probes);

@@ -1,5 +1,6 @@
-/* Objects that exist but cannot be read while the rest of the archive works: objects in a cold storage class, and objects
- * to which access is denied. They count as unavailable, but they may be intact, so retention must not treat them as gone.
+/* Objects that exist but cannot be read while the rest of the archive works: objects in a cold storage class, and
+ * objects to which access is denied. They count as unavailable, but they may be intact, so retention must not treat
+ * them as gone.
  *
  * A listing shows the same storage class whether or not a temporary readable copy exists. Only a read tells.
  * The functions use the bucket handle, and so belong to the thread that owns it. */

@@ -17,22 +17,26 @@ struct archive_cli {
 /* The functions in this group return an exit code, and print any error to stderr. Close the handle even if opening
  * it fails. */
 int archive_cli_open(struct archive_cli *, const char *command, const char *url);
-int archive_cli_check_writer(struct archive_cli *); /* refuses to write as root to another user's archive (dir_owner.h) */
+int archive_cli_check_writer(
+    struct archive_cli *); /* refuses to write as root to another user's archive (dir_owner.h) */
 /* Makes calls wait for an unavailable store, with a notice on stderr, until Ctrl-C. */
 void archive_cli_wait_for_outages(struct archive_cli *);
 void archive_cli_close(struct archive_cli *);
 /* Lists the clusters whose ids begin with `prefix` (NULL for all). Fails if there is none. */
-int archive_cli_clusters(struct archive_cli *, const char *prefix, struct hash128 out[ARCHIVE_CLI_MAX_CLUSTERS], size_t *count);
+int archive_cli_clusters(struct archive_cli *, const char *prefix, struct hash128 out[ARCHIVE_CLI_MAX_CLUSTERS],
+                         size_t *count);
 /* Finds the only such cluster. If there are several, it prints them and fails. */
 int archive_cli_cluster(struct archive_cli *, const char *prefix, struct hash128 *);
 int archive_cli_fail(struct archive_cli *, int rc); /* prints this thread's error message */
 int archive_cli_retention(const char *command, const char *text, struct retention_policy *);
-int archive_cli_prune(struct archive_cli *, const struct hash128 *cluster, const struct retention_policy *, bool dry_run);
+int archive_cli_prune(struct archive_cli *, const struct hash128 *cluster, const struct retention_policy *,
+                      bool dry_run);
 
 /* Callbacks for the library; `arg` is the handle. The progress callback stops the work after Ctrl-C. */
 void archive_cli_print(void *arg, const char *sentence);
 int archive_cli_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
-uint64_t archive_cli_end_progress(struct archive_cli *); /* clears the progress line; returns the ms since the handle was opened */
+uint64_t archive_cli_end_progress(
+    struct archive_cli *); /* clears the progress line; returns the ms since the handle was opened */
 
 /* Creates an empty directory that only its owner can enter, under `parent` (if NULL: $TMPDIR or /var/tmp). The
  * caller frees the path. Returns NULL and sets dw_last_error on failure. */

@@ -14,7 +14,7 @@ bool restore_keys_asked(const struct restore_keys *); /* whether any of them was
 
 /* `source` is a data directory, or an archive URL that is first restored with `opt` into a temporary directory.
  * `use` is the argument of the callbacks in `opt`; this function opens and closes it. Returns the exit code. */
-int restore_keys_run(const char *source, const struct restore_keys *, const char *cluster, const struct restore_options *opt,
-                     struct archive_cli *use);
+int restore_keys_run(const char *source, const struct restore_keys *, const char *cluster,
+                     const struct restore_options *opt, struct archive_cli *use);
 
 #endif

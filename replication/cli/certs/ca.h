@@ -25,7 +25,7 @@ int ca_create(const char *dir, const char *cluster, int days);
 /* Opens a CA. `dir` must outlive it. If `signs` is true, also reads the private key and locks the directory, waiting
  * for other signers. */
 int ca_open(const char *dir, bool signs, struct authority **);
-void ca_close(struct authority *); /* accepts NULL */
+void ca_close(struct authority *);              /* accepts NULL */
 X509 *ca_certificate(const struct authority *); /* the CA's certificate; owned by the CA */
 /* Formats the serial number of any certificate as `openssl x509 -serial` does. */
 int ca_serial(X509 *, char out[CA_SERIAL_BYTES]);

@@ -12,7 +12,8 @@
 struct rdb_sink {
   int (*database)(void *arg, uint64_t db);
   int (*string)(void *arg, const struct buf *key, const struct buf *value, uint64_t deadline_ms); /* 0: no expiry */
-  int (*other)(void *arg, const char *kind, const struct buf *key); /* a skipped entry, such as a "hash"; key may be NULL */
+  int (*other)(void *arg, const char *kind,
+               const struct buf *key); /* a skipped entry, such as a "hash"; key may be NULL */
   void *arg;
 };
 

@@ -10,7 +10,7 @@
 
 #include <stdint.h>
 
-#define POSTPONED_MS (3ull << 46)      /* about 6,700 years */
+#define POSTPONED_MS (3ull << 46)       /* about 6,700 years */
 #define POSTPONED_BELOW_MS (1ull << 43) /* expiry times from the year 2248 on are not postponed */
 
 /* Restores the real expiry times, using a new connection, and sets *count to the number of keys changed. Returns

@@ -23,7 +23,7 @@ struct asked {
   const cJSON *status, *config; /* replies to DW.STATUS and DW.CONFIG SHOW; NULL if not received */
   const char *error;            /* why there is no status */
   bool by_http;
-  bool password_withheld;      /* the node requires a password, which was not sent */
+  bool password_withheld;  /* the node requires a password, which was not sent */
   double sent_ms, came_ms; /* by the CLI's wall clock */
 };
 
@@ -57,7 +57,7 @@ struct diagnosis {
   struct findings *findings;
   size_t count, answering;
   struct doctor_node node[DOCTOR_NODES_MAX]; /* nodes that responded come first */
-  const struct doctor_node *leader; /* the writable primary; NULL unless exactly one responded */
+  const struct doctor_node *leader;          /* the writable primary; NULL unless exactly one responded */
   size_t leaders;
   bool duplicate_id; /* two processes have the same node id */
   char topic[TOPICS][SENTENCES_BYTES];

@@ -13,7 +13,7 @@ void doctor_check_topics(struct diagnosis *);
 
 const struct doctor_node *doctor_node_by_id(const struct diagnosis *, const char *id); /* NULL if not found */
 bool doctor_leads(const struct doctor_node *);
-bool doctor_follows(const struct doctor_node *);                  /* the node reports that it receives the log */
+bool doctor_follows(const struct doctor_node *);                   /* the node reports that it receives the log */
 bool doctor_has_problem(const struct doctor_node *, const char *); /* takes a problem name from health.h */
 /* Returns the follower that relays the log to this node, or NULL if no responding follower does. */
 const struct doctor_node *doctor_relay_of(const struct diagnosis *, const struct doctor_node *);

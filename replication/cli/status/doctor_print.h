@@ -13,7 +13,8 @@ struct stop_question {
   struct stop_answer answer;
 };
 /* Fills in the result of the check. `text` and `address` identify the node, as in diagnosis_node. */
-void doctor_answer(const struct diagnosis *, bool removing, const char *text, const char *address, struct stop_question *);
+void doctor_answer(const struct diagnosis *, bool removing, const char *text, const char *address,
+                   struct stop_question *);
 
 void doctor_print(FILE *, const struct style *, const struct diagnosis *);
 void doctor_print_answer(FILE *, const struct style *, const struct stop_question *);

@@ -15,7 +15,7 @@ struct style {
 };
 
 bool terminal_supports_escapes(FILE *); /* true for a terminal whose TERM is set and is not "dumb" */
-struct style style_of(FILE *);     /* no colour if NO_COLOR is set and not empty */
+struct style style_of(FILE *);          /* no colour if NO_COLOR is set and not empty */
 
 const char *level_colour(enum finding_level);     /* a static escape sequence: green, yellow or red */
 const char *level_word(enum finding_level);       /* "OK", "WARNING" or "CRITICAL" */

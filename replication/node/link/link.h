@@ -21,7 +21,7 @@
 /* The maximum number of accepted, unauthenticated connections. A new one evicts an old one. Each has peer_timeout_ms
  * to authenticate. */
 #define LINK_MAX_UNAUTHENTICATED 160u
-#define LINK_HANDSHAKES 2u  /* The maximum number of handshake steps computed at once. */
+#define LINK_HANDSHAKES 2u /* The maximum number of handshake steps computed at once. */
 
 struct node;
 struct node_link;

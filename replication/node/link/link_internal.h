@@ -76,7 +76,8 @@ struct trust {
 extern const struct conn_events link_events;
 struct node_link *link_new(struct node *, const char *address);
 void link_sweep(struct trust *);
-int link_push(struct node_link *, const char **why); /* Continues writing `wire` and `later`. Returns DW_IO on failure. */
+int link_push(struct node_link *,
+              const char **why); /* Continues writing `wire` and `later`. Returns DW_IO on failure. */
 void link_deliver(struct node_link *, const void *plain, size_t n);
 /* Reports the end and its reason to the owner, which closes the link. A link without an owner is closed here. */
 void link_end(struct node_link *, const char *why);

@@ -14,8 +14,8 @@
 struct follow_file {
   char primary[DW_ADDRESS_BYTES]; /* The address to follow, or "" for none. */
   bool promoted;                  /* The node starts as the primary. */
-  bool moved;                     /* Set by a new primary instead of an operator, so the node follows the current primary. */
-  dw_role role;                   /* The configured role when the file was written. */
+  bool moved;   /* Set by a new primary instead of an operator, so the node follows the current primary. */
+  dw_role role; /* The configured role when the file was written. */
   char setting[DW_ADDRESS_BYTES]; /* The configured `primary` at that time, or "". */
 };
 

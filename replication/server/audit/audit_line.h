@@ -31,8 +31,8 @@ void audit_entry_of(struct audit_entry *, const struct audit_event *, uint64_t w
 
 /* The header fields in the first line of every file except the first. */
 struct audit_head {
-  uint64_t file;      /* the file's number, starting at 1 */
-  uint64_t kept_from; /* the node itself removed the files before this number */
+  uint64_t file;                  /* the file's number, starting at 1 */
+  uint64_t kept_from;             /* the node itself removed the files before this number */
   uint8_t after[AUDIT_SHA_BYTES]; /* sha256 of the previous file's last line */
 };
 
@@ -42,7 +42,7 @@ struct audit_chain {
   uint64_t seq;
   struct hash128 hash;
   uint8_t sha[AUDIT_SHA_BYTES];
-  uint64_t torn; /* number of partial lines left by crashes */
+  uint64_t torn;              /* number of partial lines left by crashes */
   bool after_piece, open_end; /* the last line was partial; the last line has no line feed */
 };
 #define AUDIT_CHAIN_INIT ((struct audit_chain){.head = {.file = 1, .kept_from = 1}})

@@ -9,15 +9,15 @@ struct audit_check {
   /* Fetch the anchors before the call, because a running node adds to both them and the files. The call sorts them. */
   struct anchor *anchors;
   size_t anchor_count;
-  uint64_t from; /* files before this number are not required */
+  uint64_t from;                                  /* files before this number are not required */
   void (*found)(void *arg, const char *sentence); /* called for each problem */
   void *arg;
 
   /* Results. */
   uint64_t findings, files, lines, torn;
-  uint64_t first_file;        /* the first file that had to exist */
-  uint64_t agreed, too_old;   /* distinct anchors that matched; that refer to files before first_file */
-  uint64_t unanchored;        /* lines after the last matching anchor */
+  uint64_t first_file;          /* the first file that had to exist */
+  uint64_t agreed, too_old;     /* distinct anchors that matched; that refer to files before first_file */
+  uint64_t unanchored;          /* lines after the last matching anchor */
   uint8_t sha[AUDIT_SHA_BYTES]; /* of the last line */
 };
 

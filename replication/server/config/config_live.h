@@ -29,19 +29,22 @@ struct live_config_requester { /* the client that requests a change; "" means un
 #define LIVE_CONFIG_SUMMARY_BYTES 200
 
 /* Borrows `argv`, `start` and the logger until live_config_free. Returns DW_OK or DW_NO_MEMORY. */
-int live_config_create(enum daemon_kind, int argc, char **argv, const struct config *start, struct logger *, struct live_config **);
+int live_config_create(enum daemon_kind, int argc, char **argv, const struct config *start, struct logger *,
+                       struct live_config **);
 /* Allows changes. Call it once the engine and the servers run with the settings in `start`. */
 void live_config_begin(struct live_config *, const struct live_config_hooks *);
-void live_config_end(struct live_config *); /* Stops all use of the hooks. May be called without live_config_begin. */
+void live_config_end(struct live_config *);  /* Stops all use of the hooks. May be called without live_config_begin. */
 void live_config_free(struct live_config *); /* accepts NULL */
 
 /* Applies the changes as merge_change does, without waiting for disk I/O. This function and live_config_reload block
  * until live_config_begin, which is called right after the servers start. Both return DW_CLOSED after
  * live_config_end. */
-int live_config_change(struct live_config *, const struct config_change *, size_t count, const struct live_config_requester *);
+int live_config_change(struct live_config *, const struct config_change *, size_t count,
+                       const struct live_config_requester *);
 /* Reloads the configuration file and writes a summary of the changes to `said`. Returns DW_INVALID if the file has
  * errors or there is no file, or DW_NO_MEMORY. Nothing is changed on failure. */
-int live_config_reload(struct live_config *, const struct live_config_requester *, char said[LIVE_CONFIG_SUMMARY_BYTES]);
+int live_config_reload(struct live_config *, const struct live_config_requester *,
+                       char said[LIVE_CONFIG_SUMMARY_BYTES]);
 /* Handles SIGHUP: reloads the configuration file if there is one. Before live_config_begin, it defers the reload
  * until that call and returns DW_OK. */
 int live_config_sighup(struct live_config *);

@@ -17,7 +17,8 @@
 struct http_acceptor;
 
 /* Starts listening, with the same errors as http_server_start. The handler is called in the acceptor's thread. */
-int http_acceptor_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_acceptor **out, uint16_t *port);
+int http_acceptor_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_acceptor **out,
+                       uint16_t *port);
 void http_acceptor_close(struct http_acceptor *);
 
 /* Calls http_login for the handler's current request. On HTTP_PENDING the handler must not queue a response; it will

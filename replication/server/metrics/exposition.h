@@ -28,8 +28,8 @@ void expose_counter(struct exposition *, const char *name, uint64_t value, const
 void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge; see expose_ms */
 
 /* Parts of metrics_render. */
-void latency_metrics(struct exposition *); /* metrics_latency.c */
+void latency_metrics(struct exposition *);  /* metrics_latency.c */
 void forecast_metrics(struct exposition *); /* metrics_forecast.c */
-void process_metrics(struct exposition *); /* metrics_process.c */
+void process_metrics(struct exposition *);  /* metrics_process.c */
 
 #endif

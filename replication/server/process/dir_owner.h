@@ -3,8 +3,8 @@
 #define DW_PROCESS_DIR_OWNER_H
 
 /* Call before writing into `dir`. The owner of `dir` is that of the file `marker` in it. Returns DW_INVALID, with the
- * command to use instead, if the process is root and what it creates there would not belong to that owner. Returns DW_OK
- * for any other user, and if there is no marker. Any thread. */
+ * command to use instead, if the process is root and what it creates there would not belong to that owner. Returns
+ * DW_OK for any other user, and if there is no marker. Any thread. */
 int owner_check(const char *dir, const char *marker);
 
 /* The same for a daemon and its data directory. A node that root was already running keeps starting. */

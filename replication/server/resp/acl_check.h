@@ -15,9 +15,11 @@ enum denial acl_check_command(const struct user_record *, const struct cmd *, co
  * subscribe to Sentinel's channels. */
 bool acl_may_subscribe(const struct user_record *, const uint8_t *channel, size_t n, bool pattern);
 
-const struct subcommand *subcommand_of(const struct cmd *, const struct cmd_spec *); /* NULL: no known subcommand is named */
+const struct subcommand *subcommand_of(const struct cmd *,
+                                       const struct cmd_spec *); /* NULL: no known subcommand is named */
 #define COMMAND_NAME_BYTES 64u
-void command_name(const struct cmd *, const struct cmd_spec *, char out[COMMAND_NAME_BYTES]); /* such as "get", "config|set" */
-const char *denial_text(enum denial); /* the reason for the audit log; a static string */
+void command_name(const struct cmd *, const struct cmd_spec *,
+                  char out[COMMAND_NAME_BYTES]); /* such as "get", "config|set" */
+const char *denial_text(enum denial);            /* the reason for the audit log; a static string */
 
 #endif

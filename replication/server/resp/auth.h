@@ -18,14 +18,14 @@ struct access {
   uint64_t seen;
   struct login login;
   enum login_by transport_login; /* the kind of identity that the transport has proved */
-  char *certificate;  /* the name in the client's certificate; NULL: it presented none */
-  bool ended;         /* the login was revoked, so the connection closes after the next refusal */
-  bool changed;       /* the user may have changed since the subscriptions were checked */
+  char *certificate;             /* the name in the client's certificate; NULL: it presented none */
+  bool ended;                    /* the login was revoked, so the connection closes after the next refusal */
+  bool changed;                  /* the user may have changed since the subscriptions were checked */
   struct password_work *password_work;
   enum auth_result verdict; /* the result of the current command's password check */
-  bool password_checked;                /* that check has finished, so `verdict` is valid */
-  struct user *worker_user;          /* the reference that auth_user_for_worker holds */
-  atomic_uint shown;          /* the user's id, for other loops to read */
+  bool password_checked;    /* that check has finished, so `verdict` is valid */
+  struct user *worker_user; /* the reference that auth_user_for_worker holds */
+  atomic_uint shown;        /* the user's id, for other loops to read */
 };
 
 /* Call one of the first three before the first command, if the client connected through the admin socket or
@@ -37,9 +37,9 @@ void auth_by_node(struct conn *, const char *name);
 void auth_reset(struct conn *);
 /* True if the client may run commands, which is always the case if no login is required. This call is cheap. */
 bool auth_granted(struct conn *);
-uint32_t auth_user_id(const struct conn *); /* recorded with its commits; USER_ID_NOBODY without a login */
-void auth_cancel_password_check(struct conn *);            /* cancels a password check that is in progress */
-void auth_free(struct conn *);            /* frees the state; no work for the connection may be in progress */
+uint32_t auth_user_id(const struct conn *);     /* recorded with its commits; USER_ID_NOBODY without a login */
+void auth_cancel_password_check(struct conn *); /* cancels a password check that is in progress */
+void auth_free(struct conn *);                  /* frees the state; no work for the connection may be in progress */
 
 /* True if commands need no permission check, because there are still no users. */
 static inline bool auth_is_unrestricted(const struct access *a) {
@@ -53,7 +53,8 @@ bool auth_permits(struct conn *, const struct cmd *, const struct cmd_spec *);
 void auth_recheck_after_read(struct conn *);
 /* Like auth_permits, for a queued command when EXEC runs. */
 bool auth_permits_queued(struct conn *, const struct cmd *);
-void auth_refuse_key(struct conn *, const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
+void auth_refuse_key(struct conn *,
+                     const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
 /* True if the user had these permissions (PERM_*, EVERY_KEY) when the current command was checked. */
 bool auth_has_permissions(const struct conn *, unsigned rights);
 /* True if the user is still allowed all of the connection's subscriptions. */
@@ -68,7 +69,8 @@ bool auth_has_users(struct conn *);
 /* Logs in, for AUTH and HELLO. `name` and `password` are argument indexes; a `name` of 0 means the user `default`.
  * If the result is false, the handler must return *h without a reply of its own. */
 bool auth_log_in(struct conn *, const struct cmd *, size_t name, size_t password, enum handled *h);
-void auth_refuse_unauthenticated(struct conn *, const char *noauth); /* sends the error for a client that has not logged in */
+void auth_refuse_unauthenticated(struct conn *,
+                                 const char *noauth); /* sends the error for a client that has not logged in */
 
 /* Writes an event about this connection to the audit log. Any thread may call this while a reference to the
  * connection is held. If the event's `user` is NULL, the connection's user is filled in, which is safe only on the

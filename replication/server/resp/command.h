@@ -58,17 +58,17 @@ typedef enum handled (*cmd_fn)(struct conn *, const struct cmd *);
 typedef int (*key_command_fn)(struct key_command *e, const struct cmd *);
 
 enum cmd_flags {
-  CMD_WRITE = 1,     /* a follower answers -READONLY */
-  CMD_PIPELINE = 2,  /* may run while the connection's queue is not empty */
-  CMD_NO_MULTI = 4,  /* runs immediately even inside MULTI */
-  CMD_BAD_MULTI = 8, /* not allowed inside MULTI */
-  CMD_READ = 16,     /* waits for the connection's read consistency first */
-  CMD_PUBSUB = 32,   /* allowed on a RESP2 connection with subscriptions; RESP3 allows every command */
-  CMD_SENTINEL = 64, /* Redis Sentinel also has this command */
-  CMD_SECRET = 128,  /* SLOWLOG must not record its arguments */
-  CMD_WALKS = 256,   /* may take long, so inside a transaction it gets an error */
-  CMD_FORMAT_2 = 512,   /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
-  CMD_SCRIPT = 1024 /* runs a script, which may access any key; argument 2 is the number of declared keys */
+  CMD_WRITE = 1,      /* a follower answers -READONLY */
+  CMD_PIPELINE = 2,   /* may run while the connection's queue is not empty */
+  CMD_NO_MULTI = 4,   /* runs immediately even inside MULTI */
+  CMD_BAD_MULTI = 8,  /* not allowed inside MULTI */
+  CMD_READ = 16,      /* waits for the connection's read consistency first */
+  CMD_PUBSUB = 32,    /* allowed on a RESP2 connection with subscriptions; RESP3 allows every command */
+  CMD_SENTINEL = 64,  /* Redis Sentinel also has this command */
+  CMD_SECRET = 128,   /* SLOWLOG must not record its arguments */
+  CMD_WALKS = 256,    /* may take long, so inside a transaction it gets an error */
+  CMD_FORMAT_2 = 512, /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
+  CMD_SCRIPT = 1024   /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };
 #define CMD_WRITES (CMD_WRITE | CMD_PIPELINE)
 
@@ -95,7 +95,9 @@ enum cmd_permissions {
   ADMIN_WRITE_WITH_ARGS = 1 << 22 /* the same, but without arguments the command only reports */
 };
 
-static inline bool arity_fits(int arity, size_t argc) { return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity; }
+static inline bool arity_fits(int arity, size_t argc) {
+  return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity;
+}
 
 struct subcommand {
   const char *name;
@@ -116,7 +118,7 @@ struct cmd_spec {
   unsigned flags;
   unsigned rights;
   cmd_fn fn;
-  key_command_fn key_command;                      /* NULL: the command does not access keys */
+  key_command_fn key_command;        /* NULL: the command does not access keys */
   int first_key, last_key, key_step; /* argument indexes, as COMMAND reports them */
   const char *group;                 /* the command group, as Redis names it */
   const char *args, *summary;        /* help text: the arguments, and what the command does */
@@ -156,10 +158,13 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
 #define ALL_KEYS 1, -1, 1
 #define SECOND_KEY 2, 2, 1
 #define KEYS_AND_VALUES 1, -1, 2
-#define COMMAND(name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs)                             \
+#define COMMAND(name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs)                      \
   { name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs, NULL, 0, 0 }
-#define CONTAINER(name, flags, key_command, group, summary, differs, subs)                                                    \
-  { name, -2, flags, ANY_USER, cmd_container, key_command, NO_KEY, group, "subcommand [argument ...]", summary, differs, subs, 0, 0 }
+#define CONTAINER(name, flags, key_command, group, summary, differs, subs)                                             \
+  {                                                                                                                    \
+    name, -2, flags, ANY_USER, cmd_container, key_command, NO_KEY, group, "subcommand [argument ...]", summary,        \
+        differs, subs, 0, 0                                                                                            \
+  }
 #define COMMAND_LIST(variable, specs)                                                                                  \
   extern const struct command_list variable;                                                                           \
   const struct command_list variable = {specs, sizeof specs / sizeof *specs}

@@ -25,9 +25,9 @@
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/security/preauth.h"
 
-#define CONN_INFLIGHT_MAX 1024u /* entries in one connection's queue */
-#define IN_CHUNK 65536u         /* bytes that are read from the socket at a time */
-#define PREAUTH_COMMAND_BYTES 4096      /* the largest command that is accepted before authentication */
+#define CONN_INFLIGHT_MAX 1024u    /* entries in one connection's queue */
+#define IN_CHUNK 65536u            /* bytes that are read from the socket at a time */
+#define PREAUTH_COMMAND_BYTES 4096 /* the largest command that is accepted before authentication */
 
 struct resp_loop;
 struct resp_server;
@@ -94,13 +94,13 @@ struct conn_txn {
 /* What the connection's next command waits for. */
 enum block {
   BLOCK_NONE,
-  BLOCK_WRITES, /* the connection's queue to become empty */
-  BLOCK_ADMISSION,   /* fewer writes in flight on the server */
-  BLOCK_WORK,   /* a work item */
-  BLOCK_WAIT,   /* followers, for WAIT */
-  BLOCK_READ,   /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
-  BLOCK_MEMORY, /* memory for the rest of the command, or for its reply */
-  BLOCK_END     /* the client to disconnect; no more commands will run */
+  BLOCK_WRITES,    /* the connection's queue to become empty */
+  BLOCK_ADMISSION, /* fewer writes in flight on the server */
+  BLOCK_WORK,      /* a work item */
+  BLOCK_WAIT,      /* followers, for WAIT */
+  BLOCK_READ,      /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
+  BLOCK_MEMORY,    /* memory for the rest of the command, or for its reply */
+  BLOCK_END        /* the client to disconnect; no more commands will run */
 };
 
 struct conn_blocking {
@@ -131,14 +131,14 @@ struct conn_memory {
 struct conn_command {
   const struct cmd_spec *spec; /* NULL: the command is unknown */
   uint64_t begun_ns;
-  uint64_t first_try_ns;       /* 0 unless the command had to wait */
-  bool answers_later;          /* a write or a work item will reply and record the command's duration */
-  struct buf noted;            /* its arguments, for SLOWLOG, while a work item runs it */
-  struct large_write *large_write;       /* the batch that a worker builds (exec/large_write.h), or NULL */
-  struct large_read *large_read; /* the reply that a worker has read (exec/large_read.h), or NULL */
-  struct large_command *large_command;   /* the result of running it on a worker (exec/large_command.h), or NULL */
-  bool strong_done;            /* DW.READ STRONG: the wait for the primary's commit_lsn has ended */
-  int strong_rc;               /* the result of that wait */
+  uint64_t first_try_ns;               /* 0 unless the command had to wait */
+  bool answers_later;                  /* a write or a work item will reply and record the command's duration */
+  struct buf noted;                    /* its arguments, for SLOWLOG, while a work item runs it */
+  struct large_write *large_write;     /* the batch that a worker builds (exec/large_write.h), or NULL */
+  struct large_read *large_read;       /* the reply that a worker has read (exec/large_read.h), or NULL */
+  struct large_command *large_command; /* the result of running it on a worker (exec/large_command.h), or NULL */
+  bool strong_done;                    /* DW.READ STRONG: the wait for the primary's commit_lsn has ended */
+  int strong_rc;                       /* the result of that wait */
   char strong_error[200];
 };
 
@@ -156,8 +156,8 @@ struct conn {
 
   /* Transport and authentication (accept.h) */
   bool needs_login; /* the client has not authenticated yet */
-  bool heard;   /* its first bytes have been inspected */
-  bool local;   /* it connected through the admin socket */
+  bool heard;       /* its first bytes have been inspected */
+  bool local;       /* it connected through the admin socket */
   struct unauthenticated unauthenticated;
   struct tls *tls; /* NULL: plain text */
   struct access access;
@@ -169,9 +169,9 @@ struct conn {
   dw_write_options write;
   dw_lsn last_lsn;
   struct conn_tokens tokens;
-  struct backup_checkpoint *backup;        /* the checkpoint that DW.BACKUP serves, or NULL */
-  unsigned subcommand;             /* of the last command that has subcommands, for CLIENT LIST (subcommand_number) */
-  bool asked_sentinel, asked_more; /* the client has sent SENTINEL; it has sent a command that Sentinels lack */
+  struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
+  unsigned subcommand;              /* of the last command that has subcommands, for CLIENT LIST (subcommand_number) */
+  bool asked_sentinel, asked_more;  /* the client has sent SENTINEL; it has sent a command that Sentinels lack */
 
   struct conn_input input;
   struct conn_output output;
@@ -225,7 +225,7 @@ bool conn_tls_encrypt(struct conn *, const struct buf *plain, size_t *at);
 /* Sends as much of output.encrypted as the socket takes at once. False: drop the connection. */
 bool conn_tls_try_send(struct conn *);
 void conn_tls_release_buffer(struct resp_loop *, struct buf *); /* releases a buffer of encrypted output */
-void conn_tls_shutdown(struct conn *);                 /* ends the TLS session */
+void conn_tls_shutdown(struct conn *);                          /* ends the TLS session */
 
 /* ---- conn_unread_replies.c ---- */
 

@@ -39,7 +39,7 @@ struct resp_loop {
   bool finished;       /* and none of them waits for a write */
 
   struct preauth preauth;
-  char *encrypted_in;       /* IN_CHUNK bytes to read TLS records into; NULL until first needed */
+  char *encrypted_in;    /* IN_CHUNK bytes to read TLS records into; NULL until first needed */
   struct buf spare_wire; /* a buffer for encrypted output that connections borrow */
 
   struct conn *conns;

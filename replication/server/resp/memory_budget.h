@@ -17,7 +17,8 @@
 #include <stdint.h>
 
 #define BUDGET_FREE ((size_t)128 << 10)
-#define BUDGET_DEFAULT_MIN ((size_t)192 << 20) /* the smallest default limit; the largest command (RESP_MAX_COMMAND) fits */
+#define BUDGET_DEFAULT_MIN                                                                                             \
+  ((size_t)192 << 20) /* the smallest default limit; the largest command (RESP_MAX_COMMAND) fits */
 
 struct budget {
   atomic_size_t limit; /* may be lowered below `used`, in which case requests for more are denied */
@@ -31,7 +32,7 @@ struct budget {
  * releasing are one atomic step: if two connections block each other and give up at the same time, the second gets what
  * the first released. */
 bool budget_ask(struct budget *, size_t *held, size_t wanted, size_t keep);
-void budget_update(struct budget *, size_t *held, size_t really);        /* may exceed the limit */
+void budget_update(struct budget *, size_t *held, size_t really); /* may exceed the limit */
 bool budget_is_used_up(const struct budget *);
 
 /* Returns the default limit: a quarter of `memory`, the bytes that the process may use, and at least

@@ -43,8 +43,8 @@ struct resp_server {
 
   struct {
     struct channels *channels;
-    struct node *node;           /* relays messages between nodes (pubsub_relay.h) */
-    atomic_bool heard;           /* the relay has messages for the first loop */
+    struct node *node;                    /* relays messages between nodes (pubsub_relay.h) */
+    atomic_bool heard;                    /* the relay has messages for the first loop */
     atomic_uint_fast64_t slow_disconnect; /* slow subscribers that were disconnected */
   } delivery;
 

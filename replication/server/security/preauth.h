@@ -38,7 +38,7 @@ enum preauth_queue {
   PREAUTH_HANDSHAKE, /* has a slot, and waits for the client */
   PREAUTH_DUE,       /* has a slot, and waits for CPU time */
   PREAUTH_LEAVING,
-  PREAUTH_LOGIN, /* admitted; waits for the client to log in */
+  PREAUTH_LOGIN,    /* admitted; waits for the client to log in */
   PREAUTH_PASSWORD, /* admitted; waits for the password check */
   PREAUTH_QUEUES
 };
@@ -60,12 +60,12 @@ struct admitted_conn { /* the callee takes ownership of all fields */
 };
 
 struct preauth_options {
-  const char *name, *via; /* "RESP" for the log, "resp" for the audit log */
-  struct tls_context *tls; /* if NULL, TLS clients are refused */
-  bool tls_required;       /* refuse clients without TLS */
-  const char *wants_tls;   /* the reply to such clients */
+  const char *name, *via;       /* "RESP" for the log, "resp" for the audit log */
+  struct tls_context *tls;      /* if NULL, TLS clients are refused */
+  bool tls_required;            /* refuse clients without TLS */
+  const char *wants_tls;        /* the reply to such clients */
   _Atomic uint32_t patience_ms; /* timeout from accept to preauth_forget */
-  atomic_uint *total;      /* counts queued connections across instances; may be NULL */
+  atomic_uint *total;           /* counts queued connections across instances; may be NULL */
   struct audit *audit;
   dw_log_fn log; /* may be NULL */
   void *log_arg;

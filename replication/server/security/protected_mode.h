@@ -32,12 +32,14 @@ bool protected_mode_exposed(const struct protected_mode *);
 /* Returns true if clients of a protected cluster must log in even before it has users. */
 bool protected_mode_needs_login(const struct protected_mode *);
 
-int protected_mode_before_open(const struct protected_mode *, const struct hash128 *cluster_id /* zero if none */, bool begins);
+int protected_mode_before_open(const struct protected_mode *, const struct hash128 *cluster_id /* zero if none */,
+                               bool begins);
 int protected_mode_may_join(const struct protected_mode *, const struct hash128 *cluster_id);
 int protected_mode_after_open(const struct protected_mode *, const struct hash128 *cluster_id, bool has_users);
 
 /* Writes the reason for the refusal, and two lines of commands that fix it. */
-void protected_mode_refusal(const struct protected_mode *, bool joins, char lines[PROTECTED_MODE_LINES][PROTECTED_MODE_LINE_BYTES]);
+void protected_mode_refusal(const struct protected_mode *, bool joins,
+                            char lines[PROTECTED_MODE_LINES][PROTECTED_MODE_LINE_BYTES]);
 /* Writes a warning about insecure exposure to other machines, or "" if there is none. */
 void protected_mode_warning(const struct protected_mode *, bool log_in_required, char *out, size_t cap);
 

@@ -11,10 +11,10 @@
 struct resp_metrics {
   uint32_t threads;
   uint32_t thread_connections[RESP_MAX_THREADS]; /* includes connections being handed to the thread */
-  uint64_t connections;       /* open now */
+  uint64_t connections;                          /* open now */
   uint64_t max_clients;
-  uint64_t connections_total; /* accepted since start */
-  uint64_t rejected_total;    /* rejected because of max_clients */
+  uint64_t connections_total;    /* accepted since start */
+  uint64_t rejected_total;       /* rejected because of max_clients */
   uint64_t memory, memory_limit; /* in bytes; see memory_budget.h */
   uint64_t commands_total, errors_total;
   uint64_t reads_total, hits_total, writes_total, stale_total, indoubt_total;
@@ -22,9 +22,9 @@ struct resp_metrics {
   uint64_t slow_subscribers_total; /* subscribers disconnected for being slow */
   uint64_t messages_dropped_total; /* Pub/Sub messages dropped between nodes */
   struct {
-    const char *name; /* static, lower case */
+    const char *name;                     /* static, lower case */
     uint64_t calls, ns, rejected, failed; /* ns: time until the reply was ready, including the commit */
-  } by_command[RESP_METRICS_COMMANDS]; /* only commands that have been called */
+  } by_command[RESP_METRICS_COMMANDS];    /* only commands that have been called */
   unsigned command_count;
   struct latency_counts read_times[RESP_CONSISTENCIES]; /* indexed by dw_consistency; stats.c selects the commands */
 };

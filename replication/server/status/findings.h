@@ -44,7 +44,7 @@ struct findings {
   size_t count;
   size_t left_out;                 /* how many of the least serious findings did not fit */
   struct finding at[FINDINGS_MAX]; /* most serious first, then in order of insertion */
-  struct finding discarded;          /* scratch space for a finding that is discarded */
+  struct finding discarded;        /* scratch space for a finding that is discarded */
 };
 
 /* Facts that the caller knows better than the status does. A string is NULL or "" if unknown. */

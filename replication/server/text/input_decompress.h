@@ -17,7 +17,8 @@ void decompressor_free(struct decompressor *);
 /* Decompresses one step. On entry, *used and *n are the sizes of `in` and `out`; on return, the bytes consumed and
  * produced. `file_end` says that no input follows `in`. Sets *end when all output has been produced. Fails with
  * DW_CORRUPT (damaged or truncated), DW_UNSUPPORTED (exceeds the memory limit) or DW_NO_MEMORY. */
-int decompressor_run(struct decompressor *, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n, bool *end);
+int decompressor_run(struct decompressor *, const uint8_t *in, size_t *used, bool file_end, uint8_t *out, size_t *n,
+                     bool *end);
 /* Returns whether more output may be available without more input. Returns false for NULL. */
 bool decompressor_has_more(const struct decompressor *);
 

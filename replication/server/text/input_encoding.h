@@ -23,8 +23,8 @@ struct decoder {
 };
 
 /* Converts the next chunk, which may end anywhere, and points *bytes and *n at the result. The result is valid until
- * the next call. `end` marks the last chunk. Fails with DW_IO, DW_CORRUPT, DW_UNSUPPORTED (UTF-32, or iconv lacks UTF-16)
- * or DW_NO_MEMORY. */
+ * the next call. `end` marks the last chunk. Fails with DW_IO, DW_CORRUPT, DW_UNSUPPORTED (UTF-32, or iconv lacks
+ * UTF-16) or DW_NO_MEMORY. */
 int decoder_run(struct decoder *, const uint8_t **bytes, size_t *n, bool end);
 void decoder_free(struct decoder *);
 

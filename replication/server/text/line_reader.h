@@ -13,8 +13,8 @@ struct lines { /* zero-initialize, then set max and binary */
   size_t max;  /* maximum bytes per line, including a CR */
   bool binary;
   /* These describe the line that is passed to the callback. */
-  uint64_t number; /* from 1 */
-  bool cut;        /* the line was truncated to max */
+  uint64_t number;   /* from 1 */
+  bool cut;          /* the line was truncated to max */
   const char *wrong; /* NULL, or an error: the line ending is not supported */
   const char *odd;   /* NULL, or a warning about the line ending; at most once per file */
   /* Private to line_reader.c. */

@@ -17,8 +17,10 @@ struct password_tools {
 void user_begin(struct user_record *, const void *name, size_t n, uint32_t id);
 /* Applies one rule. Returns DW_OK, an error from password_tools, or DW_INVALID. The message uses Redis's wording
  * where Redis has one, and never contains a password. After an error the user is unchanged. */
-int rule_apply(struct user_record *, const void *rule, size_t n, const struct password_tools *, const struct acl_catalog *);
-/* The user for a release that does not know command rules: permissions are reduced until every denied command is refused there too. */
+int rule_apply(struct user_record *, const void *rule, size_t n, const struct password_tools *,
+               const struct acl_catalog *);
+/* The user for a release that does not know command rules: permissions are reduced until every denied command is
+ * refused there too. */
 void user_fallback(const struct user_record *, const struct acl_catalog *, struct user_record *out);
 
 /* Returns the name of the i-th category (0 is "read"), or NULL after the last. Stores its permission in *right

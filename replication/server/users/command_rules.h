@@ -1,7 +1,8 @@
-/* ACL rules about single commands: -flushall, -config|set, -@dangerous, and the + rules that undo them (docs/operations/security/users.md).
+/* ACL rules about single commands: -flushall, -config|set, -@dangerous, and the + rules that undo them
+ * (docs/operations/security/users.md).
  *
- * These rules only restrict: a command that no rule denies still needs its permissions and key patterns. A user's rules are kept in
- * order, and the last one that matches a command decides. Pure, and safe in any thread. */
+ * These rules only restrict: a command that no rule denies still needs its permissions and key patterns. A user's rules
+ * are kept in order, and the last one that matches a command decides. Pure, and safe in any thread. */
 #ifndef DW_USERS_COMMAND_RULES_H
 #define DW_USERS_COMMAND_RULES_H
 
@@ -16,8 +17,8 @@ enum command_needs {
   NEEDS_NOTHING,    /* it runs before authentication, so it cannot be denied */
   NEEDS_LOGIN,      /* every authenticated user may run it, at least with some arguments */
   NEEDS_SUBCOMMAND, /* its subcommands have their own entries */
-  NEEDS_ANY_PERM,  /* any of `rights` */
-  NEEDS_ALL_PERMS,     /* all of `rights` */
+  NEEDS_ANY_PERM,   /* any of `rights` */
+  NEEDS_ALL_PERMS,  /* all of `rights` */
   NEEDS_ALL_KEYS    /* all of `rights`, on the pattern `*` */
 };
 
@@ -39,8 +40,9 @@ bool command_within_permissions(const struct user_record *, const struct acl_com
 /* Adds the rule +name or -name, where name is a command, a subcommand or @dangerous, in any letter case.
  * Returns DW_OK, or DW_INVALID with the user unchanged. */
 int command_rule_add(struct user_record *, const struct acl_catalog *, bool allows, const void *name, size_t n);
-/* Updates the rules for +@category or -@category of one permission. As in Redis, granting it undoes earlier denials of its commands.
- * Errors as above. */
-int command_rules_follow_permission(struct user_record *, const struct acl_catalog *, bool granted, const char *category);
+/* Updates the rules for +@category or -@category of one permission. As in Redis, granting it undoes earlier denials of
+ * its commands. Errors as above. */
+int command_rules_follow_permission(struct user_record *, const struct acl_catalog *, bool granted,
+                                    const char *category);
 
 #endif

@@ -28,16 +28,18 @@ struct users {
   const atomic_uint_fast64_t *changes; /* the engine's counter of user changes */
   pthread_mutex_t change_mu;           /* held during a whole change; taken before mu */
   pthread_mutex_t mu;
-  struct user_table *table; /* mu; NULL: not read yet */
-  uint64_t complained;      /* mu; the last version whose read error was logged */
-  struct password_workers *password_workers;  /* mu */
+  struct user_table *table;                  /* mu; NULL: not read yet */
+  uint64_t complained;                       /* mu; the last version whose read error was logged */
+  struct password_workers *password_workers; /* mu */
 };
 
 /* user_table.c */
-struct user_table *table_now(struct users *); /* like users_table, but needs mu and borrows the table while mu is held */
+struct user_table *
+table_now(struct users *); /* like users_table, but needs mu and borrows the table while mu is held */
 
 /* users.c */
-void login_set(struct login *, enum login_by, struct user *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* hash may be NULL */
+void login_set(struct login *, enum login_by, struct user *,
+               const uint8_t hash[PASSWORD_HASH_BYTES]); /* hash may be NULL */
 
 /* password_check.c */
 void password_workers_free(struct users *);

@@ -61,7 +61,8 @@ enum turn_answer {
   TURN_NONE       /* too many attempts are waiting */
 };
 /* Submits an attempt. `proven` means that the name and password are already known to be correct. */
-enum turn_answer login_throttle_submit(struct login_throttle *, const struct attempt *, bool proven, uint64_t now_ns, unsigned *place);
+enum turn_answer login_throttle_submit(struct login_throttle *, const struct attempt *, bool proven, uint64_t now_ns,
+                                       unsigned *place);
 /* Starts the next turn and sets *place. Returns false if none can start before *wake_ns, which is UINT64_MAX if only
  * another call can change that. */
 bool login_throttle_begin(struct login_throttle *, uint64_t now_ns, unsigned *place, uint64_t *wake_ns);

@@ -69,7 +69,8 @@ bool user_may_channel(const struct user_record *, const void *channel, size_t n,
 /* Lets a scan skip ahead from a key that the user may not read. Returns 0 if the next key may be readable, and -1 if
  * no later key is. Otherwise returns the length of `out`, the next key that may be readable. */
 int user_skip_keys(const struct user_record *, const void *key, size_t n, uint8_t out[PATTERN_MAX]);
-int user_password_index(const struct user_record *, const uint8_t hash[PASSWORD_HASH_BYTES]); /* the index of the hash, or -1 */
+int user_password_index(const struct user_record *,
+                        const uint8_t hash[PASSWORD_HASH_BYTES]); /* the index of the hash, or -1 */
 
 /* ---- as stored --------------------------------------------------------------------------------------- */
 
@@ -83,8 +84,8 @@ int user_decode(const void *name, size_t name_n, const void *val, size_t n, stru
 
 /* Appends the "v" record of a user whose "u" record is `fallback`. Returns DW_OK or DW_NO_MEMORY. */
 int user_rules_encode(const struct user_record *, const struct user_record *fallback, struct buf *out);
-/* Applies a "v" record to a decoded "u" record. Returns DW_OK, DW_STALE if the record is out of date, or DW_UNSUPPORTED if it is not
- * valid. After an error the user is unchanged. */
+/* Applies a "v" record to a decoded "u" record. Returns DW_OK, DW_STALE if the record is out of date, or DW_UNSUPPORTED
+ * if it is not valid. After an error the user is unchanged. */
 int user_rules_decode(const void *val, size_t n, struct user_record *);
 
 /* The "s" record. It is valid if and only if it has 13 bytes, version is 1 and next_id >= USER_ID_FIRST. */

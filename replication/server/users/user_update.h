@@ -26,7 +26,8 @@ struct user_change {
 
   dw_lsn lsn;
   size_t deleted;
-  struct buf told; /* for the audit log: the resulting user, or the deleted names. The caller frees it, even after an error */
+  struct buf
+      told; /* for the audit log: the resulting user, or the deleted names. The caller frees it, even after an error */
 };
 int users_set(struct users *, struct user_change *);
 int users_delete(struct users *, struct user_change *);

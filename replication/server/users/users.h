@@ -43,8 +43,9 @@ struct users;
 struct user;
 
 struct users_options {
-  bool closed;  /* protected mode: require a login even if there are no users */
-  bool exposed; /* reachable from other machines; implies `closed` in a protected cluster (engine/core/daemon_hooks.h) */
+  bool closed; /* protected mode: require a login even if there are no users */
+  bool
+      exposed; /* reachable from other machines; implies `closed` in a protected cluster (engine/core/daemon_hooks.h) */
   bool guarded; /* has certificates: a new follower does not treat its empty store as a cluster without users */
 };
 /* The engine must outlive every call except users_close. Returns DW_OK or DW_NO_MEMORY. */
@@ -62,12 +63,12 @@ enum login_by { LOGIN_NONE, LOGIN_PASSWORD, LOGIN_CERTIFICATE, LOGIN_LOCAL, LOGI
 struct login {
   enum login_by by;
   uint32_t id;
-  struct user *user; /* a reference */
-  bool served;       /* the client may be served, as of version `seen` */
-  uint64_t seen;     /* the users_version of the last check */
+  struct user *user;                 /* a reference */
+  bool served;                       /* the client may be served, as of version `seen` */
+  uint64_t seen;                     /* the users_version of the last check */
   uint8_t hash[PASSWORD_HASH_BYTES]; /* hash of the password used; removing that password ends the login */
 };
-void login_end(struct login *); /* logs out */
+void login_end(struct login *);               /* logs out */
 const char *login_name(const struct login *); /* valid until the login changes; "" if not logged in */
 
 /* Logs in a client of the admin socket. It always has all permissions, because it can read the data directory
@@ -80,9 +81,9 @@ bool users_login_certificate(struct users *, const char *name, struct login *);
 
 enum access_state {
   ACCESS_GRANTED,     /* served as login.user, or with all permissions if that is NULL */
-  ACCESS_NEEDS_LOGIN,    /* the client must log in */
-  ACCESS_REVOKED,  /* the same, because its user was just deleted or disabled, or its password removed */
-  ACCESS_UNKNOWN /* this node cannot read its users */
+  ACCESS_NEEDS_LOGIN, /* the client must log in */
+  ACCESS_REVOKED,     /* the same, because its user was just deleted or disabled, or its password removed */
+  ACCESS_UNKNOWN      /* this node cannot read its users */
 };
 enum access_state users_refresh_login(struct users *, struct login *); /* applies changes of users to the login */
 /* Refreshes the login, and returns true if it is served and has all these permissions (enum permission; may be 0).
@@ -110,8 +111,8 @@ struct proof;
 /* Checks a password without blocking. Only AUTH_OK changes *login. With AUTH_PENDING, *proof is set and `ready` is
  * called once, from another thread and with a lock held. `ready` must only wake a thread, which then calls
  * users_check_password_end. */
-enum auth_result users_check_password(struct users *, const struct credentials *, struct login *, void (*ready)(void *arg), void *arg,
-                               struct proof **proof);
+enum auth_result users_check_password(struct users *, const struct credentials *, struct login *,
+                                      void (*ready)(void *arg), void *arg, struct proof **proof);
 /* Frees the check and returns its result, like users_check_password. Calling it before `ready` cancels the check: it
  * returns AUTH_PENDING, and `ready` is never called. `login` may be NULL. */
 enum auth_result users_check_password_end(struct users *, struct proof *, struct login *);

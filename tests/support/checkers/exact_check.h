@@ -1,5 +1,5 @@
-/* Judges what counters, transfers and reservations have answered. Whatever was done has its place in the commit order, its LSN, and has
- * changed some numbers. Whoever goes through that order, from zeros on, must find that
+/* Judges what counters, transfers and reservations have answered. Whatever was done has its place in the commit order,
+ * its LSN, and has changed some numbers. Whoever goes through that order, from zeros on, must find that
  *
  *   each number that was answered stood there then       no update is lost, no token is applied twice
  *   a stock is never below zero                          no more is given out than there is

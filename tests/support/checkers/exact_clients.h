@@ -1,5 +1,6 @@
-/* Clients that count, transfer and reserve over RESP, and stay at each until they know what came of it: what was not answered they ask
- * again, with the same token, wherever their caller connects them next. exact_check.h judges what they noted.
+/* Clients that count, transfer and reserve over RESP, and stay at each until they know what came of it: what was not
+ * answered they ask again, with the same token, wherever their caller connects them next. exact_check.h judges what
+ * they noted.
  */
 #ifndef DW_TEST_EXACT_CLIENTS_H
 #define DW_TEST_EXACT_CLIENTS_H
@@ -36,13 +37,14 @@ struct exact_client {
   uint64_t hold_ms, wait_ns; /* of a reservation: for how long; until when it does nothing */
   bool noted;                /* it is done, and asks once more */
   bool doubt;                /* it was sent, and perhaps done */
-  bool asking; /* for its outcome, without an answer: the question alone may have given the token up */
+  bool asking;               /* for its outcome, without an answer: the question alone may have given the token up */
   bool hopeless;             /* it must be refused from now on */
 };
 
 void exact_init(struct exact_client *, uint64_t rnd, bool reads);
-/* Goes on until it is over and it knows what came of all it has asked. Who reads looks at all accounts at one point, of any node: transfers
- * leave their sum alone. `connect` opens the wire, or does not; it is asked again each time that the last connection was of no use. */
+/* Goes on until it is over and it knows what came of all it has asked. Who reads looks at all accounts at one point, of
+ * any node: transfers leave their sum alone. `connect` opens the wire, or does not; it is asked again each time that
+ * the last connection was of no use. */
 void exact_run(struct exact_client *, const atomic_bool *over, bool (*connect)(struct exact_client *));
 /* After that. The last of the n reads. `primary` is connected. Prints what was done; frees the events. */
 bool exact_judge(struct exact_client *, int n, struct wire *primary, char *why, size_t cap);

@@ -5,7 +5,8 @@
 
 #include "replication/archive/bucket/s3/aws_source.h"
 
-/* `expiration` is an RFC 3339 time, or NULL. *expires_s: Unix time; 0 for NULL. DW_CORRUPT: a part is missing or invalid. */
+/* `expiration` is an RFC 3339 time, or NULL. *expires_s: Unix time; 0 for NULL. DW_CORRUPT: a part is missing or
+ * invalid. */
 int aws_temporary_keys(const char *id, const char *secret, const char *token, const char *expiration, struct s3_keys *,
                        int64_t *expires_s);
 

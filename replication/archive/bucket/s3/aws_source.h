@@ -1,4 +1,5 @@
-/* Chooses where the S3 credentials come from; docs/operations/backup/s3.md has the order. Pure: aws_credentials.h does the fetching. */
+/* Chooses where the S3 credentials come from; docs/operations/backup/s3.md has the order. Pure: aws_credentials.h does
+ * the fetching. */
 #ifndef DW_ARCHIVE_BUCKET_S3_AWS_SOURCE_H
 #define DW_ARCHIVE_BUCKET_S3_AWS_SOURCE_H
 
@@ -31,8 +32,9 @@ struct aws_source {
   char authorization[AWS_TOKEN_BYTES]; /* the container's token, if no file is named */
 };
 
-/* Both results are zeroed by the caller. Fills `keys` if the variables or the profile hold them. `default_sts_host` is used
- * if no STS endpoint is set; "": one must be set. DW_INVALID says what is missing or wrong. */
-int aws_source_choose(const struct aws_profile *, const char *default_sts_host, struct aws_source *, struct s3_keys *keys);
+/* Both results are zeroed by the caller. Fills `keys` if the variables or the profile hold them. `default_sts_host` is
+ * used if no STS endpoint is set; "": one must be set. DW_INVALID says what is missing or wrong. */
+int aws_source_choose(const struct aws_profile *, const char *default_sts_host, struct aws_source *,
+                      struct s3_keys *keys);
 
 #endif

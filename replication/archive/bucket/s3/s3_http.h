@@ -26,19 +26,20 @@ struct s3_http_request {
 struct s3_http_answer {
   long status;
   bool has_etag;
-  char encryption[32];              /* x-amz-server-side-encryption, or "" */
-  bool delete_marker;               /* x-amz-delete-marker: true */
-  int64_t date_s;                   /* the Date header as a Unix time, or 0 */
-  char region[S3_REGION_BYTES];     /* x-amz-bucket-region, unchecked, or "" */
-  char range[80];                   /* Content-Range, unchecked, or "" */
-  struct buf text;                  /* at most 64 KiB; owned by the handle, and valid until the next request */
-  bool lasting;                     /* the failure is permanent, so a retry is useless */
+  char encryption[32];          /* x-amz-server-side-encryption, or "" */
+  bool delete_marker;           /* x-amz-delete-marker: true */
+  int64_t date_s;               /* the Date header as a Unix time, or 0 */
+  char region[S3_REGION_BYTES]; /* x-amz-bucket-region, unchecked, or "" */
+  char range[80];               /* Content-Range, unchecked, or "" */
+  struct buf text;              /* at most 64 KiB; owned by the handle, and valid until the next request */
+  bool lasting;                 /* the failure is permanent, so a retry is useless */
 };
 
 /* Set *http to NULL before the first call. Returns DW_OK for any complete response, whatever its status, and DW_IO
  * or DW_TIMEOUT if there is none. Returns DW_CLOSED within 50 ms after `owner` is cancelled. May also return
  * DW_UNSUPPORTED or DW_NO_MEMORY. */
-int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const struct s3_http_request *, struct s3_http_answer *);
+int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const struct s3_http_request *,
+                     struct s3_http_answer *);
 void s3_http_close(struct s3_http *); /* NULL is allowed */
 
 #endif

@@ -17,7 +17,8 @@
 struct s3_error {
   char code[64], message[200], region[64];
 };
-bool s3_error_read(const void *xml, size_t n, struct s3_error *); /* false, with empty fields, if it is not an S3 error */
+bool s3_error_read(const void *xml, size_t n,
+                   struct s3_error *); /* false, with empty fields, if it is not an S3 error */
 void sts_error_read(const void *xml, size_t n, struct s3_error *); /* the fields are empty if it is not an STS error */
 bool s3_error_is_transient(long http_status, const char *code);    /* the same request may succeed later */
 

@@ -27,9 +27,9 @@ struct s3_settings {
   bool plain;     /* http */
   enum s3_addressing addressing;
   struct aws_variant variant; /* of Amazon's endpoint */
-  char ca_bundle[1024]; /* "" uses the system's CA certificates */
-  unsigned attempts;    /* per request, 1 to 100 */
-  uint64_t outage_wait_ms; /* for handles that wait out an outage (bucket.h); 0: they do not */
+  char ca_bundle[1024];       /* "" uses the system's CA certificates */
+  unsigned attempts;          /* per request, 1 to 100 */
+  uint64_t outage_wait_ms;    /* for handles that wait out an outage (bucket.h); 0: they do not */
   char encryption[16], kms_key_id[2052], storage_class[32]; /* sent with each upload; "": the bucket's default */
 };
 

@@ -20,7 +20,7 @@ struct dial {
   int fd;
   struct dial_access access;
   struct tls *tls;
-  struct buf wire; /* encrypted bytes that are not sent yet */
+  struct buf wire;   /* encrypted bytes that are not sent yet */
   uint64_t began_ms; /* monotonic time when connecting began, after any password prompt */
   char address[300];
 };

@@ -4,6 +4,7 @@
 
 struct conn;
 
-void backup_release_checkpoint(struct conn *); /* Releases the connection's checkpoint, if any. Call before freeing the connection. */
+void backup_release_checkpoint(
+    struct conn *); /* Releases the connection's checkpoint, if any. Call before freeing the connection. */
 
 #endif

@@ -5,8 +5,8 @@
 #include "replication/server/resp/command.h"
 #include "wal/base/bytes.h"
 
-#define WATCHED_MAX (1u << 20) /* maximum size of watches.keys, in bytes */
-#define WATCH_HEAD_BYTES 21u   /* header before each key: epoch:u64 lsn:u64 klen:u32 ns:u8 */
+#define WATCHED_MAX (1u << 20)  /* maximum size of watches.keys, in bytes */
+#define WATCH_HEAD_BYTES 21u    /* header before each key: epoch:u64 lsn:u64 klen:u32 ns:u8 */
 #define WATCH_WAS_MISSING 0x80u /* flag in ns: the key was missing or expired at WATCH */
 
 struct watches {

@@ -25,9 +25,9 @@ struct scan_call {
   const struct user_record *user; /* NULL: the user may read every key */
   const atomic_bool *cancel;      /* required if `user` is set */
   uint8_t ns;
-  uint8_t *from; /* owned: the key to start at */
-  size_t n;      /* length of `from`; 0: start at the first key */
-  size_t max_bytes;   /* stop after about this many bytes of keys */
+  uint8_t *from;    /* owned: the key to start at */
+  size_t n;         /* length of `from`; 0: start at the first key */
+  size_t max_bytes; /* stop after about this many bytes of keys */
 
   struct buf keys; /* the keys that were found, as bulk strings */
   size_t found;
@@ -35,11 +35,12 @@ struct scan_call {
 };
 /* Reads one page of keys, and fills in `keys`, `found` and `next`. */
 int scan_some(dw_engine *, struct scan_call *);
-int scan_reply(struct cursors *, struct buf *out, const struct scan_call *); /* Appends the reply and advances the cursor. */
-void scan_free(struct scan_call *);                                          /* Frees the buffers, but not the struct. */
+int scan_reply(struct cursors *, struct buf *out,
+               const struct scan_call *); /* Appends the reply and advances the cursor. */
+void scan_free(struct scan_call *);       /* Frees the buffers, but not the struct. */
 
-int read_matching_keys(struct reading *);                      /* KEYS */
-int read_random_key(struct reading *);                           /* RANDOMKEY */
+int read_matching_keys(struct reading *);                 /* KEYS */
+int read_random_key(struct reading *);                    /* RANDOMKEY */
 int count_keys(const struct reading *, long long *count); /* DBSIZE */
 
 /* Runs any command that has CMD_WALKS, into an empty r->out. If r->takes exceeds r->room afterwards, the reply is

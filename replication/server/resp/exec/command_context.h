@@ -32,17 +32,17 @@ struct key_command {
   dw_batch *out;          /* NULL: the command may not write */
   struct write_view *log; /* keys are read either in log order, through this view, or at `point` */
   struct engine_point *point;
-  struct conn *c;             /* set only on the event loop: large replies ask this connection's memory budget */
-  size_t room;                /* otherwise the reply may have this many bytes; 0: no limit */
-  size_t bytes_needed;               /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
-  struct overlay over;        /* at a point: the job's own writes */
-  struct buf *seen;           /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
-  struct buf value;           /* the value that was read last */
-  uint64_t holds_ms;          /* the earliest expiry time of all keys that were read; 0: none */
-  uint32_t looks, hits;       /* stored keys that were read, and found */
-  struct vm_task *script;     /* the calling script, whose time limit is checked at each key; may be NULL */
-  struct value_copy *value_copy;          /* the copies that key_put_modified has made */
-  struct counter_deltas *sums; /* in log order: what key_record_increment has recorded */
+  struct conn *c;                /* set only on the event loop: large replies ask this connection's memory budget */
+  size_t room;                   /* otherwise the reply may have this many bytes; 0: no limit */
+  size_t bytes_needed;           /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
+  struct overlay over;           /* at a point: the job's own writes */
+  struct buf *seen;              /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
+  struct buf value;              /* the value that was read last */
+  uint64_t holds_ms;             /* the earliest expiry time of all keys that were read; 0: none */
+  uint32_t looks, hits;          /* stored keys that were read, and found */
+  struct vm_task *script;        /* the calling script, whose time limit is checked at each key; may be NULL */
+  struct value_copy *value_copy; /* the copies that key_put_modified has made */
+  struct counter_deltas *sums;   /* in log order: what key_record_increment has recorded */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read. Returns DW_OK, DW_NOT_FOUND
@@ -54,14 +54,16 @@ int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* the sa
  * arguments. A deadline_ms of 0 means no expiry, and one in the past deletes the key. */
 int key_put(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen);
 int key_put_until(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-                   uint64_t deadline_ms);
+                  uint64_t deadline_ms);
 /* Stores a modified version of the value that was read last, so a counter keeps its reservations. Copies the value. */
 int key_put_modified(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-                  uint64_t deadline_ms);
-void key_record_increment(struct key_command *, int64_t by); /* records in the log that the last put was an increment by this amount */
+                     uint64_t deadline_ms);
+void key_record_increment(struct key_command *,
+                          int64_t by); /* records in the log that the last put was an increment by this amount */
 int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
-uint64_t key_command_now_ms(const struct key_command *);  /* the time that decides expiry; it does not advance during a job */
+uint64_t
+key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */
 
 /* Call before appending a value of n bytes to the reply. If *fits is false, leave the value out and continue: the
  * command will run again with more memory. */
@@ -82,7 +84,7 @@ struct reading {
   dw_snapshot *snapshot;     /* if set, read this instead of the store */
   const atomic_bool *cancel; /* becomes true when the reply is no longer needed */
   size_t room;               /* on a worker: `out` may have this many bytes */
-  size_t bytes_needed;              /* the approximate bytes needed; if this exceeds `room`, the command runs again */
+  size_t bytes_needed;       /* the approximate bytes needed; if this exceeds `room`, the command runs again */
 
   /* The rest belongs to the executor. */
   int (*run)(struct reading *); /* reads and replies; NULL: reply to each key with value_reply */

@@ -13,6 +13,6 @@ bool large_command_needed(const struct conn *, const struct cmd *);
 bool large_job_needed(const struct conn *, const struct job *, size_t bytes);
 enum handled large_command_run(struct conn *, const struct cmd *);
 enum handled large_job_run(struct conn *, struct job *, size_t keys, bool writes); /* takes ownership of the job */
-void large_command_free(struct conn *);                                              /* call when the command has ended */
+void large_command_free(struct conn *);                                            /* call when the command has ended */
 
 #endif

@@ -19,10 +19,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SCANS_MAX 8000u              /* scans in progress; first pages have the same limit */
+#define SCANS_MAX 8000u /* scans in progress; first pages have the same limit */
 #define SCANS_ENDED_MAX 300u
 #define SCAN_KEY_BYTES_MAX (8u << 20) /* the total size of the keys of one kind of scan */
-#define SCAN_SLOTS 16384u            /* a power of two that exceeds the capacity of all three kinds together */
+#define SCAN_SLOTS 16384u             /* a power of two that exceeds the capacity of all three kinds together */
 
 struct cursor {
   uint64_t number; /* 0: none. Below 2^53, because some clients store it as a floating-point number */

@@ -36,6 +36,6 @@ void script_cache_clear(struct script_cache *);
 int script_cache_add(struct script_cache *, const char *sha, const uint8_t *text, size_t n, bool loaded);
 /* Returns a reference that the caller releases with script_unref, or NULL if the script is unknown. */
 struct script *script_cache_get(struct script_cache *, const char *sha);
-void script_unref(struct script *);                                      /* accepts NULL */
+void script_unref(struct script *); /* accepts NULL */
 
 #endif

@@ -18,7 +18,7 @@ struct script_run {
   const uint8_t *text; /* the script, or its SHA-1 */
   size_t n;
   bool by_sha;
-  bool read_only; /* also set if the script's shebang line has the no-writes flag */
+  bool read_only;                  /* also set if the script's shebang line has the no-writes flag */
   struct key_command *key_command; /* the context that task.call runs commands in */
 
   /* Private to scripts.c */

@@ -6,10 +6,10 @@
  * DW.ONCE carries its token with it. DW.TOKEN leaves the token on the connection, and these rules keep a write from
  * running without its token, and a token from reaching the wrong write:
  *
- *   - The next write or transaction uses the token up, also if it is refused. So does an unknown command, which may be a write.
- *   - If DW.TOKEN itself was refused, that write is refused too.
- *   - After NOSCRIPT, client libraries send the script again without the token. So the token is kept for a later EVAL or EVALSHA
- *     with the same script, keys and arguments. */
+ *   - The next write or transaction uses the token up, even if it is refused. So does an unknown command, which may
+ *     be a write.
+ *   - After NOSCRIPT, client libraries send the script again without the token. So the token is kept for a later
+ *     EVAL or EVALSHA with the same script, keys and arguments. */
 #ifndef DW_RESP_EXEC_TOKEN_H
 #define DW_RESP_EXEC_TOKEN_H
 
@@ -50,7 +50,7 @@ void tokens_command_ended(struct conn *, const struct cmd *, const struct cmd_sp
 /* A job with this token has been committed, or needed no commit, and `reply` is about to be sent. */
 void tokens_job_answered(struct conn *, const struct write_token *, const struct job *, const struct buf *reply);
 void tokens_use_up(struct conn_tokens *);
-void tokens_reset(struct conn_tokens *); /* also frees memory */
+void tokens_reset(struct conn_tokens *);                    /* also frees memory */
 bool token_parse(const struct cmd *, size_t i, dw_token *); /* argument i; any thread */
 /* Parses argument i. False: it is not a token, and the error has been sent. */
 bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
@@ -66,7 +66,8 @@ int token_run_job(const struct write_token *, struct job *, struct key_command *
 /* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program
  * may use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors
  * as for token_run_job. */
-int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct write_view *, dw_batch *out);
+int token_record_use(const struct write_token *, uint64_t fingerprint, bool reserves, struct write_view *,
+                     dw_batch *out);
 /* Implements DW.REPLAYED: records each unused token as done, without a stored reply. */
 int token_mark_replayed(struct key_command *, const struct cmd *);
 

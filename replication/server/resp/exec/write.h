@@ -68,10 +68,10 @@ void writes_completed(struct resp_loop *); /* call after a wake-up */
 dw_batch *batch_take(struct resp_loop *); /* returns the loop's reusable batch, emptied; NULL: out of memory */
 void batch_done(struct resp_loop *);      /* frees that batch; call after a large write */
 
-void queue_reply(struct conn *, struct buf *reply);       /* takes ownership of the reply's memory */
-int queue_message(struct conn *, const struct pubsub_item *);    /* queues a copy of a PUBLISH; DW_OK or DW_NO_MEMORY */
-void queue_append(struct conn *, struct pending_write *); /* takes ownership of the entry */
-void queue_drain(struct conn *);                          /* sends the replies of the finished entries at the head */
-void queue_committed(void *entry, int rc, dw_lsn);        /* a dw_commit_fn; any thread */
+void queue_reply(struct conn *, struct buf *reply);           /* takes ownership of the reply's memory */
+int queue_message(struct conn *, const struct pubsub_item *); /* queues a copy of a PUBLISH; DW_OK or DW_NO_MEMORY */
+void queue_append(struct conn *, struct pending_write *);     /* takes ownership of the entry */
+void queue_drain(struct conn *);                   /* sends the replies of the finished entries at the head */
+void queue_committed(void *entry, int rc, dw_lsn); /* a dw_commit_fn; any thread */
 
 #endif

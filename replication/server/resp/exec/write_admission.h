@@ -26,7 +26,9 @@ bool admission_request(struct conn *);
 void admission_leave_line(struct conn *); /* removes the connection from the waiting line */
 void admission_write_started(struct resp_server *, const struct pending_write *);
 void admission_write_ended(struct resp_server *, const struct pending_write *);
-void admission_wake_loops(struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
-void admission_resume_waiters(struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
+void admission_wake_loops(
+    struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
+void admission_resume_waiters(
+    struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
 
 #endif

@@ -17,14 +17,14 @@ struct vm {
   lua_State *L;
   LIST_HEAD(, vm_block) blocks; /* all memory allocated by Lua and cjson */
   size_t used;
-  bool tainted;  /* a script changed a setting, so the interpreter must not be reused */
-  uint64_t seed; /* advances with each run; scripts cannot influence it */
+  bool tainted;      /* a script changed a setting, so the interpreter must not be reused */
+  uint64_t seed;     /* advances with each run; scripts cannot influence it */
   struct buf answer; /* the reply of the current command */
 
   /* State of the current run. */
   struct vm_task *task;
   jmp_buf stop;
-  int rc; /* why the script was stopped */
+  int rc;      /* why the script was stopped */
   size_t most; /* limit for `used` */
   uintptr_t stack_floor;
   unsigned short random[3];
@@ -38,9 +38,9 @@ struct vm *vm_running(void); /* the interpreter running on this thread */
 void limits_begin(struct vm *);
 lua_State *limits_new_state(struct vm *);
 void limits_free_all(struct vm *);
-void limits_check(void);             /* stops the script if it was killed, or is out of time or stack */
-size_t limits_require_memory(size_t needed);   /* returns the free memory; stops the script if it is below `needed` */
-_Noreturn void limits_stop(int rc);  /* stops the script; vm_run returns rc */
+void limits_check(void);                     /* stops the script if it was killed, or is out of time or stack */
+size_t limits_require_memory(size_t needed); /* returns the free memory; stops the script if it is below `needed` */
+_Noreturn void limits_stop(int rc);          /* stops the script; vm_run returns rc */
 
 /* ---- strings.c ---- */
 
@@ -49,7 +49,8 @@ void strings_check_layout(lua_State *); /* stops the script if Lua's internal st
 /* ---- sandbox.c ---- */
 
 void sandbox_open(lua_State *); /* pushes the real globals table */
-int sandbox_load(lua_State *, const char *text, size_t n, const char *name); /* like luaL_loadbuffer, but rejects bytecode */
+int sandbox_load(lua_State *, const char *text, size_t n,
+                 const char *name); /* like luaL_loadbuffer, but rejects bytecode */
 
 /* ---- pattern.c, redis_api.c ---- */
 

@@ -51,6 +51,6 @@ void vm_sha(const void *, size_t n, char sha[SHA_DIGITS + 1]);
  * Creates *vm if it is NULL. Frees it and sets it to NULL if it cannot be reused. */
 int vm_run(struct vm **, struct vm_task *);
 int vm_check_interrupt(const struct vm_task *); /* for a slow `call`: DW_OK, or the error that it must return */
-void vm_free(struct vm *); /* accepts NULL */
+void vm_free(struct vm *);                      /* accepts NULL */
 
 #endif

@@ -30,7 +30,7 @@ struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigne
 void channels_free(struct channels *); /* all subscribers must have been freed; accepts NULL */
 
 struct subscriber *subscriber_create(struct channels *, unsigned loop, void *owner); /* NULL: out of memory */
-void subscriber_free(struct subscriber *);                                           /* also frees its subscriptions and inbox */
+void subscriber_free(struct subscriber *); /* also frees its subscriptions and inbox */
 /* DW_OK, even if already subscribed, or DW_NO_MEMORY */
 int subscriber_add(struct subscriber *, const struct topic_name *);
 void subscriber_remove(struct subscriber *, const struct topic_name *);
@@ -46,10 +46,12 @@ size_t subscriber_bytes(const struct subscriber *); /* the approximate memory th
 typedef bool (*hear_fn)(void *owner, const struct topic_name *pattern, const struct pubsub_item *);
 bool subscriber_collect(struct subscriber *, hear_fn hear);
 
-size_t channels_publish(struct channels *, const struct pubsub_item *);  /* returns the number of matching subscriptions */
-size_t channels_audience(struct channels *, const struct pubsub_item *); /* returns the same number without publishing */
-size_t channels_woken(struct channels *, unsigned loop);          /* the number of the loop's subscribers with messages */
-void *channels_next_woken(struct channels *, unsigned loop);      /* the owner of the longest-waiting one; NULL: none */
+size_t channels_publish(struct channels *,
+                        const struct pubsub_item *); /* returns the number of matching subscriptions */
+size_t channels_audience(struct channels *,
+                         const struct pubsub_item *);        /* returns the same number without publishing */
+size_t channels_woken(struct channels *, unsigned loop);     /* the number of the loop's subscribers with messages */
+void *channels_next_woken(struct channels *, unsigned loop); /* the owner of the longest-waiting one; NULL: none */
 
 size_t channels_topics(struct channels *, enum topic_kind);
 size_t channels_subscribers(struct channels *, const struct topic_name *);

@@ -26,7 +26,8 @@ int delivery_start(struct resp_server *); /* call after creating the loops; DW_O
 void delivery_stop(struct resp_server *); /* call before stopping the loops */
 void delivery_metrics(struct resp_server *, struct resp_metrics *);
 
-bool is_sentinel_channel(const uint8_t *channel, size_t n); /* true for Sentinel's channels, where only the node may publish */
+bool is_sentinel_channel(const uint8_t *channel,
+                         size_t n); /* true for Sentinel's channels, where only the node may publish */
 
 /* These publish one message, or a list in the format of pubsub_item.h. They return the number of matching
  * subscriptions on this node. Any thread may call them. */
@@ -37,7 +38,8 @@ size_t delivery_publish_all(struct resp_server *, const struct buf *items);
 int delivery_join(struct conn *);     /* creates its subscriber if it has none; DW_OK or DW_NO_MEMORY */
 void delivery_leave(struct conn *);   /* frees the subscriber; for the last UNSUBSCRIBE, RESET and disconnection */
 bool delivery_collect(struct conn *); /* moves its inbox to the output buffer; false: the connection was closed */
-void delivery_after_publish(struct conn *);    /* call after it has published; a former primary closes it after its replies */
+void delivery_after_publish(
+    struct conn *);                    /* call after it has published; a former primary closes it after its replies */
 void delivery_run(struct resp_loop *); /* call after a wake-up; delivers the waiting messages */
 
 #endif
