@@ -189,12 +189,12 @@ static void cease(dw_engine *e, const char *what, struct request_list *done) {
 
 /* By a promise. mu held. */
 static void fence(dw_engine *e, struct request_list *done) {
-  engine_log(e, DW_LOG_ERROR,
+  e->tenure.handed_over = e->tenure.paused_until_ns && !writes_in_progress(e);
+  engine_log(e, e->tenure.handed_over ? DW_LOG_INFO : DW_LOG_ERROR,
              "fenced: this node promised epoch %llu to node %llu (%s), and its own epoch is %llu. It no longer "
              "acknowledges writes",
              (ull)e->node.promised_epoch, (ull)e->node.promised_node,
              e->tenure.fence_address[0] ? e->tenure.fence_address : "address unknown", (ull)e->tenure.epoch);
-  e->tenure.handed_over = e->tenure.paused_until_ns && !writes_in_progress(e);
   if (!e->tenure.handed_over) {
     cease(e, "this primary is fenced", done);
     return;

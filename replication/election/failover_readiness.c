@@ -64,7 +64,8 @@ void failover_readiness_check(const struct failover_readiness_input *in, struct 
     t->state = READINESS_NOT_READY;
     name_missing(in, t, &at);
     add(t, &at,
-        "; one more loss and nobody can take over: a promotion needs %zu promises (votes), and only %zu are available",
+        "; no node could take over from a failed primary: a promotion needs %zu promises (votes), and the cluster has "
+        "only %zu",
         in->need, givers);
   } else {
     add(t, &at, "ready");

@@ -5,7 +5,7 @@
 #include "replication/archive/bucket/bucket.h"
 
 #define BUCKET_MARK_TEXT                                                                                               \
-  "This is an archive of dabbawal. Without this file it is taken for a disk that is not mounted.\n"
+  "This is a dabbawal archive. If this file is missing, nodes assume that the disk is not mounted.\n"
 
 /* `place` is the checked URL without its scheme and trailing slash. Both set `ops` and zero the other fields. */
 int bucket_file_open(struct env *, const char *place, struct bucket **out);

@@ -113,8 +113,8 @@ static void count_others(const struct question *q, struct others *o) {
 /* The higher of the primary's setting and the number that individual writes have recently requested. */
 static double acks_needed(const cJSON *primary) {
   const double own = field_is(primary, "mode", "async") ? 0 : field_number(primary, "acks");
-  const double lately = field_number(field_object(primary, "quorum"), "sync_acks_lately");
-  return own < 0 || own > lately ? own : lately;
+  const double recent = field_number(field_object(primary, "quorum"), "sync_acks_lately");
+  return own < 0 || own > recent ? own : recent;
 }
 
 /* ---- rules for a follower ------------------------------------------------------------------------ */

@@ -256,7 +256,7 @@ static void look_at_own_link(const struct look *l) {
 
 /* ---- could another node take over? --------------------------------------------------------------- */
 
-#define LOSS "; one more loss and nobody can take over: "
+#define LOSS "; no node could take over from a failed primary: "
 
 static void look_at_failover(const struct look *l) {
   const char *text = field_text(l->status, "failover");
