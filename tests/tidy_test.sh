@@ -103,16 +103,30 @@ if command -v clang-format >/dev/null && [ -e .git ] && ! out=$(./dw fmt --check
   complain "not formatted (./dw fmt):"$'\n'"$(grep -m5 'error:' <<<"$out")"
 fi
 
-# Documents that the code refers to exist.
-# shellcheck disable=SC2013
-for doc in $(grep -ohE 'docs/[A-Za-z0-9/-]+\.md' -r README.md docs engine wal replication | sort -u); do
-  [ -f "$doc" ] || complain "$doc is mentioned, but is not there"
-done
-
-# Relative links in documents lead to a file, and to a heading there.
 prose() { awk '/^ *```/ {code = !code; next} !code' "$1"; }
 anchors() { prose "$1" | sed -nE 's/^#+ +//p' | tr '[:upper:]' '[:lower:]' | sed -E 's/[^a-z0-9 _-]//g; s/ /-/g'; }
-for doc in README.md bench/README.md $(find docs -name '*.md'); do
+
+# Pages and headings that messages, comments and alerts cite exist.
+while read -r cited; do
+  if [ ! -f "${cited%%#*}" ]; then
+    complain "$cited is cited, but the page does not exist"
+  elif [[ $cited == *#* ]] && ! grep -qxF -e "${cited#*#}" <(anchors "${cited%%#*}"); then
+    complain "$cited is cited, but the page has no such heading"
+  fi
+done < <(grep -IohE '\bdocs/[A-Za-z0-9/-]+\.md(#[a-z0-9_-]+)?' -r ./*.md dw docs engine wal replication bench tests | sort -u)
+
+# Source files and folders that the manual cites exist.
+while read -r cited; do
+  [ -e "$cited" ] || complain "the manual cites $cited, which does not exist"
+done < <(grep -ohE '`(wal|engine|replication|tests|fuzz)/[a-z0-9_/]*(/|\.(c|h|sh|py|txt))`' -r ./*.md docs --include='*.md' | tr -d '`' | sort -u)
+
+# The index lists every page.
+while read -r page; do
+  grep -qF "]($page)" docs/README.md || complain "docs/README.md does not link to $page"
+done < <(find docs -name '*.md' ! -path docs/README.md -printf '%P\n')
+
+# Relative links in documents lead to a file, and to a heading there.
+for doc in ./*.md bench/README.md $(find docs -name '*.md'); do
   while read -r link; do
     file=$doc
     [ -z "${link%%#*}" ] || file=$(dirname "$doc")/${link%%#*}
