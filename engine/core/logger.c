@@ -45,7 +45,7 @@ static bool take_line(void *arg, const struct log_line *line) {
   return true;
 }
 
-int logger_open(dw_engine *e) {
+int engine_logger_open(dw_engine *e) {
   if (!e->threads) return DW_OK;
   if (e->opt.log == logger_queue_add) {
     e->log = e->opt.log_arg;
@@ -60,7 +60,7 @@ int logger_open(dw_engine *e) {
   return rc;
 }
 
-void logger_close(dw_engine *e) {
+void engine_logger_close(dw_engine *e) {
   if (e->log && e->opt.log != logger_queue_add) (void)logger_queue_close(e->log, LOG_CLOSE_MS);
 }
 

@@ -4,7 +4,7 @@
 
 #include "dabbawal.h"
 
-int logger_open(dw_engine *);
-void logger_close(dw_engine *);
+int engine_logger_open(dw_engine *);
+void engine_logger_close(dw_engine *);
 
 #endif

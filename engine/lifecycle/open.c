@@ -471,7 +471,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   atomic_init(&e->role, (int)e->opt.role);
   e->name = strdup(dir);
   scrub_init(e);
-  rc = e->name ? logger_open(e) : dw_fail_nomem(strlen(dir));
+  rc = e->name ? engine_logger_open(e) : dw_fail_nomem(strlen(dir));
   if (rc == DW_OK && !(e->holders = handle_list_create())) rc = DW_NO_MEMORY;
   if (rc == DW_OK) rc = sweep_open(e);
   if (rc == DW_OK && config && config->read_only)
@@ -572,7 +572,7 @@ int engine_close(dw_engine *e) {
   sweep_close(e);
   free(e->epochs.records);
   let_go_directory(e);
-  logger_close(e);
+  engine_logger_close(e);
   options_free(&e->opt);
   free_engine(e);
   return rc;

@@ -184,7 +184,7 @@ static const struct cli_command data[] = {
    FLAGS({"--values", NULL, "print keys and values in full, not just their first 64 bytes"})},
   {"diverged", "replay", "FILE --to HOST:PORT", cli_diverged, CLI_DIALS, "apply a DIR/diverged file to the primary",
    "Applies the writes that are saved in a file in DIR/diverged to a primary. Only the last operation on each key is "
-   "applied. For each key, the command reports what the primary had.",
+   "applied. For each key, the command reports whether the primary lacked it, had the same value or had another.",
    FLAGS({"--to", "HOST:PORT", "the primary's --resp port"},
          {"--dry-run", NULL, "report what would be written, but write nothing"},
          {"--only-missing", NULL, "write only keys that do not exist on the primary"})},

@@ -278,10 +278,10 @@ static void decide(struct failover *f) {
   if (!v->has_leader || !f->st.primary) f->odd_since_ns = 0;
   if (!f->lost) remember_leader(f);
   if (f->st.primary && v->has_record && v->record.epoch > f->st.epoch) {
-    snprintf(
-        why, sizeof why,
-        "the coordinator records epoch %llu of node %llu, and this primary's epoch is older: it must be promoted again",
-        (ull)v->record.epoch, (ull)v->record.node_id);
+    snprintf(why, sizeof why,
+             "the coordinator records the newer epoch %llu of node %llu, so this node cannot stay primary without a "
+             "new promotion",
+             (ull)v->record.epoch, (ull)v->record.node_id);
     step_down(f, false, why);
     return;
   }

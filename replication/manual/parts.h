@@ -18,7 +18,7 @@ void man_primary_options(FILE *);
 void man_follower_options(FILE *);
 void man_settings(FILE *);
 
-/* sample.c */
+/* sample_config.c */
 void sample_settings(FILE *);
 /* Writes sentences about an option into `out`: the values it accepts (if `what_it_takes`), which daemon needs it,
  * and whether it can be changed at run time. */

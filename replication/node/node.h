@@ -10,7 +10,7 @@
  *     role          becoming primary, or following somebody else       change_role.c, promote.c
  *     members       who is in the cluster, told and shown              members.c
  *     herald        what clients publish, to followers and from the primary   pubsub_relay.c
- *     formats       what this node and those behind it read            formats.c
+ *     formats       what this node and those behind it read            readable_formats.c
  *     ring          whom it must not follow                            follow_cycle_check.c
  *     look          who is the primary, if this node has lost it       look.c
  *     word          whose acknowledgements count                       peer_ids_run.c
@@ -443,7 +443,7 @@ void members_status(const struct members *, dw_status *);
 void pubsub_relay_pump(struct node *);
 void pubsub_relay_received(struct node *, const struct buf *items);
 
-/* formats.c: loop thread */
+/* readable_formats.c: loop thread */
 void formats_pump(struct node *); /* at ticks: tells what has changed. Ours stand in members.self */
 void formats_heard(struct node *, uint64_t node_id, const struct msg_formats *); /* of a node that engine_known_* was told of */
 

@@ -15,7 +15,7 @@
  * A peer that has closed its side still gets its answers. It may be gone for good, which can't be told from that: so
  * nothing is waited for on its behalf any more (WAIT, DW.WAIT, a DW.READ that may wait), it hears how things stand.
  *
- * How a connection comes about, and what holds until it has logged in: accept.c. What TLS adds: conn_tls.c.
+ * How a connection comes about, and what holds until it has logged in: accept.c. What TLS adds: conn_encrypt.c.
  */
 #include "replication/server/resp/conn.h"
 

@@ -214,7 +214,7 @@ void conn_dirty(struct conn *); /* schedules the connection for the next flush_d
 void flush_dirty(struct resp_loop *);
 void flush_out(struct conn *);
 
-/* ---- conn_tls.c ---- */
+/* ---- conn_encrypt.c ---- */
 
 /* Returns the buffer to read TLS records into, given that the input buffer has `room` bytes free. */
 uv_buf_t conn_tls_read_buffer(struct conn *, size_t room);

@@ -57,7 +57,7 @@ static int collect(struct env *env, const struct bucket *owner, pid_t pid, int f
     exited = waitpid(pid, &status, WNOHANG) != 0;
     const bool is_open = read_available(fd, out);
     if (out->len == out->cap)
-      rc = dw_fail(DW_IO, "the command wrote %zu bytes or more", out->cap);
+      rc = dw_fail(DW_IO, "the output of the command is too long: it must be under %zu bytes", out->cap);
     else if (!exited && env->ops->mono_ns(env) >= until_ns)
       rc = dw_fail(DW_TIMEOUT, "the command did not finish within %u ms", timeout_ms);
     else if (!exited && (rc = bucket_keep_waiting(owner)) == DW_OK)

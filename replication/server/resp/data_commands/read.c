@@ -1,5 +1,5 @@
 /* GET, MGET, STRLEN and GETRANGE. These functions run in transactions, in scripts and between pipelined writes. A
- * command on its own takes the fast path in exec/point.c. */
+ * command on its own takes the fast path in exec/read_command.c. */
 #include "replication/server/resp/data_commands/read.h"
 
 #include "replication/server/resp/exec/command_context.h"

@@ -1,5 +1,5 @@
-/* The implementation of SCAN, KEYS, RANDOMKEY and DBSIZE. Any thread may call these functions; exec/walk.c chooses
- * the thread. Functions that return int return DW_OK or an error code. */
+/* The implementation of SCAN, KEYS, RANDOMKEY and DBSIZE. Any thread may call these functions; exec/scan_command.c
+ * chooses the thread. Functions that return int return DW_OK or an error code. */
 #ifndef DW_RESP_DATA_COMMANDS_SCAN_H
 #define DW_RESP_DATA_COMMANDS_SCAN_H
 

@@ -16,7 +16,7 @@ enum handled cmd_setex(struct conn *, const struct cmd *);
 enum handled cmd_psetex(struct conn *, const struct cmd *);
 enum handled cmd_mset(struct conn *, const struct cmd *);
 
-/* Fast paths that copy a value from the store directly into the reply (point.c). The same rule applies. */
+/* Fast paths that copy a value from the store directly into the reply (read_command.c). The same rule applies. */
 enum handled cmd_get(struct conn *, const struct cmd *);
 enum handled cmd_mget(struct conn *, const struct cmd *);
 enum handled cmd_strlen(struct conn *, const struct cmd *);
@@ -24,7 +24,7 @@ enum handled cmd_getrange(struct conn *, const struct cmd *);
 enum handled cmd_exists(struct conn *, const struct cmd *);
 enum handled cmd_type(struct conn *, const struct cmd *);
 
-/* Commands that iterate over a database (walk.c). */
+/* Commands that iterate over a database (scan_command.c). */
 enum handled cmd_scan(struct conn *, const struct cmd *);
 enum handled cmd_keys(struct conn *, const struct cmd *);
 enum handled cmd_randomkey(struct conn *, const struct cmd *);
