@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Is this build slower than another one? Runs a bench of each in turn, many times, and compares our side of each case.
+"""Compares the speed of two builds. Runs a benchmark from each in turn, many times, and compares dabbawal's result in each case.
 
-Single runs scatter by a sixth, so a difference of 3% takes more than a hundred pairs to show. A line is the geometric
-mean of this build over the other, and how uncertain that is (two standard errors).
+Single runs vary by a sixth, so a difference of 3% takes more than a hundred pairs to show. Each line shows the geometric
+mean of the ratio of this build to the other, and its uncertainty (two standard errors).
 
   bench/against.py ../old/build/release 100 bench_commit --case "DISK, 8" --seconds 0.5
 """

@@ -1,7 +1,7 @@
-/* What does an archive cost the primary? Its process's processor time per commit, with the archive over without.
+/* Measures the primary's CPU time per commit with and without archiving.
  *
- * Counted from the first write until all is archived and the store has come to rest. The archive's interval is a
- * quarter of --seconds, and the default from 20 s on. A follower is in a process of its own.
+ * The measurement runs from the first write until everything is archived and the store is idle. The archive interval
+ * is a quarter of --seconds, or the default if --seconds is 20 or more. The follower runs in its own process.
  */
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,8 @@
-/* What does TLS cost a Redis client? Pipelined GETs at one port of one daemon (--tls optional), with TLS and without.
+/* Measures the cost of TLS for a Redis client: pipelined GETs on one port of one daemon (--tls optional), with and
+ * without TLS.
  *
- * One thread keeps all connections busy, as redis-benchmark does. It seals and opens, too, on the same machine: the
- * ratio has both ends' costs in it. Handshakes are over before the clock starts.
+ * One thread keeps all connections busy, as redis-benchmark does. It encrypts and decrypts on the same machine, so
+ * the ratio includes the cost at both ends. Handshakes finish before the clock starts.
  */
 #include <errno.h>
 #include <poll.h>

@@ -1,9 +1,9 @@
-/* What do many engines take that nobody uses: one for each tenant, or for each test?
+/* Measures the resources that many idle engines use, as with one engine per tenant or per test.
  *
- * A process of its own opens --engines of them, writes two megabytes to each, lets them --rest, in which they finish
- * what they owe, and then takes its own processor time over --seconds, for which 10 are not too many: the share of one
- * core. Then it closes them, and what it is larger by than at its beginning stays. RocksDB by itself, opened and
- * written to likewise, is the measure for both.
+ * A separate process opens --engines engines, writes two megabytes to each, and waits for --rest so that background
+ * work finishes. It then measures its CPU time over --seconds (10 is a good value) as a share of one core. Finally
+ * it closes the engines and reports how much memory it has kept. The baseline is plain RocksDB, used in the same
+ * way.
  */
 #include <stdio.h>
 #include <stdlib.h>

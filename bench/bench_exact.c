@@ -1,8 +1,8 @@
-/* What do writes cost that rest on what is there, against those that do not?
+/* Compares writes that depend on existing data with writes that do not.
  *
- *   conditions     each put asks that its key is not there yet; against plain puts
- *   one hot key    32 clients count up one number, each waiting for a follower; against a number each
- *   transactions   two keys are read and written; against RocksDB's OptimisticTransactionDB, its WAL synced
+ *   conditions     each put requires that its key is absent; compared with plain puts
+ *   one hot key    32 clients increment one counter and wait for a follower; compared with one counter per client
+ *   transactions   two keys are read and written; compared with RocksDB's OptimisticTransactionDB and a synced WAL
  */
 #include <pthread.h>
 #include <stdio.h>

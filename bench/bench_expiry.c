@@ -1,6 +1,7 @@
-/* Who waits while --records keys end in the same millisecond?
+/* Measures write latency while --records keys expire in the same millisecond.
  *
- * One thread puts a small record each millisecond, DISK: before their deadline, and from then on until all are deleted.
+ * One thread puts a small record every millisecond with DISK durability, first before the keys expire and then until
+ * all of them are deleted.
  */
 #include "bench/support/bench.h"
 #include "bench/support/load.h"

@@ -1,12 +1,11 @@
-/* How fast is a get in the program itself, against LMDB where the keys fit in memory, and against RocksDB where they do
- * not?
+/* Measures embedded gets. The baseline is LMDB if the keys fit in memory, and RocksDB if they do not.
  *
- * All databases have the same records, stand in this process and are read in turn, at random keys that are there. Each
- * get gives a malloc'd copy of what is there at the moment: dw_get and rocksdb_get by themselves, LMDB with a
- * transaction that is renewed. RocksDB has the engine's settings and as much memory.
+ * All databases hold the same records, run in this process, and are read in turn at random existing keys. Each get
+ * returns a malloc'd copy of the current value: dw_get and rocksdb_get do so themselves, and LMDB uses a renewed
+ * transaction. RocksDB has the engine's settings and the same amount of memory.
  *
- *   fits     --records in a cache with room for all
- *   5x       records of five times the bytes of the cache: most are in none, but in the kernel's
+ *   fits     --records records, in a cache that holds them all
+ *   5x       five times more data than the cache holds, so most reads come from the kernel's page cache
  */
 #include <pthread.h>
 #include <stdio.h>

@@ -1,9 +1,9 @@
-/* How long do small writes wait while somebody else writes large ones?
+/* Measures the latency of small writes while another thread writes large values.
  *
- * One thread puts values of --mib again and again, DISK; others put small records and wait for each. The log has one
- * order, so whoever comes behind a large commit waits until the disk has it. What can't be helped is what the disk
- * takes for these bytes: the other side writes and syncs as many, over and over in one file, as a segment in use is
- * written.
+ * One thread repeatedly puts values of --mib with DISK durability; the other threads put small records and wait for
+ * each. The log is ordered, so a write that follows a large commit waits until that commit is on disk. The baseline
+ * is the unavoidable disk time: it writes and syncs the same number of bytes, overwriting one file as the log does
+ * with a segment.
  */
 #include <fcntl.h>
 #include <stdlib.h>

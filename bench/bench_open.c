@@ -1,9 +1,9 @@
-/* What does a small engine cost: to open, and on the disk?
+/* Measures the time to open a small engine, and the disk space that it uses.
  *
- * One for each tenant or each test is usual. New directories and empty ones that were closed are opened in turn with
- * plain RocksDB as rocksdb_open has it by default; a pair of openings takes tens of milliseconds, and what else the
- * disk does hits one of them, so a round is the median of many. Then as many engines as a process may have stay open,
- * with nothing to do.
+ * Programs often open one engine per tenant or per test. The benchmark opens new directories and closed empty ones,
+ * alternating with plain RocksDB at its default settings. A pair of opens takes tens of milliseconds and other disk
+ * activity can delay either one, so each round reports the median of many pairs. The benchmark then keeps the
+ * maximum number of engines open and idle.
  */
 #include <ftw.h>
 #include <rocksdb/c.h>

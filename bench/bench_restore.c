@@ -1,9 +1,8 @@
-/* How many records does a restore replay in a second?
+/* Measures how many records a restore replays per second.
  *
- * A node writes records, one to a commit, with memtables so big that nothing is flushed. Its log goes into an archive
- * in a folder, and is restored from the cluster's beginning: fetched, checked, replayed and flushed, until the
- * directory is whole. The other side opens a copy of the node's directory, which replays the same log from its own
- * disk.
+ * A node writes one record per commit, with memtables so large that nothing is flushed. Its log is archived to a
+ * directory and restored from the first commit. The time includes fetching, verifying, replaying and flushing. The
+ * baseline opens a copy of the node's directory, which replays the same log from the local disk.
  */
 #include <stdio.h>
 

@@ -1,7 +1,8 @@
-/* How many scans of 100 records a second in the program itself, against RocksDB's own iterator?
+/* Measures embedded scans of 100 records, compared with RocksDB's own iterator.
  *
- * Each scan makes an iterator, seeks a key that is there, and reads keys and values from it on. Both databases have the
- * same records and stand in this process; the one that is measured gets --rate updates a second meanwhile, or none.
+ * Each scan creates an iterator, seeks to an existing key, and reads keys and values from there. Both databases hold
+ * the same records and run in this process. The measured database receives either no updates or --rate updates per
+ * second.
  */
 #include <pthread.h>
 #include <stdio.h>

@@ -1,6 +1,8 @@
-/* What does TLS between nodes cost? The same primary and follower, a process each, with it and without.
+/* Measures the cost of TLS between nodes. A primary and a follower run in separate processes, with and without TLS.
  *
- * Both have one certificate, which `openssl req` signs by itself: who signs is no matter once a link stands. */
+ * Both use one self-signed certificate from `openssl req`, because the issuer does not affect an established
+ * connection.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,9 +1,8 @@
-/* What does a byte of a large value cost a server?
+/* Measures a server's CPU time per megabyte of large values.
  *
- * One client writes values of random bytes over a few keys, or reads them, one after the other. What counts is the
- * processor time of the server's process, and of those that it forks, for each megabyte. After the writes that goes on
- * until the server rests: work that is put off is work. The other side is redis-server with AOF always, if there is
- * one.
+ * One client sequentially writes or reads values of random bytes on a few keys. The CPU time includes the processes
+ * that the server forks. After the writes, the measurement continues until the server is idle, so that deferred work
+ * is counted. The baseline is redis-server with appendfsync always, if it is installed.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Prints the tables of docs/operations/deploy/sizing.md: what a million writes take of disk, memory, network and time.
+"""Prints the tables of docs/operations/deploy/sizing.md: the disk space, memory, traffic and time of a million writes.
 
-Real daemons with their default settings, on this machine, in a fresh folder under $TMPDIR. Needs redis-benchmark.
+Runs real daemons with their default settings in a new directory under $TMPDIR. Needs redis-benchmark.
 """
 
 import argparse

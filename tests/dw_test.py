@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 SOURCE = Path(sys.argv[1])
-SHELL_TOOLS = "bash sh dirname readlink awk grep sed paste mkdir tee chmod rm touch env cat nproc ctest sleep pgrep".split()
+SHELL_TOOLS = "bash sh dirname readlink awk find grep sed paste mkdir tee chmod rm touch env cat nproc ctest sleep pgrep".split()
 SERVERS = {"etcd-server", "haproxy", "prometheus", "prometheus-alertmanager", "chromium"}
 BUILD_TOOLS = {"gcc": "echo /", "g++": "", "cmake": "", "ninja": "", "pkg-config": ""}
 APT = {"dpkg-query": "exit 1", "id": "echo 0", "apt-get": 'case $* in install*) echo "$@" >asked ;; esac'}

@@ -1,7 +1,8 @@
-/* What a commit on two nodes can't go below while each thing is done after the other: one sync of a small append, then
- * one round trip of a small message over loopback to another process. Nothing else is done, and nobody else is woken.
+/* Measures the lower bound for a commit on two nodes whose steps run in sequence: one sync of a small append, then
+ * one loopback round trip of a small message to another process.
  *
- * The file is as the log's are: zeroed and synced before, so that an append changes no length. */
+ * Like a log segment, the file is zeroed and synced in advance, so an append does not change its length.
+ */
 #ifndef BENCH_SUPPORT_FLOOR_H
 #define BENCH_SUPPORT_FLOOR_H
 

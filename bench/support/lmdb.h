@@ -1,5 +1,5 @@
-/* LMDB, a B-tree in mapped files: what embedded reads are measured against where the keys fit in memory. A peer of the
- * benches alone, and an optional one: built without it (BENCH_LMDB) there is nothing to compare with. */
+/* LMDB, a memory-mapped B-tree, is the baseline for embedded reads of keys that fit in memory. Only the benchmarks
+ * use it, and it is optional: without BENCH_LMDB they have no such baseline. */
 #ifndef BENCH_SUPPORT_LMDB_H
 #define BENCH_SUPPORT_LMDB_H
 

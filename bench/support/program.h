@@ -1,4 +1,4 @@
-/* Other programs that a bench runs: servers, and the project's own. All die on an error. */
+/* Runs other programs for a benchmark: servers and the project's own programs. All functions exit on an error. */
 #ifndef BENCH_SUPPORT_PROGRAM_H
 #define BENCH_SUPPORT_PROGRAM_H
 

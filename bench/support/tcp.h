@@ -1,4 +1,4 @@
-/* Sockets on loopback that send at once. All die on an error. */
+/* Loopback sockets that send without delay. All functions exit on an error. */
 #ifndef BENCH_SUPPORT_TCP_H
 #define BENCH_SUPPORT_TCP_H
 

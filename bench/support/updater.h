@@ -1,6 +1,6 @@
-/* A steady stream of updates beside what is measured: each millisecond its share of random records of the fixed set, in
- * one batch. To an engine, asynchronously, or to a plain RocksDB, which ought to have its WAL off: that is what replay
- * does to a store. */
+/* Applies a steady stream of updates during a measurement: one batch of random records from the fixed set every
+ * millisecond. The target is an engine (written asynchronously) or a plain RocksDB, which should have its WAL
+ * disabled, as a store has during replay. */
 #ifndef BENCH_SUPPORT_UPDATER_H
 #define BENCH_SUPPORT_UPDATER_H
 

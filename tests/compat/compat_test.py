@@ -1,7 +1,7 @@
-"""What relied on the first release goes on: its data opens, its names are there, its programs run, its nodes work with ours.
+"""Checks compatibility with the first release: its data opens, its names still exist, its programs run, and its nodes work with ours.
 
-usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program|nodes        one of them, against the programs in BUILD_DIR
-       compat_test.py SOURCE_DIR BUILD_DIR make                            writes the data anew; with that release's programs
+usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program|nodes        runs one check against the programs in BUILD_DIR
+       compat_test.py SOURCE_DIR BUILD_DIR make                            regenerates the data; BUILD_DIR must hold that release
 """
 
 import json
@@ -195,19 +195,19 @@ def step(run, old):
     f.terminate()
     f.wait()  # who is away is asked, too
     said = redis(primary, "DW.UPGRADE", "STEP")
-    assert "held up by node 77 " in said and "nothing was written" in said, said
+    assert "waiting for node 77 " in said and "nothing was written" in said, said
     f, _, follower, _ = run.start("step-f", programs=old, follows=listen)
     run.equal(primary, follower)
     was = checksum(follower)
     said = redis(primary, "DW.UPGRADE", "STEP")
-    assert "held up by node 77 " in said, said
+    assert "waiting for node 77 " in said, said
     shown = output(f"{BUILD}/dabbawal", "upgrade", f"{HOST}:{primary}")
-    assert "HOLDS IT UP" in shown and "log and store are of format 1" in shown, shown
+    assert "BLOCKS THE UPGRADE" in shown and "the log and the store use format 1" in shown, shown
     said = output(f"{BUILD}/dabbawal", "upgrade", "finish", f"{HOST}:{primary}")
-    assert "OK format=2" in said and "no way back" in said, said
+    assert "OK format=2" in said and "This cannot be undone" in said, said
     write(primary, 2)
     await_("the older one to stop", lambda: "master_link_status:down" in redis(follower, "INFO", "replication"))
-    await_("its reason", lambda: "node 77 reads format 1 at most: upgrade it" in redis(follower, "DW.STATUS"))
+    await_("its reason", lambda: "node 77 reads only up to format 1; upgrade that node" in redis(follower, "DW.STATUS"))
     assert checksum(follower) == was, "it has changed"
     assert redis(follower, "GET", "multi:a") == "1"
     f.terminate()

@@ -1,5 +1,5 @@
-/* Clients that count, transfer and reserve at whoever takes writes, and one that reads all accounts at every node in
- * turn. */
+/* Runs clients that count, transfer and reserve on the current primary, and one client that reads all accounts on
+ * each node in turn. */
 #include <check.h>
 #include <pthread.h>
 #include <stdatomic.h>

@@ -1,5 +1,5 @@
-/* libdwhang.so, for LD_PRELOAD: a disk that does not answer. While the file $DW_HANG is there no sync returns; each
- * adds a line there with the name of its file. */
+/* libdwhang.so, for LD_PRELOAD: simulates a hung disk. While the file $DW_HANG exists, no sync returns, and each
+ * sync appends the name of its file to $DW_HANG. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <limits.h>

@@ -181,7 +181,7 @@ static void lose_coordinator(int number) {
   int fd = resp_connect_to(node[l].host, node[l].resp_port, 60000);
   ck_assert(resp_ask(fd, reply, sizeof reply, "DW.MODE ASYNC"));
   ck_assert(resp_ask(fd, reply, sizeof reply, "SET async 1"));
-  ck_assert_msg(strncmp(reply, "-NOREPLICAS", 11) == 0 && strstr(reply, "the coordinator is out of reach"), "%s",
+  ck_assert_msg(strncmp(reply, "-NOREPLICAS", 11) == 0 && strstr(reply, "coordinator (etcd) is unreachable"), "%s",
                 reply);
   etcd_hang(false);
   AWAIT("the primary to lead again", node_state_is(l, "leading"));

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What an operator does with the packages, inside the empty root of packages_test.sh. Each step builds on those before.
+# Uses the packages as an operator would, inside the empty root of packages_test.sh. Each step depends on the earlier ones.
 # usage: inside.sh STEP
 set -eEuo pipefail
 trap 'echo "line $LINENO: $BASH_COMMAND"; [ ! -d /run/systemd/system ] || journalctl --no-pager -n 30 -u "dabbawal@*"' ERR
@@ -83,7 +83,7 @@ an_upgrade_restarts_nothing_and_its_commands_hand_over() {
   systemctl restart dabbawal@second
   await says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
   DABBAWAL_TLS_DIR=/nowhere says 'dabbawal switchover' /usr/libexec/dabbawal/after-upgrade
-  says 'dabbawal@second runs what is installed' /usr/libexec/dabbawal/after-upgrade
+  says 'dabbawal@second already runs the installed release' /usr/libexec/dabbawal/after-upgrade
   grep -A 1 '^    dabbawal switchover' /root/upgrade.log >/tmp/commands
   says 'systemctl restart dabbawal@main' cat /tmp/commands
   sh -e /tmp/commands >/dev/null
@@ -122,7 +122,7 @@ certificates_archives_and_a_restore_work_under_the_hardening() {
 wrong_files_stop_the_unit_for_good() {
   printf 'listen = 7403\nmod = sync\n' >/etc/dabbawal/typo.conf
   printf 'listen = 7403\ndata = /var/lib/dabbawal/main\n' | gzip >/etc/dabbawal/packed.conf
-  for pair in 'typo=did you mean mode' 'missing=missing.conf is not there' 'packed=has to be plain UTF-8'; do
+  for pair in 'typo=did you mean mode' 'missing=missing.conf does not exist' 'packed=needs plain UTF-8'; do
     says failed systemctl start "dabbawal@${pair%%=*}"
     await says "${pair#*=}" journal "${pair%%=*}"
     [ "$(property "${pair%%=*}" SubState)" = failed ]
@@ -136,7 +136,7 @@ a_deadlock_ends_in_a_restart() {
     'Environment=LD_PRELOAD=/usr/local/lib/libdwstuck.so DW_STUCK=/srv/log' 'ExecStopPost=/bin/rm -f /srv/log/deadlock'
   systemctl restart dabbawal@restored
   touch /srv/log/deadlock
-  await says 'if this deadlock lasts' cat /srv/log/restored
+  await says 'possible deadlock: thread' cat /srv/log/restored
   await says 'Watchdog timeout' journal restored
   await says '^[1-9]' property restored NRestarts
   await says '^200$' redis-cli -p 6402 GET paid
@@ -169,7 +169,7 @@ the_command_of_the_unit_works() {
 
 a_purge_keeps_the_data() {
   apt-get purge -y dabbawal >/tmp/purge 2>&1
-  says '/var/lib/dabbawal is kept' cat /tmp/purge
+  says '/var/lib/dabbawal is not empty and was kept' cat /tmp/purge
   [ "$(stat -c %U /var/lib/dabbawal/main/NODE)" = dabbawal ]
   [ ! -e /etc/dabbawal/main.conf ]
   [ ! -L /etc/systemd/system/multi-user.target.wants/dabbawal@main.service ]

@@ -1,4 +1,7 @@
-"""What real daemons tell a service manager, and when they stop feeding its watchdog.   usage: notify_test.py SOURCE_DIR BUILD_DIR"""
+"""Checks the notifications that real daemons send to systemd, and that a deadlock stops their watchdog messages.
+
+usage: notify_test.py SOURCE_DIR BUILD_DIR
+"""
 
 import os
 import queue
@@ -184,7 +187,7 @@ def a_deadlock_starves_the_watchdog(processes):
     node.says(FED)
     with open(f"{node.stuck}/deadlock", "w"):
         pass
-    await_("the deadlock in the log", lambda: "if this deadlock lasts" in node.log())
+    await_("the deadlock in the log", lambda: "possible deadlock: thread" in node.log())
 
     def starves():  # a thread that the machine keeps from running is taken to work, so one word may come now and then
         node.forget()
@@ -198,7 +201,8 @@ def a_deadlock_starves_the_watchdog(processes):
 
 
 def a_service_manager_that_is_not_there_costs_a_warning(processes):
-    for name, address, warning in ("gone", f"{processes.dir}/nobody", "can't be told READY=1"), ("odd", "nonsense", "is not the address"):
+    for name, address, warning in (("gone", f"{processes.dir}/nobody", "cannot send the notification READY=1"),
+                                   ("odd", "nonsense", "is not the address")):
         node = Node(processes, name).start(f"NOTIFY_SOCKET={address}")
         await_(warning, lambda node=node, warning=warning: warning in node.log() and "ready role=" in node.log())
         assert node.redis("PING") == "PONG"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# The Debian packages: lintian, the unit's hardening, and their life in an empty root (root.sh), which inside.sh plays.
+# Tests the Debian packages: runs lintian, checks the unit's hardening, and runs the steps of inside.sh in an empty root (root.sh).
 # usage: packages_test.sh SOURCE_DIR BUILD_DIR [--long] [--no-boot] [--like VARIANT]
-#   --long     the packages as they are shipped, compiled with Debian's flags; and three nodes with etcd
-#   --no-boot  as on a machine that lets no systemd run in the root
+#   --long     build the packages as they are shipped, with Debian's flags, and also test three nodes with etcd
+#   --no-boot  behave as on a machine that cannot run systemd in the root
 set -euo pipefail
 source=$(readlink -f "$1") build=$(readlink -f "$2")
 shift 2

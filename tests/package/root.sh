@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# An empty Debian with a running systemd, to try the packages in. It has its own processes, mounts, cgroups and network (loopback
-# alone); nothing is installed or started on this machine. For root.
+# Creates an empty Debian system with a running systemd, for testing the packages. It has its own processes, mounts, cgroups and
+# network (loopback only), so nothing is installed or started on this machine. Run it as root.
 #
-# usage: root.sh up DIR [--no-boot] [DEB...]  makes it in DIR, with the files in its /root, and boots it. Where it is there: boots it
-#        root.sh run DIR [COMMAND...]         a command in it, or a shell; in its /root
-#        root.sh install DIR PACKAGE...       apt-get install in it: names, or files as ./NAME.deb, also with wildcards
-#        root.sh down DIR                     shuts it down; rm -rf DIR removes it then
+# usage: root.sh up DIR [--no-boot] [DEB...]  creates the system in DIR if it is missing, copies the files to its /root, and boots it
+#        root.sh run DIR [COMMAND...]         runs a command or a shell in its /root
+#        root.sh install DIR PACKAGE...       runs apt-get install in it, with names or ./NAME.deb files (wildcards are allowed)
+#        root.sh down DIR                     shuts it down; rm -rf DIR then removes it
 #
-# Exit code 77: there is no root, or no mirror, to be had. Where `up` can't boot it says so, DIR/pid is missing, and `run` is chroot.
+# Exit code 77 means that root access or a mirror is unavailable. If `up` cannot boot, it says so, DIR/pid is missing, and `run` uses chroot.
 set -euo pipefail
 self=$(readlink -f "$0")
 

@@ -1,10 +1,11 @@
-/* libdwstuck.so, for LD_PRELOAD: trouble on demand, by what stands in the folder $DW_STUCK.
+/* libdwstuck.so, for LD_PRELOAD: blocks a daemon on demand. These entries in the directory $DW_STUCK control it:
  *
- * - disk, a named pipe: a sync sits in the kernel, with a mutex held that replication's loop wants, until the pipe is
- *   opened and gone
- * - replay: likewise who unpacks a block of the log
- * - listen: likewise who opens a port
- * - deadlock, a file: that loop waits for a mutex that it holds itself, and a start does not get its second port
+ * - disk (a named pipe): a sync blocks in the kernel until the pipe is opened and removed. It holds a mutex that the
+ *   replication loop needs.
+ * - replay (a named pipe): decompressing a log block blocks in the same way.
+ * - listen (a named pipe): opening a port blocks in the same way.
+ * - deadlock (a file): the replication loop waits for a mutex that it already holds, and a starting node never opens
+ *   its second port.
  */
 #include <dlfcn.h>
 #include <fcntl.h>
