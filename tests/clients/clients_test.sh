@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Redis clients as people have them, each with its defaults, against a real primary that is killed and comes back under
-# them: node-redis and ioredis (from npm, in the versions of package.json), redis-py, hiredis, redis-cli in both protocols.
+# Runs common Redis clients with their default settings against a primary that is killed and restarted while they are
+# connected: node-redis and ioredis (the npm versions in package.json), redis-py, hiredis, and redis-cli with RESP2 and RESP3.
 # usage: clients_test.sh SOURCE_DIR BUILD_DIR
 set -euo pipefail
 here=$1/tests/clients

@@ -1,5 +1,5 @@
-"""A real etcd with TLS, client certificates and users: a node gets its lease, keeps it when its token has become none, and each way
-to get it wrong is a sentence.
+"""Tests a node against a real etcd with TLS, client certificates and users. The node must acquire its lease and keep it when its
+token becomes invalid, and each configuration mistake must produce a clear error.
 
 usage: etcd_secure.py SOURCE_DIR BUILD_DIR
 """
@@ -81,15 +81,15 @@ def mistakes_are_sentences(d, etcd, good):
         code, said = call(f"{BUILD}/dabbawal", "pause", *(w for k, v in options.items() if v for w in (k, v)), env=env)
         assert expected in said and (code == 0) == ("is paused" in expected) and "pass\" word" not in said, (changed, code, said)
 
-    pause("its certificate must be of --coordinator-ca", c_ca=f"{d}/other/ca.crt")
+    pause("etcd's certificate must be signed by --coordinator-ca", c_ca=f"{d}/other/ca.crt")
     pause("localhost", c=f"etcds://localhost:{etcd.port}")
     pause(f"etcd at {HOST}:{etcd.port}: ", c_cert=None, c_key=None)
     pause("common name", c_cert=f"{d}/certs/node-etcd/tls.crt", c_key=f"{d}/certs/node-etcd/tls.key")
-    pause("if it speaks no TLS, write etcd://", c=f"etcds://{HOST}:{etcd.plain_port}")
-    pause("if it speaks TLS, write etcds://", c=f"etcd://{HOST}:{etcd.port}", c_ca=None, c_cert=None, c_key=None)
-    pause("--coordinator-ca is for TLS", c=f"etcd://{HOST}:{etcd.plain_port}")
-    pause("wants a user and a password", c_user=None, c_password_file=None)
-    pause("does not let user dw in", c_password_file=write(f"{d}/wrong", "wrong\n"))
+    pause("if etcd does not use TLS, write etcd://", c=f"etcds://{HOST}:{etcd.plain_port}")
+    pause("if etcd uses TLS, write etcds://", c=f"etcd://{HOST}:{etcd.port}", c_ca=None, c_cert=None, c_key=None)
+    pause("--coordinator-ca requires TLS", c=f"etcd://{HOST}:{etcd.plain_port}")
+    pause("requires a user and a password", c_user=None, c_password_file=None)
+    pause("refused the login of user dw", c_password_file=write(f"{d}/wrong", "wrong\n"))
     pause("needs a password", c_password_file=None)
     assert "kvs" not in etcd.post("kv/range", key=base64.b64encode(b"/dabbawal/c/pause").decode())
     pause("is paused", c_password_file=None, env={"DABBAWAL_COORDINATOR_PASSWORD": PASSWORD})

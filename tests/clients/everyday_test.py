@@ -1,7 +1,9 @@
-"""What people use Redis for every day, with the tools that they use, through one failover.
+"""Runs common Redis libraries for sessions, caches, locks and rate limits through one failover.
 
-Three nodes with etcd stand behind docs/examples/haproxy.cfg, so each tool has one address, as with a Redis. Each does half of its job, the primary is
-killed, and it does the other half. Those from npm are in everyday.js. usage: everyday_test.py SOURCE_DIR BUILD_DIR
+Three nodes with etcd run behind docs/examples/haproxy.cfg, so each library has a single address, as with Redis. Each job does half
+of its work, the primary is killed, and the job does the other half. The jobs for npm packages are in everyday.js.
+
+usage: everyday_test.py SOURCE_DIR BUILD_DIR
 """
 
 import os

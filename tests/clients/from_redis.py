@@ -1,4 +1,4 @@
-"""The ways of docs/guides/from-redis.md, from a real Redis: afterwards a node has its strings, in their databases, with their deadlines.
+"""Migrates data from a real Redis with each method in docs/guides/from-redis.md, and compares keys, databases and expiry times.
 
 usage: from_redis.py SOURCE_DIR BUILD_DIR
 """
@@ -116,7 +116,7 @@ def one_file_with_a_cut_tail():
 
     await_("a timestamp", lambda: say(REDIS, "INCR n") and b"#TS:" in joined())
     whole = joined()
-    for tail, warning in ((encode("SET cut off")[:-4], "is cut off"), (encode("MULTI", "SET cut off"), "has no EXEC")):
+    for tail, warning in ((encode("SET cut off")[:-4], "ends in the middle of this command"), (encode("MULTI", "SET cut off"), "has no EXEC")):
         assert warning in load("-", stdin=whole + tail, code=1)
         assert_equal()
 

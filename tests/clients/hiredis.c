@@ -1,4 +1,4 @@
-/* hiredis as Debian has it. usage: hiredis PORT */
+/* Tests Debian's build of hiredis. usage: hiredis PORT */
 #include <hiredis/hiredis.h>
 #include <stdio.h>
 #include <stdlib.h>

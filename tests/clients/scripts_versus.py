@@ -1,6 +1,6 @@
-"""The same scripts to Redis and to a node, in RESP2 and RESP3: the same replies and errors, byte for byte.
+"""Sends the same scripts to Redis and to a node, in RESP2 and RESP3, and compares the replies and errors byte for byte.
 
-Each line of scripts.txt is one. Random patterns try our matcher against Lua's own, which Redis has.
+Each line of scripts.txt is one script. Random patterns compare our pattern matcher with Lua's own, which Redis uses.
 usage: scripts_versus.py SOURCE_DIR BUILD_DIR [PATTERNS]
 """
 

@@ -1,5 +1,5 @@
-"""Clients as people have them, against two nodes with TLS and users: redis-cli, curl, node-redis, ioredis with Sentinel (secure.js), and
-the command line. Whoever is refused is told, the node's log has a sentence, and nothing is served.
+"""Tests redis-cli, curl, node-redis, ioredis with Sentinel (secure.js) and the dabbawal command against two nodes with TLS and
+users. A rejected client must get an error and no data, and the node must log the reason.
 
 usage: secure_test.py SOURCE_DIR BUILD_DIR
 """
@@ -108,7 +108,7 @@ def first_users_come_by_the_local_socket(primary, follower):
     await_("the users at the follower", lambda: "expired" in follower.admin("ACL", "LIST"))
     says(run(TOOL, "status", primary.data), "primary", "exit 0")
     says(run(TOOL, "checksum", f"{primary.data}/admin.sock"), "exit 0")
-    says(run(TOOL, "status", "./certs"), "nobody listens at ./certs/admin.sock", "exit 1")
+    says(run(TOOL, "status", "./certs"), "no node is listening at ./certs/admin.sock", "exit 1")
 
 
 def redis_cli_logs_in(node):
@@ -126,7 +126,7 @@ def curl_logs_in(node):
         says(node.curl(page, "-u", "watch:watch secret"), "status 200")
     says(node.curl("/status", holder="certs/client-watch"), '"role"', "status 200")
     says(node.curl("/status", "-u", "watch:wrong", holder="certs/client-watch"), "wrong user or password", "status 401")
-    says(node.curl("/status", "-u", "app:app secret"), "lacks the right monitor", "status 403")
+    says(node.curl("/status", "-u", "app:app secret"), "does not have the monitor permission", "status 403")
     says(node.curl("/status", holder="certs/node-n2"), "status 401")
     says(node.curl("/status", "-u", "watch secret:watch"), "status 401")  # the wrong way round
     await_("both refusals on record", lambda: len(on_record(node, "log-in-refused", "http")) == 2)
@@ -134,7 +134,7 @@ def curl_logs_in(node):
 
 
 def bad_certificates_are_sentences(node):
-    for holder, logged, told in (("stranger/client-admin", "authority", "does not trust the authority"),
+    for holder, logged, told in (("stranger/client-admin", "CA that is not trusted", "does not trust the CA"),
                                  ("neighbour/client-admin", "is for cluster d", "is for cluster c"),
                                  ("certs/client-expired", "expired", "it has expired"),
                                  ("certs/client-revoked", "revoked", "it is revoked")):
@@ -148,7 +148,7 @@ def bad_certificates_are_sentences(node):
     await_("refusals on record", lambda: on_record(node, "tls-refused", "resp"))
     for e in on_record(node, "tls-refused", "resp"):  # else no two are alike, and one client that tries on leaves room for no other
         assert HOST in e["why"] and f"{HOST}:" not in e["why"], e
-    says(run(TOOL, "status", node.resp, "--tls-ca", "stranger/ca.crt"), "authority", "exit 1")
+    says(run(TOOL, "status", node.resp, "--tls-ca", "stranger/ca.crt"), "CA that is not trusted", "exit 1")
     says(run(TOOL, "status", f"localhost:{node.resp}", "--tls-dir", "certs/client-admin"), "certificate", "localhost", "exit 1")
 
 
@@ -162,9 +162,9 @@ def plain_and_tls_do_not_mix(p, node):
     assert not os.path.exists("plain/admin.sock")
     for name, port in ("RESP", "resp"), ("HTTP", "http"):
         says(run(TOOL, "status", getattr(node, port)), "this port wants TLS", "--tls-ca", "exit 1")
-        says(run(TOOL, "status", getattr(plain, port), "--tls-ca", "certs/ca.crt"), "does not speak TLS", "exit 1")
-        says("".join(line for line in read("plain.log").splitlines() if f" {name}: " in line), "speaks TLS to a port that has none")
-    node.logs("sent plain bytes to a port that wants TLS")
+        says(run(TOOL, "status", getattr(plain, port), "--tls-ca", "certs/ca.crt"), "does not use TLS", "exit 1")
+        says("".join(line for line in read("plain.log").splitlines() if f" {name}: " in line), "TLS is not enabled on this port")
+    node.logs("sent unencrypted data to a port that requires TLS")
 
 
 def typed(password, *command):
@@ -176,7 +176,7 @@ def typed(password, *command):
     try:
         while select.select([terminal], [], [], PATIENCE_S)[0] and (more := os.read(terminal, 4096)):
             shown += more
-            if shown.endswith(b"Password of watch: "):
+            if shown.endswith(b"Password for watch: "):
                 os.write(terminal, password + b"\n")
     except OSError:
         pass  # it has ended
@@ -195,7 +195,7 @@ def the_command_line_logs_in(node):
         says(run(TOOL, "status", port, env={"DABBAWAL_TLS_DIR": "certs/client-watch"}), "primary", "exit 0")
     says(run(TOOL, "status", node.resp, *ca, "--user", "app", "--password-file", "password"), "WRONGPASS", "exit 1")
     says(run(TOOL, "status", node.resp, *ca, "--user", "watch"), "no terminal", "exit 1")
-    says(run(TOOL, "status", node.resp, *ca, "--password=x"), "a password is no argument", "exit 2")
+    says(run(TOOL, "status", node.resp, *ca, "--password=x"), "a password cannot be given as an argument", "exit 2")
     shown = typed(b"watch secret", TOOL, "status", str(node.resp), *ca, "--user", "watch")
     assert "primary" in shown and "secret" not in shown, shown
     records = "".join(f"load:{i}\t{i:0500}\n" for i in range(5000))
@@ -238,7 +238,7 @@ def a_stopping_primary_hands_over(primary, follower):
     assert primary.process.wait(PATIENCE_S) == 0 and not os.path.exists(f"{primary.data}/admin.sock")
     log = read(f"{primary.name}.log")  # on a busy machine the time for it may be over, but it must not be turned away
     failures = [line for line in log.splitlines() if "has not taken over" in line]
-    assert not any(word in line for line in failures for word in ("NOAUTH", "NOPERM", "wants TLS", "certificate")), failures
+    assert not any(word in line for line in failures for word in ("NOAUTH", "NOPERM", "wants TLS", "requires TLS", "certificate")), failures
     print("handover:", "has taken over" in log)
     await_("the next primary", lambda: "status 200" in follower.curl("/primary"))
 

@@ -1,4 +1,4 @@
-// What both node clients' tests need of the script that runs them.
+// Helpers for the Node.js tests, including the restart handshake with the script that runs them.
 'use strict';
 const { once } = require('node:events');
 

@@ -1,5 +1,7 @@
-"""The steps of docs/operations/security/tls.md with real daemons: a cluster goes from plain links to required TLS while a client writes, and loses
-no write. Then what operators do afterwards: revoke, replace a node, repair a log. usage: tls_change_over.py SOURCE_DIR BUILD_DIR
+"""Follows docs/operations/security/tls.md with real daemons: a cluster moves from unencrypted connections to required TLS while a
+client writes, and must lose no write. The test then revokes a certificate, replaces a node and repairs a log.
+
+usage: tls_change_over.py SOURCE_DIR BUILD_DIR
 """
 
 import glob
@@ -117,7 +119,7 @@ class Test(Processes):
             self.tool("certs", "node", name, HOST, "--dir", self.certs)
         self.restart_all("optional")
         for n in self.nodes:
-            await_("no plain link is left", lambda n=n: "; 0 links without it" in self.tool("status", f"{HOST}:{n['resp']}"))
+            await_("no plain link is left", lambda n=n: "; 0 unencrypted node connections" in self.tool("status", f"{HOST}:{n['resp']}"))
         with urllib.request.urlopen(f"http://{HOST}:{self.nodes[0]['http']}/metrics", timeout=PATIENCE_S) as page:
             metrics = page.read()
         assert re.search(rb"^dabbawal_tls_certificate_left_seconds\S+ \d{7,}$", metrics, re.M), metrics
@@ -160,8 +162,8 @@ class Test(Processes):
             f.seek(8192)
             f.write(b"rot" * 100)
         words = ("wal", "repair", n["data"], "--from", f"{HOST}:{primary['listen']}")
-        assert "sent plain bytes to a port that wants TLS" in self.tool(*words, ok=False)
-        assert "lacks the right to follow" in self.tool(*words, "--tls-dir", f"{self.certs}/client-reader", ok=False)
+        assert "sent unencrypted data to a port that requires TLS" in self.tool(*words, ok=False)
+        assert "does not have the replicate permission" in self.tool(*words, "--tls-dir", f"{self.certs}/client-reader", ok=False)
         assert "1 damaged segments repaired, 0 left" in self.tool(*words, "--tls-dir", f"{self.certs}/node-{n['name']}")
         self.tool("wal", "verify", n["data"])
 

@@ -1,9 +1,10 @@
-"""Users at real daemons: ACL's answers beside a real Redis's; the command line; kill -9, a failover, and the crowd that comes back;
-a follower with a client's certificate.
+"""Tests users with real daemons: ACL replies compared with those of Redis, the `dabbawal user` command, kill -9, a failover after
+which many clients reconnect at once, and a follower that has a client certificate.
 
 usage: users_test.py SOURCE_DIR BIN_DIR [--connections N] [--users N] [--older-bin DIR]
-With --older-bin it runs only one case: the programs of a release without command rules follow this one and are promoted.
-It prints how long the crowd took, at a node that has proven no password yet: --connections 10000 --users 10.
+With --older-bin it runs only one case: a node of a release without command rules follows this release and is promoted.
+The test prints how long the clients took to reconnect to a node that has not verified any password yet. To measure that under
+load, use --connections 10000 --users 10.
 """
 
 import argparse
@@ -184,17 +185,17 @@ def tool(*words, code=0, says="", **variables):
 
 def by_the_command_line(processes, node):
     at = node.address
-    tool("user", "add", at, "shop", "read", code=1, says="has to be an administrator", USER="", PASSWORD="", NEW_PASSWORD="x")
+    tool("user", "add", at, "shop", "read", code=1, says="must be an enabled administrator", USER="", PASSWORD="", NEW_PASSWORD="x")
     tool("user", "add", at, "root", "all", USER="", PASSWORD="", NEW_PASSWORD="root's password")
     tool("user", "list", at, code=1, says="NOAUTH", USER="", PASSWORD="")
     with open(f"{processes.dir}/password", "w") as f:
         f.write("first\n")
     tool("user", "add", at, "shop", "read,write", "--keys", "shop:*", "--new-password-file", f.name)
     tool("user", "add", at, "shop", "--no-password", code=1, says="already")
-    tool("user", "add", at, "other", code=2, says="no new password")
+    tool("user", "add", at, "other", code=2, says="cannot read the new password")
     tool("user", "grant", at, "shpo", "read", code=1, says="there is no user shpo")
-    tool("user", "grant", at, "shop", "reed", code=2, says="is no right")
-    tool("user", "grant", at, "shop", "monitor", "--keys", "a", code=2, says="go with")
+    tool("user", "grant", at, "shop", "reed", code=2, says="is not a permission")
+    tool("user", "grant", at, "shop", "monitor", "--keys", "a", code=2, says="require the read or write permission")
     tool("user", "grant", at, "shop", "read,monitor", "--keys", "price:*", "--channels", "news")
     tool("user", "revoke", at, "shop", "read", "--keys", "shop:1", code=1, says="no such pattern")
     tool("user", "revoke", at, "shop", "write", "--keys", "shop:*")
@@ -217,7 +218,7 @@ def by_the_command_line(processes, node):
     expect("the old password", node.ask("shop", "first", "PING")[:10], b"-WRONGPASS")
     tool("user", "add", at, "gone", "--no-password")
     tool("user", "delete", at, "gone")
-    tool("user", "delete", at, "root", code=1, says="no administrator")
+    tool("user", "delete", at, "root", code=1, says="no enabled administrator")
 
 
 def crowd(port):
@@ -315,7 +316,7 @@ def with_a_clients_certificate(processes):
     primary.start(None, f"--tls-dir={certs}/node-one", "--tls=optional")
     copy = processes.run("copy", f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{primary.listen}", f"--data={processes.dir}/copy",
                          f"--tls-dir={certs}/client-copy")
-    await_("the refusal", lambda: log_has(primary, "lacks the right to follow"))
+    await_("the refusal", lambda: log_has(primary, "does not have the replicate permission"))
     tool("user", "grant", primary.address, "copy", "replicate")
     await_("the follower", lambda: b"connected_slaves:1" in primary.ask("root", "any", "INFO"))
     tool("user", "revoke", primary.address, "copy", "replicate")

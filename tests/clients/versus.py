@@ -1,11 +1,13 @@
-"""The same random commands to Redis and to a node: every reply is the same, byte for byte, but for times.
+"""Sends the same random commands to Redis and to a node. Apart from times, the replies must be identical byte for byte.
 
-Each seed is a sequence of its own: string, key and transaction commands of two connections over a few keys, in RESP2 or RESP3, one by one or
-pipelined, with wrong arguments among them. Half of them have deadlines and several databases. What docs/reference/commands.md says to differ is left out:
-WATCH together with a flush, keys without a byte, values beyond 64 MiB.
+Each seed generates a sequence of string, key and transaction commands from two connections over a few keys, in RESP2 or RESP3, one
+at a time or pipelined, some with invalid arguments. Half of the sequences use TTLs and several databases. The differences that
+docs/reference/commands.md documents are left out: WATCH together with a flush, empty keys, and values over 64 MiB.
 
-Two servers are never asked at the same moment. So deadlines are long past or far away, those from now are whole STEPs, of which no two are equal,
-and only a time in a reply may differ, by less than half a STEP. Keys that do run out are given a millisecond, and both servers are waited for.
+The two servers never receive a command at the same moment. Expiry times are therefore far in the past or the future, relative TTLs
+are distinct multiples of STEP, and a time in a reply may differ by less than half a STEP. A key that is meant to expire gets a TTL
+of one millisecond, and the test waits until it has expired on both servers.
+
 usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES]
 """
 

@@ -1,4 +1,7 @@
-"""A daemon that was built without Lua says so, and serves all else. usage: without_lua.py SOURCE_DIR BUILD_DIR (subproject_test.sh)"""
+"""Checks that a daemon built without Lua rejects scripts with a clear error and still serves other commands.
+
+usage: without_lua.py SOURCE_DIR BUILD_DIR (run by subproject_test.sh)
+"""
 
 import sys
 

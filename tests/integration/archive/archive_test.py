@@ -1,9 +1,9 @@
-"""Three daemons with one archive: the archiver is killed, the primary is lost, the archive is away until there is a gap, and at
-last every node is killed at once. Then restores show what the archive has.
+"""Three daemons share one archive. The test kills the archiving node, fails over, makes the archive unavailable until it has a
+gap, and finally kills all nodes at once. It then restores from the archive to check its contents.
 
 usage: archive_test.py SOURCE_DIR BUILD_DIR [--real-time]
 
---real-time: with the default interval, and the 10 s that docs/concepts/guarantees.md promises are checked. That needs a quiet machine.
+--real-time uses the default archive interval and checks the 10 s limit in docs/concepts/guarantees.md. It needs an idle machine.
 """
 
 import json

@@ -1,5 +1,7 @@
-"""Three daemons that archive go through a random history of writes, failovers, crashes, outages of the archive and backups.
-Then a restore to each of 20 random points equals the model. Before that, the commands as an operator meets them.
+"""Tests backup and restore with real daemons.
+
+The first cases run the commands as an operator would. Then three archiving daemons go through a random sequence of writes,
+failovers, crashes, archive outages and backups, and restores to 20 random points are compared with a model.
 
 usage: backups.py SOURCE_DIR BUILD_DIR [SEED [EVENTS]]
 """
@@ -85,17 +87,17 @@ def commands(p):
     slow.kill()
     await_("the node to drop the checkpoint", lambda: not os.listdir(f"{data}/checkpoints"))
     assert "no base" in tool("restore", url, back, code=1)
-    assert "base of LSN 3" in tool("backup", url, "--from", port)
+    assert "base backup of LSN 3" in tool("backup", url, "--from", port)
     assert "no new base" in tool("backup", url, "--from", port)
     assert not list(pathlib.Path(p.dir).glob("bases/*/unfinished/*"))
     assert "Z for UTC" in tool("restore", url, back, "--to-time", "2026-12-19T14:05:00", code=2)
     assert "would stop at LSN 3" in tool("restore", url, back, "--dry-run")
     assert not os.path.exists(back)
-    assert "left as it is" in tool("restore", url, data, code=2)
+    assert "already holds a node's data. Nothing was changed" in tool("restore", url, data, code=2)
     assert tool("checksum", port).split()[2] in tool("archive", "drill", url, "--temp", p.dir, "--data", data)
     assert not list(pathlib.Path(p.dir).glob("dabbawal-restore-*"))
 
-    assert "time stands" in tool("restore", url, back)
+    assert "key expiry is frozen" in tool("restore", url, back)
     _, restored = start_alone(p, back)
     before = say(restored, "PTTL session")
     assert tool("checksum", restored) == tool("checksum", port)
@@ -105,9 +107,9 @@ def commands(p):
 
     say(port, "SET paid 200")
     tool("backup", url, "--from", port)
-    assert "can't be had: between" in tool("backups", url)
-    assert "would be removed: 1 bases" in tool("backups", url, "--keep", "0d", "--dry-run")
-    assert tool("backups", url, "--keep", "0d").count("base of LSN") == 1
+    assert "not restorable: between" in tool("backups", url)
+    assert "would be removed: 1 base backups" in tool("backups", url, "--keep", "0d", "--dry-run")
+    assert tool("backups", url, "--keep", "0d").count("base backup of LSN") == 1
     piece = max(pathlib.Path(p.dir).glob("bases/*/pieces/*/*"), key=lambda f: f.stat().st_size)
     piece.write_bytes(b"x" + piece.read_bytes()[1:])
     assert "\nsound: " in tool("archive", "verify", url)
@@ -117,7 +119,7 @@ def commands(p):
     assert len(drills) == 2 and "passed in" in drills[0] and piece.name in drills[1], drills
     tool("audit", "verify", f"{data}/audit.log")
     tool("backup", url, "--from", restored)
-    assert tool("restore", url, "--dry-run", code=2).count("--cluster") == 2
+    assert len(re.findall(r"^  --cluster [0-9a-f]{32}$", tool("restore", url, "--dry-run", code=2), re.M)) == 2
 
 
 def over_tls(p):
@@ -131,8 +133,8 @@ def over_tls(p):
     tool("user", "add", data, "shop", "read,write", "--no-password")
     assert "NOPERM" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
     assert not os.path.exists(f"{p.dir}/bases")
-    assert "base of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
-    assert "as the backup noted" in tool("archive", "drill", url, "--temp", p.dir)
+    assert "base backup of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
+    assert "which matches its manifest" in tool("archive", "drill", url, "--temp", p.dir)
     audit = pathlib.Path(f"{data}/audit.log")  # a thread of its own writes it
     await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', audit.read_text(), re.I))
 
@@ -253,7 +255,7 @@ class Cluster:
         del self.log[shared:]
         self.write()
         self.await_archive()
-        assert f"left behind: LSN {shared} to" in self.plan()
+        assert f"not restored: LSN {shared} to" in self.plan()
         assert tool("restore", self.url, "--dry-run", "--to-lsn", shared, code=2).count("--epoch") == 3
         self.start(old)
 
@@ -265,7 +267,7 @@ class Cluster:
         self.await_followers()
         said = tool("backup", self.url, "--from", self.rng.choice(self.resp), "--max-replay", 0, "--keep", "1d",
                     code=1 if self.away else 0)
-        assert self.away or "removed: 0 bases" in said, said
+        assert self.away or "removed: 0 base backups" in said, said
 
 
 def random_history(p):
@@ -287,13 +289,13 @@ def random_history(p):
     for option, value, lsn, epoch, data in c.left_behind[:2] + rng.sample(c.points, min(18, len(c.points))):
         arguments = ["restore", c.url, f"{p.dir}/restored", option, value]
         said = tool(*arguments, code=None)
-        asked += "histories fit" in said
-        if "histories fit" in said or (option, value, lsn, epoch, data) in c.left_behind:
+        asked += "timelines match" in said
+        if "timelines match" in said or (option, value, lsn, epoch, data) in c.left_behind:
             said = tool(*arguments, "--epoch", epoch)
         assert re.search(f"^stopped at LSN {lsn} of epoch {epoch},", said, re.M), (SEED, arguments, lsn, epoch, said)
         assert contents(p, f"{p.dir}/restored") == data, (SEED, arguments)
     print(f"seed {SEED}: {EVENTS} events; each restore equals the model, {asked} asked for the history")
-    assert "can't be had: between" not in tool("backups", c.url)
+    assert "not restorable: between" not in tool("backups", c.url)
 
     c.start(c.primary)
     os.mkdir(f"{p.dir}/away")

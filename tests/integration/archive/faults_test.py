@@ -247,7 +247,7 @@ def printed_times_select_their_commit(processes, store):
     assert dumped in tool("restore", URL, "--dry-run", "--to-lsn", 3)
     tool("hold", follower.resp, "--at", dumped, "--now")
     await_("the hold", lambda: follower.status()["applied_lsn"] == 3)
-    assert f"shows LSN 3 of {dumped}" in tool("status", follower.resp)
+    assert f"has applied up to LSN 3 (committed {dumped})" in tool("status", follower.resp)
 
 
 def cold_objects_are_unavailable_until_a_copy_is_ready(processes, store):
@@ -398,10 +398,10 @@ def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(proces
     assert "is damaged" in tool("backups", URL, "--keep", "0d", code=4)
     store.objects[chunk], store.denies = intact, denies
     assert set(store.objects) == everything and restored(processes, "--to-lsn", 1) == 1
-    assert "unreadable: " in tool("archive", "verify", URL, code=4) and "allows nothing" in tool("backups", URL)
+    assert "unreadable: " in tool("archive", "verify", URL, code=4) and "    cannot be restored: " in tool("backups", URL)
     assert "no new base" not in tool("backup", URL, "--from", node.resp)
     store.cold = older
-    assert "removed: 2 bases" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
+    assert "removed: 2 base backups" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
 
 
 def failing_maintenance_is_reported_until_it_works(processes, store):
@@ -410,7 +410,7 @@ def failing_maintenance_is_reported_until_it_works(processes, store):
     node.archive()
     await_("the problem", lambda: "archive-maintenance" in node.problems())
     for _ in range(4):  # also in the pauses between attempts
-        assert "making a base" in node.status()["archive"]["maintenance_error"]
+        assert "cannot make a base backup" in node.status()["archive"]["maintenance_error"]
         store.await_checks(1)
     store.denies = lambda method, key: method == "DELETE" and "/log/" in key
     await_("the base backup", lambda: not node.problems())

@@ -1,5 +1,5 @@
-/* dw_options.archive in a program: the threads, closing, and what is refused. Daemons do more in
- * tests/integration/archive. */
+/* Tests dw_options.archive in an embedding program: the archiver's threads, closing, and invalid options. The Python
+ * tests in this folder cover archiving with daemons. */
 #include <stdio.h>
 
 #include "replication/archive/backup/backup_list.h"

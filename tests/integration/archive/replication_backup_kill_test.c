@@ -1,5 +1,6 @@
-/* kill -9 before each step of a backup and of a restore that renames a file, or syncs or removes a folder: what is left
- * passes for whole only if it is, and the same call then succeeds. The victim is this program, started anew. */
+/* Kills a backup or a restore with SIGKILL before each step that renames a file, or syncs or removes a directory. An
+ * incomplete result must never look complete, and repeating the call must succeed. The killed process is a second
+ * instance of this program. */
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>

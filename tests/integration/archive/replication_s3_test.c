@@ -1,4 +1,4 @@
-/* s3:// against OpenStack Swift, and against a server that answers as stores do on bad days. */
+/* Tests the s3:// bucket against OpenStack Swift, and against a mock server that returns errors and invalid replies. */
 #include "replication/archive/bucket/s3/aws_process.h"
 #include "replication/archive/bucket/bucket.h"
 #include "replication/archive/bucket/s3/s3_settings.h"
@@ -236,7 +236,7 @@ START_TEST(empty_and_broken_pages_do_not_end_a_listing) {
       strstr(mock.heads[2], "GET /pay?continuation-token=t%2B1%3D&encoding-type=url&list-type=2&prefix=p%2F "));
   ANSWERS(1, PAGE(KEY("a"), "t"), PAGE("", "t"), PAGE(KEY("b"), "t"), LAST_PAGE(KEY("a")));
   GIVES(list("", NULL), DW_IO);
-  SAYS("do not come to an end");
+  SAYS("keeps returning pages without making progress");
   GIVES(list("", NULL), DW_IO);
   SAYS("out of order");
 }

@@ -1,4 +1,4 @@
-"""Real daemons with an archive in a real S3 server, over TLS: the log, a follower that reads it, backup, verify, restore.
+"""Tests archiving, catching up from the archive, backup, verify and restore against a real S3 server over TLS.
 
 usage: s3_archive_test.py SOURCE_DIR BUILD_DIR
 """

@@ -85,7 +85,7 @@ class Node:
 
     def assert_no_archive_trouble(self):
         with open(self.log) as log:
-            trouble = [line for line in log if "tried again" in line or "can't be archived" in line]
+            trouble = [line for line in log if "will retry" in line or "cannot archive the log" in line]
         assert not trouble and not self.status()["archive"].get("last_error"), trouble
 
 
@@ -175,7 +175,7 @@ def remove_broken_backups(store, node):
     assert "no base backup" in tool(*remove, first + 1000, code=1)
     store.ok("DELETE", store.chunk_of(first))
     assert "--allow-last" in tool(*remove, first, code=2)
-    assert "would be removed: 1 bases" in tool(*remove, first, "--allow-last", "--dry-run")
+    assert "would be removed: 1 base backups" in tool(*remove, first, "--allow-last", "--dry-run")
 
     # A backup with a flipped bit is broken too, and does not count as a replacement.
     flipped = node.back_up()
@@ -186,9 +186,9 @@ def remove_broken_backups(store, node):
     good = node.back_up()
     advised = re.search(r"remove-backup URL (\S+)`", tool("backups", URL, "--keep", "7d", code=4))[1]
     before = store.latest("Version", "/pieces/"), store.latest("Version", "/base/")
-    assert "would be removed: 1 bases" in tool(*remove, advised, "--dry-run")
+    assert "would be removed: 1 base backups" in tool(*remove, advised, "--dry-run")
     assert before == (store.latest("Version", "/pieces/"), store.latest("Version", "/base/"))
-    assert "removed: 1 bases" in tool(*remove, advised)
+    assert "removed: 1 base backups" in tool(*remove, advised)
     assert "is damaged" in tool(*remove, flipped)
     assert not store.latest("Version", chunk)
 
@@ -240,7 +240,7 @@ def with_minio(processes):
     node.write()
 
     said = tool("backup", URL, "--from", node.resp, "--keep", "0d")
-    assert "removed: 1 bases" in said and "no space was freed" in said, said
+    assert "removed: 1 base backups" in said and "no space was freed" in said, said
     tool("archive", "verify", URL, "--all-bytes")
     node.assert_no_archive_trouble()
     node.kill()
@@ -354,7 +354,7 @@ def with_write_once(processes):
 
     everything = set(objects)
     said = tool("backups", URL, "--keep", "0d")
-    assert "removed: 0 bases (0 B), 0 objects of log (0 B)" in said and "still locked" in said, said
+    assert "removed: 0 base backups (0 B), 0 log objects (0 B)" in said and "still locked" in said, said
     WriteOnce.expired |= keys("/pieces/")  # their locks expire before their manifests' locks
     tool("backups", URL, "--keep", "0d")
     assert "locked" in tool("archive", "remove-backup", URL, min(keys("/base/")), "--allow-intact", code=3)
@@ -370,7 +370,7 @@ def with_write_once(processes):
     log_before = keys("/log/")
     said = tool("backups", URL, "--keep", "0d")
     gone = len(log_before - keys("/log/"))
-    assert gone and "removed: 2 bases" in said and f" {gone} objects of log" in said, said
+    assert gone and "removed: 2 base backups" in said and f" {gone} log objects" in said, said
     objects["pay/" + "5" * 32 + "/"] = b""  # a console's marker of an empty directory is not a cluster
     tool("archive", "verify", URL, "--all-bytes")
     restore(processes, now)

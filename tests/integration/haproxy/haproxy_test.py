@@ -1,7 +1,9 @@
-"""docs/examples/haproxy.cfg as it stands, ports apart, between clients and three nodes with etcd.
+"""Tests docs/examples/haproxy.cfg, with only its ports changed, in front of three nodes that use etcd.
 
-Writes reach the primary and reads a follower; both go on after the primary was told to stop, and after a kill -9, and no
-client is held up by a node that is gone. usage: haproxy_test.py SOURCE_DIR BUILD_DIR
+Writes must reach the primary and reads a follower. Both must resume after the primary is stopped and after it is killed, and a
+dead node must not delay any client.
+
+usage: haproxy_test.py SOURCE_DIR BUILD_DIR
 """
 
 import signal

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/backup/copying.md as they stand there, under writes, and what a copy then knows of itself."""
+"""Runs the commands in docs/operations/backup/copying.md while a client writes, and checks that a node detects a copied directory."""
 
 import os
 import re
@@ -89,7 +89,7 @@ def a_copy_says_so_and_beside_its_running_original_becomes_a_node_of_its_own(p, 
         says(dabbawal("status", copy.resp), "COPY", os.path.realpath(f.dir))
         assert copy.metric("directory_is_copy") == [1]
         copy.end()
-    says(copy.log(), "which is still there", "dabbawal new-identity")
+    says(copy.log(), "which is still on this machine", "dabbawal new-identity")
     assert f.start().status()["copy_of"] == ""
     status = copy.start().status()
     assert status["node_id"] != node_id and status["copy_of"] == "", status

@@ -1,4 +1,7 @@
-"""docs/operations/backup/delayed-follower.md with real daemons and kill -9. Where time must not matter the delay is an hour."""
+"""Tests docs/operations/backup/delayed-follower.md with real daemons and kill -9.
+
+Cases that must not depend on timing use a delay of one hour.
+"""
 
 import datetime
 import glob
@@ -65,17 +68,17 @@ def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
     await_("ready", lambda: f.page("/readyz").startswith("200"))
     status = f.status()
     assert (status["applied_lsn"], status["problems"], f.redis.get("k")) == (0, [], None), status
-    says(f.page("/replica"), "503", "lags on purpose")
+    says(f.page("/replica"), "503", "this is a delayed follower")
     assert f.redis.info("replication")["master_last_io_seconds_ago"] >= 0
     assert f.redis.info("replication")["slave_priority"] == 0
     assert (f.metric("apply_delay_seconds"), f.metric("hold")) == ([3600], [0])
     await_("the primary knows it", lambda: p.metric("follower_delayed") == [1])
-    says(dabbawal("status", f.resp), "lags by 1 h on purpose; shows LSN 0")
-    says(dabbawal("status", p.resp), f"follower {status['node_id']} lags on purpose")
+    says(dabbawal("status", f.resp), "delayed by 1 h; has applied up to LSN 0")
+    says(dabbawal("status", p.resp), f"follower {HOST}:{f.listen} is a delayed follower")
     for level in ("STRONG",), ("BOUNDED", 86400000):
         client = f.client()
         client.execute_command("DW.READ", *level)
-        says(refusal(client, "GET", "k"), "lags on purpose")
+        says(refusal(client, "GET", "k"), "this node is a delayed follower")
     follow(other, p)
     for asked in p, other:
         await_("three members", lambda asked=asked: len(asked.status()["members"]) == 3)
@@ -92,7 +95,7 @@ def it_does_not_go_looking_for_a_primary(p, relay, f):
     await_("its data is confirmed", lambda: f.status()["staleness_ms"] is not None)
     f.await_lsn("commit_lsn", p.set("k", "v"))
     await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 4000)
-    if "silent for" not in p.log() + f.log() + relay.log():  # else the machine has stood still, and it was lost indeed
+    if "received nothing from" not in p.log() + f.log() + relay.log():  # else the machine has stood still, and it was lost indeed
         assert "the primary of epoch" not in f.log()
 
 
@@ -103,7 +106,7 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
     mistake = inside_a_block(p) + 1
     end = write(p, [("last", "v")])
     f.await_lsn("commit_lsn", end)
-    says(dabbawal("hold", f.resp, "--before", mistake), f"on its way to a hold at LSN {mistake - 1}")
+    says(dabbawal("hold", f.resp, "--before", mistake), f"replay will be held at LSN {mistake - 1}")
     says(dabbawal("hold", f.resp, "--before", mistake, "--now"), f"HELD at LSN {mistake - 1}")
     for _ in range(2):
         assert f.redis.dbsize() == f.status()["applied_lsn"] == mistake - 1
@@ -111,7 +114,7 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
         assert (f.metric("hold"), f.metric("hold_reached")) == ([1], [1])
         f.end(kill=True)
         f.start()
-    says(dabbawal("hold", f.resp, "--at", mistake - 2, code=1), "too late", f"shows LSN {mistake - 1} already")
+    says(dabbawal("hold", f.resp, "--at", mistake - 2, code=1), "too late", f"has already applied LSN {mistake - 1}")
     says(dabbawal("promote", f.resp, "--force", code=1), "is held at")
     says(dabbawal("hold", p.resp, code=1), "only a delayed follower")
     f.end()
@@ -137,7 +140,7 @@ def its_deadlines_stand_with_its_log(p, f):
     lsn = p.set("session", "v", px=1, nx=True)  # with a condition its deadline counts from its commit
     set_ms = time.time_ns() // 1000000
     f.await_lsn("commit_lsn", lsn + 1)  # the primary has deleted it
-    says(dabbawal("hold", f.resp, "--at", "2030-01-01T14:05", code=2), "has no zone")
+    says(dabbawal("hold", f.resp, "--at", "2030-01-01T14:05", code=2), "has no time zone")
     dabbawal("hold", f.resp, "--at", lsn, "--now")
     for _ in range(2):
         assert (f.redis.get("session"), f.redis.pttl("session")) == (b"v", 1)
@@ -173,7 +176,7 @@ def hold_now_fails_if_the_commit_is_not_known_to_be_committed(p, f):
     lsn = max(p.set(f"k{i}", "v") for i in range(5))
     f.end()
     p.end()
-    says(dabbawal("hold", f.dir, "--at", lsn, "--now", code=1), f"shows LSN {lsn - 1}", "needs a primary")
+    says(dabbawal("hold", f.dir, "--at", lsn, "--now", code=1), f"has applied up to LSN {lsn - 1}", "needs a primary")
     f.start()
     says(dabbawal("hold", f.resp, "--at", lsn, "--now", code=1), "needs a primary")
 
@@ -195,8 +198,8 @@ def its_log_keeps_the_delay_and_a_checkpoint_brings_the_present(p, f):
     dabbawal("hold", f.dir, "--release")
     f.start()
     f.await_lsn("applied_lsn", end + 1)
-    says(dabbawal("status", f.resp), "NOT THAT FAR BEHIND")
-    await_("a line in its log", lambda: "a checkpoint brings the present" in f.log())
+    says(dabbawal("status", f.resp), "THE FULL DELAY IS NOT IN EFFECT")
+    await_("a line in its log", lambda: "installing a checkpoint bypassed the apply delay" in f.log())
     assert f.metric("apply_delay_short_seconds")[0] > 3000
 
 

@@ -1,4 +1,4 @@
-"""What the tests of this folder share: real daemons, a client for each, and the command line. Each takes SOURCE_DIR BUILD_DIR."""
+"""Helpers that start daemons, connect to them and run the dabbawal command. Each test here takes SOURCE_DIR BUILD_DIR."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""docs/operations/backup/restoring-keys.md: after a mistake, from a held follower and from an archive, into the running primary."""
+"""Tests docs/operations/backup/restoring-keys.md: restores keys into a running primary from a held follower and from an archive."""
 
 import datetime
 import os
@@ -36,17 +36,17 @@ def put_back(p, *source):
     r, command = p.redis, ("restore", *source, "--keys", PREFIX, "--into", p.resp)
     lsn = p.status()["commit_lsn"]
     says(dabbawal(*command, "--dry-run", "--delete-newer"), f'put back  "{PREFIX}0"', f'put back  (db 3) "{PREFIX}in-3"',
-         f'overwrite "{PREFIX}599"', f'delete    "{PREFIX}newer"', "593 keys are missing", "9 keys are as they were")
+         f'overwrite "{PREFIX}599"', f'delete    "{PREFIX}newer"', "593 keys are missing", "9 keys already match the backup")
     assert p.status()["commit_lsn"] == lsn
-    says(dabbawal(*command, "--only-missing", "--db", 0), "592 keys were missing", "2 keys have another value")
+    says(dabbawal(*command, "--only-missing", "--db", 0), "592 keys were missing", "2 keys have a different value")
     assert (r.get(f"{PREFIX}599"), p.client(3).dbsize()) == (b"changed", 0)
-    says(dabbawal(*command), "1 keys were missing", "2 keys had another value", "1 keys were not there then, and stay",
-         "1 keys have reached their deadline")
+    says(dabbawal(*command), "1 keys were missing", "2 keys had a different value",
+         "1 keys are not in the backup and were kept", "1 keys have expired since the backup")
     assert r.mget(f"{PREFIX}{i}" for i in range(600)) == [str(i).encode() for i in range(600)]
     assert r.mget(BINARY, f"{PREFIX}empty", f"{PREFIX}ended", "pay1:other") == [b"\0\r\n" * 100000, b"", b"again", b"now"]
     assert (r.execute_command("PEXPIRETIME", f"{PREFIX}ends"), p.client(3).get(f"{PREFIX}in-3")) == (FAR_MS, b"v")
     lsn = p.status()["commit_lsn"]
-    says(dabbawal(*command, "--delete-newer"), "604 keys are as they were", "1 keys were not there then, and are deleted")
+    says(dabbawal(*command, "--delete-newer"), "604 keys already match the backup", "1 keys are not in the backup and have been deleted")
     assert (p.status()["commit_lsn"], r.exists(f"{PREFIX}newer", "pay1:other")) == (lsn + 1, 1)
 
 
@@ -59,7 +59,7 @@ def from_a_held_follower(p, f):
     says(dabbawal("restore", f.dir, "--keys", "pay*", "--into", p.resp, code=1), "not a pattern")
     says(dabbawal("restore", f.dir, "--keys", "pay", "--into", f.resp, code=1), "is not the primary")
     says(dabbawal("restore", f.dir, "--keys", "pay", code=2), "--into")
-    says(dabbawal("restore", f.dir, "--keys", "pay", "--into", p.resp, "--to-lsn", 5, code=2), "one point only")
+    says(dabbawal("restore", f.dir, "--keys", "pay", "--into", p.resp, "--to-lsn", 5, code=2), "only one point in time")
 
 
 def from_an_archive(p):
@@ -109,20 +109,20 @@ def from_an_archive_that_has_not_come_so_far(p):
                "--only-missing", "--into", str(p.resp), "--temp", p.processes.dir]
     refused = subprocess.run(command, capture_output=True, text=True, timeout=30 + PATIENCE_S, check=False)
     assert refused.returncode == 1 and not p.redis.exists("balance"), refused
-    says(refused.stderr, "the archive ends before --to-time", "nothing was done", "--to-lsn")
+    says(refused.stderr, "the archive ends before --to-time", "nothing was changed", "--to-lsn")
     for answer in b"-ERR max number of clients reached", b"+{}":
-        says(with_a_status_of(answer, command), "whether the cluster has later commits is not known", "nothing was done")
+        says(with_a_status_of(answer, command), "could not be asked whether it has later commits", "nothing was changed")
     says(with_a_status_of(b"-NOPERM no right", command), "the archive ends at LSN")
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as waiting:
-        says(waiting.stdout.readline(), "waits")
+        says(waiting.stdout.readline(), "waiting up to")
         os.rename(url[7:], f"{url[7:]}.away")  # a look that fails is no reason to begin
         said = waiting.stdout.read()
     os.rename(f"{url[7:]}.away", url[7:])
-    assert waiting.returncode and "restores" not in said, said
+    assert waiting.returncode and "restoring all keys" not in said, said
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
-        says(waiting.stdout.readline(), "waits")
+        says(waiting.stdout.readline(), "waiting up to")
         waiting.send_signal(signal.SIGSTOP)
         try:
             p.end()
