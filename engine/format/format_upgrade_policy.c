@@ -65,7 +65,7 @@ const char *upgrade_describe_blockers(const struct upgrade_decision *v, char out
   const char *at = who->address[0] ? who->address : "address unknown";
   char more[40] = "";
   out[0] = '\0';
-  if (v->blockers > 1) snprintf(more, sizeof more, ", and %u more nodes", v->blockers - 1);
+  if (v->blockers > 1) snprintf(more, sizeof more, ", and %u more node%s", v->blockers - 1, v->blockers > 2 ? "s" : "");
   if (v->blockers && !who->node_id)
     snprintf(out, UPGRADE_TEXT_BYTES, "the node at %s, which has never responded%s", at, more);
   else if (v->blockers && !who->reads)

@@ -381,9 +381,9 @@ int write_view_require_format_2(struct write_view *v) {
   const struct recent_write *c = recent_writes_find(v->e->conditional_writes->logged, key, sizeof key);
   if (c) return not_yet(v, c->lsn);
   if (write_view_tag(v)) return not_yet(v, v->turn->written); /* the upgrade has just taken effect */
-  return dw_fail(
-      DW_UNSUPPORTED,
-      "nothing was logged: this write needs log format 2, but the cluster still uses format 1. Run `dabbawal upgrade`");
+  return dw_fail(DW_UNSUPPORTED,
+                 "nothing was written: this write requires data format 2, but the cluster still uses format 1; "
+                 "see `dabbawal upgrade`");
 }
 
 /* ---- evaluating a group ---------------------------------------------------------------------------- */
