@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Help, man pages, sample file and completion, as a user meets them.   usage: manual_test.py SOURCE_DIR BUILD_DIR"""
+"""Tests the help text, man pages, sample configuration file and shell completion.   usage: manual_test.py SOURCE_DIR BUILD_DIR"""
 
 import functools
 import glob
@@ -127,7 +127,7 @@ def the_sample_has_every_setting_and_its_defaults_load(folder):
     settings = {o[2:] for o in options_in(listed)} - {"config", "help", "version"}
     entries = {name: " ".join(text.replace("#", "").split()) for text, name in re.findall(r"((?:^# .*\n)+)#([a-z-]+) =", sample, re.M)}
     assert set(entries) == settings
-    assert entries["log-level"].endswith("Changes while running.") and entries["data"].endswith("A change needs a restart.")
+    assert entries["log-level"].endswith("Can be changed while running.") and entries["data"].endswith("A change needs a restart.")
     assert "\n#retain = 1d\n" in sample and "\n#mode = async\n" in sample and "\n#insecure = no\n" in sample
     with open(f"{folder}/all.conf", "w") as f:
         f.write(re.sub(r"^#([a-z-]+ = .)", r"\1", sample, flags=re.M))

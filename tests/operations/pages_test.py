@@ -138,7 +138,7 @@ def primary_is_dead(site, page):
     site.do(f"ssh db1 'systemctl stop dabbawal@shop && sed -i /^auto-rejoin/d {CONF}'")
     promote_db2(site)
     site.do("ssh db1 systemctl start dabbawal@shop")
-    site.do("dabbawal status db1:6400\n#> primary 1 ... FENCED")
+    site.do("dabbawal status db1:6400\n#> primary db1 ... FENCED")
     page.run("Two primaries")
     site.do(f"ssh db1 'echo auto-rejoin = yes >> {CONF} && systemctl restart dabbawal@shop'")
     back_to_db1(site)
@@ -215,7 +215,7 @@ def automatic_failover(site, page):
     page.run("Enable automatic failover", site.etcd)
     site.signal("db1", signal.SIGKILL)
     await_("another primary", lambda: site.status("db2")["primary_node"] in ("2", "3"))
-    said = site.do("dabbawal doctor db1:6400 db2:6400 db3:6400\n#> Node 1 at db1:6400: does not answer")
+    said = site.do("dabbawal doctor db1:6400 db2:6400 db3:6400\n#> Node db1 at db1:6400: does not respond")
     assert "Node at" not in said, said
     page.run("After a failover")
     page.run("Pause failover for maintenance", site.etcd)
@@ -226,8 +226,8 @@ def backup(site, page):
     def archive_all():
         """Returns the time of the last commit."""
         lsn = site.status("db1")["commit_lsn"]
-        said = site.do(f"dabbawal backups file:///var/backups/dabbawal/shop | awk '/newest: LSN/ && $3 >= {lsn} {{print \"at\", $5}}'\n#> at ...")
-        return said.split()[-1]
+        said = site.do(f"dabbawal backups file:///var/backups/dabbawal/shop | awk '/newest: LSN/ && $3 >= {lsn}'\n#> newest: LSN ... (...)")
+        return said.split()[-1].strip("()")
 
     site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 200ms >> {CONF}'; done")
     page.run("Enable archiving")

@@ -1,4 +1,4 @@
-"""What the tests of this folder share. Each takes SOURCE_DIR BUILD_DIR [SCENE...]."""
+"""Helpers for the tests in this folder. Each test takes SOURCE_DIR BUILD_DIR [SCENE...]."""
 
 import contextlib
 import json

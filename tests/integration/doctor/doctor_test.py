@@ -1,8 +1,9 @@
-"""dabbawal doctor with real daemons, and its advice acted on: where it says safe the node is stopped and writes go on, where
-it does not they fail, and the commands that it prints are run."""
+"""Tests dabbawal doctor against real daemons by following its advice. Writes must continue after stopping a node that it calls
+safe, and must fail after stopping one that it calls unsafe. The commands that it suggests must work."""
 
 import json
 import os
+import re
 import subprocess
 import time
 
@@ -41,15 +42,15 @@ def gone(primary, node_id):
 def each_node_is_restarted_as_it_advises(n1, n2, n3):
     start((n1, n2, n3), "--mode", "sync")
     well(3, n3.http)
-    words = (f"Node n1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least room",
-             "All that answer run", "None differs", "What to do next")
+    words = (f"Node n1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least space left",
+             "All responding nodes run", "All settings match", "What to do next")
     eventually("all answers", lambda: tool("doctor", n3.resp).stdout, lambda text: all(w in text for w in words))
 
     answer(SAFE, n1.resp, "--restart", f"{HOST}:{n2.resp}")
     n2.end()
     n1.set("a", 1)
     answer(NOT_SAFE, n1.resp, "--restart", 3)
-    says(dabbawal("doctor", n1.resp, "--restart", "n3", "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node n3.", "they would fail")
+    says(dabbawal("doctor", n1.resp, "--restart", "n3", "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node n3.", "writes would fail")
     n3.end()
     gone(n1, "3")
     says(refusal(n1.redis, "SET", "b", 1), "followers")
@@ -150,7 +151,7 @@ def a_node_is_removed_once_another_one_archives(n1, n2, n3):
     n3.start("--node-id", 3, "--name", "n3", "--primary", n1.listen, "--mode", "sync", *archive)
     eventually("its archive to matter", lambda: doctor(n1.resp, "--remove", 3),
                lambda r: r["code"] == NOT_SAFE and "archive" in r["question"]["why"])
-    eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not given on node n1" in r["topics"]["settings"])
+    eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not set on node n1" in r["topics"]["settings"])
     n2.end()
     n2.start(*n2.flags, *archive)
     forget = answer(SAFE, n1.resp, "--remove", 3)["commands"]
@@ -201,7 +202,7 @@ def with_tls_a_monitor_gets_into_all_nodes(n1, n2):
     add_users(n1, n1.dir, password)
     report = well(2, n1.resp, "--tls-ca", f"{certs}/ca.crt", "--user", "watch", "--password-file", password)
     says(report["topics"]["settings"], "--retain is ", "1h on node")
-    says(dabbawal("doctor", n1.resp, code=1), "CRITICAL: No node answers.", "--tls-ca")
+    says(dabbawal("doctor", n1.resp, code=1), "CRITICAL: No node responds.", "--tls-ca")
 
 
 def old_and_slow_nodes_are_findings(old, slow):
@@ -219,14 +220,15 @@ def old_and_slow_nodes_are_findings(old, slow):
     with pretender(old.resp, with_status(json.dumps(first_release).encode())), pretender(slow.http, drip):
         said = eventually("the old node", lambda: tool("doctor", old.resp, slow.http, "--timeout", "500ms"), lambda r: r.returncode != 1)
     assert said.returncode == 6, said
-    says(said.stdout, "CRITICAL: Node 1 refuses writes", "Node 2 is away", "0.1.0?[2J (an older release", "has not answered within 0.5 s",
-         "Node 3: not asked")
+    says(said.stdout, "CRITICAL: Node 1 rejects writes", "Node 2 is disconnected", "0.1.0?[2J (an older release", "Node 3: not checked")
+    # The query and its connection each have a timer, and either may expire first.
+    assert re.search(r"(did not answer|has not answered) within 0\.5 s", said.stdout), said
 
 
 def endless_lists_are_no_status(node):
     status = {"role": "primary", "node_id": "1", "members": [{"node_id": str(i)} for i in range(1, 2000)]}
     with pretender(node.resp, with_status(json.dumps(status).encode())):
-        says(doctor(node.resp)["nodes"][0]["error"], "no status of dabbawal")
+        says(doctor(node.resp)["nodes"][0]["error"], "not a dabbawal node status")
 
 
 def wrong_usage_asks_nobody(node):
@@ -257,7 +259,7 @@ def nodes_are_shown_and_forgotten_by_name(n1, n2, n3):
     n3.start("--name", "n3", "--primary", n1.listen)
     eventually("the new name", lambda: dabbawal("status", n1.resp), lambda text: "\n  n3 " in text)
     n3.end()
-    eventually("its absence", lambda: dabbawal("status", n1.resp), lambda text: "Node n3 is away" in text)
+    eventually("its absence", lambda: dabbawal("status", n1.resp), lambda text: "Node n3 is disconnected" in text)
     dabbawal("forget", n1.resp, "n3")
     assert [f["name"] for f in n1.status()["followers"]] == ["twin"]
     refused = subprocess.run(["dabbawal-primary", "--name", "a b"], capture_output=True, text=True, check=False)

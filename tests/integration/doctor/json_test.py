@@ -1,5 +1,5 @@
-"""Holds three things together: the fields that docs/reference/status.md and docs/monitoring/doctor.md list, those that --json prints, and those that
-have been released (fields.txt). A new field gets a row in the page and a line there; no line there is ever changed."""
+"""Checks that three lists of JSON fields agree: those in docs/reference/status.md and docs/monitoring/doctor.md, those that --json
+prints, and those that have been released (fields.txt). Add a new field to both the page and fields.txt. Never change a line in fields.txt."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""dabbawal status and top on a terminal, and without one."""
+"""Tests dabbawal status and dabbawal top with and without a terminal."""
 
 import fcntl
 import json
@@ -70,7 +70,7 @@ def status_has_colour_on_a_terminal_only(node):
     node.start("--node-id", 1)
     plain = dabbawal("status", node.resp)
     assert re.match(r"(OK|WARNING|CRITICAL): ", plain) and "\033" not in plain, plain
-    says(plain, f"No node follows node {HOST}:{node.listen}.", f"\nprimary {HOST}:{node.listen}  epoch 1  mode async\n  id       1;")
+    says(plain, f"Node {HOST}:{node.listen} has no followers.", f"\nprimary {HOST}:{node.listen}  epoch 1  mode async\n  id       1;")
     for env, coloured in (({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)):
         with Terminal("status", node.http, **env) as t:
             shown = t.ends()
@@ -92,9 +92,9 @@ def top_follows_the_node_and_the_window(primary, follower):
         await_("a smaller screen", fits)
         t.resize(40, 100)
         follower.end()
-        t.shows("Node n2 is away")
+        t.shows("Node n2 is disconnected")
         primary.end(kill=True)
-        t.shows("CRITICAL: The node has not answered")
+        t.shows("CRITICAL: The node has not responded")
         primary.start()
         t.shows("commits")
         os.write(t.master, b"q")
@@ -105,7 +105,7 @@ def top_gives_the_terminal_back_while_a_node_hangs(node):
     with pretender(node.resp, lambda connection, _: connection.recv(1)):
         for end in (lambda t: os.write(t.master, b"\3"), lambda t: t.process.terminate()):
             with Terminal("top", node.resp) as t:
-                await_("the first screen", lambda t=t: "q ends" in t.text())
+                await_("the first screen", lambda t=t: "q: quit" in t.text())
                 os.write(t.master, b"\x1a")
                 os.waitpid(t.process.pid, os.WUNTRACED)
                 assert termios.tcgetattr(t.slave) == t.before

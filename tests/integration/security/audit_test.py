@@ -1,4 +1,4 @@
-"""Who did what, with real daemons: audit.log, its anchors, `wal dump --who`."""
+"""Tests audit.log, its anchors and `wal dump --who` with real daemons."""
 
 import hashlib
 import json
@@ -42,20 +42,20 @@ def a_tail_that_was_cut_shows_also_after_the_node_has_gone_on(processes):
     await_("the user", lambda: "NOAUTH" in last.redis("PING"))
     assert "WRONGPASS" in last.redis("AUTH", "root", "guess")
     anchored(last, primary, "log-in-refused")
-    assert "from its own store and 1 other nodes" in verify(last, f"--with={primary.resp}")
+    assert "from the local store and 1 other nodes" in verify(last, f"--with={primary.resp}")
     last.stop()
     lines = log_of(last).read_text().splitlines(keepends=True)
     log_of(last).write_text("".join(lines[:max(i for i, line in enumerate(lines) if "log-in-refused" in line)]))
     run("dabbawal", "audit", "verify", log_of(last))  # the chain alone is sound
-    assert "it was cut short" in verify(last, f"--with={primary.resp}", code=4)
+    assert "was truncated: it ends at line" in verify(last, f"--with={primary.resp}", code=4)
     last.start()
     as_user(last, "root", stdin="CONFIG RESETSTAT\n" * len(lines))
     anchored(last, primary, "resetstat", len(lines))
     assert "was replaced" in verify(last, f"--with={primary.resp}", code=4)
     anchored(relay, primary, "started")
-    assert "no other node was asked" not in verify(relay)  # those that its daemon knows
+    assert "no other node was queried" not in verify(relay)  # those that its daemon knows
     last.stop()
-    assert "not checked against" in verify(relay, f"--with={last.resp}", code=1)
+    assert "could not check the audit log against node" in verify(relay, f"--with={last.resp}", code=1)
 
 
 def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
@@ -66,16 +66,16 @@ def rotation_keeps_the_chain_and_a_missing_file_shows(processes):
         await_("the lines", lambda i=i: f"u{i}" in run("cat", log_of(node), code=None))
     node.stop()
     older = sorted(pathlib.Path("n").glob("audit.log.0*"))
-    assert older[0].name != "audit.log.000001" and "it begins with file" in verify(node)
+    assert older[0].name != "audit.log.000001" and "the audit log starts at file" in verify(node)
     sha = "0" * 64  # as docs/operations/security/audit.md says it
     for line in older[-1].read_text().splitlines():
         sha = hashlib.sha256((sha + line[:line.index(',"sha256":')]).encode()).hexdigest()
     assert json.loads(log_of(node).read_text().splitlines()[0])["after"] == sha
     whole = older[-1].read_text()
     older[-1].write_text("".join(whole.splitlines(keepends=True)[:-1]))
-    assert "does not go on where" in verify(node, code=4)
+    assert "does not continue the hash chain" in verify(node, code=4)
     os.remove(older[-1])
-    verify(node, "--from", re.search(r"are missing; --from (\d+)", verify(node, code=4))[1])
+    verify(node, "--from", re.search(r"are missing; use --from (\d+)", verify(node, code=4))[1])
 
 
 def each_way_of_writing_names_its_writer_and_no_value_is_on_record(processes):

@@ -1,4 +1,4 @@
-"""`dabbawal certs`, judged by the openssl command. usage: certs_test.py SOURCE_DIR BUILD_DIR"""
+"""Tests `dabbawal certs` by checking its output with the openssl command. usage: certs_test.py SOURCE_DIR BUILD_DIR"""
 
 import os
 import pathlib
@@ -51,10 +51,10 @@ def what_is_refused_changes_nothing():
     certs("init")
     certs("node", "a", "h")
     before = files()
-    for args, says in [("init", "already"), ("node a h", "--renew"), ("node b", "usage"), ("node b h:7400", "no port"),
-                       ("node b 0.0.0.0", "nobody dials"), ("node b 10.0.1", "neither"), ("client ../x", "'/'"),
+    for args, says in [("init", "already"), ("node a h", "--renew"), ("node b", "usage"), ("node b h:7400", "without a port"),
+                       ("node b 0.0.0.0", "wildcard address"), ("node b 10.0.1", "not a host name or IP address"), ("client ../x", "'/'"),
                        ("client " + "x" * 65, "1 to 64"), ("client x --days 1y", "--days"), ("list --renew", "option"),
-                       ("revoke client a", "Nothing is revoked"), ("show certs/ca.key", "no certificate")]:
+                       ("revoke client a", "nothing was revoked"), ("show certs/ca.key", "no certificate")]:
         assert says in certs(*args.split(), code=2), args
     assert files() == before
 

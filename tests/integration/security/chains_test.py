@@ -3,6 +3,7 @@
 
 import os
 import pathlib
+import re
 import socket
 import ssl
 import time
@@ -118,7 +119,7 @@ def links(follower):
     def outcome():
         if follower.status()["primary_state"] == "streaming":
             return "accepted"
-        return "no link to" in follower.log() and "refused"
+        return re.search(r"replication connection to \S+ failed", follower.log()) and "refused"
     return await_("the follower to be accepted or refused", outcome) == "accepted"
 
 
@@ -244,7 +245,7 @@ def a_revoked_intermediate_ends_connections_even_while_a_renewal_is_rejected(pro
     with connect(primary.resp) as client:
         assert answers(client, b"PING\r\n")
         install("p-tls", f"{BUNDLE} home", "renewed", "~policy-issuing")
-        await_("the link to end", lambda: "disconnected: the authority behind the certificate" in primary.log())
+        await_("the link to end", lambda: "disconnected: a CA in the certificate chain" in primary.log())
         await_("the client's connection to end", lambda: not answers(client, b"PING\r\n"))
     await_("the follower to be refused", lambda: "refuses our certificate: it is revoked" in follower.log())
     assert "the new certificate is rejected" in problem(primary)
@@ -264,7 +265,7 @@ def a_renewal_that_peers_would_refuse_is_rejected(processes):
                                 ("home", {"usage": "clientAuth"}, "does not allow serverAuth"),
                                 ("webca", {}, "does not allow clientAuth"),
                                 ("stranger", {}, "not trusted"),
-                                ("home", {"cn": "db3"}, "not among the nodes"),
+                                ("home", {"cn": "db3"}, "not listed in --tls-nodes"),
                                 ("home", {"cn": "db2"}, 'peers know this node as the node "db1"'),
                                 ("home", {"names": "IP:127.0.0.2"}, f"does not name the host {HOST}"),
                                 ("home", {"valid": (-9 * DAY, -DAY)}, "expired on"),

@@ -1,4 +1,4 @@
-"""Closed by default, with real daemons; and the commands of docs/operations/security/README.md."""
+"""Tests protected mode with real daemons, and runs the commands in docs/operations/security/README.md."""
 
 import os
 import pathlib
@@ -12,7 +12,7 @@ ALL = ("listen", "resp", "http")
 
 def refused(node, *flags, beyond=ALL):
     said = run(*node.command(*flags, beyond=beyond), code=2)
-    assert "would let other machines in" in said and "--insecure" in said, said
+    assert "is reachable from other machines" in said and "--insecure" in said, said
     return said
 
 
@@ -50,7 +50,7 @@ def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
     assert primary.redis("SET", "k", "v") == "OK" and primary.status()["security_warning"] == ""
     follower = Node(processes, "f", primary)
     for _ in range(2):
-        assert "that it is to join" in refused(follower, beyond=["resp"])
+        assert "the cluster that this node is joining" in refused(follower, beyond=["resp"])
     assert not list(pathlib.Path("f").glob("wal-*/*"))
     follower.start()
     await_("the key", lambda: follower.redis("GET", "k") == "v")
@@ -59,7 +59,7 @@ def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
         for option in ALL:
             refused(node, beyond=[option])
     primary.start("--insecure", beyond=ALL)
-    assert primary.redis("GET", "k") == "v" and "anybody" in primary.status()["security_warning"]
+    assert primary.redis("GET", "k") == "v" and "anyone who can reach" in primary.status()["security_warning"]
     primary.stop()
     refused(primary)
 
@@ -70,13 +70,13 @@ def users_open_the_ports_of_clients_but_not_that_of_nodes(processes):
     node.stop()
     refused(node, beyond=["listen"])
     node.start(beyond=["resp"])
-    assert "NOAUTH" in node.redis("GET", "k") and "in the clear" in node.status()["security_warning"]
+    assert "NOAUTH" in node.redis("GET", "k") and "cross the network unencrypted" in node.status()["security_warning"]
 
 
 def starts_with_a_warning(node):
     node.start(beyond=ALL)
-    assert "WARN  anybody who reaches" in node.log()
-    assert "INSECURE anybody who reaches" in run("dabbawal", "status", node.resp)
+    assert "WARN  anyone who can reach" in node.log()
+    assert "INSECURE anyone who can reach" in run("dabbawal", "status", node.resp)
     assert re.search("(?m)^dabbawal_security_warning.* 1$", run("curl", "-s", f"http://{HOST}:{node.http}/metrics"))
     return node
 
@@ -94,7 +94,7 @@ def a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning(proces
     run("dabbawal", "certs", "node", "f", HOST)
     follower.start("--tls-dir=certs/node-f", beyond=ALL)  # certificates lock none of its clients out
     assert follower.redis("--tls", "--cacert", "certs/ca.crt", "GET", "k") == "v"
-    assert "no log-in" in follower.status()["security_warning"]
+    assert "no login is required" in follower.status()["security_warning"]
 
 
 def the_coordinator_says_whether_an_empty_primary_begins_or_joins(processes):

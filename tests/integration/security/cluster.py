@@ -1,4 +1,4 @@
-"""Daemons and the command line for the tests of this folder. usage of each: NAME_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+"""Helpers that run daemons and the CLI for the tests in this folder. Each test takes SOURCE_DIR BUILD_DIR [TEST...]."""
 
 import json
 import os

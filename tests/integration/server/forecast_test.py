@@ -1,7 +1,8 @@
-"""What real daemons say of what lies ahead (docs/monitoring/forecasts.md): followers behind a thin link, with a slow disk, with a slow
-applier and on purpose are each named rightly, at the same time; writes in doubt are counted, also after kill -9.
+"""Tests the diagnoses in docs/monitoring/forecasts.md with real daemons. Four followers lag at the same time, because of a slow
+network, a slow disk, a slow CPU and an apply delay, and the primary must report each cause. It must also count writes in doubt,
+including after kill -9.
 
-usage: outlook_test.py SOURCE_DIR BUILD_DIR LIBDWSLOW
+usage: forecast_test.py SOURCE_DIR BUILD_DIR LIBDWSLOW
 """
 
 import contextlib
@@ -146,7 +147,7 @@ def each_cause_is_named(processes):
     enough.set()
     writer.join()
     seen = await_followers(primary, "an end", lambda f: f["2"]["catches_up"] and f["2"]["caught_up_in_ms"])
-    assert seen["2"]["gains_per_s"] > 0 and "will have caught up" in seen["2"]["behind_text"], seen
+    assert seen["2"]["gains_per_s"] > 0 and "will catch up in about" in seen["2"]["behind_text"], seen
     link.thin = False
     slow.unlink()
     well.kill()

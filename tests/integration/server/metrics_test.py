@@ -1,7 +1,7 @@
-"""Real daemons: each metric moves when its cause happens, and only then. usage: metrics_test.py SOURCE_DIR BUILD_DIR
+"""Checks with real daemons that each metric changes when, and only when, its event occurs. usage: metrics_test.py SOURCE_DIR BUILD_DIR
 
-Something is made slow by holding it up for HELD_S. A busy machine may make anything slower, so a duration is only compared with
-that from below, and from above with the time that the test has seen pass.
+The test makes an operation slow by blocking it for HELD_S. A busy machine can add any delay, so HELD_S is only a lower bound for a
+reported duration. The upper bound is the elapsed time that the test measures.
 """
 
 import contextlib

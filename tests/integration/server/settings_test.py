@@ -1,4 +1,4 @@
-"""Settings of daemons that run: `dabbawal config`, CONFIG and SIGHUP, judged by what the nodes do afterwards.
+"""Changes the settings of running daemons with `dabbawal config`, CONFIG and SIGHUP, and checks that the changes take effect.
 
 usage: settings_test.py SOURCE_DIR BIN_DIR
 """
@@ -96,32 +96,33 @@ class Node:
 def sources_and_reloads(node):
     node.write("retain = 2h\nack-timeout = 3s\n")
     node.start("--ack-timeout=4s")
-    has(" ".join(node.config().split()), "retain 2h file, line 5 live", "ack-timeout 4s flag live", "acks 1 default by a restart")
-    has(node.config("retain=90m", "log-level=debug"), "after a restart 2h", f"gone at a restart: to keep it, write it into {node.file}")
+    has(" ".join(node.config().split()), "retain 2h file, line 5 live", "ack-timeout 4s flag live", "acks 1 default on restart")
+    has(node.config("retain=90m", "log-level=debug"), "after a restart: 2h", f"lost on restart. To keep them, add them to {node.file}")
     has(node.config("retain=1h", "acks=2", code=1), "nothing was changed: acks needs a restart")
     has(node.config("log-levl", code=1), "did you mean log-level?")
-    has(node.config("retain=1h", "acks", code=2), "either each")
+    has(node.config("retain=1h", "acks", code=2), "cannot mix NAME and NAME=VALUE")
     assert node.ask("CONFIG GET retain") == "*2\r\n$6\r\nretain\r\n$3\r\n90m\r\n"
 
     node.write("retain = 3h\nscript-timeout = 1s\nmemtable = 1MiB\n")
     node.hang_up("reloaded")
-    has(node.log(), "setting script-timeout=1s: by a reload; it was 500ms", "memtable waits for a restart", "retain keeps what it was set to")
-    has(node.config("--changed"), "WAITS FOR A RESTART: then 1MiB")
+    has(node.log(), "setting script-timeout=1s: changed by a reload; it was 500ms",
+        "memtable has changed in the configuration file, but needs a restart", "retain keeps the value that was set at run time")
+    has(node.config("--changed"), "RESTART NEEDED to change to 1MiB")
     node.config("--reset", "retain")
     assert node.setting("retain") == ("3h", "file")
 
     node.write("retain = 4h\nscript-timeout = soon\nmasterauth hunter2\ncoordinator = etcd://root:hunter2@127.0.0.1:1\n")
-    node.hang_up("not reloaded, nothing was changed")
-    has(node.config("--reload", code=1), f"{node.file}:6: script-timeout: 'soon' is not a time", "3 mistakes")
-    has(node.config("retain"), "3h", "THE LAST RELOAD HAS FAILED")
+    node.hang_up("cannot reload the configuration file; nothing was changed")
+    has(node.config("--reload", code=1), f"{node.file}:6: script-timeout: 'soon' is not a time", "3 errors")
+    has(node.config("retain"), "3h", "THE LAST RELOAD FAILED")
     os.remove(node.file)
     os.mkfifo(node.file)
-    has(node.config("--reload", code=1), "no regular file")
+    has(node.config("--reload", code=1), "not a regular file")
     os.remove(node.file)
     node.write("retain = 4h\n")
     assert "FAILED" not in node.config("--reload")
     await_("the record", lambda: "retain=4h" in node.audit())
-    has(node.audit(), "retain=90m", '"via":"signal"', "it has failed, nothing was changed")
+    has(node.audit(), "retain=90m", '"via":"signal"', "the reload failed; nothing was changed")
 
     node.kill()
     node.start()
@@ -168,7 +169,7 @@ def changes_take_effect(node):
     assert say(first, "CONFIG SET open-metrics yes login-timeout 100ms") == OK
     await_("open metrics", lambda: http_ok(node.http, "/metrics"))
     with socket.create_connection((HOST, node.resp), PATIENCE_S) as stranger:
-        has(stranger.makefile().read(), "no log-in within 100 ms")
+        has(stranger.makefile().read(), "did not log in within 100 ms")
     await_("the record", lambda: any('"open-metrics=yes"' in line and '"root"' in line for line in node.audit().splitlines()))
     assert "hunter2" not in node.log() + node.audit()
 
@@ -238,7 +239,7 @@ def a_file_that_hangs_does_not_hold_up_the_end(node):
         await_("the reload to hang", lambda: fcntl.fcntl(f, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
         node.process.terminate()
         assert node.process.wait(PATIENCE_S) == 0
-    has(node.log(), "stopped", "the reload still waits")
+    has(node.log(), "stopped", "a reload is still blocked")
 
 
 def sync_is_given_up_and_had_back(processes):
@@ -259,7 +260,7 @@ def sync_is_given_up_and_had_back(processes):
     assert a.ask("GET doubt") == "$-1\r\n"
     a.config("mode=async", "ack-timeout=1m")
     assert a.ask("SET alone 1") == OK and a.ask("GET doubt") == "$1\r\n1\r\n"
-    await_("the warning", lambda: "stand without the acknowledgements" in a.log())
+    await_("the warning", lambda: "without the follower acknowledgements" in a.log())
     a.hang_up("reloaded")  # as logrotate does
     assert a.status()["mode"] == "async"
 
@@ -314,7 +315,7 @@ def failover_goes_by_what_is_set(processes):
     c.kill()
     d.config("failover-max-lag=1ms")
     d.config("priority=6")
-    await_("data that is too old for a failover", lambda: "allowed are 1 ms" in d.log())
+    await_("data that is too old for a failover", lambda: "the limit for a promotion is 1 ms" in d.log())
     assert d.status()["role"] == "follower"
     d.config("failover-max-lag=0")
     await_("the failover", lambda: d.ask("SET taken over") == OK)

@@ -1,5 +1,5 @@
-"""bench/sizing.py with few writes: it runs through, and its figures can be true. Nothing is said about speed, but that no
-answer comes sooner than the line allows.
+"""Runs bench/sizing.py with few writes and checks that its results are plausible. The only check on speed is that no reply
+arrives sooner than the simulated network delay allows.
 
 usage: sizing_test.py SOURCE_DIR BUILD_DIR
 """

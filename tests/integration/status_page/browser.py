@@ -1,4 +1,4 @@
-"""Headless Chromium with one tab, driven over its debugging pipe: the DevTools protocol, JSON with a NUL behind each message."""
+"""Drives one tab of headless Chromium over its debugging pipe, using the DevTools protocol (NUL-terminated JSON messages)."""
 
 import base64
 import json

@@ -1,7 +1,7 @@
-"""The page at / in headless Chromium, against real daemons: docs/monitoring/status-page.md.
+"""Tests the status page (docs/monitoring/status-page.md) in headless Chromium against real daemons.
 
 usage: page_test.py SOURCE_DIR BUILD_DIR [--shots DIR]
---shots: lets the plots fill, adds a cluster of 20 followers, and writes screenshots there. That takes some minutes.
+--shots: waits for the plots to fill, adds a cluster with 20 followers, and saves screenshots in DIR. This takes a few minutes.
 """
 
 import argparse
@@ -107,7 +107,7 @@ class Page:
         self.node = node
         self.b.screen(*SCREENS["light"])
         assert "errorText" not in self.b.call("Page.navigate", url=node.url.replace("//", f"//{login}"))
-        self.shows("h1", "sees it")
+        self.shows("h1", "as seen from node")
 
     def leave(self):
         """All that the page has asked for it has asked of its node, and nothing went wrong in it."""
@@ -198,13 +198,13 @@ def figures_are_those_of_the_node(page):
 
 def a_follower_is_killed(page, nodes):
     nodes[2].kill()
-    page.shows("#followers li:first-child", "Node n3", "away")
+    page.shows("#followers li:first-child", "Node n3", "disconnected")
     page.shows_verdict("follower-away", "no-failover")
     assert not page.figures("#followers li:first-child") and "1 of 2 followers" in page.text("#followers h2")
     page.b.value("document.querySelector('#events details').open = true")
     page.shows("#events", "(node 3): disconnected", "ready role=primary")
     selected = page.b.value("getSelection().selectAllChildren(document.querySelector('h1')); draw(); getSelection().toString()")
-    assert selected == "bank as node n1 sees it" and page.b.value("document.querySelector('#events details').open"), "drawing disturbs"
+    assert selected == "bank as seen from node n1" and page.b.value("document.querySelector('#events details').open"), "drawing disturbs"
     page.b.value("document.querySelector('#events details').open = false")
     page.b.value("getSelection().empty()")
     page.look("trouble")
@@ -214,7 +214,7 @@ def a_follower_says_what_it_knows(page, nodes):
     """Node 3 is still dead."""
     page.open(nodes[1])
     page.shows("#primary", "Node n1 is primary", "mumbai", f"{HOST}:{nodes[0].resp}")
-    page.shows("#members", "Node n3 away", "Only the primary knows")
+    page.shows("#members", "Node n3 disconnected", "Open the primary's status page")
     page.look("follower-trouble")
     nodes[2].start()
     page.shows("#members", "Node n3 connected", "chennai")
@@ -233,20 +233,20 @@ def a_failover_shows_without_loading_again(page, nodes):
     await_("all to know each other, and to have the whole log", ready)
     nodes[0].kill()
     page.shows("#primary h2", "Node n2 is primary")
-    page.shows("#followers", "Node n1", "away", "Node n3", "streaming")
+    page.shows("#followers", "Node n1", "disconnected", "Node n3", "streaming")
     page.look("failover")
 
 
 def old_figures_are_never_shown_as_fresh(page, node):
     def all_is_old(why):
-        page.shows("#verdict", "No answer", why, "All below is from")
+        page.shows("#verdict", "No answer", why, "The data below is from")
         assert not page.figures("") and "live" not in page.text("header") and "Node n2 was primary" in page.text(".old")
         assert page.b.value("document.title").startswith("No answer")
 
     node.process.send_signal(signal.SIGSTOP)
-    all_is_old("has not answered within")
+    all_is_old("did not respond within")
     node.kill()
-    all_is_old("No connection")
+    all_is_old("cannot connect to the node")
     page.look("gone")
 
 
@@ -267,7 +267,7 @@ def three_nodes_with_a_coordinator(p, page):
     old_figures_are_never_shown_as_fresh(page, nodes[1])
     page.open(nodes[2])
     page.shows_verdict("not-following")
-    page.shows("#primary", "not in touch with a primary")
+    page.shows("#primary", "not connected to a primary")
     page.look("alone")
     nodes[2].kill()
 
@@ -277,7 +277,7 @@ def a_primary_that_takes_no_writes(p, page):
     old = Node(p, "s1", "--node-id=1", "--name=n1", "--mode=sync", f"--peers={HOST}:{ports[1]}", program="primary", listen=ports[0])
     page.open(old)
     page.shows("#verdict", "Critical", "too few followers")
-    page.shows("#primary", "Writes not taken")
+    page.shows("#primary", "Writes not accepted")
     page.look("critical")
     new = Node(p, "s2", "--node-id=2", "--name=n2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
     page.shows("#followers", "streaming")
@@ -333,7 +333,7 @@ def with_tls_and_users(p, page):
     page.open(node, f"watch:{PASSWORD}@")
     page.shows("#primary h2", "is primary")
     assert run("redis-cli", "-s", "t1/admin.sock", "ACL", "SETUSER", "watch", "-@all") == b"OK\n"
-    page.shows("#verdict", "Refused", "lacks the right monitor")
+    page.shows("#verdict", "Refused", "does not have the monitor permission")
     page.leave()
     node.kill()
 
