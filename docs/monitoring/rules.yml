@@ -133,7 +133,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: commit timestamps on {{ $labels.instance }} do not follow its system clock."
           action: Correct the node's system clock. If the cluster was restored from a backup, run dabbawal go-on to resume key expiry.
-          runbook: docs/concepts/guarantees.md
+          runbook: docs/concepts/guarantees.md#time
 
       - alert: DabbawalSettingsDiffer
         expr: max by (cluster) (dabbawal_settings_differ) == 1
@@ -221,7 +221,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the delayed follower {{ $labels.instance }} has had an apply stop point (hold) for over an hour, and its log keeps growing."
           action: When you have finished restoring keys, run dabbawal hold --release.
-          runbook: docs/operations/backup/delayed-follower.md
+          runbook: docs/operations/backup/delayed-follower.md#after-a-mistake
 
       - alert: DabbawalDiverged
         expr: dabbawal_diverged_commits > 0
@@ -314,7 +314,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: objects were unexpectedly deleted from the archive."
           action: Check the bucket's lifecycle rules and delete permissions. Run dabbawal backups to see what can still be restored.
-          runbook: docs/operations/backup/archive.md
+          runbook: docs/operations/backup/archive.md#deleted-objects
 
       - alert: DabbawalArchiveMaintenance
         expr: max by (cluster) (dabbawal_problem{problem="archive-maintenance"}) == 1
@@ -323,7 +323,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: archive maintenance keeps failing."
           action: Run dabbawal status to see the error. The nodes need permission to list, read, write and delete objects in the archive.
-          runbook: docs/operations/backup/archive.md
+          runbook: docs/operations/backup/archive.md#failing-maintenance
 
   - name: dabbawal-security
     rules:
@@ -352,7 +352,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} accepts connections from other machines without TLS or without authentication."
           action: The INSECURE line of dabbawal status shows what is exposed. Enable TLS and create users.
-          runbook: docs/operations/security/tls.md
+          runbook: docs/operations/security/tls.md#enabling-tls-without-downtime
 
       - alert: DabbawalNoAudit
         expr: dabbawal_audit_problem == 1
