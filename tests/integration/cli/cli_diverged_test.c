@@ -139,7 +139,7 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   ck_assert_str_eq(out, "");
   done(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d --primary 127.0.0.1:%d", a.resp_port, port_b)));
   has("OK streaming");
-  has("5 commits in DIR/diverged");
+  has("5 commits saved in DIR/diverged");
   is(&a, "both", "as-b-says");
   ck_assert_int_eq(status_number(a.resp_port, "diverged_files"), 1);
   done(tool(cli_diverged, fmt("diverged list 127.0.0.1:%d", a.resp_port)));
@@ -153,22 +153,22 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   has("2 put \"lost\" \"gone\"");
   has("6 delete \"common\"");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, b.resp_port)));
-  has("put \"lost\" 9 bytes: not there, would be written");
-  has("put \"both\" 9 bytes: 9 bytes are there, would be replaced");
-  has("put \"same\" 5 bytes: the same is there");
-  has("delete \"common\": 1 bytes are there, would be deleted");
-  has("3 keys would be written, 1 the same already, 0 left as they are");
+  has("put \"lost\" 9 bytes: not on the primary, would be written");
+  has("put \"both\" 9 bytes: the primary has a value of 9 bytes, would be replaced");
+  has("put \"same\" 5 bytes: the primary already has this value");
+  has("delete \"common\": the primary has a value of 1 bytes, would be deleted");
+  has("3 keys would be written, 1 already the same, 0 skipped");
   is(&b, "both", "as-b-says");
   ck_assert_int_ne(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)), EXIT_OK);
-  has("the answer is: READONLY");
-  has("0 keys written, 1 the same already, 0 left as they are");
+  has("the primary rejected a command: READONLY");
+  has("0 keys written, 1 already the same, 0 skipped");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --only-missing", file, b.resp_port)));
-  has("1 keys written, 1 the same already, 2 left as they are");
+  has("1 keys written, 1 already the same, 2 skipped");
   is(&b, "lost", "only-at-a");
   is(&b, "both", "as-b-says");
   is(&b, "common", "1");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, b.resp_port)));
-  has("2 keys written, 2 the same already, 0 left as they are");
+  has("2 keys written, 2 already the same, 0 skipped");
   is(&b, "both", "as-a-says");
   resp_once(b.resp_port, reply, sizeof reply, "EXISTS common");
   ck_assert_str_eq(reply, ":0");
@@ -176,7 +176,7 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   ck_assert_int_eq(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)),
                    EXIT_OK); /* nothing to write */
   ck_assert_int_eq(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d", b.resp_port)), EXIT_RUNTIME);
-  has("none is followed");
+  has("this node is not following a primary");
 }
 END_TEST
 
@@ -276,9 +276,9 @@ START_TEST(writes_whose_tokens_the_new_history_has_are_left_out) {
   ck_assert_int_eq(dw_close(e), DW_OK);
   daemon_start(&a);
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
-  has(fmt("LSN 1: left, the new history has this write with LSN %d", (int)lsn));
-  has("LSN 2: left, it was given up there");
-  has("LSN 4: left, its token is too old");
+  has(fmt("LSN 1: skipped, the primary already has this write at LSN %d", (int)lsn));
+  has("LSN 2: skipped, the primary has recorded this write as abandoned");
+  has("LSN 4: skipped, the write's idempotency token is too old");
   has("1 keys written");
   for (int i = 0; i < 4; i++) {
     resp_once(a.resp_port, reply, sizeof reply, "EXISTS %c", 'a' + i);
@@ -345,13 +345,13 @@ START_TEST(deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer) {
   talk(fd, "MSET renewed v over newer\r\nSELECT 15\r\nSET stays 1\r\n", "+OK\r\n+OK\r\n+OK\r\n");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has("(db 15) all keys were deleted");
-  has("it has expired, left");
-  has("2 keys written, 1 the same already, 1 left");
+  has("skipped, the key has expired");
+  has("2 keys written, 1 already the same, 1 skipped");
   talk(fd, "MGET early stays renewed\r\n", "*3\r\n$-1\r\n$1\r\n1\r\n$2\r\n15\r\n");
   close(fd);
   is(&a, "over", "newer");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
-  has("until 2100-01-01T00:00:00.000Z 1 bytes: the same is there");
+  has("until 2100-01-01T00:00:00.000Z 1 bytes: the primary already has this value");
 }
 END_TEST
 
@@ -416,7 +416,7 @@ START_TEST(counters_get_what_was_added_and_reservations_count_if_they_were_confi
   set(&a, "stock", "50");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, a.resp_port)));
   has("add 38 to \"n\": 100 would become 138");
-  has("add 1 to \"word\": no number is there, left");
+  has("add 1 to \"word\": skipped, the current value is not an integer");
   is(&a, "n", "100");
   done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   is(&a, "n", "138");

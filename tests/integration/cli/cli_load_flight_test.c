@@ -1,4 +1,4 @@
-/* `dabbawal load` before a server that is slow to answer: how much it sends. */
+/* Tests how much `dabbawal load` sends to a server that is slow to reply. */
 #include <arpa/inet.h>
 #include <poll.h>
 #include <stdio.h>

@@ -155,8 +155,10 @@ START_TEST(a_node_that_hangs_costs_no_more_than_the_timeout_and_the_state_is_tol
     const char *says;
   } cases[] = {
       {{LEADS}, {{"DW.STATUS", NULL}}, "nothing was changed: "},
-      {{{"DW.STATUS", NULL}}, {{0}}, "nothing was changed: "},
-      {{LEADS, LEADS}, {FOLLOWS, {"DW.PROMOTE HANDOVER TIMEOUT", NULL}}, "goes on as the primary, until the other one"},
+      {{{"DW.STATUS", NULL}}, {{0}}, "nothing was changed. If the primary is down"},
+      {{LEADS, LEADS},
+       {FOLLOWS, {"DW.PROMOTE HANDOVER TIMEOUT", NULL}},
+       "is still the primary, but the target node may yet take over"},
   };
   for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
     struct node from, to;

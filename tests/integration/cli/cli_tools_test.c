@@ -158,7 +158,7 @@ START_TEST(each_start_that_fails_says_why_in_one_line_and_in_its_exit_code) {
   /* Warnings only: the ready line is not there, so the file tells nothing; the lock does. */
   for (int i = 0; i < 3000 && access("p/NODE", F_OK) != 0; i++)
     nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
-  refused("--data p --listen 0", EXIT_LOCKED, "p/LOCK is held by another process");
+  refused("--data p --listen 0", EXIT_LOCKED, "p/LOCK is locked by another process");
   stop(p);
   ck_assert_str_eq(slurp("p.err"), "");
 
@@ -195,9 +195,9 @@ START_TEST(signals_stop_cleanly_also_when_they_come_twice_and_reopen_the_log) {
   ck_assert_int_eq(atoi(slurp("p.pid")), p);
   ck_assert_int_eq(rename("p.log", "p.old"), 0);
   kill(p, SIGUSR1); /* with which others reopen theirs */
-  await_text("p.old", "1: nothing to do; SIGHUP reopens");
+  await_text("p.old", "1'; use SIGHUP to reopen");
   kill(p, SIGUSR2);
-  await_text("p.old", "2: nothing to do");
+  await_text("p.old", "2'; use SIGHUP to reopen");
   kill(p, SIGHUP);
   await_text("p.log", "log file reopened");
   kill(p, SIGINT);
@@ -236,7 +236,7 @@ START_TEST(a_follower_that_dials_another_port_of_a_node_is_told_so) {
   pid_t p = start("p", run_primary, "--data p --listen 0 --resp 0");
   pid_t f = start("f", run_follower,
                   fmt("--data f --primary %d --heartbeat 50ms --peer-timeout 300ms", port_of("p.err", "resp")));
-  await_text("f.err", "is this a node's --listen port, not its --resp or --http?");
+  await_text("f.err", "check that the address is a node's --listen port, not its --resp or --http port");
   stop(f);
   stop(p);
 }
@@ -283,7 +283,7 @@ START_TEST(who_keeps_asking_a_slow_daemon_to_stop_is_obeyed_at_once) {
   } while (waitpid(p, &status, WNOHANG) != p);
   close(asker);
   close(fd);
-  ck_assert_ptr_nonnull(strstr(slurp("p.err"), "again: exit at once"));
+  ck_assert_ptr_nonnull(strstr(slurp("p.err"), "received a second stop signal"));
   ck_assert_int_eq(WEXITSTATUS(status), EXIT_RUNTIME);
 }
 END_TEST
@@ -384,7 +384,7 @@ START_TEST(what_comes_slowly_is_loaded_at_once_and_ctrl_c_says_how_far) {
   kill(l, SIGINT);
   ck_assert_int_eq(finish(l), 128 + SIGINT);
   ck_assert_ptr_nonnull(strstr(slurp("l.out"), "loaded 3 records"));
-  ck_assert_ptr_nonnull(strstr(slurp("l.out"), "the last one is that of line 3\n"));
+  ck_assert_ptr_nonnull(strstr(slurp("l.out"), "the last reply was for line 3\n"));
 
   l = start("l", cli_load, fmt("%d pipe --format tsv", resp));
   ck_assert_int_eq(write(fd, "e\t5\n", 4), 4);
@@ -403,11 +403,11 @@ START_TEST(load_knows_formats_by_name_and_says_what_it_took) {
   ck_assert_int_eq(run("l", cli_load, fmt("%d DATA.TSV", resp)), EXIT_OK);
   write_text("x.csv", "k,v\n");
   ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv", resp)), EXIT_RUNTIME);
-  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "--format tsv or resp"));
+  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "--format tsv or --format resp"));
   ck_assert_int_eq(line_count("l.err"), 2);
   write_text("x.tsv.gz", "PK\3\4 what is in it counts");
   ck_assert_int_eq(run("l", cli_load, fmt("%d x.tsv.gz", resp)), EXIT_RUNTIME);
-  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "x.tsv.gz: this is in the format of zip"));
+  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "x.tsv.gz: the file is in zip format"));
   stop(p);
 }
 END_TEST
@@ -526,7 +526,7 @@ START_TEST(damage_is_named_with_who_could_repair_it_and_then_repaired) {
 
   ck_assert_int_eq(run("v", cli_wal, "verify f"), EXIT_BAD_DATA);
   ck_assert_ptr_nonnull(strstr(slurp("v.out"), "damage: 00000000000000000001-00000001.wal: offset "));
-  ck_assert_ptr_nonnull(strstr(slurp("v.out"), "--repair-from HOST:PORT asks"));
+  ck_assert_ptr_nonnull(strstr(slurp("v.out"), "--repair-from HOST:PORT to check"));
   ck_assert_int_eq(run("v", cli_wal, fmt("verify f --repair-from 127.0.0.1:%d", listen)), EXIT_BAD_DATA);
   ck_assert_msg(strstr(slurp("v.out"), fmt("could be repaired from 127.0.0.1:%d: ", listen)) != NULL, "%s",
                 slurp("v.out"));
@@ -534,11 +534,11 @@ START_TEST(damage_is_named_with_who_could_repair_it_and_then_repaired) {
 
   /* Nobody there; a node of another cluster; in use; no data directory. */
   ck_assert_int_eq(run("r", cli_wal, "repair f --from 1"), EXIT_BAD_DATA);
-  ck_assert_msg(strstr(slurp("r.out"), "can't be repaired: 127.0.0.1:1: can't connect: Connection refused"), "%s",
+  ck_assert_msg(strstr(slurp("r.out"), "can't be repaired: 127.0.0.1:1: cannot connect: Connection refused"), "%s",
                 slurp("r.out"));
   pid_t other = start("o", run_primary, "--data o --listen 0");
   ck_assert_int_eq(run("r", cli_wal, fmt("repair f --from %d", port_of("o.err", "listen"))), EXIT_BAD_DATA);
-  ck_assert_ptr_nonnull(strstr(slurp("r.out"), "this is cluster"));
+  ck_assert_ptr_nonnull(strstr(slurp("r.out"), "but the receiving node belongs to cluster"));
   ck_assert_int_eq(run("r", cli_wal, fmt("repair o --from %d", listen)), EXIT_LOCKED);
   ck_assert_int_eq(run("r", cli_wal, fmt("repair f/wal-000001 --from %d", listen)), EXIT_CONFIG);
   stop(other);
@@ -585,7 +585,7 @@ START_TEST(the_tool_hands_over_lets_follow_and_promotes) {
   write_text("index", index_text);
   ck_assert_int_eq(run("l", cli_load, fmt("%d index", ra)), EXIT_OK);
 
-  fails(cli_switchover, fmt("%d %d", rb, ra), "is no primary, but a follower");
+  fails(cli_switchover, fmt("%d %d", rb, ra), "is a follower, not the primary");
   fails(cli_switchover, fmt("%d 1", ra), "127.0.0.1:1");
   succeeds(cli_switchover, fmt("%d %d --timeout 20000", ra, rb), "OK epoch=");
   await_status(rb, "\"role\":\"primary\"");
@@ -616,13 +616,13 @@ START_TEST(the_tool_shows_who_holds_a_new_format_up_and_has_the_last_word) {
   const int peer = test_pick_port();
   pid_t a = start("a", run_primary, fmt("--data a --listen 127.0.0.1:0 --peers 127.0.0.1:%d --resp 0", peer));
   const int ra = port_of("a.err", "resp");
-  succeeds(cli_upgrade, fmt("%d", ra), "log and store are of format 1, it reads up to 2\n");
+  succeeds(cli_upgrade, fmt("%d", ra), "the log and the store use format 1; this node reads up to format 2\n");
   ck_assert_ptr_nonnull(
-      strstr(slurp("x.out"), fmt("node unknown at 127.0.0.1:%d: has never answered  HOLDS IT UP\n", peer)));
-  succeeds(cli_status, fmt("%d", ra), "the next one waits for the node at 127.0.0.1:");
-  succeeds(cli_upgrade, fmt("finish %d", ra), "OK format=2 lsn=1\nThere is no way back");
+      strstr(slurp("x.out"), fmt("node unknown at 127.0.0.1:%d: has never answered  BLOCKS THE UPGRADE\n", peer)));
+  succeeds(cli_status, fmt("%d", ra), "the upgrade to the next format waits for the node at 127.0.0.1:");
+  succeeds(cli_upgrade, fmt("finish %d", ra), "OK format=2 lsn=1\nThis cannot be undone");
   succeeds(cli_upgrade, fmt("finish %d", ra), "OK format=2 lsn=0\n"); /* it was done */
-  succeeds(cli_upgrade, fmt("%d", ra), "\nThe step to format 2 is done.\n");
+  succeeds(cli_upgrade, fmt("%d", ra), "\nThe upgrade to format 2 is complete.\n");
   await_status(ra, "\"upgrade_done\":true,\"upgrade_waits_for\":\"\"");
   stop(a);
 }
@@ -633,7 +633,7 @@ START_TEST(a_copied_directory_gets_an_identity_of_its_own) {
   port_of("a.err", "resp");
   ck_assert_int_eq(run("x", cli_new_identity, "a"), EXIT_LOCKED);
   stop(a);
-  succeeds(cli_new_identity, "a", "a was node ");
+  succeeds(cli_new_identity, "a", "the node id of a was changed from ");
   a = start("a", run_primary, "--data a --listen 127.0.0.1:0 --resp 0");
   port_of("a.err", "resp");
   stop(a);
@@ -649,8 +649,8 @@ START_TEST(wrong_usage_of_the_tool_is_exit_code_2) {
       {cli_wal, "verify", "too few arguments", EXIT_CONFIG, 1},
       {cli_wal, "repear d", "unknown command 'repear'", EXIT_CONFIG, 1},
       {cli_wal, "repair d", "--from HOST:PORT is needed", EXIT_CONFIG, 1},
-      {cli_wal, "repair d --from 1 --values", "an option of another command", EXIT_CONFIG, 1},
-      {cli_wal, "verify d --from 1", "an option of another command", EXIT_CONFIG, 1},
+      {cli_wal, "repair d --from 1 --values", "belongs to a different subcommand", EXIT_CONFIG, 1},
+      {cli_wal, "verify d --from 1", "belongs to a different subcommand", EXIT_CONFIG, 1},
       {cli_wal, "dump d --from x", "--from: 'x' is not an LSN", EXIT_CONFIG, 1},
       {cli_wal, "dump d --from", "--from: needs a value", EXIT_CONFIG, 1},
       {cli_new_identity, "nowhere", "nowhere", EXIT_RUNTIME, 1},
@@ -658,16 +658,16 @@ START_TEST(wrong_usage_of_the_tool_is_exit_code_2) {
       {cli_upgrade, "fnish 1", "unknown command 'fnish'", EXIT_CONFIG, 1},
       {cli_upgrade, "1", "Connection refused", EXIT_RUNTIME, 1},
       {cli_wal, "verify nowhere", "nowhere: no such directory", EXIT_RUNTIME, 1},
-      {cli_wal, "verify .", "neither a dabbawal data directory nor a log", EXIT_RUNTIME, 1},
+      {cli_wal, "verify .", "not a dabbawal data directory or log directory", EXIT_RUNTIME, 1},
       {cli_status, "a:b:c", "brackets", EXIT_CONFIG, 1},
       {cli_status, "1 2 --wath", "unknown option --wath", EXIT_CONFIG, 2},
       {cli_load, "1 nothing", "can't open nothing", EXIT_RUNTIME, 1},
       {cli_load, "1 .", ". is a directory", EXIT_RUNTIME, 1},
-      {cli_load, "1 x --format=csv --pipeline=0", "none of deb822, tsv or resp", EXIT_CONFIG, 2},
+      {cli_load, "1 x --format=csv --pipeline=0", "is not deb822, tsv or resp", EXIT_CONFIG, 2},
       {cli_checksum, "nohost", "host:port", EXIT_CONFIG, 1},
       {cli_promote, "", "too few arguments", EXIT_CONFIG, 1},
-      {cli_promote, "1 --max-lag 0", "--max-lag: '0' is not a time in ms", EXIT_CONFIG, 1},
-      {cli_promote, "1 --timeout=soon", "--timeout: 'soon' is not a time in ms", EXIT_CONFIG, 1},
+      {cli_promote, "1 --max-lag 0", "--max-lag: '0' is not a duration", EXIT_CONFIG, 1},
+      {cli_promote, "1 --timeout=soon", "--timeout: 'soon' is not a duration", EXIT_CONFIG, 1},
       {cli_promote, "1 --force=yes", "--force: takes no value", EXIT_CONFIG, 1},
       {cli_promote, "1", "Connection refused", EXIT_RUNTIME, 1},
       {cli_switchover, "1", "too few arguments", EXIT_CONFIG, 1},
@@ -678,9 +678,9 @@ START_TEST(wrong_usage_of_the_tool_is_exit_code_2) {
       {cli_follow, "1", "too few arguments", EXIT_CONFIG, 1},
       {cli_follow, "1 a:b:c", "brackets", EXIT_CONFIG, 1},
       {cli_follow, "1 nobody", "Connection refused", EXIT_RUNTIME, 1},
-      {cli_pause, "--cluster-name c", "--coordinator and --cluster-name are needed", EXIT_CONFIG, 1},
+      {cli_pause, "--cluster-name c", "--coordinator and --cluster-name are required", EXIT_CONFIG, 1},
       {cli_resume, "--coordinator=etcd://127.0.0.1:1 --cluster-name=c", "onnect", EXIT_RUNTIME, 1},
-      {cli_audit, "look f", "unknown command 'look': verify", EXIT_CONFIG, 1},
+      {cli_audit, "look f", "unknown command 'look': expected verify", EXIT_CONFIG, 1},
       {cli_audit, "verify nothing", "nothing", EXIT_RUNTIME, 1},
   };
   for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++) {

@@ -1,6 +1,5 @@
-/* FLUSHDB, of databases that are deleted key by key and of those that RocksDB gets as a range
- * (engine/apply/apply_v2.h).
- */
+/* Tests FLUSHDB, both when it deletes keys one by one and when it uses a RocksDB range deletion
+ * (engine/apply/apply_v2.h). */
 #include <glob.h>
 #include <stdio.h>
 #include <string.h>

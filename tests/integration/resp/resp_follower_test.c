@@ -321,7 +321,7 @@ START_TEST(test_an_operators_command_waits_behind_no_clients_reads) {
   uint64_t begin = now_ms();
   talk_send(f, "DW.PROMOTE\r\n");
   talk_reply(f, got, sizeof got);
-  ck_assert_msg(strncmp(got, "-ERR no peers are named", 23) == 0, "%s", got);
+  ck_assert_msg(strncmp(got, "-ERR cannot promote this node: no peers are configured", 54) == 0, "%s", got);
   ck_assert_uint_lt(now_ms() - begin, AWAIT_MS);
   proxy_mode(proxy, PROXY_PASS);
   for (int i = 0; i < N; i++) close(fds[i]);

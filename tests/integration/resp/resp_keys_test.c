@@ -1,5 +1,5 @@
-/* Deadlines and databases as Redis clients meet them, where a real Redis has no answer to compare with
- * (tests/clients/versus.py has the rest): formats, followers, tokens, large values, checksums, walks. */
+/* Tests key expiry and databases where real Redis offers nothing to compare with: data formats, followers, tokens,
+ * large values, checksums and scans. tests/clients/versus.py covers the rest. */
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -105,12 +105,12 @@ END_TEST
 START_TEST(beside_an_older_release_deadlines_are_refused_and_all_else_works) {
   follower->reads = 1;
   open_follower();
-  ck_assert_ptr_nonnull(strstr(ask(fd, "SET a 1 EX 9000\r\n"), "held up by node"));
+  ck_assert_ptr_nonnull(strstr(ask(fd, "SET a 1 EX 9000\r\n"), "waiting for node"));
   talk(fd, "SET a 1 NX KEEPTTL\r\nGETEX a PERSIST\r\nPERSIST a\r\nTTL a\r\nCOPY a b DB 0\r\nKEYS b*\r\n",
        OK "$1\r\n1\r\n:0\r\n:-1\r\n:1\r\n*1\r\n$1\r\nb\r\n");
   talk(fd, "MULTI\r\nSELECT 0\r\nINCR a\r\nEXEC\r\nSELECT 1\r\nGET a\r\n",
        OK QUEUED QUEUED "*2\r\n" OK ":2\r\n" OK "$-1\r\n");
-  ck_assert_ptr_nonnull(strstr(ask(fd, "SET a 1\r\n"), "held up by node"));
+  ck_assert_ptr_nonnull(strstr(ask(fd, "SET a 1\r\n"), "waiting for node"));
   ck_assert_uint_eq(engine_format(primary->e), 1);
 }
 END_TEST

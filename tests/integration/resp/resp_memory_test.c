@@ -1,5 +1,5 @@
-/* Clients that want more than there is room for, or send more than is taken: over real connections. Who waits, who is
- * refused, that all others go on, and that everybody can read what was said to him. */
+/* Tests clients that exceed the memory or request size limits, over real connections: which clients wait, which are
+ * refused, that the others continue, and that every client can read its error reply. */
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* PUBLISH and SUBSCRIBE through real servers of several loops: at a primary, its follower, and that one's follower. */
+/* Tests PUBLISH and SUBSCRIBE on servers with several event loops: a primary, its follower and a cascaded follower. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -91,7 +91,8 @@ START_TEST(a_transaction_publishes_if_and_only_if_it_is_done) {
 END_TEST
 
 START_TEST(only_the_node_speaks_on_sentinels_channels) {
-#define REFUSED "-ERR this is a channel of Sentinel: only the node itself publishes there\r\n"
+#define REFUSED                                                                                                        \
+  "-ERR cannot publish to this channel: it is reserved for Sentinel events, which only the server publishes\r\n"
   talk(fd, "PUBLISH +switch-master x\r\nPUBLISH -sdown x\r\nPUBLISH __sentinel__:hello x\r\n", REFUSED REFUSED REFUSED);
   talk(fd, "MULTI\r\nPUBLISH +failover-end x\r\nPUBLISH +4930123 x\r\nEXEC\r\n", QUEUED_TWO "*2\r\n" REFUSED ":0\r\n");
 }
@@ -100,7 +101,7 @@ END_TEST
 START_TEST(who_does_not_read_is_let_go_and_counted) {
   unsigned sent = 0;
   send_large("PUBLISH", "c", PUBSUB_TEXT_MAX + 1);
-  talk_expect(fd, "-ERR a message has 16777216 bytes at most\r\n");
+  talk_expect(fd, "-ERR the message is too long; the limit is 16777216 bytes\r\n");
   do {
     send_large("PUBLISH", "c", 1 << 20);
   } while (talk_int(fd, "") == 1 && ++sent < 80);

@@ -1,5 +1,5 @@
-/* Scripts, where they are not as in Redis: limits, the sandbox, the log's order. The rest:
- * tests/clients/scripts_versus.py. */
+/* Tests where scripts differ from Redis: limits, the sandbox and ordering in the log.
+ * tests/clients/scripts_versus.py covers the rest. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

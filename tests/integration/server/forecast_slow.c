@@ -1,8 +1,8 @@
-/* libdwslow.so, for LD_PRELOAD: a node that is slow in one way, whatever the machine does besides.
+/* libdwslow.so, an LD_PRELOAD library that slows a node down in one specific way.
  *
- * While the file $DW_SLOW_DISK is there each fdatasync takes 1.5 s; else none takes any time, so that the real disk
- * holds nobody up. While $DW_SLOW_APPLY is there it takes 100 ms to unpack a block, which at a follower only the
- * applier does.
+ * While the file $DW_SLOW_DISK exists, each fdatasync takes 1.5 s. Otherwise fdatasync returns at once, so that the
+ * real disk causes no delay. While the file $DW_SLOW_APPLY exists, decompressing a block takes 100 ms. On a follower,
+ * only the applier decompresses blocks.
  */
 #include <dlfcn.h>
 #include <poll.h>

@@ -1,5 +1,5 @@
-/* Settings change while daemons serve: for the sanitizers, which watch them; and retention, which takes a log that
- * turns over. What else changes do: settings_test.py. */
+/* Changes settings while daemons serve clients, so that the sanitizers check those paths. Also tests retention
+ * changes, which need a log with several segments. settings_test.py covers the other effects of a change. */
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>

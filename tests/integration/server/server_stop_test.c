@@ -1,4 +1,4 @@
-/* What do clients hear of their writes when a primary is told to stop? */
+/* Tests the replies that clients get for their pending writes when the primary shuts down. */
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>

@@ -1,5 +1,5 @@
-/* What stands around a daemon: a log reader that hangs, closed descriptors, other users. Daemons run in forked
- * children. */
+/* Tests a daemon in a difficult environment: a blocked log reader, closed file descriptors and other OS users.
+ * The daemons run in forked child processes. */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -147,8 +147,7 @@ START_TEST(what_a_full_disk_does_not_take_is_said_once_there_is_room) {
   ck_assert_int_eq(status, 0);
   ck_assert_int_eq(env_read_file(env_posix(), "log", 1000, &text, &n), DW_OK);
   text[n - 1] = 0;
-  const char *lost = strstr((char *)text, " 1 lines of the log were lost here"),
-             *third = strstr((char *)text, " third");
+  const char *lost = strstr((char *)text, " 1 log messages were dropped here"), *third = strstr((char *)text, " third");
   ck_assert_msg(lost && third > lost, "%s", (char *)text);
   int lines = 1;
   for (const char *p = (char *)text; (p = strchr(p, '\n')); lines++) ck_assert_int_eq(strncmp(++p, "20", 2), 0);

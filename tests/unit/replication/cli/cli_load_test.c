@@ -105,7 +105,7 @@ START_TEST(a_bad_paragraph_is_named_once_and_skipped_alone) {
          "Package: \n\nPackage: e\nVersion: 1\nArchitecture: all\n",
          "1!the paragraph has no Architecture field;"
          "5!expected 'Name: value', a continuation line or an empty line;"
-         "9!a second Package field;"
+         "9!the paragraph has a second Package field;"
          "11!expected 'Name: value', a continuation line or an empty line;"
          "13!the Package field is empty;"
          "15:e/1/all=Package: e\nVersion: 1\nArchitecture: all\n;");
@@ -129,7 +129,7 @@ START_TEST(an_oversized_paragraph_is_skipped_in_bounded_memory) {
   ck_assert_int_eq(load_parser_finish(&p), DW_OK);
   load_parser_free(&p);
   say("", 1);
-  ck_assert_str_eq((char *)said.data, "67!the paragraph is larger than a value may be (64 MiB);"
+  ck_assert_str_eq((char *)said.data, "67!the paragraph exceeds the maximum value size (64 MiB);"
                                       "205:b/1/c=Package: b\nVersion: 1\nArchitecture: c\n;");
 }
 END_TEST
@@ -146,7 +146,7 @@ START_TEST(a_line_without_end_is_cut_at_the_limit) {
   ck_assert_int_eq(load_parser_finish(&p), DW_OK);
   load_parser_free(&p);
   say("", 1);
-  ck_assert_str_eq((char *)said.data, "1!the line is longer than any record;2:a=b;");
+  ck_assert_str_eq((char *)said.data, "1!the line exceeds the maximum record size;2:a=b;");
 }
 END_TEST
 
@@ -160,10 +160,12 @@ END_TEST
 
 START_TEST(bad_tsv_lines_are_named_and_skipped) {
   expect(LOAD_TSV, "no tab\n\tv\na\\x\tb\na\tb\\\na\\", /* the last: an escape cut off by the end */
-         "1!no tab between key and value;2!the key is empty;3!a backslash that is not \\t, \\n, \\r or \\\\;"
-         "4!a backslash that is not \\t, \\n, \\r or \\\\;5!no tab between key and value;");
+         "1!no tab between key and value;2!the key is empty;3!invalid backslash escape: only \\t, \\n, \\r and \\\\ "
+         "are allowed;"
+         "4!invalid backslash escape: only \\t, \\n, \\r and \\\\ are allowed;5!no tab between key and value;");
   /* Behind the last backslash stands what an earlier, longer line has left in the buffer. */
-  expect(LOAD_TSV, "k\tvvttttt\nk\tv\\", "1:k=vvttttt;2!a backslash that is not \\t, \\n, \\r or \\\\;");
+  expect(LOAD_TSV, "k\tvvttttt\nk\tv\\",
+         "1:k=vvttttt;2!invalid backslash escape: only \\t, \\n, \\r and \\\\ are allowed;");
   char *big = malloc(DW_MAX_KEY_BYTES + 3);
   memset(big, 'k', DW_MAX_KEY_BYTES + 1);
   memcpy(big + DW_MAX_KEY_BYTES + 1, "\tv", 2);
@@ -197,7 +199,7 @@ START_TEST(a_line_ends_as_the_first_one_does) {
   expect(LOAD_TSV, "a\t1\r\nb\t2\\r\r\n\r\nc\t3\r\r\nd\t4\r", "1:a=1;2:b=2\r;4:c=3\r;5:d=4;");
   /* In a file with LF a value may end in CR; that may also be two files put together. */
   expect(LOAD_TSV, "a\t1\nb\t2\r\nc\t3\r\n", "1:a=1;2?ends in CR LF;2:b=2\r;3:c=3\r;");
-  expect(LOAD_TSV, "a\t1\r\nb\t2\nc\t3\n", "1:a=1;2?ends in LF alone;2:b=2;3:c=3;");
+  expect(LOAD_TSV, "a\t1\r\nb\t2\nc\t3\n", "1:a=1;2?ends in LF;2:b=2;3:c=3;");
   expect(LOAD_DEB822, "Package: a\r\nVersion: 1\r\nArchitecture: b\r\n\r\nPackage: c\nVersion: 1\r\nArchitecture: d",
          "1:a/1/b=Package: a\nVersion: 1\nArchitecture: b\n;5:c/1/d=Package: c\nVersion: 1\nArchitecture: d\n;");
   static const char mac[] = "the lines end in CR alone: convert them with tr '\\r' '\\n';";
@@ -213,16 +215,15 @@ END_TEST
 
 START_TEST(text_of_an_old_code_page_is_pointed_out_once) {
   expect(LOAD_TSV, "a\t\xc3\xa9\nb\tcaf\xe9\nc\t\xe9\n",
-         "1:a=\xc3\xa9;2?is not UTF-8 and is stored as it stands;2:b=caf\xe9;3:c=\xe9;");
+         "1:a=\xc3\xa9;2?is not valid UTF-8 and is stored unchanged;2:b=caf\xe9;3:c=\xe9;");
   expect(LOAD_TSV, "a\t\xff\x01\xe9\n", "1:a=\xff\x01\xe9;"); /* no text */
 }
 END_TEST
 
 START_TEST(what_a_spreadsheet_adds_is_pointed_out_once) {
-  expect(
-      LOAD_TSV, "a\t\"json\"\nb\t\"says \"\"hi\"\"\"\nc\t1\t2\n\"d\"\t1\t\n\t\t\n  \n \t\n",
-      "1:a=\"json\";2?has quotes as a spreadsheet puts them;2:b=\"says \"\"hi\"\"\";3?has more than one tab;3:c=1\t2;"
-      "4:\"d\"=1\t;7: =;");
+  expect(LOAD_TSV, "a\t\"json\"\nb\t\"says \"\"hi\"\"\"\nc\t1\t2\n\"d\"\t1\t\n\t\t\n  \n \t\n",
+         "1:a=\"json\";2?has spreadsheet-style quotes;2:b=\"says \"\"hi\"\"\";3?has more than one tab;3:c=1\t2;"
+         "4:\"d\"=1\t;7: =;");
 }
 END_TEST
 

@@ -1,5 +1,5 @@
-/* docs/reference/cli.md is made of the table of commands, below what stands before its first heading; DW_WRITE_DOCS=1
- * writes it anew. */
+/* Checks that docs/reference/cli.md matches the command table. Run with DW_WRITE_DOCS=1 to regenerate the page from
+ * its first heading on. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* The screens of `dabbawal top`: figures of the interval, and nothing beyond the edges. */
+/* Tests that `dabbawal top` shows the figures of the last interval, and that its output fits the terminal. */
 #include <string.h>
 
 #include "replication/cli/status/top_screen.h"
@@ -60,7 +60,7 @@ START_TEST(a_node_that_goes_away_shows_no_old_figures_and_no_rate_across_the_gap
   take(2000, 5, 2000, 0);
   top_view_set_error(&view, "refused\033[2J");
   draw(100, 40, 7000);
-  SHOWS("CRITICAL: The node has not answered for 5.0 s. refused?[2J.");
+  SHOWS("CRITICAL: The node has not responded for 5.0 s. refused?[2J.");
   ck_assert_ptr_null(strstr(shown, "commits"));
   take(8000, 5, 3000, 0);
   take(9000, 6, 4000, 0); /* restarted between two looks */

@@ -1,4 +1,4 @@
-/* The audit log: lines, their chains, its files, floods. */
+/* Tests the audit log: line format, hash chain, file rotation and floods of events. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -152,7 +152,7 @@ START_TEST(a_line_that_was_taken_out_or_put_in_shows) {
   ck_assert_int_eq(audit_verify(path, &s), DW_OK);
   ck_assert_uint_eq(s.seq, 2);
   load();
-  ck_assert_ptr_nonnull(strstr(text, "\"event\":\"rotated\",\"why\":\"audit.log: line 3 does not follow"));
+  ck_assert_ptr_nonnull(strstr(text, "\"event\":\"rotated\",\"why\":\"audit.log: line 3 breaks the hash chain"));
 }
 END_TEST
 
@@ -217,7 +217,8 @@ START_TEST(a_later_file_that_was_emptied_shows_without_anchors) {
   ck_assert_int_eq(truncate(path, 0), 0);
   c = fresh;
   ck_assert_int_eq(audit_check_dir(dir, &c), DW_OK);
-  ck_assert_msg(c.findings == 1 && strstr(finding, "audit.log lacks even its first line"), "%s", finding);
+  ck_assert_msg(c.findings == 1 && strstr(finding, "audit.log was truncated: even its first line is missing"), "%s",
+                finding);
 }
 END_TEST
 
@@ -229,7 +230,7 @@ START_TEST(a_line_of_any_length_is_no_trace_of_a_crash_and_is_not_read_into_memo
   text_n += 5000;
   save();
   ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "line 3 is longer") != NULL, "%s", dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "line 3 is too long") != NULL, "%s", dw_last_error());
 }
 END_TEST
 
@@ -333,7 +334,7 @@ START_TEST(a_file_that_is_taken_away_or_emptied_is_followed_by_one_that_names_it
   const struct audit_chain before = *audit_file_chain(f);
   ck_assert_int_eq(_i ? truncate(path, 0) : unlink(path), 0);
   write_to(f, 1);
-  ck_assert_str_eq(audit_file_trouble(f), _i ? "audit.log was cut short" : "audit.log was taken away");
+  ck_assert_str_eq(audit_file_trouble(f), _i ? "audit.log was truncated" : "audit.log was removed or renamed");
   audit_file_close(f);
   ck_assert_int_eq(audit_verify(path, &s), DW_OK);
   ck_assert_uint_eq(s.head.file, 2);

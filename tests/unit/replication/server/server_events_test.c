@@ -1,4 +1,4 @@
-/* The log's last lines, as /events gives them. */
+/* Tests the recent log messages that /events returns. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* What is found in a node's status, and that nothing in it becomes a control code or a command. */
+/* Tests the findings derived from a node's status, and that a status cannot inject control codes or commands. */
 #include <stdio.h>
 #include <string.h>
 
@@ -34,27 +34,28 @@ static void judge(const char *text, const struct findings_hints *hints) {
 static const struct {
   const char *status, *level, *first, *words; /* first: the name of the worst finding; words: of the summary */
 } cases[] = {
-    {PRIMARY(""), "ok", NULL, "Node 1 is the primary and takes writes, with 1 follower."},
+    {PRIMARY(""), "ok", NULL, "Node 1 is the primary and accepts writes, with 1 follower."},
     {FOLLOWER("'primary_node':'1',"), "ok", NULL, "Node 2 follows node 1."},
     {PRIMARY("'followers':[],"), "ok", "no-followers", "with 0 followers"},
-    {WITH("'state':'disconnected',"), "warning", "follower-away", "Node 2 is away."},
-    {WITH("'state':'connecting',"), "warning", "follower-away", "Node 2 is away."},
-    {WITH("'state':'refused',"), "warning", "follower-refused", "Node 2 is refused."},
-    {WITH("'state':'bootstrapping',"), "warning", "bootstrapping", "Node 2 is getting a copy"},
+    {WITH("'state':'disconnected',"), "warning", "follower-away", "Node 2 is disconnected."},
+    {WITH("'state':'connecting',"), "warning", "follower-away", "Node 2 is disconnected."},
+    {WITH("'state':'refused',"), "warning", "follower-refused", "Node 2 was rejected as a follower."},
+    {WITH("'state':'bootstrapping',"), "warning", "bootstrapping", "Node 2 is receiving a full copy"},
     {WITH("'lag_ms':9000,"), "ok", NULL, ""},
     {WITH("'lag_ms':12000,"), "warning", "follower-behind", "Node 2 is 12.0 s behind."},
     {WITH("'lag_ms':4000,'catches_up':false,"), "warning", "follower-behind", ""},
     {WITH("'lag_ms':3600000,'delayed':true,"), "ok", NULL, ""},
     {WITH("'lag_ms':12000,'behind':'commit',"), "ok", NULL, ""},
     {WITH("'counts':false,"), "ok", "follower-not-counted", ""},
-    {WITH("'clock_ahead_ms':-7000,"), "warning", "clock-differs", "7.0 s behind that of node 1"},
-    {FOLLOWER("'primary_state':'connecting',"), "critical", "not-following", "gets nothing"},
+    {WITH("'clock_ahead_ms':-7000,"), "warning", "clock-differs", "7.0 s behind the clock of node 1"},
+    {FOLLOWER("'primary_state':'connecting',"), "critical", "not-following", "is not receiving commits"},
     {FOLLOWER("'staleness_ms':30000,"), "warning", "follower-behind", ""},
     {FOLLOWER("'staleness_ms':30000,'delay':{'hold':''},"), "ok", NULL, ""},
-    {FOLLOWER("'delay':{'hold':'LSN 7'},"), "warning", "held", "held at LSN 7"},
+    {FOLLOWER("'delay':{'hold':'LSN 7'},"), "warning", "held", "stop point at LSN 7"},
     {PRIMARY("'failover':'ready; and so on',"), "ok", NULL, ""},
-    {PRIMARY("'failover':'node 3 is away (db3:7400); one more loss',"), "warning", "no-failover", "No node could"},
-    {PRIMARY("'failover':'no --peers are named',"), "ok", "no-peers", ""},
+    {PRIMARY("'failover':'node 3 is unavailable (db3:7400); one more loss',"), "warning", "no-failover",
+     "No node could"},
+    {PRIMARY("'failover':'no --peers are configured',"), "ok", "no-peers", ""},
     {PRIMARY("'coordinator':{'reachable':true,'writable':true},"), "ok", NULL, ""},
     {PRIMARY("'coordinator':{'reachable':false,'writable':false},"), "warning", "coordinator-away", ""},
     {PRIMARY("'coordinator':{'reachable':true,'writable':false},"), "warning", "coordinator-full", ""},
@@ -68,12 +69,12 @@ static const struct {
     {PRIMARY("'files':{'open':1000,'limit':1024},"), "warning", "files-near-limit", "1000 of at most 1024"},
     {PRIMARY("'files':{'open':1000,'limit':null},"), "ok", NULL, ""},
     {PRIMARY("'clients':{'connected':10,'limit':10},"), "warning", "clients-near-limit", ""},
-    {PRIMARY("'diverged_files':1,'diverged_commits':3,"), "warning", "diverged", "history: 3."},
+    {PRIMARY("'diverged_files':1,'diverged_commits':3,"), "warning", "diverged", "does not have (3 in total)."},
     {PRIMARY("'damage_now':1,"), "warning", "damage", ""},
     {PRIMARY("'write_stalled':true,"), "warning", "store-stalls", ""},
     {PRIMARY("'settings_differ':'x','security_warning':'y','audit_problem':'z',"), "warning", "settings-differ",
-     "settings. 2 more things need attention."},
-    {PRIMARY("'write_stalled':true,'disk':{'full_in_ms':1},"), "critical", "disk-soon-full", "One more thing"},
+     "settings. 2 more issues need attention."},
+    {PRIMARY("'write_stalled':true,'disk':{'full_in_ms':1},"), "critical", "disk-soon-full", "One more issue"},
     {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':3},"), "warning", "certificate", ""},
     {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':-1},"), "critical", "certificate", ""},
     /* Of a newer release. */

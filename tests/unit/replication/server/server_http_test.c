@@ -135,8 +135,7 @@ START_TEST(status_as_json_can_be_read_back) {
   ck_assert_double_eq(number(o, "format"), 1);
   ck_assert_double_eq(number(o, "format_reads"), 2);
   ck_assert(cJSON_IsFalse(cJSON_GetObjectItemCaseSensitive(o, "upgrade_done")));
-  ck_assert_str_eq(text(o, "upgrade_waits_for"),
-                   "node 12 (db2:7400?), which has not said that it reads more than format 1");
+  ck_assert_str_eq(text(o, "upgrade_waits_for"), "node 12 (db2:7400?), which has not reported support for format 2");
   ck_assert_double_eq(number(o, "term"), 3);
   ck_assert_str_eq(text(o, "settings_differ"), "--acks is 1 on node 11");
   ck_assert_double_eq(number(o, "promised_epoch"), (double)(4ull << 32));
@@ -365,11 +364,12 @@ END_TEST
 START_TEST(a_status_table_says_who_leads_and_how_this_node_would_do) {
   static const char *const lines[] = {
       "  failover waiting; the lease is held by node 7\n           last decision: held-back: x\n  score    epoch=1 ",
-      "  DIVERGED it serves its own old data; dabbawal rejoin ",
+      "  DIVERGED this node serves stale data; run dabbawal rejoin ",
       "  NOT COUNTED acknowledgements of node 4: name it\n",
-      "  failover standing; nobody has the lease; this node's own: 3999 ms left  COORDINATOR OUT OF REACH  PAUSED\n",
+      "  failover standing; no node holds the lease; this node's lease has 3999 ms left  COORDINATOR UNREACHABLE  "
+      "PAUSED\n",
       "\n  SETTINGS DIFFER  --acks is 1 on node 11\n",
-      "  failover waiting; nobody has the lease  ANOTHER CLUSTER HAS THE NAME\n"};
+      "  failover waiting; no node holds the lease  ANOTHER CLUSTER USES THIS CLUSTER NAME\n"};
   static const char *const json[] = {
       "{\"coordinator\":{\"state\":\"waiting\",\"reachable\":true,\"leader\":\"7\",\"lease_left_ms\":0,"
       "\"decision\":\"held-back: x\",\"score\":\"epoch=1 better=1\"}}",
@@ -425,8 +425,8 @@ START_TEST(what_only_refuses_writes_turns_no_probe_to_503) {
   static const struct {
     uint32_t lacking;
     const char *no_space, *why;
-  } cases[] = {{1, "", "writes are refused: sync mode asks for 2 followers, 1 connected"},
-               {0, "No space left for d", "no write is taken: No space left for d"}};
+  } cases[] = {{1, "", "writes are refused: sync mode requires 2 followers; connected: 1"},
+               {0, "No space left for d", "writes are refused: No space left for d"}};
   for (size_t i = 0; i < 2; i++) {
     static const char *const pages[] = {"/healthz", "/readyz", "/primary"};
     c->lacking = cases[i].lacking;
@@ -467,9 +467,9 @@ START_TEST(primary_and_replica_say_who_takes_writes_now) {
   s->failed = 0;
   view.epochs.facts.engine.lease_over = true;
   ask_role("/primary", 503,
-           "no: role=primary epoch=12884901893 primary=10.0.0.1:6379 its lease as primary has ended\n");
+           "no: role=primary epoch=12884901893 primary=10.0.0.1:6379 this node's lease as primary has expired\n");
   ck_assert_int_eq(get("GET", "/readyz"), 503);
-  ck_assert_str_eq(body(), "not ready: its lease as primary has ended\n");
+  ck_assert_str_eq(body(), "not ready: this node's lease as primary has expired\n");
   view.epochs.facts.engine.lease_over = false;
   s->fenced = 1;
   snprintf(s->primary_client, sizeof s->primary_client, "10.0.0.2:6379");

@@ -1,5 +1,5 @@
-/* Files as people save them give the bytes of the clean one, however they are cut into pieces; the rest is refused by
- * name. */
+/* Tests that input files in common encodings decode to the same bytes wherever they are split, and that the error
+ * for an unsupported format names that format. */
 #include <lzma.h>
 #include <stdio.h>
 #include <stdlib.h>

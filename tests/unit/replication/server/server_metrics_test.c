@@ -1,5 +1,5 @@
-/* Histograms as /metrics and /status show them, and the table of docs/reference/metrics.md. With real daemons:
- * integration/metrics_test.py. */
+/* Tests the histograms in /metrics and /status, and the table in docs/reference/metrics.md.
+ * tests/integration/server/metrics_test.py tests metrics with real daemons. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* `new`, which is how RocksDB asks for memory, waits for what others give back. */
+/* Tests that operator new, which RocksDB allocates with, waits for memory to be freed after an allocation fails. */
 #include "replication/server/process/oom_retry.h"
 
 #include <dlfcn.h>

@@ -1,4 +1,4 @@
-/* What the watchdog takes for a deadlock, and what not. Real daemons: tests/package/notify_test.py. */
+/* Tests what the watchdog treats as a deadlock. tests/package/notify_test.py tests it with real daemons. */
 #include "replication/server/process/watchdog.h"
 #include "tests/support/check_main.h"
 

@@ -1,4 +1,4 @@
-/* Which value of a setting holds in a node that runs: config_merge.h, config_json.h. */
+/* Tests which value of a setting applies in a running node (config_merge.h, config_json.h). */
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -110,14 +110,15 @@ START_TEST(changes_are_all_or_none_and_a_refusal_quotes_no_secret) {
   start("");
   m.client_limit = 100;
   REFUSED(CHANGE(to("retain", "1h"), to("acks", "2")), "acks needs a restart");
-  REFUSED(CHANGE(to("retain", "1h"), to("retain-ms", "2")), "retain is named twice");
-  REFUSED(CHANGE(to("retain", "1h"), to("script-timeout", "2m")), "script-timeout: '2m' is out of bounds: 10ms to 1m");
+  REFUSED(CHANGE(to("retain", "1h"), to("retain-ms", "2")), "retain is given twice");
+  REFUSED(CHANGE(to("retain", "1h"), to("script-timeout", "2m")),
+          "script-timeout: '2m' is out of range: the value must be from 10ms to 1m");
   REFUSED(CHANGE(to("retain", "1h"), to("log-levl", "warn")), "did you mean log-level?");
-  REFUSED(CHANGE(to("max-clients", "101")), "room for 100 clients");
-  REFUSED(CHANGE(to("open-metrics", "")), "no value");
+  REFUSED(CHANGE(to("max-clients", "101")), "allows at most 100 clients");
+  REFUSED(CHANGE(to("open-metrics", "")), "is empty, too long or contains invalid characters");
   REFUSED(CHANGE(to("primary", "a:1")), "dabbawal-primary has no setting 'primary'");
   REFUSED(CHANGE(to("help", "yes")), "no setting");
-  REFUSED(CHANGE((struct config_change){"retain", "1\0h", 6, 3}), "no value");
+  REFUSED(CHANGE((struct config_change){"retain", "1\0h", 6, 3}), "is empty, too long or contains invalid characters");
   ck_assert_str_eq(state("retain"), "1d default:0");
   const struct config_change secrets[] = {to("requirepass", "hunter2"), to("requirepass hunter2", "x"),
                                           to("archive", "s3://a:hunter2@b")};
@@ -130,8 +131,8 @@ END_TEST
 
 START_TEST(a_node_that_was_started_in_mode_async_stays_in_it) {
   start("");
-  REFUSED(CHANGE(to("mode", "sync")), "needs a restart");
-  REFUSED(CHANGE(to("mode", "semi-sync")), "needs a restart");
+  REFUSED(CHANGE(to("mode", "sync")), "to use another mode, restart all nodes");
+  REFUSED(CHANGE(to("mode", "semi-sync")), "to use another mode, restart all nodes");
   RELOAD("mode = sync\n");
   ck_assert_str_eq(state("mode"), "async default:0 waits");
   RELOAD("");
@@ -141,7 +142,7 @@ END_TEST
 
 START_TEST(mode_sync_is_left_on_purpose_only_and_can_be_had_back) {
   start("mode = sync\n");
-  REFUSED(merge_reload(&m, read_file("")), "names no mode any more");
+  REFUSED(merge_reload(&m, read_file("")), "no longer sets `mode`");
   ck_assert_str_eq(state("mode"), "sync file:1");
   RELOAD("mode = async\n");
   ck_assert_str_eq(state("mode"), "async file:1");

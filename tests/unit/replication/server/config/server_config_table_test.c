@@ -1,5 +1,5 @@
-/* docs/reference/configuration.md has a table for each group of options, made of the daemons' option table: none is
- * missing there. DW_WRITE_DOCS=1 writes the tables anew; what stands around them is written by hand. */
+/* Checks that the tables in docs/reference/configuration.md match the daemons' option table. Run with DW_WRITE_DOCS=1
+ * to regenerate them. The text around the tables is written by hand. */
 #include <stdlib.h>
 #include <string.h>
 

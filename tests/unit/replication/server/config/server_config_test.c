@@ -104,8 +104,8 @@ START_TEST(every_wrong_value_gives_one_line_that_names_the_flag) {
       {"--repair-from", "", "host:port"},
       {"--repair-from", "a:1,,b:2", "host:port"},
       {"--repair-from", "a:1,b", "host:port"},
-      {"--repair-from", "a:1,b:0", "a port are needed"},
-      {"--repair-from", "*:7400", "a port are needed"},
+      {"--repair-from", "a:1,b:0", "needs a host and a nonzero port"},
+      {"--repair-from", "*:7400", "needs a host and a nonzero port"},
       {"--scrub-rate", "fast", "not a size"},
       {"--scrub-interval", "0", "1ms to"},
       {"--heartbeat", "1", "10ms to 1m"},
@@ -188,10 +188,12 @@ START_TEST(options_that_exclude_each_other_are_refused) {
   ck_assert_uint_eq(lines(), 1);
   config_free(&config);
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--heartbeat", "4s"), DW_INVALID);
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, "--peer-timeout: 5000ms is less than two heartbeats of 4000ms"));
+  ck_assert_ptr_nonnull(
+      strstr((char *)errors.data,
+             "--peer-timeout: 5000ms is too short; it must be at least twice --heartbeat, which is 4000ms"));
   config_free(&config);
   ck_assert_int_eq(LOAD(DAEMON_FOLLOWER, "--data", "d", "--primary", "0"), DW_INVALID);
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, "--primary: '0': a host and a port"));
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, "--primary: '0' must be an address that others can connect to"));
   config_free(&config);
   ck_assert_int_eq(LOAD(DAEMON_PRIMARY, "--data", "d", "--listen", "0", "--resp", "0", "--http=:0"), DW_OK);
   done();
@@ -301,8 +303,8 @@ START_TEST(quotes_around_a_value_are_no_part_of_it) {
   write_file("region = \"eu\nack = 'applied' x\n");
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--config", file_path), DW_INVALID);
   ck_assert_uint_eq(lines(), 2);
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":1: region: \"eu: the quote is not closed"));
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":2: ack: 'applied' x: the quote is not closed"));
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":1: region: the value \"eu has no closing quote"));
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":2: ack: the value 'applied' x has no closing quote"));
   unlink(file_path);
   done();
 }
@@ -355,8 +357,9 @@ START_TEST(a_file_may_be_saved_by_any_editor) {
     unlink(file_path);
     config_free(&config);
   }
-  static const char *const refused[][2] = {
-      {"acks = 3\rregion = x\r", "CR alone"}, {"# caf\xe9\nacks = 3\n", ":1: this is not UTF-8"}, {"PK\3\4", "zip"}};
+  static const char *const refused[][2] = {{"acks = 3\rregion = x\r", "CR alone"},
+                                           {"# caf\xe9\nacks = 3\n", ":1: the file is not encoded in UTF-8"},
+                                           {"PK\3\4", "zip"}};
   for (size_t i = 0; i < 3; i++) {
     write_file(refused[i][0]);
     ck_assert_int_eq(LOAD(DAEMON_PRIMARY, "--config", file_path), DW_INVALID);
@@ -439,7 +442,7 @@ START_TEST(mistakes_in_a_file_name_file_and_line) {
   static const char *const says[] = {"3: unknown option bogus",
                                      "4: acks: 'none' is not a number",
                                      "5: 'mode': expected",
-                                     "6: config: is only for the command line",
+                                     "6: config: this option can be used only on the command line",
                                      "8: ack: set twice, first in line 7",
                                      "9: primary is an option of dabbawal-follower"};
   for (size_t i = 0; i < 6; i++) {
@@ -457,7 +460,7 @@ START_TEST(a_binary_file_and_an_endless_line_are_one_mistake) {
              "ELF\x02\x01\n\x01\n\x02\n");
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--config", file_path), DW_INVALID);
   ck_assert_uint_eq(lines(), 1);
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, "no configuration file"));
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, "does not look like a configuration file"));
   unlink(file_path);
   config_free(&config);
   FILE *zero = fopen(file_path, "w"); /* what stands behind a zero byte must not be overlooked */
@@ -465,7 +468,7 @@ START_TEST(a_binary_file_and_an_endless_line_are_one_mistake) {
   fclose(zero);
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--config", file_path), DW_INVALID);
   ck_assert_uint_eq(lines(), 1);
-  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":2: this is no configuration file"));
+  ck_assert_ptr_nonnull(strstr((char *)errors.data, ":2: this does not look like a configuration file"));
   unlink(file_path);
   config_free(&config);
   char *big = malloc(100001);
@@ -586,10 +589,10 @@ START_TEST(a_coordinator_needs_a_name_an_id_peers_and_an_address) {
   ck_assert(strstr((char *)errors.data, "--coordinator: 'zk://a:1' is not etcd://") != NULL);
   done();
   ck_assert_int_eq(LOAD(PRIMARY_BASE, COORDINATED, "--cluster-name", "a/b"), DW_INVALID);
-  ck_assert(strstr((char *)errors.data, "no name of a cluster") != NULL);
+  ck_assert(strstr((char *)errors.data, "is not a valid cluster name") != NULL);
   done();
   ck_assert_int_eq(LOAD(PRIMARY_BASE, COORDINATED, "--lease-ttl", "2s", "--renew-interval", "1500"), DW_INVALID);
-  ck_assert(strstr((char *)errors.data, "more than half of the lease") != NULL);
+  ck_assert(strstr((char *)errors.data, "at most half of --lease-ttl") != NULL);
   done();
 }
 END_TEST

@@ -1,5 +1,4 @@
-/* Where clients meet a node's transport: TLS at the RESP and the HTTP port, what strangers may cost, the local socket.
- */
+/* Tests how a node accepts clients: TLS on the RESP and HTTP ports, limits before login, and the local socket. */
 #include <check.h>
 #include <errno.h>
 #include <poll.h>
@@ -274,7 +273,7 @@ START_TEST(who_does_not_log_in_in_time_is_closed) {
   struct buf hello = a_hello();
   int late[] = {open_and_say(address, hello.data, hello.len), open_and_say(address, hello.data, 20),
                 open_and_say(http_address, NULL, 0), open_and_say(http_address, "GET /", 5)};
-  once(address, &plain, "", "-NOAUTH no log-in within 50 ms");
+  once(address, &plain, "", "-NOAUTH closing the connection because the client did not log in within 50 ms");
   once(address, &plain, "PING\r\n", NULL);
   AWAIT("all to be closed", count_with(late, 4, POLLRDHUP) == 4);
   for (int i = 0; i < 4; i++) close(late[i]);
@@ -296,10 +295,11 @@ START_TEST(before_the_log_in_commands_are_small_and_behind_it_they_are_not) {
   static char big[100000];
   const struct dial_access *as = _i ? &sealed : &plain;
   start_with_a_user();
-  once(address, as, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n", "-NOAUTH Authentication required: before it");
-  once(address, as, "*17\r\n", "-NOAUTH Authentication required: before it");
+  once(address, as, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n",
+       "-NOAUTH Authentication required. Until the client logs in");
+  once(address, as, "*17\r\n", "-NOAUTH Authentication required. Until the client logs in");
   snprintf(big, sizeof big, "AUTH %05000d", 0);
-  once(address, as, big, "-NOAUTH Authentication required: before it");
+  once(address, as, big, "-NOAUTH Authentication required. Until the client logs in");
   snprintf(big, sizeof big, "AUTH ann secret\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$90000\r\n%090000d\r\nSTRLEN k\r\n", 0);
   once(address, as, big, "+OK\r\n+OK\r\n:90000\r\n");
   for (size_t i = 0; i < 3000; i++) memcpy(big + 7 * i, "GET k\r\n", 8);
@@ -339,7 +339,7 @@ START_TEST(each_request_of_a_connection_is_judged_by_itself) {
   start_with_a_user();
   struct dial d = dial(http_address, _i ? &sealed : &plain);
   talk(&d, "GET /metrics HTTP/1.1\r\nHost: n\r\n" BASIC "\r\n", "dabbawal_http_requests_total{");
-  talk(&d, "GET /status HTTP/1.1\r\nHost: n\r\n\r\n", "this page is for users");
+  talk(&d, "GET /status HTTP/1.1\r\nHost: n\r\n\r\n", "authentication required: log in");
   talk(&d, "GET /status HTTP/1.1\r\nHost: n\r\nAuthorization: Basic YW5uOndyb25n\r\n\r\n", "wrong user or password");
   talk(&d, "GET /status HTTP/1.1\r\nHost: n\r\nAuthorization: Bearer x\r\n\r\n", "wrong user or password");
   talk(&d, "GET /healthz HTTP/1.1\r\nHost: n\r\n\r\n", "\r\n\r\nok\n");

@@ -1,5 +1,5 @@
-/* What clients may hold together, as figures; where its default comes from; and how a command that is refused is
- * skipped, however it is cut into pieces. */
+/* Tests the accounting and the default of the clients' shared memory limit, and that a refused command is skipped
+ * correctly wherever its input is split. */
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/protocol/discard.h"

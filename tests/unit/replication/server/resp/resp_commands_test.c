@@ -208,8 +208,10 @@ static const struct {
     {"CONFIG SET save x\r\n",
      "-ERR CONFIG SET is not supported for 'save': use the daemon's flags or its config file\r\n"},
     {"SCAN 12345\r\nSCAN 18446744073709551615\r\nSCAN 18446744073709551616\r\n",
-     "-ERR invalid cursor: this server has not given it since it started; begin again at 0\r\n"
-     "-ERR invalid cursor: this server has not given it since it started; begin again at 0\r\n-ERR invalid cursor\r\n"},
+     "-ERR invalid cursor: this server has not issued that SCAN cursor since it started. Restart the scan with cursor "
+     "0\r\n"
+     "-ERR invalid cursor: this server has not issued that SCAN cursor since it started. Restart the scan with cursor "
+     "0\r\n-ERR invalid cursor\r\n"},
     /* ours: LSNs, modes, consistency */
     {"DW.LSN\r\nSET a 1\r\nDW.LSN\r\nMSET a 1 b 2\r\nDW.LSN\r\nDEL nosuch\r\nDW.LSN\r\nDEL a b\r\nDW.LSN\r\n",
      ":0\r\n+OK\r\n:1\r\n+OK\r\n:2\r\n:0\r\n:2\r\n:2\r\n:3\r\n"},
@@ -220,16 +222,13 @@ static const struct {
      "+OK\r\n+OK\r\n+OK\r\n+OK\r\n$-1\r\n+OK\r\n"},
     {"DW.READ SESSION 7\r\nGET a\r\n", "+OK\r\n-STALE applied_lsn=0 wanted_lsn=7\r\n"},
     {"DW.READ FOO\r\nDW.READ BOUNDED\r\nDW.READ BOUNDED x\r\nDW.READ STRONG WAIT\r\nDW.READ EVENTUAL 5\r\n",
-     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms] (at most 60000 for "
-     "STRONG, SETTLED)\r\n"
-     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms] (at most 60000 for "
-     "STRONG, SETTLED)\r\n"
-     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms] (at most 60000 for "
-     "STRONG, SETTLED)\r\n"
-     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms] (at most 60000 for "
-     "STRONG, SETTLED)\r\n"
-     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms] (at most 60000 for "
-     "STRONG, SETTLED)\r\n"},
+     "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms]; with STRONG or SETTLED, "
+     "WAIT can be at most 60000 ms\r\n-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> "
+     "[WAIT ms]; with STRONG or SETTLED, WAIT can be at most 60000 ms\r\n-ERR usage: DW.READ <EVENTUAL|BOUNDED "
+     "ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms]; with STRONG or SETTLED, WAIT can be at most 60000 ms\r\n-ERR "
+     "usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT ms]; with STRONG or SETTLED, WAIT "
+     "can be at most 60000 ms\r\n-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT "
+     "ms]; with STRONG or SETTLED, WAIT can be at most 60000 ms\r\n"},
     {"DW.MODE ASYNC\r\nDW.MODE SEMISYNC 1 RECEIVED\r\nDW.MODE SYNC 2 APPLIED TIMEOUT 50\r\nDW.MODE DEFAULT\r\nSET a "
      "1\r\n",
      "+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"},
@@ -237,20 +236,20 @@ static const struct {
      "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] [TIMEOUT ms]\r\n"
      "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] [TIMEOUT ms]\r\n"},
     {"DW.MODE SYNC 1\r\nSET a 1\r\nGET a\r\n",
-     "+OK\r\n-NOREPLICAS Not enough good replicas to write. (sync mode asks for 1 "
-     "followers, 0 connected: nothing was logged)\r\n$-1\r\n"},
+     "+OK\r\n-NOREPLICAS Not enough good replicas to write. (nothing was written: sync mode requires 1 followers, but "
+     "0 are connected)\r\n$-1\r\n"},
     {"SET a 1\r\nDW.WAIT 1\r\nDW.WAIT 0\r\nDW.WAIT x\r\n",
-     "+OK\r\n+OK\r\n-ERR LSN 0 is no commit\r\n-ERR usage: DW.WAIT lsn [ms]\r\n"},
+     "+OK\r\n+OK\r\n-ERR cannot wait for LSN 0: the first commit has LSN 1\r\n-ERR usage: DW.WAIT lsn [ms]\r\n"},
     /* what operators type */
     {"DW.PROMOTE FOO\r\nDW.PROMOTE MAXLAG\r\nDW.PROMOTE MAXLAG 0\r\nDW.PROMOTE FORCE TIMEOUT 86400001\r\n",
      USAGE_PROMOTE USAGE_PROMOTE USAGE_PROMOTE USAGE_PROMOTE},
-    {"DW.PROMOTE FORCE HANDOVER MAXLAG 5 TIMEOUT 5\r\n", "-ERR this node is the primary already\r\n"},
+    {"DW.PROMOTE FORCE HANDOVER MAXLAG 5 TIMEOUT 5\r\n", "-ERR this node is already the primary\r\n"},
     {"DW.FOLLOW\r\nDW.FOLLOW " A64 "\r\n",
      "-ERR wrong number of arguments for 'dw.follow' command\r\n-ERR usage: DW.FOLLOW <host:port|NOBODY>\r\n"},
     {"DW.FOLLOW " A63 "\r\n", "+OK\r\n"},
     {"DW.REJOIN a b\r\nDW.REJOIN " A64 "\r\n",
      "-ERR usage: DW.REJOIN [host:port]\r\n-ERR usage: DW.REJOIN [host:port]\r\n"},
-    {"DW.REJOIN\r\n", "-ERR no primary is named, and none is followed\r\n"},
+    {"DW.REJOIN\r\n", "-ERR cannot rejoin: no address was given, and this node is not following a primary\r\n"},
     {"DW.DIVERGED\r\nDW.DIVERGED x\r\n", "*0\r\n-ERR wrong number of arguments for 'dw.diverged' command\r\n"},
     {"DW.CHECKSUM\r\n", "*3\r\n:0\r\n:0\r\n$32\r\n99aa06d3014798d86001c324468d497f\r\n"},
 };
@@ -368,8 +367,9 @@ START_TEST(test_metrics_count_by_command) {
 END_TEST
 
 #define REFUSED(n)                                                                                                     \
-  "-NOREPLICAS Not enough good replicas to write. (the coordinator is out of reach: only sync writes with " #n         \
-  " acks are taken; certainly not done)\r\n"
+  "-NOREPLICAS Not enough good replicas to write. (nothing was written: while the failover coordinator (etcd) is "     \
+  "unreachable, the primary accepts only sync writes that wait for at least " #n                                       \
+  " followers to have them on disk)\r\n"
 
 START_TEST(test_restricted_it_takes_only_writes_that_followers_confirm) {
   char reply[300];

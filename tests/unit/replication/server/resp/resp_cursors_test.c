@@ -1,4 +1,4 @@
-/* Where scans stand: which cursors are good for how long, whoever else scans. */
+/* Tests how long SCAN cursors stay valid while other scans run. */
 #include "replication/server/resp/exec/scan_cursors.h"
 
 #include <stdio.h>
@@ -48,7 +48,7 @@ START_TEST(the_newest_cursor_and_the_one_before_it_are_good) {
   stands_at(a, "a"); /* others may have begun there, too */
   stands_at(c, "c");
   stands_at(d, "d");
-  refused(b, "only a scan's newest cursor and the one before it");
+  refused(b, "Only the two latest cursors of a SCAN");
 }
 END_TEST
 
@@ -103,9 +103,9 @@ START_TEST(past_the_limit_the_scan_that_was_not_used_for_longest_gives_way) {
   stands_at(at[0], "l");
   stands_at(at[2], "k");
   stands_at(at[SCANS_MAX], "k");
-  refused(at[1], "given way to others (8000 can go on at a time)");
+  refused(at[1], "to make space for newer ones (it keeps at most 8000 at a time)");
   stands_at(go_on(at[1], "m"), "m"); /* it had just been looked up, and is welcome anew */
-  refused(at[0], "given way to others");
+  refused(at[0], "discarded this SCAN");
 }
 END_TEST
 
@@ -116,7 +116,7 @@ START_TEST(first_pages_that_end_differently_are_bounded_too) {
     snprintf(key, sizeof key, "%u", i);
     at[i != 0] = go_on(0, key);
   }
-  refused(at[0], "given way to others");
+  refused(at[0], "discarded this SCAN");
   stands_at(at[1], "8000");
   ck_assert_uint_le(all->used, SCANS_MAX + 1);
 }
@@ -129,7 +129,7 @@ START_TEST(long_keys_are_bounded_in_bytes) {
   for (int i = 0; i < 200; i++) newest = go_on(go_on(first, key), key);
   ck_assert_uint_le(all->of[SCAN_ACTIVE].bytes, SCAN_KEY_BYTES_MAX);
   stands_at(newest, key);
-  refused(oldest, "given way to others");
+  refused(oldest, "discarded this SCAN");
 }
 END_TEST
 
@@ -137,9 +137,9 @@ START_TEST(numbers_that_were_never_given_are_refused_as_such) {
   uint64_t a = go_on(0, "a");
   static const uint64_t numbers[] = {1, 12345, 7000000ull * SCAN_SLOTS, 1ull << 53, UINT64_MAX};
   for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++)
-    refused(numbers[i], "has not given it since it started");
-  refused(a + SCAN_SLOTS, "has not given it since it started");
-  refused(a + 1, "given way"); /* a slot that has none */
+    refused(numbers[i], "has not issued that SCAN cursor since it started");
+  refused(a + SCAN_SLOTS, "has not issued that SCAN cursor since it started");
+  refused(a + 1, "discarded this SCAN"); /* a slot that has none */
 }
 END_TEST
 

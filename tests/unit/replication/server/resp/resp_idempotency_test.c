@@ -1,4 +1,4 @@
-/* Writes that happen once, and stock that is given out once, as Redis' clients ask for them. */
+/* Tests idempotent writes and counter reservations through the Redis protocol. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -65,7 +65,8 @@ START_TEST(who_asks_for_the_outcome_of_a_write_that_never_came_gives_it_up) {
   char said[300] = "";
   talk_reply(fd, said, sizeof said);
   ck_assert_msg(strncmp(said, "-CONFLICT ", 10) == 0, "%s", said);
-  talk(fd, "GET a\r\nDW.OUTCOME x\r\n", "$-1\r\n-ERR a token is a UUID of version 7: 16 bytes, or as text\r\n");
+  talk(fd, "GET a\r\nDW.OUTCOME x\r\n",
+       "$-1\r\n-ERR invalid idempotency token: it must be a version 7 UUID, given as text or as 16 bytes\r\n");
 }
 END_TEST
 

@@ -1,4 +1,4 @@
-/* Reads of large values beside other commands: RocksDB's own read is held up here, for as long as a test wants. */
+/* Tests reads of large values alongside other commands. The tests block RocksDB's read for as long as they need. */
 #include <dlfcn.h>
 #include <pthread.h>
 #include <stdatomic.h>

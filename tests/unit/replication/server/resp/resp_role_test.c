@@ -201,12 +201,14 @@ START_TEST(a_fenced_primary_names_epoch_and_successor_and_hangs_up) {
   ask("HELLO 2\r\n"); /* it has looked just now, when it was primary */
   fence();
   talk(fd, "SET a 2\r\nDW.WAIT 1 1000\r\nGET a\r\n", /* the second one takes a thread and a while */
-       "-FENCED epoch=4294967296 primary=10.0.0.2:6379 nothing was done\r\n+OK\r\n$1\r\n1\r\n");
+       "-FENCED epoch=4294967296 primary=10.0.0.2:6379 nothing was done because this node is no longer the primary. "
+       "Send the write to the new primary\r\n+OK\r\n$1\r\n1\r\n");
   talk_expect_end(fd);
   reconnect();
   talk(fd, "GET a\r\n", "$1\r\n1\r\n"); /* reads as before */
   talk(fd, "MULTI\r\nSET b 1\r\nEXEC\r\n",
-       "+OK\r\n+QUEUED\r\n-FENCED epoch=4294967296 primary=10.0.0.2:6379 nothing was done\r\n");
+       "+OK\r\n+QUEUED\r\n-FENCED epoch=4294967296 primary=10.0.0.2:6379 nothing was done because this node is no "
+       "longer the primary. Send the write to the new primary\r\n");
   talk_expect_end(fd);
 }
 END_TEST
@@ -218,12 +220,16 @@ START_TEST(a_write_in_flight_when_its_primary_is_fenced_is_in_doubt) {
   talk_expect(fd, "+OK\r\n");
   for (dw_status s = {0}; s.written_lsn < 2; usleep(1000)) dw_status_get(e, &s);
   fence();
-  talk_expect(fd, "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=1: logged here, not acknowledged\r\n"
-                  "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=2: logged here, not acknowledged\r\n");
+  talk_expect(fd,
+              "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=1: this node logged the write but lost the "
+              "primary role before the write was acknowledged. Check on the new primary whether it took effect\r\n"
+              "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=2: this node logged the write but lost the "
+              "primary role before the write was acknowledged. Check on the new primary whether it took effect\r\n");
   talk_expect_end(fd);
   reconnect();
   talk(fd, "DW.WAIT 2 1000\r\n",
-       "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=2: logged here, not acknowledged\r\n");
+       "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=2: this node logged the write but lost the primary "
+       "role before the write was acknowledged. Check on the new primary whether it took effect\r\n");
   struct resp_metrics rm;
   resp_server_metrics(server, &rm);
   ck_assert_uint_eq(rm.indoubt_total, 2); /* writes, not questions about them */
@@ -403,12 +409,13 @@ START_TEST(sentinel_lists_what_the_node_knows) {
   ck_assert_ptr_nonnull(strstr(r, "$17\r\nslave-repl-offset\r\n$1\r\n7\r\n"));
   ck_assert_ptr_nonnull(strstr(r, "$14\r\nslave-priority\r\n$2\r\n50\r\n"));
   ck_assert_ptr_nonnull(strstr(ask("SENTINEL sentinels shop\r\n"), "$8\r\nsentinel\r\n"));
-  talk(fd, "SENTINEL ckquorum shop\r\n", "+OK 2 usable Sentinels: every node that is connected is one\r\n");
+  talk(fd, "SENTINEL ckquorum shop\r\n", "+OK 2 usable Sentinels: every connected node acts as a Sentinel\r\n");
   talk(fd, "SENTINEL myid\r\n", "$40\r\n0000000000000000000000000000000000000001\r\n");
   fence();
   ck_assert_int_eq(engine_demote(e), DW_OK); /* and no link to the new one yet */
   ck_assert_ptr_nonnull(strstr(ask("SENTINEL master shop\r\n"), "$13\r\nmaster,s_down\r\n"));
-  talk(fd, "SENTINEL ckquorum shop\r\n", "-NOQUORUM this node is not in touch with the primary\r\n");
+  talk(fd, "SENTINEL ckquorum shop\r\n",
+       "-NOQUORUM this node is not connected to the primary, or does not know the primary's address\r\n");
   know(2, "10.0.0.2:6379", DW_PEER_STREAMING);
   r = ask("SENTINEL slaves shop\r\n"); /* itself now, not the primary */
   ck_assert_int_eq(strncmp(r, "*1\r\n*", 5), 0);
@@ -522,7 +529,7 @@ START_TEST(a_subscribed_connection_is_for_listening) {
   memset(name, 'x', sizeof name);
   talk_send(fd, "SUBSCRIBE ");
   talk_send_n(fd, name, sizeof name);
-  talk(fd, "\r\nGET a\r\n", "-ERR a channel or a pattern has 1024 bytes at most\r\n$-1\r\n");
+  talk(fd, "\r\nGET a\r\n", "-ERR a Pub/Sub channel name or pattern can have at most 1024 bytes\r\n$-1\r\n");
 }
 END_TEST
 

@@ -474,7 +474,7 @@ START_TEST(test_a_batch_beyond_its_limit_is_an_error_and_nothing_is_written) {
     talk_send_n(fd, value, n);
     talk(fd, "\r\n", "+QUEUED\r\n");
   }
-  talk(fd, "EXEC\r\nEXISTS 0 1 2\r\n", "-ERR batch would exceed 134217728 bytes\r\n:0\r\n");
+  talk(fd, "EXEC\r\nEXISTS 0 1 2\r\n", "-ERR the batch would exceed the size limit of 134217728 bytes\r\n:0\r\n");
   free(value);
 }
 END_TEST
@@ -522,7 +522,7 @@ END_TEST
 static unsigned refusals;
 static void count_refusals(void *arg, dw_log_level level, const char *line) {
   (void)arg, (void)level;
-  if (strstr(line, "can't accept")) __atomic_fetch_add(&refusals, 1, __ATOMIC_SEQ_CST);
+  if (strstr(line, "cannot accept")) __atomic_fetch_add(&refusals, 1, __ATOMIC_SEQ_CST);
 }
 
 START_TEST(test_who_comes_while_there_are_no_descriptors_is_served_once_there_are) {
@@ -620,7 +620,7 @@ START_TEST(test_a_reply_beyond_all_bounds_is_an_error) {
   add(&say, "MGET");
   for (int i = 0; i < KEYS; i++) add(&say, " v");
   add(&say, "\r\n");
-  talk(fd, say.s, "-ERR the reply would exceed 268435456 bytes\r\n");
+  talk(fd, say.s, "-ERR the reply would exceed the limit of 268435456 bytes; request less data at once\r\n");
   talk(fd, "PING\r\n", "+PONG\r\n");
   free(value);
   free(say.s);

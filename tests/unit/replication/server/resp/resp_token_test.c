@@ -1,4 +1,5 @@
-/* DW.ONCE and DW.TOKEN: which write a token applies to, and what a repeat is answered. Also WATCH, and reservations. */
+/* Tests DW.ONCE and DW.TOKEN: which write a token applies to, and the reply to a retry. Also tests WATCH and
+ * reservations. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +16,7 @@
 #define OK "+OK\r\n"
 #define QUEUED "+QUEUED\r\n"
 #define NIL "$-1\r\n"
-#define DIFFERENT "-ERR nothing was done: this token was already used with a different command"
+#define DIFFERENT "-ERR nothing was done: this idempotency token was already used with a different command"
 
 struct token {
   char text[37];
@@ -98,8 +99,8 @@ START_TEST(once_that_is_refused_leaves_its_token_free_and_nothing_on_the_connect
     EXPECT("-ERR ", "DW.ONCE %s %s", t.text, refused[i]);
     ck_assert_int_eq(talk_int(fd, "INCR plain\r\n"), (long long)i + 1);
   }
-  EXPECT("-ERR nothing was done: the token must be", "DW.ONCE 123 SET k v");
-  EXPECT("-ERR nothing was done: DW.TOKEN has set a different", "DW.TOKEN %s\nDW.ONCE %s SET k v", other.text, t.text);
+  EXPECT("-ERR nothing was done: the idempotency token must be", "DW.ONCE 123 SET k v");
+  EXPECT("-ERR nothing was done: the token of DW.ONCE differs", "DW.TOKEN %s\nDW.ONCE %s SET k v", other.text, t.text);
   EXPECT(NIL, "GET k");
   EXPECT(OK, "DW.ONCE %s SET k v", t.text);
 }
@@ -199,7 +200,8 @@ END_TEST
 START_TEST(the_write_after_a_refused_token_is_refused) {
   static const char *const tokens[] = {"f47ac10b-58cc-4372-a567-0e02b2c3d479", "''", "a b"};
   const struct token t = new_token();
-  EXPECT("-ERR nothing was done: the DW.TOKEN before", "DW.TOKEN %s\nDW.TOKEN %s\nGET n\nINCR n", t.text, tokens[_i]);
+  EXPECT("-ERR nothing was done: the DW.TOKEN command before", "DW.TOKEN %s\nDW.TOKEN %s\nGET n\nINCR n", t.text,
+         tokens[_i]);
   EXPECT("-EXECABORT", "DW.TOKEN %s\nMULTI\nINCR n\nEXEC", tokens[_i]);
   EXPECT("-ERR nothing was done", "DW.TOKEN %s\nDW.RESERVE %s n 1 1", tokens[_i], t.text);
   EXPECT(":1\r\n", "INCR n");

@@ -1,5 +1,5 @@
-/* What Redis' own tools, and others for it, ask a server for: replies byte for byte, as redis-server 7.0 gives them
- * where the meaning is the same. */
+/* Tests the commands that Redis tools send. Where the meaning is the same, replies must match redis-server 7.0 byte
+ * for byte. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -63,7 +63,8 @@ static const struct {
     {"CLIENT GETREDIR\r\nCLIENT TRACKING OFF\r\nCLIENT SETNAME " X100 "\r\nCLIENT GETNAME\r\nCLIENT SETNAME \"\"\r\n"
      "CLIENT GETNAME\r\n",
      ":-1\r\n+OK\r\n+OK\r\n$100\r\n" X100 "\r\n+OK\r\n$-1\r\n"},
-    {"CLIENT TRACKING ON\r\n", "-ERR CLIENT TRACKING is not supported: switch client-side caching off\r\n"},
+    {"CLIENT TRACKING ON\r\n",
+     "-ERR CLIENT TRACKING is not supported: turn off client-side caching in your client library\r\n"},
     {"SELECT 0\r\nSELECT 99\r\nCONFIG GET databases\r\n",
      "+OK\r\n-ERR DB index is out of range\r\n*2\r\n$9\r\ndatabases\r\n$2\r\n16\r\n"},
     {"CONFIG SET slowlog-max-len 5 slowlog-log-slower-than -1\r\nCONFIG GET slowlog-*\r\n",
@@ -90,15 +91,14 @@ static const struct {
      "+OK\r\n+QUEUED\r\n*1\r\n-ERR CLIENT REPLY OFF and SKIP are not allowed inside MULTI\r\n"},
     {"CLUSTER NODES\r\nREADONLY\r\n",
      "-ERR This instance has cluster support disabled\r\n-ERR This instance has cluster support disabled\r\n"},
-    {"COMMAND DOCS strlen\r\n", "*2\r\n$6\r\nstrlen\r\n*8\r\n$7\r\nsummary\r\n$32\r\nThe length of a value, in "
-                                "bytes.\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n"
-                                "$5\r\ngroup\r\n$6\r\nstring\r\n$9\r\narguments\r\n*1\r\n*6\r\n$4\r\nname\r\n$"
-                                "3\r\nkey\r\n$4\r\ntype\r\n$6\r\nstring\r\n"
-                                "$12\r\ndisplay_text\r\n$3\r\nkey\r\n"},
-    {"SLOWLOG HELP\r\n", "*9\r\n+SLOWLOG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:\r\n+GET [<count>]\r\n"
-                         "+    The last <count> slow commands (default: 10, -1: all).\r\n+LEN\r\n+    How many slow "
-                         "commands are kept.\r\n+RESET\r\n"
-                         "+    Forgets them.\r\n+HELP\r\n+    Prints this help.\r\n"},
+    {"COMMAND DOCS strlen\r\n",
+     "*2\r\n$6\r\nstrlen\r\n*8\r\n$7\r\nsummary\r\n$46\r\nReturns the length of a key's value, in "
+     "bytes.\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n$5\r\ngroup\r\n$6\r\nstring\r\n$9\r\narguments\r\n*1\r\n*6\r\n$"
+     "4\r\nname\r\n$3\r\nkey\r\n$4\r\ntype\r\n$6\r\nstring\r\n$12\r\ndisplay_text\r\n$3\r\nkey\r\n"},
+    {"SLOWLOG HELP\r\n",
+     "*9\r\n+SLOWLOG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:\r\n+GET [<count>]\r\n+    Returns the "
+     "latest <count> entries of the slow log (default: 10; -1: all).\r\n+LEN\r\n+    Returns the number of entries in "
+     "the slow log.\r\n+RESET\r\n+    Deletes all entries of the slow log.\r\n+HELP\r\n+    Prints this help.\r\n"},
     /* in a transaction: what it has written is seen, and too old data fails all of it, if need be after a wait */
     {"MULTI\r\nSET a 12\r\nOBJECT ENCODING a\r\nMEMORY USAGE a\r\nDEL a\r\nOBJECT REFCOUNT a\r\nEXEC\r\n",
      "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*5\r\n+OK\r\n$3\r\nint\r\n:3\r\n:1\r\n$-1\r\n"},
@@ -314,10 +314,11 @@ START_TEST(test_large_answers_to_little_are_refused) {
   int on = talk_connect(resp_server_port(small));
   talk_send(on, "COMMAND INFO");
   for (unsigned i = 0; i <= COMMANDS_MAX; i++) talk_send(on, " get");
-  talk(on, "\r\n", "-ERR at most 192 commands at a time\r\n");
+  talk(on, "\r\n", "-ERR COMMAND INFO and COMMAND DOCS accept at most 192 command names\r\n");
   talk(on, "MULTI\r\n", "+OK\r\n");
   for (int i = 0; i < 100; i++) talk(on, "COMMAND DOCS\r\n", "+QUEUED\r\n");
-  expect_part(ask_on(on, "EXEC\r\n"), " bytes for one client are more than all may hold together: 1048576 ");
+  expect_part(ask_on(on, "EXEC\r\n"),
+              " bytes for commands and replies, but the limit for all clients together is 1048576 ");
   talk(on, "PING\r\n", "+PONG\r\n");
   close(on);
   resp_server_stop(small);

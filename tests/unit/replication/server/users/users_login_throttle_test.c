@@ -1,4 +1,4 @@
-/* Whose password is tried when. tests/mutants/login_throttle/ has the bugs that this must catch. */
+/* Tests the order and rate of password checks. These tests must catch the bugs in tests/mutants/login_throttle/. */
 #include <string.h>
 
 #include "replication/server/users/login_throttle.h"
