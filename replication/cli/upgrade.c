@@ -53,7 +53,7 @@ static int show(const char *address) {
     const cJSON *one;
     const char *who = text_of(o, "upgrade_waits_for");
     printf("%s %s: the log and the store use format %d; this node reads up to format %d\n", text_of(o, "role"),
-           text_of(o, "node_id"), format, reads);
+           text_of(o, *text_of(o, "name") ? "name" : "node_id"), format, reads);
     cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(o, "upgrade_nodes")) show_node(one, reads);
     if (format >= reads)
       printf("The upgrade to format %d is complete.\n", reads);

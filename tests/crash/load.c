@@ -118,7 +118,7 @@ static void add_write(struct writer *w, struct sent *s) {
 
 /* The words at the beginning of an error say whether the write may have happened: docs/concepts/guarantees.md. */
 static enum outcome outcome_of(struct writer *w, const struct wire_reply *r) {
-  static const char *const not_done[] = {"NOREPLICAS", "TIMEOUT the command had no effect", "NOSPACE", "IOERR", "OOM"};
+  static const char *const not_done[] = {"NOREPLICAS", "TIMEOUT certainly not done", "NOSPACE", "IOERR", "OOM"};
   if (r->kind == ':') return r->number ? ACKED : REFUSED; /* DEL of nothing writes nothing */
   if (r->kind != '-') return ACKED;
   if (strncmp(r->text, "INDOUBT", 7) == 0) return IN_DOUBT;

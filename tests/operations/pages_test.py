@@ -226,8 +226,8 @@ def backup(site, page):
     def archive_all():
         """Returns the time of the last commit."""
         lsn = site.status("db1")["commit_lsn"]
-        said = site.do(f"dabbawal backups file:///var/backups/dabbawal/shop | awk '/newest: LSN/ && $3 >= {lsn}'\n#> newest: LSN ... (...)")
-        return said.split()[-1].strip("()")
+        said = site.do(f"dabbawal backups file:///var/backups/dabbawal/shop | awk '/newest: LSN/ && $3 >= {lsn} {{print \"at\", $5}}'\n#> at ...")
+        return said.split()[-1]
 
     site.do(f"for host in db1 db2 db3; do ssh $host 'echo archive-interval = 200ms >> {CONF}'; done")
     page.run("Enable archiving")

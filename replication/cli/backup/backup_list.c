@@ -77,7 +77,7 @@ static void show_holes(struct shown *s) {
     printf("  not restorable: after %s (LSN %llu), although the log reaches LSN %llu. Make a new base backup\n",
            rfc3339_format(had.to_ns).text, (ull)had.to, (ull)newest->to.lsn);
   else
-    printf("  newest: LSN %llu (%s)\n", (ull)had.to, rfc3339_format(had.to_ns).text);
+    printf("  newest: LSN %llu of %s\n", (ull)had.to, rfc3339_format(had.to_ns).text);
 }
 
 static int show_all(struct shown *s) {

@@ -90,7 +90,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
     if (lsn)
       resp_error(out, "INDOUBT lsn=%llu %s", n, message);
     else
-      resp_error(out, rc == DW_TIMEOUT ? "TIMEOUT the command had no effect: %s" : "IOERR %s", message);
+      resp_error(out, rc == DW_TIMEOUT ? "TIMEOUT certainly not done: %s" : "IOERR %s", message);
     break;
   default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
   }

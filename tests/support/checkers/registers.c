@@ -42,7 +42,7 @@ static bool begins(const char *text, const char *with) {
 }
 
 static enum event_end end_of(struct register_client *c, const struct wire_reply *r) {
-  static const char *const not_done[] = {"NOREPLICAS", "TIMEOUT certainly", "NOSPACE", "IOERR", "OOM"};
+  static const char *const not_done[] = {"NOREPLICAS", "TIMEOUT certainly not done", "NOSPACE", "IOERR", "OOM"};
   if (r->kind == '+') return END_OK;
   if (r->kind == '-' && c->roles_change && (begins(r->text, "READONLY") || begins(r->text, "FENCED"))) {
     c->elsewhere = true;
