@@ -1,4 +1,4 @@
-# Other languages, and the page for newcomers. C++ is there if its compiler is: users of the library need none.
+# Tests of the language bindings and the embedding guide. The C++ tests are built only if a C++ compiler is available.
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME bindings.python COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/python_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME bindings.embedding COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embedding_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

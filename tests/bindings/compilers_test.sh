@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# dabbawal.hpp in other people's programs: no compiler or standard warns of anything in it. (cpp_test is g++ with C++17.)
+# Checks that dabbawal.hpp compiles without warnings with other compilers and standards. (cpp_test covers g++ with C++17.)
 # usage: compilers_test.sh SOURCE_DIR
 set -euo pipefail
 program='#include <dabbawal.hpp>

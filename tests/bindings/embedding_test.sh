@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/guides/embedding.md tells the truth: its commands install the library, its programs compile without a warning and print what stands there.
+# Checks docs/guides/embedding.md: its commands install the library, and its programs compile without warnings and print the output shown.
 # usage: embedding_test.sh SOURCE_DIR BUILD_DIR
 set -euo pipefail
 source=$1

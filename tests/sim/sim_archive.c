@@ -1,6 +1,6 @@
-/* Every node has an archiver, and all merge, in a store that fails, is away, and carries calls out late or twice. In
- * the middle of a call or a listing other nodes archive and merge. Judged is whatever arrives there, and in the end
- * that all that is committed has. */
+/* Simulates archiving. Every node archives and merges in an object store that fails, becomes unavailable, and executes
+ * calls late or twice. Other nodes archive and merge in the middle of a call or a listing. The simulator checks every
+ * object that arrives, and checks at the end that all commits are archived. */
 #include "tests/sim/sim_archive.h"
 
 #include <stdio.h>

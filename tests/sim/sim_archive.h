@@ -1,5 +1,5 @@
-/* The simulator's archive. sim_archive.c is the store and who writes to it, sim_archive_read.c reads it against the
- * model. */
+/* The simulator's archive. sim_archive.c contains the object store and the archivers, and sim_archive_read.c compares
+ * the archive with the model. */
 #ifndef DW_SIM_ARCHIVE_H
 #define DW_SIM_ARCHIVE_H
 

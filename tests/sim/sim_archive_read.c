@@ -1,6 +1,6 @@
-/* Reads the archive to a random commit or time, while nodes go on archiving and merging, and compares with the model:
- * the blocks are those of one history, byte for byte; it reaches back as far as the archive does; and where the model
- * has two histories that fit, the reader has asked. */
+/* Reads the archive up to a random commit or time while the nodes archive and merge, and compares the result with the
+ * model. The blocks must match one history byte for byte and reach back as far as the archive does. If two histories
+ * fit the target, the reader must report the ambiguity. */
 #include "replication/archive/log/reader.h"
 #include "tests/sim/sim_archive.h"
 

@@ -1,9 +1,10 @@
-/* When all is well again, under a coordinator: once more the primary is lost, by a disk that does not answer or because
- * its process is told to stop. Nothing else happens meanwhile, so it can be said how soon another node leads.
+/* Measures failover time. After all faults have ended, a cluster with a coordinator loses its primary once more,
+ * because its disk hangs or its process is told to stop. Nothing else fails, so there is a limit on the time until
+ * another node is the primary:
  *
- *   a disk that hangs   DISK_HANG_NS after the next sync the lease is given back. Two leases later somebody leads, four
- *                       where a primary may go on without the coordinator. Not where the cap per hour is reached
- *   a clean stop        three seconds: a handover, where etcd, the network and the nodes' workers are quick
+ *   hanging disk   The lease is released DISK_HANG_NS after the next sync. There is a primary two lease periods later,
+ *                  or four if a primary may continue without the coordinator, unless the hourly failover limit is
+ * reached. clean stop     A handover takes at most three seconds if etcd, the network and the nodes' workers are fast.
  */
 #include "engine/core/disk_watchdog.h"
 #include "tests/sim/failover/sim_lease.h"

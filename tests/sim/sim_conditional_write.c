@@ -1,11 +1,9 @@
-/* Exact writes (engine/txn/conditional_write.h): batches with conditions, steps on whatever value stands there, pairs
- * of keys that are read now and written later if nobody has changed them, and transactions that read a range, too. They
- * all want the same few keys, in bursts, and plain writes come in between.
+/* Simulates conditional writes (engine/txn/conditional_write.h): batches with conditions, read-modify-write steps,
+ * pairs of keys that are written only if they are unchanged since they were read, and transactions that also read a
+ * range. They compete for a few keys in bursts, mixed with plain writes.
  *
- * Judged are blocks, whoever decided them: where a commit stands in its history, all that it asked for is true of what
- * is before it. And answers: who hears of a conflict hears of what is committed, and that survives as if it had been
- * acknowledged to him.
- */
+ * The simulator checks every block: the conditions of a commit must hold for the history before it. It also checks the
+ * replies: a reported conflict must be with a committed write, which must then survive like an acknowledged write. */
 #include "engine/txn/conditional_write.h"
 #include "tests/sim/sim.h"
 
@@ -165,7 +163,7 @@ static void check_false(struct world *w, struct sim_node *n, const struct wreq *
 static void check_changed(struct world *w, struct sim_node *n, const struct wreq *q, const struct sim_cond *c,
                           unsigned conds) {
   struct wreq *other = NULL;
-  if (!strstr(dw_last_error(), "has changed since")) return;
+  if (!strstr(dw_last_error(), "the data was modified at LSN")) return;
   for (unsigned i = 0; i < conds && !other; i++) {
     if (c[i].at && !model_before(w, c[i].at, n->commit)) return;
     other = disturber(n->commit, n->commit->commits, &c[i]);

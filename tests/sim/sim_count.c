@@ -1,8 +1,6 @@
-/* Counters with bounds (dw_batch_add): batches that add to two numbers, which stand beside the other keys, and have a
- * value of their own in front of the adds. Judged are blocks: each sum is what stands before it and what was added, and
- * lies within the bounds. And answers: the numbers that a writer hears are those of his commit; who is refused hears of
- * a number that was committed.
- */
+/* Simulates bounded counters (dw_batch_add). Each batch writes a value and then adds to two counters. In every block,
+ * each sum must equal the previous value plus the increment and lie within the bounds. A successful writer must receive
+ * the values of its own commit, and a refused writer must receive a committed value. */
 #include "tests/sim/sim.h"
 
 #include <stdio.h>

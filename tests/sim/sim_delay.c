@@ -1,10 +1,10 @@
-/* A follower that lags on purpose: in every tenth world the last node does, through all that happens to the others, and
- * an operator holds it, moves the hold and releases it.
+/* Simulates a delayed follower. In every tenth world the last node has an apply delay, and an operator sets, moves and
+ * releases a hold while the usual faults occur.
  *
- * Judged is what it shows: no commit before its time is over by every clock that a primary had, none behind a hold that
- * it has taken, also after a crash; inside a block exactly the commits up to the hold. Its deadlines go by the last
- * commit that it shows, and it answers no bounded read. That it comes to the end once it is released is everybody's
- * liveness. */
+ * The node must not apply a commit before the delay has passed by every clock that a primary had. It must not apply
+ * commits beyond an accepted hold, even after a crash or inside a block. Its keys expire by the time of the last
+ * applied commit, and it serves no bounded reads. The general liveness check verifies that it catches up after the
+ * release. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,9 +1,9 @@
-/* Values that end: a few keys beside the others are given short lives, renewed, made lasting, and taken as locks, while
- * clocks jump and run apart. In some worlds they have a lid, too.
+/* Simulates expiry. A few extra keys get short TTLs, are renewed, made persistent and used as locks, while clocks jump
+ * and drift. Some worlds also use eviction.
  *
- * Judged are blocks: what the primary deletes by itself has ended, and a lock is taken only where the last one has.
- * Reads: a value shows if and only if the node's time is not past its deadline. And that time: a follower's is not
- * ahead of every primary's, nor further behind its own than its staleness, and does not fall when it is promoted. */
+ * In blocks, the primary may delete only expired keys, and a lock may be taken only after the previous one has ended. A
+ * read must return a value if and only if the node's time is not past its expiry time. A follower's time must not be
+ * ahead of every primary's, lag its primary's by more than its staleness, or go back when the follower is promoted. */
 #include <stdlib.h>
 
 #include "engine/clock/cluster_time_internal.h"

@@ -1,6 +1,5 @@
-/* What a node says of its writes in doubt (engine/maintenance/forecast.h), compared with what its writers are told.
- * Draws nothing.
- */
+/* Compares what a node reports about its in-doubt writes (engine/maintenance/forecast.h) with the replies that its
+ * writers receive. This check draws no random numbers. */
 #include "tests/sim/sim.h"
 
 #include "engine/maintenance/forecast.h"

@@ -1,10 +1,9 @@
-/* The step to format 2, and what is written only behind it: extensions, another namespace, deletes of ranges, values
- * with a header, users' values that look as if they had one.
+/* Simulates the upgrade to data format 2 and the writes that depend on it: extensions, a second namespace, range
+ * deletes, values with a header, and user values that look as if they had a header.
  *
- * Writers ask for the step when they want something new, and are told who holds it up; in half of these worlds an
- * operator says "finish" at some time, whoever is there, and he upgrades old nodes one by one, under load. In the end
- * everybody reads format 2, so the step has to be possible without him, unless it is done.
- */
+ * Writers request the upgrade when they need a new feature, and are told which node blocks it. In half of these worlds
+ * an operator forces the upgrade with "finish" at a random time. The operator upgrades old nodes one by one under load.
+ * At the end all nodes support format 2, so the upgrade must be complete or possible without the operator. */
 #include <stdlib.h>
 #include <string.h>
 

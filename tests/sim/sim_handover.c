@@ -1,7 +1,7 @@
-/* A process that is told to stop while it leads, as replication/server/handover.c does it: who may lead, the best
- * first, is asked to take over; then it stops, whatever has come of that.
+/* Simulates a primary that is told to stop, like replication/server/handover.c. It asks the eligible followers to take
+ * over, best first, and then stops whatever the result.
  *
- *   told --> heirs known (the coordinator's view, a second at most) --> each that streams: asked --> stops
+ *   stop requested --> get candidates from the coordinator (at most 1 s) --> ask each one that is streaming --> stop
  */
 #include "tests/sim/failover/sim_lease.h"
 

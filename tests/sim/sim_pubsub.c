@@ -1,5 +1,5 @@
-/* Messages are published at whoever leads, some larger than a frame, and every node listens. Judged is what is heard:
- * whole, in order and once on one connection, and not before the writes that the publisher could see. */
+/* Simulates Pub/Sub. Messages, some larger than a frame, are published on the primary, and every node subscribes. On
+ * each connection they must arrive whole, in order, once, and not before the writes that the publisher could see. */
 #include <string.h>
 
 #include "engine/core/access.h"

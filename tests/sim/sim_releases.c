@@ -1,11 +1,9 @@
-/* Nodes of several releases in one cluster: in some worlds a part of the nodes reads only the first format, until it is
- * opened again with today's release; whoever has not been by the time that faults end is upgraded by the operator.
+/* Simulates a cluster with mixed releases. In some worlds, some nodes support only format 1 until they restart with the
+ * current release. The operator upgrades the remaining ones when the faults end.
  *
- * Nobody may ever take a node for one that reads more than it does: it would be sent, and others would write, what it
- * can't read. And in the end the primary knows of its peers and of who follows it that they read today's format, or
- * nothing new could ever be written. Both also of nodes that were away, are behind a relay, or back with an older copy
- * of their disks.
- */
+ * No node may overestimate the formats that another node supports, or that node would receive data that it cannot read.
+ * At the end the primary must know that its peers and followers support the current format, or new features could never
+ * be used. Both rules include nodes that were offline, follow a relay, or return with an older copy of their disk. */
 #include "engine/core/engine.h"
 #include "engine/role/known_nodes.h"
 #include "tests/sim/sim.h"

@@ -1,18 +1,16 @@
-/* An older copy of a node's disk is put back, as from a backup of yesterday.
+/* Simulates restoring an older copy of a node's disk, for example from yesterday's backup.
  *
- *   P:  ... a -- b1 -- b2 -- b3          the copy is of `a`, taken while P was stopped; followers have b1 b2 b3
+ *   P:  ... a -- b1 -- b2 -- b3          the copy was taken at `a` while P was stopped; followers have b1 b2 b3
  *            \
- *             c1 -- c2 -- ...            P is stopped, the copy takes the place of its disk, P goes on
+ *             c1 -- c2 -- ...            P is stopped, the copy replaces its disk, and P continues
  *
- * From then on P's disk has never held b1 b2 b3, and what it had acknowledged of them is lost there. Whoever has them
- * still may have the only copy: sim_rejoin.c sees to it that they are in files before anything takes their place. No
- * two histories may share an epoch (sim_epochs.c). But in some seeds P's luck comes back with its disk, as in a
- * snapshot of a whole machine: it draws the same number for the next epoch again, and followers have to tell two epochs
- * of one number apart.
+ * P has then lost b1 to b3, even if it had acknowledged them. A follower may have the only copy, so sim_rejoin.c checks
+ * that they are saved to files before they are replaced. No two histories may share an epoch (sim_epochs.c). In some
+ * seeds, however, P's random number generator is restored too, as with a snapshot of a whole machine. P then draws the
+ * same epoch number again, and followers must tell the two epochs apart.
  *
- * Only where nobody is promoted: between an older copy's history and what a follower has beyond it a promotion chooses
- * by the numbers of epochs, which are drawn.
- */
+ * This runs only in worlds without promotions, because a promotion would choose between the two histories by their
+ * epoch numbers, which are random. */
 #include "tests/sim/sim.h"
 
 void restore_plan(struct world *w) {

@@ -1,6 +1,6 @@
-/* An operator changes the mode of nodes that run (engine/core/live_options.h), at any moment and on any node. Writes in
- * doubt may then be committed without followers. Judged is that nobody who has asked for mode sync is told OK by that;
- * and all that is asked of promotions (sim_epochs.c) is asked as ever. */
+/* Simulates an operator who changes the replication mode of running nodes (engine/core/live_options.h) at any time.
+ * In-doubt writes may then commit without followers, but a writer that requested sync mode must not receive OK as a
+ * result. All promotion checks (sim_epochs.c) still apply. */
 #include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 

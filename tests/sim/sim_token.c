@@ -1,8 +1,8 @@
-/* Writes with a name (engine/txn/token_internal.h): clients send the same payments again and again, each try with a
- * value of its own, to whoever leads. Judged are blocks: no history has two commits of one name. And answers: who hears
- * OK hears the LSN of a commit with that name, which is committed, and survives as if it had been acknowledged to him.
- * Others ask what became of a payment: who hears that it never happened hears the LSN that gives the name up, and no
- * payment has it. */
+/* Simulates writes with idempotency tokens (engine/txn/token_internal.h). Clients send the same payments repeatedly to
+ * the current primary, with a different value in each attempt. No history may contain two commits with the same token.
+ * An OK reply must give the LSN of a committed write with that token, which must then survive like an acknowledged
+ * write. Other clients query the outcome: a reply that the payment never happened must give the LSN that revoked the
+ * token, and no payment may have that token. */
 #include "engine/core/internal.h"
 #include "tests/sim/sim.h"
 

@@ -203,9 +203,17 @@ static void faulted(void *ctx, const char *what, const char *path) {
 static void log_line(void *arg, dw_log_level level, const char *line) {
   struct sim_node *n = arg;
   if (level >= DW_LOG_INFO) world_trace(n->w, n, "log: %s", line);
-  if (strstr(line, "opened the store anew")) n->w->st.stores_mended++;
-  static const char *const damage[] = {"orrupt",         "CORRUPT",   "mismatch",          "is due",   "beyond the end",
-                                       "bytes expected", "not valid", "not a store image", "bad entry"};
+  if (strstr(line, "reopened the store")) n->w->st.stores_mended++;
+  static const char *const damage[] = {"orrupt",
+                                       "CORRUPT",
+                                       "mismatch",
+                                       "was expected, in the current epoch",
+                                       "ends in the middle of a block header",
+                                       "past the end of the file",
+                                       "bytes were expected",
+                                       "not valid",
+                                       "for a hold is invalid",
+                                       "not a saved image"};
   for (size_t i = 0; level >= DW_LOG_INFO && i < sizeof damage / sizeof *damage; i++)
     if (strstr(line, damage[i])) n->w->rot_reported = true;
 }

@@ -1,4 +1,4 @@
-"""Three nodes with etcd, and docs/examples/haproxy.cfg before them."""
+"""Three nodes with etcd, behind HAProxy with docs/examples/haproxy.cfg."""
 
 import os
 import shutil

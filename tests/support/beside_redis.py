@@ -1,4 +1,4 @@
-"""A real Redis and a node side by side, and a client that hands replies on as they came."""
+"""A real Redis and a node side by side, and a client that returns their replies unchanged."""
 
 import os
 import shutil

@@ -1,5 +1,5 @@
-/* Certificates for tests, also such as `dabbawal certs` would never make. Needs no Check: what fails ends the process.
- */
+/* Creates certificates for tests, including ones that `dabbawal certs` would never create. The functions do not depend
+ * on Check, and end the process if they fail. */
 #ifndef DW_TEST_CERTS_H
 #define DW_TEST_CERTS_H
 

@@ -1,5 +1,5 @@
-/* Documents that are made of a table in the code: a test compares them, and with DW_WRITE_DOCS=1 in the environment
- * writes them anew. */
+/* Checks documents that are generated from a table in the code. With DW_WRITE_DOCS=1 in the environment, the test
+ * regenerates them. */
 #ifndef DW_TESTS_DOC_H
 #define DW_TESTS_DOC_H
 

@@ -1,4 +1,4 @@
-"""Programs that a test starts, in a folder of their own: ended at its end, their logs shown if it fails."""
+"""Runs programs for a test in a separate folder, stops them at the end, and prints their logs if the test fails."""
 
 import os
 import random

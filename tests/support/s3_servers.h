@@ -1,4 +1,4 @@
-/* S3 servers on loopback: a real one, and one that says what a test wants it to. */
+/* S3 servers on loopback: a real one, and a mock that sends scripted replies. */
 #ifndef DW_TESTS_S3_SERVERS_H
 #define DW_TESTS_S3_SERVERS_H
 

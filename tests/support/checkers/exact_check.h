@@ -1,10 +1,10 @@
-/* Judges what counters, transfers and reservations have answered. Whatever was done has its place in the commit order,
- * its LSN, and has changed some numbers. Whoever goes through that order, from zeros on, must find that
+/* Checks the replies to counter updates, transfers and reservations. Every completed operation has an LSN and has
+ * changed some counters. A replay in LSN order, starting from zero, must show that:
  *
- *   each number that was answered stood there then       no update is lost, no token is applied twice
- *   a stock is never below zero                          no more is given out than there is
- *   what had returned before another was asked for is before it
- *   what is there in the end is what came of it all
+ *   each reply has the counter's value at that point   (no update is lost, and no token is applied twice)
+ *   a stock is never below zero
+ *   an operation that returned before another one started has the lower LSN
+ *   the final values equal the result of the replay
  */
 #ifndef DW_TEST_EXACT_CHECK_H
 #define DW_TEST_EXACT_CHECK_H

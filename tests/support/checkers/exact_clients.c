@@ -30,7 +30,7 @@ static bool is_passing(const char *text) {
                                         "TIMEOUT",  "NOSPACE", "IOERR",   "OOM"};
   for (size_t i = 0; i < sizeof passing / sizeof *passing; i++)
     if (strncmp(text, passing[i], strlen(passing[i])) == 0) return true;
-  return strstr(text, "nothing was done: format 2 can't begin") != NULL;
+  return strstr(text, "the upgrade cannot start while earlier writes are in doubt") != NULL;
 }
 
 static void wrong(struct exact_client *c, const char *what) {

@@ -1,7 +1,6 @@
-/* Clients that count, transfer and reserve over RESP, and stay at each until they know what came of it: what was not
- * answered they ask again, with the same token, wherever their caller connects them next. exact_check.h judges what
- * they noted.
- */
+/* RESP clients that update counters, transfer and reserve. A client retries an unanswered operation with the same
+ * token, on whichever node its caller connects it to, until it knows the outcome. exact_check.h checks the operations
+ * that the clients have recorded. */
 #ifndef DW_TEST_EXACT_CLIENTS_H
 #define DW_TEST_EXACT_CLIENTS_H
 

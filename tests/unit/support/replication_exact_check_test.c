@@ -1,4 +1,4 @@
-/* The judge of exact writes, judged: histories made by hand, a good one and what may not be. */
+/* Tests the checker of exact_check.h with hand-written histories: a valid one and several invalid ones. */
 #include "tests/support/check_main.h"
 
 #include <string.h>

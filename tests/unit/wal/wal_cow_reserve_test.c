@@ -1,4 +1,5 @@
-/* A disk that copies on write and is full: what of the log goes on, what is refused, and is anything left of it? */
+/* Tests the WAL on a full copy-on-write file system: which operations continue, which are refused, and what they leave
+ * behind. */
 #include <string.h>
 
 #include "tests/support/check_main.h"

@@ -362,7 +362,7 @@ START_TEST(a_sealed_block_is_whole_without_its_key_and_says_that_it_can_not_be_r
   ck_assert_int_eq(wal_block_raw(b, &scratch, &raw, &n), DW_UNSUPPORTED);
   char why[300];
   dw_error_copy(why, sizeof why);
-  ck_assert_ptr_nonnull(strstr(why, "LSN 5: it is sealed with key 7"));
+  ck_assert_ptr_nonnull(strstr(why, "LSN 5 is encrypted (key 7)"));
   wal_block_unref(b);
   h.key_id = 0;
   ck_assert_int_eq(wal_block_rebuild(&h, &prev, sealed, &b), DW_CORRUPT);

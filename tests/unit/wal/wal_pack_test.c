@@ -208,9 +208,9 @@ START_TEST(a_pack_that_is_not_what_was_sent_gives_no_blocks) {
   ck_assert_int_eq(unpacks_anew(&start, pack.data, pack.len, plain, &chain, 4), DW_CORRUPT);
   ck_assert_int_eq(unpacks_anew(&start, pack.data, pack.len, plain, &chain, 0), DW_CORRUPT);
   ck_assert_int_eq(unpacks_anew(&start, pack.data, pack.len, plain - 1, &chain, 3), DW_CORRUPT);
-  ck_assert_msg(strstr(why(), " give ") != NULL, "%s", why());
+  ck_assert_msg(strstr(why(), " bytes decompress to ") != NULL, "%s", why());
   ck_assert_int_eq(unpacks_anew(&start, pack.data, pack.len, plain + 1, &chain, 3), DW_CORRUPT);
-  ck_assert_msg(strstr(why(), " give ") != NULL, "%s", why()); /* not: what happens to stand in memory */
+  ck_assert_msg(strstr(why(), " bytes decompress to ") != NULL, "%s", why()); /* not: what happens to stand in memory */
   before.lsn++;
   ck_assert_int_eq(unpacks_anew(&before, pack.data, pack.len, plain, &chain, 3), DW_CORRUPT);
   before = start;
@@ -254,18 +254,18 @@ static int forged(const void *records, size_t n, size_t count, int window_log, Z
   } while (0)
 
 START_TEST(records_that_lie_are_refused) {
-  FORGED("\2" IDENTITY "\1\0\0\5hello", "do not lead to the chain hash"); /* good so far */
-  FORGED("\10" IDENTITY "\1\0\0\5hello", "is not one");                   /* unknown shape */
-  FORGED("\2" IDENTITY "\1\0\0\6hello", "is not one");                    /* longer than what is there */
-  FORGED("\2" IDENTITY "\1\0\0\4hello", "bytes behind its blocks");
-  FORGED("\2" IDENTITY "\1\0\0\0", "stored");                /* nothing in it */
-  FORGED("\2" IDENTITY "\1\0\0\x81\x7fhello", "is not one"); /* 16257 bytes */
-  FORGED("\2" IDENTITY "\6\0\0\5hello", "6 commits in 5 bytes");
-  FORGED("\2" IDENTITY "\xff\xff\xff\xff\x1f\0\0\5hello", "is not one");                   /* a count of 33 bits */
-  FORGED("\2" IDENTITY "\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\2\0\5hello", "is not one"); /* 65 bits */
-  FORGED("\3" IDENTITY "\1\0\0\5\xff\xff\xff\x7fhello", "is not one"); /* more than a block may hold */
-  FORGED("\0\1\0\0\5hello", "LSN or epoch is 0");                      /* no identity yet */
-  FORGED("\2\0\4\2\2\0\0\3\0\0\0\0\0\0\0\7\0\0\0\0\0\0\0\1\0\0\5hello", "needs are out of range");
+  FORGED("\2" IDENTITY "\1\0\0\5hello", "chain hash mismatch"); /* good so far */
+  FORGED("\10" IDENTITY "\1\0\0\5hello", "is malformed");       /* unknown shape */
+  FORGED("\2" IDENTITY "\1\0\0\6hello", "is malformed");        /* longer than what is there */
+  FORGED("\2" IDENTITY "\1\0\0\4hello", "extra bytes follow the last block");
+  FORGED("\2" IDENTITY "\1\0\0\0", "stored");                  /* nothing in it */
+  FORGED("\2" IDENTITY "\1\0\0\x81\x7fhello", "is malformed"); /* 16257 bytes */
+  FORGED("\2" IDENTITY "\6\0\0\5hello", "6 commits for a payload of 5 bytes");
+  FORGED("\2" IDENTITY "\xff\xff\xff\xff\x1f\0\0\5hello", "is malformed");                   /* a count of 33 bits */
+  FORGED("\2" IDENTITY "\1\xff\xff\xff\xff\xff\xff\xff\xff\xff\2\0\5hello", "is malformed"); /* 65 bits */
+  FORGED("\3" IDENTITY "\1\0\0\5\xff\xff\xff\x7fhello", "is malformed"); /* more than a block may hold */
+  FORGED("\0\1\0\0\5hello", "the LSN or the epoch is 0");                /* no identity yet */
+  FORGED("\2\0\4\2\2\0\0\3\0\0\0\0\0\0\0\7\0\0\0\0\0\0\0\1\0\0\5hello", "invalid replication mode");
   static const char good[] = "\2" IDENTITY "\1\0\0\5hello";
   ck_assert_int_eq(forged(good, sizeof good - 1, 1, 17, ZSTD_e_end), DW_CORRUPT);
   ck_assert_ptr_nonnull(strstr(why(), "stream ends"));
@@ -296,7 +296,7 @@ START_TEST(a_pack_of_many_blocks_is_bounded) {
     n += 6 + 8064;
   }
   ck_assert_int_eq(forged(records, n, 33, 17, ZSTD_e_flush), DW_CORRUPT);
-  ck_assert_ptr_nonnull(strstr(why(), "more than 262144 bytes of blocks"));
+  ck_assert_ptr_nonnull(strstr(why(), "the blocks exceed the limit of 262144 bytes"));
   free(records);
 }
 END_TEST

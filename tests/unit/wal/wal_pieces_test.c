@@ -1,4 +1,4 @@
-/* Large blocks are handed to the disk while they are written: what the system is asked for is counted here. */
+/* Tests that writeback of a large block starts while the block is being written, by counting the system calls. */
 #include <fcntl.h>
 #include <stdlib.h>
 

@@ -31,7 +31,7 @@ START_TEST(the_first_header_of_a_trimmed_log_is_refused) {
   flip(b.path, 17);
   find_damage();
   ck_assert_uint_eq(rx.found_n, 1);
-  ck_assert_ptr_nonnull(strstr(rx.found[0].hopeless, "no segment before it"));
+  ck_assert_ptr_nonnull(strstr(rx.found[0].hopeless, "there is no previous segment"));
 }
 END_TEST
 

@@ -1,4 +1,4 @@
-/* How large are the files of a log, and when does a new one get its name? */
+/* Tests the sizes of WAL segment files, and when a new segment gets its final name. */
 #include <stdio.h>
 
 #include "tests/support/check_main.h"

@@ -1,4 +1,4 @@
-/* What large blocks are spared: copies, compression that brings nothing, and files that are written twice. */
+/* Tests that large blocks avoid copies, useless compression and writing files twice. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,6 @@
-/* Blocks of version 2, as a follower applies, opens and reads them: values with headers, deleted ranges, namespaces,
- * extensions; and what this release does not know, which leaves the node whole. The log is written by hand here: bytes
- * as wal/format.h has them. */
+/* Tests how a follower applies, recovers and reads version 2 blocks: values with headers, range deletes, namespaces and
+ * extensions. Content from a newer release must leave the node intact. The tests build the log by hand, in the format
+ * of wal/format.h. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,4 @@
-/* A follower that lags on purpose: the rule by itself, then in an engine without threads, whose clock the test moves.
- */
+/* Tests delayed followers: first the policy alone, then an engine without threads whose clock the test controls. */
 #include <stdio.h>
 #include <string.h>
 
@@ -52,7 +51,7 @@ START_TEST(after_a_checkpoint_a_time_that_it_may_have_passed_is_too_late) {
   delay_tick(&d, T0 + 60 * S, 0, 1);
   ck_assert_uint_eq(delay_short_ns(&d), HOUR - 60 * S);
   ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 9 * S}, &hold), DW_STALE);
-  SAYS("came with a checkpoint");
+  SAYS("from a checkpoint taken no later than");
   ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){DW_HOLD_TIME, 0, T0 + 10 * S}, &hold), DW_OK);
   ck_assert_int_eq(delay_check_hold(&d, &(dw_hold){(dw_hold_kind)9, 0, 0}, &hold), DW_INVALID);
 }
@@ -193,7 +192,7 @@ START_TEST(bounded_and_strong_reads_are_refused_in_a_sentence) {
   for (int i = 0; i < 2; i++) {
     const dw_read_options ro = {.consistency = i ? DW_BOUNDED : DW_STRONG, .max_staleness_ms = UINT64_MAX};
     ck_assert_int_eq(dw_get_into(e, &ro, "b", 1, NULL, 0, &n), DW_STALE);
-    SAYS("lags on purpose, by 3600 s");
+    SAYS("is a delayed follower (3600 s behind)");
   }
   ck_assert_int_eq(dw_get_into(e, &(dw_read_options){.consistency = DW_SESSION, .min_lsn = 7}, "b", 1, NULL, 0, &n),
                    DW_OK);
@@ -219,7 +218,7 @@ START_TEST(a_hold_inside_a_block_is_exact_also_after_a_restart_and_for_who_reads
     engine_close(beside);
   }
   ck_assert_int_eq(hold_at(DW_HOLD_LSN, 3), DW_STALE);
-  SAYS("too late for LSN 3: this node shows LSN 4 already, committed at 2027-01-15T08:01:00Z");
+  SAYS("too late to hold at LSN 3: this node has already applied LSN 4, committed at 2027-01-15T08:01:00Z");
   ck_assert_int_eq(dw_hold_at(e, NULL), DW_OK);
   pass(2 * HOUR);
   shows(6, "bcde"); /* whether the last block is committed no primary has said since the restart */
@@ -264,7 +263,7 @@ START_TEST(what_is_released_waits_for_its_delay_again) {
   restart();
   shows(6, "bcde");
   ck_assert_int_eq(hold_at(DW_HOLD_HERE, 0), DW_INVALID);
-  SAYS("only one with --apply-delay");
+  SAYS("only a follower with --apply-delay");
 }
 END_TEST
 
@@ -307,7 +306,7 @@ START_TEST(a_disk_that_takes_no_note_does_not_let_the_mistake_in) {
   fault_env_only(faults, DELAY_FILE_NAME);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   ck_assert_int_eq(hold_at(DW_HOLD_LSN, 2), DW_NO_SPACE);
-  SAYS("it is held, but would not be after a restart");
+  SAYS("the hold is in effect, but it could not be saved and would not survive a restart");
   pass(2 * HOUR);
   shows(2, "ab");
   fault_env_fail(faults, FAULT_PWRITEV, 0, DW_OK, false);
@@ -325,7 +324,7 @@ START_TEST(on_a_full_disk_a_hold_can_be_brought_forward_but_not_put_off) {
   ck_assert_uint_eq(status().hold.at, T0);
   ck_assert_int_eq(hold_at(DW_HOLD_HERE, 0), DW_NO_SPACE);
   ck_assert_int_eq(hold_at(DW_HOLD_LSN, 7), DW_NO_SPACE);
-  SAYS("the hold is as it was");
+  SAYS("cannot save the hold, so it is unchanged");
   pass(2 * HOUR);
   shows(0, "");
 }

@@ -1,4 +1,4 @@
-/* How long ago was committed what a follower lacks? */
+/* Tests the measurement of replication lag: the age of the commits that a follower lacks. */
 #include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

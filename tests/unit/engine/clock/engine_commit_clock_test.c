@@ -1,4 +1,4 @@
-/* What time the log says it is: commit_clock.h by itself, with clocks that go wrong as people know them. */
+/* Tests the commit timestamps of commit_clock.h with typical clock faults. */
 #include <string.h>
 
 #include "engine/clock/commit_clock.h"

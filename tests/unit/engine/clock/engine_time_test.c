@@ -1,4 +1,4 @@
-/* The time that blocks carry, through openings, promotions, checkpoints and lost logs. */
+/* Tests block timestamps across restarts, promotions, checkpoints and lost logs. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* How does a program that must not wait write, how does it wait for all that it wrote, and for the disk? */
+/* Tests non-blocking writes, waiting for all earlier writes, and waiting for the disk. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
@@ -118,7 +118,7 @@ START_TEST(a_drain_waits_for_what_was_accepted_and_not_for_what_comes_meanwhile)
   ck_assert_int_eq(try_one(on_commit, NULL), DW_OK);
   await_held();
   ck_assert_int_eq(dw_drain(e, 1), DW_TIMEOUT);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "1 of the writes"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), ": 1 earlier write"));
   pthread_t t;
   pthread_create(&t, NULL, drain, NULL);
   AWAIT("it waits", drains());

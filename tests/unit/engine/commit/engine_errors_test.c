@@ -137,7 +137,7 @@ START_TEST(a_store_whose_flush_failed_shows_as_failed_although_nobody_writes) {
   AWAIT("the status says that the store failed", dw_status_get(e, &st) == DW_OK && st.failed);
   ck_assert_ptr_nonnull(strstr(st.error, "reopen"));
   ck_assert_int_eq(dw_put(e, NULL, "b", 1, "2", 1, NULL), DW_NO_SPACE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was logged"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was written"));
   ck_assert_int_eq(engine_close(e), DW_OK);
   open_engine();
   ck_assert_int_eq(dw_put(e, NULL, "b", 1, "2", 1, NULL), DW_OK);

@@ -1,5 +1,5 @@
-/* Large commits beside small ones: compressing them, and writing them into the store's files, is held up here for as
- * long as a test wants. */
+/* Tests small commits alongside large ones. The tests pause the compression of a large commit, or its write to the
+ * store's files. */
 #include <dlfcn.h>
 #include <malloc.h>
 #include <pthread.h>

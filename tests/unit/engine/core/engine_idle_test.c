@@ -1,5 +1,4 @@
-/* Many engines in one process: those that nobody uses have no threads, wake up nobody, and hold no memory for writes.
- */
+/* Tests many engines in one process: an idle engine has no threads, causes no wake-ups and holds no write buffers. */
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Lines on their way to a log: in order, outside all locks, and nobody waits for a reader that hangs. */
+/* Tests the log message queue: it delivers in order and outside all locks, and a stuck logger blocks no caller. */
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -82,7 +82,7 @@ START_TEST(what_finds_no_room_is_counted_and_said_in_its_place) {
   pthread_mutex_unlock(&r.gate);
   ck_assert(logger_queue_flush(q, 60000));
   ck_assert_uint_eq(r.lines, n - 10 + 1);
-  ck_assert_ptr_nonnull(strstr(r.text[(r.lines - 1) % 64], "2 10 lines of the log were lost"));
+  ck_assert_ptr_nonnull(strstr(r.text[(r.lines - 1) % 64], "2 10 log messages were dropped"));
   say(n, 0);
   ck_assert(logger_queue_close(q, 60000));
   ck_assert_uint_eq(r.lines, n - 10 + 2);
@@ -100,7 +100,7 @@ START_TEST(what_the_log_refuses_is_said_before_the_next_line_that_it_takes) {
   say(4, 0);
   ck_assert(logger_queue_close(q, 60000));
   ck_assert_uint_eq(r.lines, 2);
-  ck_assert_ptr_nonnull(strstr(r.text[0], "2 3 lines of the log were lost"));
+  ck_assert_ptr_nonnull(strstr(r.text[0], "2 3 log messages were dropped"));
   ck_assert_str_eq(r.text[1], "1 line 4 ");
 }
 END_TEST

@@ -1,4 +1,4 @@
-/* What does an engine cost that has little to do? */
+/* Tests the resource usage of a lightly used engine. */
 #include <dirent.h>
 #include <ftw.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Programs that were compiled with another dabbawal.h than the library's: their structs are shorter, or longer. */
+/* Tests programs that were compiled with a different version of dabbawal.h, whose structs are shorter or longer. */
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* What is due, in pure parts: the map of deadlines, and the primary's clock as others know it. */
+/* Tests the pure parts of expiry: the map of expiry times, and other nodes' estimate of the primary's clock. */
 #include <stdio.h>
 #include <string.h>
 

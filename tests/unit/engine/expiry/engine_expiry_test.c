@@ -1,5 +1,5 @@
-/* Deadlines and the lid, at one engine: who sees what when, and what is deleted. Time is the test's, but for the last
- * ones. */
+/* Tests expiry and eviction on one engine: when keys are visible, and which keys are deleted. All but the last tests
+ * control the clock. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* When log and store may begin to hold what only newer releases read, and what is written then:
- * format_upgrade_policy.h, upgrade.c, batch_v2.h. */
+/* Tests when the upgrade to data format 2 may start, and what is written afterwards: format_upgrade_policy.h,
+ * format_upgrade.c and batch_v2.h. */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,14 +44,14 @@ START_TEST(everybody_who_may_have_to_read_it_is_asked) {
   ck_assert(verdict.may);
   meet(7, "10.0.0.7:40000", 0, 60000);
   known_nodes_find(&known, 7)->follower = true;
-  ck_assert_str_eq(blockers(&q), "node 7 (10.0.0.7:40000), which has not said that it reads more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 7 (10.0.0.7:40000), which has not reported support for format 2");
   ck_assert(!verdict.may);
   meet(8, "db8:7000", 1, 60000);
   known_nodes_find(&known, 8)->member = true;
   ck_assert_str_eq(blockers(&q),
-                   "node 7 (10.0.0.7:40000), which has not said that it reads more than format 1, and 1 more");
+                   "node 7 (10.0.0.7:40000), which has not reported support for format 2, and 1 more node");
   known_nodes_find(&known, 7)->reads = known_nodes_find(&known, 7)->all_read = 2;
-  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which reads no more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which supports only formats up to 1");
   ck_assert_uint_eq(verdict.count, 2);
   ck_assert(verdict.node[0].node_id == 8 && verdict.node[0].holds && !verdict.node[1].holds);
   known_nodes_find(&known, 8)->reads = known_nodes_find(&known, 8)->all_read = 3;
@@ -70,7 +70,7 @@ START_TEST(who_is_away_for_longer_than_log_is_kept_is_not_asked_but_for_peers) {
   blockers(&q);
   ck_assert(verdict.may);
   q.peers = "db8:7000";
-  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which has not said that it reads more than format 1");
+  ck_assert_str_eq(blockers(&q), "node 8 (db8:7000), which has not reported support for format 2");
 }
 END_TEST
 
@@ -80,15 +80,15 @@ START_TEST(a_peer_that_has_never_answered_holds_it_up) {
   meet(8, "db8:7000", 2, 0);
   known_nodes_find(&known, 8)->peer = true;
   q.peers = "db8:7000, db8:70001";
-  ck_assert_str_eq(blockers(&q), "the node at db8:70001, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db8:70001, which has never responded");
   q.peers = "db8:700 db8:7000";
-  ck_assert_str_eq(blockers(&q), "the node at db8:700, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db8:700, which has never responded");
   q.peers = "db8:7000";
   blockers(&q);
   ck_assert(verdict.may);
   q.peers = "db8:7000,db9:7000"; /* the same list on all nodes, this one included */
   q.listen = "db9:700";
-  ck_assert_str_eq(blockers(&q), "the node at db9:7000, which has never answered");
+  ck_assert_str_eq(blockers(&q), "the node at db9:7000, which has never responded");
   q.listen = "db9:7000";
   ck_assert_str_eq(blockers(&q), "");
   ck_assert_uint_eq(verdict.count, 1);
@@ -99,7 +99,7 @@ START_TEST(it_waits_where_followers_may_have_been_forgotten_and_for_nobody_once_
   struct upgrade_input q = question();
   known.count = 0;
   q.unsure = true;
-  ck_assert_ptr_nonnull(strstr(blockers(&q), "may have had"));
+  ck_assert_ptr_nonnull(strstr(blockers(&q), "possible unknown followers"));
   ck_assert(!verdict.may);
   meet(7, "", 0, 0);
   known_nodes_find(&known, 7)->follower = true;
@@ -117,7 +117,7 @@ START_TEST(a_relay_holds_it_up_for_who_follows_it_but_reads_it_itself) {
   meet(7, "db7:7000", 2, 0);
   known_nodes_find(&known, 7)->follower = true;
   known_nodes_find(&known, 7)->all_read = 1;
-  ck_assert_str_eq(blockers(&q), "a follower of node 7 (db7:7000), whose status names it");
+  ck_assert_str_eq(blockers(&q), "a follower of node 7 (db7:7000); see that node's status");
   ck_assert(!verdict.may);
   q.finish = true;
   blockers(&q);
@@ -195,7 +195,7 @@ START_TEST(a_directory_of_the_first_release_waits_as_long_as_log_is_kept) {
   close_engine(); /* which notes the one that came */
   open_engine();
   ck_assert_int_eq(engine_upgrade(e, false, NULL), DW_UNSUPPORTED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "before they were noted"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "before this node kept a list of its followers"));
   e->tuned.retain_ms = 0;
   ck_assert_int_eq(engine_upgrade(e, false, NULL), DW_OK);
 }
@@ -270,7 +270,7 @@ START_TEST(only_a_primary_that_reads_it_makes_the_step) {
   config.reads = 1;
   open_engine();
   ck_assert_int_eq(dw_upgrade_finish(e, NULL), DW_UNSUPPORTED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "this node itself"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "this node supports only data formats up to 1"));
   close_engine();
   config.reads = 0;
   options.role = DW_FOLLOWER;
@@ -365,7 +365,7 @@ START_TEST(what_is_new_is_written_in_blocks_of_version_2_behind_the_step_only) {
   ck_assert_int_eq(batch_delete_range(b, NS_TOKENS, NULL), DW_OK);
   ck_assert_int_eq(batch_delete_in(b, NS_TOKENS, "x", 1), DW_OK);
   ck_assert_int_eq(dw_write(e, NULL, b, NULL), DW_UNSUPPORTED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was logged"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was written"));
   ck_assert_uint_eq(written(), 0);
   upgrade();
   ck_assert_int_eq(dw_write(e, NULL, b, NULL), DW_OK);

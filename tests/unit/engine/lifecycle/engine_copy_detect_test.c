@@ -1,5 +1,5 @@
-/* Only a copy that would meet others as its running original takes another identity. Copies of whole
- * directories are in tests/integration/recovery/copying_test.py. */
+/* Tests that a copied node gets a new identity only if other nodes could confuse it with its running original.
+ * tests/integration/recovery/copying_test.py tests copies of whole directories. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -111,7 +111,7 @@ START_TEST(a_checkpoint_of_another_epoch_of_the_same_number_is_refused_until_wha
   snprintf(store, sizeof store, "%s/store", incoming);
   ck_assert_int_eq(env_posix()->ops->rename(env_posix(), copy.path, store), DW_OK);
   ck_assert_int_eq(engine_install(e, &cluster, &copy.pos), DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "LSN 2 (epoch 2) is applied here"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "data up to LSN 2 (epoch 2) has not been saved"));
   expect("k", "");
   ck_assert_int_eq(engine_part(e, &(struct engine_parting){.at = common, .peer_id = 9, .rejoin = true}, NULL), DW_OK);
   ck_assert_int_eq(engine_checkpoint_create(from, "c", &copy), DW_OK);
@@ -234,7 +234,8 @@ START_TEST(a_checkpoint_that_lacks_what_is_applied_is_refused_until_that_is_kept
   while (engine_step(e)) {
   }
   ck_assert_int_eq(engine_install(e, &cluster, &behind_1), DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "was not kept"));
+  ck_assert_ptr_nonnull(
+      strstr(dw_last_error(), "has applied LSN 2, and its commits after the checkpoint's LSN 1 have not been saved"));
   ck_assert_int_eq(engine_part(e, &(struct engine_parting){.at = behind_1, .peer_id = 9, .rejoin = true}, &kept),
                    DW_OK);
   ck_assert(kept.commits == 1 && kept.complete);
@@ -347,7 +348,7 @@ START_TEST(an_older_checkpoint_is_refused_without_a_command_where_the_log_was_tr
     dir_handle_restore_names(cp, sizeof cp); /* another process has other descriptors */
     ck_assert_int_eq(system(cp), 0);
     ck_assert_int_eq(engine_install(e, &cluster, &copy.pos), command ? DW_OK : DW_DIVERGED);
-    if (!command) ck_assert_ptr_nonnull(strstr(dw_last_error(), "trimmed between them"));
+    if (!command) ck_assert_ptr_nonnull(strstr(dw_last_error(), "trimmed the log between them"));
   }
   /* Others count on this node for what is gone: until it has come again it may not speak for it. */
   struct engine_positions p;

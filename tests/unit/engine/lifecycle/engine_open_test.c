@@ -217,7 +217,7 @@ START_TEST(a_directory_whose_log_is_gone_is_refused_once_the_store_holds_anythin
   ck_assert_int_eq(env_remove_tree(env_posix(), wal), DW_OK);
   ck_assert_int_eq(engine_open(dir, &options, &config, &e), DW_CORRUPT);
   ck_assert_ptr_nonnull(strstr(dw_last_error(), wal));
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "the log is gone"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "the WAL is missing"));
 }
 END_TEST
 

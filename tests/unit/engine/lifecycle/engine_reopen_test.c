@@ -1,5 +1,5 @@
-/* A store that takes no more writes since its disk failed for a moment: does the node mend it by itself, and what do
- * readers, iterators and the next opening see of that? */
+/* Tests that a node reopens a store that rejects writes after a temporary disk failure, and how that affects readers,
+ * iterators and the next open. */
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -19,9 +19,9 @@ static atomic_int began, ended, vain; /* lines of the log */
 
 static void on_log(void *arg, dw_log_level level, const char *line) {
   (void)arg, (void)level;
-  if (strstr(line, "applying stopped")) atomic_fetch_add(&began, 1);
-  if (strstr(line, "takes writes again")) atomic_fetch_add(&ended, 1);
-  if (strstr(line, "can't be opened anew")) atomic_fetch_add(&vain, 1);
+  if (strstr(line, "applying commits to the store stopped")) atomic_fetch_add(&began, 1);
+  if (strstr(line, "the store accepts writes again")) atomic_fetch_add(&ended, 1);
+  if (strstr(line, "cannot reopen the store")) atomic_fetch_add(&vain, 1);
 }
 
 static void setup(void) {
@@ -74,7 +74,7 @@ START_TEST(a_store_that_failed_is_opened_anew_and_nothing_of_it_is_lost) {
   fail_store();
   AWAIT("the status says so", status().failed);
   ck_assert_int_eq(dw_put(e, NULL, "c", 1, "3", 1, NULL), DW_IO);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was logged"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was written"));
   expect("b", "2");
   AWAIT_WRITES();
   put("c", "3");

@@ -1,5 +1,5 @@
-/* Does a directory that is opened for reading only show all that is committed and nothing else, beside a writer, after
- * one that died, and on media that can't be written? And does it stay as it was, to the last byte? */
+/* Tests that a read-only open shows exactly the committed data and changes nothing in the directory: alongside a
+ * running writer, after a crash, and on read-only media. */
 #include <fcntl.h>
 #include <sched.h>
 #include <signal.h>

@@ -1,5 +1,5 @@
-/* For whom a running engine keeps log, and what it does on a disk that gets full. The disk is real, how full it is we
- * say. */
+/* Tests log retention in a running engine, and its behaviour when the disk fills up. The disk is real, but the tests
+ * set the amount of free space that it reports. */
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -151,12 +151,12 @@ START_TEST(a_refused_write_says_what_is_needed_and_writes_come_back_by_themselve
   int rc = DW_OK;
   AWAIT("a refusal", (rc = write_one()) != DW_OK);
   ck_assert_int_eq(rc, DW_NO_SPACE);
-  const char *more = strstr(dw_last_error(), ": 1 MB more have to be free; log ");
+  const char *more = strstr(dw_last_error(), ": free 1 MB more; log ");
   ck_assert_msg(more, "%s", dw_last_error());
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was logged"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was written"));
   engine_log_flush(e, 10000);
-  ck_assert_ptr_nonnull(strstr(said, "have to be free"));
-  ck_assert_ptr_nonnull(strstr(status().error, "have to be free"));
+  ck_assert_ptr_nonnull(strstr(said, " MB more; log "));
+  ck_assert_ptr_nonnull(strstr(status().error, " MB more; log "));
   ck_assert_msg(!strstr(status().error, "/proc/"), "%s", status().error); /* the directory as people know it */
   free_bytes = PLENTY;
   AWAIT("writes to be taken", write_one() == DW_OK);

@@ -1,5 +1,5 @@
-/* When a disk will be full (disk_forecast.h), with disks that behave as real ones do; and the age of doubts
- * (in_doubt_timer.h). */
+/* Tests the forecast of when a disk will be full (disk_forecast.h) with realistic usage patterns, and the age of
+ * in-doubt writes (in_doubt_timer.h). */
 #include <string.h>
 
 #include "engine/maintenance/disk_forecast.h"

@@ -203,9 +203,8 @@ START_TEST(a_refusal_says_how_much_is_needed_and_what_holds_the_disk) {
   struct retention_share s = {.log = 32 * MB, .connected = 128 * MB};
   char text[256];
   disk_space_describe(&d, &s, "/data", "system", text, sizeof text);
-  ck_assert_str_eq(text,
-                   "No space left for /data: 12 MB more have to be free; log 160 MB (32 for replay, 128 for connected "
-                   "followers), data 40 MB, other files 80 MB");
+  ck_assert_str_eq(text, "No space left for /data: free 12 MB more; log 160 MB (32 for replay, 128 for connected "
+                         "followers), data 40 MB, other files 80 MB");
   d.free = 100 * MB; /* it seems that there is enough */
   disk_space_describe(&d, &s, "/data", "/data/x: Disk quota exceeded", text, sizeof text);
   ck_assert_ptr_eq(strstr(text, "/data/x: Disk quota exceeded; try again once there is space; log 160 MB"), text);

@@ -1,5 +1,4 @@
-/* How many keys a store has, as key_count.c finds out: like a walk through all of them where there are few, near it
- * where there are many, whatever was overwritten and deleted. */
+/* Tests key_count.c: the count is exact for few keys and close for many, also after overwrites and deletes. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Reads that belong together, for programs that embed an engine: many gets, snapshots, ranges. On each store. */
+/* Tests the consistent reads of the embedding API on each store: multi-key gets, snapshots and ranges. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>

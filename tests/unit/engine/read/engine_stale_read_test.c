@@ -56,7 +56,7 @@ START_TEST(a_settled_read_waits_for_what_was_answered_in_doubt) {
   ck_assert_int_eq(dw_put(e, &(dw_write_options){.timeout_ms = 30}, "k", 1, "v", 1, NULL), DW_TIMEOUT);
   ck_assert_int_eq(get_as(DW_STRONG, "k"), DW_NOT_FOUND);
   ck_assert_int_eq(get_as(DW_SETTLED, "k"), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "up to LSN 1 are in doubt"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "up to LSN 1 are still in doubt"));
   acks(e, 1, 1);
   ck_assert_int_eq(dw_wait(e, 1, NULL), DW_OK);
   ck_assert_int_eq(get_as(DW_SETTLED, "k"), DW_OK);
@@ -93,7 +93,7 @@ START_TEST(a_bounded_read_goes_by_what_replication_said_last) {
   engine_attach(e, NULL, NULL);
   ck_assert_int_eq(get_as(DW_BOUNDED, "k"), DW_STALE);
   ck_assert_int_eq(get_as(DW_SETTLED, "k"), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "this node is a follower"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "only the primary can serve a settled read"));
   ck_assert_int_eq(get_as(DW_EVENTUAL, "k"), DW_OK);
 }
 END_TEST
@@ -145,7 +145,7 @@ START_TEST(a_primary_past_its_lease_confirms_no_bound_and_no_strong_read) {
   ck_assert(!engine_strong_now(e) && !engine_lease_holds(e));
   ck_assert_int_eq(dw_get(e, &bounded, "k", 1, &v), DW_STALE);
   ck_assert_int_eq(dw_get(e, &strong, "k", 1, &v), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "no lease"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "does not currently hold its lease"));
   ck_assert_int_eq(dw_get(e, &eventual, "k", 1, &v), DW_OK);
   dw_value_release(&v);
   ck_assert_int_eq(pthread_create(&t, NULL, get_strongly, e), 0);

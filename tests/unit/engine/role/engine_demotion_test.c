@@ -261,7 +261,7 @@ START_TEST(a_disk_that_hangs_is_seen_and_holds_up_nobody_who_only_waits_for_an_a
   fault_env_advance(faults, DISK_HANG_NS);
   dw_status s = status();
   ck_assert(s.failed);
-  ck_assert_msg(strstr(s.error, "the disk does not answer"), "%s", s.error);
+  ck_assert_msg(strstr(s.error, "the disk is not responding"), "%s", s.error);
   ck_assert(engine_disk_hangs(e));
   ck_assert_int_ne(engine_sound(e), DW_OK);
   pthread_t t;

@@ -136,7 +136,7 @@ START_TEST(what_can_not_be_kept_completely_is_parted_with_only_by_leave) {
   options.role = DW_FOLLOWER;
   open_engine();
   ck_assert_int_eq(engine_part(e, &at_its_beginning, &kept), DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "can't be kept completely"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "cannot save all commits that only this node has"));
   ck_assert_int_eq(engine_install(e, &cluster, &at_its_beginning.at), DW_DIVERGED); /* so nothing may replace it */
   dw_status_get(e, &s);
   ck_assert_uint_eq(s.diverged_files, 1); /* what is left of it */

@@ -1,4 +1,4 @@
-/* Whom an open engine has met, and what of it is known when it is opened again. */
+/* Tests how a running engine records known nodes, and what it remembers after a restart. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +14,7 @@ static char warning[300];
 
 static void note_warning(void *arg, dw_log_level level, const char *line) {
   (void)arg;
-  if (level == DW_LOG_WARN && strstr(line, "has met")) snprintf(warning, sizeof warning, "%s", line);
+  if (level == DW_LOG_WARN && strstr(line, "the list of known nodes")) snprintf(warning, sizeof warning, "%s", line);
 }
 
 static void setup(void) {
@@ -108,7 +108,7 @@ START_TEST(it_is_noted_while_the_engine_runs_and_a_full_disk_only_delays_that) {
   engine_known_follower(e, 9, &one, "x:1");
   await_noted(9);
   engine_log_flush(e, 10000);
-  ck_assert_ptr_nonnull(strstr(warning, "will be tried again"));
+  ck_assert_ptr_nonnull(strstr(warning, "will retry"));
   ck_assert(noted(8));
 }
 END_TEST

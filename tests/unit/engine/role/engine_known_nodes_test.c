@@ -1,4 +1,4 @@
-/* DIR/KNOWN: whom a node has met. */
+/* Tests DIR/KNOWN, the file that lists the known nodes. */
 #include <stdlib.h>
 
 #include "engine/role/known_nodes.h"

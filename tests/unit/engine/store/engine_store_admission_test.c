@@ -1,4 +1,4 @@
-/* Which gets leave their block in a full cache. */
+/* Tests the admission policy, which decides whether a get adds its block to a full cache. */
 #include <stdio.h>
 
 #include "engine/store/rocksdb/cache_admission.h"

@@ -1,4 +1,4 @@
-/* The cache in front of the store's files: what it keeps, for how long, and that it never gives an old value. */
+/* Tests the store's row cache: what it keeps, for how long, and that it never returns a stale value. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>

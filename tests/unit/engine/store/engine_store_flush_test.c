@@ -1,4 +1,4 @@
-/* A flush that nobody waits for, while RocksDB itself waits: it does before a flush that would make it stall writes. */
+/* Tests an asynchronous flush while RocksDB delays flushing to avoid a write stall. */
 #include <dlfcn.h>
 #include <stdatomic.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* What one large value costs those who do not ask for it: counted in bytes that are read from files. */
+/* Tests how much a large value adds to reads of other keys, measured in bytes read from files. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>

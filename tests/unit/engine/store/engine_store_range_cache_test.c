@@ -1,5 +1,5 @@
-/* Iterators that go by stretches of records in memory: they show what the store's own would, each at its point in time.
- */
+/* Tests iterators that use the range cache: each must return the same records as a store iterator at the same point in
+ * time. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Runs of operations in key order, whose searches go by eight bytes of each key: whatever the keys are, they find what
- * a walk over all operations finds. */
+/* Tests sorted runs of operations, whose searches compare eight bytes of each key. For any set of keys, a search must
+ * give the same result as a linear scan. */
 #include <stdlib.h>
 #include <string.h>
 

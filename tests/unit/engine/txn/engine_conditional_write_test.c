@@ -1,5 +1,5 @@
-/* Writes that are decided in the log's order (engine/txn/conditional_write.h): what they see, when they are answered,
- * and what a refused append, a large value and many threads at once do to that. */
+/* Tests conditional writes (engine/txn/conditional_write.h): which data they see and when they complete, also with a
+ * refused append, a large value and many threads. */
 #include "engine/txn/conditional_write.h"
 
 #include <pthread.h>
@@ -41,7 +41,7 @@ START_TEST(a_batch_is_written_only_if_all_its_conditions_hold) {
   ck_assert_int_eq(dw_write(e, NULL, b, &lsn), DW_CONFLICT);
   ck_assert_uint_eq(lsn, 0);
   ck_assert_uint_eq(dw_failed_condition(), 0);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "condition 0: nothing was done: the key is there"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "condition 0: nothing was done: the key already exists"));
   dw_batch_destroy(b);
 
   b = batch_of("seat", "ravi");

@@ -1,5 +1,5 @@
-/* Counters (engine/txn/counter.h): what an add sees and answers, alone and in a batch, by many threads at once, and in
- * sync mode. */
+/* Tests counters (engine/txn/counter.h): the result of an increment alone, in a batch, from many threads, and in sync
+ * mode. */
 #include "engine/txn/counter.h"
 
 #include <pthread.h>
@@ -51,7 +51,8 @@ START_TEST(beyond_the_bounds_nothing_is_done_and_the_answer_says_where_it_stands
   dw_lsn lsn = 9;
   ck_assert_int_eq(dw_add(e, NULL, "stock", 5, -4, &stock, &v, &lsn), DW_CONFLICT);
   ck_assert(v == 3 && lsn == 0);
-  ck_assert_str_eq(dw_last_error(), "nothing was done: it stands at 3, and with -4 it would leave 0 to 10");
+  ck_assert_str_eq(dw_last_error(),
+                   "nothing was done: the counter is 3, and adding -4 would take it outside the range 0 to 10");
   ck_assert_int_eq(add("stock", 8, &stock, &v), DW_CONFLICT);
   ck_assert_int_eq(add("stock", -3, &stock, &v), DW_OK);
   ck_assert_int_eq(v, 0);
@@ -151,7 +152,7 @@ START_TEST(a_batch_with_an_add_that_is_refused_does_nothing) {
   int64_t v[2];
   ck_assert_uint_eq(dw_added(v, 2), 2);
   ck_assert_int_eq(v[1], 1);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "add 1: nothing was done: it stands at 1"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "add 1: nothing was done: the counter is 1"));
   expect("order", NULL);
   expect("orders", NULL);
   dw_batch_clear(b);

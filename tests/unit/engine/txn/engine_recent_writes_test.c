@@ -1,4 +1,4 @@
-/* The table of what was logged last (engine/txn/recent_writes.h), against a list that forgets nothing. */
+/* Compares the table of recent writes (engine/txn/recent_writes.h) with a complete list of the writes. */
 #include "engine/txn/recent_writes.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* Reservations (engine/txn/reservations.h): who gets what, what comes back when, and that never more is given out than
- * there is. Time is the test's, but for the last ones. */
+/* Tests reservations (engine/txn/reservations.h): when they are granted and returned, and that they never exceed the
+ * available amount. All but the last tests control the clock. */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,9 +53,9 @@ START_TEST(what_is_reserved_is_gone_and_what_is_cancelled_comes_back) {
   ck_assert_int_eq(dw_cancel(e, NULL, &b, NULL), DW_OK);
   expect("stock", "3");
   ck_assert_int_eq(dw_confirm(e, NULL, &b, NULL), DW_CONFLICT);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "was cancelled"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "was already cancelled"));
   ck_assert_int_eq(dw_cancel(e, NULL, &a, NULL), DW_CONFLICT);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "was confirmed"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "was already confirmed"));
   ck_assert_int_eq(dw_confirm(e, NULL, &c, NULL), DW_NOT_FOUND);
   ck_assert_int_eq(dw_cancel(e, NULL, &c, NULL), DW_NOT_FOUND);
   expect("stock", "3");

@@ -1,5 +1,5 @@
-/* Writes with a name (engine/txn/token_internal.h): sent twice they are done once, whatever comes between; what became
- * of them can be asked; the table of them stays small. */
+/* Tests idempotency tokens (engine/txn/token_internal.h): a repeated write is applied once, its outcome can be queried,
+ * and the token table stays small. */
 #include "engine/txn/token_internal.h"
 
 #include <stdio.h>
@@ -291,7 +291,7 @@ START_TEST(an_outcome_is_the_lsn_or_never) {
   ck_assert_int_eq(dw_outcome(e, NULL, &done, &lsn), DW_OK);
   ck_assert_uint_eq(lsn, first);
   ck_assert_int_eq(pay(&never, "paid", "late", &lsn), DW_CONFLICT); /* the first try, from far away */
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "given up"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "token was revoked"));
   ck_assert_uint_eq(lsn, 0);
   close_engine();
   open_engine();
@@ -338,10 +338,10 @@ START_TEST(tokens_that_are_too_old_or_too_new_are_refused) {
   ck_assert_int_eq(pay(&good, "a", "1", NULL), DW_OK);
   ck_assert_int_eq(pay(&soon, "b", "1", NULL), DW_OK);
   ck_assert_int_eq(pay(&old, "c", "1", &lsn), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "the token is 90000 s old, and tokens are remembered for 86400 s"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "token is 90000 s old, and tokens are remembered for only 86400 s"));
   ck_assert_int_eq(dw_outcome(e, NULL, &old, &lsn), DW_STALE);
   ck_assert_int_eq(pay(&far, "c", "1", &lsn), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "ahead of the cluster's, up to 3600 s are allowed"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "ahead of the cluster's clock, and the limit is 3600 s"));
   expect("c", NULL);
   dw_batch *b = dw_batch_create();
   ck_assert_int_eq(dw_batch_token(b, &random), DW_INVALID);

@@ -1,5 +1,5 @@
-/* Threads that engines share: work is done when it is there or when its time has come, nobody waits for somebody else's
- * disk, and at the end no thread is left. */
+/* Tests the thread pool that engines share: work runs when it is submitted or due, a slow disk does not block other
+ * engines, and no thread remains at the end. */
 #include <dirent.h>
 #include <pthread.h>
 #include <stdatomic.h>

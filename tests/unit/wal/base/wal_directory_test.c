@@ -1,5 +1,5 @@
-/* The data directory and its process: does a held one stay the same one, does nothing of ours get a standard
- * descriptor, and what is left to other users of the machine? */
+/* Tests that an open data directory keeps referring to the same directory, that no file gets a standard descriptor, and
+ * which permissions other users of the machine have. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/filter.h>

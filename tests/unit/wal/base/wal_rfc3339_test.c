@@ -1,4 +1,4 @@
-/* Times as people write them. The numbers are those of `date -d TEXT +%s`. */
+/* Tests the parsing and formatting of timestamps. The expected numbers come from `date -d TEXT +%s`. */
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -42,7 +42,7 @@ START_TEST(a_time_without_a_zone_is_refused_with_the_choice) {
   setenv("TZ", "NST3:30", 1);
   refused("2026-12-19T14:05", "2026-12-19T14:05-03:30");
   setenv("TZ", "UTC0", 1);
-  refused("2026-12-19T14:05", "2026-12-19T14:05Z for UTC, which is this machine's");
+  refused("2026-12-19T14:05", "2026-12-19T14:05Z for UTC (this machine's zone)");
 }
 END_TEST
 
@@ -62,7 +62,7 @@ START_TEST(what_is_no_time_is_refused) {
                              "2026-12-19T14:05+5"};
   for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++) refused(malformed[i], "as in 2026-12-19T14:05:00+");
   const char *never[] = {"2026-02-29T00:00Z", "2026-13-01T00:00Z", "2026-12-19T24:00Z", "2026-12-31T23:59:60Z"};
-  for (size_t i = 0; i < sizeof never / sizeof *never; i++) refused(never[i], "calendar");
+  for (size_t i = 0; i < sizeof never / sizeof *never; i++) refused(never[i], "is not a valid date or time");
   refused("1970-01-01T00:00+00:01", "1970 to 2499");
   refused("2500-01-01T00:00Z", "1970 to 2499");
 }

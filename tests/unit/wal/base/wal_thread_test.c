@@ -1,5 +1,5 @@
-/* Threads in somebody else's process: they leave its signals alone, tell what they are, and one that can't be had is an
- * error. */
+/* Tests the library's threads in a host process: they do not take its signals, they have names, and a failure to start
+ * one returns an error. */
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
@@ -64,7 +64,7 @@ START_TEST(a_thread_that_the_system_does_not_give_is_an_error) {
   ck_assert_int_eq(rc, DW_NO_MEMORY);
   char why[400];
   dw_error_copy(why, sizeof why);
-  ck_assert_msg(strstr(why, "no thread for dw-test") && strstr(why, "no more"), "%s", why);
+  ck_assert_msg(strstr(why, "cannot start thread dw-test") && strstr(why, "the thread limit was reached"), "%s", why);
   pthread_attr_destroy(&usual);
   pthread_attr_destroy(&huge);
 }
