@@ -1,8 +1,9 @@
-/* What an archive holds of the log. The first byte says what the rest is:
+/* Fuzzes the archived log. The first byte selects what the rest is:
  *
- *   0  an object, 1  an index, 2  a name: what is taken, the writer reproduces
- *   3  objects of any LSNs, epochs and times, some of them indexed, lost or cut short. Catalogue, search, reading and
- *      merging come to an end; what is read is a chain up to the stop; merging loses no commit that could be read */
+ *   0  an object, 1  an index, 2  a name. The writer must reproduce any input that is accepted.
+ *   3  objects with arbitrary LSNs, epochs and times, some of them indexed, lost or truncated. Loading the catalog,
+ *      searching, reading and merging must terminate; the blocks read must form a chain up to the stop; merging must
+ *      lose no readable commit. */
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/log/day_index.h"
 #include "replication/archive/log/merge.h"

@@ -1,6 +1,6 @@
-/* A file of an audit log, and the texts of an event. Whatever is read as sound can be gone on with, and stays sound;
- * whatever an event says makes one line. Where the first byte is odd, lines get their XXH3 here, so that what lies
- * behind that check is reached. */
+/* Fuzzes audit log files and the text fields of an event. A file that is read as valid can be appended to and stays
+ * valid, and every event produces exactly one line. If the first byte is odd, the target adds the XXH3 to each line, so
+ * that the code after that check is reached. */
 #include <stdio.h>
 
 #include "dabbawal.h"

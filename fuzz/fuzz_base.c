@@ -1,6 +1,5 @@
-/* The manifest of a base, as it is and with a right checksum; and the same bytes as names in an archive and as a rule
- * of
- * --keep. */
+/* Fuzzes the manifest of a base backup, both unchanged and with a corrected checksum. The same bytes are also parsed as
+ * object names in an archive and as a --keep policy. */
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/backup/backup_manifest.h"
 #include "replication/archive/bucket/bucket.h"

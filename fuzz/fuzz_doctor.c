@@ -1,6 +1,6 @@
-/* What `dabbawal doctor`, `top` and `status` make of whatever nodes answer. The input has two lines for each node: its
- * status and its settings. All that is printed is text without control characters, the JSON can be read, commands begin
- * with the tool's name, and nothing is called safe without a primary that answers. */
+/* Fuzzes `dabbawal doctor`, `top` and `status` with arbitrary replies from nodes. The input has two lines for each
+ * node: its status and its settings. The output must have no control characters, the JSON must parse, suggested
+ * commands must begin with the tool's name, and nothing may be called safe unless a primary answers. */
 #include "fuzz/support/fuzz.h"
 #include "replication/cli/status/doctor_print.h"
 #include "replication/cli/status/top_screen.h"

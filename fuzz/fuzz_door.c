@@ -1,9 +1,11 @@
-/* What a stranger sends to a node that serves nobody without a log-in: the real RESP server and HTTP server with TLS
- * (optional), on an engine in memory, one for the life of the process. Each input is a connection of its own.
+/* Fuzzes what an unauthenticated client sends to a node that requires a login. The real RESP and HTTP servers run with
+ * optional TLS on one in-memory engine for the life of the process. Each input is a new connection.
  *
- * Checked: nothing is stored; neither a value nor the status gets out; nobody becomes a client; the connection ends
- * when its input does; what is taken for a password stands in the header. Input: 1 byte: bit 0: the HTTP port; bit 1:
- * inside TLS; bit 2: no connection, the value of a header. Then what is sent. */
+ * Checked: nothing is stored; no value or status is disclosed; no client is authenticated; the connection ends when its
+ * input does; a parsed password comes from the header.
+ *
+ * Input: one byte of flags (bit 0: use the HTTP port; bit 1: use TLS; bit 2: parse a header value without a
+ * connection), then the bytes to send. */
 #include <arpa/inet.h>
 #include <poll.h>
 #include <strings.h>

@@ -1,4 +1,5 @@
-/* A time as a user writes it. What is taken is, written as we write it, the same instant; a refusal is one line. */
+/* Fuzzes the parser for times that a user types. An accepted time is the same instant after it is formatted and parsed
+ * again; an error message is one line. */
 #include "dabbawal.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/util/text.h"

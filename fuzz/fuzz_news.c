@@ -1,5 +1,5 @@
-/* The stream of news as a follower gets it: a piece's size, what is applied, then the stream. What is handed out is
- * valid items whose turn has come, and written again they are the stream's beginning. */
+/* Fuzzes the Pub/Sub stream that a follower receives. The input is a piece size, the applied LSN, then the stream. Only
+ * valid items that are due are delivered, and encoding them again gives the start of the stream. */
 #include "fuzz/support/fuzz.h"
 #include "replication/protocol/pubsub_item.h"
 

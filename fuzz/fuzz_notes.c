@@ -1,5 +1,5 @@
-/* The small files beside NODE: DELAY and PLACE, as they are and with their checksums repaired. What is taken is written
- * again as the same bytes. */
+/* Fuzzes the small files next to NODE (DELAY and PLACE), both unchanged and with corrected checksums. An accepted file
+ * encodes back to the same bytes. */
 #include "engine/apply/delay_file.h"
 #include "engine/lifecycle/copy_detect.h"
 #include "fuzz/support/fuzz.h"

@@ -1,5 +1,5 @@
-/* What an S3 store answers, and AWS's files of settings. A page that is taken is in order and within its bounds; an
- * error is printable; nothing in settings can end a header or lead a URL elsewhere. Nothing is dialled. */
+/* Fuzzes the replies of an S3 store and the AWS settings files. An accepted page is sorted and within its bounds; an
+ * error is printable; no setting can end a header or redirect a URL. No connection is made. */
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/bucket/s3/aws_json.h"
 #include "replication/archive/bucket/s3/s3_reply.h"

@@ -1,7 +1,10 @@
-/* Changes and reloads of a node that runs. A refusal changes nothing; what is not live never moves; a node that was
- * started in mode async stays in it; what is shown of a live setting can be set, and is the same; the JSON is some.
- * Input: lines. One that begins with "!" is a file, with ";" for its line ends: the first to start with, later ones to
- * reload. Any other is one command: NAME=VALUE, or NAME to reset it, with tabs between. */
+/* Fuzzes changes and reloads of a running node's settings. A refused change has no effect; a setting that needs a
+ * restart never changes; a node that was started in async mode stays in it; the displayed value of a live setting can
+ * be set again without changing it; the JSON is valid.
+ *
+ * The input is lines. A line that begins with "!" is a file, with ";" for its line ends: the node starts with the first
+ * file and reloads later ones. Any other line is one command of tab-separated items: NAME=VALUE, or NAME to reset
+ * it. */
 #include <cjson/cJSON.h>
 #include <sys/mman.h>
 #include <unistd.h>

@@ -1,6 +1,6 @@
-/* What is read before anybody is trusted: the handshake of TLS, at an end of each role.
- * Input: a byte for the role and the kind of run, a byte for the size of pieces. Then either a stranger's bytes, or
- * changes to a true handshake between two nodes, three bytes each: where in all that is sent, and what to add. */
+/* Fuzzes the TLS handshake, which is read before the peer is trusted, in each role. The input is one byte for the role
+ * and the kind of run, and one for the piece size. The rest is either raw bytes from the peer, or changes to a real
+ * handshake between two nodes, three bytes each: an offset in the traffic and a value to add. */
 #include <unistd.h>
 
 #include "fuzz/support/fuzz.h"

@@ -1,5 +1,5 @@
-/* What decides whom a node believes, behind TLS: marks of certificates, DIR/BOUND, and the ids that frames claim.
- * Input: a byte that says which, then that. */
+/* Fuzzes the data that decides which TLS peers a node trusts: the identity URIs in certificates, DIR/BOUND, and the
+ * node ids that frames claim. The first byte selects one of them, and the rest is its input. */
 #include "fuzz/support/fuzz.h"
 #include "replication/tls/cert_binding.h"
 #include "replication/protocol/claimed_id.h"

@@ -1,9 +1,10 @@
-/* A user's stored bytes, and the rules of ACL SETUSER.
+/* Fuzzes a user's stored record and the rules of ACL SETUSER.
  *
- * Checked: a record that is accepted is written back to the same bytes; whatever rules make can be stored and read
- * again; a rule that is refused changes nothing; a user as ACL LIST tells him, given back as rules, may the same; a
- * walk skips no key that he may read; the fallback for older releases allows no denied command. Input: tried as a
- * record, then as words with blanks between, each of which is a rule and a key. */
+ * Checked: an accepted record encodes back to the same bytes; any user that rules produce can be stored and read again;
+ * a refused rule changes nothing; applying the output of ACL LIST as rules gives the same permissions; a scan skips no
+ * key that the user may read; the fallback for older releases allows no denied command.
+ *
+ * The input is parsed as a record, then as space-separated words, each of which is used as a rule and as a key. */
 #include "engine/store/store.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/server/resp/command_catalog.h"

@@ -218,8 +218,8 @@ START_TEST(a_broken_bootstrap_is_resumed_not_repeated) {
   if (_i == 1) node_open(f1);
   await_same(p, f1);
   assert_equal_data(p, f1);
-  ck_assert(node_logged(f1, "resuming a checkpoint"));
-  ck_assert(node_logged(p, "resumes the checkpoint"));
+  ck_assert(node_logged(f1, "resuming the checkpoint transfer"));
+  ck_assert(node_logged(p, "resuming the transfer of the checkpoint"));
   /* What was held was not sent again. */
   uint64_t all = proxy_down_bytes(proxy), second = all - first;
   ck_assert_msg(second < all - 1000000, "%llu bytes first, %llu after the resumption", (unsigned long long)first,

@@ -1,8 +1,9 @@
-/* A follower whose place the primary has trimmed: it reads the archive, or takes a checkpoint where that can't serve.
- */
+/* A follower needs log that the primary has trimmed. It reads that log from the archive, or copies a checkpoint if the
+ * archive cannot supply it. */
 #include <stdio.h>
 
 #include "replication/archive/log/catalog.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/s3_servers.h"
@@ -102,8 +103,9 @@ START_TEST(a_history_that_the_primary_does_not_continue_is_not_taken) {
   write_until_trimmed(other, 0);
   node_follow(away, other);
   node_open(away);
-  await_log(away, "log goes on"); /* either answer of the primary */
-  ck_assert(node_logged(away, "does not say that its log goes on from there"));
+  const char *unconfirmed = "did not confirm that its log continues from there";
+  AWAIT("either answer of the primary", node_logged(away, unconfirmed) || node_logged(away, "has the log after that"));
+  ck_assert(node_logged(away, unconfirmed));
   await_stream(other, 1);
 }
 
@@ -144,12 +146,12 @@ START_TEST(an_archive_that_is_away_does_not_keep_it_from_a_checkpoint) {
   away->opt.archive = nowhere;
   write_until_trimmed(p, 0);
   come_back(p, 1);
-  await_log(away, "so this node takes a checkpoint");
+  await_log(away, "will copy a checkpoint");
 }
 
 static bool looks_into_the_archive(struct cluster_node *n, const dw_status *s, uint64_t unused) {
   (void)n, (void)unused;
-  return s->primary_state == DW_PEER_BOOTSTRAPPING && strstr(s->error, "looks into the archive");
+  return s->primary_state == DW_PEER_BOOTSTRAPPING && strstr(s->error, "searching the archive");
 }
 
 /* It has to come before the nodes' threads: they read the environment. */
@@ -169,7 +171,7 @@ START_TEST(a_store_that_hangs_keeps_no_node_from_changing_its_role) {
   node_open(away);
   await_status(away, "it waits for the store", looks_into_the_archive, 0);
   OK(dw_follow(away->e, NULL));
-  ck_assert(!node_logged(away, "does not serve"));
+  ck_assert(!node_logged(away, "cannot catch up from the archive"));
 }
 
 int main(void) {

@@ -1,4 +1,4 @@
-/* What does a program hear that has no file descriptors left? */
+/* Tests the errors that a program gets when it runs out of file descriptors. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Engines as guests: the threads, the signals and the stacks are the program's. */
+/* An embedded engine must respect the threads, signals and stacks of the program that hosts it. */
 #include <dirent.h>
 #include <inttypes.h>
 #include <pthread.h>

@@ -1,5 +1,5 @@
-/* A system that gives no more threads, to us or to RocksDB: that is an error of one call, and not the end of the
- * process. pthread_create is this program's own, which every library in it then calls. */
+/* When the system refuses to create a thread, for dabbawal or for RocksDB, one call fails and the process keeps
+ * running. This program defines its own pthread_create, which every linked library calls. */
 #include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
@@ -60,7 +60,7 @@ START_TEST(an_open_that_gets_no_thread_fails_and_the_next_one_works) {
     atomic_store(&threads_at_most, 1 << 30);
     if (rc == DW_OK) break;
     ck_assert_int_eq(rc, DW_NO_MEMORY);
-    ck_assert_msg(strstr(dw_last_error(), "no thread"), "%s", dw_last_error());
+    ck_assert_msg(strstr(dw_last_error(), "cannot start thread"), "%s", dw_last_error());
     ck_assert_int_eq(dw_open(dir, NULL, &e), DW_OK);
     ck_assert_int_eq(dw_close(e), DW_OK);
   }

@@ -1,4 +1,4 @@
-/* dw_follow: what it must refuse, and two nodes with one identity. */
+/* Tests the requests that dw_follow must refuse, and two nodes that have the same identity. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,12 +40,12 @@ START_TEST(a_node_follows_neither_itself_nor_who_follows_it) {
   node_open(f2);
   await_streaming(p, 1);
   await_streaming(f1, 1);
-  refused(p, p->listen, "is this node itself");
-  refused(p, alias(p), "is this node itself");
-  refused(p, f1->listen, "follows this node, so nobody would be the primary");
-  refused(p, alias(f1), "follows this node, so nobody would be the primary");
-  refused(p, f2->listen, "follows this node through others");
-  refused(f1, f2->listen, "follows this node, so nobody would be the primary");
+  refused(p, p->listen, "that is this node's own address");
+  refused(p, alias(p), "that is this node's own address");
+  refused(p, f1->listen, "follows this node, so there would be no primary");
+  refused(p, alias(f1), "follows this node, so there would be no primary");
+  refused(p, f2->listen, "follows this node through other nodes");
+  refused(f1, f2->listen, "follows this node, so there would be no primary");
   node_put(p, "a", "1"); /* everybody is what he was */
   await_same(p, f2);
   ck_assert_int_eq(dw_follow(f2->e, p->listen), DW_OK);
@@ -107,7 +107,7 @@ START_TEST(a_copied_directory_is_named_as_the_cause_and_does_not_push_the_origin
   f2->opt.node_id = 0;
   node_open(f1);
   node_open(f2);
-  await_log(p, "one's data directory is a copy of the other's");
+  await_log(p, "because a data directory was copied");
   struct cluster_node *refused = NULL;
   AWAIT("one of them says why it is refused", (node_status(f1, &s), s.primary_state == DW_PEER_REFUSED) ? (refused = f1)
                                               : (node_status(f2, &s), s.primary_state == DW_PEER_REFUSED)

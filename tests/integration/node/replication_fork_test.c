@@ -1,4 +1,4 @@
-/* Programs that fork, and that exit in the middle: what becomes of their engines, and of the children's? */
+/* Tests what happens to the engines of a program and of its children when it forks or exits during work. */
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>

@@ -1,6 +1,7 @@
-/* The ways out of a full disk, on a real file system: deletes, expiry, a flush, a restart, state files, followers.
+/* Tests recovery from a full disk on a real file system: deletes, expiry, a flush, a restart, state files and
+ * followers.
  *
- * Each test mounts a small tmpfs in a mount namespace of its own, and is skipped where that is not permitted. */
+ * Each test mounts a small tmpfs in its own mount namespace, and is skipped where that is not permitted. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>

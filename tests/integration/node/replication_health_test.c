@@ -1,5 +1,4 @@
-/* What is wrong with a node is said by the node, with its reason, and taken back once it is over
- * (replication/health/health.h). */
+/* A node reports each health problem with its reason, and clears it when it ends (replication/health/health.h). */
 #include <stdio.h>
 #include <string.h>
 
@@ -54,12 +53,12 @@ START_TEST(a_sync_primary_says_that_it_lacks_followers_and_when_writes_go_on) {
   await_status(p, "all is well", has_problems, 0);
   ck_assert(!node_logged(p, "writes are refused"));
   node_close(f1);
-  expect_problem(p, DW_PROBLEM_FEW_FOLLOWERS, "sync mode asks for 1 followers, 0 connected");
+  expect_problem(p, DW_PROBLEM_FEW_FOLLOWERS, "sync mode requires 1 followers; connected: 0");
   ck_assert_int_eq(dw_put(p->e, NULL, "b", 1, "1", 1, NULL), DW_NOT_ENOUGH_FOLLOWERS);
-  await_log(p, "writes are refused: sync mode asks for 1 followers, 0 connected");
+  await_log(p, "writes are refused: sync mode requires 1 followers; connected: 0");
   node_open(f1);
   await_status(p, "all is well", has_problems, 0);
-  await_log(p, "writes are taken again");
+  await_log(p, "writes are accepted again");
   node_put(p, "b", "1");
 }
 END_TEST
@@ -76,11 +75,11 @@ START_TEST(writes_that_end_in_doubt_are_a_problem_until_they_are_acknowledged) {
   ck_assert_int_eq(
       dw_put(p->e, &(dw_write_options){.mode = DW_SYNC, .acks = 1, .timeout_ms = 50}, "a", 1, "1", 1, &lsn),
       DW_TIMEOUT);
-  expect_problem(p, DW_PROBLEM_IN_DOUBT, "end in doubt: commit_lsn is 0");
-  await_log(p, "writes wait for acknowledgements");
+  expect_problem(p, DW_PROBLEM_IN_DOUBT, "with an unknown outcome: commit_lsn is 0");
+  await_log(p, "followers are not acknowledging writes");
   proxy_mode(proxy, PROXY_PASS);
   await_status(p, "all is well", has_problems, 0);
-  await_log(p, "writes are acknowledged again");
+  await_log(p, "followers are acknowledging writes again");
 }
 END_TEST
 
@@ -98,7 +97,7 @@ START_TEST(a_follower_says_why_it_gets_nothing_and_so_does_its_primary) {
   await_streaming(p, 1);
   await_status(f1, "all is well", has_problems, 0);
   node_close(p);
-  expect_problem(f1, DW_PROBLEM_NOT_FOLLOWING, "it can't follow 127.0.0.1:");
+  expect_problem(f1, DW_PROBLEM_NOT_FOLLOWING, "cannot replicate from 127.0.0.1:");
   node_status(f1, &s);
   ck_assert_str_ne(s.error, "");
   node_open(p);
@@ -229,11 +228,12 @@ START_TEST(nodes_come_and_go_in_the_order_of_the_manual_and_a_failover_stays_pos
   node_put(p, "a", "1");
   /* It is stopped, and stands in the lists: three promises are needed, two could be given. */
   node_close(fourth);
-  await_failover(p, "node db4 is away (127.0.0.1:");
-  await_failover(p, "one more loss and nobody can take over: 3 promises are needed, 2 could be given");
-  await_failover(f1, "node db4 is away");
-  await_log(p, "failover: node db4 is away");
-  await_log(f1, "failover: node db4 is away");
+  await_failover(p, "node db4 is unavailable (127.0.0.1:");
+  await_failover(p, "no node could take over from a failed primary: a promotion needs 3 promises (votes), and the "
+                    "cluster has only 2");
+  await_failover(f1, "node db4 is unavailable");
+  await_log(p, "failover: node db4 is unavailable");
+  await_log(f1, "failover: node db4 is unavailable");
   /* Out of the lists, in any order. */
   restart_with(p, three);
   restart_with(f2, three);
@@ -277,12 +277,13 @@ START_TEST(every_node_says_which_writes_a_failover_may_lose_by_what_single_write
   await_failover(p, "ready");
   await_failover(f1, "ready");
   node_put(p, "a", "1");
-  ck_assert(!says(p, "may be missing"));
+  ck_assert(!says(p, "may lose writes"));
   ck_assert_int_eq(dw_put(p->e, &none, "b", 1, "1", 1, NULL), DW_OK);
-  await_failover(p, "ready; writes that wait for no follower may be missing then");
-  await_failover(f1, "ready; writes that wait for no follower may be missing then");
+  await_failover(p, "ready; a failover may lose writes that wait for no follower");
+  await_failover(f1, "ready; a failover may lose writes that wait for no follower");
   ck_assert_int_eq(dw_put(p->e, &two, "c", 1, "1", 1, NULL), DW_OK);
-  await_failover(p, "ready; sync writes would then wait for another node to come back; writes that wait");
+  await_failover(p, "ready; after a failover, sync writes would wait until another node returns; a failover may lose "
+                    "writes that wait");
 }
 END_TEST
 
@@ -295,7 +296,7 @@ START_TEST(a_quick_restart_of_a_follower_raises_no_alarm_in_the_log) {
   node_forget_log(p); /* where opening three nodes takes long, they were missed */
   const uint64_t begin = now_ms();
   node_close(f1);
-  await_failover(p, " is away");
+  await_failover(p, " is unavailable");
   node_open(f1);
   await_failover(p, "ready");
   ck_assert(now_ms() - begin > 2500 || !node_logged(p, "failover:")); /* on a busy machine it was no quick one */

@@ -1,5 +1,5 @@
-/* A program that counts and transfers, killed in the middle again and again. What it was about it asks once more in its
- * next life, with the same token. Its answers outlive it in memory that it shares with the test, which judges them
+/* A program that increments counters and makes transfers is killed repeatedly. After each restart it retries the
+ * interrupted operation with the same token. It records its results in shared memory, where the test checks them
  * (exact_check.h). */
 #include <pthread.h>
 #include <signal.h>

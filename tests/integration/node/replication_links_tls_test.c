@@ -1,5 +1,5 @@
-/* TLS between real nodes in one process: who is let in, who is not, and that all that nodes do for each other works
- * sealed. */
+/* Tests TLS between real nodes in one process: which peers are accepted or refused, and that every exchange between
+ * nodes works over TLS. */
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -121,7 +121,7 @@ START_TEST(a_new_primary_is_followed_by_the_name_that_its_certificate_has) {
   node_close(first);
   ck_assert_msg(dw_promote(second->e, NULL) == DW_OK, "%s", dw_last_error());
   await_streaming(second, 1);
-  ck_assert(!node_logged(third, "is for another name"));
+  ck_assert(!node_logged(third, "is not valid for the host"));
 }
 END_TEST
 
@@ -184,8 +184,8 @@ static const struct {
     {{.name = "b", .kind = CERT_NODE, .cluster = "A"},
      true,
      false,
-     "127.0.0.1 is signed by an authority that is not trusted",
-     "does not trust the authority"},
+     "127.0.0.1 is signed by a CA that is not trusted",
+     "does not trust the CA"},
     {{.name = "a", .kind = CERT_NODE, .cluster = "B"},
      false,
      true,
@@ -200,11 +200,11 @@ static const struct {
      false,
      true,
      "refuses our certificate",
-     "is for another name"},
+     "is not valid for the host"},
     {{.name = "alice", .kind = CERT_CLIENT},
      false,
      false,
-     "that of the client \"alice\", not of a node",
+     "is a client certificate (\"alice\"), but a node certificate is required",
      "refuses our certificate"},
 };
 
@@ -229,7 +229,7 @@ START_TEST(plain_bytes_to_a_tls_port_fence_nobody) {
   certify(first);
   open_pair();
   trust_audit(first->e, &audit);
-  await_log(second, "sent plain bytes to a port that wants TLS");
+  await_log(second, "sent unencrypted data to a port that requires TLS");
   raw_dial(&stranger, first, 77);
   struct msg_fence ask = {.version_min = 1,
                           .version_max = MSG_VERSION_MAX,
@@ -254,8 +254,8 @@ END_TEST
 START_TEST(tls_to_a_plain_port_is_named_at_both_ends) {
   certify(second);
   open_pair();
-  await_log(first, "it speaks TLS, and this node has no certificates");
-  await_log(second, "127.0.0.1 does not speak TLS on this port");
+  await_log(first, "the peer uses TLS, but this node has no certificates");
+  await_log(second, "127.0.0.1 does not use TLS on this port");
   assert_nothing_was_served();
 }
 END_TEST
@@ -349,7 +349,7 @@ START_TEST(a_stranger_has_so_much_time_and_no_more) {
   const int fd = dial(first);
   ck_assert_int_eq(read(fd, &byte, 1), 0);
   close(fd);
-  await_log(first, "has not finished a handshake of TLS within 100 ms");
+  await_log(first, "did not finish the TLS handshake within 100 ms");
 }
 END_TEST
 
@@ -362,7 +362,7 @@ START_TEST(renewing_drops_no_link_and_revoking_does) {
   open_pair();
   await_streaming(first, 1);
   ck_assert_uint_eq(dw_problems(first->e, NULL, 0), DW_PROBLEM_CERTIFICATE);
-  await_log(first, "certificate has 9 days left");
+  await_log(first, "certificate expires in 9 days");
   certify(first);
   AWAIT("the new one is in use", status_of(first)->tls_days_left == 365 && !dw_problems(first->e, NULL, 0));
   await_applied(second, node_put(first, "renewed", "yes"));
@@ -387,8 +387,8 @@ START_TEST(an_id_stays_with_its_name_until_it_is_forgotten) {
   node_open(first);
   const dw_lsn lsn = node_put(first, "later", "x");
   node_open(second);
-  await_log(judge, _i ? "node id 1 is bound to the certificate of \"a\", and is claimed by that of \"other\""
-                      : "node id 2 is bound to the certificate of \"b\", and is claimed by that of \"other\"");
+  await_log(judge, _i ? "node id 1 is bound to the certificate of \"a\", but the certificate of \"other\" claims it"
+                      : "node id 2 is bound to the certificate of \"b\", but the certificate of \"other\" claims it");
   await_log(replaced, "dabbawal forget");
   ck_assert_uint_lt(status_of(second)->written_lsn, lsn);
   ck_assert_int_eq(dw_forget(judge->e, replaced->opt.node_id), DW_OK);
@@ -433,7 +433,7 @@ START_TEST(a_node_fences_under_its_own_id_alone) {
   open_pair();
   await_streaming(first, 1);
   ck_assert(!fences(first, third, second->opt.node_id));
-  await_log(first, "is claimed by that of \"c\"");
+  await_log(first, "but the certificate of \"c\" claims it");
   ck_assert(fences(first, third, third->opt.node_id));
 }
 END_TEST
@@ -454,10 +454,10 @@ START_TEST(a_client_with_the_right_follows_and_has_no_say) {
   ck_assert_uint_eq(dw_uncounted_followers(first->e, NULL, 0), 1);
   ck_assert_uint_eq(status_of(first)->member_count, 1);
   ck_assert(!fences(first, second, second->opt.node_id));
-  await_log(first, "it may follow, and not send FENCE");
+  await_log(first, "allows following but not sending FENCE");
   alice_may = false;
-  await_log(first, "disconnected: the certificate of \"alice\" is a client's");
-  await_log(second, "lacks the right to follow");
+  await_log(first, "disconnected: \"alice\" has a client certificate");
+  await_log(second, "does not have the replicate permission");
 }
 END_TEST
 

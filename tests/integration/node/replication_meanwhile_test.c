@@ -196,7 +196,7 @@ START_TEST(a_promotion_that_can_not_end_its_own_stream_ends_in_time_and_changes_
   AWAIT("it prepares for the checkpoint", fault_env_held(disk) > 0);
   dw_promote_options opt = {.force = 1, .timeout_ms = 300};
   ck_assert_int_eq(dw_promote(p->e, &opt), DW_TIMEOUT);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "its own stream"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "stopping its replication stream"));
   fault_env_hold(disk, NULL);
   await_rejoined();
   node_put(f1, "after", "2"); /* nobody has fenced it */

@@ -98,7 +98,7 @@ START_TEST(a_follower_takes_over_and_the_others_follow_it_without_a_bootstrap) {
   await_status(p, "fenced", fenced, 1);
   ck_assert_int_eq(dw_follow(p->e, f1->listen), DW_OK);
   await_same(f1, p);
-  ck_assert(node_logged(p, "dropped an epoch that it had begun itself behind LSN 500: no commits are in it"));
+  ck_assert(node_logged(p, "removed an empty epoch that this node had begun after LSN 500; no commits were dropped"));
   ck_assert(!node_logged(p, "dropped the unapplied log tail"));
 }
 END_TEST
@@ -169,7 +169,7 @@ START_TEST(too_few_promises_change_nothing) {
   await_same(p, f1);
   node_close(f2);
   node_close(p);
-  refused(f1, NULL, DW_NOT_ENOUGH_FOLLOWERS, "2 promises are needed");
+  refused(f1, NULL, DW_NOT_ENOUGH_FOLLOWERS, "the promotion needs 2 promises");
   dw_status s;
   node_status(f1, &s);
   ck_assert_int_eq(s.role, DW_FOLLOWER);
@@ -203,7 +203,7 @@ START_TEST(a_candidate_that_lacks_something_is_refused_with_who_and_how_much) {
   node_fill(p, 10, 15, 100);
   await_same(p, f2);
   node_close(p);
-  refused(f1, NULL, DW_STALE, "has 15 commits more: its log ends at LSN 25");
+  refused(f1, NULL, DW_STALE, "has 15 more commits than this node: its log ends at LSN 25");
   refused(f1, &(dw_promote_options){.max_lag_ms = 1}, DW_STALE, f2->listen);
   promote(f2);
   await_streaming(f2, 1);
@@ -221,7 +221,7 @@ START_TEST(a_node_whose_data_is_too_old_is_refused) {
   dw_status s;
   do node_status(f1, &s);
   while (s.staleness_ms < 50);
-  refused(f1, &(dw_promote_options){.max_lag_ms = 10}, DW_STALE, "ms old, allowed are 10 ms");
+  refused(f1, &(dw_promote_options){.max_lag_ms = 10}, DW_STALE, "ms old, and the limit for a promotion is 10 ms");
   promote(f1);
 }
 END_TEST
@@ -408,9 +408,9 @@ START_TEST(a_primary_whose_handover_failed_does_not_follow_that_candidate_later)
   refused(f1, &(dw_promote_options){.handover = 1, .timeout_ms = 500}, DW_TIMEOUT, "");
   node_put(p, "more", "1"); /* once the pause has ended */
   ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK);
-  refused(f1, NULL, DW_INVALID, "this node is the primary already");
+  refused(f1, NULL, DW_INVALID, "this node is already the primary");
   await_status(p, "fenced", fenced, 1);
-  refused(p, NULL, DW_INVALID, "this node is a fenced primary");
+  refused(p, NULL, DW_INVALID, "cannot promote a fenced primary");
 }
 END_TEST
 
@@ -496,7 +496,7 @@ START_TEST(a_candidate_that_too_few_promise_takes_its_own_promise_back) {
   node_close(p);
   for (uint64_t times = 1; times <= 2; times++)
     ck_assert_int_eq(ask_promise(f2, times * EPOCH_TERMS_AHEAD << 32), FENCE_PROMISED);
-  refused(f1, NULL, DW_FENCED, "1 of 2 promises");
+  refused(f1, NULL, DW_FENCED, "1 of the 2 required promises");
   dw_status s;
   node_status(f1, &s);
   ck_assert_uint_eq(s.promised_epoch, 0);
@@ -533,7 +533,7 @@ START_TEST(a_promotion_that_waits_for_peers_ends_when_the_engine_is_stopped) {
   await_same(p, f1);
   pthread_t t;
   ck_assert_int_eq(pthread_create(&t, NULL, promote_patiently, f1), 0);
-  await_log(f1, "asks 1 peers to be promoted");
+  await_log(f1, "starting promotion with 1 peers");
   uint64_t start = now_ms();
   dw_stop(f1->e);
   void *rc;
@@ -565,7 +565,7 @@ END_TEST
 
 START_TEST(wrong_uses_say_what_is_wrong) {
   cluster_open_three(&c);
-  refused(p, NULL, DW_INVALID, "primary already");
+  refused(p, NULL, DW_INVALID, "already the primary");
   ck_assert_int_eq(dw_follow(f1->e, "nowhere"), DW_INVALID);
   ck_assert_int_eq(dw_follow(f1->e, NULL), DW_OK);
   node_put(p, "a", "1");

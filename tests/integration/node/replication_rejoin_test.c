@@ -207,7 +207,7 @@ START_TEST(an_old_primary_with_commits_of_its_own_keeps_them_and_rejoins_by_itse
   ck_assert_uint_eq(s.diverged_commits, 11);
   ck_assert_uint_eq(s.bootstraps, 1);
   const char *said = strstr(p->log, "11 commits, LSN 201 to 211, are not in the history of node 2");
-  const char *took = strstr(p->log, "taking a checkpoint");
+  const char *took = strstr(p->log, "receiving a checkpoint");
   ck_assert(said && took && said < took);
   node_reopen(p); /* its files stay, and it does not become a primary again */
   await_rejoined(p);
@@ -332,7 +332,7 @@ START_TEST(a_fenced_primary_that_lost_its_tail_takes_nothing_from_its_followers)
   await_status(p, "fenced", is_fenced, 0);
   node_forget_log(f1);
   node_open(f1);
-  await_log(f1, "this primary is fenced");
+  await_log(f1, "the upstream node is a fenced primary");
   ck_assert(!node_logged(f1, "dropped the unapplied log tail"));
   dw_status s;
   node_status(f1, &s);
@@ -358,11 +358,11 @@ START_TEST(on_a_full_disk_nothing_is_replaced_and_it_tries_again) {
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
   node_forget_log(p);
   open_with_faults(p);
-  await_log(p, "what only this node has can't be kept, so it stays as it is");
+  await_log(p, "the commits that only this node has cannot be saved, so its log is left unchanged");
   node_forget_log(p);
-  await_log(p, "what only this node has can't be kept, so it stays as it is"); /* again */
+  await_log(p, "the commits that only this node has cannot be saved, so its log is left unchanged"); /* again */
   ck_assert_str_eq(node_get(p, NULL, "lost-00"), "only here");
-  ck_assert(!node_logged(p, "taking a checkpoint"));
+  ck_assert(!node_logged(p, "receiving a checkpoint"));
   ck_assert_uint_eq(kept_by(p).files, 0);
   fault_env_fail(faults, FAULT_PWRITEV, 0, DW_OK, false);
   await_rejoined(p);
@@ -387,9 +387,9 @@ START_TEST(whatever_step_it_stops_at_the_next_opening_ends_it_with_one_file) {
       for (;;) {
         dw_status s;
         node_status(p, &s);
-        if (node_logged(p, "can't be kept") || s.bootstraps) break;
+        if (node_logged(p, "commits that only this node has") || s.bootstraps) break;
       }
-      bool failed = node_logged(p, "can't be kept");
+      bool failed = node_logged(p, "commits that only this node has");
       ck_assert_str_eq(node_get(p, NULL, "lost-00"), failed ? "only here" : "DW_NOT_FOUND");
       node_close(p);
       fault_env_fail(faults, ops[op], 0, DW_OK, false);

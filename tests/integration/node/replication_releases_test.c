@@ -1,5 +1,5 @@
-/* Nodes of several releases in one cluster, played by what they say that they read: every one learns what all others
- * read, also those whom it never talks to, and remembers it of those who are away. */
+/* Simulates a cluster of mixed releases by changing the formats that each node reports. Every node learns which formats
+ * all others read, even those that it never connects to, and remembers this for disconnected nodes. */
 #include <string.h>
 #include <unistd.h>
 
@@ -99,8 +99,10 @@ START_TEST(an_older_follower_and_its_primary_say_why_it_gets_no_more) {
   await_streaming(p, 1);
   ck_assert_msg(dw_upgrade_finish(p->e, NULL) == DW_OK, "%s", dw_last_error());
   node_put(p, "b", "2");
-  AWAIT("the reason at the follower", says(f1, "the log is of format 2 from LSN 2 on, node 2 reads format 1 at most"));
-  AWAIT("the reason at the primary", shows(p, f1, "node 2 reads format 1 at most: upgrade it; it keeps what it has"));
+  AWAIT("the reason at the follower",
+        says(f1, "the log uses format 2 from LSN 2 on, but node 2 reads only up to format 1"));
+  AWAIT("the reason at the primary",
+        shows(p, f1, "node 2 reads only up to format 1; upgrade that node. Its data is kept"));
   await_applied(f1, 1);
   ck_assert_str_eq(node_get(f1, NULL, "a"), "1");
   ck_assert_str_eq(node_get(f1, NULL, "b"), "DW_NOT_FOUND");
@@ -120,7 +122,8 @@ START_TEST(an_older_follower_gets_no_newer_checkpoint) {
   for (unsigned i = 0; node_status(p, &s), s.oldest_lsn < 2; i++) node_fill(p, 500 * i, 500, 1000);
   f1->reads = 1;
   node_open(f1);
-  AWAIT("the reason at the follower", says(f1, "is of format 2, node 2 reads format 1 at most: upgrade it"));
+  AWAIT("the reason at the follower",
+        says(f1, "uses format 2, but node 2 reads only up to format 1; upgrade that node"));
   ck_assert_msg(!says(f1, "LSN 0"), "it does not say what the primary has");
   node_status(p, &s);
   ck_assert_uint_eq(s.bootstraps, 0);

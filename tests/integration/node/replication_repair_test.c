@@ -212,7 +212,7 @@ START_TEST(a_follower_repairs_blocks_and_headers_from_its_primary_before_it_open
   ck_assert_uint_eq(s.damage_found, 2);
   ck_assert_uint_eq(s.damage_repaired, 2);
   ck_assert_uint_ge(s.repaired_blocks, 2);
-  ck_assert(node_logged(f1, "put back from 127.0.0.1:"));
+  ck_assert(node_logged(f1, "bytes) from 127.0.0.1:"));
   fill(p, 100, 200, 400);
   await_same(p, f1);
   assert_equal_data(p, f1);
@@ -231,7 +231,7 @@ START_TEST(a_primary_repairs_its_log_from_a_follower_before_it_opens) {
   copy_dir(p->dir, before);
   /* Nobody is named: refused, and nothing has changed. */
   ck_assert_int_eq(node_try_open(p), DW_CORRUPT);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "no peer is named"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "no peer is configured"));
   ck_assert(same_log(p->dir, before));
   /* The follower is not there: the same, and it is said. */
   may_ask(p, f1);
@@ -280,7 +280,7 @@ START_TEST(a_peer_that_has_trimmed_the_blocks_is_of_no_use_and_the_directory_sta
   snprintf(before, sizeof before, "%s/before", c.root);
   copy_dir(f1->dir, before);
   ck_assert_int_eq(node_try_open(f1), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "trimmed") != NULL, "%s", dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "old segments were deleted") != NULL, "%s", dw_last_error());
   ck_assert(same_log(f1->dir, before));
 }
 END_TEST
@@ -309,8 +309,9 @@ START_TEST(a_peer_of_another_history_puts_nothing_back) {
   snprintf(before, sizeof before, "%s/before", c.root);
   copy_dir(f1->dir, before);
   ck_assert_int_eq(node_try_open(f1), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "another chain hash") || strstr(dw_last_error(), "beyond the log's end"), "%s",
-                dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "a different chain hash") ||
+                    strstr(dw_last_error(), "beyond the end of the WAL"),
+                "%s", dw_last_error());
   ck_assert(same_log(f1->dir, before));
 }
 END_TEST
@@ -438,7 +439,7 @@ START_TEST(an_answer_keeps_to_its_bound_and_a_third_asker_at_once_is_refused) {
   pos = wal_genesis(&cluster);
   ck_assert_int_eq(ask(&more, &pos, s.written_lsn), PEER_REQUEST_FAILED);
   ck_assert_int_eq(fetcher_error(more.f, &why), DW_STALE);
-  ck_assert_msg(strstr(why, "2 nodes repair their logs from here already") != NULL, "%s", why);
+  ck_assert_msg(strstr(why, "already serving 2 log repairs") != NULL, "%s", why);
   ask_end(&more);
   ask_end(&a); /* makes room, as soon as its end is seen */
   bool ready = false;
@@ -527,7 +528,7 @@ START_TEST(a_follower_that_needs_what_nobody_can_give_back_gets_a_checkpoint) {
   segment_path(p, 0, path);
   flip_block(path, 4096 + 20000);
   node_open(f2);
-  await_log(p, "can't be repaired, will be tried again"); /* four times, which takes seven seconds */
+  await_log(p, "cannot repair log segment"); /* four times, which takes seven seconds */
   await_bootstraps(f2, 1);
   await_same(p, f2);
   assert_equal_data(p, f2);
@@ -546,12 +547,12 @@ START_TEST(what_cannot_be_repaired_now_is_tried_again_until_a_peer_is_back) {
   node_close(p);
   segment_path(f1, 1, path);
   flip_block(path, 4096 + 300);
-  await_log(f1, "can't be repaired, will be tried again");
+  await_log(f1, "cannot repair log segment");
   dw_status s;
   node_status(f1, &s);
   ck_assert_uint_eq(s.damage_now, 1);
   ck_assert_uint_eq(s.damage_repaired, 0);
-  ck_assert_ptr_nonnull(strstr(s.scrub_result, "can't be repaired"));
+  ck_assert_ptr_nonnull(strstr(s.scrub_result, "cannot be repaired"));
   node_open(p);
   await_status(f1, "a repaired segment", repaired, 1);
   await_same(p, f1);

@@ -254,7 +254,7 @@ START_TEST(a_relay_that_drops_a_tail_sends_its_own_followers_away_first) {
   await_same(other, f2);
   ck_assert_str_eq(node_get(f2, NULL, "tail"), "DW_NOT_FOUND");
   assert_equal_data(other, f2);
-  ck_assert(node_logged(f2, "drops a part of its log"));
+  ck_assert(node_logged(f2, "is truncating its log"));
 }
 END_TEST
 
@@ -410,7 +410,7 @@ START_TEST(the_65th_follower_is_refused_with_a_message_and_welcome_when_one_has_
   say_hello(fd[PLACES], 5000);
   ck_assert_uint_eq(first_frame(fd[PLACES], &m), MSG_REFUSE);
   ck_assert_uint_eq(m.code, DW_NO_SPACE);
-  ck_assert_ptr_nonnull(strstr(m.text, "64 followers"));
+  ck_assert_ptr_nonnull(strstr(m.text, "64 connected followers"));
   ck_assert(hung_up(fd[PLACES]));
   close(fd[PLACES]);
   close(fd[7]);
@@ -523,7 +523,7 @@ START_TEST(a_follower_waits_for_a_primary_that_is_not_there_yet) {
   node_close(p);
   node_follow_port(f1, port);
   node_open(f1);
-  await_log(f1, "can't connect");
+  await_log(f1, "cannot connect");
   dw_status s;
   node_status(f1, &s);
   ck_assert_uint_eq(s.staleness_ms, UINT64_MAX);

@@ -1,6 +1,6 @@
-/* An older copy of a primary's directory is put back, and a follower that was away has the only copy of what was
- * written since. By the time it returns the primary's log is trimmed beyond that, so only the epochs can tell. On real
- * sockets and disks. */
+/* A primary's directory is replaced by an older copy, and a disconnected follower holds the only copy of the later
+ * writes. When the follower returns, the primary's log is already trimmed past them, so only the epochs reveal the
+ * divergence. The tests use real sockets and disks. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

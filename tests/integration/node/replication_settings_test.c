@@ -1,5 +1,5 @@
-/* Nodes whose settings differ say so, and a promotion needs the promises that the fewest acks of all ask for: also of a
- * node that was opened again and reaches nobody. */
+/* Nodes report when their settings differ. A promotion needs as many votes as the lowest acks setting in the cluster
+ * requires, even on a node that was reopened and cannot reach any peer. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -45,7 +45,7 @@ START_TEST(a_node_that_was_cut_off_counts_with_the_acks_of_its_primary) {
   node_close(p);
   node_open(f1);
   ck_assert_int_eq(dw_promote(f1->e, NULL), DW_NOT_ENOUGH_FOLLOWERS);
-  ck_assert_msg(strstr(dw_last_error(), "2 promises are needed"), "%s", dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "the promotion needs 2 promises"), "%s", dw_last_error());
 
   p->opt.acks = 2; /* now they are alike, so one promise is enough again */
   node_open(p);

@@ -1,4 +1,4 @@
-/* Writers who send their blocks themselves, in a turn of the network loop's. */
+/* Tests writer threads that take over the network loop briefly to send their own blocks. */
 #include <stdatomic.h>
 #include <stdlib.h>
 

@@ -105,12 +105,12 @@ START_TEST(a_primary_follows_by_itself_the_epoch_that_it_paused_for_and_no_later
   ck_assert_int_eq(ask(FENCE_PROMISE, 1ull << 32 | 77).verdict, FENCE_PROMISED);
   /* That promotion has failed; another one comes about. */
   ck_assert_int_eq(ask(FENCE_BEGUN, 2ull << 32 | 77).verdict, FENCE_PROMISED);
-  refused(p, DW_INVALID, "this node is a fenced primary");
+  refused(p, DW_INVALID, "cannot promote a fenced primary");
   /* Nor does a pause of one that is fenced already mean anything. */
   ask(FENCE_PAUSE, 0);
   ck_assert_int_eq(ask(FENCE_PROMISE, 3ull << 32 | 77).verdict, FENCE_PROMISED);
   ck_assert_int_eq(ask(FENCE_BEGUN, 3ull << 32 | 77).verdict, FENCE_PROMISED);
-  refused(p, DW_INVALID, "this node is a fenced primary");
+  refused(p, DW_INVALID, "cannot promote a fenced primary");
   node_status(p, &s);
   ck_assert(s.role == DW_PRIMARY && s.fenced);
   raw_hang_up(&stray);
@@ -122,7 +122,7 @@ START_TEST(nobody_else_has_begun_a_primarys_own_epoch) {
   node_open(p);
   raw_dial(&stray, p, STRANGER);
   ck_assert_int_eq(ask(FENCE_BEGUN, stray.me.epoch).verdict, FENCE_REFUSED);
-  refused(p, DW_INVALID, "this node is the primary already");
+  refused(p, DW_INVALID, "this node is already the primary");
   ck_assert_int_eq(put_async(p), DW_OK);
   raw_hang_up(&stray);
 }
@@ -141,7 +141,7 @@ START_TEST(who_has_another_epoch_of_the_same_number_is_promised_nothing_without_
                         .epoch_hash = engine_epoch_hash(p->e, stray.me.epoch) + 1};
   struct msg_fenced a = raw_fence(&stray, &m);
   ck_assert_int_eq(a.verdict, FENCE_REFUSED);
-  ck_assert_ptr_nonnull(strstr(a.text, "has the same number"));
+  ck_assert_ptr_nonnull(strstr(a.text, "has another history for epoch"));
   ck_assert_int_eq(put_async(p), DW_OK); /* not fenced */
   m.epoch_hash--;
   ck_assert_int_eq(raw_fence(&stray, &m).verdict, FENCE_PROMISED);
@@ -171,8 +171,8 @@ START_TEST(a_node_that_lacks_what_it_had_promises_nothing_until_that_is_here_aga
   raw_dial(&stray, f1, STRANGER);
   struct msg_fenced m = ask(FENCE_PROMISE, 1ull << 32 | 77);
   ck_assert(m.verdict == FENCE_REFUSED && !m.has_data);
-  ck_assert_ptr_nonnull(strstr(m.text, "lacks commits that it had"));
-  refused(f1, DW_STALE, "lacks commits that it had");
+  ck_assert_ptr_nonnull(strstr(m.text, "until it has received the commits that it dropped"));
+  refused(f1, DW_STALE, "until it has received the commits that it dropped");
   node_fill(p, 10, 2, 100);
   await_same(p, f1);
   m = ask(FENCE_PROMISE, 1ull << 32 | 77);

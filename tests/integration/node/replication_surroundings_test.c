@@ -1,5 +1,5 @@
-/* What a program does around its engine must neither touch the data nor hold up the engine: it changes its working
- * directory, moves directories, closes descriptors, logs under locks of its own. */
+/* The host program must not be able to damage the data or block the engine by changing its working directory, moving
+ * directories, closing descriptors or logging under its own locks. */
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>

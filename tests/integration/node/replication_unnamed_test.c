@@ -1,5 +1,5 @@
-/* Followers that nobody names in `peers`: a promotion asks them for no promise, so their word counts for no write. And
- * that those who are named count at once, whatever becomes of nodes, directories and settings. */
+/* A follower that is not listed in `peers` does not vote in promotions, so its acknowledgements must not count. A
+ * listed follower counts immediately, also after nodes, directories or settings change. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,7 +66,7 @@ START_TEST(a_write_that_only_an_unnamed_follower_has_is_not_acknowledged) {
   for (size_t i = 0; i < 3; i++) {
     ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SYNC, .ack = levels[i], .acks = 1}, "b"),
                      DW_NOT_ENOUGH_FOLLOWERS);
-    ck_assert_msg(strstr(dw_last_error(), "node 4 does not count: name it in --peers of all nodes") != NULL, "%s",
+    ck_assert_msg(strstr(dw_last_error(), "acks of node 4 are ignored: add it to --peers on all nodes") != NULL, "%s",
                   dw_last_error());
   }
   ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SEMI_SYNC, .acks = 1}, "c"), DW_OK);
@@ -147,7 +147,7 @@ START_TEST(a_peer_that_is_made_anew_under_its_address_counts_and_the_old_one_doe
   node_open(f1);
   await_streaming(p, 1);
   takes_writes(p, "c");
-  await_log(p, "is node 12 now, no longer node 2");
+  await_log(p, "now has id 12 instead of 2");
 }
 END_TEST
 
@@ -165,7 +165,7 @@ START_TEST(an_unnamed_node_that_is_promoted_is_told_by_those_who_do_not_name_it)
   ck_assert(!node_logged(f1, "the primary (node"));
   ck_assert_int_eq(dw_promote(stranger->e, &(dw_promote_options){.handover = 1, .timeout_ms = 20000}), DW_OK);
   ck_assert_int_eq(dw_follow(f1->e, stranger->listen), DW_OK);
-  await_log(f1, ") has not been found behind any address in --peers");
+  await_log(f1, ") was not found at any address in --peers");
 }
 END_TEST
 
@@ -180,7 +180,7 @@ START_TEST(an_address_that_leaves_the_list_takes_its_node_with_it) {
   memcpy(p->peers, f2->listen, sizeof f2->listen);
   node_open(p);
   node_open(f2);
-  await_log(p, "(node 2) is not among the peers any more");
+  await_log(p, "(node 2) is no longer listed in --peers");
   await_streaming(p, 2);
   await_status(p, "node 2 is not counted", counts_all_but, 2);
   takes_writes(p, "b"); /* the other one is there */

@@ -1,5 +1,5 @@
-/* Nodes of two releases in one cluster: who reads only format 1 holds the step to format 2 up, there or not, until
- * somebody says "finish"; and what that means for him. */
+/* Tests a cluster with nodes of two releases. A node that reads only format 1 blocks the upgrade to format 2, connected
+ * or not, until an operator finishes the upgrade. The tests also check what then happens to that node. */
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
@@ -59,8 +59,8 @@ static void expect_all_over(void) {
 START_TEST(an_older_node_holds_the_step_up_until_it_is_upgraded) {
   open_three();
   AWAIT("only the older one is waited for",
-        engine_upgrade(p->e, false, NULL) == DW_UNSUPPORTED && strstr(dw_last_error(), "held up by node 2 (") &&
-            !strstr(dw_last_error(), " more;") && !strstr(dw_last_error(), "and 1 more"));
+        engine_upgrade(p->e, false, NULL) == DW_UNSUPPORTED && strstr(dw_last_error(), "waiting for node 2 (") &&
+            !strstr(dw_last_error(), " more node") && !strstr(dw_last_error(), "and 1 more"));
   node_close(f1); /* who is away is waited for as well */
   ck_assert(!goes_over());
   f1->reads = 0;

@@ -1,8 +1,8 @@
-/* Who goes by an archive's chain: verify, and the backlog of a follower.
+/* Tests the code that follows an archive's hash chain: verification, and the backlog of a follower.
  *
  *   old    epoch 1   1 .. 105 .. 110
  *   new    epoch 2           \ 106 .. 120
- *   twin   epoch 1   1 .. 40, then commits of its own: a machine's snapshot that was put back
+ *   twin   epoch 1   1 .. 40, then different commits, as after restoring a machine's snapshot
  */
 #include "replication/archive/log/backlog.h"
 #include "replication/archive/backup/backup_manifest.h"
@@ -135,7 +135,7 @@ START_TEST(a_hole_is_named_until_it_is_passed_over_or_given_up) {
   put(&old, 1, 30), put(&old, 61, 90);
   ck_assert_uint_eq(problems(false, 0), 2);
   NAMES("hole: LSN 31 to 60 ");
-  NAMES("no base: LSN 90");
+  NAMES("no base: the newest commit, LSN 90");
   put_base(&old, 65);
   ck_assert_uint_eq(problems(false, 60), 1);
   ck_assert_uint_eq(problems(false, 61), 0);

@@ -1,5 +1,5 @@
-/* Reading an archive: its catalogue, the history that leads to a target, the blocks along it, and removal.
- * Commit n of epoch 1 is of second n, unless a test says otherwise. */
+/* Tests reading an archive: its catalog, the timeline that leads to a target, the blocks on that timeline, and removal.
+ * Commit n of epoch 1 has the timestamp n seconds, unless a test says otherwise. */
 #include "replication/archive/log/day_index.h"
 #include "replication/archive/log/merge.h"
 #include "replication/archive/log/reader.h"
@@ -148,7 +148,7 @@ START_TEST(what_lies_in_a_gap_is_refused_and_what_lies_around_it_is_not) {
   ck_assert_int_eq(find(TIMELINE_TO_LSN, 50, 0), DW_NOT_FOUND);
   SAYS("from LSN 41 to 60");
   ck_assert_int_eq(find(TIMELINE_TO_TIME, 50 * S, 0), DW_NOT_FOUND);
-  SAYS("between LSN 40 of 1970-01-01T00:00:40");
+  SAYS("between LSN 40 (1970-01-01T00:00:40");
   ck_assert_int_eq(find(TIMELINE_TO_LSN, 111, 0), DW_NOT_FOUND);
   OK(find(TIMELINE_TO_TIME, 40 * S, 0));
   OK(read_as(&old, 0));

@@ -1,4 +1,5 @@
-/* The archiver's decisions in virtual time, what is kept for it, and merging. Whole clusters do it in the simulator. */
+/* Tests the archiver in virtual time: its decisions, the log that is retained for it, and merging. The simulator covers
+ * archiving in whole clusters. */
 #include "engine/maintenance/retention.h"
 #include "replication/archive/log/archiver.h"
 #include "replication/archive/log/day_index.h"

@@ -1,5 +1,6 @@
-/* What --keep keeps. Years of a cluster go into two archives, of which one is thinned out again and again: each moment
- * that the rule promises restores from it as from the other. mutants/keep has the bugs that this must catch. */
+/* Tests the --keep retention policy. Years of a cluster's history go into two archives, and one of them is pruned
+ * repeatedly. Every point in time that the policy promises must restore identically from both. mutants/backup_retention
+ * has the bugs that this must catch. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,4 +1,4 @@
-/* An archive in a real folder. */
+/* Tests an archive in a real directory. */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>

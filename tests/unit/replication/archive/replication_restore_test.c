@@ -117,7 +117,7 @@ START_TEST(nothing_earlier_is_given_for_a_moment_in_a_gap) {
   write_block(2);
   archive_log(false);
   ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_NOT_FOUND);
-  SAYS("no base stands in between");
+  SAYS("no base backup lies between the two");
   back_up();
   ck_assert_int_eq(restore(TIMELINE_TO_TIME, lost), DW_NOT_FOUND);
   ck_assert_int_eq(restore(TIMELINE_TO_LSN, 5), DW_NOT_FOUND);
@@ -223,7 +223,7 @@ START_TEST(a_proof_finds_a_base_whose_records_are_not_those_that_were_noted) {
   OK(base_encode(&b, &bytes));
   OK(bucket_put(bucket, base_manifest_name(&b).text, bytes.data, bytes.len));
   ck_assert_int_eq(restore(TIMELINE_TO_END, 0), DW_CORRUPT);
-  SAYS("the backup noted 3 with");
+  SAYS("the manifest says 3 records with");
   base_free(&b);
   buf_free(&bytes);
 }

@@ -1,4 +1,4 @@
-/* The parts of the S3 client that talk to nobody: signatures, settings, replies. */
+/* Tests the parts of the S3 client that need no network: signatures, settings and reply parsing. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -234,9 +234,9 @@ START_TEST(a_config_file_in_utf16_is_refused) {
 }
 
 START_TEST(a_wrong_setting_is_named_and_its_value_is_not) {
-  static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no key"},
+  static const char *const wrong[][2] = {{"AWS_PROFILE=none", "no S3 credentials were found"},
                                          {"AWS_PROFILE=role", "role"},
-                                         {"AWS_SECRET_ACCESS_KEY=hush", "no whole key"},
+                                         {"AWS_SECRET_ACCESS_KEY=hush", "the S3 credentials are incomplete"},
                                          {"AWS_ENDPOINT_URL=https://me:hush@store.test", "endpoint_url"},
                                          {"AWS_ENDPOINT_URL=file:///hush", "endpoint_url"},
                                          {"AWS_REGION=hush.test/", "region"},
@@ -281,13 +281,13 @@ static const struct {
     {"",
      {"AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1"},
      REFUSED,
-     "no key"},
+     "no S3 credentials were found"},
     {"", {INSTANCE}, AWS_SOURCE_INSTANCE, "http://169.254.169.254"},
     {"instance_role = true\nec2_metadata_service_endpoint_mode = IPv6\n",
      {0},
      AWS_SOURCE_INSTANCE,
      "http://[fd00:ec2::254]"},
-    {"instance_role = true\n", {"DABBAWAL_S3_INSTANCE_ROLE=false"}, REFUSED, "no key"},
+    {"instance_role = true\n", {"DABBAWAL_S3_INSTANCE_ROLE=false"}, REFUSED, "no S3 credentials were found"},
     {"", {INSTANCE, "AWS_EC2_METADATA_DISABLED=true"}, REFUSED, "AWS_EC2_METADATA_DISABLED"},
     {"sso_session = s\n", {INSTANCE}, REFUSED, "single sign-on"},
     {"role_arn = arn:r\nsource_profile = p\n", {INSTANCE, WEB}, REFUSED, "names a role"},

@@ -254,7 +254,7 @@ END_TEST
 START_TEST(an_answer_to_no_question_ends_it) {
   struct msg_fenced a = reply_of_peer(1);
   hear(&a, 1000);
-  failed(DW_CORRUPT, "an answer to no question");
+  failed(DW_CORRUPT, "a response that matches no request");
 }
 END_TEST
 
@@ -265,7 +265,7 @@ START_TEST(an_answer_to_an_older_question_ends_it) {
   fencer_take(&f);
   fencer_ask(&f, &(struct msg_fence){.what = FENCE_PROMISE, .epoch = 7});
   hear(&a, 1000); /* a promise that was given for something else would be one too many */
-  failed(DW_CORRUPT, "an answer to no question");
+  failed(DW_CORRUPT, "a response that matches no request");
 }
 END_TEST
 
@@ -284,7 +284,7 @@ START_TEST(a_foreign_cluster_a_refusal_garbage_and_the_end_are_told_apart) {
   struct msg_fenced a = reply_of_peer(f.q.id);
   a.cluster_id = sim_id(5);
   hear(&a, 1000);
-  failed(DW_DIVERGED, "of another cluster");
+  failed(DW_DIVERGED, "belongs to a different cluster");
   fencer_teardown();
   fencer_setup();
   struct buf b = {0};
@@ -301,12 +301,12 @@ START_TEST(a_foreign_cluster_a_refusal_garbage_and_the_end_are_told_apart) {
   fencer_ask(&f, &(struct msg_fence){.what = FENCE_ASK});
   fencer_input(&f, "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n", 47);
   fencer_input(&f, "and on and on and on and on and on and on and on", 47);
-  failed(DW_CORRUPT, "not a dabbawal peer");
+  failed(DW_CORRUPT, "does not speak the dabbawal replication protocol");
   fencer_teardown();
   fencer_setup();
   fencer_ask(&f, &(struct msg_fence){.what = FENCE_ASK});
   fencer_eof(&f, "");
-  failed(DW_IO, "without an answer");
+  failed(DW_IO, "without answering");
 }
 END_TEST
 
@@ -368,7 +368,7 @@ START_TEST(questions_come_one_after_the_other) {
   q.id++;
   ship_hear(&q, false);
   ck_assert_uint_eq(asked, 4);
-  ends_with("FENCE before the last one was answered");
+  ends_with("FENCE before the previous one was answered");
 }
 END_TEST
 
@@ -378,14 +378,14 @@ START_TEST(who_asks_stays_the_same_and_is_of_this_cluster_and_somebody_else) {
   q.node_id = 79;
   ship_hear(&q, true);
   ck_assert_uint_eq(asked, 1);
-  ends_with("another node's FENCE");
+  ends_with("FENCE from a different node");
   ship_teardown();
   ship_setup();
   q = question();
   q.cluster_id = sim_id(5);
   ship_hear(&q, true);
   ck_assert_uint_eq(asked, 0);
-  ends_with("the candidate is of cluster");
+  ends_with("the candidate belongs to cluster");
   ship_teardown();
   ship_setup();
   q = question();

@@ -96,7 +96,7 @@ START_TEST(promises_are_counted_with_what_is_known_by_then) {
     promotion_unreachable(&p, 0, "gone", 1);
     promotion_unreachable(&p, 1, "gone", 1);
     if (told)
-      failed(DW_NOT_ENOUGH_FOLLOWERS, "2 promises are needed (3 nodes, 1 acks)");
+      failed(DW_NOT_ENOUGH_FOLLOWERS, "needs 2 promises (votes) with 3 nodes and 1 acks");
     else
       ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
   }
@@ -148,7 +148,7 @@ START_TEST(one_promise_too_few_begins_nothing) {
   promotion_unreachable(&p, 1, "gone", 3);
   ck_assert_int_eq(promotion_next(&p), PROMOTION_WAIT);
   promotion_unreachable(&p, 2, "gone too", 3);
-  failed(DW_NOT_ENOUGH_FOLLOWERS, "2 of 3 promises");
+  failed(DW_NOT_ENOUGH_FOLLOWERS, "2 of the 3 required promises");
 }
 END_TEST
 
@@ -158,7 +158,7 @@ START_TEST(one_node_under_two_addresses_and_ourselves_count_once) {
   told(0, 2, 5, 100);
   told(1, 2, 5, 100);
   told(2, 1, 5, 100);
-  failed(DW_NOT_ENOUGH_FOLLOWERS, "3 promises are needed (4 nodes, 1 acks), 2 nodes can give one");
+  failed(DW_NOT_ENOUGH_FOLLOWERS, "needs 3 promises (votes) with 4 nodes and 1 acks, but only 2 nodes can give one");
 }
 END_TEST
 
@@ -187,8 +187,9 @@ START_TEST(who_has_more_stands_in_the_way) {
     told(0, 2, 5, 100);
     told(1, 3, cases[i].epoch, cases[i].lsn);
     if (cases[i].more)
-      failed(DW_STALE, cases[i].epoch == 5 ? "node 3 (a follower) has 1 commit more: its log ends at LSN 101 of epoch 5"
-                                           : "node 3 (a follower) has more: its log ends at LSN 1 of epoch 6");
+      failed(DW_STALE, cases[i].epoch == 5
+                           ? "node 3 (a follower) has 1 more commit than this node: its log ends at LSN 101 of epoch 5"
+                           : "node 3 (a follower) has more than this node: its log ends at LSN 1 of epoch 6");
     else
       ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
   }
@@ -206,7 +207,7 @@ START_TEST(a_node_that_lacks_commits_counts_as_having_more_in_async_mode_only) {
     m.has_data = false;
     says(0, FENCE_ASK, &m, 1);
     if (mode == DW_ASYNC)
-      failed(DW_STALE, "has 50 commits more");
+      failed(DW_STALE, "has 50 more commits");
     else
       failed(DW_NOT_ENOUGH_FOLLOWERS, "peer 1: lacks commits that it had before it rejoined");
   }
@@ -228,7 +229,7 @@ START_TEST(a_promise_with_a_longer_log_does_not_count) {
   told(0, 2, 5, 100);
   promise_self(5, 100);
   promises(0, 2, 5, 101);
-  failed(DW_STALE, "has 1 commit more");
+  failed(DW_STALE, "has 1 more commit than");
 }
 END_TEST
 
@@ -250,7 +251,8 @@ END_TEST
 
 START_TEST(data_that_is_too_old_or_of_unknown_age_is_refused_if_asked) {
   uint64_t ages[] = {1000, 1001, UINT64_MAX};
-  const char *why[] = {NULL, "1001 ms old, allowed are 1000", "unknown age"};
+  const char *why[] = {NULL, "1001 ms old, and the limit for a promotion is 1000",
+                       "the age of this node's data is unknown"};
   for (int i = 0; i < 3; i++) {
     struct promotion_config cfg = config(1, 1);
     cfg.max_lag_ms = 1000;
@@ -281,7 +283,7 @@ START_TEST(silence_costs_half_the_time_when_asking_and_all_of_it_when_promising)
   promotion_tick(&p, 1000 * MS - 1);
   ck_assert_int_eq(promotion_next(&p), PROMOTION_WAIT);
   promotion_tick(&p, 1000 * MS);
-  failed(DW_TIMEOUT, "1 of 2 promises");
+  failed(DW_TIMEOUT, "1 of the 2 required promises");
 }
 END_TEST
 
@@ -293,7 +295,7 @@ START_TEST(a_stream_that_does_not_end_in_time_ends_it_before_anything_is_promise
   ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
   ck_assert_uint_eq(promotion_next_tick(&p), 1000 * MS);
   promotion_tick(&p, 1000 * MS);
-  failed(DW_TIMEOUT, "its own stream");
+  failed(DW_TIMEOUT, "stopping its replication stream");
 }
 END_TEST
 
@@ -311,9 +313,9 @@ START_TEST(a_faster_candidate_is_told_apart_from_a_missing_one) {
   start(&cfg, 5, 100);
   told(0, 2, 5, 100);
   promotion_beaten(&p, 77, 9);
-  failed(DW_FENCED, "node 9 was faster");
+  failed(DW_FENCED, "node 9 was elected first");
   promotion_begun(&p, DW_OK, "", 4); /* too late: nothing comes of it */
-  failed(DW_FENCED, "node 9 was faster");
+  failed(DW_FENCED, "node 9 was elected first");
 }
 END_TEST
 
@@ -416,7 +418,7 @@ START_TEST(a_primary_whose_pause_ran_out_is_drained_again_and_nobody_has_promise
   says(0, FENCE_PAUSE, &m, 4);
   ck_assert_int_eq(promotion_next(&p), PROMOTION_WAIT);
   promotion_tick(&p, 1000 * MS);
-  failed(DW_TIMEOUT, "the primary's log ends at LSN 122, this one at LSN 100");
+  failed(DW_TIMEOUT, "the primary's log ends at LSN 122, this node's at LSN 100");
 }
 END_TEST
 
@@ -430,8 +432,8 @@ START_TEST(a_handover_that_could_not_win_does_not_even_pause_the_primary) {
   told(1, 3, 5, 100);
   promotion_unreachable(&p, 2, "refused", 1);
   promotion_unreachable(&p, 3, "no route", 1);
-  failed(DW_NOT_ENOUGH_FOLLOWERS, "4 promises are needed (5 nodes, 1 acks), 3 nodes can give one; peer 3: refused; "
-                                  "db5:7000: no route");
+  failed(DW_NOT_ENOUGH_FOLLOWERS, "needs 4 promises (votes) with 5 nodes and 1 acks, but only 3 nodes can give one; "
+                                  "peer 3: refused; db5:7000: no route");
   start(&cfg, 5, 100); /* with one more it goes on, whatever the primary has more by now */
   says(0, FENCE_ASK, &m, 1);
   told(1, 3, 5, 105);
@@ -454,16 +456,16 @@ static void ask_the_primary_to_promise(size_t peers) {
 START_TEST(a_handover_without_the_primarys_promise_fails_before_anybody_elses) {
   ask_the_primary_to_promise(2);
   promotion_unreachable(&p, 0, "it has died", 3);
-  failed(DW_IO, "is gone: it has died");
+  failed(DW_IO, "during the switchover: it has died");
   ask_the_primary_to_promise(2);
   struct msg_fenced m = primary(2, 5, 100, false, FENCE_REFUSED);
   snprintf(m.text, sizeof m.text, "its disk is full");
   says(0, FENCE_PROMISE, &m, 3);
-  failed(DW_FENCED, "does not hand over: its disk is full");
+  failed(DW_FENCED, "refused the switchover: its disk is full");
   ask_the_primary_to_promise(2);
   ck_assert_uint_eq(promotion_next_tick(&p), 1000 * MS);
   promotion_tick(&p, 1000 * MS);
-  failed(DW_TIMEOUT, "the primary has not promised");
+  failed(DW_TIMEOUT, "the primary did not promise");
 }
 END_TEST
 
@@ -483,7 +485,7 @@ START_TEST(a_primarys_promise_that_is_under_way_is_waited_for_and_leaves_time_fo
   ask_the_primary_to_promise(3);
   promotion_asked(&p, 0);
   promotion_tick(&p, 1500 * MS);
-  failed(DW_TIMEOUT, "the primary has not promised");
+  failed(DW_TIMEOUT, "the primary did not promise");
 }
 END_TEST
 
@@ -508,7 +510,7 @@ START_TEST(a_handover_by_a_primary_that_has_gone_on_meanwhile_fails) {
     struct msg_fenced m = primary(2, 5, 101, false, FENCE_PROMISED);
     says(0, FENCE_PROMISE, &m, 3);
     promise_self(5, 100);
-    failed(DW_STALE, "has 1 commit more");
+    failed(DW_STALE, "has 1 more commit than");
   }
 }
 END_TEST
@@ -522,7 +524,7 @@ START_TEST(while_the_primary_does_not_answer_there_is_nothing_to_do) {
   promotion_tick(&p, 100 * MS);
   ck_assert_uint_eq(promotion_next_tick(&p), 1000 * MS); /* in the past, it would keep the loop busy */
   promotion_tick(&p, 1000 * MS);
-  failed(DW_TIMEOUT, "not caught up in time");
+  failed(DW_TIMEOUT, "did not catch up in time");
 }
 END_TEST
 
@@ -531,24 +533,24 @@ START_TEST(nobody_hands_over_what_a_newer_primary_has_written) {
   start_handover(5, 100); /* we know better ourselves */
   says(0, FENCE_ASK, &old, 1);
   told(1, 3, 5, 100);
-  failed(DW_NOT_FOUND, "but epoch 5 has begun since");
+  failed(DW_NOT_FOUND, "but the newer epoch 5 has started");
   old.durable.epoch = 5;
   fenced.fenced = true;
   start_handover(5, 100); /* somebody else does */
   says(0, FENCE_ASK, &old, 1);
   says(1, FENCE_ASK, &fenced, 1);
-  failed(DW_NOT_FOUND, "but epoch 6 has begun since");
+  failed(DW_NOT_FOUND, "but the newer epoch 6 has started");
   start_handover(5, 100); /* our own stream brings it meanwhile */
   says(0, FENCE_ASK, &old, 1);
   told(1, 3, 5, 100);
   const struct promotion_self self = self_at(7, 400);
   promotion_self_now(&p, &self);
   promotion_tick(&p, 2);
-  failed(DW_NOT_FOUND, "but epoch 7 has begun since");
+  failed(DW_NOT_FOUND, "but the newer epoch 7 has started");
   start_handover(5, 100);
   told(0, 2, 5, 100);
   promotion_unreachable(&p, 1, "gone", 1);
-  failed(DW_NOT_FOUND, "no primary answers that could hand over; peer 2: gone");
+  failed(DW_NOT_FOUND, "no primary is reachable; peer 2: gone");
 }
 END_TEST
 
@@ -558,13 +560,13 @@ START_TEST(a_primary_that_is_lost_or_refuses_ends_a_handover) {
   says(0, FENCE_ASK, &m, 1);
   told(1, 3, 5, 100);
   promotion_unreachable(&p, 0, "reset", 2);
-  failed(DW_IO, "is gone: reset");
+  failed(DW_IO, "during the switchover: reset");
   start_handover(5, 100);
   says(0, FENCE_ASK, &m, 1);
   told(1, 3, 5, 100);
   m.verdict = FENCE_REFUSED;
   says(0, FENCE_PAUSE, &m, 2);
-  failed(DW_FENCED, "does not hand over");
+  failed(DW_FENCED, "refused the switchover");
 }
 END_TEST
 

@@ -1,5 +1,5 @@
-/* Could another node take over, and which writes might it lack? For the nodes' settings, and for what single writes
- * have asked for. */
+/* Tests whether another node could take over and which writes it might lack, given the nodes' settings and the options
+ * of individual writes. */
 #include <string.h>
 
 #include "engine/commit/recent_acks.h"
@@ -43,10 +43,10 @@ END_TEST
 
 START_TEST(writes_that_wait_for_less_than_the_settings_say_may_be_missing) {
   in.least_acks = 0;
-  ck_assert_str_eq(judged(), "ready; writes that wait for no follower may be missing then");
+  ck_assert_str_eq(judged(), "ready; a failover may lose writes that wait for no follower");
   cluster(5, 2);
   in.least_acks = 1;
-  ck_assert_str_eq(judged(), "ready; writes that wait for fewer than 2 followers may be missing then");
+  ck_assert_str_eq(judged(), "ready; a failover may lose writes that wait for fewer than 2 followers");
 }
 END_TEST
 
@@ -54,7 +54,7 @@ END_TEST
 START_TEST(writes_that_wait_where_the_settings_ask_for_nothing_may_be_missing_too) {
   const struct promotion_config cfg = {.mode = DW_ASYNC, .peers = 2};
   in.need = promotion_need(&cfg);
-  ck_assert_str_eq(judged(), "ready; writes that wait for fewer than 2 followers may be missing then");
+  ck_assert_str_eq(judged(), "ready; a failover may lose writes that wait for fewer than 2 followers");
   in.least_acks = 2;
   ck_assert_str_eq(judged(), "ready");
 }
@@ -62,7 +62,7 @@ END_TEST
 
 START_TEST(writes_that_wait_for_more_than_the_settings_say_would_wait_for_another_node) {
   in.sync_acks = 2;
-  ck_assert_str_eq(judged(), "ready; sync writes would then wait for another node to come back");
+  ck_assert_str_eq(judged(), "ready; after a failover, sync writes would wait until another node returns");
 }
 END_TEST
 

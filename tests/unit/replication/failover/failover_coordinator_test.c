@@ -215,7 +215,7 @@ START_TEST(a_trouble_is_one_line_at_each_end_and_a_state_between) {
     ck_assert(r.reachable && !r.writable);
   }
   ck_assert_uint_eq(lines, 1);
-  ck_assert_ptr_nonnull(strstr(said, "no failover is possible"));
+  ck_assert_ptr_nonnull(strstr(said, "failover is not possible"));
   coordinator_health_record(&h, FO_PUBLISH, DW_OK, "");
   ck_assert_uint_eq(lines, 2);
   for (int i = 0; i < 20; i++) { /* gone altogether, and it is a write that finds out */
@@ -234,7 +234,7 @@ START_TEST(a_trouble_is_one_line_at_each_end_and_a_state_between) {
     coordinator_health_record(&h, FO_LOOK, DW_OK, "");
   }
   ck_assert_uint_eq(lines, 5);
-  ck_assert_ptr_nonnull(strstr(said, "takes no writes"));
+  ck_assert_ptr_nonnull(strstr(said, "rejects writes"));
   coordinator_health_record(&h, FO_GRANT, DW_OK, "");
   coordinator_health_report(&h, &r);
   ck_assert(lines == 6 && r.reachable && r.writable);
@@ -251,14 +251,14 @@ START_TEST(a_coordinator_that_nobody_compacts_is_warned_of_once) {
   s = (struct coord_survey){.used_bytes = 80, .quota_bytes = 99};
   for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 2);
-  ck_assert_ptr_nonnull(strstr(said, "compact it"));
+  ck_assert_ptr_nonnull(strstr(said, "Compact it"));
   s.full = true;
   for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 3);
   s = (struct coord_survey){.used_bytes = 10, .quota_bytes = 99};
   for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);
   ck_assert_uint_eq(lines, 4);
-  ck_assert_str_eq(said, "coordinator: takes writes again");
+  ck_assert_str_eq(said, "coordinator: etcd accepts writes again");
   s.drops_leases = true;
   strcpy(s.version, "3.4.23");
   for (int i = 0; i < 5; i++) coordinator_health_surveyed(&h, &s);

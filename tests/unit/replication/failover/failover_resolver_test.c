@@ -1,4 +1,5 @@
-/* Names of hosts, and a name server that hangs, lies or is gone. getaddrinfo is this file's: also for libcurl. */
+/* Tests host name resolution when the name server hangs, gives wrong answers or is down. This file defines its own
+ * getaddrinfo, which libcurl also calls. */
 #include <arpa/inet.h>
 #include <check.h>
 #include <netdb.h>

@@ -1,5 +1,5 @@
-/* What becomes of a cluster whose coordinator is slow, or full, or knows its name as another cluster's, and what does
- * it write there? Around a model of etcd. */
+/* Tests a cluster whose coordinator is slow, is full, or has the cluster's name registered to another cluster, and
+ * checks what the nodes write to it. The tests use a model of etcd. */
 #include <check.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* What people decide: a primary that is told to stop, and one that was made by hand while there is no coordinator. */
+/* Tests operator actions: stopping a primary, and promoting a node manually while the coordinator is unreachable. */
 #include <check.h>
 #include <string.h>
 

@@ -1,6 +1,5 @@
-/* Why a follower is behind: lag_diagnosis.h, fed by a model of one that is held up in one way or another; and
- * follower_stall.h.
- */
+/* Tests the diagnosis of follower lag (lag_diagnosis.h) against a model of a follower with various bottlenecks. Also
+ * tests follower_stall.h. */
 #include <string.h>
 
 #include "replication/health/lag_diagnosis.h"
@@ -93,7 +92,7 @@ START_TEST(a_slow_link_never_catches_up_until_writes_slow_down) {
   struct lag_diagnosis v = is_named((struct world){.writes = 100, .link = 40, .applies = ANY}, LAG_NETWORK);
   ck_assert(v.trend == LAG_STAYS_BEHIND && v.applies_per_s == 400 && v.gains_per_s == -600);
   lag_diagnosis_format(&v, text);
-  ck_assert_ptr_nonnull(strstr(text, "400 writes a second, and will not catch up"));
+  ck_assert_ptr_nonnull(strstr(text, "400 writes per second and will not catch up"));
 
   const struct world calmer = {.writes = 10, .link = 40, .applies = ANY};
   ck_assert_int_eq(run(calmer, 5).trend, LAG_TREND_UNKNOWN); /* the last five seconds and the last ten disagree */
@@ -101,7 +100,7 @@ START_TEST(a_slow_link_never_catches_up_until_writes_slow_down) {
   ck_assert(v.trend == LAG_CATCHES_UP && v.gains_per_s == 300);
   ck_assert_double_eq_tol((double)v.caught_up_in_ms, 50000, 500); /* 18,000 behind, less 3,000 */
   lag_diagnosis_format(&v, text);
-  ck_assert_ptr_nonnull(strstr(text, "will have caught up in about 51 s."));
+  ck_assert_ptr_nonnull(strstr(text, "will catch up in about 51 s."));
   ck_assert_int_eq(run(calmer, 45).cause, LAG_NETWORK);
   ck_assert_int_eq(run(calmer, 6).cause, LAG_NONE);
 }

@@ -137,7 +137,7 @@ START_TEST(different_settings_are_put_into_words) {
   ck_assert_str_eq(text, "--mode is sync on node 10.0.0.77:7400, async on node 10.0.0.79:7400");
   m = with(one, more, none);
   settings_differ(&m, text);
-  ck_assert_str_eq(text, "--peers names 2 on node 10.0.0.77:7400, 3 on node 10.0.0.78:7400");
+  ck_assert_str_eq(text, "--peers: the number of other nodes is 2 on node 10.0.0.77:7400, 3 on node 10.0.0.78:7400");
   m.count = MSG_MEMBERS_MAX;
   for (uint32_t i = 0; i < m.count; i++) {
     m.member[i] = member(UINT64_MAX - i, DW_FOLLOWER, "");

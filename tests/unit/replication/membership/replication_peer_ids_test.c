@@ -1,4 +1,4 @@
-/* Whose word counts: who answers at the addresses in `peers`. */
+/* Tests whose acknowledgements count: those of the nodes that answer at the addresses in `peers`. */
 #include <string.h>
 
 #include "replication/stream/ack_quorum.h"

@@ -1,4 +1,4 @@
-/* What do calls that write, change roles and ask say when they get NULL where there has to be something? */
+/* Tests the errors that write, role change and status calls return when a required argument is NULL. */
 #include <string.h>
 
 #include "dabbawal.h"
@@ -38,7 +38,7 @@ START_TEST(calls_without_an_engine_say_so) {
   ck_assert_uint_eq(dw_uncounted_followers(NULL, NULL, 0), 0);
   ck_assert_uint_eq(dw_settings_differ(NULL, NULL, 9), 0);
   ck_assert_uint_ne(dw_problems(NULL, text, sizeof text), 0); /* who watches it must not take it for well */
-  ck_assert_str_eq(text, "there is no engine: the pointer is NULL");
+  ck_assert_str_eq(text, "the engine pointer is NULL");
   ck_assert_int_eq(dw_failover_ready(NULL, NULL, 0), 0);
   dw_stop(NULL);
   dw_options_init(NULL);
@@ -52,7 +52,7 @@ START_TEST(a_write_without_a_batch_a_key_a_value_or_a_callback_says_what_is_miss
   told(dw_write(e, NULL, NULL, NULL), "the batch is NULL");
   told(dw_write_async(e, NULL, NULL, nobody, NULL), "the batch is NULL");
   told(dw_write_try(e, NULL, NULL, nobody, NULL), "the batch is NULL");
-  told(dw_write_try(e, NULL, b, NULL, NULL), "without a callback");
+  told(dw_write_try(e, NULL, b, NULL, NULL), "the callback is NULL");
   told(dw_put(e, NULL, NULL, 3, "v", 1, NULL), "the key has a length of 3 bytes, but is NULL");
   told(dw_put(e, NULL, "k", 1, NULL, 2, NULL), "the value has a length of 2 bytes, but is NULL");
   told(dw_delete(e, NULL, NULL, 3, NULL), "the key has a length");

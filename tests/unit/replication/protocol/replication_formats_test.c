@@ -1,5 +1,5 @@
-/* Nodes of several releases in one cluster: who is sent what, and who hears what whom can be sent. Shipper and receiver
- * together, as in replication_pair_test.c. */
+/* Tests a cluster of mixed releases: which data each node is sent, and how nodes learn which formats the others read.
+ * The shipper and the receiver run together, as in replication_pair_test.c. */
 #include <check.h>
 #include <string.h>
 
@@ -36,8 +36,8 @@ START_TEST(an_older_follower_gets_all_that_it_can_read_and_is_told_why_no_more) 
     ck_assert_uint_eq(sim_known(p, 2)->durable, 20);
     ck_assert_int_eq(f->last_close_code, DW_UNSUPPORTED);
     ck_assert_int_eq(receiver_state(f->recv), DW_PEER_REFUSED);
-    const char *why =
-        "the log is of format 2 from LSN 21 on, node 2 reads format 1 at most: upgrade it; it keeps what it has";
+    const char *why = "the log uses format 2 from LSN 21 on, but node 2 reads only up to format 1; upgrade that node. "
+                      "Its data is kept";
     ck_assert_msg(strstr(receiver_refusal(f->recv), why) != NULL, "%s", receiver_refusal(f->recv));
     ck_assert_msg(strstr(p->last_ship_close, why) != NULL || strstr(f->last_close, why) != NULL, "%s", f->last_close);
     const unsigned connects = f->connects;
@@ -62,8 +62,8 @@ START_TEST(a_newer_checkpoint_is_not_sent_to_an_older_follower) {
   struct sim_node *f = sim_follower(&sim, "f", 2, p);
   sim_pass(&sim, 1000);
   ck_assert_int_eq(f->last_close_code, DW_UNSUPPORTED);
-  ck_assert_msg(strstr(f->last_close, "is of format 2, node 2 reads format 1 at most: upgrade it") != NULL, "%s",
-                f->last_close);
+  ck_assert_msg(strstr(f->last_close, "uses format 2, but node 2 reads only up to format 1; upgrade that node") != NULL,
+                "%s", f->last_close);
   ck_assert_uint_eq(f->chunk_bytes_written, 0);
   ck_assert_uint_eq(f->installs, 0);
   upgrade(f);

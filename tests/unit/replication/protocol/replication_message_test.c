@@ -414,7 +414,7 @@ START_TEST(a_reader_that_failed_stays_failed) {
   frame_reader_init(&r, ALL);
   ck_assert_int_eq(frame_reader_feed(&r, "GET / HTTP/1.1\r\nHost: somewhere.example.org\r\n\r\n", 48), DW_OK);
   ck_assert_int_eq(frame_reader_next(&r, &f), DW_CORRUPT);
-  ck_assert_ptr_nonnull(strstr(r.error, "not a dabbawal peer"));
+  ck_assert_ptr_nonnull(strstr(r.error, "does not speak the dabbawal replication protocol"));
   ck_assert_int_eq(msg_put_heartbeat(&b, &me, &(struct msg_heartbeat){0}), DW_OK);
   ck_assert_int_eq(frame_reader_feed(&r, b.data, b.len), DW_CORRUPT);
   ck_assert_int_eq(frame_reader_next(&r, &f), DW_CORRUPT);
@@ -442,7 +442,7 @@ START_TEST(a_header_that_lies_is_refused_before_its_body_comes) {
   char text[256];
   struct frame_header h = {.version = 1, .type = MSG_ACK, .body_len = 31};
   ck_assert_int_eq(next_after(ALL, 1, &h, text, sizeof text), DW_CORRUPT);
-  ck_assert_ptr_nonnull(strstr(text, "ACK of 31 bytes"));
+  ck_assert_ptr_nonnull(strstr(text, "the ACK message has 31 bytes"));
   for (unsigned type = type_after(0); type < MSG_TYPES; type = type_after(type)) {
     uint32_t min, max;
     ck_assert(msg_bounds(type, &min, &max));
@@ -457,7 +457,7 @@ START_TEST(a_header_that_lies_is_refused_before_its_body_comes) {
     h.body_len = max;
     ck_assert_int_eq(next_after(ALL, 1, &h, text, sizeof text), DW_NOT_FOUND); /* fine so far */
     ck_assert_int_eq(next_after(ALL & ~MSG_BIT(type), 1, &h, text, sizeof text), DW_CORRUPT);
-    ck_assert_ptr_nonnull(strstr(text, "out of place"));
+    ck_assert_ptr_nonnull(strstr(text, "protocol error: unexpected"));
     h.version = (uint16_t)(v + 1);
     ck_assert_int_eq(next_after(ALL, 1, &h, text, sizeof text), DW_UNSUPPORTED);
   }

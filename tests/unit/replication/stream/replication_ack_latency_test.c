@@ -1,4 +1,4 @@
-/* The times of a follower's acknowledgements, against what each shipment has really waited. */
+/* Compares a follower's measured acknowledgement latency with the time that each shipment really waited. */
 #include "replication/stream/ack_latency.h"
 #include "tests/support/check_main.h"
 

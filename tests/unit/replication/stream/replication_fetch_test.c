@@ -176,7 +176,7 @@ START_TEST(another_cluster_is_refused_by_name) {
   ck_assert_int_eq(fetcher_create(&fc, &f), DW_OK);
   ask(5, 7);
   run(SIZE_MAX);
-  expect_failure(DW_DIVERGED, "this is cluster");
+  expect_failure(DW_DIVERGED, "the receiving node belongs to cluster");
   ck_assert_uint_eq(questions, 0);
 }
 END_TEST
@@ -243,7 +243,7 @@ START_TEST(a_second_question_before_the_answer_ends_the_connection) {
   ship_drive();
   drain();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "before the last one was answered"));
+  ck_assert_ptr_nonnull(strstr(closed, "before the previous one was answered"));
 }
 END_TEST
 
@@ -256,7 +256,7 @@ START_TEST(a_fetch_of_another_node_ends_the_connection) {
   say(&m, 3);
   drain();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "another node's FETCH"));
+  ck_assert_ptr_nonnull(strstr(closed, "FETCH from a different node"));
 }
 END_TEST
 
@@ -283,7 +283,7 @@ START_TEST(an_asker_can_not_become_a_follower) {
   ship_drive();
   drain();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "HELLO is out of place"));
+  ck_assert_ptr_nonnull(strstr(closed, "unexpected HELLO message"));
 }
 END_TEST
 
@@ -309,7 +309,7 @@ START_TEST(a_stranger_is_still_given_its_time_and_no_more) {
   shipper_tick(ship, now);
   ship_drive();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "no HELLO"));
+  ck_assert_ptr_nonnull(strstr(closed, "no handshake (HELLO)"));
 }
 END_TEST
 
@@ -381,16 +381,16 @@ START_TEST(a_fetcher_takes_nothing_that_does_not_check) {
 
   begin(5, 7, 2);
   reply(6, 2, NULL); /* leaves out the first */
-  expect_failure(DW_DIVERGED, "does not follow LSN 4");
+  expect_failure(DW_DIVERGED, "does not continue the log after LSN 4");
   begin(5, 7, 4);
   reply(5, 4, NULL); /* more than asked for */
-  expect_failure(DW_CORRUPT, "asked for was up to LSN 7");
+  expect_failure(DW_CORRUPT, "the request ended at LSN 7");
   begin(5, 7, 2);
   reply(5, 1, NULL); /* less than announced */
   expect_failure(DW_CORRUPT, "");
   begin(5, 7, 1);
   reply(5, 2, NULL); /* more than announced */
-  expect_failure(DW_CORRUPT, "behind the last block");
+  expect_failure(DW_CORRUPT, "after the last block");
   begin(5, 7, 3);
   reply(5, 3, flip_payload);
   expect_failure(DW_CORRUPT, "");
@@ -399,10 +399,10 @@ START_TEST(a_fetcher_takes_nothing_that_does_not_check) {
   expect_failure(DW_CORRUPT, "");
   begin(5, 7, 3);
   reply(5, 3, cut);
-  expect_failure(DW_CORRUPT, "cut off");
+  expect_failure(DW_CORRUPT, "is truncated");
   begin(5, 7, 3);
   reply(5, 3, lengthen);
-  expect_failure(DW_CORRUPT, "behind the last block");
+  expect_failure(DW_CORRUPT, "after the last block");
 }
 END_TEST
 
@@ -416,7 +416,7 @@ START_TEST(a_fetcher_believes_no_block_of_another_history) {
   log_.blocks[5] = other.blocks[5];
   reply(5, 1, NULL);
   log_.blocks[5] = mine;
-  expect_failure(DW_DIVERGED, "does not follow");
+  expect_failure(DW_DIVERGED, "does not continue the log");
   memlog_free(&other);
 }
 END_TEST
@@ -425,37 +425,37 @@ START_TEST(a_fetcher_ends_with_wrong_answers_garbage_and_silence) {
   begin(5, 7, 3);
   reply_head.id = 9;
   reply(5, 3, NULL);
-  expect_failure(DW_CORRUPT, "no question");
+  expect_failure(DW_CORRUPT, "matches no request");
   begin(5, 7, 3);
   reply_head.cluster_id = sim_id(8);
   reply(5, 3, NULL);
-  expect_failure(DW_DIVERGED, "another cluster");
+  expect_failure(DW_DIVERGED, "a different cluster");
   begin(5, 7, 3);
   reply_head.version = 9;
   reply(5, 3, NULL);
   expect_failure(DW_UNSUPPORTED, "version 9");
   begin(5, 7, 3);
   fetcher_input(f, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n", 48);
-  expect_failure(DW_CORRUPT, "not a dabbawal peer");
+  expect_failure(DW_CORRUPT, "does not speak the dabbawal replication protocol");
   begin(5, 7, 3);
   fetcher_eof(f, NULL);
-  expect_failure(DW_IO, "without an answer");
+  expect_failure(DW_IO, "without answering");
   /* A frame that belongs to followers. */
   struct buf b = {0};
   struct msg_sender s = {.version = 1, .epoch = 3, .node_id = 1};
   ck_assert_int_eq(msg_put_commit(&b, &s, 5), DW_OK);
   begin(5, 7, 3);
   fetcher_input(f, b.data, b.len);
-  expect_failure(DW_CORRUPT, "out of place");
+  expect_failure(DW_CORRUPT, "protocol error: unexpected");
   fetcher_input(f, b.data, b.len); /* and stays so */
-  expect_failure(DW_CORRUPT, "out of place");
+  expect_failure(DW_CORRUPT, "protocol error: unexpected");
   buf_free(&b);
   /* An answer before the question. */
   begin(5, 7, 3);
   reply(5, 3, NULL);
   expect(5, 3);
   reply(5, 3, NULL);
-  expect_failure(DW_CORRUPT, "no question");
+  expect_failure(DW_CORRUPT, "matches no request");
 }
 END_TEST
 

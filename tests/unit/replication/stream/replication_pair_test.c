@@ -227,7 +227,7 @@ START_TEST(a_half_open_connection_is_noticed_on_both_sides_and_replaced) {
   ck_assert_uint_eq(f->closes, 0);
   sim_pass(&sim, 200);
   ck_assert_uint_eq(f->closes, 1);
-  ck_assert_ptr_nonnull(strstr(f->last_close, "silent"));
+  ck_assert_ptr_nonnull(strstr(f->last_close, "received nothing from"));
   sim_pass(&sim, 1000);
   f->link.hole_up = f->link.hole_down = false;
   sim_pass(&sim, 12000);
@@ -248,7 +248,7 @@ START_TEST(a_peer_that_takes_nothing_is_closed_and_costs_bounded_memory) {
   ck_assert_uint_gt(f->link.max_unsent, 900000);
   ck_assert_uint_lt(f->link.max_unsent, 1048576 + 262144 + 65536);
   sim_pass(&sim, 5100);
-  ck_assert_ptr_nonnull(strstr(p->last_ship_close, "took none"));
+  ck_assert_ptr_nonnull(strstr(p->last_ship_close, "has not read any"));
   f->link.stuck_down = false;
   sim_pass(&sim, 8000);
   ck_assert(sim_equal(f, p));
@@ -423,7 +423,7 @@ START_TEST(an_old_primary_that_comes_back_gets_no_followers) {
   memlog_write(&f->log, 5, 0, 80, sim_async, 1, 0); /* it has followed epoch 5 meanwhile */
   sim_pass(&sim, 100);
   ck_assert_int_eq(f->last_close_code, DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(f->last_close, "not the newest primary"));
+  ck_assert_ptr_nonnull(strstr(f->last_close, "a newer primary has replaced"));
   ck_assert_uint_eq(f->truncates, 0);
 }
 END_TEST
@@ -613,7 +613,7 @@ START_TEST(a_failed_append_ends_the_connection_and_is_tried_again) {
   sim_write(p, sim_durable, 100);
   sim_run(&sim);
   ck_assert_uint_eq(f->closes, 1);
-  ck_assert_ptr_nonnull(strstr(f->last_close, "appending failed"));
+  ck_assert_ptr_nonnull(strstr(f->last_close, "appending to the log failed"));
   sim_pass(&sim, 300);
   ck_assert(sim_equal(f, p));
 }

@@ -158,7 +158,7 @@ START_TEST(a_newer_epoch_than_ours_means_we_are_the_old_primary) {
   struct position_decision d = decide(&h);
   EXPECT(d, POSITION_REFUSE, 'C');
   ck_assert_int_eq(d.code, DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(d.text, "not the newest primary"));
+  ck_assert_ptr_nonnull(strstr(d.text, "a newer primary has replaced"));
 }
 END_TEST
 

@@ -1,5 +1,5 @@
-/* News between the real shipper and receiver: behind the writes before it, within its window, and never in the log's
- * way. */
+/* Tests Pub/Sub messages between the real shipper and receiver. They arrive after earlier writes, stay within the flow
+ * control window, and never delay the log. */
 #include <stdlib.h>
 
 #include "replication/stream/shipper_internal.h"

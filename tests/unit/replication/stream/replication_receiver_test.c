@@ -232,7 +232,7 @@ START_TEST(blocks_of_a_newer_format_do_not_reach_the_log_and_those_before_them_d
     say_blocks(packs ? 11 : 6, 13);
     recv_say();
     CLOSED(DW_UNSUPPORTED,
-           "the log is of format 2 from LSN 11 on, this release reads format 1 at most: upgrade this node");
+           "the log uses format 2 from LSN 11 on, but the follower reads only up to format 1; upgrade the follower");
     ck_assert_uint_eq(r_appended, 5);
     ck_assert_uint_eq(r_pos.tail.lsn, 10);
     recv_teardown();
@@ -252,7 +252,7 @@ START_TEST(a_checkpoint_of_a_newer_format_is_refused_before_it_comes) {
   say_welcome(&w);
   msg_put_ckpt_manifest(&out, &peer, &m);
   recv_say();
-  CLOSED(DW_UNSUPPORTED, "its checkpoint at LSN 7 is of format 2, this release reads format 1 at most");
+  CLOSED(DW_UNSUPPORTED, "the checkpoint at LSN 7 uses format 2, but the follower reads only up to format 1");
   ckpt_manifest_free(&m);
 }
 END_TEST
@@ -287,7 +287,7 @@ START_TEST(packs_were_not_agreed_on_in_version_1) {
   say_welcome(&w);
   say_packed(6, 8);
   recv_say();
-  CLOSED(DW_CORRUPT, "PACKED is out of place here");
+  CLOSED(DW_CORRUPT, "unexpected PACKED message");
   ck_assert_uint_eq(r_appended, 0);
 }
 END_TEST
@@ -297,7 +297,7 @@ START_TEST(a_pack_of_another_place_gives_nothing) {
   say_welcome(&w);
   say_packed(7, 9); /* it would fit behind the next block */
   recv_say();
-  CLOSED(DW_CORRUPT, "do not lead to the chain hash");
+  CLOSED(DW_CORRUPT, "chain hash mismatch");
   ck_assert_uint_eq(r_appended, 0);
 }
 END_TEST
@@ -306,7 +306,7 @@ START_TEST(a_primary_of_an_older_epoch_is_not_followed) {
   struct msg_welcome w = good_welcome();
   w.epoch = 2;
   say_welcome(&w);
-  CLOSED(DW_DIVERGED, "not the newest primary");
+  CLOSED(DW_DIVERGED, "a newer primary has replaced");
   ck_assert_int_eq(receiver_state(recv_), DW_PEER_REFUSED);
 }
 END_TEST
@@ -315,7 +315,7 @@ START_TEST(a_primary_of_an_epoch_that_can_not_be_is_not_followed) {
   struct msg_welcome w = good_welcome();
   w.epoch = peer.epoch = 1ull << 63;
   say_welcome(&w);
-  CLOSED(DW_INVALID, "which can't be");
+  CLOSED(DW_INVALID, "which is implausibly far above");
 }
 END_TEST
 
@@ -343,7 +343,7 @@ START_TEST(an_order_to_cut_what_is_applied_is_refused) {
   w.follows = FOLLOWS_TRUNCATE;
   w.pos = memlog_bound(&ours, 3);
   say_welcome(&w);
-  CLOSED(DW_DIVERGED, "LSN 3 is applied here");
+  CLOSED(DW_DIVERGED, "has already applied LSN 3");
   ck_assert_uint_eq(r_truncated, 0);
 }
 END_TEST
@@ -353,7 +353,7 @@ START_TEST(an_order_to_cut_an_applied_epoch_record_is_refused) {
   w.follows = FOLLOWS_TRUNCATE;
   w.pos = (struct wal_pos){.lsn = 3, .epoch = 2, .chain = sim_id(77)}; /* the LSN that is applied, an epoch before */
   say_welcome(&w);
-  CLOSED(DW_DIVERGED, "LSN 3 of epoch 2, but LSN 3 is applied here (epoch 3)");
+  CLOSED(DW_DIVERGED, "LSN 3 of epoch 2, but the follower has already applied LSN 3 (epoch 3)");
   ck_assert_uint_eq(r_truncated, 0);
 }
 END_TEST
@@ -454,7 +454,7 @@ START_TEST(a_cut_just_behind_an_applied_epoch_record_is_carried_out_and_none_bef
   w.pos = memlog_bound(&ours, 0);
   ck_assert_uint_eq(w.pos.lsn, r_pos.applied.lsn);
   say_welcome(&w);
-  CLOSED(DW_DIVERGED, "is applied here");
+  CLOSED(DW_DIVERGED, "has already applied");
   ck_assert_uint_eq(r_truncated, 1);
 }
 END_TEST
@@ -468,7 +468,7 @@ START_TEST(a_checkpoint_older_than_what_is_applied_is_refused) {
   say_welcome(&w);
   msg_put_ckpt_manifest(&out, &peer, &m);
   recv_say();
-  CLOSED(DW_DIVERGED, "its checkpoint is of LSN 2, but LSN 3 is applied here");
+  CLOSED(DW_DIVERGED, "checkpoint is at LSN 2, but the follower has already applied LSN 3");
   ckpt_manifest_free(&m);
 }
 END_TEST
@@ -478,7 +478,7 @@ START_TEST(a_parting_before_what_is_applied_is_refused_without_leave) {
   w.follows = FOLLOWS_BOOTSTRAP;
   w.pos = memlog_bound(&ours, 3); /* LSN 2; LSN 3 is applied */
   say_welcome(&w);
-  CLOSED(DW_DIVERGED, "histories part after LSN 2, but LSN 3 is applied here");
+  CLOSED(DW_DIVERGED, "the logs diverge after LSN 2, but the follower has already applied LSN 3");
   ck_assert_uint_eq(r_parts, 0);
 }
 END_TEST
@@ -500,7 +500,7 @@ START_TEST(what_lies_beyond_a_parting_is_kept_before_a_checkpoint_is_taken) {
   ck_assert_int_ne(receiver_state(recv_), DW_PEER_BOOTSTRAPPING);
   receiver_parted(recv_, DW_NO_SPACE, NULL, "the disk is full", now);
   recv_drive();
-  CLOSED(DW_CLOSED, "parting with what only this node has failed: the disk is full");
+  CLOSED(DW_CLOSED, "saving the follower's diverged commits failed: the disk is full");
   ckpt_manifest_free(&m);
 }
 END_TEST
@@ -521,7 +521,7 @@ START_TEST(a_parting_that_is_none_of_ours_is_sought_further_back_on_the_next_con
   ck_assert(hash128_eq(&r_at.chain, &r_pos.tail.chain));
   receiver_parted(recv_, DW_NOT_FOUND, &older, NULL, now);
   recv_drive();
-  CLOSED(DW_STALE, "histories part before LSN 5 of epoch 2");
+  CLOSED(DW_STALE, "the logs diverge before LSN 5 of epoch 2");
   redial();
   ck_assert(hash128_eq(&r_at.chain, &older.chain));
   say_welcome(&w);
@@ -532,7 +532,7 @@ START_TEST(a_parting_that_is_none_of_ours_is_sought_further_back_on_the_next_con
   ck_assert(hash128_eq(&r_at.chain, &oldest.chain));
   w.epoch++; /* what was found is not about this one */
   say_welcome(&w);
-  CLOSED(DW_STALE, "asks anew");
+  CLOSED(DW_STALE, "restarting the search");
   redial();
   ck_assert(hash128_eq(&r_at.chain, &r_pos.tail.chain));
 }
@@ -550,7 +550,7 @@ START_TEST(a_second_manifest_in_one_transfer_is_refused) {
   ck_assert(!r_closed);
   msg_put_ckpt_manifest(&out, &peer, &m);
   recv_say();
-  CLOSED(DW_CORRUPT, "a second one");
+  CLOSED(DW_CORRUPT, "a second CKPT_MANIFEST");
   ckpt_manifest_free(&m);
 }
 END_TEST
@@ -565,7 +565,7 @@ START_TEST(bytes_behind_the_last_block_of_a_frame_are_not_overlooked) {
   buf_append(&out, ours.blocks[6]->bytes, one);
   buf_append(&out, ours.blocks[7]->bytes, two);
   recv_say();
-  CLOSED(DW_CORRUPT, "bytes too many");
+  CLOSED(DW_CORRUPT, "extra bytes after the last block");
 }
 END_TEST
 
@@ -608,7 +608,7 @@ START_TEST(blocks_that_do_not_continue_the_log_are_not_appended) {
   say_welcome(&w);
   say_blocks(7, 8); /* one was skipped */
   recv_say();
-  CLOSED(DW_CORRUPT, "a block of LSN 7 after LSN 5");
+  CLOSED(DW_CORRUPT, "out-of-order block: LSN 7 after LSN 5");
   ck_assert_uint_eq(r_appended, 0);
 }
 END_TEST
@@ -621,7 +621,7 @@ START_TEST(a_block_with_the_right_lsn_and_the_wrong_chain_is_not_appended) {
   memlog_write(&ours, 3, 1, 100, sim_durable, 1, 0);
   say_blocks(6, 7);
   recv_say();
-  CLOSED(DW_CORRUPT, "does not continue this log (chain hash)");
+  CLOSED(DW_CORRUPT, "does not continue the follower's log: the chain hash");
   ck_assert_uint_eq(r_appended, 0);
 }
 END_TEST
@@ -665,7 +665,7 @@ END_TEST
 START_TEST(blocks_before_welcome_are_out_of_place) {
   say_blocks(6, 7);
   recv_say();
-  CLOSED(DW_CORRUPT, "BLOCKS is out of place here");
+  CLOSED(DW_CORRUPT, "unexpected BLOCKS message");
 }
 END_TEST
 
@@ -678,8 +678,9 @@ START_TEST(who_begins_with_no_frame_is_taken_for_another_port) {
   recv_drive();
   ck_assert(r_closed);
   ck_assert_int_eq(r_code, DW_CORRUPT);
-  ck_assert_msg(strstr(r_text, "not a dabbawal peer") && strstr(r_text, "is this a node's --listen port"), "%s",
-                r_text);
+  ck_assert_msg(strstr(r_text, "does not speak the dabbawal replication protocol") &&
+                    strstr(r_text, "check that the address is a node's --listen port"),
+                "%s", r_text);
 }
 END_TEST
 

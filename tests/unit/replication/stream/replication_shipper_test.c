@@ -155,7 +155,7 @@ START_TEST(garbage_gets_no_answer_and_a_closed_connection) {
   ck_assert_uint_eq(shipper_output_bytes(ship), 0);
   ship_drive();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "not a dabbawal peer"));
+  ck_assert_ptr_nonnull(strstr(closed, "does not speak the dabbawal replication protocol"));
 }
 END_TEST
 
@@ -169,7 +169,7 @@ START_TEST(a_hello_that_trickles_is_not_waited_for_for_ever) {
   }
   ship_pass(200);
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "no HELLO within 5000 ms"));
+  ck_assert_ptr_nonnull(strstr(closed, "no handshake (HELLO) within 5000 ms"));
 }
 END_TEST
 
@@ -181,7 +181,9 @@ START_TEST(a_refused_follower_is_told_why_before_the_connection_closes) {
   ship_drive();
   struct msg_refuse m = refusal();
   ck_assert_int_eq(m.code, DW_UNSUPPORTED);
-  ck_assert_str_eq(m.text, "protocol versions 9 to 9 are spoken there, 1 to 3 here");
+  ck_assert_str_eq(
+      m.text,
+      "no common protocol version: the connecting node supports 9 to 9, and the listening node supports 1 to 3");
   ck_assert(!did_close);
   ship_drain();
   ck_assert(did_close);
@@ -194,7 +196,7 @@ START_TEST(a_refusal_nobody_reads_does_not_hold_the_connection) {
   msg_put_hello(&out, &peer, &h);
   shipper_input(ship, out.data, out.len, now);
   ship_drive();
-  ck_assert_ptr_nonnull(strstr(refusal().text, "is a primary itself"));
+  ck_assert_ptr_nonnull(strstr(refusal().text, "is a primary and cannot follow"));
   now += 1100 * SIM_MS;
   shipper_tick(ship, now);
   ship_drive();
@@ -224,7 +226,7 @@ START_TEST(frames_of_another_node_or_epoch_end_the_connection) {
   msg_put_heartbeat(&out, &peer, &(struct msg_heartbeat){0});
   ship_say();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "a frame of node 3 on the connection of node 2"));
+  ck_assert_ptr_nonnull(strstr(closed, "a frame from node 3 on the connection of node 2"));
 }
 END_TEST
 
@@ -234,7 +236,7 @@ START_TEST(a_follower_of_a_newer_epoch_unmasks_an_old_primary) {
   msg_put_ack(&out, &peer, &(struct msg_ack){0});
   ship_say();
   ck_assert_int_eq(close_code, DW_DIVERGED);
-  ck_assert_ptr_nonnull(strstr(closed, "at epoch 4, this log at 3"));
+  ck_assert_ptr_nonnull(strstr(closed, "at epoch 4, but the upstream node is only at epoch 3"));
 }
 END_TEST
 
@@ -280,7 +282,7 @@ START_TEST(messages_out_of_place_end_the_connection) {
   msg_put_ckpt_ack(&out, &peer, &(struct msg_ckpt_ack){1});
   ship_say();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "CKPT_ACK is out of place"));
+  ck_assert_ptr_nonnull(strstr(closed, "unexpected CKPT_ACK message"));
 }
 END_TEST
 
@@ -327,7 +329,7 @@ START_TEST(another_node_can_not_take_over_a_connection) {
   msg_put_hello(&out, &peer, &h);
   ship_say();
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "another node's HELLO"));
+  ck_assert_ptr_nonnull(strstr(closed, "HELLO from a different node"));
 }
 END_TEST
 
@@ -345,7 +347,7 @@ START_TEST(a_bootstrap_that_does_not_move_ends_although_its_peer_lives) {
     beats++;
   }
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "bootstrap has not moved"));
+  ck_assert_ptr_nonnull(strstr(closed, "the checkpoint transfer has made no progress"));
   ck_assert_int_ge(beats, looks + 119);
   ck_assert_int_le(beats, looks + 122);
 }
@@ -394,7 +396,7 @@ START_TEST(a_silent_follower_is_closed_and_a_beating_one_is_not) {
   ck_assert(!did_close);
   ship_pass(LIMIT + 100);
   ck_assert(did_close);
-  ck_assert_ptr_nonnull(strstr(closed, "silent"));
+  ck_assert_ptr_nonnull(strstr(closed, "received nothing from"));
 }
 END_TEST
 
@@ -532,7 +534,7 @@ START_TEST(a_follower_that_can_not_read_on_is_refused_once_it_has_the_rest) {
     }
     ck_assert(did_close);
     ck_assert_int_eq(close_code, DW_UNSUPPORTED);
-    ck_assert_ptr_nonnull(strstr(closed, "the log is of format 2 from LSN 11 on, node 2 reads format 1 at most"));
+    ck_assert_ptr_nonnull(strstr(closed, "the log uses format 2 from LSN 11 on, but node 2 reads only up to format 1"));
     ship_teardown();
     ship_setup();
     did_close = false;

@@ -1,4 +1,4 @@
-/* Which certificate has which node id, against a model that is a plain table; and which frames claim an id. */
+/* Tests the binding of node ids to certificates against a simple table model, and which frames claim an id. */
 #include <stdio.h>
 
 #include "replication/tls/cert_binding.h"

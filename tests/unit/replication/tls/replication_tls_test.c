@@ -128,8 +128,8 @@ static const struct {
     {{.name = "b", .kind = CERT_NODE, .cluster = "A"},
      true,
      NULL,
-     "10.0.0.2 is signed by an authority that is not trusted",
-     "does not trust the authority"},
+     "10.0.0.2 is signed by a CA that is not trusted",
+     "does not trust the CA"},
     {{.name = "b", .kind = CERT_NODE}, true, NULL, "it is for cluster B, not for A", NULL},
     {{.name = "b", .kind = CERT_NODE, .cluster = "C"},
      false,
@@ -144,27 +144,39 @@ static const struct {
     {{.name = "alice", .kind = CERT_CLIENT},
      false,
      NULL,
-     "is that of the client \"alice\", not of a node",
-     "its log says why"},
+     "is a client certificate (\"alice\"), but a node certificate is required",
+     "The peer's log has the reason"},
     {{.name = "b", .kind = CERT_CLIENT, .usage = "serverAuth,clientAuth"},
      false,
      "a,b",
-     "not of a node",
-     "its log says why"},
-    {{.name = "b", .kind = CERT_NODE}, false, "a,bb", "\"b\", which is not among the nodes", "its log says why"},
-    {{.name = "b"}, false, "a", "not among the nodes", "its log says why"},
-    {{.name = "b", .usage = "clientAuth"}, false, "a,b", "good for servers and for clients", "its log says why"},
+     "a node certificate is required",
+     "The peer's log has the reason"},
+    {{.name = "b", .kind = CERT_NODE},
+     false,
+     "a,bb",
+     "\"b\", which is not listed in --tls-nodes",
+     "The peer's log has the reason"},
+    {{.name = "b"}, false, "a", "not listed in --tls-nodes", "The peer's log has the reason"},
+    {{.name = "b", .usage = "clientAuth"},
+     false,
+     "a,b",
+     "must allow both serverAuth and clientAuth",
+     "The peer's log has the reason"},
     {{.name = "b", .kind = CERT_NODE, .usage = "serverAuth"},
      false,
      NULL,
-     "not made for this end",
-     "not made for this end"},
-    {{.name = "b", .names = "URI:dabbawal:A/nodes/b"}, false, "a,b", "not valid, or two", "its log says why"},
+     "does not allow this TLS role",
+     "does not allow this TLS role"},
+    {{.name = "b", .names = "URI:dabbawal:A/nodes/b"},
+     false,
+     "a,b",
+     "URI, or more than one",
+     "The peer's log has the reason"},
     {{.name = "b", .kind = CERT_CLIENT, .names = "URI:dabbawal:A/node/b"},
      false,
      "a,b",
-     "not valid, or two",
-     "its log says why"},
+     "URI, or more than one",
+     "The peer's log has the reason"},
 };
 
 START_TEST(a_certificate_that_will_not_do_gets_a_sentence) {
@@ -192,7 +204,7 @@ START_TEST(the_host_that_was_dialled_has_to_be_named) {
   certs_issue(ours, &(struct test_cert){.name = "127.0.0.1", .kind = CERT_NODE, .names = "IP:10.1.1.1,DNS:db1"},
               server.dir);
   ck_assert(!meet(_i, NULL, 1u << 20));
-  ck_says(dialler.why, "is for another name");
+  ck_says(dialler.why, "is not valid for the host");
 }
 END_TEST
 
@@ -202,8 +214,8 @@ START_TEST(a_client_needs_no_certificate_and_a_node_does) {
   ck_assert_int_eq(tls_peer(server.tls)->who.kind, CERT_NONE);
   say(&dialler, &server, "PING PING PING");
   ck_assert(!meet(true, "a", 100));
-  ck_says(server.why, "10.0.0.2 shows no certificate");
-  ck_says(dialler.why, "wants a certificate");
+  ck_says(server.why, "10.0.0.2 presented no TLS certificate");
+  ck_says(dialler.why, "requires a TLS certificate");
   certs_issue(ours, &alice, dialler.dir);
   ck_assert_int_eq(tls_context_refresh(dialler.context), DW_OK);
   ck_assert(meet(false, NULL, 100));
@@ -215,7 +227,7 @@ END_TEST
 /* There it could ask a follower to take over. */
 START_TEST(a_node_that_is_not_listed_is_none_at_the_ports_of_clients) {
   ck_assert(!meet(false, "a,c", 500));
-  ck_says(server.why, "\"b\", which is not among the nodes");
+  ck_says(server.why, "\"b\", which is not listed in --tls-nodes");
 }
 END_TEST
 
@@ -261,7 +273,7 @@ START_TEST(files_are_read_again_and_bad_ones_change_nothing) {
   ck_assert_int_eq(tls_context_refresh(server.context), DW_INVALID);
   tls_context_info(server.context, &facts);
   ck_says(facts.problem, "stay in use");
-  ck_says(facts.problem, "tls.key is not the key of");
+  ck_says(facts.problem, "tls.key is not the private key for");
   ck_assert_int_eq(facts.days_left, 12);
   ck_assert(nodes_meet());
   ck_assert_str_eq(tls_peer(dialler.tls)->who.name, "renewed");
@@ -284,7 +296,7 @@ END_TEST
 START_TEST(what_is_no_handshake_is_refused_at_once) {
   begin(&server, TLS_FROM_CLIENT, NULL);
   hear(&server, "*", 1);
-  ck_assert_str_eq(server.why, "10.0.0.2 sent plain bytes to a port that wants TLS");
+  ck_assert_str_eq(server.why, "10.0.0.2 sent unencrypted data to a port that requires TLS");
   begin(&server, TLS_FROM_CLIENT, NULL);
   hear(&server, "\x16\x03\x01\x00\x20\x01\x01\x00\x00", 9);
   ck_says(server.why, "longer than 16 KiB");
@@ -292,7 +304,7 @@ START_TEST(what_is_no_handshake_is_refused_at_once) {
     begin(&dialler, TLS_TO_SERVER, NULL);
     hear(&dialler, NULL, 0);
     hear(&dialler, alert ? TLS_NOT_HERE : "-ERR no", TLS_NOT_HERE_BYTES);
-    ck_says(dialler.why, "10.0.0.1 does not speak TLS on this port");
+    ck_says(dialler.why, "10.0.0.1 does not use TLS on this port");
     ck_assert_int_eq(tls_failure(dialler.tls), TLS_PEER_IS_PLAIN);
   }
 }

@@ -1,4 +1,4 @@
-/* The same of the same one is said once in a while; all else at once. */
+/* A repeated message from the same source is logged only occasionally; every other message is logged at once. */
 #include "replication/util/log_dedup.h"
 #include "tests/support/check_main.h"
 
