@@ -186,7 +186,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK) {
     if (from > pos->lsn)
-      engine_log(e, DW_LOG_WARN, "dropped the unapplied log tail, LSN %llu to %llu: the primary's history differs",
+      engine_log(e, DW_LOG_WARN, "dropped the unapplied log tail, LSN %llu to %llu: the primary's log does not have it",
                  (unsigned long long)pos->lsn + 1, (unsigned long long)from);
     else
       engine_log(e, DW_LOG_INFO,

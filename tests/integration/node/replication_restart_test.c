@@ -533,9 +533,9 @@ START_TEST(a_follower_waits_for_a_primary_that_is_not_there_yet) {
 END_TEST
 
 START_TEST(a_name_that_does_not_resolve_is_tried_again_and_closing_does_not_hang) {
-  snprintf(f1->primary, sizeof f1->primary, "no-such-host.invalid:7000");
+  snprintf(f1->primary, sizeof f1->primary, "no..such..host:7000"); /* an empty label fails without a DNS query */
   node_open(f1);
-  await_log(f1, "no-such-host.invalid");
+  await_log(f1, "no..such..host");
   node_close(f1);
 }
 END_TEST
