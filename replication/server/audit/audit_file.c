@@ -34,7 +34,7 @@ int audit_file_open(const char *dir, uint64_t node_id, uint64_t keep_bytes, stru
   *f = (struct audit_file){.fd = -1, .node_id = node_id, .keep_bytes = keep_bytes, .chain = AUDIT_CHAIN_INIT};
   f->dir = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (f->dir < 0) {
-    const int rc = dw_fail_errno(errno, "cannot open %s", dir);
+    const int rc = dw_fail_errno(errno, "cannot open the directory %s for the audit log", dir);
     free(f);
     return rc;
   }

@@ -202,7 +202,7 @@ int audit_line_take(struct audit_chain *c, const char *line, size_t n) {
   struct parsed p;
   uint8_t sha[AUDIT_SHA_BYTES];
   if (n > AUDIT_LINE_BYTES) /* too long even for a torn line */
-    return dw_fail(DW_CORRUPT, "line %llu is too long for an audit log", number);
+    return dw_fail(DW_CORRUPT, "line %llu is damaged: it is longer than any valid audit log line", number);
   c->open_end = line[n - 1] != '\n';
   if (!parse(line, n - !c->open_end, &p)) {
     if (c->after_piece) return dw_fail(DW_CORRUPT, "lines %llu and %llu are damaged", number - 1, number);

@@ -42,7 +42,9 @@ bool audit_rate_limit_admit(struct audit_rate_limit *t, const struct audit_entry
   if (s) return false;
   t->others.kind = e->kind;
   snprintf(t->others.event, sizeof t->others.event, "%s", t->others_event);
-  snprintf(t->others.why, sizeof t->others.why, "more than %u distinct events in one minute; the last one came from %s",
+  snprintf(t->others.why, sizeof t->others.why,
+           "events were only counted, because more than %u distinct events occurred in one minute; the last one came "
+           "from %s",
            t->most, e->address[0] ? e->address : "this machine");
   return false;
 }

@@ -53,7 +53,8 @@ static void begins(struct checking *k, const struct audit_head *h) {
     found(k, "audit log files %llu to %llu are missing; use --from %llu to verify only the later files", (ull)k->due,
           (ull)h->file - 1, (ull)h->file);
   else if (h->file < k->due)
-    found(k, "%s says that it is file %llu, but file %llu was expected", k->name, (ull)h->file, (ull)k->due);
+    found(k, "%s is out of sequence: its header has audit log file number %llu, but %llu was expected", k->name,
+          (ull)h->file, (ull)k->due);
   else if (k->linked && memcmp(h->after, k->c->sha, sizeof h->after) != 0)
     found(k, "%s does not continue the hash chain of the previous file, which was truncated or changed", k->name);
   if (h->file > k->due) k->due = h->file;
@@ -140,7 +141,7 @@ int audit_check_dir(const char *path, struct audit_check *c) {
   uint64_t *older = NULL;
   size_t n = 0;
   const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (dir < 0) return dw_fail_errno(errno, "cannot open %s", path);
+  if (dir < 0) return dw_fail_errno(errno, "cannot open the directory %s to verify its audit log", path);
   (void)flock(dir, LOCK_SH); /* waits for a rotation in progress */
   const int last = openat(dir, AUDIT_NAME, O_RDONLY | O_CLOEXEC);
   int rc = last < 0 && errno != ENOENT ? dw_fail_errno(errno, "cannot open " AUDIT_NAME)

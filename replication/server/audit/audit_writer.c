@@ -231,7 +231,7 @@ void audit_writer_end(struct audit *audit) {
   pthread_cond_signal(&w->wake);
   while (!w->done && now_ns() < until_ns) env_cond_wait(env_posix(), &w->ended, &w->mu, until_ns);
   for (int k = 0; k < KINDS; k++) left += w->of[k].waiting;
-  if (left && w->file) say(w, DW_LOG_ERROR, "%u lines of the audit log were not written", left);
+  if (left && w->file) say(w, DW_LOG_ERROR, "stopping: %u queued lines could not be written to the audit log", left);
   const bool done = w->done;
   w->log = NULL;
   pthread_mutex_unlock(&w->mu);

@@ -73,8 +73,10 @@ static int refuse_value(const struct config_merge *m, const struct option *o, ui
     return dw_fail(DW_INVALID, "nothing was changed: this node was started in async mode, in which failover does not "
                                "protect acknowledged writes; to use another mode, restart all nodes with that mode");
   if (o == named("max-clients") && m->client_limit && v > m->client_limit)
-    return dw_fail(DW_INVALID, "nothing was changed: the open file limit (ulimit -n) allows at most %u clients",
-                   m->client_limit);
+    return dw_fail(
+        DW_INVALID,
+        "nothing was changed: max-clients is too high; the open file limit (ulimit -n) allows at most %u clients",
+        m->client_limit);
   return DW_OK;
 }
 

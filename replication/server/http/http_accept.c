@@ -435,7 +435,8 @@ int http_acceptor_open(const struct http_options *opt, MHD_AccessHandlerCallback
   d->soon.data = d;
   open_lobby(d);
   int rc = start_listening(d, port);
-  if (rc == DW_OK && !start_daemon(d, handler, arg)) rc = dw_fail(DW_IO, "cannot start the server on %s", opt->listen);
+  if (rc == DW_OK && !start_daemon(d, handler, arg))
+    rc = dw_fail(DW_IO, "cannot start the HTTP server on %s", opt->listen);
   if (rc == DW_OK) rc = thread_start(&d->thread, run, d, "dw-http");
   if (rc == DW_OK) {
     *out = d;

@@ -30,11 +30,10 @@ static bool new_files_belong_to(const char *dir, uid_t owner) {
 
 static int check(const char *dir, uid_t owner, const char *alternative) {
   if (geteuid() != 0 || owner == 0 || new_files_belong_to(dir, owner)) return DW_OK;
-  return dw_fail(
-      DW_INVALID,
-      "%s belongs to user %u, who could not use files that root writes there. Run this with sudo -u '#%u'%s. "
-      "Nothing was changed",
-      dir, owner, owner, alternative);
+  return dw_fail(DW_INVALID,
+                 "%s belongs to user %u, who would be unable to use files that root creates there. Run this command "
+                 "with sudo -u '#%u'%s. Nothing was changed",
+                 dir, owner, owner, alternative);
 }
 
 static bool stat_marker(const char *dir, const char *marker, struct stat *st) {

@@ -117,8 +117,8 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
     return rc;
   }
   if (was_open)
-    logger_line(l, DW_LOG_WARN, "%s was accessible to other users of this machine; their permissions have been removed",
-                path);
+    logger_line(l, DW_LOG_WARN,
+                "the log file %s was accessible to other users of this machine; their access has been removed", path);
   *out = l;
   return DW_OK;
 }

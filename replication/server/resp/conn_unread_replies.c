@@ -70,8 +70,8 @@ static void close_over_limit(struct conn *c) {
   const struct budget *all = &c->s->memory;
   server_log(c->s, DW_LOG_WARN,
              "RESP: closed the connection of %s: the client has not read %zu bytes of replies, and no more can be "
-             "buffered (limit for one connection: %zu bytes; all clients hold %zu of %zu). Send shorter pipelines, or "
-             "raise --client-memory",
+             "buffered (limit for one connection: %zu bytes; all clients together use %zu of %zu bytes). Send shorter "
+             "pipelines, or raise --client-memory",
              c->peer, unsent_bytes(c), connection_limit(c), (size_t)all->used, (size_t)all->limit);
   conn_drop(c);
 }

@@ -128,8 +128,8 @@ static void expel(struct preauth *l, struct unauthenticated *s, bool late) {
 static void crowd_out(struct preauth *l, struct unauthenticated *s) {
   const uint64_t so_far = ++l->expelled; /* logged at 1, 2, 4, 8... */
   if (!(so_far & (so_far - 1)))
-    say(l, "%u connections are not authenticated yet; closed %llu such connections so far to admit new ones", l->count,
-        (unsigned long long)so_far);
+    say(l, "too many connections (%u) are not authenticated yet; closed %llu such connections so far to admit new ones",
+        l->count, (unsigned long long)so_far);
   expel(l, s, false);
 }
 

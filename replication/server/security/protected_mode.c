@@ -55,8 +55,10 @@ bool protected_mode_needs_login(const struct protected_mode *c) {
 
 static int refuse_if(const struct protected_mode *c, bool protected_mode) {
   if (!protected_mode || !protected_mode_exposed(c)) return DW_OK;
-  return dw_fail(DW_INVALID, "the cluster is in protected mode, so %s %s requires --tls-dir or --insecure", c->option,
-                 c->address);
+  return dw_fail(DW_INVALID,
+                 "the cluster is in protected mode (local connections only without TLS), so %s %s requires --tls-dir "
+                 "or --insecure",
+                 c->option, c->address);
 }
 
 /* Users protect the client ports, but not the replication port. */
@@ -102,7 +104,8 @@ void protected_mode_warning(const struct protected_mode *c, bool log_in_required
   if (nodes && clients)
     text = "anyone who can reach this node can read and write all data: neither TLS nor a login is required";
   else if (nodes)
-    text = "anyone who can reach --listen can copy all data and fence the primary: TLS is not required";
+    text = "anyone who can reach --listen can copy all data and make the primary stop accepting writes: TLS is not "
+           "required";
   else if (clients)
     text = "anyone who can reach --resp or --http has access: no login is required";
   else if (c->clients && plain)

@@ -82,8 +82,8 @@ static const struct problem {
      "Run 'dabbawal certs node NAME HOST --renew' on the machine that has the CA, and copy the files to the node's "
      "--tls-dir. No restart is needed"},
     {"archive-gap", FINDING_CRITICAL, "reports a gap in the archive, so the newest commits cannot be restored from it",
-     "Keep the archive reachable, and a new base backup will be made automatically. 'dabbawal backups URL' shows what "
-     "is missing"},
+     "Keep the archive reachable, and a new base backup (a full copy of the data) will be made automatically. "
+     "'dabbawal backups URL' shows what is missing"},
     {"archive-behind", FINDING_WARNING, "is behind with archiving its commits",
      "Make sure that the archive is reachable and has free space, before the node has to delete log that is not yet "
      "archived"},
@@ -91,7 +91,8 @@ static const struct problem {
      "Check the bucket's lifecycle rules and who may delete. 'dabbawal backups URL' shows what can still be restored. "
      "Then delete the object CLUSTER.loss from the archive to acknowledge the loss"},
     {"archive-maintenance", FINDING_WARNING, "cannot check or maintain the archive",
-     "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects there"},
+     "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects in the "
+     "archive"},
 };
 
 static const struct problem *problem_called(const char *name) {
@@ -326,7 +327,8 @@ static void look_at_disk(const struct look *l) {
       f->advice,
       "Enlarge the disk, remove unrelated files, or delete keys. The node rejects writes when the disk is full");
   if (*field_text(field_object(l->status, "delay"), "hold"))
-    sentences_add(f->advice, "The node's log keeps growing until its stop point is released");
+    sentences_add(f->advice,
+                  "The node's log keeps growing until you release its stop point with 'dabbawal hold NODE --release'");
 }
 
 static void look_at_limit(const struct look *l, const char *object, const char *used, const char *name,
@@ -334,8 +336,9 @@ static void look_at_limit(const struct look *l, const char *object, const char *
   const cJSON *o = field_object(l->status, object);
   const double has = field_number(o, used), limit = field_number(o, "limit");
   if (limit <= 0 || has < limit * NEAR_LIMIT_PART) return;
-  struct finding *f = findings_add(l->all, name, FINDING_WARNING, l->id, "Node %s has %.0f of at most %.0f %s", l->name,
-                                   has, limit, things);
+  struct finding *f =
+      findings_add(l->all, name, FINDING_WARNING, l->id, "Node %s is close to a limit: it has %.0f of at most %.0f %s",
+                   l->name, has, limit, things);
   sentences_add(f->advice, "%s", advice);
 }
 
@@ -374,7 +377,7 @@ static void look_at_data(const struct look *l) {
   struct finding *f;
   if (field_number(s, "diverged_files") > 0) {
     f = findings_add(l->all, "diverged", FINDING_WARNING, l->id,
-                     "Node %s has saved commits that the current primary does not have (%.0f in total)", l->name,
+                     "Node %s has set aside commits that the current primary does not have (%.0f in total)", l->name,
                      field_number(s, "diverged_commits"));
     sentences_add(f->advice, "Clients may have received OK for some of them. Review the commits, reapply those that "
                              "you need with 'dabbawal diverged replay', then delete the files");
@@ -392,8 +395,10 @@ static void look_at_data(const struct look *l) {
                   "Compaction is not keeping up with writes. If this persists, the node needs a faster disk");
   }
   if (*hold) {
-    f = findings_add(l->all, "held", FINDING_WARNING, l->id,
-                     "Node %s applies no commits beyond its stop point at %s, so its log keeps growing", l->name, hold);
+    f = findings_add(
+        l->all, "held", FINDING_WARNING, l->id,
+        "Node %s is a delayed follower that applies no commits beyond its stop point at %s, so its log keeps growing",
+        l->name, hold);
     sentences_add(f->advice, "When you no longer need the node's old data, run 'dabbawal hold %s --release'",
                   or_else(l->hints.self, "HOST:PORT"));
   }

@@ -66,7 +66,7 @@ uint64_t input_read_bytes(const struct input *in) {
 static int read_file(struct input *in) {
   if (in->at == in->len) in->at = in->len = 0;
   ssize_t n = read(in->fd, in->raw + in->len, CHUNK_BYTES - in->len);
-  if (n < 0) return errno == EINTR || errno == EAGAIN ? DW_OK : dw_fail_errno(errno, "read");
+  if (n < 0) return errno == EINTR || errno == EAGAIN ? DW_OK : dw_fail_errno(errno, "cannot read the input");
   in->len += (size_t)n;
   in->read_bytes += (uint64_t)n;
   in->file_end = n == 0;

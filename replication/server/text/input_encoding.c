@@ -52,7 +52,7 @@ static int open_converter(struct decoder *d) {
   if ((intptr_t)converter == -1)
     return errno == EINVAL
                ? dw_fail(DW_UNSUPPORTED, "this system's iconv cannot convert UTF-16; save the file as UTF-8")
-               : dw_fail_errno(errno, "iconv_open");
+               : dw_fail_errno(errno, "cannot convert the file from UTF-16 (iconv_open)");
   d->converter = converter;
   return DW_OK;
 }

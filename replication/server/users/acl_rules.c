@@ -168,7 +168,8 @@ static int change_permissions(struct user_record *u, bool adds, struct word w, c
     while (category_at(i, &rights) && !(w.n && w.p[0] == '@' && is(behind(w, 1), category_at(i, NULL)))) i++;
     if (!category_at(i, NULL)) return command_rule_add(u, commands, adds, w.p, w.n);
     if (!adds && rights == PERM_MONITOR && u->rights & PERM_ADMIN)
-      return dw_fail(DW_INVALID, "@admin includes @monitor: remove @admin first");
+      return dw_fail(DW_INVALID,
+                     "Cannot remove @monitor while the user has @admin, which includes it: remove @admin first");
     const int rc = command_rules_follow_permission(u, commands, adds, category_at(i, NULL));
     if (rc) return rc;
   }

@@ -92,7 +92,9 @@ static int rewrite(struct user_record *u, const struct acl_catalog *all, const s
     if (!(added && overrides(all, added, &r)) && !(dropped_category && names_category(&r, dropped_category)))
       (void)append(&list, all, &r); /* these rules fitted before */
   if (added && !append(&list, all, added))
-    return dw_fail(DW_INVALID, "A user's command rules are limited to %u bytes: use -@dangerous, or remove a category",
+    return dw_fail(DW_INVALID,
+                   "A user's command rules would exceed the limit of %u bytes: deny whole categories (such as "
+                   "-@dangerous) instead of single commands",
                    COMMAND_RULES_BYTES);
   memcpy(u->command_rules, list.text, sizeof list.text);
   u->command_rules_n = list.n;
@@ -111,7 +113,9 @@ static int check_rule(const struct user_record *u, const struct acl_catalog *all
   }
   if (!known) return dw_fail(DW_INVALID, UNKNOWN_ACL_NAME);
   if (r->allows && !has_effect)
-    return dw_fail(DW_INVALID, "This rule can only undo a denial. Grant the command's category first (see ACL CAT)");
+    return dw_fail(
+        DW_INVALID,
+        "A +command rule can only allow a command that was denied. Grant the command's category first (see ACL CAT)");
   return DW_OK;
 }
 

@@ -33,7 +33,7 @@ const char *dial_advice(const struct dial *d, const char *refusal) {
   if (strstr(refusal, "this port wants TLS"))
     return " (to use TLS, give the node's CA certificate with --tls-dir or --tls-ca)";
   if (d->access.password || !(strncmp(refusal, "NOAUTH", 6) == 0 || strncmp(refusal, "401", 3) == 0)) return "";
-  return " (log in: --user and a password, or --tls-dir with a user's certificate)";
+  return " (log in: --user NAME with a password, or --tls-dir DIR with a user's certificate)";
 }
 
 /* ---- bytes ----------------------------------------------------------------------------------------- */
@@ -41,7 +41,7 @@ const char *dial_advice(const struct dial *d, const char *refusal) {
 static int send_raw(struct dial *d, const void *p, size_t n, size_t *sent) {
   const ssize_t put = n ? send(d->fd, p, n, MSG_NOSIGNAL) : 0;
   *sent = put > 0 ? (size_t)put : 0;
-  return put >= 0 || errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "send to %s", d->address);
+  return put >= 0 || errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot send to %s", d->address);
 }
 
 int dial_send(struct dial *d, const void *p, size_t n, size_t *taken) {
@@ -58,7 +58,8 @@ int dial_send(struct dial *d, const void *p, size_t n, size_t *taken) {
 int dial_receive(struct dial *d, struct buf *into) {
   uint8_t bytes[READ_BYTES];
   const ssize_t n = recv(d->fd, bytes, sizeof bytes, 0);
-  if (n < 0) return errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "receive from %s", d->address);
+  if (n < 0)
+    return errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot receive from %s", d->address);
   if (n == 0) return dw_fail(DW_CLOSED, "%s closed the connection", d->address);
   return d->tls ? tls_input(d->tls, bytes, (size_t)n, into, &d->wire) : buf_append(into, bytes, (size_t)n);
 }
@@ -68,7 +69,7 @@ static int move(struct dial *d, const void *bytes, size_t n, size_t *taken, stru
   struct pollfd p = {.fd = d->fd, .events = (short)(POLLIN | (n || d->wire.len ? POLLOUT : 0))};
   const int ready = poll(&p, 1, (int)timeout_ms);
   *taken = 0;
-  if (ready < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "poll");
+  if (ready < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot wait for the server (poll)");
   if (ready == 0) return dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", d->address, timeout_ms / 1000.0);
   int rc = p.revents & ~POLLOUT ? dial_receive(d, into) : DW_OK;
   return rc == DW_OK && p.revents & POLLOUT ? dial_send(d, bytes, n, taken) : rc;
@@ -91,7 +92,7 @@ static uint64_t mono_ms(void) {
 static int connect_plain(struct dial *d, unsigned timeout_ms) {
   int rc = net_connect(d->address, timeout_ms, &d->fd);
   if (rc == DW_OK && fcntl(d->fd, F_SETFL, fcntl(d->fd, F_GETFL) | O_NONBLOCK) < 0)
-    rc = dw_fail_errno(errno, "connect to %s", d->address);
+    rc = dw_fail_errno(errno, "cannot connect to %s", d->address);
   return rc;
 }
 

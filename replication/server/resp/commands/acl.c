@@ -187,12 +187,13 @@ static void record_change(const struct user_change_work *k) {
   const bool may_be_applied = told->len && (k->rc == DW_OK || k->change.lsn);
   snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_be_applied ? " " : "",
            may_be_applied ? (int)told->len : 0, may_be_applied ? (const char *)told->data : "");
-  auth_audit(k->w.c, (struct audit_event){.event = may_be_applied ? "user" : "command",
-                                          .user = *k->by ? k->by : NULL,
-                                          .what = what,
-                                          .why = !k->rc           ? NULL
-                                                 : may_be_applied ? "it is in doubt"
-                                                                  : "it has failed"});
+  auth_audit(k->w.c, (struct audit_event){
+                         .event = may_be_applied ? "user" : "command",
+                         .user = *k->by ? k->by : NULL,
+                         .what = what,
+                         .why = !k->rc           ? NULL
+                                : may_be_applied ? "the change to the users is in doubt: it may or may not be committed"
+                                                 : "the change to the users failed"});
 }
 
 static void user_change_after(struct work *w) {

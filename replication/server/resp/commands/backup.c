@@ -114,7 +114,7 @@ static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
            piece >= BASE_MAX_CHUNKS)
     conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
   else if (!c->backup)
-    conn_error(c, "ERR DW.BACKUP READ needs a checkpoint, and this connection has none; send DW.BACKUP BEGIN first");
+    conn_error(c, "ERR DW.BACKUP READ failed: no backup is in progress on this connection; send DW.BACKUP BEGIN first");
   else
     return start(c, STEP_READ, (uint32_t)piece);
   return HANDLED;

@@ -86,8 +86,8 @@ void tokens_job_answered(struct conn *c, const struct write_token *token, const 
   if (t->retries.len < RETRIES_MAX * sizeof r && buf_append(&t->retries, &r, sizeof r) == DW_OK) return;
   /* Without the entry, the script would be sent again and run without its token. */
   server_log(c->s, DW_LOG_WARN,
-             "RESP: closed the connection from %s: cannot keep more idempotency tokens for scripts that failed with "
-             "NOSCRIPT and were not sent again",
+             "RESP: closed the connection from %s: too many of its scripts failed with NOSCRIPT and were not sent "
+             "again, so the server cannot keep their idempotency tokens for a retry",
              c->peer);
   conn_drop(c);
 }

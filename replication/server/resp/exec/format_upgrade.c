@@ -52,8 +52,9 @@ enum handled format_upgrade_await(struct conn *c) {
     return HANDLE_LATER;
   }
   if (comes)
-    rc = dw_fail(DW_TIMEOUT,
-                 "it needs data format 2, and the cluster's upgrade to that format is not committed yet. Try again");
+    rc = dw_fail(
+        DW_TIMEOUT,
+        "the command needs data format 2, and the cluster's upgrade to that format is not committed yet. Try again");
   reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   return HANDLED;
 }

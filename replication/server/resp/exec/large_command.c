@@ -86,7 +86,8 @@ static int verify(void *arg, struct write_view *v, dw_batch *out) {
   struct large_command *k = arg;
   int rc = job_watched(k->job, v);
   if (rc == DW_OK && deadline_passed(k->holds_ms, write_view_now_ms(v)))
-    rc = dw_fail(DW_CONFLICT, "nothing was done: a key expired after the command had read it");
+    rc = dw_fail(DW_CONFLICT,
+                 "nothing was done: a key that the command had read expired before the command could commit");
   for (size_t at = 0; rc == DW_OK && at < k->seen.len;) {
     const uint32_t n = get_u32(k->seen.data + at);
     rc = write_view_check_unchanged(v, k->seen.data[at + 4], k->seen.data + at + 5, n, &k->at);

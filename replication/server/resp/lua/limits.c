@@ -104,7 +104,8 @@ size_t limits_require_memory(size_t needed) {
   const struct vm *vm = running;
   const size_t taken = vm->used + vm->task->outside;
   if (taken > vm->most || needed > vm->most - taken)
-    limits_stop(dw_fail(DW_INVALID, "nothing was done: the script needs more than %zu bytes (--script-memory)",
+    limits_stop(dw_fail(DW_INVALID,
+                        "nothing was done: the script needs more than its memory limit of %zu bytes (--script-memory)",
                         vm->task->memory));
   return vm->most - taken;
 }
@@ -124,8 +125,9 @@ void *bounded_realloc(void *p, size_t n) {
   limits_check();
   if (n > had) limits_require_memory(n - had);
   if (n > BLOCK_MAX_BYTES)
-    limits_stop(dw_fail(DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes",
-                        BLOCK_MAX_BYTES));
+    limits_stop(dw_fail(
+        DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes, the size limit",
+        BLOCK_MAX_BYTES));
   if (old) LIST_REMOVE(old, link);
   struct vm_block *b = realloc(old, sizeof *b + n);
   if (!b) {

@@ -167,14 +167,14 @@ static enum resp_result parse_args(struct resp_parser *p, const uint8_t *data, s
         return RESP_ERROR;
       }
       if (p->bulk > RESP_MAX_BULK) {
-        snprintf(p->error, sizeof p->error, "argument of %lld bytes: values have at most %u bytes (64 MiB)",
+        snprintf(p->error, sizeof p->error, "argument too long: %lld bytes exceeds the limit of %u bytes (64 MiB)",
                  (long long)p->bulk, RESP_MAX_BULK);
         return too_much(p, error);
       }
     }
     if (n - p->pos < (size_t)p->bulk + 2) {
       if (n <= RESP_MAX_COMMAND) return RESP_MORE;
-      snprintf(p->error, sizeof p->error, "command of more than %u bytes (160 MiB), which is the limit",
+      snprintf(p->error, sizeof p->error, "command too long: it exceeds the limit of %u bytes (160 MiB)",
                RESP_MAX_COMMAND);
       return too_much(p, error);
     }
@@ -210,8 +210,9 @@ enum resp_result resp_parse(struct resp_parser *p, const uint8_t *data, size_t n
       return RESP_ERROR;
     }
     if (p->expect > (int64_t)RESP_MAX_ARGS) {
-      snprintf(p->error, sizeof p->error, "command of %lld arguments: the limit is %u, its name included",
-               (long long)p->expect, RESP_MAX_ARGS);
+      snprintf(p->error, sizeof p->error,
+               "too many arguments: %lld exceeds the limit of %u, including the command name", (long long)p->expect,
+               RESP_MAX_ARGS);
       return too_much(p, error);
     }
     if (p->expect < 0) p->expect = 0;

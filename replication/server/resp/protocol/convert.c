@@ -53,7 +53,7 @@ int resp_convert(struct buf *reply, enum resp_proto to) {
   int rc = DW_OK;
   for (size_t at = 0; rc == DW_OK && at < reply->len; at += e.bytes) {
     if (!parse(reply->data + at, reply->len - at, &e)) {
-      rc = dw_fail(DW_CORRUPT, "a stored reply is not valid RESP at byte %zu", at);
+      rc = dw_fail(DW_CORRUPT, "the reply saved for this idempotency token is corrupt (invalid RESP at byte %zu)", at);
     } else if (differs(&e, to)) {
       if (at > copied) rc = resp_raw(&out, reply->data + copied, at - copied);
       if (rc == DW_OK) rc = rewrite(&out, &e, to);

@@ -41,7 +41,7 @@ static int strange(const uint8_t *p, size_t n) {
   char shown[41];
   snprintf(shown, sizeof shown, "%.*s", (int)(n < 40 ? n : 40), (const char *)p);
   text_printable(shown);
-  return dw_fail(DW_CORRUPT, "not a RESP reply: '%s'", shown);
+  return dw_fail(DW_CORRUPT, "the server sent data that is not a RESP reply: '%s'", shown);
 }
 
 static bool length(const uint8_t *p, size_t n, int64_t *v) {

@@ -111,11 +111,11 @@ static void slow_disconnect(struct conn *c) {
 
 static void check_permissions(struct conn *c) {
   if (!c->pubsub.subscriber || auth_permits_subscriptions(c)) return;
-  auth_audit(
-      c, (struct audit_event){.kind = AUDIT_REFUSAL,
-                              .event = "refused",
-                              .what = "subscribe",
-                              .why = "disconnected a subscriber whose user is no longer allowed its subscriptions"});
+  auth_audit(c, (struct audit_event){
+                    .kind = AUDIT_REFUSAL,
+                    .event = "refused",
+                    .what = "subscribe",
+                    .why = "disconnected a Pub/Sub subscriber because its user lost access to a subscribed channel"});
   conn_drop(c);
 }
 
@@ -194,8 +194,8 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
   }
   if (dropped)
     server_log(l->s, DW_LOG_WARN,
-               "RESP: disconnected %u subscribers because this node cannot follow a primary and would miss its "
-               "messages. 'dabbawal status' shows the cause",
+               "RESP: disconnected %u subscribers because this node cannot follow a primary, so they would miss "
+               "Pub/Sub messages published on the primary. 'dabbawal status' shows the cause",
                dropped);
 }
 
