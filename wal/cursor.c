@@ -334,7 +334,8 @@ int wal_boundary_at_most(struct wal *w, uint64_t epoch, dw_lsn lsn, struct wal_p
   pthread_mutex_unlock(&w->mu);
   if (start.lsn > lsn || start.epoch > epoch) {
     rc = dw_fail(DW_NOT_FOUND,
-                 "the WAL no longer contains a position in epoch %llu or earlier that is at or before LSN %llu",
+                 "cannot find a log position in epoch %llu or earlier at or before LSN %llu: the WAL now starts after "
+                 "that point",
                  (unsigned long long)epoch, (unsigned long long)lsn);
   } else {
     *out = start;

@@ -155,7 +155,7 @@ bool wal_damage_describe(const struct wal_damage *d, uint64_t i, char *out, size
     out += n, cap -= (size_t)n;
   }
   if (h->last == h->from.lsn)
-    snprintf(out, cap, "damaged after LSN %llu: no commit is missing, but a sync marker or an epoch record is",
+    snprintf(out, cap, "damaged after LSN %llu: no commit is missing, only a sync marker or an epoch record",
              (ull)h->from.lsn);
   else if (h->last == h->from.lsn + 1)
     snprintf(out, cap, "LSN %llu is damaged", (ull)h->last);

@@ -128,7 +128,7 @@ static int block_header_bounds(const struct block_header *h) {
     return dw_fail(DW_CORRUPT, "corrupt WAL block header: invalid payload size (%u bytes stored, %u uncompressed)",
                    h->stored_bytes, h->raw_bytes);
   if ((seal != 0) != (h->key_id != 0))
-    return dw_fail(DW_CORRUPT, "corrupt WAL block header: the encryption flag and the key id must be set together");
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: only one of the encryption flag and the key id is set");
   if (h->codec == BLOCK_RAW && h->stored_bytes != h->raw_bytes + seal)
     return dw_fail(DW_CORRUPT,
                    "corrupt WAL block header: the block is not compressed, but its stored size is %u bytes and its "

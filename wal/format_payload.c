@@ -82,7 +82,7 @@ int ext_next_added(const struct wal_ext *x, size_t *off, struct wal_added *a) {
   if (at == x->n) return DW_NOT_FOUND;
   for (int i = 0; i < 3; i++) {
     const size_t used = varint32_get(x->val + at, x->n - at, &part[i]);
-    if (!used) return bad("bad record of an increment", at);
+    if (!used) return bad("bad record of a counter increment", at);
     at += used;
   }
   const uint64_t folded = (uint64_t)part[2] << 32 | part[1];

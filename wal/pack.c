@@ -191,7 +191,8 @@ static int inflate(struct wal_unpacker *u, const void *pack, size_t bytes, uint3
   }
   if (in.pos != bytes || o.pos != plain)
     return dw_fail(DW_CORRUPT,
-                   "corrupt compressed batch of WAL blocks: %zu of its %zu bytes decompress to %zu bytes; expected %u",
+                   "corrupt compressed batch of WAL blocks: %zu of its %zu bytes decompress to %zu bytes, but the "
+                   "whole batch should give exactly %u",
                    in.pos, bytes, o.pos, plain);
   u->plain.len = plain;
   return DW_OK;

@@ -329,8 +329,7 @@ int wal_truncate(struct wal *w, const struct wal_pos *pos) {
   rc = wal_cursor_open(w, pos, &c);
   if (rc)
     return rc == DW_DIVERGED
-               ? dw_fail_prefix(DW_NOT_FOUND,
-                                "cannot truncate the WAL: the position is not a block boundary in this log")
+               ? dw_fail_prefix(DW_NOT_FOUND, "cannot truncate the WAL: it does not contain the requested position")
                : rc;
   struct segment *s;
   uint64_t off, epoch = wal_cursor_pos(c).epoch;

@@ -298,10 +298,10 @@ int wal_append_sealed(struct wal *w, struct wal_block **blocks, size_t n) {
                      (unsigned long long)h->first_lsn, (unsigned long long)h->epoch, (unsigned long long)pos.lsn,
                      (unsigned long long)pos.epoch);
     if (!block_chain_ok(blocks[i]->bytes, &pos.chain))
-      return dw_fail(
-          DW_DIVERGED,
-          "cannot append the block with LSN %llu: its chain hash does not continue the log, which ends at LSN %llu",
-          (unsigned long long)h->first_lsn, (unsigned long long)pos.lsn);
+      return dw_fail(DW_DIVERGED,
+                     "cannot append the block with LSN %llu: it is from a diverged history; its chain hash does not "
+                     "continue the log, which ends at LSN %llu",
+                     (unsigned long long)h->first_lsn, (unsigned long long)pos.lsn);
     pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};
   }
   return append_blocks(w, blocks, n);
@@ -367,7 +367,9 @@ int wal_close(struct wal *w) {
   int rc = wal_sync(w, NULL);
   if (rc == DW_OK) rc = wal_write_mark(w); /* a log that was closed has no ambiguous end */
   if (rc == DW_NO_SPACE) { /* Every commit is synced. Without the marker, the next open recovers as after a crash. */
-    wal_say(w, LOG_LEVEL_WARN, "the log is complete, but the disk has no space for its closing marker: %s",
+    wal_say(w, LOG_LEVEL_WARN,
+            "the log is complete, but the disk has no space for its closing marker, so the next open runs crash "
+            "recovery: %s",
             dw_error_keep().text);
     rc = DW_OK;
   }

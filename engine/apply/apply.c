@@ -219,8 +219,8 @@ int apply_to_new_store(dw_engine *e, struct store *to, struct wal_pos *at, const
   }
   if (rc == DW_OK && !hash128_eq(&at->chain, &end->chain))
     rc = dw_fail(DW_CORRUPT,
-                 "replaying the log into the reopened store ended at LSN %llu, which does not match the applied "
-                 "position, LSN %llu",
+                 "replaying the log into the reopened store ended at LSN %llu and did not restore the position that "
+                 "was applied before the reopen, LSN %llu",
                  (unsigned long long)at->lsn, (unsigned long long)end->lsn);
   const struct dw_message why = dw_error_keep();
   wal_cursor_close(c);

@@ -114,8 +114,8 @@ static int batch_add(struct apply_batch *b, struct wal_block *block, dw_lsn last
   rc = decompress_last(b, &raw, &n);
   if (rc == DW_OK) rc = block->h.kind == BLOCK_EPOCH ? add_epoch(b, raw, n) : add_commits(b, block, raw, n, last);
   if (rc)
-    return dw_fail_prefix(rc, "block of LSN %llu (%u commits)", (unsigned long long)block->h.first_lsn,
-                          block->h.commit_count);
+    return dw_fail_prefix(rc, "cannot apply the log block of LSN %llu (%u commits)",
+                          (unsigned long long)block->h.first_lsn, block->h.commit_count);
   if (block->h.kind == BLOCK_COMMITS) acks_required_add(&b->asked, &block->h.need);
   b->raw_bytes += n;
   if (block->h.wall_ns > b->time) b->time = block->h.wall_ns;
@@ -189,8 +189,10 @@ int apply_batch_collect(struct wal *w, struct wal_cursor **c, struct apply_batch
     /* The cursor has verified this, but a skipped block would lose data, so check again. */
     const struct wal_pos *at = b->n ? &b->end : from;
     if (block->h.first_lsn != at->lsn + 1 || !block_chain_ok(block->bytes, &at->chain)) {
-      rc = dw_fail(DW_CORRUPT, "the block of LSN %llu does not follow the last applied position, LSN %llu",
-                   (unsigned long long)block->h.first_lsn, (unsigned long long)at->lsn);
+      rc = dw_fail(
+          DW_CORRUPT,
+          "the log has a gap or is damaged: the block of LSN %llu does not follow the last applied position, LSN %llu",
+          (unsigned long long)block->h.first_lsn, (unsigned long long)at->lsn);
       wal_block_unref(block);
       return rc;
     }

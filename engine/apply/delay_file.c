@@ -77,7 +77,9 @@ static int see_part(void *arg, const char *val, size_t n) {
   if (n == DELAY_PART_BYTES) *part = (struct delay_part){get_u64(p), get_u64(p + 8), wal_pos_get(p + 16)};
   return part->lsn && part->lsn < part->end.lsn
              ? DW_OK
-             : dw_fail(DW_CORRUPT, "the store's record of a block that was partly applied for a hold is invalid");
+             : dw_fail(
+                   DW_CORRUPT,
+                   "the store's record of a log block that this delayed follower partly applied for a hold is invalid");
 }
 
 static int looked(int rc, dw_lsn marker, struct delay_part *part) {

@@ -18,7 +18,7 @@ int batch_check_key(const void *key, size_t klen) {
 int batch_check_value(const void *val, size_t vlen) {
   if (vlen && !val) return dw_fail(DW_INVALID, "the value has a length of %zu bytes, but is NULL", vlen);
   if (vlen > DW_MAX_VALUE_BYTES)
-    return dw_fail(DW_INVALID, "value of %zu bytes: values are 0 to %u bytes", vlen, DW_MAX_VALUE_BYTES);
+    return dw_fail(DW_INVALID, "value of %zu bytes is too large: values are 0 to %u bytes", vlen, DW_MAX_VALUE_BYTES);
   return DW_OK;
 }
 

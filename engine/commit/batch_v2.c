@@ -76,7 +76,7 @@ int batch_extend(dw_batch *b, uint8_t type, const void *val, size_t n) {
     return dw_fail(DW_INVALID, "the metadata of a commit would exceed the limit of %u bytes", WAL_MAX_EXTENSION_BYTES);
   while (b->ext_bytes && commit_next_ext(&old, &next, &x) == DW_OK && x.type <= (type & ~EXT_MUST)) {
     if (x.type == (type & ~EXT_MUST))
-      return dw_fail(DW_INVALID, "the commit already has a metadata item of type %u", x.type);
+      return dw_fail(DW_INVALID, "cannot add a second metadata item of type %u to a commit", x.type);
     at = next;
   }
   uint8_t head[6] = {type};

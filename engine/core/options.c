@@ -51,7 +51,7 @@ void(dw_options_init)(dw_options *o) {
 
 int options_whole(dw_options *whole, const dw_options *given, size_t size) {
   if (size < FIRST_BYTES)
-    return dw_fail(DW_INVALID, "the size given for dw_options is %zu bytes, but must be at least %zu", size,
+    return dw_fail(DW_INVALID, "the struct size passed for dw_options is %zu bytes, but must be at least %zu", size,
                    FIRST_BYTES);
   defaults(whole);
   for (size_t i = sizeof *whole; i < size; i++)

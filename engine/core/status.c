@@ -202,7 +202,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   CANCEL_GUARD;
   if (!e || !s) return dw_fail_null("dw_status_get", e ? "the status" : "the engine");
   if (size < FIRST_BYTES)
-    return dw_fail(DW_INVALID, "the size given for dw_status is %zu bytes, but must be at least %zu", size,
+    return dw_fail(DW_INVALID, "the struct size passed for dw_status is %zu bytes, but must be at least %zu", size,
                    FIRST_BYTES);
   int rc = engine_ours(e);
   if (rc) return rc;

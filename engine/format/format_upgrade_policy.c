@@ -78,6 +78,7 @@ const char *upgrade_describe_blockers(const struct upgrade_decision *v, char out
     snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which supports only formats up to %u%s",
              (unsigned long long)who->node_id, at, who->reads, more);
   else if (v->unsure)
-    snprintf(out, UPGRADE_TEXT_BYTES, "possible unknown followers from before this node kept a list of its followers");
+    snprintf(out, UPGRADE_TEXT_BYTES,
+             "possible unknown followers that last connected before this node kept a list of its followers");
   return out;
 }

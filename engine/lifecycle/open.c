@@ -194,8 +194,8 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (rc == DW_OK && !new) rc = copy_detect_open(e);
   if (rc) return rc;
   if (e->opt.node_id && e->opt.node_id != e->node.node_id)
-    return dw_fail(DW_INVALID, "%s belongs to node id %llu, not %llu", e->dir, (unsigned long long)e->node.node_id,
-                   (unsigned long long)e->opt.node_id);
+    return dw_fail(DW_INVALID, "%s belongs to node id %llu, not %llu as configured", e->dir,
+                   (unsigned long long)e->node.node_id, (unsigned long long)e->opt.node_id);
   if (is_primary(e) && hash128_zero(&e->node.cluster_id)) {
     save = true;
     rc = e->env->ops->random(e->env, e->node.cluster_id.b, 16);

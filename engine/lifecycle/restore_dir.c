@@ -321,8 +321,8 @@ static int apply_rest(struct restore_dir *r, dw_engine *e) {
   if (rc == DW_OK) rc = ref->store->ops->marker(ref->store, true, &r->stored);
   store_ref_put(ref);
   if (rc == DW_OK && r->stored.lsn != r->last_lsn)
-    rc = dw_fail(DW_IO, "the store %s is at LSN %llu, although LSN %llu was applied to it", r->store,
-                 (ull)r->stored.lsn, (ull)r->last_lsn);
+    rc = dw_fail(DW_IO, "the restored store %s is at LSN %llu, although the log was applied to it up to LSN %llu",
+                 r->store, (ull)r->stored.lsn, (ull)r->last_lsn);
   return rc;
 }
 
@@ -363,7 +363,9 @@ int restore_dir_append_part(struct restore_dir *r, const struct wal_block *whole
   if (rc == DW_OK) rc = wal_block_raw(whole, &scratch, &raw, &n);
   for (uint32_t i = 0; rc == DW_OK && i < commits; i++) rc = payload_next_commit(raw, n, &end, &commit);
   if (rc == DW_NOT_FOUND)
-    rc = dw_fail(DW_CORRUPT, "the block of LSN %llu has fewer commits than expected", (ull)like.first_lsn);
+    rc = dw_fail(DW_CORRUPT,
+                 "cannot restore: the archived log block of LSN %llu is corrupt: it has fewer commits than expected",
+                 (ull)like.first_lsn);
   if (rc == DW_OK) rc = wal_block_create(&like, raw, end, 0, &part);
   if (rc == DW_OK) rc = wal_append(r->wal, &part, 1, like.epoch, r->last_lsn);
   r->last_lsn += commits;

@@ -76,7 +76,7 @@ int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(
   pthread_mutex_lock(&e->mu);
   if (e->log_users.installing || !e->wal) {
     pthread_mutex_unlock(&e->mu);
-    return dw_fail(DW_STALE, "cannot read the log while the node replaces its log or store; try again");
+    return dw_fail(DW_STALE, "cannot read the log for archiving while the node replaces its log or store; try again");
   }
   e->log_users.syncers++;
   struct wal *wal = e->wal;
@@ -86,7 +86,7 @@ int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(
   int rc = read_blocks(wal, commit_lsn, &end, take, arg);
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK && end.lsn > from->lsn && !still_committed(e, &end))
-    rc = dw_fail(DW_STALE, "during the read, the log was truncated before LSN %" PRIu64, end.lsn);
+    rc = dw_fail(DW_STALE, "while the log was being read for archiving, it was truncated before LSN %" PRIu64, end.lsn);
   e->log_users.syncers--;
   pipeline_moved(e);
   pthread_mutex_unlock(&e->mu);

@@ -204,7 +204,7 @@ static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node,
   } else if (rc) {
     char why[300];
     dw_error_copy(why, sizeof why);
-    engine_log(e, DW_LOG_WARN, "the scrub cannot read a log segment: %s", why);
+    engine_log(e, DW_LOG_WARN, "the scrub (background check for damage) cannot read a log segment: %s", why);
     say_result(e, "cannot read a log segment: %s", why);
   }
 }

@@ -56,8 +56,8 @@ static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness)
                    "this primary does not currently hold its lease, so it cannot guarantee an up-to-date read");
   if (goal->settled)
     return dw_fail(DW_STALE,
-                   "cannot serve a settled read: writes up to LSN %llu are still in doubt, and this node has applied "
-                   "up to LSN %llu",
+                   "cannot serve a settled read (one that waits for in-doubt writes): writes up to LSN %llu are still "
+                   "in doubt, and this node has applied up to LSN %llu",
                    (unsigned long long)goal->lsn, (unsigned long long)e->applied.lsn);
   return dw_fail(DW_STALE, "applied_lsn=%llu wanted_lsn=%llu%s", (unsigned long long)shown_lsn(e),
                  (unsigned long long)goal->lsn,

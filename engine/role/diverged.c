@@ -135,7 +135,7 @@ static int check_end(const struct diverged_file *f) {
   const struct wal_pos *end = &f->h.end;
   if (f->blocks == f->h.blocks && f->commits == f->h.commits && f->at.lsn == end->lsn && f->at.epoch == end->epoch &&
       hash128_eq(&f->at.chain, &end->chain))
-    return dw_fail(DW_NOT_FOUND, "end of %s", f->path);
+    return dw_fail(DW_NOT_FOUND, "end of %s: no more diverged commits to read", f->path);
   return dw_fail(DW_CORRUPT, "%s: the blocks in the file do not end at the log position that its header gives",
                  f->path);
 }
@@ -144,7 +144,8 @@ static int check_end(const struct diverged_file *f) {
 static int check_order(const struct diverged_file *f, const struct wal_block *b) {
   if (b->h.first_lsn == f->at.lsn + 1 && b->h.epoch >= f->at.epoch && block_chain_ok(b->bytes, &f->at.chain))
     return DW_OK;
-  return dw_fail(DW_CORRUPT, "the block of LSN %llu does not follow LSN %llu", (ull)b->h.first_lsn, (ull)f->at.lsn);
+  return dw_fail(DW_CORRUPT, "the diverged-commits file is corrupt: the block of LSN %llu does not follow LSN %llu",
+                 (ull)b->h.first_lsn, (ull)f->at.lsn);
 }
 
 static int read_block(struct diverged_file *f, struct wal_block **out) {

@@ -38,7 +38,9 @@ static int begin_at(struct save *s, struct diverged_header *h, struct wal_cursor
   /* Not ours: where our history leaves the peer's lies before it, and only the peer can tell. Unless all that it may be
    * was trimmed: then nothing of what is left is common. */
   if (rc == DW_DIVERGED && (rc = wal_boundary_at_most(s->log, h->parted.epoch, h->parted.lsn, &h->from)) == DW_OK)
-    return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
+    return dw_fail(DW_NOT_FOUND,
+                   "this node's log does not contain the peer's position (LSN %llu of epoch %llu), because the logs "
+                   "diverged earlier",
                    (ull)h->parted.lsn, (ull)h->parted.epoch);
   for (int again = 0; rc == DW_NOT_FOUND && again < 4; again++) { /* trimmed: what is left */
     struct wal_stat st;

@@ -168,7 +168,7 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
   pthread_mutex_lock(&k->mu);
   const struct known_node *n = known_nodes_find(&k->list, node_id);
   if (!n)
-    rc = dw_fail(DW_NOT_FOUND, "no follower %llu is known here", (unsigned long long)node_id);
+    rc = dw_fail(DW_NOT_FOUND, "cannot forget the node: no follower %llu is known here", (unsigned long long)node_id);
   else if (n->peer && e->opt.peers)
     rc = dw_fail(DW_INVALID,
                  "cannot forget node %llu: it is listed in --peers (%s). Remove it from --peers on all nodes",

@@ -81,6 +81,6 @@ void lease_touch_disk(dw_engine *e) {
   int rc = touch(e);
   if (rc == DW_NO_SPACE) rc = DW_OK; /* it answers; disk_space.c speaks of that */
   if (rc && !e->tenure.touch_failed)
-    engine_log(e, DW_LOG_WARN, "the disk check of this idle primary failed: %s", dw_last_error());
+    engine_log(e, DW_LOG_WARN, "this idle primary's periodic test write to its disk failed: %s", dw_last_error());
   e->tenure.touch_failed = rc != DW_OK;
 }

@@ -133,7 +133,8 @@ int parting_check_install(dw_engine *e, const struct wal_pos *pos) {
   pthread_mutex_unlock(&e->mu);
   if (!back || kept) return DW_OK;
   return dw_fail(DW_DIVERGED,
-                 "this node has applied LSN %llu, and its commits after the checkpoint's LSN %llu have not been saved",
+                 "cannot install the checkpoint: this node has applied LSN %llu, and its commits after the "
+                 "checkpoint's LSN %llu have not been saved as diverged commits",
                  (ull)applied, (ull)pos->lsn);
 }
 

@@ -148,8 +148,10 @@ static int check_unapplied(dw_engine *e, const struct wal_pos *pos) {
     if (rc != DW_NOT_FOUND) return rc;
     rc = wal_cursor_open(e->wal, pos, &c);
     if (rc == DW_DIVERGED)
-      return dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
-                     (unsigned long long)pos->lsn, (unsigned long long)pos->epoch);
+      return dw_fail(
+          DW_NOT_FOUND,
+          "cannot truncate this node's log: it does not contain the requested position (LSN %llu of epoch %llu)",
+          (unsigned long long)pos->lsn, (unsigned long long)pos->epoch);
     if (rc) return rc;
     wal_cursor_close(c);
   }
@@ -162,7 +164,9 @@ static int check_boundary(dw_engine *e, const struct wal_pos *pos) {
   struct wal_cursor *c;
   int rc = wal_cursor_open(e->wal, pos, &c);
   if (rc == DW_OK) wal_cursor_close(c);
-  return rc == DW_DIVERGED ? dw_fail(DW_NOT_FOUND, "LSN %llu of epoch %llu is not a block boundary in this node's log",
+  return rc == DW_DIVERGED ? dw_fail(DW_NOT_FOUND,
+                                     "cannot truncate this node's log: it does not contain the requested position (LSN "
+                                     "%llu of epoch %llu)",
                                      (unsigned long long)pos->lsn, (unsigned long long)pos->epoch)
                            : rc;
 }

@@ -107,7 +107,7 @@ static void tail_enter(dw_engine *e, struct log_tail *t) {
   if (e->gate.degraded_commits)
     engine_log(e, DW_LOG_WARN,
                "%llu commits at the end of the log may have been confirmed to clients without the required follower "
-               "acknowledgements; they are kept and counted as degraded",
+               "acknowledgements; they are kept and counted as degraded semi-sync commits",
                (ull)e->gate.degraded_commits);
   if (e->gate.count)
     engine_log(e, DW_LOG_WARN, "%llu commits above commit_lsn %llu are pending until followers acknowledge them",
@@ -224,8 +224,9 @@ void engine_cease(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->tenure.ceased = is_primary(e); /* also where it is fenced only as long as it tries to become a follower */
   if (is_primary(e) && !e->tenure.fenced) {
-    engine_log(e, DW_LOG_ERROR,
-               "this primary no longer acknowledges writes until it becomes a follower or is restarted");
+    engine_log(
+        e, DW_LOG_ERROR,
+        "this primary was told to stop: it no longer acknowledges writes until it becomes a follower or is restarted");
     cease(e, "this primary was told to stop", &done);
   }
   pthread_mutex_unlock(&e->mu);
@@ -262,15 +263,18 @@ static int check_promise(const dw_engine *e, uint64_t epoch, uint64_t node_id) {
   if (epoch == 0 || node_id == 0)
     return dw_fail(DW_INVALID, "a request for an election promise must have a nonzero epoch and node id");
   if (epoch < n->promised_epoch || (epoch == n->promised_epoch && node_id != n->promised_node))
-    return dw_fail(DW_FENCED, "this node has already promised epoch %llu to node %llu", (ull)n->promised_epoch,
-                   (ull)n->promised_node);
+    return dw_fail(DW_FENCED, "election promise refused: this node has already promised epoch %llu to node %llu",
+                   (ull)n->promised_epoch, (ull)n->promised_node);
   if (epoch <= e->tenure.epoch)
-    return dw_fail(DW_FENCED, "the requested epoch is too old: this node's log is already at epoch %llu",
+    return dw_fail(DW_FENCED,
+                   "election promise refused: the requested epoch is too old: this node's log is already at epoch %llu",
                    (ull)e->tenure.epoch);
   uint64_t known = n->promised_epoch > e->tenure.epoch ? n->promised_epoch : e->tenure.epoch;
   if (!epoch_plausible(epoch, known))
-    return dw_fail(DW_INVALID, "epoch %llu is implausibly far above %llu, the highest epoch that this node knows",
-                   (ull)epoch, (ull)known);
+    return dw_fail(
+        DW_INVALID,
+        "election promise refused: epoch %llu is implausibly far above %llu, the highest epoch that this node knows",
+        (ull)epoch, (ull)known);
   return DW_OK;
 }
 
@@ -527,11 +531,13 @@ int engine_sound(dw_engine *e) {
 static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
   if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
-  if (!e->wal) return dw_fail(DW_INVALID, "this follower has no data yet");
+  if (!e->wal) return dw_fail(DW_INVALID, "cannot promote: this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
   if (e->node.promised_epoch != epoch || e->node.promised_node != e->node.node_id || epoch <= e->tenure.epoch)
-    return dw_fail(DW_FENCED, "this node cannot begin epoch %llu: its current promise is epoch %llu to node %llu",
-                   (ull)epoch, (ull)e->node.promised_epoch, (ull)e->node.promised_node);
+    return dw_fail(
+        DW_FENCED,
+        "this node cannot begin epoch %llu as primary: its current election promise is epoch %llu to node %llu",
+        (ull)epoch, (ull)e->node.promised_epoch, (ull)e->node.promised_node);
   return delay_refuse_promotion(e);
 }
 

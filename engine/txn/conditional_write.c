@@ -425,7 +425,8 @@ static int make_body(dw_engine *e, struct write_view *v, struct write_request *r
   size_t own_n = 0;
   int rc = v->drop || !r->ops ? DW_OK : own_body(e, r, &own, &own_n);
   if (rc == DW_OK && own_n + out->body.len > DW_MAX_BATCH_BYTES)
-    rc = dw_fail(DW_INVALID, "nothing was done: the commit would exceed %u bytes", DW_MAX_BATCH_BYTES);
+    rc = dw_fail(DW_INVALID, "nothing was done: the commit would exceed %u bytes, the size limit of a batch",
+                 DW_MAX_BATCH_BYTES);
   if (rc == DW_OK && r->ext_bytes && out->ext_bytes)
     rc = dw_fail(DW_INVALID, "nothing was done: the batch and its conditional part both carry commit metadata (an "
                              "extension), but only one may");

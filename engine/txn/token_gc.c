@@ -44,8 +44,8 @@ static const char floor_key[] = CLUSTER_TOKENS_KEY;
 
 static int take_floor(dw_token *floor, const char *val, size_t n) {
   if (n != TOKEN_BYTES)
-    return dw_fail(DW_UNSUPPORTED, "the lower bound of the idempotency token table was stored by a newer release, and "
-                                   "this release cannot read it");
+    return dw_fail(DW_UNSUPPORTED, "the record of which old idempotency tokens have been forgotten was stored by a "
+                                   "newer release, and this release cannot read it");
   memcpy(floor->bytes, val, TOKEN_BYTES);
   return DW_OK;
 }
