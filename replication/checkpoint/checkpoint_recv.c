@@ -43,7 +43,9 @@ struct ckpt_in {
 
 static int file_path(const struct ckpt_in *c, uint32_t file, char *path, size_t cap) {
   int n = snprintf(path, cap, "%s/%s", c->store, c->m.files[file].name);
-  return n > 0 && (size_t)n < cap ? DW_OK : dw_fail(DW_INVALID, "path too long: %s", c->store);
+  return n > 0 && (size_t)n < cap
+             ? DW_OK
+             : dw_fail(DW_INVALID, "the path for an incoming checkpoint is too long: %s", c->store);
 }
 
 static void close_files(struct ckpt_in *c) {
@@ -70,9 +72,10 @@ static uint64_t record_hash(const struct ckpt_in *c, const uint8_t record[STATE_
 /* DW_NOT_FOUND, DW_CORRUPT: nothing to resume. */
 static int state_parse(struct ckpt_in *c, const uint8_t *p, size_t n) {
   if (n < STATE_HEAD_BYTES + 8 || memcmp(p, STATE_MAGIC, 8) != 0 || get_u32(p + 8) != 1)
-    return dw_fail(DW_CORRUPT, "%s/STATE is not valid", c->dir);
+    return dw_fail(DW_CORRUPT, "cannot resume the checkpoint transfer: %s/STATE is not valid", c->dir);
   size_t head = STATE_HEAD_BYTES + get_u32(p + 12);
-  if (head > n - 8 || get_u64(p + head) != hash64(p, head)) return dw_fail(DW_CORRUPT, "%s/STATE is not valid", c->dir);
+  if (head > n - 8 || get_u64(p + head) != hash64(p, head))
+    return dw_fail(DW_CORRUPT, "cannot resume the checkpoint transfer: %s/STATE is not valid", c->dir);
   int rc = ckpt_manifest_decode(p + STATE_HEAD_BYTES, head - STATE_HEAD_BYTES, &c->m);
   if (rc) return rc;
   c->complete = calloc(c->m.count + 1, sizeof *c->complete);
@@ -149,7 +152,7 @@ int ckpt_in_open(struct env *env, const char *dir, struct ckpt_in **out) {
   int n = snprintf(c->dir, sizeof c->dir, "%s", dir);
   if (n < 0 || (size_t)n >= sizeof c->dir - 80) {
     free(c);
-    return dw_fail(DW_INVALID, "path too long: %s", dir);
+    return dw_fail(DW_INVALID, "the path for an incoming checkpoint is too long: %s", dir);
   }
   snprintf(c->store, sizeof c->store, "%s/store", dir);
   int rc = state_load(c);

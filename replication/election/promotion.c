@@ -157,10 +157,12 @@ static bool somebody_has_more(struct promotion *p) {
 static bool too_stale(struct promotion *p) {
   if (!p->cfg.max_lag_ms || p->self.staleness_ms <= p->cfg.max_lag_ms) return false;
   if (p->self.staleness_ms == UINT64_MAX)
-    fail(p, DW_STALE, "the age of this node's data is unknown, and the limit for a promotion is %llu ms",
+    fail(p, DW_STALE,
+         "cannot promote: the age of this node's data is unknown, and the limit for a promotion is %llu ms",
          (ull)p->cfg.max_lag_ms);
   else
-    fail(p, DW_STALE, "this node's data is %llu ms old, and the limit for a promotion is %llu ms",
+    fail(p, DW_STALE,
+         "this node is too stale to promote: its data is %llu ms old, and the limit for a promotion is %llu ms",
          (ull)p->self.staleness_ms, (ull)p->cfg.max_lag_ms);
   return true;
 }

@@ -103,9 +103,10 @@ static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
 static const char *advice(const struct etcd *c, CURLcode rc) {
   if (rc == CURLE_PEER_FAILED_VERIFICATION)
     return " (etcd's certificate must be signed by --coordinator-ca and name that host)";
-  if (c->tls && rc == CURLE_SSL_CONNECT_ERROR) return " (if etcd does not use TLS, write " SCHEME ")";
+  if (c->tls && rc == CURLE_SSL_CONNECT_ERROR)
+    return " (if etcd does not use TLS, change " SCHEME_TLS " to " SCHEME " in --coordinator)";
   if (!c->tls && (rc == CURLE_GOT_NOTHING || rc == CURLE_UNSUPPORTED_PROTOCOL || rc == CURLE_RECV_ERROR))
-    return " (if etcd uses TLS, write " SCHEME_TLS ")";
+    return " (if etcd uses TLS, change " SCHEME " to " SCHEME_TLS " in --coordinator)";
   return "";
 }
 
@@ -360,7 +361,7 @@ static const struct coordinator_ops etcd_ops = {.grant = etcd_grant,
 
 static int take_endpoint(struct etcd *c, const char *name) {
   if (c->endpoints == ENDPOINTS_MAX)
-    return dw_fail(DW_INVALID, "too many etcd endpoints: the limit is %u", ENDPOINTS_MAX);
+    return dw_fail(DW_INVALID, "too many etcd endpoints in --coordinator: the limit is %u", ENDPOINTS_MAX);
   int rc = address_check_peer(name);
   if (rc) return rc;
   char *one = strdup(name);
@@ -402,7 +403,8 @@ static int start_curl(struct etcd *c) {
 
 static int take_file(struct etcd *c, CURLoption as, const char *option, const char *path) {
   if (!path) return DW_OK;
-  if (!c->tls) return dw_fail(DW_INVALID, "%s requires TLS: write " SCHEME_TLS " in --coordinator", option);
+  if (!c->tls)
+    return dw_fail(DW_INVALID, "%s requires TLS: change " SCHEME " to " SCHEME_TLS " in --coordinator", option);
   if (access(path, R_OK)) return dw_fail(DW_INVALID, "%s: can't read %s: %s", option, path, strerror(errno));
   return curl_easy_setopt(c->curl, as, path) == CURLE_OK ? DW_OK : dw_fail_nomem(strlen(path));
 }

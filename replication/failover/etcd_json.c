@@ -266,7 +266,7 @@ int etcd_get_range(const uint8_t *p, size_t n, size_t prefix_len, struct coord_e
   const cJSON *kvs = cJSON_GetObjectItemCaseSensitive(o, "kvs"), *kv;
   if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "more")) || (kvs && !cJSON_IsArray(kvs)) ||
       cJSON_GetArraySize(kvs) > (int)COORD_ENTRIES)
-    rc = dw_fail(DW_CORRUPT, "etcd holds more than %u keys for this cluster", COORD_ENTRIES);
+    rc = dw_fail(DW_CORRUPT, "etcd holds too many keys for this cluster: the limit is %u", COORD_ENTRIES);
   if (rc == DW_OK && !cJSON_IsObject(cJSON_GetObjectItemCaseSensitive(o, "header"))) rc = no_answer();
   if (rc == DW_OK && kvs && cJSON_GetArraySize(kvs)) {
     out->e = calloc((size_t)cJSON_GetArraySize(kvs), sizeof *out->e);

@@ -169,7 +169,7 @@ static void check_leading(struct failover *f) {
   const struct failover_member *newer = failover_superseded(f);
   char why[FAILOVER_WHY];
   if (v->has_leader && v->leader.node_id != f->opt.node_id) {
-    snprintf(why, sizeof why, "node %llu has the lease", (ull)v->leader.node_id);
+    snprintf(why, sizeof why, "node %llu now holds the primary's lease", (ull)v->leader.node_id);
     step_down(f, false, why);
   } else if (newer) {
     give_way(f, newer);
@@ -232,7 +232,7 @@ static void notice_loss(struct failover *f, bool dead) {
   f->lost_ns = f->publish_at = f->look_at = f->now;
   f->held[0] = 0;
   if (dead)
-    audit(f, "suspects", 0, "node %llu has missed %u lease renewals, and its host refuses connections",
+    audit(f, "suspects", 0, "the primary, node %llu, has missed %u lease renewals, and its host refuses connections",
           (ull)f->before.node_id, f->opt.missed_renewals);
 }
 
@@ -422,7 +422,7 @@ static void took(struct failover *f) {
   f->want_promote = !f->st.primary;
   audit(f, "lease-taken", f->lost_ns, "%s; %.150s",
         f->stamp ? "the primary is gone, and this node is the best candidate"
-                 : "there is no primary, and this node was the last one",
+                 : "there is no primary, and this node was the last primary",
         f->score);
   f->audits[f->audit_count - 1].routine = !f->stamp;
 }

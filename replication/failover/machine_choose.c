@@ -183,11 +183,13 @@ static bool limited(const struct failover *f, char why[FAILOVER_WHY]) {
   uint64_t last = stamp_age_ms(f, r->stamps_ms[r->count - 1]);
   if (last < f->opt.cooldown_ns / MS && last_may_return(f))
     snprintf(why, FAILOVER_WHY,
-             "the last failover was within the cool-down of %llu ms, and its primary, node %llu, may return",
+             "the last failover was less than %llu ms ago (--failover-cooldown), and the primary that it elected, node "
+             "%llu, may still return",
              (ull)(f->opt.cooldown_ns / MS), (ull)r->node_id);
   else if (f->opt.max_per_hour && recent >= f->opt.max_per_hour)
-    snprintf(why, FAILOVER_WHY, "there were %u failovers in the last hour, and the limit is %u", recent,
-             f->opt.max_per_hour);
+    snprintf(why, FAILOVER_WHY,
+             "there were %u failovers in the last hour, which reaches the limit of %u (--max-failovers-per-hour)",
+             recent, f->opt.max_per_hour);
   else
     return false;
   return true;
@@ -253,16 +255,16 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   else if (!f->st.has_data && !(f->opt.first && virgin(f) && !f->st.open))
     text = f->st.open ? "it has no data" : "it is still starting, and was never a primary";
   else if (f->opt.priority == 0 && !failover_returns(f))
-    text = "its priority is 0";
+    text = "its --priority is 0";
   else if (virgin(f) && !failover_returns(f) && !record_lost(f))
     text =
         "the coordinator has no record of a primary yet, and the first primary must be started with dabbawal-primary";
   else if (f->view.paused && !failover_returns(f))
     text = "failover is paused";
   else if (f->now < f->unsure_until_ns && !f->refused && !failover_returns(f))
-    text = "the last lease ended early, and its holder is unreachable and may still act as primary";
+    text = "the last primary's lease ended early, but that node is unreachable and may still act as primary";
   else if (f->opt.keep && primary_talks(f) && !failover_returns(f))
-    text = "it is still connected to its primary, which may continue without the coordinator";
+    text = "this node is still connected to the old primary, which may keep running without the coordinator";
   if (text) snprintf(why, FAILOVER_WHY, "%s", text);
   return text || (!failover_returns(f) && limited(f, why));
 }

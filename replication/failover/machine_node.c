@@ -57,6 +57,6 @@ int failover_still_last(uint64_t epoch, uint64_t own_epoch) {
   if (epoch <= own_epoch) return DW_OK;
   return dw_fail(
       DW_STALE,
-      "this node is not the last primary: its WAL is at epoch %llu, but the last epoch that it started is %llu",
+      "this node is not the last primary: its WAL is at epoch %llu, but this node was last primary in epoch %llu",
       (unsigned long long)epoch, (unsigned long long)own_epoch);
 }

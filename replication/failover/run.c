@@ -272,7 +272,8 @@ static void restrict_writes(struct failover_run *r, bool on) {
   if (r->engine) engine_restrict(r->engine, on ? r->opt.machine.acks : 0);
   pthread_mutex_unlock(&r->mu);
   say(r, DW_LOG_WARN,
-      on ? "coordinator: this node now accepts only writes that wait for %u followers"
+      on ? "coordinator: this primary has no valid lease, so it now accepts only writes that wait for %u followers to "
+           "acknowledge them"
          : "coordinator: this node accepts all writes again",
       r->opt.machine.acks);
 }

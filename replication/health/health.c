@@ -91,7 +91,8 @@ static void judge_archive(const dw_status *s, struct health *h) {
   if (s->archive_gap[0]) add(h, DW_PROBLEM_ARCHIVE_GAP, "%s", s->archive_gap);
   if (s->archive_behind)
     add(h, DW_PROBLEM_ARCHIVE_BEHIND,
-        "archiving is behind: LSN %llu has been waiting for %llu s, and the backlog can grow by another %llu MB%s%s",
+        "archiving is behind: LSN %llu has been waiting for %llu s; the archive gets a gap after another %llu MB of "
+        "log%s%s",
         (ull)s->archived_lsn + 1, (ull)s->archive_lag_ms / 1000, (ull)s->archive_headroom_bytes / 1000000,
         s->archive_error[0] ? ": " : "", s->archive_error);
   if (s->archive_loss[0]) add(h, DW_PROBLEM_ARCHIVE_LOSS, "%s", s->archive_loss);

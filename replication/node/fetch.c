@@ -88,7 +88,8 @@ void fetch_start(struct peer *p, const struct msg_fetch *ask) {
   if (n->serve_blocked || n->stopping || !j->wal)
     rc = dw_fail(DW_STALE, "the source node's log is being replaced; try again shortly");
   else if (fetchers(n) > NODE_MAX_FETCHERS)
-    rc = dw_fail(DW_STALE, "the source node is already serving %u log repairs; try again later", NODE_MAX_FETCHERS);
+    rc = dw_fail(DW_STALE, "the source node is already serving its limit of %u log repairs; try again later",
+                 NODE_MAX_FETCHERS);
   else if (!j->blocks && !(j->blocks = calloc(FETCH_MAX_BLOCKS, sizeof *j->blocks)))
     rc = dw_fail_nomem(FETCH_MAX_BLOCKS * sizeof *j->blocks);
   if (rc == DW_OK) rc = transport_work(n->t, fetch_run, fetch_done, j);

@@ -91,7 +91,10 @@ static bool make_room(struct node *n) {
   struct peer *silent = NULL;
   for (struct peer *p = n->peers; p; p = p->next) /* the newest first */
     if (p->conn && !shipper_hello(p->ship) && !shipper_fetch(p->ship) && !shipper_fence(p->ship)) silent = p;
-  if (silent) peer_close(silent, DW_NO_SPACE, "closed to free a slot, because the connection limit was reached");
+  if (silent)
+    peer_close(
+        silent, DW_NO_SPACE,
+        "the replication connection limit was reached, so this connection, which had sent no handshake, was closed");
   return silent != NULL;
 }
 
@@ -99,7 +102,8 @@ void serve_accepted(struct node *n, struct node_link *conn, const char *name) {
   struct peer *p = NULL;
   if (n->stopping || (n->peer_count >= NODE_MAX_CONNECTIONS && !make_room(n))) {
     if (!n->stopping && may_log_stranger(n))
-      engine_log(n->e, DW_LOG_WARN, "refused a connection from %s: %u replication connections are already open", name,
+      engine_log(n->e, DW_LOG_WARN,
+                 "refused a connection from %s: the limit of %u replication connections has been reached", name,
                  n->peer_count);
     link_close(conn);
     return;
@@ -409,7 +413,7 @@ static bool on_read_log(struct peer *p, size_t max) {
   struct wal_block *blocks[READ_BLOCKS];
   size_t count = 0, bytes = 0;
   char why[MSG_TEXT_BYTES] = "";
-  int rc = p->cursor ? DW_OK : dw_fail(DW_CLOSED, "no log cursor is open");
+  int rc = p->cursor ? DW_OK : dw_fail(DW_CLOSED, "internal error: no log cursor is open for this follower");
   while (rc == DW_OK && count < READ_BLOCKS && (count == 0 || bytes < max)) {
     rc = wal_cursor_next(p->cursor, UINT64_MAX, &blocks[count]);
     if (rc == DW_OK) bytes += block_total_bytes(&blocks[count++]->h);

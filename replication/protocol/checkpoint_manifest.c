@@ -51,7 +51,8 @@ int ckpt_manifest_encode(struct buf *b, const struct ckpt_manifest *m) {
   size_t n = HEAD_BYTES + (m->format > 1 ? 4 : 0), tail = m->hashes ? sizeof m->files->hash.b : 0;
   for (uint32_t i = 0; i < m->count; i++) n += 9 + strlen(m->files[i].name) + tail;
   if (n > MSG_MANIFEST_BYTES)
-    return dw_fail(DW_UNSUPPORTED, "the checkpoint manifest has %zu bytes; the limit is %u", n, MSG_MANIFEST_BYTES);
+    return dw_fail(DW_UNSUPPORTED, "the checkpoint manifest is too large: %zu bytes; the limit is %u", n,
+                   MSG_MANIFEST_BYTES);
   int rc = buf_reserve(b, n);
   if (rc) return rc;
   uint8_t *p = b->data + b->len;

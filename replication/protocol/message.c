@@ -88,8 +88,10 @@ int frame_header_decode(const uint8_t in[MSG_HEADER_BYTES], struct frame_header 
         DW_CORRUPT,
         "the peer does not speak the dabbawal replication protocol: its magic number is %08x instead of %08x",
         get_u32(in), MSG_MAGIC);
-  if (get_u64(in + 40) != hash64(in, 40)) return dw_fail(DW_CORRUPT, "frame header checksum does not match");
-  if (get_u32(in + 12) != 0) return dw_fail(DW_UNSUPPORTED, "unknown frame flags %08x", get_u32(in + 12));
+  if (get_u64(in + 40) != hash64(in, 40))
+    return dw_fail(DW_CORRUPT, "received a corrupt replication message: frame header checksum does not match");
+  if (get_u32(in + 12) != 0)
+    return dw_fail(DW_UNSUPPORTED, "received a replication message with unknown frame flags %08x", get_u32(in + 12));
   *h = (struct frame_header){.version = get_u16(in + 4),
                              .type = get_u16(in + 6),
                              .body_len = get_u32(in + 8),
@@ -138,7 +140,8 @@ static int check_header(const struct frame_reader *r, const uint8_t *in, struct 
   int rc = frame_header_decode(in, h);
   if (rc) return rc;
   uint32_t min, max;
-  if (!msg_bounds(h->type, &min, &max)) return dw_fail(DW_UNSUPPORTED, "unknown message type %u", h->type);
+  if (!msg_bounds(h->type, &min, &max))
+    return dw_fail(DW_UNSUPPORTED, "received a replication message of unknown message type %u", h->type);
   if (!(r->accept & MSG_BIT(h->type)))
     return dw_fail(DW_CORRUPT, "protocol error: unexpected %s message", msg_name(h->type));
   if (h->body_len < min || h->body_len > max)
@@ -164,7 +167,9 @@ int frame_reader_next(struct frame_reader *r, struct frame *out) {
   if (have - MSG_HEADER_BYTES < r->h.body_len) return DW_NOT_FOUND;
   const uint8_t *body = at + MSG_HEADER_BYTES;
   if (hash64(body, msg_hashed_bytes(r->h.type, body, r->h.body_len)) != r->h.body_hash)
-    return reader_broken(r, dw_fail(DW_CORRUPT, "%s body checksum does not match", msg_name(r->h.type)));
+    return reader_broken(r,
+                         dw_fail(DW_CORRUPT, "received a corrupt replication message: %s body checksum does not match",
+                                 msg_name(r->h.type)));
   *out = (struct frame){r->h, body};
   r->off += MSG_HEADER_BYTES + r->h.body_len;
   r->have_header = false;

@@ -158,7 +158,7 @@ static int case_a(const struct position_log *log, const struct msg_hello *h, str
   struct wal_pos genesis = wal_genesis(&log->cluster_id);
   if (!hash128_zero(&h->cluster_id) && !hash128_eq(&h->tail.chain, &genesis.chain))
     return refuse(d, 'A', DW_DIVERGED, 1,
-                  "the follower's log is empty, but its initial hash does not match this cluster");
+                  "the follower's log is empty, but its initial chain hash belongs to a different cluster");
   int rc = find_boundary(log, &genesis);
   if (rc == DW_NOT_FOUND)
     return decide(d, POSITION_BOOTSTRAP, 'A', &genesis,

@@ -367,7 +367,8 @@ void receiver_fence(struct receiver *r, uint64_t epoch, uint64_t node_id, uint64
   if (r->phase == RP_CLOSING && theirs < epoch) r->at_archive = false; /* it would be on the word of an older primary */
   if (recv_talking(r) && r->welcome.node_id && theirs < epoch)
     recv_end(r, DW_FENCED, true,
-             "the follower has promised epoch %llu to node %llu, so it stops replicating epoch %llu",
+             "the follower has promised (voted for) epoch %llu to node %llu, so it stops replicating from the primary "
+             "of epoch %llu",
              (unsigned long long)epoch, (unsigned long long)node_id, (unsigned long long)theirs);
 }
 

@@ -35,7 +35,9 @@ static int check_identity(const struct receiver *r, const struct msg_welcome *w)
         "the primary is at epoch %llu, but the follower has followed epoch %llu: a newer primary has replaced this one",
         (ull)w->epoch, (ull)r->pos.tail.epoch);
   if (w->epoch < r->cfg.min_epoch)
-    return dw_fail(DW_FENCED, "the primary is at epoch %llu, but the follower has promised epoch %llu to node %llu",
+    return dw_fail(DW_FENCED,
+                   "the primary is outdated: it is at epoch %llu, but the follower has promised epoch %llu to node "
+                   "%llu in an election",
                    (ull)w->epoch, (ull)r->cfg.min_epoch, (ull)r->cfg.min_node);
   /* A stream of such an epoch would outlast every promise of this node, and its acks with it. */
   uint64_t known = r->pos.tail.epoch > r->cfg.min_epoch ? r->pos.tail.epoch : r->cfg.min_epoch;
@@ -180,7 +182,8 @@ void receiver_truncated(struct receiver *r, int rc, const struct receiver_positi
                         const char *text, uint64_t now_ns) {
   if (rc == DW_NOT_FOUND && !at) {
     rc = DW_DIVERGED;
-    text = "the requested position is not in the follower's log, and the earlier log has been trimmed";
+    text = "cannot find where the logs diverge: the requested position is not in the follower's log, and the earlier "
+           "log has been trimmed";
   }
   bool older = rc == DW_NOT_FOUND;
   if (recv_answer(r, RS_TRUNCATE, older ? DW_OK : rc, text, now_ns)) {

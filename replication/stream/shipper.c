@@ -30,7 +30,7 @@ bool ship_push(struct shipper *s, struct buf *b) {
   if (s->out.bytes == 0) s->out_ns = s->now_ns;
   if (outq_push_buf(&s->out, b) == DW_OK) return true;
   buf_free(b);
-  ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+  ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for an outgoing replication message");
   return false;
 }
 
@@ -61,7 +61,8 @@ void ship_end_detail(struct shipper *s, int code) {
 }
 
 int ship_check_cluster(const struct shipper *s, const struct hash128 *cluster_id, const char *who) {
-  if (hash128_zero(&s->cfg.cluster_id)) return dw_fail(DW_STALE, "the node is a follower that has no data yet");
+  if (hash128_zero(&s->cfg.cluster_id))
+    return dw_fail(DW_STALE, "the contacted node is a follower that has no data yet");
   if (hash128_eq(cluster_id, &s->cfg.cluster_id)) return DW_OK;
   char theirs[33], ours[33];
   hash128_hex(cluster_id, theirs);

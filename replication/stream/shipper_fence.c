@@ -41,7 +41,7 @@ void shipper_fence_answer(struct shipper *s, const struct msg_fenced *answer, ui
     m.incarnation = s->cfg.incarnation;
     m.id = s->fence_msg.id;
     if (msg_put_fenced(&b, &s->me, &m))
-      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for the reply to a candidate");
     else
       ship_push(s, &b);
   }

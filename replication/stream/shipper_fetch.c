@@ -50,7 +50,8 @@ void shipper_fetched(struct shipper *s, int rc, struct wal_block **blocks, size_
     size_t bytes = 0;
     for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
     s->fetch_ns = s->now_ns + bytes * 1000000000ull / SHIP_FETCH_BYTES_PER_S;
-    if (push_answer(s, blocks, n, bytes)) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+    if (push_answer(s, blocks, n, bytes))
+      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for the reply to a log repair request");
   }
   for (size_t i = 0; i < n; i++) wal_block_unref(blocks[i]);
   shipper_tick(s, now_ns);

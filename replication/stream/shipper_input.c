@@ -82,7 +82,7 @@ static bool send_welcome(struct shipper *s, enum msg_follows follows, const stru
                           .pos = *pos};
   struct buf b = {0};
   if (msg_put_welcome(&b, &s->me, &w)) {
-    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for WELCOME");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for the handshake reply (WELCOME)");
     return false;
   }
   s->in.version = s->me.version;
@@ -172,7 +172,7 @@ void shipper_probe_answer(struct shipper *s, const struct msg_probe *p, dw_lsn s
   struct msg_probe_answer m = {.id = p->id, .mono_ns = p->mono_ns, .commit_lsn = strong_lsn, .clock = *clock};
   struct buf b = {0};
   if (msg_put_probe_answer(&b, &s->me, &m))
-    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for an outgoing replication message");
   else
     ship_push(s, &b);
 }

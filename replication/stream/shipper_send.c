@@ -116,7 +116,8 @@ void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t
                text ? text : dw_rc_name(rc));
     } else {
       const size_t fit = readable(s, blocks, n);
-      if (fit && push_blocks(s, blocks, fit)) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for blocks");
+      if (fit && push_blocks(s, blocks, fit))
+        ship_end(s, DW_NO_MEMORY, 0, false, "out of memory while sending log blocks");
       if (n && !at_end) s->want_log = true;
       s->live = live && !s->unread;
       if (ship_open(s)) ship_set_state(s, s->live ? DW_PEER_STREAMING : DW_PEER_CATCHING_UP);
@@ -132,7 +133,7 @@ void ship_tell_commit(struct shipper *s) {
   if (s->out.bytes > SHIP_SMALL_BYTES) return;
   struct buf b = {0};
   if (msg_put_commit(&b, &s->me, s->commit))
-    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for an outgoing replication message");
   else if (ship_push(s, &b))
     s->told_commit = s->commit;
 }
@@ -148,7 +149,7 @@ void ship_tell_members(struct shipper *s) {
     m.member[i].settings = (struct node_settings){0};
   s->members_due = false;
   if (msg_put_members(&b, &s->me, &m))
-    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a frame");
+    ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for an outgoing replication message");
   else
     ship_push(s, &b);
 }
@@ -228,7 +229,7 @@ void shipper_chunk(struct shipper *s, int rc, const void *data, const char *text
     const uint8_t *p = (const uint8_t *)data + skip;
     struct buf b = {0};
     if (buf_reserve(&b, MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES + n - skip)) {
-      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for a chunk");
+      ship_end(s, DW_NO_MEMORY, 0, false, "out of memory while sending a checkpoint file");
     } else {
       msg_chunk_head(&s->me, file, off + skip, p, n - skip, b.data);
       memcpy(b.data + MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES, p, n - skip);

@@ -139,10 +139,10 @@ static int explain_error(X509_STORE_CTX *chain, const char *peer) {
                    peer);
   case X509_V_ERR_CRL_SIGNATURE_FAILURE:
     tls_common_name(openssl.X509_get_issuer_name(at), text);
-    return dw_fail(DW_INVALID,
-                   "the certificate of %s is refused: the CRL of \"%s\" is not signed by that CA's key. Replace it in "
-                   "ca.crl",
-                   peer, text);
+    return dw_fail(
+        DW_INVALID,
+        "the certificate of %s is refused: the CRL of \"%s\" is not signed by that CA's key. Replace the CRL in ca.crl",
+        peer, text);
   case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
   case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
   case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:

@@ -76,7 +76,8 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
                    (ull)pos.tail.lsn, (ull)pos.tail.epoch, (ull)ask->durable.lsn, (ull)ask->durable.epoch);
   if (!begun && !ask->force && another_epoch(n, ask, &pos.tail))
     return dw_fail(DW_DIVERGED,
-                   "the voting node has another history for epoch %llu; only a forced promotion can override it",
+                   "the voting node has another history for epoch %llu than the candidate; only a forced promotion can "
+                   "override this refusal",
                    (ull)pos.tail.epoch);
   uint64_t known = now.epoch > pos.tail.epoch ? now.epoch : pos.tail.epoch;
   bool would = epoch > pos.tail.epoch && (epoch > now.epoch || (epoch == now.epoch && node_id == now.node_id)) &&
@@ -144,7 +145,7 @@ static int begun(struct peer *p, const struct msg_fence *ask, const char *addres
   engine_positions(n->e, &pos);
   bool own = n->role == DW_PRIMARY && ask->epoch == pos.tail.epoch; /* whoever else says that he has begun it lies */
   if (ask->epoch < now.epoch || ask->epoch < pos.tail.epoch || own)
-    return dw_fail(DW_FENCED, "the voting node already knows of epoch %llu",
+    return dw_fail(DW_FENCED, "the candidate's epoch is outdated: the voting node already knows of epoch %llu",
                    (ull)(now.epoch > pos.tail.epoch ? now.epoch : pos.tail.epoch));
   int rc = ask->epoch > pos.tail.epoch ? promise(n, ask, true, address) : DW_OK;
   /* An old primary whose log may hold more waits to be told (dw_follow, dw_rejoin), unless it is to rejoin by itself;

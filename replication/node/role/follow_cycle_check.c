@@ -34,8 +34,8 @@ static enum cycle_check_state found(const struct cycle_check *r) {
     dw_fail(DW_INVALID, "cannot follow %s: that is this node's own address. Nothing was changed", r->first);
   else
     dw_fail(DW_INVALID,
-            "cannot follow %s: it follows this node%s, so there would be no primary. Nothing was changed. To swap the "
-            "roles, use 'dabbawal switchover'",
+            "cannot follow %s: that node follows this node%s, so there would be no primary. Nothing was changed. To "
+            "swap the roles, use 'dabbawal switchover'",
             r->first, r->hops > 1 ? " through other nodes" : "");
   return CYCLE_CHECK_FOUND;
 }
