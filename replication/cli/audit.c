@@ -80,7 +80,8 @@ static void ask_node(struct gathered *g, const char *address) {
     rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
     if (rc == DW_OK) rc = take_page(g, &text, cursor);
     if (rc == DW_OK && ++pages > PAGES_MAX)
-      rc = dw_fail(DW_CORRUPT, "the node's list of audit log checkpoints does not end");
+      rc = dw_fail(DW_CORRUPT,
+                   "the node sent too many pages of audit log checkpoints without reaching the end of its list");
     buf_free(&text);
   } while (rc == DW_OK && cursor[0]);
   if (rc) cli_wrong("audit", "could not check the audit log against node %s: %s", address, dw_last_error());
@@ -191,6 +192,8 @@ int cli_audit(int argc, char **argv) {
   if (from && !parse_number(from, 1, UINT32_MAX, &file))
     return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not an audit file number", from);
   if (stat(rest[1], &st) == 0 && S_ISDIR(st.st_mode)) return verify_dir(rest[1], with, file);
-  if (with || from) return cli_fail("audit", EXIT_CONFIG, "--with and --from take a data directory, not a file");
+  if (with || from)
+    return cli_fail("audit", EXIT_CONFIG,
+                    "--with and --from can be used only when verifying a data directory, not a single file");
   return verify_file(rest[1]);
 }

@@ -300,7 +300,7 @@ static const struct cli_command security[] = {
   {"user", "deny", "NODE NAME COMMANDS", cli_user, CLI_ACTS | CLI_DIALS, "deny individual commands to a user",
    "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE, NO_FLAGS},
   {"user", "allow", "NODE NAME COMMANDS", cli_user, CLI_ACTS | CLI_DIALS, "allow denied commands again",
-   "Undoes `user deny` for these commands. The user still needs their permissions." USER_NODE, NO_FLAGS},
+   "Undoes `user deny` for these commands. The user must still have the permissions that the commands require." USER_NODE, NO_FLAGS},
   {"user", "password", "NODE NAME", cli_user, CLI_ACTS | CLI_DIALS, "set a user's password",
    "Gives a user a new password." USER_NODE USER_PASSWORD,
    FLAGS(NEW_PASSWORD,
@@ -331,8 +331,7 @@ static const struct cli_command security[] = {
           "certificate in the --tls-dir directory DIR.", NO_FLAGS},
 
   {"audit", "verify", "DIR\nFILE", cli_audit, CLI_DIALS, "check the audit log for tampering",
-   "With DIR, checks the audit log of a data directory against the hashes of it that other nodes store. With FILE, "
-   "checks only the hash chain of that one file. See docs/operations/security/audit.md.",
+   "With DIR, checks the audit log of a data directory against its checkpoints, which are hashes of the log that other nodes store. With FILE, checks only the hash chain of that one file. See docs/operations/security/audit.md.",
    FLAGS({"--with", "HOST:PORT,...", "the nodes to get hashes from (their --resp ports); by default, all nodes known "
                                      "to the daemon running in DIR"},
          {"--from", "N", "start the check at the audit file with this number"})},

@@ -35,7 +35,8 @@ static void show_node(const cJSON *n, int newest) {
   else
     printf(met ? "has not reported which formats it can read" : "has never answered");
   if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(n, "holds_up")))
-    printf(reads < newest ? "  BLOCKS THE UPGRADE" : ", but one of its followers does not, which BLOCKS THE UPGRADE");
+    printf(reads < newest ? "  BLOCKS THE UPGRADE"
+                          : ", but one of its followers does not read that format, which BLOCKS THE UPGRADE");
   printf("\n");
 }
 

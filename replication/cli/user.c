@@ -168,7 +168,8 @@ static int change_commands(const struct request *a, const char *sign) {
   for (const char *at = a->commands;; at++) {
     const size_t n = strcspn(at, ",");
     if (w.count == WORDS_MAX)
-      return cli_fail("user", EXIT_CONFIG, "too many commands in the list; nothing was changed");
+      return cli_fail("user", EXIT_CONFIG,
+                      "COMMANDS lists too many commands to allow or deny for one user; nothing was changed");
     snprintf(name, sizeof name, "%.*s", (int)n, at);
     if (!isalpha((unsigned char)name[0]) && strcmp(name, "@" DANGEROUS_CATEGORY) != 0)
       return cli_fail("user", EXIT_CONFIG, "'%s' is not a command or @dangerous; use grant or revoke for permissions",

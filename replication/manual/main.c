@@ -58,7 +58,8 @@ static int copy(FILE *in, FILE *out, const char *template, const char *date) {
   size_t cap = 0;
   int code = EXIT_OK;
   while (code == EXIT_OK && getline(&line, &cap, in) > 0)
-    if (!write_line(out, line, date)) code = fail(line, "the template names an unknown part");
+    if (!write_line(out, line, date))
+      code = fail(line, "this template line names a generated section that make-manual does not know");
   free(line);
   return ferror(in) ? fail(template, strerror(errno)) : code;
 }

@@ -19,8 +19,8 @@ static int read_manifest(struct bucket *bucket, const char *name, struct base *o
   const struct base_name own = base_manifest_name(out);
   if (strcmp(own.text, name) == 0) return DW_OK;
   base_free(out);
-  return dw_fail(DW_CORRUPT, "%s/%s is foreign: the manifest in it belongs under the name %s", bucket->url, name,
-                 own.text);
+  return dw_fail(DW_CORRUPT, "%s/%s is foreign: it holds the manifest of a different base backup, %s", bucket->url,
+                 name, own.text);
 }
 
 int bases_read(struct bucket *bucket, const char *name, struct base *out) {

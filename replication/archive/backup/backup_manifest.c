@@ -56,14 +56,15 @@ static int check_frame(const uint8_t *p, size_t n) {
   if (n < 12 + SUM_BYTES || memcmp(p, MAGIC, 8) != 0)
     return dw_fail(DW_CORRUPT, "the data is not a base backup manifest");
   if (get_u64(p + n - SUM_BYTES) != hash64(p, n - SUM_BYTES))
-    return dw_fail(DW_CORRUPT, "the manifest's checksum does not match");
+    return dw_fail(DW_CORRUPT, "the base backup manifest is damaged: its checksum does not match");
   if (get_u32(p + 8) > VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the manifest has format version %u, but this release reads only up to version %u",
+    return dw_fail(DW_UNSUPPORTED,
+                   "the base backup manifest has format version %u, but this release reads only up to version %u",
                    get_u32(p + 8), VERSION);
   if (n < HEAD_BYTES + SUM_BYTES || get_u32(p + 8) != VERSION || get_u32(p + 80) != BASE_CHUNK_BYTES ||
       get_u32(p + 84) > BASE_MAX_CHUNKS ||
       n != (uint64_t)HEAD_BYTES + get_u32(p + 12) + 16ull * get_u32(p + 84) + SUM_BYTES)
-    return dw_fail(DW_CORRUPT, "the sizes in the manifest are inconsistent");
+    return dw_fail(DW_CORRUPT, "the base backup manifest is damaged: its sizes are inconsistent");
   return DW_OK;
 }
 
@@ -82,7 +83,8 @@ int base_decode(const void *bytes, size_t n, struct base *out) {
   for (uint32_t i = 0; i < b.copy.count; i++) chunks += base_chunks_of(b.copy.files[i].bytes);
   const size_t hash_bytes = b.chunks * sizeof *b.hashes;
   if (chunks != b.chunks)
-    rc = dw_fail(DW_CORRUPT, "the files in the manifest need %llu chunks, but it lists %u", (ull)chunks, b.chunks);
+    rc = dw_fail(DW_CORRUPT, "the base backup manifest is damaged: its files need %llu chunks, but it lists %u",
+                 (ull)chunks, b.chunks);
   else if ((b.hashes = malloc(hash_bytes + 1)))
     memcpy(b.hashes, p + n - SUM_BYTES - hash_bytes, hash_bytes);
   else

@@ -40,7 +40,8 @@ static int goes_on(void *arg) {
 int backup_checkpoint_read(struct backup_checkpoint *c, uint32_t chunk, struct buf *out) {
   out->len = 0;
   if (chunk >= c->base.chunks)
-    return dw_fail(DW_INVALID, "chunk %u does not exist: the checkpoint has %u chunks", chunk, c->base.chunks);
+    return dw_fail(DW_INVALID, "the backup requested chunk %u, but the checkpoint has only %u chunks", chunk,
+                   c->base.chunks);
   if (chunk < c->at.number) c->at = (struct base_chunk){0};
   while (!c->at.bytes || c->at.number < chunk) base_next_chunk(&c->base, &c->at);
   int rc = buf_reserve(out, c->at.bytes);

@@ -149,8 +149,8 @@ static int check_kept_base(struct bucket *bucket, const struct base_info *base, 
   if (rc == DW_OK && replaces_another) rc = bases_verify(bucket, base->name.text); /* no listing shows a flipped bit */
   if (rc != DW_CORRUPT || unreadable) return rc ? dw_fail_prefix(rc, "nothing was removed") : DW_OK;
   return dw_fail_prefix(rc,
-                        "nothing was removed, because a backup that must be kept is broken. Repair it, or delete it "
-                        "with `dabbawal archive remove-backup URL %s`",
+                        "nothing was removed, because a backup that must be kept is broken. Repair that backup, or "
+                        "delete it with `dabbawal archive remove-backup URL %s`",
                         strrchr(base->name.text, '/') + 1);
 }
 

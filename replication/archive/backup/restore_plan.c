@@ -96,7 +96,9 @@ static int base_alone(const struct planning *p, const struct base_info *base) {
   bool joins = false;
   const uint64_t next = t->kind == TIMELINE_TO_TIME ? next_known(p, base, &joins) : UINT64_MAX;
   if (next != UINT64_MAX && !joins && base->time_ns != t->value)
-    return dw_fail(DW_NOT_FOUND, "%s cannot be restored: no log is archived between the commits before and after it",
+    return dw_fail(DW_NOT_FOUND,
+                   "%s cannot be restored: that time falls in a gap, because no log is archived between the commits "
+                   "before and after it",
                    rfc3339_format(t->value).text);
   timeline_free(&plan->timeline);
   *plan = (struct restore_plan){.base = base,

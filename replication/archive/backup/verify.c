@@ -64,7 +64,8 @@ static int see_folder(void *arg, const struct bucket_entry *entry) {
   struct verifier *v = arg;
   for (size_t i = 0; i < sizeof ours / sizeof *ours; i++)
     if (strcmp(strchr(entry->name, '/') + 1, ours[i]) == 0) return DW_OK;
-  problem(v, "foreign: %s/%s: this release of dabbawal does not create such a name", v->bucket->url, entry->name);
+  problem(v, "foreign: %s/%s: the name is not part of the archive layout that this release knows", v->bucket->url,
+          entry->name);
   return DW_OK;
 }
 
@@ -271,8 +272,10 @@ static int check_base_continues(struct verifier *v, const struct wal_pos *pos, c
   size_t i;
   int rc = name && judged(v, pos->lsn) ? chain_continues(c, pos->epoch, pos, &i, &v->scratch) : DW_OK;
   if (rc == DW_DIVERGED)
-    problem(v, "foreign: %s/%s: the archived log does not continue this base backup (the chain hashes differ)",
-            v->bucket->url, name);
+    problem(
+        v,
+        "foreign: %s/%s: this base backup is from a different timeline than the archived log (the chain hashes differ)",
+        v->bucket->url, name);
   if (rc && rc != DW_CORRUPT) return rc == DW_DIVERGED ? DW_OK : rc;
   if (*leads) return DW_OK;
   rc = restore_range_readable(c, pos, UINT64_MAX, UNREADABLE_PROBE_ALL, &restore_range);

@@ -163,7 +163,7 @@ uint64_t archiver_runner_step(struct archiver_runner *d) {
   if (rc == DW_STALE || rc == DW_CLOSED) return soon;
   if (rc) archiver_failed(a, dw_error_keep().text, now_ns(d));
   if (rc && !failed_before)
-    engine_log(d->engine, DW_LOG_WARN, "cannot archive the log; the node keeps it and will retry: %s",
+    engine_log(d->engine, DW_LOG_WARN, "cannot archive the log; the node keeps the unarchived log and will retry: %s",
                a->archived.error);
   if (failed_before && !a->archived.error[0])
     engine_log(d->engine, DW_LOG_INFO, "the archive %s works again", d->bucket->url);

@@ -35,7 +35,7 @@ static const struct object_header *indexed_next(const struct look *l) {
 }
 
 static int foreign_name(struct look *l, const char *name) {
-  catalog_add_fault(&l->c, CATALOG_FOREIGN, name, "this release of dabbawal does not create such a name");
+  catalog_add_fault(&l->c, CATALOG_FOREIGN, name, "the name is not part of the archive layout that this release knows");
   return DW_OK;
 }
 

@@ -59,20 +59,22 @@ int day_index_finish(struct buf *out) {
 
 int day_index_check(const uint8_t *in, size_t n, const struct hash128 *cluster, uint32_t day, size_t *entries) {
   if (n < HEADER_BYTES + CHECKSUM_BYTES || memcmp(in, magic, sizeof magic) != 0)
-    return dw_fail(DW_CORRUPT, "the object does not start with an index header");
+    return dw_fail(DW_CORRUPT, "the archive's daily index does not start with a valid header");
   n -= CHECKSUM_BYTES;
-  if (get_u64(in + n) != hash64(in, n)) return dw_fail(DW_CORRUPT, "the index's checksum does not match");
+  if (get_u64(in + n) != hash64(in, n))
+    return dw_fail(DW_CORRUPT, "the archive's daily index is damaged: its checksum does not match");
   if (get_u32(in + 8) != INDEX_VERSION)
-    return dw_fail(DW_UNSUPPORTED, "the index has format version %u, which needs a newer release", get_u32(in + 8));
+    return dw_fail(DW_UNSUPPORTED, "the archive's daily index has format version %u, which needs a newer release",
+                   get_u32(in + 8));
   if (get_u32(in + 12) != day || memcmp(in + 16, cluster, sizeof *cluster) != 0)
-    return dw_fail(DW_CORRUPT, "the index belongs to another day or cluster");
+    return dw_fail(DW_CORRUPT, "the archive's daily index belongs to another day or cluster");
   struct object_header h, before = {0};
   *entries = 0;
   for (size_t at = HEADER_BYTES; at < n; at += OBJECT_HEADER_BYTES, ++*entries, before = h) {
     int rc = object_header_decode(in + at, n - at, &h);
     if (rc == DW_OK && (!hash128_eq(&h.cluster, cluster) || object_day(&h) != day || object_compare(&before, &h) >= 0))
       rc = dw_fail(DW_CORRUPT, "the entry is out of order, or belongs to another day or cluster");
-    if (rc) return dw_fail_prefix(rc, "entry %zu", *entries + 1);
+    if (rc) return dw_fail_prefix(rc, "entry %zu of the archive's daily index", *entries + 1);
   }
   return DW_OK;
 }

@@ -24,7 +24,7 @@ int archive_fail_lacking(const struct catalog *c, uint64_t epoch, dw_lsn lsn) {
                      catalog_fault_word(fault), fault->why, lsn);
   }
   return dw_fail(DW_CORRUPT, "%s: LSN %" PRIu64 " of epoch %" PRIu64 " %s", c->bucket->url, lsn, epoch,
-                 catalog_removed_in(c, epoch, lsn, lsn) ? "was removed during the read"
+                 catalog_removed_in(c, epoch, lsn, lsn) ? "was removed from the archive while the log was being read"
                                                         : "is not in any readable log object");
 }
 
@@ -79,7 +79,8 @@ int archive_reader_next(struct archive_reader *r, struct wal_block **out) {
   for (; r->span < h->span_count && r->pos.lsn >= h->spans[r->span].last; r->span++)
     r->at = r->object.len; /* the rest of the object is on another timeline */
   if (r->span == h->span_count)
-    return dw_fail(DW_NOT_FOUND, "the archive reader has already returned LSN %" PRIu64 ", its last commit",
+    return dw_fail(DW_NOT_FOUND,
+                   "the archived log has already been read up to LSN %" PRIu64 ", the end of the requested range",
                    h->stop_lsn);
   int rc = DW_OK;
   if (r->at == r->object.len) {

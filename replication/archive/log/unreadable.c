@@ -22,8 +22,8 @@ static bool store_access_denied(const char *code) {
 bool unreadable_explain(const struct bucket *b, int rc) {
   if (rc != DW_IO) return false;
   if (strcmp(b->refusal, "InvalidObjectState") == 0)
-    dw_fail(rc, "it is in a cold storage class. Request a readable copy with `aws s3api restore-object` and wait "
-                "until it is ready");
+    dw_fail(rc, "the object is in a cold storage class. Request a readable copy with `aws s3api restore-object` and "
+                "wait until the copy is ready");
   else if (store_access_denied(b->refusal))
     dw_fail(rc, "the store answers %s. Check the read permission and the object's encryption key", b->refusal);
   else if (file_access_denied(b))

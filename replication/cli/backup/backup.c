@@ -96,8 +96,8 @@ static int remote_read(void *ctx, uint32_t chunk, struct buf *out) {
 static void say_result(struct archive_cli *u, const dw_backup_result *r) {
   const uint64_t took_ms = archive_cli_end_progress(u);
   if (!r->made) {
-    printf("no new base backup is needed: the one of LSN %llu and the archived log restore this node, with about %s of "
-           "replay\n",
+    printf("no new base backup is needed: the existing backup of LSN %llu and the archived log can restore this node, "
+           "with about %s of replay\n",
            (ull)r->lsn, archive_cli_duration(r->replay_ms).text);
     return;
   }

@@ -33,10 +33,10 @@ static int read_result(const char *dir, struct drill *d) {
   (void)dw_close(e);
   if (rc) return dw_fail_again(rc, &why);
   if (lsn != r->lsn || (r->base.name.text[0] && lsn == r->base.pos.lsn && !hash128_eq(&d->checksum, &r->checksum)))
-    return dw_fail(
-        DW_CORRUPT,
-        "the restored directory has LSN %llu and checksum %s, which does not match what the restore reported", (ull)lsn,
-        archive_cli_hash(&d->checksum).text);
+    return dw_fail(DW_CORRUPT,
+                   "the restored directory has LSN %llu and checksum %s when reopened, which does not match what the "
+                   "restore reported",
+                   (ull)lsn, archive_cli_hash(&d->checksum).text);
   return DW_OK;
 }
 

@@ -38,7 +38,7 @@ static void say_read(const struct restore_options *opt, const struct restore_rep
   printf("%s at LSN %llu of epoch %llu, %s\n", opt->dry_run ? "would stop" : "stopped", (ull)r->lsn, (ull)r->epoch,
          rfc3339_format(r->time_ns).text);
   if (r->open_end && opt->target.kind == TIMELINE_TO_TIME && r->time_ns < opt->target.value)
-    printf("the archive ends at that commit: any commits between it and %s are missing\n",
+    printf("the archive ends at that commit: any commits between that commit and %s are missing\n",
            rfc3339_format(opt->target.value).text);
   else if (r->open_end)
     printf("the archive ends at that commit: any later commits are missing\n");

@@ -225,7 +225,8 @@ static int hear_scan(struct run *r, size_t nth, const struct resp_reader *reply)
   size_t n = sizeof r->cursor;
   const uint8_t *cursor = resp_reader_elements(reply) ? resp_reader_element(reply, 0, &n) : NULL;
   (void)nth;
-  if (!cursor || n >= sizeof r->cursor) return dw_fail(DW_CORRUPT, "%s answers SCAN without a cursor", r->opt->address);
+  if (!cursor || n >= sizeof r->cursor)
+    return dw_fail(DW_CORRUPT, "%s sent a reply to SCAN that has no valid cursor", r->opt->address);
   snprintf(r->cursor, sizeof r->cursor, "%.*s", (int)n, cursor);
   for (size_t k = 1; k < resp_reader_elements(reply); k++) {
     const uint8_t *key = resp_reader_element(reply, k, &n);

@@ -193,7 +193,8 @@ int ca_issue(struct authority *a, const struct holder *h, char path[PATH_MAX]) {
   char name[CERT_NAME_BYTES + 8];
   X509 *cert = NULL;
   if (strchr(h->name, '/'))
-    return dw_fail(DW_INVALID, "the name must not contain '/', because it becomes part of a directory name");
+    return dw_fail(DW_INVALID,
+                   "the node or user name must not contain '/', because the certificate's directory is named after it");
   snprintf(name, sizeof name, "%s-%s", kind_word(h->kind), h->name);
   int rc = pem_path(path, a->dir, name);
   if (rc) return rc;

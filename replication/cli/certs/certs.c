@@ -260,7 +260,10 @@ int cli_certs(int argc, char **argv) {
   if (--w.count < act->least || w.count > act->most)
     return cli_fail("certs", EXIT_CONFIG, "usage: dabbawal certs %s%s", act->word, act->usage);
   if ((!act->makes && (days || w.cluster)) || (w.renew && !(act->makes && act->needs == KEY)))
-    return cli_fail("certs", EXIT_CONFIG, "%s does not take that option: see dabbawal certs --help", act->word);
+    return cli_fail(
+        "certs", EXIT_CONFIG,
+        "%s does not take one of the given options (--days, --cluster-name or --renew): see dabbawal certs --help",
+        act->word);
   struct authority *a = NULL;
   int rc = act->needs == NOTHING ? DW_OK : ca_open(w.dir, act->needs == KEY, &a);
   if (rc == DW_OK) rc = act->run(a, &w);

@@ -33,7 +33,8 @@ static int forget_elsewhere(const cJSON *status, const char *node) {
     if (!*at || strcmp(field_text(one, "node_id"), field_text(status, "node_id")) == 0) continue;
     int rc = forget_at(at, node);
     if (rc && !strstr(dw_last_error(), "is known here") && !resp_is_unknown_command(dw_last_error()))
-      code = cli_fail("forget", EXIT_RUNTIME, "the node at %s still expects the follower: %s", at, dw_last_error());
+      code = cli_fail("forget", EXIT_RUNTIME,
+                      "the node at %s did not drop the follower from its status and metrics: %s", at, dw_last_error());
   }
   return code;
 }

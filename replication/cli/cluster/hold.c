@@ -30,7 +30,8 @@ static int parse_point(const char *text, bool before, dw_hold *hold) {
   if (lsn && !parse_number(text, 0, UINT64_MAX, &hold->at))
     return dw_fail(DW_INVALID, "%.40s is not a valid LSN", text);
   if (!lsn && rfc3339_parse(text, &hold->at) != DW_OK) return DW_INVALID;
-  if (before && !hold->at) return dw_fail(DW_INVALID, "there is nothing before %s", text);
+  if (before && !hold->at)
+    return dw_fail(DW_INVALID, "cannot stop before %s, because no earlier LSN or time exists", text);
   hold->at -= before;
   return DW_OK;
 }
@@ -61,7 +62,9 @@ static int fail_stopped(const char *error) {
 }
 
 static int fail_uncommitted(void) {
-  return dw_fail(DW_IO, SHORT_OF_HOLD "the follower needs a primary to learn that the end of its log is committed");
+  return dw_fail(
+      DW_IO, SHORT_OF_HOLD
+      "the follower needs a primary to confirm that the last writes in its log are committed before it can apply them");
 }
 
 /* For --now. Returns DW_OK if the node has reached the stop point or the stop point is in the future, and DW_STALE

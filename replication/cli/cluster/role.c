@@ -210,7 +210,8 @@ static int hand_over(const char *from, const char *to, unsigned given_ms) {
                     "%s; nothing was changed. If the primary is down, run dabbawal promote %s", dw_last_error(), to);
   if (strcmp(s.role, "primary") != 0)
     return cli_fail("switchover", EXIT_RUNTIME,
-                    "%s is a %s, not the primary; nothing was changed. Give the current primary first", from, s.role);
+                    "%s is a %s, not the primary; nothing was changed. Give the current primary as the first argument",
+                    from, s.role);
   if (look(to, &d, &other) != DW_OK)
     return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: %s %s", dw_last_error(), from,
                     s.writable ? "is still the primary" : "is still a primary that does not accept writes");

@@ -44,7 +44,7 @@ static void take_pair(const struct cmd *pair, struct aof_entry *e) {
 int aof_manifest_line(const uint8_t *text, size_t n, size_t *at, struct aof_entry *e) {
   const uint8_t *line = text + *at, *end = memchr(line, '\n', n - *at);
   *e = (struct aof_entry){0};
-  if (!end) return dw_fail(DW_CORRUPT, "the manifest's last line is truncated");
+  if (!end) return dw_fail(DW_CORRUPT, "the last line of the Redis AOF manifest is truncated");
   const size_t len = (size_t)(end - line) + 1;
   *at += len;
   if (len == 1 || line[0] == '#') return DW_OK;
@@ -61,19 +61,22 @@ int aof_manifest_line(const uint8_t *text, size_t n, size_t *at, struct aof_entr
   resp_parser_free(&words);
   return e->name[0] && e->seq && e->type
              ? DW_OK
-             : dw_fail(DW_CORRUPT, "a manifest line does not have the form 'file NAME seq NUMBER type b|h|i'");
+             : dw_fail(DW_CORRUPT,
+                       "a line of the Redis AOF manifest does not have the form 'file NAME seq NUMBER type b|h|i'");
 }
 
 static int open_listed(struct aof_dir *d, const struct aof_entry *e, bool first_look) {
   char path[sizeof d->manifest];
   if (e->type == 'b' ? !first_look : e->type != 'i' || e->seq <= d->last_seq) return DW_OK;
-  if (e->type == 'b' && d->count) return dw_fail(DW_CORRUPT, "the manifest does not list the base file first");
+  if (e->type == 'b' && d->count)
+    return dw_fail(DW_CORRUPT, "the Redis AOF manifest does not list the base file first");
   if (!first_look && e->seq != d->last_seq + 1)
     return dw_fail(DW_CORRUPT,
                    "a Redis AOF rewrite deleted incremental file %llu before it was read; start the load again",
                    (unsigned long long)d->last_seq + 1);
   if (d->count == FILES_MAX)
-    return dw_fail(DW_UNSUPPORTED, "the manifest lists more than %u files, which is not supported", FILES_MAX);
+    return dw_fail(DW_UNSUPPORTED, "the Redis AOF manifest lists more than %u files, which is not supported",
+                   FILES_MAX);
   snprintf(path, sizeof path, "%s/%s", d->dir, e->name);
   const int fd = open(path, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return dw_fail(DW_IO, "can't open %s: %s", e->name, strerror(errno));
@@ -94,7 +97,7 @@ static int open_new_files(struct aof_dir *d) {
     if (rc == DW_OK) rc = open_listed(d, &e, first_look);
   }
   free(text);
-  if (rc == DW_OK && !d->count) rc = dw_fail(DW_CORRUPT, "the manifest lists no files");
+  if (rc == DW_OK && !d->count) rc = dw_fail(DW_CORRUPT, "the Redis AOF manifest lists no files");
   return rc ? dw_fail_prefix(rc, "%s", d->manifest) : DW_OK;
 }
 
@@ -118,7 +121,9 @@ static int on_name(void *arg, const char *name, bool is_dir) {
   struct aof_dir *d = arg;
   if (is_dir || !is_manifest(name) || strncmp(name, "temp-", 5) == 0) return DW_OK;
   if (d->manifest[0])
-    return dw_fail(DW_INVALID, "%s contains several manifests; give the path of the one to load", d->dir);
+    return dw_fail(DW_INVALID,
+                   "%s contains several manifests of Redis append-only files; give the path of the one to load",
+                   d->dir);
   snprintf(d->manifest, sizeof d->manifest, "%s/%s", d->dir, name);
   return DW_OK;
 }

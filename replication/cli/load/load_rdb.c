@@ -56,7 +56,7 @@ static const uint8_t *take(struct bytes *in, uint64_t n) {
 static int length(struct bytes *in, uint64_t *v) {
   const uint8_t *first = take(in, 1);
   if (!first) return MORE;
-  if (*first > 0x81) return dw_fail(DW_CORRUPT, "invalid length prefix %#x", *first);
+  if (*first > 0x81) return dw_fail(DW_CORRUPT, "the RDB data is damaged: invalid length prefix %#x", *first);
   const size_t more = *first == 0x81 ? 8 : *first == 0x80 ? 4 : *first >> 6;
   if (!take(in, more)) return MORE;
   *v = *first < 0x80 ? *first & 0x3f : 0;
@@ -92,7 +92,7 @@ static int string_body(struct bytes *in, const struct string_head *h, struct buf
   const uint8_t *p = take(in, h->stored);
   if (!p) return MORE;
   if (h->form == LZF && (!h->unpacked || h->unpacked > h->stored * LZF_GAIN))
-    return dw_fail(DW_CORRUPT, "a compressed string has an impossible size");
+    return dw_fail(DW_CORRUPT, "the RDB data is damaged: a compressed string has an impossible size");
   out->len = 0;
   int rc = buf_reserve(out, h->unpacked + 16);
   if (rc) return rc;
@@ -103,7 +103,9 @@ static int string_body(struct bytes *in, const struct string_head *h, struct buf
     return DW_OK;
   }
   out->len = lzf_decompress(p, (unsigned)h->stored, out->data, (unsigned)h->unpacked);
-  return out->len == h->unpacked ? DW_OK : dw_fail(DW_CORRUPT, "a compressed string is damaged");
+  return out->len == h->unpacked
+             ? DW_OK
+             : dw_fail(DW_CORRUPT, "a compressed string is damaged, so the rest of the RDB data cannot be read");
 }
 
 /* ---- skipping ------------------------------------------------------------------------------------ */
@@ -127,7 +129,7 @@ static int skip_module_field(struct rdb *r, struct bytes *in) {
   case FLOAT: r->skip = 4; return DW_OK;
   case DOUBLE: r->skip = 8; return DW_OK;
   case STRING: return skip_string(r, in);
-  default: return dw_fail(DW_CORRUPT, "a module value has a field of unknown type");
+  default: return dw_fail(DW_CORRUPT, "a Redis module value has a field of unknown type");
   }
 }
 
@@ -233,7 +235,9 @@ static int key(struct rdb *r, struct bytes *in) {
   struct string_head h;
   int rc = string_head(in, &h);
   if (rc == DW_OK)
-    rc = too_large(&h) ? dw_fail(DW_UNSUPPORTED, "a key is larger than 64 MiB") : string_body(in, &h, &r->key);
+    rc = too_large(&h)
+             ? dw_fail(DW_UNSUPPORTED, "a key name in the RDB data is larger than 64 MiB, which is not supported")
+             : string_body(in, &h, &r->key);
   if (rc == DW_OK) r->state = RDB_VALUE;
   return rc;
 }

@@ -135,7 +135,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
   if (away && !q->removing) {
     weigh(q, SAFETY_YES, "The node is not connected to the primary, so no write depends on it now");
     if (o->ready + o->unsure < need)
-      weigh(q, SAFETY_YES, "Writes already have too few followers, so bring the node back soon");
+      weigh(q, SAFETY_YES, "Too few followers are left to acknowledge writes, so bring the node back soon");
   } else if (need < 0) {
     weigh(q, SAFETY_UNKNOWN, "The primary does not report how many followers writes wait for");
   } else if (o->ready + o->unsure < need) {
@@ -193,7 +193,8 @@ static void weigh_archive(const struct question *q) {
     weigh(q, SAFETY_YES, "The node writes the archive, and another node will take over that work");
   else if (!another && q->removing)
     weigh(q, silent ? SAFETY_UNKNOWN : SAFETY_NO,
-          "No other responding node can reach this node's archive and still has the log that is not yet archived");
+          "Archiving depends on this node: no other responding node both reaches the same archive and still has the "
+          "log that is not yet archived");
   else if (!another)
     weigh(q, SAFETY_YES, "Nothing is archived until the node is back");
 }
@@ -271,7 +272,9 @@ static void weigh_only_copy(const struct question *q) {
     weigh(q, SAFETY_NO, "This delayed follower has a stop point at %s, so someone may need its old data",
           field_text(field_object(s, "delay"), "hold"));
   else if (field_object(s, "delay"))
-    weigh(q, SAFETY_YES, "The node is a delayed follower, so removing it ends that protection against mistakes");
+    weigh(
+        q, SAFETY_YES,
+        "The node is a delayed follower, so after its removal you can no longer use its older data to undo a mistake");
   if (same_history || written == 0) return;
   if (shared >= 0 && written > shared)
     weigh(q, SAFETY_NO,
@@ -427,7 +430,9 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
   const cJSON *primary = d->leader ? d->leader->status : NULL;
   const struct question q = {d, x, primary, field_find(primary, "followers", "node_id", x->id), removing, out};
   if (!*x->id)
-    weigh(&q, SAFETY_UNKNOWN, "No responding node knows which node has this address. Use the node id instead");
+    weigh(&q, SAFETY_UNKNOWN,
+          "The node at this address cannot be identified, because no responding node knows the address. Use the node "
+          "id instead");
   else if (d->duplicate_id)
     weigh(&q, SAFETY_UNKNOWN, "Two nodes have the same node id");
   else if (!d->leader)

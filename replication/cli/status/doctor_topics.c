@@ -38,10 +38,10 @@ static void check_doubt(struct diagnosis *d) {
     const double commit = field_number(n->status, "commit_lsn"), written = field_number(n->status, "written_lsn");
     const bool ahead = commit >= 0 && written > commit, fenced = field_true(n->status, "fenced");
     const char *fate =
-        fenced && field_is(n->status, "role", "primary")
-            ? "The writes that the new primary has are kept; the rest are saved to files when this node rejoins"
-        : field_is(n->status, "role", "primary") ? "These writes will commit when followers acknowledge them"
-                                                 : "These writes are kept if the next primary has them";
+        fenced && field_is(n->status, "role", "primary") ? "Those of these writes that reached the new primary are "
+                                                           "kept; the rest are saved to files when this node rejoins"
+        : field_is(n->status, "role", "primary")         ? "These writes will commit when followers acknowledge them"
+                                                         : "These writes are kept if the next primary has them";
     if (doubt)
       add_doubt(d, n, field_number(doubt, "first_lsn"), field_number(doubt, "last_lsn"), fate);
     else if (ahead && (no_primary || doctor_has_problem(n, "writes-in-doubt")))

@@ -72,7 +72,9 @@ static int show(const char *path, bool values) {
   if (rc) return rc;
   print_header(path, &h);
   printf("diverged after LSN %llu of epoch %llu; %s\n", (ull)h.parted.lsn, (ull)h.parted.epoch,
-         h.complete ? "complete" : "NOT complete: the log after that LSN had already been partly trimmed");
+         h.complete ? "complete"
+                    : "NOT complete: some diverged writes are missing from this file, because that part of the log had "
+                      "already been deleted");
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     rc = cli_dump_block(NULL, 0, b, 0, values, &scratch, &h.value_tag);
     wal_block_unref(b);

@@ -92,8 +92,8 @@ static void print_report(const char *log, const struct wal_inspect_report *r) {
     printf("  no commits after LSN %llu, epoch %llu\n", (unsigned long long)r->last.lsn,
            (unsigned long long)r->last.epoch);
   if (r->leftovers)
-    printf("  %llu older segments are not contiguous with the log: a crash interrupted their deletion. The next open "
-           "deletes them, or fails if the store still needs them\n",
+    printf("  %llu older segments are not contiguous with the log: a crash interrupted their deletion. When the node "
+           "next starts, it deletes them, or fails to start if the store still needs them\n",
            (unsigned long long)r->leftovers);
   if (r->torn_bytes)
     printf(
@@ -184,7 +184,7 @@ int cli_wal_repair(const char *dir, const char *log, const char *from) {
   struct block_source source = {0};
   int rc = node_file_load(env, dir, &node);
   if (rc == DW_NOT_FOUND)
-    return dw_fail(DW_INVALID, "%s: not a data directory (no NODE file), so it can't be locked", dir);
+    return dw_fail(DW_INVALID, "%s: not a data directory (no NODE file), so it can't be locked for the repair", dir);
   if (rc == DW_OK) rc = owner_check(dir, "NODE");
   char *path = rc == DW_OK ? path_join(dir, "LOCK") : NULL;
   if (rc == DW_OK) rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;

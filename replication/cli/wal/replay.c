@@ -194,7 +194,7 @@ static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
     if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
     printf("LSN %llu: ", (ull)lsn);
     cli_print_database(op.key[0]);
-    printf("%s deleted; the replay deletes only those keys that this file itself wrote\n",
+    printf("%s deleted by this commit; the replay deletes only those of the keys that this file also writes\n",
            v2_is_flush(&op) ? "all keys were" : "a range was");
   }
 }
@@ -617,8 +617,8 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
     if (rc == DW_OK) rc = flush(r);
     if (rc == DW_OK && !dry_run && !only_missing) rc = record_tokens(r);
     if (r->older_release)
-      printf("warning: the primary runs an older release: a write or confirmation that a client retries may count "
-             "twice\n");
+      printf("warning: the primary runs an older release that cannot record this file's idempotency tokens, so a write "
+             "or confirmation that a client retries may be applied twice\n");
     resp_client_close(r->client);
     buf_free(&r->bytes);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,

@@ -106,7 +106,8 @@ static int check_other_section(struct scan *scan) {
   const struct aws_selection *s = scan->s;
   const struct aws_span selected = aws_span_of(s->profile), services = services_of(scan), other = profile_of(scan);
   if (++scan->other_endpoints > MAX_OTHER_ENDPOINTS)
-    return refuse(scan, "has one of too many endpoints to check. Set endpoint_url in the profile");
+    return refuse(
+        scan, "exceeds the limit on endpoints in other sections that can be checked. Set endpoint_url in the profile");
   if (!scan->line.section.n || scan->line.is_header)
     return refuse(scan,
                   "has an endpoint that is not inside a section. Put it on its own line below the profile's header");
@@ -123,8 +124,8 @@ static int check_other_section(struct scan *scan) {
   const bool other_has_keys = aws_lookup(s->credentials, "", other, "aws_access_key_id").n ||
                               aws_lookup(s->config, "", scan->line.section, "aws_access_key_id").n;
   if (other.n && other_has_keys && (in_credentials || aws_span_is(selected, "default"))) return DW_OK;
-  return refuse(scan, "gives an endpoint to another section, and the config file has no section for this profile. "
-                      "Correct the name, or add [profile NAME] to use Amazon S3");
+  return refuse(scan, "sets an endpoint in another section, and the config file has no section for this profile. "
+                      "Correct the profile name, or add [profile NAME] to use Amazon S3");
 }
 
 static int check_file(const struct aws_selection *s, bool in_config) {

@@ -60,8 +60,8 @@ int aws_json_read(const void *text, size_t n, enum aws_source_kind kind, struct 
 int aws_json_read(const void *text, size_t n, enum aws_source_kind kind, struct s3_keys *keys, int64_t *expires_s) {
   (void)text, (void)n, (void)kind, (void)keys;
   *expires_s = 0;
-  return dw_fail(DW_UNSUPPORTED, "this credential source needs a library that was built with cJSON's headers (Debian's "
-                                 "package libcjson-dev)");
+  return dw_fail(DW_UNSUPPORTED, "this credential source is unavailable, because dabbawal was built without cJSON's "
+                                 "headers (Debian's package libcjson-dev)");
 }
 
 #endif

@@ -68,9 +68,9 @@ static int collect(struct env *env, const struct bucket *owner, pid_t pid, int f
     while (waitpid(pid, NULL, 0) < 0 && errno == EINTR) continue;
   }
   if (rc || !status) return rc;
-  return dw_fail(DW_IO, "the command ended with %s %d. Run it as this user to see its messages",
-                 WIFEXITED(status) ? "exit code" : "signal",
-                 WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
+  return dw_fail(
+      DW_IO, "the command ended with %s %d. To see its messages, run the command by hand as the same system user",
+      WIFEXITED(status) ? "exit code" : "signal", WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
 }
 
 int aws_process_run(struct env *env, const struct bucket *owner, const char *command, uint32_t timeout_ms,
@@ -79,9 +79,8 @@ int aws_process_run(struct env *env, const struct bucket *owner, const char *com
   pid_t pid = 0;
   /* The environment chooses the config file, so the caller could run any command with our privileges. */
   if (getauxval(AT_SECURE))
-    return dw_fail(
-        DW_INVALID,
-        "a program that is setuid or has file capabilities must not run this command. Use another credential source");
+    return dw_fail(DW_INVALID, "the command was not run, because this program is setuid or has file capabilities. Use "
+                               "another credential source");
   if (pipe2(ends, O_CLOEXEC)) return dw_fail_errno(errno, "cannot create a pipe");
   const int err = fcntl(ends[0], F_SETFL, O_NONBLOCK) ? errno : spawn(command, ends[1], &pid);
   close(ends[1]);

@@ -219,8 +219,8 @@ int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const st
                      struct s3_http_answer *a) {
   (void)http, (void)owner, (void)r;
   *a = (struct s3_http_answer){0};
-  return dw_fail(DW_UNSUPPORTED,
-                 "s3:// needs a library that was built with libcurl's headers (Debian's package libcurl4-openssl-dev)");
+  return dw_fail(DW_UNSUPPORTED, "s3:// is unavailable, because dabbawal was built without libcurl's headers (Debian's "
+                                 "package libcurl4-openssl-dev)");
 }
 
 void s3_http_close(struct s3_http *h) {

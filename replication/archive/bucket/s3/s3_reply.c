@@ -59,14 +59,15 @@ struct page_reader {
 };
 
 static int keep_text(char **kept, const char *text, size_t max) {
-  if (strlen(text) > max) return s3_xml_malformed("a key or a token is too long");
+  if (strlen(text) > max)
+    return s3_xml_malformed("an object key or a continuation token in the bucket listing is too long");
   free(*kept);
   return (*kept = strdup(text)) ? DW_OK : dw_fail_nomem(strlen(text));
 }
 
 static int end_entry(struct page_reader *r, bool folder) {
   if (!r->name || !r->name[0] || (!folder && !r->has_bytes))
-    return s3_xml_malformed("an entry lacks its key or its size");
+    return s3_xml_malformed("an entry of the bucket listing lacks its key or its size");
   const struct bucket_entry entry = {r->name, folder ? 0 : r->bytes, folder, r->cold};
   int rc = buf_append(&r->entries, &entry, sizeof entry);
   if (rc == DW_OK) r->name = NULL, r->has_bytes = r->cold = false;
@@ -112,7 +113,8 @@ static void url_decode(char *name) {
 static int decode_names(const struct s3_page *page, bool url_encoded) {
   for (size_t i = 0; i < page->count; i++) {
     if (url_encoded) url_decode((char *)page->entries[i].name);
-    if (strlen(page->entries[i].name) > S3_KEY_MAX) return s3_xml_malformed("a key is too long");
+    if (strlen(page->entries[i].name) > S3_KEY_MAX)
+      return s3_xml_malformed("an object key in the bucket listing is too long");
   }
   return DW_OK;
 }

@@ -39,7 +39,7 @@ static int read_endpoint(const struct aws_profile *s, struct s3_settings *out) {
   }
   if (rc == DW_OK && !value.n && aws_variable(s, "AWS_CONFIG_FILE").n && !s->has_config)
     rc = dw_fail(DW_INVALID, "the S3 endpoint is ambiguous: AWS_CONFIG_FILE names a file that does not exist. Correct "
-                             "it, or unset it to use Amazon S3");
+                             "the variable, or unset it to use Amazon S3");
   if (rc == DW_OK) rc = aws_copy(url, sizeof url, value, "endpoint_url");
   return rc == DW_OK && url[0] ? split_endpoint(url, out) : rc;
 }

@@ -51,8 +51,9 @@ static void stop_on_error(struct walk *w, int rc) {
 
 static int enter(struct walk *w, const char *name) {
   const size_t n = strlen(name), at = strlen(w->path);
-  if (n > NAME_MAX_BYTES || w->depth == DEPTH_MAX) return s3_xml_malformed("it nests too deep, or a name is too long");
-  if (w->depth == 0 && strcmp(name, w->root) != 0) return s3_xml_malformed("it has another root element");
+  if (n > NAME_MAX_BYTES || w->depth == DEPTH_MAX)
+    return s3_xml_malformed("its elements are nested too deeply, or an element name is too long");
+  if (w->depth == 0 && strcmp(name, w->root) != 0) return s3_xml_malformed("its root element has an unexpected name");
   w->path[at] = '/';
   memcpy(w->path + at + 1, name, n + 1);
   w->depth++, w->text.len = 0;
@@ -85,7 +86,7 @@ static void on_text(void *arg, const char *text, int n) {
 /* Without a DOCTYPE there are no entities to expand or to fetch. */
 static void on_doctype(void *arg, const char *name, const char *system_id, const char *public_id, int has_subset) {
   (void)name, (void)system_id, (void)public_id, (void)has_subset;
-  stop_on_error(arg, s3_xml_malformed("it has a DOCTYPE"));
+  stop_on_error(arg, s3_xml_malformed("it has a DOCTYPE, which is not allowed"));
 }
 
 int s3_xml_read(const void *xml, size_t n, const char *root, s3_xml_visitor *visit, void *arg) {
@@ -113,8 +114,9 @@ int s3_xml_read(const void *xml, size_t n, const char *root, s3_xml_visitor *vis
 #else /* the library can be built without expat's headers */
 
 int s3_xml_load(void) {
-  return dw_fail(DW_UNSUPPORTED,
-                 "s3:// needs a library that was built with expat's headers (Debian's package libexpat1-dev)");
+  return dw_fail(
+      DW_UNSUPPORTED,
+      "s3:// is unavailable, because dabbawal was built without expat's headers (Debian's package libexpat1-dev)");
 }
 
 int s3_xml_read(const void *xml, size_t n, const char *root, s3_xml_visitor *visit, void *arg) {
