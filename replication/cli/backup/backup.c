@@ -101,8 +101,8 @@ static void say_result(struct archive_cli *u, const dw_backup_result *r) {
            (ull)r->lsn, archive_cli_duration(r->replay_ms).text);
     return;
   }
-  printf("base backup of LSN %llu (%s) written to %s in %s", (ull)r->lsn, archive_cli_size(r->bytes).text,
-         u->bucket->url, archive_cli_duration(took_ms).text);
+  printf("base of LSN %llu, %s, written to %s in %s", (ull)r->lsn, archive_cli_size(r->bytes).text, u->bucket->url,
+         archive_cli_duration(took_ms).text);
   if (r->sent_bytes < r->bytes)
     printf("; %s had already been uploaded", archive_cli_size(r->bytes - r->sent_bytes).text);
   putchar('\n');

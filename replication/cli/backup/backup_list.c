@@ -45,8 +45,8 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
 static int show_base(struct shown *s, const struct base_info *b) {
   const int rc = bases_check_usable(s->use->bucket, b, NULL);
   if (rc && rc != DW_CORRUPT) return rc == DW_NOT_FOUND ? DW_OK : rc;
-  printf("  base backup of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn,
-         (ull)b->pos.epoch, archive_cli_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
+  printf("  base of LSN %llu, epoch %llu: %s, %llu records, from node %llu\n", (ull)b->pos.lsn, (ull)b->pos.epoch,
+         archive_cli_size(b->bytes).text, (ull)b->records, (ull)b->set.node_id);
   if (rc) printf("    cannot be restored: %s\n", dw_last_error());
   return rc ? DW_OK : add_window(s, &b->pos, b->time_ns);
 }

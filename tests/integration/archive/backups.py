@@ -87,7 +87,7 @@ def commands(p):
     slow.kill()
     await_("the node to drop the checkpoint", lambda: not os.listdir(f"{data}/checkpoints"))
     assert "no base" in tool("restore", url, back, code=1)
-    assert "base backup of LSN 3" in tool("backup", url, "--from", port)
+    assert "base of LSN 3" in tool("backup", url, "--from", port)
     assert "no new base" in tool("backup", url, "--from", port)
     assert not list(pathlib.Path(p.dir).glob("bases/*/unfinished/*"))
     assert "Z for UTC" in tool("restore", url, back, "--to-time", "2026-12-19T14:05:00", code=2)
@@ -109,7 +109,7 @@ def commands(p):
     tool("backup", url, "--from", port)
     assert "not restorable: between" in tool("backups", url)
     assert "would be removed: 1 base backups" in tool("backups", url, "--keep", "0d", "--dry-run")
-    assert tool("backups", url, "--keep", "0d").count("base backup of LSN") == 1
+    assert tool("backups", url, "--keep", "0d").count("base of LSN") == 1
     piece = max(pathlib.Path(p.dir).glob("bases/*/pieces/*/*"), key=lambda f: f.stat().st_size)
     piece.write_bytes(b"x" + piece.read_bytes()[1:])
     assert "\nsound: " in tool("archive", "verify", url)
@@ -133,7 +133,7 @@ def over_tls(p):
     tool("user", "add", data, "shop", "read,write", "--no-password")
     assert "NOPERM" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
     assert not os.path.exists(f"{p.dir}/bases")
-    assert "base backup of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
+    assert "base of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
     assert "which matches its manifest" in tool("archive", "drill", url, "--temp", p.dir)
     audit = pathlib.Path(f"{data}/audit.log")  # a thread of its own writes it
     await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', audit.read_text(), re.I))

@@ -209,7 +209,8 @@ END_TEST
 
 /* ---- more than is taken -------------------------------------------------------------------------------------- */
 
-static const char too_long[] = "-ERR argument of 67108865 bytes: values have at most 67108864 bytes (64 MiB)\r\n";
+static const char too_long[] =
+    "-ERR argument too long: 67108865 bytes exceeds the limit of 67108864 bytes (64 MiB)\r\n";
 
 static void send_too_long(void) {
   char *value = calloc(1, DW_MAX_VALUE_BYTES + 1);
@@ -242,7 +243,7 @@ START_TEST(test_too_many_arguments_are_answered_and_the_connection_goes_on) {
   for (size_t i = 0; i < N; i++) memcpy(all + i * EACH, "$1\r\na\r\n", EACH);
   talk_send(fd, "*1048577\r\n");
   talk_send_n(fd, all, N * EACH);
-  talk_expect(fd, "-ERR command of 1048577 arguments: the limit is 1048576, its name included\r\n");
+  talk_expect(fd, "-ERR too many arguments: 1048577 exceeds the limit of 1048576, including the command name\r\n");
   talk(fd, "PING\r\n", "+PONG\r\n");
   free(all);
 }

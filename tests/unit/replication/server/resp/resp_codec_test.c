@@ -82,13 +82,13 @@ static const struct {
     {"*1\r\n\r\n", "!Protocol error: expected '$', got ' '"},
     {"*x\r\n", "!Protocol error: invalid multibulk length"},
     {"*\r\n", "!Protocol error: invalid multibulk length"},
-    {"*1048577\r\n", "!command of 1048577 arguments: the limit is 1048576, its name included"},
+    {"*1048577\r\n", "!too many arguments: 1048577 exceeds the limit of 1048576, including the command name"},
     {"*2147483648\r\n", "!Protocol error: invalid multibulk length"},
     {"*99999999999999999999\r\n", "!Protocol error: invalid multibulk length"},
     {"*1 \r\n", "!Protocol error: invalid multibulk length"},
     {"*1\rx", "!Protocol error: invalid multibulk length"},
     {"*1\r\n$-1\r\n", "!Protocol error: invalid bulk length"},
-    {"*1\r\n$67108865\r\n", "!argument of 67108865 bytes: values have at most 67108864 bytes (64 MiB)"},
+    {"*1\r\n$67108865\r\n", "!argument too long: 67108865 bytes exceeds the limit of 67108864 bytes (64 MiB)"},
     {"*1\r\n$9223372036854775807\r\n", "!Protocol error: invalid bulk length"},
     {"*1\r\n$18446744073709551617\r\n", "!Protocol error: invalid bulk length"},
     {"*1\r\n$a\r\n", "!Protocol error: invalid bulk length"},
@@ -189,7 +189,7 @@ START_TEST(test_a_command_of_more_than_the_limit_is_refused_as_it_grows) {
   const char *error;
   ck_assert_int_eq(resp_parse(&p, in, n - 1, &used, &error), RESP_MORE);
   ck_assert_int_eq(resp_parse(&p, in, n, &used, &error), RESP_ERROR);
-  ck_assert_str_eq(error, "command of more than 167772160 bytes (160 MiB), which is the limit");
+  ck_assert_str_eq(error, "command too long: it exceeds the limit of 167772160 bytes (160 MiB)");
   free(in);
   resp_parser_free(&p);
 }
