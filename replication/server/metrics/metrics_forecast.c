@@ -9,16 +9,17 @@ static void disk_metrics(struct exposition *x, const struct disk_usage_report *d
   expose_gauge(x, "disk_size_bytes", d->total_bytes, "Size of the file system that contains the data directory.");
   expose_gauge(x, "disk_free_bytes", d->free_bytes, "Free space on the file system that contains the data directory.");
   expose_gauge(x, "disk_left_bytes", d->left_bytes,
-               "Disk space left until writes are refused: free space, plus log that can be deleted, minus the space "
-               "reserved for the store.");
+               "Disk space left until writes are refused: free space, plus write-ahead log files that can be deleted, "
+               "minus the space reserved for the store.");
   const uint64_t ms = d->full ? 0 : d->forecast.grows ? d->forecast.full_in_ms : UINT64_MAX;
   if (d->full || d->forecast.watched_ms >= DISK_TREND_BLIND_NS / 1000000)
     expose_seconds(x, "disk_full_in_seconds", ms,
                    "Estimated time until writes are refused because the disk is full. +Inf if disk usage is not "
                    "growing steadily.");
-  expose_family(x, "log_held_bytes", "gauge",
-                "Size of the log files, by the main reason for keeping them: crash recovery (replay), connected "
-                "followers or absent followers.");
+  expose_family(
+      x, "log_held_bytes", "gauge",
+      "Size of the write-ahead log files, by the main reason for keeping them: crash recovery (replay), connected "
+      "followers or absent followers.");
   const char *const names[] = {"replay", "connected", "absent"};
   const uint64_t bytes[] = {d->replay_bytes, d->connected_bytes, d->absent_bytes};
   for (size_t i = 0; i < sizeof names / sizeof *names; i++)

@@ -65,7 +65,7 @@ int owner_check_node(const char *dir) {
 }
 
 int owner_check_new(const char *dir, const char *marker) {
-  static const char alternative[] = ", or name an empty directory that belongs to root";
+  static const char alternative[] = ", or use an empty destination directory owned by root";
   char path[PATH_MAX];
   struct stat st;
   if (stat_marker(dir, marker, &st)) return check(dir, st.st_uid, "");

@@ -80,7 +80,10 @@ static void expel(struct unauthenticated *s, bool late) {
     return;
   }
   if (!c->quit && !c->l->stopping) {
-    server_log(c->s, DW_LOG_DEBUG, "RESP: closed the connection of %s because the client has not logged in", c->peer);
+    server_log(c->s, DW_LOG_DEBUG,
+               "RESP: closed the connection of %s before it logged in: either --login-timeout passed, or too many "
+               "connections were waiting to log in",
+               c->peer);
     if (late)
       conn_error(c, "NOAUTH closing the connection because the client did not log in within %u ms (--login-timeout)",
                  c->s->opt.login_ms);

@@ -74,7 +74,7 @@ int resp_client_pump_or(struct resp_client *c, const int fds[2], bool idle, bool
                         {.fd = fds[1], .events = POLLIN}};
   int n = poll(p, 3, idle ? -1 : (int)c->timeout_ms);
   *ready = n > 0 && (p[1].revents || p[2].revents);
-  if (n < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot wait for the server (poll)");
+  if (n < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "poll() failed while waiting for the server");
   if (n == 0) return dw_fail(DW_TIMEOUT, "%s has not answered for %u s", c->dial.address, c->timeout_ms / 1000);
   int rc = DW_OK;
   if (p[0].revents & (POLLIN | POLLERR | POLLHUP)) rc = receive_some(c);

@@ -69,7 +69,7 @@ static int move(struct dial *d, const void *bytes, size_t n, size_t *taken, stru
   struct pollfd p = {.fd = d->fd, .events = (short)(POLLIN | (n || d->wire.len ? POLLOUT : 0))};
   const int ready = poll(&p, 1, (int)timeout_ms);
   *taken = 0;
-  if (ready < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot wait for the server (poll)");
+  if (ready < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "poll() failed while waiting for the server");
   if (ready == 0) return dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", d->address, timeout_ms / 1000.0);
   int rc = p.revents & ~POLLOUT ? dial_receive(d, into) : DW_OK;
   return rc == DW_OK && p.revents & POLLOUT ? dial_send(d, bytes, n, taken) : rc;

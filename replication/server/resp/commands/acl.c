@@ -193,7 +193,7 @@ static void record_change(const struct user_change_work *k) {
                          .what = what,
                          .why = !k->rc           ? NULL
                                 : may_be_applied ? "the change to the users is in doubt: it may or may not be committed"
-                                                 : "the change to the users failed"});
+                                                 : "the change to the users failed and was not applied"});
 }
 
 static void user_change_after(struct work *w) {

@@ -130,7 +130,7 @@ static bool slowlog_value(struct conn *c, const struct cmd *cmd, size_t i, bool 
   if (i + 1 < cmd->argc && cmd_int(cmd, i + 1, v) && (is_slower ? *v >= -1 : *v >= 0 && *v <= SLOWLOG_MAX_LEN_LIMIT))
     return true;
   conn_error(c, "ERR CONFIG SET failed (possibly related to argument '%s') - argument must be a number from %s",
-             is_slower ? "slowlog-log-slower-than" : "slowlog-max-len", is_slower ? "-1" : "0 to 10000");
+             is_slower ? "slowlog-log-slower-than" : "slowlog-max-len", is_slower ? "-1 upwards" : "0 to 10000");
   return false;
 }
 

@@ -222,7 +222,9 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
   else if (rc == DW_NOT_FOUND)
     resp_nil(&c->output.buf, c->proto);
   else if (rc == DW_CONFLICT)
-    resp_simple(&c->output.buf, "the primary has recorded this write as abandoned, so it must not be applied");
+    resp_simple(
+        &c->output.buf,
+        "the primary has recorded this write as abandoned: DW.OUTCOME told a client that it will never be applied");
   else if (rc == DW_STALE)
     resp_simple(&c->output.buf,
                 "the write's idempotency token is too old for the primary to tell whether it already has the write");

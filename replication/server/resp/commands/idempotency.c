@@ -142,7 +142,7 @@ static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
 #define OURS "Not in Redis."
 static struct cmd_spec specs[] = {
     COMMAND("dw.outcome", 2, WAITS, PERM_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
-            "Returns the LSN of the write or reservation with this idempotency token. Nil means that the write was not applied and never will be.", OURS),
+            "Returns the LSN of the write or reservation with this idempotency token. If there is none, returns nil and revokes the token, so that a write that arrives late with this token is rejected.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
     COMMAND("dw.confirm", 2, WAITS, PERM_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),
