@@ -257,8 +257,8 @@ static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
     return dw_fail_prefix(saved, "cannot save the hold, so it is unchanged, although a restart may load the new one");
   if (hold->kind)
     engine_log(e, DW_LOG_WARN, "hold set: this delayed follower will stop applying at %s%s; it has applied LSN %llu",
-               delay_hold_text(hold).text, hold->at_once ? ", and ignores the delay until then" : "",
-               (ull)d->shown_lsn);
+               delay_hold_text(hold).text,
+               hold->at_once ? ", and applies the commits up to that point without the delay" : "", (ull)d->shown_lsn);
   else if (d->hold.kind)
     engine_log(e, DW_LOG_WARN, "the hold at %s is released; this delayed follower resumes applying commits",
                delay_hold_text(&d->hold).text);

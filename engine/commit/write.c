@@ -564,7 +564,8 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
       extended = true;
     } else if (engine_now_ns(e) >= deadline) {
       rc = dw_fail(DW_TIMEOUT,
-                   "timed out waiting for LSN %llu, which is still in doubt: this node has committed up to LSN %llu "
+                   "timed out waiting for LSN %llu, which is still in doubt or not applied yet: this node has "
+                   "committed up to LSN %llu "
                    "and applied up to LSN %llu",
                    (unsigned long long)lsn, (unsigned long long)e->gate.commit, (unsigned long long)e->applied.lsn);
     } else {

@@ -79,6 +79,7 @@ const char *upgrade_describe_blockers(const struct upgrade_decision *v, char out
              (unsigned long long)who->node_id, at, who->reads, more);
   else if (v->unsure)
     snprintf(out, UPGRADE_TEXT_BYTES,
-             "possible unknown followers that last connected before this node kept a list of its followers");
+             "possible unknown followers: an offline follower may have last connected "
+             "before this node kept a list of its followers (the list is new or was lost)");
   return out;
 }

@@ -357,7 +357,7 @@ static int open_or_repair(dw_engine *e, const struct wal_pos *base, const struct
     if (round < REPAIR_ROUNDS && repair_log(e, reach, deadline, why, sizeof why) == DW_OK) continue;
     if (rc == DW_IO && !why[0]) return dw_fail(rc, "%s", first);
     return dw_fail(rc, "%.250s; repair failed: %s", first,
-                   why[0] ? why : "found no damage that data from a peer could fix");
+                   why[0] ? why : "the problem is not one that copying log blocks from a peer can fix");
   }
 }
 

@@ -248,7 +248,8 @@ int restore_dir_start(struct restore_dir *r, const struct hash128 *cluster, uint
   r->last_lsn = pos->lsn;
   if (r->stored.lsn != pos->lsn || !hash128_eq(&r->stored.chain, &pos->chain))
     return dw_fail(DW_CORRUPT,
-                   "the base backup's data is at LSN %llu, epoch %llu, but its manifest says LSN %llu, epoch %llu",
+                   "the base backup's data is at LSN %llu, epoch %llu, but its manifest says LSN %llu, epoch %llu "
+                   "(if these are equal, the log hashes differ)",
                    (ull)r->stored.lsn, (ull)r->stored.epoch, (ull)pos->lsn, (ull)pos->epoch);
   return node_file_save(r->env, r->work, &r->node);
 }

@@ -20,9 +20,10 @@ static int check_above(const dw_engine *e, uint64_t above) {
     return dw_fail(DW_INVALID, "cannot begin a new epoch: this node is not a primary, or it is fenced or has failed");
   if (epoch_term(above) != epoch_term(e->tenure.epoch) || (above & UINT32_MAX) > UINT32_MAX - TERM_RESERVED_EPOCHS)
     return dw_fail(DW_INVALID,
-                   "cannot begin an epoch above %llu, which a follower reported: that epoch is in another term or too "
-                   "near the end of the term (this primary's epoch is %llu)",
-                   (ull)above, (ull)e->tenure.epoch);
+                   "this primary (epoch %llu) cannot move past epoch %llu, which a follower reported: that epoch "
+                   "belongs to another "
+                   "term (promotion), or leaves too few epoch numbers in this term",
+                   (ull)e->tenure.epoch, (ull)above);
   return DW_OK;
 }
 

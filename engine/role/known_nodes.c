@@ -73,8 +73,8 @@ static int decode(const uint8_t *in, size_t n, struct known_nodes *l) {
       n != HEAD_BYTES + (size_t)count * entry + 8)
     return dw_fail(
         DW_CORRUPT,
-        "the header declares %u entries of %u bytes, which exceeds the limits or does not match the file size", count,
-        entry);
+        "the file's header declares %u entries of %u bytes, which exceeds the limits or does not match the file size",
+        count, entry);
   for (uint32_t i = 0; i < count; i++) {
     struct known_node k;
     decode_entry(in + HEAD_BYTES + (size_t)i * entry, &k);

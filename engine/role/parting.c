@@ -133,7 +133,7 @@ int parting_check_install(dw_engine *e, const struct wal_pos *pos) {
   pthread_mutex_unlock(&e->mu);
   if (!back || kept) return DW_OK;
   return dw_fail(DW_DIVERGED,
-                 "cannot install the checkpoint: this node has applied LSN %llu, and its commits after the "
+                 "cannot install the primary's checkpoint: this node has applied LSN %llu, and its commits after the "
                  "checkpoint's LSN %llu have not been saved as diverged commits",
                  (ull)applied, (ull)pos->lsn);
 }
@@ -149,11 +149,11 @@ int parting_check_history(dw_engine *e, const struct epoch_list *theirs) {
   bool parts = !(kept && e->parting.parted_will_do) && epochs_contradict(&e->epochs, theirs, stays.epoch);
   pthread_mutex_unlock(&e->mu);
   if (!parts) return DW_OK;
-  return dw_fail(
-      DW_DIVERGED,
-      "the checkpoint is from a diverged history that reuses an epoch number, and this node's data up to LSN %llu "
-      "(epoch %llu) has not been saved. Upgrade the primary so that it reports the divergence point",
-      (ull)stays.lsn, (ull)stays.epoch);
+  return dw_fail(DW_DIVERGED,
+                 "the primary's checkpoint is from a diverged history that reuses an epoch number, and this node's "
+                 "data up to LSN %llu "
+                 "(epoch %llu) has not been saved. Upgrade the primary so that it reports the divergence point",
+                 (ull)stays.lsn, (ull)stays.epoch);
 }
 
 /* A new primary's commit mark lags a round trip, so its checkpoint may be older than the parting. What lies between
@@ -186,10 +186,11 @@ int parting_carry(dw_engine *e, const struct wal_pos *pos, struct wal *to, uint6
     return DW_OK;
   }
   if (rc == DW_NOT_FOUND)
-    return dw_fail(DW_DIVERGED,
-                   "the checkpoint is at LSN %llu and the logs diverged after LSN %llu, but this node has trimmed the "
-                   "log between them. Wait for a later checkpoint, or run `dabbawal rejoin`",
-                   (ull)pos->lsn, (ull)end.lsn);
+    return dw_fail(
+        DW_DIVERGED,
+        "the primary's checkpoint is at LSN %llu and the logs diverged after LSN %llu, but this node has trimmed the "
+        "log between them. Wait for a later checkpoint, or run `dabbawal rejoin`",
+        (ull)pos->lsn, (ull)end.lsn);
   if (rc) return rc;
   while (rc == DW_OK && !hash128_eq(&at.chain, &end.chain)) {
     rc = wal_cursor_next(c, end.lsn, &b);

@@ -338,7 +338,8 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   store_marker_at_genesis(&marker, &in->node.cluster_id);
   if (marker.lsn != pos->lsn || marker.epoch != pos->epoch || !hash128_eq(&marker.chain, &pos->chain))
     return dw_fail(DW_CORRUPT,
-                   "the received checkpoint is at LSN %llu, epoch %llu, but the sender announced LSN %llu, epoch %llu",
+                   "the received checkpoint is at LSN %llu, epoch %llu, but the sender announced LSN %llu, epoch %llu "
+                   "(if these are equal, the log hashes differ)",
                    (unsigned long long)marker.lsn, (unsigned long long)marker.epoch, (unsigned long long)pos->lsn,
                    (unsigned long long)pos->epoch);
   rc = epochs_load(e, store, &in->epochs);

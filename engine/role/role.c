@@ -226,8 +226,9 @@ void engine_cease(dw_engine *e) {
   if (is_primary(e) && !e->tenure.fenced) {
     engine_log(
         e, DW_LOG_ERROR,
-        "this primary was told to stop: it no longer acknowledges writes until it becomes a follower or is restarted");
-    cease(e, "this primary was told to stop", &done);
+        "this primary must give up its role but could not record the change: it no longer acknowledges writes until it "
+        "becomes a follower or is restarted");
+    cease(e, "this primary stopped acknowledging writes because it must give up its role", &done);
   }
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
@@ -396,13 +397,15 @@ int role_decide(dw_engine *e, const struct wal_recovery *rec) {
   bool spent = epoch_next_opening(epochs_last_taken(e), 0) == 0;
   bool primary = owner == e->node.node_id && !candidate && !e->node.follows && !spent;
   if (primary == is_primary(e)) return DW_OK;
-  engine_log(e, DW_LOG_WARN, "opening as %s instead of the configured role: the last epoch, %llu, was begun by %s",
-             primary ? "primary" : "a follower", (ull)rec->end.epoch,
-             owner != e->node.node_id ? "another node"
-             : candidate ? "this node, but it has since been a candidate for a newer epoch that it did not begin"
-             : spent     ? "this node, but its term has no epoch numbers left, so the node must be promoted"
-             : primary   ? "this node"
-                         : "this node, but it has since become a follower");
+  engine_log(
+      e, DW_LOG_WARN,
+      "opening as %s instead of the configured role: the last epoch (period under one primary), %llu, was begun by %s",
+      primary ? "primary" : "a follower", (ull)rec->end.epoch,
+      owner != e->node.node_id ? "another node"
+      : candidate              ? "this node, but it has since been a candidate for a newer epoch that it did not begin"
+      : spent                  ? "this node, but its term has no epoch numbers left, so the node must be promoted"
+      : primary                ? "this node"
+                               : "this node, but it has since become a follower");
   atomic_store(&e->role, primary ? DW_PRIMARY : DW_FOLLOWER);
   return DW_OK;
 }
